@@ -26,10 +26,10 @@ from unittest.mock import patch
 
 from minrl.core.errors import ConfigError
 from minrl.core.text_table import Cell, Styled, TextTable
-from minrl.trainer.rewards.answers.processes import ProcessPool
-from minrl.trainer.tasks.environments import SAME_EVERYWHERE, gym_items
-from minrl.trainer.tasks.environments.gym_audit import AUDIT
-from minrl.trainer.tasks.environments.gym_items import Item, Part, make
+from minrl.trainer.rewards.answers.processes import GraderProcessPool
+from minrl.trainer.tasks.environments import DETERMINISTIC_ENV, gym_items
+from minrl.trainer.tasks.environments.gym_audit import AUDIT_FILE
+from minrl.trainer.tasks.environments.gym_items import GymItem, GymRequest, generate_gym_items
 from minrl.trainer.tasks.environments.reasoning_gym import SCORER
 
 VERSION = "0.1.25"
@@ -80,7 +80,7 @@ class Tried:
 def try_all(names: Sequence[str], told: Path) -> None:
     """Tests all datasets. Results that are already in the file are kept, because some datasets take minutes."""
     tried = [Tried(**each) for each in json.loads(told.read_text())] if told.is_file() else []
-    with ProcessPool(SCORER, 1, time_limit_s=20.0, memory_limit_gib=2.0) as pool:
+    with GraderProcessPool(SCORER, 1, time_limit_s=20.0, memory_limit_gib=2.0) as pool:
         for name in sorted(set(names) - {each.name for each in tried}):
             tried.append(try_one(name, pool))
             _tell(tried, told)
@@ -91,7 +91,7 @@ def try_all(names: Sequence[str], told: Path) -> None:
         with _elsewhere({"TZ": "Asia/Tokyo", "PYTHONPATH": _shifted()}):
             for each, differs in zip(some, _differ(some), strict=True):
                 each.by_day = differs
-        with _elsewhere({}), patch.dict(SAME_EVERYWHERE, {"PYTHONHASHSEED": "1"}):
+        with _elsewhere({}), patch.dict(DETERMINISTIC_ENV, {"PYTHONHASHSEED": "1"}):
             for each, differs in zip(some, _differ(some), strict=True):
                 each.by_hash = differs
         _tell(tried, told)
@@ -101,14 +101,14 @@ def _tell(tried: Sequence[Tried], told: Path) -> None:
     told.write_text(json.dumps([asdict(each) for each in tried], indent=1))
 
 
-def try_one(name: str, pool: ProcessPool) -> Tried:
+def try_one(name: str, pool: GraderProcessPool) -> Tried:
     tried, began = Tried(name), os.times()
     try:
-        items = make([Part(name, {}, 1, ITEMS)], "audit", LIMIT_S)
+        items = generate_gym_items([GymRequest(name, {}, 1, ITEMS)], "audit", LIMIT_S)
     except ConfigError as error:
         tried.fault = str(error)
         try:
-            items = make([Part(name, {}, 1, 3)], "audit", LIMIT_S)
+            items = generate_gym_items([GymRequest(name, {}, 1, 3)], "audit", LIMIT_S)
         except ConfigError:
             return tried
     ended = os.times()
@@ -122,7 +122,9 @@ def try_one(name: str, pool: ProcessPool) -> Tried:
 def _differ(some: Sequence[Tried]) -> list[bool]:
     """For each dataset, whether it creates other items in the current environment."""
     try:
-        items = make([Part(each.name, {}, 1, len(each.questions)) for each in some], "audit", 5 * LIMIT_S)
+        items = generate_gym_items(
+            [GymRequest(each.name, {}, 1, len(each.questions)) for each in some], "audit", 5 * LIMIT_S
+        )
     except ConfigError:
         return _differ(some[:1]) + _differ(some[1:]) if len(some) > 1 else [True]
     return [
@@ -131,8 +133,8 @@ def _differ(some: Sequence[Tried]) -> list[bool]:
     ]
 
 
-def _score(tried: Tried, items: Sequence[Item], pool: ProcessPool) -> None:
-    def scores(pairs: Sequence[tuple[Item, str]]) -> list[float]:
+def _score(tried: Tried, items: Sequence[GymItem], pool: GraderProcessPool) -> None:
+    def scores(pairs: Sequence[tuple[GymItem, str]]) -> list[float]:
         replies = pool.run_requests([json.dumps([item.name, {}, item.literal, answer]) for item, answer in pairs])
         tried.lost += replies.count(None)
         return [float(reply or 0) for reply in replies]
@@ -159,10 +161,10 @@ def _changed(answer: str) -> Iterator[str]:
 @contextmanager
 def _elsewhere(environment: Mapping[str, str]) -> Iterator[None]:
     """Runs the block with another environment for the process that creates items, and without caches."""
-    gym_items._made.cache_clear()
+    gym_items._load_or_generate.cache_clear()
     with patch.dict(os.environ, environment), patch.object(gym_items, "cache_folder", lambda: None):
         yield
-    gym_items._made.cache_clear()
+    gym_items._load_or_generate.cache_clear()
 
 
 def _shifted() -> str:
@@ -226,7 +228,7 @@ def main() -> None:
     unusable = {each.name: why for each in found if (why := reason(each)) is not None}
     usable = [each.name for each in found if each.name not in unusable]
     content = {"version": VERSION, "usable": usable, "unusable": unusable}
-    AUDIT.write_text(json.dumps(content, indent=1) + "\n")
+    AUDIT_FILE.write_text(json.dumps(content, indent=1) + "\n")
     print(table(found, unusable))
 
 

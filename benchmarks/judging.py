@@ -17,10 +17,10 @@ from dataclasses import dataclass
 from pathlib import Path
 
 from minrl.core.text_table import Cell, TextTable
-from minrl.trainer.data.cleaning.reference_checker import versions
-from minrl.trainer.data.prepared import read_expects, read_prepared
+from minrl.trainer.data.cleaning.reference_checker import read_checker_versions
+from minrl.trainer.data.prepared import read_answer_type, read_prepared_dataset
 from minrl.trainer.rewards.answers import Expects, Reference
-from minrl.trainer.rewards.answers.forms import near_misses, other_forms
+from minrl.trainer.rewards.answers.forms import make_equivalent_forms, make_near_misses
 from minrl.trainer.rewards.answers.pool import CheckerPool
 from minrl.trainer.rollout import Verdict
 
@@ -51,11 +51,11 @@ def written() -> list[Case]:
 def made(folders: Iterable[Path]) -> list[Case]:
     cases: list[Case] = []
     for folder in folders:
-        expects = Expects(read_expects(folder))
-        for row in read_prepared(folder):
+        expects = Expects(read_answer_type(folder))
+        for row in read_prepared_dataset(folder):
             reference = Reference(row.answer, expects)
-            cases += [Case(folder.name, reference, text, True) for text in other_forms(reference)]
-            cases += [Case(folder.name, reference, text, False) for text in near_misses(reference)]
+            cases += [Case(folder.name, reference, text, True) for text in make_equivalent_forms(reference)]
+            cases += [Case(folder.name, reference, text, False) for text in make_near_misses(reference)]
     return cases
 
 
@@ -90,7 +90,7 @@ def main() -> None:
         sys.exit(__doc__)
     cases = written() if sys.argv[1] == "table" else made(Path(folder) for folder in sys.argv[2:])
     table(cases, judged(cases), [by_math_verify(case) for case in cases])
-    print("\n" + ", ".join(f"{package} {version}" for package, version in versions().items()))
+    print("\n" + ", ".join(f"{package} {version}" for package, version in read_checker_versions().items()))
 
 
 if __name__ == "__main__":

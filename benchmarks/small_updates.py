@@ -33,7 +33,7 @@ from minrl.trainer.models.adapter_weights import LoraAdapter
 from minrl.trainer.models.build import load_policy
 from minrl.trainer.models.saving import copy_base_model_files, save_model
 from minrl.trainer.records.checkpoint import TrialProgress
-from minrl.trainer.rewards.grading import verify
+from minrl.trainer.rewards.grading import grade_rollouts
 from minrl.trainer.sampling.decoding import projection
 from minrl.trainer.step.components import TrialComponents
 from minrl.trainer.trial.averaging import WeightAverage
@@ -74,7 +74,7 @@ def train(base: Path, *overrides: str) -> TrialComponents:
 def evaluate(parts: TrialComponents) -> tuple[float, float]:
     """Held-out accuracy in points, and the KL in thousandths of a nat per token. k3 has less noise than k1."""
     sampled = parts.generator.sample(parts.task.heldout()[:PROBLEMS], RESPONSES, parts.config.seed)
-    correct = sum(group.num_correct for group in verify(parts.task, sampled, parts.config.task))
+    correct = sum(group.num_correct for group in grade_rollouts(parts.task, sampled, parts.config.task))
     scores = parts.engine.score([rollout for group in sampled for rollout in group])
     log_ratio = torch.cat(list(scores.ref_logprobs)) - torch.cat(list(scores.logprobs))
     return 100 * correct / (RESPONSES * len(sampled)), 1000 * (log_ratio.expm1() - log_ratio).mean().item()

@@ -35,7 +35,7 @@ from minrl.trainer.engines.distributed.launch import LocalLauncher
 from minrl.trainer.evaluation.final import final_seed
 from minrl.trainer.loop import train_step
 from minrl.trainer.records.checkpoint import TrialProgress
-from minrl.trainer.rewards.grading import verify
+from minrl.trainer.rewards.grading import grade_rollouts
 from minrl.trainer.step.components import TrialComponents
 from minrl.trainer.trial.base_models.ensure import ensure_base
 from minrl.trainer.trial.build import build_parts
@@ -79,7 +79,9 @@ def accuracy(parts: TrialComponents, number: int) -> tuple[float, float, float]:
     k = 32
     rows = []
     for start in range(0, len(problems), PROBLEMS):
-        groups = verify(parts.task, parts.generator.sample(problems[start : start + PROBLEMS], k, seed), config.task)
+        groups = grade_rollouts(
+            parts.task, parts.generator.sample(problems[start : start + PROBLEMS], k, seed), config.task
+        )
         rows += [[verdict.value == "correct" for verdict in group.verdicts] for group in groups]
     correct = np.array(rows)
     return correct.mean(), correct[:, : round(k / 3)].mean(), time.process_time() - begun

@@ -20,7 +20,7 @@ from minrl.trainer.engines.torch_engine import TorchEngine
 from minrl.trainer.models.attention import configure_attention, get_compute_dtype
 from minrl.trainer.models.build import build_character_tokenizer, build_hf_config
 from minrl.trainer.models.gradient_checkpointing import enable_gradient_checkpointing
-from minrl.trainer.rewards.grading import verify
+from minrl.trainer.rewards.grading import grade_rollouts
 from minrl.trainer.rollout import Group, Problem, Rollout, Scores
 from minrl.trainer.sampling.native_sampler import NativeSampler
 from minrl.trainer.trial.forecast.shapes import Shape, shape_of
@@ -66,7 +66,7 @@ class Rig:
 
     def sample(self, prompts: int, seed: int) -> list[Group]:
         problems = self.task.train()[:prompts]
-        return verify(self.task, self.sampler.sample(problems, self.n, seed))
+        return grade_rollouts(self.task, self.sampler.sample(problems, self.n, seed))
 
     def score(self, groups: Sequence[Group]) -> Scores:
         return self.engine.score([rollout for group in groups for rollout in group.rollouts])

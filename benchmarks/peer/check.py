@@ -20,7 +20,7 @@ from minrl.core import keys
 from minrl.trainer.algorithm.advantage import compute_advantages
 from minrl.trainer.algorithm.mini_batches import split_into_mini_batches
 from minrl.trainer.engines.distributed.launch import LocalLauncher
-from minrl.trainer.rewards.grading import verify
+from minrl.trainer.rewards.grading import grade_rollouts
 from minrl.trainer.rollout import Group
 from minrl.trainer.trial.build import build_parts
 
@@ -77,7 +77,7 @@ def _ours(work: Work) -> tuple[list[tuple[float, float]], list[Group]]:
     """The loss and gradient norm of each update, and the groups of step 1 that were used."""
     config = configuration(work, "grpo")
     parts = build_parts(config, Path(work.model), LocalLauncher())
-    groups = verify(parts.task, parts.generator.sample(parts.order.batch(1), work.n, seed=1))
+    groups = grade_rollouts(parts.task, parts.generator.sample(parts.order.batch(1), work.n, seed=1))
     [mini] = split_into_mini_batches(groups, compute_advantages(groups, config.algorithm, 0), 1)
     scores = parts.engine.score([rollout for group in groups for rollout in group.rollouts])
     told = [parts.engine.update(mini, scores, config.algorithm, work.lr) for _ in range(UPDATES)]

@@ -118,18 +118,18 @@ def prepare_command(
     from minrl.core.files import local_path
     from minrl.core.terminal import open_console
     from minrl.sweeps.file.spec import find_spec, load_spec, shipped_specs
-    from minrl.trainer.data.cleaning.counts import MOST_LOST
-    from minrl.trainer.data.columns import parse_options
-    from minrl.trainer.data.prepare.display import prepare_and_show
-    from minrl.trainer.data.prepare.prepare import Request
-    from minrl.trainer.data.prepare.published_datasets import NOT_OWN, OwnColumns, data_set
+    from minrl.trainer.data.cleaning.counts import MAX_LOST_SHARE
+    from minrl.trainer.data.columns import parse_column_options
+    from minrl.trainer.data.prepare.display import prepare_with_progress
+    from minrl.trainer.data.prepare.prepare import PrepareRequest
+    from minrl.trainer.data.prepare.published_datasets import NO_CUSTOM_COLUMNS, CustomColumns, get_dataset_spec
 
-    settings = parse_options(question, answer, choices, answer_format).with_question_file(question_file)
-    custom_columns = OwnColumns(tuple(question_column or ()), answer_column, answer_pattern, expects, settings)
+    settings = parse_column_options(question, answer, choices, answer_format).with_question_file(question_file)
+    custom_columns = CustomColumns(tuple(question_column or ()), answer_column, answer_pattern, expects, settings)
     if name.endswith((".yaml", ".yml")) or name in shipped_specs():
         from minrl.sweeps.planning.data import DataOptions, prepare_for
 
-        if out or split or exclude or custom_columns != NOT_OWN:
+        if out or split or exclude or custom_columns != NO_CUSTOM_COLUMNS:
             raise ConfigError(
                 f"the task of {name} states its folders, splits and exclusions: leave out --out, --split, --exclude "
                 "and the options for columns, or prepare one set by its name"
@@ -137,10 +137,10 @@ def prepare_command(
         options = DataOptions(source or (), replace, processes, test_all, allow_loss, tokenizer, max_prompt_tokens)
         prepare_for(load_spec(find_spec(name)), options, open_console())
         return
-    dataset = data_set(name, custom_columns)
+    dataset = get_dataset_spec(name, custom_columns)
     if not source or out is None:
         raise ConfigError(f"one set needs --source and --out, as in --source {dataset.hub} --out data/{name}")
-    request = Request(
+    request = PrepareRequest(
         name=name,
         source=source[-1],
         out=local_path(out, "--out"),
@@ -149,8 +149,8 @@ def prepare_command(
         tokenizer=tokenizer,
         max_prompt_tokens=max_prompt_tokens,
         processes=processes,
-        allow_loss=MOST_LOST if allow_loss is None else allow_loss,
+        allow_loss=MAX_LOST_SHARE if allow_loss is None else allow_loss,
         own=custom_columns,
         test_all=test_all,
     )
-    prepare_and_show(request, open_console())
+    prepare_with_progress(request, open_console())

@@ -14,11 +14,21 @@ from minrl.core.files import local_path
 from minrl.sweeps.file.spec import SweepSpec
 from minrl.sweeps.planning.trials import tasks_of
 from minrl.trainer.custom_code.task_loading import data_parameters, data_paths
-from minrl.trainer.data.prepare.display import describe_split, prepare_and_show
-from minrl.trainer.data.prepare.prepare import Request, find_columns
-from minrl.trainer.data.prepare.published_datasets import DATA_SETS, NOT_OWN, OwnColumns, data_set
-from minrl.trainer.data.prepare.required_datasets import NeededSet, needed_sets, other_set, split_of
-from minrl.trainer.data.prepare.sources import Source, open_source
+from minrl.trainer.data.prepare.display import describe_split, prepare_with_progress
+from minrl.trainer.data.prepare.prepare import PrepareRequest, find_columns
+from minrl.trainer.data.prepare.published_datasets import (
+    NO_CUSTOM_COLUMNS,
+    PUBLISHED_DATASETS,
+    CustomColumns,
+    get_dataset_spec,
+)
+from minrl.trainer.data.prepare.required_datasets import (
+    RequiredDataset,
+    find_mismatched_dataset,
+    list_required_datasets,
+    read_prepared_split,
+)
+from minrl.trainer.data.prepare.sources import DatasetSource, open_dataset_source
 from minrl.trainer.data.prepared import read_manifest, was_excluded
 
 
@@ -50,7 +60,7 @@ def prepare_for(spec: SweepSpec, options: DataOptions, console: Console) -> list
     if not datasets:
         console.print(f"{spec.name} has no dataset to prepare")
         return []
-    to_prepare: list[NeededSet] = []
+    to_prepare: list[RequiredDataset] = []
     for dataset in datasets:
         is_prepared = read_manifest(dataset.folder) is not None
         mismatch = None
@@ -70,20 +80,20 @@ def prepare_for(spec: SweepSpec, options: DataOptions, console: Console) -> list
             to_prepare.append(dataset)
     for dataset in to_prepare:
         console.print(f"preparing {dataset.folder}", style="bold", soft_wrap=True)
-        prepare_and_show(_request(dataset, options), console)
+        prepare_with_progress(_request(dataset, options), console)
         console.print()
     for dataset in datasets:
         console.print(_summary(dataset, is_new=dataset in to_prepare), soft_wrap=True)
     return [dataset.folder for dataset in datasets]
 
 
-def _sets_of(spec: SweepSpec) -> list[NeededSet]:
+def _sets_of(spec: SweepSpec) -> list[RequiredDataset]:
     """The sets of all tasks. A training set that several share excludes the held-out sets of all."""
     if spec.program is not None:
         return []
-    datasets: dict[Path, NeededSet] = {}
+    datasets: dict[Path, RequiredDataset] = {}
     for task in tasks_of(spec):
-        for dataset in needed_sets(task):
+        for dataset in list_required_datasets(task):
             first = datasets.setdefault(dataset.folder, dataset)
             if (first.source, first.split) != (dataset.source, dataset.split):
                 raise ConfigError(
@@ -102,7 +112,7 @@ def _sets_of(spec: SweepSpec) -> list[NeededSet]:
     return sorted(datasets.values(), key=lambda dataset: dataset.is_training)
 
 
-def _find_given_sources(datasets: Sequence[NeededSet], sources: Sequence[str]) -> dict[Path, str]:
+def _find_given_sources(datasets: Sequence[RequiredDataset], sources: Sequence[str]) -> dict[Path, str]:
     """The sources that --source gives, by the folder of their set. A set also has the name of its repository."""
     names = [dataset.folder.name for dataset in datasets]
     repositories = [Path(dataset.source).name for dataset in datasets]
@@ -128,13 +138,16 @@ def _find_given_sources(datasets: Sequence[NeededSet], sources: Sequence[str]) -
     return {folder: source for folder, source in by_folder.items() if source}
 
 
-def _copy_in(folders: Sequence[Path], dataset: NeededSet) -> str | None:
+def _copy_in(folders: Sequence[Path], dataset: RequiredDataset) -> str | None:
     """The file or folder that is named like the set or its repository, perhaps with the split: gsm8k_test.jsonl."""
     names = {_letters(name) for name in (dataset.folder.name, dataset.kind, Path(dataset.source).name, dataset.source)}
     names |= {name + _letters(dataset.split) for name in names}
     entries = [entry for folder in folders for entry in sorted(folder.iterdir()) if read_manifest(entry) is None]
     matches = [entry for entry in entries if _letters(entry.name.partition(".")[0]) in names]
-    other_sets = set(DATA_SETS) - {dataset.kind, dataset.folder.name}  # two versions can share a repository's name
+    other_sets = set(PUBLISHED_DATASETS) - {
+        dataset.kind,
+        dataset.folder.name,
+    }  # two versions can share a repository's name
     matches = [entry for entry in matches if entry.name.partition(".")[0] not in other_sets] or matches
     if len(matches) > 1:
         name = dataset.folder.name
@@ -146,9 +159,9 @@ def _letters(name: str) -> str:
     return re.sub(r"[\W_]", "", name).casefold()
 
 
-def _fault(dataset: NeededSet, changing: Sequence[Path]) -> str | None:
+def _fault(dataset: RequiredDataset, changing: Sequence[Path]) -> str | None:
     """Why a set that is already prepared does not fit the task. `changing` are the folders that will be written."""
-    split = split_of(dataset.folder)
+    split = read_prepared_split(dataset.folder)
     if split not in (None, dataset.split):
         return f"has the {split} split, but the task needs the {dataset.split} split"
     for folder in dataset.exclude:
@@ -157,12 +170,12 @@ def _fault(dataset: NeededSet, changing: Sequence[Path]) -> str | None:
     return None
 
 
-def _compare_source(dataset: NeededSet, is_given: bool) -> str | None:
+def _compare_source(dataset: RequiredDataset, is_given: bool) -> str | None:
     """How the source of a prepared set differs from the wanted one. `is_given`: whether --source names that one."""
     manifest = read_manifest(dataset.folder) or {}
     recorded_source = manifest.get("source", "an unknown source")
     if dataset.has_usual_source and not is_given:
-        kind = other_set(dataset)
+        kind = find_mismatched_dataset(dataset)
         return None if kind is None else f"has {kind} from {recorded_source}, but the task needs {dataset.kind}"
     path = local_path(dataset.source, "--source")
     has_same_name = path.resolve() == Path(recorded_source).resolve()
@@ -180,7 +193,7 @@ def _compare_source(dataset: NeededSet, is_given: bool) -> str | None:
     return f"was prepared from {recorded_source}, not from {dataset.source}"
 
 
-def _compare_options(request: Request) -> str | None:
+def _compare_options(request: PrepareRequest) -> str | None:
     """Names an option of the command line with which the set was not prepared."""
     manifest = read_manifest(request.out) or {}
     for key, value in (("max_prompt_tokens", request.max_prompt_tokens), ("tokenizer", request.tokenizer)):
@@ -195,23 +208,23 @@ def _compare_options(request: Request) -> str | None:
     return None
 
 
-def _open_checked(dataset: NeededSet) -> Source:
+def _open_checked(dataset: RequiredDataset) -> DatasetSource:
     """Opens the source. Raises `ConfigError` if it cannot be read, or lacks the columns of the set."""
-    definition = data_set(dataset.kind, NOT_OWN)
+    definition = get_dataset_spec(dataset.kind, NO_CUSTOM_COLUMNS)
     try:
-        source = open_source(
+        source = open_dataset_source(
             dataset.source, definition, dataset.split, if_any=True, has_header=dataset.settings.has_header
         )
     except ConfigError as error:
         name = dataset.folder.name
         cause = str(error).removeprefix("--source ").replace("--split", f"task.data.{name}.split")
         raise ConfigError(f"{name}: {cause}. For a local copy, add --source {name}=PATH") from error
-    find_columns(dataset.kind, definition, source, OwnColumns(settings=dataset.settings))
+    find_columns(dataset.kind, definition, source, CustomColumns(settings=dataset.settings))
     return source
 
 
-def _request(dataset: NeededSet, options: DataOptions) -> Request:
-    request = Request(
+def _request(dataset: RequiredDataset, options: DataOptions) -> PrepareRequest:
+    request = PrepareRequest(
         name=dataset.kind,
         source=dataset.source,
         out=dataset.folder,
@@ -221,7 +234,7 @@ def _request(dataset: NeededSet, options: DataOptions) -> Request:
         processes=options.processes,
         allow_loss=dataset.allow_loss if options.allow_loss is None else options.allow_loss,
         test_all=options.test_all,
-        own=OwnColumns(settings=dataset.settings),
+        own=CustomColumns(settings=dataset.settings),
         clean_version=dataset.clean_version,
     )
     if dataset.is_training:
@@ -229,7 +242,7 @@ def _request(dataset: NeededSet, options: DataOptions) -> Request:
     return replace(request, keep_all=True)
 
 
-def _summary(dataset: NeededSet, is_new: bool) -> str:
+def _summary(dataset: RequiredDataset, is_new: bool) -> str:
     manifest = read_manifest(dataset.folder) or {}
     use = "training" if dataset.is_training else "held-out"
     parts = [f"{manifest.get('problems', 0):,} {use} problems", describe_split(manifest)]

@@ -23,7 +23,7 @@ from minrl.sweeps.planning.estimate.totals import FORECAST_NOTE, forecast_totals
 from minrl.sweeps.planning.seed_budget import fit_seeds_to_budget
 from minrl.sweeps.planning.trials import Trial, expand
 from minrl.trainer.config.preset_files import PRESETS_DIR, presets
-from minrl.trainer.data.prepare.required_datasets import needed_sets
+from minrl.trainer.data.prepare.required_datasets import list_required_datasets
 from minrl.trainer.trial.display.tables import size
 
 LONG_S = 7 * 24 * 3600  # from here on, the output names the cost of a seed
@@ -120,7 +120,7 @@ def _print_next(spec: SweepSpec, trials: Sequence[Trial], file: Path, console: C
     quoted = shlex.quote(str(file))
     commands = []
     if spec.program is None:
-        if any(needed_sets(trial.config.task) for trial in trials):
+        if any(list_required_datasets(trial.config.task) for trial in trials):
             commands.append(f"minrl data prepare {quoted}")
         commands.append(f"minrl sweep {quoted} --rehearse")
     commands += [f"minrl sweep {quoted}", f"minrl figures {spec.name}"]

@@ -72,13 +72,13 @@ def modules_of_its_own() -> Iterator[None]:
 @pytest.fixture
 def checked_here(monkeypatch: pytest.MonkeyPatch) -> None:
     """Answers are compared in this process, by the same code: each process of a pool would first import SymPy."""
-    from minrl.trainer.rewards.answers.processes import ProcessPool
-    from minrl.trainer.rewards.answers.worker import check
+    from minrl.trainer.rewards.answers.processes import GraderProcessPool
+    from minrl.trainer.rewards.answers.worker import check_answer
 
-    def ask(pool: ProcessPool, requests: Sequence[str]) -> list[str]:
-        return [check(*json.loads(request)) for request in requests]
+    def ask(pool: GraderProcessPool, requests: Sequence[str]) -> list[str]:
+        return [check_answer(*json.loads(request)) for request in requests]
 
-    monkeypatch.setattr(ProcessPool, "run_requests", ask)
+    monkeypatch.setattr(GraderProcessPool, "run_requests", ask)
 
 
 @pytest.fixture(scope="session")

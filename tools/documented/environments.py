@@ -2,12 +2,12 @@
 
 from __future__ import annotations
 
-from minrl.trainer.tasks.environments.gym_audit import audit
+from minrl.trainer.tasks.environments.gym_audit import load_gym_audit
 from tools.documented.texts import table
 
 
 def reference() -> str:
-    found = audit()
+    found = load_gym_audit()
     usable = ", ".join(f"`{name}`" for name in found["usable"])
     by_reason: dict[str, list[str]] = {}
     for name, why in found["unusable"].items():

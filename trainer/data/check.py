@@ -21,8 +21,8 @@ from minrl.trainer.config.machine import model_folder
 from minrl.trainer.custom_code.task_loading import data_parameters
 from minrl.trainer.custom_code.task_protocols import CleaningTask, Task, TaskWithColumns
 from minrl.trainer.custom_code.tools import has_turns, tools_of
-from minrl.trainer.data.heldout_sample import evaluated_in_training, fixed_sample, split
-from minrl.trainer.data.overlap import refuse_overlap
+from minrl.trainer.data.heldout_sample import select_fixed_sample, select_validation_problems, split_train_eval
+from minrl.trainer.data.overlap import check_no_heldout_leak
 from minrl.trainer.models.prompt_lengths import (
     FilteredPrompts,
     compute_length_limits,
@@ -43,7 +43,7 @@ if TYPE_CHECKING:
 
 log = logging.getLogger(__name__)
 
-TOY = "the toy base (model.max_positions)"
+TOY_MODEL_LABEL = "the toy base (model.max_positions)"
 
 
 @dataclass(frozen=True)
@@ -87,41 +87,41 @@ def check_columns(config: TrialConfig, task: Task, report: Callable[[str], None]
 
 
 def _check_problems(config: TrialConfig, task: Task, base: Path | None) -> CheckedData:
-    notes = _notes_on_sets(config)
+    notes = _check_prepared_datasets(config)
     try:
-        training, heldout = split(task, config.evaluation.tuning)
+        training, heldout = split_train_eval(task, config.evaluation.tuning)
     except ConfigError:
         raise
     except ValueError as error:
         raise ConfigError(str(error)) from error
     if not heldout:
         raise ConfigError(f"task {config.task.name} has no held-out problems: evaluation needs at least one")
-    refuse_overlap(config.task.name, training, heldout)
+    check_no_heldout_leak(config.task.name, training, heldout)
     if isinstance(task, CleaningTask):
         notes += task.data_notes()
     notes += check_episode_settings(task, config.task)
     if config.task.tool_params and not tools_of(task, config.task):
         notes.append("task.tool_params has no effect, because neither the task nor task.tools lists a function")
-    evaluated = _evaluated(config, task, heldout)
-    files, prompts = base or model_files(config.model), None
+    evaluated = _list_evaluated_problems(config, task, heldout)
+    files, prompts = base or find_model_files(config.model), None
     if files is None and is_given(config.model):
         notes.append("the lengths of the prompts are not checked yet, because the model's tokenizer is not available")
     else:
         prompts = _check_prompts(config, task, files, training, evaluated)
         training = prompts.training
         notes += prompts.notes
-    _refuse_too_few(config, task, len(training))
+    _require_enough_problems(config, task, len(training))
     return CheckedData(training, evaluated, prompts, notes)
 
 
-def model_files(model: ModelConfig) -> Path | None:
+def find_model_files(model: ModelConfig) -> Path | None:
     """A folder with the configuration and tokenizer of a given model; None if they are not available."""
     if model.path is None:
         return None
     return model_folder(model.path) or cached_folder(model.path) or files_without_weights(model.path)
 
 
-def _notes_on_sets(config: TrialConfig) -> list[str]:
+def _check_prepared_datasets(config: TrialConfig) -> list[str]:
     if not data_parameters(config.task.name):
         return []
     from minrl.trainer.data.prepare.required_datasets import (  # only here, because it brings pyarrow
@@ -132,14 +132,14 @@ def _notes_on_sets(config: TrialConfig) -> list[str]:
     return check_splits(config.task) + check_sources(config.task)
 
 
-def _evaluated(config: TrialConfig, task: Task, heldout: Sequence[Problem]) -> list[Problem]:
+def _list_evaluated_problems(config: TrialConfig, task: Task, heldout: Sequence[Problem]) -> list[Problem]:
     """The problems of the evaluations during training, and the further ones of the final evaluation."""
     settings = config.evaluation
-    during_training = evaluated_in_training(task, settings.problems, settings.tuning)
+    during_training = select_validation_problems(task, settings.problems, settings.tuning)
     if settings.final_k is None:
         return during_training
     seen = {(problem.id, problem.prompt) for problem in during_training}
-    final = fixed_sample(heldout, settings.final_problems)
+    final = select_fixed_sample(heldout, settings.final_problems)
     return during_training + [problem for problem in final if (problem.id, problem.prompt) not in seen]
 
 
@@ -151,7 +151,10 @@ def _check_prompts(
     if files is None:
         check_response_prefixes(config, None, problems)
         return filter_overlong_prompts(
-            None, compute_length_limits(config.rollout, config.model.max_positions, TOY), training, evaluated
+            None,
+            compute_length_limits(config.rollout, config.model.max_positions, TOY_MODEL_LABEL),
+            training,
+            evaluated,
         )
     # Imported only here, because they bring torch.
     from minrl.trainer.models.build import load_hf_config, load_tokenizer
@@ -160,7 +163,7 @@ def _check_prompts(
     model_config = load_hf_config(files)
     tokenizer = load_tokenizer(files, config.model.chat_template_kwargs)
     prompt_limit = compute_length_limits(
-        config.rollout, get_context_length(model_config), "the model" if is_given(config.model) else TOY
+        config.rollout, get_context_length(model_config), "the model" if is_given(config.model) else TOY_MODEL_LABEL
     )
     check_response_prefixes(config, tokenizer, problems)
     notes = []
@@ -168,7 +171,7 @@ def _check_prompts(
         eos_tokens = get_eos_token_ids(read_generation_config(files, model_config), model_config, tokenizer)
         notes = check_chat_format(build_chat_format(task, config.task, tokenizer, eos_tokens), problems)
     prompts = filter_overlong_prompts(tokenizer, prompt_limit, training, evaluated)
-    _refuse_unknown_tokens(
+    _reject_unknown_tokens(
         tokenizer, model_config.get_text_config(decoder=True).vocab_size, [*prompts.training, *evaluated]
     )
     return replace(prompts, notes=[*notes, *check_template_marks(tokenizer, problems), *prompts.notes])
@@ -189,7 +192,7 @@ def check_template_marks(tokenizer: PreTrainedTokenizerBase, problems: Sequence[
     return []
 
 
-def _refuse_unknown_tokens(tokenizer: PreTrainedTokenizerBase, vocab_size: int, problems: Sequence[Problem]) -> None:
+def _reject_unknown_tokens(tokenizer: PreTrainedTokenizerBase, vocab_size: int, problems: Sequence[Problem]) -> None:
     """Raises `ConfigError` for a prompt with a token that was added to the tokenizer, but not to the model."""
     unknown = [token.content for token_id, token in tokenizer.added_tokens_decoder.items() if token_id >= vocab_size]
     if not unknown:
@@ -204,7 +207,7 @@ def _refuse_unknown_tokens(tokenizer: PreTrainedTokenizerBase, vocab_size: int, 
                 )
 
 
-def _refuse_too_few(config: TrialConfig, task: Task, num_problems: int) -> None:
+def _require_enough_problems(config: TrialConfig, task: Task, num_problems: int) -> None:
     per_step = config.rollout.prompts_per_step
     if num_problems >= per_step:
         return

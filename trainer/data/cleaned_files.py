@@ -14,17 +14,29 @@ from pathlib import Path
 from minrl.core.files import cache_folder, write_json
 from minrl.core.values import plural
 from minrl.trainer.config.schema import EXACT_CLEANING, LOOSE_CLEANING
-from minrl.trainer.data.cleaning.counts import DOUBTFUL, LOSSES, OTHER_GRADING, UNTESTED, Ledger, shown
-from minrl.trainer.data.cleaning.filters import cleaned, describe_kept_repeats, frequent_words, without_repeats
-from minrl.trainer.data.cleaning.matching import group_repeats, whole_text
-from minrl.trainer.data.cleaning.reference_checker import Judge, versions
-from minrl.trainer.data.files import DataFile, first_copies
+from minrl.trainer.data.cleaning.counts import (
+    DOUBTFUL_LABEL,
+    LOSS_REASONS,
+    OTHER_GRADING_ADVICE,
+    UNTESTED_LABEL,
+    CleaningLog,
+    describe_example_row,
+)
+from minrl.trainer.data.cleaning.filters import (
+    clean_problems,
+    describe_frequent_words,
+    describe_kept_duplicates,
+    drop_duplicates,
+)
+from minrl.trainer.data.cleaning.matching import group_duplicates, join_messages
+from minrl.trainer.data.cleaning.reference_checker import ReferenceChecker, read_checker_versions
+from minrl.trainer.data.files import DataFile, drop_exact_duplicates
 from minrl.trainer.data.prepared import PreparedProblem
 from minrl.trainer.rewards.answers.pool import CheckerPool
 
 # References that are tested with the slow, general parser. Another number would change the ids of existing trials.
-MOST_SLOW = 100
-RULES = 3  # part of the cache's key: raise it when the notes change. Other rows need a new `task.clean_version`
+MAX_SLOW_REFERENCES = 100
+CACHE_VERSION = 3  # part of the cache's key: raise it when the notes change. Other rows need a new `task.clean_version`
 
 
 @dataclass(frozen=True)
@@ -44,7 +56,7 @@ def clean_file(
     """
     if is_benchmark:
         file.require_valid_problems()
-    cache = None if file.is_exact else _cache_file(file, expects, is_benchmark, version)
+    cache = None if file.is_exact else _cache_path(file, expects, is_benchmark, version)
     if cache is not None:
         with suppress(OSError, ValueError, KeyError, TypeError):  # not there yet, or damaged
             stored = json.loads(cache.read_text())
@@ -52,7 +64,7 @@ def clean_file(
             return CleanedFile(
                 [problem for problem in file.problems if problem.id not in left_out], list(stored["notes"])
             )
-    result = _clean(file, expects, is_benchmark, processes, version)
+    result = _clean_without_cache(file, expects, is_benchmark, processes, version)
     if cache is not None:
         left_out = {problem.id for problem in file.problems} - {problem.id for problem in result.problems}
         with suppress(OSError):  # without a cache, it only takes longer
@@ -68,10 +80,10 @@ def read_uncleaned(file: DataFile, is_benchmark: bool, keeps_repeats: bool) -> C
     """
     kept = file.require_valid_problems()
     if keeps_repeats and is_benchmark:
-        return CleanedFile(file.problems, describe_kept_repeats(file.problems))
+        return CleanedFile(file.problems, describe_kept_duplicates(file.problems))
     distinct: dict[object, PreparedProblem] = {}
     for problem in file.problems:
-        distinct.setdefault((whole_text(problem), problem.answer), problem)
+        distinct.setdefault((join_messages(problem), problem.answer), problem)
     if keeps_repeats:
         kept = list(distinct.values())
     if len(kept) == len(file.problems):
@@ -82,40 +94,44 @@ def read_uncleaned(file: DataFile, is_benchmark: bool, keeps_repeats: bool) -> C
     return CleanedFile(kept, [f"{note}. With a reward function, task=data keeps all rows"])
 
 
-def _clean(file: DataFile, expects: str, is_benchmark: bool, processes: int, version: int) -> CleanedFile:
-    cleaning_log = Ledger()
+def _clean_without_cache(file: DataFile, expects: str, is_benchmark: bool, processes: int, version: int) -> CleanedFile:
+    cleaning_log = CleaningLog()
     bad_rows = [] if is_benchmark and version != LOOSE_CLEANING else file.bad_rows
     for row in bad_rows:
         cleaning_log.record_row(row.why, row.id, row.answer)
     bad_ids = {row.id for row in bad_rows}
     usable = [problem for problem in file.problems if problem.id not in bad_ids]
     if file.is_exact:
-        kept = usable if is_benchmark else without_repeats(usable, None, cleaning_log, version)
+        kept = usable if is_benchmark else drop_duplicates(usable, None, cleaning_log, version)
     else:
         with CheckerPool(processes) as pool:
-            kept = cleaned(usable, Judge(pool, expects, MOST_SLOW), cleaning_log, is_benchmark, version)
+            kept = clean_problems(
+                usable, ReferenceChecker(pool, expects, MAX_SLOW_REFERENCES), cleaning_log, is_benchmark, version
+            )
     notes = []
     for reason_key, rows in cleaning_log.to_manifest()["rows"].items():
-        reason = {"doubtful": DOUBTFUL, "untested": UNTESTED}.get(reason_key) or f"left out, {LOSSES[reason_key]}"
-        example = shown({**rows[0], "place": rows[0]["id"].replace("-", " ")})
+        reason = {"doubtful": DOUBTFUL_LABEL, "untested": UNTESTED_LABEL}.get(
+            reason_key
+        ) or f"left out, {LOSS_REASONS[reason_key]}"
+        example = describe_example_row({**rows[0], "place": rows[0]["id"].replace("-", " ")})
         notes.append(
             f"{reason}: {plural(getattr(cleaning_log.counts, reason_key), 'row')}, such as the answer {example}"
         )
     needs_other_grading = cleaning_log.has_many_unreadable(len(file.problems))
     if needs_other_grading:
-        notes.append(OTHER_GRADING)
+        notes.append(OTHER_GRADING_ADVICE)
     elif cleaning_log.counts.untested:
         notes.append("to leave out all unreadable answers, prepare the file with `minrl data prepare own`")
     if any(row.why == "unparsable_gold" for row in bad_rows):
         notes.append("nearly all answers are numbers. To keep the others, add task.params.expects=expression")
     if cleaning_log.counts.duplicates:
         notes.append(f"left out, repeated question: {plural(cleaning_log.counts.duplicates, 'row')}")
-    if note := frequent_words(kept):
+    if note := describe_frequent_words(kept):
         notes.append(note)
     if is_benchmark:
-        notes += describe_kept_repeats(kept)
-    num_distinct = len(first_copies(usable))
-    if version == LOOSE_CLEANING and len(group_repeats(usable, version)) < num_distinct:
+        notes += describe_kept_duplicates(kept)
+    num_distinct = len(drop_exact_duplicates(usable))
+    if version == LOOSE_CLEANING and len(group_duplicates(usable, version)) < num_distinct:
         notes.append(
             "task.clean_version=1 takes questions that differ in spacing or case for repeats, as minrl 0.5 did. "
             "For new trials that keep them, set task.clean_version=2"
@@ -130,13 +146,15 @@ def _clean(file: DataFile, expects: str, is_benchmark: bool, processes: int, ver
     return CleanedFile(kept, notes)
 
 
-def _cache_file(file: DataFile, expects: str, is_benchmark: bool, version: int) -> Path | None:
+def _cache_path(file: DataFile, expects: str, is_benchmark: bool, version: int) -> Path | None:
     """The path of the cached result. It hashes the parsed rows, because settings change how a file is read."""
     folder = cache_folder()
     if folder is None:
         return None
     bad_rows = [(row.why, row.id, row.answer) for row in file.bad_rows]
-    key = hashlib.sha256(json.dumps([RULES, version, expects, is_benchmark, versions(), bad_rows]).encode())
+    key = hashlib.sha256(
+        json.dumps([CACHE_VERSION, version, expects, is_benchmark, read_checker_versions(), bad_rows]).encode()
+    )
     for problem in file.problems:
-        key.update(json.dumps([problem.id, whole_text(problem), problem.answer, problem.tolerance]).encode())
+        key.update(json.dumps([problem.id, join_messages(problem), problem.answer, problem.tolerance]).encode())
     return folder / "cleaned" / f"{key.hexdigest()[:32]}.json"

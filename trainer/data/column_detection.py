@@ -22,37 +22,47 @@ from minrl.core.errors import ConfigError
 from minrl.core.former import hint
 from minrl.core.tables import name_key
 from minrl.core.values import plural
-from minrl.trainer.data.cell_text import answer_text, text_of
+from minrl.trainer.data.cell_text import cell_to_text, format_answer_cell
 from minrl.trainer.models.templated_prompts import is_templated_prompt
 from minrl.trainer.rewards.answers.boxed import MAX_ANSWER_CHARACTERS
 from minrl.trainer.rewards.answers.dates import is_date
-from minrl.trainer.rewards.answers.reader import read_reference
-from minrl.trainer.rewards.answers.readings import Clock, Quantity
+from minrl.trainer.rewards.answers.reader import parse_reference
+from minrl.trainer.rewards.answers.readings import NumberAnswer, TimeOrRatio
 from minrl.trainer.rollout import Turn
 
 log = logging.getLogger(__name__)
 
-WORKED_OUT = "####"  # the mark before the answer in GSM8K's solutions; no answer contains it
+GSM8K_ANSWER_MARK = "####"  # the mark before the answer in GSM8K's solutions; no answer contains it
 DECIMAL_COMMA = "a decimal comma"
-_TOTALS = ("total", "totals", "grand total", "sum", "average", "mean", "summe", "gesamt")
-MOSTLY = 0.9  # smallest share of numbers among the references for which the dataset counts as asking for numbers
-GROUND_TRUTH = "reward_model.ground_truth"
-CONVERSATIONS = ("messages", "conversations")
+_TOTAL_ROW_LABELS = ("total", "totals", "grand total", "sum", "average", "mean", "summe", "gesamt")
+MIN_MATCHING_SHARE = (
+    0.9  # smallest share of numbers among the references for which the dataset counts as asking for numbers
+)
+GROUND_TRUTH_COLUMN = "reward_model.ground_truth"
+CONVERSATION_COLUMNS = ("messages", "conversations")
 # The first group with a column in the table counts. Two columns of the same group are ambiguous.
-QUESTIONS = (
+QUESTION_COLUMNS = (
     ("question", "problem"),
     ("prompt", "query"),
     ("instruction", "input", "text", "body"),
-    CONVERSATIONS,
+    CONVERSATION_COLUMNS,
 )
-ANSWERS = (
-    ("answer", "final_answer", "ground_truth", GROUND_TRUTH, "expected_answer", "reference_answer", "correct_answer"),
+ANSWER_COLUMNS = (
+    (
+        "answer",
+        "final_answer",
+        "ground_truth",
+        GROUND_TRUTH_COLUMN,
+        "expected_answer",
+        "reference_answer",
+        "correct_answer",
+    ),
     ("target", "gold", "label", "result"),
     ("solution", "output", "response", "completion"),
 )
-ANSWER_KEYS = ("answerKey", "answer_key", "answer_index")  # of multiple-choice questions
-SYSTEMS = (("system", "system_prompt", "system_message"),)
-SHOWN, LONGEST = 2, 30  # for messages: number of first rows, and characters of a cell
+ANSWER_KEY_COLUMNS = ("answerKey", "answer_key", "answer_index")  # of multiple-choice questions
+SYSTEM_COLUMNS = (("system", "system_prompt", "system_message"),)
+PREVIEW_ROWS, PREVIEW_CHARS = 2, 30  # for messages: number of first rows, and characters of a cell
 
 _ROLES = {
     **dict.fromkeys(("system", "developer"), "system"),
@@ -70,7 +80,7 @@ _WITH_DECIMAL_COMMA = re.compile(
 # Requests for a form of answer that datasets put around a question. They are removed, because minrl adds its own
 # `instruction`, and the two would contradict each other. From the scripts that create the datasets of verl and DAPO,
 # and from Qwen's model cards.
-_FRAMES = (
+_FORMAT_INSTRUCTIONS = (
     re.compile(
         r"Solve the following math problem step by step\. The last line of your response should be of the form "
         r"Answer: \$answer \(without quotes\) where \$answer is the answer to the problem\.\s*(.*?\S)\s*"
@@ -85,7 +95,7 @@ _FRAMES = (
 )  # fmt: skip
 
 
-class Chat(NamedTuple):
+class ChatPrompt(NamedTuple):
     """The messages of a row's prompt. `question` is the user's last message; None if it is empty."""
 
     system: str | None
@@ -93,20 +103,20 @@ class Chat(NamedTuple):
     question: str | None
 
 
-def read_chat(value: object, system: object = None, *, solved: bool = False) -> Chat:
+def parse_chat_prompt(value: object, system: object = None, *, solved: bool = False) -> ChatPrompt:
     """The system message, the earlier turns and the question in a cell, which has a text or a list of messages.
 
-    - `system`: the row's cell in a column of system messages (`SYSTEMS`)
-    - `solved`: whether a last message of the assistant is the solution (`has_solutions`). It is then left out, with a
-      warning.
+    - `system`: the row's cell in a column of system messages (`SYSTEM_COLUMNS`)
+    - `solved`: whether a last message of the assistant is the solution (`is_conversation_column`). It is then left out,
+      with a warning.
 
     Raises TypeError for what cannot be a prompt: images, tool calls, two different system messages, no question.
     """
-    system_message = text_of(system)
-    messages = messages_in(value)
+    system_message = cell_to_text(system)
+    messages = parse_messages(value)
     if messages is None:
-        return Chat(system_message, (), _read_question(value))
-    turns = [_turn(message) for message in messages]
+        return ChatPrompt(system_message, (), _parse_question(value))
+    turns = [_message_to_turn(message) for message in messages]
     if turns[0].role == "system":
         inline_system = turns.pop(0).content
         if system_message is not None and system_message != inline_system.strip():
@@ -114,35 +124,37 @@ def read_chat(value: object, system: object = None, *, solved: bool = False) -> 
         system_message = inline_system
     if solved and turns and turns[-1].role == "assistant":
         turns.pop()
-        _report_solutions()
+        _warn_solutions_dropped()
     if turns and turns[-1].role == "assistant":
         raise TypeError("a last message of the assistant instead of the user's question")
     if not turns or turns[-1].role != "user":
         raise TypeError("messages that do not end with the user's question")
-    return Chat(system_message, tuple(turns[:-1]), _read_question(turns[-1].content))
+    return ChatPrompt(system_message, tuple(turns[:-1]), _parse_question(turns[-1].content))
 
 
-def _read_question(value: object) -> str | None:
+def _parse_question(value: object) -> str | None:
     """The text in a cell. A finished prompt keeps its white space, because the model continues it."""
     if isinstance(value, str) and is_templated_prompt(value):
         return value.encode(errors="replace").decode()
-    return text_of(value)
+    return cell_to_text(value)
 
 
-def has_solutions(column: str) -> bool:
+def is_conversation_column(column: str) -> bool:
     """Whether a column has whole conversations, as datasets for SFT do, and not only prompts."""
-    return bool(choose([column], [CONVERSATIONS]))
+    return bool(find_candidate_columns([column], [CONVERSATION_COLUMNS]))
 
 
-def without_frame(question: str | None) -> str | None:
+def strip_format_instruction(question: str | None) -> str | None:
     """Removes a known instruction about the answer's format from around a question."""
-    first_match = next((match for pattern in _FRAMES if question and (match := pattern.fullmatch(question))), None)
+    first_match = next(
+        (match for pattern in _FORMAT_INSTRUCTIONS if question and (match := pattern.fullmatch(question))), None
+    )
     return first_match[1] if first_match else question
 
 
-def system_column(columns: Sequence[str]) -> str | None:
+def find_system_column(columns: Sequence[str]) -> str | None:
     """The column of system messages, if there is one. Raises `ConfigError` if there are several."""
-    candidates = choose(columns, SYSTEMS)
+    candidates = find_candidate_columns(columns, SYSTEM_COLUMNS)
     if len(candidates) > 1:
         raise ConfigError(
             f"both {' and '.join(candidates[:2])} may hold the system message: rename or remove one column"
@@ -151,46 +163,46 @@ def system_column(columns: Sequence[str]) -> str | None:
 
 
 @cache
-def _report_solutions() -> None:
+def _warn_solutions_dropped() -> None:
     log.warning("the data has conversations that end with the assistant's solution: it is left out of the prompts")
 
 
-def reference_text(value: object, unpack_lists: bool = True) -> str | None:
+def extract_reference(value: object, unpack_lists: bool = True) -> str | None:
     """The reference answer in a cell. In a solution like GSM8K's, it is the text after the last ``####``.
 
     If the cell has fields, it is the one with a usual name for answers. With `unpack_lists`, the text ``['2', '3']``
     is read as a list, and becomes ``2, 3``.
     """
     if isinstance(value, Mapping):
-        names = choose(list(value), ANSWERS)
+        names = find_candidate_columns(list(value), ANSWER_COLUMNS)
         if len(names) != 1:
             raise TypeError(f"the fields {', '.join(value)} instead of one answer")
-        return reference_text(value[names[0]], unpack_lists)
-    if isinstance(value, str) and WORKED_OUT in value:
-        value = value.rpartition(WORKED_OUT)[2]
+        return extract_reference(value[names[0]], unpack_lists)
+    if isinstance(value, str) and GSM8K_ANSWER_MARK in value:
+        value = value.rpartition(GSM8K_ANSWER_MARK)[2]
     if unpack_lists and isinstance(value, str) and re.match(r"\s*\[[\"']", value):
-        value = _parsed(value)
-    return answer_text(_number(value))
+        value = _parse_literal(value)
+    return format_answer_cell(_parse_float_repr(value))
 
 
-def is_unpacked(value: object) -> bool:
-    """Whether `reference_text` reads a text in this cell as a list."""
+def is_parsed_as_list(value: object) -> bool:
+    """Whether `extract_reference` reads a text in this cell as a list."""
     try:
-        return "[" in str(value) and reference_text(value) != reference_text(value, unpack_lists=False)
+        return "[" in str(value) and extract_reference(value) != extract_reference(value, unpack_lists=False)
     except TypeError:  # the row is reported as unusable
         return False
 
 
-def describe_unpacked(answers: Mapping[str, object]) -> str:
+def describe_list_answers(answers: Mapping[str, object]) -> str:
     """Reports the answers that were read as lists. `answers` has their cells by place."""
     row_label, cell = next(iter(answers.items()))
     return (
         f"the answer is read as a list in {plural(len(answers), 'row')}: in {row_label}, {str(cell)[:80]!r} becomes "
-        f"{(reference_text(cell) or '')[:80]!r}"
+        f"{(extract_reference(cell) or '')[:80]!r}"
     )
 
 
-def _number(value: object) -> object:
+def _parse_float_repr(value: object) -> object:
     """Converts a printed float such as "27.0" to a number, so that all file formats give the answer 27."""
     if isinstance(value, str):
         with suppress(ValueError):
@@ -200,23 +212,24 @@ def _number(value: object) -> object:
     return value
 
 
-def names_a_number(text: str) -> bool:
+def is_numeric_answer(text: str) -> bool:
     """Whether a reference can answer a question for a number. (5) cannot, because accountants write -5 like this."""
     if len(text) > MAX_ANSWER_CHARACTERS:
         return False
     return not _IN_BRACKETS.fullmatch(text) and any(
-        isinstance(getattr(parsed, "value", parsed), Quantity | Clock) for parsed in read_reference(text, True)
+        isinstance(getattr(parsed, "value", parsed), NumberAnswer | TimeOrRatio)
+        for parsed in parse_reference(text, True)
     )
 
 
-def mostly_decimal_commas(references: Sequence[str]) -> bool:
+def uses_decimal_commas(references: Sequence[str]) -> bool:
     """Whether the references are numbers, some of them with a decimal comma, which would be read as a list of two."""
-    non_numeric = [text for text in references if not names_a_number(text)]
-    unexplained = sum(DECIMAL_COMMA not in damage(text) for text in non_numeric)
-    return unexplained < len(non_numeric) and unexplained <= (1 - MOSTLY) * len(references)
+    non_numeric = [text for text in references if not is_numeric_answer(text)]
+    unexplained = sum(DECIMAL_COMMA not in describe_corrupted_number(text) for text in non_numeric)
+    return unexplained < len(non_numeric) and unexplained <= (1 - MIN_MATCHING_SHARE) * len(references)
 
 
-def damage(text: str) -> str:
+def describe_corrupted_number(text: str) -> str:
     """Describes how a spreadsheet or a program may have corrupted a number. Empty if there is no sign of that."""
     if is_date(text):
         return "a date: a spreadsheet makes one of 1-5 or 1/5"
@@ -228,13 +241,13 @@ def damage(text: str) -> str:
     return "a truth value" if text.lower() in ("true", "false") else ""
 
 
-def report_total(path: Path, question: str) -> None:
+def warn_if_total_row(path: Path, question: str) -> None:
     """Warns if the question of a table's last row is the label of a spreadsheet's sum."""
-    if question.strip(" :").casefold() in _TOTALS:
+    if question.strip(" :").casefold() in _TOTAL_ROW_LABELS:
         hint(f"the last row of {path} has the question {question!r}, and counts as a problem: remove it if it is a sum")
 
 
-def choose(columns: Sequence[str], groups: Sequence[Sequence[str]]) -> list[str]:
+def find_candidate_columns(columns: Sequence[str], groups: Sequence[Sequence[str]]) -> list[str]:
     """Returns the columns that match the first group of names with any match. Several results are ambiguous."""
     for group in groups:
         keys = {name_key(name) for name in group}
@@ -243,7 +256,7 @@ def choose(columns: Sequence[str], groups: Sequence[Sequence[str]]) -> list[str]
     return []
 
 
-def resolve(name: str, columns: Sequence[str]) -> str | None:
+def resolve_column_name(name: str, columns: Sequence[str]) -> str | None:
     """The column with this name, or else the only one that differs just in case or spaces."""
     if name in columns:
         return name
@@ -251,54 +264,59 @@ def resolve(name: str, columns: Sequence[str]) -> str | None:
     return candidates[0] if len(candidates) == 1 else None
 
 
-def with_nested(columns: Iterable[str], rows: Iterable[Mapping[str, Any]]) -> list[str]:
+def expand_nested_columns(columns: Iterable[str], rows: Iterable[Mapping[str, Any]]) -> list[str]:
     """The columns, each followed by the dotted names of fields in its cells, like ``reward_model.ground_truth``."""
     rows = list(rows)
     names: list[str] = []
     for column in columns:
         fields = dict.fromkeys(
-            key for row in rows if isinstance(cell := structure(row.get(column)), dict) for key in cell
+            key for row in rows if isinstance(cell := parse_nested_cell(row.get(column)), dict) for key in cell
         )
-        names += [column, *with_nested([f"{column}.{key}" for key in fields], [_flat(column, row) for row in rows])]
+        names += [
+            column,
+            *expand_nested_columns([f"{column}.{key}" for key in fields], [_flatten_cell(column, row) for row in rows]),
+        ]
     return names
 
 
-def field(row: Mapping[str, Any], name: str) -> Any:
+def get_cell(row: Mapping[str, Any], name: str) -> Any:
     """The value of a column, or of a field in it by its dotted name; None if the row has none."""
     if name in row or "." not in name:
         return row.get(name)
     column, _, rest = name.partition(".")
-    nested = structure(row.get(column))
-    return field(nested, rest) if isinstance(nested, dict) else None
+    nested = parse_nested_cell(row.get(column))
+    return get_cell(nested, rest) if isinstance(nested, dict) else None
 
 
-def first_rows(columns: Sequence[str], rows: Sequence[Mapping[str, Any]]) -> str:
+def format_row_preview(columns: Sequence[str], rows: Sequence[Mapping[str, Any]]) -> str:
     """The content of the first rows by column, for messages: ``question ('1+1?', '2+2?'), answer ('2', '4')``."""
 
     def format_cell(value: object) -> str:
         if value is None:
             return "empty"
         text = " ".join(str(value).split())
-        return repr(text if len(text) <= LONGEST else f"{text[:LONGEST]}...")
+        return repr(text if len(text) <= PREVIEW_CHARS else f"{text[:PREVIEW_CHARS]}...")
 
-    return ", ".join(f"{name} ({', '.join(format_cell(field(row, name)) for row in rows[:SHOWN])})" for name in columns)
+    return ", ".join(
+        f"{name} ({', '.join(format_cell(get_cell(row, name)) for row in rows[:PREVIEW_ROWS])})" for name in columns
+    )
 
 
-def unclear(role: str, candidates: Sequence[str], preview: str, source: str) -> ConfigError:
+def make_unclear_column_error(role: str, candidates: Sequence[str], preview: str, source: str) -> ConfigError:
     """The error if it is unclear which column has the `role`: the question or the answer."""
     reason = f"both {' and '.join(candidates[:2])} may hold" if candidates else "no column has a usual name for"
     return ConfigError(f"{source}: {reason} the {role}; add --{role}-column NAME. Its first rows: {preview}")
 
 
-def messages_in(value: object) -> list[Mapping[str, Any]] | None:
-    value = structure(value)
+def parse_messages(value: object) -> list[Mapping[str, Any]] | None:
+    value = parse_nested_cell(value)
     if not isinstance(value, list | tuple) or not value:
         return None
     is_chat = all(isinstance(message, Mapping) and ("role" in message or "from" in message) for message in value)
     return list(value) if is_chat else None
 
 
-def _turn(message: Mapping[str, Any]) -> Turn:
+def _message_to_turn(message: Mapping[str, Any]) -> Turn:
     """A message in the form of OpenAI (role, content) or of ShareGPT (from, value)."""
     role = str(message.get("role") or message.get("from")).lower()
     if role not in _ROLES:
@@ -307,21 +325,21 @@ def _turn(message: Mapping[str, Any]) -> Turn:
         raise TypeError("a message with tool calls instead of a text")
     content = message.get("value") if message.get("content") is None else message["content"]
     parts = content if isinstance(content, list | tuple) else [content]
-    return Turn(_ROLES[role], "".join(map(_part, parts)))
+    return Turn(_ROLES[role], "".join(map(_content_part_to_text, parts)))
 
 
-def _part(part: object) -> str:
+def _content_part_to_text(part: object) -> str:
     """A message's text, or one of its parts, such as ``{"type": "text", "text": "1+1?"}``. White space stays."""
     if isinstance(part, Mapping):
         if part.get("type") not in (None, "text", "input_text", "output_text") or "text" not in part:
             raise TypeError(f"a message with a part of the type {part.get('type')!r} instead of a text")
         part = part["text"]
-    return part.encode(errors="replace").decode() if isinstance(part, str) else text_of(part) or ""
+    return part.encode(errors="replace").decode() if isinstance(part, str) else cell_to_text(part) or ""
 
 
-def structure(value: object) -> object:
+def parse_nested_cell(value: object) -> object:
     """Parses a cell that has a dictionary, or a list of them, as JSON or Python text. Other values stay."""
-    return _parsed(value) if isinstance(value, str) and re.match(r"""\s*(?:\[\s*)?\{\s*['"]""", value) else value
+    return _parse_literal(value) if isinstance(value, str) and re.match(r"""\s*(?:\[\s*)?\{\s*['"]""", value) else value
 
 
 def parse_collection(value: object) -> object:
@@ -330,11 +348,11 @@ def parse_collection(value: object) -> object:
         return value
     text = f"[{', '.join(re.findall(_MEMBER, value))}]" if _NUMPY_ARRAY.fullmatch(value) else value
     with warnings.catch_warnings(action="ignore"):  # about backslashes of LaTeX
-        parsed = _parsed(text)
+        parsed = _parse_literal(text)
     return parsed if isinstance(parsed, list | dict) else value
 
 
-def _parsed(text: str) -> object:
+def _parse_literal(text: str) -> object:
     """The value of a text in JSON or as Python prints it; the text itself if it is neither."""
     for parse in (json.loads, ast.literal_eval):
         with suppress(ValueError, TypeError, SyntaxError, RecursionError, MemoryError):
@@ -342,6 +360,6 @@ def _parsed(text: str) -> object:
     return text
 
 
-def _flat(column: str, row: Mapping[str, Any]) -> dict[str, Any]:
-    cell = structure(row.get(column))
+def _flatten_cell(column: str, row: Mapping[str, Any]) -> dict[str, Any]:
+    cell = parse_nested_cell(row.get(column))
     return {f"{column}.{key}": value for key, value in cell.items()} if isinstance(cell, dict) else {}

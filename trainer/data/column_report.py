@@ -11,16 +11,28 @@ from pathlib import Path
 from typing import NamedTuple
 
 from minrl.core.terminal import escape_all
-from minrl.trainer.data.cell_text import is_empty
-from minrl.trainer.data.column_detection import MOSTLY, field, messages_in, parse_collection, reference_text
+from minrl.trainer.data.cell_text import is_empty_cell
+from minrl.trainer.data.column_detection import (
+    MIN_MATCHING_SHARE,
+    extract_reference,
+    get_cell,
+    parse_collection,
+    parse_messages,
+)
 from minrl.trainer.data.columns import RowContent, RowReader, describe_missing_header
-from minrl.trainer.data.multiple_choice import ANSWER_FORMATS, LETTERS, Choices, find_answer_formats, read_choices
+from minrl.trainer.data.multiple_choice import (
+    ANSWER_FORMATS,
+    LETTERS,
+    AnswerChoices,
+    find_answer_formats,
+    parse_choices,
+)
 from minrl.trainer.data.prepared import read_manifest
-from minrl.trainer.data.templates import format_variable, is_template
+from minrl.trainer.data.templates import format_template_variable, is_template
 from minrl.trainer.models.templated_prompts import is_templated_prompt
 
-MIN_WORDS = 5  # of a passage
-SOLUTION_END = 40  # last characters of a worked solution, which state the reference
+MIN_PASSAGE_WORDS = 5  # of a passage
+SOLUTION_END_CHARS = 40  # last characters of a worked solution, which state the reference
 _CHOICE_NAMES = re.compile(r"choice|option|ending|candidate|distractor|incorrect|wrong", re.IGNORECASE)
 _PASSAGE_NAMES = re.compile(
     r"(?:^|[\W_])(?:passage|context|ctx|body|story|article|paragraph|premise|hypothesis|table|input|instruction|"
@@ -51,7 +63,7 @@ class ColumnReport(NamedTuple):
         return escape_all(f"columns of {self.source}: {self.summary}")
 
 
-def read_report(folder: Path) -> ColumnReport | None:
+def read_column_report(folder: Path) -> ColumnReport | None:
     """The report of `minrl data prepare` on the source of a prepared set. Earlier releases wrote none."""
     manifest = read_manifest(folder) or {}
     if "column_summary" not in manifest:
@@ -62,13 +74,13 @@ def read_report(folder: Path) -> ColumnReport | None:
 
 def summarize_columns(columns: Sequence[str], roles: Mapping[str, Sequence[str]], unused_label: str = "unused") -> str:
     """Lists the columns by role: ``question: Body, Question; answer: Answer; unused: ID``."""
-    unused = _find_unused(columns, roles)
+    unused = _find_unused_columns(columns, roles)
     outermost = [name for name in unused if not any(name.startswith(f"{other}.") for other in unused)]
     parts = {**roles, unused_label: outermost or ["none"]}
     return "; ".join(f"{role}: {', '.join(names)}" for role, names in parts.items() if names)
 
 
-def report_columns(
+def build_column_report(
     reader: RowReader, other_roles: Mapping[str, Sequence[str]], unused_label: str = "unused"
 ) -> ColumnReport:
     """Builds the report on a dataset's columns. `other_roles` are further columns that the caller uses."""
@@ -84,13 +96,13 @@ def report_columns(
     if reader.shuffles:
         summary += ". The choices are shuffled, because the correct one always has the same position"
     for column in reader.question.columns:
-        if empty := sum(is_empty(field(row, column)) for _, row in reader.sample):
+        if empty := sum(is_empty_cell(get_cell(row, column)) for _, row in reader.sample):
             summary += f". {column} is empty in {empty:,} of the first {len(reader.sample):,} rows"
     # A template for the answer can read the choices without showing them.
     visible_roles = roles | {"answer": ()} if len(reader.answer.columns) > 1 else roles
-    tools = _find_tool_columns(reader, _find_unused(reader.columns, visible_roles))
-    warnings = _warn_about_unused(reader, _find_unused(reader.columns, visible_roles | {"tools": tools}))
-    warnings += _warn_about_cut_lists(reader)
+    tools = _find_tool_columns(reader, _find_unused_columns(reader.columns, visible_roles))
+    warnings = _check_unused_columns(reader, _find_unused_columns(reader.columns, visible_roles | {"tools": tools}))
+    warnings += _check_truncated_lists(reader)
     if tools:
         warnings.append(
             f"{reader.source}: the tool settings in {', '.join(map(repr, tools))} are unused, so the model gets no "
@@ -107,24 +119,26 @@ def _find_tool_columns(reader: RowReader, unused: Sequence[str]) -> list[str]:
     return [
         name
         for name in filter(_TOOL_COLUMNS.fullmatch, unused)
-        if any(_names_tools(parse_collection(field(row, name))) for _, row in reader.sample)
+        if any(_has_tool_settings(parse_collection(get_cell(row, name))) for _, row in reader.sample)
     ]
 
 
-def _names_tools(cell: object) -> bool:
-    return not is_empty(cell) and cell not in ([], {}, "single_turn_agent")
+def _has_tool_settings(cell: object) -> bool:
+    return not is_empty_cell(cell) and cell not in ([], {}, "single_turn_agent")
 
 
-def _warn_about_cut_lists(reader: RowReader) -> list[str]:
+def _check_truncated_lists(reader: RowReader) -> list[str]:
     """Finds a template that shows a fixed number of choices, although some rows have more."""
     if not is_template(reader.settings.question):
         return []
     warnings = []
     for column in filter(reader.has_collections, reader.question.columns):
         is_complete = {
-            row_label: _shows_list(field(row, column), _squeeze(str(reader.read(row_label, row).question)))
+            row_label: _is_list_in_prompt(
+                get_cell(row, column), _normalize_text(str(reader.read(row_label, row).question))
+            )
             for row_label, row in reader.sample
-            if isinstance(cell := parse_collection(field(row, column)), list) and not messages_in(cell)
+            if isinstance(cell := parse_collection(get_cell(row, column)), list) and not parse_messages(cell)
         }
         truncated = [row_label for row_label, complete in is_complete.items() if not complete]
         if 0 < len(truncated) < len(is_complete):
@@ -135,13 +149,15 @@ def _warn_about_cut_lists(reader: RowReader) -> list[str]:
     return warnings
 
 
-def _shows_list(cell: object, prompt: str) -> bool:
+def _is_list_in_prompt(cell: object, prompt: str) -> bool:
     """Whether the prompt has each member, or the whole list in a notation that escapes some characters."""
     members = parse_collection(cell)
-    return any(_is_shown([form], [prompt]) for form in (members, str(cell), json.dumps(members, default=str)))
+    return any(
+        _are_cells_in_prompts([form], [prompt]) for form in (members, str(cell), json.dumps(members, default=str))
+    )
 
 
-def _find_unused(columns: Sequence[str], roles: Mapping[str, Sequence[str]]) -> list[str]:
+def _find_unused_columns(columns: Sequence[str], roles: Mapping[str, Sequence[str]]) -> list[str]:
     used = [f"{name}." for names in roles.values() for name in names]
     return [
         column
@@ -150,33 +166,35 @@ def _find_unused(columns: Sequence[str], roles: Mapping[str, Sequence[str]]) -> 
     ]
 
 
-def _warn_about_unused(reader: RowReader, unused: Sequence[str]) -> list[str]:
+def _check_unused_columns(reader: RowReader, unused: Sequence[str]) -> list[str]:
     if not unused:
         return []
     settings = reader.settings
     contents = [reader.read(*row) for row in reader.sample]
-    if all(any(map(is_templated_prompt, _flatten(parse_collection(content.question)))) for content in contents):
+    if all(
+        any(map(is_templated_prompt, _flatten_to_texts(parse_collection(content.question)))) for content in contents
+    ):
         return []  # its author has already chosen what the model sees
-    cells = {name: [parse_collection(field(row, name)) for _, row in reader.sample] for name in unused}
-    prompts = [_squeeze("".join(_flatten(parse_collection(content.question)))) for content in contents]
-    hidden = {name: values for name, values in cells.items() if not _is_shown(values, prompts)}
+    cells = {name: [parse_collection(get_cell(row, name)) for _, row in reader.sample] for name in unused}
+    prompts = [_normalize_text("".join(_flatten_to_texts(parse_collection(content.question)))) for content in contents]
+    hidden = {name: values for name, values in cells.items() if not _are_cells_in_prompts(values, prompts)}
     candidates = {name: values for name, values in hidden.items() if _may_have_choices(name, values, reader)}
     choices = _find_choice_columns(candidates, contents)
     if not choices and settings.choices is None:
         choices = _find_unlabelled_choices(cells, contents, prompts)
     passages = [
         name
-        for name in _find_unused(list(hidden), {"choices": choices})
+        for name in _find_unused_columns(list(hidden), {"choices": choices})
         if not any(other.startswith(f"{name}.") for other in unused) and _is_passage(name, hidden[name], contents)
     ]
     remedies = []
     if passages:
         remedies.append(settings.format("question", _suggest_template(reader, passages)))
     if len(choices) > 1:
-        is_complete = _fit_references(list(zip(*(cells[name] for name in choices), strict=True)), contents)
+        is_complete = _look_like_choices(list(zip(*(cells[name] for name in choices), strict=True)), contents)
         has_only_wrong = not is_complete and re.search("(?i)distract|incorrect|wrong", choices[0])
         listed = [*choices, *(reader.answer.columns if has_only_wrong else ())]
-        remedies.append(settings.format("choices", "{{[" + ", ".join(map(format_variable, listed)) + "]}}"))
+        remedies.append(settings.format("choices", "{{[" + ", ".join(map(format_template_variable, listed)) + "]}}"))
     elif choices:
         remedies.append(settings.format("choices", choices[0]))
     if not remedies:
@@ -191,31 +209,39 @@ def _warn_about_unused(reader: RowReader, unused: Sequence[str]) -> list[str]:
 def _suggest_template(reader: RowReader, passages: Sequence[str]) -> str:
     question = str(reader.settings.question)
     if not is_template(question):
-        last_message = "[-1].content" if messages_in(field(reader.sample[0][1], question)) else ""
-        question = "{{" + format_variable(question) + last_message + "}}"
-    return "\n".join([*("{{" + format_variable(name) + "}}" for name in passages), question]).replace("\n", r"\n")
+        last_message = "[-1].content" if parse_messages(get_cell(reader.sample[0][1], question)) else ""
+        question = "{{" + format_template_variable(question) + last_message + "}}"
+    return "\n".join([*("{{" + format_template_variable(name) + "}}" for name in passages), question]).replace(
+        "\n", r"\n"
+    )
 
 
-def _flatten(cell: object) -> list[str]:
+def _flatten_to_texts(cell: object) -> list[str]:
     """The texts and numbers in a cell."""
     if isinstance(cell, Mapping | list | tuple):
-        return [text for member in (cell.values() if isinstance(cell, Mapping) else cell) for text in _flatten(member)]
-    return [] if is_empty(cell) else [str(cell[:100] if isinstance(cell, bytes) else cell)]
+        return [
+            text
+            for member in (cell.values() if isinstance(cell, Mapping) else cell)
+            for text in _flatten_to_texts(member)
+        ]
+    return [] if is_empty_cell(cell) else [str(cell[:100] if isinstance(cell, bytes) else cell)]
 
 
-def _squeeze(text: str) -> str:
+def _normalize_text(text: str) -> str:
     return re.sub(r"\W", "", text).casefold()
 
 
-def _holds_for(share: float, results: Iterable[object]) -> bool:
+def _is_true_for_share(share: float, results: Iterable[object]) -> bool:
     outcomes = list(map(bool, results))
     return sum(outcomes) >= share * len(outcomes)
 
 
-def _is_shown(cells: Sequence[object], prompts: Sequence[str]) -> bool:
+def _are_cells_in_prompts(cells: Sequence[object], prompts: Sequence[str]) -> bool:
     """Whether the prompts already have the content of a column, or the column is empty."""
-    rows = [(texts, prompt) for cell, prompt in zip(cells, prompts, strict=True) if (texts := _flatten(cell))]
-    return _holds_for(MOSTLY, (all(_squeeze(text) in prompt for text in texts) for texts, prompt in rows))
+    rows = [(texts, prompt) for cell, prompt in zip(cells, prompts, strict=True) if (texts := _flatten_to_texts(cell))]
+    return _is_true_for_share(
+        MIN_MATCHING_SHARE, (all(_normalize_text(text) in prompt for text in texts) for texts, prompt in rows)
+    )
 
 
 def _may_have_choices(name: str, cells: Sequence[object], reader: RowReader) -> bool:
@@ -227,7 +253,7 @@ def _may_have_choices(name: str, cells: Sequence[object], reader: RowReader) -> 
         return False
     if _CHOICE_NAMES.search(name) or not any(isinstance(cell, list) for cell in cells):
         return True
-    has_texts = any(len(_squeeze(text)) > 1 for text in _flatten(reader.settings.choices))
+    has_texts = any(len(_normalize_text(text)) > 1 for text in _flatten_to_texts(reader.settings.choices))
     return not has_texts and not _KEYWORD_NAMES.search(name)
 
 
@@ -242,16 +268,16 @@ def _find_unlabelled_choices(
     unlabelled = []
     for cell, content, prompt in zip(values, contents, prompts, strict=True):
         with suppress(TypeError):
-            if not _shows_labels(choices := read_choices(cell), prompt):
+            if not _are_labels_in_prompt(choices := parse_choices(cell), prompt):
                 unlabelled.append((content.answer, choices))
     formats = find_answer_formats(unlabelled) if len(unlabelled) > len(contents) / 2 else []
     return names if formats and "text" not in formats else []
 
 
-def _shows_labels(choices: Choices, prompt: str) -> bool:
+def _are_labels_in_prompt(choices: AnswerChoices, prompt: str) -> bool:
     numbers = list(map(str, range(len(LETTERS) + 1)))
     return any(
-        all(_squeeze(label + text) in prompt for label, text in zip(labels, choices.texts, strict=False))
+        all(_normalize_text(label + text) in prompt for label, text in zip(labels, choices.texts, strict=False))
         for labels in (choices.labels or LETTERS, numbers, numbers[1:])
     )
 
@@ -261,7 +287,7 @@ def _find_choice_columns(cells: Mapping[str, Sequence[object]], contents: Sequen
     series: dict[str, list[str]] = {}
     for name, values in cells.items():
         has_lists = any(isinstance(value, list) for value in values)
-        if (has_lists and _CHOICE_NAMES.search(name)) or _fit_references(values, contents):
+        if (has_lists and _CHOICE_NAMES.search(name)) or _look_like_choices(values, contents):
             return [name]
         series.setdefault(name[:-1], []).append(name)
     for stem, names in series.items():
@@ -269,18 +295,18 @@ def _find_choice_columns(cells: Mapping[str, Sequence[object]], contents: Sequen
         endings = "".join(name[-1:] for name in names).lower()
         if len(names) > 1 and any(order.startswith(endings) for order in ("abcdefghij", "0123456789", "123456789")):
             rows = list(zip(*(cells[name] for name in names), strict=True))
-            if _CHOICE_NAMES.search(stem) or (not _PASSAGE_NAMES.search(stem) and _fit_references(rows, contents)):
+            if _CHOICE_NAMES.search(stem) or (not _PASSAGE_NAMES.search(stem) and _look_like_choices(rows, contents)):
                 return names
     return []
 
 
-def _fit_references(cells: Sequence[object], contents: Sequence[RowContent]) -> bool:
+def _look_like_choices(cells: Sequence[object], contents: Sequence[RowContent]) -> bool:
     """Whether the cells are choices: they have labels, or each reference names one of them."""
     rows = []
     for cell, content in zip(cells, contents, strict=True):
         with suppress(TypeError):
-            rows.append((content.answer, read_choices(cell)))
-    if not rows or len(rows) < MOSTLY * sum(not is_empty(cell) for cell in cells):
+            rows.append((content.answer, parse_choices(cell)))
+    if not rows or len(rows) < MIN_MATCHING_SHARE * sum(not is_empty_cell(cell) for cell in cells):
         return False
     return all(choices.labels for _, choices in rows) or bool(find_answer_formats(rows))
 
@@ -289,9 +315,9 @@ def _is_passage(name: str, cells: Sequence[object], contents: Sequence[RowConten
     """Whether a column has varied prose or lists, and no worked solutions."""
     if _PASSAGE_NAMES.search(name.removesuffix(".bytes")):
         return True
-    if _OTHER_NAMES.search(name) or any(map(messages_in, cells)):
+    if _OTHER_NAMES.search(name) or any(map(parse_messages, cells)):
         return False
-    texts = [" ".join(_flatten(cell)) for cell in cells]
+    texts = [" ".join(_flatten_to_texts(cell)) for cell in cells]
     rows = [(text, content) for text, content in zip(texts, contents, strict=True) if text]
     if len({text for text, _ in rows}) < max(2, len(rows) / 50):
         return False
@@ -299,10 +325,10 @@ def _is_passage(name: str, cells: Sequence[object], contents: Sequence[RowConten
     is_ambiguous = len({(str(content.question), str(content.answer)) for content in contents}) > 1.1 * len(questions)
     if any(isinstance(cell, list) and len(cell) > 1 for cell in cells):
         return is_ambiguous or not _has_keywords(name, cells)
-    if _holds_for(0.7, (_ends_with_reference(text, content.answer) for text, content in rows)):
+    if _is_true_for_share(0.7, (_ends_with_reference(text, content.answer) for text, content in rows)):
         return False
-    min_words = 2 if is_ambiguous else MIN_WORDS
-    return _holds_for(0.5, (len(_WORD.findall(text)) >= min_words for text, _ in rows))
+    min_words = 2 if is_ambiguous else MIN_PASSAGE_WORDS
+    return _is_true_for_share(0.5, (len(_WORD.findall(text)) >= min_words for text, _ in rows))
 
 
 def _has_keywords(name: str, cells: Sequence[object]) -> bool:
@@ -311,23 +337,23 @@ def _has_keywords(name: str, cells: Sequence[object]) -> bool:
         return True
     lists = [cell for cell in cells if isinstance(cell, list)]
     lengths = Counter(map(len, lists))
-    return max(lengths.values()) < len(lists) / 2 and _holds_for(
-        MOSTLY, (_is_term(member) for members in lists for member in members)
+    return max(lengths.values()) < len(lists) / 2 and _is_true_for_share(
+        MIN_MATCHING_SHARE, (_is_keyword(member) for members in lists for member in members)
     )
 
 
-def _is_term(member: object) -> bool:
+def _is_keyword(member: object) -> bool:
     if not isinstance(member, str) or member.endswith("."):
         return False
-    return member[:2].isalpha() and len(_WORD.findall(member)) < MIN_WORDS
+    return member[:2].isalpha() and len(_WORD.findall(member)) < MIN_PASSAGE_WORDS
 
 
 def _ends_with_reference(text: str, answer: object) -> bool:
     try:
-        reference = reference_text(answer)
+        reference = extract_reference(answer)
     except TypeError:
         return False
     if reference is None:
         return False
-    end = text[-min(SOLUTION_END, len(text) // 4) - len(reference) :]
+    end = text[-min(SOLUTION_END_CHARS, len(text) // 4) - len(reference) :]
     return "\\boxed" in text or bool(re.search(rf"(?<!\w){re.escape(reference)}(?!\w)", end))

@@ -11,31 +11,31 @@ from typing import Any, NamedTuple
 from minrl.core.errors import ConfigError, MissingError, nearest
 from minrl.core.files import local_path
 from minrl.trainer.data import column_detection
-from minrl.trainer.data.cell_text import is_empty
-from minrl.trainer.data.headers import lacks_header, starts_with_name
+from minrl.trainer.data.cell_text import is_empty_cell
+from minrl.trainer.data.headers import lacks_header, starts_with_column_name
 from minrl.trainer.data.multiple_choice import (
     ANSWER_FORMATS,
     LETTERS,
-    Choices,
+    AnswerChoices,
     append_choices,
+    are_choices_in_question,
     find_answer_formats,
-    find_choice,
-    read_choices,
-    shows_choices,
-    shuffle_order,
+    find_choice_index,
+    make_choice_permutation,
+    parse_choices,
 )
-from minrl.trainer.data.templates import RowTemplate, is_template, uses_positions
+from minrl.trainer.data.templates import RowTemplate, is_template, uses_column_positions
 from minrl.trainer.models.templated_prompts import is_templated_prompt
 
-KEYS = ("question", "answer", "choices", "answer_format")
-TRAIN = "train"  # the training set's name in `task.params.columns`
-OPTIONS = "--"  # the prefix of the settings in `minrl data prepare`
+COLUMN_SETTING_KEYS = ("question", "answer", "choices", "answer_format")
+TRAIN_SET_NAME = "train"  # the training set's name in `task.params.columns`
+CLI_PREFIX = "--"  # the prefix of the settings in `minrl data prepare`
 SAMPLE_ROWS = 1000  # first rows, by which the columns are checked
 MIN_ROWS = 10  # from which a pattern in all rows is no accident
-CHOICE_ANSWERS = (
-    column_detection.ANSWERS[0],
-    (*column_detection.ANSWER_KEYS, "correct"),
-    *column_detection.ANSWERS[1:],
+CHOICE_ANSWER_COLUMNS = (
+    column_detection.ANSWER_COLUMNS[0],
+    (*column_detection.ANSWER_KEY_COLUMNS, "correct"),
+    *column_detection.ANSWER_COLUMNS[1:],
 )
 
 Row = Mapping[str, Any]
@@ -65,19 +65,19 @@ class ColumnSettings:
     @property
     def explicit_values(self) -> dict[str, Any]:
         """The settings that have a value."""
-        return {key: value for key, value in asdict(self).items() if key in KEYS and value is not None}
+        return {key: value for key, value in asdict(self).items() if key in COLUMN_SETTING_KEYS and value is not None}
 
     @property
     def has_header(self) -> bool:
         """False if a template names columns by position. Every row of a CSV file is then a problem."""
-        return not any(uses_positions(str(value)) for value in self.explicit_values.values())
+        return not any(uses_column_positions(str(value)) for value in self.explicit_values.values())
 
     def name(self, key: str) -> str:
-        return self.prefix + (key.replace("_", "-") if self.prefix == OPTIONS else key)
+        return self.prefix + (key.replace("_", "-") if self.prefix == CLI_PREFIX else key)
 
     def format(self, key: str, value: object) -> str:
         """A setting as the user can paste it into a shell."""
-        if self.prefix == OPTIONS:
+        if self.prefix == CLI_PREFIX:
             return f"{self.name(key)} {shlex.quote(str(value))}"
         return shlex.quote(f"{self.name(key)}={value}")
 
@@ -99,10 +99,10 @@ class ColumnSettings:
         return replace(self, question=text.removesuffix("\n"))
 
 
-USUAL_COLUMNS = ColumnSettings()
+DEFAULT_COLUMNS = ColumnSettings()
 
 
-def parse_options(
+def parse_column_options(
     question: str | None, answer: str | None, choices: str | None, answer_format: str | None
 ) -> ColumnSettings:
     """The settings in the options of `minrl data prepare`. As in Hydra, members of a list need no quotes."""
@@ -112,20 +112,22 @@ def parse_options(
         if not isinstance(parsed_choices, list):
             parsed_choices = [member.strip(" '\"") for member in choices[1:-1].split(",")]
     position = int(answer) if answer is not None and answer.isdecimal() and len(answer) == 1 else answer
-    return ColumnSettings(question, position, parsed_choices, answer_format, OPTIONS)
+    return ColumnSettings(question, position, parsed_choices, answer_format, CLI_PREFIX)
 
 
-def assign_settings(shared: ColumnSettings, by_set: object, held_out: Iterable[str]) -> dict[str, ColumnSettings]:
+def assign_column_settings(
+    shared: ColumnSettings, by_set: object, held_out: Iterable[str]
+) -> dict[str, ColumnSettings]:
     """The settings of the training set and of each held-out set. `by_set` is `task.params.columns`."""
-    settings = dict.fromkeys([TRAIN, *held_out], shared)
+    settings = dict.fromkeys([TRAIN_SET_NAME, *held_out], shared)
     if not isinstance(by_set, Mapping | None):
         raise ConfigError(f"task.params.columns={by_set} must name a set: write task.params.columns.SET.question=...")
     for name, values in (by_set or {}).items():
         setting = f"task.params.columns.{name}"
         if name not in settings:
             raise ConfigError(f"{setting} names an unknown set: the sets are {', '.join(settings)}")
-        if not isinstance(values, Mapping) or not set(values) <= set(KEYS):
-            raise ConfigError(f"{setting}={values} can only have the keys {', '.join(KEYS)}")
+        if not isinstance(values, Mapping) or not set(values) <= set(COLUMN_SETTING_KEYS):
+            raise ConfigError(f"{setting}={values} can only have the keys {', '.join(COLUMN_SETTING_KEYS)}")
         settings[name] = ColumnSettings(**values, prefix=f"{setting}.")
     return settings
 
@@ -138,7 +140,7 @@ class RowContent(NamedTuple):
     fault: str = ""
 
 
-class RowPart(NamedTuple):
+class FieldReader(NamedTuple):
     """Reads the question, the answer or the choices. `read` takes a row and its label, and uses `columns`."""
 
     columns: Sequence[str]
@@ -185,27 +187,27 @@ class RowReader:
     def read(self, row_label: str, row: Row) -> RowContent:
         row_label = f"{self.source}, {row_label}"
         question, answer = self.question.read(row, row_label), self.answer.read(row, row_label)
-        if self.settings.choices is None or is_empty(question):
+        if self.settings.choices is None or is_empty_cell(question):
             return RowContent(question, answer)
-        if not isinstance(question, str | int | float) or column_detection.messages_in(question):
+        if not isinstance(question, str | int | float) or column_detection.parse_messages(question):
             raise ConfigError(
                 f"{row_label}: a question with choices must be a text: set {self.settings.name('question')}"
             )
         try:
-            choices = read_choices(self.choices.read(row, row_label))
+            choices = parse_choices(self.choices.read(row, row_label))
         except TypeError as error:
             return RowContent(question, None, f"{row_label} has {error}")
         question, order = str(question), list(range(len(choices.texts)))
-        if not shows_choices(question, choices):
+        if not are_choices_in_question(question, choices):
             if is_templated_prompt(question):
                 raise ConfigError(
                     f"{row_label} has a finished chat prompt: place its choices with the filter `lettered`"
                 )
-            order = shuffle_order(question, choices.texts) if self.shuffles else order
+            order = make_choice_permutation(question, choices.texts) if self.shuffles else order
             question = append_choices(question, [choices.texts[index] for index in order])
-        if self.answer_format is None or is_empty(answer):
+        if self.answer_format is None or is_empty_cell(answer):
             return RowContent(question, None)
-        position = find_choice(answer, choices, self.answer_format)
+        position = find_choice_index(answer, choices, self.answer_format)
         if position is None:
             expected = f"{ANSWER_FORMATS[self.answer_format]} ({len(order)} choices)"
             return RowContent(question, answer=None, fault=f"{row_label} has {answer!r} instead of {expected}")
@@ -215,14 +217,14 @@ class RowReader:
         """Whether all answers are lists. Otherwise a text that looks like one may be meant literally."""
         answers = (self.answer.read(row, f"{self.source}, {row_label}") for row_label, row in self.sample)
         return all(
-            is_empty(cell) or isinstance(column_detection.parse_collection(cell), list | dict) for cell in answers
+            is_empty_cell(cell) or isinstance(column_detection.parse_collection(cell), list | dict) for cell in answers
         )
 
     def _reject_header(self) -> None:
         """Raises `ConfigError` if the columns have names, although a template uses positions."""
         for column in self.question.columns:
             cells = [row.get(column) for _, row in self.sample]
-            if not column.isdecimal() or starts_with_name(cells):
+            if not column.isdecimal() or starts_with_column_name(cells):
                 name = cells[0] if column.isdecimal() else column
                 raise ConfigError(
                     f"{self.source} has column names such as {name!r}: use them in the templates. Positions such as "
@@ -233,27 +235,27 @@ class RowReader:
         """Finds the format of the references, and whether they all name the same position."""
         settings = self.settings
         fault = f"{self.source} has no answers in {self.settings.answer}"
-        references: list[tuple[object, Choices]] = []
+        references: list[tuple[object, AnswerChoices]] = []
         is_shown = False
         for row_label, row in rows:
             full_label = f"{self.source}, {row_label}"
             try:
-                choices = read_choices(self.choices.read(row, full_label))
+                choices = parse_choices(self.choices.read(row, full_label))
             except TypeError as error:
                 fault = f"{full_label} has {error}"
                 continue
             if not references:
-                is_shown = shows_choices(str(self.question.read(row, full_label)), choices)
-            if not is_empty(answer := self.answer.read(row, full_label)):
+                is_shown = are_choices_in_question(str(self.question.read(row, full_label)), choices)
+            if not is_empty_cell(answer := self.answer.read(row, full_label)):
                 references.append((answer, choices))
         if not references:
             raise ConfigError(f"{fault}: check {settings.name('choices')} and {settings.name('answer')}")
         is_position = not self.answer.columns and str(settings.answer).isdecimal()
         self.answer_format = self.answer_format or ("index0" if is_position else self._detect_answer_format(references))
-        positions = {find_choice(*reference, self.answer_format) for reference in references} - {None}
+        positions = {find_choice_index(*reference, self.answer_format) for reference in references} - {None}
         self.shuffles = not is_shown and len(positions) == 1 and (is_position or len(references) >= MIN_ROWS)
 
-    def _detect_answer_format(self, references: Sequence[tuple[object, Choices]]) -> str:
+    def _detect_answer_format(self, references: Sequence[tuple[object, AnswerChoices]]) -> str:
         formats = find_answer_formats(references)
         if len(formats) == 1:
             return formats[0]
@@ -267,24 +269,24 @@ class RowReader:
             f"of one choice: set {self.settings.name('answer')} to another column or a template"
         )
 
-    def _compile_field(self, key: str, value: Any) -> RowPart:
+    def _compile_field(self, key: str, value: Any) -> FieldReader:
         if value is None:
-            return RowPart((), lambda row, row_label: None)
+            return FieldReader((), lambda row, row_label: None)
         if isinstance(value, list):
             if not any(str(member) in self.columns or is_template(member) for member in value):
-                return RowPart((), lambda row, row_label: value)
+                return FieldReader((), lambda row, row_label: value)
             parts = [self._compile_field(key, member) for member in value]
             used = [column for part in parts for column in part.columns]
-            return RowPart(used, lambda row, row_label: [part.read(row, row_label) for part in parts])
+            return FieldReader(used, lambda row, row_label: [part.read(row, row_label) for part in parts])
         text = str(value)
         if key == "choices" and text.endswith(".text") and text.removesuffix("text") + "label" in self.columns:
             text = text.removesuffix(".text")  # the references name these labels
         if text in self.columns:
-            return RowPart([text], lambda row, row_label: column_detection.field(row, text))
+            return FieldReader([text], lambda row, row_label: column_detection.get_cell(row, text))
         if is_template(text):
             return self._compile_template(key, text)
         if key == "answer" and text.isdecimal() and self.settings.choices is not None:
-            return RowPart((), lambda row, row_label: text)
+            return FieldReader((), lambda row, row_label: text)
         hint = nearest(text, self.columns) + f". It has {', '.join(self.columns)}"
         if not self.settings.has_header:
             hint = ". Name all columns by position, as in {{row[0]}}, or none"
@@ -294,7 +296,7 @@ class RowReader:
             hint = f". For a template in a file, write {self.settings.format('question_file', text)}"
         raise ConfigError(f"{self.settings.format(key, text)}: {self.source} has no such column{hint}")
 
-    def _compile_template(self, key: str, text: str) -> RowPart:
+    def _compile_template(self, key: str, text: str) -> FieldReader:
         template = RowTemplate(text, self.settings.name(key), self.columns)
         used = template.used_columns
         needed = {name for column in used for name in (column, column.partition(".")[0])}
@@ -302,16 +304,16 @@ class RowReader:
         collections = {column for column in roots if self.has_collections(column)}
 
         def render(row: Row, row_label: str) -> str | None:
-            if used and all(is_empty(column_detection.field(row, column)) for column in used):
+            if used and all(is_empty_cell(column_detection.get_cell(row, column)) for column in used):
                 return None
-            cells = {column: column_detection.field(row, column) for column in roots}
+            cells = {column: column_detection.get_cell(row, column) for column in roots}
             return template.render(cells | {column: _parse_cell(cells[column]) for column in collections}, row_label)
 
-        return RowPart(used, render)
+        return FieldReader(used, render)
 
     def has_collections(self, column: str) -> bool:
         """Whether all cells are lists or dictionaries. A single text that looks like one stays a text."""
-        cells = [cell for _, row in self.sample if not is_empty(cell := row.get(column))]
+        cells = [cell for _, row in self.sample if not is_empty_cell(cell := row.get(column))]
         return bool(cells) and all(isinstance(column_detection.parse_collection(cell), list | dict) for cell in cells)
 
 
@@ -326,9 +328,13 @@ def _parse_cell(cell: object) -> object:
 def find_answer_columns(columns: Sequence[str], rows: Sequence[Row], settings: ColumnSettings) -> list[str]:
     """The columns with a usual name for the reference. With choices, more names count, and empty columns do not."""
     if settings.choices is None:
-        return column_detection.choose(columns, (*column_detection.ANSWERS, column_detection.ANSWER_KEYS))
-    filled = [column for column in columns if not all(is_empty(column_detection.field(row, column)) for row in rows)]
-    return column_detection.choose(filled, CHOICE_ANSWERS)
+        return column_detection.find_candidate_columns(
+            columns, (*column_detection.ANSWER_COLUMNS, column_detection.ANSWER_KEY_COLUMNS)
+        )
+    filled = [
+        column for column in columns if not all(is_empty_cell(column_detection.get_cell(row, column)) for row in rows)
+    ]
+    return column_detection.find_candidate_columns(filled, CHOICE_ANSWER_COLUMNS)
 
 
 def describe_missing_header(
@@ -345,12 +351,12 @@ def describe_missing_header(
     )
 
 
-def complete_settings(
+def fill_default_columns(
     settings: ColumnSettings, source: str, columns: Sequence[str], rows: Sequence[Row]
 ) -> ColumnSettings:
     """Detects unset question and answer columns by their usual names. Raises `ConfigError` if unclear."""
     candidates = {
-        "question": column_detection.choose(columns, column_detection.QUESTIONS),
+        "question": column_detection.find_candidate_columns(columns, column_detection.QUESTION_COLUMNS),
         "answer": find_answer_columns([name for name in columns if name != settings.question], rows, settings),
     }
     values = settings.explicit_values
@@ -363,7 +369,7 @@ def complete_settings(
             reason = f"both {' and '.join(names[:2])} may hold" if names else "no column has a usual name for"
             raise ConfigError(
                 f"{source}: {reason} the {key}: add {settings.format(key, 'COLUMN')}, or a template over the columns. "
-                f"Its first rows: {column_detection.first_rows(columns, rows)}"
+                f"Its first rows: {column_detection.format_row_preview(columns, rows)}"
             )
         values[key] = names[0]
     return replace(settings, **values)

@@ -11,40 +11,48 @@ from typing import NamedTuple
 
 from minrl.core.errors import ConfigError
 from minrl.core.tables import open_table
-from minrl.trainer.data.cell_text import is_empty, text_of
-from minrl.trainer.data.cleaning.counts import MOST_LOST
+from minrl.trainer.data.cell_text import cell_to_text, is_empty_cell
+from minrl.trainer.data.cleaning.counts import MAX_LOST_SHARE
 from minrl.trainer.data.column_detection import (
     DECIMAL_COMMA,
-    MOSTLY,
-    QUESTIONS,
-    choose,
-    damage,
-    describe_unpacked,
-    field,
-    has_solutions,
-    is_unpacked,
-    mostly_decimal_commas,
-    names_a_number,
-    read_chat,
-    reference_text,
-    report_total,
-    system_column,
-    with_nested,
-    without_frame,
+    MIN_MATCHING_SHARE,
+    QUESTION_COLUMNS,
+    describe_corrupted_number,
+    describe_list_answers,
+    expand_nested_columns,
+    extract_reference,
+    find_candidate_columns,
+    find_system_column,
+    get_cell,
+    is_conversation_column,
+    is_numeric_answer,
+    is_parsed_as_list,
+    parse_chat_prompt,
+    strip_format_instruction,
+    uses_decimal_commas,
+    warn_if_total_row,
 )
-from minrl.trainer.data.column_report import ColumnReport, report_columns
-from minrl.trainer.data.columns import SAMPLE_ROWS, USUAL_COLUMNS, ColumnSettings, RowReader, complete_settings
-from minrl.trainer.data.prepared import COLUMNS, EXPRESSION, NUMBER, PROBLEMS, SYSTEM, TURNS, PreparedProblem
+from minrl.trainer.data.column_report import ColumnReport, build_column_report
+from minrl.trainer.data.columns import DEFAULT_COLUMNS, SAMPLE_ROWS, ColumnSettings, RowReader, fill_default_columns
+from minrl.trainer.data.prepared import (
+    EXPRESSION,
+    NUMBER,
+    PROBLEMS_FILE,
+    REQUIRED_COLUMNS,
+    SYSTEM_COLUMN,
+    TURNS_COLUMN,
+    PreparedProblem,
+)
 from minrl.trainer.models.templated_prompts import is_templated_prompt
 
-TOP = 20  # first rows, whose nested fields become columns
+SCHEMA_SAMPLE_ROWS = 20  # first rows, whose nested fields become columns
 
 
-def is_raw(path: Path, settings: ColumnSettings = USUAL_COLUMNS) -> bool:
+def is_raw_data_file(path: Path, settings: ColumnSettings = DEFAULT_COLUMNS) -> bool:
     """Whether `path` is a data file that was not prepared."""
-    if settings.explicit_values and path.name != PROBLEMS:
+    if settings.explicit_values and path.name != PROBLEMS_FILE:
         return path.is_file()
-    return path.is_file() and not set(COLUMNS) <= set(open_table(path).columns)
+    return path.is_file() and not set(REQUIRED_COLUMNS) <= set(open_table(path).columns)
 
 
 class BadRow(NamedTuple):
@@ -73,8 +81,8 @@ class DataFile:
 
     def report_columns(self) -> ColumnReport:
         assert self.reader is not None
-        system = system_column(self.reader.columns)
-        report = report_columns(self.reader, {"system message": [system] if system else []})
+        system = find_system_column(self.reader.columns)
+        report = build_column_report(self.reader, {"system message": [system] if system else []})
         if not self.list_note:
             return report
         if self.reader.has_list_answers():
@@ -84,7 +92,7 @@ class DataFile:
 
     def require_valid_problems(self) -> list[PreparedProblem]:
         """The problems with ``task.clean=false``. Raises `ConfigError` for a bad row, unless it repeats a question."""
-        problems = first_copies(self.problems)
+        problems = drop_exact_duplicates(self.problems)
         repeats = {problem.id for problem in self.problems} - {problem.id for problem in problems}
         for row in self.bad_rows:
             if row.id not in repeats:
@@ -93,7 +101,7 @@ class DataFile:
 
 
 def read_data_file(
-    path: Path, expects: str | None = None, settings: ColumnSettings = USUAL_COLUMNS, is_exact: bool = False
+    path: Path, expects: str | None = None, settings: ColumnSettings = DEFAULT_COLUMNS, is_exact: bool = False
 ) -> DataFile:
     """Reads a file. expects: what the user says that its questions ask for.
 
@@ -101,26 +109,28 @@ def read_data_file(
     """
     file = _read_rows(path, settings, is_exact)
     problems, bad_rows = file.problems, file.bad_rows
-    if len(bad_rows) > MOST_LOST * (len(problems) + len(bad_rows)):
+    if len(bad_rows) > MAX_LOST_SHARE * (len(problems) + len(bad_rows)):
         raise ConfigError(bad_rows[0].message)
     if not problems:
         raise ConfigError(f"{path} has no rows below its header: add problems, or name another file")
-    distinct = first_copies(problems)
-    report_total(path, distinct[-1].prompt)
+    distinct = drop_exact_duplicates(problems)
+    warn_if_total_row(path, distinct[-1].prompt)
     if is_exact:
         return file
-    numbers = set(filter(names_a_number, {problem.answer for problem in problems}))
+    numbers = set(filter(is_numeric_answer, {problem.answer for problem in problems}))
     non_numeric = [problem for problem in distinct if problem.answer not in numbers]
-    with_comma = next((problem for problem in non_numeric if DECIMAL_COMMA in damage(problem.answer)), None)
-    if with_comma and expects != EXPRESSION and mostly_decimal_commas([problem.answer for problem in distinct]):
+    with_comma = next(
+        (problem for problem in non_numeric if DECIMAL_COMMA in describe_corrupted_number(problem.answer)), None
+    )
+    if with_comma and expects != EXPRESSION and uses_decimal_commas([problem.answer for problem in distinct]):
         raise ConfigError(
-            f"{_place(path, with_comma)}: {with_comma.answer!r} seems to have {damage(with_comma.answer)}. If such "
+            f"{_format_row_label(path, with_comma)}: {with_comma.answer!r} seems to have {describe_corrupted_number(with_comma.answer)}. If such "
             "answers are lists, add task.params.expects=expression"
         )
-    if len(non_numeric) > (1 - MOSTLY) * len(distinct):
+    if len(non_numeric) > (1 - MIN_MATCHING_SHARE) * len(distinct):
         return file
     if expects != EXPRESSION:
-        bad_rows += [_no_number(path, problem) for problem in problems if problem.answer not in numbers]
+        bad_rows += [_make_non_numeric_row(path, problem) for problem in problems if problem.answer not in numbers]
     return replace(file, bad_rows=bad_rows, expects=NUMBER)
 
 
@@ -128,12 +138,12 @@ def _read_rows(path: Path, settings: ColumnSettings, is_exact: bool) -> DataFile
     """The rows that have a question and an answer, and the others."""
     table = open_table(path, has_header=settings.has_header)
     has_settings = bool(settings.explicit_values)
-    first_rows = [row for _, row in islice(table.rows(), TOP)]
-    columns = with_nested(table.columns, first_rows)
-    settings = complete_settings(settings, str(path), columns, first_rows)
+    first_rows = [row for _, row in islice(table.rows(), SCHEMA_SAMPLE_ROWS)]
+    columns = expand_nested_columns(table.columns, first_rows)
+    settings = fill_default_columns(settings, str(path), columns, first_rows)
     reader = RowReader(str(path), columns, lambda: ((f"row {number}", row) for number, row in table.rows()), settings)
-    system = system_column(table.columns)
-    solved = has_solutions(str(settings.question))
+    system = find_system_column(table.columns)
+    solved = is_conversation_column(str(settings.question))
     # Stored trials have no settings for columns, and must keep their references.
     unpack_lists = not is_exact and (not has_settings or reader.has_list_answers())
     problems, bad_rows, unpacked = [], [], {}
@@ -141,16 +151,18 @@ def _read_rows(path: Path, settings: ColumnSettings, is_exact: bool) -> DataFile
         content = reader.read(f"row {number}", row)
         part = "question"
         try:
-            chat = read_chat(content.question, row.get(system) if system else None, solved=solved)
-            question = without_frame(chat.question)
+            chat = parse_chat_prompt(content.question, row.get(system) if system else None, solved=solved)
+            question = strip_format_instruction(chat.question)
             part = "answer"
-            reference = _read_exact(content.answer) if is_exact else reference_text(content.answer, unpack_lists)
+            reference = (
+                _exact_cell_text(content.answer) if is_exact else extract_reference(content.answer, unpack_lists)
+            )
         except TypeError as error:
             raise ConfigError(
                 f"{path}, row {number}: {error}: correct the file, or set {settings.name(part)} to a column or a "
                 f"template. The columns are {', '.join(columns)}"
             ) from None
-        if unpack_lists and is_unpacked(content.answer):
+        if unpack_lists and is_parsed_as_list(content.answer):
             unpacked[f"row {number}"] = content.answer
         id = f"row-{number}"
         if question and reference:
@@ -158,21 +170,21 @@ def _read_rows(path: Path, settings: ColumnSettings, is_exact: bool) -> DataFile
         else:
             missing = "answer" if question else "question"
             fault = content.fault or f"{path}, row {number} has no {missing} in {getattr(settings, missing)!r}"
-            cell = "" if is_empty(content.answer) else str(content.answer)
+            cell = "" if is_empty_cell(content.answer) else str(content.answer)
             if question and cell:
                 fault += f" ({cell[:40]!r} counts as empty, except with task.params.checker=exact)"
-            message = f"{fault}: set {settings.name(missing)} to another column, {_prepare(path)}"
+            message = f"{fault}: set {settings.name(missing)} to another column, {_suggest_prepare_command(path)}"
             bad_rows.append(BadRow(f"no_{missing}", id, reference or cell, message))
-    list_note = describe_unpacked(unpacked) if unpacked else ""
+    list_note = describe_list_answers(unpacked) if unpacked else ""
     return DataFile(path, problems, bad_rows, EXPRESSION, reader, is_exact, list_note)
 
 
-def _read_exact(cell: object) -> str | None:
+def _exact_cell_text(cell: object) -> str | None:
     """The cell as Python prints it, without white space around it."""
-    return None if is_empty(cell) else text_of(str(cell))
+    return None if is_empty_cell(cell) else cell_to_text(str(cell))
 
 
-def first_copies(problems: Sequence[PreparedProblem]) -> list[PreparedProblem]:
+def drop_exact_duplicates(problems: Sequence[PreparedProblem]) -> list[PreparedProblem]:
     """Keeps the first of all problems that have exactly the same messages."""
     first: dict[object, PreparedProblem] = {}
     for problem in problems:
@@ -180,28 +192,31 @@ def first_copies(problems: Sequence[PreparedProblem]) -> list[PreparedProblem]:
     return list(first.values())
 
 
-def _no_number(path: Path, problem: PreparedProblem) -> BadRow:
-    cause = damage(problem.answer) or "the other answers are numbers"
-    message = f"{_place(path, problem)}: {problem.answer!r} is no number ({cause}): {_prepare(path)}"
+def _make_non_numeric_row(path: Path, problem: PreparedProblem) -> BadRow:
+    cause = describe_corrupted_number(problem.answer) or "the other answers are numbers"
+    message = f"{_format_row_label(path, problem)}: {problem.answer!r} is no number ({cause}): {_suggest_prepare_command(path)}"
     return BadRow("unparsable_gold", problem.id, problem.answer, message)
 
 
-def _place(path: Path, problem: PreparedProblem) -> str:
+def _format_row_label(path: Path, problem: PreparedProblem) -> str:
     return f"{path}, {problem.id.replace('-', ' ')}"
 
 
 @cache
-def has_chats(path: Path) -> bool:
+def has_chat_context(path: Path) -> bool:
     """Whether a row of a dataset has a system message or earlier turns. False for a missing or unusable one."""
     try:
-        table = open_table(path / PROBLEMS if path.is_dir() else path)
-        if set(COLUMNS) <= set(table.columns):
-            return not {SYSTEM, TURNS}.isdisjoint(table.columns)
-        first_rows = [row for _, row in islice(table.rows(), TOP)]
-        [question], system = choose(with_nested(table.columns, first_rows), QUESTIONS), system_column(table.columns)
-        solved = has_solutions(question)
+        table = open_table(path / PROBLEMS_FILE if path.is_dir() else path)
+        if set(REQUIRED_COLUMNS) <= set(table.columns):
+            return not {SYSTEM_COLUMN, TURNS_COLUMN}.isdisjoint(table.columns)
+        first_rows = [row for _, row in islice(table.rows(), SCHEMA_SAMPLE_ROWS)]
+        [question], system = (
+            find_candidate_columns(expand_nested_columns(table.columns, first_rows), QUESTION_COLUMNS),
+            find_system_column(table.columns),
+        )
+        solved = is_conversation_column(question)
         chats = (
-            read_chat(field(row, question), row.get(system) if system else None, solved=solved)
+            parse_chat_prompt(get_cell(row, question), row.get(system) if system else None, solved=solved)
             for _, row in table.rows()
         )
         return any(chat.system is not None or chat.turns for chat in chats)
@@ -212,15 +227,22 @@ def has_chats(path: Path) -> bool:
 @cache
 def find_finished_prompt(path: Path, column: str) -> str | None:
     """A finished chat prompt among the first rows of a dataset, in `column` or else in one with a usual name."""
-    file = path / PROBLEMS if path.is_dir() else path
+    file = path / PROBLEMS_FILE if path.is_dir() else path
     try:
         if not file.is_file():
             return None
         table = open_table(file)
-        names = [column] if column else {*choose(table.columns, QUESTIONS), *choose(table.columns, [["prompt"]])}
+        names = (
+            [column]
+            if column
+            else {
+                *find_candidate_columns(table.columns, QUESTION_COLUMNS),
+                *find_candidate_columns(table.columns, [["prompt"]]),
+            }
+        )
         for _, row in islice(table.rows(), SAMPLE_ROWS):
             for name in names:
-                chat = read_chat(field(row, name), solved=has_solutions(name))
+                chat = parse_chat_prompt(get_cell(row, name), solved=is_conversation_column(name))
                 if chat.question and is_templated_prompt(chat.question):
                     return chat.question
     except (ConfigError, OSError, TypeError, ValueError):  # loading the task reports this
@@ -228,5 +250,5 @@ def find_finished_prompt(path: Path, column: str) -> str | None:
     return None
 
 
-def _prepare(path: Path) -> str:
+def _suggest_prepare_command(path: Path) -> str:
     return f"correct the file, or run minrl data prepare own --source {path} --out FOLDER"

@@ -9,7 +9,7 @@ from minrl.trainer.custom_code.task_protocols import Task
 from minrl.trainer.rollout import Problem
 
 
-def fixed_sample(problems: Sequence[Problem], size: int | None) -> list[Problem]:
+def select_fixed_sample(problems: Sequence[Problem], size: int | None) -> list[Problem]:
     """Selects a deterministic sample of at most `size` problems, in their order. None selects all.
 
     The selection depends only on the ids: each id has a random rank, and the lowest ranks are taken. So every model and
@@ -23,12 +23,12 @@ def fixed_sample(problems: Sequence[Problem], size: int | None) -> list[Problem]
     return [problems[index] for index in sorted(selected)]
 
 
-def held_back(problems: Sequence[Problem]) -> list[Problem]:
+def select_default_heldout(problems: Sequence[Problem]) -> list[Problem]:
     """A tenth of the problems, at most 500, for evaluation if a dataset has no held-out part."""
-    return fixed_sample(problems, max(1, min(500, len(problems) // 10)))
+    return select_fixed_sample(problems, max(1, min(500, len(problems) // 10)))
 
 
-def split(task: Task, tuning: bool = False) -> tuple[Sequence[Problem], Sequence[Problem]]:
+def split_train_eval(task: Task, tuning: bool = False) -> tuple[Sequence[Problem], Sequence[Problem]]:
     """The problems to train on, and those to evaluate on.
 
     With `tuning`, the latter are a fixed sample of the training problems, and not trained on. So settings are chosen
@@ -37,24 +37,24 @@ def split(task: Task, tuning: bool = False) -> tuple[Sequence[Problem], Sequence
     train, heldout = task.train(), task.heldout()
     if not tuning:
         return train, heldout
-    tuning_set = fixed_sample(train, max(1, min(len(heldout), len(train) // 4)))
+    tuning_set = select_fixed_sample(train, max(1, min(len(heldout), len(train) // 4)))
     tuning_prompts = {problem.asked for problem in tuning_set}
     return [problem for problem in train if problem.asked not in tuning_prompts], tuning_set
 
 
-def evaluated(task: Task, tuning: bool = False) -> Sequence[Problem]:
+def list_eval_problems(task: Task, tuning: bool = False) -> Sequence[Problem]:
     """All problems that are available for evaluation. Reads the training problems only with `tuning`."""
-    return split(task, tuning)[1] if tuning else task.heldout()
+    return split_train_eval(task, tuning)[1] if tuning else task.heldout()
 
 
-def evaluated_in_training(task: Task, size: int, tuning: bool = False) -> list[Problem]:
+def select_validation_problems(task: Task, size: int, tuning: bool = False) -> list[Problem]:
     """Selects the problems of the evaluations during training.
 
     These are the first `size` if the task has shuffled them, and otherwise a fixed sample. The first problems of an
     unshuffled set may be special: if it is sorted by difficulty, they are the easiest. With `tuning`, they are a sample
     of the training problems that `split_train_eval` holds out.
     """
-    heldout = evaluated(task, tuning)
+    heldout = list_eval_problems(task, tuning)
     if not tuning and getattr(task, "heldout_is_mixed", False):
         return list(heldout[:size])
-    return fixed_sample(heldout, size)
+    return select_fixed_sample(heldout, size)

@@ -8,8 +8,8 @@ from collections.abc import Mapping, Sequence
 from string import ascii_uppercase
 from typing import Any, NamedTuple
 
-from minrl.trainer.data.cell_text import text_of
-from minrl.trainer.data.column_detection import MOSTLY, parse_collection
+from minrl.trainer.data.cell_text import cell_to_text
+from minrl.trainer.data.column_detection import MIN_MATCHING_SHARE, parse_collection
 
 LETTERS = ascii_uppercase
 LETTER_REQUEST = "Answer with the letter of the correct choice."
@@ -25,14 +25,14 @@ _LABEL = r"[(\[]?{}\s?[).:\]\u3001\uff0e]\s*"
 _MARKUP = re.compile(r"\\(?:text|math)(?:bf|rm|it)?|\\[,;! ]|[\s{}$*\\]")
 
 
-class Choices(NamedTuple):
+class AnswerChoices(NamedTuple):
     """The choices of a row. `labels` are the row's own, if it has any."""
 
     texts: Sequence[str]
     labels: Sequence[str] = ()
 
 
-def read_choices(value: object) -> Choices:
+def parse_choices(value: object) -> AnswerChoices:
     """The choices in a cell. Raises TypeError if it has none."""
     cell: Any = parse_collection(value)
     labels: Sequence[object] = ()
@@ -47,15 +47,15 @@ def read_choices(value: object) -> Choices:
         cell, labels = [choice["text"] for choice in cell], [choice["label"] for choice in cell if "label" in choice]
     if not isinstance(cell, list | tuple):
         raise TypeError(f"{str(cell)[:40]!r} instead of a list of choices")
-    texts = [text_of(choice) or "" for choice in cell]
+    texts = [cell_to_text(choice) or "" for choice in cell]
     while texts and not texts[-1]:  # a table has as many columns as its longest question needs
         texts.pop()
     if not 2 <= len(texts) <= len(LETTERS):
         raise TypeError(f"a list of {len(texts)} instead of 2 to {len(LETTERS)} choices")
     unlabelled = [re.sub(f"(?i)^{_LABEL.format(LETTERS[index])}", "", text) for index, text in enumerate(texts)]
     if all(short != text for short, text in zip(unlabelled, texts, strict=True)) and any(unlabelled):
-        return Choices(unlabelled, list(LETTERS[: len(texts)]))
-    return Choices(texts, [str(label).upper() for label in labels][: len(texts)])
+        return AnswerChoices(unlabelled, list(LETTERS[: len(texts)]))
+    return AnswerChoices(texts, [str(label).upper() for label in labels][: len(texts)])
 
 
 def _split_at_letters(text: str) -> list[str] | str:
@@ -75,7 +75,7 @@ def format_choices(texts: Sequence[str]) -> str:
     return "\n".join(f"{LETTERS[index]}. {text}" for index, text in enumerate(texts))
 
 
-def shows_choices(question: str, choices: Choices) -> bool:
+def are_choices_in_question(question: str, choices: AnswerChoices) -> bool:
     """Whether the question has each choice after its letter, or the choices are only these letters."""
     if all(text.strip("(). ").upper() == LETTERS[index] for index, text in enumerate(choices.texts)):
         return True
@@ -92,13 +92,13 @@ def append_choices(question: str, texts: Sequence[str]) -> str:
     return f"{start}\n{format_choices(texts)}\n{LETTER_REQUEST}{end}"
 
 
-def shuffle_order(question: str, texts: Sequence[str]) -> list[int]:
+def make_choice_permutation(question: str, texts: Sequence[str]) -> list[int]:
     """A random order of the choices that depends only on the row."""
     keys = [hashlib.sha256(ascii((question, sorted(texts), text)).encode()).digest() for text in texts]
     return sorted(range(len(texts)), key=keys.__getitem__)
 
 
-def find_choice(reference: object, choices: Choices, answer_format: str) -> int | None:
+def find_choice_index(reference: object, choices: AnswerChoices, answer_format: str) -> int | None:
     """The position of the choice that a reference names in this format; None if it names none."""
     if (
         isinstance(members := parse_collection(reference), list)
@@ -107,7 +107,7 @@ def find_choice(reference: object, choices: Choices, answer_format: str) -> int 
     ):
         reference = members[0]
     try:
-        text = text_of(reference)
+        text = cell_to_text(reference)
     except TypeError:
         return None
     if text is None:
@@ -117,13 +117,13 @@ def find_choice(reference: object, choices: Choices, answer_format: str) -> int 
         label = text.strip("(). ").upper()
         return labels.index(label) if label in labels else None
     if answer_format == "text":
-        return _find_text(text, choices.texts)
+        return _find_choice_by_text(text, choices.texts)
     number = re.fullmatch(r"([0-9]{1,2})(?:\.0)?", text)
     index = int(number[1]) - (answer_format == "index1") if number else -1
     return index if 0 <= index < len(choices.texts) else None
 
 
-def _find_text(reference: str, texts: Sequence[str]) -> int | None:
+def _find_choice_by_text(reference: str, texts: Sequence[str]) -> int | None:
     if reference in texts:
         return texts.index(reference)
     for index, text in enumerate(texts):
@@ -133,12 +133,12 @@ def _find_text(reference: str, texts: Sequence[str]) -> int | None:
     return None
 
 
-def find_answer_formats(rows: Sequence[tuple[object, Choices]]) -> list[str]:
+def find_answer_formats(rows: Sequence[tuple[object, AnswerChoices]]) -> list[str]:
     """The formats that fit all of these references, or else nearly all. Formats that choose alike count once."""
-    positions = {name: tuple(find_choice(*row, name) for row in rows) for name in ANSWER_FORMATS}
+    positions = {name: tuple(find_choice_index(*row, name) for row in rows) for name in ANSWER_FORMATS}
     readable = sum(any(position is not None for position in row) for row in zip(*positions.values(), strict=True))
     fits = {name: len(rows) - chosen.count(None) for name, chosen in positions.items()}
-    likely = [name for name in ANSWER_FORMATS if fits[name] >= MOSTLY * len(rows)]
+    likely = [name for name in ANSWER_FORMATS if fits[name] >= MIN_MATCHING_SHARE * len(rows)]
     distinct: dict[tuple[int | None, ...], str] = {}
     for name in [name for name in likely if fits[name] == readable] or likely:
         distinct.setdefault(positions[name], name)

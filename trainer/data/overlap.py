@@ -8,16 +8,16 @@ from minrl.core.errors import ConfigError
 from minrl.trainer.rollout import Problem
 
 
-def overlap(train: Sequence[Problem], heldout: Sequence[Problem]) -> list[Problem]:
+def find_leaked_problems(train: Sequence[Problem], heldout: Sequence[Problem]) -> list[Problem]:
     """The held-out problems with exactly the same messages as a training problem."""
     prompts = {problem.prompt for problem in heldout}
     train_messages = {problem.asked for problem in train if problem.prompt in prompts}
     return [problem for problem in heldout if problem.asked in train_messages]
 
 
-def refuse_overlap(task: str, train: Sequence[Problem], heldout: Sequence[Problem]) -> None:
+def check_no_heldout_leak(task: str, train: Sequence[Problem], heldout: Sequence[Problem]) -> None:
     """Raises `ConfigError` if a problem of `task` is both held out and trained on."""
-    leaked = overlap(train, heldout)
+    leaked = find_leaked_problems(train, heldout)
     if leaked:
         remedy = "leave them out of train()"
         if len({problem.prompt for problem in heldout}) < len({problem.answer for problem in heldout}):

@@ -7,7 +7,7 @@ from collections import Counter
 from collections.abc import Sequence
 from string import digits
 
-from minrl.trainer.data.column_detection import MOSTLY
+from minrl.trainer.data.column_detection import MIN_MATCHING_SHARE
 from minrl.trainer.data.columns import MIN_ROWS, SAMPLE_ROWS
 from minrl.trainer.data.prepared import PreparedProblem
 
@@ -16,7 +16,7 @@ _LETTERED = re.compile(r"\bA[).:].*\bB[).:]", re.DOTALL)
 _CHOICES = re.compile(r"\bA\s?[).:].*\bB\s?[).:]|\b(?:options|choices|which of)\b|\d,? or -?\d", re.I | re.DOTALL)
 
 
-def check_references(problems: Sequence[PreparedProblem], source: str) -> list[str]:
+def check_reference_answers(problems: Sequence[PreparedProblem], source: str) -> list[str]:
     """Returns warnings if the references of a sample are constant, mislabelled, or given in the questions."""
     sample = problems[:: len(problems) // SAMPLE_ROWS + 1]
     if len(sample) < MIN_ROWS:
@@ -30,7 +30,7 @@ def check_references(problems: Sequence[PreparedProblem], source: str) -> list[s
             "letters, set task.params.choices (or --choices) to the column of the choices, or to [A,B,C,D]"
         ]
     stating = [problem for problem in sample if _find_words_before(problem.answer, problem.prompt)]
-    if len(stating) < MOSTLY * len(sample) or not _reveals_references(stating):
+    if len(stating) < MIN_MATCHING_SHARE * len(sample) or not _reveals_references(stating):
         return []
     return [
         f"{source}: {len(stating) / len(sample):.0%} of the questions state their own reference, such as "
@@ -47,7 +47,7 @@ def _reveals_references(problems: Sequence[PreparedProblem]) -> bool:
         return False  # as in "yes or no?"
     words = Counter(word for row in problems for word in _find_words_before(row.answer, row.prompt))
     numbers = sum(bool(_NUMBER.fullmatch(row.answer)) and not _CHOICES.search(row.prompt) for row in problems)
-    return max(numbers, *words.values()) >= MOSTLY * len(problems)
+    return max(numbers, *words.values()) >= MIN_MATCHING_SHARE * len(problems)
 
 
 def _find_words_before(reference: str, question: str) -> set[str]:

@@ -10,10 +10,10 @@ from jinja2 import StrictUndefined, TemplateSyntaxError, Undefined, UndefinedErr
 from jinja2.sandbox import ImmutableSandboxedEnvironment
 
 from minrl.core.errors import ConfigError, nearest
-from minrl.trainer.data.cell_text import is_empty
-from minrl.trainer.data.multiple_choice import format_choices, read_choices
+from minrl.trainer.data.cell_text import is_empty_cell
+from minrl.trainer.data.multiple_choice import format_choices, parse_choices
 
-ROW = "row"  # the variable with all cells, for columns whose names have spaces
+ROW_VARIABLE = "row"  # the variable with all cells, for columns whose names have spaces
 # A backslash and an n, unless they begin a LaTeX command.
 _LINE_BREAK = re.compile(
     r"(?<!\\)\\n(?!(?:e|eq|eg|u|i|ot|otin|abla|mid|leq|geq|ewline|oindent|exists|parallel|subseteq)(?![a-zA-Z]))"
@@ -24,14 +24,14 @@ def is_template(text: object) -> bool:
     return isinstance(text, str) and ("{{" in text or "{%" in text)
 
 
-def uses_positions(text: str) -> bool:
+def uses_column_positions(text: str) -> bool:
     """Whether a template names a column by its position, as in ``row[0]``."""
-    return is_template(text) and bool(re.search(rf"(?<![\w.]){ROW}\[\s*\d+\s*\]", text))
+    return is_template(text) and bool(re.search(rf"(?<![\w.]){ROW_VARIABLE}\[\s*\d+\s*\]", text))
 
 
-def format_variable(column: str) -> str:
+def format_template_variable(column: str) -> str:
     """How a template names a column."""
-    return column if all(part.isidentifier() for part in column.split(".")) else f'{ROW}["{column}"]'
+    return column if all(part.isidentifier() for part in column.split(".")) else f'{ROW_VARIABLE}["{column}"]'
 
 
 class RowTemplate:
@@ -47,14 +47,16 @@ class RowTemplate:
             self.used_columns = list(dict.fromkeys(_find_columns(tree, columns)))
             self._template = sandbox.from_string(tree)
         except TemplateSyntaxError as error:
-            spaced = [name for name in columns if name in text and format_variable(name) not in text]
-            remedy = f"write {format_variable(spaced[0])} for that column" if spaced else "correct the template"
+            spaced = [name for name in columns if name in text and format_template_variable(name) not in text]
+            remedy = (
+                f"write {format_template_variable(spaced[0])} for that column" if spaced else "correct the template"
+            )
             raise ConfigError(f"{setting} has an error in line {error.lineno} ({error.message}): {remedy}") from None
 
     def render(self, row: Mapping[str, Any], row_label: str) -> str:
         """The text for a row. Raises `ConfigError` with the row's `row_label` if the template fails."""
         try:
-            return self._template.render({ROW: row, **row})
+            return self._template.render({ROW_VARIABLE: row, **row})
         except UndefinedError as error:
             names = re.findall(r"'([^']*)'", str(error))
             hint = nearest(names[-1], self._columns) if names else ""
@@ -70,7 +72,7 @@ class _Sandbox(ImmutableSandboxedEnvironment):
     def __init__(self) -> None:
         super().__init__(undefined=StrictUndefined, keep_trailing_newline=True, finalize=_check_output)
         self.filters["regex_replace"] = _regex_replace
-        self.filters["lettered"] = lambda cell: format_choices(read_choices(_check_output(cell)).texts)
+        self.filters["lettered"] = lambda cell: format_choices(parse_choices(_check_output(cell)).texts)
         del self.filters["random"], self.globals["lipsum"]  # every trial must get the same prompts
 
     def getattr(self, obj: Any, attribute: str) -> Any:
@@ -99,17 +101,17 @@ def _check_output(value: object) -> object:
     if isinstance(value, list | tuple | dict):
         for member in value.values() if isinstance(value, dict) else value:
             _check_output(member)
-    return "" if isinstance(value, float | None) and is_empty(value) else value
+    return "" if isinstance(value, float | None) and is_empty_cell(value) else value
 
 
 def _find_columns(node: nodes.Node, columns: Sequence[str]) -> Iterator[str]:
     """The columns that a part of a template reads. For ``choices.text``, that is only the nested column."""
-    path = _read_path(node)
+    path = _parse_attribute_path(node)
     if path is None:
         for child in node.iter_child_nodes():
             yield from _find_columns(child, columns)
         return
-    is_row = path[0] == ROW and ROW not in columns
+    is_row = path[0] == ROW_VARIABLE and ROW_VARIABLE not in columns
     path = path[1:] if is_row else path
     names = [name for length in range(len(path), 0, -1) if (name := ".".join(path[:length])) in columns]
     if names:
@@ -118,7 +120,7 @@ def _find_columns(node: nodes.Node, columns: Sequence[str]) -> Iterator[str]:
         yield from (name for name in columns if not any(name.startswith(f"{outer}.") for outer in columns))
 
 
-def _read_path(node: nodes.Node) -> list[str] | None:
+def _parse_attribute_path(node: nodes.Node) -> list[str] | None:
     """The names in ``a.b["c"]``; None for other expressions."""
     match node:
         case nodes.Name(ctx="load"):
@@ -128,6 +130,6 @@ def _read_path(node: nodes.Node) -> list[str] | None:
             | nodes.Getitem(node=parent, arg=nodes.Const(value=key))
             | nodes.Getattr(node=parent, attr=key)
         ):
-            path = _read_path(parent)
+            path = _parse_attribute_path(parent)
             return None if path is None else [*path, str(key)]
     return None

@@ -17,8 +17,14 @@ from minrl.trainer.custom_code.task_protocols import Task
 from minrl.trainer.engines import Engine
 from minrl.trainer.models.token_texts import decode_each_token
 from minrl.trainer.records.samples import SampleRow
-from minrl.trainer.rewards.accuracy import accuracy, mean_of_sets, mean_scores, pass_curve, unclosed_thinking
-from minrl.trainer.rewards.grading import TrainerState, verify
+from minrl.trainer.rewards.accuracy import (
+    compute_accuracy_metrics,
+    compute_pass_at_k_curve,
+    compute_score_metrics,
+    macro_average_over_sets,
+    unclosed_thinking_share,
+)
+from minrl.trainer.rewards.grading import TrainerState, grade_rollouts
 from minrl.trainer.rollout import Group, Problem, Scores
 from minrl.trainer.sampling import Sampler
 from minrl.trainer.sampling.multi_turn.metrics import compute_episode_metrics
@@ -59,7 +65,9 @@ def evaluate(
     evaluations sample differently from training, because the responses are then not from the policy itself.
     """
     k = config.evaluation.k
-    groups = verify(task, sampler.sample(problems, k, seed), config.task, TrainerState(step, config.trainer.steps))
+    groups = grade_rollouts(
+        task, sampler.sample(problems, k, seed), config.task, TrainerState(step, config.trainer.steps)
+    )
     scored = to_score(groups, config)
     count = len(scored)
     scores = engine.score([rollout for group in scored for rollout in group.rollouts])
@@ -68,7 +76,7 @@ def evaluate(
     metrics = _accuracies(groups, k) | kl_metrics
     metrics |= {keys.val(keys.VAL_ALL, name): value for name, value in compute_episode_metrics(groups).items()}
     if config.evaluation.mean_of_sets:
-        metrics |= {keys.val(keys.VAL_ALL, name): value for name, value in mean_of_sets(groups, k).items()}
+        metrics |= {keys.val(keys.VAL_ALL, name): value for name, value in macro_average_over_sets(groups, k).items()}
     if count < min(len(groups), config.evaluation.record_problems):  # recorded samples need scores, too
         others = [group for group in groups if not any(group is scored_group for scored_group in scored)]
         scored += others[: config.evaluation.record_problems - count]
@@ -98,15 +106,17 @@ def _accuracies(groups: Sequence[Group], k: int) -> dict[str, float]:
     metrics: dict[str, float] = {}
     for name, rows in _by_set(groups).items():
         members = [groups[row] for row in rows]
-        values = accuracy(members, k) | pass_curve(members, k) | mean_scores(members)
-        if (unclosed := unclosed_thinking(members)) is not None:
+        values = (
+            compute_accuracy_metrics(members, k) | compute_pass_at_k_curve(members, k) | compute_score_metrics(members)
+        )
+        if (unclosed := unclosed_thinking_share(members)) is not None:
             values[keys.UNCLOSED_THINKING] = unclosed
         metrics |= {keys.val(name, key): value for key, value in values.items()}
     by_difficulty: dict[str, list[Group]] = {}
     for group in groups:
         by_difficulty.setdefault(keys.level(group.problem.difficulty), []).append(group)
     for name, members in by_difficulty.items():
-        metrics[keys.val(name, keys.average_at(k))] = accuracy(members, k)[keys.average_at(k)]
+        metrics[keys.val(name, keys.average_at(k))] = compute_accuracy_metrics(members, k)[keys.average_at(k)]
     return metrics
 
 

@@ -12,7 +12,12 @@ from minrl.trainer.evaluation.metrics import parted
 from minrl.trainer.evaluation.size import Size
 from minrl.trainer.records.directory import MetricLine, TrialRecord
 from minrl.trainer.records.reevaluation import write
-from minrl.trainer.rewards.accuracy import accuracy, mean_of_sets, mean_scores, pass_curve
+from minrl.trainer.rewards.accuracy import (
+    compute_accuracy_metrics,
+    compute_pass_at_k_curve,
+    compute_score_metrics,
+    macro_average_over_sets,
+)
 from minrl.trainer.rollout import Group
 
 
@@ -64,11 +69,13 @@ def final_metrics(
     metrics = {make_key(keys.VAL_ALL, keys.PROBLEMS): float(len(groups))}
     for name, rows in sets.items():
         members = [groups[row] for row in rows]
-        values = accuracy(members, k) | pass_curve(members, k) | mean_scores(members)
+        values = (
+            compute_accuracy_metrics(members, k) | compute_pass_at_k_curve(members, k) | compute_score_metrics(members)
+        )
         metrics |= {make_key(name, key): value for key, value in values.items()}
     if by_set:
-        metrics |= {make_key(keys.VAL_ALL, key): value for key, value in mean_of_sets(groups, k).items()}
+        metrics |= {make_key(keys.VAL_ALL, key): value for key, value in macro_average_over_sets(groups, k).items()}
     for difficulty, rows in subsets["difficulties"].items():
-        average = accuracy([groups[row] for row in rows], k)[keys.average_at(k)]
+        average = compute_accuracy_metrics([groups[row] for row in rows], k)[keys.average_at(k)]
         metrics[make_key(keys.level(difficulty), keys.average_at(k))] = average
     return metrics

@@ -16,7 +16,7 @@ from scipy.special import stdtr, stdtrit
 
 from minrl.trainer.custom_code.task_protocols import AnsweringTask, Task
 from minrl.trainer.evaluation.majority_vote import majority
-from minrl.trainer.rewards.accuracy import mean_score, pass_at, unclosed_thinking
+from minrl.trainer.rewards.accuracy import compute_mean_score, estimate_pass_at_k, unclosed_thinking_share
 from minrl.trainer.rollout import Group, Verdict
 
 LEVEL = 0.95
@@ -76,9 +76,9 @@ def measure(task: Task, groups: Sequence[Group]) -> Measures:
         k=k,
         average=_mean(shares),
         interval=share_interval(shares),
-        passed={j: _mean([pass_at(k, group.num_correct, j) for group in groups]) for j in curve_sizes(k)},
+        passed={j: _mean([estimate_pass_at_k(k, group.num_correct, j) for group in groups]) for j in curve_sizes(k)},
         majority=majority(task, groups) if isinstance(task, AnsweringTask) else None,
-        score=mean_score(groups),
+        score=compute_mean_score(groups),
         cut_off=_mean([rollout.finish_reason == "length" for rollout in rollouts]),
         unparsable=_mean([verdict is Verdict.unparsable for verdict in verdicts]),
         timed_out=_mean([verdict is Verdict.timed_out for verdict in verdicts]),
@@ -86,7 +86,7 @@ def measure(task: Task, groups: Sequence[Group]) -> Measures:
         mixed=_mean([group.mixed for group in groups]),
         all_correct=_mean([group.all_correct for group in groups]),
         lengths=_lengths([len(rollout.response_ids) for rollout in rollouts]),
-        unclosed_thinking=unclosed_thinking(groups),
+        unclosed_thinking=unclosed_thinking_share(groups),
     )
 
 

@@ -20,8 +20,8 @@ from minrl.trainer.custom_code.task_loading import close, load_task
 from minrl.trainer.custom_code.task_protocols import Task
 from minrl.trainer.custom_code.tools import schemas_of
 from minrl.trainer.data.check import check_columns
-from minrl.trainer.data.heldout_sample import fixed_sample
-from minrl.trainer.data.overlap import overlap
+from minrl.trainer.data.heldout_sample import select_fixed_sample
+from minrl.trainer.data.overlap import find_leaked_problems
 from minrl.trainer.evaluation.evaluated_model import Subject, find_owner, find_subject, refuse_same
 from minrl.trainer.evaluation.metrics import Comparison, Measures, compare, measure, parted
 from minrl.trainer.evaluation.rules import WITHOUT_RULES, ModelRules, SharedTask, load_rules, played_episodes
@@ -40,7 +40,7 @@ from minrl.trainer.evaluation.settings import (
 from minrl.trainer.models.prompts import encode_prompts, set_tool_schemas
 from minrl.trainer.records.directory import TrialRecord
 from minrl.trainer.records.input_hashes import changed_grading
-from minrl.trainer.rewards.reward_functions import check_reward
+from minrl.trainer.rewards.reward_functions import check_reward_functions
 from minrl.trainer.rollout import Group, Problem
 
 log = logging.getLogger(__name__)
@@ -141,11 +141,11 @@ def plan(request: EvaluationRequest) -> EvaluationPlan:
     check_installed(replace(config, engine=EngineConfig()))  # it samples without the engine
     models = [replace(model, template_kwargs=config.model.chat_template_kwargs) for model in models]
     task = load_task(config.task)
-    check_reward(task, config.task)
+    check_reward_functions(task, config.task)
     heldout = task.heldout()
     for warning in check_columns(config, task):
         log.warning("warning: %s", warning)
-    problems = fixed_sample(heldout, request.problems)
+    problems = select_fixed_sample(heldout, request.problems)
     if not problems:
         raise ConfigError(f"task {config.task.name} has no held-out problems: there is nothing to evaluate on")
     shared = SharedTask(task, config, problems, is_named=not request.data and "task.name" in map(key_of, overrides))
@@ -334,7 +334,7 @@ def _trained_on(
         check_recorded(trial_task, request.overrides, request.allowed_code)
         trained = load_task(trial_task)
         try:
-            shared = overlap(trained.train(), problems)
+            shared = find_leaked_problems(trained.train(), problems)
         finally:
             close(trained)
     except ConfigError as error:

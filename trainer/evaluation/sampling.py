@@ -16,7 +16,7 @@ from minrl.trainer.custom_code.task_protocols import Task
 from minrl.trainer.evaluation.rules import ModelRules
 from minrl.trainer.models.build import load_tokenizer
 from minrl.trainer.models.packing import pack_by_token_budget
-from minrl.trainer.rewards.grading import TrainerState, verify
+from minrl.trainer.rewards.grading import TrainerState, grade_rollouts
 from minrl.trainer.rollout import Group, Problem, Rollout
 from minrl.trainer.sampling import Sampler
 from minrl.trainer.sampling.build import build_saved_model_sampler
@@ -83,7 +83,9 @@ def respond(
             chunk_seed = derive(seed, "evaluate", chunk_index if by_batch else 0)
             sampled = _sample(sampler, [problems[row] for row in rows], k, per_call, chunk_seed)
             report_progress("checking")
-            graded.update(zip(rows, verify(task, sampled, config.task, TrainerState.at_end(config)), strict=True))
+            graded.update(
+                zip(rows, grade_rollouts(task, sampled, config.task, TrainerState.at_end(config)), strict=True)
+            )
         report_progress("done")
     finally:
         backend.close()

@@ -15,7 +15,7 @@ from minrl.trainer.config.validate import sampling_errors, validate
 from minrl.trainer.custom_code.loading import names_in
 from minrl.trainer.custom_code.permission import check_code
 from minrl.trainer.custom_code.task_loading import data_paths, module_of
-from minrl.trainer.data.prepared import PROBLEMS
+from minrl.trainer.data.prepared import PROBLEMS_FILE
 from minrl.trainer.records.directory import TrialRecord
 
 LONGEST = 4096  # default limit in tokens; a model with 131,072 positions could write for hours
@@ -130,7 +130,7 @@ def _heldout_only(task: TaskConfig, data: Sequence[str]) -> TaskConfig:
     it is, because it holds out a part of its training set.
     """
     locations = [local_path(path, "--data").resolve() for path in data]
-    names = [location.parent.name if location.name == PROBLEMS else location.name for location in locations]
+    names = [location.parent.name if location.name == PROBLEMS_FILE else location.name for location in locations]
     sets = dict(zip(names, data, strict=True))
     if len(sets) < len(data):
         raise ConfigError("--data: two folders have the same name, so their results would be mixed up: rename one")

@@ -19,12 +19,12 @@ def once_dropped(config: TrialConfig) -> bool:
     has_sft = config.model.sft.steps > 0
     match module_of(config.task.name):
         case "trainer.tasks.math":
-            from minrl.trainer.data.files import has_chats  # here, because it brings pyarrow
+            from minrl.trainer.data.files import has_chat_context  # here, because it brings pyarrow
 
             heldout = params.get("eval") or ()
             paths = [params.get("train"), *(heldout.values() if isinstance(heldout, Mapping) else heldout)]
             files = [local_path(path, "task.params") for path in paths if path and isinstance(path, str)]
-            return any(has_chats(file.resolve()) for file in files if file.exists())
+            return any(has_chat_context(file.resolve()) for file in files if file.exists())
         case "trainer.tasks.environments.reasoning_gym":
             return has_sft and (params.get("system") is not None or params.get("chat") is False)
         case "trainer.tasks.environments.verifiers_env":

@@ -384,12 +384,12 @@ def contents_hash(path: Path) -> str:
     if path.is_file():
         return file_hash(path)
     # Imported here because it brings pyarrow, which a trial without such data does not need.
-    from minrl.trainer.data.prepared import AGAIN, MANIFEST, PROBLEMS, read_manifest
+    from minrl.trainer.data.prepared import MANIFEST_FILE, PREPARE_HINT, PROBLEMS_FILE, read_manifest
 
-    if (path / MANIFEST).is_file() and (path / PROBLEMS).is_file():
+    if (path / MANIFEST_FILE).is_file() and (path / PROBLEMS_FILE).is_file():
         sha256 = (read_manifest(path) or {}).get("sha256")
         if not isinstance(sha256, str) or not sha256:
-            raise ConfigError(f"{path / MANIFEST} is not the manifest of a dataset: {AGAIN} once more")
+            raise ConfigError(f"{path / MANIFEST_FILE} is not the manifest of a dataset: {PREPARE_HINT} once more")
         return sha256
     return digest(hashes(files_in(path)))
 

@@ -14,15 +14,15 @@ from minrl.trainer.custom_code.return_values import as_number, is_finite, shorte
 from minrl.trainer.custom_code.task_loading import is_verify_concurrent
 from minrl.trainer.custom_code.task_protocols import EPISODE, BatchVerifier, GradingTask, Task, takes
 from minrl.trainer.custom_code.thread_checks import watch_alarms
-from minrl.trainer.rewards.reward_functions import TrainerState, grade, is_decided_by_task
+from minrl.trainer.rewards.reward_functions import TrainerState, grade_with_reward_functions, task_decides_correctness
 from minrl.trainer.rollout import Graded, Group, Problem, Rollout, Verdict
 
-__all__ = ["TrainerState", "verify"]
+__all__ = ["TrainerState", "grade_rollouts"]
 
 UNSCORED = Graded(Verdict.unparsable, 0.0)
 
 
-def verify(
+def grade_rollouts(
     task: Task,
     sampled: Sequence[Sequence[Rollout]],
     config: TaskConfig | None = None,
@@ -30,8 +30,8 @@ def verify(
 ) -> list[Group]:
     """Checks all responses, with the reward function in `config` or else by the task. Returns one `Group` per problem.
 
-    `verify_all` gets all responses in one call. `verify` gets one response per call. If it waits for a service, many
-    calls run at the same time, with the limits in `config`. Afterwards, their episodes are closed.
+    `verify_all` gets all responses in one call. `grade_rollouts` gets one response per call. If it waits for a service,
+    many calls run at the same time, with the limits in `config`. Afterwards, their episodes are closed.
 
     An error in the task ends the trial, because an error is not a wrong answer. Raises `ConfigError` if the task
     raises, exits, or returns anything but a `Verdict` (if it grades: a `Graded` that matches its threshold). Raises
@@ -41,41 +41,44 @@ def verify(
     all_rollouts = [rollout for rollouts in sampled for rollout in rollouts]
     with closing_episodes([rollout.episode for rollout in all_rollouts]), watch_alarms():
         all_grades = (
-            _by_task(task, all_rollouts, config)
+            _grade_with_task(task, all_rollouts, config)
             if config.reward is None
-            else grade(task, all_rollouts, config, state or TrainerState())
+            else grade_with_reward_functions(task, all_rollouts, config, state or TrainerState())
         )
         task_grades = (
-            _by_task(task, all_rollouts, config) if config.reward is not None and is_decided_by_task(config) else None
+            _grade_with_task(task, all_rollouts, config)
+            if config.reward is not None and task_decides_correctness(config)
+            else None
         )
     grade_iterator = iter(all_grades)
     has_scores = config.reward is not None or isinstance(task, GradingTask)
-    groups = [_group(rollouts, [next(grade_iterator) for _ in rollouts], has_scores) for rollouts in sampled]
+    groups = [_build_group(rollouts, [next(grade_iterator) for _ in rollouts], has_scores) for rollouts in sampled]
     if task_grades is not None:
         verdicts = (task_grade.verdict for task_grade in task_grades)
         return [replace(group, verdicts=tuple(next(verdicts) for _ in group.verdicts)) for group in groups]
-    return groups if config.reward is None else list(map(_with_undecided, groups))
+    return groups if config.reward is None else list(map(_mark_abstentions, groups))
 
 
-def _with_undecided(group: Group) -> Group:
+def _mark_abstentions(group: Group) -> Group:
     """Marks unparsable responses as undecided. With reward functions, they come only from abstentions."""
     return replace(
         group, undecided=frozenset(i for i, verdict in enumerate(group.verdicts) if verdict is Verdict.unparsable)
     )
 
 
-def _by_task(task: Task, rollouts: Sequence[Rollout], config: TaskConfig) -> Sequence[Graded]:
+def _grade_with_task(task: Task, rollouts: Sequence[Rollout], config: TaskConfig) -> Sequence[Graded]:
     if isinstance(task, BatchVerifier):
-        returned = _verify_all(task, rollouts, config)
+        returned = _call_verify_all(task, rollouts, config)
     else:
-        returned = _verify_each(task, rollouts, config)
+        returned = _call_verify(task, rollouts, config)
     has_scores = isinstance(task, GradingTask)
     return [
-        _checked(task, rollout.problem, result, has_scores) for rollout, result in zip(rollouts, returned, strict=True)
+        _validate_grade(task, rollout.problem, result, has_scores)
+        for rollout, result in zip(rollouts, returned, strict=True)
     ]
 
 
-def _group(rollouts: Sequence[Rollout], optional_grades: Sequence[Graded | None], with_scores: bool) -> Group:
+def _build_group(rollouts: Sequence[Rollout], optional_grades: Sequence[Graded | None], with_scores: bool) -> Group:
     graded = [result or UNSCORED for result in optional_grades]
     scores = tuple(result.score for result in graded) if with_scores else None
     parts = tuple(result.parts for result in graded) if any(result.parts for result in graded) else ()
@@ -84,7 +87,7 @@ def _group(rollouts: Sequence[Rollout], optional_grades: Sequence[Graded | None]
     return Group(rollouts[0].problem, tuple(rollouts), verdicts, scores, parts=parts, unscored=unscored)
 
 
-def _verify_each(task: Task, rollouts: Sequence[Rollout], config: TaskConfig) -> Sequence[object]:
+def _call_verify(task: Task, rollouts: Sequence[Rollout], config: TaskConfig) -> Sequence[object]:
     pairs = [(rollout.problem, rollout.response) for rollout in rollouts]
     takes_episode = takes(task.verify, EPISODE)
     kwargs = [{EPISODE: rollout.as_episode()} if takes_episode else {} for rollout in rollouts]
@@ -97,13 +100,13 @@ def _verify_each(task: Task, rollouts: Sequence[Rollout], config: TaskConfig) ->
             context = f"problem {problem.id!r}"
             hint = f"{hint}; it was {shortened(response)!r}"
         hint = hint if status_of(failed.error) is None else SERVICE_HINT
-        raise failure(f"{_name(task)}.verify", failed.error, hint, context) from failed.error
+        raise failure(f"{_format_task_name(task)}.verify", failed.error, hint, context) from failed.error
 
 
-def _verify_all(task: BatchVerifier, rollouts: Sequence[Rollout], config: TaskConfig) -> Sequence[object]:
+def _call_verify_all(task: BatchVerifier, rollouts: Sequence[Rollout], config: TaskConfig) -> Sequence[object]:
     pairs = [(rollout.problem, rollout.response) for rollout in rollouts]
     kwargs = {"episodes": [rollout.as_episode() for rollout in rollouts]} if takes(task.verify_all, "episodes") else {}
-    method_name = f"{_name(task)}.verify_all"
+    method_name = f"{_format_task_name(task)}.verify_all"
     if is_async(task.verify_all):
         raise ConfigError(
             f"{method_name} must not be async: write `async def verify` instead, which minrl calls for many responses "
@@ -128,7 +131,7 @@ def _verify_all(task: BatchVerifier, rollouts: Sequence[Rollout], config: TaskCo
     return list(returned)
 
 
-def _checked(task: Task, problem: Problem, result: object, has_scores: bool) -> Graded:
+def _validate_grade(task: Task, problem: Problem, result: object, has_scores: bool) -> Graded:
     """Checks the type of a result.
 
     A plain True would differ from every verdict and count as wrong, and so might a NaN score.
@@ -137,24 +140,26 @@ def _checked(task: Task, problem: Problem, result: object, has_scores: bool) -> 
         if isinstance(result, Verdict):
             return Graded(result, 0.0)
         hint = "give the task a threshold" if isinstance(result, Graded) else "e.g. Verdict.correct or Verdict.wrong"
-        raise ConfigError(f"{_judged(task, problem, result)}: return a minrl.Verdict, {hint}")
+        raise ConfigError(f"{_describe_grade(task, problem, result)}: return a minrl.Verdict, {hint}")
     if isinstance(result, Graded) and not is_finite(result.score):
         raise ConfigError(
-            f"{_name(task)} gave problem {problem.id!r} the score {result.score}: return a finite number for every "
+            f"{_format_task_name(task)} gave problem {problem.id!r} the score {result.score}: return a finite number for every "
             "response, e.g. 0.0"
         )
     if not isinstance(result, Graded) or not isinstance(result.verdict, Verdict):
         raise ConfigError(
-            f"{_judged(task, problem, result)}: a task with a threshold must return a minrl.Graded, "
+            f"{_describe_grade(task, problem, result)}: a task with a threshold must return a minrl.Graded, "
             "e.g. Graded(Verdict.wrong, 0.5)"
         )
     for name, value in result.parts.items():
         if not isinstance(name, str) or not is_finite(value):
-            raise ConfigError(f"{_judged(task, problem, result)}: part {name!r} of the score must be a finite number")
-    threshold = getattr(task, "threshold", None)  # with None, `verify` decides
+            raise ConfigError(
+                f"{_describe_grade(task, problem, result)}: part {name!r} of the score must be a finite number"
+            )
+    threshold = getattr(task, "threshold", None)  # with None, `grade_rollouts` decides
     if threshold is not None and (result.verdict is Verdict.correct) != bool(result.score >= threshold):
         raise ConfigError(
-            f"{_judged(task, problem, result)}, but its threshold is {threshold:g}: return Verdict.correct for scores "
+            f"{_describe_grade(task, problem, result)}, but its threshold is {threshold:g}: return Verdict.correct for scores "
             "from there on, and only for these"
         )
     return Graded(
@@ -162,9 +167,9 @@ def _checked(task: Task, problem: Problem, result: object, has_scores: bool) -> 
     )
 
 
-def _judged(task: Task, problem: Problem, result: object) -> str:
-    return f"{_name(task)} graded problem {problem.id!r} as {result!r}"
+def _describe_grade(task: Task, problem: Problem, result: object) -> str:
+    return f"{_format_task_name(task)} graded problem {problem.id!r} as {result!r}"
 
 
-def _name(task: Task) -> str:
+def _format_task_name(task: Task) -> str:
     return f"task {type(task).__qualname__}"

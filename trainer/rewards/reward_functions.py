@@ -21,15 +21,21 @@ from minrl.trainer.custom_code.concurrent_calls import SERVICE_HINT, FailedCallE
 from minrl.trainer.custom_code.loading import failure, load_custom, names_in
 from minrl.trainer.custom_code.return_values import as_number, is_finite, shortened
 from minrl.trainer.custom_code.task_protocols import Task
-from minrl.trainer.rewards.signatures import NO_REWARD, RewardFunction, Row, TaskWithRows, rows_of
+from minrl.trainer.rewards.signatures import (
+    NO_REWARD_MESSAGE,
+    RewardFunction,
+    RewardRow,
+    TaskWithRows,
+    build_reward_rows,
+)
 from minrl.trainer.rollout import Graded, Problem, Rollout, Verdict
 
-SCORE, ACCURACY = "score", "acc"  # keys of a result in verl
-ABSTAINED = (
+SCORE_KEY, ACCURACY_KEY = "score", "acc"  # keys of a result in verl
+ABSTENTION_NOTE = (
     "{} has abstained for some responses. They count as unparsable, not as correct, and are not trained on unless "
     "the algorithm needs only their scores"
 )
-Result = tuple[float | None, dict[str, float]]  # a function's score of one response, and other numbers to log
+RewardResult = tuple[float | None, dict[str, float]]  # a function's score of one response, and other numbers to log
 
 
 @dataclass(frozen=True)
@@ -46,21 +52,24 @@ class TrainerState:
         return cls(config.trainer.steps, config.trainer.steps)
 
 
-def check_reward(task: Task, config: TaskConfig) -> None:
+def check_reward_functions(task: Task, config: TaskConfig) -> None:
     """Raises `ConfigError` if the functions do not fit the settings or the columns. Calls none of them."""
     if config.reward is None:
         if isinstance(task, TaskWithRows):
-            raise ConfigError(NO_REWARD)
+            raise ConfigError(NO_REWARD_MESSAGE)
         return
-    functions = load_functions(config)
-    if is_decided_by_task(config) and isinstance(task, TaskWithRows):
+    functions = load_reward_functions(config)
+    if task_decides_correctness(config) and isinstance(task, TaskWithRows):
         raise ConfigError("task.correct_by=task needs an answer checker, and task data has none: use task=math")
     problems = list({problem.split_set: problem for problem in task.heldout()}.values())
     for problem in problems:
         for function in functions:
             rollout = Rollout(problem, 0, (), (), "", "stop")
             function.build_call_kwargs(
-                [rollout], rows_of(task, [problem]), _shared(TrainerState(), [], {}), config.reward_params
+                [rollout],
+                build_reward_rows(task, [problem]),
+                _build_shared_trl_kwargs(TrainerState(), [], {}),
+                config.reward_params,
             )
     if len(functions) > 1 and config.correct_by is None:
         hint(
@@ -69,11 +78,11 @@ def check_reward(task: Task, config: TaskConfig) -> None:
         )
 
 
-def is_decided_by_task(config: TaskConfig) -> bool:
-    return config.correct_by == BY_TASK and all(function.name != BY_TASK for function in load_functions(config))
+def task_decides_correctness(config: TaskConfig) -> bool:
+    return config.correct_by == BY_TASK and all(function.name != BY_TASK for function in load_reward_functions(config))
 
 
-def load_functions(config: TaskConfig) -> list[RewardFunction]:
+def load_reward_functions(config: TaskConfig) -> list[RewardFunction]:
     """The reward functions in order, and last the one that only decides what is correct, if there is one.
 
     A name may stand for a list of functions. Raises `ConfigError` for wrong settings.
@@ -83,11 +92,11 @@ def load_functions(config: TaskConfig) -> list[RewardFunction]:
         loaded = load_custom("task.reward", name, "function: write file.py:function, e.g. rewards.py:accuracy")
         is_list = isinstance(loaded, list | tuple)
         for function in loaded if is_list and loaded else [loaded]:
-            label = _label(function) if is_list else name.partition(":")[2]
+            label = _get_function_name(function) if is_list else name.partition(":")[2]
             setting = f"task.reward={name}{f' ({label})' if is_list else ''}"
             if inspect.isclass(function) or not callable(function):
                 raise ConfigError(f"{setting} must be a function or a list of them, not {shortened(repr(function))}")
-            used_names = {SCORE, *(reward.name for reward in functions)}
+            used_names = {SCORE_KEY, *(reward.name for reward in functions)}
             number = len(functions) + 1
             functions.append(RewardFunction(setting, f"{label}_{number}" if label in used_names else label, function))
     weights = config.reward_weights
@@ -106,7 +115,9 @@ def load_functions(config: TaskConfig) -> list[RewardFunction]:
     return functions
 
 
-def grade(task: Task, rollouts: Sequence[Rollout], config: TaskConfig, state: TrainerState) -> list[Graded | None]:
+def grade_with_reward_functions(
+    task: Task, rollouts: Sequence[Rollout], config: TaskConfig, state: TrainerState
+) -> list[Graded | None]:
     """The grade of each response; None if all functions abstain. It is unparsable if the deciding one does.
 
     Raises `ConfigError` if a function raises, exits, or returns anything but finite numbers and None. Raises
@@ -114,16 +125,16 @@ def grade(task: Task, rollouts: Sequence[Rollout], config: TaskConfig, state: Tr
     """
     if not rollouts:
         return []
-    functions = load_functions(config)
-    rows = rows_of(task, [rollout.problem for rollout in rollouts])
-    all_results = [_call(function, rollouts, rows, config, state) for function in functions]
+    functions = load_reward_functions(config)
+    rows = build_reward_rows(task, [rollout.problem for rollout in rollouts])
+    all_results = [_call_reward_function(function, rollouts, rows, config, state) for function in functions]
     deciding_results = all_results.pop() if ":" in (config.correct_by or "") else None
     names = [function.name for function in functions[: len(all_results)]]
     weights = config.reward_weights or [1.0] * len(all_results)
     with_acc = [
         name
         for name, function_results in zip(names, all_results, strict=True)
-        if any(ACCURACY in numbers for _, numbers in function_results)
+        if any(ACCURACY_KEY in numbers for _, numbers in function_results)
     ]
     graded: list[Graded | None] = []
     for index, response_results in enumerate(zip(*all_results, strict=True)):
@@ -138,38 +149,44 @@ def grade(task: Task, rollouts: Sequence[Rollout], config: TaskConfig, state: Tr
             }
         has_abstained = len(scores) < len(names)
         abstained_with_acc = set(with_acc) - scores.keys()
-        correct_by = config.correct_by or (ACCURACY if ACCURACY in logged or abstained_with_acc else SCORE)
-        value = {**logged, **scores, SCORE: total}.get(correct_by)
+        correct_by = config.correct_by or (ACCURACY_KEY if ACCURACY_KEY in logged or abstained_with_acc else SCORE_KEY)
+        value = {**logged, **scores, SCORE_KEY: total}.get(correct_by)
         if deciding_results is not None:
             deciding_score, deciding_numbers = deciding_results[index]
-            value = deciding_numbers.get(ACCURACY, deciding_score)
+            value = deciding_numbers.get(ACCURACY_KEY, deciding_score)
         elif value is None and not has_abstained and correct_by != BY_TASK:
             raise ConfigError(
                 f"task.correct_by={correct_by} is unknown for problem {rollouts[index].problem.id!r}: write one of "
-                f"{', '.join([SCORE, *scores, *logged])}"
+                f"{', '.join([SCORE_KEY, *scores, *logged])}"
             )
         if value is None and scores and correct_by != BY_TASK:
-            hint(ABSTAINED.format(f"{correct_by}, which decides what is correct,"))
+            hint(ABSTENTION_NOTE.format(f"{correct_by}, which decides what is correct,"))
         parts = logged | (scores if len(names) > 1 else {})
-        graded.append(Graded(_verdict(value, config.correct_from), total, parts) if scores else None)
+        graded.append(Graded(_verdict_from_score(value, config.correct_from), total, parts) if scores else None)
     return graded
 
 
-def _verdict(value: float | None, threshold: float) -> Verdict:
+def _verdict_from_score(value: float | None, threshold: float) -> Verdict:
     if value is None:
         return Verdict.unparsable
     # 0.7 + 0.2 + 0.1 is below 1, and float32 rounds 0.9 down.
     return Verdict.correct if value >= threshold - 1e-7 * abs(threshold) else Verdict.wrong
 
 
-def _call(
-    function: RewardFunction, rollouts: Sequence[Rollout], rows: Sequence[Row], config: TaskConfig, state: TrainerState
-) -> list[Result]:
+def _call_reward_function(
+    function: RewardFunction,
+    rollouts: Sequence[Rollout],
+    rows: Sequence[RewardRow],
+    config: TaskConfig,
+    state: TrainerState,
+) -> list[RewardResult]:
     """One function's result for each response."""
     batched = function.is_batched(rows[0])
     extras: list[dict[str, Any]] = [{} for _ in rollouts]
     metrics: dict[str, list[float]] = {}
-    arguments = function.build_call_kwargs(rollouts, rows, _shared(state, extras, metrics), config.reward_params)
+    arguments = function.build_call_kwargs(
+        rollouts, rows, _build_shared_trl_kwargs(state, extras, metrics), config.reward_params
+    )
     threaded = bool(getattr(function.function, "threaded", False))
     batch_size = len(rollouts) if batched else None
     try:
@@ -177,18 +194,22 @@ def _call(
     except FailedCallError as failed:
         rollout = None if batched or failed.place is None else rollouts[failed.place]
         context = "" if rollout is None else f"problem {rollout.problem.id!r}"
-        raise failure(function.given, failed.error, _advice(failed.error, rollout, rows[0]), context) from failed.error
-    values = _as_list(function, returned[0], len(rollouts)) if batched else returned
+        raise failure(
+            function.given, failed.error, _suggest_fix(failed.error, rollout, rows[0]), context
+        ) from failed.error
+    values = _require_reward_list(function, returned[0], len(rollouts)) if batched else returned
     # A metric of the call goes to one scored response. On all of them, it would look like a part that never varies.
     first_scored = next((index for index, value in enumerate(values) if value is not None), 0)
     extras[first_scored] |= {name: fmean(logged) for name, logged in metrics.items()}
     return [
-        _result(function, value, rollout.problem, extra)
+        _parse_reward_result(function, value, rollout.problem, extra)
         for value, rollout, extra in zip(values, rollouts, extras, strict=True)
     ]
 
 
-def _shared(state: TrainerState, extras: Sequence[dict[str, Any]], metrics: dict[str, list[float]]) -> dict[str, Any]:
+def _build_shared_trl_kwargs(
+    state: TrainerState, extras: Sequence[dict[str, Any]], metrics: dict[str, list[float]]
+) -> dict[str, Any]:
     """The arguments that TRL passes once. Its functions for logging fill `extras`, one per response, and `metrics`."""
 
     def log_extra(column: str, values: Iterable[Any]) -> None:
@@ -201,7 +222,7 @@ def _shared(state: TrainerState, extras: Sequence[dict[str, Any]], metrics: dict
     return {"trainer_state": state, "log_extra": log_extra, "log_metric": log_metric}
 
 
-def _as_list(function: RewardFunction, returned: Any, count: int) -> list[Any]:
+def _require_reward_list(function: RewardFunction, returned: Any, count: int) -> list[Any]:
     is_list = (isinstance(returned, Sequence) and not isinstance(returned, str)) or getattr(returned, "ndim", 0) > 0
     if not is_list:
         raise ConfigError(
@@ -214,13 +235,15 @@ def _as_list(function: RewardFunction, returned: Any, count: int) -> list[Any]:
     return list(returned)
 
 
-def _result(function: RewardFunction, returned: Any, problem: Problem, logged: Mapping[str, Any]) -> Result:
+def _parse_reward_result(
+    function: RewardFunction, returned: Any, problem: Problem, logged: Mapping[str, Any]
+) -> RewardResult:
     logged = {
-        f"logged_{key}" if key in (SCORE, ACCURACY) else key: value for key, value in logged.items()
+        f"logged_{key}" if key in (SCORE_KEY, ACCURACY_KEY) else key: value for key, value in logged.items()
     }  # decides nothing
-    has_score = isinstance(returned, Mapping) and SCORE in returned
-    others = {**logged, **returned} if has_score else {**logged, SCORE: returned}
-    score = others.pop(SCORE)
+    has_score = isinstance(returned, Mapping) and SCORE_KEY in returned
+    others = {**logged, **returned} if has_score else {**logged, SCORE_KEY: returned}
+    score = others.pop(SCORE_KEY)
     if score is not None and not is_finite(score):
         raise ConfigError(
             f"{function.given} returned {shortened(repr(returned))} for problem {problem.id!r}: return a "
@@ -232,7 +255,7 @@ def _result(function: RewardFunction, returned: Any, problem: Problem, logged: M
     return None if score is None else as_number(score), numbers
 
 
-def _advice(error: BaseException, rollout: Rollout | None, row: Row) -> str:
+def _suggest_fix(error: BaseException, rollout: Rollout | None, row: RewardRow) -> str:
     if status_of(error) is not None:
         return SERVICE_HINT
     if isinstance(row.prompt, str) and "string indices" in str(error):
@@ -240,7 +263,7 @@ def _advice(error: BaseException, rollout: Rollout | None, row: Row) -> str:
     return "return a number whatever the response is" + (f"; it was {shortened(rollout.response)!r}" if rollout else "")
 
 
-def _label(function: Any) -> str:
+def _get_function_name(function: Any) -> str:
     while isinstance(function, partial):
         function = function.func
     return str(getattr(function, "__name__", type(function).__name__)).strip("<>_")

@@ -27,25 +27,25 @@ from minrl.core.former import hint
 from minrl.trainer.custom_code.task_protocols import EPISODE
 from minrl.trainer.rollout import Episode, PlayedTurn, Problem, Rollout
 
-TEXTS = ("response", "completion", "model_output", "predict_str")  # the last two are from verl's own functions
-OF_TRL = ("prompts", "completions", "completion_ids")
-OF_VERL = ("data_source", "solution_str", "ground_truth", "extra_info")
-OF_BATCH = tuple(f"{name}s" for name in OF_VERL)
-TURNS = 2  # verl's `num_turns` counts the model's messages and those before them
+RESPONSE_ARGS = ("response", "completion", "model_output", "predict_str")  # the last two are from verl's own functions
+TRL_ARGS = ("prompts", "completions", "completion_ids")
+VERL_ARGS = ("data_source", "solution_str", "ground_truth", "extra_info")
+VERL_BATCH_ARGS = tuple(f"{name}s" for name in VERL_ARGS)
+MESSAGES_PER_TURN = 2  # verl's `num_turns` counts the model's messages and those before them
 EPISODES = "episodes"
-NOT_PASSED = ("environments", "reward_router_address", "reward_model_tokenizer")  # TRL or verl may pass these
+UNSUPPORTED_ARGS = ("environments", "reward_router_address", "reward_model_tokenizer")  # TRL or verl may pass these
 _CALL_MARKUP = re.compile(  # in tags, as Llama 3 writes it, or in plain text
     r'<tool_call>.*?(?:</tool_call>|\Z)|\A\s*(?:<\|python_tag\|>)?\{\s*"(?:name|type)".*|\[\w+\(.*\)\]\s*\Z', re.DOTALL
 )
-OPENRLHF = (
+OPENRLHF_ADVICE = (
     "OpenRLHF's form, whose `queries` begin with the prompt. minrl passes responses alone: rename `queries` to "
     "`completions` and `labels` to the column of answers, and return a list of numbers (docs/reference/rewards.md)"
 )
-NO_REWARD = "task data has no answer checker: add task.reward=FILE.py:FUNCTION, or use task=math"
+NO_REWARD_MESSAGE = "task data has no answer checker: add task.reward=FILE.py:FUNCTION, or use task=math"
 
 
 @dataclass(frozen=True, slots=True)
-class Row:
+class RewardRow:
     """A problem as reward functions get it.
 
     - `columns`: the cells as the file has them
@@ -67,16 +67,16 @@ class Row:
 class TaskWithRows(Protocol):
     """A task whose problems have more columns than a `Problem` holds, and that has no answer checker."""
 
-    def reward_row(self, problem: Problem) -> Row: ...
+    def reward_row(self, problem: Problem) -> RewardRow: ...
 
 
-def rows_of(task: object, problems: Sequence[Problem]) -> list[Row]:
+def build_reward_rows(task: object, problems: Sequence[Problem]) -> list[RewardRow]:
     if isinstance(task, TaskWithRows):
         return [task.reward_row(problem) for problem in problems]
     return [
-        Row(
+        RewardRow(
             {name: getattr(problem, name) for name in ("id", "answer", "difficulty")},
-            prompt_of(problem),
+            prompt_text_or_messages(problem),
             ["answer"],
             problem.answer,
             problem.split_set,
@@ -85,12 +85,12 @@ def rows_of(task: object, problems: Sequence[Problem]) -> list[Row]:
     ]
 
 
-def prompt_of(problem: Problem) -> str | list[dict[str, Any]]:
+def prompt_text_or_messages(problem: Problem) -> str | list[dict[str, Any]]:
     """The messages of a problem that needs a chat, and else its text."""
     return problem.messages if problem.chat or len(problem.messages) > 1 else problem.prompt
 
 
-class Form(Enum):
+class CallingConvention(Enum):
     trl = auto()
     verl = auto()
     verl_batch = auto()
@@ -130,29 +130,33 @@ class RewardFunction:
     def takes_var_kwargs(self) -> bool:
         return any(parameter.kind is parameter.VAR_KEYWORD for parameter in self._parameters)
 
-    def detect_convention(self, row: Row) -> Form:
+    def detect_convention(self, row: RewardRow) -> CallingConvention:
         """Detects how the function is called. Raises `ConfigError` if it takes no response."""
         marker_args = {
-            Form.trl: OF_TRL,
-            Form.verl: ["solution_str"],
-            Form.verl_batch: ["solution_strs"],
-            Form.plain: TEXTS,
+            CallingConvention.trl: TRL_ARGS,
+            CallingConvention.verl: ["solution_str"],
+            CallingConvention.verl_batch: ["solution_strs"],
+            CallingConvention.plain: RESPONSE_ARGS,
         }
         for convention, names in marker_args.items():
             if self.keyword_parameters.keys() & names:
                 return convention
         if self.takes_var_kwargs:  # it reads the response from there, as for the trainer that the data was made for
-            return Form.verl if "reward_model" in row.columns else Form.trl
+            return CallingConvention.verl if "reward_model" in row.columns else CallingConvention.trl
         raise ConfigError(
             f"{self.given} takes no response: name a parameter response, completions (TRL) or solution_str (verl). "
             "If it creates the reward function, call it in your file and name the result"
         )
 
-    def is_batched(self, row: Row) -> bool:
-        return self.detect_convention(row) in (Form.trl, Form.verl_batch)
+    def is_batched(self, row: RewardRow) -> bool:
+        return self.detect_convention(row) in (CallingConvention.trl, CallingConvention.verl_batch)
 
     def build_call_kwargs(
-        self, rollouts: Sequence[Rollout], rows: Sequence[Row], shared: Mapping[str, Any], params: Mapping[str, Any]
+        self,
+        rollouts: Sequence[Rollout],
+        rows: Sequence[RewardRow],
+        shared: Mapping[str, Any],
+        params: Mapping[str, Any],
     ) -> list[dict[str, Any]]:
         """The arguments of each call: one for all responses, or one for each.
 
@@ -161,12 +165,16 @@ class RewardFunction:
         convention = self.detect_convention(rows[0])
         columns = list(dict.fromkeys(name for row in rows for name in row.columns))
         default_names = {
-            Form.trl: [*(column for column in columns if column not in ("prompt", "completion")), *OF_TRL, *shared],
-            Form.verl: list(OF_VERL),
-            Form.verl_batch: list(OF_BATCH),
-            Form.plain: [*columns, "prompt"],
+            CallingConvention.trl: [
+                *(column for column in columns if column not in ("prompt", "completion")),
+                *TRL_ARGS,
+                *shared,
+            ],
+            CallingConvention.verl: list(VERL_ARGS),
+            CallingConvention.verl_batch: list(VERL_BATCH_ARGS),
+            CallingConvention.plain: [*columns, "prompt"],
         }[convention]
-        available = [*columns, "prompt", *TEXTS, *OF_TRL, *OF_VERL, *OF_BATCH, *shared]
+        available = [*columns, "prompt", *RESPONSE_ARGS, *TRL_ARGS, *VERL_ARGS, *VERL_BATCH_ARGS, *shared]
         for name in (EPISODE, EPISODES) if self.is_batched(rows[0]) else (EPISODE,):
             # With a default such as 0, the name means something else.
             if name in self.keyword_parameters and not isinstance(
@@ -175,8 +183,8 @@ class RewardFunction:
                 available.append(name)
         for name, parameter in self.keyword_parameters.items():
             if name == "queries" and parameter.default is parameter.empty and name not in (*columns, *params):
-                raise ConfigError(f"{self.given} has {OPENRLHF}")
-            is_column = name in columns and name not in (*params, *OF_VERL, "prompt")
+                raise ConfigError(f"{self.given} has {OPENRLHF_ADVICE}")
+            is_column = name in columns and name not in (*params, *VERL_ARGS, "prompt")
             if is_column and parameter.default is not parameter.empty:
                 hint(
                     f"the column {name} of the data replaces the default {name}={parameter.default!r} of {self.given}: "
@@ -187,7 +195,7 @@ class RewardFunction:
                     f"{self.given} needs {name!r}{nearest(name, columns)}: add this column to those of the data "
                     f"({', '.join(columns)}), or set task.reward_params.{name}=VALUE"
                 )
-            if name in (EPISODE, EPISODES, *NOT_PASSED) and name not in (*available, *params):
+            if name in (EPISODE, EPISODES, *UNSUPPORTED_ARGS) and name not in (*available, *params):
                 hint(
                     f"{self.given} keeps its default {name}={parameter.default!r}, because minrl does not pass this "
                     "argument (docs/reference/rewards.md)"
@@ -203,14 +211,14 @@ class RewardFunction:
         per_response_names = [name for name in names if name not in common_kwargs]
         self._warn_about_transcripts(per_response_names, rollouts, rows[0])
         response_kwargs = [
-            {name: _value(name, convention, *pair) for name in per_response_names}
+            {name: _build_argument(name, convention, *pair) for name in per_response_names}
             for pair in zip(rollouts, rows, strict=True)
         ]
         if self.is_batched(rows[0]):
             return [{name: [values[name] for values in response_kwargs] for name in per_response_names} | common_kwargs]
         return [values | common_kwargs for values in response_kwargs]
 
-    def _warn_about_transcripts(self, names: Sequence[str], rollouts: Sequence[Rollout], row: Row) -> None:
+    def _warn_about_transcripts(self, names: Sequence[str], rollouts: Sequence[Rollout], row: RewardRow) -> None:
         for name in names:
             is_text = name.startswith("solution_str") or (name == "completions" and isinstance(row.prompt, str))
             if is_text and any(map(_is_multi_turn, rollouts)):
@@ -224,41 +232,41 @@ def _is_multi_turn(rollout: Rollout) -> bool:
     return rollout.episode is not None and len(rollout.episode.turns) > 1
 
 
-def _value(name: str, convention: Form, rollout: Rollout, row: Row) -> Any:
+def _build_argument(name: str, convention: CallingConvention, rollout: Rollout, row: RewardRow) -> Any:
     """One response's value of an argument. Cells and messages are copies, because a function may change them."""
-    if convention is Form.verl_batch and name in OF_BATCH:
+    if convention is CallingConvention.verl_batch and name in VERL_BATCH_ARGS:
         name = name.removesuffix("s")
-    if name == "response" and convention is Form.plain:
+    if name == "response" and convention is CallingConvention.plain:
         return rollout.problem.thinking_tag + rollout.response
-    if name in TEXTS and (convention is Form.plain or name not in row.columns):
+    if name in RESPONSE_ARGS and (convention is CallingConvention.plain or name not in row.columns):
         return rollout.response
     if name == "solution_str" or (name == "completions" and isinstance(row.prompt, str)):
         return rollout.transcript if _is_multi_turn(rollout) else rollout.response
     if name == "completions":
-        return _as_messages(rollout.as_episode())
+        return _episode_to_messages(rollout.as_episode())
     if name in (EPISODE, EPISODES) and name not in row.columns:
         return rollout.as_episode()
     if name == "completion_ids":
         return list(rollout.completion_ids if _is_multi_turn(rollout) else rollout.response_ids)
     if name in ("prompt", "prompts"):
         return deepcopy(row.prompt)
-    if name == "extra_info" and convention in (Form.verl, Form.verl_batch):
+    if name == "extra_info" and convention in (CallingConvention.verl, CallingConvention.verl_batch):
         return deepcopy(_complete_extra_info(row.extra_info or {}, convention, rollout))
-    if name == "ground_truth" and (convention is not Form.trl or name not in row.columns):
-        return deepcopy(_ground_truth(row))
+    if name == "ground_truth" and (convention is not CallingConvention.trl or name not in row.columns):
+        return deepcopy(_get_ground_truth(row))
     return deepcopy(row.columns.get(name, row.source if name == "data_source" else None))
 
 
-def _complete_extra_info(info: Any, convention: Form, rollout: Rollout) -> Any:
+def _complete_extra_info(info: Any, convention: CallingConvention, rollout: Rollout) -> Any:
     """Adds the keys that verl's reward managers and its tool loop add."""
     if not isinstance(info, dict):
         return info
     info = {"rollout_reward_scores": {}} | info
-    if convention is Form.verl_batch:
+    if convention is CallingConvention.verl_batch:
         return info
     if rollout.episode is None:
-        return {"num_turns": TURNS} | info
-    return {"tool_rewards": [], "turn_scores": [], **info, "num_turns": TURNS * len(rollout.episode.turns)}
+        return {"num_turns": MESSAGES_PER_TURN} | info
+    return {"tool_rewards": [], "turn_scores": [], **info, "num_turns": MESSAGES_PER_TURN * len(rollout.episode.turns)}
 
 
 def _build_message(turn: PlayedTurn) -> dict[str, Any]:
@@ -274,7 +282,7 @@ def _build_message(turn: PlayedTurn) -> dict[str, Any]:
     }
 
 
-def _as_messages(episode: Episode) -> list[dict[str, Any]]:
+def _episode_to_messages(episode: Episode) -> list[dict[str, Any]]:
     """The model's messages with the results and replies between them, as TRL's functions get them."""
     messages: list[dict[str, Any]] = []
     for turn in episode.turns:
@@ -288,7 +296,7 @@ def _as_messages(episode: Episode) -> list[dict[str, Any]]:
     return messages
 
 
-def _ground_truth(row: Row) -> Any:
+def _get_ground_truth(row: RewardRow) -> Any:
     if len(row.answers) > 1:
         raise ConfigError(
             f"both {' and '.join(row.answers[:2])} may hold the ground_truth: add task.params.answer=COLUMN"

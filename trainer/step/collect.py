@@ -18,7 +18,7 @@ from minrl.trainer.config.choices import GeneratorBackend, Rejected
 from minrl.trainer.config.required_passes import spares_passes
 from minrl.trainer.config.sampling import GREEDY, Sampling, training_sampling
 from minrl.trainer.records.checkpoint import TrialProgress
-from minrl.trainer.rewards.grading import TrainerState, verify
+from minrl.trainer.rewards.grading import TrainerState, grade_rollouts
 from minrl.trainer.rollout import Group, Problem, Rollout, Scores
 from minrl.trainer.sampling.multi_turn.branches import ParentEpisodeIndex
 from minrl.trainer.step.components import TrialComponents
@@ -224,7 +224,7 @@ class RolloutCollector:
     def grade_rollouts(self, sampled: Sequence[Sequence[Rollout]]) -> list[Group]:
         with self.clock("verify"):
             state = TrainerState(self.number - 1, self._config.trainer.steps)
-            groups = verify(self._parts.task, sampled, self._config.task, state)
+            groups = grade_rollouts(self._parts.task, sampled, self._config.task, state)
         return groups if self._parts.regrade is None else self._parts.regrade(groups)
 
     def sync_sampler_weights(self) -> None:

@@ -20,7 +20,7 @@ from minrl.trainer.algorithm.gae import explained_variance
 from minrl.trainer.algorithm.loss import estimate_token_kl
 from minrl.trainer.config.choices import KlLossType
 from minrl.trainer.records.samples import SampleRow, earlier_messages
-from minrl.trainer.rewards.accuracy import mean_scores, unclosed_thinking
+from minrl.trainer.rewards.accuracy import compute_score_metrics, unclosed_thinking_share
 from minrl.trainer.rollout import Group, Scores, Verdict, is_scored
 from minrl.trainer.sampling.multi_turn.metrics import compute_episode_metrics, turns_to_json
 from minrl.trainer.step.reward_variance import reward_variation_metrics
@@ -95,13 +95,13 @@ def _pooled_response_metrics(
     lengths = [len(rollout.response_ids) for rollout in rollouts]
     penalties = [penalty for group_advantages in advantages for penalty in group_advantages.penalties]
     correct_lengths = [length for length, verdict in zip(lengths, verdicts, strict=True) if verdict is Verdict.correct]
-    unclosed = unclosed_thinking(groups)
+    unclosed = unclosed_thinking_share(groups)
     kept_advantages = list(_iter_kept_advantages(advantages))
     wrong_lengths = [
         length for length, verdict in zip(lengths, verdicts, strict=True) if verdict is not Verdict.correct
     ]
     return {
-        **{keys.reward(name): score for name, score in mean_scores(groups).items()},
+        **{keys.reward(name): score for name, score in compute_score_metrics(groups).items()},
         **_entropy_and_kl_metrics(scores),
         keys.REWARD_MEAN: _mean([reward for group_advantages in advantages for reward in group_advantages.rewards]),
         **({keys.REWARD_KL_PENALTY: _mean(penalties)} if penalties else {}),

@@ -25,9 +25,9 @@ from minrl.trainer.models.thinking import text_after_thinking
 from minrl.trainer.rollout import Problem, Verdict
 
 HELD_OUT_ONE_IN = 8
-MOST_PROBLEMS = 1_000_000
-MOST_OPERANDS = 100
-LARGEST = 10_000_000  # for numbers in a sum, and for shares
+MAX_PROBLEMS = 1_000_000
+MAX_OPERANDS = 100
+MAX_VALUE = 10_000_000  # for numbers in a sum, and for shares
 
 
 @dataclass(frozen=True)
@@ -45,21 +45,21 @@ class Level:
 
     def __post_init__(self) -> None:
         for name, minimum, maximum in (
-            ("operands", 1, MOST_OPERANDS),
-            ("low", 0, LARGEST),
-            ("high", self.low, LARGEST),
+            ("operands", 1, MAX_OPERANDS),
+            ("low", 0, MAX_VALUE),
+            ("high", self.low, MAX_VALUE),
         ):
             value = getattr(self, name)
             if type(value) is not int or not minimum <= value <= maximum:
                 raise ValueError(f"a level's {name}={value} must be a whole number from {minimum} to {maximum:,}")
-        if isinstance(self.share, bool) or not isinstance(self.share, int | float) or not 0 <= self.share <= LARGEST:
+        if isinstance(self.share, bool) or not isinstance(self.share, int | float) or not 0 <= self.share <= MAX_VALUE:
             raise ValueError(f"a level's share={self.share} is not a valid share: write 1, or more than others have")
         if not isinstance(self.within_reach, bool):
             raise ValueError(f"a level's within_reach={self.within_reach} is neither true nor false")
 
     def max_distinct_sums(self, held_out: bool) -> float:
         """An upper limit for the number of different sums in a split: expected number plus six standard deviations."""
-        sums: int = min((self.high - self.low + 1) ** self.operands, LARGEST**2)
+        sums: int = min((self.high - self.low + 1) ** self.operands, MAX_VALUE**2)
         share = 1 / HELD_OUT_ONE_IN
         return sums * (share if held_out else 1 - share) + 2 * math.sqrt(sums)
 
@@ -96,13 +96,13 @@ class ArithmeticTask:
         if self.out_of_reach and not self._parts(within_reach=False):
             raise ValueError(f"out_of_reach={self.out_of_reach} needs a level with within_reach=false and a share")
         for split, count in (("train", self.train_problems), ("heldout", self.heldout_problems)):
-            if not 0 < count <= MOST_PROBLEMS:
-                raise ValueError(f"{split}_problems={count} must be above 0, and at most {MOST_PROBLEMS:,}")
+            if not 0 < count <= MAX_PROBLEMS:
+                raise ValueError(f"{split}_problems={count} must be above 0, and at most {MAX_PROBLEMS:,}")
             for name, level, wanted in self._shares(split, count):
                 if wanted > level.max_distinct_sums(
                     held_out=split == "heldout"
                 ):  # searching for them would take forever
-                    raise ValueError(_too_few(name, wanted, split))
+                    raise ValueError(_describe_too_few_problems(name, wanted, split))
 
     @cached_property
     def _levels(self) -> dict[str, Level]:
@@ -137,7 +137,7 @@ class ArithmeticTask:
         `direct_share` of the responses skip the steps.
         """
         for numbers, is_direct in self._sums_to_show(seed, direct_share):
-            yield prompt_of(numbers), f"#{sum(numbers)}" if is_direct else response_of(numbers)
+            yield format_sum_prompt(numbers), f"#{sum(numbers)}" if is_direct else format_sum_solution(numbers)
 
     def _sums_to_show(self, seed: int, direct_share: float) -> Iterator[tuple[tuple[int, ...], bool]]:
         """Endless sums within reach that are not held out, each with whether its answer comes at once."""
@@ -146,9 +146,9 @@ class ArithmeticTask:
         names = list(levels)
         shares = [level.share for level in levels.values()]
         while True:
-            numbers = _numbers(rng, levels[rng.choices(names, shares)[0]])
+            numbers = _sample_operands(rng, levels[rng.choices(names, shares)[0]])
             direct = rng.random() < direct_share
-            if not is_held_out(prompt_of(numbers)):
+            if not is_held_out(format_sum_prompt(numbers)):
                 yield numbers, direct
 
     def verify(self, problem: Problem, response: str) -> Verdict:
@@ -175,11 +175,11 @@ class ArithmeticTask:
             for _ in range(200 * wanted):
                 if len(by_prompt) == wanted:
                     break
-                numbers = _numbers(rng, level)
-                if is_held_out(prompt_of(numbers)) == held_out:
-                    by_prompt[prompt_of(numbers)] = _problem(name, level, numbers)
+                numbers = _sample_operands(rng, level)
+                if is_held_out(format_sum_prompt(numbers)) == held_out:
+                    by_prompt[format_sum_prompt(numbers)] = _build_problem(name, level, numbers)
             if len(by_prompt) < wanted:
-                raise ValueError(_too_few(name, wanted, split))
+                raise ValueError(_describe_too_few_problems(name, wanted, split))
             problems += by_prompt.values()
         random.Random(derive(self.seed, "arithmetic", split)).shuffle(problems)
         return problems
@@ -191,15 +191,15 @@ def check_share(name: str, share: object) -> None:
         raise ValueError(f"{name}={share} must be a share from 0 to 1, such as 0.5")
 
 
-def _too_few(level: str, wanted: int, split: str) -> str:
+def _describe_too_few_problems(level: str, wanted: int, split: str) -> str:
     return f"task level {level} has fewer than {wanted} {split} problems: lower its share or widen its range"
 
 
-def prompt_of(numbers: Sequence[int]) -> str:
+def format_sum_prompt(numbers: Sequence[int]) -> str:
     return "+".join(map(str, numbers)) + "="
 
 
-def response_of(numbers: Sequence[int]) -> str:
+def format_sum_solution(numbers: Sequence[int]) -> str:
     """The response to (12, 7, 5) is ``12+7=19,19+5=24#24``."""
     steps, total = [], numbers[0]
     for number in numbers[1:]:
@@ -208,7 +208,7 @@ def response_of(numbers: Sequence[int]) -> str:
     return ",".join(steps) + f"#{total}"
 
 
-def _numbers(rng: random.Random, level: Level) -> tuple[int, ...]:
+def _sample_operands(rng: random.Random, level: Level) -> tuple[int, ...]:
     return tuple(rng.randint(level.low, level.high) for _ in range(level.operands))
 
 
@@ -217,8 +217,8 @@ def is_held_out(prompt: str) -> bool:
     return derive(0, "held out", prompt) % HELD_OUT_ONE_IN == 0
 
 
-def _problem(name: str, level: Level, numbers: Sequence[int]) -> Problem:
-    prompt = prompt_of(numbers)
+def _build_problem(name: str, level: Level, numbers: Sequence[int]) -> Problem:
+    prompt = format_sum_prompt(numbers)
     return Problem(
         id=prompt.rstrip("="),
         prompt=prompt,

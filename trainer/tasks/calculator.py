@@ -17,7 +17,7 @@ from dataclasses import dataclass
 from typing import Any, ClassVar
 
 from minrl.core.seeds import derive
-from minrl.trainer.tasks.arithmetic import ArithmeticTask, prompt_of
+from minrl.trainer.tasks.arithmetic import ArithmeticTask, format_sum_prompt
 
 END_OF_TURN = "<eos>"  # of the toy tokenizer
 
@@ -46,7 +46,7 @@ class CalculatorTask(ArithmeticTask):
         """
         rng = random.Random(derive(seed, "guesses"))
         for numbers, is_direct in self._sums_to_show(seed, direct_share):
-            text = prompt_of(numbers)
+            text = format_sum_prompt(numbers)
             total, *rest = numbers
             while rest and not is_direct:
                 number = rest.pop(0)

@@ -14,27 +14,32 @@ from minrl.core.errors import ConfigError, MissingError
 from minrl.core.files import local_path
 from minrl.core.tables import open_table
 from minrl.trainer.data import column_detection
-from minrl.trainer.data.column_detection import choose, has_solutions, read_chat, with_nested
-from minrl.trainer.data.column_report import read_report, report_columns
+from minrl.trainer.data.column_detection import (
+    expand_nested_columns,
+    find_candidate_columns,
+    is_conversation_column,
+    parse_chat_prompt,
+)
+from minrl.trainer.data.column_report import build_column_report, read_column_report
 from minrl.trainer.data.columns import (
-    TRAIN,
+    TRAIN_SET_NAME,
     ColumnSettings,
     RowReader,
-    assign_settings,
+    assign_column_settings,
     describe_missing_header,
     find_answer_columns,
 )
-from minrl.trainer.data.files import TOP
-from minrl.trainer.data.heldout_sample import held_back
-from minrl.trainer.data.prepared import COLUMNS, PROBLEMS, PreparedProblem, read_prepared
+from minrl.trainer.data.files import SCHEMA_SAMPLE_ROWS
+from minrl.trainer.data.heldout_sample import select_default_heldout
+from minrl.trainer.data.prepared import PROBLEMS_FILE, REQUIRED_COLUMNS, PreparedProblem, read_prepared_dataset
 from minrl.trainer.models.templated_prompts import TEMPLATE_MARK, describe_templated_prompts, is_templated_prompt
-from minrl.trainer.rewards.signatures import NO_REWARD, Row, prompt_of
+from minrl.trainer.rewards.signatures import NO_REWARD_MESSAGE, RewardRow, prompt_text_or_messages
 from minrl.trainer.rollout import Problem, Verdict
-from minrl.trainer.tasks.math import HELD_BACK, named_sets
+from minrl.trainer.tasks.math import DEFAULT_HELDOUT_NAME, parse_eval_sets
 
 # TRL and verl read `prompt`, and their files often keep the bare question next to it.
-QUESTIONS = (("prompt",), *column_detection.QUESTIONS)
-ANSWERS = ((column_detection.GROUND_TRUTH,), *column_detection.ANSWERS)
+QUESTION_COLUMNS = (("prompt",), *column_detection.QUESTION_COLUMNS)
+ANSWER_COLUMNS = ((column_detection.GROUND_TRUTH_COLUMN,), *column_detection.ANSWER_COLUMNS)
 
 
 class DataTask:
@@ -69,18 +74,18 @@ class DataTask:
 
         Raises `ConfigError` for unusable data.
         """
-        self._train = None if train is None else _path("train", train)
-        sets = {Path(eval).stem: eval} if isinstance(eval, str) else named_sets(eval)
-        self._eval = {name: _path(f"eval.{name}", path) for name, path in sets.items()}
+        self._train = None if train is None else _require_data_path("train", train)
+        sets = {Path(eval).stem: eval} if isinstance(eval, str) else parse_eval_sets(eval)
+        self._eval = {name: _require_data_path(f"eval.{name}", path) for name, path in sets.items()}
         if self._train is None and not self._eval:
             raise ConfigError("no data is named: add task.params.train=FILE")
         shared = ColumnSettings(question, answer, choices, answer_format).with_question_file(question_file)
-        self._settings = assign_settings(shared, columns, self._eval)
+        self._settings = assign_column_settings(shared, columns, self._eval)
         self._readers: dict[str | None, RowReader] = {}
         self._instruction = instruction
         self._system = system
         self._chat = chat
-        self._rows: dict[str, Row] = {}
+        self._rows: dict[str, RewardRow] = {}
         self._known: dict[str | None, list[Problem]] = {}
 
     def train(self) -> Sequence[Problem]:
@@ -103,17 +108,17 @@ class DataTask:
             return [problem for name in self._eval for problem in self._problems(name)]
         problems = self._problems(None)
         distinct = list({problem.asked: problem for problem in problems}.values())
-        heldout_prompts = {problem.asked for problem in held_back(distinct)}
+        heldout_prompts = {problem.asked for problem in select_default_heldout(distinct)}
         return [
-            replace(problem, split_set=HELD_BACK, difficulty=HELD_BACK)
+            replace(problem, split_set=DEFAULT_HELDOUT_NAME, difficulty=DEFAULT_HELDOUT_NAME)
             for problem in problems
             if problem.asked in heldout_prompts
         ]
 
     def verify(self, problem: Problem, response: str) -> Verdict:
-        raise ConfigError(NO_REWARD)
+        raise ConfigError(NO_REWARD_MESSAGE)
 
-    def reward_row(self, problem: Problem) -> Row:
+    def reward_row(self, problem: Problem) -> RewardRow:
         return self._rows[problem.id]
 
     def describe_columns(self, is_rewarded: bool) -> tuple[list[str], list[str]]:
@@ -121,9 +126,11 @@ class DataTask:
         lines, warnings = [], list[str]()
         for name, problems in self._known.items():
             reader = self._readers[name]
-            system = column_detection.system_column(reader.columns)
+            system = column_detection.find_system_column(reader.columns)
             roles = {"system message": [system] if system else []}
-            report = read_report(Path(reader.source)) or report_columns(reader, roles, "only for the reward function")
+            report = read_column_report(Path(reader.source)) or build_column_report(
+                reader, roles, "only for the reward function"
+            )
             lines.append(report.describe())
             warnings += report.warnings
             if self._chat is not False and (finished := sum(problem.chat is False for problem in problems)):
@@ -141,21 +148,26 @@ class DataTask:
         return self._known[name]
 
     def _read(self, path: Path, name: str | None) -> list[Problem]:
-        if (path / PROBLEMS).is_file():
-            rows: list[tuple[int, Mapping[str, Any]]] = list(enumerate(map(_cells, read_prepared(path)), 1))
+        if (path / PROBLEMS_FILE).is_file():
+            rows: list[tuple[int, Mapping[str, Any]]] = list(
+                enumerate(map(_problem_to_cells, read_prepared_dataset(path)), 1)
+            )
         else:
-            table = open_table(path, has_header=self._settings[name or TRAIN].has_header)
+            table = open_table(path, has_header=self._settings[name or TRAIN_SET_NAME].has_header)
             rows = [(number, {column: row.get(column) for column in table.columns}) for number, row in table.rows()]
         if not rows:
             raise ConfigError(f"{path} has no rows")
         top_level_columns = list(rows[0][1])
-        columns = with_nested(top_level_columns, [row for _, row in rows[:TOP]])
+        columns = expand_nested_columns(top_level_columns, [row for _, row in rows[:SCHEMA_SAMPLE_ROWS]])
         settings, answers = _choose_columns(
-            self._settings[name or TRAIN], columns, [row for _, row in rows[:TOP]], path
+            self._settings[name or TRAIN_SET_NAME], columns, [row for _, row in rows[:SCHEMA_SAMPLE_ROWS]], path
         )
         reader = RowReader(str(path), columns, lambda: ((f"row {number}", row) for number, row in rows), settings)
         self._readers[name] = reader
-        system_column, solved = column_detection.system_column(top_level_columns), has_solutions(str(settings.question))
+        system_column, solved = (
+            column_detection.find_system_column(top_level_columns),
+            is_conversation_column(str(settings.question)),
+        )
         problems = []
         for number, cells in rows:
             content = reader.read(f"row {number}", cells)
@@ -175,32 +187,32 @@ class DataTask:
                 split_set=name or "data",
                 difficulty=name or "data",
             )
-            prompt = prompt_of(problem)
-            messages = column_detection.messages_in(content.question)
+            prompt = prompt_text_or_messages(problem)
+            messages = column_detection.parse_messages(content.question)
             if messages or self._chat:  # also for a finished prompt, which the model gets as plain text
                 prompt = problem.messages
             if messages and len(messages) == len(prompt) and "role" in messages[0] and not self._instruction:
                 prompt = list(map(dict, messages))  # as they are, with all their keys
             is_derived = settings.answer is not None and (settings.choices or settings.answer not in columns)
             derived = {"answer": answer, "ground_truth": answer} if is_derived else {}
-            self._rows[problem.id] = Row(
+            self._rows[problem.id] = RewardRow(
                 {**cells, **derived},
                 prompt,
                 answers,
                 answer,
                 name or path.stem,
-                column_detection.structure(cells.get("extra_info")),
+                column_detection.parse_nested_cell(cells.get("extra_info")),
             )
             problems.append(problem)
-        column_detection.report_total(path, str(content.question))
+        column_detection.warn_if_total_row(path, str(content.question))
         return problems
 
     def _problem(self, cell: object, system: object, solved: bool) -> Problem:
         """A problem with the prompt in a cell. Raises TypeError if the cell has none."""
-        chat = read_chat(cell, system, solved=solved)
+        chat = parse_chat_prompt(cell, system, solved=solved)
         if chat.question is None:
             raise TypeError("an empty cell instead of a question")
-        is_text = column_detection.messages_in(cell) is None
+        is_text = column_detection.parse_messages(cell) is None
         is_alone = chat.system is None and not chat.turns
         if is_alone and self._chat is not False and is_templated_prompt(chat.question):
             return Problem("", chat.question, "", "", "", chat=False)
@@ -223,9 +235,9 @@ class DataTask:
         )
 
 
-def _cells(problem: PreparedProblem) -> dict[str, Any]:
+def _problem_to_cells(problem: PreparedProblem) -> dict[str, Any]:
     """A row of a prepared set. Its prompt is a list of messages if it has earlier turns."""
-    cells = {name: getattr(problem, name) for name in COLUMNS}
+    cells = {name: getattr(problem, name) for name in REQUIRED_COLUMNS}
     if problem.turns:
         cells["prompt"] = [{"role": role, "content": text} for role, text in (*problem.turns, ("user", problem.prompt))]
     return cells | {"tolerance": problem.tolerance, "system": problem.system}
@@ -235,7 +247,7 @@ def _choose_columns(
     settings: ColumnSettings, columns: Sequence[str], rows: Sequence[Mapping[str, Any]], path: Path
 ) -> tuple[ColumnSettings, list[str]]:
     """The settings with the usual columns where they name none, and all columns that may have the reference."""
-    questions = choose(columns, QUESTIONS) if settings.question is None else [settings.question]
+    questions = find_candidate_columns(columns, QUESTION_COLUMNS) if settings.question is None else [settings.question]
     if len(questions) != 1:
         if message := describe_missing_header(settings, str(path), columns, rows):
             raise ConfigError(message)
@@ -249,11 +261,11 @@ def _choose_columns(
     elif settings.choices is not None:
         answers = find_answer_columns(columns, rows, settings)
     else:
-        answers = choose(columns, ANSWERS)
+        answers = find_candidate_columns(columns, ANSWER_COLUMNS)
     return replace(settings, question=questions[0], answer=answers[0] if len(answers) == 1 else None), answers
 
 
-def _path(key: str, path: object) -> Path:
+def _require_data_path(key: str, path: object) -> Path:
     if not isinstance(path, str) or not path:
         raise ConfigError(f"{key}={path!r} must be the path of a data file or of a prepared set")
     data_path = local_path(path, f"task.params.{key}")

@@ -26,35 +26,35 @@ from minrl.core.seeds import derive
 from minrl.core.values import plural
 from minrl.trainer.config.schema import EXACT_CLEANING
 from minrl.trainer.data.cleaned_files import clean_file, read_uncleaned
-from minrl.trainer.data.cleaning.counts import Ledger
-from minrl.trainer.data.cleaning.filters import without_overlap
+from minrl.trainer.data.cleaning.counts import CleaningLog
+from minrl.trainer.data.cleaning.filters import drop_heldout_overlap
 from minrl.trainer.data.cleaning.matching import QuestionIndex, describe_lookalikes
-from minrl.trainer.data.column_report import read_report
-from minrl.trainer.data.columns import TRAIN, ColumnSettings, assign_settings
-from minrl.trainer.data.files import first_copies, is_raw, read_data_file
-from minrl.trainer.data.heldout_sample import held_back
+from minrl.trainer.data.column_report import read_column_report
+from minrl.trainer.data.columns import TRAIN_SET_NAME, ColumnSettings, assign_column_settings
+from minrl.trainer.data.files import drop_exact_duplicates, is_raw_data_file, read_data_file
+from minrl.trainer.data.heldout_sample import select_default_heldout
 from minrl.trainer.data.multiple_choice import reduce_to_letter
 from minrl.trainer.data.prepared import (
-    INSTRUCTION,
+    DEFAULT_INSTRUCTION,
     PreparedProblem,
-    check_prepared,
     is_tolerance,
-    read_expects,
+    read_answer_type,
     read_manifest,
-    read_prepared,
+    read_prepared_dataset,
+    require_prepared_file,
     was_excluded,
 )
-from minrl.trainer.data.reference_checks import check_references
+from minrl.trainer.data.reference_checks import check_reference_answers
 from minrl.trainer.models.templated_prompts import describe_templated_prompts, is_templated_prompt
-from minrl.trainer.rewards.answers import Checker, Expects, Reference, Take
-from minrl.trainer.rewards.answers.canonical import canonical
-from minrl.trainer.rewards.answers.extraction import given, taken
-from minrl.trainer.rewards.answers.pool import MATH_VERIFY, WORKER, CheckerPool, require_math_verify
+from minrl.trainer.rewards.answers import CheckerKind, Expects, ExtractionRule, Reference
+from minrl.trainer.rewards.answers.canonical import canonicalize_answer
+from minrl.trainer.rewards.answers.extraction import extract_answer, format_as_response
+from minrl.trainer.rewards.answers.pool import CHECKER_SCRIPT, MATH_VERIFY_SCRIPT, CheckerPool, require_math_verify
 from minrl.trainer.rollout import Problem, Verdict
 
 log = logging.getLogger(__name__)
 
-HELD_BACK = "heldout"  # name of the held-out part of the training set
+DEFAULT_HELDOUT_NAME = "heldout"  # name of the held-out part of the training set
 W = TypeVar("W", bound=StrEnum)
 
 
@@ -71,15 +71,15 @@ class MathTask:
         self,
         train: str,
         eval: Mapping[str, str] | Sequence[str] = (),
-        instruction: str = INSTRUCTION,
+        instruction: str = DEFAULT_INSTRUCTION,
         system: str | None = None,
         chat: bool = True,
-        take: str = Take.last_box,
+        take: str = ExtractionRule.last_box,
         expects: str | None = None,
         tolerance: str = "",
         time_limit_s: float = 3.0,
         processes: int = 2,
-        checker: str = Checker.minrl,
+        checker: str = CheckerKind.minrl,
         question: str | None = None,
         answer: str | int | None = None,
         choices: str | Sequence[Any] | None = None,
@@ -94,43 +94,43 @@ class MathTask:
         - `instruction`: appended to each question
         - `chat`: whether prompts are messages for the model's chat template, or plain text to continue
         - `system`: the system message. It replaces those of the data, with a warning.
-        - `take`: a `trainer.rewards.answers.Take`
+        - `take`: a `trainer.rewards.answers.ExtractionRule`
         - `expects`: a `trainer.rewards.answers.Expects`; None for what each dataset records
         - `tolerance`: for problems without their own ("0.1", "2%")
         - `time_limit_s`: processor time for each check, in one of `processes` processes
-        - `checker`: a `trainer.rewards.answers.Checker`
+        - `checker`: a `trainer.rewards.answers.CheckerKind`
         - `question`, `answer`, `choices`, `answer_format`: the `ColumnSettings` of data files
         - `question_file`: a file with the template for `question`
         - `columns`: other such settings for single sets, by their names
 
         Raises `ConfigError` for unusable data.
         """
-        self._train = _path("train", train)
-        self._eval = {name: _path(f"eval {name}", path) for name, path in named_sets(eval).items()}
+        self._train = _parse_dataset_path("train", train)
+        self._eval = {name: _parse_dataset_path(f"eval {name}", path) for name, path in parse_eval_sets(eval).items()}
         shared = ColumnSettings(question, answer, choices, answer_format).with_question_file(question_file)
-        paths = self._settings = self._assign_to_paths(assign_settings(shared, columns, self._eval))
-        self._is_exact = _word("checker", checker, Checker) is Checker.exact
+        paths = self._settings = self._assign_to_paths(assign_column_settings(shared, columns, self._eval))
+        self._is_exact = _parse_enum_setting("checker", checker, CheckerKind) is CheckerKind.exact
         if self._is_exact and (expects or tolerance):
             setting = f"expects={expects}" if expects else f"tolerance={tolerance}"
             raise ConfigError(f"checker=exact compares texts, so {setting} has no effect: leave one out")
         self._raw = {
             path: read_data_file(path, expects, paths[path], self._is_exact)
             for path in paths
-            if is_raw(path, paths[path])
+            if is_raw_data_file(path, paths[path])
         }
         for path in paths:
             if path not in self._raw:
-                check_prepared(path)
+                require_prepared_file(path)
         if not chat and system is not None:
             raise ConfigError("system is a part of a chat: set system=null, or chat=true")
         if time_limit_s <= 0 or processes < 1:
             raise ConfigError("time_limit_s must be above 0 and processes at least 1: 3.0 and 2 are usual")
         require_math_verify()
-        self._take = _word("take", take, Take)
-        if self._take is Take.last_number and any(map(self._has_choices, paths)):
+        self._take = _parse_enum_setting("take", take, ExtractionRule)
+        if self._take is ExtractionRule.last_number and any(map(self._has_choices, paths)):
             raise ConfigError("take=last_number cannot read the letter of a choice: write last_box or last_line")
         self._lettered: set[str] = set()  # the ids of problems with choices
-        self._expects = None if expects is None else _word("expects", expects, Expects)
+        self._expects = None if expects is None else _parse_enum_setting("expects", expects, Expects)
         if tolerance and not is_tolerance(tolerance):
             raise ConfigError(f"tolerance={tolerance!r} is none: write 0.1 for a distance, 2% for a share, '' for none")
         self._tolerance, self._processes = tolerance, processes
@@ -142,8 +142,10 @@ class MathTask:
         self._instruction = instruction
         self._system = system
         self._chat = chat
-        uses_math_verify = checker == Checker.math_verify
-        self._pool = CheckerPool(processes, time_limit_s, worker=MATH_VERIFY if uses_math_verify else WORKER)
+        uses_math_verify = checker == CheckerKind.math_verify
+        self._pool = CheckerPool(
+            processes, time_limit_s, worker=MATH_VERIFY_SCRIPT if uses_math_verify else CHECKER_SCRIPT
+        )
 
     def train(self) -> Sequence[Problem]:
         """The training problems, in the dataset's order. Raises `ConfigError` if a held-out question is among them."""
@@ -164,23 +166,27 @@ class MathTask:
         """See `TaskWithColumns`."""
         lines, warnings = [], list[str]()
         for path, settings in self._settings.items():
-            if report := self._raw[path].report_columns() if path in self._raw else read_report(path):
+            if report := self._raw[path].report_columns() if path in self._raw else read_column_report(path):
                 lines.append(report.describe())
                 warnings += report.warnings
-            if path not in self._raw and settings.explicit_values and settings.explicit_values != _read_settings(path):
+            if (
+                path not in self._raw
+                and settings.explicit_values
+                and settings.explicit_values != _read_column_settings(path)
+            ):
                 names = ", ".join(map(settings.name, settings.explicit_values))
                 (lines if self._raw else warnings).append(f"{path} is already prepared, so it ignores {names}")
             rows = self._rows(path)
             if not is_rewarded:
-                warnings += check_references(rows, str(path))
+                warnings += check_reference_answers(rows, str(path))
                 warnings += self._check_exact_references(path) if self._is_exact else []
-            if finished := [row for row in rows if _is_finished(row)]:
+            if finished := [row for row in rows if _has_finished_prompt(row)]:
                 unused = {
                     "instruction": self._instruction != self._find_instruction(finished[0]),
                     "system": self._system is not None,
                 }
                 lines.append(describe_templated_prompts(path, len(finished), unused))
-                if not is_rewarded and self._take is Take.last_box and "boxed" not in finished[0].prompt:
+                if not is_rewarded and self._take is ExtractionRule.last_box and "boxed" not in finished[0].prompt:
                     warnings.append(
                         f"the prompts of {path} do not ask for \\boxed{{}}, but only that box is graded: for <answer> "
                         "tags, set task.params.take=last_tag"
@@ -194,7 +200,7 @@ class MathTask:
             kept_ids = {row.id for row in self._rows(path)}
             if path == self._train and self._eval and self.cleans_files:
                 kept_ids = {problem.id for problem in self._without_held_out()}
-            changed.append(sorted(kept_ids ^ {row.id for row in first_copies(file.problems)}))
+            changed.append(sorted(kept_ids ^ {row.id for row in drop_exact_duplicates(file.problems)}))
         return changed
 
     def heldout(self) -> Sequence[Problem]:
@@ -205,7 +211,10 @@ class MathTask:
         """
         problems = [problem for name, path in self._eval.items() for problem in self._problems(path, name)]
         if not self._eval:
-            return [replace(problem, split_set=HELD_BACK, difficulty=HELD_BACK) for problem in self._held_back()]
+            return [
+                replace(problem, split_set=DEFAULT_HELDOUT_NAME, difficulty=DEFAULT_HELDOUT_NAME)
+                for problem in self._held_back()
+            ]
         owners: dict[str, str] = {}
         for problem in problems:
             if (owner := owners.setdefault(problem.difficulty, problem.split_set)) != problem.split_set:
@@ -239,7 +248,7 @@ class MathTask:
             for (problem, _), answer in zip(pairs, answers, strict=True)
         ]
         to_check = [
-            (_reference(problem), answer) for (problem, _), answer in zip(pairs, answers, strict=True) if answer
+            (_make_reference(problem), answer) for (problem, _), answer in zip(pairs, answers, strict=True) if answer
         ]
         verdicts = iter(_compare_texts(to_check) if self._is_exact else self._pool.check(to_check))
         return [next(verdicts) if answer else Verdict.unparsable for answer in answers]
@@ -247,7 +256,7 @@ class MathTask:
     def answer(self, response: str) -> str | None:
         """The response's answer in one spelling."""
         answer = self._find(response)
-        return canonical(answer) if answer and not self._is_exact else answer
+        return canonicalize_answer(answer) if answer and not self._is_exact else answer
 
     def close(self) -> None:
         self._pool.close()
@@ -258,14 +267,16 @@ class MathTask:
         for name, path in self._eval.items():
             if held_out.setdefault(path, settings[name]) != settings[name]:
                 raise ConfigError(f"task.params.columns reads {path} in two ways: give {name} a copy of the file")
-        return {self._train: settings[TRAIN]} | held_out
+        return {self._train: settings[TRAIN_SET_NAME]} | held_out
 
     def _check_exact_references(self, path: Path) -> list[str]:
         """Warnings about references that were changed, or that no response can match."""
         warnings = []
         if path not in self._raw:
             warnings.append(f"{path} was prepared for the maths checker: give checker=exact the original file")
-        if unmatchable := [row for row in self._rows(path) if self._find(given(row.answer, self._take)) != row.answer]:
+        if unmatchable := [
+            row for row in self._rows(path) if self._find(format_as_response(row.answer, self._take)) != row.answer
+        ]:
             warnings.append(
                 f"{path}: take={self._take} cannot read the answer of {plural(len(unmatchable), 'row')}, such as "
                 f"{unmatchable[0].answer[:40]!r} in {unmatchable[0].id}. Set task.params.take=last_tag, and ask "
@@ -274,7 +285,7 @@ class MathTask:
         return warnings
 
     def _has_choices(self, path: Path) -> bool:
-        return "choices" in (self._settings[path].explicit_values if path in self._raw else _read_settings(path))
+        return "choices" in (self._settings[path].explicit_values if path in self._raw else _read_column_settings(path))
 
     def _find_instruction(self, row: PreparedProblem) -> str:
         """The instruction to append to a row's prompt.
@@ -282,13 +293,17 @@ class MathTask:
         After a finished chat prompt, it would become a response prefix. So only a custom instruction for plain text is
         appended there.
         """
-        return "" if (self._chat or self._instruction == INSTRUCTION) and _is_finished(row) else self._instruction
+        return (
+            ""
+            if (self._chat or self._instruction == DEFAULT_INSTRUCTION) and _has_finished_prompt(row)
+            else self._instruction
+        )
 
     def _form(self, answer: str) -> str:
-        return f"\\boxed{{{answer}}}" if self._take is Take.last_box else answer
+        return f"\\boxed{{{answer}}}" if self._take is ExtractionRule.last_box else answer
 
     def _find(self, response: str) -> str | None:
-        return taken(response, self._take)
+        return extract_answer(response, self._take)
 
     def _problems(self, path: Path, split_set: str | None) -> list[Problem]:
         if (path, split_set) not in self._known:  # a dataset is needed several times, but read and hashed only once
@@ -299,16 +314,16 @@ class MathTask:
         """A tenth of the training set, at most 500 problems, for evaluation if there is no held-out set."""
         if self._held is None:
             problems = self._problems(self._train, None)
-            heldout_prompts = {problem.asked for problem in held_back(problems)}
+            heldout_prompts = {problem.asked for problem in select_default_heldout(problems)}
             self._held = [problem for problem in problems if problem.asked in heldout_prompts]
         return self._held
 
     def _rows(self, path: Path) -> list[PreparedProblem]:
         """The rows of a dataset, with the system message that the model gets."""
         if path not in self._prepared:
-            rows = self._file_rows(path) if path in self._raw else read_prepared(path)
+            rows = self._file_rows(path) if path in self._raw else read_prepared_dataset(path)
             if self._system is not None:
-                rows = _with_system(rows, self._system, path)
+                rows = _replace_system_messages(rows, self._system, path)
             self._prepared[path] = rows if self._chat else [_as_plain_text(row, path) for row in rows]
         return self._prepared[path]
 
@@ -330,14 +345,14 @@ class MathTask:
         if not self._eval:
             heldout_ids = {problem.id for problem in self._held_back()}
             trained = [row for row in rows if row.id not in heldout_ids]
-            self._note_lookalikes(trained, {HELD_BACK: [row for row in rows if row.id in heldout_ids]})
+            self._note_lookalikes(trained, {DEFAULT_HELDOUT_NAME: [row for row in rows if row.id in heldout_ids]})
             return [problem for problem in problems if problem.id not in heldout_ids]
         if self._train not in self._raw or not self.cleans_files:
             self._check_leaks(rows)
             return problems
         sets = {name: self._rows(path) for name, path in self._eval.items()}
-        cleaning_log = Ledger()
-        trained = list(without_overlap(rows, sets, cleaning_log, self.clean_version or EXACT_CLEANING))
+        cleaning_log = CleaningLog()
+        trained = list(drop_heldout_overlap(rows, sets, cleaning_log, self.clean_version or EXACT_CLEANING))
         for name, count in cleaning_log.counts.overlap.items():
             if count:
                 self._notes.append(f"{self._train}: left out, question of {name}: {plural(count, 'row')}")
@@ -365,7 +380,7 @@ class MathTask:
 
     def _read(self, path: Path, split_set: str | None) -> list[Problem]:
         rows = self._rows(path)
-        expects = self._expects or (self._raw[path].expects if path in self._raw else read_expects(path))
+        expects = self._expects or (self._raw[path].expects if path in self._raw else read_answer_type(path))
         problems = [
             Problem(
                 id=row.id if split_set is None else f"{split_set}/{row.id}",
@@ -375,7 +390,7 @@ class MathTask:
                 difficulty=row.difficulty if split_set in (None, row.difficulty) else f"{split_set}_{row.difficulty}",
                 system=row.system,
                 turns=row.turns,
-                chat=self._chat and not _is_finished(row),
+                chat=self._chat and not _has_finished_prompt(row),
                 expects=expects,
                 tolerance=row.tolerance or self._tolerance,
             )
@@ -386,22 +401,22 @@ class MathTask:
         return problems
 
 
-def _is_finished(row: PreparedProblem) -> bool:
+def _has_finished_prompt(row: PreparedProblem) -> bool:
     return row.system is None and not row.turns and is_templated_prompt(row.prompt)
 
 
-def _read_settings(folder: Path) -> dict[str, Any]:
+def _read_column_settings(folder: Path) -> dict[str, Any]:
     """The settings for columns with which a set was prepared."""
     return dict((read_manifest(folder) or {}).get("column_settings", {}))
 
 
-def _with_system(rows: Sequence[PreparedProblem], system: str, path: Path) -> list[PreparedProblem]:
+def _replace_system_messages(rows: Sequence[PreparedProblem], system: str, path: Path) -> list[PreparedProblem]:
     """The rows with another system message. Raises `ConfigError` if only their own ones tell some of them apart."""
     if others := sum(row.system not in (None, system) for row in rows):
         if len({(row.turns, row.prompt) for row in rows}) < len({(row.system, row.turns, row.prompt) for row in rows}):
             raise ConfigError(f"rows of {path} differ only in their system message: set task.params.system=null")
         _report_replaced(others, path)
-    return [row if _is_finished(row) else replace(row, system=system) for row in rows]
+    return [row if _has_finished_prompt(row) else replace(row, system=system) for row in rows]
 
 
 @cache  # a task is created several times during a trial
@@ -422,17 +437,17 @@ def _compare_texts(pairs: Sequence[tuple[Reference, str]]) -> list[Verdict]:
     return [Verdict.correct if answer == reference.text else Verdict.wrong for reference, answer in pairs]
 
 
-def _reference(problem: Problem) -> Reference:
+def _make_reference(problem: Problem) -> Reference:
     return Reference(problem.answer, Expects(problem.expects or Expects.expression), problem.tolerance)
 
 
-def _word(setting: str, value: str, enum_class: type[W]) -> W:
+def _parse_enum_setting(setting: str, value: str, enum_class: type[W]) -> W:
     if value not in list(enum_class):
         raise ConfigError(f"{setting}={value!r} is unknown: write {' or '.join(enum_class)}")
     return enum_class(value)
 
 
-def named_sets(sets: Mapping[str, str] | Sequence[str]) -> dict[str, str]:
+def parse_eval_sets(sets: Mapping[str, str] | Sequence[str]) -> dict[str, str]:
     if isinstance(sets, str):
         raise ConfigError(f"eval={sets!r} is one text: write eval={{<name>: {sets}}}")
     paths = dict(sets) if isinstance(sets, Mapping) else {Path(path).name: path for path in sets}
@@ -441,7 +456,7 @@ def named_sets(sets: Mapping[str, str] | Sequence[str]) -> dict[str, str]:
     return paths
 
 
-def _path(setting: str, path: object) -> Path:
+def _parse_dataset_path(setting: str, path: object) -> Path:
     if not isinstance(path, str) or not path:
         raise ConfigError(
             f"{setting}={path!r} is not a prepared dataset: give task.params.{setting.replace(' ', '.')}=<folder>"

@@ -19,14 +19,14 @@ from typing import ClassVar
 
 from minrl.core.seeds import derive
 from minrl.trainer.models.thinking import text_after_thinking
-from minrl.trainer.rewards.answers.canonical import canonical
-from minrl.trainer.rewards.answers.last_number import last_number
+from minrl.trainer.rewards.answers.canonical import canonicalize_answer
+from minrl.trainer.rewards.answers.last_number import extract_last_number
 from minrl.trainer.rollout import Problem, Verdict
 from minrl.trainer.tasks.arithmetic import HELD_OUT_ONE_IN, check_share, is_held_out
 
-MOST_PROBLEMS = 100_000  # the templates give a few million
-LARGEST_RESULT = 100
-LARGEST_FACTOR = 12  # for numbers to multiply or divide by
+MAX_PROBLEMS = 100_000  # the templates give a few million
+MAX_RESULT = 100
+MAX_FACTOR = 12  # for numbers to multiply or divide by
 
 NAMES = ("Anna", "Ben", "Carla", "David", "Emma", "Felix", "Grace", "Hugo", "Ines", "Jonas", "Kim", "Leo")
 THINGS = ("apples", "balloons", "books", "buttons", "cards", "coins", "marbles", "pencils", "shells", "stamps")
@@ -89,9 +89,9 @@ class WordProblemsTask:
 
     def __post_init__(self) -> None:
         for name, minimum, maximum in (
-            ("train_problems", 1, MOST_PROBLEMS),
-            ("heldout_problems", 1, MOST_PROBLEMS // HELD_OUT_ONE_IN),
-            ("largest", 10, LARGEST_RESULT),
+            ("train_problems", 1, MAX_PROBLEMS),
+            ("heldout_problems", 1, MAX_PROBLEMS // HELD_OUT_ONE_IN),
+            ("largest", 10, MAX_RESULT),
             ("most_steps", 1, 2),
         ):
             value = getattr(self, name)
@@ -126,8 +126,8 @@ class WordProblemsTask:
 
     def answer(self, response: str) -> str | None:
         """The last number, in one spelling."""
-        number = last_number(text_after_thinking(response) or "")
-        return canonical(number) if number else None
+        number = extract_last_number(text_after_thinking(response) or "")
+        return canonicalize_answer(number) if number else None
 
     def _mixed(self, split: str, count: int, share: float) -> Sequence[Problem]:
         """`count` problems, with `share` out of reach. These are spread evenly, so that the first ones have it, too."""
@@ -152,10 +152,10 @@ class WordProblemsTask:
         """An endless stream of problems with their solutions. `operations` replaces the range up to `most_steps`."""
         rng = random.Random(seed)
         allowed = operations or range(1, self.most_steps + 1)
-        templates = [(formula, text) for formula, text in TEMPLATES if _steps(formula) in allowed]
+        templates = [(formula, text) for formula, text in TEMPLATES if _count_operations(formula) in allowed]
         while True:
             formula, text = rng.choice(templates)
-            numbers, steps = _numbers(rng, formula, self.max_abs_per_use)
+            numbers, steps = _sample_numbers_and_steps(rng, formula, self.max_abs_per_use)
             name, other = rng.sample(NAMES, 2)
             prompt = text.format(name=name, other=other, things=rng.choice(THINGS), **numbers)
             if is_held_out(prompt) == held_out:
@@ -165,27 +165,27 @@ class WordProblemsTask:
                 yield Problem(prompt, prompt, answer, "generated", difficulty, chat=True), f"{'. '.join(sentences)}."
 
 
-def _steps(formula: str) -> int:
+def _count_operations(formula: str) -> int:
     return sum(part in OPERATIONS for part in formula.split())
 
 
-def _numbers(rng: random.Random, formula: str, largest: int) -> tuple[dict[str, int], list[str]]:
+def _sample_numbers_and_steps(rng: random.Random, formula: str, largest: int) -> tuple[dict[str, int], list[str]]:
     """Random numbers for which every step of the formula has a positive whole result, and these steps."""
     while True:
         numbers = {letter: rng.randint(2, largest) for letter in formula if letter.isalpha()}
-        steps = solution(formula, numbers)
+        steps = compute_solution_steps(formula, numbers)
         if steps:
             return numbers, steps
 
 
-def solution(formula: str, numbers: dict[str, int]) -> list[str] | None:
+def compute_solution_steps(formula: str, numbers: dict[str, int]) -> list[str] | None:
     """The steps of a formula, as in ``["12 + 7 = 19", "19 - 4 = 15"]``; None if one has no suitable result."""
     first, *rest = formula.split()
     total, steps = numbers[first], []
     for sign, letter in zip(rest[::2], rest[1::2], strict=True):
         number = numbers[letter]
         result = OPERATIONS[sign](total, number)
-        if result != int(result) or not 0 < result <= LARGEST_RESULT or (sign in "*/" and number > LARGEST_FACTOR):
+        if result != int(result) or not 0 < result <= MAX_RESULT or (sign in "*/" and number > MAX_FACTOR):
             return None
         steps.append(f"{total} {sign} {number} = {int(result)}")
         total = int(result)

@@ -22,7 +22,7 @@ from minrl.core.seeds import derive
 from minrl.trainer.config import TrialConfig
 from minrl.trainer.config.sampling import problems_in_a_call
 from minrl.trainer.custom_code.isolation import seed_generators
-from minrl.trainer.data.heldout_sample import evaluated, fixed_sample
+from minrl.trainer.data.heldout_sample import list_eval_problems, select_fixed_sample
 from minrl.trainer.evaluation.base_model import SEED, BaseEvaluation
 from minrl.trainer.evaluation.final import Averaged, final_seed, keep_final
 from minrl.trainer.evaluation.size import Size, final_size
@@ -31,7 +31,7 @@ from minrl.trainer.models.lora import add_lora_adapters, trainable_parameters
 from minrl.trainer.records.directory import AVERAGED_POLICY, TrialRecord
 from minrl.trainer.records.reevaluation import asked, final_metrics
 from minrl.trainer.records.tracking.background import BackgroundMirror
-from minrl.trainer.rewards.grading import TrainerState, verify
+from minrl.trainer.rewards.grading import TrainerState, grade_rollouts
 from minrl.trainer.rollout import Group, Problem
 from minrl.trainer.sampling.for_evaluation import make_evaluation_sampler
 from minrl.trainer.step.components import TrialComponents
@@ -108,7 +108,7 @@ def _load_untrained_weights(base: Path, config: TrialConfig) -> dict[str, torch.
 
 
 def _select_problems(parts: TrialComponents, size: Size) -> Sequence[Problem]:
-    return fixed_sample(evaluated(parts.task, parts.config.evaluation.tuning), size.problems)
+    return select_fixed_sample(list_eval_problems(parts.task, parts.config.evaluation.tuning), size.problems)
 
 
 def _evaluate(
@@ -126,6 +126,6 @@ def _evaluate(
     batch_size = problems_in_a_call(parts.config, size.k)
     for start in range(0, len(problems), batch_size):
         sampled = sampler.sample(problems[start : start + batch_size], size.k, seed)
-        graded = verify(parts.task, sampled, parts.config.task, TrainerState.at_end(parts.config))
+        graded = grade_rollouts(parts.task, sampled, parts.config.task, TrainerState.at_end(parts.config))
         groups += (replace(group, rollouts=()) for group in graded)  # texts and tokens can take gigabytes
     return groups, time.perf_counter() - started_at

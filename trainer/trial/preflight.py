@@ -32,8 +32,8 @@ from minrl.trainer.config.schema import custom_functions
 from minrl.trainer.custom_code.loading import custom_errors
 from minrl.trainer.custom_code.task_loading import close, data_parameters, load_task
 from minrl.trainer.custom_code.task_protocols import GradingTask, Task
-from minrl.trainer.data.check import TOY, check_data, model_files
-from minrl.trainer.data.heldout_sample import evaluated_in_training
+from minrl.trainer.data.check import TOY_MODEL_LABEL, check_data, find_model_files
+from minrl.trainer.data.heldout_sample import select_validation_problems
 from minrl.trainer.models.config_files import (
     read_architectures,
     read_attention_head_size,
@@ -44,7 +44,7 @@ from minrl.trainer.models.config_files import (
 )
 from minrl.trainer.models.prompt_lengths import LengthLimits, compute_length_limits
 from minrl.trainer.models.prompts import check_chat_template, check_template_kwargs, render_prompt_from_files
-from minrl.trainer.rewards.reward_functions import check_reward
+from minrl.trainer.rewards.reward_functions import check_reward_functions
 from minrl.trainer.rollout import Problem
 from minrl.trainer.sampling.vllm_limits import (
     check_cpu_head_size,
@@ -126,13 +126,15 @@ def check_task(config: TrialConfig, passed: set[str] | None = None) -> None:
     if passed is not None and cache_key in passed:
         return
     if data_parameters(config.task.name):
-        from minrl.trainer.data.prepare.required_datasets import refuse_missing  # only here, because it brings pyarrow
+        from minrl.trainer.data.prepare.required_datasets import (
+            require_prepared_datasets,  # only here, because it brings pyarrow
+        )
 
-        refuse_missing(config.task)
+        require_prepared_datasets(config.task)
     task = load_task(config.task)
     if config.algorithm.reward is Reward.score and not (config.task.reward or isinstance(task, GradingTask)):
         raise ConfigError(f"algorithm.reward=score, but task {config.task.name} does not grade: {NO_SCORES_HINT}")
-    check_reward(task, config.task)
+    check_reward_functions(task, config.task)
     if config.task.reward is not None and config.algorithm.reward is not Reward.score:
         hint(f"algorithm.reward={config.algorithm.reward} trains on right and wrong, not on the scores of task.reward")
     if not is_given(config.model) and _needs_language_model(task):
@@ -236,7 +238,7 @@ def first_prompt(config: TrialConfig) -> tuple[Problem, str | None] | None:
     summary = _summary_if_here(config)
     if summary is None:
         return None
-    problem, folder = summary.first_problem, model_files(config.model)
+    problem, folder = summary.first_problem, find_model_files(config.model)
     if folder is not None:
         return problem, render_prompt_from_files(folder, problem, config.model.chat_template_kwargs)
     if is_given(config.model) and problem.chat is not False:
@@ -262,7 +264,7 @@ def heldout_problems(config: TrialConfig) -> int | None:
 def _room(config: TrialConfig, folder: Path | None) -> LengthLimits:
     """How long prompts may be for the model in `folder`, or for the toy model."""
     if folder is None:
-        return compute_length_limits(config.rollout, config.model.max_positions, TOY)
+        return compute_length_limits(config.rollout, config.model.max_positions, TOY_MODEL_LABEL)
     return compute_length_limits(
         config.rollout, read_context_length(folder), config.model.fetched or str(config.model.path)
     )
@@ -301,7 +303,7 @@ def names_before(config: TrialConfig) -> Names:
         return names_of(flatten(config))
     try:
         evaluation = config.evaluation
-        heldout = len(evaluated_in_training(load_task(config.task), evaluation.problems, evaluation.tuning))
+        heldout = len(select_validation_problems(load_task(config.task), evaluation.problems, evaluation.tuning))
     except Exception:
         return names_of(flatten(config))
     return names_of(flatten(config), heldout)

@@ -32,7 +32,7 @@ from minrl.trainer.custom_code.isolation import Watch, fresh_code, seed_generato
 from minrl.trainer.custom_code.loading import custom_errors
 from minrl.trainer.custom_code.trial_hashes import has_custom_code
 from minrl.trainer.custom_code.undeclared_files import describe_undeclared_files
-from minrl.trainer.data.heldout_sample import evaluated_in_training
+from minrl.trainer.data.heldout_sample import select_validation_problems
 from minrl.trainer.engines.distributed.launch import LocalLauncher, RankLauncher
 from minrl.trainer.evaluation.base_model import BaseEvaluation
 from minrl.trainer.evaluation.during_training import evaluate, recorded_samples, to_score
@@ -220,7 +220,7 @@ class _Trial:
         parts = self._build_and_restore(policies)
         memory.spare_if_tight(self._config)
         evaluation = parts.config.evaluation
-        heldout = evaluated_in_training(parts.task, evaluation.problems, evaluation.tuning)
+        heldout = select_validation_problems(parts.task, evaluation.problems, evaluation.tuning)
         self._record.write_heldout_count(len(heldout))
         if self._mirror is not None:
             self._mirror.log_names()

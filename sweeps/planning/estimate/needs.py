@@ -93,9 +93,11 @@ def duration_here(trials: Sequence[Trial], runs_dir: Path, concurrency: int | No
 
 def count_heldout(config: TrialConfig) -> int | None:
     """The number of held-out problems. Before the data are prepared, it is the published size of their sets."""
-    from minrl.trainer.data.prepare.required_datasets import published_heldout  # only here, because it brings pyarrow
+    from minrl.trainer.data.prepare.required_datasets import (
+        count_published_heldout,  # only here, because it brings pyarrow
+    )
 
-    return heldout_problems(config) or published_heldout(config.task)
+    return heldout_problems(config) or count_published_heldout(config.task)
 
 
 def print_cautions(trials: Sequence[Trial], console: Console) -> None:

@@ -21,7 +21,7 @@ from minrl.core.errors import ConfigError, ServiceError
 from minrl.trainer.config import TaskConfig
 from minrl.trainer.custom_code import concurrent_calls
 from minrl.trainer.custom_code.task_loading import close
-from minrl.trainer.rewards.grading import verify
+from minrl.trainer.rewards.grading import grade_rollouts
 from minrl.trainer.rollout import Graded, Problem, Rollout, Verdict
 
 REQUEST = httpx.Request("POST", "http://judge/v1/chat/completions")
@@ -95,14 +95,14 @@ def replies(*found: object) -> Callable[[str], object]:
 def test_calls_run_at_the_same_time_and_answers_keep_their_order(kind: type[Asks]) -> None:
     texts = ["correct", "wrong", "unparsable", "timed_out"] * 10
     task = kind(seconds=0.02)
-    (group,) = verify(task, sampled(*texts))
+    (group,) = grade_rollouts(task, sampled(*texts))
     assert [str(verdict) for verdict in group.verdicts] == texts
     assert task.most > 1
 
 
 def test_no_more_calls_run_at_a_time_than_are_allowed() -> None:
     task = Asks(seconds=0.001)
-    verify(task, sampled(*["correct"] * 20), TaskConfig(concurrency=3))
+    grade_rollouts(task, sampled(*["correct"] * 20), TaskConfig(concurrency=3))
     assert (task.most, task.calls) == (3, 20)
 
 
@@ -111,7 +111,7 @@ def test_no_more_calls_run_at_a_time_than_are_allowed() -> None:
 def test_a_call_is_repeated_after_errors_of_the_network(kind: type[Asks]) -> None:
     busy = httpx.HTTPStatusError("busy", request=REQUEST, response=httpx.Response(429))
     task = kind(replies(ConnectionResetError("gone"), busy, "correct"))
-    (group,) = verify(task, sampled("x"))
+    (group,) = grade_rollouts(task, sampled("x"))
     assert (group.verdicts, task.calls) == ((Verdict.correct,), 3)
 
 
@@ -119,7 +119,7 @@ def test_a_call_is_repeated_after_errors_of_the_network(kind: type[Asks]) -> Non
 def test_a_service_that_stays_away_ends_the_trial_and_says_how_to_resume() -> None:
     task = Asks(replies(*[httpx.ConnectError("All connection attempts failed")] * 3))
     with pytest.raises(ServiceError) as error:
-        verify(task, sampled("x"), TaskConfig(retries=2))
+        grade_rollouts(task, sampled("x"), TaskConfig(retries=2))
     assert str(error.value) == (
         "the service of a reward or tool has failed 3 times in a row (ConnectError: All connection attempts failed): "
         "check the "
@@ -132,21 +132,21 @@ def test_a_service_that_stays_away_ends_the_trial_and_says_how_to_resume() -> No
 def test_a_call_without_an_answer_in_time_is_repeated(kind: type[Asks]) -> None:
     task = kind(seconds=0.2)
     with pytest.raises(ServiceError, match=r"2 times in a row \(TimeoutError\)"):
-        verify(task, sampled("correct"), TaskConfig(timeout_s=0.01, retries=1))
+        grade_rollouts(task, sampled("correct"), TaskConfig(timeout_s=0.01, retries=1))
 
 
 @pytest.mark.parametrize("kind", [Asks, Threaded])
 def test_an_error_of_the_code_is_not_repeated_and_cancels_the_other_calls(kind: type[Asks]) -> None:
     task = kind(lambda text: {}[text])
     with pytest.raises(ConfigError, match=r"\.verify raised KeyError \('x'\) at problem 'p0', test_waiting"):
-        verify(task, sampled("x"))
+        grade_rollouts(task, sampled("x"))
     assert task.calls == 1
 
 
 def test_a_wrong_key_is_reported_as_the_services_answer() -> None:
     unauthorized = httpx.HTTPStatusError("401 Unauthorized", request=REQUEST, response=httpx.Response(401))
     with pytest.raises(ConfigError, match=r"401 Unauthorized.*: check the service's address, its key and what"):
-        verify(Asks(replies(unauthorized)), sampled("x"))
+        grade_rollouts(Asks(replies(unauthorized)), sampled("x"))
 
 
 def test_a_client_stays_in_one_event_loop_over_steps_and_is_closed_there() -> None:
@@ -163,13 +163,13 @@ def test_a_client_stays_in_one_event_loop_over_steps_and_is_closed_there() -> No
 
     task = Client()
     for _ in range(2):
-        verify(task, sampled("correct"))
+        grade_rollouts(task, sampled("correct"))
     close(task)
     assert (len(loops), task.closed) == (1, True)
 
 
 def test_nothing_keeps_a_process_alive_whose_call_never_returns() -> None:
-    verify(task := Threaded(seconds=0.0), sampled("correct"))
+    grade_rollouts(task := Threaded(seconds=0.0), sampled("correct"))
     assert task.calls == 1
     assert all(each.daemon for each in threading.enumerate() if each.name.startswith("minrl-verify"))
 
@@ -207,7 +207,7 @@ def test_calls_run_in_the_callers_thread_even_if_it_runs_another_loop() -> None:
     task = Asks(lambda text: text if threading.current_thread() is threading.main_thread() else "wrong")
 
     async def cell() -> Sequence[Verdict]:
-        return verify(task, sampled("correct"))[0].verdicts
+        return grade_rollouts(task, sampled("correct"))[0].verdicts
 
     assert asyncio.run(cell()) == (Verdict.correct,)
 
@@ -215,7 +215,7 @@ def test_calls_run_in_the_callers_thread_even_if_it_runs_another_loop() -> None:
 @pytest.mark.parametrize("kind", [Asks, Threaded])
 def test_an_exit_is_an_error_of_the_code(kind: type[Asks]) -> None:
     with pytest.raises(ConfigError, match=r"\.verify raised SystemExit \(x\) at problem 'p0'"):
-        verify(kind(sys.exit), sampled("x"))
+        grade_rollouts(kind(sys.exit), sampled("x"))
 
 
 def test_scores_of_numpy_become_floats() -> None:
@@ -223,5 +223,5 @@ def test_scores_of_numpy_become_floats() -> None:
         async def verify(self, problem: Problem, response: str) -> Graded:
             return Graded(Verdict.wrong, np.float32(0.5), {"right": np.bool_(True)})  # type: ignore[arg-type,dict-item]
 
-    [group] = verify(Scores(), sampled("x"))
+    [group] = grade_rollouts(Scores(), sampled("x"))
     assert json.dumps([group.scores, group.parts]) == '[[0.5], [{"right": 1.0}]]'

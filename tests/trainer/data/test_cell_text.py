@@ -6,7 +6,7 @@ from decimal import Decimal
 
 import pytest
 
-from minrl.trainer.data.cell_text import answer_text, text_of, tolerance_text
+from minrl.trainer.data.cell_text import cell_to_text, format_answer_cell, format_tolerance_cell
 
 
 @pytest.mark.parametrize(
@@ -41,7 +41,7 @@ from minrl.trainer.data.cell_text import answer_text, text_of, tolerance_text
     ],
 )
 def test_a_number_keeps_its_digits_and_gets_no_others(value: object, text: str | None) -> None:
-    assert text_of(value) == text
+    assert cell_to_text(value) == text
 
 
 @pytest.mark.parametrize(
@@ -66,14 +66,14 @@ def test_a_number_keeps_its_digits_and_gets_no_others(value: object, text: str |
         (2.5, "2.5"),
     ],
 )
-def test_answers_are_brought_to_one_form(value: object, text: str | None) -> None:
-    assert answer_text(value) == text
+def test_answers_are_normalized(value: object, text: str | None) -> None:
+    assert format_answer_cell(value) == text
 
 
-def test_what_is_no_text_is_told() -> None:
+def test_a_non_text_cell_raises() -> None:
     for value in (b"5", {"x": 1}, [["5"]]):
         with pytest.raises(TypeError, match="instead of a text"):
-            answer_text(value)
+            format_answer_cell(value)
 
 
 @pytest.mark.parametrize(
@@ -89,10 +89,10 @@ def test_what_is_no_text_is_told() -> None:
     ],
 )
 def test_the_narrowest_of_several_tolerances_counts(value: object, text: str) -> None:
-    assert tolerance_text(value) == text
+    assert format_tolerance_cell(value) == text
 
 
 @pytest.mark.parametrize("value", ["small", "0", "-1", "1e-1 cm"])
-def test_what_is_no_tolerance_is_told(value: str) -> None:
+def test_an_invalid_tolerance_raises(value: str) -> None:
     with pytest.raises(TypeError, match="instead of a tolerance such as 1e-1"):
-        tolerance_text(value)
+        format_tolerance_cell(value)

@@ -6,7 +6,7 @@ import pytest
 
 from minrl.core.errors import ConfigError
 from minrl.trainer.config.compose import compose
-from minrl.trainer.data.prepare.prepare import Request, prepare
+from minrl.trainer.data.prepare.prepare import PrepareRequest, prepare_dataset
 from minrl.trainer.records.trial_ids import trial_id
 from minrl.trainer.tasks.math import MathTask
 from tests.small_model import sums, write_rows
@@ -30,7 +30,7 @@ def own_cache(tmp_path, monkeypatch):
 def test_a_file_gives_the_problems_of_its_prepared_set_also_from_the_cache(tmp_path):
     file = write_rows(tmp_path / "mine.jsonl", sums(range(60)) + FAULTY)
     quiz = write_rows(tmp_path / "quiz.jsonl", [{"question": "What is 5 + 1?", "answer": "6"}])
-    prepare(Request("own", str(file), tmp_path / "ready", exclude=[quiz]))
+    prepare_dataset(PrepareRequest("own", str(file), tmp_path / "ready", exclude=[quiz]))
     tasks = [MathTask(str(train), {"quiz": str(quiz)}) for train in (tmp_path / "ready", file, file)]
     for task in tasks:
         assert [int(problem.answer) - 1 for problem in task.train()] == [0, 1, 2, 3, *range(6, 60)]
@@ -73,7 +73,9 @@ def test_verls_layout_in_several_row_groups(tmp_path):
         for n in range(4000)
     ]
     pq.write_table(pa.Table.from_pylist(rows), tmp_path / "train.parquet", row_group_size=1000)
-    assert prepare(Request("own", str(tmp_path / "train.parquet"), tmp_path / "ready"))["problems"] == 4000
+    assert (
+        prepare_dataset(PrepareRequest("own", str(tmp_path / "train.parquet"), tmp_path / "ready"))["problems"] == 4000
+    )
 
 
 def test_a_numbered_problem_that_the_model_invents_is_not_graded(tmp_path):

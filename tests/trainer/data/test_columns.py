@@ -22,9 +22,9 @@ from minrl.trainer.custom_code.task_loading import load_task
 from minrl.trainer.data.check import check_template_marks
 from minrl.trainer.data.columns import ColumnSettings
 from minrl.trainer.data.multiple_choice import LETTER_REQUEST
-from minrl.trainer.data.prepare.prepare import Request, prepare
-from minrl.trainer.data.prepare.published_datasets import OwnColumns
-from minrl.trainer.data.prepared import read_prepared
+from minrl.trainer.data.prepare.prepare import PrepareRequest, prepare_dataset
+from minrl.trainer.data.prepare.published_datasets import CustomColumns
+from minrl.trainer.data.prepared import read_prepared_dataset
 from minrl.trainer.evaluation.settings import configure
 from minrl.trainer.models.prompts import encode_prompt
 from minrl.trainer.records.input_hashes import forget_hashes
@@ -288,7 +288,7 @@ def test_prepare_and_evaluate_build_the_same_problems() -> None:
 
     prepare_with("choices=x.text")
     config = configure(["task.params.choices=x.text", "task.params.instruction=''"], None, ["rows.jsonl"])
-    for problems in (read_prepared(Path("data/mine")), load_task(config.task).heldout()):
+    for problems in (read_prepared_dataset(Path("data/mine")), load_task(config.task).heldout()):
         assert {row.prompt: row.answer for row in problems} == {f"Q{n}?\n{LETTERED}": "ABC"[n % 3] for n in range(ROWS)}
     assert not find_warnings("train=data/mine", "choices=x.text")
     assert find_warnings("train=data/mine", "question=other")
@@ -297,9 +297,9 @@ def test_prepare_and_evaluate_build_the_same_problems() -> None:
 
 
 def prepare_answers(source: str = "rows.jsonl", **settings: Any) -> list[str]:
-    own = OwnColumns(settings=ColumnSettings(**settings))
-    prepare(Request(name="own", source=source, out=Path("out"), own=own, keep_all=True, processes=1))
-    return [problem.answer for problem in read_prepared(Path("out"))]
+    own = CustomColumns(settings=ColumnSettings(**settings))
+    prepare_dataset(PrepareRequest(name="own", source=source, out=Path("out"), own=own, keep_all=True, processes=1))
+    return [problem.answer for problem in read_prepared_dataset(Path("out"))]
 
 
 def open_cleaned(*params: str) -> Any:

@@ -7,9 +7,9 @@ import pytest
 from minrl.core.errors import ConfigError
 from minrl.trainer.config.compose import compose
 from minrl.trainer.custom_code.task_loading import load_task
-from minrl.trainer.data.overlap import overlap
-from minrl.trainer.data.prepare.prepare import Request, prepare
-from minrl.trainer.data.prepared import read_prepared
+from minrl.trainer.data.overlap import find_leaked_problems
+from minrl.trainer.data.prepare.prepare import PrepareRequest, prepare_dataset
+from minrl.trainer.data.prepared import read_prepared_dataset
 from minrl.trainer.records.trial_ids import trial_id
 from tests.small_model import sums, write_rows
 
@@ -62,8 +62,8 @@ def test_only_exact_copies_are_left_out(tmp_path, seed, version):
     train = write_rows(tmp_path / "train.jsonl", trained + rng.sample(rows, 30))
     quiz = write_rows(tmp_path / "quiz.jsonl", held)
     options = {"clean_version": version, "allow_loss": 1}
-    prepare(Request("own", str(quiz), tmp_path / "quiz", keep_all=True, **options))
-    prepare(Request("own", str(train), tmp_path / "train", exclude=[tmp_path / "quiz"], **options))
+    prepare_dataset(PrepareRequest("own", str(quiz), tmp_path / "quiz", keep_all=True, **options))
+    prepare_dataset(PrepareRequest("own", str(train), tmp_path / "train", exclude=[tmp_path / "quiz"], **options))
     for suffix in ("", ".jsonl"):
         config = configure(f"train{suffix}", f"task.params.eval.quiz=quiz{suffix}", f"task.clean_version={version}")
         task = load_task(config.task)
@@ -76,7 +76,7 @@ def test_a_reward_function_gets_each_test_of_a_question(tmp_path, name):
     config = configure(write_rows(tmp_path / "train.jsonl", rows), REWARD, f"task={name}")
     task = load_task(config.task)
     assert has_rows([*task.train(), *task.heldout()], rows)
-    assert not overlap(task.train(), task.heldout())
+    assert not find_leaked_problems(task.train(), task.heldout())
     earlier = configure("train.jsonl", REWARD, f"task={name}", "task.clean_version=1")
     assert (trial_id(config) == trial_id(earlier)) == (name == "data")
 
@@ -86,14 +86,18 @@ def test_a_lookalike_of_a_held_out_problem_is_kept_and_reported(tmp_path, capsys
     train = write_rows(tmp_path / "train.jsonl", sums(range(9)))
     quiz = write_rows(tmp_path / "quiz.jsonl", [{"question": "what is $3+1$?", "answer": answer}])
     task = load_task(configure(train, f"task.params.eval.quiz={quiz}").task)
-    assert len(task.train()) == prepare(Request("own", str(train), tmp_path / "ready", exclude=[quiz]))["problems"] == 9
+    assert (
+        len(task.train())
+        == prepare_dataset(PrepareRequest("own", str(train), tmp_path / "ready", exclude=[quiz]))["problems"]
+        == 9
+    )
     assert ("leak" in " ".join(task.data_notes())) == ("leak" in capsys.readouterr().err) == warns
 
 
 def test_repeats_in_a_benchmark_have_different_ids(tmp_path):
     quiz = write_rows(tmp_path / "quiz.jsonl", [{"id": "a", **row} for row in sums([1, 1, 1])])
-    prepare(Request("own", str(quiz), tmp_path / "quiz", keep_all=True))
-    assert len({problem.id for problem in read_prepared(tmp_path / "quiz")}) == 3
+    prepare_dataset(PrepareRequest("own", str(quiz), tmp_path / "quiz", keep_all=True))
+    assert len({problem.id for problem in read_prepared_dataset(tmp_path / "quiz")}) == 3
 
 
 def test_an_unknown_version_is_rejected():

@@ -27,17 +27,17 @@ def test_an_epoch_repeats_no_problem_and_the_next_has_another_order() -> None:
     assert first != second
 
 
-def test_every_problem_comes_up_in_time() -> None:
+def test_every_problem_is_eventually_sampled() -> None:
     order = ProblemOrder(PROBLEMS, 3, seed=0)
     assert {problem for step in range(1, 31) for problem in ids(order, step)} == {problem.id for problem in PROBLEMS}
 
 
-def test_a_batch_may_be_all_there_is() -> None:
+def test_a_batch_may_be_the_whole_dataset() -> None:
     order = ProblemOrder(PROBLEMS, 10, seed=0)
     assert sorted(ids(order, 1)) == sorted(ids(order, 2)) == sorted(problem.id for problem in PROBLEMS)
 
 
-def test_what_else_a_step_may_try_is_all_the_rest_in_an_order_of_its_own() -> None:
+def test_resampling_candidates_are_the_other_problems_shuffled() -> None:
     order, again = (ProblemOrder(PROBLEMS, 3, seed=0) for _ in range(2))
     further = {step: [problem.id for problem in order.resampling_candidates(step)] for step in (1, 2, 4)}
     for step, found in further.items():
@@ -47,6 +47,6 @@ def test_what_else_a_step_may_try_is_all_the_rest_in_an_order_of_its_own() -> No
     assert ProblemOrder(PROBLEMS, 10, seed=0).resampling_candidates(1) == []
 
 
-def test_too_few_problems_are_refused() -> None:
+def test_too_few_problems_are_rejected() -> None:
     with pytest.raises(ValueError, match=r"10 training problems are fewer than rollout\.prompts_per_step=11"):
         ProblemOrder(PROBLEMS, 11, seed=0)

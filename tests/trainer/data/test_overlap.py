@@ -8,7 +8,7 @@ from pathlib import Path
 import pytest
 
 from minrl.core.errors import ConfigError
-from minrl.trainer.data.overlap import refuse_overlap
+from minrl.trainer.data.overlap import check_no_heldout_leak
 from minrl.trainer.rollout import Problem
 
 
@@ -16,15 +16,15 @@ def problems(numbers: range, name: str = "p") -> list[Problem]:
     return [Problem(f"{name}{i}", f"What is {i} + {i}?", str(2 * i), "s", "1") for i in numbers]
 
 
-def test_a_problem_on_both_sides_is_refused_whatever_its_id() -> None:
+def test_a_leaked_problem_is_rejected_whatever_its_id() -> None:
     with pytest.raises(ConfigError, match=r"^2 of the 10 held-out problems of task own:Task .* e.g. 'h98': leave"):
-        refuse_overlap("own:Task", problems(range(100)), problems(range(98, 108), "h"))
+        check_no_heldout_leak("own:Task", problems(range(100)), problems(range(98, 108), "h"))
 
 
-def test_problems_that_are_apart_pass_in_no_time() -> None:
+def test_disjoint_sets_pass_quickly() -> None:
     train, heldout = problems(range(100_000)), problems(range(100_000, 110_000), "h")
     began = time.process_time()
-    refuse_overlap("own:Task", train, heldout)
+    check_no_heldout_leak("own:Task", train, heldout)
     assert time.process_time() - began < 0.5  # some ms for 10,000
 
 
@@ -39,7 +39,7 @@ class Leaky(ArithmeticTask):
 
 
 @pytest.mark.long
-def test_a_trial_of_any_task_is_refused_that_trains_on_held_out_problems(
+def test_training_on_held_out_problems_is_rejected_for_any_task(
     minrl: Callable[..., subprocess.CompletedProcess[str]], tmp_path: Path, tiny_overrides: list[str]
 ) -> None:
     (tmp_path / "leaky.py").write_text(LEAKY)

@@ -9,7 +9,7 @@ import pytest
 
 from minrl.trainer.config import ModelConfig
 from minrl.trainer.config.choices import Architecture
-from minrl.trainer.data.prepared import PreparedProblem, write_prepared
+from minrl.trainer.data.prepared import PreparedProblem, write_prepared_dataset
 from minrl.trainer.models.build import build_character_tokenizer, build_model
 
 TEMPLATE = "{% for m in messages %}<{{ m.role }}>{{ m.content }}{% endfor %}<assistant>"
@@ -40,7 +40,7 @@ def prepared(tmp_path_factory: pytest.TempPathFactory) -> Callable[[str, range],
     def make(name: str, numbers: range) -> Path:
         folder = tmp_path_factory.mktemp("data") / name
         rows = [PreparedProblem(f"q{n}", f"What is ${n}+{n}$?", str(2 * n), "s", str(n % 2)) for n in numbers]
-        write_prepared(folder, rows, {})
+        write_prepared_dataset(folder, rows, {})
         return folder
 
     return make

@@ -13,7 +13,7 @@ from minrl.trainer.custom_code.task_loading import load_task
 from minrl.trainer.engines.torch_engine import TorchEngine
 from minrl.trainer.evaluation.during_training import Evaluation, _accuracies, evaluate
 from minrl.trainer.models.build import load_policy, load_tokenizer
-from minrl.trainer.rewards.accuracy import accuracy, pass_at, pass_curve
+from minrl.trainer.rewards.accuracy import compute_accuracy_metrics, compute_pass_at_k_curve, estimate_pass_at_k
 from minrl.trainer.rollout import Group
 from minrl.trainer.sampling.transformers_sampler import TransformersSampler
 from minrl.trainer.trial.base_models.ensure import ensure_base
@@ -35,20 +35,20 @@ from minrl.trainer.trial.base_models.ensure import ensure_base
     ],
 )
 def test_pass_at_k_by_hand(n: int, correct: int, k: int, expected: float) -> None:
-    assert pass_at(n, correct, k) == pytest.approx(expected, abs=1e-12)
+    assert estimate_pass_at_k(n, correct, k) == pytest.approx(expected, abs=1e-12)
 
 
 def test_accuracy_averages_over_problems(make_group: Callable[..., Group]) -> None:
     groups = [make_group(0), make_group(1), make_group(4)]
-    assert accuracy(groups, 4) == pytest.approx({"average_at_4": 5 / 12, "pass_at_4": 2 / 3})
-    assert accuracy(groups, 2) == pytest.approx({"average_at_2": 5 / 12, "pass_at_2": 0.5})
+    assert compute_accuracy_metrics(groups, 4) == pytest.approx({"average_at_4": 5 / 12, "pass_at_4": 2 / 3})
+    assert compute_accuracy_metrics(groups, 2) == pytest.approx({"average_at_2": 5 / 12, "pass_at_2": 0.5})
 
 
 def test_the_curve_of_pass_at_k_has_the_powers_of_two_and_k(make_group: Callable[..., Group]) -> None:
     groups = [make_group(1), make_group(0)]
     # One correct of four: 1 - C(3, 2) / C(4, 2) = 1/2, 1 - C(3, 3) / C(4, 3) = 3/4
-    assert pass_curve(groups, 3) == pytest.approx({"pass_at_2": 1 / 4, "pass_at_3": 3 / 8})
-    assert pass_curve(groups, 4) == pytest.approx({"pass_at_2": 1 / 4, "pass_at_4": 1 / 2})
+    assert compute_pass_at_k_curve(groups, 3) == pytest.approx({"pass_at_2": 1 / 4, "pass_at_3": 3 / 8})
+    assert compute_pass_at_k_curve(groups, 4) == pytest.approx({"pass_at_2": 1 / 4, "pass_at_4": 1 / 2})
 
 
 @pytest.fixture(scope="module")

@@ -11,7 +11,7 @@ import pytest
 
 from minrl.core.errors import ConfigError
 from minrl.trainer.config.compose import compose
-from minrl.trainer.data.prepared import INSTRUCTION
+from minrl.trainer.data.prepared import DEFAULT_INSTRUCTION
 from minrl.trainer.evaluation.display import warnings
 from minrl.trainer.evaluation.run import EvaluationPlan, EvaluationRequest, EvaluationResult, plan, run_evaluation
 from minrl.trainer.evaluation.sampling import SamplingProgress, respond
@@ -22,7 +22,7 @@ pytest.importorskip("math_verify", reason="needs Math-Verify")
 
 Policies = Callable[[int, int], Path]
 Prepared = Callable[[str, range], Path]
-FRAME = len("<user>What is $10+10$?<assistant>") + len(INSTRUCTION)  # a token a character
+FRAME = len("<user>What is $10+10$?<assistant>") + len(DEFAULT_INSTRUCTION)  # a token a character
 
 
 def run(planned: EvaluationPlan) -> EvaluationResult:

@@ -7,8 +7,8 @@ import time
 import pytest
 
 from minrl.trainer.models.thinking import find_trailing_thinking_tag
-from minrl.trainer.rewards.answers import Take
-from minrl.trainer.rewards.answers.extraction import taken
+from minrl.trainer.rewards.answers import ExtractionRule
+from minrl.trainer.rewards.answers.extraction import extract_answer
 
 FORMS = [
     ("<think>", "</think>"),
@@ -22,10 +22,10 @@ FORMS = [
 def test_only_the_text_after_the_thinking_is_graded(opens: str, closes: str) -> None:
     guess = "Perhaps \\boxed{3}.\nProblem: that is odd."
     for start in (opens, find_trailing_thinking_tag(f"assistant\n{opens}\n")):
-        assert taken(f"{start}{guess}{closes}So \\boxed{{7}}", Take.last_box) == "7"
-        assert taken(f"{start}{guess}{closes}I give up.", Take.last_box) is None
-        assert [taken(start + guess, take) for take in Take] == [None] * len(Take)
-    assert taken(f"{guess}{closes} 7 ", Take.whole) == "7"
+        assert extract_answer(f"{start}{guess}{closes}So \\boxed{{7}}", ExtractionRule.last_box) == "7"
+        assert extract_answer(f"{start}{guess}{closes}I give up.", ExtractionRule.last_box) is None
+        assert [extract_answer(start + guess, take) for take in ExtractionRule] == [None] * len(ExtractionRule)
+    assert extract_answer(f"{guess}{closes} 7 ", ExtractionRule.whole) == "7"
 
 
 @pytest.mark.parametrize(
@@ -39,7 +39,7 @@ def test_only_the_text_after_the_thinking_is_graded(opens: str, closes: str) -> 
     ],
 )
 def test_several_thinking_parts(response: str, answer: str | None) -> None:
-    assert taken(response, Take.last_box) == answer
+    assert extract_answer(response, ExtractionRule.last_box) == answer
 
 
 @pytest.mark.parametrize("prompt", ["<think>\n\n</think>\n\n", "Begin with <think><|im_end|>assistant\n", "1+1="])
@@ -49,5 +49,5 @@ def test_a_closed_or_mentioned_tag_opens_nothing(prompt: str) -> None:
 
 def test_many_tags_take_little_time() -> None:
     start = time.process_time()
-    assert taken("<think></think>" * 20_000 + "<think>" * 20_000, Take.last_box) is None
+    assert extract_answer("<think></think>" * 20_000 + "<think>" * 20_000, ExtractionRule.last_box) is None
     assert time.process_time() - start < 1

@@ -18,7 +18,7 @@ from minrl.trainer.models.prompts import check_chat_template, encode_prompt, ren
 from minrl.trainer.records.result_versions import code_hash, computed_otherwise
 from minrl.trainer.records.samples import earlier_messages
 from minrl.trainer.records.trial_ids import ids_of
-from minrl.trainer.rewards.accuracy import unclosed_thinking
+from minrl.trainer.rewards.accuracy import unclosed_thinking_share
 from minrl.trainer.rollout import Group, Problem, Rollout, Turn, Verdict
 from minrl.trainer.sampling.native_sampler import NativeSampler
 from minrl.trainer.sampling.transformers_sampler import TransformersSampler
@@ -86,9 +86,10 @@ def test_the_share_of_unclosed_thinking() -> None:
         problem = replace(ASKED, thinking_tag=tag)
         return Group(problem, tuple(Rollout(problem, 0, (), (), text, "stop") for text in texts), ())
 
-    assert unclosed_thinking([group("", "7", "8")]) is None
+    assert unclosed_thinking_share([group("", "7", "8")]) is None
     assert (
-        unclosed_thinking([group("", "7", "<think>7", "<think></think>"), group("<think>", "7", "</think>7")]) == 2 / 5
+        unclosed_thinking_share([group("", "7", "<think>7", "<think></think>"), group("<think>", "7", "</think>7")])
+        == 2 / 5
     )
 
 

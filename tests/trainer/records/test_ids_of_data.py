@@ -19,7 +19,7 @@ from minrl.core.errors import ConfigError
 from minrl.trainer.config import TaskConfig
 from minrl.trainer.config.compose import compose
 from minrl.trainer.custom_code.task_loading import data_parameters
-from minrl.trainer.data.prepared import PreparedProblem, write_prepared
+from minrl.trainer.data.prepared import PreparedProblem, write_prepared_dataset
 from minrl.trainer.records import trial_ids
 from minrl.trainer.records.trial_ids import base_hash, trial_id
 
@@ -72,7 +72,9 @@ def known(data: Any, name: str = "own:Reader", **params: Any) -> str:
 
 
 def prepared(folder: Path, number: int = 3) -> Path:
-    write_prepared(folder, [PreparedProblem(str(n), f"{n}+1", str(n + 1), "sums", "1") for n in range(number)], {})
+    write_prepared_dataset(
+        folder, [PreparedProblem(str(n), f"{n}+1", str(n + 1), "sums", "1") for n in range(number)], {}
+    )
     return folder
 
 

@@ -10,8 +10,8 @@ import pytest
 
 from minrl.core.errors import ConfigError
 from minrl.trainer.custom_code.task_loading import close
-from minrl.trainer.rewards.accuracy import mean_score, mean_scores
-from minrl.trainer.rewards.grading import verify
+from minrl.trainer.rewards.accuracy import compute_mean_score, compute_score_metrics
+from minrl.trainer.rewards.grading import grade_rollouts
 from minrl.trainer.rollout import Graded, Problem, Rollout, Verdict
 
 
@@ -55,7 +55,7 @@ def sampled(*groups: Sequence[str]) -> list[list[Rollout]]:
 
 @pytest.mark.parametrize("task", [Echo(), EchoAll()])
 def test_each_group_gets_its_own_verdicts_in_the_order_of_samples(task: Echo) -> None:
-    groups = verify(task, sampled(("correct", "wrong"), ("timed_out", "unparsable", "correct")))
+    groups = grade_rollouts(task, sampled(("correct", "wrong"), ("timed_out", "unparsable", "correct")))
     assert [group.problem.id for group in groups] == ["p0", "p1"]
     assert [[str(verdict) for verdict in group.verdicts] for group in groups] == [
         ["correct", "wrong"],
@@ -63,9 +63,9 @@ def test_each_group_gets_its_own_verdicts_in_the_order_of_samples(task: Echo) ->
     ]
 
 
-def test_a_task_that_checks_all_at_once_is_asked_once_and_closed() -> None:
+def test_a_batch_verifier_is_called_once_and_closed() -> None:
     task = EchoAll()
-    verify(task, sampled(("correct",) * 4, ("wrong",) * 4))
+    grade_rollouts(task, sampled(("correct",) * 4, ("wrong",) * 4))
     close(task)
     assert (task.asked, task.closed) == (1, 1)
     close(Echo())  # has nothing to close
@@ -76,7 +76,7 @@ def test_a_verifier_that_raises_is_named_with_the_problem_and_the_error() -> Non
         return Verdict.correct if response == "fine" else int(response)
 
     with pytest.raises(ConfigError) as error:
-        verify(Echo(judge), sampled(("fine",), ("fine", "no number\n" * 100)))
+        grade_rollouts(Echo(judge), sampled(("fine",), ("fine", "no number\n" * 100)))
     text = str(error.value)
     assert text.startswith("task Echo.verify raised ValueError (invalid literal for int() with base 10:")
     assert "at problem 'p1', test_verify.py line " in text
@@ -85,16 +85,16 @@ def test_a_verifier_that_raises_is_named_with_the_problem_and_the_error() -> Non
 
 
 @pytest.mark.parametrize("answer", [True, 1, "correct", None])
-def test_an_answer_that_is_no_verdict_does_not_pass_for_a_wrong_one(answer: object) -> None:
+def test_a_result_that_is_not_a_verdict_is_rejected(answer: object) -> None:
     with pytest.raises(ConfigError, match=r"task Echo graded problem 'p0' as .*: return a minrl\.Verdict"):
-        verify(Echo(lambda response: answer), sampled(("x",)))
+        grade_rollouts(Echo(lambda response: answer), sampled(("x",)))
 
 
-def test_a_verdict_too_few_is_refused() -> None:
+def test_too_few_verdicts_are_rejected() -> None:
     task = EchoAll()
     task.too_few = 1
     with pytest.raises(ConfigError, match=r"EchoAll\.verify_all returned 1 verdicts for 2 responses"):
-        verify(task, sampled(("correct", "wrong")))
+        grade_rollouts(task, sampled(("correct", "wrong")))
 
 
 class Grader(Echo):
@@ -103,11 +103,11 @@ class Grader(Echo):
 
 def test_a_task_with_a_threshold_grades() -> None:
     given = {"best": Graded(Verdict.correct, 0.9), "half": Graded(Verdict.wrong, 0.5)}
-    first, second = verify(Grader(given.__getitem__), sampled(("best", "half"), ("half", "half")))
+    first, second = grade_rollouts(Grader(given.__getitem__), sampled(("best", "half"), ("half", "half")))
     assert (first.verdicts, first.scores) == ((Verdict.correct, Verdict.wrong), (0.9, 0.5))
     assert second.all_wrong
-    assert mean_score([first, second]) == pytest.approx(2.4 / 4)
-    assert mean_score(verify(Echo(), sampled(("correct",)))) is None
+    assert compute_mean_score([first, second]) == pytest.approx(2.4 / 4)
+    assert compute_mean_score(grade_rollouts(Echo(), sampled(("correct",)))) is None
 
 
 @pytest.mark.parametrize(
@@ -120,20 +120,20 @@ def test_a_task_with_a_threshold_grades() -> None:
         (Graded(Verdict.correct, 0.5), "but its threshold is 0.9"),
     ],
 )
-def test_a_grade_that_says_nothing_or_contradicts_the_threshold_is_refused(answer: object, said: str) -> None:
+def test_an_invalid_or_inconsistent_grade_is_rejected(answer: object, said: str) -> None:
     with pytest.raises(ConfigError, match=said):
-        verify(Grader(lambda response: answer), sampled(("x",)))
+        grade_rollouts(Grader(lambda response: answer), sampled(("x",)))
 
 
 class Decides(Echo):
-    """A grader whose `verify` decides what is correct."""
+    """A grader whose `grade_rollouts` decides what is correct."""
 
     threshold = None
 
 
 def test_without_a_threshold_the_verifier_decides_what_is_correct() -> None:
     given = {"long": Graded(Verdict.correct, 0.2), "bad": Graded(Verdict.wrong, 0.9)}
-    (group,) = verify(Decides(given.__getitem__), sampled(("long", "bad")))
+    (group,) = grade_rollouts(Decides(given.__getitem__), sampled(("long", "bad")))
     assert (group.verdicts, group.scores) == ((Verdict.correct, Verdict.wrong), (0.2, 0.9))
 
 
@@ -142,7 +142,7 @@ def test_a_score_is_the_weighted_sum_of_its_parts() -> None:
     graded = Graded.weighted(Verdict.correct, parts, {"short": 0.2})
     assert (graded.score, graded.parts) == (pytest.approx(1.0 + 0.2 * 0.5), parts)
     assert Graded.weighted(Verdict.wrong, parts).score == 1.5
-    (group,) = verify(Decides(lambda response: graded), sampled(("x", "y")))
+    (group,) = grade_rollouts(Decides(lambda response: graded), sampled(("x", "y")))
     assert group.parts == (parts, parts)
     with pytest.raises(ConfigError, match=r"unknown part 'shrot' of the score in the weights \(did you mean 'short'"):
         Graded.weighted(Verdict.correct, parts, {"shrot": 0.2})
@@ -150,19 +150,19 @@ def test_a_score_is_the_weighted_sum_of_its_parts() -> None:
 
 def test_means_of_parts_are_over_the_responses_that_have_them() -> None:
     given = {"a": Graded(Verdict.wrong, 1.5, {"code": 1.0, "short": 0.5}), "b": Graded(Verdict.wrong, 0, {"short": 0})}
-    groups = verify(Decides(given.__getitem__), sampled(("a", "b"), ("b", "b")))
-    assert mean_scores(groups) == {"score": 1.5 / 4, "score_code": 1.0, "score_short": 0.5 / 4}
+    groups = grade_rollouts(Decides(given.__getitem__), sampled(("a", "b"), ("b", "b")))
+    assert compute_score_metrics(groups) == {"score": 1.5 / 4, "score_code": 1.0, "score_short": 0.5 / 4}
 
 
 @pytest.mark.parametrize("part", [math.inf, None, "1"])
 def test_a_part_that_is_no_number_is_rejected(part: Any) -> None:
     with pytest.raises(ConfigError, match="part 'judge' of the score must be a finite number"):
-        verify(Decides(lambda response: Graded(Verdict.wrong, 0.0, {"judge": part})), sampled(("x",)))
+        grade_rollouts(Decides(lambda response: Graded(Verdict.wrong, 0.0, {"judge": part})), sampled(("x",)))
 
 
-def test_a_grade_of_a_task_without_a_threshold_is_refused() -> None:
+def test_a_grade_of_a_task_without_a_threshold_is_rejected() -> None:
     with pytest.raises(ConfigError, match=r"return a minrl\.Verdict, give the task a threshold"):
-        verify(Echo(lambda response: Graded(Verdict.wrong, 0.5)), sampled(("x",)))
+        grade_rollouts(Echo(lambda response: Graded(Verdict.wrong, 0.5)), sampled(("x",)))
 
 
 def test_a_reward_of_none_is_named_as_the_cause() -> None:
@@ -188,4 +188,4 @@ def test_a_reward_of_none_is_named_as_the_cause() -> None:
     with pytest.raises(
         ConfigError, match=r"verify_all met a reward of None \(test_verify.py line \d+: .*return a number"
     ):
-        verify(Abstains(), [])
+        grade_rollouts(Abstains(), [])

@@ -20,7 +20,7 @@ from minrl.trainer.custom_code import concurrent_calls
 from minrl.trainer.custom_code.task_loading import load_task
 from minrl.trainer.records.directory import TrialRecord
 from minrl.trainer.records.samples import read_samples
-from minrl.trainer.rewards.grading import verify
+from minrl.trainer.rewards.grading import grade_rollouts
 from minrl.trainer.rollout import Group, Rollout, Verdict
 
 PAGE = Path(__file__).parents[3] / "docs" / "reference" / "rewards.md"
@@ -88,7 +88,7 @@ def graded(reward: str, *texts: str) -> list[Group]:
     config = compose([f"task.reward={reward}", "task.params.train=mine.csv"]).task
     task = load_task(config)
     sampled = [[Rollout(each, i, (1,), (2,), text, "stop") for i, text in enumerate(texts)] for each in task.heldout()]
-    return verify(task, sampled, config)
+    return grade_rollouts(task, sampled, config)
 
 
 @pytest.mark.usefixtures("judge")

@@ -20,11 +20,11 @@ from minrl.trainer.custom_code import trial_hashes
 from minrl.trainer.custom_code.loading import BESIDE, custom_errors
 from minrl.trainer.custom_code.permission import check_code
 from minrl.trainer.custom_code.task_loading import load_task
-from minrl.trainer.data.prepared import PreparedProblem, write_prepared
+from minrl.trainer.data.prepared import PreparedProblem, write_prepared_dataset
 from minrl.trainer.records.trial_ids import ids_of
-from minrl.trainer.rewards.accuracy import mean_scores
-from minrl.trainer.rewards.grading import TrainerState, verify
-from minrl.trainer.rewards.reward_functions import check_reward
+from minrl.trainer.rewards.accuracy import compute_score_metrics
+from minrl.trainer.rewards.grading import TrainerState, grade_rollouts
+from minrl.trainer.rewards.reward_functions import check_reward_functions
 from minrl.trainer.rollout import Group, Rollout, Turn, Verdict
 
 CHAT = [{"role": "system", "content": "Be brief."}, {"role": "user", "content": "3+4? "}]
@@ -57,9 +57,9 @@ def configured(code: str, *settings: str, row: Any = TEXT, name: str = "mine.py:
 
 def graded(config: TrialConfig, responses: Sequence[str] = ("7", "eight")) -> Group:
     task = load_task(config.task)
-    check_reward(task, config.task)
+    check_reward_functions(task, config.task)
     rollouts = [Rollout(task.heldout()[0], i, (1,), (5,) * len(text), text, "stop") for i, text in enumerate(responses)]
-    [group] = verify(task, [rollouts], config.task, TrainerState(3, 10))
+    [group] = grade_rollouts(task, [rollouts], config.task, TrainerState(3, 10))
     return group
 
 
@@ -145,7 +145,7 @@ def test_several_functions_add_up_with_weights_and_may_abstain() -> None:
     group = graded(config, ["7", "?", "eighteen"])
     assert group.scores == (2 - 0.5, 0, 2 - 0.5)
     assert group.verdicts == (Verdict.correct, Verdict.unparsable, Verdict.wrong)
-    assert mean_scores([group]) == {
+    assert compute_score_metrics([group]) == {
         "score": 1.5,
         "score_right": 0.5,
         "score_Long": 8,
@@ -245,7 +245,7 @@ def test_math_verify_works_in_an_async_function_and_is_reported_in_a_thread() ->
         graded(configured(MATH_VERIFY.format(kind="def", threaded=True)))
 
 
-def test_rows_need_no_answer_and_equal_ones_stay_on_one_side() -> None:
+def test_rows_need_no_answer_and_duplicates_stay_in_one_split() -> None:
     write("rows.csv", "prompt,n\n" + "".join(f"Poem {n % 10},{n}\n" for n in range(30)))
     task = load_task(compose(["task.reward=mine.py:f", "task.params.train=rows.csv"]).task)
     train, heldout = task.train(), task.heldout()
@@ -292,12 +292,12 @@ def test_a_file_does_not_get_the_neighbour_of_another_one() -> None:
 def test_a_prepared_set_gives_its_turns_and_answers() -> None:
     turns = (Turn("user", "Hi"), Turn("assistant", "Hello"))
     Path("set").mkdir()
-    write_prepared(Path("set"), [PreparedProblem("p", "3+4?", "7", "mine", "easy", turns=turns)], {})
+    write_prepared_dataset(Path("set"), [PreparedProblem("p", "3+4?", "7", "mine", "easy", turns=turns)], {})
     code = "f = lambda prompt, response, answer: len(prompt) * (response == answer)"
     assert graded(configured(code, "task.params.eval.set=set")).scores == (3, 0)
 
 
-def test_the_id_follows_code_parameters_and_data_but_not_their_place() -> None:
+def test_the_id_follows_code_parameters_and_data_but_not_paths() -> None:
     def ids(*settings: str) -> Any:
         trial_hashes.foreign_source_hash.cache_clear()
         return ids_of(compose(settings))

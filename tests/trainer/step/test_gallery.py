@@ -13,7 +13,7 @@ from minrl.core import keys
 from minrl.sweeps.file.spec import SPECS_DIR, load_spec
 from minrl.sweeps.specs import ideas
 from minrl.trainer.config.trunks import with_trunks
-from minrl.trainer.tasks.arithmetic import response_of
+from minrl.trainer.tasks.arithmetic import format_sum_solution
 from tests.trainer.step.conftest import flat, plain_logprobs, plain_model
 from tests.trainer.trial.test_run import numbers, policy, run, start
 
@@ -127,7 +127,7 @@ def test_the_toy_hint_is_the_first_addition_of_the_solution(opened):
     assert any(map(is_stuck, first))
     for before, group in zip(first, groups, strict=True):
         prompt = before[0].problem.prompt
-        solution = response_of([int(number) for number in prompt[:-1].split("+")])
+        solution = format_sum_solution([int(number) for number in prompt[:-1].split("+")])
         addition = solution.split("#")[0].split(",")[0]
         assert group[0].problem.prompt == prompt + (addition if is_stuck(before) else "")
 

@@ -6,7 +6,7 @@ import pytest
 
 from minrl.trainer.config.compose import compose
 from minrl.trainer.rollout import Problem, Verdict
-from minrl.trainer.tasks.arithmetic import ArithmeticTask, response_of
+from minrl.trainer.tasks.arithmetic import ArithmeticTask, format_sum_solution
 
 LEVELS = {
     "near": {"operands": 2, "low": 1, "high": 29, "share": 3},
@@ -93,7 +93,7 @@ def test_what_follows_the_last_mark_is_the_answer(response: str, verdict: Verdic
 
 
 def test_demonstrations_are_correct_and_some_skip_the_steps() -> None:
-    assert response_of((12, 7, 5)) == "12+7=19,19+5=24#24"
+    assert format_sum_solution((12, 7, 5)) == "12+7=19,19+5=24#24"
     shown = list(itertools.islice(task().demonstrations(0, 0.25), 2000))
     for prompt, response in shown:
         answer = str(eval(prompt.rstrip("=")))
@@ -103,7 +103,7 @@ def test_demonstrations_are_correct_and_some_skip_the_steps() -> None:
     assert not any(response.startswith("#") for _, response in itertools.islice(task().demonstrations(0, 0.0), 500))
 
 
-def test_a_level_without_enough_problems_is_refused() -> None:
+def test_a_level_without_enough_problems_is_rejected() -> None:
     small = {"tiny": {"operands": 1, "low": 1, "high": 9, "share": 1}}
     with pytest.raises(ValueError, match="task level tiny has fewer than 20 train problems"):
         ArithmeticTask(levels=small, train_problems=20, heldout_problems=1).train()

@@ -19,11 +19,11 @@ from minrl.trainer.config.choices import Architecture
 from minrl.trainer.config.compose import compose
 from minrl.trainer.custom_code.task_loading import load_task
 from minrl.trainer.custom_code.task_protocols import BatchVerifier
-from minrl.trainer.data.prepared import INSTRUCTION, PreparedProblem, write_prepared
+from minrl.trainer.data.prepared import DEFAULT_INSTRUCTION, PreparedProblem, write_prepared_dataset
 from minrl.trainer.models.build import build_character_tokenizer, build_model
 from minrl.trainer.records.directory import TrialRecord
 from minrl.trainer.records.trial_ids import trial_id
-from minrl.trainer.rewards.answers.math_verify_worker import check as math_verify_alone
+from minrl.trainer.rewards.answers.math_verify_worker import check_with_math_verify
 from minrl.trainer.rollout import Problem, Verdict
 from minrl.trainer.tasks.math import MathTask
 
@@ -37,7 +37,7 @@ Minrl = Callable[..., subprocess.CompletedProcess[str]]
 
 def prepared(folder: Path, numbers: range) -> str:
     rows = [PreparedProblem(f"p{n}", f"What is ${n}+{n}$?", str(2 * n), "algebra", str(1 + n % 5)) for n in numbers]
-    write_prepared(folder, rows, {})
+    write_prepared_dataset(folder, rows, {})
     return str(folder)
 
 
@@ -69,16 +69,16 @@ def test_supervision_shows_the_form_that_the_verifier_reads(take: str, shown: st
     made.close()
 
 
-def test_two_difficulties_of_one_name_are_refused(paths: dict[str, str], tmp_path: Path) -> None:
+def test_two_difficulties_of_one_name_are_rejected(paths: dict[str, str], tmp_path: Path) -> None:
     """Metrics are named by them, and one would hide the other."""
-    write_prepared(tmp_path / "graded", [PreparedProblem("q", "What is $1+1$?", "2", "algebra", "b_3")], {})
+    write_prepared_dataset(tmp_path / "graded", [PreparedProblem("q", "What is $1+1$?", "2", "algebra", "b_3")], {})
     made = MathTask(paths["train"], {"a": str(tmp_path / "graded"), "a_b": paths["math500"]})
     with pytest.raises(ConfigError, match="the sets a and a_b both have a difficulty a_b_3: give one of them another"):
         made.heldout()
     made.close()
 
 
-def test_prompts_are_the_papers(task: MathTask) -> None:
+def test_prompts_match_the_paper(task: MathTask) -> None:
     problem = task.train()[3]
     assert problem == Problem(
         id="p3",
@@ -95,7 +95,7 @@ def test_prompts_are_the_papers(task: MathTask) -> None:
 def test_the_preset_states_the_papers_prompt() -> None:
     config = compose(["task=math"]).task
     assert config.name == "math"
-    assert config.params["instruction"] == INSTRUCTION
+    assert config.params["instruction"] == DEFAULT_INSTRUCTION
 
 
 def test_held_out_sets_are_mixed_and_keep_their_names(task: MathTask) -> None:
@@ -129,12 +129,12 @@ def test_only_the_last_box_of_a_response_counts(task: MathTask) -> None:
     assert task.verify(problem, r"\boxed{6}") is Verdict.correct
 
 
-def test_what_is_asked_for_is_the_sets_or_the_tasks(paths: dict[str, str], tmp_path: Path) -> None:
+def test_the_answer_type_comes_from_the_dataset_or_the_task(paths: dict[str, str], tmp_path: Path) -> None:
     rows = [
         PreparedProblem("p", "How many?", "18", "words", "1"),
         PreparedProblem("q", "Far?", "4.2", "w", "1", "1e-1"),
     ]
-    write_prepared(tmp_path / "words", rows, {"expects": "number"})
+    write_prepared_dataset(tmp_path / "words", rows, {"expects": "number"})
     cases: list[tuple[dict[str, Any], list[str]]] = [
         ({}, ["correct", "wrong", "correct", "unparsable"]),
         ({"expects": "expression"}, ["correct", "correct", "correct", "unparsable"]),
@@ -154,7 +154,7 @@ def test_what_is_asked_for_is_the_sets_or_the_tasks(paths: dict[str, str], tmp_p
         task.close()
 
 
-def test_a_held_out_question_in_the_training_set_is_refused(paths: dict[str, str], tmp_path: Path) -> None:
+def test_a_held_out_question_in_the_training_set_is_rejected(paths: dict[str, str], tmp_path: Path) -> None:
     task = MathTask(paths["train"], {"leaky": prepared(tmp_path / "leaky", range(18, 25))})
     with pytest.raises(ConfigError, match=r"2 questions of leaky are in the training set .* --exclude "):
         task.train()
@@ -176,7 +176,7 @@ def test_a_held_out_question_in_the_training_set_is_refused(paths: dict[str, str
         ({"sytem": "x"}, "did you mean 'system'?"),
     ],
 )
-def test_parameters_that_mean_nothing_are_refused(paths: dict[str, str], params: dict[str, object], says: str) -> None:
+def test_invalid_parameters_are_rejected(paths: dict[str, str], params: dict[str, object], says: str) -> None:
     given = {"train": paths["train"], "eval": {"math500": paths["math500"]}, **params}
     with pytest.raises(ConfigError) as error:
         load_task(TaskConfig(NAME, given))
@@ -184,7 +184,7 @@ def test_parameters_that_mean_nothing_are_refused(paths: dict[str, str], params:
     assert "\n" not in str(error.value)
 
 
-def test_a_trial_is_known_by_its_data_not_by_their_place(paths: dict[str, str], tmp_path: Path) -> None:
+def test_the_trial_id_depends_on_the_data_and_not_its_path(paths: dict[str, str], tmp_path: Path) -> None:
     def trial(train: str) -> str:
         return trial_id(compose(["task=math", f"task.params.train={train}", "+task.params.eval.m=x"]))
 
@@ -228,7 +228,7 @@ def test_a_run_on_prepared_data_trains(minrl: Minrl, tmp_path: Path, paths: dict
     assert keys.val("math500", keys.average_at(4)) in line.metrics
 
 
-def test_a_tokenizer_without_a_chat_template_is_told_in_one_line(
+def test_a_tokenizer_without_a_chat_template_is_reported_in_one_line(
     minrl: Minrl, tmp_path: Path, paths: dict[str, str], model: Path
 ) -> None:
     build_character_tokenizer().save_pretrained(model)
@@ -240,7 +240,7 @@ def test_a_tokenizer_without_a_chat_template_is_told_in_one_line(
     assert not (tmp_path / "runs").exists()
 
 
-def test_a_missing_math_verify_is_told_before_anything_runs(
+def test_a_missing_math_verify_is_reported_before_anything_runs(
     paths: dict[str, str], monkeypatch: pytest.MonkeyPatch
 ) -> None:
     monkeypatch.setattr("importlib.util.find_spec", lambda name: None)
@@ -260,7 +260,7 @@ def test_math_verify_alone_can_be_chosen(paths: dict[str, str], monkeypatch: pyt
     monkeypatch.setattr("minrl.trainer.tasks.math.CheckerPool", lambda *_, worker: started.append(worker.name))
     MathTask(paths["train"], {"m": paths["math500"]}, checker="math_verify")
     assert started == ["math_verify_worker.py"]
-    verdicts = [math_verify_alone(("8", "number", ""), text) for text in ("8", r"\frac{16}{2}", "5+3", "9", "")]
+    verdicts = [check_with_math_verify(("8", "number", ""), text) for text in ("8", r"\frac{16}{2}", "5+3", "9", "")]
     assert verdicts == ["correct", "correct", "correct", "wrong", "unparsable"]
     with pytest.raises(ConfigError, match="checker='trl' is unknown: write minrl or math_verify"):
         MathTask(paths["train"], {"m": paths["math500"]}, checker="trl")

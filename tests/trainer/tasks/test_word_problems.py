@@ -6,7 +6,7 @@ import re
 import pytest
 
 from minrl.trainer.rollout import Problem, Verdict
-from minrl.trainer.tasks.word_problems import TEMPLATES, WordProblemsTask, solution
+from minrl.trainer.tasks.word_problems import TEMPLATES, WordProblemsTask, compute_solution_steps
 
 EXAMPLE = Problem("id", "Sara has 12 shells. Ben gives Sara 7 more.", "19", "generated", "one_step")
 
@@ -27,8 +27,8 @@ def task(**changed: int) -> WordProblemsTask:
         ("a * b", (2, 13), None),  # not in a multiplication table
     ],
 )
-def test_steps_worked_by_hand(formula: str, numbers: tuple[int, ...], steps: list[str] | None) -> None:
-    assert solution(formula, dict(zip("abc", numbers, strict=False))) == steps
+def test_solution_steps_of_known_examples(formula: str, numbers: tuple[int, ...], steps: list[str] | None) -> None:
+    assert compute_solution_steps(formula, dict(zip("abc", numbers, strict=False))) == steps
 
 
 def test_solutions_use_the_numbers_of_the_problem_and_are_right() -> None:
@@ -60,7 +60,7 @@ def test_problems_can_be_limited_to_one_step() -> None:
     assert {problem.difficulty for problem in (*simple.train(), *simple.heldout())} == {"one_step"}
 
 
-def test_no_problem_is_in_two_places() -> None:
+def test_the_splits_are_disjoint() -> None:
     """Neither with the same seed nor with another, so that a model can be evaluated on the problems of any seed."""
     train, heldout = ({p.prompt for p in problems} for problems in (task().train(), task(seed=1).heldout()))
     shown = {problem.prompt for problem, _ in itertools.islice(task().supervision(0), 2000)}

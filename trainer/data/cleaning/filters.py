@@ -8,11 +8,11 @@ from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
 
 from minrl.core.values import plural
 from minrl.trainer.config.schema import EXACT_CLEANING, LOOSE_CLEANING
-from minrl.trainer.data.cleaning.counts import Ledger
-from minrl.trainer.data.cleaning.matching import QuestionIndex, group_repeats
-from minrl.trainer.data.cleaning.matching import normalized as normalized
-from minrl.trainer.data.cleaning.matching import whole_text as whole_text
-from minrl.trainer.data.cleaning.reference_checker import Judge
+from minrl.trainer.data.cleaning.counts import CleaningLog
+from minrl.trainer.data.cleaning.matching import QuestionIndex, group_duplicates
+from minrl.trainer.data.cleaning.matching import join_messages as join_messages
+from minrl.trainer.data.cleaning.matching import normalize_question as normalize_question
+from minrl.trainer.data.cleaning.reference_checker import ReferenceChecker
 from minrl.trainer.data.prepared import PreparedProblem
 
 # What datasets write if a row has no final answer, in lower case and without spaces or punctuation.
@@ -21,33 +21,33 @@ todo seesolution seeabove answersvary answersmayvary answerswillvary 略 证明"
 PLACEHOLDERS = frozenset(_PLACEHOLDERS.split())
 _AROUND_WORDS = re.compile(r"\\(?:text|textbf|mathrm)|[\s{}$\\._#<>()\[\]-]")
 _WORDS = re.compile(r"[^\W\d]{3,}(?:[ -][^\W\d]+)*\.?")
-DECISIONS = ("yes", "true", "false")  # frequent words that are answers
+BOOLEAN_ANSWERS = ("yes", "true", "false")  # frequent words that are answers
 FREQUENT_SHARE, FREQUENT_ROWS = 0.02, 5  # from which the same words in many rows may be another placeholder
 
-_GROUPED = re.compile(r"[-+]?\d{1,3}(?:[.,]\d{3})+")
+_GROUPED_DIGITS = re.compile(r"[-+]?\d{1,3}(?:[.,]\d{3})+")
 
 
-def cleaned(
+def clean_problems(
     problems: Iterable[PreparedProblem],
-    checker: Judge,
-    cleaning_log: Ledger,
+    checker: ReferenceChecker,
+    cleaning_log: CleaningLog,
     is_benchmark: bool,
     version: int = EXACT_CLEANING,
 ) -> list[PreparedProblem]:
     """The problems without repeats and without answers that cannot be checked. A benchmark keeps both."""
-    kept = list(problems) if is_benchmark else with_readable_answer(problems, checker, cleaning_log)
+    kept = list(problems) if is_benchmark else drop_unreadable_answers(problems, checker, cleaning_log)
     if not is_benchmark or version == LOOSE_CLEANING:
-        kept = without_unclear_separators(without_repeats(kept, checker, cleaning_log, version), cleaning_log)
+        kept = drop_ambiguous_numbers(drop_duplicates(kept, checker, cleaning_log, version), cleaning_log)
     if is_benchmark:
-        name_doubtful(kept, checker, cleaning_log)
+        record_unreadable_answers(kept, checker, cleaning_log)
     cleaning_log.counts.kept = len(kept)
     return kept
 
 
-def without_overlap(
+def drop_heldout_overlap(
     problems: Iterable[PreparedProblem],
     heldout_sets: Mapping[str, Sequence[PreparedProblem]],
-    cleaning_log: Ledger,
+    cleaning_log: CleaningLog,
     version: int = EXACT_CLEANING,
     is_published: bool = False,
 ) -> Iterator[PreparedProblem]:
@@ -67,11 +67,11 @@ def without_overlap(
             overlap[name] += 1
 
 
-def not_too_long(
+def drop_long_prompts(
     problems: Iterable[PreparedProblem],
     count_tokens: Callable[[PreparedProblem], int],
     max_tokens: int,
-    cleaning_log: Ledger,
+    cleaning_log: CleaningLog,
 ) -> Iterator[PreparedProblem]:
     for problem in problems:
         if count_tokens(problem) <= max_tokens:
@@ -85,22 +85,22 @@ def is_placeholder(answer: str) -> bool:
     return _AROUND_WORDS.sub("", answer).casefold() in PLACEHOLDERS
 
 
-def frequent_words(problems: Sequence[PreparedProblem]) -> str | None:
+def describe_frequent_words(problems: Sequence[PreparedProblem]) -> str | None:
     """A note if many references are the same words, in a set whose answers are mostly not words."""
     words = Counter(problem.answer for problem in problems if _WORDS.fullmatch(problem.answer))
     min_rows = max(FREQUENT_ROWS, FREQUENT_SHARE * len(problems))
     frequent = [
         f"{text!r} ({rows:,} rows)"
         for text, rows in words.most_common()
-        if rows >= min_rows and text.casefold() not in DECISIONS
+        if rows >= min_rows and text.casefold() not in BOOLEAN_ANSWERS
     ]
     if not frequent or words.total() > len(problems) / 2:
         return None
     return f"many answers are {', '.join(frequent)}: remove these rows if that stands for a missing answer"
 
 
-def with_readable_answer(
-    problems: Iterable[PreparedProblem], checker: Judge, cleaning_log: Ledger
+def drop_unreadable_answers(
+    problems: Iterable[PreparedProblem], checker: ReferenceChecker, cleaning_log: CleaningLog
 ) -> list[PreparedProblem]:
     """Leaves out problems whose reference the answer checker cannot read, because no response could be graded."""
     answered = []
@@ -120,20 +120,22 @@ def with_readable_answer(
     return kept
 
 
-def without_unclear_separators(problems: Sequence[PreparedProblem], cleaning_log: Ledger) -> list[PreparedProblem]:
+def drop_ambiguous_numbers(problems: Sequence[PreparedProblem], cleaning_log: CleaningLog) -> list[PreparedProblem]:
     """Leaves out ambiguous references. If another one has a decimal comma (0,5), then 1.250 may be 1250 or 1.25."""
     if not cleaning_log.has_decimal_commas:
         return list(problems)
     kept = []
     for problem in problems:
-        if _GROUPED.fullmatch(problem.answer):
+        if _GROUPED_DIGITS.fullmatch(problem.answer):
             cleaning_log.record_row("unparsable_gold", problem.id, problem.answer)
         else:
             kept.append(problem)
     return kept
 
 
-def name_doubtful(problems: Sequence[PreparedProblem], checker: Judge, cleaning_log: Ledger) -> None:
+def record_unreadable_answers(
+    problems: Sequence[PreparedProblem], checker: ReferenceChecker, cleaning_log: CleaningLog
+) -> None:
     """Counts the unreadable references of a benchmark, which is kept complete nevertheless.
 
     Without these problems, accuracy would not be comparable with published results.
@@ -145,15 +147,18 @@ def name_doubtful(problems: Sequence[PreparedProblem], checker: Judge, cleaning_
             cleaning_log.record_row("untested", problem.id, problem.answer)
 
 
-def without_repeats(
-    problems: Iterable[PreparedProblem], checker: Judge | None, cleaning_log: Ledger, version: int = EXACT_CLEANING
+def drop_duplicates(
+    problems: Iterable[PreparedProblem],
+    checker: ReferenceChecker | None,
+    cleaning_log: CleaningLog,
+    version: int = EXACT_CLEANING,
 ) -> list[PreparedProblem]:
     """Keeps the first copy of each question. If the copies have different answers, all are left out: one must be wrong.
 
     Two answers are the same if the answer checker accepts the second for the first. Without `checker`, only equal texts
     are.
     """
-    groups = group_repeats(problems, version)
+    groups = group_duplicates(problems, version)
     pairs = [(first, other) for first, *others in groups for other in others if other.answer != first.answer]
     verdicts = [False] * len(pairs) if checker is None else checker.check_same_answers(pairs)
     contradicted = {id(first) for (first, _), is_same in zip(pairs, verdicts, strict=True) if not is_same}
@@ -168,9 +173,9 @@ def without_repeats(
     return kept
 
 
-def describe_kept_repeats(benchmark: Sequence[PreparedProblem]) -> list[str]:
+def describe_kept_duplicates(benchmark: Sequence[PreparedProblem]) -> list[str]:
     """A warning if a held-out set has a question several times."""
-    repeats = [problem for _, *others in group_repeats(benchmark, EXACT_CLEANING) for problem in others]
+    repeats = [problem for _, *others in group_duplicates(benchmark, EXACT_CLEANING) for problem in others]
     if not repeats:
         return []
     return [

@@ -15,31 +15,31 @@ from functools import cached_property, lru_cache
 
 from minrl.core.values import plural
 from minrl.trainer.config.schema import EXACT_CLEANING, LOOSE_CLEANING
-from minrl.trainer.data.prepared import PreparedProblem, leak_keys
-from minrl.trainer.rewards.answers.canonical import canonical
+from minrl.trainer.data.prepared import PreparedProblem, make_leak_keys
+from minrl.trainer.rewards.answers.canonical import canonicalize_answer
 
 _MARKUP = re.compile(r"\\(?:(?:left|right|displaystyle|quad|qquad)(?![a-zA-Z])|[,;:! ()\[\]])|[\s$]")
 _DIGITS = re.compile(r"\d+")
-_spell = lru_cache(maxsize=8192)(canonical)
+_canonicalize = lru_cache(maxsize=8192)(canonicalize_answer)
 
 
-def normalized(text: str) -> str:
+def normalize_question(text: str) -> str:
     """The text in lower case, without spaces, dollar signs, and commands for spacing and size."""
     return _MARKUP.sub("", unicodedata.normalize("NFKC", text)).casefold()
 
 
-def whole_text(problem: PreparedProblem) -> str:
+def join_messages(problem: PreparedProblem) -> str:
     """The question after all earlier messages, as one text."""
     system = [] if problem.system is None else [("system", problem.system)]
     return "".join(f"{role}\0{content}\0" for role, content in (*system, *problem.turns)) + problem.prompt
 
 
-def group_repeats(problems: Iterable[PreparedProblem], version: int) -> list[list[PreparedProblem]]:
+def group_duplicates(problems: Iterable[PreparedProblem], version: int) -> list[list[PreparedProblem]]:
     """The copies of each question, in the order of the first copies."""
     groups: dict[str, list[PreparedProblem]] = {}
     for problem in problems:
-        text = whole_text(problem)
-        groups.setdefault(normalized(text) if version == LOOSE_CLEANING else text, []).append(problem)
+        text = join_messages(problem)
+        groups.setdefault(normalize_question(text) if version == LOOSE_CLEANING else text, []).append(problem)
     return list(groups.values())
 
 
@@ -49,10 +49,10 @@ class QuestionIndex:
     def __init__(self, sets: Mapping[str, Sequence[PreparedProblem]], version: int) -> None:
         self._is_loose = version == LOOSE_CLEANING
         self._problems = [(name, problem) for name, problems in sets.items() for problem in problems]
-        normalize = normalized if self._is_loose else str
-        self._copies = {key: name for name, problem in self._problems for key in leak_keys(problem, normalize)}
+        normalize = normalize_question if self._is_loose else str
+        self._copies = {key: name for name, problem in self._problems for key in make_leak_keys(problem, normalize)}
         self._without_system = {
-            leak_keys(problem)[1]: name for name, problem in self._problems if problem.system is None
+            make_leak_keys(problem)[1]: name for name, problem in self._problems if problem.system is None
         }
 
     def find_copy(self, problem: PreparedProblem) -> str | None:
@@ -62,7 +62,7 @@ class QuestionIndex:
         """
         if not self._problems:
             return None
-        with_system, with_answer = leak_keys(problem, normalized if self._is_loose else str)
+        with_system, with_answer = make_leak_keys(problem, normalize_question if self._is_loose else str)
         by_answer = self._copies if self._is_loose or problem.system is None else self._without_system
         return self._copies.get(with_system, by_answer.get(with_answer))
 
@@ -73,10 +73,12 @@ class QuestionIndex:
         """
         if not self._problems or tuple(_DIGITS.findall(problem.prompt)) not in self._numbers:  # quick, for most rows
             return None
-        answers = self._answers_by_key.get(_outline(problem), {})
+        answers = self._answers_by_key.get(_lookalike_key(problem), {})
         if problem.answer in answers:
             return answers[problem.answer]
-        return next((name for answer, name in answers.items() if _spell(answer) == _spell(problem.answer)), None)
+        return next(
+            (name for answer, name in answers.items() if _canonicalize(answer) == _canonicalize(problem.answer)), None
+        )
 
     @cached_property
     def _numbers(self) -> set[tuple[str, ...]]:
@@ -86,7 +88,7 @@ class QuestionIndex:
     def _answers_by_key(self) -> dict[object, dict[str, str]]:
         answers: dict[object, dict[str, str]] = {}
         for name, problem in self._problems:
-            answers.setdefault(_outline(problem), {})[problem.answer] = name
+            answers.setdefault(_lookalike_key(problem), {})[problem.answer] = name
         return answers
 
 
@@ -106,6 +108,6 @@ def describe_lookalikes(
     ]
 
 
-def _outline(problem: PreparedProblem) -> object:
+def _lookalike_key(problem: PreparedProblem) -> object:
     messages = (*problem.turns, ("user", problem.prompt))
-    return tuple((role, normalized(text), *_DIGITS.findall(text)) for role, text in messages)
+    return tuple((role, normalize_question(text), *_DIGITS.findall(text)) for role, text in messages)

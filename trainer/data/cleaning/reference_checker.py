@@ -15,20 +15,20 @@ from minrl.trainer.rewards.answers.pool import CheckerPool
 from minrl.trainer.rollout import Verdict
 
 # Includes the parser's runtime: another version reads references differently, and verdicts change.
-PACKAGES = ("math-verify", "latex2sympy2_extended", "sympy", "antlr4-python3-runtime")
-MOST_SHAPES = 2000  # that are tested, at about 25 ms each
+CHECKER_PACKAGES = ("math-verify", "latex2sympy2_extended", "sympy", "antlr4-python3-runtime")
+MAX_TESTED_SHAPES = 2000  # that are tested, at about 25 ms each
 QUICK_BATCH, SLOW_BATCH = 1024, 256  # references between two reports of progress
 
 OnProgress = Callable[[str], None]
-Shape = tuple[str, str]  # a reference's text without its numbers, and its tolerance
-Test = Callable[[Sequence[Reference]], dict[Reference, bool]]  # leaves out references that it cannot decide
+ReferenceShape = tuple[str, str]  # a reference's text without its numbers, and its tolerance
+ReferenceTest = Callable[[Sequence[Reference]], dict[Reference, bool]]  # leaves out references that it cannot decide
 Item = TypeVar("Item")
 
 _NUMBER = re.compile(r"(?<!\d)[1-9]\d{0,4}(?!\d)")
 _INTEGER = re.compile(r"0|-?[1-9][0-9]{0,14}")
 
 
-class Judge:
+class ReferenceChecker:
     """Checks references with the processes of `pool`, for a dataset whose questions ask for `expects`.
 
     The checker reads every reference, and is tested on those of the `max_shapes` most frequent shapes; None for all.
@@ -46,7 +46,7 @@ class Judge:
         expects: str,
         max_slow: int | None = None,
         on_progress: OnProgress = lambda text: None,
-        max_shapes: int | None = MOST_SHAPES,
+        max_shapes: int | None = MAX_TESTED_SHAPES,
     ) -> None:
         self._pool, self._expects = pool, Expects(expects)
         self._max_slow = max_slow
@@ -88,12 +88,14 @@ class Judge:
                     if not is_parsable
                 }
             shapes = self._choose_shapes([reference for reference in references if reference not in results])
-            chosen = [reference for reference in pending if reference not in results and _shape(reference) in shapes]
+            chosen = [
+                reference for reference in pending if reference not in results and _reference_shape(reference) in shapes
+            ]
             results |= _test_by_shape(chosen, self._test_references)
         return [results.get(reference) for reference in references]
 
-    def _choose_shapes(self, references: Sequence[Reference]) -> set[Shape]:
-        rows = Counter(map(_shape, references))
+    def _choose_shapes(self, references: Sequence[Reference]) -> set[ReferenceShape]:
+        rows = Counter(map(_reference_shape, references))
         return set(sorted(rows, key=lambda shape: (-rows[shape], shape))[: self._max_shapes])
 
     def _test_references(self, references: Sequence[Reference]) -> dict[Reference, bool]:
@@ -139,15 +141,15 @@ class Judge:
         return Reference(problem.answer, self._expects, problem.tolerance)
 
 
-def _shape(reference: Reference) -> Shape:
+def _reference_shape(reference: Reference) -> ReferenceShape:
     return _NUMBER.sub("1", reference.text), reference.tolerance
 
 
-def _test_by_shape(references: Sequence[Reference], test: Test) -> dict[Reference, bool]:
+def _test_by_shape(references: Sequence[Reference], test: ReferenceTest) -> dict[Reference, bool]:
     """Tests the first reference of each shape. If it passes, so do the others."""
-    by_shape: dict[Shape, list[Reference]] = {}
+    by_shape: dict[ReferenceShape, list[Reference]] = {}
     for reference in references:
-        by_shape.setdefault(_shape(reference), []).append(reference)
+        by_shape.setdefault(_reference_shape(reference), []).append(reference)
     results = test([same_shape[0] for same_shape in by_shape.values()])
     doubtful = []
     for first, *others in by_shape.values():
@@ -158,12 +160,12 @@ def _test_by_shape(references: Sequence[Reference], test: Test) -> dict[Referenc
     return results | test(doubtful)
 
 
-def versions() -> dict[str, str]:
+def read_checker_versions() -> dict[str, str]:
     """The versions of the packages that affect how answers are read and compared."""
-    return {package: _version(package) for package in PACKAGES}
+    return {package: _read_package_version(package) for package in CHECKER_PACKAGES}
 
 
-def _version(package: str) -> str:
+def _read_package_version(package: str) -> str:
     try:
         return version(package)
     except PackageNotFoundError:

@@ -12,27 +12,27 @@ from rich.console import Console
 
 from minrl.core.terminal import escape_all
 from minrl.core.text_table import TextTable
-from minrl.trainer.data.cleaning.counts import DOUBTFUL, Counts, reasons, shown
+from minrl.trainer.data.cleaning.counts import DOUBTFUL_LABEL, RowCounts, count_dropped_by_reason, describe_example_row
 from minrl.trainer.data.cleaning.filters import is_placeholder
 from minrl.trainer.data.cleaning.reference_checker import OnProgress
-from minrl.trainer.data.prepare.prepare import Request, prepare
-from minrl.trainer.data.prepare.published_datasets import DATA_SETS
+from minrl.trainer.data.prepare.prepare import PrepareRequest, prepare_dataset
+from minrl.trainer.data.prepare.published_datasets import PUBLISHED_DATASETS
 
 LINE_EVERY_S = 10.0  # between two lines in a log
-SHOW_EVERY = 100  # rows between two reports of progress
-MOST_NAMED = 5  # unreadable answers to print; the manifest has more
+REPORT_EVERY_ROWS = 100  # rows between two reports of progress
+MAX_PRINTED_ANSWERS = 5  # unreadable answers to print; the manifest has more
 
 
-def prepare_and_show(request: Request, console: Console) -> dict[str, Any]:
+def prepare_with_progress(request: PrepareRequest, console: Console) -> dict[str, Any]:
     """Prepares a dataset, prints its progress and a summary, and returns its manifest."""
-    with _progress(console) as report:
+    with _open_progress_reporter(console) as report:
 
-        def on_row(counts: Counts) -> None:
-            if counts.read % SHOW_EVERY == 0:
+        def on_row(counts: RowCounts) -> None:
+            if counts.read % REPORT_EVERY_ROWS == 0:
                 report(f"{counts.read:,} rows read, {counts.no_answer:,} without an answer")
 
-        manifest = prepare(request, on_row, report)
-    _show(console, manifest, request.out)
+        manifest = prepare_dataset(request, on_row, report)
+    _print_summary(console, manifest, request.out)
     return manifest
 
 
@@ -41,26 +41,26 @@ def describe_split(manifest: Mapping[str, Any]) -> str:
     return "the files name no split" if split is None else f"split {split}"
 
 
-def _show(console: Console, manifest: Mapping[str, Any], out: Path) -> None:
-    counts = Counts(**manifest["counts"])
-    rows = {"read": counts.read, **reasons(counts), "kept": counts.kept}
+def _print_summary(console: Console, manifest: Mapping[str, Any], out: Path) -> None:
+    counts = RowCounts(**manifest["counts"])
+    rows = {"read": counts.read, **count_dropped_by_reason(counts), "kept": counts.kept}
     if counts.doubtful:
-        rows[DOUBTFUL] = counts.doubtful
+        rows[DOUBTFUL_LABEL] = counts.doubtful
     if counts.untested:
         rows["readable, other notations not tested"] = counts.untested
     lines = [(reason, f"{number:,}") for reason, number in rows.items()]
     console.print(f"{manifest['set']} from {manifest['source']}: {describe_split(manifest)}", soft_wrap=True)
     console.out(escape_all(f"columns: {manifest['column_summary']}"), highlight=False)
     console.print(TextTable(["", ""], lines, "lr", framed=True))
-    unreadable = dict.fromkeys(map(shown, manifest["rows"].get("unparsable_gold", [])))
-    for text in list(unreadable)[:MOST_NAMED]:
+    unreadable = dict.fromkeys(map(describe_example_row, manifest["rows"].get("unparsable_gold", [])))
+    for text in list(unreadable)[:MAX_PRINTED_ANSWERS]:
         print(f"left out, answer not readable: {text}")
     placeholders = {row["answer"] for row in manifest["rows"].get("no_answer", []) if is_placeholder(row["answer"])}
     if placeholders:
         print(f"left out, because these words stand for a missing answer: {', '.join(map(repr, sorted(placeholders)))}")
     if counts.untested:
         print("--test-all also tests other notations of rare answers, which takes several times as long")
-    spec = DATA_SETS.get(manifest["set"])
+    spec = PUBLISHED_DATASETS.get(manifest["set"])
     if spec is not None and spec.sizes and counts.read not in spec.sizes:
         sizes = " or ".join(f"{size:,}" for size in spec.sizes)
         print(f"{manifest['set']} is published with {sizes} rows, this source has {counts.read:,}: is it incomplete?")
@@ -68,7 +68,7 @@ def _show(console: Console, manifest: Mapping[str, Any], out: Path) -> None:
 
 
 @contextmanager
-def _progress(console: Console) -> Iterator[OnProgress]:
+def _open_progress_reporter(console: Console) -> Iterator[OnProgress]:
     """A function that reports progress. On a terminal it updates a line, and in a log it sometimes prints one."""
     if console.is_terminal:
         with console.status("reading") as status:

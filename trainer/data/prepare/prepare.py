@@ -17,35 +17,52 @@ from minrl.core.former import hint
 from minrl.core.values import plural
 from minrl.trainer.config.hub import is_cached, is_hub_name, why_not_on_hub
 from minrl.trainer.config.schema import EXACT_CLEANING
-from minrl.trainer.data.cleaning.counts import MOST_LOST, Counts, Ledger
+from minrl.trainer.data.cleaning.counts import MAX_LOST_SHARE, CleaningLog, RowCounts
 from minrl.trainer.data.cleaning.filters import (
-    cleaned,
-    describe_kept_repeats,
-    frequent_words,
-    not_too_long,
-    without_overlap,
+    clean_problems,
+    describe_frequent_words,
+    describe_kept_duplicates,
+    drop_heldout_overlap,
+    drop_long_prompts,
 )
-from minrl.trainer.data.cleaning.matching import describe_lookalikes, whole_text
-from minrl.trainer.data.cleaning.reference_checker import MOST_SHAPES, Judge, OnProgress, versions
-from minrl.trainer.data.column_detection import describe_unpacked, is_unpacked, mostly_decimal_commas, report_total
+from minrl.trainer.data.cleaning.matching import describe_lookalikes, join_messages
+from minrl.trainer.data.cleaning.reference_checker import (
+    MAX_TESTED_SHAPES,
+    OnProgress,
+    ReferenceChecker,
+    read_checker_versions,
+)
+from minrl.trainer.data.column_detection import (
+    describe_list_answers,
+    is_parsed_as_list,
+    uses_decimal_commas,
+    warn_if_total_row,
+)
 from minrl.trainer.data.columns import ColumnSettings
-from minrl.trainer.data.files import is_raw, read_data_file
-from minrl.trainer.data.prepare.published_datasets import DATA_SETS, NOT_OWN, OWN, DataSet, OwnColumns, data_set
-from minrl.trainer.data.prepare.rows import Reading, Unusable, choose_columns, problem_of
-from minrl.trainer.data.prepare.source_columns import SourceColumns, apply_settings, reject_missing_header
-from minrl.trainer.data.prepare.sources import Row, Source, open_source
-from minrl.trainer.data.prepared import (
-    INSTRUCTION,
-    MANIFEST,
-    NUMBER,
-    PROBLEMS,
-    PreparedProblem,
-    read_manifest,
-    read_prepared,
-    sha256_of,
-    write_prepared,
+from minrl.trainer.data.files import is_raw_data_file, read_data_file
+from minrl.trainer.data.prepare.published_datasets import (
+    CUSTOM_DATASET,
+    NO_CUSTOM_COLUMNS,
+    PUBLISHED_DATASETS,
+    CustomColumns,
+    DatasetSpec,
+    get_dataset_spec,
 )
-from minrl.trainer.data.reference_checks import check_references
+from minrl.trainer.data.prepare.rows import ColumnMapping, UnusableRow, choose_columns, row_to_problem
+from minrl.trainer.data.prepare.source_columns import SourceColumns, apply_column_settings, reject_missing_header
+from minrl.trainer.data.prepare.sources import DatasetSource, Row, open_dataset_source
+from minrl.trainer.data.prepared import (
+    DEFAULT_INSTRUCTION,
+    MANIFEST_FILE,
+    NUMBER,
+    PROBLEMS_FILE,
+    PreparedProblem,
+    dataset_sha256,
+    read_manifest,
+    read_prepared_dataset,
+    write_prepared_dataset,
+)
+from minrl.trainer.data.reference_checks import check_reference_answers
 from minrl.trainer.models.prompts import encode_prompt
 from minrl.trainer.models.templated_prompts import is_templated_prompt
 from minrl.trainer.rewards.answers.pool import CheckerPool, require_math_verify
@@ -53,11 +70,11 @@ from minrl.trainer.rollout import Problem
 
 log = logging.getLogger(__name__)
 
-OnRow = Callable[[Counts], None]  # called after every row
+OnRow = Callable[[RowCounts], None]  # called after every row
 
 
 @dataclass(frozen=True)
-class Request:
+class PrepareRequest:
     """What to prepare. `exclude` are prepared folders or data files. A limit on tokens needs a tokenizer.
 
     `allow_loss` is the share of rows that may be lost for reasons other than duplicates, length and `exclude`.
@@ -73,91 +90,99 @@ class Request:
     tokenizer: str | None = None
     max_prompt_tokens: int | None = None
     processes: int = 2
-    allow_loss: float = MOST_LOST
-    own: OwnColumns = NOT_OWN
+    allow_loss: float = MAX_LOST_SHARE
+    own: CustomColumns = NO_CUSTOM_COLUMNS
     test_all: bool = False
     split_if_any: bool = False
     keep_all: bool = False
     clean_version: int = EXACT_CLEANING
 
 
-def prepare(
-    request: Request, on_row: OnRow = lambda counts: None, on_progress: OnProgress = lambda text: None
+def prepare_dataset(
+    request: PrepareRequest, on_row: OnRow = lambda counts: None, on_progress: OnProgress = lambda text: None
 ) -> dict[str, Any]:
     """Writes the prepared set to `request.out`, and returns its manifest. Raises `ConfigError` for unreadable input."""
-    spec = data_set(request.name, request.own)
+    spec = get_dataset_spec(request.name, request.own)
     if (request.tokenizer is None) != (request.max_prompt_tokens is None):
         raise ConfigError("--tokenizer and --max-prompt-tokens go together: tokens are counted with a tokenizer")
-    _refuse_other_folder(request.out)
+    _check_output_folder(request.out)
     require_math_verify()
-    heldout_sets = {folder.name: _held_out(folder, request.own.settings) for folder in request.exclude}
+    heldout_sets = {folder.name: _read_excluded_problems(folder, request.own.settings) for folder in request.exclude}
     if len(heldout_sets) < len(request.exclude):
         raise ConfigError("two folders of --exclude have the same name, under which the manifest would count them")
-    source = open_source(request.source, spec, request.split, request.split_if_any, request.own.settings.has_header)
+    source = open_dataset_source(
+        request.source, spec, request.split, request.split_if_any, request.own.settings.has_header
+    )
     name, columns = find_columns(request.name, spec, source, request.own)
     if name != request.name:
-        spec = DATA_SETS[name]
+        spec = PUBLISHED_DATASETS[name]
         hint(f"{source.name} is read as {name}, the version of {request.name} in {spec.hub}")
         request = replace(request, name=name)
     report = columns.report(request.own if spec.is_own else None)
     for warning in report.warnings:  # now, because they can explain an error below
         log.warning("warning: %s", warning)
-    cleaning_log = Ledger()
+    cleaning_log = CleaningLog()
     with CheckerPool(request.processes) as pool:
-        max_shapes = None if request.test_all else MOST_SHAPES
-        checker = Judge(pool, spec.expects, on_progress=on_progress, max_shapes=max_shapes)
-        problems = _problems(request, spec, columns, cleaning_log, on_row)
-        problems = without_overlap(problems, heldout_sets, cleaning_log, request.clean_version, not spec.is_own)
+        max_shapes = None if request.test_all else MAX_TESTED_SHAPES
+        checker = ReferenceChecker(pool, spec.expects, on_progress=on_progress, max_shapes=max_shapes)
+        problems = _iter_problems(request, spec, columns, cleaning_log, on_row)
+        problems = drop_heldout_overlap(problems, heldout_sets, cleaning_log, request.clean_version, not spec.is_own)
         if request.tokenizer is not None and request.max_prompt_tokens is not None:
-            problems = not_too_long(
-                problems, _token_counter(request.tokenizer), request.max_prompt_tokens, cleaning_log
+            problems = drop_long_prompts(
+                problems, _make_token_counter(request.tokenizer), request.max_prompt_tokens, cleaning_log
             )
         if spec.is_sorted:
             problems = iter(sorted(problems, key=lambda row: (_hash_question(row), row.answer, row.source)))
-        kept = cleaned(problems, checker, cleaning_log, spec.keep_all or request.keep_all, request.clean_version)
+        kept = clean_problems(problems, checker, cleaning_log, spec.keep_all or request.keep_all, request.clean_version)
     if spec.is_sorted or len({problem.id for problem in kept}) < len(kept):
         kept = list(_with_hashed_ids(kept))
-    for warning in describe_kept_repeats(kept) + describe_lookalikes(kept, heldout_sets if spec.is_own else {}):
+    for warning in describe_kept_duplicates(kept) + describe_lookalikes(kept, heldout_sets if spec.is_own else {}):
         hint(f"{source.name}: {warning}")
     if kept and spec.is_own:
-        report_total(Path(source.name), kept[-1].prompt)
-        if spec.expects != NUMBER and mostly_decimal_commas([problem.answer for problem in kept]):
+        warn_if_total_row(Path(source.name), kept[-1].prompt)
+        if spec.expects != NUMBER and uses_decimal_commas([problem.answer for problem in kept]):
             hint(f"answers in {source.name} such as 1,5 are read as lists: if these are decimal commas, write 1.5")
     if spec.sizes and cleaning_log.counts.read > max(spec.sizes):
         raise ConfigError(
             f"{request.name} is published with {max(spec.sizes):,} rows at most, {source.name} has "
-            f"{cleaning_log.counts.read:,}: is it another set? One that has no name here is prepared as {OWN}"
+            f"{cleaning_log.counts.read:,}: is it another set? One that has no name here is prepared as {CUSTOM_DATASET}"
         )
-    if note := frequent_words(kept):
+    if note := describe_frequent_words(kept):
         hint(f"in {source.name}, {note}")
-    source = _with_known_split(source, spec, request, cleaning_log.counts.read)
+    source = _infer_split_from_size(source, spec, request, cleaning_log.counts.read)
     if spec.is_own and cleaning_log.has_many_unreadable(cleaning_log.counts.read):
         hint(
             f"many answers of {source.name} are not readable: for multiple choice, add --choices. For other texts, "
             "train on the file itself, with task.params.checker=exact or a reward function (task.reward)"
         )
     cleaning_log.check_lost_share(request.allow_loss, source.name)
-    manifest = {**_origin(request, spec, source, columns.reading), **cleaning_log.to_manifest(), **_composition(kept)}
+    manifest = {
+        **_build_provenance(request, spec, source, columns.reading),
+        **cleaning_log.to_manifest(),
+        **_count_sources_and_levels(kept),
+    }
     manifest |= {
         "column_settings": request.own.settings.explicit_values,
         "column_summary": report.summary,
         "column_warnings": list(report.warnings),
     }
-    for warning in check_references(kept, source.name):
+    for warning in check_reference_answers(kept, source.name):
         log.warning("warning: %s", warning)
     try:
-        write_prepared(request.out, kept, manifest)
+        write_prepared_dataset(request.out, kept, manifest)
     except OSError as error:
         raise ConfigError(f"--out {request.out} cannot be written: {error.strerror or error}") from error
     return read_manifest(request.out) or {}
 
 
-def find_columns(name: str, spec: DataSet, source: Source, custom: OwnColumns) -> tuple[str, SourceColumns]:
+def find_columns(
+    name: str, spec: DatasetSpec, source: DatasetSource, custom: CustomColumns
+) -> tuple[str, SourceColumns]:
     """Returns the name of the dataset and its columns, from the user's settings or else by detection."""
     if custom.settings.explicit_values:
-        return name, apply_settings(source, custom)
+        return name, apply_column_settings(source, custom)
     try:
-        name, mapping = recognize_set(name, spec, source)
+        name, mapping = detect_dataset_version(name, spec, source)
     except ConfigError:
         if spec.is_own:
             reject_missing_header(source, custom)
@@ -165,31 +190,33 @@ def find_columns(name: str, spec: DataSet, source: Source, custom: OwnColumns) -
     return name, SourceColumns(source, mapping)
 
 
-def recognize_set(name: str, spec: DataSet, source: Source) -> tuple[str, Reading]:
+def detect_dataset_version(name: str, spec: DatasetSpec, source: DatasetSource) -> tuple[str, ColumnMapping]:
     """Which version of the set `name` the source has, and its columns. Raises `ConfigError` if it has none."""
     other_version = spec.other_version
-    if other_version is not None and source.name == DATA_SETS[other_version].hub:
-        return recognize_set(other_version, DATA_SETS[other_version], source)
+    if other_version is not None and source.name == PUBLISHED_DATASETS[other_version].hub:
+        return detect_dataset_version(other_version, PUBLISHED_DATASETS[other_version], source)
     try:
         return name, choose_columns(name, spec, source.columns, source.name, source.shown)
     except ConfigError:
         if other_version is not None:
             with suppress(ConfigError):  # the error should describe the set that the user has named
-                return recognize_set(other_version, DATA_SETS[other_version], source)
+                return detect_dataset_version(other_version, PUBLISHED_DATASETS[other_version], source)
         raise
 
 
-def _held_out(path: Path, settings: ColumnSettings) -> list[PreparedProblem]:
+def _read_excluded_problems(path: Path, settings: ColumnSettings) -> list[PreparedProblem]:
     """The problems to exclude. A file is read with the source's settings if they fit it."""
-    if settings.explicit_values and is_raw(path, settings):
+    if settings.explicit_values and is_raw_data_file(path, settings):
         try:
             return read_data_file(path, settings=settings).problems
         except ConfigError as error:
             hint(f"the held-out file {path} is read by the usual column names ({error})")
-    return read_data_file(path).problems if is_raw(path) else read_prepared(path)
+    return read_data_file(path).problems if is_raw_data_file(path) else read_prepared_dataset(path)
 
 
-def _with_known_split(source: Source, spec: DataSet, request: Request, rows: int) -> Source:
+def _infer_split_from_size(
+    source: DatasetSource, spec: DatasetSpec, request: PrepareRequest, rows: int
+) -> DatasetSource:
     """The source with the split that its size shows, if its files name none. Raises `ConfigError` for a wrong one."""
     split = source.split or spec.find_split_by_size(rows)
     if source.split is None and split is not None and request.split not in (None, split):
@@ -199,8 +226,8 @@ def _with_known_split(source: Source, spec: DataSet, request: Request, rows: int
     return replace(source, split=split)
 
 
-def _problems(
-    request: Request, spec: DataSet, columns: SourceColumns, cleaning_log: Ledger, on_row: OnRow
+def _iter_problems(
+    request: PrepareRequest, spec: DatasetSpec, columns: SourceColumns, cleaning_log: CleaningLog, on_row: OnRow
 ) -> Iterator[PreparedProblem]:
     """The rows as problems. Values of a wrong type raise `ConfigError` in a benchmark, or if too many rows have one."""
     source, mapping = columns.source, columns.reading
@@ -212,20 +239,20 @@ def _problems(
         cleaning_log.counts.read += 1
         on_row(cleaning_log.counts)
         try:
-            problem = problem_of(row, mapping, spec, request.name, number, unpack_lists)
+            problem = row_to_problem(row, mapping, spec, request.name, number, unpack_lists)
         except TypeError as error:
             if not first_error:
                 first_error = f"{source.name}, {row_label}: {error} in one of {', '.join(mapping.columns)}"
             malformed += 1
-            problem = _describe_malformed(row, mapping, f"{request.name}-{number}")
-        if reports_lists and is_unpacked(answer := row.get(str(mapping.answer))):
+            problem = _make_unusable_row(row, mapping, f"{request.name}-{number}")
+        if reports_lists and is_parsed_as_list(answer := row.get(str(mapping.answer))):
             unpacked[row_label] = answer
-        if isinstance(problem, Unusable):
+        if isinstance(problem, UnusableRow):
             cleaning_log.record_row(problem.why, problem.id, problem.answer, row_label)
         else:
             yield problem
     if unpacked:
-        hint(f"{source.name}: {describe_unpacked(unpacked)}")
+        hint(f"{source.name}: {describe_list_answers(unpacked)}")
     allowed = 0 if spec.keep_all or request.keep_all else request.allow_loss * cleaning_log.counts.read
     if malformed > allowed:
         remedy = ". For lists and nested columns, use --choices, or a template in --question"
@@ -234,13 +261,13 @@ def _problems(
         hint(f"left out {plural(malformed, 'row')} with a value of a wrong type, such as {first_error}")
 
 
-def _describe_malformed(row: Row, mapping: Reading, id: str) -> Unusable:
+def _make_unusable_row(row: Row, mapping: ColumnMapping, id: str) -> UnusableRow:
     has_question = all(isinstance(row[column], str) for column in mapping.question)
     answer = ascii(row.get(mapping.answer or mapping.solution or ""))
-    return Unusable("unparsable_gold" if has_question else "no_question", id, answer)
+    return UnusableRow("unparsable_gold" if has_question else "no_question", id, answer)
 
 
-def _token_counter(name: str) -> Callable[[PreparedProblem], int]:
+def _make_token_counter(name: str) -> Callable[[PreparedProblem], int]:
     """Counts a question's tokens as the task `math` asks it by default: with its instruction, in the chat template."""
     if not local_path(name, "--tokenizer").is_dir() and not is_cached(name, "tokenizer_config.json"):
         reason = why_not_on_hub("models", name) if is_hub_name(name) else "this cannot be the name of one"
@@ -255,7 +282,7 @@ def _token_counter(name: str) -> Callable[[PreparedProblem], int]:
         raise ConfigError(f"--tokenizer {name}: {str(error).strip().splitlines()[0]}") from error
 
     def count_tokens(row: PreparedProblem) -> int:
-        problem = Problem(row.id, row.prompt + INSTRUCTION, "", "", "", row.system, turns=row.turns)
+        problem = Problem(row.id, row.prompt + DEFAULT_INSTRUCTION, "", "", "", row.system, turns=row.turns)
         if len(problem.messages) == 1 and is_templated_prompt(row.prompt):
             problem = replace(problem, prompt=row.prompt, chat=False)
         return len(encode_prompt(tokenizer, problem))
@@ -273,10 +300,12 @@ def _with_hashed_ids(problems: Sequence[PreparedProblem]) -> Iterator[PreparedPr
 
 
 def _hash_question(problem: PreparedProblem) -> str:
-    return hashlib.sha256(whole_text(problem).encode()).hexdigest()[:16]
+    return hashlib.sha256(join_messages(problem).encode()).hexdigest()[:16]
 
 
-def _origin(request: Request, spec: DataSet, source: Source, mapping: Reading) -> dict[str, Any]:
+def _build_provenance(
+    request: PrepareRequest, spec: DatasetSpec, source: DatasetSource, mapping: ColumnMapping
+) -> dict[str, Any]:
     return {
         "set": request.name,
         "source": source.name,
@@ -287,22 +316,22 @@ def _origin(request: Request, spec: DataSet, source: Source, mapping: Reading) -
         "expects": spec.expects,
         "tokenizer": request.tokenizer,
         "max_prompt_tokens": request.max_prompt_tokens,
-        "excluded": {folder.name: sha256_of(folder) for folder in request.exclude},
-        "judge": versions(),
+        "excluded": {folder.name: dataset_sha256(folder) for folder in request.exclude},
+        "judge": read_checker_versions(),
         "clean_version": request.clean_version,
     }
 
 
-def _composition(problems: Sequence[PreparedProblem]) -> dict[str, Mapping[str, int]]:
+def _count_sources_and_levels(problems: Sequence[PreparedProblem]) -> dict[str, Mapping[str, int]]:
     return {
         "sources": dict(Counter(problem.source for problem in problems).most_common()),
         "difficulties": dict(Counter(problem.difficulty for problem in problems).most_common()),
     }
 
 
-def _refuse_other_folder(out: Path) -> None:
+def _check_output_folder(out: Path) -> None:
     """Raises `ConfigError` if `out` holds anything but an earlier preparation, which is replaced."""
     if out.exists() and not out.is_dir():
         raise ConfigError(f"--out {out} is a file: give a folder")
-    if out.is_dir() and {file.name for file in out.iterdir()} - {PROBLEMS, MANIFEST}:
+    if out.is_dir() and {file.name for file in out.iterdir()} - {PROBLEMS_FILE, MANIFEST_FILE}:
         raise ConfigError(f"--out {out} holds other files: give a folder that is new, empty, or an earlier preparation")

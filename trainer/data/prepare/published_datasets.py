@@ -10,18 +10,18 @@ from collections.abc import Mapping, Sequence
 from dataclasses import dataclass, field
 
 from minrl.core.errors import ConfigError
-from minrl.trainer.data.columns import OPTIONS, ColumnSettings
-from minrl.trainer.data.prepared import EXPRESSION, NUMBER, check_expects
+from minrl.trainer.data.columns import CLI_PREFIX, ColumnSettings
+from minrl.trainer.data.prepared import EXPRESSION, NUMBER, check_answer_type
 
-OWN = "own"
-NO_OPTIONS = ColumnSettings(prefix=OPTIONS)
+CUSTOM_DATASET = "own"
+NO_COLUMN_OPTIONS = ColumnSettings(prefix=CLI_PREFIX)
 
 # Plain numbers as datasets of word problems write them: 18, -3, 1,080, 2.5, .5, $5, 40%, 5/2.
-PLAIN = r"-?\$?(\d[\d,]*(\.\d*)?|\.\d+)(/\d+)?\s*\\?%?"
+PLAIN_NUMBER = r"-?\$?(\d[\d,]*(\.\d*)?|\.\d+)(/\d+)?\s*\\?%?"
 
 
 @dataclass(frozen=True)
-class DataSet:
+class DatasetSpec:
     r"""Where a published dataset has the parts of a problem.
 
     - `question`: alternatives, each with one or several columns. The first one whose columns all exist is used, and
@@ -74,8 +74,8 @@ class DataSet:
         return next((split for split, size in self.splits.items() if size == rows), None)
 
 
-DATA_SETS = {
-    "numina_math": DataSet(
+PUBLISHED_DATASETS = {
+    "numina_math": DatasetSpec(
         hub="AI-MO/NuminaMath-CoT",
         split="train",
         question=(("problem",),),
@@ -87,7 +87,7 @@ DATA_SETS = {
         other_version="numina_authors",
     ),
     # The version of NuminaMath on which the code of arXiv 2504.11343 trains.
-    "numina_authors": DataSet(
+    "numina_authors": DatasetSpec(
         hub="ScaleML-RLHF/numina_math",
         split="train",
         question=(("problem",),),
@@ -98,7 +98,7 @@ DATA_SETS = {
         keeps_spaces=True,
         is_sorted=True,
     ),
-    "math": DataSet(
+    "math": DatasetSpec(
         hub="EleutherAI/hendrycks_math",
         split="train",
         question=(("problem",),),
@@ -109,7 +109,7 @@ DATA_SETS = {
         sizes=(7500, 5000, 12000, 12500),
         splits={"train": 7500, "test": 5000},
     ),
-    "math500": DataSet(
+    "math500": DatasetSpec(
         hub="HuggingFaceH4/MATH-500",
         split="test",
         question=(("problem",),),
@@ -120,7 +120,7 @@ DATA_SETS = {
         keep_all=True,
         sizes=(500,),
     ),
-    "minerva_math": DataSet(
+    "minerva_math": DatasetSpec(
         hub="math-ai/minervamath",
         split="test",
         question=(("problem",), ("question",)),
@@ -132,7 +132,7 @@ DATA_SETS = {
         keep_all=True,
         sizes=(272,),
     ),
-    "olympiad_bench": DataSet(
+    "olympiad_bench": DatasetSpec(
         hub="Hothan/OlympiadBench",
         config="OE_TO_maths_en_COMP",  # open-ended, text only, mathematics, English, competitions
         split="train",
@@ -148,7 +148,7 @@ DATA_SETS = {
         keep_all=True,
         sizes=(675, 674),
     ),
-    "college_math": DataSet(
+    "college_math": DatasetSpec(
         hub="realtreetune/college_math",
         split="test",
         question=(("question",), ("problem",)),
@@ -159,7 +159,7 @@ DATA_SETS = {
         sizes=(2818, 1281),
         splits={"train": 1281, "test": 2818},
     ),
-    "aime24": DataSet(
+    "aime24": DatasetSpec(
         hub="HuggingFaceH4/aime_2024",
         split="train",
         question=(("problem",), ("Problem",), ("question",)),
@@ -170,53 +170,53 @@ DATA_SETS = {
         expects=NUMBER,
         sizes=(30,),
     ),
-    "amc23": DataSet(
+    "amc23": DatasetSpec(
         hub="math-ai/amc23",
         split="test",
         question=(("problem",), ("question",)),
         answer=("answer",),
-        form=PLAIN,
+        form=PLAIN_NUMBER,
         id=("id",),
         expects=NUMBER,
         sizes=(40,),
     ),
-    "gsm8k": DataSet(
+    "gsm8k": DatasetSpec(
         hub="openai/gsm8k",
         config="main",
         split="train",
         question=(("question",),),
         answer=("answer",),
         pattern=r"####\s*(.+)",
-        form=PLAIN,
+        form=PLAIN_NUMBER,
         expects=NUMBER,
         sizes=(7473, 1319, 8792),
         splits={"train": 7473, "test": 1319},
     ),
-    "svamp": DataSet(
+    "svamp": DatasetSpec(
         hub="ChilleD/SVAMP",
         split="test",
         question=(("Body", "Question"), ("body", "question"), ("question_concat",)),
         answer=("Answer", "answer"),
-        form=PLAIN,
+        form=PLAIN_NUMBER,
         id=("ID", "id"),
         source=("Type", "type"),
         expects=NUMBER,
         sizes=(1000, 700, 300),
         splits={"train": 700, "test": 300},
     ),
-    "mawps": DataSet(
+    "mawps": DatasetSpec(
         hub="MU-NLPC/Calc-mawps",
         config="default",
         split="test",
         question=(("input",), ("question",)),
         answer=("target", "result"),
         splits={"train": None, "test": None},
-        form=PLAIN,
+        form=PLAIN_NUMBER,
         id=("id",),
         source=("type",),
         expects=NUMBER,
     ),
-    "asdiv": DataSet(
+    "asdiv": DatasetSpec(
         hub="EleutherAI/asdiv",
         split="validation",
         question=(("body", "question"),),
@@ -224,7 +224,7 @@ DATA_SETS = {
         # A unit in brackets may follow. Such brackets are never all digits: -(1/3) is a number.
         pattern=r"^(.*?)\s*(?:\([^()]*[^()\d/][^()]*\))?$",
         corrections={"-(1/3)": "-1/3"},
-        form=PLAIN,
+        form=PLAIN_NUMBER,
         source=("solution_type",),
         expects=NUMBER,
     ),
@@ -232,37 +232,39 @@ DATA_SETS = {
 
 
 @dataclass(frozen=True)
-class OwnColumns:
+class CustomColumns:
     """The command-line options that describe a custom dataset. `question` has one or more columns."""
 
     question: Sequence[str] = ()
     answer: str | None = None
     pattern: str | None = None
     expects: str | None = None
-    settings: ColumnSettings = NO_OPTIONS
+    settings: ColumnSettings = NO_COLUMN_OPTIONS
 
 
-NOT_OWN = OwnColumns()
+NO_CUSTOM_COLUMNS = CustomColumns()
 
 
-def data_set(name: str, custom: OwnColumns) -> DataSet:
+def get_dataset_spec(name: str, custom: CustomColumns) -> DatasetSpec:
     """The published dataset `name`, or the one that `custom` describes.
 
     Raises `ConfigError` if they do not fit together.
     """
-    if name == OWN:
-        return _own(custom)
-    if name not in DATA_SETS:
-        raise ConfigError(f"unknown dataset {name!r}; known: {', '.join(DATA_SETS)}, and {OWN} for your own")
-    if custom != NOT_OWN:
+    if name == CUSTOM_DATASET:
+        return _build_custom_spec(custom)
+    if name not in PUBLISHED_DATASETS:
+        raise ConfigError(
+            f"unknown dataset {name!r}; known: {', '.join(PUBLISHED_DATASETS)}, and {CUSTOM_DATASET} for your own"
+        )
+    if custom != NO_CUSTOM_COLUMNS:
         raise ConfigError(
             f"the columns and answers of {name} are known: --question-column, --answer-column, --answer-pattern, "
-            f"--question, --answer, --choices and --expects describe a set that is called {OWN}"
+            f"--question, --answer, --choices and --expects describe a set that is called {CUSTOM_DATASET}"
         )
-    return DATA_SETS[name]
+    return PUBLISHED_DATASETS[name]
 
 
-def _own(columns: OwnColumns) -> DataSet:
+def _build_custom_spec(columns: CustomColumns) -> DatasetSpec:
     for key in ("question", "answer"):
         if getattr(columns, key) and key in columns.settings.explicit_values:
             raise ConfigError(f"both --{key} and --{key}-column are given: leave one out")
@@ -275,7 +277,7 @@ def _own(columns: OwnColumns) -> DataSet:
             raise ConfigError(
                 f"--answer-pattern {columns.pattern!r} is not a regular expression ({error}): '####\\s*(.+)' is one"
             ) from error
-    return DataSet(
+    return DatasetSpec(
         hub="owner/name",
         split="train",
         question=(tuple(columns.question),),
@@ -285,6 +287,6 @@ def _own(columns: OwnColumns) -> DataSet:
         source=("source",),
         difficulty=("difficulty",),
         tolerance=("tolerance",),
-        expects=check_expects(columns.expects or EXPRESSION, "--expects"),
+        expects=check_answer_type(columns.expects or EXPRESSION, "--expects"),
         is_own=True,
     )

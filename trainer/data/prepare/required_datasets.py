@@ -17,11 +17,11 @@ from minrl.trainer.config import TaskConfig
 from minrl.trainer.config.schema import EXACT_CLEANING
 from minrl.trainer.custom_code.task_loading import data_parameters, data_paths, one_name
 from minrl.trainer.data import columns
-from minrl.trainer.data.cleaning.counts import MOST_LOST
-from minrl.trainer.data.prepare.published_datasets import DATA_SETS, NO_OPTIONS, OWN
+from minrl.trainer.data.cleaning.counts import MAX_LOST_SHARE
+from minrl.trainer.data.prepare.published_datasets import CUSTOM_DATASET, NO_COLUMN_OPTIONS, PUBLISHED_DATASETS
 from minrl.trainer.data.prepared import read_manifest
 
-KEYS: Mapping[str, tuple[type | tuple[type, ...], str]] = {  # key: its type, and how to describe that
+DATA_ENTRY_KEYS: Mapping[str, tuple[type | tuple[type, ...], str]] = {  # key: its type, and how to describe that
     "set": (str, "the name of a published set, or own"),
     "source": (str, "a path or a name on the Hub"),
     "split": (str, "a name such as test"),
@@ -31,7 +31,7 @@ KEYS: Mapping[str, tuple[type | tuple[type, ...], str]] = {  # key: its type, an
 
 
 @dataclass(frozen=True)
-class NeededSet:
+class RequiredDataset:
     """A set to prepare in `folder`. `kind` is the name of a published set, or own."""
 
     folder: Path
@@ -41,13 +41,13 @@ class NeededSet:
     allow_loss: float
     exclude: tuple[Path, ...] = ()
     is_training: bool = False
-    settings: columns.ColumnSettings = NO_OPTIONS
+    settings: columns.ColumnSettings = NO_COLUMN_OPTIONS
     clean_version: int = EXACT_CLEANING
 
     @property
     def has_usual_source(self) -> bool:
         """Whether the source is where the set is published. A local copy can then stand in for it."""
-        return self.kind in DATA_SETS and self.source == DATA_SETS[self.kind].hub
+        return self.kind in PUBLISHED_DATASETS and self.source == PUBLISHED_DATASETS[self.kind].hub
 
     @property
     def command(self) -> str:
@@ -56,51 +56,51 @@ class NeededSet:
         words += ["--out", str(self.folder)]
         for folder in self.exclude:
             words += ["--exclude", str(folder)]
-        if self.allow_loss != MOST_LOST:
+        if self.allow_loss != MAX_LOST_SHARE:
             words += ["--allow-loss", f"{self.allow_loss:g}"]
         for key, value in self.settings.explicit_values.items():
-            words += [NO_OPTIONS.name(key), json.dumps(value) if isinstance(value, list) else str(value)]
+            words += [NO_COLUMN_OPTIONS.name(key), json.dumps(value) if isinstance(value, list) else str(value)]
         return shlex.join(words)
 
 
-def needed_sets(task: TaskConfig) -> list[NeededSet]:
+def list_required_datasets(task: TaskConfig) -> list[RequiredDataset]:
     """The task's datasets whose source is known, in the order in which to prepare them.
 
     The training set excludes all held-out sets, and those that its entry in `task.data` names. Raises `ConfigError` for
     an invalid entry.
     """
     for name, entry in task.data.items():
-        _check_statement(name, entry)
-    held_out = list(_paths(task, "eval").values())
+        _check_data_entry(name, entry)
+    held_out = list(_dataset_paths(task, "eval").values())
     training = []
-    for folder in _paths(task, "train").values():
-        dataset = _needed(task, folder, "train")
+    for folder in _dataset_paths(task, "train").values():
+        dataset = _find_required_dataset(task, folder, "train")
         if dataset is None:
             continue
         for name in task.data.get(folder.name, {}).get("exclude", ()):
-            if name not in _paths(task, "eval") and name not in [path.name for path in held_out]:
+            if name not in _dataset_paths(task, "eval") and name not in [path.name for path in held_out]:
                 held_out.append(folder.with_name(name))
         training.append(replace(dataset, exclude=tuple(held_out), is_training=True))
-    sets = [dataset for folder in held_out if (dataset := _needed(task, folder, "test"))] + training
+    sets = [dataset for folder in held_out if (dataset := _find_required_dataset(task, folder, "test"))] + training
     return [replace(dataset, clean_version=task.clean_version) for dataset in sets] if task.clean else sets
 
 
-def published_heldout(task: TaskConfig) -> int | None:
+def count_published_heldout(task: TaskConfig) -> int | None:
     """The number of held-out problems by the published sizes of their sets; None if one is unknown."""
     total = 0
-    for folder in _paths(task, "eval").values():
-        dataset = _needed(task, folder, "test")
-        if dataset is None or dataset.kind == OWN or not DATA_SETS[dataset.kind].sizes:
+    for folder in _dataset_paths(task, "eval").values():
+        dataset = _find_required_dataset(task, folder, "test")
+        if dataset is None or dataset.kind == CUSTOM_DATASET or not PUBLISHED_DATASETS[dataset.kind].sizes:
             return None
-        spec = DATA_SETS[dataset.kind]
+        spec = PUBLISHED_DATASETS[dataset.kind]
         total += spec.splits.get(dataset.split) or spec.sizes[0]
     return total or None
 
 
-def refuse_missing(task: TaskConfig) -> None:
+def require_prepared_datasets(task: TaskConfig) -> None:
     """Raises `MissingError`, with all commands in order, if sets that the task reads are not prepared yet."""
-    missing = [dataset for dataset in needed_sets(task) if not dataset.folder.exists()]
-    used_folders = {*_paths(task, "train").values(), *_paths(task, "eval").values()}
+    missing = [dataset for dataset in list_required_datasets(task) if not dataset.folder.exists()]
+    used_folders = {*_dataset_paths(task, "train").values(), *_dataset_paths(task, "eval").values()}
     if any(dataset.folder in used_folders for dataset in missing):
         folders = ", ".join(str(dataset.folder) for dataset in missing)
         commands = " && ".join(dataset.command for dataset in missing)
@@ -114,8 +114,8 @@ def check_splits(task: TaskConfig) -> list[str]:
     """
     notes = []
     for parameter, unusual, use in (("eval", "train", "held out"), ("train", "test", "trained on")):
-        for name, folder in _paths(task, parameter).items():
-            split = split_of(folder)
+        for name, folder in _dataset_paths(task, parameter).items():
+            split = read_prepared_split(folder)
             if split is None:
                 continue
             key = folder.name if folder.name in task.data else name
@@ -133,12 +133,12 @@ def check_splits(task: TaskConfig) -> list[str]:
 def check_sources(task: TaskConfig) -> list[str]:
     """Returns a note for each prepared folder that has another published set or source than the task states."""
     notes = []
-    for dataset in needed_sets(task):
+    for dataset in list_required_datasets(task):
         manifest = read_manifest(dataset.folder) or {}
         source = manifest.get("source")
         if source is None or Path(source).resolve() == Path(dataset.source).expanduser().resolve():
             continue
-        if other_set(dataset) or not dataset.has_usual_source:
+        if find_mismatched_dataset(dataset) or not dataset.has_usual_source:
             notes.append(
                 f"{dataset.folder} has {manifest.get('set')} from {source}, but the task names {dataset.kind} from "
                 f"{dataset.source}: prepare it again, or set task.data.{dataset.folder.name}.source={source}"
@@ -146,17 +146,17 @@ def check_sources(task: TaskConfig) -> list[str]:
     return notes
 
 
-def other_set(dataset: NeededSet) -> str | None:
+def find_mismatched_dataset(dataset: RequiredDataset) -> str | None:
     """The published set in the folder, if it is not the published set that is needed."""
-    kind: str = (read_manifest(dataset.folder) or {}).get("set", OWN)
-    return None if kind == dataset.kind or OWN in (kind, dataset.kind) else kind
+    kind: str = (read_manifest(dataset.folder) or {}).get("set", CUSTOM_DATASET)
+    return None if kind == dataset.kind or CUSTOM_DATASET in (kind, dataset.kind) else kind
 
 
-def split_of(folder: Path) -> str | None:
+def read_prepared_split(folder: Path) -> str | None:
     """The split of a prepared set. None if it is unknown, or if the set is published with only one."""
     manifest = read_manifest(folder) or {}
     split: str | None = manifest.get("split")
-    spec = DATA_SETS.get(manifest.get("set", OWN))
+    spec = PUBLISHED_DATASETS.get(manifest.get("set", CUSTOM_DATASET))
     if spec is None:
         return split
     if not spec.splits:
@@ -164,52 +164,56 @@ def split_of(folder: Path) -> str | None:
     return split or spec.find_split_by_size(manifest.get("counts", {}).get("read", 0))
 
 
-def _paths(task: TaskConfig, parameter: str) -> dict[str, Path]:
+def _dataset_paths(task: TaskConfig, parameter: str) -> dict[str, Path]:
     return data_paths(task, parameter) if parameter in data_parameters(task.name) else {}
 
 
-def _needed(task: TaskConfig, folder: Path, default_split: str) -> NeededSet | None:
+def _find_required_dataset(task: TaskConfig, folder: Path, default_split: str) -> RequiredDataset | None:
     entry = task.data.get(folder.name, {})
     kind = entry.get("set", folder.name)
-    allow_loss = entry.get("allow_loss", MOST_LOST)
+    allow_loss = entry.get("allow_loss", MAX_LOST_SHARE)
     if folder.is_file():
         return None
-    if kind in DATA_SETS:
-        spec = DATA_SETS[kind]
+    if kind in PUBLISHED_DATASETS:
+        spec = PUBLISHED_DATASETS[kind]
         split = default_split if spec.splits else spec.split
-        return NeededSet(folder, kind, entry.get("source", spec.hub), entry.get("split", split), allow_loss)
+        return RequiredDataset(folder, kind, entry.get("source", spec.hub), entry.get("split", split), allow_loss)
     if "source" in entry:
         split = entry.get("split", default_split)
-        return NeededSet(folder, OWN, entry["source"], split, allow_loss, settings=_find_settings(task, folder))
+        return RequiredDataset(
+            folder, CUSTOM_DATASET, entry["source"], split, allow_loss, settings=_find_column_settings(task, folder)
+        )
     return None
 
 
-def _find_settings(task: TaskConfig, folder: Path) -> columns.ColumnSettings:
+def _find_column_settings(task: TaskConfig, folder: Path) -> columns.ColumnSettings:
     """The task's settings for the columns of a source. Those of other tasks than math refer to the prepared set."""
     if one_name(task.name) != "math":
-        return NO_OPTIONS
-    values: dict[str, Any] = {key: task.params.get(key) for key in columns.KEYS}
+        return NO_COLUMN_OPTIONS
+    values: dict[str, Any] = {key: task.params.get(key) for key in columns.COLUMN_SETTING_KEYS}
     shared = columns.ColumnSettings(**values).with_question_file(task.params.get("question_file"))
-    held_out = _paths(task, "eval")
-    name = next((name for name, path in held_out.items() if path == folder), columns.TRAIN)
-    return columns.assign_settings(shared, task.params.get("columns"), held_out)[name]
+    held_out = _dataset_paths(task, "eval")
+    name = next((name for name, path in held_out.items() if path == folder), columns.TRAIN_SET_NAME)
+    return columns.assign_column_settings(shared, task.params.get("columns"), held_out)[name]
 
 
-def _check_statement(name: str, entry: Any) -> None:
+def _check_data_entry(name: str, entry: Any) -> None:
     setting = f"task.data.{name}"
     if not isinstance(entry, Mapping):
         raise ConfigError(f"{setting} must have keys, as in {setting}.source={entry}")
     for key, value in entry.items():
-        if key not in KEYS:
-            raise ConfigError(f"unknown key '{setting}.{key}'{nearest(key, list(KEYS))}; known: {', '.join(KEYS)}")
-        kind, meaning = KEYS[key]
-        if not isinstance(value, kind) or not _is_allowed(key, value):
+        if key not in DATA_ENTRY_KEYS:
+            raise ConfigError(
+                f"unknown key '{setting}.{key}'{nearest(key, list(DATA_ENTRY_KEYS))}; known: {', '.join(DATA_ENTRY_KEYS)}"
+            )
+        kind, meaning = DATA_ENTRY_KEYS[key]
+        if not isinstance(value, kind) or not _is_valid_entry_value(key, value):
             raise ConfigError(f"{setting}.{key}={value} must be {meaning}")
 
 
-def _is_allowed(key: str, value: Any) -> bool:
+def _is_valid_entry_value(key: str, value: Any) -> bool:
     if key == "set":
-        return value == OWN or value in DATA_SETS
+        return value == CUSTOM_DATASET or value in PUBLISHED_DATASETS
     if key == "exclude":
         return all(isinstance(name, str) and name and Path(name).name == name for name in value)
     if key == "allow_loss":

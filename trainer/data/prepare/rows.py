@@ -8,32 +8,32 @@ from dataclasses import dataclass
 from typing import Any, Literal
 
 from minrl.core.errors import ConfigError
-from minrl.trainer.data.cell_text import answer_text, text_of, tolerance_text
+from minrl.trainer.data.cell_text import cell_to_text, format_answer_cell, format_tolerance_cell
 from minrl.trainer.data.column_detection import (
-    ANSWER_KEYS,
-    ANSWERS,
-    GROUND_TRUTH,
-    QUESTIONS,
-    WORKED_OUT,
-    choose,
-    has_solutions,
-    names_a_number,
-    read_chat,
-    reference_text,
-    resolve,
-    system_column,
-    unclear,
-    without_frame,
+    ANSWER_COLUMNS,
+    ANSWER_KEY_COLUMNS,
+    GROUND_TRUTH_COLUMN,
+    GSM8K_ANSWER_MARK,
+    QUESTION_COLUMNS,
+    extract_reference,
+    find_candidate_columns,
+    find_system_column,
+    is_conversation_column,
+    is_numeric_answer,
+    make_unclear_column_error,
+    parse_chat_prompt,
+    resolve_column_name,
+    strip_format_instruction,
 )
-from minrl.trainer.data.prepare.published_datasets import OWN, DataSet
+from minrl.trainer.data.prepare.published_datasets import CUSTOM_DATASET, DatasetSpec
 from minrl.trainer.data.prepared import NUMBER, PreparedProblem
-from minrl.trainer.rewards.answers.boxed import last_boxed
+from minrl.trainer.rewards.answers.boxed import extract_last_boxed
 
-Why = Literal["no_question", "no_answer", "no_match", "unparsable_gold"]
+DropReason = Literal["no_question", "no_answer", "no_match", "unparsable_gold"]
 
 
 @dataclass(frozen=True)
-class Reading:
+class ColumnMapping:
     """The column of a source for each field; None if it has none. `solution` is used only without an `answer`."""
 
     question: Sequence[str]
@@ -53,15 +53,17 @@ class Reading:
 
 
 @dataclass(frozen=True)
-class Unusable:
+class UnusableRow:
     """A row that cannot become a problem: the reason, its id, and the content of its answer column."""
 
-    why: Why
+    why: DropReason
     id: str
     answer: str
 
 
-def choose_columns(name: str, spec: DataSet, columns: Sequence[str], source: str, preview: str = "") -> Reading:
+def choose_columns(
+    name: str, spec: DatasetSpec, columns: Sequence[str], source: str, preview: str = ""
+) -> ColumnMapping:
     """Chooses the column for each field of a dataset.
 
     Raises `ConfigError` if `columns` lacks a question, an answer or solution, or a column that identifies the set.
@@ -70,19 +72,21 @@ def choose_columns(name: str, spec: DataSet, columns: Sequence[str], source: str
 
     def find_first_column(candidates: Sequence[str]) -> str | None:
         exact = next((candidate for candidate in candidates if candidate in columns), None)
-        return exact or next((column for candidate in candidates if (column := resolve(candidate, columns))), None)
+        return exact or next(
+            (column for candidate in candidates if (column := resolve_column_name(candidate, columns))), None
+        )
 
-    question = next((resolved for names in spec.question if (resolved := _all(names, columns))), None)
+    question = next((resolved for names in spec.question if (resolved := _resolve_all_columns(names, columns))), None)
     answer, solution = find_first_column(spec.answer), find_first_column(spec.solution)
     incomplete = question is None or (answer is None and solution is None)
-    if incomplete and not spec.is_own and {"prompt", GROUND_TRUTH} <= set(columns):
-        question, answer = ("prompt",), GROUND_TRUTH  # a published set in verl's layout
+    if incomplete and not spec.is_own and {"prompt", GROUND_TRUTH_COLUMN} <= set(columns):
+        question, answer = ("prompt",), GROUND_TRUTH_COLUMN  # a published set in verl's layout
     if spec.is_own and not spec.question[0]:
-        question = (_usual("question", QUESTIONS, columns, source, preview),)
+        question = (_require_default_column("question", QUESTION_COLUMNS, columns, source, preview),)
     if spec.is_own and not spec.answer:
         others = [column for column in columns if column not in (question or ())]
-        answer = _usual("answer", (*ANSWERS, ANSWER_KEYS), others, source, preview)
-    hint = "name one of these" if name == OWN else "is it another set?"
+        answer = _require_default_column("answer", (*ANSWER_COLUMNS, ANSWER_KEY_COLUMNS), others, source, preview)
+    hint = "name one of these" if name == CUSTOM_DATASET else "is it another set?"
     available = f"{source} has {', '.join(columns) or 'no columns'}: {hint}"
     if question is None:
         wanted = " or ".join(" and ".join(names) for names in spec.question)
@@ -90,10 +94,10 @@ def choose_columns(name: str, spec: DataSet, columns: Sequence[str], source: str
     if answer is None and solution is None:
         wanted = " or ".join((*spec.answer, *spec.solution))
         raise ConfigError(f"{name} needs a column {wanted} for the answer, but {available}")
-    missing = [column for column in spec.needs if find_first_column([column]) is None and answer != GROUND_TRUTH]
+    missing = [column for column in spec.needs if find_first_column([column]) is None and answer != GROUND_TRUTH_COLUMN]
     if missing:
         raise ConfigError(f"{name} has a column {missing[0]}, but {available}")
-    return Reading(
+    return ColumnMapping(
         question,
         answer,
         solution if answer is None else None,
@@ -101,44 +105,52 @@ def choose_columns(name: str, spec: DataSet, columns: Sequence[str], source: str
         find_first_column(spec.source),
         find_first_column(spec.difficulty),
         find_first_column(spec.tolerance),
-        system_column([column for column in columns if column not in (*question, answer, solution)]),
+        find_system_column([column for column in columns if column not in (*question, answer, solution)]),
     )
 
 
-def _all(names: Sequence[str], columns: Sequence[str]) -> tuple[str, ...] | None:
-    resolved = tuple(column for name in names if (column := resolve(name, columns)))
+def _resolve_all_columns(names: Sequence[str], columns: Sequence[str]) -> tuple[str, ...] | None:
+    resolved = tuple(column for name in names if (column := resolve_column_name(name, columns)))
     return resolved if len(resolved) == len(names) > 0 else None
 
 
-def _usual(role: str, groups: Sequence[Sequence[str]], columns: Sequence[str], source: str, preview: str) -> str:
-    candidates = choose(columns, groups)
+def _require_default_column(
+    role: str, groups: Sequence[Sequence[str]], columns: Sequence[str], source: str, preview: str
+) -> str:
+    candidates = find_candidate_columns(columns, groups)
     if len(candidates) != 1:
-        raise unclear(role, candidates, preview, source)
+        raise make_unclear_column_error(role, candidates, preview, source)
     return candidates[0]
 
 
-def problem_of(
-    row: Mapping[str, Any], mapping: Reading, spec: DataSet, name: str, number: int, unpack_lists: bool = True
-) -> PreparedProblem | Unusable:
+def row_to_problem(
+    row: Mapping[str, Any], mapping: ColumnMapping, spec: DatasetSpec, name: str, number: int, unpack_lists: bool = True
+) -> PreparedProblem | UnusableRow:
     """The problem in a row, or why there is none. `number` is the row's, and gives an id if the set has none.
 
     Raises TypeError for a value of a type that such a column never has.
     """
-    id = _value(row, mapping.id) or f"{name}-{number}"
+    id = _get_cell_text(row, mapping.id) or f"{name}-{number}"
     system = None if mapping.system is None else row[mapping.system]
-    chats = [read_chat(row[column], system, solved=has_solutions(column)) for column in mapping.question]
+    chats = [
+        parse_chat_prompt(row[column], system, solved=is_conversation_column(column)) for column in mapping.question
+    ]
     if any(chat.turns or chat.system != chats[0].system for chat in chats[1:]):
         raise TypeError("a conversation instead of a further part of the question")
-    parts = [without_frame(chat.question) for chat in chats]
-    raw_answer, reference = _reference(row, mapping, spec, unpack_lists)
+    parts = [strip_format_instruction(chat.question) for chat in chats]
+    raw_answer, reference = _read_reference(row, mapping, spec, unpack_lists)
     if not all(parts):
-        return Unusable("no_question", id, raw_answer)
+        return UnusableRow("no_question", id, raw_answer)
     if reference is None:
-        return Unusable("no_match" if raw_answer and spec.pattern else "no_answer", id, raw_answer)
+        return UnusableRow("no_match" if raw_answer and spec.pattern else "no_answer", id, raw_answer)
     has_wrong_form = spec.form and not re.fullmatch(spec.form, reference)
-    if has_wrong_form or WORKED_OUT in reference or (spec.expects == NUMBER and not names_a_number(reference)):
-        return Unusable("unparsable_gold", id, raw_answer)
-    prompt = _joined([part for part in parts if part])
+    if (
+        has_wrong_form
+        or GSM8K_ANSWER_MARK in reference
+        or (spec.expects == NUMBER and not is_numeric_answer(reference))
+    ):
+        return UnusableRow("unparsable_gold", id, raw_answer)
+    prompt = _join_question_parts([part for part in parts if part])
     published = row[mapping.question[0]]
     if spec.keeps_spaces and isinstance(published, str) and published.strip() == prompt:
         prompt = published
@@ -146,27 +158,29 @@ def problem_of(
         id=id,
         prompt=prompt,
         answer=reference,
-        source=_value(row, mapping.source) or name,
-        difficulty=_level(_value(row, mapping.difficulty)) or name,
-        tolerance=tolerance_text(row[mapping.tolerance]) if mapping.tolerance else "",
+        source=_get_cell_text(row, mapping.source) or name,
+        difficulty=_normalize_difficulty(_get_cell_text(row, mapping.difficulty)) or name,
+        tolerance=format_tolerance_cell(row[mapping.tolerance]) if mapping.tolerance else "",
         system=chats[0].system,
         turns=chats[0].turns,
     )
 
 
-def _reference(row: Mapping[str, Any], mapping: Reading, spec: DataSet, unpack_lists: bool) -> tuple[str, str | None]:
+def _read_reference(
+    row: Mapping[str, Any], mapping: ColumnMapping, spec: DatasetSpec, unpack_lists: bool
+) -> tuple[str, str | None]:
     """The content of the row's answer column, and the reference answer in it."""
     if mapping.answer is None:
         assert mapping.solution is not None
-        raw_answer = text_of(row[mapping.solution]) or ""
-        reference = last_boxed(raw_answer)
+        raw_answer = cell_to_text(row[mapping.solution]) or ""
+        reference = extract_last_boxed(raw_answer)
     else:
         value = row[mapping.answer]
-        if spec.pattern is not None and mapping.answer != GROUND_TRUTH:
-            reference = answer_text(_last_match(spec.pattern, text_of(value) or ""))
+        if spec.pattern is not None and mapping.answer != GROUND_TRUTH_COLUMN:
+            reference = format_answer_cell(_last_match(spec.pattern, cell_to_text(value) or ""))
         else:
-            plain = spec.is_own or mapping.answer == GROUND_TRUTH
-            reference = reference_text(value, unpack_lists) if plain else answer_text(value)
+            plain = spec.is_own or mapping.answer == GROUND_TRUTH_COLUMN
+            reference = extract_reference(value, unpack_lists) if plain else format_answer_cell(value)
         raw_answer = str("" if row[mapping.answer] is None else row[mapping.answer]).strip()
     return raw_answer, spec.corrections.get(reference, reference) if reference else None
 
@@ -180,7 +194,7 @@ def _last_match(pattern: str, text: str) -> str | None:
     return last.group(1 if last.re.groups else 0)
 
 
-def _joined(parts: Sequence[str]) -> str:
+def _join_question_parts(parts: Sequence[str]) -> str:
     """Joins the parts of a question.
 
     A part without punctuation at its end gets a full stop, as in published evaluations.
@@ -189,11 +203,11 @@ def _joined(parts: Sequence[str]) -> str:
     return " ".join([*(part if part[-1] in ".!?:;," else f"{part}." for part in before), last])
 
 
-def _value(row: Mapping[str, Any], column: str | None) -> str | None:
-    return None if column is None else text_of(row[column])
+def _get_cell_text(row: Mapping[str, Any], column: str | None) -> str | None:
+    return None if column is None else cell_to_text(row[column])
 
 
-def _level(value: str | None) -> str | None:
+def _normalize_difficulty(value: str | None) -> str | None:
     """The difficulty as text.
 
     ``Level 3`` and ``3`` are the same, and ``Level ?`` (three problems of MATH) is unknown.

@@ -8,21 +8,21 @@ from itertools import islice
 
 from minrl.core.errors import ConfigError
 from minrl.core.former import hint
-from minrl.trainer.data.column_detection import resolve, system_column
-from minrl.trainer.data.column_report import ColumnReport, report_columns, summarize_columns
-from minrl.trainer.data.columns import RowReader, complete_settings, describe_missing_header
-from minrl.trainer.data.prepare.published_datasets import OwnColumns
-from minrl.trainer.data.prepare.rows import Reading
-from minrl.trainer.data.prepare.sources import TOP, Row, Source
-from minrl.trainer.data.templates import format_variable
+from minrl.trainer.data.column_detection import find_system_column, resolve_column_name
+from minrl.trainer.data.column_report import ColumnReport, build_column_report, summarize_columns
+from minrl.trainer.data.columns import RowReader, describe_missing_header, fill_default_columns
+from minrl.trainer.data.prepare.published_datasets import CustomColumns
+from minrl.trainer.data.prepare.rows import ColumnMapping
+from minrl.trainer.data.prepare.sources import SCHEMA_SAMPLE_ROWS, DatasetSource, Row
+from minrl.trainer.data.templates import format_template_variable
 
 
 @dataclass(frozen=True)
 class SourceColumns:
     """How a source is read. With a `reader`, the question and the answer of `reading` can be templates."""
 
-    source: Source
-    reading: Reading
+    source: DatasetSource
+    reading: ColumnMapping
     reader: RowReader | None = None
 
     def read_rows(self) -> Iterator[tuple[str, Row]]:
@@ -41,7 +41,7 @@ class SourceColumns:
                 {**row, self.reading.question[0]: content.question, str(self.reading.answer): content.answer},
             )
 
-    def report(self, custom: OwnColumns | None) -> ColumnReport:
+    def report(self, custom: CustomColumns | None) -> ColumnReport:
         """Builds the column report. `custom` is None for a published dataset, which gets no warnings."""
         source, mapping = self.source, self.reading
         labels = [mapping.id, mapping.source, mapping.difficulty, mapping.tolerance]
@@ -53,39 +53,39 @@ class SourceColumns:
             roles = {"question": mapping.question, "answer": [str(mapping.answer or mapping.solution)], **roles}
             return ColumnReport(source.name, summarize_columns(source.columns, roles))
         reader = self.reader or _open_reader(source, replace(custom, question=mapping.question, answer=mapping.answer))
-        return report_columns(reader, roles)
+        return build_column_report(reader, roles)
 
 
-def apply_settings(source: Source, custom: OwnColumns) -> SourceColumns:
+def apply_column_settings(source: DatasetSource, custom: CustomColumns) -> SourceColumns:
     """Maps a source's columns by the user's settings. Raises `ConfigError` if these do not fit."""
     reader = _open_reader(source, custom)
     question, answer = str(reader.settings.question), str(reader.settings.answer)
     if question == answer:
         raise ConfigError(f"{question!r} is both the question and the answer: name another column for one of them")
-    mapping = Reading(
+    mapping = ColumnMapping(
         question=[question],
         answer=answer,
         solution=None,
-        system=system_column([name for name in source.columns if name not in (question, answer)]),
-        **{name: resolve(name, source.columns) for name in ("id", "source", "difficulty", "tolerance")},
+        system=find_system_column([name for name in source.columns if name not in (question, answer)]),
+        **{name: resolve_column_name(name, source.columns) for name in ("id", "source", "difficulty", "tolerance")},
     )
     return SourceColumns(source, mapping, reader)
 
 
-def reject_missing_header(source: Source, custom: OwnColumns) -> None:
+def reject_missing_header(source: DatasetSource, custom: CustomColumns) -> None:
     """Raises `ConfigError` if the source seems to have no header."""
-    first_rows = list(islice(source.rows(source.columns), TOP))
+    first_rows = list(islice(source.rows(source.columns), SCHEMA_SAMPLE_ROWS))
     if message := describe_missing_header(custom.settings, source.name, source.columns, first_rows):
         raise ConfigError(message)
 
 
-def _open_reader(source: Source, custom: OwnColumns) -> RowReader:
+def _open_reader(source: DatasetSource, custom: CustomColumns) -> RowReader:
     settings = custom.settings
     if custom.question:
-        joined = " ".join("{{" + format_variable(name) + "}}" for name in custom.question)
+        joined = " ".join("{{" + format_template_variable(name) + "}}" for name in custom.question)
         settings = replace(settings, question=joined if len(custom.question) > 1 else custom.question[0])
     if custom.answer:
         settings = replace(settings, answer=custom.answer)
-    first_rows = [row for _, row in islice(source.iter_labelled_rows(source.columns), TOP)]
-    settings = complete_settings(settings, source.name, source.columns, first_rows)
+    first_rows = [row for _, row in islice(source.iter_labelled_rows(source.columns), SCHEMA_SAMPLE_ROWS)]
+    settings = fill_default_columns(settings, source.name, source.columns, first_rows)
     return RowReader(source.name, source.columns, lambda: source.iter_labelled_rows(source.columns), settings)

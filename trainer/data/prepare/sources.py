@@ -17,14 +17,14 @@ from minrl.core.files import local_path, read_json
 from minrl.core.installation import install_extra
 from minrl.core.tables import Table, open_table
 from minrl.trainer.config.hub import is_hub_name, why_not_on_hub
-from minrl.trainer.data.column_detection import field, first_rows, resolve, with_nested
-from minrl.trainer.data.prepare.published_datasets import DataSet
-from minrl.trainer.data.prepared import first_line, sha256_of
+from minrl.trainer.data.column_detection import expand_nested_columns, format_row_preview, get_cell, resolve_column_name
+from minrl.trainer.data.prepare.published_datasets import DatasetSpec
+from minrl.trainer.data.prepared import dataset_sha256, first_error_line
 
 # Only the files of the first type that occurs in a folder are read: next to Parquet files, JSON files are descriptions.
 SUFFIXES = (".parquet", ".arrow", ".jsonl", ".ndjson", ".json", ".csv", ".tsv", ".xlsx", ".xls", ".feather")
 SPLITS = ("train", "test", "validation", "valid", "dev")
-TOP = 20  # first rows, whose nested fields become columns
+SCHEMA_SAMPLE_ROWS = 20  # first rows, whose nested fields become columns
 
 Row = Mapping[str, Any]
 
@@ -32,7 +32,7 @@ _SPLIT = re.compile(rf"(?:^|[._-])({'|'.join(SPLITS)})(?:$|[._-])")
 
 
 @dataclass(frozen=True)
-class Source:
+class DatasetSource:
     """The data to read. `parts` are files, or subsets of a hub repository. All have the columns of the first.
 
     `split` is None if neither the user nor the file names give one. `shown` is the content of the first rows, for
@@ -49,7 +49,7 @@ class Source:
 
     def hash_files(self) -> list[str]:
         """The SHA-256 of each file; empty for a dataset of the hub."""
-        return [sha256_of(part) or "" for part in self.parts if isinstance(part, Path)]
+        return [dataset_sha256(part) or "" for part in self.parts if isinstance(part, Path)]
 
     def rows(self, columns: Sequence[str]) -> Iterator[Row]:
         """Every row with these columns, None where a row lacks one. Raises `ConfigError` for a broken file."""
@@ -61,27 +61,29 @@ class Source:
             prefix = f"{part}, " if len(self.parts) > 1 else ""
             if isinstance(part, Path):
                 table = open_table(part, self.expected, has_header=self.has_header)
-                rows = table.rows(_stored(columns, table))
-                names = {name: _name_in(table, name) for name in columns}
+                rows = table.rows(_top_level_columns(columns, table))
+                names = {name: _column_name_in_table(table, name) for name in columns}
             else:
-                rows = enumerate(_hub_rows(self, part, columns), 1)
+                rows = enumerate(_read_hub_rows(self, part, columns), 1)
                 names = {name: name for name in columns}
             for number, row in rows:
-                yield f"{prefix}row {number}", {column: field(row, name) for column, name in names.items()}
+                yield f"{prefix}row {number}", {column: get_cell(row, name) for column, name in names.items()}
 
 
-def _stored(columns: Sequence[str], table: Table) -> list[str]:
+def _top_level_columns(columns: Sequence[str], table: Table) -> list[str]:
     """The columns of a file that contain `columns`: ``reward_model`` for ``reward_model.ground_truth``."""
-    names = [_name_in(table, name) for name in columns]
+    names = [_column_name_in_table(table, name) for name in columns]
     return list(dict.fromkeys(name if name in table.columns else name.partition(".")[0] for name in names))
 
 
-def _name_in(table: Table, column: str) -> str:
+def _column_name_in_table(table: Table, column: str) -> str:
     """The column's name in this file, because files of one set may write it in upper or lower case."""
-    return column if "." in column else resolve(column, table.columns) or column
+    return column if "." in column else resolve_column_name(column, table.columns) or column
 
 
-def open_source(name: str, spec: DataSet, split: str | None, if_any: bool = False, has_header: bool = True) -> Source:
+def open_dataset_source(
+    name: str, spec: DatasetSpec, split: str | None, if_any: bool = False, has_header: bool = True
+) -> DatasetSource:
     """Opens a path if `name` is one, and otherwise a dataset of the hub. Raises `ConfigError` if it is neither.
 
     if_any: files that name no split are taken as they are. So are those of a set with one split, which copies call
@@ -90,46 +92,48 @@ def open_source(name: str, spec: DataSet, split: str | None, if_any: bool = Fals
     wanted = split or spec.split
     path = local_path(name, "--source")
     if path.exists():
-        files: Sequence[Path] = _of_subset(path, _files(path), spec.config)
-        splits = {_told_split(_relative(file, path)) for file in files}
+        files: Sequence[Path] = _select_subset_files(path, _list_data_files(path), spec.config)
+        splits = {_parse_split_from_path(_relative_path(file, path)) for file in files}
         has_one_split = len(splits) == 1 and not spec.splits and not spec.is_own
         if if_any and (splits == {None} or has_one_split):
             split = None
         else:
-            files = _of_split(path, files, wanted, is_explicit=split is not None)
+            files = _select_split_files(path, files, wanted, is_explicit=split is not None)
         expected = [*spec.question[0], *spec.answer] if spec.is_own else []
-        columns, preview = _columns(files[0], expected, has_header)
-        return Source(str(path), split or _split_of(path, files), files, columns, preview, expected, has_header)
+        columns, preview = _read_columns_and_preview(files[0], expected, has_header)
+        return DatasetSource(
+            str(path), split or _find_common_split(path, files), files, columns, preview, expected, has_header
+        )
     if "/" not in name or not is_hub_name(name):
         raise ConfigError(
             f"--source {name} is neither a file nor a folder here: give a path, or a hub name like {spec.hub}"
         )
-    return _open_hub(name, spec, wanted)
+    return _open_hub_dataset(name, spec, wanted)
 
 
 # --- files ----------------------------------------------------------------------------------------------------------
 
 
-def _files(path: Path) -> list[Path]:
+def _list_data_files(path: Path) -> list[Path]:
     if path.is_file():
         return [path]
     candidates = (file for file in path.rglob("*") if file.suffix.lower() in SUFFIXES and file.is_file())
-    files = sorted(file for file in candidates if not _is_hidden(file, path) and _is_saved(file))
+    files = sorted(file for file in candidates if not _is_hidden(file, path) and _is_dataset_file(file))
     if not files:
         raise ConfigError(f"--source {path} holds no file of {', '.join(SUFFIXES)}")
     best = min(SUFFIXES.index(file.suffix.lower()) for file in files)
     return [file for file in files if file.suffix.lower() == SUFFIXES[best]]
 
 
-def _of_subset(path: Path, files: list[Path], subset: str | None) -> list[Path]:
+def _select_subset_files(path: Path, files: list[Path], subset: str | None) -> list[Path]:
     """The files of the subset that the Hub would give, if a folder or file has its name. Otherwise all files."""
     if subset is None:
         return files
     name = re.compile(rf"(?:^|/){re.escape(subset)}(?:[/.-]|_(?:{'|'.join(SPLITS)}))", re.IGNORECASE)
-    return [file for file in files if name.search(_relative(file, path).as_posix())] or files
+    return [file for file in files if name.search(_relative_path(file, path).as_posix())] or files
 
 
-def _is_saved(file: Path) -> bool:
+def _is_dataset_file(file: Path) -> bool:
     """Whether a file belongs to the dataset. `datasets` also keeps cache files there, but lists its own files."""
     state = file.with_name("state.json")
     if file.suffix != ".arrow" or not state.is_file():
@@ -144,14 +148,14 @@ def _is_hidden(file: Path, folder: Path) -> bool:
     return any(part.startswith(".") for part in file.relative_to(folder).parts)
 
 
-def _of_split(path: Path, files: Sequence[Path], wanted: str, is_explicit: bool) -> Sequence[Path]:
+def _select_split_files(path: Path, files: Sequence[Path], wanted: str, is_explicit: bool) -> Sequence[Path]:
     """The files whose name or folder contains the split `wanted`, or all files if none has a split.
 
     A single file is always used, unless the user asks for a split. If several have splits but not this one, it raises
     `ConfigError` instead of guessing: test data among the training data would make a study worthless without anybody
     noticing.
     """
-    split_by_file = {file: _told_split(_relative(file, path)) for file in files}
+    split_by_file = {file: _parse_split_from_path(_relative_path(file, path)) for file in files}
     if len(files) == 1 and not is_explicit:
         return files
     known = sorted({split for split in split_by_file.values() if split is not None})
@@ -165,16 +169,16 @@ def _of_split(path: Path, files: Sequence[Path], wanted: str, is_explicit: bool)
     return chosen
 
 
-def _split_of(path: Path, files: Sequence[Path]) -> str | None:
-    splits = {_told_split(_relative(file, path)) for file in files}
+def _find_common_split(path: Path, files: Sequence[Path]) -> str | None:
+    splits = {_parse_split_from_path(_relative_path(file, path)) for file in files}
     return splits.pop() if len(splits) == 1 else None
 
 
-def _relative(file: Path, path: Path) -> Path:
+def _relative_path(file: Path, path: Path) -> Path:
     return file.relative_to(path) if path.is_dir() else Path(file.name)
 
 
-def _told_split(relative: Path) -> str | None:
+def _parse_split_from_path(relative: Path) -> str | None:
     """The split in a file's path: ``train`` for train-00000-of-00005.parquet, ``test`` for test/algebra/1.json."""
     for part in (*relative.parts[:-1], relative.stem):
         match = _SPLIT.search(part.lower())
@@ -183,17 +187,17 @@ def _told_split(relative: Path) -> str | None:
     return None
 
 
-def _columns(file: Path, expected: Sequence[str], has_header: bool) -> tuple[list[str], str]:
+def _read_columns_and_preview(file: Path, expected: Sequence[str], has_header: bool) -> tuple[list[str], str]:
     """The columns with their nested fields, and the content of the first rows."""
     table = open_table(file, expected, has_header=has_header)
-    sample_rows = [row for _, row in islice(table.rows(), TOP)]
-    return with_nested(table.columns, sample_rows), first_rows(table.columns, sample_rows)
+    sample_rows = [row for _, row in islice(table.rows(), SCHEMA_SAMPLE_ROWS)]
+    return expand_nested_columns(table.columns, sample_rows), format_row_preview(table.columns, sample_rows)
 
 
 # --- the hub --------------------------------------------------------------------------------------------------------
 
 
-def _open_hub(name: str, spec: DataSet, split: str) -> Source:
+def _open_hub_dataset(name: str, spec: DatasetSpec, split: str) -> DatasetSource:
     try:
         from datasets import get_dataset_config_names, get_dataset_split_names, load_dataset
     except ImportError:
@@ -201,7 +205,7 @@ def _open_hub(name: str, spec: DataSet, split: str) -> Source:
             f"--source {name} is no file or folder here, and a hub dataset needs a package that is not installed: "
             f"{install_extra('data')}"
         ) from None
-    _check_hub(name)
+    _require_on_hub(name)
     try:
         configs: list[str] = list(get_dataset_config_names(name))
         chosen = [config for config in configs if config == spec.config] or configs
@@ -209,13 +213,15 @@ def _open_hub(name: str, spec: DataSet, split: str) -> Source:
         if split in splits:
             first = next(iter(load_dataset(name, chosen[0], split=split, streaming=True)))
     except (OSError, RuntimeError, StopIteration, ValueError) as error:
-        raise ConfigError(f"--source {name} cannot be read from the hub: {first_line(error)}") from error
+        raise ConfigError(f"--source {name} cannot be read from the hub: {first_error_line(error)}") from error
     if split not in splits:
         raise ConfigError(f"--source {name} has no split {split}, but {', '.join(splits)}: choose with --split")
-    return Source(name, split, chosen, with_nested(first, [first]), first_rows(list(first), [first]))
+    return DatasetSource(
+        name, split, chosen, expand_nested_columns(first, [first]), format_row_preview(list(first), [first])
+    )
 
 
-def _hub_rows(source: Source, config: str, columns: Sequence[str]) -> Iterator[Row]:
+def _read_hub_rows(source: DatasetSource, config: str, columns: Sequence[str]) -> Iterator[Row]:
     from datasets import load_dataset
 
     try:
@@ -223,10 +229,10 @@ def _hub_rows(source: Source, config: str, columns: Sequence[str]) -> Iterator[R
         top_level = {column if column in dataset.column_names else column.partition(".")[0] for column in columns}
         yield from dataset.select_columns([column for column in dataset.column_names if column in top_level])
     except (OSError, RuntimeError, ValueError) as error:
-        raise ConfigError(f"--source {source.name} cannot be read from the hub: {first_line(error)}") from error
+        raise ConfigError(f"--source {source.name} cannot be read from the hub: {first_error_line(error)}") from error
 
 
-def _check_hub(name: str) -> None:
+def _require_on_hub(name: str) -> None:
     from huggingface_hub import constants
 
     if constants.HF_HUB_OFFLINE:

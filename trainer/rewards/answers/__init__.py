@@ -13,7 +13,7 @@ class Expects(StrEnum):
     expression = "expression"
 
 
-class Take(StrEnum):
+class ExtractionRule(StrEnum):
     r"""Which part of a response is its answer: the last ``\boxed{}``, or the last number in it.
 
     Or the text between the last ``<answer>`` and ``</answer>``, the last non-empty line, or the whole response.
@@ -26,7 +26,7 @@ class Take(StrEnum):
     whole = "whole"
 
 
-class Checker(StrEnum):
+class CheckerKind(StrEnum):
     """Which checker compares an answer with its reference: minrl's, or Math-Verify alone, as in most other tools.
 
     With `exact`, both must be the same text.

@@ -3,27 +3,27 @@
 from __future__ import annotations
 
 from minrl.trainer.rewards.answers.boxed import MAX_ANSWER_CHARACTERS
-from minrl.trainer.rewards.answers.notation import clean
-from minrl.trainer.rewards.answers.reader import read
-from minrl.trainer.rewards.answers.readings import Choice, Named, Quantity, Reading, Words
+from minrl.trainer.rewards.answers.notation import normalize_latex
+from minrl.trainer.rewards.answers.reader import parse_answer
+from minrl.trainer.rewards.answers.readings import ChoiceAnswer, NamedValue, NumberAnswer, ParsedAnswer, TextAnswer
 
 
-def canonical(answer: str) -> str:
+def canonicalize_answer(answer: str) -> str:
     """The canonical form of an answer: a number's value, plain words, a letter, or LaTeX without spaces."""
     if len(answer) > MAX_ANSWER_CHARACTERS:
         return answer
-    parses = read(answer)
-    return (_spelled(parses[0]) if parses else None) or clean(answer).replace(" ", "")
+    parses = parse_answer(answer)
+    return (_format_canonical(parses[0]) if parses else None) or normalize_latex(answer).replace(" ", "")
 
 
-def _spelled(answer: Reading) -> str | None:
+def _format_canonical(answer: ParsedAnswer) -> str | None:
     match answer:
-        case Named():
-            return _spelled(answer.value)
-        case Quantity() if answer.numeral.base is None:
+        case NamedValue():
+            return _format_canonical(answer.value)
+        case NumberAnswer() if answer.numeral.base is None:
             return str(answer.numeral.value)
-        case Words():
+        case TextAnswer():
             return answer.text
-        case Choice():
+        case ChoiceAnswer():
             return answer.letter
     return None

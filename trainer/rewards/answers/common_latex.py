@@ -1,7 +1,7 @@
 r"""A fast parser for the formulas of most answers: numbers, letters, + - * / ^, ``\frac``, ``\sqrt``, ``\sin``.
 
-`latex2sympy` takes milliseconds per formula, mostly to choose among its grammar rules. `read` follows the same steps
-and returns the same expression. For a formula with anything else in it, it returns None.
+`latex2sympy` takes milliseconds per formula, mostly to choose among its grammar rules. `parse_formula` follows the same
+steps and returns the same expression. For a formula with anything else in it, it returns None.
 
 Imported only by the process that compares answers, because SymPy takes a second to load.
 """
@@ -31,16 +31,16 @@ _TOKEN = re.compile(
     r"|(?P<sign>[-+/^!|_(){}\[\]]|\\(?:cdot|times)(?![a-zA-Z])))"
 )
 # The grammar has special rules for these: names like gcd, a transpose, a set in braces, 1 2, and powers of I.
-_OTHERS = re.compile(r"(?<![a-zA-Z\\])(?:[a-zA-Z]{3}|tr(?![a-z]))|I|\^\s*\{?\s*T|^[\s(]*\{|\d\s+[\d.]|\.\d+\.")
+_UNSUPPORTED = re.compile(r"(?<![a-zA-Z\\])(?:[a-zA-Z]{3}|tr(?![a-z]))|I|\^\s*\{?\s*T|^[\s(]*\{|\d\s+[\d.]|\.\d+\.")
 
 
 class _OtherError(Exception):
     """The formula needs `latex2sympy`."""
 
 
-def read(latex: str) -> sympy.Expr | None:
+def parse_formula(latex: str) -> sympy.Expr | None:
     """The expression, or None if only `latex2sympy` can read the formula."""
-    if _OTHERS.search(latex):
+    if _UNSUPPORTED.search(latex):
         return None
     tokens, position = list[tuple[str, str]](), 0
     latex = latex.rstrip()
@@ -53,7 +53,7 @@ def read(latex: str) -> sympy.Expr | None:
             return None  # dx is one token in the grammar
         tokens.append((kind, text))
         position = match.end()
-    parser = _Reader(tokens)
+    parser = _FormulaParser(tokens)
     try:
         formula = parser.parse_sum()
     except _OtherError:
@@ -64,7 +64,7 @@ def read(latex: str) -> sympy.Expr | None:
 _END = ("end", "")
 
 
-class _Reader:
+class _FormulaParser:
     """Reads the tokens once. Its methods follow the rules of `latex2sympy`'s grammar and build the same expressions."""
 
     def __init__(self, tokens: list[tuple[str, str]]) -> None:
@@ -81,7 +81,7 @@ class _Reader:
         while self.next[1] in ("+", "-"):
             negative = self._consume_token() == "-"
             term = self._parse_product()
-            total = _joined(sympy.Add, total, _negated(term) if negative else term)
+            total = _combine_flat(sympy.Add, total, _negate(term) if negative else term)
         return total
 
     def _parse_product(self, without_functions: bool = False) -> sympy.Expr:
@@ -89,20 +89,20 @@ class _Reader:
         while self.next[1] in ("/", r"\cdot", r"\times"):
             divided = self._consume_token() == "/"
             factor = self._parse_signed(without_functions)
-            product = _quotient(product, factor) if divided else _joined(sympy.Mul, product, factor)
+            product = _divide(product, factor) if divided else _combine_flat(sympy.Mul, product, factor)
         return product
 
     def _parse_signed(self, without_functions: bool) -> sympy.Expr:
         if self.next[1] in ("+", "-"):
             negative = self._consume_token() == "-"
             value = self._parse_signed(without_functions)
-            return _negated(value) if negative else value
+            return _negate(value) if negative else value
         factors = [self._parse_power()]
         while self._begins_factor(without_functions):
             factors.append(self._parse_power())
         product = factors.pop()
         while factors:
-            product = _beside(factors.pop(), product)
+            product = _multiply_implicitly(factors.pop(), product)
         return product
 
     def _begins_factor(self, without_functions: bool) -> bool:
@@ -153,11 +153,11 @@ class _Reader:
             case "number", _:
                 return sympy.Integer(text) if text.isdigit() else sympy.Number(text)
             case "symbol", _:
-                return _symbol(text)
+                return _make_symbol(text)
             case "function", _:
                 return self._parse_function(text)
             case _, "frac":
-                return _quotient(self._parse_group("{", "}"), self._parse_group("{", "}"))
+                return _divide(self._parse_group("{", "}"), self._parse_group("{", "}"))
             case _, "binom":
                 return sympy.binomial(self._parse_group("{", "}"), self._parse_group("{", "}"))
             case _, "sqrt":
@@ -209,30 +209,30 @@ class _Reader:
         return text
 
 
-def _joined(kind: type[sympy.Add | sympy.Mul], left: sympy.Expr, right: sympy.Expr) -> sympy.Expr:
+def _combine_flat(kind: type[sympy.Add | sympy.Mul], left: sympy.Expr, right: sympy.Expr) -> sympy.Expr:
     """A sum or product without nested sums or products."""
     terms = [term for side in (left, right) for term in (side.args if isinstance(side, kind) else (side,))]
     return kind(*terms, evaluate=False)
 
 
-def _negated(value: sympy.Expr) -> sympy.Expr:
-    return -value if value.is_Number else _joined(sympy.Mul, sympy.S.NegativeOne, value)
+def _negate(value: sympy.Expr) -> sympy.Expr:
+    return -value if value.is_Number else _combine_flat(sympy.Mul, sympy.S.NegativeOne, value)
 
 
-def _quotient(numerator: sympy.Expr, denominator: sympy.Expr) -> sympy.Expr:
+def _divide(numerator: sympy.Expr, denominator: sympy.Expr) -> sympy.Expr:
     if numerator.is_Integer and denominator.is_Integer:
         return sympy.Rational(numerator, denominator)
     return sympy.Mul(numerator, sympy.Pow(denominator, -1, evaluate=False), evaluate=False)
 
 
-def _beside(left: sympy.Expr, right: sympy.Expr) -> sympy.Expr:
+def _multiply_implicitly(left: sympy.Expr, right: sympy.Expr) -> sympy.Expr:
     """The product of two factors without a sign between them. But 2 before 1/2 is a mixed number."""
     if left.is_Integer and right.is_Rational and right.p > 0:
         return sympy.Rational(left * right.q + (-right.p if left < 0 else right.p), right.q)
-    return _joined(sympy.Mul, left, right)
+    return _combine_flat(sympy.Mul, left, right)
 
 
-def _symbol(text: str) -> sympy.Expr:
+def _make_symbol(text: str) -> sympy.Expr:
     name, _, index = text.partition("_")
     index = index.strip("{}")
     if not index:

@@ -10,111 +10,122 @@ import re
 from fractions import Fraction
 
 from minrl.trainer.rewards.answers import Expects, Reference
-from minrl.trainer.rewards.answers.names import name_of
-from minrl.trainer.rewards.answers.notation import group_end, split_top
-from minrl.trainer.rewards.answers.numerals import has_last_digit
-from minrl.trainer.rewards.answers.reader import read, without_thousands
+from minrl.trainer.rewards.answers.names import normalize_name
+from minrl.trainer.rewards.answers.notation import find_brace_group_end, split_outside_brackets
+from minrl.trainer.rewards.answers.numerals import is_terminating_decimal
+from minrl.trainer.rewards.answers.reader import parse_answer, strip_thousands_separators
 from minrl.trainer.rewards.answers.readings import (
-    Both,
-    Choice,
-    Clock,
-    Formula,
-    Interval,
-    Matrix,
-    Named,
-    Point,
-    Quantity,
-    Reading,
+    ChoiceAnswer,
+    FormulaAnswer,
+    IntervalAnswer,
+    MatrixAnswer,
+    NamedValue,
+    NumberAnswer,
+    ParsedAnswer,
     Relation,
-    Several,
-    Union,
-    Words,
+    SetAnswer,
+    SetIntersection,
+    SetUnion,
+    TextAnswer,
+    TimeOrRatio,
+    TupleAnswer,
 )
-from minrl.trainer.rewards.answers.statement import statement, two_forms
+from minrl.trainer.rewards.answers.statement import split_alternative_forms, strip_intro_and_condition
 
 _COMMA = re.compile("[,;]")
 _SUM = re.compile(r"(?<=[\w})!' ])\s*(?=[+-](?!\s*\\infty))")
 _FRACTION = re.compile(r"\\frac\{")
 
 
-def tests_of(reference: Reference) -> list[tuple[str, bool]]:
+def make_test_answers(reference: Reference) -> list[tuple[str, bool]]:
     """Builds (answer, is correct) pairs that test the answer checker on a reference.
 
     With a tolerance, near misses may be correct, so they are left out.
     """
-    tests = [(text, True) for text in other_forms(reference)]
+    tests = [(text, True) for text in make_equivalent_forms(reference)]
     if not reference.tolerance:
-        tests += [(text, False) for text in near_misses(reference)]
+        tests += [(text, False) for text in make_near_misses(reference)]
     return tests
 
 
-def other_forms(reference: Reference) -> list[str]:
+def make_equivalent_forms(reference: Reference) -> list[str]:
     """Texts that mean the same as the reference, without its own text. At least two if it can be read."""
-    text = _first(reference.text)
-    parses = read(text, reference.expects is Expects.number)
+    text = _extract_first_form(reference.text)
+    parses = parse_answer(text, reference.expects is Expects.number)
     if not parses:
         return []
-    if isinstance(parses[0], Formula):
+    if isinstance(parses[0], FormulaAnswer):
         text = parses[0].latex  # without its unit
-    forms = [*_of(parses[0], text), f"${text}$", text.replace(r"\frac", r"\dfrac"), rf"\displaystyle {text}."]
+    forms = [
+        *_make_forms_by_type(parses[0], text),
+        f"${text}$",
+        text.replace(r"\frac", r"\dfrac"),
+        rf"\displaystyle {text}.",
+    ]
     return list(dict.fromkeys(form for form in forms if form != reference.text))
 
 
-def near_misses(reference: Reference) -> list[str]:
+def make_near_misses(reference: Reference) -> list[str]:
     """Texts that are similar to the reference but wrong."""
-    text = _first(reference.text)
-    parses = read(text, reference.expects is Expects.number)
+    text = _extract_first_form(reference.text)
+    parses = parse_answer(text, reference.expects is Expects.number)
     if not parses:
         return []
-    return _missed(parses[0], parses[0].latex if isinstance(parses[0], Formula) else text)
+    return _make_misses_by_type(parses[0], parses[0].latex if isinstance(parses[0], FormulaAnswer) else text)
 
 
-def _first(text: str) -> str:
+def _extract_first_form(text: str) -> str:
     """What the reference says. If it gives two forms, the first of them."""
-    forms = two_forms(text)
-    return forms[0] if forms else statement(text)
+    forms = split_alternative_forms(text)
+    return forms[0] if forms else strip_intro_and_condition(text)
 
 
-def _of(parsed: Reading, text: str) -> list[str]:
+def _make_forms_by_type(parsed: ParsedAnswer, text: str) -> list[str]:
     match parsed:
-        case Quantity():
-            return _quantity(parsed, text)
-        case Clock():
+        case NumberAnswer():
+            return _make_quantity_forms(parsed, text)
+        case TimeOrRatio():
             return [text.replace(":", " : "), re.sub(r"\s*([ap])\.?\s*m\.?", r" \1m", text, flags=re.IGNORECASE)]
-        case Words():
+        case TextAnswer():
             return [rf"\text{{{parsed.text}}}", parsed.text.upper() + "."]
-        case Choice():
+        case ChoiceAnswer():
             return [f"({parsed.letter})", rf"\text{{{parsed.letter}}}", rf"\textbf{{({parsed.letter})}}"]
-        case Named() | Relation() if len(_sides(text)) < 2:  # the sign is inside brackets, as in \{x | x = 3\}
+        case NamedValue() | Relation() if (
+            len(_split_relation_sides(text)) < 2
+        ):  # the sign is inside brackets, as in \{x | x = 3\}
             return []
-        case Named():
-            left, *_, right = _sides(text)
-            value = right if name_of(left) == parsed.name else left
+        case NamedValue():
+            left, *_, right = _split_relation_sides(text)
+            value = right if normalize_name(left) == parsed.name else left
             swapped = f"{right} = {left}"
             if value.isupper() and len(value) > 1:
                 return [swapped]
             return [swapped, value]
         case Relation():
-            left, *_, right = _sides(text)
-            return [f"{right} {_sign(text)} {left}"] if parsed.sign in ("=", r"\ne") else []
-        case Interval() | Point():
-            return [_bracketed(text)]
-        case Matrix():
+            left, *_, right = _split_relation_sides(text)
+            return [f"{right} {_find_equality_sign(text)} {left}"] if parsed.sign in ("=", r"\ne") else []
+        case IntervalAnswer() | TupleAnswer():
+            return [_make_interval_form(text)]
+        case MatrixAnswer():
             return [text.replace("pmatrix", "bmatrix").replace(r"\\ ", r"\\")]
-        case Union():
-            return [r" \cup ".join(reversed(split_top(text, re.compile(r"\\cup"))))] if r"\cup" in text else []
-        case Several():
-            return _several(text)
-        case Both():
+        case SetUnion():
+            return (
+                [r" \cup ".join(reversed(split_outside_brackets(text, re.compile(r"\\cup"))))]
+                if r"\cup" in text
+                else []
+            )
+        case SetAnswer():
+            return _make_set_forms(text)
+        case SetIntersection():
             return []
-    return _formula(text)
+    return _make_formula_forms(text)
 
 
-def _quantity(parsed: Quantity, text: str) -> list[str]:
+def _make_quantity_forms(parsed: NumberAnswer, text: str) -> list[str]:
     numeral, value = parsed.numeral, parsed.numeral.value
     if numeral.base is not None:
         return [f"{numeral.digits}_{{{numeral.base}}}", f"({numeral.digits})_{numeral.base}"]
-    forms = [_plain(value)]
+    forms = [_format_number(value)]
     if value.denominator == 1:
         forms += [f"{value.numerator:,}", f"{value.numerator:,}".replace(",", "{,}"), f"{value.numerator}.0"]
     else:
@@ -123,113 +134,119 @@ def _quantity(parsed: Quantity, text: str) -> list[str]:
             rf"{sign}\frac{{{abs(value.numerator)}}}{{{value.denominator}}}",
             f"{value.numerator}/{value.denominator}",
         ]
-    if value and (abs(value) >= 10**4 or abs(value) < Fraction(1, 100)) and has_last_digit(value):
-        forms += _scientific(value)
+    if value and (abs(value) >= 10**4 or abs(value) < Fraction(1, 100)) and is_terminating_decimal(value):
+        forms += _make_scientific_forms(value)
     if parsed.unit is None:
         return [*forms, f"x = {forms[0]}"]
     return [*forms, text.replace(r"\text{", r"\mathrm{")]
 
 
-def _plain(value: Fraction) -> str:
+def _format_number(value: Fraction) -> str:
     """The value as a decimal if possible, else as a fraction."""
     if value.denominator == 1:
         return str(value.numerator)
-    if not has_last_digit(value):
+    if not is_terminating_decimal(value):
         return f"{value.numerator}/{value.denominator}"
     places = next(places for places in range(1, 5000) if (value * 10**places).denominator == 1)
     digits = str(abs(value.numerator * 10**places // value.denominator)).rjust(places + 1, "0")
     return f"{'-' if value < 0 else ''}{digits[:-places]}.{digits[-places:]}"
 
 
-def _scientific(value: Fraction) -> list[str]:
+def _make_scientific_forms(value: Fraction) -> list[str]:
     exponent = 0
     size = abs(value)
     while size >= 10:
         size, exponent = size / 10, exponent + 1
     while size < 1:
         size, exponent = size * 10, exponent - 1
-    mantissa = f"{'-' if value < 0 else ''}{_plain(size)}"
+    mantissa = f"{'-' if value < 0 else ''}{_format_number(size)}"
     return [rf"{mantissa} \times 10^{{{exponent}}}", rf"{mantissa}\cdot 10^{{{exponent}}}", f"{mantissa}e{exponent}"]
 
 
-def _several(text: str) -> list[str]:
+def _make_set_forms(text: str) -> list[str]:
     inside = text[2:-2].strip() if text.startswith(r"\{") and text.endswith(r"\}") else text
-    parts = [part for part in split_top(without_thousands(inside), _COMMA) if part]
+    parts = [part for part in split_outside_brackets(strip_thousands_separators(inside), _COMMA) if part]
     if len(parts) < 2 or re.search(r"=|\\text|[a-z]{2} ", inside):
         return []
     return [", ".join(reversed(parts)), r"\{" + ", ".join(parts) + r"\}", r" \text{ and } ".join(parts)]
 
 
-def _bracketed(text: str) -> str:
+def _make_interval_form(text: str) -> str:
     if text[:1] in "([" and text[-1:] in ")]":
         return rf"\left{text[0]} {text[1:-1]} \right{text[-1]}"
     return text.replace(r"\le ", r"\leq ").replace("<", r" \lt ")
 
 
-def _sides(text: str) -> list[str]:
-    return split_top(text, re.compile(r"=|\\ne(?![a-z])|\\le(?![a-z])|\\ge(?![a-z])|<|>|\\approx"))
+def _split_relation_sides(text: str) -> list[str]:
+    return split_outside_brackets(text, re.compile(r"=|\\ne(?![a-z])|\\le(?![a-z])|\\ge(?![a-z])|<|>|\\approx"))
 
 
-def _sign(text: str) -> str:
+def _find_equality_sign(text: str) -> str:
     return r"\ne" if r"\ne" in text else "="
 
 
-def _formula(text: str) -> list[str]:
+def _make_formula_forms(text: str) -> list[str]:
     """The formula with its terms in another order, fractions with a slash, roots as powers, or additional brackets."""
     forms = list[str]()
-    terms = split_top(text, _SUM) if not re.search(r"\\(?:int|sum|lim|prod|pm|mod|dots)(?![a-z])", text) else [text]
+    terms = (
+        split_outside_brackets(text, _SUM)
+        if not re.search(r"\\(?:int|sum|lim|prod|pm|mod|dots)(?![a-z])", text)
+        else [text]
+    )
     terms = [term for term in terms if term]
     if len(terms) > 1 and not text.startswith("|"):
         first, *others = reversed(terms)
         last = others.pop()
         forms.append(" ".join([first.removeprefix("+"), *others, last if last[0] in "+-" else f"+ {last}"]))
-    slashed = _slashed(text)
+    slashed = _rewrite_frac_with_slash(text)
     if slashed != text:
         forms.append(slashed)
     root = re.search(r"(?<![\w\\])\\sqrt\{", text)
-    end = group_end(text, root.end() - 1) if root else None
+    end = find_brace_group_end(text, root.end() - 1) if root else None
     if root and end is not None:
         forms.append(f"{text[: root.start()]}({text[root.end() : end - 1]})^{{1/2}}{text[end:]}")
     return [*forms, rf"\left({text}\right)", rf"({text}) \cdot 1"]
 
 
-def _slashed(text: str) -> str:
+def _rewrite_frac_with_slash(text: str) -> str:
     match = _FRACTION.search(text)
     if match is None:
         return text
-    end = group_end(text, match.end() - 1)
+    end = find_brace_group_end(text, match.end() - 1)
     if end is None or text[end : end + 1] != "{":
         return text
-    last = group_end(text, end)
+    last = find_brace_group_end(text, end)
     if last is None:
         return text
     return f"{text[: match.start()]}(({text[match.end() : end - 1]})/({text[end + 1 : last - 1]})){text[last:]}"
 
 
-def _missed(parsed: Reading, text: str) -> list[str]:
+def _make_misses_by_type(parsed: ParsedAnswer, text: str) -> list[str]:
     match parsed:
-        case Quantity():
-            return _other_numbers(parsed)
-        case Clock():
+        case NumberAnswer():
+            return _make_wrong_numbers(parsed)
+        case TimeOrRatio():
             return [re.sub(r"\d+", lambda match: str(int(match[0]) + 1), text, count=1)]
-        case Words():
+        case TextAnswer():
             return [f"not {parsed.text}", parsed.text[::-1] if parsed.text[::-1] != parsed.text else "otherwise"]
-        case Choice():
+        case ChoiceAnswer():
             return ["ABCDEFGHIJ"["ABCDEFGHIJ".index(parsed.letter) - 1]]
-        case Interval():
-            return _other_interval(parsed, text)
-        case Several() | Point() | Matrix():
-            changed = f"{text[:1]}{_more(text[1:])}" if text[:1] in "([" else f"{text}, 1234567"
+        case IntervalAnswer():
+            return _make_wrong_intervals(parsed, text)
+        case SetAnswer() | TupleAnswer() | MatrixAnswer():
+            changed = f"{text[:1]}{_increment_first_number(text[1:])}" if text[:1] in "([" else f"{text}, 1234567"
             return [changed] if changed != text else []
-        case Named() | Relation():
-            left, *_, right = (*_sides(text), "")
-            return [f"{left} = ({right}) + 1"] if _sign(text) == "=" and not _several(right) else []
-        case Union():
+        case NamedValue() | Relation():
+            left, *_, right = (*_split_relation_sides(text), "")
+            return (
+                [f"{left} = ({right}) + 1"] if _find_equality_sign(text) == "=" and not _make_set_forms(right) else []
+            )
+        case SetUnion():
             return []
     return [] if "infty" in text else [f"({text}) + 1", f"2 \\cdot ({text}) + 3"]
 
 
-def _other_numbers(parsed: Quantity) -> list[str]:
+def _make_wrong_numbers(parsed: NumberAnswer) -> list[str]:
     value = parsed.numeral.value
     if parsed.numeral.base is not None:
         return [
@@ -237,15 +254,15 @@ def _other_numbers(parsed: Quantity) -> list[str]:
             f"{parsed.numeral.digits}_{parsed.numeral.base + 1}",
         ]
     near = value * Fraction(1001, 1000) if value else Fraction(1, 10**9)
-    return [_plain(value + 1), _plain(near), _plain(-value) if value else "1"]
+    return [_format_number(value + 1), _format_number(near), _format_number(-value) if value else "1"]
 
 
-def _other_interval(parsed: Interval, text: str) -> list[str]:
+def _make_wrong_intervals(parsed: IntervalAnswer, text: str) -> list[str]:
     if text[:1] in "([" and text[-1:] in ")]" and parsed.low is not None:
         return [("(" if text[0] == "[" else "[") + text[1:]]
     return []
 
 
-def _more(text: str) -> str:
+def _increment_first_number(text: str) -> str:
     match = re.search(r"\d+", text)
     return text if match is None else f"{text[: match.start()]}{int(match[0]) + 1}{text[match.end() :]}"

@@ -15,119 +15,127 @@ from functools import lru_cache
 
 import sympy
 
-from minrl.trainer.rewards.answers.compare_numbers import TOLERANCE
-from minrl.trainer.rewards.answers.latex import UnreadableError, parsed
+from minrl.trainer.rewards.answers.compare_numbers import ROUNDING_TOLERANCE
+from minrl.trainer.rewards.answers.latex import UnreadableError, parse_latex
 
 DIGITS = 40
-SAME = sympy.Float("1e-25", DIGITS)  # relative; far above rounding errors of 40 digits, far below real differences
-LARGE = sympy.Integer(10) ** 15  # above it a value gets more digits, so that e^200 + 1 is not e^200
-LONGEST = 1000  # digits of a value
-NOTHING = sympy.Float("1e-100")  # a difference below this is rounding error
-POINTS = 8
-ENOUGH = 3  # points where both formulas must have a value
+EQUALITY_TOLERANCE = sympy.Float(
+    "1e-25", DIGITS
+)  # relative; far above rounding errors of 40 digits, far below real differences
+LARGE_VALUE = sympy.Integer(10) ** 15  # above it a value gets more digits, so that e^200 + 1 is not e^200
+MAX_DIGITS = 1000  # digits of a value
+ZERO_THRESHOLD = sympy.Float("1e-100")  # a difference below this is rounding error
+NUM_TEST_POINTS = 8
+MIN_VALID_POINTS = 3  # points where both formulas must have a value
 
 
-def same(left: str, right: str, decimals: tuple[bool, bool] = (False, False)) -> bool:
-    """Whether two formulas are the same function. A decimal in only one of them may be off by `TOLERANCE`.
+def are_equivalent(left: str, right: str, decimals: tuple[bool, bool] = (False, False)) -> bool:
+    """Whether two formulas are the same function. A decimal in only one of them may be off by `ROUNDING_TOLERANCE`.
 
     `decimals`: whether each formula is known to come from a decimal.
     """
-    left_parsed, right_parsed = parsed(left), parsed(right)
+    left_parsed, right_parsed = parse_latex(left), parse_latex(right)
     left_is_decimal, right_is_decimal = left_parsed.decimal or decimals[0], right_parsed.decimal or decimals[1]
     exact = right_parsed.formula if left_is_decimal else left_parsed.formula
-    return _equal(
+    return _are_expressions_equal(
         left_parsed.formula,
         right_parsed.formula,
-        rounded=left_is_decimal != right_is_decimal and _rational_value(exact) is None,
+        rounded=left_is_decimal != right_is_decimal and _evaluate_exactly(exact) is None,
     )
 
 
-def near(left: str, right: str, relative: Fraction) -> bool:
+def are_close(left: str, right: str, relative: Fraction) -> bool:
     """Whether two formulas without symbols have values at most `relative` apart."""
-    values = [_value(parsed(latex).formula, {}) for latex in (left, right) if not has_symbols(latex)]
-    return len(values) == 2 and None not in values and _near(values[0], values[1], _rational(relative))
+    values = [_evaluate_at(parse_latex(latex).formula, {}) for latex in (left, right) if not has_symbols(latex)]
+    return len(values) == 2 and None not in values and _is_close(values[0], values[1], _to_sympy_rational(relative))
 
 
-def proportional(first: tuple[str, str], second: tuple[str, str], positive: bool = False) -> bool:
+def are_proportional(first: tuple[str, str], second: tuple[str, str], positive: bool = False) -> bool:
     """Whether one relation is the other times a constant, which can be required to be `positive`.
 
     Each is a pair of sides.
     """
     first_difference, second_difference = (
-        parsed(left).formula - parsed(right).formula for left, right in (first, second)
+        parse_latex(left).formula - parse_latex(right).formula for left, right in (first, second)
     )
     ratios = list[sympy.Expr]()
-    for numerator, denominator in _values(first_difference, second_difference):
-        if _near(denominator, sympy.S.Zero):
-            if not _near(numerator, sympy.S.Zero):
+    for numerator, denominator in _evaluate_at_test_points(first_difference, second_difference):
+        if _is_close(denominator, sympy.S.Zero):
+            if not _is_close(numerator, sympy.S.Zero):
                 return False
         else:
             ratios.append(numerator / denominator)
-    if len(ratios) < ENOUGH or _near(ratios[0], sympy.S.Zero) or (positive and not sympy.re(ratios[0]) > 0):
+    if (
+        len(ratios) < MIN_VALID_POINTS
+        or _is_close(ratios[0], sympy.S.Zero)
+        or (positive and not sympy.re(ratios[0]) > 0)
+    ):
         return False
-    return all(_near(ratio, ratios[0]) for ratio in ratios)
+    return all(_is_close(ratio, ratios[0]) for ratio in ratios)
 
 
-def solves(name: str, value: str, equation: tuple[str, str]) -> bool:
+def is_linear_solution(name: str, value: str, equation: tuple[str, str]) -> bool:
     """Whether an equation that is linear in `name` has the solution `value`."""
-    symbol = parsed(name).formula
-    difference = parsed(equation[0]).formula - parsed(equation[1]).formula
+    symbol = parse_latex(name).formula
+    difference = parse_latex(equation[0]).formula - parse_latex(equation[1]).formula
     if not isinstance(symbol, sympy.Symbol) or symbol not in difference.free_symbols:
         return False
-    if symbol in parsed(value).formula.free_symbols or sympy.diff(difference, symbol, 2).simplify() != 0:
+    if symbol in parse_latex(value).formula.free_symbols or sympy.diff(difference, symbol, 2).simplify() != 0:
         return False
-    return _equal(difference.subs(symbol, parsed(value).formula), sympy.S.Zero, rounded=False)
+    return _are_expressions_equal(difference.subs(symbol, parse_latex(value).formula), sympy.S.Zero, rounded=False)
 
 
 def is_readable(latex: str) -> bool:
     try:
-        parsed(latex)
+        parse_latex(latex)
     except UnreadableError:
         return False
     return True
 
 
-def denotes(latex: str) -> bool:
+def is_quantity_label(latex: str) -> bool:
     """Whether a left side names a quantity, like m + n, |z| and sin A, and is not an equation for one unknown."""
-    formula = parsed(latex).formula
+    formula = parse_latex(latex).formula
     functions = formula.atoms(sympy.Abs, sympy.Function) - formula.atoms(sympy.exp, sympy.log)
     return len(formula.free_symbols) > 1 or bool(functions)
 
 
 def has_symbols(latex: str) -> bool:
-    return bool(parsed(latex).formula.free_symbols)
+    return bool(parse_latex(latex).formula.free_symbols)
 
 
 def is_unevaluated(latex: str) -> bool:
     """Whether a formula is not calculated yet: an integral, a sum, a product or a limit."""
-    return bool(parsed(latex).formula.atoms(sympy.Integral, sympy.Sum, sympy.Product, sympy.Limit))
+    return bool(parse_latex(latex).formula.atoms(sympy.Integral, sympy.Sum, sympy.Product, sympy.Limit))
 
 
-def _equal(left: sympy.Basic, right: sympy.Basic, rounded: bool) -> bool:
-    if left == right or _ordered(left) == _ordered(right):
+def _are_expressions_equal(left: sympy.Basic, right: sympy.Basic, rounded: bool) -> bool:
+    if left == right or _normalize_expression(left) == _normalize_expression(right):
         return True
     if isinstance(left, sympy.MatrixBase) or isinstance(right, sympy.MatrixBase):
         shapes = [getattr(side, "shape", None) for side in (left, right)]
-        return shapes[0] == shapes[1] and all(_equal(*pair, rounded) for pair in zip(left, right, strict=True))
+        return shapes[0] == shapes[1] and all(
+            _are_expressions_equal(*pair, rounded) for pair in zip(left, right, strict=True)
+        )
     if any(_is_infinite(side) for side in (left, right)):
         return bool(left.doit() == right.doit() and left.doit() in (sympy.oo, -sympy.oo))
-    if not rounded and None not in (exact := [_rational_value(formula) for formula in (left, right)]):
+    if not rounded and None not in (exact := [_evaluate_exactly(formula) for formula in (left, right)]):
         return bool(exact[0] == exact[1])
-    relative = _rational(TOLERANCE) if rounded else SAME
+    relative = _to_sympy_rational(ROUNDING_TOLERANCE) if rounded else EQUALITY_TOLERANCE
     if not left.free_symbols and not right.free_symbols:
-        values = [_value(left, {}), _value(right, {})]
+        values = [_evaluate_at(left, {}), _evaluate_at(right, {})]
         if None not in values:
-            return _near(values[0], values[1], relative)
+            return _is_close(values[0], values[1], relative)
     num_valid = 0
-    for left_value, right_value in _values(left, right):
-        if not _near(left_value, right_value, relative):
+    for left_value, right_value in _evaluate_at_test_points(left, right):
+        if not _is_close(left_value, right_value, relative):
             return False
         num_valid += 1
-    return num_valid >= ENOUGH or (num_valid == 0 and _simplified(left, right))
+    return num_valid >= MIN_VALID_POINTS or (num_valid == 0 and _is_equal_by_math_verify(left, right))
 
 
 @lru_cache(maxsize=4096)
-def _ordered(formula: sympy.Basic) -> sympy.Basic:
+def _normalize_expression(formula: sympy.Basic) -> sympy.Basic:
     """The formula with sorted terms and added numbers.
 
     Unchanged if it could contain large powers, which would be slow.
@@ -136,11 +144,11 @@ def _ordered(formula: sympy.Basic) -> sympy.Basic:
     for part in sympy.preorder_traversal(formula):
         if not isinstance(part, kinds) or (part.is_Pow and not (part.exp.is_Rational and abs(part.exp) <= 100)):
             return formula
-    return _rebuilt(formula)
+    return _rebuild_evaluated(formula)
 
 
-def _rebuilt(formula: sympy.Basic) -> sympy.Basic:
-    return formula.func(*map(_rebuilt, formula.args)) if formula.args else formula
+def _rebuild_evaluated(formula: sympy.Basic) -> sympy.Basic:
+    return formula.func(*map(_rebuild_evaluated, formula.args)) if formula.args else formula
 
 
 def _is_infinite(formula: sympy.Basic) -> bool:
@@ -148,7 +156,7 @@ def _is_infinite(formula: sympy.Basic) -> bool:
     return formula.has(sympy.oo, -sympy.oo) and not formula.atoms(sympy.Sum, sympy.Product, sympy.Integral, sympy.Limit)
 
 
-def _rational_value(formula: sympy.Basic) -> sympy.Rational | None:
+def _evaluate_exactly(formula: sympy.Basic) -> sympy.Rational | None:
     """The exact value of a formula of numbers, integer powers, factorials and binomials: 2^1009 + 1 is not 2^1009."""
     if formula.free_symbols or formula.atoms(sympy.Function) - formula.atoms(sympy.factorial, sympy.binomial):
         return None
@@ -160,34 +168,34 @@ def _rational_value(formula: sympy.Basic) -> sympy.Rational | None:
     return value if value.is_Rational else None
 
 
-def _rational(value: Fraction) -> sympy.Rational:
+def _to_sympy_rational(value: Fraction) -> sympy.Rational:
     return sympy.Rational(value.numerator, value.denominator)
 
 
-def _values(left: sympy.Basic, right: sympy.Basic) -> Iterator[tuple[sympy.Expr, sympy.Expr]]:
+def _evaluate_at_test_points(left: sympy.Basic, right: sympy.Basic) -> Iterator[tuple[sympy.Expr, sympy.Expr]]:
     """Values of both formulas at points where both have one: at fractions, or at integers if there are too few."""
     symbols = sorted(left.free_symbols | right.free_symbols, key=str)
     needs_integers = all(side.atoms(sympy.floor, sympy.ceiling, sympy.Mod) for side in (left, right))
     has_root = len(symbols) > 1 and any(
         power.exp == sympy.S.Half for side in (left, right) for power in side.atoms(sympy.Pow)
     )
-    for make_point in (_whole,) if needs_integers else (_fractions, _whole):
+    for make_point in (_make_integer_point,) if needs_integers else (_make_fraction_point, _make_integer_point):
         num_valid = 0
-        for index in range(POINTS):
+        for index in range(NUM_TEST_POINTS):
             values = make_point(index, len(symbols))
             # Variables under a root stand for quantities, which are not negative in sqrt(a r^2) = r sqrt(a).
             if has_root:
                 values = [abs(value) for value in values]
             point = dict(zip(symbols, values, strict=True))
-            left_value, right_value = _value(left, point), _value(right, point)
+            left_value, right_value = _evaluate_at(left, point), _evaluate_at(right, point)
             if left_value is not None and right_value is not None:
                 num_valid += 1
                 yield left_value, right_value
-        if num_valid >= ENOUGH:
+        if num_valid >= MIN_VALID_POINTS:
             return
 
 
-def _fractions(index: int, count: int) -> list[sympy.Rational]:
+def _make_fraction_point(index: int, count: int) -> list[sympy.Rational]:
     """Irregular fractions, mostly below 1, where no term dominates; some are negative, and some up to 3."""
     scale = 3 if index % 3 == 2 else 1
     return [
@@ -199,18 +207,20 @@ def _fractions(index: int, count: int) -> list[sympy.Rational]:
     ]
 
 
-def _whole(index: int, count: int) -> list[sympy.Integer]:
+def _make_integer_point(index: int, count: int) -> list[sympy.Integer]:
     return [sympy.Integer(2 + (3 * index + 5 * k * k + index * k) % 13) for k in range(count)]
 
 
-def _value(formula: sympy.Basic, point: dict[sympy.Basic, sympy.Expr]) -> sympy.Expr | None:
+def _evaluate_at(formula: sympy.Basic, point: dict[sympy.Basic, sympy.Expr]) -> sympy.Expr | None:
     """The formula's value in `DIGITS` digits; None if it has none, or only a complex one."""
     try:
-        if point and not _is_real_inside(formula, point):
+        if point and not _is_in_real_domain(formula, point):
             return None
         substituted = formula.subs(point)
         value = sympy.N(substituted, DIGITS)
-        if value.is_number and abs(value) > LARGE and abs(value) < 10**LONGEST:  # its digits would hide the 1 in a + 1
+        if (
+            value.is_number and abs(value) > LARGE_VALUE and abs(value) < 10**MAX_DIGITS
+        ):  # its digits would hide the 1 in a + 1
             value = sympy.N(substituted, DIGITS + int(sympy.log(abs(value), 10)))
     except (TypeError, ValueError, AttributeError, ZeroDivisionError, OverflowError):
         return None
@@ -220,7 +230,7 @@ def _value(formula: sympy.Basic, point: dict[sympy.Basic, sympy.Expr]) -> sympy.
     return value if all(part.is_Float or part.is_Integer or part.is_Rational for part in parts) else None
 
 
-def _is_real_inside(formula: sympy.Basic, point: dict[sympy.Basic, sympy.Expr]) -> bool:
+def _is_in_real_domain(formula: sympy.Basic, point: dict[sympy.Basic, sympy.Expr]) -> bool:
     """Whether every root and logarithm is real at `point`. Formulas with i are complex, so for them this is true."""
     if formula.has(sympy.I):
         return True
@@ -233,17 +243,17 @@ def _is_real_inside(formula: sympy.Basic, point: dict[sympy.Basic, sympy.Expr]) 
     return True
 
 
-def _near(first: sympy.Expr, second: sympy.Expr, relative: sympy.Expr = SAME) -> bool:
+def _is_close(first: sympy.Expr, second: sympy.Expr, relative: sympy.Expr = EQUALITY_TOLERANCE) -> bool:
     if first in (sympy.oo, -sympy.oo) or second in (sympy.oo, -sympy.oo):
         return bool(first == second)
     largest = max(abs(sympy.N(first, DIGITS)), abs(sympy.N(second, DIGITS)))
     distance = abs(sympy.N(first - second, DIGITS))
-    if largest < NOTHING:
+    if largest < ZERO_THRESHOLD:
         return True
-    return bool(distance <= relative * (min(largest, LARGE) if relative == SAME else largest))
+    return bool(distance <= relative * (min(largest, LARGE_VALUE) if relative == EQUALITY_TOLERANCE else largest))
 
 
-def _simplified(left: sympy.Basic, right: sympy.Basic) -> bool:
+def _is_equal_by_math_verify(left: sympy.Basic, right: sympy.Basic) -> bool:
     """Whether Math-Verify finds two formulas equal; for formulas without values."""
     from math_verify import verify  # imported here because it starts slowly, and few formulas need it
 

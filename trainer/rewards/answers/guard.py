@@ -20,14 +20,14 @@ import warnings
 from collections.abc import Callable
 from typing import Any
 
-_WRITING = os.O_WRONLY | os.O_RDWR | os.O_CREAT | os.O_TRUNC | os.O_APPEND
-_REFUSED = re.compile(
+_WRITE_FLAGS = os.O_WRONLY | os.O_RDWR | os.O_CREAT | os.O_TRUNC | os.O_APPEND
+_FORBIDDEN_EVENTS = re.compile(
     r"os\.(system|exec|fork|forkpty|posix_spawn|spawn|kill|killpg|remove|rename|rmdir|mkdir|link|symlink|truncate|ch\w+"
     r"|setxattr|putenv)|(subprocess|socket|shutil|ctypes|pty|urllib|tempfile|webbrowser)\..*"
 )
 
 
-def serve(
+def serve_requests(
     handle_request: Callable[[str], str], find_startup_error: Callable[[], str | None], over_limit_reply: str
 ) -> None:
     """Reads requests from stdin, and writes a reply to each.
@@ -62,15 +62,15 @@ def serve(
         print(reply, file=replies)
 
 
-def seal() -> None:
+def forbid_side_effects() -> None:
     """Makes this process raise if it writes a file, starts another process or opens a connection.
 
     This protects against texts that are executed as code, for as long as the process runs. It uses Python's own audit
     hooks.
     """
-    sys.addaudithook(_refuse)
+    sys.addaudithook(_reject_forbidden_event)
 
 
-def _refuse(event: str, arguments: tuple[Any, ...]) -> None:
-    if (event == "open" and arguments[2] & _WRITING) or _REFUSED.fullmatch(event):
+def _reject_forbidden_event(event: str, arguments: tuple[Any, ...]) -> None:
+    if (event == "open" and arguments[2] & _WRITE_FLAGS) or _FORBIDDEN_EVENTS.fullmatch(event):
         raise PermissionError(f"{event} is refused here")

@@ -8,34 +8,34 @@ from __future__ import annotations
 
 import re
 
-_GROUP = r"(?:,|\{,\}|,\\!|\\[,; ]|[ \u00a0\u2009\u202f])"  # what separates thousands
-_NUMBER = rf"(?:\d{{1,3}}(?:{_GROUP}\d{{3}})+(?![\d,]*\d)(?:\.\d+)?|\d+(?:\.\d+)?|\.\d+)"
+_SEPARATOR = r"(?:,|\{,\}|,\\!|\\[,; ]|[ \u00a0\u2009\u202f])"  # what separates thousands
+_NUMBER = rf"(?:\d{{1,3}}(?:{_SEPARATOR}\d{{3}})+(?![\d,]*\d)(?:\.\d+)?|\d+(?:\.\d+)?|\.\d+)"
 _ARGUMENT = r"\{(?:[^{}]|\{[^{}]*\}){0,200}\}"
 _COMMAND = rf"\\(?:[dtc]?frac\s*{_ARGUMENT}\s*{_ARGUMENT}|sqrt\s*(?:\[\d\])?\s*{_ARGUMENT})"
 _POWER = r"\s?\^\s?(?:\{[^{}]{1,20}\}|-?\d+)"
-_BEHIND = rf"(?:\s?(?:{_COMMAND}|\\pi(?![a-z])|π)|{_POWER}|\s?(?:\\times|\\cdot|×|\*)\s?10{_POWER})"
-_NAMED = re.compile(
+_SUFFIX = rf"(?:\s?(?:{_COMMAND}|\\pi(?![a-z])|π)|{_POWER}|\s?(?:\\times|\\cdot|×|\*)\s?10{_POWER})"
+_NUMERIC_EXPRESSION = re.compile(
     rf"(?<![\w.])\d+ \d+\s?/\s?\d+(?![\d/])"  # 1 1/2
     rf"|(?<![\w.])\d+(?::\d\d?)+(?!\d)"  # a time or a ratio
-    rf"|(?<![\w.])(?:{_NUMBER}|(?={_COMMAND}))(?:[eE][+-]?\d+|\s?/\s?\d+(?!\d|/|\.\d)|{_BEHIND}*)"
+    rf"|(?<![\w.])(?:{_NUMBER}|(?={_COMMAND}))(?:[eE][+-]?\d+|\s?/\s?\d+(?!\d|/|\.\d)|{_SUFFIX}*)"
 )
-_OF_A_UNIT = re.compile(r"(?<=[a-zA-Z}])\s?[\^_]\s?(?:\{[^{}]{0,20}\}|-?\w)")  # the 2 of cm^2, the 1 of x_1
+_SUB_OR_SUPERSCRIPT = re.compile(r"(?<=[a-zA-Z}])\s?[\^_]\s?(?:\{[^{}]{0,20}\}|-?\w)")  # the 2 of cm^2, the 1 of x_1
 _SIGN = re.compile(r"(.?)([ \t]*)([-−–]|\b[Nn]egative|\b[Mm]inus)([ \t]*)(?:\\?[$€£][ \t]*)?$", re.DOTALL)
 
 
-def last_number(text: str) -> str | None:
+def extract_last_number(text: str) -> str | None:
     """The last number as it is written, e.g. ``1,251`` or ``-3/4``; None for a text without a number."""
-    text = _OF_A_UNIT.sub("", text)
+    text = _SUB_OR_SUPERSCRIPT.sub("", text)
     match = None
-    for match in _NAMED.finditer(text):  # noqa: B007  the last one is wanted
+    for match in _NUMERIC_EXPRESSION.finditer(text):  # noqa: B007  the last one is wanted
         pass
     if match is None:
         return None
     before = text[max(0, match.start() - 20) : match.start()]
-    return f"{'-' if _is_negative(before) else ''}{match[0].strip()}"
+    return f"{'-' if _ends_with_minus_sign(before) else ''}{match[0].strip()}"
 
 
-def _is_negative(before: str) -> bool:
+def _ends_with_minus_sign(before: str) -> bool:
     """Whether the text before a number ends in its sign, and not in a difference, a hyphen or a list marker."""
     match = _SIGN.search(before)
     if match is None:

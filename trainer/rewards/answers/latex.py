@@ -22,14 +22,14 @@ from minrl.trainer.rewards.answers.words import is_word
 
 # The parser takes \gamma for a function, so that \gamma + 1 becomes 1, and E for a number, so that E_1 cannot be read.
 # Needed until the tests in tests/upstream/test_latex2sympy2_extended.py fail.
-_RENAMED = ((re.compile(r"\\gamma(?![a-zA-Z])"), r"\\varpi "), (re.compile(r"(?<![a-zA-Z\\])E(?=_)"), r"\\Xi "))
+_SYMBOL_RENAMES = ((re.compile(r"\\gamma(?![a-zA-Z])"), r"\\varpi "), (re.compile(r"(?<![a-zA-Z\\])E(?=_)"), r"\\Xi "))
 _MATRIX = r"\\begin{bmatrix}\1\\end{bmatrix}"
 _FUNCTION = r"(\\(?:sin|cos|tan|cot|sec|csc|ln)(?:\s*\^\s*(?:\d|\{[^{}]*\}))?)"
-_SPELLED: tuple[tuple[re.Pattern[str], str | Callable[[re.Match[str]], str]], ...] = (
+_REWRITES: tuple[tuple[re.Pattern[str], str | Callable[[re.Match[str]], str]], ...] = (
     (re.compile(r"\\(?:text|mathrm)\s*\{\s*([A-Za-z])\s*\}"), r"\1"),
     (re.compile(r"\\(?:text|mathrm)\s*\{\s*([A-Za-z]{1,3})\s*\}"), r" \1 "),
     (re.compile(r"\\mathrm(?=\s*\{)"), r"\\text"),
-    (re.compile(r"(?<![a-zA-Z\\{])([A-Za-z]{4,})(?![a-zA-Z])"), lambda match: _word(match[0])),
+    (re.compile(r"(?<![a-zA-Z\\{])([A-Za-z]{4,})(?![a-zA-Z])"), lambda match: _wrap_word_as_symbol(match[0])),
     # The parser takes a letter before a bracket for a function, also in n (n)^{1/2}. With a space between them it is a
     # factor.
     (re.compile(r"(?<![a-zA-Z\\])([a-eijk-tw-zA-EI-OQ-Z])\s+\("), r"\1 \\cdot ("),
@@ -56,7 +56,7 @@ _SPELLED: tuple[tuple[re.Pattern[str], str | Callable[[re.Match[str]], str]], ..
     (re.compile(r"\|(?:\s*\|){3,}"), "|||"),  # a line of them says no more, and takes the parser seconds
 )  # fmt: skip
 # A subscript on a number, which the parser would drop, and exponents too large for any answer.
-_TOO_MUCH = re.compile(r"\d\s*_|\^\s*\{?\s*[+-]?\s*\d{6,}|!\s*!|\d{6,}\s*!")
+_UNSUPPORTED = re.compile(r"\d\s*_|\^\s*\{?\s*[+-]?\s*\d{6,}|!\s*!|\d{6,}\s*!")
 _CONFIG = ConversionConfig(lowercase_symbols=False)
 
 
@@ -65,15 +65,15 @@ class UnreadableError(ValueError):
 
 
 class UncommonError(Exception):
-    """Within `only_common_formulas`, a formula needs the general parser."""
+    """Within `use_only_fast_parser`, a formula needs the general parser."""
 
 
 _only_common = ContextVar("only_common", default=False)
 
 
 @contextmanager
-def only_common_formulas() -> Iterator[None]:
-    """Makes `parsed` raise `UncommonError` instead of calling the general parser, which can take a second."""
+def use_only_fast_parser() -> Iterator[None]:
+    """Makes `parse_latex` raise `UncommonError` instead of calling the general parser, which can take a second."""
     token = _only_common.set(True)
     try:
         yield
@@ -82,7 +82,7 @@ def only_common_formulas() -> Iterator[None]:
 
 
 @dataclass(frozen=True, slots=True)
-class Parsed:
+class ParsedFormula:
     """A SymPy expression. `decimal` is true if a number in it has a decimal point, and so may be rounded."""
 
     formula: sympy.Basic
@@ -90,14 +90,14 @@ class Parsed:
 
 
 @lru_cache(maxsize=4096)  # the n responses to a problem share their reference
-def parsed(latex: str) -> Parsed:
+def parse_latex(latex: str) -> ParsedFormula:
     """The formula as an expression. Raises `UnreadableError` if it cannot be parsed."""
-    for pattern, replacement in (*_RENAMED, *_SPELLED):
+    for pattern, replacement in (*_SYMBOL_RENAMES, *_REWRITES):
         latex = pattern.sub(replacement, latex)
-    if _TOO_MUCH.search(latex):
+    if _UNSUPPORTED.search(latex):
         raise UnreadableError(latex)
     try:
-        expression = common_latex.read(latex)
+        expression = common_latex.parse_formula(latex)
         if expression is None and _only_common.get():
             raise UncommonError(latex)
         if expression is None:
@@ -107,18 +107,18 @@ def parsed(latex: str) -> Parsed:
     except Exception as error:  # the parser may raise anything
         raise UnreadableError(latex) from error
     if any(isinstance(part, sympy.MatrixBase | sympy.MatrixExpr) for part in sympy.preorder_traversal(expression)):
-        expression = _worked_out(expression)
+        expression = _evaluate_matrix(expression)
     elif not isinstance(expression, sympy.Expr) or expression.has(sympy.zoo, sympy.nan):
         raise UnreadableError(latex)
-    return Parsed(_plain(expression), bool(expression.atoms(sympy.Float)))
+    return ParsedFormula(_normalize_expression(expression), bool(expression.atoms(sympy.Float)))
 
 
-def _word(letters: str) -> str:
+def _wrap_word_as_symbol(letters: str) -> str:
     """Marks a word as one symbol instead of the product of its letters."""
     return rf"\text{{{letters}}}" if is_word(letters) else letters
 
 
-def _worked_out(expression: sympy.Basic) -> sympy.ImmutableMatrix:
+def _evaluate_matrix(expression: sympy.Basic) -> sympy.ImmutableMatrix:
     """Sums and multiples of matrices as one matrix.
 
     Raises `UnreadableError` if SymPy cannot calculate it, like an inverse.
@@ -129,7 +129,7 @@ def _worked_out(expression: sympy.Basic) -> sympy.ImmutableMatrix:
     return sympy.ImmutableMatrix(matrix)
 
 
-def _plain(expression: sympy.Expr) -> sympy.Expr:
+def _normalize_expression(expression: sympy.Expr) -> sympy.Expr:
     """The expression with i as the imaginary unit, decimals as exact fractions, and unknown functions as symbols."""
     expression = expression.replace(lambda part: isinstance(part, sympy.Float), lambda part: sympy.Rational(str(part)))
     unknown = expression.atoms(AppliedUndef, sympy.Derivative)

@@ -14,8 +14,8 @@ from pathlib import Path
 sys.path.append(str(Path(__file__).absolute().parents[4]))
 
 
-def check(reference: Sequence[str], answer: str | None) -> str:
-    """The verdict's name, as `trainer.rewards.answers.worker.check` gives it."""
+def check_with_math_verify(reference: Sequence[str], answer: str | None) -> str:
+    """The verdict's name, as `trainer.rewards.answers.worker.check_answer` gives it."""
     from math_verify import parse, verify  # here, because the worker reports it if the package is missing
 
     # Its own limits use wall-clock time, so a busy machine would grade differently from an idle one.
@@ -31,4 +31,4 @@ def check(reference: Sequence[str], answer: str | None) -> str:
 if __name__ == "__main__":
     from minrl.trainer.rewards.answers.worker import main
 
-    main(check)
+    main(check_with_math_verify)

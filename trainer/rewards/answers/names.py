@@ -15,7 +15,7 @@ _DERIVATIVE = re.compile(
 )
 
 
-def is_name(text: str) -> bool:
+def is_variable_name(text: str) -> bool:
     text = text.strip()
     if _DERIVATIVE.fullmatch(text) or re.fullmatch(r"m?\s*\\angle\s*[\w ]+", text):
         return True
@@ -24,7 +24,7 @@ def is_name(text: str) -> bool:
     return len(text) < 3 or re.search(r"[\\(_'^]", text) is not None or is_word(text) or text.isupper()
 
 
-def name_of(text: str) -> str:
+def normalize_name(text: str) -> str:
     """The name in one spelling, for comparisons: dx/dt, x' and x with a dot are equal."""
     text = re.sub(r"\\d(d?)ot\s*\{?\s*([a-zA-Z])\s*\}?", lambda match: match[2] + "'" * (1 + len(match[1])), text)
     if derivative := _DERIVATIVE.fullmatch(text.strip()):

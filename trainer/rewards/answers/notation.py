@@ -33,11 +33,11 @@ _GREEK = (
 _CHARACTERS |= {
     chr(0x3B1 + index): rf"\{name} " for index, name in enumerate(_GREEK.split(" ")) if name and name != "omicron"
 }
-_VULGAR = re.compile(r"(?<!\d)(\d*)\s*([¼½¾⅐-⅞])")
+_UNICODE_FRACTION = re.compile(r"(?<!\d)(\d*)\s*([¼½¾⅐-⅞])")
 _ROOT = re.compile(r"([√∛])\s*(\(|\d+(?:\.\d+)?|[A-Za-z])?")
 
 # Replaced wherever they occur, in this order.
-_REPLACED: tuple[tuple[str, str | Callable[[re.Match[str]], str]], ...] = (
+_REPLACEMENTS: tuple[tuple[str, str | Callable[[re.Match[str]], str]], ...] = (
     (r",\\!\s*", ","),
     (r"\\(?:mathtt|mathnormal|emph|textnormal|textup|textsl|textsc|textmd)\s*\{", r"\\mathrm{"),
     (r"\\mathbb\s*\{\s*(\d+)\s*\}|^\\rm\s+([\d.]+)$", r"\1\2"),
@@ -103,8 +103,8 @@ _REPLACED: tuple[tuple[str, str | Callable[[re.Match[str]], str]], ...] = (
      lambda match: match[0] if match.start() else match[1] or match[2]),
     (r"(?<=[0-9A-F])\s*(?:\\text\{\s*)?\(?\s*(?:in )?base\s*\}?[- ]?(\d+)\s*\)?\s*\}?", r"_{\1}"),
 )  # fmt: skip
-_PATTERNS = [(re.compile(pattern), replacement) for pattern, replacement in _REPLACED]
-_UNWRAPPED = re.compile(
+_PATTERNS = [(re.compile(pattern), replacement) for pattern, replacement in _REPLACEMENTS]
+_STYLE_COMMAND = re.compile(
     r"\\(?:mathbf|mathit|mathcal|boldsymbol|bm|vec|overrightarrow|underline|boxed|fbox|ensuremath|pmb)\s*\{"
 )
 _TEXT = re.compile(r"\\(?:text|mathrm)\s*\{([^{}]*)\}")
@@ -120,27 +120,27 @@ _LAYOUT = re.compile(
     r"\\begin\{(align(?:ed)?\*?|gather(?:ed)?\*?|equation\*?|split|cases|array)\}(?:\{[lcr| ]*\})?(.*)\\end\{\1\}",
     re.DOTALL,
 )
-_AROUND = (("$$", "$$"), ("$", "$"), (r"\(", r"\)"), (r"\[", r"\]"))
+_MATH_DELIMITERS = (("$$", "$$"), ("$", "$"), (r"\(", r"\)"), (r"\[", r"\]"))
 
 
 @lru_cache(maxsize=4096)  # the same text is read as an answer, as a number and as words
-def clean(text: str) -> str:
+def normalize_latex(text: str) -> str:
     r"""Normalizes to plain ASCII without spacing or sizing commands, with ``\frac{a}{b}``, ``\text{}`` and ``\$``."""
-    text = _without_layout(_without_frame(_ascii(text).strip()))
+    text = _strip_layout_environment(_strip_delimiters(_unicode_to_latex(text).strip()))
     for pattern, replacement in _PATTERNS:
         text = pattern.sub(replacement, text)
-    text = _unwrapped(text)
-    text = _braced(text)
+    text = _unwrap_style_commands(text)
+    text = _add_argument_braces(text)
     text = re.sub(r"\s+", " ", text).strip()
     return text.rstrip(" ,;").removesuffix(".").rstrip() if not text.endswith(r"\dots") else text
 
 
-def without_text(text: str) -> str:
+def unwrap_text_commands(text: str) -> str:
     r"""`text` with the content of ``\text{}`` and ``\mathrm{}`` as plain words."""
     return _TEXT.sub(r" \1 ", text)
 
 
-def group_end(text: str, start: int) -> int | None:
+def find_brace_group_end(text: str, start: int) -> int | None:
     r"""The index after the brace that closes the one at `start`; None if it is not closed. ``\{`` does not count."""
     depth, index = 0, start
     while index < len(text):
@@ -154,7 +154,7 @@ def group_end(text: str, start: int) -> int | None:
     return None
 
 
-def split_top(text: str, separator: re.Pattern[str]) -> list[str]:
+def split_outside_brackets(text: str, separator: re.Pattern[str]) -> list[str]:
     """`text` split where `separator` matches outside of all brackets. The parts are stripped."""
     if separator.search(text) is None:
         return [text.strip()]
@@ -181,24 +181,26 @@ _OPENING = (r"\langle", r"\lfloor", r"\lceil", r"\begin", r"\{")
 _CLOSING = (r"\rangle", r"\rfloor", r"\rceil", r"\end", r"\}")
 
 
-def _ascii(text: str) -> str:
+def _unicode_to_latex(text: str) -> str:
     """`text` in ASCII. Superscripts are replaced first, because their digits would join the others: 5² is not 52."""
-    text = re.sub("[" + "".join(_SUPERSCRIPTS) + "]+", _superscript, text)
-    text = _VULGAR.sub(_vulgar, text)
-    text = _ROOT.sub(lambda match: ("\\sqrt" if match[1] == "√" else "\\sqrt[3]") + _argument(match[2]), text)
+    text = re.sub("[" + "".join(_SUPERSCRIPTS) + "]+", _superscript_to_latex, text)
+    text = _UNICODE_FRACTION.sub(_fraction_to_latex, text)
+    text = _ROOT.sub(
+        lambda match: ("\\sqrt" if match[1] == "√" else "\\sqrt[3]") + _format_root_argument(match[2]), text
+    )
     return "".join(_CHARACTERS.get(character, character) for character in unicodedata.normalize("NFC", text))
 
 
-def _superscript(match: re.Match[str]) -> str:
+def _superscript_to_latex(match: re.Match[str]) -> str:
     return "^{" + "".join(_SUPERSCRIPTS[character] for character in match[0]) + "}"
 
 
-def _vulgar(match: re.Match[str]) -> str:
+def _fraction_to_latex(match: re.Match[str]) -> str:
     numerator, _, denominator = unicodedata.normalize("NFKC", match[2]).partition("\u2044")
     return rf"{match[1]}\frac{{{numerator}}}{{{denominator}}}"
 
 
-def _argument(text: str | None) -> str:
+def _format_root_argument(text: str | None) -> str:
     if not text:
         return ""
     if text == "(":
@@ -206,15 +208,15 @@ def _argument(text: str | None) -> str:
     return f"{{{text}}}"
 
 
-def _without_frame(text: str) -> str:
+def _strip_delimiters(text: str) -> str:
     r"""`text` without the dollar signs around formulas. One before an amount is a currency, and stays as ``\$``."""
     quoted = _QUOTED_TEXT.sub(r"\1", text) if _QUOTED_TEXT.fullmatch(text) else text.removesuffix(".")
     for left, right in _QUOTES:
         inner = quoted[len(left) : -len(right)]
         if quoted.startswith(left) and quoted.endswith(right) and inner.strip() and left not in inner:
-            return _without_frame(inner.strip())
+            return _strip_delimiters(inner.strip())
     text = text.rstrip(" .,;") if text.rstrip(" .,;").endswith("$") else text
-    for left, right in _AROUND:
+    for left, right in _MATH_DELIMITERS:
         inner = text[len(left) : len(text) - len(right)]
         if text.startswith(left) and text.endswith(right) and len(text) > len(left + right) and left not in inner:
             return inner.removesuffix("\\") if right == "$" and inner.endswith("\\") else inner.strip()
@@ -224,7 +226,7 @@ def _without_frame(text: str) -> str:
     return re.sub(r"(?<!\\)\$", " ", text)
 
 
-def _without_layout(text: str) -> str:
+def _strip_layout_environment(text: str) -> str:
     """The content of an environment that only arranges one value or some equations. Matrices and cases stay."""
     match = _LAYOUT.fullmatch(text)
     if match is None:
@@ -236,23 +238,23 @@ def _without_layout(text: str) -> str:
     return "".join(row if index == 0 or row.startswith("=") else f", {row}" for index, row in enumerate(rows))
 
 
-def _unwrapped(text: str) -> str:
+def _unwrap_style_commands(text: str) -> str:
     r"""`text` with ``\mathbf{x}`` and similar commands replaced by their content."""
-    while match := _UNWRAPPED.search(text):
-        end = group_end(text, match.end() - 1)
+    while match := _STYLE_COMMAND.search(text):
+        end = find_brace_group_end(text, match.end() - 1)
         if end is None:
             return text
         text = f"{text[: match.start()]} {text[match.end() : end - 1]} {text[end:]}"
     return text
 
 
-def _braced(text: str) -> str:
+def _add_argument_braces(text: str) -> str:
     r"""`text` with braces around the arguments of ``\frac`` and ``\sqrt``, and with 4.5e33 as a power of ten."""
     index = 0
     while match := _FRACTION.search(text, index):
         begin = text.index("c", match.start()) + 1
-        first, rest = _taken(text[begin:])
-        second, rest = _taken(rest)
+        first, rest = _split_next_argument(text[begin:])
+        second, rest = _split_next_argument(rest)
         if not first or not second:
             index = match.end()
             continue
@@ -260,13 +262,13 @@ def _braced(text: str) -> str:
         index = match.start() + len(r"\frac")
     text = _SQRT.sub(lambda match: rf"\sqrt{match[1] or ''}{{{match[2]}}}", text)
     while match := _SQRT_OF_BRACKET.search(text):
-        end = _round_end(text, match.end() - 1)
+        end = _find_parenthesis_end(text, match.end() - 1)
         if end is None:
             break
         text = rf"{text[: match.start()]}\sqrt{{{text[match.end() : end - 1]}}}{text[end:]}"
     index = 0
     while match := _POWER_OF_BRACKET.search(text, index):
-        end = _round_end(text, match.end() - 1)
+        end = _find_parenthesis_end(text, match.end() - 1)
         if end is None:
             break
         text = f"{text[: match.start()]}^{{{text[match.end() : end - 1]}}}{text[end:]}"
@@ -275,17 +277,17 @@ def _braced(text: str) -> str:
     return _E_NOTATION.sub(r"\1 \\times 10^{\2}", text)
 
 
-def _taken(text: str) -> tuple[str, str]:
+def _split_next_argument(text: str) -> tuple[str, str]:
     """A command's next argument, and the text after it."""
     text = text.lstrip()
     if text.startswith("{"):
-        end = group_end(text, 0)
+        end = find_brace_group_end(text, 0)
         return ("", text) if end is None else (text[1 : end - 1], text[end:])
     match = re.match(_BARE_ARGUMENT, text)
     return (match[0], text[match.end() :]) if match else ("", text)
 
 
-def _round_end(text: str, start: int) -> int | None:
+def _find_parenthesis_end(text: str, start: int) -> int | None:
     depth = 0
     for index in range(start, len(text)):
         depth += (text[index] == "(") - (text[index] == ")")

@@ -11,9 +11,9 @@ import re
 from dataclasses import dataclass
 from fractions import Fraction
 
-from minrl.trainer.rewards.answers.notation import group_end
+from minrl.trainer.rewards.answers.notation import find_brace_group_end
 
-MOST_EXPONENT = 2000  # of ten; no answer needs a larger one, and it would take too long
+MAX_EXPONENT = 2000  # of ten; no answer needs a larger one, and it would take too long
 
 _INTEGER = r"(?:\d{1,3}(?:,\d{3})+(?!\d)|\d{1,3}(?: \d{3})+(?!\d)|\d+)"
 _DECIMAL = rf"(?:{_INTEGER}(?:\.\d*)?|\.\d+)"
@@ -51,20 +51,20 @@ class Numeral:
     digits: str = ""
 
 
-def numeral(text: str) -> Numeral | None:
+def parse_numeral(text: str) -> Numeral | None:
     """The number in `text`, which may be in brackets; None if it is anything else."""
-    stripped = _without_brackets(text.strip())
+    stripped = _strip_brackets(text.strip())
     if not NUMERAL.fullmatch(stripped) and (
         parts := _IN_PARTS.fullmatch(stripped) or _IN_PARTS.fullmatch(text.strip())
     ):
-        return _quotient(parts)
+        return _parse_quotient(parts)
     if stripped.startswith(("-(", "- (")) and stripped.endswith(")"):
-        stripped = f"-{_without_brackets(stripped.lstrip('- '))}"
+        stripped = f"-{_strip_brackets(stripped.lstrip('- '))}"
     match = NUMERAL.fullmatch(stripped)
-    return _read(match) if match else None
+    return _parse_signed_match(match) if match else None
 
 
-def leading(text: str) -> tuple[Numeral, str] | None:
+def parse_leading_numeral(text: str) -> tuple[Numeral, str] | None:
     """The number at the start of `text`, and the text after it.
 
     None if there is none, or if the number is part of a formula.
@@ -74,11 +74,11 @@ def leading(text: str) -> tuple[Numeral, str] | None:
         r"[\d_!]|[.,]\d|[ ]?(?:/ ?\d|\\(?:times|cdot|div|frac|sqrt|pm)|\^(?!\\circ))", text[match.end() :]
     ):
         return None
-    number = _read(match)
+    number = _parse_signed_match(match)
     return None if number is None else (number, text[match.end() :])
 
 
-def has_last_digit(value: Fraction) -> bool:
+def is_terminating_decimal(value: Fraction) -> bool:
     """Whether a decimal can be exactly `value`: true for 3/8, false for 1/3."""
     rest = value.denominator
     for prime in (2, 5):
@@ -87,15 +87,15 @@ def has_last_digit(value: Fraction) -> bool:
     return rest == 1
 
 
-def _quotient(match: re.Match[str]) -> Numeral | None:
+def _parse_quotient(match: re.Match[str]) -> Numeral | None:
     """A fraction with brackets or signs in its parts: (-3)/4, 3/-4."""
-    numerator, denominator = (numeral(part) for part in match.groups()[1:] if part)
+    numerator, denominator = (parse_numeral(part) for part in match.groups()[1:] if part)
     if numerator is None or denominator is None or denominator.value == 0:
         return None
     return Numeral(numerator.value / denominator.value * (-1 if match[1] == "-" else 1))
 
 
-def _without_brackets(text: str) -> str:
+def _strip_brackets(text: str) -> str:
     while len(text) > 2 and (text[0], text[-1]) in (("(", ")"), ("{", "}")) and not re.search(r"[(){}].*_", text):
         inner = text[1:-1].strip()
         if "(" in inner and ")" in inner and inner.find(")") < inner.find("("):
@@ -104,9 +104,9 @@ def _without_brackets(text: str) -> str:
     return text
 
 
-def _read(match: re.Match[str]) -> Numeral | None:
+def _parse_signed_match(match: re.Match[str]) -> Numeral | None:
     try:
-        number = _value(match)
+        number = _parse_unsigned_match(match)
     except (ZeroDivisionError, ValueError):  # 1/0, a digit that the base does not have, or too many digits
         return None
     if not (match["sign"] or "").startswith("-"):
@@ -114,51 +114,51 @@ def _read(match: re.Match[str]) -> Numeral | None:
     return Numeral(-number.value, number.decimal, number.base, f"-{number.digits}" if number.digits else "")
 
 
-def _value(match: re.Match[str]) -> Numeral:
+def _parse_unsigned_match(match: re.Match[str]) -> Numeral:
     if based := match["based"]:
-        return _based(based)
+        return _parse_numeral_with_base(based)
     if mixed := match["mixed"]:
         whole, numerator, denominator = re.fullmatch(
             rf"({_INTEGER}) ?(?:\\frac\{{)? ?(\d+) ?(?:\}}\{{|/) ?(\d+) ?\}}?", mixed
         ).groups()  # type: ignore[union-attr]
-        return Numeral(Fraction(_digits(whole)) + Fraction(int(numerator), int(denominator)))
+        return Numeral(Fraction(_parse_digits(whole)) + Fraction(int(numerator), int(denominator)))
     if fraction := match["fraction"]:
-        numerator, denominator = (part.strip(" {}") for part in _halves(fraction))
-        first, second = _plain(numerator), _plain(denominator)
+        numerator, denominator = (part.strip(" {}") for part in _split_fraction(fraction))
+        first, second = _parse_decimal(numerator), _parse_decimal(denominator)
         return Numeral(first.value / second.value)  # a fraction is meant exactly, also 1./3 and 2.5/7
-    return _plain(match["plain"])
+    return _parse_decimal(match["plain"])
 
 
-def _halves(fraction: str) -> tuple[str, str]:
+def _split_fraction(fraction: str) -> tuple[str, str]:
     if not fraction.startswith("\\frac"):
         numerator, _, denominator = fraction.partition("/")
         return numerator, denominator
-    end = group_end(fraction, len(r"\frac"))
+    end = find_brace_group_end(fraction, len(r"\frac"))
     if end is None:
         raise ValueError(fraction)
     return fraction[len(r"\frac{") : end - 1], fraction[end + 1 : -1]
 
 
-def _plain(text: str) -> Numeral:
+def _parse_decimal(text: str) -> Numeral:
     text = text.strip()
     sign = -1 if text.startswith("-") else 1
     text = text.lstrip("+- ")
     if repeating := re.fullmatch(r"([^.]*)\.(\d*)(?:\\[a-z]+\{(\d+)\}|\((\d+)\)|( ?\\dots))", text):
-        return Numeral(sign * _repeating(repeating), decimal=repeating[5] is not None)
+        return Numeral(sign * _parse_repeating_decimal(repeating), decimal=repeating[5] is not None)
     exponent = 0
     if power := re.search(r"10 ?\^ ?\{? ?([+-]? ?\d+) ?\}?$|[eE]([+-]?\d+)$", text):
         exponent = int((power[1] or power[2]).replace(" ", ""))
         text = re.sub(r" ?\\(?:times|cdot) ?$", "", text[: power.start()]).strip() or "1"
-    if abs(exponent) > MOST_EXPONENT:
+    if abs(exponent) > MAX_EXPONENT:
         raise ValueError(text)
-    return Numeral(sign * _digits(text) * Fraction(10) ** exponent, decimal="." in text)
+    return Numeral(sign * _parse_digits(text) * Fraction(10) ** exponent, decimal="." in text)
 
 
-def _digits(text: str) -> Fraction:
+def _parse_digits(text: str) -> Fraction:
     return Fraction(text.replace(",", "").replace(" ", "").rstrip(".") or "0")
 
 
-def _repeating(match: re.Match[str]) -> Fraction:
+def _parse_repeating_decimal(match: re.Match[str]) -> Fraction:
     r"""The value of a repeating decimal: 0.1\overline{6} is 1/6.
 
     Before dots, digits repeat only if they are written three times: 0.1666..., but not 3.14...
@@ -169,17 +169,17 @@ def _repeating(match: re.Match[str]) -> Fraction:
     if period is None:
         repetition = re.fullmatch(r"(\d*?)(\d+?)\2{2,}", fixed)
         if repetition is None:
-            return _digits(f"{whole or '0'}.{fixed}")
+            return _parse_digits(f"{whole or '0'}.{fixed}")
         fixed, period = repetition[1], repetition[2]
     scale = Fraction(10) ** len(fixed)
     return (
-        _digits(whole or "0")
+        _parse_digits(whole or "0")
         + Fraction(int(fixed or "0")) / scale
         + Fraction(int(period), 10 ** len(period) - 1) / scale
     )
 
 
-def _based(text: str) -> Numeral:
+def _parse_numeral_with_base(text: str) -> Numeral:
     digits, _, subscript = text.rpartition("_")
     digits = digits.strip(" ()")
     base_name = re.sub(r"\\text|[{} ]", "", subscript)

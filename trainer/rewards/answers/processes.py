@@ -31,8 +31,8 @@ class WorkerError(ConfigError):
 
 
 @dataclass(frozen=True)
-class Worker:
-    """The program of a process: a script that calls `trainer.rewards.answers.guard.serve`.
+class WorkerScript:
+    """The program of a process: a script that calls `trainer.rewards.answers.guard.serve_requests`.
 
     `needs` names what does not work if the script reports an error at its start. `environment` is added to this
     process's environment.
@@ -43,18 +43,18 @@ class Worker:
     environment: Mapping[str, str] = field(default_factory=dict)
 
 
-class ProcessPool:
+class GraderProcessPool:
     """Up to `processes` processes, which start when needed. Use `close` or a `with` block to end them.
 
     `time_limit_s` is processor time, so replies do not depend on how busy the machine is. After `close` the pool can be
     used again. Raises `WorkerError` if a process does not start.
     """
 
-    def __init__(self, worker: Worker, processes: int, time_limit_s: float, memory_limit_gib: float) -> None:
+    def __init__(self, worker: WorkerScript, processes: int, time_limit_s: float, memory_limit_gib: float) -> None:
         self._worker = worker
         self._processes = processes
         self._limits = (time_limit_s, int(memory_limit_gib * 2**30))
-        self._running: list[_Process] = []
+        self._running: list[_GraderProcess] = []
 
     def __enter__(self) -> Self:
         return self
@@ -81,27 +81,27 @@ class ProcessPool:
         """Sends all waiting requests to the processes, and stores the results in `replies`."""
         self._running = [process for process in self._running if not process.ended]  # killed for memory while idle
         while len(self._running) < min(self._processes, len(waiting)):
-            self._running.append(_Process(self._worker, *self._limits))
+            self._running.append(_GraderProcess(self._worker, *self._limits))
         while waiting or any(process.request is not None for process in self._running):
             for index, process in enumerate(self._running):
                 if waiting and process.idle:
                     # From both ends: requests for the same reference are next to each other, and each process caches
                     # references.
                     process.send_request(waiting.pop() if index % 2 else waiting.popleft())
-            for process in _with_news(self._running):
+            for process in _wait_for_output_or_deadline(self._running):
                 request, started = process.request, process.started
                 reply = process.read_reply()
                 if request is not None and started:
                     replies[request] = reply
                 if process.dead:
                     self._running.remove(process)
-                    self._running.append(_Process(self._worker, *self._limits))
+                    self._running.append(_GraderProcess(self._worker, *self._limits))
 
 
-class _Process:
+class _GraderProcess:
     """One process. It starts, and then it is idle, or busy with `request` until `deadline`."""
 
-    def __init__(self, worker: Worker, time_limit_s: float, memory_limit: int) -> None:
+    def __init__(self, worker: WorkerScript, time_limit_s: float, memory_limit: int) -> None:
         self._worker = worker
         self.request: str | None = None
         self.dead = False
@@ -184,7 +184,7 @@ class _Process:
         )
 
 
-def _with_news(processes: Iterable[_Process]) -> list[_Process]:
+def _wait_for_output_or_deadline(processes: Iterable[_GraderProcess]) -> list[_GraderProcess]:
     """Waits for output or a deadline of the processes that are starting or busy, and returns all that have either."""
     busy = [process for process in processes if not process.idle]
     with selectors.DefaultSelector() as selector:

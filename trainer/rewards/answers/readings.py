@@ -10,17 +10,17 @@ from fractions import Fraction
 from typing import Literal
 
 from minrl.trainer.rewards.answers.numerals import Numeral
-from minrl.trainer.rewards.answers.units import Unit
+from minrl.trainer.rewards.answers.units import MeasurementUnit
 
 
 @dataclass(frozen=True, slots=True)
-class Quantity:
+class NumberAnswer:
     numeral: Numeral
-    unit: Unit | None = None
+    unit: MeasurementUnit | None = None
 
 
 @dataclass(frozen=True, slots=True)
-class Clock:
+class TimeOrRatio:
     """A time or a ratio, which are written alike: 2:30, 2:30:15, 2:3. `half` is am, pm or empty."""
 
     parts: tuple[Fraction, ...]
@@ -28,14 +28,14 @@ class Clock:
 
 
 @dataclass(frozen=True, slots=True)
-class Words:
+class TextAnswer:
     """Lower-case text without articles, punctuation and double spaces."""
 
     text: str
 
 
 @dataclass(frozen=True, slots=True)
-class Choice:
+class ChoiceAnswer:
     """A letter of a multiple-choice question, and the text after it."""
 
     letter: str
@@ -44,54 +44,54 @@ class Choice:
 
 
 @dataclass(frozen=True, slots=True)
-class Formula:
+class FormulaAnswer:
     latex: str
-    unit: Unit | None = None
+    unit: MeasurementUnit | None = None
 
 
 @dataclass(frozen=True, slots=True)
-class Several:
+class SetAnswer:
     """Values in any order: a set, or a list without brackets."""
 
-    items: tuple[Reading, ...]
+    items: tuple[ParsedAnswer, ...]
 
 
 @dataclass(frozen=True, slots=True)
-class Point:
+class TupleAnswer:
     """Values in a fixed order: a tuple or a vector."""
 
-    items: tuple[Reading, ...]
+    items: tuple[ParsedAnswer, ...]
 
 
 @dataclass(frozen=True, slots=True)
-class Interval:
+class IntervalAnswer:
     """An end at infinity is None. `name` is the variable if the interval was written as an inequality."""
 
-    low: Reading | None
-    high: Reading | None
+    low: ParsedAnswer | None
+    high: ParsedAnswer | None
     closed: tuple[bool, bool]
     name: str = ""
 
 
 @dataclass(frozen=True, slots=True)
-class Union:
-    parts: tuple[Reading, ...]
+class SetUnion:
+    parts: tuple[ParsedAnswer, ...]
 
 
 @dataclass(frozen=True, slots=True)
-class Both:
+class SetIntersection:
     """The intersection of all parts: x > 1 and x < 2."""
 
-    parts: tuple[Reading, ...]
+    parts: tuple[ParsedAnswer, ...]
 
 
 @dataclass(frozen=True, slots=True)
-class Matrix:
-    rows: tuple[tuple[Reading, ...], ...]
+class MatrixAnswer:
+    rows: tuple[tuple[ParsedAnswer, ...], ...]
 
 
 @dataclass(frozen=True, slots=True)
-class Named:
+class NamedValue:
     """A named value: ``x = 5``, ``f(x) = x + 1``.
 
     `name` is the name in one spelling, for comparisons, and `spelling` is the original. `steps` are the formulas in
@@ -99,7 +99,7 @@ class Named:
     """
 
     name: str
-    value: Reading
+    value: ParsedAnswer
     spelling: str = field(compare=False)
     steps: tuple[str, ...] = field(default=(), compare=False)
 
@@ -114,6 +114,18 @@ class Relation:
     steps: tuple[str, ...] = field(default=(), compare=False)
 
 
-Reading = (
-    Quantity | Clock | Words | Choice | Formula | Several | Point | Interval | Union | Both | Matrix | Named | Relation
+ParsedAnswer = (
+    NumberAnswer
+    | TimeOrRatio
+    | TextAnswer
+    | ChoiceAnswer
+    | FormulaAnswer
+    | SetAnswer
+    | TupleAnswer
+    | IntervalAnswer
+    | SetUnion
+    | SetIntersection
+    | MatrixAnswer
+    | NamedValue
+    | Relation
 )

@@ -2,12 +2,12 @@
 
 from __future__ import annotations
 
-from minrl.trainer.rewards.answers.readings import Formula, Quantity
+from minrl.trainer.rewards.answers.readings import FormulaAnswer, NumberAnswer
 
 
-def latex_of(answer: Formula | Quantity) -> str:
+def value_to_latex(answer: FormulaAnswer | NumberAnswer) -> str:
     """Formats a number or formula as LaTeX, with degrees in radians, and without any other unit."""
-    if isinstance(answer, Formula):
+    if isinstance(answer, FormulaAnswer):
         return answer.latex
     value = answer.numeral.value
     number = str(value) if value.denominator == 1 else rf"\frac{{{value.numerator}}}{{{value.denominator}}}"

@@ -12,7 +12,7 @@ from dataclasses import dataclass
 from fractions import Fraction
 from functools import lru_cache
 
-from minrl.trainer.rewards.answers.notation import without_text
+from minrl.trainer.rewards.answers.notation import unwrap_text_commands
 
 # Each line: dimension and factor, then every spelling. Factors are exact by definition of the units.
 _TABLE = """
@@ -81,12 +81,12 @@ length 1000 / time 3600: kph kmph
 SINGULAR = {"feet": "foot", "inches": "inch", "men": "man", "women": "woman", "children": "child", "people": "person",
             "mice": "mouse", "geese": "goose", "teeth": "tooth", "leaves": "leaf", "loaves": "loaf", "halves": "half",
             "shelves": "shelf", "knives": "knife", "wolves": "wolf", "pence": "penny", "hertz": "hertz"}  # fmt: skip
-_SHORT = re.compile(r"^(?:[A-Za-zμΩ]{1,2}|min|mol|sec|yd|gal|mph|km|kph|kmph|rad|deg|Hz|MHz)$")
+_CASE_SENSITIVE = re.compile(r"^(?:[A-Za-zμΩ]{1,2}|min|mol|sec|yd|gal|mph|km|kph|kmph|rad|deg|Hz|MHz)$")
 _POWERS = {"square": 2, "sq": 2, "squared": 2, "cubic": 3, "cu": 3, "cubed": 3}
 
 
 @dataclass(frozen=True, slots=True)
-class Unit:
+class MeasurementUnit:
     """Powers of dimensions, sorted by name, and the factor to their base units.
 
     Without dimensions it is a bare number.
@@ -103,31 +103,31 @@ class Unit:
     def is_degree(self) -> bool:
         return self.dimensions == (("degree", 1),)
 
-    def is_part_of(self, other: Unit) -> bool:
+    def is_part_of(self, other: MeasurementUnit) -> bool:
         """Whether one unit is part of the other's wording, like boxes in boxes of pens.
 
         Only for units that measure nothing.
         """
         mine, theirs = set(self.dimensions), set(other.dimensions)
-        return (mine <= theirs or theirs <= mine) and not any(name in _MEASURED for name, _ in mine | theirs)
+        return (mine <= theirs or theirs <= mine) and not any(name in _KNOWN_DIMENSIONS for name, _ in mine | theirs)
 
 
-PERCENT = Unit((("part", 1),), Fraction(1, 100))
-DEGREE = Unit((("degree", 1),))
+PERCENT = MeasurementUnit((("part", 1),), Fraction(1, 100))
+DEGREE = MeasurementUnit((("degree", 1),))
 
 
-def known(word: str) -> bool:
+def is_known_unit(word: str) -> bool:
     """Whether `word` is the name or symbol of a unit."""
-    return word in _SPELLINGS or _singular(word) in _SPELLINGS
+    return word in _SPELLINGS or _singularize(word) in _SPELLINGS
 
 
 @lru_cache(maxsize=4096)
-def unit(text: str) -> Unit | None:
+def parse_unit(text: str) -> MeasurementUnit | None:
     r"""Parses the unit in a text from `notation.normalize_latex`.
 
     None if it is not a unit but a formula or a sentence.
     """
-    text = without_text(text)
+    text = unwrap_text_commands(text)
     text = text.replace(r"\$", "$").replace(r"^\circ", "°").replace(r"\cdot", " ").replace(r"\times", " ")
     text = re.sub(r"\\mu\s*", "μ", text).replace(r"\Omega", "Ω").replace("%", " % ").replace("°", " ° ")
     text = re.sub(r"\bper\b", "/", text).strip(" .()")
@@ -135,7 +135,7 @@ def unit(text: str) -> Unit | None:
     powers: dict[str, int] = {}
     factor = Fraction(1)
     for sign, part in [(1, numerator), *((-1, part) for part in denominators)]:
-        terms = _product(part)
+        terms = _parse_unit_product(part)
         if terms is None or (sign < 0 and not terms):
             return None
         for dimension, term_factor, power in terms:
@@ -143,17 +143,17 @@ def unit(text: str) -> Unit | None:
             factor *= term_factor ** (sign * power)
     if abs(powers.get("part", 0)) > 1:  # 5%% has no meaning
         return None
-    dimensions = tuple(sorted((name, power) for name, power in _base(powers).items() if power))
-    return Unit(dimensions, factor)
+    dimensions = tuple(sorted((name, power) for name, power in _volume_to_length(powers).items() if power))
+    return MeasurementUnit(dimensions, factor)
 
 
-def _base(powers: dict[str, int]) -> dict[str, int]:
+def _volume_to_length(powers: dict[str, int]) -> dict[str, int]:
     """Turns volumes into cubic lengths, so that cubic centimetres equal millilitres."""
     volume = powers.pop("volume", 0)
     return powers | {"length": powers.get("length", 0) + 3 * volume} if volume else powers
 
 
-def _product(text: str) -> list[tuple[str, Fraction, int]] | None:
+def _parse_unit_product(text: str) -> list[tuple[str, Fraction, int]] | None:
     """Dimension, factor and power of each word. Powers may come after (cm^2, feet squared) or before (square feet)."""
     terms = list[tuple[str, Fraction, int]]()
     prefix_power = 1
@@ -171,14 +171,14 @@ def _product(text: str) -> list[tuple[str, Fraction, int]] | None:
             return None
         if not re.fullmatch(r"[^\W\d_]+|[$€£¥₹%°¢]", name) or (power and not re.fullmatch(r"-?\d", power)):
             return None
-        definition = _SPELLINGS.get(name) or _SPELLINGS.get(_singular(name))
-        for dimension, factor, exponent in definition or [(_singular(name), Fraction(1), 1)]:
+        definition = _SPELLINGS.get(name) or _SPELLINGS.get(_singularize(name))
+        for dimension, factor, exponent in definition or [(_singularize(name), Fraction(1), 1)]:
             terms.append((dimension, factor, exponent * (int(power) if power else prefix_power)))
         prefix_power = 1
     return terms
 
 
-def _singular(word: str) -> str:
+def _singularize(word: str) -> str:
     word = word.lower()
     if word in SINGULAR:
         return SINGULAR[word]
@@ -188,7 +188,7 @@ def _singular(word: str) -> str:
     return word[:-1] if word.endswith("s") and not word.endswith("ss") and len(word) > 3 else word
 
 
-def _spellings() -> dict[str, list[tuple[str, Fraction, int]]]:
+def _parse_unit_table() -> dict[str, list[tuple[str, Fraction, int]]]:
     spellings: dict[str, list[tuple[str, Fraction, int]]] = {}
     for line in _TABLE.strip().splitlines():
         meaning, _, words = line.partition(": ")
@@ -198,10 +198,10 @@ def _spellings() -> dict[str, list[tuple[str, Fraction, int]]]:
             parts.append((dimension, Fraction(factor), power))
         for word in words.split(" "):
             spellings[word] = parts
-            if not _SHORT.match(word):
+            if not _CASE_SENSITIVE.match(word):
                 spellings[word.lower()] = parts
     return spellings
 
 
-_SPELLINGS = _spellings()
-_MEASURED = {dimension for parts in _SPELLINGS.values() for dimension, _, _ in parts}
+_SPELLINGS = _parse_unit_table()
+_KNOWN_DIMENSIONS = {dimension for parts in _SPELLINGS.values() for dimension, _, _ in parts}

@@ -6,4 +6,4 @@ processes, where the hash seed is fixed, because it changes the order of sets.
 
 # For processes that make or score problems. Otherwise the order of sets of texts would differ between processes, and
 # sums over several threads between machines.
-SAME_EVERYWHERE = {"PYTHONHASHSEED": "0", "OMP_NUM_THREADS": "1", "OPENBLAS_NUM_THREADS": "1"}
+DETERMINISTIC_ENV = {"PYTHONHASHSEED": "0", "OMP_NUM_THREADS": "1", "OPENBLAS_NUM_THREADS": "1"}

@@ -18,24 +18,24 @@ from typing import Any
 from minrl.core.errors import ConfigError, MissingError, nearest
 from minrl.core.installation import install_command
 
-AUDIT = Path(__file__).with_name("gym_audit.json")
-OWN = ("seed", "size")  # settings of a dataset that the task sets itself
+AUDIT_FILE = Path(__file__).with_name("gym_audit.json")
+RESERVED_SETTINGS = ("seed", "size")  # settings of a dataset that the task sets itself
 
 
 @cache
-def audit() -> dict[str, Any]:
+def load_gym_audit() -> dict[str, Any]:
     """Loads the results, which list every dataset as usable or unusable.
 
     Their form is ``{"version", "usable": [...], "unusable": {<name>: <reason>}, ...}``.
     """
-    content = json.loads(AUDIT.read_text())
+    content = json.loads(AUDIT_FILE.read_text())
     assert isinstance(content, dict)
     return content
 
 
-def installed_version() -> str:
+def require_gym_version() -> str:
     """The version of reasoning-gym. Raises `MissingError` if it is not installed, or if another version was audited."""
-    audited = audit()["version"]
+    audited = load_gym_audit()["version"]
     install = install_command("reasoning-gym")
     if importlib.util.find_spec("reasoning_gym") is None:
         raise MissingError(f"this task needs reasoning-gym, which is not installed: {install}")
@@ -47,9 +47,9 @@ def installed_version() -> str:
     return installed
 
 
-def check_name(name: object, key: str) -> str:
+def check_dataset_name(name: object, key: str) -> str:
     """Raises `ConfigError` for a dataset that does not exist or is not usable."""
-    usable, unusable = audit()["usable"], audit()["unusable"]
+    usable, unusable = load_gym_audit()["usable"], load_gym_audit()["unusable"]
     # tests/upstream/test_reasoning_gym.py shows why some are not usable. If it fails, repeat the audit.
     if name in unusable:
         raise ConfigError(f"{key}: {name} of reasoning-gym is not usable: {unusable[name]}")
@@ -60,17 +60,17 @@ def check_name(name: object, key: str) -> str:
     return str(name)
 
 
-def check_config(name: str, config: object, key: str) -> dict[str, Any]:
+def check_dataset_config(name: str, config: object, key: str) -> dict[str, Any]:
     """The settings, checked with the dataset's dataclass.
 
     Raises `ConfigError` for unknown settings and invalid values.
     """
     if not isinstance(config, Mapping):
         raise ConfigError(f"{key}={config!r} are no settings: write {{<setting>: <value>}}")
-    _, config_class = _data_sets()[name]
-    known = sorted({field.name for field in dataclasses.fields(config_class)} - set(OWN))
+    _, config_class = _load_dataset_registry()[name]
+    known = sorted({field.name for field in dataclasses.fields(config_class)} - set(RESERVED_SETTINGS))
     for setting in config:
-        if setting in OWN:
+        if setting in RESERVED_SETTINGS:
             raise ConfigError(f"{key}.{setting}: the task gives it: set task.params.seed, or numbers of problems")
         if setting not in known:
             hint = nearest(str(setting), known)
@@ -84,7 +84,7 @@ def check_config(name: str, config: object, key: str) -> dict[str, Any]:
     return dict(config)
 
 
-def _data_sets() -> Mapping[str, tuple[Any, Any]]:
+def _load_dataset_registry() -> Mapping[str, tuple[Any, Any]]:
     """The library's own table of datasets. Hides Python's warnings about the code of its dependencies."""
     with warnings.catch_warnings():
         warnings.simplefilter("ignore", SyntaxWarning)

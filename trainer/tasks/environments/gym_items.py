@@ -22,17 +22,17 @@ from typing import Any
 
 from minrl.core.errors import ConfigError
 from minrl.core.files import cache_folder, write_atomically
-from minrl.trainer.tasks.environments import SAME_EVERYWHERE
+from minrl.trainer.tasks.environments import DETERMINISTIC_ENV
 
-MAKER = Path(__file__).with_name("gym_maker.py")
-WORTH_KEEPING_S = 5.0
-TELL_EVERY_S = 20.0
+MAKER_SCRIPT = Path(__file__).with_name("gym_maker.py")
+MIN_SECONDS_TO_CACHE = 5.0
+LOG_EVERY_S = 20.0
 
 log = logging.getLogger(__name__)
 
 
 @dataclass(frozen=True)
-class Part:
+class GymRequest:
     """A request for `problems` of one dataset with `config`, without the questions in `refused`."""
 
     name: str
@@ -43,7 +43,7 @@ class Part:
 
 
 @dataclass(frozen=True, slots=True)
-class Item:
+class GymItem:
     """One problem. `answer` is the reference, and `literal` the whole item for its scorer, as a Python literal."""
 
     name: str
@@ -53,39 +53,39 @@ class Item:
     literal: str
 
 
-def make(parts: Sequence[Part], version: str, limit_s: float) -> list[Item]:
+def generate_gym_items(parts: Sequence[GymRequest], version: str, limit_s: float) -> list[GymItem]:
     """The items of all parts, in order. `version` is the library's, and is part of the cache's key.
 
     `limit_s` is the limit of processor time in seconds. Raises `ConfigError` if a dataset has fewer problems, or makes
     fewer in that time.
     """
     request = json.dumps({"parts": [asdict(part) for part in parts], "seconds": limit_s}, sort_keys=True)
-    return list(_made(request, version))
+    return list(_load_or_generate(request, version))
 
 
 @cache  # a task is created several times during a trial
-def _made(request: str, version: str) -> tuple[Item, ...]:
-    path = _kept_at(request, version)
-    lines = _read(path)
+def _load_or_generate(request: str, version: str) -> tuple[GymItem, ...]:
+    path = _cache_path(request, version)
+    lines = _read_cache(path)
     if lines is None:
         started_at = time.monotonic()
-        lines = _run(request)
-        if path is not None and time.monotonic() - started_at > WORTH_KEEPING_S:
-            _keep(path, lines)
+        lines = _run_maker_script(request)
+        if path is not None and time.monotonic() - started_at > MIN_SECONDS_TO_CACHE:
+            _write_cache(path, lines)
     parts = json.loads(request)["parts"]
-    return tuple(Item(parts[index]["name"], *fields) for index, *fields in map(json.loads, lines))
+    return tuple(GymItem(parts[index]["name"], *fields) for index, *fields in map(json.loads, lines))
 
 
-def _run(request: str) -> list[str]:
+def _run_maker_script(request: str) -> list[str]:
     """The output lines of the maker, without the last one, which contains how it ended."""
     parts = json.loads(request)["parts"]
     total = sum(part["problems"] for part in parts)
     with subprocess.Popen(
-        [sys.executable, "-P", str(MAKER)],
+        [sys.executable, "-P", str(MAKER_SCRIPT)],
         stdin=subprocess.PIPE,
         stdout=subprocess.PIPE,
         stderr=subprocess.DEVNULL,
-        env={**os.environ, **SAME_EVERYWHERE},
+        env={**os.environ, **DETERMINISTIC_ENV},
         text=True,
     ) as process:
         assert process.stdin is not None
@@ -93,23 +93,23 @@ def _run(request: str) -> list[str]:
         try:
             process.stdin.write(request)
             process.stdin.close()
-            lines = _told(process.stdout, total)
+            lines = _read_lines_with_progress(process.stdout, total)
         except BaseException:
             process.kill()
             raise
     status = json.loads(lines.pop()) if lines and lines[-1].startswith("{") else {"made": [], "ended": "lost"}
     if status["ended"] is not None:
-        raise _too_few(parts, **status)
+        raise _make_generation_error(parts, **status)
     return lines
 
 
-def _told(lines: Iterable[str], total: int) -> list[str]:
+def _read_lines_with_progress(lines: Iterable[str], total: int) -> list[str]:
     """All lines. Logs the progress if it takes long."""
     received, started_at = list[str](), time.monotonic()
     logged_at = started_at
     for line in lines:
         received.append(line)
-        if time.monotonic() - logged_at > TELL_EVERY_S:
+        if time.monotonic() - logged_at > LOG_EVERY_S:
             logged_at = time.monotonic()
             log.warning(
                 "reasoning-gym: %d of %d problems made after %.0f s", len(received), total, logged_at - started_at
@@ -117,7 +117,7 @@ def _told(lines: Iterable[str], total: int) -> list[str]:
     return received
 
 
-def _too_few(parts: Sequence[Mapping[str, Any]], made: Sequence[int], ended: str) -> ConfigError:
+def _make_generation_error(parts: Sequence[Mapping[str, Any]], made: Sequence[int], ended: str) -> ConfigError:
     if not made:
         return ConfigError(
             f"the process that makes problems of {', '.join(part['name'] for part in parts)} ended early: "
@@ -142,14 +142,14 @@ def _too_few(parts: Sequence[Mapping[str, Any]], made: Sequence[int], ended: str
 # --- the cache --------------------------------------------------------------------------------------------------------
 
 
-def _kept_at(request: str, version: str) -> Path | None:
+def _cache_path(request: str, version: str) -> Path | None:
     folder = cache_folder()
-    key_parts = [request, version, sys.version.split()[0].rpartition(".")[0], MAKER.read_text()]
+    key_parts = [request, version, sys.version.split()[0].rpartition(".")[0], MAKER_SCRIPT.read_text()]
     name = hashlib.sha256("\x1f".join(key_parts).encode()).hexdigest()[:24]
     return None if folder is None else folder / "reasoning_gym" / f"{name}.json.gz"
 
 
-def _read(path: Path | None) -> list[str] | None:
+def _read_cache(path: Path | None) -> list[str] | None:
     """The cached lines; None if there are none or they are damaged. The last line is a hash of the others."""
     if path is None:
         return None
@@ -157,16 +157,16 @@ def _read(path: Path | None) -> list[str] | None:
         *lines, digest = gzip.decompress(path.read_bytes()).decode().splitlines()
     except (OSError, EOFError, ValueError):
         return None
-    return lines if digest == _digest(lines) else None
+    return lines if digest == _hash_lines(lines) else None
 
 
-def _keep(path: Path, lines: Sequence[str]) -> None:
+def _write_cache(path: Path, lines: Sequence[str]) -> None:
     stripped = [line.rstrip("\n") for line in lines]
     try:
-        write_atomically(path, gzip.compress("\n".join([*stripped, _digest(stripped)]).encode(), 6))
+        write_atomically(path, gzip.compress("\n".join([*stripped, _hash_lines(stripped)]).encode(), 6))
     except OSError:  # a full or read-only home folder only makes the next command slower
         return
 
 
-def _digest(lines: Sequence[str]) -> str:
+def _hash_lines(lines: Sequence[str]) -> str:
     return hashlib.sha256("\n".join(lines).encode()).hexdigest()

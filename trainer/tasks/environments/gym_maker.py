@@ -20,28 +20,28 @@ from pathlib import Path
 from typing import Any
 
 ROOT = str(Path(__file__).absolute().parents[4])
-BLOCK = 500  # items per seed; also the library's default size of a dataset
-FEWEST_NEW = 0.01  # smallest share of new items in a block; with fewer, the dataset counts as exhausted
-MOST_LEVELS = 10
+BLOCK_SIZE = 500  # items per seed; also the library's default size of a dataset
+MIN_NEW_SHARE = 0.01  # smallest share of new items in a block; with fewer, the dataset counts as exhausted
+MAX_LEVELS = 10
 
 
 def main() -> None:
     sys.path.append(ROOT)  # last, because the project's folder must not hide other packages
-    import reasoning_gym.factory  # noqa: F401  before `seal`, because importing NumPy opens libraries
+    import reasoning_gym.factory  # noqa: F401  before `forbid_side_effects`, because importing NumPy opens libraries
 
-    from minrl.trainer.rewards.answers.guard import seal  # here, because it can be found only now
+    from minrl.trainer.rewards.answers.guard import forbid_side_effects  # here, because it can be found only now
 
     request = json.load(sys.stdin)
     replies = os.fdopen(os.dup(1), "w")
     os.dup2(2, 1)  # so that what a library prints is not taken for a reply
     deadline = time.process_time() + request["seconds"]
     resource.setrlimit(resource.RLIMIT_CPU, (int(2 * request["seconds"]) + 60,) * 2)  # stops an item that never ends
-    seal()  # a dataset runs programs that it has collected
+    forbid_side_effects()  # a dataset runs programs that it has collected
     counts, stop_reason = list[int](), None
     for number, part in enumerate(request["parts"]):
         counts.append(0)
         try:
-            for fields in _told_until(deadline, part):
+            for fields in _generate_until(deadline, part):
                 print(json.dumps([number, *fields]), file=replies)
                 counts[-1] += 1
             stop_reason = None if counts[-1] == part["problems"] else "exhausted"
@@ -54,7 +54,7 @@ def main() -> None:
     print(json.dumps({"made": counts, "ended": stop_reason}), file=replies, flush=True)
 
 
-def _told_until(deadline: float, part: Mapping[str, Any]) -> Iterator[tuple[str, str, str, str]]:
+def _generate_until(deadline: float, part: Mapping[str, Any]) -> Iterator[tuple[str, str, str, str]]:
     """As many problems as requested, or all that exist.
 
     Raises `TimeoutError` when the processor time exceeds `deadline`.
@@ -62,17 +62,22 @@ def _told_until(deadline: float, part: Mapping[str, Any]) -> Iterator[tuple[str,
     remaining = part["problems"]
     if not remaining:
         return
-    for item in _different(part):
+    for item in _iter_distinct_items(part):
         if time.process_time() > deadline:
             raise TimeoutError
         if item is not None:
-            yield item["question"], item["answer"], difficulty(item["metadata"]), repr(plain(item))
+            yield (
+                item["question"],
+                item["answer"],
+                make_difficulty_label(item["metadata"]),
+                repr(to_builtin_types(item)),
+            )
             remaining -= 1
         if not remaining:
             return
 
 
-def _different(part: Mapping[str, Any]) -> Iterator[dict[str, Any] | None]:
+def _iter_distinct_items(part: Mapping[str, Any]) -> Iterator[dict[str, Any] | None]:
     """Items with different questions.
 
     Yields None for each item that is left out, so that the caller can check the time.
@@ -82,16 +87,16 @@ def _different(part: Mapping[str, Any]) -> Iterator[dict[str, Any] | None]:
 
     from minrl.core.seeds import derive  # here, because `main` must set the path first
 
-    seen_questions, block, num_new = set(part["refused"]), 0, BLOCK
-    while num_new >= BLOCK * FEWEST_NEW:
+    seen_questions, block, num_new = set(part["refused"]), 0, BLOCK_SIZE
+    while num_new >= BLOCK_SIZE * MIN_NEW_SHARE:
         seed = derive(part["seed"], part["name"], block) % 2**31
-        dataset = create_dataset(part["name"], **part["config"], seed=seed, size=BLOCK)
+        dataset = create_dataset(part["name"], **part["config"], seed=seed, size=BLOCK_SIZE)
         num_new = 0
-        for index in range(BLOCK):
+        for index in range(BLOCK_SIZE):
             # Some programs that codeio runs use the global random generators.
             random.seed(seed + index)
             np.random.seed(seed + index)
-            item = _item(dataset, index)
+            item = _generate_valid_item(dataset, index)
             if item is None or item["question"] in seen_questions:
                 yield None
                 continue
@@ -101,7 +106,7 @@ def _different(part: Mapping[str, Any]) -> Iterator[dict[str, Any] | None]:
         block += 1
 
 
-def _item(dataset: Any, index: int) -> dict[str, Any] | None:
+def _generate_valid_item(dataset: Any, index: int) -> dict[str, Any] | None:
     """One item; None if it has no reliable reference answer.
 
     This is so if the generator fails, as some do for some random numbers, if no reference is stored, or if the data
@@ -115,8 +120,8 @@ def _item(dataset: Any, index: int) -> dict[str, Any] | None:
         return None
 
 
-def difficulty(metadata: Mapping[str, Any]) -> str:
-    """The item's difficulty, like ``num_terms_3``: the first setting with a range of at most `MOST_LEVELS` integers.
+def make_difficulty_label(metadata: Mapping[str, Any]) -> str:
+    """The item's difficulty, like ``num_terms_3``: the first setting with a range of at most `MAX_LEVELS` integers.
 
     Empty if there is none. An item's metadata contain the ranges of settings, and mostly also the values that were
     drawn.
@@ -128,27 +133,27 @@ def difficulty(metadata: Mapping[str, Any]) -> str:
         return ""
     for key, bound in bounds.items():
         drawn = metadata.get(key)
-        if isinstance(bound, tuple | list) and len(bound) == 2 and isinstance(drawn, int) and _few(*bound):
+        if isinstance(bound, tuple | list) and len(bound) == 2 and isinstance(drawn, int) and _is_small_range(*bound):
             return f"{key}_{drawn}"
     return ""
 
 
-def _few(low: object, high: object) -> bool:
-    return isinstance(low, int) and isinstance(high, int) and 0 < high - low < MOST_LEVELS
+def _is_small_range(low: object, high: object) -> bool:
+    return isinstance(low, int) and isinstance(high, int) and 0 < high - low < MAX_LEVELS
 
 
-def plain(value: Any) -> Any:
+def to_builtin_types(value: Any) -> Any:
     """The value in Python's own types, whose `repr` is complete. Values of other types, like fractions, become text."""
     if isinstance(value, dict):
-        return {plain(key): plain(item) for key, item in value.items()}
+        return {to_builtin_types(key): to_builtin_types(item) for key, item in value.items()}
     if isinstance(value, list):
-        return [plain(item) for item in value]
+        return [to_builtin_types(item) for item in value]
     if isinstance(value, tuple):
-        return tuple(plain(item) for item in value)
+        return tuple(to_builtin_types(item) for item in value)
     if isinstance(value, set | frozenset):
-        return {plain(item) for item in value}
+        return {to_builtin_types(item) for item in value}
     if hasattr(value, "tolist"):  # NumPy arrays and numbers
-        return plain(value.tolist()) if not isinstance(value, str) else str(value)
+        return to_builtin_types(value.tolist()) if not isinstance(value, str) else str(value)
     has_literal = value is None or type(value) in (bool, int) or (type(value) is float and math.isfinite(value))
     return value if has_literal else str(value)
 

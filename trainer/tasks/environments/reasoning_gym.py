@@ -21,21 +21,21 @@ from typing import Any
 
 from minrl.core.errors import ConfigError
 from minrl.core.seeds import derive
-from minrl.trainer.rewards.answers import Take
-from minrl.trainer.rewards.answers.extraction import given, taken
-from minrl.trainer.rewards.answers.processes import ProcessPool, Worker
+from minrl.trainer.rewards.answers import ExtractionRule
+from minrl.trainer.rewards.answers.extraction import extract_answer, format_as_response
+from minrl.trainer.rewards.answers.processes import GraderProcessPool, WorkerScript
 from minrl.trainer.rollout import Graded, Problem, Verdict
-from minrl.trainer.tasks.environments import SAME_EVERYWHERE
-from minrl.trainer.tasks.environments.gym_audit import check_config, check_name, installed_version
-from minrl.trainer.tasks.environments.gym_items import Item, Part, make
+from minrl.trainer.tasks.environments import DETERMINISTIC_ENV
+from minrl.trainer.tasks.environments.gym_audit import check_dataset_config, check_dataset_name, require_gym_version
+from minrl.trainer.tasks.environments.gym_items import GymItem, GymRequest, generate_gym_items
 
-SCORER = Worker(Path(__file__).with_name("gym_scorer.py"), needs="reasoning-gym", environment=SAME_EVERYWHERE)
+SCORER = WorkerScript(Path(__file__).with_name("gym_scorer.py"), needs="reasoning-gym", environment=DETERMINISTIC_ENV)
 INSTRUCTIONS = {
-    Take.last_tag: "\nThink step by step, then write the final answer between <answer> and </answer>.",
-    Take.last_box: "\nThink step by step, then write the final answer within \\boxed{}.",
-    Take.last_number: "\nThink step by step, and end with the number that is the answer.",
-    Take.last_line: "\nThink step by step, and write nothing but the final answer on the last line.",
-    Take.whole: "\nWrite nothing but the answer.",
+    ExtractionRule.last_tag: "\nThink step by step, then write the final answer between <answer> and </answer>.",
+    ExtractionRule.last_box: "\nThink step by step, then write the final answer within \\boxed{}.",
+    ExtractionRule.last_number: "\nThink step by step, and end with the number that is the answer.",
+    ExtractionRule.last_line: "\nThink step by step, and write nothing but the final answer on the last line.",
+    ExtractionRule.whole: "\nWrite nothing but the answer.",
 }
 
 
@@ -54,7 +54,7 @@ class ReasoningGymTask:
         mix: Mapping[str, Mapping[str, Any]] | None = None,
         seed: int = 0,
         threshold: float = 1.0,
-        take: str = Take.last_tag,
+        take: str = ExtractionRule.last_tag,
         instruction: str | None = None,
         system: str | None = None,
         chat: bool | None = None,
@@ -65,7 +65,7 @@ class ReasoningGymTask:
         """Give either `dataset` with its settings `config`, or `mix`, which maps datasets to ``{weight, config}``.
 
         - `threshold`: smallest score of a correct answer
-        - `take`: where the answer is in a response, a `trainer.rewards.answers.Take`
+        - `take`: where the answer is in a response, a `trainer.rewards.answers.ExtractionRule`
         - `instruction`: appended to each question; None for one that asks for the form in `take`
         - `chat`, `system`: as in `Problem`
         - `time_limit_s`: processor time to score an answer, in one of `processes` processes
@@ -73,22 +73,24 @@ class ReasoningGymTask:
 
         Raises `ConfigError` for invalid parameters.
         """
-        self._version = installed_version()
-        self._weights, self._configs = _parts(dataset, config, mix)
-        _check_numbers(train_problems=train_problems, heldout_problems=heldout_problems, processes=processes, seed=seed)
+        self._version = require_gym_version()
+        self._weights, self._configs = _parse_dataset_mix(dataset, config, mix)
+        _check_integer_settings(
+            train_problems=train_problems, heldout_problems=heldout_problems, processes=processes, seed=seed
+        )
         if not 0 < threshold <= 1:
             raise ConfigError(f"threshold={threshold} is not a valid score: write one above 0, up to 1")
         if time_limit_s <= 0 or making_limit_s <= 0:
             raise ConfigError("time_limit_s and making_limit_s must be above 0: 10 and 600 are usual")
-        if take not in list(Take):
-            raise ConfigError(f"take={take!r} is unknown: write {' or '.join(Take)}")
-        self.threshold, self._take = float(threshold), Take(take)
+        if take not in list(ExtractionRule):
+            raise ConfigError(f"take={take!r} is unknown: write {' or '.join(ExtractionRule)}")
+        self.threshold, self._take = float(threshold), ExtractionRule(take)
         self._sizes = {"train": train_problems, "heldout": heldout_problems}
-        self._shares = {split: apportioned(size, self._weights) for split, size in self._sizes.items()}
+        self._shares = {split: split_by_weights(size, self._weights) for split, size in self._sizes.items()}
         self._seed, self._limit_s = seed, making_limit_s
         self._instruction = INSTRUCTIONS[self._take] if instruction is None else instruction
         self._system, self._chat = system, chat
-        self._pool = ProcessPool(SCORER, processes, time_limit_s, memory_limit_gib=2.0)
+        self._pool = GraderProcessPool(SCORER, processes, time_limit_s, memory_limit_gib=2.0)
 
     def train(self) -> Sequence[Problem]:
         """The training problems, mixed. Raises `ConfigError` if a dataset has too few besides the held-out ones."""
@@ -111,7 +113,7 @@ class ReasoningGymTask:
         return [self._graded(next(replies)) if answer else Graded(Verdict.unparsable, 0.0) for answer in answers]
 
     def answer(self, response: str) -> str | None:
-        return taken(response, self._take)
+        return extract_answer(response, self._take)
 
     def demonstrations(self, seed: int, direct_share: float) -> Iterator[tuple[str, str]]:
         """The prompts and responses of `supervision`."""
@@ -126,7 +128,7 @@ class ReasoningGymTask:
         rng = random.Random(derive(seed, "demonstrations"))
         while True:
             problem = rng.choice(problems)
-            yield problem, given(problem.answer, self._take)
+            yield problem, format_as_response(problem.answer, self._take)
 
     def close(self) -> None:
         self._pool.close()
@@ -144,8 +146,8 @@ class ReasoningGymTask:
         return json.dumps([item.name, self._configs[item.name], item.literal, answer])
 
     @cached_property
-    def _items(self) -> dict[str, Item]:
-        return {_id(item): item for split in self._sizes for item in self._made(split)}
+    def _items(self) -> dict[str, GymItem]:
+        return {_make_problem_id(item): item for split in self._sizes for item in self._made(split)}
 
     def _problems(self, split: str) -> list[Problem]:
         items = self._made(split)
@@ -154,10 +156,10 @@ class ReasoningGymTask:
         random.Random(derive(self._seed, "reasoning_gym", split)).shuffle(items)
         return [self._problem(item) for item in items]
 
-    def _made(self, split: str) -> list[Item]:
+    def _made(self, split: str) -> list[GymItem]:
         excluded = self._made("heldout") if split == "train" else []
         parts = [
-            Part(
+            GymRequest(
                 name,
                 self._configs[name],
                 derive(self._seed, "reasoning_gym", split),
@@ -166,19 +168,19 @@ class ReasoningGymTask:
             )
             for name, share in self._shares[split].items()
         ]
-        return make(parts, self._version, self._limit_s)
+        return generate_gym_items(parts, self._version, self._limit_s)
 
-    def _check_form(self, item: Item) -> None:
+    def _check_form(self, item: GymItem) -> None:
         """Raises `ConfigError` if the requested form cannot contain the answer, because no response could be right."""
-        if taken(given(item.answer, self._take), self._take) != item.answer.strip():
+        if extract_answer(format_as_response(item.answer, self._take), self._take) != item.answer.strip():
             raise ConfigError(
                 f"take={self._take} cannot give the answers of {item.name}, e.g. {item.answer[:60]!r}: "
-                f"set task.params.take={Take.last_tag}"
+                f"set task.params.take={ExtractionRule.last_tag}"
             )
 
-    def _problem(self, item: Item) -> Problem:
+    def _problem(self, item: GymItem) -> Problem:
         return Problem(
-            id=_id(item),
+            id=_make_problem_id(item),
             prompt=item.question + self._instruction,
             answer=item.answer,
             split_set=item.name,
@@ -188,7 +190,7 @@ class ReasoningGymTask:
         )
 
 
-def apportioned(total: int, weights: Mapping[str, float]) -> dict[str, int]:
+def split_by_weights(total: int, weights: Mapping[str, float]) -> dict[str, int]:
     """Splits `total` into integers by the largest remainder method: 10 with weights 2 and 1 gives 7 and 3.
 
     Raises `ConfigError` if a part is 0.
@@ -204,11 +206,11 @@ def apportioned(total: int, weights: Mapping[str, float]) -> dict[str, int]:
     return parts
 
 
-def _id(item: Item) -> str:
+def _make_problem_id(item: GymItem) -> str:
     return f"{item.name}/{hashlib.sha256(item.question.encode()).hexdigest()[:12]}"
 
 
-def _parts(
+def _parse_dataset_mix(
     dataset: str | None, config: Mapping[str, Any] | None, mix: Mapping[str, Mapping[str, Any]] | None
 ) -> tuple[dict[str, float], dict[str, dict[str, Any]]]:
     """The weight and the settings of each dataset."""
@@ -216,21 +218,21 @@ def _parts(
         mistake = "both dataset and mix" if dataset else "neither dataset nor mix"
         raise ConfigError(f"{mistake} given: write dataset=chain_sum, or mix={{chain_sum: {{weight: 2}}, ...}}")
     if dataset:
-        name = check_name(dataset, "dataset")
-        return {name: 1.0}, {name: check_config(name, config or {}, "config")}
+        name = check_dataset_name(dataset, "dataset")
+        return {name: 1.0}, {name: check_dataset_config(name, config or {}, "config")}
     if config:
         raise ConfigError("config is of one dataset: of a mix each has its own, mix.<name>.config")
     if not isinstance(mix, Mapping):
         raise ConfigError(f"mix={mix!r} is no mix: write mix={{chain_sum: {{weight: 2}}, ...}}")
     weights, configs = dict[str, float](), dict[str, dict[str, Any]]()
     for key, settings in mix.items():
-        name = check_name(key, "mix")
-        weights[name] = _weight(settings, f"mix.{name}")
-        configs[name] = check_config(name, settings.get("config") or {}, f"mix.{name}.config")
+        name = check_dataset_name(key, "mix")
+        weights[name] = _parse_weight(settings, f"mix.{name}")
+        configs[name] = check_dataset_config(name, settings.get("config") or {}, f"mix.{name}.config")
     return weights, configs
 
 
-def _weight(entry: object, key: str) -> float:
+def _parse_weight(entry: object, key: str) -> float:
     if not isinstance(entry, Mapping) or not {"weight"} <= set(entry) <= {"weight", "config"}:
         raise ConfigError(f"{key}={entry!r}: write {{weight: 1}}, or {{weight: 1, config: {{...}}}}")
     weight = entry["weight"]
@@ -239,7 +241,7 @@ def _weight(entry: object, key: str) -> float:
     return float(weight)
 
 
-def _check_numbers(**numbers: object) -> None:
+def _check_integer_settings(**numbers: object) -> None:
     """Raises `ConfigError` unless all are integers, and above 0 except for the seed."""
     for name, number in numbers.items():
         if isinstance(number, bool) or not isinstance(number, int) or (number < 1 and name != "seed"):

@@ -25,15 +25,21 @@ from minrl.core.errors import ConfigError, MissingError, nearest
 from minrl.core.installation import install_command
 from minrl.core.seeds import derive
 from minrl.trainer.custom_code.loading import make_importable, module_file
-from minrl.trainer.rewards.answers.processes import ProcessPool, Worker
+from minrl.trainer.rewards.answers.processes import GraderProcessPool, WorkerScript
 from minrl.trainer.rollout import CallError, Episode, Graded, PlayedTurn, Problem, ToolCall, Turn, Verdict
-from minrl.trainer.tasks.environments import SAME_EVERYWHERE
-from minrl.trainer.tasks.environments.verifiers_rows import Row, RowRequest, Schemas, load_rows, load_tools
-from minrl.trainer.tasks.environments.verifiers_score import ASKED
+from minrl.trainer.tasks.environments import DETERMINISTIC_ENV
+from minrl.trainer.tasks.environments.verifiers_rows import (
+    EnvironmentRow,
+    RowRequest,
+    ToolSchemas,
+    load_environment_rows,
+    load_environment_tools,
+)
+from minrl.trainer.tasks.environments.verifiers_score import REQUEST_ENV_VAR
 
-SCORE = Path(__file__).with_name("verifiers_score.py")
-ANSWER = "{answer}"
-GRADED = "graded"  # in the state of an episode that the environment has ended
+SCORE_SCRIPT = Path(__file__).with_name("verifiers_score.py")
+ANSWER_SLOT = "{answer}"
+GRADE_KEY = "graded"  # in the state of an episode that the environment has ended
 
 
 class VerifiersTask:
@@ -52,7 +58,7 @@ class VerifiersTask:
         chat: bool = True,
         threshold: float = 1.0,
         failed_score: float | None = None,
-        demonstration: str = ANSWER,
+        demonstration: str = ANSWER_SLOT,
         time_limit_s: float = 5.0,
         memory_limit_gib: float = 4.0,
         processes: int = 2,
@@ -78,10 +84,10 @@ class VerifiersTask:
         require_environment(environment)
         self._request = RowRequest(
             environment,
-            _fields("arguments", arguments or {}),
-            None if eval_arguments is None else _fields("eval_arguments", eval_arguments),
-            _count("train_problems", train_problems),
-            _count("heldout_problems", heldout_problems),
+            _check_arguments("arguments", arguments or {}),
+            None if eval_arguments is None else _check_arguments("eval_arguments", eval_arguments),
+            _check_problem_count("train_problems", train_problems),
+            _check_problem_count("heldout_problems", heldout_problems),
         )
         if eval_arguments is None and heldout_problems is None:
             raise ConfigError("heldout_problems must be a number where eval_arguments give no problems of their own")
@@ -92,12 +98,12 @@ class VerifiersTask:
             raise ConfigError(
                 "time_limit_s must be above 0, processes and memory_limit_gib at least 1: 5.0, 2 and 4.0 are usual"
             )
-        if ANSWER not in demonstration:
-            raise ConfigError(f"demonstration={demonstration!r} has no place for the answer: write {ANSWER} there")
+        if ANSWER_SLOT not in demonstration:
+            raise ConfigError(f"demonstration={demonstration!r} has no place for the answer: write {ANSWER_SLOT} there")
         self._chat, self._demonstration = chat, demonstration
-        env_vars = {**SAME_EVERYWHERE, ASKED: self._request.as_json()}
-        worker = Worker(SCORE, needs=f"environment {environment}", environment=env_vars)
-        self._pool = ProcessPool(worker, processes, time_limit_s, memory_limit_gib)
+        env_vars = {**DETERMINISTIC_ENV, REQUEST_ENV_VAR: self._request.as_json()}
+        worker = WorkerScript(SCORE_SCRIPT, needs=f"environment {environment}", environment=env_vars)
+        self._pool = GraderProcessPool(worker, processes, time_limit_s, memory_limit_gib)
 
     @staticmethod
     def foreign(params: Mapping[str, Any]) -> dict[str, Path]:
@@ -105,8 +111,8 @@ class VerifiersTask:
         name = params.get("environment")
         require_environment(name)
         assert isinstance(name, str)
-        file = environment_file(name)
-        return {} if file is None else {environment_module(name): file}
+        file = find_environment_file(name)
+        return {} if file is None else {environment_module_name(name): file}
 
     def train(self) -> Sequence[Problem]:
         """The training problems in the environment's order."""
@@ -130,16 +136,16 @@ class VerifiersTask:
             results = self._ask(pairs)
             return [self._graded(problem, result) for (problem, _), result in zip(pairs, results, strict=True)]
         episodes = episodes or [Episode(problem, (PlayedTurn(text),)) for problem, text in pairs]
-        self._play([episode for episode in episodes if GRADED not in episode.state], is_over=True)
-        return [episode.state[GRADED] for episode in episodes]
+        self._play([episode for episode in episodes if GRADE_KEY not in episode.state], is_over=True)
+        return [episode.state[GRADE_KEY] for episode in episodes]
 
     @property
     def has_turns(self) -> bool:
-        return load_tools(self._request) is not None
+        return load_environment_tools(self._request) is not None
 
     @property
-    def tool_schemas(self) -> Schemas:
-        return load_tools(self._request) or ()
+    def tool_schemas(self) -> ToolSchemas:
+        return load_environment_tools(self._request) or ()
 
     def continue_all(self, episodes: Sequence[Episode]) -> None:
         """Adds the environment's reply, or the results of its tools, to the last turn of each episode."""
@@ -156,11 +162,11 @@ class VerifiersTask:
                     "task.params.time_limit_s or memory_limit_gib, or set task.params.failed_score=<number>"
                 )
             if "turn" in result and not is_over:
-                calls = tuple(map(_as_call, result["turn"]["calls"]))
+                calls = tuple(map(_parse_tool_call, result["turn"]["calls"]))
                 last = replace(episode.turns[-1], calls=calls, reply=result["turn"]["reply"])
                 episode.turns = (*episode.turns[:-1], last)
             if "turn" not in result or result["score"] is not None:
-                episode.state[GRADED] = self._graded(episode.problem, result)
+                episode.state[GRADE_KEY] = self._graded(episode.problem, result)
                 episode.end()
 
     def _ask(self, replies: Sequence[tuple[Problem, object]]) -> list[dict[str, Any]]:
@@ -187,20 +193,20 @@ class VerifiersTask:
         rng = random.Random(derive(seed, "demonstrations"))
         while True:
             problem = rng.choice(problems)
-            yield problem, self._demonstration.replace(ANSWER, problem.answer)
+            yield problem, self._demonstration.replace(ANSWER_SLOT, problem.answer)
 
     def close(self) -> None:
         self._pool.close()
 
     @cached_property
-    def _rows(self) -> tuple[list[Row], list[Row]]:
-        return load_rows(self._request)
+    def _rows(self) -> tuple[list[EnvironmentRow], list[EnvironmentRow]]:
+        return load_environment_rows(self._request)
 
     @cached_property
-    def _by_id(self) -> dict[str, Row]:
+    def _by_id(self) -> dict[str, EnvironmentRow]:
         return {row.id: row for rows in self._rows for row in rows}
 
-    def _problem(self, row: Row, split_set: str) -> Problem:
+    def _problem(self, row: EnvironmentRow, split_set: str) -> Problem:
         prefix = "" if self._chat or row.system is None else f"{row.system}\n\n"  # as verifiers does, if no system role
         return Problem(
             id=row.id,
@@ -237,11 +243,11 @@ class VerifiersTask:
         return Graded(Verdict.correct if score >= self.threshold else Verdict.wrong, score)
 
 
-def _as_call(call: Mapping[str, Any]) -> ToolCall:
+def _parse_tool_call(call: Mapping[str, Any]) -> ToolCall:
     return ToolCall(call["name"], call["arguments"], call["result"], call["error"] and CallError(call["error"]))
 
 
-def _fields(name: str, value: object) -> Mapping[str, Any]:
+def _check_arguments(name: str, value: object) -> Mapping[str, Any]:
     if not isinstance(value, Mapping) or "id" in value:
         raise ConfigError(
             f"{name}={value!r} are no arguments: write {name}={{<field of the taskset's configuration>: ...}}"
@@ -249,7 +255,7 @@ def _fields(name: str, value: object) -> Mapping[str, Any]:
     return dict(value)
 
 
-def _count(name: str, value: object) -> int | None:
+def _check_problem_count(name: str, value: object) -> int | None:
     if value is None:
         return None
     if not isinstance(value, int) or isinstance(value, bool) or value < 1:
@@ -271,36 +277,38 @@ def _check_scores(threshold: float, failed_score: float | None, lost_score: floa
 # Finds installed `verifiers` environments from package metadata. Nothing is imported.
 
 
-NAME = re.compile(r"(\w[\w.-]*/)?[\w-]+(@[\w.-]+)?|[\w.]+:\w+")  # may have an owner on verifiers' hub, and a version
+ENVIRONMENT_NAME = re.compile(
+    r"(\w[\w.-]*/)?[\w-]+(@[\w.-]+)?|[\w.]+:\w+"
+)  # may have an owner on verifiers' hub, and a version
 
 
 def require_environment(name: object) -> None:
     """Raises `MissingError` if verifiers is missing, and `ConfigError` for an invalid name or a missing environment."""
     if importlib.util.find_spec("verifiers") is None:
         raise MissingError(f"this task needs verifiers, which is not installed: {install_command('verifiers')}")
-    if not isinstance(name, str) or not NAME.fullmatch(name):
+    if not isinstance(name, str) or not ENVIRONMENT_NAME.fullmatch(name):
         raise ConfigError(
             f"environment={name!r} names none: write an installed environment's name, or module:Class of a taskset"
         )
-    if environment_file(name) is None:
-        known = installed_environments()
+    if find_environment_file(name) is None:
+        known = list_installed_environments()
         raise ConfigError(
-            f"environment={name} is not installed, there is no module {environment_module(name)!r}"
+            f"environment={name} is not installed, there is no module {environment_module_name(name)!r}"
             f"{nearest(name, known)}; installed: {', '.join(known) or 'none'}"
         )
 
 
-def environment_module(name: str) -> str:
+def environment_module_name(name: str) -> str:
     """The module that verifiers imports for an environment, e.g. ``reverse_text`` for ``owner/reverse-text@1.0``."""
     if ":" in name:
         return name.partition(":")[0]
     return name.rsplit("/", 1)[-1].partition("@")[0].replace("-", "_").lower()
 
 
-def environment_file(name: str) -> Path | None:
+def find_environment_file(name: str) -> Path | None:
     """The file of that module: in verifiers' own collection, on Python's path, or in the current directory."""
     make_importable()
-    module = environment_module(name)
+    module = environment_module_name(name)
     verifiers = importlib.util.find_spec("verifiers")
     if verifiers:
         for folder in verifiers.submodule_search_locations or ():
@@ -319,7 +327,7 @@ def environment_file(name: str) -> Path | None:
     return Path(spec.origin) if spec.origin is not None and spec.has_location else None
 
 
-def installed_environments() -> list[str]:
+def list_installed_environments() -> list[str]:
     """The names of installed packages that require verifiers, because it has no list of environments."""
     return sorted({package.metadata["Name"] for package in distributions() if _requires_verifiers(package)} - {"minrl"})
 

@@ -27,9 +27,9 @@ from verifiers.v1.utils.decorators import discover_decorated, invoke
 from verifiers.v1.utils.generic import concrete_type
 from verifiers.v1.utils.loaders import import_taskset, taskset_class
 
-UNKNOWN_OF_A_TRACE = ("num_input_tokens", "num_output_tokens", "num_total_tokens", "usage", "is_truncated")
-LIFE = ("setup", "finalize")  # methods that a task may run before and after an episode
-OF_A_CONTAINER = ("image", "workdir", "agent_user", "skills", "artifacts")
+UNAVAILABLE_TRACE_FIELDS = ("num_input_tokens", "num_output_tokens", "num_total_tokens", "usage", "is_truncated")
+LIFECYCLE_HOOKS = ("setup", "finalize")  # methods that a task may run before and after an episode
+CONTAINER_FIELDS = ("image", "workdir", "agent_user", "skills", "artifacts")
 ONE_CONTEXT = "minrl trains on one conversation, in which earlier messages never change"
 
 
@@ -38,7 +38,7 @@ class RefusedError(Exception):
 
 
 @dataclass(frozen=True)
-class Environment:
+class VerifiersEnvironment:
     """A taskset with its configuration. `episodes` is the package's own `Env`, which plays the user, if it has one."""
 
     taskset: type[vf.Taskset]
@@ -59,7 +59,7 @@ class Environment:
         return self.task(self.task.data_type().model_validate(data), self.config.task)
 
 
-def find_environment(name: str, arguments: Mapping[str, Any]) -> Environment:
+def find_environment(name: str, arguments: Mapping[str, Any]) -> VerifiersEnvironment:
     """The environment of an installed package, or a taskset class as ``module:Class``.
 
     Raises `RefusedError` if it is not an environment, for unknown arguments, and for one with its own harness.
@@ -69,9 +69,11 @@ def find_environment(name: str, arguments: Mapping[str, Any]) -> Environment:
         module = importlib.import_module(module_name) if attribute else import_taskset(name)
         taskset = getattr(module, attribute, None) if attribute else taskset_class(name)
     except (AttributeError, TypeError, ValueError, ImportError) as error:
-        legacy_note = " of verifiers 0.4 (its load_environment is of earlier ones)" if _is_old(name) else ""
+        legacy_note = (
+            " of verifiers 0.4 (its load_environment is of earlier ones)" if _is_legacy_environment(name) else ""
+        )
         reason = "cannot be imported" if isinstance(error, ImportError) else f"is no environment{legacy_note}"
-        raise RefusedError(f"{reason}: {one_line(error.__cause__ or error)}") from error
+        raise RefusedError(f"{reason}: {format_error_line(error.__cause__ or error)}") from error
     if not isinstance(taskset, type) or not issubclass(taskset, vf.Taskset):
         tasksets = sorted(
             key for key, member in vars(module).items() if isinstance(member, type) and issubclass(member, vf.Taskset)
@@ -87,25 +89,25 @@ def find_environment(name: str, arguments: Mapping[str, Any]) -> Environment:
     env_class = next((member for member in classes if issubclass(member, vf.Env)), None)
     config_class = concrete_type(taskset, vf.TasksetConfig, origin=vf.Taskset) or vf.TasksetConfig
     try:
-        return Environment(taskset, config_class.model_validate({**arguments, "id": name}), env_class)
+        return VerifiersEnvironment(taskset, config_class.model_validate({**arguments, "id": name}), env_class)
     except ValidationError as error:
         first_error = error.errors(include_url=False)[0]
         argument = ".".join(str(part) for part in first_error["loc"])
         raise RefusedError(
-            f"does not take the argument {argument!r}: {first_error['msg']} (it takes {_fields(config_class)})"
+            f"does not take the argument {argument!r}: {first_error['msg']} (it takes {_format_field_names(config_class)})"
         ) from error
 
 
-def refuse_misfit(environment: Environment, task: vf.Task) -> None:
+def check_task_supported(environment: VerifiersEnvironment, task: vf.Task) -> None:
     """Raises `RefusedError` for a row that needs more than a conversation, or cannot be scored in this process."""
-    reason = next(_misfits(environment, task), None)
+    reason = next(_list_unsupported_features(environment, task), None)
     if reason is not None:
         raise RefusedError(reason)
     rewards = task.hooks("reward")
     metrics = task.hooks("metric")
     if not rewards and environment.episodes is None:  # an Env can record rewards itself
         raise RefusedError("has no reward: its task has no function under @vf.reward")
-    rewards_read_metrics = any("metrics" in _names(function) for function in rewards)
+    rewards_read_metrics = any("metrics" in _names_used_in_code(function) for function in rewards)
     for function in [*rewards, *metrics]:
         kind = "reward" if function in rewards else "metric"
         # Needed until tests/upstream/test_verifiers.py::test_rewards_with_runtime fails.
@@ -116,23 +118,23 @@ def refuse_misfit(environment: Environment, task: vf.Task) -> None:
             raise RefusedError(
                 f"has a {kind} {function.__name__} that is not an async function, which verifiers fails on"
             )
-        unknown = [name for name in UNKNOWN_OF_A_TRACE if name in _names(function)]
+        unknown = [name for name in UNAVAILABLE_TRACE_FIELDS if name in _names_used_in_code(function)]
         if unknown and (kind == "reward" or rewards_read_metrics):
             raise RefusedError(f"has a {kind} {function.__name__} that reads {unknown[0]}, which is not known here")
 
 
-def _misfits(environment: Environment, task: vf.Task) -> Iterator[str]:
+def _list_unsupported_features(environment: VerifiersEnvironment, task: vf.Task) -> Iterator[str]:
     """Why the row cannot be used here, apart from its rewards and messages."""
     data, config = task.data, environment.config
     if type(task) is not environment.task:
         yield f"yields a {type(task).__name__} where it declares a {environment.task.__name__}"
     if config.task.judges or _has_client(config.task):
         yield "calls a judge model over the network"
-    container_fields = [name for name in OF_A_CONTAINER if getattr(data, name)]
+    container_fields = [name for name in CONTAINER_FIELDS if getattr(data, name)]
     if task.NEEDS_CONTAINER or container_fields:
         yield f"needs a container{f': its rows have {container_fields[0]}' if container_fields else ''}"
-    for name in LIFE:
-        if _is_own(task, name) and _needs_runtime(getattr(task, name)):
+    for name in LIFECYCLE_HOOKS:
+        if _overrides_method(task, name) and _needs_runtime(getattr(task, name)):
             yield f"needs a runtime: its task's {name}() prepares it"
     if discover_decorated(task, "intercept"):
         yield f"rewrites messages (@vf.intercept): {ONE_CONTEXT}"
@@ -140,7 +142,7 @@ def _misfits(environment: Environment, task: vf.Task) -> Iterator[str]:
         yield "has rows without a prompt, and no Env that starts the conversation"
 
 
-def messages(data: vf.TaskData) -> list[vf.Message]:
+def build_prompt_messages(data: vf.TaskData) -> list[vf.Message]:
     """The messages of a row."""
     prompt = data.prompt or []
     system = [] if data.system_prompt is None else [vf.SystemMessage(content=data.system_prompt)]
@@ -148,7 +150,7 @@ def messages(data: vf.TaskData) -> list[vf.Message]:
     return [*system, *turns]
 
 
-def checked_opening(conversation: list[vf.Message]) -> list[vf.Message]:
+def validate_opening_messages(conversation: list[vf.Message]) -> list[vf.Message]:
     """The messages before the first reply. Raises `RefusedError` unless they are text, and the last is the user's."""
     for message in conversation:
         if isinstance(message.content, list) and any(part.type != "text" for part in message.content):
@@ -161,13 +163,13 @@ def checked_opening(conversation: list[vf.Message]) -> list[vf.Message]:
     return conversation
 
 
-async def score(environment: Environment, data: Mapping[str, Any], reply: str) -> float:
+async def score_reply(environment: VerifiersEnvironment, data: Mapping[str, Any], reply: str) -> float:
     """The environment's weighted score for `reply`. Raises what the rewards raise, wrapped by verifiers."""
     task = environment.rebuild_task(data)
     trace = new_trace(task)
     add_message(trace, vf.AssistantMessage(content=reply), is_sampled=True)
     await run_hook(task, "setup", trace)
-    await finish(task, trace, "agent_completed")
+    await finish_and_score_trace(task, trace, "agent_completed")
     return float(trace.reward)
 
 
@@ -179,7 +181,7 @@ def new_trace(task: vf.Task) -> vf.Trace:
         agent=AgentInfo(config=vf.AgentConfig()),
         ok=True,
     )
-    for message in messages(task.data):
+    for message in build_prompt_messages(task.data):
         add_message(trace, message)
     return trace
 
@@ -190,18 +192,18 @@ def add_message(trace: vf.Trace, message: vf.Message, is_sampled: bool = False) 
 
 
 async def run_hook(task: vf.Task, name: str, trace: vf.Trace) -> None:
-    if _is_own(task, name):
+    if _overrides_method(task, name):
         await invoke(getattr(task, name), {"trace": trace})
 
 
-async def finish(task: vf.Task, trace: vf.Trace, reason: str) -> None:
+async def finish_and_score_trace(task: vf.Task, trace: vf.Trace, reason: str) -> None:
     """Ends the trace, unless it has another reason already, and adds the task's rewards to it."""
     trace.stop(reason)
     await run_hook(task, "finalize", trace)
     await task.score(trace)
 
 
-def text_of(content: Any) -> str:
+def content_to_text(content: Any) -> str:
     """The text of a message. Raises `RefusedError` for an image."""
     if content is None or isinstance(content, str):
         return content or ""
@@ -210,49 +212,49 @@ def text_of(content: Any) -> str:
     return "\n".join(part.text for part in content)
 
 
-_reached: list[str] = []
-_watching = False
+_blocked_hosts: list[str] = []
+_is_network_blocked = False
 
 
 @contextmanager
-def offline() -> Iterator[list[str]]:
+def block_network() -> Iterator[list[str]]:
     """Blocks connections to the internet in the block. Yields a list, to which each attempt adds its target."""
-    global _watching
-    _reached.clear()
-    _watching = True
+    global _is_network_blocked
+    _blocked_hosts.clear()
+    _is_network_blocked = True
     try:
-        yield _reached
+        yield _blocked_hosts
     finally:
-        _watching = False
+        _is_network_blocked = False
 
 
-def forget_connections() -> None:
-    """Empties the list of `offline`. A game may look for newer files when it starts, and do without them."""
-    _reached.clear()
+def clear_blocked_hosts() -> None:
+    """Empties the list of `block_network`. A game may look for newer files when it starts, and do without them."""
+    _blocked_hosts.clear()
 
 
-def _watch(event: str, arguments: tuple[Any, ...]) -> None:
-    if not _watching or event not in ("socket.connect", "socket.getaddrinfo", "socket.sendto"):
+def _network_audit_hook(event: str, arguments: tuple[Any, ...]) -> None:
+    if not _is_network_blocked or event not in ("socket.connect", "socket.getaddrinfo", "socket.sendto"):
         return
     address = arguments[0] if event == "socket.getaddrinfo" else arguments[1]
     if isinstance(address, tuple) or event == "socket.getaddrinfo":
-        _reached.append(str(address[0] if isinstance(address, tuple) else address))
+        _blocked_hosts.append(str(address[0] if isinstance(address, tuple) else address))
         raise PermissionError("a score must not need the network")
 
 
-sys.addaudithook(_watch)  # cannot be removed, but acts only while `offline`
+sys.addaudithook(_network_audit_hook)  # cannot be removed, but acts only while `block_network`
 
 
-def one_line(error: BaseException) -> str:
+def format_error_line(error: BaseException) -> str:
     return " ".join(f"{type(error).__name__}: {error}".split())[:300]
 
 
-def _is_old(name: str) -> bool:
+def _is_legacy_environment(name: str) -> bool:
     module = sys.modules.get(name.rsplit("/", 1)[-1].partition("@")[0].replace("-", "_").lower())
     return hasattr(module, "load_environment")
 
 
-def _fields(config_class: type[BaseModel]) -> str:
+def _format_field_names(config_class: type[BaseModel]) -> str:
     common_fields = {"id", "task", "system_prompt"}
     return ", ".join(sorted(config_class.model_fields.keys() - common_fields)) or "none"
 
@@ -264,7 +266,7 @@ def _has_client(config: BaseModel) -> bool:
     return any(_has_client(value) for _, value in config if isinstance(value, BaseModel))
 
 
-def _is_own(task: vf.Task, name: str) -> bool:
+def _overrides_method(task: vf.Task, name: str) -> bool:
     return getattr(type(task), name) is not getattr(vf.Task, name)
 
 
@@ -273,7 +275,7 @@ def _needs_runtime(function: Callable[..., Any]) -> bool:
     return parameter is not None and parameter.default is parameter.empty
 
 
-def _names(function: Callable[..., Any]) -> tuple[str, ...]:
+def _names_used_in_code(function: Callable[..., Any]) -> tuple[str, ...]:
     """The names that a function's code uses, including attributes."""
     code = getattr(inspect.unwrap(function), "__code__", None)
     return code.co_names if code else ()

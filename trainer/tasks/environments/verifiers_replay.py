@@ -31,20 +31,22 @@ from verifiers.v1.utils.generic import concrete_type
 
 from minrl.trainer.tasks.environments.verifiers_plugin import (
     ONE_CONTEXT,
-    Environment,
     RefusedError,
+    VerifiersEnvironment,
     add_message,
-    finish,
-    forget_connections,
+    clear_blocked_hosts,
+    content_to_text,
+    finish_and_score_trace,
     new_trace,
     run_hook,
-    text_of,
 )
 
 # A turn of the model: {"text", "calls": [{"name", "arguments", "result", "error"}], "reply"}. A result or reply is None
 # until the environment has given it.
 Turn = dict[str, Any]
-_DIFFERS = "answers the same turns differently when they are played again: give its random numbers a seed from the row"
+_NONDETERMINISTIC = (
+    "answers the same turns differently when they are played again: give its random numbers a seed from the row"
+)
 
 
 class _Paused(BaseException):
@@ -56,7 +58,7 @@ class _Refused(BaseException):
 
 
 @dataclass(frozen=True)
-class Played:
+class ReplayResult:
     """The result of replaying an episode.
 
     `opening` has the messages before the model's first turn. `score` is None if the episode continues.
@@ -67,10 +69,10 @@ class Played:
     score: float | None
 
 
-class Replayer:
+class EpisodeReplayer:
     """Holds what the episodes of one environment share. Call `start` first, and always in the same event loop."""
 
-    def __init__(self, environment: Environment) -> None:
+    def __init__(self, environment: VerifiersEnvironment) -> None:
         self.environment = environment
         self.shared_tools = environment.taskset.toolsets(environment.config)
         env_class = environment.episodes or vf.SingleAgentEnv
@@ -86,10 +88,10 @@ class Replayer:
 
     async def start(self) -> None:
         for toolset in self.shared_tools:
-            await _set_up(toolset)
+            await _set_up_toolset(toolset)
         await self._env.start()
 
-    async def play(self, data: Mapping[str, Any], turns: Sequence[Turn], is_over: bool) -> Played:
+    async def play(self, data: Mapping[str, Any], turns: Sequence[Turn], is_over: bool) -> ReplayResult:
         """Replays `turns`, and fills in the reply or the tool results of the last one.
 
         With `is_over`, the model has no more turns, so the episode is scored. Raises `RefusedError`, and what the
@@ -98,34 +100,34 @@ class Replayer:
         random.seed(json.dumps(data, sort_keys=True))
         np.random.seed(random.getrandbits(32))
         task = self.environment.rebuild_task(data)
-        agent = _Agent(self, turns, is_over)
+        agent = _ReplayAgent(self, turns, is_over)
         agents = Agents(self._env.config, lambda name, config: agent)
         try:
             await self._env.setup(agents)
             await self._env.run(task, agents)
         except _Paused:
-            return Played(agent.opening, agent.schemas, None)
+            return ReplayResult(agent.opening, agent.schemas, None)
         except _Refused as error:
             raise RefusedError(str(error)) from None
         if not agent.opening:
             raise RefusedError("ends an episode before the model's first turn")
         if agent.taken < len(turns):
-            raise RefusedError(_DIFFERS)
+            raise RefusedError(_NONDETERMINISTIC)
         trace = agent.trace
         trace.agent.name = next(iter(agent_config_fields(self._env.config)))
         episode = vf.Episode(env=EnvInfo(id=self.environment.config.id), task=trace.task, traces=[trace])
         await self._env.finalize(task, episode)
         if not trace.rewards:
             raise RefusedError("has no reward: neither its task nor its Env has recorded one")
-        return Played(agent.opening, agent.schemas, float(trace.reward))
+        return ReplayResult(agent.opening, agent.schemas, float(trace.reward))
 
 
-class _Agent:
+class _ReplayAgent:
     """Stands for verifiers' `Agent` and for its `Interaction`. taken: how many of the model's turns it has repeated."""
 
     trace: vf.Trace
 
-    def __init__(self, replayer: Replayer, turns: Sequence[Turn], is_over: bool) -> None:
+    def __init__(self, replayer: EpisodeReplayer, turns: Sequence[Turn], is_over: bool) -> None:
         self.config = replayer.agent_config
         self.trainable = True
         self.opening: list[vf.Message] = []
@@ -145,7 +147,7 @@ class _Agent:
         return self.trace
 
     @asynccontextmanager
-    async def interaction(self, task: vf.Task, **options: Any) -> AsyncIterator[_Agent]:
+    async def interaction(self, task: vf.Task, **options: Any) -> AsyncIterator[_ReplayAgent]:
         if self._task is not None:
             raise _Refused(f"starts a second conversation within an episode, with another context: {ONE_CONTEXT}")
         if set_options := [name for name, value in options.items() if value is not None]:
@@ -155,7 +157,7 @@ class _Agent:
         await run_hook(task, "setup", self.trace)
         task_tools = type(task).toolsets(task.config)
         for toolset in task_tools:
-            await _set_up(toolset)
+            await _set_up_toolset(toolset)
             await toolset.setup_task(task.data)
         for toolset in [*self._replayer.shared_tools, *task_tools]:
             await self._register_toolset(toolset)
@@ -166,7 +168,7 @@ class _Agent:
         assert self._task is not None
         if not self._is_closed:
             self._is_closed = True
-            await finish(self._task, self.trace, "user_closed")
+            await finish_and_score_trace(self._task, self.trace, "user_closed")
         return self.trace
 
     async def turn(self, message: Any = None) -> Segment:
@@ -175,7 +177,7 @@ class _Agent:
             self._add_user_messages(message)
         if not self.opening:
             self.opening = self.trace.messages
-            forget_connections()
+            clear_blocked_hosts()
         first = len(self.trace.nodes)
         while not await self._is_stopped():
             turn = self._turns[self.taken]
@@ -195,7 +197,7 @@ class _Agent:
             return
         if [message.role for message in added] != ["user"]:
             raise _Refused(f"answers a turn with other messages than one of the user: {ONE_CONTEXT}")
-        _give(self._turns[self.taken - 1], "reply", text_of(added[0].content))
+        _set_or_check_same(self._turns[self.taken - 1], "reply", content_to_text(added[0].content))
 
     async def _is_stopped(self) -> bool:
         """Checks the environment's limits before a turn of the model, as verifiers does. Raises `_Paused`."""
@@ -249,19 +251,19 @@ class _Agent:
             if isinstance(error.__cause__, MemoryError | RecursionError):
                 raise error.__cause__ from error
             call["error"] = "crashed"
-            _give(call, "result", str(error))
+            _set_or_check_same(call, "result", str(error))
             return
-        _give(call, "result", text_of(result.content))
+        _set_or_check_same(call, "result", content_to_text(result.content))
 
 
-def _give(record: dict[str, Any], key: str, text: str) -> None:
+def _set_or_check_same(record: dict[str, Any], key: str, text: str) -> None:
     """Sets a reply or a result. If the model has read one already, it must be the same."""
     if record[key] not in (None, text):
-        raise _Refused(_DIFFERS)
+        raise _Refused(_NONDETERMINISTIC)
     record[key] = text
 
 
-async def _set_up(toolset: vf.Toolset) -> None:
+async def _set_up_toolset(toolset: vf.Toolset) -> None:
     if getattr(toolset.config, "url", None):
         raise RefusedError(f"has tools on another server ({type(toolset).__name__}), which need the network")
     await toolset.setup()

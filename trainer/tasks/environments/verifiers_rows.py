@@ -16,14 +16,14 @@ from typing import Any
 
 from minrl.core.errors import ConfigError
 from minrl.core.seeds import derive
-from minrl.trainer.tasks.environments import SAME_EVERYWHERE
+from minrl.trainer.tasks.environments import DETERMINISTIC_ENV
 
-LOAD = Path(__file__).with_name("verifiers_load.py")
-Schemas = Sequence[Mapping[str, Any]]
+LOAD_SCRIPT = Path(__file__).with_name("verifiers_load.py")
+ToolSchemas = Sequence[Mapping[str, Any]]
 
 
 @dataclass(frozen=True, slots=True)
-class Row:
+class EnvironmentRow:
     """One of an environment's problems. Its task is rebuilt from `data`, with the arguments of set `number`."""
 
     id: str
@@ -75,36 +75,40 @@ class RowRequest:
         )
 
 
-def load_rows(request: RowRequest) -> tuple[list[Row], list[Row]]:
+def load_environment_rows(request: RowRequest) -> tuple[list[EnvironmentRow], list[EnvironmentRow]]:
     """Training and held-out rows. Raises `ConfigError` if the environment is rejected or has too few rows."""
-    sets, _ = _loaded(request.as_json(), request.label)
+    sets, _ = _run_load_script(request.as_json(), request.label)
     if not request.splits:
         train, heldout = sets
-        _enough(request, "train_problems", len(train), request.train_problems)
-        _enough(request, "heldout_problems", len(heldout), request.heldout_problems)
+        _require_enough_rows(request, "train_problems", len(train), request.train_problems)
+        _require_enough_rows(request, "heldout_problems", len(heldout), request.heldout_problems)
         return train, [replace(row, id=f"eval/{row.id}") for row in heldout]
     (rows,) = sets
     wanted = request.heldout_problems or 0
-    _enough(request, "train_problems and heldout_problems", len(rows), wanted + (request.train_problems or 1))
-    return _parted(request, rows, wanted)
+    _require_enough_rows(
+        request, "train_problems and heldout_problems", len(rows), wanted + (request.train_problems or 1)
+    )
+    return _split_train_heldout(request, rows, wanted)
 
 
-def load_tools(request: RowRequest) -> Schemas | None:
+def load_environment_tools(request: RowRequest) -> ToolSchemas | None:
     """The JSON schemas of the environment's tools; None if its episodes have one turn."""
-    return _loaded(request.as_json(), request.label)[1]
+    return _run_load_script(request.as_json(), request.label)[1]
 
 
-def _parted(request: RowRequest, rows: Sequence[Row], wanted: int) -> tuple[list[Row], list[Row]]:
+def _split_train_heldout(
+    request: RowRequest, rows: Sequence[EnvironmentRow], wanted: int
+) -> tuple[list[EnvironmentRow], list[EnvironmentRow]]:
     """Splits the rows. Prompts that occur in several rows are never held out, because they would also be trained on."""
     prompt_counts = Counter(row.asked for row in rows)
     candidates = [row for row in rows if prompt_counts[row.asked] == 1]
-    _enough(request, "heldout_problems", len(candidates), wanted)
+    _require_enough_rows(request, "heldout_problems", len(candidates), wanted)
     random.Random(derive(0, "verifiers", "split")).shuffle(candidates)
     heldout_ids = {row.id for row in candidates[:wanted]}
     return [row for row in rows if row.id not in heldout_ids], [row for row in rows if row.id in heldout_ids]
 
 
-def _enough(request: RowRequest, setting: str, available: int, wanted: int | None) -> None:
+def _require_enough_rows(request: RowRequest, setting: str, available: int, wanted: int | None) -> None:
     if wanted is not None and available < wanted:
         raise ConfigError(
             f"{request.label} has {available} different problems there, too few for task.params.{setting}: "
@@ -113,17 +117,17 @@ def _enough(request: RowRequest, setting: str, available: int, wanted: int | Non
 
 
 @cache  # a task is created several times during a trial
-def _loaded(request: str, label: str) -> tuple[list[list[Row]], Schemas | None]:
+def _run_load_script(request: str, label: str) -> tuple[list[list[EnvironmentRow]], ToolSchemas | None]:
     """The rows of each set, in the environment's order, and its tools.
 
     The process's standard error is shown, because it may have progress.
     """
     process = subprocess.run(
-        [sys.executable, "-P", str(LOAD)],
+        [sys.executable, "-P", str(LOAD_SCRIPT)],
         input=request,
         stdout=subprocess.PIPE,
         text=True,
-        env={**os.environ, **SAME_EVERYWHERE},
+        env={**os.environ, **DETERMINISTIC_ENV},
     )
     if process.returncode != 0:
         raise ConfigError(f"{label}: the process that loads it ended with exit code {process.returncode}")
@@ -131,7 +135,7 @@ def _loaded(request: str, label: str) -> tuple[list[list[Row]], Schemas | None]:
     if "refused" in output:
         raise ConfigError(f"{label} {output['refused']}")
     sets = [
-        [Row(id=str(position), number=number, **row) for position, row in enumerate(rows)]
+        [EnvironmentRow(id=str(position), number=number, **row) for position, row in enumerate(rows)]
         for number, rows in enumerate(output["sets"])
     ]
     return sets, output["tools"]

@@ -23,7 +23,7 @@ from minrl.trainer.config.choices import Attention
 from minrl.trainer.config.device import pick_device
 from minrl.trainer.custom_code.task_loading import close, load_task
 from minrl.trainer.custom_code.task_protocols import DemonstratedTask, SupervisedTask, Task
-from minrl.trainer.data.heldout_sample import evaluated_in_training
+from minrl.trainer.data.heldout_sample import select_validation_problems
 from minrl.trainer.models.attention import resolve_dtype
 from minrl.trainer.models.build import build_character_tokenizer, load_policy, load_policy_for_training
 from minrl.trainer.models.packing import pack_by_token_budget
@@ -31,8 +31,8 @@ from minrl.trainer.models.pretrained import find_pretrained_model
 from minrl.trainer.models.saving import copy_base_model_files, save_model
 from minrl.trainer.records.cached_folders import made_once
 from minrl.trainer.records.trial_ids import base_hash
-from minrl.trainer.rewards.accuracy import accuracy
-from minrl.trainer.rewards.grading import verify
+from minrl.trainer.rewards.accuracy import compute_accuracy_metrics
+from minrl.trainer.rewards.grading import grade_rollouts
 from minrl.trainer.rollout import Group, Problem
 from minrl.trainer.sampling import TrainingSampler
 from minrl.trainer.sampling.decoding.network import find_unsupported_reason
@@ -122,7 +122,7 @@ def _fine_tune(config: TrialConfig, pretrained: Path, task: Task, folder: Path, 
     fine_tune(model, rules, sft_examples, config.model.sft, on_step)
     save_model(model, folder)
     copy_base_model_files(pretrained, folder)
-    return base_report(model, rules.tokenizer, folder, task, evaluated_in_training(task, REPORT_PROBLEMS), config)
+    return base_report(model, rules.tokenizer, folder, task, select_validation_problems(task, REPORT_PROBLEMS), config)
 
 
 # --- sft --------------------------------------------------------------------------------------------------------------
@@ -193,7 +193,7 @@ def base_report(
     """
     sampler = EpisodeSampler(_generator(model, tokenizer, config), EpisodeRules(config, task, folder))
     sampled = sampler.sample(problems, REPORT_N, derive(config.model.base_seed, "report"))
-    groups = verify(task, sampled, replace(config.task, reward=None))  # all rewards share a base model
+    groups = grade_rollouts(task, sampled, replace(config.task, reward=None))  # all rewards share a base model
     by_difficulty: dict[str, list[Group]] = {}
     for group in groups:
         by_difficulty.setdefault(group.problem.difficulty, []).append(group)
@@ -216,7 +216,7 @@ def _generator(model: PreTrainedModel, tokenizer: PreTrainedTokenizerBase, confi
 def _summary(groups: Sequence[Group]) -> dict[str, float]:
     return {
         "problems": len(groups),
-        **accuracy(groups, REPORT_N),
+        **compute_accuracy_metrics(groups, REPORT_N),
         "all_wrong_frac": sum(group.all_wrong for group in groups) / len(groups),
         "mixed_frac": sum(group.mixed for group in groups) / len(groups),
         "all_correct_frac": sum(group.all_correct for group in groups) / len(groups),

@@ -24,7 +24,7 @@ from minrl.trainer.models.prompt_lengths import compute_length_limits, get_conte
 from minrl.trainer.models.prompts import encode_prompt
 from minrl.trainer.records.checkpoint import TrialProgress
 from minrl.trainer.records.directory import TrialRecord
-from minrl.trainer.rewards.grading import TrainerState, verify
+from minrl.trainer.rewards.grading import TrainerState, grade_rollouts
 from minrl.trainer.rollout import Problem, Rollout
 from minrl.trainer.sampling import TrainingSampler
 from minrl.trainer.sampling.episodes import EpisodeSampler
@@ -146,7 +146,7 @@ class Drills:
         groups = parts.generator.sample(problems, 1, 0, replace(training_sampling(parts.config), stops=False))
         rollouts = [rollout for group in groups for rollout in group]
         check_sampler_sync(rollouts, parts.engine.score(rollouts), TrialProgress(), parts.dtype)
-        verify(parts.task, groups, parts.config.task, TrainerState.at_end(parts.config))
+        grade_rollouts(parts.task, groups, parts.config.task, TrainerState.at_end(parts.config))
         longest = max(rollout.num_tokens for rollout in rollouts)
         self._events.send_measurements(longest_sampled_tokens=longest)
 
@@ -265,7 +265,7 @@ class Drills:
             for index, text in enumerate([*texts, f"\\boxed{{{problem.answer}}}"]):
                 group.append(replace(self._make_rollout(problem, text), sample_index=index))
             groups.append(group)
-        verify(self._parts.task, groups, self._parts.config.task, TrainerState.at_end(self._parts.config))
+        grade_rollouts(self._parts.task, groups, self._parts.config.task, TrainerState.at_end(self._parts.config))
 
     def _make_rollout(self, problem: Problem, text: str) -> Rollout:
         """A response with this text. If the task has turns, it is a real episode with this text in each of them."""

@@ -11,7 +11,7 @@ from minrl.core.errors import MissingError
 from minrl.trainer.config import ModelConfig
 from minrl.trainer.config.choices import Architecture
 from minrl.trainer.config.pretrained import ON_THE_HUB
-from minrl.trainer.data.check import model_files
+from minrl.trainer.data.check import find_model_files
 from minrl.trainer.models.build import build_hf_config, load_hf_config, load_tokenizer
 from minrl.trainer.models.eos_tokens import get_eos_token_ids, read_generation_config
 from minrl.trainer.models.prompt_lengths import get_context_length
@@ -39,8 +39,8 @@ def build_stand_in(model: ModelConfig, folder: Path) -> list[str]:
     if that is not available either.
     """
     differences = []
-    real_files = model_files(model)
-    files = real_files or model_files(ModelConfig(SPARE_TOKENIZER))
+    real_files = find_model_files(model)
+    files = real_files or find_model_files(ModelConfig(SPARE_TOKENIZER))
     if files is None:
         raise MissingError(f"the tokenizer of {model.path} is not available: download it, or set model.path=FOLDER")
     tokenizer, real_config = load_tokenizer(files), load_hf_config(files)

@@ -3,8 +3,8 @@
 import pytest
 
 from minrl.core.errors import ConfigError
-from minrl.trainer.data.prepare.prepare import Request, prepare
-from minrl.trainer.data.prepared import read_prepared
+from minrl.trainer.data.prepare.prepare import PrepareRequest, prepare_dataset
+from minrl.trainer.data.prepared import read_prepared_dataset
 from tests.small_model import write_rows
 
 SUMS = [{"problem": f"What is {n} + 3?", "answer": str(n + 3)} for n in range(60)]
@@ -13,7 +13,9 @@ SUMS = [{"problem": f"What is {n} + 3?", "answer": str(n + 3)} for n in range(60
 @pytest.fixture
 def prepare_rows(tmp_path):
     def run(name, rows):
-        return prepare(Request(name, str(write_rows(tmp_path / "rows.jsonl", rows)), tmp_path / "set", processes=1))
+        return prepare_dataset(
+            PrepareRequest(name, str(write_rows(tmp_path / "rows.jsonl", rows)), tmp_path / "set", processes=1)
+        )
 
     return run
 
@@ -24,7 +26,7 @@ def test_any_order_gives_the_same_file_with_the_published_spaces(prepare_rows, t
     rows = [*SUMS, *twins, {"problem": "\nDouble 2. ", "answer": "4"}]
     first, second = prepare_rows("numina_authors", rows), prepare_rows("numina_math", rows[::-1])
     assert (second["set"], second["problems"], second["sha256"]) == ("numina_authors", 62, first["sha256"])
-    assert "\nDouble 2. " in [problem.prompt for problem in read_prepared(tmp_path / "set")]
+    assert "\nDouble 2. " in [problem.prompt for problem in read_prepared_dataset(tmp_path / "set")]
 
 
 def test_the_other_version_is_not_taken_for_the_authors(prepare_rows):
@@ -33,7 +35,7 @@ def test_the_other_version_is_not_taken_for_the_authors(prepare_rows):
 
 
 @pytest.mark.long
-def test_no_row_ends_the_preparation(prepare_rows):
+def test_a_malformed_row_does_not_stop_the_preparation(prepare_rows):
     usable = [r"\{x|x=3\}", "(x=3)"]
     unusable = ["$" * 100_000 + "x$y", {"a": 1}, "9^{9^{9^{9}}}"]
     rows = [{"problem": f"Solve {n}.", "answer": answer} for n, answer in enumerate(usable + unusable)]
@@ -58,5 +60,5 @@ def test_a_benchmark_loses_no_row_with_a_wrong_type(prepare_rows):
 def test_a_downloaded_repository_gives_the_same_subset_as_the_hub(tmp_path, name, wanted, other):
     for file in (wanted, other):
         write_rows(tmp_path / "copy" / f"{file}.jsonl", [{"question": file, "final_answer": "1", "answer": "#### 1"}])
-    prepare(Request(name, str(tmp_path / "copy"), tmp_path / "set"))
-    assert [problem.prompt for problem in read_prepared(tmp_path / "set")] == [wanted]
+    prepare_dataset(PrepareRequest(name, str(tmp_path / "copy"), tmp_path / "set"))
+    assert [problem.prompt for problem in read_prepared_dataset(tmp_path / "set")] == [wanted]

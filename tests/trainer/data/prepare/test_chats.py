@@ -11,9 +11,9 @@ import pytest
 
 from minrl.core.errors import ConfigError
 from minrl.trainer.config.compose import compose
-from minrl.trainer.data.column_detection import read_chat
-from minrl.trainer.data.overlap import overlap
-from minrl.trainer.data.prepare.prepare import Request, prepare
+from minrl.trainer.data.column_detection import parse_chat_prompt
+from minrl.trainer.data.overlap import find_leaked_problems
+from minrl.trainer.data.prepare.prepare import PrepareRequest, prepare_dataset
 from minrl.trainer.records import trial_ids
 from minrl.trainer.records.directory import TrialIdentity, TrialRecord
 from minrl.trainer.records.resuming import GIVEN, begun_before
@@ -45,7 +45,7 @@ def written(path: Path, rows: list[dict[str, Any]]) -> str:
 
 def problems(train: str, **params: Any) -> list[Problem]:
     task = MathTask(train, instruction="", **params)
-    assert overlap(task.train(), task.heldout()) == []
+    assert find_leaked_problems(task.train(), task.heldout()) == []
     return sorted([*task.train(), *task.heldout()], key=lambda problem: problem.answer)
 
 
@@ -62,9 +62,9 @@ def problems(train: str, **params: Any) -> list[Problem]:
     ],
 )
 def test_every_layout_gives_the_same_chat(value: object) -> None:
-    assert read_chat(value) == read_chat(value, "S") == ("S", EARLIER, "1+1?")
+    assert parse_chat_prompt(value) == parse_chat_prompt(value, "S") == ("S", EARLIER, "1+1?")
     with pytest.raises(TypeError, match="two different system messages"):
-        read_chat(value, "another")
+        parse_chat_prompt(value, "another")
 
 
 @pytest.mark.parametrize(
@@ -76,16 +76,16 @@ def test_every_layout_gives_the_same_chat(value: object) -> None:
         (chat(("system", "S")), "user's question"),
     ],
 )
-def test_what_cannot_be_a_prompt_is_named(value: object, why: str) -> None:
+def test_an_invalid_prompt_is_reported(value: object, why: str) -> None:
     with pytest.raises(TypeError, match=why):
-        read_chat(value)
+        parse_chat_prompt(value)
 
 
 @pytest.mark.parametrize("is_prepared", [False, True])
 def test_rows_that_differ_only_before_the_question_stay_apart(tmp_path: Path, is_prepared: bool) -> None:
     train = written(tmp_path / "rows.jsonl", [*ROWS, ROWS[1]])
     if is_prepared:
-        prepare(Request("own", train, tmp_path / "set"))
+        prepare_dataset(PrepareRequest("own", train, tmp_path / "set"))
         train = str(tmp_path / "set")
     assert [{"prompt": each.messages, "answer": each.answer} for each in problems(train)] == ROWS
     with pytest.raises(ConfigError, match="differ only in their system message"):
@@ -105,8 +105,8 @@ def test_a_system_column_and_the_settings(tmp_path: Path, caplog: pytest.LogCapt
     assert "2 rows" in caplog.text
 
 
-def test_a_set_without_them_has_no_further_columns(tmp_path: Path) -> None:
-    prepare(Request("own", written(tmp_path / "rows.jsonl", ROWS[:1]), tmp_path / "set"))
+def test_a_dataset_without_chats_has_no_chat_columns(tmp_path: Path) -> None:
+    prepare_dataset(PrepareRequest("own", written(tmp_path / "rows.jsonl", ROWS[:1]), tmp_path / "set"))
     columns = pq.read_schema(tmp_path / "set" / "problems.parquet").names
     assert columns == ["id", "prompt", "answer", "source", "difficulty", "tolerance"]
 

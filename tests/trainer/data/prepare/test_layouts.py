@@ -9,10 +9,10 @@ from typing import Any
 import pytest
 
 from minrl.core.errors import ConfigError
-from minrl.trainer.data.column_detection import reference_text
-from minrl.trainer.data.prepare.prepare import Request, prepare
-from minrl.trainer.data.prepare.published_datasets import NOT_OWN, OwnColumns
-from minrl.trainer.data.prepared import read_prepared
+from minrl.trainer.data.column_detection import extract_reference
+from minrl.trainer.data.prepare.prepare import PrepareRequest, prepare_dataset
+from minrl.trainer.data.prepare.published_datasets import NO_CUSTOM_COLUMNS, CustomColumns
+from minrl.trainer.data.prepared import read_prepared_dataset
 
 pytest.importorskip("math_verify", reason="needs Math-Verify")
 pytestmark = pytest.mark.usefixtures("checked_here")
@@ -33,8 +33,8 @@ def user(text: str) -> list[dict[str, str]]:
 def prepared(folder: Path, rows: list[dict[str, Any]], **options: Any) -> list[tuple[str, str]]:
     file = folder / "mine.json"
     file.write_text(json.dumps(rows))
-    prepare(Request("own", str(file), folder / "out", **options))
-    return [(row.prompt, row.answer) for row in read_prepared(folder / "out")]
+    prepare_dataset(PrepareRequest("own", str(file), folder / "out", **options))
+    return [(row.prompt, row.answer) for row in read_prepared_dataset(folder / "out")]
 
 
 @pytest.mark.parametrize(
@@ -52,7 +52,7 @@ def prepared(folder: Path, rows: list[dict[str, Any]], **options: Any) -> list[t
     ],
 )
 def test_a_cell_has_one_answer_in_every_kind_of_file(cell: object, answer: str) -> None:
-    assert reference_text(cell) == answer
+    assert extract_reference(cell) == answer
 
 
 @pytest.mark.parametrize(
@@ -101,8 +101,8 @@ def test_an_unclear_layout_is_rejected_with_its_first_rows(tmp_path: Path, row: 
 def test_a_published_set_is_read_in_the_layout_of_verl(tmp_path: Path) -> None:
     file = tmp_path / "train.json"
     file.write_text(json.dumps([{"prompt": user(GSM8K), "reward_model": TRUTH}]))
-    prepare(Request("gsm8k", str(file), tmp_path / "out"))
-    assert [(row.prompt, row.answer) for row in read_prepared(tmp_path / "out")] == [("How many hens?", "72")]
+    prepare_dataset(PrepareRequest("gsm8k", str(file), tmp_path / "out"))
+    assert [(row.prompt, row.answer) for row in read_prepared_dataset(tmp_path / "out")] == [("How many hens?", "72")]
 
 
 @pytest.mark.parametrize(
@@ -118,11 +118,9 @@ def test_a_published_set_is_read_in_the_layout_of_verl(tmp_path: Path) -> None:
         ("unknown", ""),
     ],
 )
-def test_what_a_spreadsheet_damaged_is_named_with_its_row_where_numbers_are_expected(
-    tmp_path: Path, damaged: object, cause: str
-) -> None:
+def test_numbers_corrupted_by_a_spreadsheet_are_reported(tmp_path: Path, damaged: object, cause: str) -> None:
     rows = [{"question": f"{n}?", "answer": damaged if n == 3 else n} for n in range(9)]
-    numbers = OwnColumns(expects="number")
+    numbers = CustomColumns(expects="number")
     with pytest.raises(ConfigError) as error:
         prepared(tmp_path, rows, own=numbers)
     assert f"{str(damaged)!r} in row 4{f' ({cause}' if cause else ''}" in str(error.value)
@@ -130,13 +128,13 @@ def test_what_a_spreadsheet_damaged_is_named_with_its_row_where_numbers_are_expe
 
 
 def test_columns_may_be_named_in_any_letter_case(tmp_path: Path) -> None:
-    own = OwnColumns(("BODY", "ask"), "Reward_Model.Ground_Truth")
+    own = CustomColumns(("BODY", "ask"), "Reward_Model.Ground_Truth")
     rows = [{"Body": "Two hens.", "Ask": "How many?", "reward_model": {"ground_truth": "2"}}]
     assert prepared(tmp_path, rows, own=own) == [("Two hens. How many?", "2")]
-    assert own != NOT_OWN
+    assert own != NO_CUSTOM_COLUMNS
 
 
 def test_numbers_with_points_are_left_out_beside_decimal_commas(tmp_path: Path) -> None:
     """They may be thousands."""
     rows = [{"question": f"{n}?", "answer": answer} for n, answer in enumerate(("0,5", "1.250", "3", "4"))]
-    assert prepared(tmp_path, rows, own=OwnColumns(expects="number"), allow_loss=0.5) == [("2?", "3"), ("3?", "4")]
+    assert prepared(tmp_path, rows, own=CustomColumns(expects="number"), allow_loss=0.5) == [("2?", "3"), ("3?", "4")]

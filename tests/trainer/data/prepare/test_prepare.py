@@ -20,10 +20,17 @@ import pyarrow.parquet as pq
 import pytest
 
 from minrl.core.errors import ConfigError
-from minrl.trainer.data.cleaning.filters import normalized
-from minrl.trainer.data.prepare.prepare import Request, prepare
-from minrl.trainer.data.prepare.published_datasets import OwnColumns
-from minrl.trainer.data.prepared import MANIFEST, PROBLEMS, SCHEMA, judged_by, read_expects, read_prepared
+from minrl.trainer.data.cleaning.filters import normalize_question
+from minrl.trainer.data.prepare.prepare import PrepareRequest, prepare_dataset
+from minrl.trainer.data.prepare.published_datasets import CustomColumns
+from minrl.trainer.data.prepared import (
+    MANIFEST_FILE,
+    PROBLEMS_FILE,
+    SCHEMA,
+    read_answer_type,
+    read_prepared_dataset,
+    read_recorded_versions,
+)
 from minrl.trainer.models.build import build_character_tokenizer
 
 pytest.importorskip("math_verify", reason="needs Math-Verify")
@@ -52,7 +59,7 @@ def evaluation(tmp_path: Path) -> Path:
         for n in (7, 8)
     ]
     (tmp_path / "math500.jsonl").write_text("".join(json.dumps(row) + "\n" for row in rows))
-    prepare(Request("math500", str(tmp_path / "math500.jsonl"), tmp_path / "prepared" / "math500"))
+    prepare_dataset(PrepareRequest("math500", str(tmp_path / "math500.jsonl"), tmp_path / "prepared" / "math500"))
     return tmp_path / "prepared" / "math500"
 
 
@@ -72,7 +79,7 @@ def test_every_row_is_kept_or_counted_under_one_reason(tmp_path: Path, evaluatio
         numina("", "5"),
     ]
     out = tmp_path / "prepared" / "numina"
-    request = Request(
+    request = PrepareRequest(
         "numina_math",
         source(tmp_path / "numina", rows),
         out,
@@ -81,7 +88,7 @@ def test_every_row_is_kept_or_counted_under_one_reason(tmp_path: Path, evaluatio
         max_prompt_tokens=150,
         allow_loss=0.5,
     )
-    manifest = prepare(request)
+    manifest = prepare_dataset(request)
     assert manifest["counts"] == {
         "read": 11,
         "no_question": 1,
@@ -105,12 +112,12 @@ def test_every_row_is_kept_or_counted_under_one_reason(tmp_path: Path, evaluatio
             {"id": "numina_math-9", "answer": r"\frac{1}{3}"},
         ],
     }
-    assert manifest == json.loads((out / MANIFEST).read_text())
+    assert manifest == json.loads((out / MANIFEST_FILE).read_text())
     assert manifest["problems"] == 2
     assert manifest["sources"] == {"cn_k12": 1, "olympiads": 1}
-    assert manifest["excluded"]["math500"] == json.loads((evaluation / MANIFEST).read_text())["sha256"]
-    assert manifest["sha256"] == hashlib.sha256((out / PROBLEMS).read_bytes()).hexdigest()
-    table = pq.read_table(out / PROBLEMS)
+    assert manifest["excluded"]["math500"] == json.loads((evaluation / MANIFEST_FILE).read_text())["sha256"]
+    assert manifest["sha256"] == hashlib.sha256((out / PROBLEMS_FILE).read_bytes()).hexdigest()
+    table = pq.read_table(out / PROBLEMS_FILE)
     assert table.column_names == SCHEMA.names
     assert table.to_pylist()[1] == {
         "id": "numina_math-6",
@@ -120,23 +127,30 @@ def test_every_row_is_kept_or_counted_under_one_reason(tmp_path: Path, evaluatio
         "difficulty": "olympiads",
         "tolerance": "",
     }
-    assert read_expects(out) == "expression"
-    assert set(judged_by(out)) == {"math-verify", "latex2sympy2_extended", "sympy", "antlr4-python3-runtime"}
-    assert judged_by(out)["math-verify"] == version("math-verify")
-    assert sorted(path.name for path in out.iterdir()) == [MANIFEST, PROBLEMS]
+    assert read_answer_type(out) == "expression"
+    assert set(read_recorded_versions(out)) == {
+        "math-verify",
+        "latex2sympy2_extended",
+        "sympy",
+        "antlr4-python3-runtime",
+    }
+    assert read_recorded_versions(out)["math-verify"] == version("math-verify")
+    assert sorted(path.name for path in out.iterdir()) == [MANIFEST_FILE, PROBLEMS_FILE]
 
 
 def test_the_same_source_gives_the_same_bytes(tmp_path: Path) -> None:
     where = source(tmp_path / "numina", [numina(f"What is {n}?", str(n)) for n in range(50)])
-    one, two = (prepare(Request("numina_math", where, tmp_path / name)) for name in ("one", "two"))
+    one, two = (prepare_dataset(PrepareRequest("numina_math", where, tmp_path / name)) for name in ("one", "two"))
     assert one == two
-    assert prepare(Request("numina_math", where, tmp_path / "one")) == one, "an earlier preparation is replaced"
+    assert prepare_dataset(PrepareRequest("numina_math", where, tmp_path / "one")) == one, (
+        "an earlier preparation is replaced"
+    )
 
 
-def test_ids_that_repeat_give_way_to_ids_that_do_not(tmp_path: Path) -> None:
+def test_duplicate_ids_are_replaced(tmp_path: Path) -> None:
     rows = [{"question": f"q{n}?", "final_answer": [str(n)], "id": 5} for n in range(3)]
-    prepare(Request("olympiad_bench", source(tmp_path / "olympiad", rows), tmp_path / "out"))
-    assert len({row.id for row in read_prepared(tmp_path / "out")}) == 3
+    prepare_dataset(PrepareRequest("olympiad_bench", source(tmp_path / "olympiad", rows), tmp_path / "out"))
+    assert len({row.id for row in read_prepared_dataset(tmp_path / "out")}) == 3
 
 
 def lines(file: Path, rows: Sequence[dict[str, Any]]) -> str:
@@ -144,61 +158,65 @@ def lines(file: Path, rows: Sequence[dict[str, Any]]) -> str:
     return str(file)
 
 
-def test_a_benchmark_keeps_answers_that_the_judge_does_not_read_and_names_them(tmp_path: Path) -> None:
+def test_a_benchmark_keeps_and_reports_unreadable_answers(tmp_path: Path) -> None:
     rows = [{"problem": f"q{n}?", "solution": rf"\boxed{{{n}}}", "idx": n} for n in range(3)]
     rows.append({"problem": "Where?", "solution": r"\boxed{\bigcup_{k} (k, k+1)}", "idx": 3})
-    manifest = prepare(Request("minerva_math", lines(tmp_path / "minerva.jsonl", rows), tmp_path / "out"))
+    manifest = prepare_dataset(
+        PrepareRequest("minerva_math", lines(tmp_path / "minerva.jsonl", rows), tmp_path / "out")
+    )
     assert manifest["counts"]["kept"] == 4
     assert manifest["counts"]["doubtful"] == 1
     assert manifest["rows"] == {"doubtful": [{"id": "3", "answer": r"\bigcup_{k} (k, k+1)"}]}
-    assert [row.answer for row in read_prepared(tmp_path / "out")] == ["0", "1", "2", r"\bigcup_{k} (k, k+1)"]
+    assert [row.answer for row in read_prepared_dataset(tmp_path / "out")] == ["0", "1", "2", r"\bigcup_{k} (k, k+1)"]
 
 
-def test_tolerances_and_what_is_asked_for_are_written_down(tmp_path: Path) -> None:
+def test_tolerances_and_the_answer_type_are_saved(tmp_path: Path) -> None:
     olympiad = [
         {"question": f"q{n}?", "final_answer": [f"{n}.5"], "error": error} for n, error in enumerate(("1e-1", None))
     ]
-    prepare(Request("olympiad_bench", lines(tmp_path / "o.jsonl", olympiad), tmp_path / "olympiad"))
-    assert [row.tolerance for row in read_prepared(tmp_path / "olympiad")] == ["1e-1", ""]
-    assert read_expects(tmp_path / "olympiad") == "expression"
+    prepare_dataset(PrepareRequest("olympiad_bench", lines(tmp_path / "o.jsonl", olympiad), tmp_path / "olympiad"))
+    assert [row.tolerance for row in read_prepared_dataset(tmp_path / "olympiad")] == ["1e-1", ""]
+    assert read_answer_type(tmp_path / "olympiad") == "expression"
     hens = [{"question": "How many?", "answer": "#### 1,080"}]
-    manifest = prepare(Request("gsm8k", lines(tmp_path / "g.jsonl", hens), tmp_path / "gsm8k"))
-    assert manifest["expects"] == read_expects(tmp_path / "gsm8k") == "number"
-    assert [row.answer for row in read_prepared(tmp_path / "gsm8k")] == ["1,080"]
+    manifest = prepare_dataset(PrepareRequest("gsm8k", lines(tmp_path / "g.jsonl", hens), tmp_path / "gsm8k"))
+    assert manifest["expects"] == read_answer_type(tmp_path / "gsm8k") == "number"
+    assert [row.answer for row in read_prepared_dataset(tmp_path / "gsm8k")] == ["1,080"]
 
 
-def test_a_set_that_loses_too_much_is_refused_unless_it_may(tmp_path: Path) -> None:
+def test_losing_many_rows_needs_allow_loss(tmp_path: Path) -> None:
     rows = [{"question": f"q{n}?", "answer": f"#### {n}" if n < 8 else "a long tale, and no end"} for n in range(10)]
-    request = Request("gsm8k", lines(tmp_path / "g.jsonl", rows), tmp_path / "out")
+    request = PrepareRequest("gsm8k", lines(tmp_path / "g.jsonl", rows), tmp_path / "out")
     with pytest.raises(ConfigError) as error:
-        prepare(request)
+        prepare_dataset(request)
     assert str(error.value) == (
         f"{tmp_path / 'g.jsonl'} would lose 2 of 10 rows, more than 10%, first of all 2 no match of the answer "
         "pattern, such as the answer 'a long tale, and no end' in row 9. Is it another set? To leave them out anyway: "
         "--allow-loss 0.21"
     )
     assert not (tmp_path / "out").exists()
-    assert prepare(replace(request, allow_loss=0.2))["counts"]["kept"] == 8
+    assert prepare_dataset(replace(request, allow_loss=0.2))["counts"]["kept"] == 8
 
 
 def test_repeats_and_held_out_questions_are_no_loss(tmp_path: Path, evaluation: Path) -> None:
     rows = [{"question": "What is $7+7$?", "answer": "#### 14"}] + 5 * [{"question": "What?", "answer": "#### 1"}]
-    manifest = prepare(Request("gsm8k", lines(tmp_path / "g.jsonl", rows), tmp_path / "out", exclude=[evaluation]))
+    manifest = prepare_dataset(
+        PrepareRequest("gsm8k", lines(tmp_path / "g.jsonl", rows), tmp_path / "out", exclude=[evaluation])
+    )
     assert manifest["counts"]["kept"] == 1
 
 
-def test_more_rows_than_a_set_has_are_another_set(tmp_path: Path) -> None:
+def test_more_rows_than_published_are_rejected(tmp_path: Path) -> None:
     rows = [{"problem": f"q{n}?", "answer": n} for n in range(31)]
-    request = Request("aime24", lines(tmp_path / "a.jsonl", rows), tmp_path / "out")
+    request = PrepareRequest("aime24", lines(tmp_path / "a.jsonl", rows), tmp_path / "out")
     with pytest.raises(ConfigError, match=r"aime24 is published with 30 rows at most, .* has 31: is it another set"):
-        prepare(request)
+        prepare_dataset(request)
 
 
-def test_a_pattern_that_matches_nothing_is_told(tmp_path: Path) -> None:
-    own = OwnColumns(("q",), "a", "=(.+)")
+def test_a_pattern_that_matches_nothing_is_reported(tmp_path: Path) -> None:
+    own = CustomColumns(("q",), "a", "=(.+)")
     where = lines(tmp_path / "mine.jsonl", [{"q": "What?", "a": "It is 5"}])
     with pytest.raises(ConfigError, match=r"\(no match of the answer pattern: 1\), such as the answer 'It is 5'"):
-        prepare(Request("own", where, tmp_path / "out", own=own))
+        prepare_dataset(PrepareRequest("own", where, tmp_path / "out", own=own))
 
 
 @pytest.mark.parametrize(
@@ -214,13 +232,13 @@ def test_a_pattern_that_matches_nothing_is_told(tmp_path: Path) -> None:
     ],
 )
 def test_questions_look_alike_however_they_are_printed(one: str, other: str, same: bool) -> None:
-    assert (normalized(one) == normalized(other)) is same
+    assert (normalize_question(one) == normalize_question(other)) is same
 
 
-def test_a_source_of_the_wrong_type_of_value_is_told_with_its_row(tmp_path: Path) -> None:
+def test_a_source_of_the_wrong_type_of_value_is_reported_with_its_row(tmp_path: Path) -> None:
     where = source(tmp_path / "numina", [{"problem": ["What?"], "solution": "", "source": ""}])
     with pytest.raises(ConfigError, match="row 1: list instead of a text in one of problem, solution, source"):
-        prepare(Request("numina_math", where, tmp_path / "out"))
+        prepare_dataset(PrepareRequest("numina_math", where, tmp_path / "out"))
 
 
 @pytest.mark.parametrize(
@@ -251,7 +269,7 @@ def test_a_source_of_the_wrong_type_of_value_is_told_with_its_row(tmp_path: Path
         ),
     ],
 )
-def test_a_mistake_is_told_in_one_line_and_nothing_is_written(
+def test_a_mistake_is_reported_in_one_line_and_nothing_is_written(
     minrl: Minrl, tmp_path: Path, arguments: tuple[str, ...], says: str
 ) -> None:
     source(tmp_path / "numina", [numina("What?", "1")])
@@ -292,20 +310,22 @@ def test_the_command_shows_what_was_left_out(minrl: Minrl, tmp_path: Path) -> No
         "kept": "1",
     }
     assert result.stdout.splitlines()[-1] == "out"
-    assert [row.prompt for row in read_prepared(tmp_path / "out")] == ["What?"]
+    assert [row.prompt for row in read_prepared_dataset(tmp_path / "out")] == ["What?"]
 
 
-def test_a_set_of_ones_own_from_the_command_line(minrl: Minrl, tmp_path: Path) -> None:
+def test_a_custom_dataset_from_the_command_line(minrl: Minrl, tmp_path: Path) -> None:
     lines(tmp_path / "mine.jsonl", [{"body": "Two hens.", "ask": "How many?", "target": "two\n#### 2"}])
     columns = ("--question-column", "body", "--question-column", "ask", "--answer-column", "target")
     how = ("--answer-pattern", r"####\s*(.+)", "--expects", "number")
     result = minrl("data", "prepare", "own", "--source", "mine.jsonl", "--out", "out", *columns, *how)
     assert result.returncode == 0, result.stderr
-    assert [(row.prompt, row.answer) for row in read_prepared(tmp_path / "out")] == [("Two hens. How many?", "2")]
-    assert read_expects(tmp_path / "out") == "number"
+    assert [(row.prompt, row.answer) for row in read_prepared_dataset(tmp_path / "out")] == [
+        ("Two hens. How many?", "2")
+    ]
+    assert read_answer_type(tmp_path / "out") == "number"
 
 
-def test_a_part_of_a_published_set_is_told_to_be_one(minrl: Minrl, tmp_path: Path) -> None:
+def test_an_incomplete_published_dataset_is_reported(minrl: Minrl, tmp_path: Path) -> None:
     lines(tmp_path / "amc.jsonl", [{"id": 0, "problem": "How far?", "answer": 27.0}])
     result = minrl("data", "prepare", "amc23", "--source", "amc.jsonl", "--out", "out")
     assert result.returncode == 0, result.stderr
@@ -341,4 +361,4 @@ def test_one_very_long_answer_does_not_hold_up_the_others(tmp_path: Path, minrl:
     done = minrl("data", "prepare", "own", "--source", "long.jsonl", "--out", "out")
     assert time.process_time() - start < 5
     assert done.returncode == 0, done.stderr
-    assert len(read_prepared(tmp_path / "out")) == 20
+    assert len(read_prepared_dataset(tmp_path / "out")) == 20

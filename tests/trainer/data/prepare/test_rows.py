@@ -7,8 +7,8 @@ from typing import Any
 import pytest
 
 from minrl.core.errors import ConfigError
-from minrl.trainer.data.prepare.published_datasets import DATA_SETS, OwnColumns, data_set
-from minrl.trainer.data.prepare.rows import Unusable, choose_columns, problem_of
+from minrl.trainer.data.prepare.published_datasets import PUBLISHED_DATASETS, CustomColumns, get_dataset_spec
+from minrl.trainer.data.prepare.rows import UnusableRow, choose_columns, row_to_problem
 from minrl.trainer.data.prepared import PreparedProblem
 
 ROWS: dict[str, tuple[dict[str, Any], tuple[str, ...]]] = {
@@ -115,12 +115,12 @@ ROWS: dict[str, tuple[dict[str, Any], tuple[str, ...]]] = {
 }
 
 
-def read(name: str, row: dict[str, Any], number: int = 0) -> PreparedProblem | Unusable:
-    described = DATA_SETS[name]
-    return problem_of(row, choose_columns(name, described, list(row), "here"), described, name, number)
+def read(name: str, row: dict[str, Any], number: int = 0) -> PreparedProblem | UnusableRow:
+    described = PUBLISHED_DATASETS[name]
+    return row_to_problem(row, choose_columns(name, described, list(row), "here"), described, name, number)
 
 
-@pytest.mark.parametrize("name", DATA_SETS)
+@pytest.mark.parametrize("name", PUBLISHED_DATASETS)
 def test_a_row_of_every_set_becomes_a_problem(name: str) -> None:
     row, expected = ROWS[name]
     assert read(name, row) == PreparedProblem(*expected)
@@ -166,9 +166,9 @@ def test_copies_with_other_column_names_are_read_as_well(name: str, row: dict[st
         ("asdiv", {"answer": "16 (hens); 8 (ducks)"}, "unparsable_gold"),
     ],
 )
-def test_a_row_that_is_no_problem_says_why(name: str, change: dict[str, Any], why: str) -> None:
+def test_an_unusable_row_has_a_reason(name: str, change: dict[str, Any], why: str) -> None:
     problem = read(name, {**ROWS[name][0], **change})
-    assert isinstance(problem, Unusable)
+    assert isinstance(problem, UnusableRow)
     assert problem.why == why
 
 
@@ -189,30 +189,30 @@ def test_a_row_that_is_no_problem_says_why(name: str, change: dict[str, Any], wh
         ("olympiad_bench", ["$221,$8$"], "221,8"),
     ],
 )
-def test_references_are_what_the_set_means(name: str, answer: object, reference: str) -> None:
+def test_references_follow_the_conventions_of_each_dataset(name: str, answer: object, reference: str) -> None:
     row = {**ROWS[name][0], "final_answer" if name == "olympiad_bench" else "answer": answer}
     problem = read(name, row)
     assert isinstance(problem, PreparedProblem)
     assert problem.answer == reference
 
 
-def test_a_value_that_is_no_text_is_told() -> None:
+def test_a_value_that_is_no_text_is_reported() -> None:
     with pytest.raises(TypeError, match="dict instead of a text"):
         read("math", {**ROWS["math"][0], "problem": {"en": "What?"}})
     with pytest.raises(TypeError, match="'small' instead of a tolerance such as 1e-1"):
         read("olympiad_bench", {**ROWS["olympiad_bench"][0], "error": "small"})
 
 
-def test_a_set_of_ones_own_is_read_by_its_columns_and_pattern() -> None:
+def test_a_custom_dataset_is_read_by_its_columns_and_pattern() -> None:
     row = {"story": "Two hens.", "ask": "How many?", "out": "one #### 1, no: #### 2 hens", "id": 4, "tolerance": 0.5}
-    described = data_set("own", OwnColumns(("story", "ask"), "out", r"####\s*(\d+)", "number"))
+    described = get_dataset_spec("own", CustomColumns(("story", "ask"), "out", r"####\s*(\d+)", "number"))
     reading = choose_columns("own", described, list(row), "here")
-    assert problem_of(row, reading, described, "own", 0) == PreparedProblem(
+    assert row_to_problem(row, reading, described, "own", 0) == PreparedProblem(
         "4", "Two hens. How many?", "2", "own", "own", "0.5"
     )
     assert described.expects == "number"
-    whole = data_set("own", OwnColumns(("ask",), "out", r"\d+"))
-    problem = problem_of(row, choose_columns("own", whole, list(row), "here"), whole, "own", 0)
+    whole = get_dataset_spec("own", CustomColumns(("ask",), "out", r"\d+"))
+    problem = row_to_problem(row, choose_columns("own", whole, list(row), "here"), whole, "own", 0)
     assert isinstance(problem, PreparedProblem)
     assert problem.answer == "2", "without a group all of the match counts"
     assert whole.expects == "expression"
@@ -221,15 +221,15 @@ def test_a_set_of_ones_own_is_read_by_its_columns_and_pattern() -> None:
 @pytest.mark.parametrize(
     ("name", "own", "says"),
     [
-        ("own", OwnColumns(("q",), "a", "("), "is not a regular expression (missing ), unterminated subpattern"),
-        ("own", OwnColumns(("q",), "a", None, "words"), "--expects 'words' is unknown: write number or expression"),
-        ("svamp", OwnColumns(("q",)), "describe a set that is called own"),
-        ("gsm9k", OwnColumns(), "unknown dataset 'gsm9k'; known: numina_math, numina_authors"),
+        ("own", CustomColumns(("q",), "a", "("), "is not a regular expression (missing ), unterminated subpattern"),
+        ("own", CustomColumns(("q",), "a", None, "words"), "--expects 'words' is unknown: write number or expression"),
+        ("svamp", CustomColumns(("q",)), "describe a set that is called own"),
+        ("gsm9k", CustomColumns(), "unknown dataset 'gsm9k'; known: numina_math, numina_authors"),
     ],
 )
-def test_what_describes_no_set_is_told(name: str, own: OwnColumns, says: str) -> None:
+def test_invalid_dataset_options_are_rejected(name: str, own: CustomColumns, says: str) -> None:
     with pytest.raises(ConfigError) as error:
-        data_set(name, own)
+        get_dataset_spec(name, own)
     assert says in str(error.value)
 
 
@@ -248,9 +248,9 @@ def test_what_describes_no_set_is_told(name: str, own: OwnColumns, says: str) ->
         ("math", ["problem", "solution"], "math has a column level, but here has problem, solution: is it another"),
     ],
 )
-def test_a_missing_column_is_told_with_those_that_there_are(name: str, columns: list[str], says: str) -> None:
+def test_a_missing_column_error_lists_the_columns(name: str, columns: list[str], says: str) -> None:
     with pytest.raises(ConfigError) as error:
-        choose_columns(name, DATA_SETS[name], columns, "here")
+        choose_columns(name, PUBLISHED_DATASETS[name], columns, "here")
     assert says in str(error.value)
 
 

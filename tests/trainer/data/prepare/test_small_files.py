@@ -9,8 +9,8 @@ from pathlib import Path
 import pytest
 
 from minrl.core.errors import ConfigError
-from minrl.trainer.data.prepare.prepare import Request, prepare
-from minrl.trainer.data.prepared import read_prepared
+from minrl.trainer.data.prepare.prepare import PrepareRequest, prepare_dataset
+from minrl.trainer.data.prepared import read_prepared_dataset
 
 pytest.importorskip("math_verify", reason="needs Math-Verify")
 pytestmark = pytest.mark.usefixtures("checked_here")
@@ -67,8 +67,8 @@ REPORTED = {
 def test_a_file_as_programs_write_it_is_read(case: str, tmp_path: Path) -> None:
     name, content, wanted = READ[case]
     (tmp_path / name).write_bytes(content if isinstance(content, bytes) else content.encode())
-    prepare(Request("own", str(tmp_path / name), tmp_path / "out"))
-    assert [(row.prompt, row.answer) for row in read_prepared(tmp_path / "out")] == wanted
+    prepare_dataset(PrepareRequest("own", str(tmp_path / name), tmp_path / "out"))
+    assert [(row.prompt, row.answer) for row in read_prepared_dataset(tmp_path / "out")] == wanted
 
 
 @pytest.mark.parametrize("case", REPORTED)
@@ -76,5 +76,5 @@ def test_a_file_without_problems_is_reported(case: str, tmp_path: Path) -> None:
     name, content, message = REPORTED[case]
     (tmp_path / name).write_text(content)
     with pytest.raises(ConfigError, match=message):
-        prepare(Request("own", str(tmp_path / name), tmp_path / "out"))
+        prepare_dataset(PrepareRequest("own", str(tmp_path / name), tmp_path / "out"))
     assert not (tmp_path / "out").exists()

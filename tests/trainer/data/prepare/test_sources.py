@@ -11,10 +11,10 @@ import pyarrow.parquet as pq
 import pytest
 
 from minrl.core.errors import ConfigError
-from minrl.trainer.data.prepare.published_datasets import DATA_SETS
-from minrl.trainer.data.prepare.sources import open_source
+from minrl.trainer.data.prepare.published_datasets import PUBLISHED_DATASETS
+from minrl.trainer.data.prepare.sources import open_dataset_source
 
-MATH = DATA_SETS["math"]
+MATH = PUBLISHED_DATASETS["math"]
 ROWS = [{"problem": f"p{i}", "solution": f"s{i}"} for i in range(3)]
 
 
@@ -30,19 +30,19 @@ def write(file: Path, rows: list[dict[str, str]] = ROWS) -> Path:
 
 
 def problems(source: Path, split: str | None = None) -> list[str]:
-    return [row["problem"] for row in open_source(str(source), MATH, split).rows(["problem"])]
+    return [row["problem"] for row in open_dataset_source(str(source), MATH, split).rows(["problem"])]
 
 
 @pytest.mark.parametrize("suffix", [".parquet", ".jsonl", ".json"])
 def test_one_file_of_each_form_is_read(tmp_path: Path, suffix: str) -> None:
     file = write(tmp_path / f"any{suffix}")
-    source = open_source(str(file), MATH, None)
+    source = open_dataset_source(str(file), MATH, None)
     assert source.columns == ["problem", "solution"]
     assert list(source.rows(["problem", "solution"])) == ROWS
     assert next(iter(source.rows(["problem", "level"]))) == {"problem": "p0", "level": None}
 
 
-def test_a_file_named_for_another_split_is_read_when_it_is_named_itself(tmp_path: Path) -> None:
+def test_an_explicit_file_is_read_whatever_its_split(tmp_path: Path) -> None:
     assert problems(write(tmp_path / "test.jsonl")) == ["p0", "p1", "p2"]
 
 
@@ -56,7 +56,7 @@ def test_of_a_folder_only_the_wanted_split_is_read(tmp_path: Path) -> None:
     assert problems(tmp_path, "test") == ["p2"]
 
 
-def test_a_file_a_problem_in_folders_by_split_is_read(tmp_path: Path) -> None:
+def test_split_folders_with_one_file_per_problem_are_read(tmp_path: Path) -> None:
     """As MATH was released."""
     for split, row in (("train", ROWS[0]), ("test", ROWS[1])):
         file = tmp_path / "MATH" / split / "algebra" / "1.json"
@@ -66,7 +66,7 @@ def test_a_file_a_problem_in_folders_by_split_is_read(tmp_path: Path) -> None:
     assert problems(tmp_path / "MATH", "test") == ["p1"]
 
 
-def test_a_folder_that_tells_no_split_is_read_whole(tmp_path: Path) -> None:
+def test_a_folder_without_splits_is_read_completely(tmp_path: Path) -> None:
     write(tmp_path / "a.jsonl", ROWS[:1])
     write(tmp_path / "latest.jsonl", ROWS[1:])
     assert problems(tmp_path) == ["p0", "p1", "p2"]
@@ -90,7 +90,9 @@ def test_a_folder_that_tells_no_split_is_read_whole(tmp_path: Path) -> None:
         ("x.json", b"[]", "has no rows"),
     ],
 )
-def test_a_file_that_cannot_be_read_is_told_in_one_line(tmp_path: Path, name: str, content: bytes, says: str) -> None:
+def test_a_file_that_cannot_be_read_is_reported_in_one_line(
+    tmp_path: Path, name: str, content: bytes, says: str
+) -> None:
     (tmp_path / name).write_bytes(content)
     with pytest.raises(ConfigError) as error:
         problems(tmp_path / name)
@@ -98,7 +100,7 @@ def test_a_file_that_cannot_be_read_is_told_in_one_line(tmp_path: Path, name: st
     assert "\n" not in str(error.value)
 
 
-def test_a_damaged_parquet_file_is_told_in_one_line(tmp_path: Path) -> None:
+def test_a_damaged_parquet_file_is_reported_in_one_line(tmp_path: Path) -> None:
     """Whatever byte is wrong: rows or one line come of it, no other error."""
     file = write(tmp_path / "x.parquet", [{"problem": f"What is {i}?", "solution": "s" * i} for i in range(300)])
     whole, told = file.read_bytes(), []
@@ -118,7 +120,9 @@ def test_a_damaged_parquet_file_is_told_in_one_line(tmp_path: Path) -> None:
 def test_numbers_keep_the_digits_that_a_file_holds(tmp_path: Path) -> None:
     pq.write_table(pa.table({"problem": pa.array([0.1, 27, None], pa.float32())}), tmp_path / "x.parquet")
     (tmp_path / "x.jsonl").write_text('\ufeff{"problem": 0.12345678901234567890}\n')
-    assert [row["problem"] for row in open_source(str(tmp_path / "x.parquet"), MATH, None).rows(["problem"])] == [
+    assert [
+        row["problem"] for row in open_dataset_source(str(tmp_path / "x.parquet"), MATH, None).rows(["problem"])
+    ] == [
         0.1,
         27,
         None,
@@ -128,10 +132,10 @@ def test_numbers_keep_the_digits_that_a_file_holds(tmp_path: Path) -> None:
 
 def test_a_folder_with_one_file_is_that_file_whatever_its_name(tmp_path: Path) -> None:
     write(tmp_path / "data" / "test-00000-of-00001.parquet")
-    source = open_source(str(tmp_path), MATH, None)
+    source = open_dataset_source(str(tmp_path), MATH, None)
     assert [row["problem"] for row in source.rows(["problem"])] == ["p0", "p1", "p2"]
     assert source.split == "test", "what the file says, not what is usual"
-    assert open_source(str(write(tmp_path / "other" / "a.jsonl")), MATH, None).split is None
+    assert open_dataset_source(str(write(tmp_path / "other" / "a.jsonl")), MATH, None).split is None
     with pytest.raises(ConfigError, match="no files of the split train, it has test: choose with --split"):
         problems(tmp_path / "data", "train")
 
@@ -146,7 +150,7 @@ def test_a_folder_without_the_split_names_those_that_it_has(tmp_path: Path) -> N
         problems(tmp_path / "other", "train")
 
 
-def test_an_empty_folder_and_a_place_that_does_not_exist_are_refused(tmp_path: Path) -> None:
+def test_an_empty_folder_and_a_missing_path_are_rejected(tmp_path: Path) -> None:
     with pytest.raises(ConfigError, match=r"holds no file of \.parquet, \.arrow, \.jsonl"):
         problems(tmp_path)
     with pytest.raises(ConfigError, match="is neither a file nor a folder here"):

@@ -13,7 +13,7 @@ KEPT: list[bytearray] = []
 
 
 def check(reference: Sequence[str], answer: str | None) -> str:
-    if tuple(reference) == worker.PI:  # whether it works at all, asked at the start
+    if tuple(reference) == worker.SELF_TEST_REFERENCE:  # whether it works at all, asked at the start
         return "correct" if answer == worker.EQUAL else "wrong"
     if answer == "sleep":
         time.sleep(3600)

@@ -4,7 +4,7 @@ import time
 
 import pytest
 
-from minrl.trainer.rewards.answers.boxed import MAX_ANSWER_CHARACTERS, last_boxed
+from minrl.trainer.rewards.answers.boxed import MAX_ANSWER_CHARACTERS, extract_last_boxed
 
 
 @pytest.mark.parametrize(
@@ -27,19 +27,19 @@ from minrl.trainer.rewards.answers.boxed import MAX_ANSWER_CHARACTERS, last_boxe
     ],
 )
 def test_the_last_box_is_the_answer(text: str, answer: str | None) -> None:
-    assert last_boxed(text) == answer
+    assert extract_last_boxed(text) == answer
 
 
 def test_an_answer_longer_than_any_reference_is_none() -> None:
-    assert last_boxed(r"\boxed{" + "1" * MAX_ANSWER_CHARACTERS + "}") == "1" * MAX_ANSWER_CHARACTERS
-    assert last_boxed(r"\boxed{" + "1" * (MAX_ANSWER_CHARACTERS + 1) + "}") is None
+    assert extract_last_boxed(r"\boxed{" + "1" * MAX_ANSWER_CHARACTERS + "}") == "1" * MAX_ANSWER_CHARACTERS
+    assert extract_last_boxed(r"\boxed{" + "1" * (MAX_ANSWER_CHARACTERS + 1) + "}") is None
 
 
 @pytest.mark.parametrize(
     "text",
     [r"\boxed{" * 200_000, "{" * 1_000_000 + r"\boxed{1}", r"\boxed{" + "{" * 1_000_000, "\\" * 1_000_000, "\x00" * 9],
 )
-def test_a_huge_response_is_read_at_once(text: str) -> None:
+def test_a_huge_response_is_read_quickly(text: str) -> None:
     start = time.process_time()
-    last_boxed(text)
+    extract_last_boxed(text)
     assert time.process_time() - start < 0.5

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import pytest
 
-from minrl.trainer.rewards.answers.canonical import canonical
+from minrl.trainer.rewards.answers.canonical import canonicalize_answer
 
 
 @pytest.mark.parametrize(
@@ -22,16 +22,16 @@ from minrl.trainer.rewards.answers.canonical import canonical
     ],
 )
 def test_one_answer_in_two_spellings_is_one_vote(one: str, other: str) -> None:
-    assert canonical(one) == canonical(other)
+    assert canonicalize_answer(one) == canonicalize_answer(other)
 
 
 @pytest.mark.parametrize(
     ("one", "other"), [("1.5", "15"), (r"\leftarrow", r"\rightarrow"), ("52_8", "52_9"), ("(1,2)", "(2,1)"), ("x", "X")]
 )
 def test_other_answers_stay_apart(one: str, other: str) -> None:
-    assert canonical(one) != canonical(other)
+    assert canonicalize_answer(one) != canonicalize_answer(other)
 
 
 @pytest.mark.parametrize("text", ["", "???", "{" * 400, "\ud800", r"\text{"])
-def test_any_text_has_a_spelling(text: str) -> None:
-    assert isinstance(canonical(text), str)
+def test_any_text_has_a_canonical_form(text: str) -> None:
+    assert isinstance(canonicalize_answer(text), str)

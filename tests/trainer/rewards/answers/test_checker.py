@@ -12,7 +12,7 @@ from pathlib import Path
 import pytest
 
 from minrl.trainer.rewards.answers import Expects, Reference
-from minrl.trainer.rewards.answers.forms import near_misses, other_forms
+from minrl.trainer.rewards.answers.forms import make_equivalent_forms, make_near_misses
 from minrl.trainer.rewards.answers.pool import CheckerPool
 from minrl.trainer.rollout import Verdict
 
@@ -36,7 +36,7 @@ pytestmark = pytest.mark.usefixtures("checked_here")
 
 
 @pytest.mark.parametrize("kind", [pytest.param(kind, marks=[pytest.mark.long] * (kind in SYMBOLIC)) for kind in KINDS])
-def test_answers_are_judged_as_a_person_does(kind: str) -> None:
+def test_verdicts_match_the_labelled_table(kind: str) -> None:
     rows = [row for row in ROWS if row["kind"] == kind]
     verdicts = CheckerPool().check(
         [(Reference(row["reference"], Expects(row["expects"])), row["answer"]) for row in rows]
@@ -53,11 +53,11 @@ def test_the_table_is_large_and_its_wrong_answers_many() -> None:
 
 
 @pytest.mark.parametrize("expects", [Expects.number, pytest.param(Expects.expression, marks=pytest.mark.long)])
-def test_a_reference_is_known_again_in_every_form_and_in_no_other_value(expects: Expects) -> None:
+def test_equivalent_forms_pass_and_near_misses_fail(expects: Expects) -> None:
     texts = dict.fromkeys(row["reference"] for row in ROWS if row["expects"] == expects)
     references = [Reference(text, expects) for text in texts]
-    forms = [(reference, form) for reference in references for form in other_forms(reference)]
-    missed = [(reference, text) for reference in references for text in near_misses(reference)]
+    forms = [(reference, form) for reference in references for form in make_equivalent_forms(reference)]
+    missed = [(reference, text) for reference in references for text in make_near_misses(reference)]
     assert len(forms) >= 2 * len(references)
     right, wrong = CheckerPool().check(forms), CheckerPool().check(missed)
     assert [pair for pair, verdict in zip(forms, right, strict=True) if verdict is not Verdict.correct] == []

@@ -15,8 +15,8 @@ pytest.importorskip("math_verify", reason="needs Math-Verify")
 from latex2sympy2_extended import latex2sympy
 from latex2sympy2_extended.latex2sympy2 import ConversionConfig
 
-from minrl.trainer.rewards.answers.common_latex import read
-from minrl.trainer.rewards.answers.notation import clean
+from minrl.trainer.rewards.answers.common_latex import parse_formula
+from minrl.trainer.rewards.answers.notation import normalize_latex
 
 CONFIG = ConversionConfig(lowercase_symbols=False)
 ATOMS = ["2", "17", "0", "1.5", "x", "y", "n", r"\pi ", r"\theta ", "e", "i", "x_{1}", "T", "d"]
@@ -44,14 +44,14 @@ def shape(formula: Any) -> object:
 
 @pytest.mark.parametrize("latex", READ)
 def test_common_formulas_are_read_as_latex2sympy_reads_them(latex: str) -> None:
-    found = read(latex)
+    found = parse_formula(latex)
     assert found is not None
     assert shape(found) == shape(latex2sympy(latex, normalization_config=None, conversion_config=CONFIG))
 
 
 @pytest.mark.parametrize("latex", LEFT)
 def test_others_are_left_to_latex2sympy(latex: str) -> None:
-    assert read(latex) is None
+    assert parse_formula(latex) is None
 
 
 def made_up(rng: random.Random, depth: int) -> str:
@@ -71,10 +71,10 @@ def made_up(rng: random.Random, depth: int) -> str:
 
 @pytest.mark.thorough
 @pytest.mark.long
-def test_no_formula_is_read_otherwise() -> None:
+def test_the_fast_parser_never_disagrees_with_latex2sympy() -> None:
     rng = random.Random(0)
     rows = csv.DictReader(Path(__file__).with_name("judgements.csv").open())
-    formulas = [*(clean(row["answer"]) for row in rows), *(made_up(rng, 3) for _ in range(250))]
+    formulas = [*(normalize_latex(row["answer"]) for row in rows), *(made_up(rng, 3) for _ in range(250))]
     seen = 0
     for latex in dict.fromkeys(formulas):
         if (found := _read(latex)) is not None:
@@ -86,6 +86,6 @@ def test_no_formula_is_read_otherwise() -> None:
 def _read(latex: str) -> object:
     """None also where SymPy itself raises, as it then does for latex2sympy."""
     try:
-        return read(latex)
+        return parse_formula(latex)
     except (TypeError, ValueError, ZeroDivisionError):
         return None

@@ -4,8 +4,8 @@ import time
 
 import pytest
 
-from minrl.trainer.rewards.answers import Take
-from minrl.trainer.rewards.answers.extraction import given, taken
+from minrl.trainer.rewards.answers import ExtractionRule
+from minrl.trainer.rewards.answers.extraction import extract_answer, format_as_response
 
 
 @pytest.mark.parametrize(
@@ -48,13 +48,13 @@ from minrl.trainer.rewards.answers.extraction import given, taken
         ("whole", "\n", None),
     ],
 )
-def test_the_answer_is_the_part_that_was_asked_for(take: str, response: str, answer: str | None) -> None:
-    assert taken(response, Take(take)) == answer
+def test_each_rule_extracts_its_answer(take: str, response: str, answer: str | None) -> None:
+    assert extract_answer(response, ExtractionRule(take)) == answer
 
 
-@pytest.mark.parametrize("take", list(Take))
-def test_what_gives_an_answer_is_taken_for_it(take: Take) -> None:
-    assert taken("4\n" * (take is not Take.whole) + given("-5", take), take) == "-5"
+@pytest.mark.parametrize("take", list(ExtractionRule))
+def test_formatting_and_extraction_round_trip(take: ExtractionRule) -> None:
+    assert extract_answer("4\n" * (take is not ExtractionRule.whole) + format_as_response("-5", take), take) == "-5"
 
 
 @pytest.mark.parametrize(
@@ -62,5 +62,5 @@ def test_what_gives_an_answer_is_taken_for_it(take: Take) -> None:
 )
 def test_a_long_response_is_read_in_linear_time(text: str) -> None:
     start = time.process_time()
-    taken(text, Take.last_number)
+    extract_answer(text, ExtractionRule.last_number)
     assert time.process_time() - start < 2

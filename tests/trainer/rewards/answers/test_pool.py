@@ -14,8 +14,8 @@ from pathlib import Path
 import pytest
 
 from minrl.trainer.rewards.answers import Expects, Reference, processes
-from minrl.trainer.rewards.answers.pool import WORKER, CheckerPool, Pair
-from minrl.trainer.rewards.answers.processes import WorkerError, _Process
+from minrl.trainer.rewards.answers.pool import CHECKER_SCRIPT, CheckerPool, ReferenceAndAnswer
+from minrl.trainer.rewards.answers.processes import WorkerError, _GraderProcess
 from minrl.trainer.rollout import Verdict
 
 pytestmark = pytest.mark.long
@@ -45,7 +45,7 @@ def misbehaving(monkeypatch: pytest.MonkeyPatch) -> Iterator[CheckerPool]:
         yield pool
 
 
-def asked(*pairs: tuple[str, str | None]) -> list[Pair]:
+def asked(*pairs: tuple[str, str | None]) -> list[ReferenceAndAnswer]:
     return [(Reference(text), answer) for text, answer in pairs]
 
 
@@ -67,7 +67,7 @@ def test_wrong_and_unparsable_are_told_apart_and_the_order_is_kept(pool: Checker
     ]
 
 
-def test_what_is_asked_for_reaches_the_judge(pool: CheckerPool) -> None:
+def test_the_answer_type_reaches_the_checker(pool: CheckerPool) -> None:
     asked = [Reference("5", Expects.number), Reference("5"), Reference("5", tolerance="0.2"), Reference("5")]
     answers = [r"\sqrt{25}", r"\sqrt{25}", "5.1", "5.1"]
     assert [str(verdict) for verdict in pool.check(list(zip(asked, answers, strict=True)))] == [
@@ -75,13 +75,13 @@ def test_what_is_asked_for_reaches_the_judge(pool: CheckerPool) -> None:
     ]
 
 
-def test_a_reference_alone_is_asked_whether_it_can_be_judged(pool: CheckerPool) -> None:
+def test_an_answer_of_none_checks_the_reference(pool: CheckerPool) -> None:
     references = [r"\sqrt{2}", "???", "", r"\text{Monday}", "1./3", "4.5e33"]
     verdicts = pool.check(asked(*((text, None) for text in references)))
     assert [verdict is Verdict.correct for verdict in verdicts] == [True, False, False, True, True, True]
 
 
-def test_garbage_is_judged_and_not_correct(pool: CheckerPool) -> None:
+def test_garbage_is_graded_and_not_correct(pool: CheckerPool) -> None:
     pool.check(asked(("12", "13"), ("12", "14")))
     before = pids(pool)
     verdicts = pool.check(asked(*(("12", text) for text in GARBAGE)))
@@ -91,27 +91,27 @@ def test_garbage_is_judged_and_not_correct(pool: CheckerPool) -> None:
 
 
 @pytest.mark.parametrize("answer", ["sleep", "work", "die"])
-def test_a_hostile_answer_costs_only_itself(misbehaving: CheckerPool, answer: str) -> None:
+def test_a_hostile_answer_does_not_affect_others(misbehaving: CheckerPool, answer: str) -> None:
     pairs = asked(("1", "1.0"), ("2", answer), ("3", "3.0"), ("4", "5"))
     expected = [Verdict.correct, Verdict.timed_out, Verdict.correct, Verdict.wrong]
     assert misbehaving.check(pairs) == expected
     assert misbehaving.check(pairs) == expected, "the pool goes on"
 
 
-def test_an_answer_that_is_taken_for_code_changes_nothing(misbehaving: CheckerPool, tmp_path: Path) -> None:
+def test_an_executed_answer_has_no_side_effects(misbehaving: CheckerPool, tmp_path: Path) -> None:
     verdicts = misbehaving.check(asked(("1", f"write {tmp_path / 'file'}"), ("3", "3.0")))
     assert verdicts == [Verdict.timed_out, Verdict.correct]
     assert not list(tmp_path.iterdir())
 
 
 @pytest.mark.parametrize("answer", ["eat", "recur"])
-def test_an_answer_that_asks_for_too_much_says_nothing(misbehaving: CheckerPool, answer: str) -> None:
+def test_an_answer_over_a_limit_is_unparsable_or_timed_out(misbehaving: CheckerPool, answer: str) -> None:
     verdicts = misbehaving.check(asked(("1", answer), ("3", "3.0")))
     assert verdicts[0] in (Verdict.unparsable, Verdict.timed_out)
     assert verdicts[1] is Verdict.correct
 
 
-def test_a_process_may_have_no_more_memory_than_told() -> None:
+def test_the_memory_limit_is_enforced() -> None:
     with CheckerPool(processes=1, time_limit_s=20.0, memory_limit_gib=1.5) as pool:
         pool.check(asked(("5", "5.0")))
         (pid,) = pids(pool)
@@ -147,18 +147,18 @@ def test_an_interrupted_check_leaves_no_reply_for_the_next(monkeypatch: pytest.M
         pool.check(asked(("5", "5.0")))
         (pid,) = pids(pool)
 
-        def interrupt(process: _Process) -> None:
+        def interrupt(process: _GraderProcess) -> None:
             raise KeyboardInterrupt
 
         with monkeypatch.context() as patched:
-            patched.setattr(_Process, "read_reply", interrupt)
+            patched.setattr(_GraderProcess, "read_reply", interrupt)
             with pytest.raises(KeyboardInterrupt):
                 pool.check(asked(("5", "6")))
         assert not alive(pid)
         assert pool.check(asked(("5", "5.0"))) == [Verdict.correct]
 
 
-def test_the_kernel_ends_a_check_that_hangs_whoever_is_left_to_wait_for_it() -> None:
+def test_the_kernel_ends_a_hanging_check() -> None:
     command = [sys.executable, "-P", str(STAND_IN), "1", str(2**31)]
     environment = {**os.environ, "PYTHONPATH": str(ROOT)}
     with subprocess.Popen(
@@ -180,7 +180,7 @@ def test_a_worker_that_cannot_start_says_why(tmp_path: Path, monkeypatch: pytest
         pool.check(asked(("5", "5.0")))
 
 
-def test_a_parser_that_gets_everything_wrong_is_found_out(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+def test_a_broken_parser_is_detected(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     """As with an antlr runtime of another version: every parse fails, and every reward would silently be 0."""
     broken = tmp_path / "latex2sympy2_extended"
     broken.mkdir()
@@ -196,5 +196,5 @@ def test_the_worker_finds_the_package_wherever_it_is_run(tmp_path: Path, monkeyp
     """A trial's process may have another current directory, and a path without this checkout."""
     monkeypatch.delenv("PYTHONPATH", raising=False)
     monkeypatch.chdir(tmp_path)
-    with CheckerPool(1, worker=WORKER) as pool:
+    with CheckerPool(1, worker=CHECKER_SCRIPT) as pool:
         assert pool.check(asked(("5", "5.0"))) == [Verdict.correct]

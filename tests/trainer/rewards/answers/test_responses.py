@@ -7,8 +7,8 @@ from pathlib import Path
 
 import pytest
 
-from minrl.trainer.rewards.answers import Expects, Reference, Take
-from minrl.trainer.rewards.answers.extraction import taken
+from minrl.trainer.rewards.answers import Expects, ExtractionRule, Reference
+from minrl.trainer.rewards.answers.extraction import extract_answer
 from minrl.trainer.rewards.answers.pool import CheckerPool
 from minrl.trainer.rollout import Verdict
 
@@ -21,7 +21,7 @@ ROWS = list(csv.DictReader(Path(__file__).with_name("responses.csv").open()))
 @pytest.mark.parametrize("kind", sorted({row["kind"] for row in ROWS}))
 def test_responses_are_graded_right(kind: str) -> None:
     rows = [row for row in ROWS if row["kind"] == kind]
-    answers = [taken(row["response"], Take(row["take"])) or "" for row in rows]
+    answers = [extract_answer(row["response"], ExtractionRule(row["take"])) or "" for row in rows]
     references = [Reference(row["reference"], Expects(row["expects"])) for row in rows]
     verdicts = CheckerPool().check(list(zip(references, answers, strict=True)))
     found = ["right" if verdict is Verdict.correct else "wrong" for verdict in verdicts]

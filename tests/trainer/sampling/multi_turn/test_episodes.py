@@ -10,8 +10,8 @@ import pytest
 
 from minrl import ConfigError, Problem, Verdict
 from minrl.trainer.config import TaskConfig
-from minrl.trainer.data.overlap import refuse_overlap
-from minrl.trainer.rewards.grading import verify
+from minrl.trainer.data.overlap import check_no_heldout_leak
+from minrl.trainer.rewards.grading import grade_rollouts
 from minrl.trainer.rollout import Group, Rollout
 from minrl.trainer.sampling.multi_turn.check import check_episode_settings
 from minrl.trainer.sampling.multi_turn.metrics import compute_episode_metrics
@@ -46,7 +46,7 @@ def test_each_episode_has_its_own_state_which_verify_reads(play):
     play(Guess(), ["1", "7"], n=3)
     assert [each.episode.state for each in play.group] == [{"guesses": 2}] * 3
     assert len({each.episode.rng.random() for each in play.group}) == 3
-    assert verify(Guess(), [play.group])[0].all_correct
+    assert grade_rollouts(Guess(), [play.group])[0].all_correct
 
 
 def test_the_last_allowed_turn_is_answered_but_not_read(play):
@@ -128,7 +128,7 @@ def test_reward_functions_get_the_episode_and_trls_messages(play, tmp_path, monk
     )
     call = '<tool_call>{"name": "add", "arguments": {"a": 3, "b": 4}}</tool_call>'
     rollout = play(CALCULATOR, [call, "7"], model="json", problem=replace(PROBLEM, chat=True))
-    [group] = verify(Guess(), [[rollout]], TaskConfig(reward="turn_rewards.py:turns,turn_rewards.py:as_trl"))
+    [group] = grade_rollouts(Guess(), [[rollout]], TaskConfig(reward="turn_rewards.py:turns,turn_rewards.py:as_trl"))
     assert group.parts == ({"turns": 2.0, "as_trl": 10.0},)
 
 
@@ -141,9 +141,9 @@ def test_names_that_mean_something_else_leave_a_task_with_one_turn():
 def test_problems_with_one_prompt_differ_by_what_is_hidden():
     games = [Problem(str(n), "Guess", str(n), "set", "level") for n in range(4)]
     with pytest.raises(ConfigError, match="hidden="):
-        refuse_overlap("game", games[:2], games[2:])
+        check_no_heldout_leak("game", games[:2], games[2:])
     games = [replace(game, hidden=game.answer) for game in games]
-    refuse_overlap("game", games[:2], games[2:])
+    check_no_heldout_leak("game", games[:2], games[2:])
 
 
 def test_responses_in_checkpoints_of_earlier_releases_load():

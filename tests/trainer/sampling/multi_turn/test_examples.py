@@ -6,7 +6,7 @@ from pathlib import Path
 import pytest
 
 from minrl import Verdict
-from minrl.trainer.rewards.grading import verify
+from minrl.trainer.rewards.grading import grade_rollouts
 
 EXAMPLES = Path(__file__).parents[4] / "examples"
 COUNT = "SELECT COUNT(id) FROM staff WHERE city = 'Berlin'"
@@ -21,7 +21,7 @@ def play_search(play, monkeypatch):
 
     def played(*texts):
         rollout = play(task, texts, *settings, problem=task.train()[3])
-        return rollout.episode.turns, verify(task, [[rollout]])[0].verdicts[0]
+        return rollout.episode.turns, grade_rollouts(task, [[rollout]])[0].verdicts[0]
 
     return played
 
@@ -34,7 +34,7 @@ def play_sql(play):
     def played(query, answer):
         texts = [f"[run_sql({query!r})]", f"<answer>{answer}</answer>"]
         rollout = play(task, texts, "rollout.max_prompt_length=1024", problem=task.train()[0])
-        [group] = verify(task, [[rollout]])
+        [group] = grade_rollouts(task, [[rollout]])
         assert "database" not in rollout.episode.state
         return rollout.episode.turns[0].calls[0], group.verdicts[0]
 

@@ -17,7 +17,7 @@ from minrl import ConfigError, ToolError, Verdict
 from minrl.trainer.config import TaskConfig
 from minrl.trainer.custom_code.open_episodes import OPEN_EPISODES
 from minrl.trainer.custom_code.task_loading import close
-from minrl.trainer.rewards.grading import verify
+from minrl.trainer.rewards.grading import grade_rollouts
 from tests.trainer.sampling.multi_turn.test_tool_execution import ONE_CALL, first_call, raising, task_with
 
 QUERY = "[query()]"
@@ -67,7 +67,7 @@ def test_all_code_of_an_episode_shares_one_thread(play, threaded):
         task.threaded = threaded
     before = count_worker_threads()
     play(task, [QUERY, QUERY, "done"], "task.concurrency=3", n=8)
-    assert verify(task, [play.group])[0].all_correct
+    assert grade_rollouts(task, [play.group])[0].all_correct
     assert task.events == [event for event in ("start", "query", "query", "reply", "verify", "close") for _ in range(8)]
     assert pickle.loads(pickle.dumps(play.group)) == play.group
     deadline = time.monotonic() + 20
@@ -79,7 +79,7 @@ def test_all_code_of_an_episode_shares_one_thread(play, threaded):
 @pytest.mark.parametrize("limit", ["rollout.max_response_length=3", "task.max_turns=1"])
 def test_an_episode_that_is_cut_off_is_started_and_closed(play, limit):
     task = Database()
-    verify(task, [[play(task, [QUERY], limit)]])
+    grade_rollouts(task, [[play(task, [QUERY], limit)]])
     assert [event for event in task.events if event != "query"] == ["start", "verify", "close"]
 
 
@@ -89,7 +89,7 @@ def test_every_started_episode_is_closed_after_an_error(play, event):
 
     def play_and_grade():
         play(task, [QUERY, "done"], n=4)
-        verify(task, [play.group])
+        grade_rollouts(task, [play.group])
 
     with pytest.raises(ConfigError, match="AssertionError"):
         play_and_grade()
@@ -120,7 +120,7 @@ def test_a_tool_without_a_task_class_can_close_what_it_opens(play, tmp_path, mon
         "def seven(response, episode):\n    return episode.state['connection'].execute('select 7').fetchone()[0]\n"
     )
     task = SimpleNamespace(tools=[tool])
-    [group] = verify(task, [[play(task, ONE_CALL)]], TaskConfig(reward="query_reward.py:seven"))
+    [group] = grade_rollouts(task, [[play(task, ONE_CALL)]], TaskConfig(reward="query_reward.py:seven"))
     assert (group.scores, len(closed)) == ((7,), 1)
 
 
@@ -138,7 +138,7 @@ def test_grading_that_sets_an_alarm_runs_in_the_main_thread(play):
             return Verdict.correct
 
     task = WithAlarm()
-    assert verify(task, [[play(task, [QUERY, "done"])]])[0].all_correct
+    assert grade_rollouts(task, [[play(task, [QUERY, "done"])]])[0].all_correct
 
 
 @pytest.mark.parametrize("fault", ["alarm", "connection", "output"])

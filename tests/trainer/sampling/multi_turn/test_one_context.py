@@ -13,7 +13,7 @@ import minrl
 from minrl.sweeps.studies.explain.variants import Batch
 from minrl.trainer.config import TaskConfig
 from minrl.trainer.config.compose import compose
-from minrl.trainer.rewards.grading import verify
+from minrl.trainer.rewards.grading import grade_rollouts
 from minrl.trainer.sampling.for_evaluation import make_evaluation_sampler
 from minrl.trainer.trial.base_models.ensure import ensure_base
 from minrl.trainer.trial.base_models.sft_loss import differentiate, encode_with_prefixes
@@ -109,7 +109,7 @@ def test_all_consumers_agree_with_plain_code(counter, runs, bases_dir, seed):
         explained = [rollout for group in batch.draw(step.batch, 2, seed) for rollout in group.rollouts]
         evaluated = make_evaluation_sampler(parts.generator, parts.config, tokenizer).sample(step.batch, 2, seed)
         REWARDED.clear()
-        verify(parts.task, evaluated, TaskConfig(reward=f"{__name__}:record_reward"))
+        grade_rollouts(parts.task, evaluated, TaskConfig(reward=f"{__name__}:record_reward"))
         assert flat(evaluated) == explained
         for rollout, logprobs, (text, ids) in zip(explained, batch.score(explained).logprobs, REWARDED, strict=True):
             check(rollout, logprobs)

@@ -5,7 +5,7 @@ from types import SimpleNamespace
 
 import pytest
 
-from minrl.trainer.rewards.signatures import RewardFunction, rows_of
+from minrl.trainer.rewards.signatures import RewardFunction, build_reward_rows
 from tests.trainer.sampling.multi_turn.conftest import PROBLEM
 
 JSON = '{"name": "look", "arguments": {}}'
@@ -30,7 +30,7 @@ def notes(monkeypatch):
 
 def call_reward(function, rollout):
     [arguments] = RewardFunction("f", "f", function).build_call_kwargs(
-        [rollout], rows_of(TASK, [rollout.problem]), {}, {}
+        [rollout], build_reward_rows(TASK, [rollout.problem]), {}, {}
     )
     return function(**arguments)
 

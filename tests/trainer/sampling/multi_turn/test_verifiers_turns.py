@@ -6,7 +6,7 @@ from importlib.util import find_spec
 import pytest
 
 from minrl import ConfigError
-from minrl.trainer.rewards.grading import verify
+from minrl.trainer.rewards.grading import grade_rollouts
 from minrl.trainer.tasks.environments.verifiers_env import VerifiersTask
 from tests.trainer.sampling.multi_turn.conftest import HERE
 
@@ -37,7 +37,7 @@ def played(task, play):
 
     def run(texts, *settings):
         rollout = play(task, texts, *settings, model="json", problem=problem)
-        return rollout, verify(task, [[rollout]])[0].scores[0]
+        return rollout, grade_rollouts(task, [[rollout]])[0].scores[0]
 
     return run
 
@@ -71,9 +71,9 @@ def test_a_tool_that_crashes_or_hangs_is_no_wrong_answer(played, play):
 @pytest.mark.parametrize(("fault", "why"), [("restarts", "another context"), ("random", "differently")])
 def test_an_environment_whose_context_changes_is_rejected(task, fault, why):
     from minrl.trainer.tasks.environments.verifiers_plugin import RefusedError, find_environment
-    from minrl.trainer.tasks.environments.verifiers_replay import Replayer
+    from minrl.trainer.tasks.environments.verifiers_replay import EpisodeReplayer
 
-    replayer = Replayer(find_environment("turns_lab", {}))
+    replayer = EpisodeReplayer(find_environment("turns_lab", {}))
     turns = [{"text": "hm", "calls": [], "reply": "More?"}, {"text": "done", "calls": [], "reply": None}]
     with pytest.raises(RefusedError, match=why):
         asyncio.run(replayer.play({"prompt": None, "goal": 9, "fault": fault}, turns, is_over=False))

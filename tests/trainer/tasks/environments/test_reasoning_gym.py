@@ -17,13 +17,13 @@ from minrl.core.errors import ConfigError, MissingError
 from minrl.trainer.config.compose import compose
 from minrl.trainer.custom_code.task_loading import load_task
 from minrl.trainer.custom_code.task_protocols import DemonstratedTask, GradingTask
-from minrl.trainer.data.overlap import overlap
+from minrl.trainer.data.overlap import find_leaked_problems
 from minrl.trainer.records.directory import TrialRecord
-from minrl.trainer.rewards.answers import Take
-from minrl.trainer.rewards.answers.extraction import given
+from minrl.trainer.rewards.answers import ExtractionRule
+from minrl.trainer.rewards.answers.extraction import format_as_response
 from minrl.trainer.rollout import Problem, Verdict
 from minrl.trainer.tasks.environments import gym_audit
-from minrl.trainer.tasks.environments.reasoning_gym import INSTRUCTIONS, ReasoningGymTask, apportioned
+from minrl.trainer.tasks.environments.reasoning_gym import INSTRUCTIONS, ReasoningGymTask, split_by_weights
 
 pytest.importorskip("reasoning_gym", reason="needs reasoning-gym, from the environments extra")
 pytestmark = pytest.mark.long
@@ -58,12 +58,12 @@ def test_weights_are_shares_of_both_splits(task: ReasoningGymTask) -> None:
         assert tuple(sets.count(name) for name in MIX) == shares
         assert sets != sorted(sets, key=list(MIX).index), "mixed"
         assert len({problem.id for problem in problems}) == len(problems)
-    assert overlap(task.train(), task.heldout()) == []
-    assert apportioned(10, {"a": 2, "b": 1}) == {"a": 7, "b": 3}
-    assert apportioned(4, {"a": 1, "b": 1, "c": 1}) == {"a": 2, "b": 1, "c": 1}
+    assert find_leaked_problems(task.train(), task.heldout()) == []
+    assert split_by_weights(10, {"a": 2, "b": 1}) == {"a": 7, "b": 3}
+    assert split_by_weights(4, {"a": 1, "b": 1, "c": 1}) == {"a": 2, "b": 1, "c": 1}
 
 
-def test_a_difficulty_is_what_the_item_has_of_a_setting_of_few_values(task: ReasoningGymTask) -> None:
+def test_difficulty_comes_from_a_setting_with_a_small_range(task: ReasoningGymTask) -> None:
     for problem in task.heldout():
         if problem.split_set == "chain_sum":
             terms = sum(problem.prompt.count(sign) for sign in (" + ", " - ")) + 1
@@ -73,7 +73,9 @@ def test_a_difficulty_is_what_the_item_has_of_a_setting_of_few_values(task: Reas
 
 def test_the_references_are_right_and_others_wrong(task: ReasoningGymTask) -> None:
     problems = [*task.train(), *task.heldout()]
-    right = task.verify_all([(each, f"so it is\n{given(each.answer, Take.last_tag)}.") for each in problems])
+    right = task.verify_all(
+        [(each, f"so it is\n{format_as_response(each.answer, ExtractionRule.last_tag)}.") for each in problems]
+    )
     assert {(each.verdict, each.score) for each in right} == {(Verdict.correct, 1.0)}
     none = task.verify_all([(each, each.answer) for each in problems])
     assert {(each.verdict, each.score) for each in none} == {(Verdict.unparsable, 0.0)}
@@ -84,7 +86,9 @@ def test_the_references_are_right_and_others_wrong(task: ReasoningGymTask) -> No
     assert task.verify(total, "<answer>x</answer>").score == 0
 
 
-def test_what_a_threshold_below_1_lets_pass_is_correct(task: ReasoningGymTask, monkeypatch: pytest.MonkeyPatch) -> None:
+def test_a_partial_score_above_the_threshold_is_correct(
+    task: ReasoningGymTask, monkeypatch: pytest.MonkeyPatch
+) -> None:
     total = of(task, "chain_sum")
     monkeypatch.setattr(task, "threshold", 0.3)
     graded = task.verify(total, f"<answer>{total.answer} {total.answer}</answer>")
@@ -99,17 +103,17 @@ def test_it_grades_and_teaches_training_problems_alone(task: ReasoningGymTask) -
     shown = list(itertools.islice(task.demonstrations(0, 0.0), 100))
     assert all(answers[prompt] == response for prompt, response in shown)
     assert len({prompt for prompt, _ in shown}) > 20
-    assert all(prompt.endswith(INSTRUCTIONS[Take.last_tag]) for prompt, _ in shown)
+    assert all(prompt.endswith(INSTRUCTIONS[ExtractionRule.last_tag]) for prompt, _ in shown)
 
 
-def test_a_form_that_cannot_hold_the_answers_is_refused() -> None:
+def test_a_form_that_cannot_hold_the_answers_is_rejected() -> None:
     task = ReasoningGymTask(40, 12, mix=MIX, take="last_number")
     with pytest.raises(ConfigError, match=r"take=last_number cannot give the answers of spell_backward, e\.g\. '"):
         task.heldout()
 
 
 @pytest.mark.thorough
-def test_problems_are_the_same_whatever_the_hashes_of_a_process(tmp_path: Path) -> None:
+def test_problems_do_not_depend_on_the_hash_seed(tmp_path: Path) -> None:
     """Two datasets that iterate over sets of texts."""
     said = []
     for seed in ("1", "2"):
@@ -156,7 +160,7 @@ def test_problems_are_the_same_whatever_the_hashes_of_a_process(tmp_path: Path) 
         ({"dataset": "gcd", "time_limit_s": 0}, "must be above 0"),
     ],
 )
-def test_bad_parameters_are_refused_in_one_line(params: dict[str, Any], said: str) -> None:
+def test_bad_parameters_are_rejected_in_one_line(params: dict[str, Any], said: str) -> None:
     config = compose(["task=reasoning_gym"]).task
     config.params |= {"train_problems": 20, "heldout_problems": 4, **params}
     with pytest.raises(ConfigError) as error:
@@ -165,12 +169,12 @@ def test_bad_parameters_are_refused_in_one_line(params: dict[str, Any], said: st
     assert "\n" not in str(error.value)
 
 
-def test_every_usable_data_set_takes_its_own_settings() -> None:
-    for name in gym_audit.audit()["usable"]:
-        assert gym_audit.check_config(name, {}, "config") == {}
+def test_every_usable_dataset_takes_its_own_settings() -> None:
+    for name in gym_audit.load_gym_audit()["usable"]:
+        assert gym_audit.check_dataset_config(name, {}, "config") == {}
 
 
-def test_another_version_than_was_tried_is_missing(monkeypatch: pytest.MonkeyPatch) -> None:
+def test_an_unaudited_version_counts_as_missing(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(gym_audit, "version", lambda package: "0.2.0")
     with pytest.raises(MissingError, match=r"reasoning-gym 0\.2\.0 is installed, .*install .*\[environments\]"):
         ReasoningGymTask(4, 4, dataset="gcd")

@@ -77,7 +77,7 @@ def test_the_problems_are_the_same_in_processes_of_other_hash_seeds(
 ) -> None:
     monkeypatch.setenv("PYTHONHASHSEED", "2")
     before = addition.train(), addition.heldout()
-    verifiers_rows._loaded.cache_clear()
+    verifiers_rows._run_load_script.cache_clear()
     again = VerifiersTask(ADDITION, eval_arguments={"split": "test"}, heldout_problems=5)
     assert (again.train(), again.heldout()) == before
     assert [problem.prompt for problem in again.train()] != sorted(problem.prompt for problem in again.train())
@@ -85,7 +85,7 @@ def test_the_problems_are_the_same_in_processes_of_other_hash_seeds(
 
 @pytest.mark.long
 @needs_verifiers
-def test_replies_are_scored_apart_from_this_process(addition: VerifiersTask) -> None:
+def test_replies_are_scored_in_another_process(addition: VerifiersTask) -> None:
     """The last reply ends the process that scores it."""
     problem = addition.train()[0]
     replies = [problem.answer, "99", "123", "whole", "fill", "\ud800" + "9" * 5000, "leave"]
@@ -138,19 +138,19 @@ def asked(train: int | None, heldout: int) -> verifiers_rows.RowRequest:
     return verifiers_rows.RowRequest("some", {}, None, train, heldout)
 
 
-def test_without_a_set_of_its_own_the_environment_is_parted(monkeypatch: pytest.MonkeyPatch) -> None:
+def test_without_eval_arguments_the_rows_are_split(monkeypatch: pytest.MonkeyPatch) -> None:
     """A prompt that several rows have is not held out."""
     prompts = ["twice", *"abcdefgh", "twice"]
-    loaded = [[verifiers_rows.Row(str(n), 0, p, None, "", "", {}) for n, p in enumerate(prompts)]]
-    monkeypatch.setattr(verifiers_rows, "_loaded", lambda request, told: (loaded, None))
-    train, heldout = verifiers_rows.load_rows(asked(None, 3))
+    loaded = [[verifiers_rows.EnvironmentRow(str(n), 0, p, None, "", "", {}) for n, p in enumerate(prompts)]]
+    monkeypatch.setattr(verifiers_rows, "_run_load_script", lambda request, told: (loaded, None))
+    train, heldout = verifiers_rows.load_environment_rows(asked(None, 3))
     assert (len(train), len(heldout)) == (7, 3)
     assert sorted(row.prompt for row in (*train, *heldout)) == sorted(prompts)
     assert "twice" not in {row.prompt for row in heldout}
-    assert verifiers_rows.load_rows(asked(7, 3)) == (train, heldout)
+    assert verifiers_rows.load_environment_rows(asked(7, 3)) == (train, heldout)
     for wanted in (asked(8, 3), asked(None, 10), asked(None, 9)):
         with pytest.raises(ConfigError, match="different problems there, too few for"):
-            verifiers_rows.load_rows(wanted)
+            verifiers_rows.load_environment_rows(wanted)
 
 
 @pytest.mark.parametrize(
@@ -172,21 +172,19 @@ def test_without_a_set_of_its_own_the_environment_is_parted(monkeypatch: pytest.
     ],
 )
 @needs_verifiers
-def test_parameters_without_a_meaning_are_refused(params: dict[str, Any], why: str) -> None:
+def test_invalid_parameters_are_rejected(params: dict[str, Any], why: str) -> None:
     with pytest.raises(ConfigError, match=why):
         load_task(TaskConfig(NAME, {"environment": ADDITION, **params}))
 
 
-def test_without_the_package_its_install_command_is_told(monkeypatch: pytest.MonkeyPatch) -> None:
+def test_without_the_package_its_install_command_is_reported(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr("importlib.util.find_spec", lambda name: None)
     with pytest.raises(MissingError, match=r"install .*\[verifiers\]"):
         load_task(TaskConfig(NAME, {"environment": ADDITION}))
 
 
 @needs_verifiers
-def test_a_trial_is_known_by_the_environments_source_and_the_packages_version(
-    tmp_path: Path, monkeypatch: pytest.MonkeyPatch
-) -> None:
+def test_the_trial_id_depends_on_source_and_package_version(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.chdir(tmp_path)
     monkeypatch.syspath_prepend(str(tmp_path))
     assert task_packages(NAME) == {"verifiers": version("verifiers")}
@@ -205,7 +203,7 @@ def test_a_trial_is_known_by_the_environments_source_and_the_packages_version(
 
 
 @needs_verifiers
-def test_an_environment_that_is_not_there_costs_one_line(minrl: Minrl) -> None:
+def test_a_missing_environment_is_a_one_line_error(minrl: Minrl) -> None:
     done = minrl("train", "task=own", f"task.name={NAME}", "+task.params.environment=some-labb", "--offline")
     assert done.returncode == 2
     assert "environment=some-labb is not installed" in done.stderr

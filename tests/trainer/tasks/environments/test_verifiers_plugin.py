@@ -10,7 +10,7 @@ from pathlib import Path
 
 import pytest
 
-from minrl.trainer.tasks.environments.verifiers_load import load
+from minrl.trainer.tasks.environments.verifiers_load import load_requested_sets
 
 pytestmark = [
     pytest.mark.long,  # verifiers takes seconds to import, so tests do it, and not this file
@@ -29,7 +29,7 @@ def lab(monkeypatch: pytest.MonkeyPatch) -> None:
 def said(name: str, most: int | None = None, **arguments: object) -> str:
     """Why the environment is refused; empty for one that is not."""
     sets = [{"arguments": arguments, "most": most}]
-    return str(load({"environment": name, "sets": sets}).get("refused", ""))
+    return str(load_requested_sets({"environment": name, "sets": sets}).get("refused", ""))
 
 
 REFUSED = [
@@ -59,16 +59,18 @@ REFUSED = [
 
 @pytest.mark.thorough
 @pytest.mark.parametrize(("name", "why"), REFUSED, ids=[name.partition(":")[2] for name, _ in REFUSED])
-def test_what_is_no_task_of_one_reply_is_refused_by_name(name: str, why: str) -> None:
+def test_an_unsupported_environment_is_rejected_with_a_reason(name: str, why: str) -> None:
     assert why in said(name)
 
 
 def test_earlier_turns_are_part_of_a_row() -> None:
-    [[row, *_]] = load({"environment": "verifiers_lab:FewShot", "sets": [{"arguments": {}, "most": None}]})["sets"]
+    [[row, *_]] = load_requested_sets(
+        {"environment": "verifiers_lab:FewShot", "sets": [{"arguments": {}, "most": None}]}
+    )["sets"]
     assert (row["system"], row["turns"], row["prompt"]) == (None, [["user", "1+1"], ["assistant", "2"]], "2+2")
 
 
-def test_what_is_one_is_not_refused() -> None:
+def test_a_supported_environment_is_accepted() -> None:
     assert (
         said("verifiers_lab:Endless", most=2) == said("verifiers_lab:Measured") == said("verifiers_lab:Addition") == ""
     )
@@ -91,7 +93,9 @@ def test_arguments_are_fields_of_the_tasksets_configuration() -> None:
         ("import nowhere\n", "No module named 'nowhere'"),
     ],
 )
-def test_a_package_by_its_name(tmp_path: Path, monkeypatch: pytest.MonkeyPatch, source: str, why: str) -> None:
+def test_an_environment_is_found_by_package_name(
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch, source: str, why: str
+) -> None:
     (tmp_path / "some_lab.py").write_text(f"{source}__all__ = ['PlainSet', 'Own']\n")
     monkeypatch.syspath_prepend(str(tmp_path))
     monkeypatch.delitem(sys.modules, "some_lab", raising=False)
@@ -100,16 +104,18 @@ def test_a_package_by_its_name(tmp_path: Path, monkeypatch: pytest.MonkeyPatch, 
 
 
 def test_a_score_is_the_weighted_sum_of_the_rewards() -> None:
-    from minrl.trainer.tasks.environments.verifiers_plugin import find_environment, score
+    from minrl.trainer.tasks.environments.verifiers_plugin import find_environment, score_reply
 
     environment = find_environment("verifiers_lab:Addition", {})
-    (row, *_) = load({"environment": "verifiers_lab:Addition", "sets": [{"arguments": {}, "most": 1}]})["sets"][0]
+    (row, *_) = load_requested_sets({"environment": "verifiers_lab:Addition", "sets": [{"arguments": {}, "most": 1}]})[
+        "sets"
+    ][0]
     replies = (row["answer"], f" {row['answer']}\n", "99", "123", "whole")
-    assert [asyncio.run(score(environment, row["data"], reply)) for reply in replies] == [1.5, 1.5, 0.5, 0.0, 1.0]
+    assert [asyncio.run(score_reply(environment, row["data"], reply)) for reply in replies] == [1.5, 1.5, 0.5, 0.0, 1.0]
 
 
 def test_a_task_may_prepare_its_state_and_a_reward_give_scores_by_name() -> None:
-    from minrl.trainer.tasks.environments.verifiers_plugin import find_environment, score
+    from minrl.trainer.tasks.environments.verifiers_plugin import find_environment, score_reply
 
     environment = find_environment("verifiers_lab:Stateful", {"task": {"bonus": 3.0}})
-    assert asyncio.run(score(environment, {"prompt": "?"}, "")) == 2.0 * (0.25 + 3.0)
+    assert asyncio.run(score_reply(environment, {"prompt": "?"}, "")) == 2.0 * (0.25 + 3.0)

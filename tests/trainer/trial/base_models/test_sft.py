@@ -19,7 +19,7 @@ from minrl.trainer.config.choices import Architecture, Dtype
 from minrl.trainer.config.compose import compose
 from minrl.trainer.custom_code.task_loading import close, load_task
 from minrl.trainer.custom_code.task_protocols import Task
-from minrl.trainer.data.prepared import PreparedProblem, write_prepared
+from minrl.trainer.data.prepared import PreparedProblem, write_prepared_dataset
 from minrl.trainer.models.build import build_character_tokenizer, build_model, load_policy, load_tokenizer
 from minrl.trainer.models.collate import collate_rollouts
 from minrl.trainer.models.logprobs import logprobs_and_entropies
@@ -52,7 +52,7 @@ def configure(given: Path, tmp_path_factory: pytest.TempPathFactory) -> Configur
     data = tmp_path_factory.mktemp("data")
     for name, numbers in (("train", range(9)), ("held", range(20, 23))):
         rows = [PreparedProblem(f"q{n}", f"{n}+{n}?", str(2 * n), "s", "1") for n in numbers]
-        write_prepared(data / name, rows, {})
+        write_prepared_dataset(data / name, rows, {})
     task = ["task=math", f"task.params.train={data / 'train'}", f"+task.params.eval.held={data / 'held'}"]
     asked = ["task.params.instruction=''", "task.params.system=Add.", "rollout.max_response_length=8"]
     recipe = ["model.sft.steps=3", "model.sft.batch_size=4", "model.sft.lr=0.01", "model.sft.threads=1"]
