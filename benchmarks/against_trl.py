@@ -31,7 +31,7 @@ from benchmarks.results import PEAK, PROCESSOR, WALL, Writer, ratios, read, summ
 from minrl.core.errors import ConfigError
 from minrl.trainer.config import ModelConfig
 from minrl.trainer.config.compose import compose
-from minrl.trainer.config.machine import multiplies_bfloat16
+from minrl.trainer.config.machine import cpu_supports_bfloat16
 from minrl.trainer.models.pretrained import fetch_model
 from minrl.trainer.trial.base_models.ensure import ensure_base
 
@@ -70,7 +70,7 @@ def fixed(name: str, shape: ModelConfig, prompts: int, folder: Path, tiny: bool,
     if tiny:
         prompts, length = 4, 8
     work = fixed_length(shape, prompts, length, updates=4, folder=folder)
-    return Case(name, work, fixed=True, in_bfloat16=shape is MIDDLE and multiplies_bfloat16(), checked=work)
+    return Case(name, work, fixed=True, in_bfloat16=shape is MIDDLE and cpu_supports_bfloat16(), checked=work)
 
 
 def real(tiny: bool) -> Case:
@@ -102,7 +102,7 @@ def smollm2(runs_dir: Path) -> Case | None:
     except ConfigError:
         return None
     work = Work(str(folder), "benchmarks.peer.work:Stories", prompts=4, n=4, length=24, updates=2, lr=1e-6)
-    return Case("smollm2", work, in_bfloat16=multiplies_bfloat16())
+    return Case("smollm2", work, in_bfloat16=cpu_supports_bfloat16())
 
 
 def with_trls_defaults(name: str, work: Work) -> Case:

@@ -41,8 +41,8 @@ from minrl.sweeps.studies.explain.run import Laboratory, batches_for, weights_fo
 from minrl.sweeps.studies.explain.source import Source
 from minrl.sweeps.studies.explain.variants import Batch, unseen, why_not
 from minrl.trainer.config import TrialConfig
-from minrl.trainer.config.compose import compose, flatten
-from minrl.trainer.config.machine import multiplies_bfloat16
+from minrl.trainer.config.compose import compose, flatten_config
+from minrl.trainer.config.machine import cpu_supports_bfloat16
 from minrl.trainer.records.directory import TrialIdentity, TrialRecord
 from minrl.trainer.records.trial_ids import trial_id
 from minrl.trainer.rollout import Verdict
@@ -118,13 +118,13 @@ def _config(plan: Mapping[str, Any], own: Sequence[str], at: Mapping[str, Any]) 
     overrides = [f"scale={plan['scale']}", *plan["overrides"], *own]
     overrides += [as_override(key, value) for key, value in at.items()]
     overrides += [*OWN, f"model.base_seed={SEED}"]
-    if plan["scale"] != "tiny" and not multiplies_bfloat16():
+    if plan["scale"] != "tiny" and not cpu_supports_bfloat16():
         overrides += ["engine.dtype=float32", "model.sft.dtype=float32"]
     return compose(overrides)
 
 
 def _differs_in_update(config: TrialConfig, baseline: TrialConfig) -> bool:
-    own, other = flatten(config), flatten(baseline)
+    own, other = flatten_config(config), flatten_config(baseline)
     differing = [key for key in own | other if own.get(key) != other.get(key)]
     if why_not(config) or "dynamic sampling" in unseen(config, baseline, False):
         return False

@@ -30,7 +30,7 @@ from minrl.core import keys
 from minrl.core.seeds import derive, parse_seeds
 from minrl.core.text_table import TextTable
 from minrl.trainer.config.compose import compose
-from minrl.trainer.config.sampling import PROBLEMS
+from minrl.trainer.config.sampling import MIN_PROBLEMS_PER_CALL
 from minrl.trainer.engines.distributed.launch import LocalLauncher
 from minrl.trainer.evaluation.final import final_seed
 from minrl.trainer.loop import train_step
@@ -78,9 +78,9 @@ def accuracy(parts: TrialComponents, number: int) -> tuple[float, float, float]:
     seed = derive(final_seed(config.seed), "evaluate", number)
     k = 32
     rows = []
-    for start in range(0, len(problems), PROBLEMS):
+    for start in range(0, len(problems), MIN_PROBLEMS_PER_CALL):
         groups = grade_rollouts(
-            parts.task, parts.generator.sample(problems[start : start + PROBLEMS], k, seed), config.task
+            parts.task, parts.generator.sample(problems[start : start + MIN_PROBLEMS_PER_CALL], k, seed), config.task
         )
         rows += [[verdict.value == "correct" for verdict in group.verdicts] for group in groups]
     correct = np.array(rows)

@@ -19,7 +19,7 @@ from torch.utils import cpp_extension
 from minrl.core.errors import MachineError, UnsuitableMachineError
 from minrl.core.host import available_cores, read_host_memory
 from minrl.core.machine_check import GIB, Finding, find_compiler_problems, raise_if_fatal
-from minrl.trainer.config.machine import FIRST_WITH_BFLOAT16
+from minrl.trainer.config.machine import MIN_CAPABILITY_BFLOAT16
 
 JOB_BYTES = 9 * GIB  # assumed peak of one compiler job
 PIP = (sys.executable, "-m", "pip", "--disable-pip-version-check")
@@ -41,7 +41,7 @@ for actual, expected in ((flash, plain.transpose(0, 1)), gradients):
 
 
 def find_build_problems(requirement: str) -> Iterator[Finding]:
-    if not torch.cuda.is_available() or torch.cuda.get_device_capability(0) < FIRST_WITH_BFLOAT16:
+    if not torch.cuda.is_available() or torch.cuda.get_device_capability(0) < MIN_CAPABILITY_BFLOAT16:
         yield Finding("gpus", "flash-attn needs an Ampere GPU or a later one, and PyTorch finds none here")
     if requirement.endswith(".whl"):
         return

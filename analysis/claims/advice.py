@@ -27,7 +27,7 @@ from minrl.analysis.runs.archive import BUILT_IN, ENDING
 from minrl.analysis.runs.completeness import RunState, completeness
 from minrl.analysis.runs.names import kinds_of
 from minrl.analysis.runs.replicates import seed_range
-from minrl.trainer.config.run_names import Names, description_of
+from minrl.trainer.config.run_names import RunDescription, format_run_descriptions
 
 FEWEST_STEPS = round(1 / WINDOW_SHARE)  # in a shorter run, no step counts as early
 FIRST_SEEDS = 4  # added to runs that are too few for a test
@@ -259,5 +259,5 @@ def _command(source: Runs) -> str:
 
 
 def _model_note(source: Runs) -> str:
-    model = description_of(Names(model=kind.model) for kind in kinds_of(source))
+    model = format_run_descriptions(RunDescription(model=kind.model) for kind in kinds_of(source))
     return f" (of {model})" if model else ""

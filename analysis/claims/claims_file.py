@@ -29,8 +29,8 @@ from minrl.core.errors import ConfigError, nearest
 from minrl.core.files import local_path
 from minrl.core.former import metric
 from minrl.core.values import read_yaml
-from minrl.trainer.config import defaults
-from minrl.trainer.config.metrics import unlogged
+from minrl.trainer.config import default_settings
+from minrl.trainer.config.metrics import describe_unknown_metric
 
 CLAIMS_FILE = Path(__file__).with_name("claims.yaml")
 # Claims of other papers. Each file has the name of the sweep that creates its runs.
@@ -225,7 +225,7 @@ class _Reader:
         """Accepts the name of an endpoint, or of a metric, which contains a slash and stands for its late mean."""
         if "/" not in str(name):
             _check_known(name, [*ENDPOINTS, *PAIR_ENDPOINTS, *self._custom_endpoints], location)
-        elif (unknown := unlogged(str(name))) is not None:
+        elif (unknown := describe_unknown_metric(str(name))) is not None:
             raise ConfigError(f"{location}: {unknown}")
 
     def _parse_relevant_difference(self, endpoint: str, entry: Any) -> float:
@@ -239,7 +239,7 @@ class _Reader:
         settings = _mapping(entry, location)
         for key in settings:
             if not str(key).startswith("task.params."):  # defined by a task
-                _check_known(key, defaults(), f"{location}: key")
+                _check_known(key, default_settings(), f"{location}: key")
         return settings
 
 
@@ -311,7 +311,7 @@ def _custom_endpoint(entry: dict[str, Any], folder: Path, location: str) -> Endp
     if not path.is_file():
         raise ConfigError(f"{location}: measure {name!r}: there is no {module}.py next to the claims file")
     metric = former.metric(str(entry["metric"]))
-    if (unknown := unlogged(metric)) is not None:
+    if (unknown := describe_unknown_metric(metric)) is not None:
         raise ConfigError(f"{location}: metric: {unknown}")
     measure = _run(path, location).get(function)
     if not callable(measure):

@@ -21,7 +21,7 @@ from minrl.analysis.compare.width import Width
 from minrl.analysis.measures.x_axis import XAxis
 from minrl.analysis.statistics.means import ALPHA, LEVEL, About, Estimate, Heterogeneity, as_float
 from minrl.core.positional import accept_positional
-from minrl.trainer.config.run_names import Names, description_of
+from minrl.trainer.config.run_names import RunDescription, format_run_descriptions
 
 
 @dataclass(frozen=True)
@@ -163,7 +163,7 @@ class _TestedRuns:
     """
 
     sweeps: tuple[str, ...]
-    kinds: tuple[Names, ...]
+    kinds: tuple[RunDescription, ...]
     diverged: Mapping[str, tuple[int, int]]
     stopped: Mapping[str, tuple[int, int]]
     tuned: tuple[str, ...] = ()
@@ -310,7 +310,7 @@ class ClaimVerdict(_NextRuns, _Sensitivity, _TestedRuns, _Result):
     @property
     def of(self) -> str:
         """A description of the claim's runs, "" if nothing is known about them."""
-        return description_of(self.kinds)
+        return format_run_descriptions(self.kinds)
 
 
 def estimates_of(findings: Sequence[Finding]) -> list[tuple[Request, Estimate]]:
@@ -352,7 +352,7 @@ def counted(verdicts: Sequence[ClaimVerdict]) -> list[tuple[ClaimStatus, str]]:
 
 def all_of(verdicts: Sequence[ClaimVerdict]) -> str:
     """A description of the runs behind all verdicts."""
-    description = description_of(kind for verdict in verdicts for kind in verdict.kinds)
+    description = format_run_descriptions(kind for verdict in verdicts for kind in verdict.kinds)
     if description and all(verdict.tuned for verdict in verdicts):
         return f"{description}; {' and '.join(verdicts[0].tuned)} tuned for each variant"
     return description
@@ -363,11 +363,11 @@ def heading(verdicts: Sequence[ClaimVerdict]) -> str:
     return heading_for(kind for verdict in verdicts for kind in verdict.kinds)
 
 
-def heading_for(kinds: Iterable[Names]) -> str:
+def heading_for(kinds: Iterable[RunDescription]) -> str:
     """`heading` for runs of these kinds. Results of a toy model are no evidence about other models."""
     return "on the toy task" if are_toys(kinds) else "on these runs"
 
 
-def are_toys(kinds: Iterable[Names]) -> bool:
+def are_toys(kinds: Iterable[RunDescription]) -> bool:
     """Whether all of these runs train a toy model."""
     return {kind.is_toy for kind in kinds if kind.model} == {True}

@@ -23,7 +23,7 @@ from minrl.analysis.statistics.means import Array, estimate
 from minrl.analysis.statistics.sampling_noise import is_above_noise, responses_of_mean
 from minrl.analysis.statistics.unpaired import welch
 from minrl.core import keys
-from minrl.trainer.config.measurement import Role, role_of
+from minrl.trainer.config.measurement import SettingRole, classify_setting
 
 _ALPHA = 0.001  # low, because a false alarm takes the answer from a sound study
 _ROUNDING = 0.01  # of the scale: other hardware can change a greedy evaluation by this much
@@ -57,7 +57,7 @@ def before_training(runs: Compared) -> Start:
     if model is not None:
         return Start(note=_note(runs, f"has another {model}, and {gap_clause}"))
     setting = runs.describe_setting_mismatch(
-        lambda name: role_of(name) is Role.unknown if runs.use_minrl_trainer else sets_sampling(name)
+        lambda name: classify_setting(name) is SettingRole.unknown if runs.use_minrl_trainer else sets_sampling(name)
     )
     to_subtract = scores if setting is not None and gap else None
     if gap and _is_beyond_noise(runs, of, against):
@@ -106,7 +106,7 @@ def _other_model(runs: Compared) -> str | None:
     """The setting that gives the sides different base models, with its values."""
     if not runs.use_minrl_trainer:
         return None if runs.histories.runs.has_one_step else runs.describe_setting_mismatch(_names_base)
-    return runs.describe_setting_mismatch(lambda name: role_of(name) is Role.model)
+    return runs.describe_setting_mismatch(lambda name: classify_setting(name) is SettingRole.model)
 
 
 def _names_base(name: str) -> bool:

@@ -16,7 +16,7 @@ from minrl.analysis.measures.metric_words import words_of
 from minrl.analysis.measures.shared_steps import Measurement
 from minrl.analysis.runs import Runs
 from minrl.core.values import few
-from minrl.trainer.config.measurement import NOT_SET, TOOL_PARAMS
+from minrl.trainer.config.measurement import NOT_SET, TOOL_PARAMS_PREFIX
 
 _MOST_SETTINGS = 6  # in a message, which counts the others
 _LARGEST_GROUP = 64  # responses to one problem
@@ -122,7 +122,7 @@ class Compared:
         sides = self.provenances(0), self.provenances(1)
         texts = []
         for name in filter(is_relevant, self.varying_settings):
-            absent = NOT_SET if self.use_minrl_trainer and name.startswith(("task.params.", TOOL_PARAMS)) else ""
+            absent = NOT_SET if self.use_minrl_trainer and name.startswith(("task.params.", TOOL_PARAMS_PREFIX)) else ""
             of, against = (sorted({run.settings.get(name, absent) for run in side} - {""}) for side in sides)
             # A value that differs for every run, such as the path of its checkpoint, is a name and not a setting.
             is_name = len({*of, *against}) == len(sides[0]) + len(sides[1]) > 2

@@ -16,7 +16,7 @@ from minrl.analysis.runs.frames import NOT_CONFIGURATION
 from minrl.analysis.runs.problems import PROBLEMS
 from minrl.analysis.runs.recorded import recorded_table
 from minrl.analysis.runs.stores.points import matches
-from minrl.trainer.config.measurement import NOT_SET, Role, role_of
+from minrl.trainer.config.measurement import NOT_SET, SettingRole, classify_setting
 
 _SECTIONS = ("task.", "model.", "rollout.", "engine.", "evaluation.", "heldout")
 
@@ -90,7 +90,7 @@ def _of_source(source: Runs) -> dict[str, Provenance]:
 
 
 def _may_change_scores(name: str) -> bool:
-    return name.startswith(_SECTIONS) and role_of(name) is not Role.none
+    return name.startswith(_SECTIONS) and classify_setting(name) is not SettingRole.none
 
 
 def _is_described(name: str) -> bool:

@@ -22,7 +22,15 @@ from minrl.analysis.measures.evaluation_words import (
 from minrl.analysis.measures.headlines import direction, is_accuracy, meaning
 from minrl.analysis.measures.metric_words import words_of
 from minrl.core import keys
-from minrl.trainer.config.measurement import NOT_SET, QUANTITIES, TEMPERATURE, TOOL_PARAMS, Role, role_of, sampling_of
+from minrl.trainer.config.measurement import (
+    NOT_SET,
+    SAMPLING_PARAMETERS,
+    TEMPERATURE,
+    TOOL_PARAMS_PREFIX,
+    SettingRole,
+    classify_setting,
+    effective_sampling_values,
+)
 
 DIFFERENTLY = "measured differently"
 _NEAR = 1.25  # a factor between scores of one variant
@@ -66,8 +74,10 @@ def _other_sampling(runs: Compared) -> Iterator[Condition]:
     """Compares the temperature, top-p and limits that were in effect for a score of minrl's trainer."""
     if not runs.use_minrl_trainer or not direction(runs.endpoint):
         return
-    sides = [[sampling_of(run.settings, runs.is_held_out) for run in runs.provenances(side)] for side in (0, 1)]
-    for quantity in QUANTITIES:
+    sides = [
+        [effective_sampling_values(run.settings, runs.is_held_out) for run in runs.provenances(side)] for side in (0, 1)
+    ]
+    for quantity in SAMPLING_PARAMETERS:
         of, against = (sorted({run[quantity] for run in side if quantity in run}) for side in sides)
         if of and against and of != against:
             reason = f"the scores were measured with another {quantity.words} ({runs.format_by_side(of, against)})"
@@ -86,8 +96,8 @@ def _defines(runs: Compared, name: str) -> bool:
         return (runs.is_held_out and is_described) or _sets_score(runs, name)
     if name == TEMPERATURE.own:  # baseline files of earlier releases lack the temperature of training
         return runs.is_held_out and not runs.recorded_by_all("rollout.temperature")
-    if role_of(name) is Role.grading:
-        return bool(direction(runs.endpoint)) and (runs.recorded_by_all(name) or name.startswith(TOOL_PARAMS))
+    if classify_setting(name) is SettingRole.grading:
+        return bool(direction(runs.endpoint)) and (runs.recorded_by_all(name) or name.startswith(TOOL_PARAMS_PREFIX))
     is_reward = any(key == keys.REWARD_MEAN or key.endswith(f"/{keys.SCORE}") for key in runs.metrics)
     return is_reward and name.startswith(_REWARD)
 

@@ -21,7 +21,7 @@ from minrl.analysis.measures.headlines import direction
 from minrl.analysis.measures.metric_words import words_of
 from minrl.analysis.runs.stores.points import matches
 from minrl.core import keys
-from minrl.trainer.config.measurement import Role, role_of
+from minrl.trainer.config.measurement import SettingRole, classify_setting
 
 MOST_UNSHARED = 0.05  # of a run's problems
 
@@ -187,7 +187,7 @@ def _chooses_problems(runs: Compared, name: str) -> bool:
     if name == MEAN_OF_SETS:
         return f"/{keys.VAL_ALL}/" in runs.endpoint.key
     if runs.is_held_out and runs.are_planned:
-        return role_of(name) is Role.problems
+        return classify_setting(name) is SettingRole.problems
     return matches(name, ("task.name", "task.params.*"))
 
 

@@ -24,7 +24,7 @@ from minrl.analysis.runs.names import model_and_task
 from minrl.analysis.runs.stores.points import matches
 from minrl.core import keys
 from minrl.core.errors import ConfigError
-from minrl.trainer.config.run_names import model_name
+from minrl.trainer.config.run_names import short_model_name
 from minrl.trainer.config.schema import LOOSE_CLEANING
 from minrl.trainer.records.result_versions import current_labels
 
@@ -171,7 +171,7 @@ def column_as_written(name: str, values: Sequence[Any]) -> list[str]:
     """`settings_as_written` for the values of one setting."""
     texts = map(_cached_text, values)
     # A model at another path is the same model. Trained models, all in policy/, stay different.
-    return list(map(model_name, texts) if name == _MODEL else texts)
+    return list(map(short_model_name, texts) if name == _MODEL else texts)
 
 
 _cached_text = lru_cache(maxsize=4096, typed=True)(as_written)  # thousands of runs share most values

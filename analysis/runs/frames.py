@@ -17,7 +17,7 @@ from minrl.analysis.runs.stores import StoredRun
 from minrl.analysis.runs.stores.points import Points
 from minrl.core import keys
 from minrl.core.values import kept_apart, kept_as_text, scalar, settings, written
-from minrl.trainer.config import defaults
+from minrl.trainer.config import default_settings
 
 _MISSING = ("", "null", "None")  # how MLflow stores a parameter that is not set
 TEXT = (
@@ -43,7 +43,7 @@ def run_table(runs: Sequence[StoredRun]) -> tuple[pd.DataFrame, tuple[str, ...]]
     axes = tuple(dict.fromkeys(name for values in axes_by_run.values() for name in values))
     rows = [_run_row(run, axes_by_run[run.run_id]) for run in runs]
     columns = {name: _tag_column(rows, name) for name in dict.fromkeys(chain.from_iterable(rows))}
-    default = defaults()  # for settings that were added after a run was made
+    default = default_settings()  # for settings that were added after a run was made
     for name in sorted(set(chain.from_iterable(run.params for run in runs)) - columns.keys()):
         columns[name] = _column(runs, name, default.get(name))
     table = with_names(pd.DataFrame(columns))

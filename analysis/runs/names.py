@@ -11,7 +11,7 @@ import pandas as pd
 from minrl.analysis.runs import Runs
 from minrl.analysis.runs.columns import read_columns
 from minrl.core import keys
-from minrl.trainer.config.run_names import Names, description_of, names_of
+from minrl.trainer.config.run_names import RunDescription, build_run_description, format_run_descriptions
 
 NAMES = ("model", "task", "heldout")
 _DESCRIBING = ("model.", "task.", "evaluation.", "program.command")  # settings that describe the model and the task
@@ -26,7 +26,10 @@ def with_names(table: pd.DataFrame) -> pd.DataFrame:
     values = read_columns(table)
     settings = {name: column for name, column in values.items() if str(name).startswith(_DESCRIBING)}
     rows = list(zip(values.get("heldout", [None] * len(table)), *settings.values(), strict=True))
-    by_row = {row: names_of(dict(zip(settings, row[1:], strict=True)), _number(row[0])) for row in dict.fromkeys(rows)}
+    by_row = {
+        row: build_run_description(dict(zip(settings, row[1:], strict=True)), _number(row[0]))
+        for row in dict.fromkeys(rows)
+    }
     by_run = [by_row[row] for row in rows]
     columns: dict[str, Any] = {
         "model": pd.array([names.model for names in by_run], dtype="string"),
@@ -38,21 +41,21 @@ def with_names(table: pd.DataFrame) -> pd.DataFrame:
 
 def described(table: pd.DataFrame) -> str:
     """Describes the runs' setup: ``toy Qwen2, 0.2 M parameters; arithmetic, 96 held-out problems``, or ""."""
-    return description_of(kinds(table))
+    return format_run_descriptions(kinds(table))
 
 
 def describe(runs: Runs) -> str:
     """Like `described`, with the number of problems in the final evaluation if that differs."""
-    return description_of(kinds_of(runs))
+    return format_run_descriptions(kinds_of(runs))
 
 
-def kinds_of(runs: Runs, variants: Collection[str] | None = None) -> list[Names]:
+def kinds_of(runs: Runs, variants: Collection[str] | None = None) -> list[RunDescription]:
     """The distinct setups of these variants, by default all, with the sizes of their final evaluations."""
     cache_key = kinds_of, None if variants is None else frozenset(variants)
     return list(runs.cached(cache_key, lambda: _kinds_of(runs, variants)))
 
 
-def _kinds_of(runs: Runs, variants: Collection[str] | None) -> list[Names]:
+def _kinds_of(runs: Runs, variants: Collection[str] | None) -> list[RunDescription]:
     table = runs.runs.filter(["run_id", "variant", "state", *NAMES])
     table = table if variants is None else table[table["variant"].isin(variants)]
     final = runs.final_problems.reindex(table["run_id"]).dropna().unique()
@@ -61,10 +64,10 @@ def _kinds_of(runs: Runs, variants: Collection[str] | None) -> list[Names]:
 
 def model_and_task(row: pd.Series[Any]) -> str:
     """The description of one row of a run table, from the columns that it has."""
-    return str(Names(_text(row.get("model")), _text(row.get("task"))))
+    return str(RunDescription(_text(row.get("model")), _text(row.get("task"))))
 
 
-def kinds(table: pd.DataFrame) -> list[Names]:
+def kinds(table: pd.DataFrame) -> list[RunDescription]:
     """The distinct descriptions of a table's runs, with held-out problems only if all ended runs have their number."""
     if any(name not in table for name in NAMES):
         return []
@@ -73,7 +76,7 @@ def kinds(table: pd.DataFrame) -> list[Names]:
     has_ended = table["state"].isin(keys.ENDED).to_numpy(dtype=bool)
     has_sizes = not table["heldout"].isna().to_numpy()[has_ended].any()
     rows = dict.fromkeys(zip(models, tasks, sizes, strict=True))
-    return [Names(model, task, size if has_sizes else None) for model, task, size in rows]
+    return [RunDescription(model, task, size if has_sizes else None) for model, task, size in rows]
 
 
 def name_columns(table: pd.DataFrame) -> dict[str, str]:
@@ -81,12 +84,12 @@ def name_columns(table: pd.DataFrame) -> dict[str, str]:
     return columns_of(kinds(table))
 
 
-def columns_of(descriptions: Sequence[Names], final: bool = False) -> dict[str, str]:
+def columns_of(descriptions: Sequence[RunDescription], final: bool = False) -> dict[str, str]:
     """`name_columns` for runs with these descriptions. final: counts the problems of the final evaluation."""
     counts = sorted({count for names in descriptions if (count := names.final if final else names.heldout) is not None})
     return {
-        "model": description_of(Names(model=names.model) for names in descriptions),
-        "task": description_of(Names(task=names.task) for names in descriptions),
+        "model": format_run_descriptions(RunDescription(model=names.model) for names in descriptions),
+        "task": format_run_descriptions(RunDescription(task=names.task) for names in descriptions),
         "heldout_problems": " or ".join(map(str, counts)),
     }
 

@@ -14,7 +14,7 @@ from minrl.analysis.runs.stores.points import join
 from minrl.core import keys
 from minrl.core.values import written
 from minrl.trainer.config import TrialConfig
-from minrl.trainer.config.compose import flatten
+from minrl.trainer.config.compose import flatten_config
 
 
 @dataclass(frozen=True)
@@ -45,4 +45,6 @@ def _as_stored(sweep: str, trial: Planned) -> StoredRun:
         keys.TAG_SCALE: trial.config.scale,
         keys.TAG_STATE: "done",
     }
-    return StoredRun(trial.trial_id, tags, {key: written(value) for key, value in flatten(trial.config).items()}, None)
+    return StoredRun(
+        trial.trial_id, tags, {key: written(value) for key, value in flatten_config(trial.config).items()}, None
+    )

@@ -24,7 +24,7 @@ from minrl.analysis.runs.replicates import BASE_SEED, renumber_bases
 from minrl.analysis.runs.stores.points import Points
 from minrl.core import keys
 from minrl.core.errors import ConfigError
-from minrl.trainer.config import defaults
+from minrl.trainer.config import default_settings
 
 log = logging.getLogger(__name__)
 
@@ -176,7 +176,7 @@ def _check_names(column: str, tables: Sequence[pd.DataFrame], axes: tuple[str, .
 
 def _with_all_settings(sources: Sequence[Runs], axes: tuple[str, ...]) -> list[Runs]:
     """Adds the default of settings that did not exist yet when the runs were made."""
-    default = defaults()
+    default = default_settings()
     settings = {name for source in sources for name in source.runs.columns} & default.keys()
     filled = []
     for source in sources:

@@ -18,7 +18,7 @@ from minrl.analysis.runs.frames import NOT_CONFIGURATION, as_written
 from minrl.analysis.runs.stores.points import matches
 from minrl.analysis.runs.tuning import without_tuned
 from minrl.core.values import few
-from minrl.trainer.config import defaults
+from minrl.trainer.config import default_settings
 
 ALL_PAIRED = 12  # with more variants, not all pairs are compared, because their number grows quadratically
 MOST_NAMED = 4  # settings named in the message that there is no switch
@@ -153,7 +153,7 @@ def _sort_usual_first(part: Mapping[str, Sequence[str]]) -> list[int]:
 
 @cache
 def _written_defaults() -> dict[str, str]:
-    return {key: as_written(value) for key, value in defaults().items()}
+    return {key: as_written(value) for key, value in default_settings().items()}
 
 
 def _order(value: str) -> tuple[float, str]:

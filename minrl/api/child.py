@@ -28,7 +28,7 @@ from minrl.core.moved import OWN
 from minrl.core.nonfatal import NonfatalStream, protect_output
 from minrl.core.signals import repeat_lost_interrupts, signals_blocked
 from minrl.core.terminal import guarded
-from minrl.trainer.custom_code.loading import custom_errors
+from minrl.trainer.custom_code.loading import wrap_custom_code_errors
 
 CALL, RESULT = "call", "result"  # files in a folder that only this user can read
 
@@ -135,7 +135,7 @@ def _serve(folder: Path, parent_fd: int) -> None:
     function, arguments, options = pickle.loads((folder / CALL).read_bytes())
     module, _, name = function.partition(":")
     try:
-        with protect_output(), guarded(), custom_errors():
+        with protect_output(), guarded(), wrap_custom_code_errors():
             result = getattr(importlib.import_module(module), name)(*arguments, **options)
     except (ConfigError, MachineError, OSError) as error:
         result = error

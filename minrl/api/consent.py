@@ -12,8 +12,15 @@ from pathlib import Path
 
 import typer
 
-from minrl.trainer.custom_code.approved_hashes import FOLDER, code_names, file_in, is_found_in, may_run, remember
-from minrl.trainer.custom_code.loading import look_beside
+from minrl.trainer.custom_code.approved_hashes import (
+    CODE_FOLDER_KEY,
+    find_module_in_folder,
+    is_module_approved,
+    is_module_found_from,
+    list_task_code_names,
+    save_module_approval,
+)
+from minrl.trainer.custom_code.loading import set_code_search_folder
 from minrl.trainer.records.directory import TrialRecord
 
 
@@ -27,13 +34,17 @@ def with_consent(
     """
     modules = list(allowed)
     for module in dict.fromkeys(name.partition(":")[0] for name in names if ":" in name):
-        file = file_in(Path.cwd(), module)
-        if file is None or module in allowed or (trusted_dir is not None and file_in(trusted_dir, module) is not None):
+        file = find_module_in_folder(Path.cwd(), module)
+        if (
+            file is None
+            or module in allowed
+            or (trusted_dir is not None and find_module_in_folder(trusted_dir, module) is not None)
+        ):
             continue
-        if not may_run(module, file, runs_dir):
+        if not is_module_approved(module, file, runs_dir):
             if not _ask_user_consent(file):
                 continue
-            remember(module, file, runs_dir)
+            save_module_approval(module, file, runs_dir)
         modules.append(module)
     return modules
 
@@ -45,17 +56,17 @@ def allow_recorded(allowed: Sequence[str], records: Iterable[TrialRecord], runs_
     code from there runs only if it is in `allowed`, or the user agrees.
     """
     records_by_code_name = {
-        name: record for record in records if record.exists for name in code_names(record.config().task)
+        name: record for record in records if record.exists for name in list_task_code_names(record.config().task)
     }
     modules = with_consent(allowed, records_by_code_name, runs_dir)
     for module, record in {name.partition(":")[0]: record for name, record in records_by_code_name.items()}.items():
-        folder = record.path / str(record.environment().get(FOLDER, "."))
-        if is_found_in(Path.cwd(), module) or not is_found_in(folder, module):
+        folder = record.path / str(record.environment().get(CODE_FOLDER_KEY, "."))
+        if is_module_found_from(Path.cwd(), module) or not is_module_found_from(folder, module):
             continue
         if {module, module.removesuffix(".py"), module.partition(".")[0]} & set(allowed) or _ask_user_consent(
-            (file_in(folder, module) or folder / module).resolve()
+            (find_module_in_folder(folder, module) or folder / module).resolve()
         ):
-            look_beside(folder)
+            set_code_search_folder(folder)
             modules.append(module)
     return modules
 

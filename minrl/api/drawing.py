@@ -25,7 +25,7 @@ from minrl.api.arguments import PathLike, optional_path, several, x_axis_named
 from minrl.api.shown import Html, NoFigure
 from minrl.api.study_runs import StudyRuns
 from minrl.core.errors import ConfigError
-from minrl.trainer.config import defaults
+from minrl.trainer.config import default_settings
 
 
 def curves(study: StudyRuns, metric: str, x: str = "step", window: int = 1) -> pd.DataFrame:
@@ -94,7 +94,7 @@ def figure(
     axis = x_axis_named(x)
     labels = find_variants(study._sources, variants)
     study._pooled.check_variants([label for label in labels or () if not is_built_in(label)])
-    slices.check_settings(study._pooled, [key for key in at or () if key not in defaults()])
+    slices.check_settings(study._pooled, [key for key in at or () if key not in default_settings()])
     if labels and against:
         labels = [*labels, against]
     try:

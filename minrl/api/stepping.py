@@ -15,7 +15,7 @@ from minrl.core.errors import ConfigError
 from minrl.core.terminal import open_console
 from minrl.trainer.algorithm.mini_batches import MiniBatch
 from minrl.trainer.config.compose import compose
-from minrl.trainer.config.schema import references
+from minrl.trainer.config.schema import find_trunk_references
 from minrl.trainer.engines.distributed.launch import LocalLauncher
 from minrl.trainer.loop import begin_step, end_step
 from minrl.trainer.records.checkpoint import TrialProgress
@@ -150,7 +150,7 @@ def open_step(*settings: Settings, runs_dir: PathLike | None = None) -> OpenStep
     """
     config = compose([_IN_A_NOTEBOOK, *as_overrides(settings)])
     folder = runs_folder(runs_dir)
-    setting = next(iter(references(config)), None)
+    setting = next(iter(find_trunk_references(config)), None)
     if setting is not None:
         raise ConfigError(f"{setting} names another trial, which only training can use: give the folder of its policy")
     reload_edited(config)

@@ -28,7 +28,7 @@ from minrl.core.values import read_yaml, scalar
 from minrl.sweeps.file.spec import LABEL, NAME_CODE
 from minrl.sweeps.planning.trials import as_override
 from minrl.trainer.config import TrialConfig
-from minrl.trainer.custom_code.loading import is_file_name, module_file, package_spec
+from minrl.trainer.custom_code.loading import find_module_file, find_package_spec, is_python_file_name
 from minrl.trainer.evaluation.output_folder import check_out
 from minrl.trainer.records.directory import State, TrialRecord
 from minrl.trainer.records.reevaluation import all_lines
@@ -495,12 +495,12 @@ def _folders(lines: Iterable[str]) -> list[Path]:
     for module in re.findall(r"([\w./~-]+):\w", " ".join(values)):
         if module == "__main__":
             raise ConfigError(f"trials run in other processes and cannot import {module}: move the code to a file")
-        if is_file_name(module):
+        if is_python_file_name(module):
             script = Path(sys.path[0] or ".")
-            if module_file(module, Path()) is None and module_file(module, script):
+            if find_module_file(module, Path()) is None and find_module_file(module, script):
                 folders.append(script)
-        elif is_module_name(module) and own_module(module) is None and module_file(module, Path()) is None:
-            spec = package_spec(module.partition(".")[0])
+        elif is_module_name(module) and own_module(module) is None and find_module_file(module, Path()) is None:
+            spec = find_package_spec(module.partition(".")[0])
             module_path = spec and next(iter(spec.submodule_search_locations or ()), spec.origin)
             if (
                 module_path

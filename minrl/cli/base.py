@@ -20,18 +20,18 @@ def base_command(overrides: Overrides = None, runs_dir: RunsDir = Path("runs")) 
     mixed groups only. Sweeps train the base models that they need.
     """
     from minrl.core.errors import ConfigError
-    from minrl.trainer.config import is_trained_first
+    from minrl.trainer.config import needs_base_training
     from minrl.trainer.config.compose import compose
-    from minrl.trainer.config.unused_settings import UNREAD_BY_BASE, note_unread
+    from minrl.trainer.config.unused_settings import UNUSED_BY_BASE, warn_unused_overrides
 
     config = compose(overrides or [])
-    if not is_trained_first(config.model):
+    if not needs_base_training(config.model):
         key, name = ("path", config.model.path) if config.model.path else ("fetched", config.model.fetched)
         raise ConfigError(
             f"model.{key}={name} names a finished model: leave it out to train a toy base, or set model.sft.steps to "
             "fine-tune it"
         )
-    note_unread(overrides or [], UNREAD_BY_BASE)
+    warn_unused_overrides(overrides or [], UNUSED_BY_BASE)
     from minrl.core.files import read_json
     from minrl.core.terminal import open_console
     from minrl.trainer.trial.base_models.ensure import ensure_base

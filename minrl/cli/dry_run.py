@@ -20,7 +20,7 @@ from minrl.sweeps.progress.table import count_states, print_differences
 from minrl.sweeps.running.preparation import Submission, check_all_data, find_machine_problems
 from minrl.sweeps.storage.bases import describe_bases
 from minrl.sweeps.storage.sharing import finished
-from minrl.trainer.config.accelerators import Machine, machine_of
+from minrl.trainer.config.accelerators import MachineSpec, parse_machine
 from minrl.trainer.trial.forecast.estimate import TrialEstimate
 from minrl.trainer.trial.preflight import first_prompt
 
@@ -30,7 +30,7 @@ def print_plan(submission: Submission, console: Console, machine: str | None = N
 
     machine: another machine than this one, such as ``8xH100``. Raises `ConfigError` if it is unknown.
     """
-    target_machine = machine_of(machine) if machine is not None else None
+    target_machine = parse_machine(machine) if machine is not None else None
     missing: list[str] = []
     trials = submission.plan_trials(missing)
     check_all_data(submission, trials, console)
@@ -106,7 +106,7 @@ def _print_needs(
     to_run: Sequence[Trial],
     submission: Submission,
     missing: Sequence[str],
-    machine: Machine | None,
+    machine: MachineSpec | None,
     console: Console,
 ) -> Mapping[TrialEstimate, Sequence[str]]:
     """Prints time, memory and disk in a few lines, with warnings. Returns the estimates of a trial."""

@@ -221,10 +221,10 @@ def _add_manual_hint(message: str) -> str:
 
 
 def _run() -> None:
-    from minrl.trainer.custom_code.loading import custom_errors  # needs only the standard library
+    from minrl.trainer.custom_code.loading import wrap_custom_code_errors  # needs only the standard library
 
     try:
-        with custom_errors():
+        with wrap_custom_code_errors():
             app(prog_name="minrl")
     except ValueError as error:
         # Not above, because `minrl --help` needs none of the packages.

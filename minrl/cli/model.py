@@ -58,15 +58,15 @@ def merge_command(
     If you name a trial, its averaged policy is merged too.
     """
     from minrl.core.errors import ConfigError
-    from minrl.trainer.config.machine import ADAPTER
+    from minrl.trainer.config.machine import ADAPTER_DIR
     from minrl.trainer.records.adapter_base import base_of
     from minrl.trainer.records.checksums import SUMS, write_sums
     from minrl.trainer.records.directory import AVERAGED_POLICY, POLICIES, TrialRecord
 
-    policy = folder if (folder / ADAPTER).is_dir() else folder / "policy"
-    if not (policy / ADAPTER / "adapter_config.json").is_file():
+    policy = folder if (folder / ADAPTER_DIR).is_dir() else folder / "policy"
+    if not (policy / ADAPTER_DIR / "adapter_config.json").is_file():
         raise ConfigError(f"{folder} holds no LoRA adapter: give the folder of a trial with model.lora_rank")
-    policies = [policy_dir for policy_dir in (policy, folder / AVERAGED_POLICY) if (policy_dir / ADAPTER).is_dir()]
+    policies = [policy_dir for policy_dir in (policy, folder / AVERAGED_POLICY) if (policy_dir / ADAPTER_DIR).is_dir()]
     unmerged = [policy_dir for policy_dir in policies if not (policy_dir / "config.json").is_file()]
     if not unmerged:
         print(f"{policy} holds the merged model already")

@@ -8,7 +8,7 @@ from dataclasses import dataclass, replace
 from minrl.core.errors import ConfigError, nearest
 from minrl.core.seeds import parse_seeds
 from minrl.sweeps.file.spec import SweepSpec
-from minrl.trainer.config.compose import compose, key_of
+from minrl.trainer.config.compose import compose, override_key
 
 GPU_SEEDS = 3
 MEAN_OF_SETS = "evaluation.mean_of_sets=true"
@@ -58,8 +58,10 @@ def changed(spec: SweepSpec, changes: Changes) -> tuple[SweepSpec, list[str]]:
     spec = replace(spec, scale=scale or spec.scale)
     if is_rescaled:
         spec = _fitted_to_scale(spec, original_scale, settings, notes)
-    replaced_keys = {key_of(setting) for setting in settings if not setting.endswith("}")}  # dictionaries are merged
-    file_overrides = [override for override in spec.overrides if key_of(override) not in replaced_keys]
+    replaced_keys = {
+        override_key(setting) for setting in settings if not setting.endswith("}")
+    }  # dictionaries are merged
+    file_overrides = [override for override in spec.overrides if override_key(override) not in replaced_keys]
     trusted_code = replace(spec, overrides=tuple(settings), variants={}, axes={}).code_names  # so the user trusts it
     spec = replace(
         spec,
@@ -77,7 +79,7 @@ def changed(spec: SweepSpec, changes: Changes) -> tuple[SweepSpec, list[str]]:
 def _scale_and_settings(changes: Changes) -> tuple[str | None, list[str]]:
     scale, settings = changes.scale, []
     for setting in changes.settings:
-        key, value = key_of(setting), setting.partition("=")[2]
+        key, value = override_key(setting), setting.partition("=")[2]
         if key in ("seed", "seeds", "variants"):
             option = "--variants" if key == "variants" else "--seeds"
             raise ConfigError(f"{setting!r} is no setting of a sweep: write {option} {value.strip('[]')}")
@@ -105,13 +107,15 @@ def _fitted_to_scale(spec: SweepSpec, original_scale: str, settings: Sequence[st
     """A built-in sweep without the settings of its own scale, and with data and seeds for the new one."""
     config = compose([f"scale={spec.scale}"])
     scale_overrides = [override for override in spec.overrides if override.lstrip("+~").startswith(OF_THE_SCALE)]
-    scale_overrides = [override for override in scale_overrides if key_of(override) not in AT_ANY_SCALE]
+    scale_overrides = [override for override in scale_overrides if override_key(override) not in AT_ANY_SCALE]
     if scale_overrides:
-        notes.append(f"left out settings that were chosen for another scale: {', '.join(map(key_of, scale_overrides))}")
+        notes.append(
+            f"left out settings that were chosen for another scale: {', '.join(map(override_key, scale_overrides))}"
+        )
     overrides = [override for override in spec.overrides if override not in scale_overrides]
     if config.model.path is not None and OWN_BASES in overrides:
         overrides.remove(OWN_BASES)
-    names_data = any(key_of(override) in ("task", "task.name", "task.params.train") for override in settings)
+    names_data = any(override_key(override) in ("task", "task.name", "task.params.train") for override in settings)
     if config.task.name == "math" and config.task.params["train"] is None and not names_data:
         overrides.append("task=paper_math")
         notes.append(f"scale {spec.scale} has no data, so this uses the paper's. For yours, add task.params.train=FILE")
@@ -120,18 +124,20 @@ def _fitted_to_scale(spec: SweepSpec, original_scale: str, settings: Sequence[st
     is_new_to_gpus = config.resources.gpus and not compose([f"scale={original_scale}"]).resources.gpus
     seeds = spec.seeds[:GPU_SEEDS] if is_new_to_gpus else spec.seeds
     for label, variant_overrides in spec.variants.items():
-        if any(key_of(override) == "optim.lr" for override in variant_overrides):
+        if any(override_key(override) == "optim.lr" for override in variant_overrides):
             notes.append(f"variant {label} sets optim.lr, which was chosen for another scale: check it")
     return replace(spec, overrides=tuple(overrides), seeds=seeds, resources={}, concurrency=None, tuned=None)
 
 
 def _shadowed(spec: SweepSpec, settings: Sequence[str]) -> list[str]:
     """Notes on settings of the command line that variants or axes replace."""
-    varied_keys = {key_of(setting) for overrides in spec.variants.values() for setting in overrides} | set(spec.axes)
+    varied_keys = {override_key(setting) for overrides in spec.variants.values() for setting in overrides} | set(
+        spec.axes
+    )
     return [
-        f"{setting} applies only where no variant or axis sets {key_of(setting)}"
+        f"{setting} applies only where no variant or axis sets {override_key(setting)}"
         for setting in settings
-        if key_of(setting) in varied_keys
+        if override_key(setting) in varied_keys
     ]
 
 

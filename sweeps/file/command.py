@@ -11,7 +11,14 @@ from typing import Any
 from minrl.core.errors import ConfigError, nearest
 from minrl.core.values import Unquoted, only_spelling, scalar, written
 from minrl.sweeps.file.values import duration
-from minrl.trainer.config.external_trainer import OWN_FIELDS, RESULTS, ProgramConfig, as_list, check_fields, fields_of
+from minrl.trainer.config.external_trainer import (
+    BUILT_IN_PLACEHOLDERS,
+    RESULTS,
+    ProgramConfig,
+    check_placeholder_names,
+    encode_argument_list,
+    list_placeholder_names,
+)
 
 LOGS = ("trl", "verl", "mlflow", "tensorboard", "wandb", "jsonl", "table")
 OF_A_COMMAND = ("resume", "evaluate", "metrics", "time_limit", "silence")
@@ -34,10 +41,10 @@ def program_of(content: Mapping[str, Any], folder: Path) -> ProgramConfig | None
             raise ConfigError(f"{key} must be a text, e.g. {key}: python train.py --seed {{seed}}")
         if "${" in content.get(key, ""):
             raise ConfigError(f"{key}: write $NAME instead of ${{NAME}}, as braces hold settings")
-        fields_of(content.get(key, ""))
-    if "seed" not in fields_of(content["command"]):
+        list_placeholder_names(content.get(key, ""))
+    if "seed" not in list_placeholder_names(content["command"]):
         raise ConfigError("command must use {seed}, e.g. --seed {seed}: otherwise all trials of a variant are the same")
-    if "evaluate" in content and RESULTS not in fields_of(content["evaluate"]):
+    if "evaluate" in content and RESULTS not in list_placeholder_names(content["evaluate"]):
         raise ConfigError("evaluate must use {results}, the folder for its results, e.g. --output_path {results}")
     return ProgramConfig(
         command=content["command"].strip(),
@@ -85,18 +92,18 @@ def with_values(program: ProgramConfig, settings: Mapping[str, str]) -> ProgramC
         name
         for command in (program.command, program.resume, program.evaluate)
         if command
-        for name in fields_of(command)
+        for name in list_placeholder_names(command)
     }
     for name in settings:
-        if name in OWN_FIELDS or (name == RESULTS and program.evaluate):
+        if name in BUILT_IN_PLACEHOLDERS or (name == RESULTS and program.evaluate):
             raise ConfigError(f"{name} is set by minrl: choose another name")
         if name not in used_fields:
             raise ConfigError(
                 f"the command does not use {name}{nearest(name, sorted(used_fields))}: add {{{name}}} to it"
             )
     for command in (program.command, program.resume):
-        check_fields(command or "", settings)
-    check_fields(program.evaluate or "", [*settings, RESULTS])
+        check_placeholder_names(command or "", settings)
+    check_placeholder_names(program.evaluate or "", [*settings, RESULTS])
     return replace(program, values=dict(settings))
 
 
@@ -122,7 +129,7 @@ def _value(value: Any, key_path: str) -> Any:
         return value
     if any(isinstance(element, list) for element in value):
         raise ConfigError(f"{key_path} has a list inside a list: write the inner one in quotes")
-    return as_list(str(_value(element, key_path)) for element in value)
+    return encode_argument_list(str(_value(element, key_path)) for element in value)
 
 
 def _typed(node: Any) -> Any:

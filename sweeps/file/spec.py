@@ -36,8 +36,8 @@ from minrl.sweeps.file.values import (
     whole,
 )
 from minrl.trainer.config.external_trainer import ProgramConfig
-from minrl.trainer.config.model import at_step
-from minrl.trainer.custom_code.loading import module_file, names_in
+from minrl.trainer.config.model import parse_variant_at_step
+from minrl.trainer.custom_code.loading import find_module_file, split_function_names
 
 SPECS_DIR = Path(__file__).parents[1] / "specs"
 LABEL = re.compile(r"[A-Za-z0-9_.+-]+")
@@ -158,7 +158,9 @@ class SweepSpec:
             *itertools.chain.from_iterable(self.axes.values()),
         ]
         referenced = {
-            reference[0] for value in values if (reference := at_step(value)) and reference[0] in self.variants
+            reference[0]
+            for value in values
+            if (reference := parse_variant_at_step(value)) and reference[0] in self.variants
         }
         return needed if referenced <= needed else self.list_needed_variants(needed | referenced)
 
@@ -170,7 +172,7 @@ class SweepSpec:
             value for key, _, value in (override.partition("=") for override in overrides) if key in NAME_CODE
         ]
         axis_values = [value for key in NAME_CODE for value in self.axes.get(key, ())]
-        return [name for value in (*override_values, *axis_values) for name in names_in(str(value))]
+        return [name for value in (*override_values, *axis_values) for name in split_function_names(str(value))]
 
 
 def shipped_specs() -> list[str]:
@@ -182,7 +184,7 @@ def built_in_modules(spec: SweepSpec) -> list[Path]:
     """The code next to a built-in sweep that it names. A copy of the sweep in another folder needs copies of it."""
     if not spec.is_built_in:
         return []
-    modules = {module_file(name.partition(":")[0], SPECS_DIR) for name in spec.code_names}
+    modules = {find_module_file(name.partition(":")[0], SPECS_DIR) for name in spec.code_names}
     if spec.program is not None:
         values = itertools.chain.from_iterable(spec.variants.values())
         words = re.split(r"[\s=]", " ".join([str(spec.program.command), *values]))

@@ -13,8 +13,8 @@ from minrl.core.files import write_atomically
 from minrl.core.terminal import escape_all
 from minrl.sweeps.file.command import setting
 from minrl.sweeps.file.spec import SPECS_DIR, SweepSpec
-from minrl.trainer.config.external_trainer import placeholders
-from minrl.trainer.custom_code.approved_hashes import ALLOWED, entries
+from minrl.trainer.config.external_trainer import list_command_placeholders
+from minrl.trainer.custom_code.approved_hashes import ALLOWED_CODE_FILE, read_json_or_empty
 from minrl.trainer.records.trial_ids import digest, program_code
 
 ALLOW_COMMAND = "--allow-command"
@@ -32,12 +32,15 @@ def check_consent(spec: SweepSpec, runs_dir: Path, allowed: bool) -> None:
     if program.evaluate:
         agreed_to.append(program.evaluate)
     consent_key = f"command {digest(agreed_to)}"
-    if Path(spec.source).parent == SPECS_DIR or consent_key in entries(runs_dir / ALLOWED):
+    if Path(spec.source).parent == SPECS_DIR or consent_key in read_json_or_empty(runs_dir / ALLOWED_CODE_FILE):
         return
     if not allowed:
         ask(spec)
     runs_dir.mkdir(parents=True, exist_ok=True)
-    write_atomically(runs_dir / ALLOWED, json.dumps({**entries(runs_dir / ALLOWED), consent_key: True}, indent=1))
+    write_atomically(
+        runs_dir / ALLOWED_CODE_FILE,
+        json.dumps({**read_json_or_empty(runs_dir / ALLOWED_CODE_FILE), consent_key: True}, indent=1),
+    )
 
 
 def ask(spec: SweepSpec) -> None:
@@ -60,7 +63,7 @@ def _values_that_run(spec: SweepSpec) -> list[str]:
     """The settings that name a program or script, or that a second shell reads, such as ``launcher=torchrun``."""
     assert spec.program is not None
     commands = spec.program.command or "", spec.program.resume or "", spec.program.evaluate or ""
-    names = {field.name for command in commands for field in placeholders(command) if field.place.runs}
+    names = {field.name for command in commands for field in list_command_placeholders(command) if field.place.runs}
     settings = [*spec.overrides, *(override for overrides in spec.variants.values() for override in overrides)]
     settings += [setting(name, value) for name, values in spec.axes.items() for value in values]
     settings += [setting("variant", label) for label in spec.variants]

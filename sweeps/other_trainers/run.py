@@ -20,7 +20,7 @@ from minrl.sweeps.other_trainers.results import record_results
 from minrl.sweeps.planning.commands import OUTPUT, command_of, evaluation_id
 from minrl.sweeps.planning.named_files import NAMED, named_files, note_read, note_written
 from minrl.trainer.config import TrialConfig
-from minrl.trainer.config.external_trainer import RESULTS, read_words
+from minrl.trainer.config.external_trainer import RESULTS, split_command_without_outputs
 from minrl.trainer.records.checksums import SUMS, write_sums
 from minrl.trainer.records.directory import MIRROR, PROGRAM, MetricLine, State, Status, TrialIdentity, TrialRecord
 from minrl.trainer.records.environment import environment
@@ -152,7 +152,7 @@ class _Attempt:
         self._resumes = resumes
         self._variant = record.identity().variant
         (record.path / OUTPUT).mkdir(exist_ok=True)
-        arguments = read_words(command_of(config, self._variant, record.path))
+        arguments = split_command_without_outputs(command_of(config, self._variant, record.path))
         self._logs = Logs(config.program.metrics, record.path / OUTPUT, stdout_file, resumes, arguments)
         self._metrics_writer = Recording(record)
         self._mirror = BackgroundMirror(tracking, record) if tracking else None

@@ -15,8 +15,14 @@ from minrl.sweeps.file.values import StopRules
 from minrl.sweeps.planning.named_files import named_files
 from minrl.trainer.config import ProgramConfig, TrialConfig
 from minrl.trainer.config.compose import compose
-from minrl.trainer.config.external_trainer import PORT, RESULTS, fields_of, filled, placeholders
-from minrl.trainer.config.shell import Place, Quotes
+from minrl.trainer.config.external_trainer import (
+    PORT,
+    RESULTS,
+    fill_placeholders,
+    list_command_placeholders,
+    list_placeholder_names,
+)
+from minrl.trainer.config.shell import PlaceholderSlot, QuoteContext
 from minrl.trainer.records.trial_ids import digest, program_code
 
 MODEL = "external"  # placeholder for a model that minrl neither creates nor reads
@@ -60,7 +66,7 @@ def configs(
 
 
 def command_of(config: TrialConfig, variant: str, path: Path, resumes: bool = False, port: int = USUAL_PORT) -> str:
-    """What the shell runs to train the trial in the folder `path`. Raises `ConfigError` like `filled`."""
+    """What the shell runs to train the trial in the folder `path`. Raises `ConfigError` like `fill_placeholders`."""
     return text_of(config.program.resume if resumes else config.program.command, config, variant, path, port)
 
 
@@ -68,13 +74,13 @@ def text_of(command: str | None, config: TrialConfig, variant: str, path: Path, 
     """Fills the placeholders of one of the trial's commands. `path` is the trial's folder."""
     defaults = {PORT: str(port), RESULTS: str(path / RESULTS)}
     trial_values = {"seed": str(config.seed), "dir": str(path / OUTPUT), "variant": variant}
-    return filled(command or "", {**defaults, **config.program.values, **trial_values})
+    return fill_placeholders(command or "", {**defaults, **config.program.values, **trial_values})
 
 
 def training_values(program: ProgramConfig) -> dict[str, str]:
     """The values without those that only `evaluate` uses."""
-    used = {*fields_of(program.command or ""), *fields_of(program.resume or "")}
-    unused = set(fields_of(program.evaluate or "")) - used
+    used = {*list_placeholder_names(program.command or ""), *list_placeholder_names(program.resume or "")}
+    unused = set(list_placeholder_names(program.evaluate or "")) - used
     return {name: value for name, value in program.values.items() if name not in unused}
 
 
@@ -84,7 +90,7 @@ def evaluation_id(config: TrialConfig, variant: str) -> str | None:
     if program.evaluate is None:
         return None
     evaluate_config = replace(config, program=replace(program, command=program.evaluate))
-    values = {name: program.values.get(name) for name in fields_of(program.evaluate)}
+    values = {name: program.values.get(name) for name in list_placeholder_names(program.evaluate)}
     return digest([program_code(evaluate_config.program), values, named_files(evaluate_config, variant)])
 
 
@@ -122,7 +128,9 @@ def identified(config: TrialConfig, settings: Iterable[str]) -> TrialConfig:
         if isinstance(last_override, NumberSetting) and name in values:
             values[name] = written(values[name])
     field_values = {"port": "0", **values, "seed": str(config.seed), "variant": "a", "dir": "/"}
-    if not all(_arrived(field.place, field_values[field.name]) for field in placeholders(program.command or "")):
+    if not all(
+        _arrived(field.place, field_values[field.name]) for field in list_command_placeholders(program.command or "")
+    ):
         values[UNCHANGED] = ""
     return replace(config, program=replace(program, values=values))
 
@@ -132,20 +140,24 @@ def with_inputs(config: TrialConfig, variant: str, files: Mapping[str, str]) -> 
     rules = {"stop at": config.trainer.stop_at, "stop below": config.trainer.stop_below}
     extra_values = {f"file {name}": file_hash for name, file_hash in files.items()}
     extra_values |= {f"{kind} {key}": repr(bound) for kind, bounds in rules.items() for key, bound in bounds.items()}
-    if "variant" in fields_of(config.program.command or ""):
+    if "variant" in list_placeholder_names(config.program.command or ""):
         extra_values["its label"] = variant
     return replace(config, program=replace(config.program, values={**config.program.values, **extra_values}))
 
 
-def _arrived(context: Place, value: str) -> bool:
+def _arrived(context: PlaceholderSlot, value: str) -> bool:
     """Whether the value reached the trainer intact in releases that always quoted it with `shlex.quote`."""
     inner, quoted = context.inner, shlex.quote(value)
     if any(level is not None and level.after_name for level in (context, inner)) and re.match(r"\w", quoted):
         return False
-    if quoted == value or context.parser is not None or context.quotes is Quotes.comment:
+    if quoted == value or context.parser is not None or context.quotes is QuoteContext.comment:
         return True
-    if context.quotes is Quotes.single:  # the two pairs of quotes cancel each other
+    if context.quotes is QuoteContext.single:  # the two pairs of quotes cancel each other
         return not re.search(r"""[\s'"\\$`;&|<>()]""", value) and (inner is None or value != "")
     if inner is not None:
-        return context.quotes is Quotes.double and inner.quotes is Quotes.none and not re.search(r"""['"\\$`]""", value)
-    return context.quotes is Quotes.none and not context.escaped
+        return (
+            context.quotes is QuoteContext.double
+            and inner.quotes is QuoteContext.none
+            and not re.search(r"""['"\\$`]""", value)
+        )
+    return context.quotes is QuoteContext.none and not context.escaped

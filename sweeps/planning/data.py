@@ -13,7 +13,7 @@ from minrl.core.errors import ConfigError, nearest
 from minrl.core.files import local_path
 from minrl.sweeps.file.spec import SweepSpec
 from minrl.sweeps.planning.trials import tasks_of
-from minrl.trainer.custom_code.task_loading import data_parameters, data_paths
+from minrl.trainer.custom_code.task_loading import data_path_parameters, data_paths
 from minrl.trainer.data.prepare.display import describe_split, prepare_with_progress
 from minrl.trainer.data.prepare.prepare import PrepareRequest, find_columns
 from minrl.trainer.data.prepare.published_datasets import (
@@ -102,7 +102,7 @@ def _sets_of(spec: SweepSpec) -> list[RequiredDataset]:
             if first.settings != dataset.settings:
                 raise ConfigError(f"{spec.source} reads the columns of {dataset.folder} in two ways: use two folders")
             datasets[dataset.folder] = replace(first, exclude=tuple(dict.fromkeys(first.exclude + dataset.exclude)))
-        for parameter in data_parameters(task.name):
+        for parameter in data_path_parameters(task.name):
             for path in data_paths(task, parameter).values():
                 if path not in datasets and not path.exists():
                     raise ConfigError(

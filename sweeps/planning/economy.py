@@ -14,7 +14,7 @@ from minrl.sweeps.file.spec import SweepSpec
 from minrl.sweeps.planning.trials import expand
 from minrl.trainer.config import TrialConfig
 from minrl.trainer.config.choices import Rejected
-from minrl.trainer.config.compose import compose, key_of
+from minrl.trainer.config.compose import compose, override_key
 from minrl.trainer.trial.forecast.recomputation import RECOMPUTATION_KEYS, choose_recomputation
 
 # Curves get cheap evaluations. At the paper's sizes, the end gets at least its 16 responses to each problem.
@@ -50,10 +50,10 @@ def economical(spec: SweepSpec) -> SweepSpec:
     if any(config.algorithm.rejected is Rejected.resample for config in configs):
         savings.append(RESAMPLE_AHEAD)
     variant_settings = [setting for overrides in spec.variants.values() for setting in overrides]
-    user_keys = {key_of(setting) for setting in (*spec.overrides, *variant_settings)} | set(spec.axes)
+    user_keys = {override_key(setting) for setting in (*spec.overrides, *variant_settings)} | set(spec.axes)
     savings = [*_choose_task(spec, configs, user_keys), *savings, *_choose_disk_savings(configs)]
     savings += _choose_less_recomputation(spec, user_keys)
-    added = [setting for setting in savings if key_of(setting) not in user_keys]
+    added = [setting for setting in savings if override_key(setting) not in user_keys]
     return replace(spec, overrides=(*added, *spec.overrides))
 
 

@@ -6,8 +6,14 @@ from collections.abc import Iterator, Sequence
 
 from minrl.core.values import few, written
 from minrl.sweeps.planning.trials import Trial
-from minrl.trainer.config.compose import flatten
-from minrl.trainer.config.measurement import NOT_SET, QUANTITIES, Role, role_of, sampling_of
+from minrl.trainer.config.compose import flatten_config
+from minrl.trainer.config.measurement import (
+    NOT_SET,
+    SAMPLING_PARAMETERS,
+    SettingRole,
+    classify_setting,
+    effective_sampling_values,
+)
 
 _OF_SCORE = ("evaluation.mean_of_sets", "task.correct_by", "task.correct_from")
 
@@ -17,9 +23,11 @@ def evaluation_warnings(trials: Sequence[Trial]) -> Iterator[str]:
     first_seed_trials = [trial for trial in trials if trial.config.seed == trials[0].config.seed]
     built_in_trials = [trial for trial in first_seed_trials if trial.config.program.command is None]
     variants = [trial.identity.variant for trial in built_in_trials]
-    settings = [{name: written(value) for name, value in flatten(trial.config).items()} for trial in built_in_trials]
-    for quantity in QUANTITIES:
-        values = [sampling_of(flat_config)[quantity] for flat_config in settings]
+    settings = [
+        {name: written(value) for name, value in flatten_config(trial.config).items()} for trial in built_in_trials
+    ]
+    for quantity in SAMPLING_PARAMETERS:
+        values = [effective_sampling_values(flat_config)[quantity] for flat_config in settings]
         if len(set(values)) > 1:
             yield (
                 f"the evaluations would differ in their {quantity.words} ({_listed(_by_variant(variants, values))}), "
@@ -27,7 +35,7 @@ def evaluation_warnings(trials: Sequence[Trial]) -> Iterator[str]:
             )
     differing = []
     for name in dict.fromkeys(name for flat_config in settings for name in flat_config):
-        if role_of(name) in (Role.grading, Role.problems) or name in _OF_SCORE:
+        if classify_setting(name) in (SettingRole.grading, SettingRole.problems) or name in _OF_SCORE:
             by_variant = _by_variant(variants, [flat_config.get(name, NOT_SET) for flat_config in settings])
             if len(set(by_variant.values())) > 1:
                 differing.append(name)

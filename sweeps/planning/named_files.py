@@ -14,8 +14,12 @@ from pathlib import Path
 from typing import Any
 
 from minrl.trainer.config import TrialConfig
-from minrl.trainer.config.external_trainer import read_words, scripts, texts_of
-from minrl.trainer.custom_code.file_hashes import hashes
+from minrl.trainer.config.external_trainer import (
+    find_command_files,
+    format_placeholder_value,
+    split_command_without_outputs,
+)
+from minrl.trainer.custom_code.file_hashes import hash_files
 from minrl.trainer.records.directory import PROGRAM, TrialRecord
 
 NAMED, WROTE = "named", "wrote"  # in the entry `PROGRAM` of environment.json
@@ -29,12 +33,18 @@ def named_files(config: TrialConfig, variant: str) -> dict[str, str]:
     def fill_placeholder(match: re.Match[str]) -> str:
         if match[1] is None:
             return match[0][0]
-        return shlex.join(texts_of(match[1], values[match[1]], match[2] or "")) if match[1] in values else "\0"
+        return (
+            shlex.join(format_placeholder_value(match[1], values[match[1]], match[2] or ""))
+            if match[1] in values
+            else "\0"
+        )
 
-    words = read_words(_PLACEHOLDER.sub(fill_placeholder, config.program.command or ""))
+    words = split_command_without_outputs(_PLACEHOLDER.sub(fill_placeholder, config.program.command or ""))
     names = {part.lstrip("@") for word in words for part in (word, *re.split(r"[=,\[\]'\"\s]", word))}
-    paths = {name: Path(config.program.folder, name) for name in sorted(names - set(scripts(config.program)))}
-    return hashes({name: path for name, path in paths.items() if _is_input(name, path)})
+    paths = {
+        name: Path(config.program.folder, name) for name in sorted(names - set(find_command_files(config.program)))
+    }
+    return hash_files({name: path for name, path in paths.items() if _is_input(name, path)})
 
 
 def _is_input(name: str, path: Path) -> bool:

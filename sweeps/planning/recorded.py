@@ -19,9 +19,9 @@ from minrl.sweeps.file.spec import SweepSpec
 from minrl.sweeps.planning.commands import training_values
 from minrl.sweeps.planning.named_files import NAMED, has_read, named_files
 from minrl.sweeps.planning.trials import Trial, expand, read_plan
-from minrl.trainer.config import TrialConfig, is_trained_first
-from minrl.trainer.config.compose import from_dict, key_of, to_dict
-from minrl.trainer.config.external_trainer import fields_of
+from minrl.trainer.config import TrialConfig, needs_base_training
+from minrl.trainer.config.compose import config_from_dict, config_to_dict, override_key
+from minrl.trainer.config.external_trainer import list_placeholder_names
 from minrl.trainer.records.base_model import kept_base
 from minrl.trainer.records.directory import PROGRAM, TrialRecord
 from minrl.trainer.records.input_hashes import INPUTS, changed_inputs
@@ -99,7 +99,7 @@ def _is_same(trial: Trial, record: TrialRecord) -> bool:
     ):
         return False
     if NAMED not in program:  # an earlier release, which may have taken the result of another label
-        is_doubtful = "taken_from" in environment and "variant" in fields_of(config.program.command or "")
+        is_doubtful = "taken_from" in environment and "variant" in list_placeholder_names(config.program.command or "")
         return record.identity().trial_id == trial.former_id and not is_doubtful
     has_same_command = (
         training_values(recorded_config.program) == training_values(config.program)
@@ -115,7 +115,7 @@ def with_kept_bases(trials: Sequence[Trial], sweep_dir: Path, bases_dir: Path, r
     """
     pinned: dict[str, str] = {}
     for trial in trials:
-        if trial.base in pinned or not is_trained_first(trial.config.model):
+        if trial.base in pinned or not needs_base_training(trial.config.model):
             continue
         record = TrialRecord(sweep_dir / trial.directory)
         base = kept_base(record, trial.config, bases_dir)
@@ -167,13 +167,13 @@ def _began(plan: Mapping[str, Any], sweep_dir: Path) -> dict[str, Began]:
             ids = {entry["seed"]: entry["trial_id"] for entry in planned} if has_same_inputs else {}
             cells[cell] = Began(record.config(), ids)
         elif cell in plan.get("settings", {}).get("points", {}):
-            cells[cell] = Began(from_dict(_of_plan(plan["settings"], cell)), {})
+            cells[cell] = Began(config_from_dict(_of_plan(plan["settings"], cell)), {})
     return cells
 
 
 def _named(spec: SweepSpec, trial: Trial) -> set[str]:
     """The settings and sections that the trial's variant and axes choose. Other variants say nothing about them."""
-    return {"algorithm", *trial.identity.axes, *map(key_of, spec.variants[trial.identity.variant])}
+    return {"algorithm", *trial.identity.axes, *map(override_key, spec.variants[trial.identity.variant])}
 
 
 def _newly_named(plan: Mapping[str, Any], spec: SweepSpec, trial: Trial) -> set[str]:
@@ -181,7 +181,9 @@ def _newly_named(plan: Mapping[str, Any], spec: SweepSpec, trial: Trial) -> set[
     variant = trial.identity.variant
     earlier_overrides = {*plan["overrides"], *plan["variants"].get(variant, ())}
     return {
-        key_of(override) for override in (*spec.overrides, *spec.variants[variant]) if override not in earlier_overrides
+        override_key(override)
+        for override in (*spec.overrides, *spec.variants[variant])
+        if override not in earlier_overrides
     }
 
 
@@ -217,7 +219,7 @@ def _same_as_planned(settings: Mapping[str, Any], cell: str) -> bool:
     """
     planned = settings.get("ids", {}).get(cell)
     try:
-        ids = None if planned is None else ids_of(from_dict(_of_plan(settings, cell)))
+        ids = None if planned is None else ids_of(config_from_dict(_of_plan(settings, cell)))
         return ids is not None and planned in (ids.trial, ids.plain)
     except ConfigError:  # the data or model of that submission is gone
         return False
@@ -249,13 +251,13 @@ def _composed_today(plan: Mapping[str, Any], spec: SweepSpec) -> dict[str, Trial
 
 def settings_of(trials: Sequence[Trial]) -> dict[str, Any]:
     """The trials' settings for the plan: one complete configuration, and the differing sections of the others."""
-    common = to_dict(trials[0].config)
+    common = config_to_dict(trials[0].config)
     cells = {}
     ids = {}
     for trial in trials:
         cell = _point_of(trial)
         if cell not in cells:
-            content = to_dict(trial.config)
+            content = config_to_dict(trial.config)
             cells[cell] = {name: section for name, section in content.items() if section != common[name]}
             ids[cell] = trial_id(trial.config)
     return {"common": common, "points": cells, "ids": ids}

@@ -22,7 +22,7 @@ from minrl.sweeps.planning.estimate.needs import warn
 from minrl.sweeps.planning.estimate.totals import FORECAST_NOTE, forecast_totals
 from minrl.sweeps.planning.seed_budget import fit_seeds_to_budget
 from minrl.sweeps.planning.trials import Trial, expand
-from minrl.trainer.config.preset_files import PRESETS_DIR, presets
+from minrl.trainer.config.preset_files import PRESETS_DIR, list_presets
 from minrl.trainer.data.prepare.required_datasets import list_required_datasets
 from minrl.trainer.trial.display.tables import size
 
@@ -31,7 +31,7 @@ LONG_S = 7 * 24 * 3600  # from here on, the output names the cost of a seed
 
 def scales() -> dict[str, str]:
     """The description of each scale: the first comment of its file, below Hydra's own."""
-    files = {name: PRESETS_DIR / "scale" / f"{name}.yaml" for name in presets("scale")}
+    files = {name: PRESETS_DIR / "scale" / f"{name}.yaml" for name in list_presets("scale")}
     return {name: file.read_text().splitlines()[1].removeprefix("# ") for name, file in files.items()}
 
 

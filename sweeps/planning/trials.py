@@ -24,14 +24,14 @@ from minrl.sweeps.file.spec import SPECS_DIR, Scalar, SweepSpec
 from minrl.sweeps.file.values import MOST_TRIALS
 from minrl.sweeps.planning import commands as external
 from minrl.sweeps.planning.named_files import named_files
-from minrl.trainer.config import ProgramConfig, TaskConfig, TrialConfig, is_trained_first
-from minrl.trainer.config.compose import compose, compose_seeds, flatten
-from minrl.trainer.config.preset_files import GROUPS, precompose
-from minrl.trainer.config.run_names import Names, description_of
-from minrl.trainer.config.schema import START_FROM, TRUNKS, references
-from minrl.trainer.config.trunks import NO_FORKS, Forks, is_inherited, with_trunks
-from minrl.trainer.config.unused_settings import refuse_unread, unread_in
-from minrl.trainer.custom_code.permission import check_algorithm_code, check_code
+from minrl.trainer.config import ProgramConfig, TaskConfig, TrialConfig, needs_base_training
+from minrl.trainer.config.compose import compose, compose_for_seeds, flatten_config
+from minrl.trainer.config.preset_files import PRESET_GROUPS, precompose_algorithms
+from minrl.trainer.config.run_names import RunDescription, format_run_descriptions
+from minrl.trainer.config.schema import START_FROM_KEY, TRUNKS_KEY, find_trunk_references
+from minrl.trainer.config.trunks import NO_FORKS, ForkPlan, embed_trunk_configs, is_inherited_from_trunk
+from minrl.trainer.config.unused_settings import find_unused_settings, reject_unused_overrides
+from minrl.trainer.custom_code.permission import check_algorithm_code_allowed, check_task_code_allowed
 from minrl.trainer.records.directory import TrialIdentity
 from minrl.trainer.records.plan import PLAN_COPY as PLAN_COPY
 from minrl.trainer.records.plan import PLAN_FILE as PLAN_FILE
@@ -53,7 +53,7 @@ class Trial:
     config: TrialConfig
     base: str
     former_id: str | None = None
-    forks: Forks = NO_FORKS
+    forks: ForkPlan = NO_FORKS
 
     @property
     def directory(self) -> str:
@@ -69,7 +69,7 @@ class _Point:
     axes: Mapping[str, Scalar]
     configs: Mapping[int, TrialConfig]
     settings: Sequence[str] = ()
-    forks: Forks = NO_FORKS
+    forks: ForkPlan = NO_FORKS
 
 
 def expand(
@@ -108,7 +108,7 @@ def _collect_distinct(spec: SweepSpec, cells: Iterable[_Point]) -> list[_Point]:
     for cell in cells:
         seed, config = next(iter(cell.configs.items()))
         first = by_settings.setdefault(repr(config), cell)
-        if first is not cell and not references(config):  # with a trunk or teacher, it has no id yet
+        if first is not cell and not find_trunk_references(config):  # with a trunk or teacher, it has no id yet
             _reject_equal_trials(spec, [_trial(spec, first, seed), _trial(spec, cell, seed)])
         collected.append(cell)
     return collected
@@ -137,7 +137,7 @@ def tasks_of(spec: SweepSpec) -> list[TaskConfig]:
                 task = compose(
                     [f"scale={spec.scale}", *spec.overrides, *overrides, *axis_overrides, *_resource_settings(spec)]
                 ).task
-                check_code(task, spec.allowed_code, spec.folder)
+                check_task_code_allowed(task, spec.allowed_code, spec.folder)
             except ConfigError as error:
                 raise ConfigError(f"{spec.source}: variant {variant}: {error}") from error
             if task not in tasks:
@@ -168,17 +168,21 @@ def _points(
         return
     settings += spec.stop.settings
     trial_checks = checks(runs_dir)  # of models, packages and tasks
-    precompose(override.removeprefix("algorithm=") for overrides in spec.variants.values() for override in overrides)
+    precompose_algorithms(
+        override.removeprefix("algorithm=") for overrides in spec.variants.values() for override in overrides
+    )
     for variant, overrides in spec.variants.items():
         for values in itertools.product(*spec.axes.values()):
             axes = dict(zip(spec.axes, values, strict=True))
             try:
                 axis_overrides = [as_override(key, value) for key, value in axes.items()]
-                configs = compose_seeds([*common, *overrides, *axis_overrides, *settings], seeds)
+                configs = compose_for_seeds([*common, *overrides, *axis_overrides, *settings], seeds)
                 config = configs[seeds[0]]  # seeds differ in nothing that is checked
-                refuse_unread(list(spec.axes), unread_in(config))  # an axis that nothing reads would change nothing
-                _tell_missing(partial(check_code, config.task, spec.allowed_code, spec.folder), missing)
-                check_algorithm_code(config, spec.allowed_code, spec.folder)
+                reject_unused_overrides(
+                    list(spec.axes), find_unused_settings(config)
+                )  # an axis that nothing reads would change nothing
+                _tell_missing(partial(check_task_code_allowed, config.task, spec.allowed_code, spec.folder), missing)
+                check_algorithm_code_allowed(config, spec.allowed_code, spec.folder)
                 for check in trial_checks:
                     _tell_missing(partial(check, config), missing)
             except ConfigError as error:
@@ -191,7 +195,7 @@ def _with_trunks(spec: SweepSpec, cells: list[_Point]) -> list[_Point]:
 
     While a sweep is tuned, it means that variant at its `held` values.
     """
-    if not any(references(config) for cell in cells for config in cell.configs.values()):
+    if not any(find_trunk_references(config) for cell in cells for config in cell.configs.values()):
         return cells
     cells_by_key = {(cell.variant, repr(cell.axes)): cell for cell in cells}
     fork_steps: dict[tuple[str, str], set[int]] = defaultdict(set)
@@ -211,9 +215,9 @@ def _with_trunks(spec: SweepSpec, cells: list[_Point]) -> list[_Point]:
                 raise ConfigError(f"{label} would need itself: name a variant that does not depend on it")
             return resolve_config(cells_by_key[find_trunk_key(label, cell)], seed, (*dependents, cell.variant))
 
-        for label, step in references(cell.configs[seed]).values():
+        for label, step in find_trunk_references(cell.configs[seed]).values():
             fork_steps[find_trunk_key(label, cell)].add(step)
-        return with_trunks(cell.configs[seed], resolve_trunk)
+        return embed_trunk_configs(cell.configs[seed], resolve_trunk)
 
     def resolve_cell(cell: _Point) -> _Point:
         try:
@@ -226,7 +230,7 @@ def _with_trunks(spec: SweepSpec, cells: list[_Point]) -> list[_Point]:
             key[0]: tuple(sorted(stops)) for key, stops in fork_steps.items() if key == find_trunk_key(key[0], cell)
         }
         cell_steps = tuple(sorted(fork_steps.get((cell.variant, repr(cell.axes)), ())))
-        return replace(cell, forks=Forks(cell_steps, tuple(by_label.items())))
+        return replace(cell, forks=ForkPlan(cell_steps, tuple(by_label.items())))
 
     resolved = [resolve_cell(cell) for cell in cells]  # this fills in the steps that `with_forks` reads
     return [with_forks(cell) for cell in resolved]
@@ -234,10 +238,10 @@ def _with_trunks(spec: SweepSpec, cells: list[_Point]) -> list[_Point]:
 
 def inherited_axes(config: TrialConfig, label: str, axes: Iterable[str]) -> list[str]:
     """The axes in which a trial must equal the variant `label`, because it continues that variant."""
-    start = references(config).get(START_FROM)
+    start = find_trunk_references(config).get(START_FROM_KEY)
     if start is None or start[0] != label:
         return []
-    return [key for key in axes if is_inherited(config, key)]
+    return [key for key in axes if is_inherited_from_trunk(config, key)]
 
 
 def _external_points(
@@ -275,7 +279,7 @@ def _tell_missing(check: Callable[[], None], missing: list[str] | None) -> None:
 def _trial(spec: SweepSpec, cell: _Point, seed: int) -> Trial:
     """A trial, with the axes' values taken from its configuration, where they have the types of the schema."""
     config = cell.configs[seed]
-    settings = flatten(config)
+    settings = flatten_config(config)
     axes = {key: settings.get(key, value) for key, value in cell.axes.items()}
     if spec.program is None:
         ids = ids_of(config)
@@ -291,12 +295,12 @@ def _trial(spec: SweepSpec, cell: _Point, seed: int) -> Trial:
 
 def bases_of(trials: Iterable[Trial]) -> dict[str, TrialConfig]:
     """The base models that must be trained for these trials, by id, each with a configuration that describes it."""
-    return {trial.base: trial.config for trial in trials if is_trained_first(trial.config.model)}
+    return {trial.base: trial.config for trial in trials if needs_base_training(trial.config.model)}
 
 
 def as_override(key: str, value: Scalar) -> str:
     """An axis value as an override. Text is quoted, so that "4" does not become a number, except names of presets."""
-    if not isinstance(value, str) or key in GROUPS:
+    if not isinstance(value, str) or key in PRESET_GROUPS:
         return f"{key}={written(value)}"
     escaped = re.sub(r"(\\*)('|$)", lambda match: match[1] * 2 + ("\\'" if match[2] else ""), value)
     return f"{key}='{escaped}'"
@@ -306,11 +310,12 @@ def differences(trials: Sequence[Trial]) -> dict[str, dict[str, str]]:
     """The settings that differ between trials, for each variant and combination of axis values. Seeds are ignored."""
     first_seed = trials[0].identity.seed
     rows = {
-        trial.identity.run_name.removesuffix(f"-seed{first_seed}"): trial.config.program.values or flatten(trial.config)
+        trial.identity.run_name.removesuffix(f"-seed{first_seed}"): trial.config.program.values
+        or flatten_config(trial.config)
         for trial in trials
         if trial.identity.seed == first_seed
     }
-    names = sorted({key for row in rows.values() for key in row} - {TRUNKS})
+    names = sorted({key for row in rows.values() for key in row} - {TRUNKS_KEY})
     differing = [key for key in names if len({repr(row.get(key)) for row in rows.values()}) > 1]
     format_setting = written if trials[0].config.program.command is None else str  # a command gets its values as text
     return {label: {key: format_setting(row.get(key)) for key in differing} for label, row in rows.items()}
@@ -319,12 +324,12 @@ def differences(trials: Sequence[Trial]) -> dict[str, dict[str, str]]:
 def of_what(trials: Sequence[Trial]) -> str:
     """Describes the models, tasks and held-out problems of the trials. Slow: it creates or reads the problems."""
     first_seed = trials[0].identity.seed
-    names_by_setup: dict[str, Names] = {}
+    names_by_setup: dict[str, RunDescription] = {}
     for config in (trial.config for trial in trials if trial.identity.seed == first_seed):
         setup = repr((config.model, config.task, config.evaluation))
         if setup not in names_by_setup:
             names_by_setup[setup] = names_before(config)
-    return description_of(names_by_setup.values())
+    return format_run_descriptions(names_by_setup.values())
 
 
 # --- plan.json ------------------------------------------------------------------------------------------------------

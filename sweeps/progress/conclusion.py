@@ -22,7 +22,7 @@ from minrl.sweeps.planning.trials import Trial, differences
 from minrl.sweeps.progress.late import HELD_OUT, Late, late_means
 from minrl.sweeps.progress.table import Outcome, common_and_own, count_states, not_done, print_details, summary_table
 from minrl.sweeps.storage.stopping import StopRequest
-from minrl.trainer.config.run_names import with_final
+from minrl.trainer.config.run_names import append_final_problem_count
 from minrl.trainer.records.directory import State, TrialRecord
 from minrl.trainer.records.tracking.parent import Results, finish_parent, mirror_sweep
 from minrl.trainer.records.tracking.store import Tracking
@@ -61,7 +61,7 @@ def print_end(
     console.print(f"{sweep}: {count_states(rows)}", style="bold")
     with warn_on_error("the table of results"):
         final = (row.metrics.get(keys.final(keys.VAL_ALL, keys.PROBLEMS)) for row in rows)
-        console.print(with_final(description, final), style="dim", soft_wrap=True)
+        console.print(append_final_problem_count(description, final), style="dim", soft_wrap=True)
         console.print(summary_table(rows, outcome))
     print_details(rows, console)
     if outcome is not None:

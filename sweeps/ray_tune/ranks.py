@@ -19,7 +19,7 @@ from ray.util import get_current_placement_group, get_node_ip_address
 from ray.util.scheduling_strategies import PlacementGroupSchedulingStrategy
 
 from minrl.trainer.config import ResourcesConfig, TrialConfig
-from minrl.trainer.custom_code.loading import hide_no_package
+from minrl.trainer.custom_code.loading import move_cwd_last_in_sys_path
 from minrl.trainer.records.log import log_to
 
 if TYPE_CHECKING:  # the driver of a sweep uses `placement` and needs no torch
@@ -77,7 +77,7 @@ class _Follower:
     """The process of one rank."""
 
     def follow(self, rank_config: RankConfig, log: Path) -> None:
-        hide_no_package()
+        move_cwd_last_in_sys_path()
         log_to(log)
         # Imported in the actor, because a trial with a single rank needs no DeepSpeed.
         from minrl.trainer.trial.rank_worker import follow

@@ -9,7 +9,7 @@ from ray.tune import Trainable
 
 from minrl.sweeps.ray_tune.ranks import RayLauncher
 from minrl.sweeps.running.job import Job, Steps
-from minrl.trainer.custom_code.loading import hide_no_package
+from minrl.trainer.custom_code.loading import move_cwd_last_in_sys_path
 
 
 class SweepTrial(Trainable):  # type: ignore[misc]  # Ray ships no types
@@ -24,7 +24,7 @@ class SweepTrial(Trainable):  # type: ignore[misc]  # Ray ships no types
     _runner: Steps
 
     def setup(self, config: dict[str, Any], jobs: Sequence[Job]) -> None:
-        hide_no_package()
+        move_cwd_last_in_sys_path()
         self._jobs = jobs
         self._start_job(config["index"])
 

@@ -13,10 +13,10 @@ from typing import TYPE_CHECKING, Any
 from minrl.core.errors import NewProcessError, RankDiedError, ServiceError
 from minrl.sweeps.storage.objects import Storage
 from minrl.sweeps.storage.trial import SyncedTrialStorage, TrialStorage
-from minrl.trainer.config import ResourcesConfig, TrialConfig, is_trained_first
+from minrl.trainer.config import ResourcesConfig, TrialConfig, needs_base_training
 from minrl.trainer.config.choices import EngineBackend, GeneratorBackend
-from minrl.trainer.config.trunks import NO_FORKS, Forks, all_trunks
-from minrl.trainer.custom_code.loading import look_beside
+from minrl.trainer.config.trunks import NO_FORKS, ForkPlan, list_trunks_recursively
+from minrl.trainer.custom_code.loading import set_code_search_folder
 from minrl.trainer.custom_code.trial_hashes import has_custom_code
 from minrl.trainer.records.directory import Status, TrialIdentity
 from minrl.trainer.records.input_hashes import refuse_changed
@@ -54,18 +54,18 @@ class Job:
     inputs: Mapping[str, str] = field(default_factory=dict)
     storage: Storage | None = None
     gpus: float | None = None
-    forks: Forks = NO_FORKS
+    forks: ForkPlan = NO_FORKS
 
     @property
     def needs_new_process(self) -> bool:
         """Whether the next trial needs another process. This one keeps GPU memory, or the traces of custom code."""
-        configs = (self.config, *(trunk.config for trunk in all_trunks(self.config)))
+        configs = (self.config, *(trunk.config for trunk in list_trunks_recursively(self.config)))
         return bool(self.config.resources.gpus) or any(map(has_custom_code, configs)) or self.leaves_after_trunk
 
     @property
     def leaves_after_trunk(self) -> bool:
         """Whether the trial may train a trunk whose models would stay in its process."""
-        trunks = [trunk.config for trunk in all_trunks(self.config)]
+        trunks = [trunk.config for trunk in list_trunks_recursively(self.config)]
         if self.forks.own:
             trunks.append(self.config)
         return any(map(_keeps_models, trunks))
@@ -73,7 +73,7 @@ class Job:
     @property
     def trained_base(self) -> str | None:
         """The id of the base model that the driver trains for this trial; None if it starts from a given model."""
-        return self.base if is_trained_first(self.config.model) else None
+        return self.base if needs_base_training(self.config.model) else None
 
     def make_trial_storage(self) -> TrialStorage:
         if self.storage is None:
@@ -121,7 +121,7 @@ class Steps:
             self._statuses = run_external(job.config, job.identity, path, path / LOG_FILE, job.tracking)
             return
         if job.beside is not None:
-            look_beside(job.beside)
+            set_code_search_folder(job.beside)
         run_trial = load_trainer()  # load it now, while the base model may still be training
         rank_launcher = launcher and launcher(job.config.resources, path / LOG_FILE)
         arguments = (job.config, job.identity, path, self._storage.bases_dir, job.tracking, rank_launcher)
@@ -144,9 +144,11 @@ class Steps:
         try:
             if not self._has_started:
                 if has_custom_code(self._job.config):
-                    from minrl.trainer.custom_code.isolation import fresh_code  # only here, because it brings torch
+                    from minrl.trainer.custom_code.isolation import (
+                        reset_custom_modules,  # only here, because it brings torch
+                    )
 
-                    fresh_code(self._job.config)  # before the next line imports a custom task
+                    reset_custom_modules(self._job.config)  # before the next line imports a custom task
                 refuse_changed(self._job.config, self._job.inputs)
                 self._has_started = True
             next(self._statuses)

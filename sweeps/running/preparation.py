@@ -30,8 +30,8 @@ from minrl.sweeps.storage.bases import missing_bases
 from minrl.sweeps.storage.objects import Storage
 from minrl.sweeps.storage.other_cleaning import describe_unshared, sets_cleaning
 from minrl.sweeps.storage.sharing import finished
-from minrl.trainer.custom_code.loading import looked_beside
-from minrl.trainer.custom_code.task_loading import data_parameters
+from minrl.trainer.custom_code.loading import get_code_search_folder
+from minrl.trainer.custom_code.task_loading import data_path_parameters
 from minrl.trainer.custom_code.undeclared_files import describe_undeclared_files
 from minrl.trainer.records.directory import TrialRecord
 from minrl.trainer.records.input_hashes import inputs
@@ -236,7 +236,9 @@ def check_all_data(submission: Submission, trials: Sequence[Trial], console: Con
         data_key = data_settings(trial.config)
         if submission.has_to_run(row):
             to_run.add(data_key)
-        if data_key in to_run or data_parameters(trial.config.task.name):  # files of finished trials may have a leak
+        if data_key in to_run or data_path_parameters(
+            trial.config.task.name
+        ):  # files of finished trials may have a leak
             trials_by_data.setdefault(data_key, trial)
     notes = list(evaluation_warnings(trials))
     if to_run:
@@ -312,7 +314,7 @@ def job_of(submission: Submission, trial: Trial, tracking: Tracking | None, stop
         bases_dir=submission.bases_dir.resolve(),
         tracking=tracking,
         stop_file=stop_file.resolve(),
-        beside=looked_beside(),
+        beside=get_code_search_folder(),
         storage=submission.storage,
         inputs=inputs(trial.config),
         gpus=gpus,

@@ -31,8 +31,8 @@ from minrl.core.values import few, plural
 from minrl.sweeps.planning.trials import Trial
 from minrl.sweeps.storage.other_cleaning import advise_cleaning, name_cleaning, with_other_cleanings
 from minrl.sweeps.storage.sharing import HALF_COPIED
-from minrl.trainer.config.compose import flatten, to_dict
-from minrl.trainer.config.schema import defaults
+from minrl.trainer.config.compose import config_to_dict, flatten_config
+from minrl.trainer.config.schema import default_settings
 from minrl.trainer.evaluation.size import Size
 from minrl.trainer.records.checksums import write_sums
 from minrl.trainer.records.directory import (
@@ -143,9 +143,9 @@ def _explain_other_results(row: Mapping[Any, Any], trial: Trial) -> str | None:
         return None
     power = "evaluation.average_power"  # a trial without an average is compared by its last policy
     names = LENGTH_AND_EVALUATION if pd.isna(row.get(power)) else (*LENGTH_AND_EVALUATION, power)
-    if differences := _compare_settings(row, flatten(trial.config), names):
+    if differences := _compare_settings(row, flatten_config(trial.config), names):
         return f"the archive has {few(differences, 3)}"
-    change = computed_otherwise(row, to_dict(trial.config))
+    change = computed_otherwise(row, config_to_dict(trial.config))
     return change and f"the archive is from another version of the trainer ({change})"
 
 
@@ -157,10 +157,12 @@ def _explain_absence(stored: Sequence[Archived], trial: Trial) -> str:
     for row in rows:
         if row["trial_id"] == trial.identity.trial_id and (reason := _explain_other_results(row, trial)):
             return reason
-    settings = flatten(trial.config)
+    settings = flatten_config(trial.config)
     names = [name for name in settings if not matches(name, _NO_REASON)]
     candidates = [row for row in rows if row["variant"] == trial.identity.variant] or rows
-    differences = min((_compare_settings({**defaults(), **row}, settings, names) for row in candidates), key=len)
+    differences = min(
+        (_compare_settings({**default_settings(), **row}, settings, names) for row in candidates), key=len
+    )
     if differences:
         return f"the most similar trial in the archive has {few(differences, 3)}"
     if trial.config.program.command is None and (reason := _explain_other_results(candidates[0], trial)):

@@ -18,7 +18,7 @@ from minrl.core.host import available_cores
 from minrl.core.nonfatal import protect_output
 from minrl.core.signals import REQUESTS
 from minrl.core.values import plural
-from minrl.trainer.config import TrialConfig, is_given
+from minrl.trainer.config import TrialConfig, is_pretrained
 
 POLL_S = 0.2
 
@@ -82,7 +82,7 @@ class BaseTraining:
 
 
 def _at_a_time(config: TrialConfig) -> int:
-    recipe = config.model.sft if is_given(config.model) else config.model.base
+    recipe = config.model.sft if is_pretrained(config.model) else config.model.base
     return 1 if config.resources.gpus > 0 else available_cores() // recipe.threads
 
 

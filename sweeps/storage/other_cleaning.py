@@ -16,7 +16,7 @@ from minrl.sweeps.file.spec import SweepSpec
 from minrl.sweeps.planning.ledger import sweep_names
 from minrl.sweeps.planning.trials import Trial, read_plan
 from minrl.sweeps.storage.sharing import finished
-from minrl.trainer.config.compose import key_of
+from minrl.trainer.config.compose import override_key
 from minrl.trainer.config.schema import EXACT_CLEANING, LOOSE_CLEANING
 from minrl.trainer.records.trial_ids import ids_of, names_data_file
 
@@ -37,7 +37,7 @@ def name_cleaning(clean: object, version: object) -> str:
 def sets_cleaning(spec: SweepSpec) -> bool:
     """Whether the sweep file itself chooses how data files are cleaned."""
     overrides = [*spec.overrides, *spec.axes, *(override for variant in spec.variants.values() for override in variant)]
-    return any(key_of(override) in ("task.clean", "task.clean_version") for override in overrides)
+    return any(override_key(override) in ("task.clean", "task.clean_version") for override in overrides)
 
 
 def with_other_cleanings(trials: Sequence[Trial], cleanings: Collection[str]) -> Iterator[tuple[str, list[Trial]]]:

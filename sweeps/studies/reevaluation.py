@@ -19,9 +19,9 @@ from minrl.sweeps.running.repair.leftovers import locked
 from minrl.sweeps.storage.objects import Copy, Storage
 from minrl.sweeps.storage.stopping import StopRequest
 from minrl.trainer.config import TrialConfig
-from minrl.trainer.custom_code.approved_hashes import CODE
-from minrl.trainer.custom_code.loading import looked_beside
-from minrl.trainer.custom_code.task_loading import close, load_task
+from minrl.trainer.custom_code.approved_hashes import TASK_CODE_KEY
+from minrl.trainer.custom_code.loading import get_code_search_folder
+from minrl.trainer.custom_code.task_loading import close_task, load_task
 from minrl.trainer.evaluation.settings import configure, named_modules, with_sampling
 from minrl.trainer.evaluation.size import Size
 from minrl.trainer.records.directory import AVERAGED_POLICY, RESTORED, TrialRecord
@@ -89,7 +89,7 @@ def reevaluate(
             others = f", {len(rows) - len(ended)} others have no final policy" if len(ended) < len(rows) else ""
             counts = f"{len(ended)} trials are done, {len(to_evaluate)} to evaluate{others}"
             console.print(f"{sweep}: {counts}", soft_wrap=True)
-            common = (size, runs_dir.resolve(), tuple(allowed_code), looked_beside(), storage)
+            common = (size, runs_dir.resolve(), tuple(allowed_code), get_code_search_folder(), storage)
             jobs = [Job(row.path.resolve(), *common) for row in to_evaluate]
             num_errors = _run(jobs, to_evaluate, concurrency, address, stop, console) if jobs else 0
     except KeyboardInterrupt:
@@ -112,13 +112,13 @@ def _is_from_archive(row: TrialRow) -> bool:
 def _check(size: Size, record: TrialRecord, allowed_code: Sequence[str]) -> None:
     """Raises `ConfigError` before Ray starts, if the trials' task does not accept the settings."""
     config = with_sampling(configure(size.overrides, record, (), allowed_code), size.k)
-    close(load_task(config.task))
+    close_task(load_task(config.task))
 
 
 def _refuse_changed(size: Size, row: TrialRow, allowed_code: Sequence[str]) -> None:
     """Raises `ConfigError` if the held-out problems have changed, or code that the user does not name again."""
     record = TrialRecord(row.path)
-    if not record.environment().keys() & {INPUTS, CODE}:
+    if not record.environment().keys() & {INPUTS, TASK_CODE_KEY}:
         return
     task = configure(size.overrides, record, (), allowed_code).task
     changed = changed_grading(record, task)
@@ -196,12 +196,12 @@ def _resources(config: TrialConfig) -> dict[str, float]:
 
 def evaluate_job(job: Job) -> list[str]:
     """Evaluates one trial in a Ray process, stores the result in its folder, and returns warnings."""
-    from minrl.trainer.custom_code.loading import hide_no_package, look_beside
+    from minrl.trainer.custom_code.loading import move_cwd_last_in_sys_path, set_code_search_folder
     from minrl.trainer.trial.reevaluate import evaluate_policy  # only here, because the driver needs no PyTorch
 
-    hide_no_package()
+    move_cwd_last_in_sys_path()
     if job.beside is not None:
-        look_beside(job.beside)
+        set_code_search_folder(job.beside)
     with nullcontext() if job.storage is None else policy_of(job.path, job.storage):
         return evaluate_policy(job.path, job.size, job.runs_dir, job.allowed_code)
 

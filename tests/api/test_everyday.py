@@ -15,7 +15,7 @@ from minrl.core.addresses import sqlite_file
 from minrl.core.errors import ConfigError, MachineError
 from minrl.core.values import parse_yaml
 from minrl.trainer.config.compose import compose
-from minrl.trainer.config.schema import sleeps
+from minrl.trainer.config.schema import uses_vllm_sleep
 from minrl.trainer.data.files import read_data_file
 from minrl.trainer.trial.forecast.estimate import estimate
 from minrl.trainer.trial.memory import shortage
@@ -84,7 +84,7 @@ def test_a_file_may_be_allowed_as_messages_advise():
 
 def test_vllm_sleeps_only_on_its_own_gpu():
     own, shared = (compose(["scale=one_gpu", f"resources.gpus={gpus}"]) for gpus in (1, 0.5))
-    assert (sleeps(own), sleeps(shared)) == (True, False)
+    assert (uses_vllm_sleep(own), uses_vllm_sleep(shared)) == (True, False)
     assert (estimate(own).memory.lent, estimate(shared).memory.lent) == (True, False)
 
 

@@ -23,10 +23,10 @@ MODULES = (
 )
 PROGRAM = """
 import pathlib, sys
-from minrl.trainer.custom_code.loading import custom_file, load_custom
+from minrl.trainer.custom_code.loading import resolve_module_and_file, import_custom_object
 for module in sys.argv[1:]:
-    assert load_custom("task.reward", f"{module}:OWNER", "function") == "user", module
-    assert custom_file(f"{module}:OWNER")[1].is_relative_to(pathlib.Path.cwd()), module
+    assert import_custom_object("task.reward", f"{module}:OWNER", "function") == "user", module
+    assert resolve_module_and_file(f"{module}:OWNER")[1].is_relative_to(pathlib.Path.cwd()), module
 """
 
 

@@ -10,7 +10,7 @@ from pathlib import Path
 import pytest
 
 from minrl.trainer.config import metrics
-from minrl.trainer.config.preset_files import GROUPS, presets
+from minrl.trainer.config.preset_files import PRESET_GROUPS, list_presets
 from tools.documented import commands, sessions, settings
 from tools.documented.__main__ import (
     DOCS,
@@ -84,12 +84,12 @@ def entries(*names: str) -> set[str]:
 
 def test_every_setting_and_preset_has_an_entry() -> None:
     algorithms = {f"algorithm={name}" for name in entries("algorithms")}
-    chosen = {f"{group}={name}" for group in GROUPS for name in presets(group)}
+    chosen = {f"{group}={name}" for group in PRESET_GROUPS for name in list_presets(group)}
     assert {*settings.names(), *chosen} - entries("settings") - algorithms == set()
 
 
 def test_every_metric_has_an_entry() -> None:
-    assert {*metrics.in_training()} - entries("metrics") == set()
+    assert {*metrics.list_training_metrics()} - entries("metrics") == set()
 
 
 def test_every_command_has_an_entry() -> None:

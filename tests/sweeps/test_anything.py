@@ -27,14 +27,14 @@ import minrl
 from minrl.core.errors import ConfigError
 from minrl.sweeps.file.spec import OPTIONAL, REQUIRED, load_spec
 from minrl.sweeps.planning.trials import Trial, entries, expand
-from minrl.trainer.config import defaults
-from minrl.trainer.config.compose import from_dict, to_dict
-from minrl.trainer.config.preset_files import GROUPS, presets
+from minrl.trainer.config import default_settings
+from minrl.trainer.config.compose import config_from_dict, config_to_dict
+from minrl.trainer.config.preset_files import PRESET_GROUPS, list_presets
 from minrl.trainer.records.trial_ids import trial_id
 
 USUAL = 60
 CASES = int(os.environ.get("MINRL_CASES", USUAL))
-DEFAULTS = defaults()
+DEFAULTS = default_settings()
 GOOD: dict[str, Any] = {"name": "s", "variants": {"grpo": ["algorithm=grpo"]}, "seeds": [0, 1]}
 
 # --- what is written --------------------------------------------------------------------------------------------------
@@ -81,16 +81,18 @@ def said(value: object) -> str:
 
 
 def of(group: str) -> st.SearchStrategy[str]:
-    return st.sampled_from(presets(group)).map(lambda name: f"{group}={name}")
+    return st.sampled_from(list_presets(group)).map(lambda name: f"{group}={name}")
 
 
 key = st.sampled_from([*DEFAULTS])
-keys = st.one_of(key, st.sampled_from([*GROUPS, "task.params.seed", "task.params.levels", "trainer.stop_at.x", "seed"]))
+keys = st.one_of(
+    key, st.sampled_from([*PRESET_GROUPS, "task.params.seed", "task.params.levels", "trainer.stop_at.x", "seed"])
+)
 sensible = key.flatmap(lambda name: near(name).map(lambda value: f"{name}={said(value)}"))
 strange = st.one_of(
     st.tuples(keys, odder).map(lambda pair: f"{pair[0]}={said(pair[1])}"),
     st.tuples(st.sampled_from(["", "+", "~", "~~"]), keys, st.sampled_from(["", "=", "=1", "==", "=1,2"])).map("".join),
-    st.sampled_from(GROUPS).flatmap(of),
+    st.sampled_from(PRESET_GROUPS).flatmap(of),
     odd,
 )
 label = st.sampled_from(["grpo", "a", "1", "0x1", "yes", "a.b"])
@@ -108,7 +110,7 @@ FIELDS: dict[str, tuple[st.SearchStrategy[Any], st.SearchStrategy[Any]]] = {
         st.dictionaries(label | odd, st.lists(strange, max_size=2), max_size=2),
     ),
     "seeds": (st.lists(st.integers(0, 9), min_size=1, max_size=3, unique=True), st.lists(odd, max_size=3)),
-    "scale": (st.just("tiny"), st.sampled_from(presets("scale")) | odd),
+    "scale": (st.just("tiny"), st.sampled_from(list_presets("scale")) | odd),
     "overrides": (st.lists(sensible, max_size=2), st.lists(strange, max_size=2)),
     "axes": (
         st.lists(axis, max_size=2).map(dict),
@@ -253,7 +255,7 @@ def check_recorded(trial: Trial) -> None:
     assert trial.directory == Path(trial.directory).name
     assert trial.directory.isprintable()
     assert len(trial.directory.encode()) <= 255
-    recorded = from_dict(yaml.safe_load(yaml.safe_dump(to_dict(trial.config), sort_keys=False)))
+    recorded = config_from_dict(yaml.safe_load(yaml.safe_dump(config_to_dict(trial.config), sort_keys=False)))
     assert trial_id(recorded) == trial_id(trial.config) == trial.identity.trial_id
 
 

@@ -13,7 +13,7 @@ from minrl.analysis.compare.notes import NoteKind
 from minrl.sweeps.file.spec import load_spec
 from minrl.sweeps.planning.evaluated_alike import evaluation_warnings
 from minrl.sweeps.planning.trials import describe, expand, write_plan
-from minrl.trainer.config.compose import compose, flatten
+from minrl.trainer.config.compose import compose, flatten_config
 from minrl.trainer.records.result_versions import code_hash
 from minrl.trainer.trial.run import run_trial
 
@@ -122,7 +122,7 @@ def trained(spec, trials, runs):
 @pytest.mark.long
 def test_no_setting_wins_without_learning(plan, tmp_path):
     config = compose(FROZEN)
-    settings = {name: value for name, value in flatten(config).items() if not name.startswith(NOT_TRAINED)}
+    settings = {name: value for name, value in flatten_config(config).items() if not name.startswith(NOT_TRAINED)}
     variants = {name: variant_for(config, name, value) for name, value in settings.items()}
     assert [name for name, overrides in variants.items() if overrides is None] == [], "add a valid value to VALUES"
     for number, overrides in enumerate(variants.values()):

@@ -10,7 +10,7 @@ import yaml
 from minrl.analysis.figures.paper import table_1
 from minrl.sweeps.file.spec import SPECS_DIR, load_spec, shipped_specs
 from minrl.sweeps.planning.trials import expand
-from minrl.trainer.config.preset_files import presets
+from minrl.trainer.config.preset_files import list_presets
 
 TRIALS = {  # variants x axis values x seeds
     "demo": 2 * 1 * 5,
@@ -113,5 +113,5 @@ def test_groups_of_several_sizes_are_compared_at_equal_problems_and_at_equal_sam
 def test_a_variant_named_like_a_preset_is_that_preset(name: str) -> None:
     content = yaml.safe_load((SPECS_DIR / f"{name}.yaml").read_text())
     for label, overrides in content["variants"].items():
-        if label in presets("algorithm"):
+        if label in list_presets("algorithm"):
             assert overrides == [f"algorithm={label}"]

@@ -17,7 +17,7 @@ from minrl.trainer.algorithm.advantage import compute_advantages
 from minrl.trainer.algorithm.mini_batches import split_into_mini_batches
 from minrl.trainer.config import EngineConfig, ModelConfig, OptimConfig, RolloutConfig
 from minrl.trainer.config.compose import compose
-from minrl.trainer.config.sampling import GREEDY, Sampling
+from minrl.trainer.config.sampling import GREEDY, SamplingOptions
 from minrl.trainer.engines.torch_engine import TorchEngine
 from minrl.trainer.models.build import build_character_tokenizer, build_model
 from minrl.trainer.rollout import Group, Problem, Rollout, Verdict
@@ -98,7 +98,7 @@ def test_a_lower_temperature_sharpens_what_is_drawn() -> None:
 @pytest.mark.parametrize(("temperature", "top_p"), [(0.6, 0.95), (1.0, 0.5), (2.0, 0.1), (1.0, 1e-6)])
 def test_top_p_keeps_the_tokens_that_transformers_keeps(temperature: float, top_p: float) -> None:
     logits = 3 * torch.randn(50, 300, generator=torch.Generator().manual_seed(0))
-    found = apply_temperature_and_top_p(logits, Sampling(temperature, top_p))
+    found = apply_temperature_and_top_p(logits, SamplingOptions(temperature, top_p))
     ids = torch.zeros(50, 1, dtype=torch.long)
     expected = TopPLogitsWarper(top_p)(ids, TemperatureLogitsWarper(temperature)(ids, logits))
     assert torch.equal(found.isfinite(), expected.isfinite())

@@ -18,7 +18,7 @@ from hydra import compose, initialize_config_dir
 
 from minrl.sweeps.file.spec import SPECS_DIR, load_spec
 from minrl.sweeps.planning.trials import expand
-from minrl.trainer.config.external_trainer import filled
+from minrl.trainer.config.external_trainer import fill_placeholders
 
 pytestmark = pytest.mark.upstream
 
@@ -40,7 +40,9 @@ def test_every_setting_of_a_sweep_exists_in_verl(sweep: str) -> None:
         for trial in trials:
             program = trial.config.program
             assert program.command is not None
-            command = filled(program.command, {**program.values, "seed": "3", "dir": "lr=1e-6", "variant": "a"})
+            command = fill_placeholders(
+                program.command, {**program.values, "seed": "3", "dir": "lr=1e-6", "variant": "a"}
+            )
             _, settings = re.split(r" verl\.trainer\.main_ppo | verl_main\.py ", command)
             config = compose("ppo_trainer", shlex.split(settings))
             assert config.trainer.default_local_dir == "lr=1e-6/checkpoints"

@@ -17,7 +17,7 @@ from minrl.trainer.config.choices import (
     Sign,
 )
 from minrl.trainer.config.compose import compose
-from minrl.trainer.config.preset_files import PRESETS_DIR, precompose, presets
+from minrl.trainer.config.preset_files import PRESETS_DIR, list_presets, precompose_algorithms
 from tools.documented.texts import first_comment, linked, table
 
 HEAD = ("`algorithm=`", "Method", "Differs from GRPO")
@@ -37,8 +37,8 @@ DIVISORS = {
 
 
 def reference() -> str:
-    names = presets("algorithm")
-    precompose(names)  # composes them at once
+    names = list_presets("algorithm")
+    precompose_algorithms(names)  # composes them at once
     grpo = _parts(compose(["algorithm=grpo"]).algorithm)
     rows = []
     for name in names:

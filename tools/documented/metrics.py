@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from minrl.core import keys
-from minrl.trainer.config.metrics import BY_VERDICT
+from minrl.trainer.config.metrics import LENGTH_KEYS_BY_VERDICT
 from tools.documented.texts import table, texts
 
 HEAD = ("Metric", "Meaning")
@@ -33,7 +33,7 @@ def _rows(section: str) -> list[tuple[str, ...]]:
     for name, key in named:
         if not key.startswith(f"{section}/"):
             continue
-        if key in BY_VERDICT:
+        if key in LENGTH_KEYS_BY_VERDICT:
             rows += [(f"`{key}{suffix}`", known[name].format(statistic)) for suffix, statistic in PARTS.items()]
         else:
             rows.append((f"`{key}`", known[name].format("")))

@@ -11,7 +11,7 @@ from typing import Any, get_args, get_type_hints
 from minrl.core.values import read_yaml
 from minrl.trainer.config import TrialConfig
 from minrl.trainer.config.choices import OPERATIONAL
-from minrl.trainer.config.preset_files import GROUPS, PRESETS_DIR, presets
+from minrl.trainer.config.preset_files import PRESET_GROUPS, PRESETS_DIR, list_presets
 from tools.documented.texts import ROOT, first_comment, linked, table, texts
 
 HEAD = ("Setting", "Default", "Meaning")
@@ -32,9 +32,9 @@ def presets_reference() -> str:
     """All presets but the algorithms, which have their own page."""
     rows = [
         (f"`{group}={name}`", linked(first_comment(PRESETS_DIR / group / f"{name}.yaml")).removesuffix(NO_GPU))
-        for group in GROUPS
+        for group in PRESET_GROUPS
         if group != "algorithm"
-        for name in presets(group)
+        for name in list_presets(group)
     ]
     return table(("Preset", "Content"), rows)
 
@@ -42,7 +42,7 @@ def presets_reference() -> str:
 def scales() -> str:
     """The values that people ask for, as each scale's file sets them."""
     rows = []
-    for name in presets("scale"):
+    for name in list_presets("scale"):
         values = read_yaml(PRESETS_DIR / "scale" / f"{name}.yaml")
         [sampler] = [each["override /rollout"] for each in values["defaults"] if "override /rollout" in each]
         cells = [f"{values[section][key]:g}" for section, _, key in (each.partition(".") for each in OF_SCALES)]

@@ -14,8 +14,8 @@ from typing import Any
 from minrl.core.errors import ConfigError, nearest
 from minrl.trainer.algorithm import COMPARES_RESPONSES_ATTR, NEEDS_GREEDY_ATTR, AdvantageInputs
 from minrl.trainer.config import AlgorithmConfig
-from minrl.trainer.config.preset_files import presets
-from minrl.trainer.custom_code.loading import load_custom
+from minrl.trainer.config.preset_files import list_presets
+from minrl.trainer.custom_code.loading import import_custom_object
 from minrl.trainer.rollout import Group
 
 # A loss with a parameter of one of these names gets the setting's value, so that variants share it.
@@ -143,9 +143,9 @@ def load_custom_function(
     setting: str, name: str, params: Mapping[str, Any], settings: Mapping[str, Any]
 ) -> CustomFunction:
     """Loads a function. Parameters with a name in `settings` get that value, unless `params` has one for them."""
-    preset = f" (algorithm={name} is a preset)" if ":" not in name and name in presets("algorithm") else ""
+    preset = f" (algorithm={name} is a preset)" if ":" not in name and name in list_presets("algorithm") else ""
     expected = f"function: write module:function, e.g. my_idea:{setting.rpartition('.')[2]}{preset}"
-    return bind_function_params(setting, name, load_custom(setting, name, expected), params, settings)
+    return bind_function_params(setting, name, import_custom_object(setting, name, expected), params, settings)
 
 
 def bind_function_params(

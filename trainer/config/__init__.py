@@ -19,10 +19,10 @@ from minrl.trainer.config.schema import (
     TaskConfig,
     TrainerConfig,
     TrialConfig,
-    defaults,
+    default_settings,
     every_rank_samples,
-    is_given,
-    is_trained_first,
+    is_pretrained,
+    needs_base_training,
 )
 
 __all__ = [
@@ -42,8 +42,8 @@ __all__ = [
     "TaskConfig",
     "TrainerConfig",
     "TrialConfig",
-    "defaults",
+    "default_settings",
     "every_rank_samples",
-    "is_given",
-    "is_trained_first",
+    "is_pretrained",
+    "needs_base_training",
 ]

@@ -38,16 +38,16 @@ ACCELERATORS = {
     "h200-141gb": Accelerator(139.8, 989, 4.80),
     "b200-180gb": Accelerator(178.3, 2250, 7.70),
 }
-OLDER_GPUS = ("t4", "v100", "p100")  # they have no bfloat16
-WITHOUT_BFLOAT16 = (
+GPUS_WITHOUT_BFLOAT16 = ("t4", "v100", "p100")  # they have no bfloat16
+NO_BFLOAT16_ADVICE = (
     "set engine.dtype=float32. This needs more memory, so use a small model, or add model.lora_rank=16 to train an "
     "adapter"
 )
-MACHINE = re.compile(r"(?:(\d{1,6})\s*x\s*)?(?:(\d{1,6})\s*x\s*)?(.+)", re.IGNORECASE)
+MACHINE_PATTERN = re.compile(r"(?:(\d{1,6})\s*x\s*)?(?:(\d{1,6})\s*x\s*)?(.+)", re.IGNORECASE)
 
 
 @dataclass(frozen=True, slots=True)
-class Machine:
+class MachineSpec:
     """`gpus` GPUs of one type in each of `nodes` computers."""
 
     accelerator: str
@@ -59,29 +59,29 @@ class Machine:
         return f"{self.nodes} x {one_node}" if self.nodes > 1 else one_node
 
 
-def machine_of(text: str) -> Machine:
+def parse_machine(text: str) -> MachineSpec:
     """The machine in a text like ``8xH100``, ``4xA100-40GB``, ``1x4090``, or ``2x8xH100`` for two computers.
 
     Raises `ConfigError` for anything else.
     """
-    match = MACHINE.fullmatch(text.strip())
+    match = MACHINE_PATTERN.fullmatch(text.strip())
     if match is None:
         raise ConfigError(f"--machine needs a number and a type of GPU, e.g. 8xH100, not {text!r}")
     first, second, name = match.groups()
     nodes, gpus = (int(first), int(second)) if second else (1, int(first or 1))
     if nodes < 1 or gpus < 1:
         raise ConfigError(f"--machine {text}: there must be at least one GPU, e.g. 1x{name}")
-    return Machine(_named(name), gpus, nodes)
+    return MachineSpec(_parse_gpu_name(name), gpus, nodes)
 
 
-def _named(text: str) -> str:
+def _parse_gpu_name(text: str) -> str:
     """The key in `ACCELERATORS` for a name such as ``H100`` or ``RTX 4090``."""
     name = re.sub(r"[\s_-]+", "-", text.strip().lower()).replace("rtx-", "rtx")
     pattern = re.compile(rf"(rtx)?{re.escape(name)}(gb|-.*)?")
     matches = [key for key in ACCELERATORS if pattern.fullmatch(key)]
-    if name.split("-")[0] in OLDER_GPUS:
+    if name.split("-")[0] in GPUS_WITHOUT_BFLOAT16:
         raise ConfigError(
-            f"minrl has no forecast for a {text}, which has no bfloat16. To train on it, {WITHOUT_BFLOAT16}"
+            f"minrl has no forecast for a {text}, which has no bfloat16. To train on it, {NO_BFLOAT16_ADVICE}"
         )
     if not matches:
         raise ConfigError(f"unknown GPU {text!r}: use one of {', '.join(ACCELERATORS)}")

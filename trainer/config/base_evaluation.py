@@ -5,7 +5,7 @@ from __future__ import annotations
 from dataclasses import asdict
 from typing import Any
 
-from minrl.trainer.config.sampling import evaluation_sampling
+from minrl.trainer.config.sampling import eval_sampling_options
 from minrl.trainer.config.schema import TrialConfig
 
 NO_BASE_EVALUATION = (
@@ -22,7 +22,7 @@ def base_evaluation_settings(config: TrialConfig) -> dict[str, Any]:
         "problems": evaluation.final_problems,
         "tuning": evaluation.tuning,
         "mean_of_sets": evaluation.mean_of_sets,
-        "sampling": asdict(evaluation_sampling(config)),
+        "sampling": asdict(eval_sampling_options(config)),
         "max_prompt_length": config.rollout.max_prompt_length,
         "max_response_length": evaluation.max_response_length or config.rollout.max_response_length,
         "max_turns": evaluation.max_turns or config.task.max_turns,

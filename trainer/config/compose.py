@@ -16,22 +16,29 @@ from minrl.core import former
 from minrl.core.encodings import encodable
 from minrl.core.errors import ConfigError, nearest
 from minrl.core.limits import check_setting
-from minrl.trainer.config.backslashes import refuse_lost_backslash
-from minrl.trainer.config.model import LORA_LR
-from minrl.trainer.config.preset_files import GROUPS, composed, note_former, presets
-from minrl.trainer.config.pretrained import ON_THE_HUB
-from minrl.trainer.config.schema import EXACT_CLEANING, TRUNKS, ModelConfig, TrialConfig, defaults, is_trained_first
-from minrl.trainer.config.validate import validate
+from minrl.trainer.config.backslashes import check_no_lost_backslash
+from minrl.trainer.config.model import LORA_LR_FACTOR
+from minrl.trainer.config.preset_files import PRESET_GROUPS, compose_presets, list_presets, warn_if_legacy_preset
+from minrl.trainer.config.pretrained import HUB_NAMES
+from minrl.trainer.config.schema import (
+    EXACT_CLEANING,
+    TRUNKS_KEY,
+    ModelConfig,
+    TrialConfig,
+    default_settings,
+    needs_base_training,
+)
+from minrl.trainer.config.validate import validate_config
 
 if TYPE_CHECKING:
     from hydra.core.override_parser.types import Override
     from omegaconf import DictConfig
 
-BASE_SEED = "model.base_seed"  # null means the trial's own seed
-REWARD = "task.reward"
+BASE_SEED_KEY = "model.base_seed"  # null means the trial's own seed
+REWARD_KEY = "task.reward"
 
-_RECORDED: dict[str, TrialConfig] = {}  # by recorded content without seeds, because OmegaConf is slow
-_KEY = re.compile(r"^[+~]{0,2}([A-Za-z_][\w./]*)")
+_CONFIG_CACHE: dict[str, TrialConfig] = {}  # by recorded content without seeds, because OmegaConf is slow
+_KEY_PATTERN = re.compile(r"^[+~]{0,2}([A-Za-z_][\w./]*)")
 
 
 def compose(overrides: Sequence[str]) -> TrialConfig:
@@ -41,19 +48,19 @@ def compose(overrides: Sequence[str]) -> TrialConfig:
     key ``task.params.bits=10``. ``~task.params.levels`` removes a key. ``model.base_seed=null`` means the trial's own
     seed if its base model is trained, so that each seed has its own base. ``task.reward`` changes two defaults:
     ``algorithm.reward=score``, and ``task=data`` if data files are named. Raises `ConfigError` for an unknown preset,
-    key or value, and for combinations that `validate` rejects.
+    key or value, and for combinations that `validate_config` rejects.
     """
-    return _validated(_composed(overrides))
+    return _to_validated_config(_compose_dict_config(overrides))
 
 
-def compose_seeds(overrides: Sequence[str], seeds: Iterable[int]) -> dict[int, TrialConfig]:
+def compose_for_seeds(overrides: Sequence[str], seeds: Iterable[int]) -> dict[int, TrialConfig]:
     """`compose` for each of these seeds, in the time of one call."""
-    content = _composed(overrides)
-    config = _validated(content)
+    content = _compose_dict_config(overrides)
+    config = _to_validated_config(content)
     return {seed: _with_seed(content, config, seed) for seed in seeds}
 
 
-def compose_on(config: TrialConfig, overrides: Sequence[str]) -> TrialConfig:
+def apply_overrides(config: TrialConfig, overrides: Sequence[str]) -> TrialConfig:
     """Applies `overrides` in order. A preset replaces its section, and a scale everything except the seed.
 
     Another sampler keeps lengths and temperature, and another engine the precision.
@@ -64,12 +71,14 @@ def compose_on(config: TrialConfig, overrides: Sequence[str]) -> TrialConfig:
 
     overrides = list(map(encodable, overrides))
     for override in overrides:
-        _check_key(override)
-    from_presets = _typed(_composed([override for override in overrides if key_of(override) in GROUPS]))
+        _check_override_key(override)
+    from_presets = _to_trial_config(
+        _compose_dict_config([override for override in overrides if override_key(override) in PRESET_GROUPS])
+    )
     content = OmegaConf.structured(config)
     try:
         for override in overrides:
-            key = key_of(override)
+            key = override_key(override)
             if key == "scale":
                 content = OmegaConf.merge(OmegaConf.structured(from_presets), {"seed": content.seed})
             elif key == "rollout":
@@ -77,134 +86,142 @@ def compose_on(config: TrialConfig, overrides: Sequence[str]) -> TrialConfig:
                 content.rollout.sleep = from_presets.rollout.sleep
             elif key == "engine":
                 content.engine = OmegaConf.structured(replace(from_presets.engine, dtype=content.engine.dtype))
-            elif key in GROUPS:
+            elif key in PRESET_GROUPS:
                 content[key] = OmegaConf.structured(getattr(from_presets, key))
             else:
-                _apply(content, override)
+                _apply_override(content, override)
     except OmegaConfBaseException as error:
-        raise ConfigError(_one_line(error)) from error
-    return _validated(content)
+        raise ConfigError(_format_omegaconf_error(error)) from error
+    return _to_validated_config(content)
 
 
-def key_of(override: str) -> str:
+def override_key(override: str) -> str:
     """The key in an override: ``rollout.n`` for ``rollout.n=8``, ``task.params.x`` for ``~task.params.x``."""
     return override.lstrip("+~").partition("=")[0]
 
 
-def to_dict(config: TrialConfig) -> dict[str, Any]:
+def config_to_dict(config: TrialConfig) -> dict[str, Any]:
     """The configuration as nested dictionaries, with enumerations as text. This is written to config.yaml."""
-    return cast(dict[str, Any], _plain(config))
+    return cast(dict[str, Any], _to_plain_data(config))
 
 
-def from_dict(content: Mapping[str, Any]) -> TrialConfig:
-    """The inverse of `to_dict`, for recorded configurations. Raises `ConfigError` for invalid content."""
+def config_from_dict(content: Mapping[str, Any]) -> TrialConfig:
+    """The inverse of `config_to_dict`, for recorded configurations. Raises `ConfigError` for invalid content."""
     program = content.get("program") if isinstance(content, Mapping) else None
     if isinstance(program, Mapping) and isinstance(values := program.get("values"), Mapping) and values:
-        config = from_dict({**content, "program": {**program, "values": {}}})  # OmegaConf would read ${...} and ???
+        config = config_from_dict(
+            {**content, "program": {**program, "values": {}}}
+        )  # OmegaConf would read ${...} and ???
         return replace(config, program=replace(config.program, values={str(k): str(v) for k, v in values.items()}))
-    _refuse_interpolation(str(content), "the recorded configuration")
+    _check_no_interpolation(str(content), "the recorded configuration")
     content = dict(content)  # a damaged file may contain only text
     seed, model = content.get("seed"), content.get("model")
     if not (isinstance(model, Mapping) and type(seed) is type(model.get("base_seed")) is int):
-        return _merged(content)
+        return _merge_into_schema(content)
     without_seeds = {**content, "seed": 0, "model": {**model, "base_seed": 0}}
     cache_key = repr(without_seeds)
-    if cache_key not in _RECORDED:
-        _RECORDED[cache_key] = _merged(without_seeds)
-    config = _RECORDED[cache_key]
+    if cache_key not in _CONFIG_CACHE:
+        _CONFIG_CACHE[cache_key] = _merge_into_schema(without_seeds)
+    config = _CONFIG_CACHE[cache_key]
     return replace(config, seed=seed, model=replace(config.model, base_seed=model["base_seed"]))
 
 
-def _merged(content: dict[str, Any]) -> TrialConfig:
+def _merge_into_schema(content: dict[str, Any]) -> TrialConfig:
     from omegaconf import OmegaConf
     from omegaconf.errors import OmegaConfBaseException
 
     try:
-        config = cast(TrialConfig, OmegaConf.to_object(OmegaConf.merge(_schema(), OmegaConf.create(content))))
+        config = cast(
+            TrialConfig, OmegaConf.to_object(OmegaConf.merge(_structured_schema(), OmegaConf.create(content)))
+        )
     except OmegaConfBaseException as error:
-        raise ConfigError(_one_line(error)) from error
-    return _with_metrics_of_today(config)
+        raise ConfigError(_format_omegaconf_error(error)) from error
+    return _rename_former_stop_metrics(config)
 
 
-def flatten(config: TrialConfig) -> dict[str, str | int | float | bool | None]:
+def flatten_config(config: TrialConfig) -> dict[str, str | int | float | bool | None]:
     """The configuration with dotted names (``algorithm.clip_ratio_high``), as the whole project uses them."""
-    return flatten_written(to_dict(config))
+    return flatten_config_dict(config_to_dict(config))
 
 
-def flatten_written(content: Mapping[str, Any], prefix: str = "") -> dict[str, str | int | float | bool | None]:
-    """`flatten` for the result of `to_dict`, or the content of a config.yaml."""
+def flatten_config_dict(content: Mapping[str, Any], prefix: str = "") -> dict[str, str | int | float | bool | None]:
+    """`flatten_config` for the result of `config_to_dict`, or the content of a config.yaml."""
     flat: dict[str, str | int | float | bool | None] = {}
     for key, value in content.items():
         if isinstance(value, Mapping):
-            flat |= flatten_written(value, f"{prefix}{key}.")
+            flat |= flatten_config_dict(value, f"{prefix}{key}.")
         else:
             flat[prefix + key] = value if isinstance(value, str | int | float | bool | None) else str(value)
     return flat
 
 
-def _plain(value: Any) -> Any:
+def _to_plain_data(value: Any) -> Any:
     """A deep copy as plain dictionaries, lists and values."""
     if is_dataclass(value) or isinstance(value, Mapping):
         items = value.items() if isinstance(value, Mapping) else vars(value).items()
-        return {key: _plain(item) for key, item in items}
+        return {key: _to_plain_data(item) for key, item in items}
     if isinstance(value, list | tuple):
-        return [_plain(item) for item in value]
+        return [_to_plain_data(item) for item in value]
     return value.name if isinstance(value, Enum) else value
 
 
-def _composed(overrides: Sequence[str]) -> DictConfig:
+def _compose_dict_config(overrides: Sequence[str]) -> DictConfig:
     from omegaconf import OmegaConf
     from omegaconf.errors import OmegaConfBaseException
 
     overrides = list(map(encodable, overrides))
     for override in overrides:
-        _check_key(override)
-    choices = {key: override.partition("=")[2] for override in overrides if (key := key_of(override)) in GROUPS}
-    keys = set(map(key_of, overrides))
+        _check_override_key(override)
+    choices = {
+        key: override.partition("=")[2] for override in overrides if (key := override_key(override)) in PRESET_GROUPS
+    }
+    keys = set(map(override_key, overrides))
     has_data = any(re.match(r"task\.params\.(train|eval)\b", key) for key in keys)
-    rewards = [override.partition("=")[2] for override in overrides if key_of(override) == REWARD]
+    rewards = [override.partition("=")[2] for override in overrides if override_key(override) == REWARD_KEY]
     if rewards and rewards[-1] != "null" and has_data and "task.name" not in keys:
         choices.setdefault("task", "data")
     try:
-        content = cast("DictConfig", OmegaConf.merge(composed(choices)))
+        content = cast("DictConfig", OmegaConf.merge(compose_presets(choices)))
         preset_lora_rank = content.model.lora_rank
         for override in overrides:
-            if key_of(override) not in GROUPS:
-                _apply(content, override)
+            if override_key(override) not in PRESET_GROUPS:
+                _apply_override(content, override)
     except OmegaConfBaseException as error:
-        raise ConfigError(_one_line(error)) from error
+        raise ConfigError(_format_omegaconf_error(error)) from error
     if content.model.lora_rank and not preset_lora_rank and "optim.lr" not in keys:
-        content.optim.lr = float(f"{content.optim.lr * LORA_LR:.12g}")  # removes the rounding error of the product
+        content.optim.lr = float(
+            f"{content.optim.lr * LORA_LR_FACTOR:.12g}"
+        )  # removes the rounding error of the product
     if content.task.reward is not None and "algorithm.reward" not in keys:
         content.algorithm.reward = "score"
     if content.task.clean and "task.clean_version" not in keys:
         content.task.clean_version = EXACT_CLEANING
-    _name_on_hub(content.model)
+    _migrate_fetched_model(content.model)
     return content
 
 
-def _name_on_hub(model: DictConfig) -> None:
+def _migrate_fetched_model(model: DictConfig) -> None:
     """Sets `model.path` if the user has set `model.fetched`, its former name."""
-    if model.fetched in ON_THE_HUB and model.path is None:
-        former.hint(f"model.fetched={model.fetched} is now model.path={ON_THE_HUB[model.fetched]}")
-        model.path, model.fetched = ON_THE_HUB[model.fetched], None
+    if model.fetched in HUB_NAMES and model.path is None:
+        former.hint(f"model.fetched={model.fetched} is now model.path={HUB_NAMES[model.fetched]}")
+        model.path, model.fetched = HUB_NAMES[model.fetched], None
 
 
-def _validated(content: DictConfig) -> TrialConfig:
-    config = _typed(content)
-    validate(config)
+def _to_validated_config(content: DictConfig) -> TrialConfig:
+    config = _to_trial_config(content)
+    validate_config(config)
     return config
 
 
-def _typed(content: DictConfig) -> TrialConfig:
+def _to_trial_config(content: DictConfig) -> TrialConfig:
     from omegaconf import OmegaConf
     from omegaconf.errors import OmegaConfBaseException
 
     try:
         config = cast(TrialConfig, OmegaConf.to_object(content))
     except OmegaConfBaseException as error:
-        raise ConfigError(_one_line(error)) from error
-    return _with_seed(content, _with_metrics_of_today(config), config.seed)
+        raise ConfigError(_format_omegaconf_error(error)) from error
+    return _with_seed(content, _rename_former_stop_metrics(config), config.seed)
 
 
 def _with_seed(content: DictConfig, config: TrialConfig, seed: int) -> TrialConfig:
@@ -213,11 +230,11 @@ def _with_seed(content: DictConfig, config: TrialConfig, seed: int) -> TrialConf
 
     model = config.model
     if OmegaConf.is_interpolation(content.model, "base_seed"):  # a given model does not depend on the seed
-        model = replace(model, base_seed=seed if is_trained_first(model) else ModelConfig.base_seed)
+        model = replace(model, base_seed=seed if needs_base_training(model) else ModelConfig.base_seed)
     return replace(config, seed=seed, model=model)
 
 
-def _with_metrics_of_today(config: TrialConfig) -> TrialConfig:
+def _rename_former_stop_metrics(config: TrialConfig) -> TrialConfig:
     trainer = config.trainer
     stop_at = former.metrics(trainer.stop_at)
     stop_below = former.metrics(trainer.stop_below)
@@ -225,25 +242,29 @@ def _with_metrics_of_today(config: TrialConfig) -> TrialConfig:
 
 
 @cache
-def _schema() -> Any:
+def _structured_schema() -> Any:
     """The cached OmegaConf schema of `TrialConfig`. Do not change it."""
     from omegaconf import OmegaConf
 
     return OmegaConf.structured(TrialConfig)
 
 
-def _apply(content: Any, text: str) -> None:
+def _apply_override(content: Any, text: str) -> None:
     """Applies one override to `content`, like Hydra."""
     from omegaconf import OmegaConf
 
-    override = _parsed(text)
+    override = _parse_override(text)
     if not override.is_delete():
         value = override.value()
-        if override.key_or_group == BASE_SEED and value is None:
+        if override.key_or_group == BASE_SEED_KEY and value is None:
             value = "${seed}"  # resolved to the trial's seed later
-        if override.key_or_group in (REWARD, "task.tools") and isinstance(value, list):
+        if override.key_or_group in (REWARD_KEY, "task.tools") and isinstance(value, list):
             value = ",".join(map(str, value))
-        if type(value) is int and value not in (0, 1) and isinstance(defaults().get(override.key_or_group), bool):
+        if (
+            type(value) is int
+            and value not in (0, 1)
+            and isinstance(default_settings().get(override.key_or_group), bool)
+        ):
             raise ConfigError(f"override {text!r}: {override.key_or_group} is true or false")
         OmegaConf.update(content, override.key_or_group, value, merge=True, force_add=True)
         return
@@ -254,7 +275,7 @@ def _apply(content: Any, text: str) -> None:
     del parent[name]
 
 
-def _parsed(text: str) -> Override:
+def _parse_override(text: str) -> Override:
     """Parses an override with a single value.
 
     Hydra's grammar also has ranges and choices, but those belong in a sweep file's axes. Text that the grammar cannot
@@ -268,16 +289,16 @@ def _parsed(text: str) -> Override:
 
     key, _, value = text.partition("=")
     candidates = [text]
-    if _is_text(key, value):
+    if _may_be_unquoted_string(key, value):
         candidates.append(f"{key}={QuotedString(value, Quote.single).with_quotes()}")
     for attempt, candidate in enumerate(candidates, 1):
         try:
-            override = OverridesParser.create().parse_override(_may_add(candidate))
+            override = OverridesParser.create().parse_override(_with_force_add_prefix(candidate))
         except (HydraException, ValueError) as error:  # ValueError for a number with thousands of digits
             if attempt < len(candidates):
                 continue
             hint = ": write keys without quotes" if re.search(r"""['"]\s*:""", value) else ""
-            raise ConfigError(f"override {text!r} cannot be read ({_reason(error)}){hint}") from error
+            raise ConfigError(f"override {text!r} cannot be read ({_first_error_line(error)}){hint}") from error
         if not override.is_sweep_override() or is_free_form(key.lstrip("+")):
             break  # otherwise it is text with a comma
     if override.package is not None or override.is_sweep_override():
@@ -285,16 +306,16 @@ def _parsed(text: str) -> Override:
     return override
 
 
-def _is_text(key: str, value: str) -> bool:
+def _may_be_unquoted_string(key: str, value: str) -> bool:
     """Whether `value` may be text without quotes: for a setting of type text, or in a free-form dictionary."""
     if is_free_form(key.lstrip("+"), inside=True):
         is_template = value.startswith(("{{", "{%", "{#")) or (value[:1] != "{" and "{{" in value)
         return is_template or value[:1] not in ("'", '"', "[", "{")
-    return value[:1] not in ("'", '"') and key.lstrip("+") in _text_keys()
+    return value[:1] not in ("'", '"') and key.lstrip("+") in _string_setting_keys()
 
 
 @cache
-def _text_keys() -> frozenset[str]:
+def _string_setting_keys() -> frozenset[str]:
     """The settings whose type is text."""
 
     def keys(schema: Any) -> Iterator[str]:
@@ -307,53 +328,55 @@ def _text_keys() -> frozenset[str]:
     return frozenset(keys(TrialConfig))
 
 
-def _reason(error: Exception) -> str:
+def _first_error_line(error: Exception) -> str:
     """The first line of Hydra's error. The parser's error below it does not have it."""
     return next(iter(str(error).strip().splitlines()), type(error).__name__)
 
 
-def _check_key(override: str) -> None:
+def _check_override_key(override: str) -> None:
     """Raises `ConfigError` for a key that is not in the schema, and suggests the nearest one.
 
     Hydra's own error fills a page.
     """
     check_setting(override)
-    _refuse_interpolation(override, f"override {override!r}")
+    _check_no_interpolation(override, f"override {override!r}")
     if (quoted := override.partition("=")[0]) != (bare := re.sub("['\"]", "", quoted)):
         raise ConfigError(f"override {override!r}: write the key without quotes, {bare}=...")
-    match = _KEY.match(override)
+    match = _KEY_PATTERN.match(override)
     is_free_form_entry = match is not None and is_free_form(match.group(1), inside=True)
     if match is None or ("=" not in override and not (override.startswith("~") and is_free_form_entry)):
         raise ConfigError(f"override {override!r} is not of the form key=value, e.g. algorithm=grpo or rollout.n=8")
     key = match.group(1)
-    refuse_lost_backslash(override)
+    check_no_lost_backslash(override)
     if override.startswith("~") and not is_free_form_entry:
-        free_form_names = f"{', '.join(FREE_FORM[:-1])} or {FREE_FORM[-1]}"
+        free_form_names = f"{', '.join(FREE_FORM_SETTINGS[:-1])} or {FREE_FORM_SETTINGS[-1]}"
         raise ConfigError(f"override {override!r}: only entries of {free_form_names} can be taken out")
     if key.partition(".")[0] == "program":  # a sweep file may set this only with the user's consent
         raise ConfigError(f"override {override!r}: a sweep file names its trainer with the key `command`")
-    if key == TRUNKS:  # it could name code that nobody has allowed
+    if key == TRUNKS_KEY:  # it could name code that nobody has allowed
         raise ConfigError(
             f"override {override!r}: minrl writes this setting itself; set trainer.start_from=VARIANT@STEP"
         )
-    if key in GROUPS:
-        _check_preset(key, override.split("=", 1)[1])
-    elif not is_free_form(key) and key not in _all_keys():
-        raise ConfigError(f"unknown key {key!r}{also_called(key) or nearest(key, [*GROUPS, *_all_keys()])}")
+    if key in PRESET_GROUPS:
+        _check_preset_exists(key, override.split("=", 1)[1])
+    elif not is_free_form(key) and key not in _all_setting_keys():
+        raise ConfigError(
+            f"unknown key {key!r}{suggest_key_for_alias(key) or nearest(key, [*PRESET_GROUPS, *_all_setting_keys()])}"
+        )
 
 
-def _refuse_interpolation(text: str, where: str) -> None:
+def _check_no_interpolation(text: str, where: str) -> None:
     """Raises `ConfigError` for ``${...}``, which OmegaConf replaces by settings or environment variables."""
     if "${{" in text:
         raise ConfigError(f'{where}: a setting cannot contain ${{. In a template, write {{{{"$"}}}}{{{{column}}}}')
     if "${" in text:
         raise ConfigError(
-            f"{where}: ${{...}} is not filled in, so write the value itself ({BASE_SEED}=null is the trial's own "
+            f"{where}: ${{...}} is not filled in, so write the value itself ({BASE_SEED_KEY}=null is the trial's own "
             "seed). In LaTeX, put a space after the dollar sign: $ {x}$"
         )
 
 
-def _may_add(override: str) -> str:
+def _with_force_add_prefix(override: str) -> str:
     """Prefixes ``++`` to an override of a free-form dictionary, because Hydra requires it for new keys.
 
     The code that reads such a dictionary checks its keys. Hydra accepts a name with a slash, such as a metric, only as
@@ -362,21 +385,21 @@ def _may_add(override: str) -> str:
     key, _, value = override.lstrip("+").partition("=")
     if not is_free_form(key):
         return override
-    parent_key = next(name for name in FREE_FORM if is_free_form(key) and key.startswith(name))
+    parent_key = next(name for name in FREE_FORM_SETTINGS if is_free_form(key) and key.startswith(name))
     if "/" in key:
         return f"++{parent_key}={{{key.removeprefix(f'{parent_key}.')}: {value}}}"
     return f"++{key}={value}"
 
 
-def _check_preset(group: str, name: str) -> None:
-    if name not in presets(group):
-        known = presets(group)
+def _check_preset_exists(group: str, name: str) -> None:
+    if name not in list_presets(group):
+        known = list_presets(group)
         raise ConfigError(f"unknown {group} {name!r}{nearest(name, known)}; known: {', '.join(known)}")
-    note_former(group, name)
+    warn_if_legacy_preset(group, name)
 
 
 @cache
-def _all_keys() -> Sequence[str]:
+def _all_setting_keys() -> Sequence[str]:
     """All keys of the schema. Cached, because reading the types takes longer than applying an override."""
     return _leaf_keys(TrialConfig)
 
@@ -390,7 +413,7 @@ def _leaf_keys(schema: Any) -> list[str]:
     return keys
 
 
-def _one_line(error: Exception) -> str:
+def _format_omegaconf_error(error: Exception) -> str:
     """The first line of an error from Hydra or OmegaConf. The other lines repeat the configuration."""
     cause = error.__cause__ or error
     lines = [line.strip() for line in str(cause).splitlines() if line.strip()]
@@ -402,7 +425,7 @@ def _one_line(error: Exception) -> str:
 # Settings that are dictionaries with any keys, such as the parameters of a task.
 
 
-FREE_FORM = (
+FREE_FORM_SETTINGS = (
     "task.params",
     "trainer.stop_at",
     "trainer.stop_below",
@@ -420,14 +443,14 @@ FREE_FORM = (
 
 def is_free_form(key: str, inside: bool = False) -> bool:
     """Whether `key` is a free-form dictionary, or a key in one. With `inside`, only the latter counts."""
-    return any(key.startswith(f"{name}.") or (key == name and not inside) for name in FREE_FORM)
+    return any(key.startswith(f"{name}.") or (key == name and not inside) for name in FREE_FORM_SETTINGS)
 
 
 # --- other names ------------------------------------------------------------------------------------------------------
 # Names that other trainers (TRL, verl, OpenRLHF) have for settings, for hints.
 
 
-NAMES = {
+ALIASES_BY_KEY = {
     "optim.lr": "lr learning_rate actor_lr actor_learning_rate step_size",
     "optim.optimizer": "optim optimizer optimizer_name",
     "model.others.teacher": "teacher teacher_model teacher_model_name_or_path",
@@ -445,13 +468,13 @@ NAMES = {
     "trainer.checkpoint_every": "save_steps save_freq checkpoint_interval save_interval",
     "evaluation.every": "eval_steps test_freq eval_interval eval_every",
 }
-_KEYS = {name: key for key, names in NAMES.items() for name in names.split()}
+_KEY_BY_ALIAS = {name: key for key, names in ALIASES_BY_KEY.items() for name in names.split()}
 
 
-def also_called(key: str) -> str:
+def suggest_key_for_alias(key: str) -> str:
     """A hint for another trainer's name: `` (did you mean 'optim.lr'?)`` for ``learning_rate``.
 
     Empty for unknown names.
     """
-    suggestion = _KEYS.get(key.rpartition(".")[2].lower())
+    suggestion = _KEY_BY_ALIAS.get(key.rpartition(".")[2].lower())
     return "" if suggestion is None or suggestion == key else f" (did you mean {suggestion!r}?)"

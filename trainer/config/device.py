@@ -18,22 +18,22 @@ from importlib.util import find_spec
 import torch
 
 from minrl.trainer.config import TrialConfig
-from minrl.trainer.config.machine import check_driver
+from minrl.trainer.config.machine import check_gpu_driver
 
 log = logging.getLogger(__name__)
 
-_most_used = 0
+_peak_gpu_bytes = 0
 
 
-def on_gpu(config: TrialConfig) -> bool:
+def runs_on_gpu(config: TrialConfig) -> bool:
     """Whether the trial reserves GPUs and the machine has a CUDA device."""
     return config.resources.gpus > 0 and torch.cuda.is_available()
 
 
 def pick_device(config: TrialConfig) -> torch.device:
     """The device for the trial's models. Raises `MissingError` if the machine has GPUs that PyTorch cannot use."""
-    if not on_gpu(config):
-        check_driver(config)
+    if not runs_on_gpu(config):
+        check_gpu_driver(config)
         return torch.device("cpu")
     hide_broken_flash_attn()
     # PyTorch prefers cuDNN's attention on recent GPUs. It prepares for each new shape, which in sampling is every
@@ -42,22 +42,22 @@ def pick_device(config: TrialConfig) -> torch.device:
     return torch.device("cuda")
 
 
-def note_gpu_memory() -> int:
+def update_peak_gpu_memory() -> int:
     """Measures the GPU memory in use, and returns its peak in bytes since the last reset; 0 without a GPU.
 
     Call it before memory is freed. torch's own peak would include memory that vLLM has released in its sleep mode, and
     could exceed the GPU's.
     """
-    global _most_used
+    global _peak_gpu_bytes
     if torch.cuda.is_available():
         free, total = torch.cuda.mem_get_info()
-        _most_used = max(_most_used, total - free)
-    return _most_used
+        _peak_gpu_bytes = max(_peak_gpu_bytes, total - free)
+    return _peak_gpu_bytes
 
 
-def forget_gpu_memory() -> None:
-    global _most_used
-    _most_used = 0
+def reset_peak_gpu_memory() -> None:
+    global _peak_gpu_bytes
+    _peak_gpu_bytes = 0
 
 
 @cache
@@ -77,7 +77,7 @@ def hide_broken_flash_attn() -> str | None:
     return None
 
 
-def ask_for_same_bits(config: TrialConfig) -> None:
+def configure_determinism(config: TrialConfig) -> None:
     """Makes torch use deterministic kernels if `trainer.deterministic` is set.
 
     An operation without such a kernel, like `cumsum` on a GPU, logs a warning, and `trainer.trial.determinism_check`
@@ -85,13 +85,13 @@ def ask_for_same_bits(config: TrialConfig) -> None:
     """
     deterministic = config.trainer.deterministic
     torch.use_deterministic_algorithms(deterministic, warn_only=True)
-    if deterministic and on_gpu(config):
+    if deterministic and runs_on_gpu(config):
         os.environ.setdefault("CUBLAS_WORKSPACE_CONFIG", ":4096:8")
         os.environ.setdefault("FLASH_ATTENTION_DETERMINISTIC", "1")  # read by transformers for flash-attn
 
 
 @contextmanager
-def same_bits_backward() -> Iterator[None]:
+def deterministic_backward() -> Iterator[None]:
     """Turns off `warn_only` during a backward pass, because fused attention is deterministic only without it."""
     if not torch.are_deterministic_algorithms_enabled():
         yield

@@ -41,6 +41,6 @@ class EvaluationConfig:
     """Most messages of the model in an evaluated episode; null for `task.max_turns`. It can be higher or lower."""
 
 
-def average_power(evaluation: EvaluationConfig) -> float | None:
+def weight_averaging_power(evaluation: EvaluationConfig) -> float | None:
     """The power with which a trial averages its weights; None if it does not, as without a final evaluation."""
     return None if evaluation.final_k is None else evaluation.average_power

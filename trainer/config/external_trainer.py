@@ -13,18 +13,23 @@ from pathlib import Path
 
 from minrl.core.errors import ConfigError, nearest
 from minrl.trainer.config.choices import OPERATIONAL
-from minrl.trainer.config.shell import HOLE, Place, Quotes
-from minrl.trainer.config.shell_code import places_of
+from minrl.trainer.config.shell import PLACEHOLDER_CHAR, PlaceholderSlot, QuoteContext
+from minrl.trainer.config.shell_code import analyze_placeholders
 
-OWN_FIELDS = ("seed", "dir", "variant")  # available to every command
+BUILT_IN_PLACEHOLDERS = ("seed", "dir", "variant")  # available to every command
 PORT, RESULTS = "port", "results"  # available too, unless the sweep file gives them a value; the second for `evaluate`
-NO_FIELD = "write $NAME for an environment variable, and {{ or }} for a brace"
-LONGEST_COMMAND = 128 * 1024 - 1  # bytes: Linux's limit for one argument
-_PLAIN = re.compile(r"[\w@%+=:,./-]+")  # values that mean the same in all quotes
-_TEXT_FORM = re.compile(r"(.?[<>^])?\d{0,3}(\.\d{1,3})?s?")  # formats that Python has for text
-_NUMBER_FORM = re.compile(r"\+?\d{0,3}(d|(\.\d{1,2})?[eEfFgG])")
-_LIST = re.compile(r"args\[(.*)\]", re.DOTALL)  # a list of arguments as a value
-_VARIABLE = {Quotes.none: '"{}"', Quotes.single: "'\"{}\"'", Quotes.double: "{}", Quotes.document: "{}"}
+BRACE_ADVICE = "write $NAME for an environment variable, and {{ or }} for a brace"
+MAX_COMMAND_BYTES = 128 * 1024 - 1  # bytes: Linux's limit for one argument
+_SHELL_SAFE = re.compile(r"[\w@%+=:,./-]+")  # values that mean the same in all quotes
+_TEXT_FORMAT = re.compile(r"(.?[<>^])?\d{0,3}(\.\d{1,3})?s?")  # formats that Python has for text
+_NUMBER_FORMAT = re.compile(r"\+?\d{0,3}(d|(\.\d{1,2})?[eEfFgG])")
+_ARGUMENT_LIST = re.compile(r"args\[(.*)\]", re.DOTALL)  # a list of arguments as a value
+_VARIABLE_QUOTING = {
+    QuoteContext.none: '"{}"',
+    QuoteContext.single: "'\"{}\"'",
+    QuoteContext.double: "{}",
+    QuoteContext.document: "{}",
+}
 
 
 @dataclass
@@ -59,25 +64,27 @@ class Placeholder:
 
     name: str
     form: str
-    place: Place
+    place: PlaceholderSlot
 
 
 @cache
-def _parsed(command: str) -> tuple[list[str], list[Placeholder]]:
+def _parse_command(command: str) -> tuple[list[str], list[Placeholder]]:
     """Splits a command into its characters and its placeholders. Each placeholder counts as one character."""
-    if HOLE in command:
+    if PLACEHOLDER_CHAR in command:
         raise ConfigError(f"{command!r} contains a NUL character: remove it")
     try:
         parts = list(string.Formatter().parse(command))
     except ValueError as error:
-        raise ConfigError(f"{command!r}: {error}; {NO_FIELD}") from None
+        raise ConfigError(f"{command!r}: {error}; {BRACE_ADVICE}") from None
     names_and_formats = [(name, form or "") for _, name, form, _ in parts if name is not None]
     for name, form in names_and_formats:
-        if not name.isidentifier() or not (_TEXT_FORM.fullmatch(form) or _NUMBER_FORM.fullmatch(form)):
-            raise ConfigError(f"{command!r}: {{{name}{':' if form else ''}{form}}} is no setting's name; {NO_FIELD}")
-    text = "".join(literal + ("" if name is None else HOLE) for literal, name, _, _ in parts)
+        if not name.isidentifier() or not (_TEXT_FORMAT.fullmatch(form) or _NUMBER_FORMAT.fullmatch(form)):
+            raise ConfigError(
+                f"{command!r}: {{{name}{':' if form else ''}{form}}} is no setting's name; {BRACE_ADVICE}"
+            )
+    text = "".join(literal + ("" if name is None else PLACEHOLDER_CHAR) for literal, name, _, _ in parts)
     try:
-        slots, edits = places_of(text)
+        slots, edits = analyze_placeholders(text)
     except RecursionError:
         raise ConfigError(f"{command!r} is nested too deeply: move it into a script") from None
     characters = [edits.get(index, character) for index, character in enumerate(text)]
@@ -86,27 +93,27 @@ def _parsed(command: str) -> tuple[list[str], list[Placeholder]]:
     ]
 
 
-def placeholders(command: str) -> list[Placeholder]:
+def list_command_placeholders(command: str) -> list[Placeholder]:
     """The names in braces, in order. Raises `ConfigError` for braces without a name."""
-    return _parsed(command)[1]
+    return _parse_command(command)[1]
 
 
-def fields_of(command: str) -> list[str]:
-    """The names of `placeholders`."""
-    return [placeholder.name for placeholder in placeholders(command)]
+def list_placeholder_names(command: str) -> list[str]:
+    """The names of `list_command_placeholders`."""
+    return [placeholder.name for placeholder in list_command_placeholders(command)]
 
 
-def check_fields(command: str, values: Collection[str]) -> None:
+def check_placeholder_names(command: str, values: Collection[str]) -> None:
     """Raises `ConfigError` if a command names a setting that has no value."""
-    known = list(dict.fromkeys([*values, *OWN_FIELDS, PORT]))
-    for name in fields_of(command):
+    known = list(dict.fromkeys([*values, *BUILT_IN_PLACEHOLDERS, PORT]))
+    for name in list_placeholder_names(command):
         if name not in known:
             raise ConfigError(
                 f"the command names {{{name}}}, which has no value{nearest(name, known)}; known: {', '.join(known)}"
             )
 
 
-def filled(command: str, values: Mapping[str, str]) -> str:
+def fill_placeholders(command: str, values: Mapping[str, str]) -> str:
     """The command for a shell, which passes each value unchanged, whatever quotes are around its placeholder.
 
     Plain values are written in place. Others are assigned to variables first, because a shell does not parse what a
@@ -114,45 +121,47 @@ def filled(command: str, values: Mapping[str, str]) -> str:
 
     Raises `ConfigError` for a value that no program can receive, or that would be read as code.
     """
-    template, placeholders = _parsed(command)
+    template, placeholders = _parse_command(command)
     characters = list(template)
     variables: dict[str, str] = {}  # by their text
     for placeholder in placeholders:
         slot = placeholder.place
-        texts = texts_of(placeholder.name, values[placeholder.name], placeholder.form)
-        is_list = _LIST.fullmatch(values[placeholder.name]) is not None and not (slot.joins or slot.escaped)
-        if is_list and slot.quotes is Quotes.none and slot.inner is None:
-            characters[slot.at] = shlex.join(_text(placeholder, text) for text in texts)
+        texts = format_placeholder_value(placeholder.name, values[placeholder.name], placeholder.form)
+        is_list = _ARGUMENT_LIST.fullmatch(values[placeholder.name]) is not None and not (slot.joins or slot.escaped)
+        if is_list and slot.quotes is QuoteContext.none and slot.inner is None:
+            characters[slot.at] = shlex.join(_check_and_quote_value(placeholder, text) for text in texts)
             continue
-        is_split = is_list and slot.inner is not None and slot.inner.quotes is Quotes.none
-        text = " ".join(_text(placeholder, text) for text in (texts if is_split else [" ".join(texts)]))
-        if slot.quotes is Quotes.comment:
+        is_split = is_list and slot.inner is not None and slot.inner.quotes is QuoteContext.none
+        text = " ".join(
+            _check_and_quote_value(placeholder, text) for text in (texts if is_split else [" ".join(texts)])
+        )
+        if slot.quotes is QuoteContext.comment:
             characters[slot.at] = f"{{{placeholder.name}}}"
-        elif _PLAIN.fullmatch(text) and not slot.joins and slot.quotes is not Quotes.document:
+        elif _SHELL_SAFE.fullmatch(text) and not slot.joins and slot.quotes is not QuoteContext.document:
             characters[slot.at] = text
         else:
             name = f"minrl_{placeholder.name}"
             name = name if name.isascii() and name not in variables.values() else f"minrl{len(variables)}"
-            characters[slot.at] = _VARIABLE[slot.quotes].format(f"${{{variables.setdefault(text, name)}}}")
+            characters[slot.at] = _VARIABLE_QUOTING[slot.quotes].format(f"${{{variables.setdefault(text, name)}}}")
     line = "".join([*(f"{name}={shlex.quote(text)}; " for text, name in variables.items()), *characters])
-    if (size := len(os.fsencode(line))) > LONGEST_COMMAND:
+    if (size := len(os.fsencode(line))) > MAX_COMMAND_BYTES:
         raise ConfigError(
-            f"the command has {size:,} bytes with its values, more than {LONGEST_COMMAND:,}: pass long texts as files"
+            f"the command has {size:,} bytes with its values, more than {MAX_COMMAND_BYTES:,}: pass long texts as files"
         )
     return line
 
 
-def as_list(words: Iterable[str]) -> str:
+def encode_argument_list(words: Iterable[str]) -> str:
     """The value that stands for these arguments: ``args[0.75 0.25]``."""
     return f"args[{shlex.join(words)}]"
 
 
-def texts_of(name: str, value: str, format_spec: str = "") -> list[str]:
+def format_placeholder_value(name: str, value: str, format_spec: str = "") -> list[str]:
     """The value in this format, or each word of a list. Raises `ConfigError` if the format needs a number."""
-    list_match = _LIST.fullmatch(value)
+    list_match = _ARGUMENT_LIST.fullmatch(value)
     try:
         words = [value] if list_match is None else shlex.split(list_match[1])
-        if not _NUMBER_FORM.fullmatch(format_spec):
+        if not _NUMBER_FORMAT.fullmatch(format_spec):
             return [format(word, format_spec) for word in words]
         return [format(int(word) if format_spec.endswith("d") else float(word), format_spec) for word in words]
     except ValueError:
@@ -166,38 +175,42 @@ def texts_of(name: str, value: str, format_spec: str = "") -> list[str]:
         raise ConfigError(f"{name}={value!r} must be {expected} for {{{placeholder}}}") from None
 
 
-def _text(placeholder: Placeholder, text: str) -> str:
+def _check_and_quote_value(placeholder: Placeholder, text: str) -> str:
     """The text that the outer shell substitutes for a placeholder. Raises `ConfigError` for an unsafe value."""
     name, slot = placeholder.name, placeholder.place
-    if HOLE in text:
+    if PLACEHOLDER_CHAR in text:
         raise ConfigError(f"{name}={text!r} contains a NUL character, which no program can receive: remove it")
-    if slot.parser is not None and not _PLAIN.fullmatch(text):
+    if slot.parser is not None and not _SHELL_SAFE.fullmatch(text):
         raise ConfigError(
             f"{name}={text!r} would be read as code by {slot.parser}: use only letters, digits and _.,:/=+-@% "
             f"there, or pass {{{name}}} as an argument to a script"
         )
-    return text if slot.inner is None else _quoted(text, slot.inner)
+    return text if slot.inner is None else _quote_for_inner_shell(text, slot.inner)
 
 
-def _quoted(text: str, slot: Place) -> str:
+def _quote_for_inner_shell(text: str, slot: PlaceholderSlot) -> str:
     """Quotes a value inside the script of ``sh -c``, which may not see the variables of the outer shell."""
-    if slot.quotes is Quotes.comment:
+    if slot.quotes is QuoteContext.comment:
         return ""
     if slot.inner is not None:
-        text = _quoted(text, slot.inner)
-    if _PLAIN.fullmatch(text) and not slot.joins:
+        text = _quote_for_inner_shell(text, slot.inner)
+    if _SHELL_SAFE.fullmatch(text) and not slot.joins:
         return text
-    quote = {Quotes.single: "'", Quotes.double: '"'}.get(slot.quotes, "")
+    quote = {QuoteContext.single: "'", QuoteContext.double: '"'}.get(slot.quotes, "")
     return quote + "'" + text.replace("'", "'\\''") + "'" + quote
 
 
-def scripts(program: ProgramConfig) -> dict[str, Path]:
+def find_command_files(program: ProgramConfig) -> dict[str, Path]:
     """The files in the program's folder that its command names, by name: ``train.py`` of ``python train.py``."""
-    paths = {word: Path(program.folder, word) for word in read_words(program.command or "") if "{" not in word}
+    paths = {
+        word: Path(program.folder, word)
+        for word in split_command_without_outputs(program.command or "")
+        if "{" not in word
+    }
     return {word: path for word, path in sorted(paths.items()) if os.path.isfile(path) and not Path(word).is_absolute()}
 
 
-def read_words(command: str) -> list[str]:
+def split_command_without_outputs(command: str) -> list[str]:
     """The words of a command, without the files to which ``>`` or `tee` write its output."""
     try:
         words = shlex.split(command)

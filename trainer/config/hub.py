@@ -18,14 +18,20 @@ from typing import Literal
 from minrl.core.errors import MissingError
 
 TIMEOUT_S = 5.0
-LOADED = ("*.json", "*.safetensors", "*.txt", "*.jinja", "*.model")  # files that a model and its tokenizer load
+MODEL_FILE_PATTERNS = (
+    "*.json",
+    "*.safetensors",
+    "*.txt",
+    "*.jinja",
+    "*.model",
+)  # files that a model and its tokenizer load
 
-_NAME = re.compile(r"[\w-][\w.-]*(/[\w-][\w.-]*)?")
+_HUB_NAME = re.compile(r"[\w-][\w.-]*(/[\w-][\w.-]*)?")
 
 
 def is_hub_name(name: str) -> bool:
     """Whether this can be the name of a model or dataset: ``owner/name``, or an old name without an owner."""
-    return _NAME.fullmatch(name) is not None
+    return _HUB_NAME.fullmatch(name) is not None
 
 
 def why_not_on_hub(kind: Literal["models", "datasets"], name: str) -> str | None:
@@ -55,12 +61,12 @@ def why_not_on_hub(kind: Literal["models", "datasets"], name: str) -> str | None
     return None
 
 
-def download(name: str) -> Path:
+def download_model(name: str) -> Path:
     """Downloads the files of the model `name` that training needs, unless they are cached. Returns their folder.
 
     Raises `MissingError` with the cause and what to do.
     """
-    folder = cached_folder(name)
+    folder = find_cached_model_folder(name)
     if folder is not None and (folder / "model.safetensors").is_file():
         return folder
     reason = why_not_on_hub("models", name)
@@ -69,13 +75,13 @@ def download(name: str) -> Path:
     from huggingface_hub import snapshot_download
 
     try:
-        return Path(snapshot_download(name, allow_patterns=list(LOADED)))
+        return Path(snapshot_download(name, allow_patterns=list(MODEL_FILE_PATTERNS)))
     except Exception as error:  # a full disk, or an error of the HTTP library, which depends on the client's version
         cause = str(error).partition("\n")[0] or type(error).__name__
         raise MissingError(f"{name} could not be downloaded ({cause}): run the command again to resume") from error
 
 
-def download_config(name: str, folder: Path) -> Path | None:
+def download_model_config(name: str, folder: Path) -> Path | None:
     """Downloads the config.json of the model `name`, some kilobytes, to `folder`; None if that is not possible.
 
     It does not go into the Hub's cache, because the model would then seem to be downloaded.
@@ -91,7 +97,7 @@ def download_config(name: str, folder: Path) -> Path | None:
 
 
 @cache
-def files_without_weights(name: str) -> Path | None:
+def download_without_weights(name: str) -> Path | None:
     """A folder with the configuration and tokenizer of the model `name`; None if the Hub does not give them.
 
     These few megabytes are kept until this process ends. In the Hub's cache, the model would seem to be downloaded.
@@ -102,7 +108,7 @@ def files_without_weights(name: str) -> Path | None:
 
     folder = tempfile.TemporaryDirectory(prefix="minrl-model-", ignore_cleanup_errors=True)
     atexit.register(folder.cleanup)
-    patterns = [pattern for pattern in LOADED if pattern != "*.safetensors"]
+    patterns = [pattern for pattern in MODEL_FILE_PATTERNS if pattern != "*.safetensors"]
     try:
         with _without_progress_bars():
             return Path(snapshot_download(name, allow_patterns=patterns, ignore_patterns="*/*", local_dir=folder.name))
@@ -123,14 +129,14 @@ def _without_progress_bars() -> Iterator[None]:
             enable_progress_bars()
 
 
-def is_cached(name: str, file: str) -> bool:
+def is_in_hub_cache(name: str, file: str) -> bool:
     """Whether `file` of the model `name` has been downloaded before."""
     from huggingface_hub import try_to_load_from_cache
 
     return is_hub_name(name) and isinstance(try_to_load_from_cache(name, file), str)
 
 
-def cached_commit(name: str) -> str | None:
+def find_cached_model_commit(name: str) -> str | None:
     """The newest commit of the model `name` in the cache; None for a model that is not there."""
     from huggingface_hub import try_to_load_from_cache
 
@@ -140,7 +146,7 @@ def cached_commit(name: str) -> str | None:
     )  # <cache>/models--.../snapshots/<commit>
 
 
-def cached_folder(name: str) -> Path | None:
+def find_cached_model_folder(name: str) -> Path | None:
     """The folder of the model `name` in the cache; None unless the configurations of model and tokenizer are there."""
     from huggingface_hub import try_to_load_from_cache
 

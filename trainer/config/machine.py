@@ -24,23 +24,23 @@ from minrl.core.machine_check import (
     read_driver_version,
 )
 from minrl.trainer.config.choices import Dtype, EngineBackend, GeneratorBackend, Offload
-from minrl.trainer.config.hub import is_cached, is_hub_name, why_not_on_hub
-from minrl.trainer.config.model import at_step
-from minrl.trainer.config.pretrained import has_copy
+from minrl.trainer.config.hub import is_hub_name, is_in_hub_cache, why_not_on_hub
+from minrl.trainer.config.model import parse_variant_at_step
+from minrl.trainer.config.pretrained import has_legacy_model_copy
 from minrl.trainer.config.schema import TrialConfig
 
-ADAPTER = "adapter"  # folder of a LoRA adapter in peft's format, inside the folder of a trained policy
-FIRST_WITH_BFLOAT16 = (8, 0)  # CUDA's compute capability of the A100
-FIRST_WITH_CUDA_13 = (7, 5)  # of the T4
+ADAPTER_DIR = "adapter"  # folder of a LoRA adapter in peft's format, inside the folder of a trained policy
+MIN_CAPABILITY_BFLOAT16 = (8, 0)  # CUDA's compute capability of the A100
+MIN_CAPABILITY_CUDA_13 = (7, 5)  # of the T4
 
 
-def check_installed(config: TrialConfig) -> None:
+def require_vllm_and_compilers(config: TrialConfig) -> None:
     """Raises `MissingError` if vLLM or a compiler is missing. A trial calls it, because it may run on another node."""
-    check_vllm(config)
+    check_vllm_installed(config)
     raise_if_fatal(find_missing_compilers([config]))
 
 
-def check_vllm(config: TrialConfig) -> None:
+def check_vllm_installed(config: TrialConfig) -> None:
     """Raises `MissingError` if the trial samples with vLLM, and that is not installed."""
     if config.rollout.backend is GeneratorBackend.vllm and find_spec("vllm") is None:
         no_sleep = " rollout.sleep=false" if config.rollout.sleep else ""
@@ -68,7 +68,7 @@ def find_missing_compilers(configs: Sequence[TrialConfig]) -> Iterator[Finding]:
     return find_compiler_problems(c_for, cxx_for, headers_for)
 
 
-def check_peft(config: TrialConfig) -> None:
+def check_peft_installed(config: TrialConfig) -> None:
     """Raises `MissingError` if LoRA's library is missing, as in an environment from before this release."""
     if config.model.lora_rank and find_spec("peft") is None:
         raise MissingError(
@@ -77,7 +77,7 @@ def check_peft(config: TrialConfig) -> None:
         )
 
 
-def check_wandb(config: TrialConfig) -> None:
+def check_wandb_installed(config: TrialConfig) -> None:
     """Raises `MissingError` if a trial logs to W&B and its client is missing."""
     if config.tracking.wandb and find_spec("wandb") is None:
         raise MissingError(
@@ -85,7 +85,7 @@ def check_wandb(config: TrialConfig) -> None:
         )
 
 
-def check_gpus(config: TrialConfig) -> None:
+def check_enough_gpus(config: TrialConfig) -> None:
     """Raises `MissingError` if a trial needs more GPUs than this machine has. Imports torch if it needs any."""
     needed = config.resources.gpus * config.engine.ranks
     if needed <= 0:
@@ -102,7 +102,7 @@ def check_gpus(config: TrialConfig) -> None:
         raise MissingError(f"{requirement}, and this machine has {available or 'none'}: use a machine with enough GPUs")
 
 
-def check_driver(config: TrialConfig) -> None:
+def check_gpu_driver(config: TrialConfig) -> None:
     """Raises `MissingError` if the trial reserves GPUs that the driver counts, but that PyTorch cannot use."""
     if config.resources.gpus <= 0:
         return
@@ -110,7 +110,7 @@ def check_driver(config: TrialConfig) -> None:
 
     if torch.cuda.is_available() or not torch.cuda.device_count():
         return
-    cuda, driver = _cuda_major() or LOCKED_CUDA, read_driver_version()
+    cuda, driver = _cuda_major_version() or LOCKED_CUDA, read_driver_version()
     if driver is not None:
         raise_if_fatal(find_old_driver(driver, cuda))
     raise MissingError(
@@ -119,26 +119,32 @@ def check_driver(config: TrialConfig) -> None:
     )
 
 
-def check_cuda(config: TrialConfig) -> None:
+def check_cuda_support(config: TrialConfig) -> None:
     """Raises `MissingError` if the driver or the GPU is too old for PyTorch's CUDA."""
-    check_driver(config)
+    check_gpu_driver(config)
     if config.resources.gpus <= 0:
         return
     import torch  # as above
 
-    if torch.cuda.is_available() and _cuda_major() >= 13 and torch.cuda.get_device_capability(0) < FIRST_WITH_CUDA_13:
+    if (
+        torch.cuda.is_available()
+        and _cuda_major_version() >= 13
+        and torch.cuda.get_device_capability(0) < MIN_CAPABILITY_CUDA_13
+    ):
         name = torch.cuda.get_device_name(0)
-        raise MissingError(f"CUDA {_cuda_major()} does not support the GPU {name}: use an Ampere GPU or a later one")
+        raise MissingError(
+            f"CUDA {_cuda_major_version()} does not support the GPU {name}: use an Ampere GPU or a later one"
+        )
 
 
-def _cuda_major() -> int:
+def _cuda_major_version() -> int:
     """The major version of PyTorch's CUDA; 0 for a build without CUDA."""
     import torch  # as above
 
     return int((torch.version.cuda or "0").split(".")[0])
 
 
-def check_bfloat16(config: TrialConfig) -> None:
+def check_gpu_has_bfloat16(config: TrialConfig) -> None:
     """Raises `MissingError` if the trial would compute in bfloat16 on a GPU that lacks it, such as a T4 or V100."""
     if config.resources.gpus <= 0 or config.engine.dtype is Dtype.float32:
         return
@@ -147,13 +153,13 @@ def check_bfloat16(config: TrialConfig) -> None:
     if not torch.cuda.is_available():
         return
     # torch.cuda.is_bf16_supported also counts a slow emulation, which vLLM rejects.
-    if torch.cuda.get_device_capability(0) < FIRST_WITH_BFLOAT16:
+    if torch.cuda.get_device_capability(0) < MIN_CAPABILITY_BFLOAT16:
         raise MissingError(f"the GPU {torch.cuda.get_device_name(0)} has no bfloat16: use an Ampere GPU or a later one")
 
 
-def slow_arithmetic(config: TrialConfig) -> str | None:
+def describe_slow_bfloat16(config: TrialConfig) -> str | None:
     """A warning for a trial in bfloat16 on a processor that has to emulate it; None for others."""
-    if config.engine.dtype is not Dtype.bfloat16 or config.resources.gpus > 0 or multiplies_bfloat16():
+    if config.engine.dtype is not Dtype.bfloat16 or config.resources.gpus > 0 or cpu_supports_bfloat16():
         return None
     return (
         "engine.dtype=bfloat16 is slower than float32 on this processor, which has no instructions for it: "
@@ -162,7 +168,7 @@ def slow_arithmetic(config: TrialConfig) -> str | None:
 
 
 @cache
-def multiplies_bfloat16() -> bool:
+def cpu_supports_bfloat16() -> bool:
     """Whether the processor has bfloat16 instructions; True if that is unknown."""
     try:
         cpu_info = Path("/proc/cpuinfo").read_text()
@@ -171,29 +177,33 @@ def multiplies_bfloat16() -> bool:
     return bool({"avx512_bf16", "amx_bf16", "bf16"}.intersection(cpu_info.split()))  # "bf16" is ARM's name
 
 
-def check_model(config: TrialConfig, runs_dir: Path | None = None) -> None:
+def check_models_available(config: TrialConfig, runs_dir: Path | None = None) -> None:
     """Raises `MissingError` for a model that is neither here nor on the Hub, and `ConfigError` for an impossible name.
 
     If an earlier release installed a copy of the model in `runs_dir`, the Hub is not asked: trials resume offline.
     """
     path = config.model.path
-    if path is not None and model_folder(path) is None and not (runs_dir and has_copy(path, runs_dir)):
-        check_hub(path)
+    if (
+        path is not None
+        and find_local_model_folder(path) is None
+        and not (runs_dir and has_legacy_model_copy(path, runs_dir))
+    ):
+        check_model_on_hub(path)
     for name, other in config.model.others.items():
-        if at_step(other) is None:
-            other_model(name, other)
+        if parse_variant_at_step(other) is None:
+            resolve_frozen_model_path(name, other)
 
 
-def other_model(name: str, path: str) -> Path:
-    """The folder or hub name of a model in `model.others`. Raises errors like `check_model`."""
-    with named_as_other(name):
-        if (folder := model_folder(path)) is None:
-            check_hub(path)
+def resolve_frozen_model_path(name: str, path: str) -> Path:
+    """The folder or hub name of a model in `model.others`. Raises errors like `check_models_available`."""
+    with rename_model_path_in_errors(name):
+        if (folder := find_local_model_folder(path)) is None:
+            check_model_on_hub(path)
     return folder or Path(path)
 
 
 @contextmanager
-def named_as_other(name: str) -> Iterator[None]:
+def rename_model_path_in_errors(name: str) -> Iterator[None]:
     """Replaces ``model.path`` by ``model.others.NAME`` in the message of a `ConfigError` from the block."""
     try:
         yield
@@ -202,7 +212,7 @@ def named_as_other(name: str) -> Iterator[None]:
         raise type(error)(text) from error
 
 
-def model_folder(path: str | None) -> Path | None:
+def find_local_model_folder(path: str | None) -> Path | None:
     """The folder in `model.path`; None for a name on the hub, and for the toy model.
 
     Raises `ConfigError` for a folder without a model, and for a name that is neither a folder nor possible on the hub.
@@ -215,7 +225,7 @@ def model_folder(path: str | None) -> Path | None:
             raise ConfigError(
                 f"model.path={path} is the folder of a trial, whose model is in model.path={folder / 'policy'}"
             )
-        check_merged(folder)
+        check_adapter_merged(folder)
         if not (folder / "config.json").is_file():
             raise ConfigError(f"model.path={folder} holds no config.json: give a folder in Hugging Face format")
         return folder.resolve()
@@ -227,19 +237,19 @@ def model_folder(path: str | None) -> Path | None:
     return None
 
 
-def check_merged(folder: Path) -> None:
+def check_adapter_merged(folder: Path) -> None:
     """Raises `ConfigError` for a LoRA trial or its policy if it contains an adapter without the model."""
     for policy in (folder, folder / "policy"):
-        if (policy / ADAPTER / "adapter_config.json").is_file() and not (policy / "config.json").is_file():
+        if (policy / ADAPTER_DIR / "adapter_config.json").is_file() and not (policy / "config.json").is_file():
             raise ConfigError(
                 f"{policy} holds a LoRA adapter without its model: run `minrl model merge {shlex.quote(str(policy))}`"
             )
 
 
 @cache
-def check_hub(name: str) -> None:
+def check_model_on_hub(name: str) -> None:
     """Raises `MissingError` unless `name` is a model in the cache of the Hugging Face Hub, or can be downloaded."""
-    if is_cached(name, "config.json"):
+    if is_in_hub_cache(name, "config.json"):
         return
     reason = why_not_on_hub("models", name)
     if reason is not None:

@@ -14,14 +14,14 @@ from typing import NamedTuple
 from minrl.core.values import written
 
 NOT_SET = written(None)
-TOOL_PARAMS = "task.tool_params."  # a run that does not record such a setting has not set it
+TOOL_PARAMS_PREFIX = "task.tool_params."  # a run that does not record such a setting has not set it
 EPISODE_RULES = ("tools", "tool_params", "stops", "max_turns", "tool_errors", "tool_timeout_s")  # of `TaskConfig`
 
 
-class Role(Enum):
+class SettingRole(Enum):
     """How a setting can change the held-out score of a model that has not learned anything."""
 
-    sampling = auto()  # through a value of `sampling_of`
+    sampling = auto()  # through a value of `effective_sampling_values`
     grading = auto()  # it changes the prompt, the tools, or how an answer is checked
     reward = auto()  # it may decide what is correct
     problems = auto()
@@ -30,19 +30,19 @@ class Role(Enum):
     unknown = auto()  # only the scores before training can show it
 
 
-# The first match counts. A new setting of the task, the model, the sampler or the engine is `Role.unknown`.
-_PATTERNS = {
-    Role.sampling: "rollout.temperature rollout.max_response_length evaluation.temperature evaluation.top_p "
+# The first match counts. A new setting of the task, the model, the sampler or the engine is `SettingRole.unknown`.
+_PATTERNS_BY_ROLE = {
+    SettingRole.sampling: "rollout.temperature rollout.max_response_length evaluation.temperature evaluation.top_p "
     "evaluation.max_response_length task.max_turns evaluation.max_turns",
-    Role.grading: "task.params.instruction task.params.system task.params.chat task.params.take task.params.expects "
+    SettingRole.grading: "task.params.instruction task.params.system task.params.chat task.params.take task.params.expects "
     "task.params.tolerance task.params.checker task.tools task.tool_params.* task.stops model.chat_template_kwargs.* "
     "task.params.question task.params.question_file task.params.answer task.params.answer_format task.params.choices",
-    Role.reward: "task.reward* task.correct_*",
-    Role.problems: "task.name task.params.eval* task.params.*heldout* task.params.seed task.params.levels.* "
+    SettingRole.reward: "task.reward* task.correct_*",
+    SettingRole.problems: "task.name task.params.eval* task.params.*heldout* task.params.seed task.params.levels.* "
     "task.params.largest evaluation.tuning",
-    Role.model: "model.path model.fetched model.contents model.architecture model.*_size model.num_* model.base.* "
+    SettingRole.model: "model.path model.fetched model.contents model.architecture model.*_size model.num_* model.base.* "
     "model.sft.* model.initializer_range model.rope_theta model.tie_embeddings",
-    Role.none: "seed scale algorithm.* optim.* trainer.* tracking.* program.* resources.* task.data.* model.others.* "
+    SettingRole.none: "seed scale algorithm.* optim.* trainer.* tracking.* program.* resources.* task.data.* model.others.* "
     "model.lora_* model.base_seed rollout.n rollout.prompts_per_step rollout.refresh_every evaluation.every "
     "rollout.score_problems rollout.resample_ahead "
     "evaluation.k evaluation.final_k evaluation.*problems evaluation.average_power",
@@ -50,14 +50,14 @@ _PATTERNS = {
 
 
 @cache
-def role_of(setting: str) -> Role:
-    for role, patterns in _PATTERNS.items():
+def classify_setting(setting: str) -> SettingRole:
+    for role, patterns in _PATTERNS_BY_ROLE.items():
         if any(fnmatchcase(setting, pattern) for pattern in patterns.split()):
             return role
-    return Role.unknown
+    return SettingRole.unknown
 
 
-class Quantity(NamedTuple):
+class SamplingParameter(NamedTuple):
     """A parameter of sampling, such as the temperature.
 
     Attributes:
@@ -74,21 +74,21 @@ class Quantity(NamedTuple):
         """An override that gives all variants one value in evaluations. `values` are their current ones."""
         numbers = [float(value) for value in values]
         nearest_to_one = min(numbers, key=lambda number: abs(number - 1))
-        shared = {LENGTH: min(numbers), TURNS: max(numbers)}.get(self, nearest_to_one)
+        shared = {LENGTH_LIMIT: min(numbers), TURN_LIMIT: max(numbers)}.get(self, nearest_to_one)
         return f"{self.own}={written(shared)}"
 
 
-TEMPERATURE = Quantity("temperature", "evaluation.temperature", "rollout.temperature")
-TOP_P = Quantity("top-p", "evaluation.top_p", None)
-LENGTH = Quantity("length limit", "evaluation.max_response_length", "rollout.max_response_length")
-TURNS = Quantity("limit on turns", "evaluation.max_turns", "task.max_turns")
-QUANTITIES = (TEMPERATURE, TOP_P, LENGTH, TURNS)
+TEMPERATURE = SamplingParameter("temperature", "evaluation.temperature", "rollout.temperature")
+TOP_P = SamplingParameter("top-p", "evaluation.top_p", None)
+LENGTH_LIMIT = SamplingParameter("length limit", "evaluation.max_response_length", "rollout.max_response_length")
+TURN_LIMIT = SamplingParameter("limit on turns", "evaluation.max_turns", "task.max_turns")
+SAMPLING_PARAMETERS = (TEMPERATURE, TOP_P, LENGTH_LIMIT, TURN_LIMIT)
 
 
-def sampling_of(settings: Mapping[str, str], is_held_out: bool = True) -> dict[Quantity, str]:
+def effective_sampling_values(settings: Mapping[str, str], is_held_out: bool = True) -> dict[SamplingParameter, str]:
     """How the responses behind a held-out or a training score were sampled. What is not recorded is left out."""
     values = {}
-    for parameter in QUANTITIES:
+    for parameter in SAMPLING_PARAMETERS:
         value = settings.get(parameter.own, NOT_SET) if is_held_out else NOT_SET
         if value == NOT_SET and parameter.inherited is not None:
             value = settings.get(parameter.inherited, NOT_SET)

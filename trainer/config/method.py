@@ -6,11 +6,11 @@ from collections.abc import Iterator
 
 from minrl.core.errors import nearest
 from minrl.trainer.config.choices import OPTIMIZERS, EngineBackend
-from minrl.trainer.config.model import OWN_MODELS, at_step
+from minrl.trainer.config.model import RESERVED_MODEL_NAMES, parse_variant_at_step
 from minrl.trainer.config.schema import TrialConfig
 
 
-def method_errors(config: TrialConfig) -> Iterator[str]:
+def find_method_setting_errors(config: TrialConfig) -> Iterator[str]:
     """Yields one message for each error in the optimizer, `trainer.start_from` and `model.others`."""
     optimizer, start = config.optim.optimizer, config.trainer.start_from
     if optimizer not in OPTIMIZERS and ":" not in optimizer:
@@ -25,10 +25,10 @@ def method_errors(config: TrialConfig) -> Iterator[str]:
         )
     for name in config.optim.optimizer_params.keys() & {"lr", "weight_decay", "beta1", "beta2"}:
         yield f"optim.optimizer_params.{name} would hide a setting: write optim.{name}"
-    if start is not None and at_step(start) is None:
+    if start is not None and parse_variant_at_step(start) is None:
         yield f"trainer.start_from={start} must name a variant and one of its steps, as in grpo@20"
     for name, path in config.model.others.items():
-        if name in OWN_MODELS:
+        if name in RESERVED_MODEL_NAMES:
             yield f"model.others.{name}: a step function has a model of this name already, so choose another"
         if not isinstance(path, str) or not path:
             yield f"model.others.{name}={path} must be a folder, a name on the Hugging Face Hub, or VARIANT@STEP"

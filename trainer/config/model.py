@@ -10,11 +10,11 @@ from minrl.trainer.config.choices import OPERATIONAL, Architecture, Dtype
 
 # Factor for LoRA on a preset's learning rate, which is for full training: "LoRA Without Regret", Schulman and Thinking
 # Machines Lab, 2025.
-LORA_LR = 10
-OWN_MODELS = ("policy", "base", "reference")  # the names that a step function can always score with
+LORA_LR_FACTOR = 10
+RESERVED_MODEL_NAMES = ("policy", "base", "reference")  # the names that a step function can always score with
 
 
-def at_step(value: object) -> tuple[str, int] | None:
+def parse_variant_at_step(value: object) -> tuple[str, int] | None:
     """The variant and the step of ``grpo@20``; None for any other value."""
     match = re.fullmatch(r"(.+)@([0-9]{1,9})", value) if isinstance(value, str) else None
     return None if match is None else (match[1], int(match[2]))

@@ -15,98 +15,101 @@ if TYPE_CHECKING:
     from omegaconf import DictConfig
 
 PRESETS_DIR = Path(__file__).parent / "presets"
-FORMER_DIR = Path(__file__).parents[1] / "conf"  # where users put their presets in the first releases
-GROUPS = ("scale", "algorithm", "task", "model", "rollout", "engine")
+LEGACY_PRESETS_DIR = Path(__file__).parents[1] / "conf"  # where users put their presets in the first releases
+PRESET_GROUPS = ("scale", "algorithm", "task", "model", "rollout", "engine")
 
-_foreseen: dict[str, DictConfig] = {}  # what the presets of algorithms set, by name
+_precomposed: dict[str, DictConfig] = {}  # what the presets of algorithms set, by name
 
 
-def presets(group: str) -> list[str]:
+def list_presets(group: str) -> list[str]:
     """The names of the presets in presets/<group>, sorted. Nested ones are like ``released/raft``.
 
     This includes a user's presets in the folder of the first releases. A built-in preset with the same name wins.
     """
-    return sorted({*_presets_in(PRESETS_DIR / group), *_presets_in(FORMER_DIR / group)})
+    return sorted({*_list_presets_in(PRESETS_DIR / group), *_list_presets_in(LEGACY_PRESETS_DIR / group)})
 
 
-def note_former(group: str, name: str) -> None:
+def warn_if_legacy_preset(group: str, name: str) -> None:
     """Prints where a preset belongs if it is in the folder of the first releases."""
-    if name not in _presets_in(FORMER_DIR / group):
+    if name not in _list_presets_in(LEGACY_PRESETS_DIR / group):
         return
-    file = f"{FORMER_DIR / group / name}.yaml"
-    if name in _presets_in(PRESETS_DIR / group):
+    file = f"{LEGACY_PRESETS_DIR / group / name}.yaml"
+    if name in _list_presets_in(PRESETS_DIR / group):
         hint(f"{group}={name} is now a built-in preset: to use yours, give {file} another name")
     else:
         hint(f"presets now belong in {PRESETS_DIR / group}: move {file} there")
 
 
-def _presets_in(folder: Path) -> list[str]:
+def _list_presets_in(folder: Path) -> list[str]:
     return [path.relative_to(folder).with_suffix("").as_posix() for path in folder.rglob("*.yaml")]
 
 
-def composed(choices: Mapping[str, str]) -> DictConfig:
+def compose_presets(choices: Mapping[str, str]) -> DictConfig:
     """The configuration of the presets in `choices` (group to name). Copy it, do not change it.
 
     Hydra needs a tenth of a second for this, and the trials of a sweep differ more often in seeds than in presets. So
-    each choice is composed once per process, and choices that differ only in an algorithm of `precompose` share one.
+    each choice is composed once per process, and choices that differ only in an algorithm of `precompose_algorithms`
+    share one.
     """
-    if choices.get("algorithm") not in _foreseen:
-        return _composed(frozenset(choices.items()))
-    return _with_algorithm(frozenset(item for item in choices.items() if item[0] != "algorithm"), choices["algorithm"])
+    if choices.get("algorithm") not in _precomposed:
+        return _compose_with_hydra(frozenset(choices.items()))
+    return _merge_precomposed_algorithm(
+        frozenset(item for item in choices.items() if item[0] != "algorithm"), choices["algorithm"]
+    )
 
 
-def precompose(algorithms: Iterable[str]) -> None:
+def precompose_algorithms(algorithms: Iterable[str]) -> None:
     """Composes these presets together, in about the time of one.
 
     Unknown names are skipped, and reported when they are used. This requires that no other group sets what an algorithm
     sets. A test compares the results with Hydra's.
     """
-    from hydra import compose  # imported here for the reason in `_composed`
+    from hydra import compose  # imported here for the reason in `_compose_with_hydra`
 
-    known = set(presets("algorithm"))
-    names = [name for name in dict.fromkeys(algorithms) if name in known and name not in _foreseen]
+    known = set(list_presets("algorithm"))
+    names = [name for name in dict.fromkeys(algorithms) if name in known and name not in _precomposed]
     if len(names) > 1:
-        with _presets_dir():
+        with _initialize_hydra():
             overrides = [f"+algorithm@preset_{index}={name}" for index, name in enumerate(names)]
-            config = compose(None, [*overrides, *_search_path()])
-        _foreseen.update({name: config[f"preset_{index}"] for index, name in enumerate(names)})
+            config = compose(None, [*overrides, *_search_path_overrides()])
+        _precomposed.update({name: config[f"preset_{index}"] for index, name in enumerate(names)})
 
 
 @cache
-def _with_algorithm(other_choices: frozenset[tuple[str, str]], algorithm: str) -> DictConfig:
-    from omegaconf import OmegaConf  # imported here for the reason in `_composed`
+def _merge_precomposed_algorithm(other_choices: frozenset[tuple[str, str]], algorithm: str) -> DictConfig:
+    from omegaconf import OmegaConf  # imported here for the reason in `_compose_with_hydra`
 
-    config = _composed(other_choices).copy()
-    config.algorithm = OmegaConf.merge(OmegaConf.structured(AlgorithmConfig), _foreseen[algorithm])
+    config = _compose_with_hydra(other_choices).copy()
+    config.algorithm = OmegaConf.merge(OmegaConf.structured(AlgorithmConfig), _precomposed[algorithm])
     return config
 
 
 @cache
-def _composed(choices: frozenset[tuple[str, str]]) -> DictConfig:
+def _compose_with_hydra(choices: frozenset[tuple[str, str]]) -> DictConfig:
     # Imported here because much of this package works without presets, and Hydra takes half of its import time.
     from hydra import compose
     from omegaconf import OmegaConf
 
-    _know_the_schema()
-    with _presets_dir():
-        config = compose("config", [*(f"{group}={name}" for group, name in sorted(choices)), *_search_path()])
+    _register_schema()
+    with _initialize_hydra():
+        config = compose("config", [*(f"{group}={name}" for group, name in sorted(choices)), *_search_path_overrides()])
     OmegaConf.set_struct(config, False)  # overrides have been checked, and may remove keys
     return config
 
 
-def _search_path() -> list[str]:
+def _search_path_overrides() -> list[str]:
     """Makes Hydra also look in the folder of the first releases, after `PRESETS_DIR`."""
-    return [f"hydra.searchpath=['file://{FORMER_DIR}']"] if FORMER_DIR.is_dir() else []
+    return [f"hydra.searchpath=['file://{LEGACY_PRESETS_DIR}']"] if LEGACY_PRESETS_DIR.is_dir() else []
 
 
-def _presets_dir() -> AbstractContextManager[None]:
-    from hydra import initialize_config_dir  # imported here for the reason in `_composed`
+def _initialize_hydra() -> AbstractContextManager[None]:
+    from hydra import initialize_config_dir  # imported here for the reason in `_compose_with_hydra`
 
     return initialize_config_dir(str(PRESETS_DIR), version_base="1.3", job_name="minrl")
 
 
 @cache
-def _know_the_schema() -> None:
+def _register_schema() -> None:
     # Imported here for the same reason.
     from hydra.core.config_store import ConfigStore
 

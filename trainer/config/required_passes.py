@@ -6,7 +6,7 @@ from minrl.trainer.config.choices import Baseline, KlLossType, Objective, Ratio
 from minrl.trainer.config.schema import AlgorithmConfig, TrialConfig
 
 
-def spares_passes(config: TrialConfig) -> bool:
+def uses_partial_scoring(config: TrialConfig) -> bool:
     """Whether a step scores only what its loss and its metrics need. Otherwise both models score every response.
 
     Custom code may read any score, and some advantages are computed from scores. Older samples must be scored before
@@ -31,5 +31,5 @@ def needs_old_logprobs(algorithm: AlgorithmConfig) -> bool:
     return has_ratio or is_in_kl or algorithm.tis_clip is not None
 
 
-def needs_reference(algorithm: AlgorithmConfig) -> bool:
+def needs_reference_model(algorithm: AlgorithmConfig) -> bool:
     return algorithm.kl_loss_coef != 0 or algorithm.objective is Objective.dpo

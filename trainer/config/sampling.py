@@ -7,12 +7,12 @@ from dataclasses import dataclass, field
 from minrl.trainer.config.choices import GeneratorBackend
 from minrl.trainer.config.schema import TrialConfig
 
-PROBLEMS = 128  # in one call of a large evaluation, at least
-RESPONSES_OF_A_RANK = 8192  # in one call; their tokens take about 0.3 GB of the host's memory
+MIN_PROBLEMS_PER_CALL = 128  # in one call of a large evaluation, at least
+RESPONSES_PER_RANK = 8192  # in one call; their tokens take about 0.3 GB of the host's memory
 
 
 @dataclass(frozen=True, slots=True)
-class Sampling:
+class SamplingOptions:
     """Samples from softmax(logits / temperature), limited to the most likely tokens with total probability `top_p`.
 
     Temperature 0 takes the most likely token. Without `stops`, every response reaches its length limit, for rehearsals.
@@ -29,26 +29,26 @@ class Sampling:
         return self.temperature == 0
 
 
-PLAIN = Sampling()
-GREEDY = Sampling(temperature=0.0)
+DEFAULT_SAMPLING = SamplingOptions()
+GREEDY = SamplingOptions(temperature=0.0)
 
 
-def training_sampling(config: TrialConfig) -> Sampling:
+def train_sampling_options(config: TrialConfig) -> SamplingOptions:
     """How training samples. The policy's log-probabilities have the same temperature, and no top-p."""
-    return Sampling(config.rollout.temperature)
+    return SamplingOptions(config.rollout.temperature)
 
 
-def evaluation_sampling(config: TrialConfig) -> Sampling:
+def eval_sampling_options(config: TrialConfig) -> SamplingOptions:
     """How evaluations sample: like training, unless `evaluation` has other settings."""
     temperature = config.evaluation.temperature
-    return Sampling(config.rollout.temperature if temperature is None else temperature, config.evaluation.top_p)
+    return SamplingOptions(config.rollout.temperature if temperature is None else temperature, config.evaluation.top_p)
 
 
-def problems_in_a_call(config: TrialConfig, k: int) -> int:
+def problems_per_sampler_call(config: TrialConfig, k: int) -> int:
     """How many problems a large evaluation samples at once, with k responses to each.
 
     Each call waits for its longest response. So vLLM on GPUs gets enough responses to keep every rank busy.
     """
     if config.rollout.backend is not GeneratorBackend.vllm or config.resources.gpus == 0:
-        return PROBLEMS
-    return max(PROBLEMS, RESPONSES_OF_A_RANK * config.engine.ranks // k)
+        return MIN_PROBLEMS_PER_CALL
+    return max(MIN_PROBLEMS_PER_CALL, RESPONSES_PER_RANK * config.engine.ranks // k)

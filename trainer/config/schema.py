@@ -35,7 +35,7 @@ from minrl.trainer.config.choices import (
 )
 from minrl.trainer.config.evaluation import EvaluationConfig
 from minrl.trainer.config.external_trainer import ProgramConfig
-from minrl.trainer.config.model import BaseRecipe, ModelConfig, SftRecipe, at_step
+from minrl.trainer.config.model import BaseRecipe, ModelConfig, SftRecipe, parse_variant_at_step
 
 
 @dataclass
@@ -76,12 +76,12 @@ __all__ = [
     "TaskConfig",
     "TrainerConfig",
     "TrialConfig",
-    "defaults",
+    "default_settings",
     "every_rank_samples",
-    "is_given",
-    "is_trained_first",
+    "is_pretrained",
+    "needs_base_training",
     "operational_settings",
-    "sleeps",
+    "uses_vllm_sleep",
 ]
 
 SCHEMA_VERSION = 1  # part of every trial's id: raise it when the meaning of a field changes
@@ -367,24 +367,28 @@ class TrialConfig:
     tracking: TrackingConfig = field(default_factory=TrackingConfig)
 
 
-START_FROM, TRUNKS = "trainer.start_from", "trainer.trunks"
+START_FROM_KEY, TRUNKS_KEY = "trainer.start_from", "trainer.trunks"
 
 
-def references(config: TrialConfig) -> dict[str, tuple[str, int]]:
+def find_trunk_references(config: TrialConfig) -> dict[str, tuple[str, int]]:
     """The variant and step of each setting that names another trial (`trainer.config.trunks`)."""
     values = {f"model.others.{name}": value for name, value in config.model.others.items()}
-    values[START_FROM] = config.trainer.start_from
-    return {setting: reference for setting, value in values.items() if (reference := at_step(value)) is not None}
+    values[START_FROM_KEY] = config.trainer.start_from
+    return {
+        setting: reference
+        for setting, value in values.items()
+        if (reference := parse_variant_at_step(value)) is not None
+    }
 
 
-def custom_functions(config: TrialConfig) -> dict[str, str]:
+def custom_function_names(config: TrialConfig) -> dict[str, str]:
     """The ``module:function`` of each setting that replaces a part of the algorithm."""
     names = {f"algorithm.{name}": getattr(config.algorithm, name) for name in ("step", "advantage", "loss")}
     names["optim.optimizer"] = None if config.optim.optimizer in OPTIMIZERS else config.optim.optimizer
     return {setting: name for setting, name in names.items() if name is not None}
 
 
-def sleeps(config: TrialConfig) -> bool:
+def uses_vllm_sleep(config: TrialConfig) -> bool:
     """Whether vLLM frees its memory between samplings.
 
     It does not on a shared GPU: there vLLM fails if another trial takes memory while it falls asleep.
@@ -401,46 +405,46 @@ def every_rank_samples(config: TrialConfig) -> bool:
     return config.rollout.backend is GeneratorBackend.vllm
 
 
-def is_given(model: ModelConfig) -> bool:
+def is_pretrained(model: ModelConfig) -> bool:
     """Whether the model exists before the trial; otherwise it is a toy model that minrl trains."""
     return model.path is not None or model.fetched is not None
 
 
-def is_trained_first(model: ModelConfig) -> bool:
+def needs_base_training(model: ModelConfig) -> bool:
     """Whether minrl first trains the base model: a toy model, or a pretrained model with SFT."""
-    return not is_given(model) or model.sft.steps > 0
+    return not is_pretrained(model) or model.sft.steps > 0
 
 
-def defaults() -> dict[str, Any]:
+def default_settings() -> dict[str, Any]:
     """The schema's default for each dotted key. Trials from before a key existed have this value."""
-    return dict(_defaults())
+    return dict(_cached_defaults())
 
 
 @cache
-def _defaults() -> dict[str, Any]:
-    return _flat(TrialConfig(), "")
+def _cached_defaults() -> dict[str, Any]:
+    return _flatten_dataclass(TrialConfig(), "")
 
 
 @cache
 def operational_settings() -> frozenset[str]:
     """The dotted keys that can change when a trial resumes (`OPERATIONAL`)."""
-    return frozenset(_operational(TrialConfig(), ""))
+    return frozenset(_iter_operational_keys(TrialConfig(), ""))
 
 
-def _operational(section: Any, prefix: str) -> Iterator[str]:
+def _iter_operational_keys(section: Any, prefix: str) -> Iterator[str]:
     for item in fields(section):
         value = getattr(section, item.name)
         if is_dataclass(value):
-            yield from _operational(value, f"{prefix}{item.name}.")
+            yield from _iter_operational_keys(value, f"{prefix}{item.name}.")
         elif item.metadata == OPERATIONAL:
             yield prefix + item.name
 
 
-def _flat(section: Any, prefix: str) -> dict[str, Any]:
+def _flatten_dataclass(section: Any, prefix: str) -> dict[str, Any]:
     flat: dict[str, Any] = {}
     for key, value in vars(section).items():
         if is_dataclass(value):
-            flat |= _flat(value, f"{prefix}{key}.")
+            flat |= _flatten_dataclass(value, f"{prefix}{key}.")
         elif not isinstance(value, dict):  # users choose the keys of a free-form dictionary
             flat[prefix + key] = str(value) if isinstance(value, StrEnum) else value
     return flat

@@ -2,31 +2,31 @@
 
 from __future__ import annotations
 
-from minrl.trainer.config.backslashes import literal_backslash
+from minrl.trainer.config.backslashes import describe_literal_backslash
 from minrl.trainer.config.choices import Baseline, Dtype, Normalize, Objective, Reward, Sign
 from minrl.trainer.config.external_trainer import ProgramConfig
-from minrl.trainer.config.machine import slow_arithmetic
-from minrl.trainer.config.model import LORA_LR
-from minrl.trainer.config.schema import TrialConfig, is_given
+from minrl.trainer.config.machine import describe_slow_bfloat16
+from minrl.trainer.config.model import LORA_LR_FACTOR
+from minrl.trainer.config.schema import TrialConfig, is_pretrained
 
 HIGH_LEARNING_RATE = 5e-5  # for all weights of a pretrained model; published runs use 1e-6 to 5e-6
 NO_PENALTY = "with rewards of 1 and 0, Reinforce-Rej penalises no wrong response, unlike the paper's method"
 
 
-def cautions(config: TrialConfig) -> list[str]:
+def list_setting_warnings(config: TrialConfig) -> list[str]:
     """One line per warning. minrl's own settings do not apply to a custom trainer."""
     if config.program.command is not None:
-        return _check_released_code(config.program)
-    lines = [slow_arithmetic(config), _learning_rate(config), _rounded_fine_tuning(config)]
-    lines.append(_check_rewards(config))
+        return _minimal_rl_warnings(config.program)
+    lines = [describe_slow_bfloat16(config), _high_lr_warning(config), _sft_dtype_warning(config)]
+    lines.append(_no_penalty_warning(config))
     for name in ("instruction", "system"):
         text = config.task.params.get(name)
         if isinstance(text, str):
-            lines.append(literal_backslash(f"task.params.{name}", text))
+            lines.append(describe_literal_backslash(f"task.params.{name}", text))
     return [line for line in lines if line is not None]
 
 
-def _check_rewards(config: TrialConfig) -> str | None:
+def _no_penalty_warning(config: TrialConfig) -> str | None:
     algorithm = config.algorithm
     is_custom = algorithm.advantage or algorithm.loss or algorithm.step
     if is_custom or algorithm.objective is not Objective.surrogate or algorithm.sign is not Sign.both:
@@ -38,7 +38,7 @@ def _check_rewards(config: TrialConfig) -> str | None:
     return None
 
 
-def _check_released_code(program: ProgramConfig) -> list[str]:
+def _minimal_rl_warnings(program: ProgramConfig) -> list[str]:
     """The warning `NO_PENALTY` for the sweep `minimal_rl` and its copies."""
     text = " ".join([program.command or "", *program.values.values()])
     is_released = "MINIMAL_RL" in text and program.values.get("estimator") == "reinforce_rej"
@@ -47,15 +47,15 @@ def _check_released_code(program: ProgramConfig) -> list[str]:
     return []
 
 
-def _learning_rate(config: TrialConfig) -> str | None:
+def _high_lr_warning(config: TrialConfig) -> str | None:
     lr = config.optim.lr * config.optim.lr_scale
-    factor, usual = (LORA_LR, "1e-5 for LoRA") if config.model.lora_rank else (1, "1e-6")
-    if not is_given(config.model) or lr < factor * HIGH_LEARNING_RATE:
+    factor, usual = (LORA_LR_FACTOR, "1e-5 for LoRA") if config.model.lora_rank else (1, "1e-6")
+    if not is_pretrained(config.model) or lr < factor * HIGH_LEARNING_RATE:
         return None
     return f"a learning rate of {lr:g} is high for a pretrained model: most published runs use optim.lr={usual}"
 
 
-def _rounded_fine_tuning(config: TrialConfig) -> str | None:
+def _sft_dtype_warning(config: TrialConfig) -> str | None:
     """A warning if SFT runs in float32 and the trials in bfloat16.
 
     Most models are published in bfloat16, so rounding returns a weight that has moved little to its old value.

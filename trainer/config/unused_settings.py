@@ -12,23 +12,23 @@ from collections.abc import Iterator, Mapping, Sequence
 from minrl.core.errors import ConfigError
 from minrl.core.former import hint
 from minrl.trainer.config.choices import GeneratorBackend, Schedule
-from minrl.trainer.config.compose import key_of
-from minrl.trainer.config.schema import REWARD_SETTINGS, TrialConfig, is_given
+from minrl.trainer.config.compose import override_key
+from minrl.trainer.config.schema import REWARD_SETTINGS, TrialConfig, is_pretrained
 
 _NOT_TRAINED = "no policy is trained, so leave it out"
 _NOT_SCHEDULED = "it is for the scheduler of `minrl sweep`, so leave it out"
 _NOT_ESTIMATED = "it serves the estimates of `minrl sweep FILE --dry-run`, so leave it out"
-LORA = ("model.lora_rank", "model.lora_alpha", "model.lora_merge")
+LORA_SETTINGS = ("model.lora_rank", "model.lora_alpha", "model.lora_merge")
 _RESOURCES = {"resources.cpus": _NOT_SCHEDULED, "resources.accelerator": _NOT_ESTIMATED}
 
 # A key or the start of several keys, and what to write instead. The first match is reported. None for a key that has an
 # effect.
-Unread = Mapping[str, str | None]
-UNREAD_BY_TRAIN: Unread = {
+UnusedSettings = Mapping[str, str | None]
+UNUSED_BY_TRAIN: UnusedSettings = {
     "resources.cpus": "it reserves cores for the trials of a sweep: engine.threads is what a trial computes with",
     "resources.accelerator": _NOT_ESTIMATED,
 }
-UNREAD_BY_EVALUATE: Unread = {
+UNUSED_BY_EVALUATE: UnusedSettings = {
     "seed": "write --seed",
     "evaluation.k": "write --k",
     "evaluation.problems": "write --problems",
@@ -48,8 +48,8 @@ UNREAD_BY_EVALUATE: Unread = {
     **dict.fromkeys(("algorithm", "optim", "trainer", "engine", "program", "tracking"), _NOT_TRAINED),
     **_RESOURCES,
 }
-UNREAD_BY_BASE: Unread = {
-    **dict.fromkeys(LORA, "a base is trained in full, so leave it out"),
+UNUSED_BY_BASE: UnusedSettings = {
+    **dict.fromkeys(LORA_SETTINGS, "a base is trained in full, so leave it out"),
     "model.others": _NOT_TRAINED,
     "seed": "write model.base_seed",
     "engine.threads": "write model.base.threads, or model.sft.threads for a given model",
@@ -61,11 +61,18 @@ UNREAD_BY_BASE: Unread = {
 }
 
 
-def unread_in(config: TrialConfig) -> Unread:
+def find_unused_settings(config: TrialConfig) -> UnusedSettings:
     """The settings that have no effect in this configuration."""
     unused: dict[str, str | None] = {}
-    if is_given(config.model):
-        effective = ["model.path", "model.fetched", "model.sft", "model.chat_template_kwargs", "model.others", *LORA]
+    if is_pretrained(config.model):
+        effective = [
+            "model.path",
+            "model.fetched",
+            "model.sft",
+            "model.chat_template_kwargs",
+            "model.others",
+            *LORA_SETTINGS,
+        ]
         if config.model.sft.steps:
             effective.append("model.base_seed")
         unused |= dict.fromkeys(effective, None) | {"model.": "a pretrained model has its own shape and weights"}
@@ -78,32 +85,32 @@ def unread_in(config: TrialConfig) -> Unread:
     if config.task.reward is None:
         unused |= {f"task.{name}": "it is for a reward function: set task.reward, too" for name in REWARD_SETTINGS[1:]}
     if not config.model.lora_rank:
-        unused |= dict.fromkeys(LORA[1:], "it is for LoRA: set model.lora_rank, too")
+        unused |= dict.fromkeys(LORA_SETTINGS[1:], "it is for LoRA: set model.lora_rank, too")
     if config.rollout.backend is not GeneratorBackend.vllm or config.resources.gpus <= 0:
         unused["rollout.gpu_memory_utilization"] = "it is the share of a GPU that vLLM takes, so leave it out"
     return unused
 
 
-def refuse_unread(overrides: Sequence[str], unused: Unread) -> None:
+def reject_unused_overrides(overrides: Sequence[str], unused: UnusedSettings) -> None:
     """Raises `ConfigError` for the first override or key that is in `unused`."""
-    error = next(_without_effect(overrides, unused), None)
+    error = next(_describe_unused_overrides(overrides, unused), None)
     if error is not None:
         raise ConfigError(error)
 
 
-def note_unread(overrides: Sequence[str], unused: Unread) -> None:
+def warn_unused_overrides(overrides: Sequence[str], unused: UnusedSettings) -> None:
     """Prints a line on stderr for each override that is in `unused`."""
-    for line in _without_effect(overrides, unused):
+    for line in _describe_unused_overrides(overrides, unused):
         hint(line)
 
 
-def _without_effect(overrides: Sequence[str], unused: Unread) -> Iterator[str]:
+def _describe_unused_overrides(overrides: Sequence[str], unused: UnusedSettings) -> Iterator[str]:
     for override in overrides:
-        key = key_of(override)
-        advice = next((text for name, text in unused.items() if _within(key, name)), None)
+        key = override_key(override)
+        advice = next((text for name, text in unused.items() if _is_in_section(key, name)), None)
         if advice is not None:
             yield f"{override} has no effect here: {advice}"
 
 
-def _within(key: str, name: str) -> bool:
+def _is_in_section(key: str, name: str) -> bool:
     return key == name or key.startswith(name if name.endswith(".") else f"{name}.")

@@ -29,9 +29,9 @@ from minrl.trainer.config.choices import (
     Reward,
     Sign,
 )
-from minrl.trainer.config.method import method_errors
-from minrl.trainer.config.metrics import unlogged
-from minrl.trainer.config.pretrained import hub_name
+from minrl.trainer.config.method import find_method_setting_errors
+from minrl.trainer.config.metrics import describe_unknown_metric
+from minrl.trainer.config.pretrained import resolve_hub_name
 from minrl.trainer.config.schema import (
     EXACT_CLEANING,
     LOOSE_CLEANING,
@@ -39,43 +39,43 @@ from minrl.trainer.config.schema import (
     EvaluationConfig,
     ModelConfig,
     TrialConfig,
-    is_given,
+    is_pretrained,
 )
 
-LARGEST = 2**31 - 1  # of counts; some parts of torch accept no more
-LARGEST_OF = {  # by the last part of a key
+MAX_VALUE = 2**31 - 1  # of counts; some parts of torch accept no more
+MAX_VALUE_BY_NAME = {  # by the last part of a key
     **{"threads": 1024, "seed": 2**63 - 1, "base_seed": 2**63 - 1},
     **{"lr": 1e30, "grad_clip": 1e30},  # float32 still holds them; sweep files of the first release may have them
 }
 
 
-def validate(config: TrialConfig) -> None:
+def validate_config(config: TrialConfig) -> None:
     """Raises `ConfigError` for values and combinations without a meaning. The message says what to set instead."""
     errors = (
-        *_beyond_all(config),
-        *algorithm_errors(config),
+        *_overflow_errors(config),
+        *find_algorithm_errors(config),
         *_size_errors(config),
-        *_stop_errors(config),
+        *_stop_rule_errors(config),
         *_cleaning_errors(config),
         *_rollout_errors(config),
         *_model_errors(config.model),
         *_machine_errors(config),
         *_engine_errors(config),
-        *method_errors(config),
+        *find_method_setting_errors(config),
     )
     if errors:
         raise ConfigError(errors[0])
 
 
-def _beyond_all(section: Any, prefix: str = "") -> Iterator[str]:
+def _overflow_errors(section: Any, prefix: str = "") -> Iterator[str]:
     """Numbers that are valid in YAML but too large for any machine."""
     for item in fields(section):
         value, name = getattr(section, item.name), f"{prefix}{item.name}"
         if is_dataclass(value):
-            yield from _beyond_all(value, f"{name}.")
+            yield from _overflow_errors(value, f"{name}.")
         elif isinstance(value, float) and not math.isfinite(value):
             yield f"{name}={value} is not a finite number"
-        elif isinstance(value, int | float) and value > (limit := LARGEST_OF.get(item.name, LARGEST)):
+        elif isinstance(value, int | float) and value > (limit := MAX_VALUE_BY_NAME.get(item.name, MAX_VALUE)):
             yield f"{name}={value} is too large: it must be at most {limit:,}"
 
 
@@ -95,7 +95,7 @@ def _rollout_errors(config: TrialConfig) -> Iterator[str]:
         yield "rollout.sleep is for vLLM, whose weights are a copy: set rollout=vllm, or rollout.sleep=false"
     max_k = max(config.evaluation.k, config.evaluation.final_k or 1)
     k1_advice = "evaluation.k=1 and evaluation.final_k=1"
-    yield from sampling_errors(config.evaluation, max_k, "evaluation.temperature", "evaluation.top_p", k1_advice)
+    yield from find_sampling_errors(config.evaluation, max_k, "evaluation.temperature", "evaluation.top_p", k1_advice)
     limit = config.evaluation.max_response_length
     if limit is not None and not 0 < limit <= config.rollout.max_response_length:
         yield (
@@ -109,7 +109,7 @@ def _rollout_errors(config: TrialConfig) -> Iterator[str]:
         )
 
 
-def sampling_errors(
+def find_sampling_errors(
     evaluation: EvaluationConfig, k: int, temperature_name: str, top_p_name: str, k1_advice: str
 ) -> Iterator[str]:
     """Yields errors in the settings for sampling k responses.
@@ -144,7 +144,9 @@ def _engine_errors(config: TrialConfig) -> Sequence[str]:
             if differs
         ]
     elif config.algorithm.objective is Objective.dpo:
-        errors.append(f"engine.backend=deepspeed does not support the pairs of algorithm.objective=dpo: {TORCH_ALONE}")
+        errors.append(
+            f"engine.backend=deepspeed does not support the pairs of algorithm.objective=dpo: {TORCH_ENGINE_ADVICE}"
+        )
     bf16 = engine.dtype is Dtype.bfloat16 or (engine.dtype is Dtype.auto and config.resources.gpus > 0)
     if engine.backend is EngineBackend.deepspeed and engine.zero_stage == 0 and bf16:
         errors.append(
@@ -258,19 +260,19 @@ def _size_errors(config: TrialConfig) -> Sequence[str]:
     return errors
 
 
-def _stop_errors(config: TrialConfig) -> Iterator[str]:
+def _stop_rule_errors(config: TrialConfig) -> Iterator[str]:
     """Stop rules with a metric that no trial logs, or with a value that is never reached."""
     rules = [("stop_at", config.trainer.stop_at), ("stop_below", config.trainer.stop_below)]
     for name, metric, bound in ((name, *rule) for name, bounds in rules for rule in bounds.items()):
-        if metric.startswith(_custom_metrics(config)):
+        if metric.startswith(_custom_metric_prefixes(config)):
             continue
-        if (unknown := unlogged(metric, config.evaluation.k)) is not None:
+        if (unknown := describe_unknown_metric(metric, config.evaluation.k)) is not None:
             yield f"trainer.{name}: {unknown}, so it would never stop there"
         if not math.isfinite(bound):
             yield f"trainer.{name}: {metric} never reaches {bound}: write a number, e.g. 0.95"
 
 
-def _custom_metrics(config: TrialConfig) -> tuple[str, ...]:
+def _custom_metric_prefixes(config: TrialConfig) -> tuple[str, ...]:
     """The prefixes of metrics that custom functions may log."""
     custom = {"batch/": config.algorithm.advantage, "actor/": config.algorithm.loss, "method/": config.algorithm.step}
     return tuple(prefix for prefix, name in custom.items() if name is not None)
@@ -283,17 +285,17 @@ def _model_errors(model: ModelConfig) -> Iterator[str]:
             yield f"model.{name}={value} must be above 0, or null"
     if model.num_kv_heads and model.num_heads % model.num_kv_heads:
         yield f"model.num_heads={model.num_heads} is not a multiple of model.num_kv_heads={model.num_kv_heads}"
-    if not is_given(model) and model.vocab_size is not None:
+    if not is_pretrained(model) and model.vocab_size is not None:
         yield "model.vocab_size belongs to a model.path: the toy base has its characters, so leave it null"
     if model.path is not None and model.fetched is not None:
         yield f"model.path={model.path} and model.fetched={model.fetched} name two models: set one of them to null"
     if model.fetched is not None:
-        hub_name(model.fetched, "model.fetched")  # rejects an unknown one
+        resolve_hub_name(model.fetched, "model.fetched")  # rejects an unknown one
     if not 0 <= model.lora_rank <= 1024:
         yield f"model.lora_rank={model.lora_rank} must be between 0 and 1024: 32 is usual, 0 trains all weights"
     if model.lora_alpha <= 0:
         yield f"model.lora_alpha={model.lora_alpha} must be above 0: 32 is usual"
-    if model.sft.steps and not is_given(model):
+    if model.sft.steps and not is_pretrained(model):
         yield (
             "model.sft fine-tunes a given model: name it by model.path, or set model.sft.steps=0 "
             "(the toy base is trained by model.base)"
@@ -326,16 +328,16 @@ def _machine_errors(config: TrialConfig) -> Iterator[str]:
 GROUP_BASELINES = frozenset({Baseline.group_mean, Baseline.leave_one_out})
 
 
-def algorithm_errors(config: TrialConfig) -> Iterator[str]:
+def find_algorithm_errors(config: TrialConfig) -> Iterator[str]:
     """One line per error, the most important first."""
-    yield from _preference_errors(config)
-    yield from _custom_errors(config.algorithm)
+    yield from _dpo_errors(config)
+    yield from _custom_function_errors(config.algorithm)
     yield from _critic_errors(config)
-    yield from _algorithm_errors(config.algorithm)
+    yield from _combination_errors(config.algorithm)
     yield from _zero_variance_errors(config.algorithm)
 
 
-def _algorithm_errors(a: AlgorithmConfig) -> Sequence[str]:
+def _combination_errors(a: AlgorithmConfig) -> Sequence[str]:
     """Why this combination of settings has no meaning, the most important reason first."""
     errors: list[str] = []
 
@@ -457,7 +459,7 @@ def _algorithm_errors(a: AlgorithmConfig) -> Sequence[str]:
     return errors
 
 
-def _custom_errors(a: AlgorithmConfig) -> Iterator[str]:
+def _custom_function_errors(a: AlgorithmConfig) -> Iterator[str]:
     """Settings without effect next to a custom advantage or loss.
 
     Its own parameters are checked when it is imported.
@@ -518,7 +520,7 @@ def _zero_variance_errors(a: AlgorithmConfig) -> Iterator[str]:
         yield "algorithm.zero_variance_weight needs groups that are right or wrong: set algorithm.reward=pm1"
 
 
-def _preference_errors(config: TrialConfig) -> Iterator[str]:
+def _dpo_errors(config: TrialConfig) -> Iterator[str]:
     """Errors with DPO, which compares two responses of a group.
 
     It has no advantage, no ratio to the old policy and no KL term.
@@ -557,15 +559,17 @@ def _preference_errors(config: TrialConfig) -> Iterator[str]:
     for name, value in required.items():
         if (actual := getattr(a, name)) != value:
             yield (
-                f"algorithm.{name}={_written(actual)} means nothing with algorithm.objective=dpo: "
-                f"set algorithm.{name}={_written(value)}, as algorithm=dpo does"
+                f"algorithm.{name}={_format_override_value(actual)} means nothing with algorithm.objective=dpo: "
+                f"set algorithm.{name}={_format_override_value(value)}, as algorithm=dpo does"
             )
     if config.rollout.n < 2:
         yield "rollout.n=1 leaves algorithm.objective=dpo no two responses to compare: set rollout.n to 2 or more"
 
 
 # Includes the other settings that are rejected without DeepSpeed.
-TORCH_ALONE = "set engine=torch, engine.ranks=1, engine.zero_stage=0 and engine.offload=none, or leave the variant out"
+TORCH_ENGINE_ADVICE = (
+    "set engine=torch, engine.ranks=1, engine.zero_stage=0 and engine.offload=none, or leave the variant out"
+)
 
 
 def _critic_errors(config: TrialConfig) -> Iterator[str]:
@@ -597,10 +601,10 @@ def _critic_errors(config: TrialConfig) -> Iterator[str]:
             "set algorithm.rejected=drop"
         )
     if config.engine.backend is not EngineBackend.torch:
-        yield f"engine.backend={config.engine.backend} trains no critic (algorithm.baseline): {TORCH_ALONE}"
+        yield f"engine.backend={config.engine.backend} trains no critic (algorithm.baseline): {TORCH_ENGINE_ADVICE}"
 
 
-def _written(value: Any) -> str:
+def _format_override_value(value: Any) -> str:
     """The value as an override writes it."""
     if value is None or isinstance(value, bool):
         return {None: "null", True: "true", False: "false"}[value]

@@ -22,7 +22,7 @@ from typing import Any
 from minrl.core.errors import ServiceError
 from minrl.trainer.config import TaskConfig
 from minrl.trainer.custom_code.hangs import interrupt_hangs
-from minrl.trainer.custom_code.loading import is_failure
+from minrl.trainer.custom_code.loading import is_custom_code_failure
 from minrl.trainer.custom_code.open_episodes import WorkerThread, grade_in_episode_thread
 from minrl.trainer.rollout import Episode
 
@@ -32,12 +32,12 @@ Call = Callable[[], Any]  # returns the result, or an awaitable for it
 Arguments = tuple[Sequence[Any], Mapping[str, Any]]  # of one call, by position and by name
 SERVICE_HINT = "check the service's address, its key and what the task sends"
 RESPONSES_PER_LIMIT = 64  # a call for more responses gets a multiple of `task.hang_timeout_s`
-LONGEST_PAUSE_S = 60.0
-LONGEST_ASKED_S = 600.0  # by Retry-After
-AGAIN = (408, 409, 425, 429)  # HTTP status codes below 500 after which the same request may succeed
-OF_THE_NETWORK = (ConnectionError, TimeoutError, urllib.error.URLError, http.client.HTTPException)
+MAX_BACKOFF_S = 60.0
+MAX_RETRY_AFTER_S = 600.0  # by Retry-After
+RETRYABLE_STATUS_CODES = (408, 409, 425, 429)  # HTTP status codes below 500 after which the same request may succeed
+NETWORK_ERRORS = (ConnectionError, TimeoutError, urllib.error.URLError, http.client.HTTPException)
 # Class names of the same errors in requests, httpx, aiohttp, botocore and the clients of judge models.
-NAMED = frozenset(
+NETWORK_ERROR_NAMES = frozenset(
     {
         "ConnectionError",
         "Timeout",
@@ -68,28 +68,28 @@ def is_async(function: Any) -> bool:
     return inspect.iscoroutinefunction(function) or inspect.iscoroutinefunction(type(function).__call__)
 
 
-def answers(calls: Sequence[Call], config: TaskConfig, limited: bool = True) -> list[Any]:
+def run_calls_concurrently(calls: Sequence[Call], config: TaskConfig, limited: bool = True) -> list[Any]:
     """The result of each call, in order. `config` limits concurrency, retries and, if `limited`, time.
 
     Raises `FailedCallError` for an error in the code, and `ServiceError` for a network error that does not go away.
     """
     try:
-        values: list[Any] = _run(_all(calls, config, config.timeout_s if limited else None))
+        values: list[Any] = _run_until_complete(_gather_calls(calls, config, config.timeout_s if limited else None))
     except SystemExit as error:  # in a task that a call has created; asyncio passes it to no one who waits
-        if not is_failure(error):
+        if not is_custom_code_failure(error):
             raise
         raise FailedCallError(None, error) from error
     return values
 
 
-def results(
+def call_for_each(
     function: Callable[..., Any],
     arguments: Sequence[Arguments],
     config: TaskConfig,
     threaded: bool = False,
     batch_size: int | None = None,
 ) -> list[Any]:
-    """The result of a plain or `async` function for each of `arguments`. Raises like `answers`.
+    """The result of a plain or `async` function for each of `arguments`. Raises like `run_calls_concurrently`.
 
     Calls of a plain function run one after the other, unless it is `threaded`.
     batch_size: the number of responses, if one call grades them all. `task.timeout_s` then does not apply.
@@ -97,13 +97,13 @@ def results(
     calls = [_bind_arguments(function, args, kwargs) for args, kwargs in arguments]
     limit_s = config.hang_timeout_s * max(1, (batch_size or 1) / RESPONSES_PER_LIMIT)
     if threaded and not is_async(function):
-        calls = [partial(in_thread, call) for call in calls]
+        calls = [partial(run_in_thread, call) for call in calls]
     elif not is_async(function) and (values := _call_in_order(calls, limit_s)) is not None:
         return values
     if batch_size is None:
-        return answers(calls, config)
+        return run_calls_concurrently(calls, config)
     with interrupt_hangs(limit_s):
-        return answers(calls, config, limited=False)
+        return run_calls_concurrently(calls, config, limited=False)
 
 
 def _bind_arguments(function: Callable[..., Any], args: Sequence[Any], kwargs: Mapping[str, Any]) -> Call:
@@ -126,7 +126,7 @@ def _call_in_order(calls: Sequence[Call], limit_s: float) -> list[Any] | None:
             try:
                 values.append(call())
             except BaseException as error:
-                if not is_failure(error):
+                if not is_custom_code_failure(error):
                     raise
                 raise FailedCallError(index, error) from error
             if index == 0 and inspect.iscoroutine(values[0]):
@@ -135,24 +135,24 @@ def _call_in_order(calls: Sequence[Call], limit_s: float) -> list[Any] | None:
     return values
 
 
-def finish(call: Call) -> None:
+def run_in_event_loop(call: Call) -> None:
     """Runs a function, which may be `async`, in the event loop of the calls."""
 
     async def run() -> None:
         if inspect.isawaitable(result := call()):
             await result
 
-    _run(run())
+    _run_until_complete(run())
 
 
 @cache
-def event_loop() -> asyncio.AbstractEventLoop:
+def shared_event_loop() -> asyncio.AbstractEventLoop:
     """The event loop of the calls. It runs only while minrl waits for them."""
     return asyncio.new_event_loop()
 
 
-def _run(coroutine: Coroutine[Any, Any, Any]) -> Any:
-    loop, outer = event_loop(), asyncio._get_running_loop()
+def _run_until_complete(coroutine: Coroutine[Any, Any, Any]) -> Any:
+    loop, outer = shared_event_loop(), asyncio._get_running_loop()
     asyncio._set_running_loop(None)  # a notebook runs its own loop in this thread, which waits for the cell anyway
     task = loop.create_task(coroutine)
     try:
@@ -166,7 +166,7 @@ def _run(coroutine: Coroutine[Any, Any, Any]) -> Any:
         asyncio._set_running_loop(outer)
 
 
-async def in_thread(call: Call, thread: WorkerThread | None = None) -> Any:
+async def run_in_thread(call: Call, thread: WorkerThread | None = None) -> Any:
     """The result of a plain function, from `thread` or a new one. If this is cancelled, nothing waits for the call."""
 
     def catch_error() -> tuple[Any, BaseException | None]:  # asyncio's futures reject or replace some errors
@@ -185,16 +185,18 @@ async def in_thread(call: Call, thread: WorkerThread | None = None) -> Any:
     return value
 
 
-async def _all(calls: Sequence[Call], config: TaskConfig, timeout_s: float | None) -> list[Any]:
+async def _gather_calls(calls: Sequence[Call], config: TaskConfig, timeout_s: float | None) -> list[Any]:
     semaphore, warned = asyncio.Semaphore(config.concurrency), asyncio.Event()
 
     async def run_call(index: int, call: Call) -> Any:
         async with semaphore:
             try:
-                return await _persistently(call, config, timeout_s, warned)
+                return await _call_with_retries(call, config, timeout_s, warned)
             except BaseException as error:
                 task = asyncio.current_task()
-                if not is_failure(error) or (isinstance(error, asyncio.CancelledError) and task and task.cancelling()):
+                if not is_custom_code_failure(error) or (
+                    isinstance(error, asyncio.CancelledError) and task and task.cancelling()
+                ):
                     raise
                 raise FailedCallError(index, error) from error
 
@@ -206,7 +208,7 @@ async def _all(calls: Sequence[Call], config: TaskConfig, timeout_s: float | Non
     return [task.result() for task in tasks]
 
 
-async def _persistently(call: Call, config: TaskConfig, timeout_s: float | None, warned: asyncio.Event) -> Any:
+async def _call_with_retries(call: Call, config: TaskConfig, timeout_s: float | None, warned: asyncio.Event) -> Any:
     """The result of one call, which is repeated after network errors. Only the first error of a step is logged."""
     for attempt in range(config.retries + 1):
         try:
@@ -214,7 +216,7 @@ async def _persistently(call: Call, config: TaskConfig, timeout_s: float | None,
                 result = call()
                 return await result if inspect.isawaitable(result) else result
         except Exception as error:
-            if not is_of_the_network(error):
+            if not is_retryable_error(error):
                 raise
             reason = " ".join(f"{type(error).__name__}: {error}".split()).rstrip(": ")
             if attempt == config.retries:
@@ -225,30 +227,30 @@ async def _persistently(call: Call, config: TaskConfig, timeout_s: float | None,
             if not warned.is_set():
                 warned.set()
                 log.warning("the service of a reward or tool has failed, and is called again (%s)", reason)
-            delay = _pause(error, attempt)
+            delay = _retry_delay(error, attempt)
         await asyncio.sleep(delay)
     raise AssertionError("the last attempt returns or raises")
 
 
-def is_of_the_network(error: Exception) -> bool:
+def is_retryable_error(error: Exception) -> bool:
     """Whether the same call may succeed later: after a lost connection, a timeout, or an error of the server."""
-    status = status_of(error)
+    status = find_http_status(error)
     if status is not None:
-        return status in AGAIN or status >= 500
-    return isinstance(error, OF_THE_NETWORK) or any(cls.__name__ in NAMED for cls in type(error).__mro__)
+        return status in RETRYABLE_STATUS_CODES or status >= 500
+    return isinstance(error, NETWORK_ERRORS) or any(cls.__name__ in NETWORK_ERROR_NAMES for cls in type(error).__mro__)
 
 
-def status_of(error: BaseException) -> int | None:
+def find_http_status(error: BaseException) -> int | None:
     """The HTTP status code in an error of any HTTP library; None if it has none."""
     candidates = (error, "status_code"), (error, "status"), (getattr(error, "response", None), "status_code")
     return next((code for owner, name in candidates if isinstance(code := getattr(owner, name, None), int)), None)
 
 
-def _pause(error: Exception, attempt: int) -> float:
+def _retry_delay(error: Exception, attempt: int) -> float:
     """Seconds until the next attempt: as the service asks, or 0.25, 0.5, 1, ...; plus a random share."""
     source = error if hasattr(error, "headers") else getattr(error, "response", None)
     try:
         delay = float(getattr(source, "headers", {})["retry-after"])
     except (KeyError, TypeError, ValueError):  # missing, or a date
-        delay = min(2.0 ** (attempt - 2), LONGEST_PAUSE_S)
-    return min(delay, LONGEST_ASKED_S) * random.SystemRandom().uniform(1.0, 1.25)
+        delay = min(2.0 ** (attempt - 2), MAX_BACKOFF_S)
+    return min(delay, MAX_RETRY_AFTER_S) * random.SystemRandom().uniform(1.0, 1.25)

@@ -20,40 +20,50 @@ from minrl.core.errors import ConfigError
 from minrl.core.former import hint
 from minrl.core.moved import OWN, PACKAGES
 from minrl.trainer.config import TrialConfig
-from minrl.trainer.custom_code.file_hashes import files_in, hashes
-from minrl.trainer.custom_code.loading import import_name, import_root, looked_beside, module_file, pythonpath
-from minrl.trainer.custom_code.source_hashes import parsed
-from minrl.trainer.custom_code.task_loading import data_parameters
+from minrl.trainer.custom_code.file_hashes import hash_files, list_files_recursively
+from minrl.trainer.custom_code.loading import (
+    find_module_file,
+    get_code_search_folder,
+    module_import_name,
+    module_import_root,
+    pythonpath_folders,
+)
+from minrl.trainer.custom_code.source_hashes import parse_python_file
+from minrl.trainer.custom_code.task_loading import data_path_parameters
 from minrl.trainer.custom_code.trial_hashes import (
-    custom_files,
-    file_code,
-    imported_by,
-    is_installed,
-    reached,
-    task_file,
+    collect_source_files,
+    files_of_named_modules,
+    find_custom_task_file,
+    hash_source_file,
+    is_site_packages_or_stdlib,
+    iter_imported_modules,
 )
 
-MOST_FILES = 1000  # of a folder in a parameter
-FILE = "file "  # before the setting that names a file
+MAX_FILES = 1000  # of a folder in a parameter
+FILE_KEY_PREFIX = "file "  # before the setting that names a file
 
 
-def local_modules(config: TrialConfig) -> dict[str, Path]:
+def find_custom_module_files(config: TrialConfig) -> dict[str, Path]:
     """The trial's custom modules and all local ones that they import, by name. Imports only a custom task's module."""
-    return {name: file for sources, helpers in _modules(config) for name, file in (sources | helpers).items()}
+    return {
+        name: file
+        for sources, helpers in _iter_sources_and_helpers(config)
+        for name, file in (sources | helpers).items()
+    }
 
 
-def imported_modules(config: TrialConfig) -> dict[str, ModuleType]:
-    """Those of `local_modules` that this process has imported, by their names in it."""
-    return modules_in(local_modules(config).values())
+def loaded_custom_modules(config: TrialConfig) -> dict[str, ModuleType]:
+    """Those of `find_custom_module_files` that this process has imported, by their names in it."""
+    return modules_loaded_from(find_custom_module_files(config).values())
 
 
-def modules_from(module: str, file: Path) -> dict[str, Path]:
+def find_module_dependencies(module: str, file: Path) -> dict[str, Path]:
     """One custom module and the local ones that it imports, by name. Imports nothing."""
-    sources, helpers = _with_helpers(module, file)
+    sources, helpers = _find_sources_and_helpers(module, file)
     return sources | helpers
 
 
-def modules_in(sources: Iterable[Path]) -> dict[str, ModuleType]:
+def modules_loaded_from(sources: Iterable[Path]) -> dict[str, ModuleType]:
     """The modules that this process has imported from these files, by name."""
     files = {file.resolve() for file in sources}
     names = {file.name for file in files}
@@ -66,35 +76,41 @@ def modules_in(sources: Iterable[Path]) -> dict[str, ModuleType]:
     }
 
 
-def helper_hashes(config: TrialConfig) -> dict[str, str]:
+def hash_helper_modules(config: TrialConfig) -> dict[str, str]:
     """The hash of each local module that the hashes of the custom modules do not cover."""
-    helpers = {name: file for _, files in _modules(config) for name, file in files.items()}
-    return {f"module {name}": code for name, file in helpers.items() if (code := _read(name, file, file_mark(file))[1])}
+    helpers = {name: file for _, files in _iter_sources_and_helpers(config) for name, file in files.items()}
+    return {
+        f"module {name}": code
+        for name, file in helpers.items()
+        if (code := _read_imports_and_hash(name, file, file_mtime_and_size(file))[1])
+    }
 
 
-def _modules(config: TrialConfig) -> Iterator[tuple[dict[str, Path], dict[str, Path]]]:
+def _iter_sources_and_helpers(config: TrialConfig) -> Iterator[tuple[dict[str, Path], dict[str, Path]]]:
     """For each custom module, the files that its hash covers, and the local ones that these import besides."""
-    return (_with_helpers(module, file) for module, file in custom_files(config).items())
+    return (_find_sources_and_helpers(module, file) for module, file in files_of_named_modules(config).items())
 
 
-def _with_helpers(module: str, file: Path) -> tuple[dict[str, Path], dict[str, Path]]:
-    name = import_name(module, file)
-    root = import_root(name, file)
+def _find_sources_and_helpers(module: str, file: Path) -> tuple[dict[str, Path], dict[str, Path]]:
+    name = module_import_name(module, file)
+    root = module_import_root(name, file)
     try:
-        sources = _reached(name, file, file_mark(file))
-        return sources, {} if is_installed(root) else _helpers(sources, [root, *_local_folders()])
+        sources = _cached_source_files(name, file, file_mtime_and_size(file))
+        return sources, {} if is_site_packages_or_stdlib(root) else _find_helper_modules(
+            sources, [root, *_local_folders()]
+        )
     except (SyntaxError, ValueError, OSError) as error:
         raise ConfigError(f"module {module}: a source that it imports cannot be read: {error}") from error
 
 
-def _helpers(sources: Mapping[str, Path], folders: list[Path]) -> dict[str, Path]:
+def _find_helper_modules(sources: Mapping[str, Path], folders: list[Path]) -> dict[str, Path]:
     modules, pending = dict(sources), dict(sources)
     while pending:
         name, file = pending.popitem()
-        imported = (name, *_read(name, file, file_mark(file))[0])
+        imported = (name, *_read_imports_and_hash(name, file, file_mtime_and_size(file))[0])
         packages = {module.rsplit(".", depth)[0] for module in imported for depth in range(module.count(".") + 1)}
         for module in sorted(packages - modules.keys()):
-            files = (module_file(module, folder) for folder in folders if not _is_minrl(module, folder))
+            files = (find_module_file(module, folder) for folder in folders if not _is_minrl(module, folder))
             if (helper := next(filter(None, files), None)) is not None:
                 modules[module] = pending[module] = helper
     return {name: file for name, file in modules.items() if name not in sources}
@@ -107,33 +123,39 @@ def _is_minrl(module: str, folder: Path) -> bool:
 
 def _local_folders() -> list[Path]:
     from_pythonpath = [
-        folder for folder in pythonpath() if not is_installed(folder) and not any(folder.glob("*.dist-info"))
+        folder
+        for folder in pythonpath_folders()
+        if not is_site_packages_or_stdlib(folder) and not any(folder.glob("*.dist-info"))
     ]
     folders = [Path.cwd(), *from_pythonpath]
-    sweep_folder = looked_beside()
+    sweep_folder = get_code_search_folder()
     return folders if sweep_folder is None else [sweep_folder, *folders]
 
 
-def file_mark(file: Path) -> tuple[int, int]:
+def file_mtime_and_size(file: Path) -> tuple[int, int]:
     stat = file.stat()
     return stat.st_mtime_ns, stat.st_size
 
 
 @lru_cache(1024)  # a sweep asks for each of its trials
-def _reached(name: str, file: Path, mtime_and_size: tuple[int, int]) -> dict[str, Path]:
-    return reached(name, file)
+def _cached_source_files(name: str, file: Path, mtime_and_size: tuple[int, int]) -> dict[str, Path]:
+    return collect_source_files(name, file)
 
 
 @lru_cache(1024)
-def _read(name: str, file: Path, mtime_and_size: tuple[int, int]) -> tuple[tuple[str, ...], str | None]:
+def _read_imports_and_hash(
+    name: str, file: Path, mtime_and_size: tuple[int, int]
+) -> tuple[tuple[str, ...], str | None]:
     """What a module imports, and its hash; None for a file without statements."""
-    return tuple(imported_by(name, file)), file_code(name, file) if parsed(file).body else None
+    return tuple(iter_imported_modules(name, file)), hash_source_file(name, file) if parse_python_file(
+        file
+    ).body else None
 
 
 # --- files in parameters ----------------------------------------------------------------------------------------------
 
 
-def custom_parameters(config: TrialConfig) -> dict[str, Any]:
+def custom_code_parameters(config: TrialConfig) -> dict[str, Any]:
     """The parameters of custom code, by their setting."""
     algorithm, task = config.algorithm, config.task
     parameters = {
@@ -141,38 +163,40 @@ def custom_parameters(config: TrialConfig) -> dict[str, Any]:
     }
     parameters |= {"optim.optimizer_params": config.optim.optimizer_params, "task.reward_params": task.reward_params}
     parameters["task.tool_params"] = task.tool_params
-    if task_file(task.name) is not None:  # those in its `DATA` are in the id already
+    if find_custom_task_file(task.name) is not None:  # those in its `DATA` are in the id already
         parameters["task.params"] = {
-            key: value for key, value in task.params.items() if key not in data_parameters(task.name)
+            key: value for key, value in task.params.items() if key not in data_path_parameters(task.name)
         }
     return parameters
 
 
-def parameter_hashes(config: TrialConfig) -> dict[str, str]:
-    """The hash of each existing file or folder that a parameter of custom code names, by `FILE` and its setting."""
-    parameters = custom_parameters(config)
+def hash_parameter_files(config: TrialConfig) -> dict[str, str]:
+    """The hash of each existing file or folder that a parameter of custom code names, by `FILE_KEY_PREFIX` and its
+    setting.
+    """
+    parameters = custom_code_parameters(config)
     digests = {}
-    for setting, text in (pair for name, values in parameters.items() for pair in texts_in(values, name)):
-        if files := _files(setting, os.path.expanduser(text) if "\0" not in text else ""):
-            digests[f"{FILE}{setting}={text}"] = hashlib.sha256(
-                repr(sorted(hashes(files).items())).encode()
+    for setting, text in (pair for name, values in parameters.items() for pair in iter_nested_strings(values, name)):
+        if files := _list_parameter_files(setting, os.path.expanduser(text) if "\0" not in text else ""):
+            digests[f"{FILE_KEY_PREFIX}{setting}={text}"] = hashlib.sha256(
+                repr(sorted(hash_files(files).items())).encode()
             ).hexdigest()
     return digests
 
 
-def texts_in(value: Any, setting: str) -> Iterator[tuple[str, str]]:
+def iter_nested_strings(value: Any, setting: str) -> Iterator[tuple[str, str]]:
     """Each text in a parameter, with the setting that has it."""
     if isinstance(value, Mapping):
         for name, item in value.items():
-            yield from texts_in(item, f"{setting}.{name}")
+            yield from iter_nested_strings(item, f"{setting}.{name}")
     elif isinstance(value, list | tuple):
         for item in value:
-            yield from texts_in(item, setting)
+            yield from iter_nested_strings(item, setting)
     elif isinstance(value, str) and value:
         yield setting, value
 
 
-def _files(setting: str, text: str) -> dict[str, Path]:
+def _list_parameter_files(setting: str, text: str) -> dict[str, Path]:
     """The files at the path `text`, by their relative paths.
 
     A folder that contains the current one, such as ``.``, is ignored, because it also contains the runs.
@@ -181,7 +205,7 @@ def _files(setting: str, text: str) -> dict[str, Path]:
         return {"": Path(text)}
     if not os.path.isdir(text) or Path.cwd().is_relative_to(Path(text).resolve()):
         return {}
-    if any(islice((name for _, _, names in os.walk(text) for name in names), MOST_FILES, None)):
-        hint(f"{setting}={text} has more than {MOST_FILES:,} files, so minrl does not notice changes in them")
+    if any(islice((name for _, _, names in os.walk(text) for name in names), MAX_FILES, None)):
+        hint(f"{setting}={text} has more than {MAX_FILES:,} files, so minrl does not notice changes in them")
         return {}
-    return files_in(Path(text), (".*", "__pycache__"))
+    return list_files_recursively(Path(text), (".*", "__pycache__"))

@@ -19,53 +19,55 @@ from pathlib import Path
 from minrl.core.errors import ConfigError
 from minrl.core.files import cache_folder, write_json
 
-LARGE = 1 << 20  # bytes; hashes of smaller files are not cached, because reading them takes a millisecond
-YOUNG_NS = 2_000_000_000  # file systems round times, FAT to two seconds
-WORTH_TELLING = 1 << 30  # bytes; reading this much takes a while, so it is logged
-MOST_KEPT = 2000
+MIN_CACHED_BYTES = 1 << 20  # bytes; hashes of smaller files are not cached, because reading them takes a millisecond
+MIN_CACHED_AGE_NS = 2_000_000_000  # file systems round times, FAT to two seconds
+MIN_LOGGED_BYTES = 1 << 30  # bytes; reading this much takes a while, so it is logged
+MAX_CACHE_ENTRIES = 2000
 
 log = logging.getLogger(__name__)
 
-Kept = dict[str, list[object]]  # a file's path: its `_mark`, then its hash
+HashCache = dict[str, list[object]]  # a file's path: its `_stat_signature`, then its hash
 
 
 def file_hash(file: Path) -> str:
     """The SHA-256 of a file's contents in hex. Raises `ConfigError` if it cannot be read."""
-    return hashes({file.name: file})[file.name]
+    return hash_files({file.name: file})[file.name]
 
 
-def hashes(files: Mapping[str, Path]) -> dict[str, str]:
+def hash_files(files: Mapping[str, Path]) -> dict[str, str]:
     """The SHA-256 of each file in hex, by its name in `files`. Raises `ConfigError` if one cannot be read."""
     digests: dict[str, str] = {}
     uncached: dict[str, Path] = {}
-    cache = _read_kept()
+    cache = _read_cache()
     for name, file in files.items():
         entry = cache.get(os.path.realpath(file), [])
-        signature = _mark(file)
-        if signature[0] >= LARGE and entry[:-1] == signature:
+        signature = _stat_signature(file)
+        if signature[0] >= MIN_CACHED_BYTES and entry[:-1] == signature:
             digests[name] = str(entry[-1])
         else:
             uncached[name] = file
-    size = sum(_mark(file)[0] for file in uncached.values())
-    if size >= WORTH_TELLING:
+    size = sum(_stat_signature(file)[0] for file in uncached.values())
+    if size >= MIN_LOGGED_BYTES:
         folder = os.path.commonpath([file.parent for file in uncached.values()])
         log.warning(
             "reading %.1f GB in %s, for their checksums; this happens once, until they change", size / 1e9, folder
         )
     for name, file in uncached.items():
-        digests[name] = _read(file)
+        digests[name] = _hash_and_cache(file)
     return digests
 
 
-def files_in(folder: Path, without: Iterable[str] = (".*",)) -> dict[str, Path]:
+def list_files_recursively(folder: Path, without: Iterable[str] = (".*",)) -> dict[str, Path]:
     """Every file below `folder` by its relative path, sorted. Names that match a pattern in `without` are left out.
 
     Symbolic links are followed, and broken ones are left out. Raises `ConfigError` for a folder that cannot be read.
     """
-    return {file.relative_to(folder).as_posix(): file for file in sorted(_walk(folder, tuple(without), frozenset()))}
+    return {
+        file.relative_to(folder).as_posix(): file for file in sorted(_walk_files(folder, tuple(without), frozenset()))
+    }
 
 
-def _walk(folder: Path, without: tuple[str, ...], ancestors: frozenset[tuple[int, int]]) -> Iterator[Path]:
+def _walk_files(folder: Path, without: tuple[str, ...], ancestors: frozenset[tuple[int, int]]) -> Iterator[Path]:
     """Yields the files below `folder`. A link to one of its `ancestors` is skipped, because it would loop forever."""
     try:
         stat = folder.stat()
@@ -75,52 +77,52 @@ def _walk(folder: Path, without: tuple[str, ...], ancestors: frozenset[tuple[int
         folders = {entry for entry in entries if entry.is_dir()}
         files = [entry for entry in entries if entry.is_file()]
     except OSError as error:
-        raise _unreadable(folder, error) from error
+        raise _unreadable_error(folder, error) from error
     if (stat.st_dev, stat.st_ino) in ancestors:
         return
     yield from files
     for entry in folders:
-        yield from _walk(entry, without, ancestors | {(stat.st_dev, stat.st_ino)})
+        yield from _walk_files(entry, without, ancestors | {(stat.st_dev, stat.st_ino)})
 
 
-def _read(file: Path) -> str:
-    started_ns, before = time.time_ns(), _mark(file)
+def _hash_and_cache(file: Path) -> str:
+    started_ns, before = time.time_ns(), _stat_signature(file)
     try:
         with open(file, "rb") as content:
             digest = hashlib.file_digest(content, "sha256").hexdigest()
     except OSError as error:
-        raise _unreadable(file, error) from error
+        raise _unreadable_error(file, error) from error
     size, changed_ns = before[0], max(before[1], before[2])
-    if size >= LARGE and changed_ns < started_ns - YOUNG_NS and _mark(file) == before:
-        _keep(os.path.realpath(file), [*before, digest])
+    if size >= MIN_CACHED_BYTES and changed_ns < started_ns - MIN_CACHED_AGE_NS and _stat_signature(file) == before:
+        _write_cache_entry(os.path.realpath(file), [*before, digest])
     return digest
 
 
-def _mark(file: Path) -> list[int]:
+def _stat_signature(file: Path) -> list[int]:
     """What shows whether a file has changed: size in bytes, times of the last change in ns, inode and device."""
     try:
         stat = file.stat()
     except OSError as error:
-        raise _unreadable(file, error) from error
+        raise _unreadable_error(file, error) from error
     return [stat.st_size, stat.st_mtime_ns, stat.st_ctime_ns, stat.st_ino, stat.st_dev]
 
 
-def _unreadable(path: Path, error: OSError) -> ConfigError:
+def _unreadable_error(path: Path, error: OSError) -> ConfigError:
     return ConfigError(f"{path} cannot be read ({error.strerror}): a trial's id depends on it, so fix it")
 
 
 # --- the cache --------------------------------------------------------------------------------------------------------
 
 
-def _kept_in() -> Path | None:
+def _cache_file() -> Path | None:
     """The file with the cached hashes; None for a user without a home folder."""
     folder = cache_folder()
     return None if folder is None else folder / "hashes.json"
 
 
-def _read_kept() -> Kept:
+def _read_cache() -> HashCache:
     """The cached hashes. Empty if the file is missing or damaged, and then all files are read again."""
-    cache_file = _kept_in()
+    cache_file = _cache_file()
     try:
         content = json.loads(cache_file.read_bytes()) if cache_file is not None else {}
     except (OSError, ValueError):
@@ -134,12 +136,12 @@ def _is_hash(values: list[object]) -> bool:
     return all(isinstance(value, str) and len(value) == 64 for value in values) and bool(values)
 
 
-def _keep(path: str, entry: list[object]) -> None:
-    cache_file = _kept_in()
+def _write_cache_entry(path: str, entry: list[object]) -> None:
+    cache_file = _cache_file()
     if cache_file is None:
         return
-    cache = {**{key: value for key, value in _read_kept().items() if key != path}, path: entry}
+    cache = {**{key: value for key, value in _read_cache().items() if key != path}, path: entry}
     try:
-        write_json(cache_file, dict(list(cache.items())[-MOST_KEPT:]))
+        write_json(cache_file, dict(list(cache.items())[-MAX_CACHE_ENTRIES:]))
     except OSError:  # a full or read-only home folder only makes the next command slower
         return

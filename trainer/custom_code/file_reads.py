@@ -15,18 +15,20 @@ from types import FrameType
 from typing import Any
 from urllib.parse import unquote, urlsplit
 
-MOST_FILES = 5000  # recorded for each source file
+MAX_FILES = 5000  # recorded for each source file
 _EVENTS = frozenset({"open", "sqlite3.connect"})
 _STANDARD_LIBRARY = sysconfig.get_path("stdlib") + os.sep
 _SYSTEM_FOLDERS = ("/dev/", "/proc/", "/sys/", "/etc/", "/usr/lib/", "/usr/share/zoneinfo/", os.path.expanduser("~/."))
 
 # By source file: the paths that its code has read, and for each whether that happened during an import.
-reads: dict[str, dict[str, bool]] = {}
-_written: deque[tuple[str, str]] = deque(maxlen=MOST_FILES)  # source files, each with a path that its code has written
+recorded_reads: dict[str, dict[str, bool]] = {}
+_recorded_writes: deque[tuple[str, str]] = deque(
+    maxlen=MAX_FILES
+)  # source files, each with a path that its code has written
 
 
 @cache
-def start_recording_reads() -> None:
+def start_recording_file_reads() -> None:
     """Records until the process ends, because Python cannot remove an audit hook."""
     sys.addaudithook(_handle_event)
 
@@ -53,12 +55,12 @@ def _record_access(event: str, arguments: tuple[Any, ...], frame: FrameType) -> 
     exists = os.path.isfile(path)
     is_output = bool(arguments[2] & (os.O_WRONLY | os.O_CREAT)) if event == "open" else not exists
     for source in sources:
-        paths = reads.setdefault(source, {})
-        if path in paths or (source, path) in _written:
+        paths = recorded_reads.setdefault(source, {})
+        if path in paths or (source, path) in _recorded_writes:
             continue
         if is_output:
-            _written.append((source, path))
-        elif exists and len(paths) < MOST_FILES:
+            _recorded_writes.append((source, path))
+        elif exists and len(paths) < MAX_FILES:
             paths[path] = is_import
 
 

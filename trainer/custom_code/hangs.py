@@ -15,9 +15,9 @@ from contextlib import contextmanager
 
 from minrl.core.errors import ServiceError
 from minrl.core.repeater import Repeater
-from minrl.trainer.custom_code.loading import place_of
+from minrl.trainer.custom_code.loading import format_error_location
 
-CHECKS = 10  # within the time limit
+CHECKS_PER_LIMIT = 10  # within the time limit
 
 
 class _Interruption(KeyboardInterrupt):
@@ -46,7 +46,7 @@ def interrupt_hangs(limit_s: float) -> Iterator[Callable[[], None]]:
     def interrupt_if_late(*_: object) -> None:
         nonlocal deadline
         if time.monotonic() > deadline:
-            deadline = time.monotonic() + max(1.0, limit_s / CHECKS)  # time to clean up
+            deadline = time.monotonic() + max(1.0, limit_s / CHECKS_PER_LIMIT)  # time to clean up
             raised.append(_Interruption())
             raise raised[-1]
 
@@ -55,7 +55,7 @@ def interrupt_hangs(limit_s: float) -> Iterator[Callable[[], None]]:
             signal.pthread_kill(thread, signal.SIGVTALRM)
 
     previous = signal.signal(signal.SIGVTALRM, interrupt_if_late)
-    every_s = min(limit_s / CHECKS, 60.0)
+    every_s = min(limit_s / CHECKS_PER_LIMIT, 60.0)
     try:
         signal.setitimer(signal.ITIMER_VIRTUAL, every_s, every_s)
         with Repeater(signal_if_late, every_s, "time limit of grading"):
@@ -63,7 +63,7 @@ def interrupt_hangs(limit_s: float) -> Iterator[Callable[[], None]]:
             restart()
     except _Interruption as interruption:
         raise ServiceError(
-            f"grading has not returned within {limit_s:g} s, at {place_of(interruption)}: give that code a time "
+            f"grading has not returned within {limit_s:g} s, at {format_error_location(interruption)}: give that code a time "
             "limit, or raise task.hang_timeout_s"
         ) from interruption
     finally:

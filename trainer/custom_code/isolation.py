@@ -23,29 +23,33 @@ from minrl.core.errors import ConfigError
 from minrl.core.seeds import derive
 from minrl.core.values import few
 from minrl.trainer.config import TrialConfig
-from minrl.trainer.custom_code.dependencies import FILE, imported_modules, parameter_hashes
-from minrl.trainer.custom_code.loading import load_custom
-from minrl.trainer.custom_code.trial_hashes import custom_settings, has_custom_code
+from minrl.trainer.custom_code.dependencies import FILE_KEY_PREFIX, hash_parameter_files, loaded_custom_modules
+from minrl.trainer.custom_code.loading import import_custom_object
+from minrl.trainer.custom_code.trial_hashes import has_custom_code, list_custom_code_settings
 
-Variables = dict[str, object]  # a summary of each variable's value, by its name with the module
+VariableSnapshot = dict[str, object]  # a summary of each variable's value, by its name with the module
 
-_ENDS, _MOST_VALUES, _DEEPEST = 200, 20_000, 8  # items at each end of a container; values and levels of a variable
-_as_imported: WeakKeyDictionary[ModuleType, Variables] = WeakKeyDictionary()
+_EDGE_ITEMS, _MAX_VALUES, _MAX_DEPTH = (
+    200,
+    20_000,
+    8,
+)  # items at each end of a container; values and levels of a variable
+_snapshots_at_import: WeakKeyDictionary[ModuleType, VariableSnapshot] = WeakKeyDictionary()
 
 
-def seed_generators(config: TrialConfig, *purpose: str | int) -> None:
+def seed_global_rngs(config: TrialConfig, *purpose: str | int) -> None:
     """Seeds `random`, NumPy and PyTorch for one step or evaluation, so that a resumed trial draws the same numbers."""
     if has_custom_code(config):
-        _seed(derive(config.seed, "generators", *purpose))
+        _set_global_seed(derive(config.seed, "generators", *purpose))
 
 
-def _seed(seed: int) -> None:
+def _set_global_seed(seed: int) -> None:
     random.seed(seed)
     np.random.seed(seed % 2**32)
     torch.manual_seed(seed)
 
 
-def fresh_code(config: TrialConfig, force: bool = False) -> None:
+def reset_custom_modules(config: TrialConfig, force: bool = False) -> None:
     """Imports the trial's custom modules, and imports them again if their variables have changed since, or by `force`.
 
     Imports and a task's constructor draw the same random numbers for all seeds, so all get the same held-out problems.
@@ -54,37 +58,40 @@ def fresh_code(config: TrialConfig, force: bool = False) -> None:
     if not has_custom_code(config):
         return
     with suppress(ConfigError):
-        _seed(0)
-        modules = imported_modules(config)
+        _set_global_seed(0)
+        modules = loaded_custom_modules(config)
         if force or any(
-            _as_imported.get(module) not in (None, _variables(module, modules)) for module in modules.values()
+            _snapshots_at_import.get(module) not in (None, _snapshot_module(module, modules))
+            for module in modules.values()
         ):
             for name in modules:
                 package, _, last = name.rpartition(".")
                 getattr(sys.modules.get(package), "__dict__", {}).pop(last, None)
                 del sys.modules[name]
-        for setting, name in custom_settings(config):
-            load_custom(setting, name, "function")
-        modules = imported_modules(config)
+        for setting, name in list_custom_code_settings(config):
+            import_custom_object(setting, name, "function")
+        modules = loaded_custom_modules(config)
         for module in modules.values():
-            _as_imported.setdefault(module, _variables(module, modules))
-    _seed(0)
+            _snapshots_at_import.setdefault(module, _snapshot_module(module, modules))
+    _set_global_seed(0)
 
 
-class Watch:
+class SideEffectMonitor:
     """Notices what changes outside a checkpoint: variables of custom modules and tasks, and files in parameters."""
 
     def __init__(self, config: TrialConfig, task: object = None) -> None:
         self._config, self._task = config, task
-        self._variables, self._files = self._take_snapshot(), parameter_hashes(config)
+        self._variables, self._files = self._take_snapshot(), hash_parameter_files(config)
 
-    def _take_snapshot(self) -> Variables:
-        modules = imported_modules(self._config)
+    def _take_snapshot(self) -> VariableSnapshot:
+        modules = loaded_custom_modules(self._config)
         snapshot = {
-            name: summary for module in modules.values() for name, summary in _variables(module, modules).items()
+            name: summary for module in modules.values() for name, summary in _snapshot_module(module, modules).items()
         }
         if type(self._task).__module__ in modules:
-            snapshot |= _summaries(f"{type(self._task).__name__}.", getattr(self._task, "__dict__", {}), modules)
+            snapshot |= _snapshot_variables(
+                f"{type(self._task).__name__}.", getattr(self._task, "__dict__", {}), modules
+            )
         return snapshot
 
     def _is_changed(self, name: str, current: object) -> bool:
@@ -98,8 +105,8 @@ class Watch:
         return current is not None and owner != type(self._task).__name__ and f"{owner}." in self._variables
 
     def written_files(self) -> list[str]:
-        """The keys of `parameter_hashes` that are new or have changed."""
-        return [key for key, current in parameter_hashes(self._config).items() if self._files.get(key) != current]
+        """The keys of `hash_parameter_files` that are new or have changed."""
+        return [key for key, current in hash_parameter_files(self._config).items() if self._files.get(key) != current]
 
     def warnings(self, differs: Sequence[str] = ()) -> list[str]:
         """Warnings about changed variables and files. `differs` names what differed when a step was repeated."""
@@ -115,28 +122,28 @@ class Watch:
                 "code must keep its values in step.state, and draw random numbers from step.rng"
             )
         return lines + [
-            f"{key.removeprefix(FILE)} changed while the trial ran. It counts as an output, so later changes to it "
+            f"{key.removeprefix(FILE_KEY_PREFIX)} changed while the trial ran. It counts as an output, so later changes to it "
             "start no new trial"
             for key in self.written_files()
         ]
 
 
-def _variables(module: ModuleType, custom_modules: Collection[str]) -> Variables:
+def _snapshot_module(module: ModuleType, custom_modules: Collection[str]) -> VariableSnapshot:
     name = Path(module.__file__ or "").stem if "." not in module.__name__ else module.__name__
-    return _summaries(f"{module.__name__ if name == '__init__' else name}.", vars(module), custom_modules)
+    return _snapshot_variables(f"{module.__name__ if name == '__init__' else name}.", vars(module), custom_modules)
 
 
-def _summaries(prefix: str, values: Mapping[str, Any], custom_modules: Collection[str]) -> Variables:
+def _snapshot_variables(prefix: str, values: Mapping[str, Any], custom_modules: Collection[str]) -> VariableSnapshot:
     """Summarizes each variable under its prefixed name. The key `prefix` marks that the module or object exists."""
     summaries = {
-        prefix + name: _Summary(custom_modules).summarize(value)
+        prefix + name: _ValueSummarizer(custom_modules).summarize(value)
         for name, value in dict(values).items()
         if not name.startswith("__")
     }
     return {prefix: None, **summaries}
 
 
-class _Summary:
+class _ValueSummarizer:
     """Turns a value into something small that can be compared.
 
     Objects of other packages than the custom modules all become None.
@@ -144,7 +151,7 @@ class _Summary:
 
     def __init__(self, custom_modules: Collection[str]) -> None:
         self._custom_modules = custom_modules
-        self._values_left = _MOST_VALUES
+        self._values_left = _MAX_VALUES
         self._seen = dict[int, object]()
 
     def summarize(self, value: Any, depth: int = 0) -> object:
@@ -153,14 +160,14 @@ class _Summary:
             return repr(value)
         if isinstance(value, str | bytes):
             return hash(value)
-        if self._values_left < 0 or depth > _DEEPEST or id(value) in self._seen:
+        if self._values_left < 0 or depth > _MAX_DEPTH or id(value) in self._seen:
             return None
         self._seen[id(value)] = value
-        if (state := _numbers(value)) is not None:
+        if (state := _summarize_rng_or_array(value)) is not None:
             return state
         if (items := self._list_children(value)) is None:
             return None
-        edge_items = items if len(items) <= 2 * _ENDS else items[:_ENDS] + items[-_ENDS:]
+        edge_items = items if len(items) <= 2 * _EDGE_ITEMS else items[:_EDGE_ITEMS] + items[-_EDGE_ITEMS:]
         return len(items), [self.summarize(item, depth + 1) for item in edge_items]
 
     def _list_children(self, value: Any) -> list[Any] | None:
@@ -183,7 +190,7 @@ class _Summary:
         return None
 
 
-def _numbers(value: Any) -> object:
+def _summarize_rng_or_array(value: Any) -> object:
     """The state of a generator, tensor or array; None for other values."""
     if isinstance(value, random.Random) and not isinstance(value, random.SystemRandom):
         return hash(value.getstate())
@@ -195,4 +202,4 @@ def _numbers(value: Any) -> object:
         return hash(value.get_state().numpy().tobytes())
     if isinstance(value, torch.Tensor):
         return id(value), 0 if value.is_inference() else value._version
-    return hash(value.flat[:_MOST_VALUES].tobytes()) if isinstance(value, np.ndarray) else None
+    return hash(value.flat[:_MAX_VALUES].tobytes()) if isinstance(value, np.ndarray) else None

@@ -27,59 +27,59 @@ from minrl.core.errors import ConfigError, DivergedError, MachineError, RankDied
 from minrl.core.files import is_module_name, local_path
 from minrl.core.moved import OWN, PACKAGES, own_module, users_spec
 from minrl.core.signals import REQUESTS
-from minrl.trainer.custom_code.file_reads import start_recording_reads
+from minrl.trainer.custom_code.file_reads import start_recording_file_reads
 
 if TYPE_CHECKING:
     from minrl.trainer.config import TaskConfig
 
-BESIDE = "MINRL_BESIDE"  # an environment variable, so that child processes inherit it
+SEARCH_FOLDER_ENV_VAR = "MINRL_BESIDE"  # an environment variable, so that child processes inherit it
 THREAD_ERROR = re.compile(  # of sqlite3, signal, asyncio, greenlet (Playwright) and threading
     "SQLite objects created in a thread|signal only works in main thread|There is no current event loop in thread"
     "|[Cc]annot switch to a different thread|can't start new thread"
 )
 THREAD_ADVICE = "set `threaded = False` on the task or the function, so that it runs in the main thread"
-LONGEST = 400  # characters of an error's own text
+MAX_ERROR_LENGTH = 400  # characters of an error's own text
 _RELATIVE_IMPORT = re.compile(rb"^\s*from\s+\.", re.MULTILINE)
 _IMPORT = re.compile(r"^\s*(?:from|import)\s+(\w+)", re.MULTILINE)
 
-_loaded: set[str] = set()  # the files of all custom modules that settings have named
+_loaded_files: set[str] = set()  # the files of all custom modules that settings have named
 
 
-def names_in(value: str) -> list[str]:
+def split_function_names(value: str) -> list[str]:
     """The names in a setting that may have several: ``a.py:f,b.py:g``, also in brackets."""
     return [name.strip(" '\"") for name in value.strip(" '\"").removeprefix("[").removesuffix("]").split(",")]
 
 
-def task_functions(task: TaskConfig) -> list[tuple[str, str]]:
+def list_reward_and_tool_names(task: TaskConfig) -> list[tuple[str, str]]:
     """Each setting with the ``module:name`` of a function that grades responses, or of a tool."""
     functions = []
     if task.reward:
-        functions += [("task.reward", name) for name in names_in(task.reward)]
+        functions += [("task.reward", name) for name in split_function_names(task.reward)]
         if task.correct_by and ":" in task.correct_by:
             functions.append(("task.correct_by", task.correct_by))
     if task.tools:
-        functions += [("task.tools", name) for name in names_in(task.tools)]
+        functions += [("task.tools", name) for name in split_function_names(task.tools)]
     return functions
 
 
-def is_file_name(module: str) -> bool:
+def is_python_file_name(module: str) -> bool:
     """Whether the text before the colon names a file, and not a module."""
     return module.endswith(".py")
 
 
-def look_beside(folder: Path) -> None:
+def set_code_search_folder(folder: Path) -> None:
     """Lets this process, and all processes that it starts, also find modules in `folder`."""
-    os.environ[BESIDE] = str(folder.resolve())
-    make_importable()
+    os.environ[SEARCH_FOLDER_ENV_VAR] = str(folder.resolve())
+    add_code_folders_to_sys_path()
 
 
-def looked_beside() -> Path | None:
-    """The folder last given to `look_beside`; None if there was none."""
-    folder = os.environ.get(BESIDE)
+def get_code_search_folder() -> Path | None:
+    """The folder last given to `set_code_search_folder`; None if there was none."""
+    folder = os.environ.get(SEARCH_FOLDER_ENV_VAR)
     return Path(folder) if folder else None
 
 
-def make_importable() -> None:
+def add_code_folders_to_sys_path() -> None:
     """Adds the current directory and the sweep file's folder to Python's path.
 
     The current directory comes last, because it must hide no package. The sweep file's folder comes just before it,
@@ -87,7 +87,7 @@ def make_importable() -> None:
     console script does not.
     """
     search_checkout_last()
-    cwd, sweep_folder = os.getcwd(), looked_beside()
+    cwd, sweep_folder = os.getcwd(), get_code_search_folder()
     if cwd not in sys.path:
         sys.path.append(cwd)
     cwd_index = next(index for index, folder in enumerate(sys.path) if folder in ("", cwd))
@@ -95,7 +95,7 @@ def make_importable() -> None:
         sys.path.insert(cwd_index, str(sweep_folder))
 
 
-def hide_no_package() -> None:
+def move_cwd_last_in_sys_path() -> None:
     """Removes the current directory from the start of the path, where Ray puts it for its workers.
 
     There, a user's `profile.py` would hide Python's own. The directory stays if PYTHONPATH contains it, as for code
@@ -104,64 +104,64 @@ def hide_no_package() -> None:
     # Needed until tests/upstream/test_ray.py::test_path_of_workers fails.
     if sys.path[0] == os.getcwd():
         del sys.path[0]
-    make_importable()
+    add_code_folders_to_sys_path()
 
 
-def on_pythonpath(module: str) -> bool:
+def is_on_pythonpath(module: str) -> bool:
     """Whether a folder in PYTHONPATH has the module. Imports nothing."""
-    return any(module_file(module, folder) is not None for folder in pythonpath())
+    return any(find_module_file(module, folder) is not None for folder in pythonpath_folders())
 
 
-def pythonpath() -> list[Path]:
+def pythonpath_folders() -> list[Path]:
     return [Path(folder) for folder in os.environ.get("PYTHONPATH", "").split(os.pathsep) if folder]
 
 
-def module_file(module: str, folder: Path) -> Path | None:
+def find_module_file(module: str, folder: Path) -> Path | None:
     """The file of ``a.b`` in `folder`: a/b/__init__.py or a/b.py. A named file must be inside it. Imports nothing."""
-    if is_file_name(module):
+    if is_python_file_name(module):
         path = Path(os.path.abspath(folder / local_path(module, "file")))
         return path if path.is_relative_to(os.path.abspath(folder)) and path.is_file() else None
     stem = folder.joinpath(*module.split("."))
     return next((file for file in (stem / "__init__.py", stem.with_name(f"{stem.name}.py")) if file.is_file()), None)
 
 
-def package_spec(package: str) -> ModuleSpec | None:
+def find_package_spec(package: str) -> ModuleSpec | None:
     """Where Python finds a package or a module without dots in its name. Imports nothing."""
     return users_spec(package) if package in PACKAGES else importlib.util.find_spec(package)
 
 
-def custom_file(name: str) -> tuple[str, Path]:
+def resolve_module_and_file(name: str) -> tuple[str, Path]:
     """The module of ``module:name``, and the file that Python would import for it. Imports nothing.
 
     Raises `ConfigError` if there is none.
     """
     module = name.partition(":")[0]
-    if is_file_name(module):
-        return module, _named_file(name, module)
-    make_importable()
-    package = package_spec(module.partition(".")[0]) if is_module_name(module) else None
+    if is_python_file_name(module):
+        return module, _resolve_source_file(name, module)
+    add_code_folders_to_sys_path()
+    package = find_package_spec(module.partition(".")[0]) if is_module_name(module) else None
     roots = [Path(location).parent for location in (package.submodule_search_locations or ())] if package else []
     origin = [Path(package.origin).parent] if package and package.origin and not roots else []
-    source = next((file for root in (*roots, *origin) if (file := module_file(module, root)) is not None), None)
+    source = next((file for root in (*roots, *origin) if (file := find_module_file(module, root)) is not None), None)
     if source is None:
         raise ConfigError(f"{name}: there is no module {module!r} here or on PYTHONPATH")
     return module, source
 
 
-def load_custom(setting: str, name: str, expected: str) -> Any:
+def import_custom_object(setting: str, name: str, expected: str) -> Any:
     """The object named ``module:name``. Raises `ConfigError` if `setting` names nothing that can be imported."""
     module, _, attribute = name.partition(":")
-    if not ((is_module_name(module) or is_file_name(module)) and attribute.isidentifier()):
+    if not ((is_module_name(module) or is_python_file_name(module)) and attribute.isidentifier()):
         raise ConfigError(f"{setting}={name!r} names no {expected}")
-    make_importable()
+    add_code_folders_to_sys_path()
     if setting.startswith("task."):  # a reward function's module may also have the tools
-        start_recording_reads()
-    return attribute_of(f"{setting}={name}", module, attribute)
+        start_recording_file_reads()
+    return import_attribute(f"{setting}={name}", module, attribute)
 
 
-def attribute_of(label: str, module_name: str, attribute: str) -> Any:
+def import_attribute(label: str, module_name: str, attribute: str) -> Any:
     """An attribute of a module. `label` is the setting as the user wrote it, for one-line error messages."""
-    file = _named_file(label, module_name) if is_file_name(module_name) else None
+    file = _resolve_source_file(label, module_name) if is_python_file_name(module_name) else None
     built_in = None if file else own_module(module_name)
     try:
         module = _import_file(module_name, file) if file else importlib.import_module(built_in or module_name)
@@ -171,7 +171,7 @@ def attribute_of(label: str, module_name: str, attribute: str) -> Any:
         message = " ".join(str(error).split())
         raise ConfigError(f"{label}: module {module_name} raised {type(error).__name__}: {message}") from error
     if built_in is None and (source := getattr(module, "__file__", None)):
-        _loaded.add(source)
+        _loaded_files.add(source)
     if not hasattr(module, attribute):
         hint = nearest(attribute, dir(module))
         raise ConfigError(f"{label}: module {module_name!r} has no {attribute!r}{hint}")
@@ -181,9 +181,9 @@ def attribute_of(label: str, module_name: str, attribute: str) -> Any:
 # --- files ------------------------------------------------------------------------------------------------------------
 
 
-def import_name(module: str, file: Path) -> str:
+def module_import_name(module: str, file: Path) -> str:
     """The name under which `module` is imported. A file counts as part of its package if it has relative imports."""
-    if not is_file_name(module):
+    if not is_python_file_name(module):
         return module
     is_package = file.name == "__init__.py"
     parts = [] if is_package else [file.stem.replace(".", "_")]
@@ -194,7 +194,7 @@ def import_name(module: str, file: Path) -> str:
     return ".".join(parts)
 
 
-def import_root(module: str, file: Path) -> Path:
+def module_import_root(module: str, file: Path) -> Path:
     """The folder from which Python imports the module of this name, and the modules next to it."""
     depth = module.count(".")
     if file.name == "__init__.py":
@@ -202,13 +202,13 @@ def import_root(module: str, file: Path) -> Path:
     return file.resolve().parents[depth]
 
 
-def searched_folders() -> list[Path]:
+def list_code_search_folders() -> list[Path]:
     """Where named files are looked for, in this order."""
-    return [folder for folder in (looked_beside(), Path.cwd(), *pythonpath()) if folder is not None]
+    return [folder for folder in (get_code_search_folder(), Path.cwd(), *pythonpath_folders()) if folder is not None]
 
 
-def _named_file(label: str, path: str) -> Path:
-    folders = searched_folders()
+def _resolve_source_file(label: str, path: str) -> Path:
+    folders = list_code_search_folders()
     relative = local_path(path, "file")
     file = next((folder / relative for folder in folders if (folder / relative).is_file()), None)
     if file is None:
@@ -221,16 +221,16 @@ def _import_file(path: str, file: Path) -> ModuleType:
 
     Raises ImportError if it would get a module from another of the user's folders, which the trial's id would miss.
     """
-    name = import_name(path, file)
-    root = import_root(name, file)
+    name = module_import_name(path, file)
+    root = module_import_root(name, file)
     if str(root) not in sys.path:
         sys.path.append(str(root))
     importlib.invalidate_caches()
     for imported in _IMPORT.findall(file.read_text(errors="replace")):
-        other = elsewhere(imported, root) if module_file(imported, root) else None
+        other = find_shadowing_module(imported, root) if find_module_file(imported, root) else None
         if other is not None and os.path.isabs(other) and not other.startswith((sys.prefix, sys.base_prefix)):
             raise ImportError(f"{imported} next to it is hidden by {other}: give one of them another name")
-    hidden_by = elsewhere(name.partition(".")[0], root)
+    hidden_by = find_shadowing_module(name.partition(".")[0], root)
     if hidden_by is None:
         return importlib.import_module(name)
     if "." in name:
@@ -249,10 +249,10 @@ def _import_file(path: str, file: Path) -> ModuleType:
     return sys.modules[name]
 
 
-def elsewhere(package: str, folder: Path) -> str | None:
+def find_shadowing_module(package: str, folder: Path) -> str | None:
     """Where Python finds `package`, if not in `folder`. Nothing is imported if the name has no dots."""
     try:
-        spec = package_spec(package)
+        spec = find_package_spec(package)
     except ValueError:  # for a module that was created without a file, like __main__
         return "one that is running"
     location = None if spec is None else next(iter(spec.submodule_search_locations or ()), spec.origin)
@@ -262,7 +262,7 @@ def elsewhere(package: str, folder: Path) -> str | None:
 # --- errors -----------------------------------------------------------------------------------------------------------
 
 
-def is_failure(error: BaseException) -> bool:
+def is_custom_code_failure(error: BaseException) -> bool:
     """Whether custom code has failed, which includes ``sys.exit()``.
 
     It has not if the process was asked to stop, if memory ran out, or if minrl has raised the error for the user.
@@ -283,32 +283,32 @@ def is_thread_error(error: BaseException) -> bool:
     return any(THREAD_ERROR.match(str(cause)) and type(cause).__name__ != "ToolError" for cause in causes)
 
 
-def place_of(error: BaseException) -> str:
+def format_error_location(error: BaseException) -> str:
     """The last line in the user's files before an error: ``rewards.py line 3``."""
     frames = traceback.extract_tb(error.__traceback__)
     library_prefixes = ("<", str(OWN), sys.prefix, sys.base_prefix)
     user_frames = [
-        frame for frame in frames if frame.filename in _loaded or not frame.filename.startswith(library_prefixes)
+        frame for frame in frames if frame.filename in _loaded_files or not frame.filename.startswith(library_prefixes)
     ]
     last = (user_frames or frames)[-1]
     return f"{Path(last.filename).name} line {last.lineno}"
 
 
-def failure(function_name: str, error: BaseException, hint: str, at: str = "") -> ConfigError:
+def make_custom_code_error(function_name: str, error: BaseException, hint: str, at: str = "") -> ConfigError:
     """One line about an error of custom code: what was raised, where, and what to do."""
-    message = shorten(str(error), LONGEST, placeholder=" ...")
+    message = shorten(str(error), MAX_ERROR_LENGTH, placeholder=" ...")
     if isinstance(error, SystemExit):
         hint = "custom code must not exit; run generated code in another process, or catch SystemExit"
     if is_thread_error(error):
         hint = THREAD_ADVICE
-    location = ", ".join(filter(None, [at, place_of(error)]))
+    location = ", ".join(filter(None, [at, format_error_location(error)]))
     return ConfigError(
         f"{function_name} raised {type(error).__name__}{f' ({message})' if message else ''} at {location}: {hint}"
     )
 
 
 @contextmanager
-def reported_at_line(label: str, passing: type[Exception] = DivergedError) -> Iterator[None]:
+def add_location_to_errors(label: str, passing: type[Exception] = DivergedError) -> Iterator[None]:
     """Names the user's line in an error of the function `label`, also if minrl raises it for one of its calls.
 
     Errors of training itself, and those of the type `passing`, stay as they are.
@@ -318,21 +318,25 @@ def reported_at_line(label: str, passing: type[Exception] = DivergedError) -> It
     except (DivergedError, RankDiedError, passing):
         raise
     except ConfigError as error:
-        raise type(error)(f"{label}, at {place_of(error)}: {error}") from error
+        raise type(error)(f"{label}, at {format_error_location(error)}: {error}") from error
     except BaseException as error:
-        if not is_failure(error):
+        if not is_custom_code_failure(error):
             raise
-        raise failure(label, error, "correct the code, then run the same command again") from error
+        raise make_custom_code_error(label, error, "correct the code, then run the same command again") from error
 
 
 @contextmanager
-def custom_errors(kind: type[BaseException] = BaseException) -> Iterator[None]:
+def wrap_custom_code_errors(kind: type[BaseException] = BaseException) -> Iterator[None]:
     """Turns an error or an exit of this `kind` that comes through a custom module into a `ConfigError`."""
     try:
         yield
     except kind as error:
-        custom_frames = [frame for frame in traceback.extract_tb(error.__traceback__) if frame.filename in _loaded]
-        if not custom_frames or not is_failure(error):
+        custom_frames = [
+            frame for frame in traceback.extract_tb(error.__traceback__) if frame.filename in _loaded_files
+        ]
+        if not custom_frames or not is_custom_code_failure(error):
             raise
         function_name = f"{Path(custom_frames[0].filename).stem}:{custom_frames[0].name}"
-        raise failure(function_name, error, "correct the code, then run the same command again") from error
+        raise make_custom_code_error(
+            function_name, error, "correct the code, then run the same command again"
+        ) from error

@@ -23,7 +23,7 @@ from minrl.trainer.rollout import Episode
 
 log = logging.getLogger(__name__)
 
-Job = tuple[Future[Any], Callable[[], Any]]
+QueuedCall = tuple[Future[Any], Callable[[], Any]]
 
 
 class WorkerThread:
@@ -33,7 +33,7 @@ class WorkerThread:
     """
 
     def __init__(self) -> None:
-        self._jobs: SimpleQueue[Job | None] = SimpleQueue()
+        self._jobs: SimpleQueue[QueuedCall | None] = SimpleQueue()
         self._last_call: Future[Any] | None = None
         self._submitted_at = 0.0
 

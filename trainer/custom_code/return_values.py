@@ -6,7 +6,7 @@ import math
 from typing import Any
 
 
-def as_number(value: Any) -> float:
+def to_float_or_nan(value: Any) -> float:
     """A number, a truth value, or an array or tensor with one element as a float. NaN for anything else."""
     if isinstance(value, str | bytes):
         return math.nan
@@ -17,10 +17,10 @@ def as_number(value: Any) -> float:
         return math.nan
 
 
-def is_finite(value: Any) -> bool:
-    return math.isfinite(as_number(value))
+def is_finite_number(value: Any) -> bool:
+    return math.isfinite(to_float_or_nan(value))
 
 
-def shortened(text: str) -> str:
+def truncate_for_message(text: str) -> str:
     """The start of a response or of a result, for messages."""
     return text if len(text) <= 60 else f"{text[:60]}..."

@@ -13,31 +13,31 @@ from dataclasses import dataclass, field
 from pathlib import Path
 from threading import Lock
 
-_PARSING = Lock()
+_PARSE_LOCK = Lock()
 
 
-def parsed(file: Path) -> ast.Module:
+def parse_python_file(file: Path) -> ast.Module:
     """The syntax tree of a Python file. Raises `SyntaxError`.
 
     Only one thread parses at a time: CPython 3.11 counts the depth of syntax trees in one place for all threads, and
     raises `SystemError` if two parse at once. The dashboard answers from several threads.
     """
-    with _PARSING:
+    with _PARSE_LOCK:
         return ast.parse(file.read_bytes())
 
 
-def modules_hash(files: Mapping[str, Path], extra: Iterable[str] = ()) -> str:
+def hash_module_asts(files: Mapping[str, Path], extra: Iterable[str] = ()) -> str:
     """16 hex digits over the top-level statements of `files`, which are given by module name, and over `extra`."""
-    modules = _Modules(files)
-    return _digest([_hash(modules, modules), *sorted(extra)])
+    modules = _LazyModules(files)
+    return _hash_strings([_hash_modules(modules, modules), *sorted(extra)])
 
 
-def _hash(names: Iterable[str], modules: Mapping[str, _Module]) -> str:
-    return _digest(sorted(digest for name in names for digest in _statements(name, modules)))
+def _hash_modules(names: Iterable[str], modules: Mapping[str, _ParsedModule]) -> str:
+    return _hash_strings(sorted(digest for name in names for digest in _hash_statements(name, modules)))
 
 
 @dataclass
-class _Module:
+class _ParsedModule:
     """The content of a file: digests of its statements with the names in them, and where these names come from."""
 
     statements: list[tuple[str, set[str]]] = field(default_factory=list)
@@ -45,27 +45,27 @@ class _Module:
     imported: dict[str, tuple[str, str]] = field(default_factory=dict)
 
     @classmethod
-    def read(cls, file: Path) -> _Module:
+    def read(cls, file: Path) -> _ParsedModule:
         module = cls()
-        for node in parsed(file).body:
+        for node in parse_python_file(file).body:
             tokens, used = list[str](), set[str]()
-            _tell(node, tokens, used, module.imported)
+            _serialize_ast(node, tokens, used, module.imported)
             if tokens:
-                module.statements.append((_digest(tokens), used))
-                module.definitions |= dict.fromkeys(_names(node), module.statements[-1][0])
+                module.statements.append((_hash_strings(tokens), used))
+                module.definitions |= dict.fromkeys(_defined_names(node), module.statements[-1][0])
         return module
 
 
-class _Modules(Mapping[str, _Module]):
+class _LazyModules(Mapping[str, _ParsedModule]):
     """Modules by name. Each file is read when it is first needed."""
 
     def __init__(self, files: Mapping[str, Path]) -> None:
         self._files = files
-        self._cache = dict[str, _Module]()
+        self._cache = dict[str, _ParsedModule]()
 
-    def __getitem__(self, name: str) -> _Module:
+    def __getitem__(self, name: str) -> _ParsedModule:
         if name not in self._cache:
-            self._cache[name] = _Module.read(self._files[name])
+            self._cache[name] = _ParsedModule.read(self._files[name])
         return self._cache[name]
 
     def __contains__(self, name: object) -> bool:
@@ -78,16 +78,16 @@ class _Modules(Mapping[str, _Module]):
         return len(self._files)
 
 
-def _statements(name: str, modules: Mapping[str, _Module]) -> Iterator[str]:
+def _hash_statements(name: str, modules: Mapping[str, _ParsedModule]) -> Iterator[str]:
     """The digest of each statement of a module, including what the names in it refer to."""
     for digest, used in modules[name].statements:
-        origins = {symbol: _origin(symbol, name, modules) for symbol in used}
-        yield _digest(
+        origins = {symbol: _resolve_name(symbol, name, modules) for symbol in used}
+        yield _hash_strings(
             [digest, *(f"{symbol}={origin}" for symbol, origin in sorted(origins.items()) if origin is not None)]
         )
 
 
-def _origin(name: str, module: str, modules: Mapping[str, _Module]) -> str | None:
+def _resolve_name(name: str, module: str, modules: Mapping[str, _ParsedModule]) -> str | None:
     """What `name` refers to in `module`: the digest of a definition in `modules`, or the address of anything else."""
     content = modules[module]
     if name in content.definitions:
@@ -97,10 +97,10 @@ def _origin(name: str, module: str, modules: Mapping[str, _Module]) -> str | Non
     source, original = content.imported[name]
     if source not in modules:
         return f"{source}:{original}"
-    return _origin(original, source, modules) or original  # a module has no digest, so its name counts
+    return _resolve_name(original, source, modules) or original  # a module has no digest, so its name counts
 
 
-def _names(node: ast.AST) -> list[str]:
+def _defined_names(node: ast.AST) -> list[str]:
     if isinstance(node, ast.FunctionDef | ast.ClassDef):
         return [node.name]
     if isinstance(node, ast.Assign):
@@ -112,12 +112,12 @@ def _names(node: ast.AST) -> list[str]:
     return [part.id for target in targets for part in ast.walk(target) if isinstance(part, ast.Name)]
 
 
-def _tell(node: ast.AST, tokens: list[str], used: set[str], imported: dict[str, tuple[str, str]]) -> None:
+def _serialize_ast(node: ast.AST, tokens: list[str], used: set[str], imported: dict[str, tuple[str, str]]) -> None:
     """Appends a syntax tree to `tokens`, and its names to `used` and `imported`.
 
     Skips statements that do not count, and empty fields, because these differ between versions of Python.
     """
-    if isinstance(node, ast.stmt) and _says_nothing(node, used, imported):
+    if isinstance(node, ast.stmt) and _is_ignored_statement(node, used, imported):
         return
     tokens.append(node.__class__.__name__)
     if isinstance(node, ast.Constant):
@@ -132,13 +132,13 @@ def _tell(node: ast.AST, tokens: list[str], used: set[str], imported: dict[str, 
         tokens.append(name)
         for child in value if isinstance(value, list) else (value,):
             if isinstance(child, ast.AST):
-                _tell(child, tokens, used, imported)
+                _serialize_ast(child, tokens, used, imported)
             else:
                 tokens.append(repr(child))
     tokens.append(")")
 
 
-def _says_nothing(node: ast.stmt, used: set[str], imported: dict[str, tuple[str, str]]) -> bool:
+def _is_ignored_statement(node: ast.stmt, used: set[str], imported: dict[str, tuple[str, str]]) -> bool:
     """Whether a statement does not count: a docstring, `__all__`, or an import, which is added to `imported`."""
     if isinstance(node, ast.ImportFrom):
         source = "." * node.level + (node.module or "")
@@ -149,12 +149,12 @@ def _says_nothing(node: ast.stmt, used: set[str], imported: dict[str, tuple[str,
         return True
     if isinstance(node, ast.If) and isinstance(node.test, ast.Name) and node.test.id == "TYPE_CHECKING":
         for statement in node.body:
-            _tell(statement, [], used, imported)
+            _serialize_ast(statement, [], used, imported)
         return True
     if isinstance(node, ast.Expr):
         return isinstance(node.value, ast.Constant) and isinstance(node.value.value, str)
-    return isinstance(node, ast.Assign) and _names(node) == ["__all__"]
+    return isinstance(node, ast.Assign) and _defined_names(node) == ["__all__"]
 
 
-def _digest(parts: Iterable[str]) -> str:
+def _hash_strings(parts: Iterable[str]) -> str:
     return hashlib.sha256("\x1f".join(parts).encode()).hexdigest()[:16]

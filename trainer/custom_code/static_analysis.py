@@ -16,20 +16,22 @@ from pathlib import Path
 from minrl.core.errors import ConfigError
 from minrl.trainer.config import TrialConfig
 from minrl.trainer.config.schema import operational_settings
-from minrl.trainer.custom_code.dependencies import file_mark, modules_from
-from minrl.trainer.custom_code.loading import custom_file
-from minrl.trainer.custom_code.source_hashes import parsed
-from minrl.trainer.custom_code.trial_hashes import custom_settings
+from minrl.trainer.custom_code.dependencies import file_mtime_and_size, find_module_dependencies
+from minrl.trainer.custom_code.loading import resolve_module_and_file
+from minrl.trainer.custom_code.source_hashes import parse_python_file
+from minrl.trainer.custom_code.trial_hashes import list_custom_code_settings
 
-Files = tuple[tuple[str, Path, tuple[int, int]], ...]  # each module with its file, and what an edit changes of that
+SourceFiles = tuple[
+    tuple[str, Path, tuple[int, int]], ...
+]  # each module with its file, and what an edit changes of that
 
 _DEFINITIONS = (ast.FunctionDef, ast.AsyncFunctionDef, ast.ClassDef)
-_BY_TEXT = {"getattr", "attrgetter", "vars", "globals", "asdict", "__dict__", "trainer_state"}
+_DYNAMIC_LOOKUPS = {"getattr", "attrgetter", "vars", "globals", "asdict", "__dict__", "trainer_state"}
 
 
-def settings_read(config: TrialConfig) -> set[str]:
+def settings_read_by_custom_code(config: TrialConfig) -> set[str]:
     """The `OPERATIONAL` settings that the trial's custom code may read, from `step.config` or `trainer_state`."""
-    names = names_in_code(config)
+    names = names_used_by_custom_code(config)
     settings = set()
     if config.algorithm.step is not None and "config" in names:
         settings = {key for key in operational_settings() if names.issuperset(key.split("."))}
@@ -38,43 +40,46 @@ def settings_read(config: TrialConfig) -> set[str]:
     return settings
 
 
-def names_in_code(config: TrialConfig) -> set[str]:
+def names_used_by_custom_code(config: TrialConfig) -> set[str]:
     """The attributes and arguments in the functions that the settings name, and in local ones that these may call."""
-    return {name for function, files in _custom_code(config) for name in _names(function, files)}
+    return {name for function, files in _iter_function_sources(config) for name in _find_used_names(function, files)}
 
 
-def import_hashes(config: TrialConfig) -> dict[str, str]:
+def hash_indirect_imports(config: TrialConfig) -> dict[str, str]:
     """For each custom function, the hash of the imports that `modules_hash` misses, if there are any."""
     imports = {}
-    for function, files in _custom_code(config):
+    for function, files in _iter_function_sources(config):
         module = files[0][0]
-        imports[f"an import for {module}:{function}"] = _deciding_imports(function, files)
+        imports[f"an import for {module}:{function}"] = _find_indirect_imports(function, files)
     return {key: hashlib.sha256(repr(lines).encode()).hexdigest()[:16] for key, lines in imports.items() if lines}
 
 
-def _custom_code(config: TrialConfig) -> Iterator[tuple[str, Files]]:
+def _iter_function_sources(config: TrialConfig) -> Iterator[tuple[str, SourceFiles]]:
     """The name of each function, and its local modules, its own first. Imports nothing."""
-    for _, name in custom_settings(config):
+    for _, name in list_custom_code_settings(config):
         with suppress(ConfigError, ValueError):  # it has no file, like a notebook's __main__, or loading reports it
-            modules = modules_from(*custom_file(name))
-            yield name.partition(":")[2], tuple((module, file, file_mark(file)) for module, file in modules.items())
+            modules = find_module_dependencies(*resolve_module_and_file(name))
+            yield (
+                name.partition(":")[2],
+                tuple((module, file, file_mtime_and_size(file)) for module, file in modules.items()),
+            )
 
 
 @lru_cache(256)  # a sweep asks for each of its trials
-def _names(function: str, files: Files) -> frozenset[str]:
-    statements = [statement for _, file, _ in files for statement in parsed(file).body]
-    nodes = _reachable(function, statements)
+def _find_used_names(function: str, files: SourceFiles) -> frozenset[str]:
+    statements = [statement for _, file, _ in files for statement in parse_python_file(file).body]
+    nodes = _reachable_nodes(function, statements)
     if any(isinstance(node, ast.Name) and node.id in ("globals", "getattr") for node in nodes):
         nodes = [node for statement in statements for node in ast.walk(statement)]
     names = {node.attr for node in nodes if isinstance(node, ast.Attribute)}
     names |= {node.arg for node in nodes if isinstance(node, ast.arg)}
     texts = {node.value for node in nodes if isinstance(node, ast.Constant) and isinstance(node.value, str)}
-    if _BY_TEXT & (_mentioned(nodes) | texts):
+    if _DYNAMIC_LOOKUPS & (_referenced_names(nodes) | texts):
         names |= {part for text in texts for part in text.split(".")}
     return frozenset(names)
 
 
-def _reachable(function: str, statements: list[ast.stmt]) -> list[ast.AST]:
+def _reachable_nodes(function: str, statements: list[ast.stmt]) -> list[ast.AST]:
     """The nodes of all statements, except of definitions that nothing names. A decorator may register its function."""
     aliases = [node for statement in statements for node in ast.walk(statement) if isinstance(node, ast.alias)]
     names = {function}
@@ -87,12 +92,12 @@ def _reachable(function: str, statements: list[ast.stmt]) -> list[ast.AST]:
             if not isinstance(statement, _DEFINITIONS) or statement.decorator_list or statement.name in names
         ]
         nodes = [node for statement in reached for node in ast.walk(statement)]
-        names |= _mentioned(nodes)
+        names |= _referenced_names(nodes)
         if len(names) == num_names:
             return nodes
 
 
-def _mentioned(nodes: Iterable[ast.AST]) -> set[str]:
+def _referenced_names(nodes: Iterable[ast.AST]) -> set[str]:
     names = set()
     for node in nodes:
         if isinstance(node, ast.Name):
@@ -103,27 +108,27 @@ def _mentioned(nodes: Iterable[ast.AST]) -> set[str]:
 
 
 @lru_cache(256)
-def _deciding_imports(function: str, files: Files) -> tuple[str, ...]:
+def _find_indirect_imports(function: str, files: SourceFiles) -> tuple[str, ...]:
     """The imports that decide which code runs, but that the hash of the modules misses.
 
     That hash covers an import through the statements that use its name, and only the last import of that name. So it
     misses a name that is only re-exported, a name with several meanings, and which local module an alias means.
     """
-    trees = {module: parsed(file) for module, file, _ in files}
+    trees = {module: parse_python_file(file) for module, file, _ in files}
     requested = set()
     for node in (node for tree in trees.values() for node in ast.walk(tree)):
         if isinstance(node, ast.Attribute):
             requested.add(node.attr)
         elif isinstance(node, ast.ImportFrom):
-            requested |= {alias.name for alias in node.names if _may_pass_on(node, trees)}
+            requested |= {alias.name for alias in node.names if _may_be_reexported(node, trees)}
     for tree in trees.values():
-        if "*" in _bindings(tree):
-            requested |= _mentioned(ast.walk(tree))
+        if "*" in _origins_by_name(tree):
+            requested |= _referenced_names(ast.walk(tree))
     lines = []
     for index, tree in enumerate(trees.values()):
         exported = {function} | requested if index else {function}  # the first module is the one that the setting names
         used = {node.id for node in ast.walk(tree) if isinstance(node, ast.Name)}
-        for name, origins in _bindings(tree).items():
+        for name, origins in _origins_by_name(tree).items():
             is_reexported = name in exported and name not in used and origins[-1] not in ("", name)
             is_alias = len(trees) > 2 and origins[-1] != name and origins[-1] in trees
             if is_reexported or is_alias or len(set(origins)) > 1:
@@ -131,17 +136,17 @@ def _deciding_imports(function: str, files: Files) -> tuple[str, ...]:
     return tuple(sorted(lines))
 
 
-def _may_pass_on(node: ast.ImportFrom, trees: Mapping[str, ast.Module]) -> bool:
+def _may_be_reexported(node: ast.ImportFrom, trees: Mapping[str, ast.Module]) -> bool:
     """Whether it imports from a local module that may have imported the name itself."""
     if node.level:
         return True
     if node.module is None or node.module not in trees:
         return False
-    bindings = _bindings(trees[node.module])
+    bindings = _origins_by_name(trees[node.module])
     return any(any(bindings.get(alias.name, ())) for alias in node.names)
 
 
-def _bindings(tree: ast.Module) -> dict[str, list[str]]:
+def _origins_by_name(tree: ast.Module) -> dict[str, list[str]]:
     """Where each name comes from, in the order of the file. A definition has the origin ""."""
     origins: dict[str, list[str]] = defaultdict(list)
     for statement in tree.body:

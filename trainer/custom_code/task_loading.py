@@ -31,17 +31,17 @@ from minrl.core.errors import ConfigError, MissingError, nearest
 from minrl.core.files import local_path
 from minrl.core.moved import own_module, stored_name
 from minrl.trainer.config import TaskConfig
-from minrl.trainer.custom_code.concurrent_calls import finish, is_async
-from minrl.trainer.custom_code.loading import attribute_of, custom_errors, load_custom
+from minrl.trainer.custom_code.concurrent_calls import is_async, run_in_event_loop
+from minrl.trainer.custom_code.loading import import_attribute, import_custom_object, wrap_custom_code_errors
 from minrl.trainer.custom_code.open_episodes import close_ungraded_episodes
 from minrl.trainer.custom_code.task_protocols import BatchVerifier, CleaningTask, Task
 
-ENTRY_POINTS = "minrl.tasks"
-DATA_TASK = EntryPoint("data", "minrl.trainer.tasks.data:DataTask", ENTRY_POINTS)  # works without installing again
-METHODS = ("train", "heldout", "verify")  # every task has these
+ENTRY_POINT_GROUP = "minrl.tasks"
+DATA_TASK = EntryPoint("data", "minrl.trainer.tasks.data:DataTask", ENTRY_POINT_GROUP)  # works without installing again
+REQUIRED_METHODS = ("train", "heldout", "verify")  # every task has these
 
 
-def cleans_files(config: TaskConfig) -> bool:
+def should_clean_data_files(config: TaskConfig) -> bool:
     """Whether data files are cleaned. A reward function may read answers that the answer checker cannot."""
     return config.clean and config.reward is None
 
@@ -64,9 +64,9 @@ def load_task(config: TaskConfig) -> Task:
 
     Raises `ConfigError` for an unknown name, and for unknown or missing parameters.
     """
-    factory = _known_as_task(config.name)
-    _check_parameters(config, factory)
-    with custom_errors():
+    factory = _require_task_class(config.name)
+    _check_task_params(config, factory)
+    with wrap_custom_code_errors():
         try:
             task = factory(**config.params)
         except MissingError as error:
@@ -74,63 +74,63 @@ def load_task(config: TaskConfig) -> Task:
         except (TypeError, ValueError) as error:
             raise ConfigError(f"task.params of {config.name}: {error}") from error
     if isinstance(task, CleaningTask):
-        task.cleans_files = cleans_files(config)
+        task.cleans_files = should_clean_data_files(config)
         task.clean_version = config.clean_version if config.clean else None
     assert isinstance(task, Task)
     return task
 
 
-def close(task: Task) -> None:
+def close_task(task: Task) -> None:
     """Closes the task's remaining episodes, and ends the processes of its answer checker."""
     close_ungraded_episodes(task)
     if isinstance(task, BatchVerifier):
         task.close()
     elif is_verify_concurrent(task) and callable(close_method := getattr(task, "close", None)):
-        finish(close_method)
+        run_in_event_loop(close_method)
 
 
 def is_verify_concurrent(task: Task) -> bool:
     return is_async(task.verify) or bool(getattr(task, "threaded", False))
 
 
-def task_class(name: str) -> Any:
+def import_task_class(name: str) -> Any:
     """The object that ``task.name`` names, imported but not called. Raises `ConfigError` for an unknown name."""
-    return _imported(name) if ":" in name else _installed(name)
+    return _import_custom_task(name) if ":" in name else _import_installed_task(name)
 
 
-def _known_as_task(name: str) -> type[Any]:
+def _require_task_class(name: str) -> type[Any]:
     """Imports a task's class. Raises `ConfigError` unless it is a class with the methods of a task."""
-    cls = task_class(name)
+    cls = import_task_class(name)
     if not inspect.isclass(cls):
         raise ConfigError(
-            f"task.name={name} is not a task: it must be a class with {'(), '.join(METHODS)}(). "
+            f"task.name={name} is not a task: it must be a class with {'(), '.join(REQUIRED_METHODS)}(). "
             f"For a reward function, write task.reward={name}"
         )
-    missing = [method for method in METHODS if not callable(getattr(cls, method, None))]
+    missing = [method for method in REQUIRED_METHODS if not callable(getattr(cls, method, None))]
     if missing:
         raise ConfigError(f"task.name={name} is not a task: it lacks {', '.join(missing)}()")
     return cls
 
 
-def offered_modules() -> frozenset[str]:
+def installed_task_modules() -> frozenset[str]:
     """The modules in which installed packages, including minrl, offer a task."""
-    return frozenset(stored_name(entry.module) for entry in _entries().values())
+    return frozenset(stored_name(entry.module) for entry in _task_entry_points().values())
 
 
 @cache
-def data_parameters(name: str) -> tuple[str, ...]:
+def data_path_parameters(name: str) -> tuple[str, ...]:
     """The parameters of a task that its class lists in `DATA`, because they are paths of data.
 
     Raises `ConfigError` for an unknown task, and for a `DATA` that does not list parameters.
     """
     # These are not in `DATA`, because the constructor of a subclass need not take them.
-    templates: tuple[str, ...] = getattr(task_class(name), "TEMPLATE_FILES", ())
-    return (*_listed(name, "DATA", '("train", "eval")'), *templates)
+    templates: tuple[str, ...] = getattr(import_task_class(name), "TEMPLATE_FILES", ())
+    return (*_declared_parameters(name, "DATA", '("train", "eval")'), *templates)
 
 
-def _listed(name: str, attribute: str, example: str) -> tuple[str, ...]:
+def _declared_parameters(name: str, attribute: str, example: str) -> tuple[str, ...]:
     """The parameters in this attribute of a task's class. Raises `ConfigError` if it holds anything else."""
-    factory = task_class(name)
+    factory = import_task_class(name)
     declared = getattr(factory, attribute, ())
     if not isinstance(declared, tuple | list) or not all(isinstance(key, str) for key in declared):
         raise ConfigError(
@@ -147,67 +147,69 @@ def _listed(name: str, attribute: str, example: str) -> tuple[str, ...]:
     return tuple(declared)
 
 
-def base_parameters(name: str, params: Mapping[str, Any]) -> dict[str, Any]:
+def select_base_model_params(name: str, params: Mapping[str, Any]) -> dict[str, Any]:
     """The parameters that a trained base model depends on: all but those that the class lists in `NOT_IN_THE_BASE`."""
-    excluded = _listed(name, "NOT_IN_THE_BASE", '("difficulty",)')
+    excluded = _declared_parameters(name, "NOT_IN_THE_BASE", '("difficulty",)')
     return {key: value for key, value in params.items() if key not in excluded}
 
 
-def foreign_modules(config: TaskConfig) -> dict[str, Path]:
+def modules_named_in_task_params(config: TaskConfig) -> dict[str, Path]:
     """The code that a task's parameters name, from module to file. Few tasks have any; their classes define `foreign`.
 
     Raises `ConfigError` for an unknown task, and for parameters that name no code.
     """
-    if not hasattr(task_class(config.name), "foreign"):
+    if not hasattr(import_task_class(config.name), "foreign"):
         return {}
-    return dict(_known_as_task(config.name).foreign(config.params))
+    return dict(_require_task_class(config.name).foreign(config.params))
 
 
 @cache
-def module_of(name: str) -> str | None:
+def task_module_name(name: str) -> str | None:
     """The module of the task that ``task.name`` names, without importing it; None for an unknown name."""
-    target = _targets().get(name, stored_name(name))
+    target = _entry_point_targets().get(name, stored_name(name))
     return target.partition(":")[0] if ":" in target else None
 
 
 @cache
-def one_name(name: str) -> str:
+def canonical_task_name(name: str) -> str:
     """One name for each class, because ``task.name`` can name it in different ways.
 
     A built-in task has the name of its entry point. Others have ``module:Class``, because their entry points depend on
     what is installed here.
     """
-    target = _targets().get(name, stored_name(name))
-    built_in_names = {value: entry for entry, value in _targets().items() if own_module(value.partition(":")[0])}
+    target = _entry_point_targets().get(name, stored_name(name))
+    built_in_names = {
+        value: entry for entry, value in _entry_point_targets().items() if own_module(value.partition(":")[0])
+    }
     return built_in_names.get(target, target)
 
 
-def _targets() -> dict[str, str]:
+def _entry_point_targets() -> dict[str, str]:
     """The ``module:Class`` of every entry point."""
-    return {name: stored_name(f"{entry.module}:{entry.attr}") for name, entry in _entries().items()}
+    return {name: stored_name(f"{entry.module}:{entry.attr}") for name, entry in _task_entry_points().items()}
 
 
-def _installed(name: str) -> Any:
-    known = _entries()
+def _import_installed_task(name: str) -> Any:
+    known = _task_entry_points()
     if name not in known:
         raise ConfigError(
             f"unknown task.name={name}{nearest(name, sorted(known))}; installed: {', '.join(sorted(known)) or 'none'} "
             "(a new entry point counts once its package is installed again); name a custom class as module:Class"
         )
-    return attribute_of(f"task.name={name}", known[name].module, known[name].attr)
+    return import_attribute(f"task.name={name}", known[name].module, known[name].attr)
 
 
 @cache
-def _entries() -> dict[str, EntryPoint]:
+def _task_entry_points() -> dict[str, EntryPoint]:
     """Entry points by name. Cached, because this searches all installed packages."""
-    return {entry.name: entry for entry in (*entry_points(group=ENTRY_POINTS), DATA_TASK)}
+    return {entry.name: entry for entry in (*entry_points(group=ENTRY_POINT_GROUP), DATA_TASK)}
 
 
-def _imported(name: str) -> Any:
-    return load_custom("task.name", name, "class: write module:Class, e.g. parity:Parity")
+def _import_custom_task(name: str) -> Any:
+    return import_custom_object("task.name", name, "class: write module:Class, e.g. parity:Parity")
 
 
-def _check_parameters(config: TaskConfig, factory: Any) -> None:
+def _check_task_params(config: TaskConfig, factory: Any) -> None:
     parameters = inspect.signature(factory).parameters
     if any(parameter.kind is parameter.VAR_KEYWORD for parameter in parameters.values()):
         return

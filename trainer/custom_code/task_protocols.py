@@ -8,7 +8,7 @@ from typing import Any, Protocol, runtime_checkable
 
 from minrl.trainer.rollout import Graded, Problem, Verdict
 
-EPISODE = "episode"  # a parameter of custom code with this name gets the `Episode`
+EPISODE_PARAMETER = "episode"  # a parameter of custom code with this name gets the `Episode`
 
 
 @runtime_checkable
@@ -113,7 +113,7 @@ class TaskWithColumns(Protocol):
         ...
 
 
-def takes(function: Callable[..., Any], parameter: str) -> bool:
+def has_parameter(function: Callable[..., Any], parameter: str) -> bool:
     """Whether a function has a parameter with this name."""
     try:
         return parameter in inspect.signature(function).parameters

@@ -11,23 +11,23 @@ from typing import Any, Protocol, get_type_hints, runtime_checkable
 
 from minrl.core.errors import ConfigError, nearest
 from minrl.trainer.config import TaskConfig
-from minrl.trainer.custom_code.loading import load_custom, names_in
-from minrl.trainer.custom_code.return_values import shortened
-from minrl.trainer.custom_code.task_protocols import EPISODE, takes
+from minrl.trainer.custom_code.loading import import_custom_object, split_function_names
+from minrl.trainer.custom_code.return_values import truncate_for_message
+from minrl.trainer.custom_code.task_protocols import EPISODE_PARAMETER, has_parameter
 from minrl.trainer.rollout import Episode
 
-Schema = Mapping[str, Any]  # of a tool, as chat templates take it: {"type": "function", "function": {...}}
+ToolSchema = Mapping[str, Any]  # of a tool, as chat templates take it: {"type": "function", "function": {...}}
 
 
 @runtime_checkable
-class RemoteTurns(Protocol):
+class RemoteMultiTurnTask(Protocol):
     """A task whose replies and tools run in other processes, for all episodes of a turn at once."""
 
     @property
     def has_turns(self) -> bool: ...
 
     @property
-    def tool_schemas(self) -> Sequence[Schema]: ...
+    def tool_schemas(self) -> Sequence[ToolSchema]: ...
 
     def continue_all(self, episodes: Sequence[Episode]) -> None:
         """Adds the results of its calls, or a reply, to the last turn of each episode."""
@@ -45,7 +45,7 @@ class Tool:
         return str(self.function.__name__)
 
     @cached_property
-    def schema(self) -> Schema:
+    def schema(self) -> ToolSchema:
         """The JSON schema that the model reads. Raises `ConfigError` if a type hint or a description is missing."""
         from transformers.utils import DocstringParsingException, TypeHintParsingException, get_json_schema
 
@@ -62,7 +62,11 @@ class Tool:
 
         def visible() -> None: ...
 
-        hidden = {EPISODE, *self.params, *(self.function.keywords if isinstance(self.function, partial) else ())}
+        hidden = {
+            EPISODE_PARAMETER,
+            *self.params,
+            *(self.function.keywords if isinstance(self.function, partial) else ()),
+        }
         signature = inspect.signature(self.function)
         parameters = [parameter for name, parameter in signature.parameters.items() if name not in hidden]
         original = _unwrap_partial(self.function)
@@ -76,18 +80,18 @@ class Tool:
         return visible
 
 
-def tools_of(task: object, config: TaskConfig) -> list[Tool]:
+def load_all_tools(task: object, config: TaskConfig) -> list[Tool]:
     """The task's own tools, then those of `task.tools`.
 
     Raises `ConfigError` for one that is not a function, and for a key of `task.tool_params` that none of them takes.
     """
-    functions = [("the task's tools", function) for function in own_tools(task)] + load_named_tools(config)
+    functions = [("the task's tools", function) for function in list_task_tools(task)] + load_named_tools(config)
     tools: dict[str, Tool] = {}
     known_keywords: list[str] = []
     for label, function in functions:
         original = _unwrap_partial(function)
         if not (inspect.isfunction(original) or inspect.ismethod(original)):
-            raise ConfigError(f"{label}: {shortened(repr(function))} is not a function: wrap it in one")
+            raise ConfigError(f"{label}: {truncate_for_message(repr(function))} is not a function: wrap it in one")
         if function.__name__ in tools:
             raise ConfigError(f"{label}: two tools have the name {function.__name__}: rename one")
         names = _list_keywords(function)
@@ -107,18 +111,18 @@ def load_named_tools(config: TaskConfig) -> list[tuple[str, Callable[..., Any]]]
     if not config.tools:
         return []
     functions = []
-    for name in names_in(config.tools):
-        loaded = load_custom("task.tools", name, "function: write file.py:function, e.g. tools.py:calculator")
+    for name in split_function_names(config.tools):
+        loaded = import_custom_object("task.tools", name, "function: write file.py:function, e.g. tools.py:calculator")
         listed = loaded if isinstance(loaded, list | tuple) else [loaded]
-        functions += [(f"task.tools={name}", _name_partial(function)) for function in listed]
+        functions += [(f"task.tools={name}", _with_function_metadata(function)) for function in listed]
     return functions
 
 
-def own_tools(task: object) -> Sequence[Callable[..., Any]]:
+def list_task_tools(task: object) -> Sequence[Callable[..., Any]]:
     """The functions in the task's attribute `tools`. A task may use that name for something else."""
     tools = getattr(task, "tools", None)
     if isinstance(tools, list | tuple) and any(map(callable, tools)):
-        return [_name_partial(function) for function in tools]
+        return [_with_function_metadata(function) for function in tools]
     return ()
 
 
@@ -126,18 +130,18 @@ def _list_keywords(function: Callable[..., Any]) -> list[str]:
     """The parameters that `task.tool_params` can set."""
     kinds = (inspect.Parameter.POSITIONAL_OR_KEYWORD, inspect.Parameter.KEYWORD_ONLY)
     parameters = inspect.signature(function).parameters
-    return [name for name, parameter in parameters.items() if parameter.kind in kinds and name != EPISODE]
+    return [name for name, parameter in parameters.items() if parameter.kind in kinds and name != EPISODE_PARAMETER]
 
 
 def _unwrap_partial(function: Callable[..., Any]) -> Callable[..., Any]:
     return function.func if isinstance(function, partial) else function
 
 
-def _name_partial(function: Callable[..., Any]) -> Callable[..., Any]:
+def _with_function_metadata(function: Callable[..., Any]) -> Callable[..., Any]:
     """Copies a `partial`, with the name, docstring and attributes of its function unless it has its own."""
     if not isinstance(function, partial):
         return function
-    inner = _name_partial(function.func)
+    inner = _with_function_metadata(function.func)
     bound = inner if isinstance(inner, partial) else partial(inner)
     named = partial(bound.func, *bound.args, *function.args, **(bound.keywords | function.keywords))
     vars(named).update(getattr(inner, "__dict__", {}), __name__=getattr(inner, "__name__", ""), __doc__=inner.__doc__)
@@ -150,24 +154,24 @@ def _name_partial(function: Callable[..., Any]) -> Callable[..., Any]:
 def find_episode_method(task: object, name: str) -> Callable[..., Any] | None:
     """The task's method with this name, if it takes an episode. A task may use the name for something else."""
     method = getattr(task, name, None)
-    return method if callable(method) and takes(method, EPISODE) else None
+    return method if callable(method) and has_parameter(method, EPISODE_PARAMETER) else None
 
 
-def reply_of(task: object) -> Callable[..., Any] | None:
+def find_reply_method(task: object) -> Callable[..., Any] | None:
     return find_episode_method(task, "reply")
 
 
-def has_turns(task: object, config: TaskConfig) -> bool:
+def is_multi_turn_task(task: object, config: TaskConfig) -> bool:
     """Whether an episode can continue after the model's first message."""
-    if isinstance(task, RemoteTurns) and task.has_turns:
+    if isinstance(task, RemoteMultiTurnTask) and task.has_turns:
         return True
-    return bool(config.tools or own_tools(task) or reply_of(task))
+    return bool(config.tools or list_task_tools(task) or find_reply_method(task))
 
 
-def schemas_of(task: object, config: TaskConfig) -> Sequence[Schema]:
+def load_tool_schemas(task: object, config: TaskConfig) -> Sequence[ToolSchema]:
     """The descriptions of all tools. Raises `ConfigError` for a tool without one."""
-    if isinstance(task, RemoteTurns) and task.has_turns:
+    if isinstance(task, RemoteMultiTurnTask) and task.has_turns:
         if config.tools:
             raise ConfigError(f"task.tools cannot add to a multi-turn environment: leave out {config.tools}")
         return task.tool_schemas
-    return [tool.schema for tool in tools_of(task, config)]
+    return [tool.schema for tool in load_all_tools(task, config)]

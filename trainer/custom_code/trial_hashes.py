@@ -23,20 +23,27 @@ from minrl.core.errors import ConfigError, MissingError
 from minrl.core.installation import install_command
 from minrl.core.moved import OWN, PACKAGES, own_module
 from minrl.trainer.config import TaskConfig, TrialConfig
-from minrl.trainer.config.schema import custom_functions
+from minrl.trainer.config.schema import custom_function_names
 from minrl.trainer.custom_code.loading import (
-    custom_file,
-    import_name,
-    import_root,
-    is_file_name,
-    module_file,
-    task_functions,
+    find_module_file,
+    is_python_file_name,
+    list_reward_and_tool_names,
+    module_import_name,
+    module_import_root,
+    resolve_module_and_file,
 )
-from minrl.trainer.custom_code.source_hashes import modules_hash, parsed
-from minrl.trainer.custom_code.task_loading import close, foreign_modules, load_task, module_of, one_name, task_class
-from minrl.trainer.custom_code.tools import load_named_tools, own_tools
+from minrl.trainer.custom_code.source_hashes import hash_module_asts, parse_python_file
+from minrl.trainer.custom_code.task_loading import (
+    canonical_task_name,
+    close_task,
+    import_task_class,
+    load_task,
+    modules_named_in_task_params,
+    task_module_name,
+)
+from minrl.trainer.custom_code.tools import list_task_tools, load_named_tools
 
-INSTALLED = ("purelib", "platlib", "stdlib", "platstdlib")  # names of `sysconfig` paths
+INSTALL_PATH_NAMES = ("purelib", "platlib", "stdlib", "platstdlib")  # names of `sysconfig` paths
 _TOOLS = re.compile(rb"\btools\b")
 
 
@@ -47,28 +54,28 @@ def task_source_hash(name: str) -> str | None:
     Also None for a module without source files. Imports the module. Raises `ConfigError` for an unknown name, and for a
     source that is not valid Python.
     """
-    file = task_file(name)
-    return None if file is None else _sources_hash(module_of(name) or "", file, f"task.name={name}")
+    file = find_custom_task_file(name)
+    return None if file is None else _sources_hash(task_module_name(name) or "", file, f"task.name={name}")
 
 
-def task_file(name: str) -> Path | None:
+def find_custom_task_file(name: str) -> Path | None:
     """The file of a custom task's module; None as in `task_source_hash`."""
-    task_class(name)
-    module = module_of(name) or ""
-    if is_file_name(module):
-        return custom_file(name)[1]
+    import_task_class(name)
+    module = task_module_name(name) or ""
+    if is_python_file_name(module):
+        return resolve_module_and_file(name)[1]
     file = getattr(sys.modules.get(module), "__file__", None)
     return None if own_module(module) or file is None or not Path(file).is_file() else Path(file)
 
 
 @cache
-def task_packages(name: str) -> dict[str, str]:
+def task_package_versions(name: str) -> dict[str, str]:
     """The versions of the packages that a task's class lists in `PACKAGES`, because its problems come from them.
 
     Raises `ConfigError` for an unknown task, and `MissingError` for a package that is not installed.
     """
     try:
-        return {package: version(package) for package in getattr(task_class(name), "PACKAGES", ())}
+        return {package: version(package) for package in getattr(import_task_class(name), "PACKAGES", ())}
     except PackageNotFoundError as error:
         raise MissingError(
             f"task {name} needs {error.name}, which is not installed: {install_command(error.name)}"
@@ -76,64 +83,70 @@ def task_packages(name: str) -> dict[str, str]:
 
 
 @cache
-def foreign_source_hash(module: str, file: Path) -> str:
+def module_source_hash(module: str, file: Path) -> str:
     """The hash of a module and of the modules next to it that it imports. Imports nothing."""
     return _sources_hash(module, file, f"module {module}")
 
 
-def algorithm_code(config: TrialConfig) -> dict[str, str]:
+def hash_algorithm_modules(config: TrialConfig) -> dict[str, str]:
     """The hash of each module with a custom step, advantage, loss or optimizer, if it is not the trainer's.
 
     Nothing is imported. Raises `ConfigError` for a missing module.
     """
-    return _code(custom_functions(config).values())
+    return _hash_custom_modules(custom_function_names(config).values())
 
 
-def task_function_code(task: TaskConfig) -> dict[str, str]:
+def hash_reward_and_tool_modules(task: TaskConfig) -> dict[str, str]:
     """The hash of each custom module with a function that grades responses, or with a tool of `task.tools`."""
-    return _code(name for _, name in task_functions(task))
+    return _hash_custom_modules(name for _, name in list_reward_and_tool_names(task))
 
 
-def tool_texts(task: TaskConfig) -> list[str]:
+def list_tool_docstrings(task: TaskConfig) -> list[str]:
     """The docstrings of custom tools. The model reads them, but the hashes of sources leave them out.
 
     A task is created for this only if its sources mention tools.
     """
-    file = task_file(task.name)
+    file = find_custom_task_file(task.name)
     task_tools: Sequence[Any] = ()
-    if file is not None and _mentions_tools(module_of(task.name) or "", file):
-        task_tools = _own_tools(task_class(task.name), task.name, json.dumps(task.params))
+    if file is not None and _mentions_tools(task_module_name(task.name) or "", file):
+        task_tools = _load_task_tools(import_task_class(task.name), task.name, json.dumps(task.params))
     return [str(function.__doc__) for function in (*task_tools, *(tool for _, tool in load_named_tools(task)))]
 
 
 def _mentions_tools(module: str, file: Path) -> bool:
-    return any(_TOOLS.search(source.read_bytes()) for source in reached(import_name(module, file), file).values())
+    return any(
+        _TOOLS.search(source.read_bytes())
+        for source in collect_source_files(module_import_name(module, file), file).values()
+    )
 
 
 @cache
-def _own_tools(cls: type, name: str, params: str) -> Sequence[Any]:
+def _load_task_tools(cls: type, name: str, params: str) -> Sequence[Any]:
     """Creates the task to read its tools. `cls` is only a cache key: it changes when the task's file is reloaded."""
     try:
         task = load_task(TaskConfig(name, json.loads(params)))
     except ConfigError:  # no trial can start, and the check of the task reports why
         return ()
-    close(task)
-    return own_tools(task)
+    close_task(task)
+    return list_task_tools(task)
 
 
-def _code(names: Iterable[str]) -> dict[str, str]:
-    return {module: foreign_source_hash(module, file) for module, file in map(custom_file, filter(_is_custom, names))}
+def _hash_custom_modules(names: Iterable[str]) -> dict[str, str]:
+    return {
+        module: module_source_hash(module, file)
+        for module, file in map(resolve_module_and_file, filter(_is_custom, names))
+    }
 
 
 def _is_custom(name: str) -> bool:
     module = name.partition(":")[0]
-    return is_file_name(module) or not own_module(module)
+    return is_python_file_name(module) or not own_module(module)
 
 
-def custom_settings(config: TrialConfig) -> list[tuple[str, str]]:
+def list_custom_code_settings(config: TrialConfig) -> list[tuple[str, str]]:
     """Each setting with the ``module:name`` of code outside the trainer. Imports nothing."""
-    task_name = one_name(config.task.name)
-    settings = [*task_functions(config.task), *custom_functions(config).items()]
+    task_name = canonical_task_name(config.task.name)
+    settings = [*list_reward_and_tool_names(config.task), *custom_function_names(config).items()]
     if ":" in task_name:
         settings.insert(0, ("task.name", task_name))
     return [(setting, name) for setting, name in settings if _is_custom(name)]
@@ -141,49 +154,53 @@ def custom_settings(config: TrialConfig) -> list[tuple[str, str]]:
 
 def has_custom_code(config: TrialConfig) -> bool:
     """Whether the trial runs code outside the trainer. Imports none of it."""
-    return config.program.command is None and bool(custom_settings(config) or foreign_modules(config.task))
-
-
-def custom_files(config: TrialConfig) -> dict[str, Path]:
-    """The file of each module outside the trainer that the settings name. Imports only a custom task's module."""
-    task = task_file(config.task.name)
-    function_files = dict(custom_file(name) for setting, name in custom_settings(config) if setting != "task.name")
-    return (
-        ({} if task is None else {module_of(config.task.name) or "": task})
-        | function_files
-        | foreign_modules(config.task)
+    return config.program.command is None and bool(
+        list_custom_code_settings(config) or modules_named_in_task_params(config.task)
     )
 
 
-def file_code(module: str, file: Path) -> str:
+def files_of_named_modules(config: TrialConfig) -> dict[str, Path]:
+    """The file of each module outside the trainer that the settings name. Imports only a custom task's module."""
+    task = find_custom_task_file(config.task.name)
+    function_files = dict(
+        resolve_module_and_file(name) for setting, name in list_custom_code_settings(config) if setting != "task.name"
+    )
+    return (
+        ({} if task is None else {task_module_name(config.task.name) or "": task})
+        | function_files
+        | modules_named_in_task_params(config.task)
+    )
+
+
+def hash_source_file(module: str, file: Path) -> str:
     """The hash of one file, without what it imports."""
-    return modules_hash({module: file}, _with_docstrings({module: file}))
+    return hash_module_asts({module: file}, _hash_docstring_readers({module: file}))
 
 
-def is_installed(root: Path) -> bool:
+def is_site_packages_or_stdlib(root: Path) -> bool:
     """Whether a folder has Python's own modules or installed packages."""
     return root.resolve() in _installed_folders()
 
 
 @cache
 def _installed_folders() -> set[Path]:
-    return {Path(sysconfig.get_path(name)).resolve() for name in INSTALLED}
+    return {Path(sysconfig.get_path(name)).resolve() for name in INSTALL_PATH_NAMES}
 
 
 def _sources_hash(module: str, file: Path, label: str) -> str:
     try:
-        files = reached(import_name(module, file), file)
-        return modules_hash(files, _with_docstrings(files))
+        files = collect_source_files(module_import_name(module, file), file)
+        return hash_module_asts(files, _hash_docstring_readers(files))
     except (SyntaxError, ValueError, OSError) as error:
         if isinstance(error, ConfigError):
             raise
         raise ConfigError(f"{label}: a source that it imports cannot be read: {error}") from error
 
 
-def reached(module: str, file: Path) -> dict[str, Path]:
+def collect_source_files(module: str, file: Path) -> dict[str, Path]:
     """The files of a module and of the modules next to it that it imports, also indirectly, by module name."""
-    root = import_root(module, file)
-    installed = is_installed(root)
+    root = module_import_root(module, file)
+    installed = is_site_packages_or_stdlib(root)
     top_package = module.partition(".")[0]
     minrl_packages = ("minrl", *PACKAGES) if root == OWN.parent.resolve() else ("minrl",)
     files: dict[str, Path] = {}
@@ -191,20 +208,20 @@ def reached(module: str, file: Path) -> dict[str, Path]:
     while pending:
         name, file = pending.popitem()
         files[name] = file
-        for imported in imported_by(name, file):
+        for imported in iter_imported_modules(name, file):
             package = imported.partition(".")[0]
             if imported in files or package in minrl_packages or (installed and package != top_package):
                 continue
-            imported_file = module_file(imported, root)
+            imported_file = find_module_file(imported, root)
             if imported_file is not None:
                 pending[imported] = imported_file
     return files
 
 
-def imported_by(module: str, file: Path) -> Iterator[str]:
+def iter_imported_modules(module: str, file: Path) -> Iterator[str]:
     """The modules that a file may import, anywhere in it. For ``from a import b`` these are a and a.b."""
     package = module if file.name == "__init__.py" else module.rpartition(".")[0]
-    for node in ast.walk(parsed(file)):
+    for node in ast.walk(parse_python_file(file)):
         if isinstance(node, ast.Import):
             yield from (alias.name for alias in node.names)
         elif isinstance(node, ast.ImportFrom):
@@ -215,7 +232,7 @@ def imported_by(module: str, file: Path) -> Iterator[str]:
             )
 
 
-def _with_docstrings(files: dict[str, Path]) -> list[str]:
+def _hash_docstring_readers(files: dict[str, Path]) -> list[str]:
     """Digests of the whole text of files that read docstrings, perhaps as prompts.
 
     In other files, docstrings do not count.

@@ -6,13 +6,13 @@ import os
 from pathlib import Path
 
 from minrl.trainer.config import TrialConfig
-from minrl.trainer.custom_code.dependencies import custom_parameters, local_modules, texts_in
-from minrl.trainer.custom_code.file_reads import reads
-from minrl.trainer.custom_code.task_loading import task_class
-from minrl.trainer.custom_code.tools import has_turns, reply_of
-from minrl.trainer.custom_code.trial_hashes import has_custom_code, tool_texts
+from minrl.trainer.custom_code.dependencies import custom_code_parameters, find_custom_module_files, iter_nested_strings
+from minrl.trainer.custom_code.file_reads import recorded_reads
+from minrl.trainer.custom_code.task_loading import import_task_class
+from minrl.trainer.custom_code.tools import find_reply_method, is_multi_turn_task
+from minrl.trainer.custom_code.trial_hashes import has_custom_code, list_tool_docstrings
 
-MOST_NAMED = 3
+MAX_REPORTED_FILES = 3
 
 
 def describe_undeclared_files(config: TrialConfig, task: object = None) -> list[str]:
@@ -20,34 +20,38 @@ def describe_undeclared_files(config: TrialConfig, task: object = None) -> list[
 
     task: the running trial's. Without it, only reads during imports count, because others may belong to other trials.
     """
-    if not reads or not has_custom_code(config):
+    if not recorded_reads or not has_custom_code(config):
         return []
     if task is None:
-        is_multi_turn = bool(tool_texts(config.task) or reply_of(task_class(config.task.name)))
+        is_multi_turn = bool(
+            list_tool_docstrings(config.task) or find_reply_method(import_task_class(config.task.name))
+        )
     else:
-        is_multi_turn = has_turns(task, config.task)
+        is_multi_turn = is_multi_turn_task(task, config.task)
     if not is_multi_turn:
         return []
     setting = "task.tool_params" if config.task.tools else "task.params"
     files = _find_undeclared_files(config, only_imports=task is None)
     lines = []
-    for path, source in list(files.items())[:MOST_NAMED]:
+    for path, source in list(files.items())[:MAX_REPORTED_FILES]:
         shown = path.removeprefix(os.getcwd() + os.sep)
         lines.append(
             f"{source} reads {shown}, but a change of that file starts no new trial. Take the path as a parameter, and "
             f"set {setting}.NAME={shown}"
         )
-    if len(files) > MOST_NAMED:
+    if len(files) > MAX_REPORTED_FILES:
         lines.append(f"the task reads more files that no setting names: {setting} can also name their folder")
     return lines
 
 
 def _find_undeclared_files(config: TrialConfig, only_imports: bool) -> dict[str, str]:
     """Each path, with the name of a source file that has read it."""
-    sources = {file.resolve() for file in local_modules(TrialConfig(task=config.task)).values()}
+    sources = {file.resolve() for file in find_custom_module_files(TrialConfig(task=config.task)).values()}
     declared = _list_declared_paths(config)
     files: dict[str, str] = {}
-    for source, paths in sorted(reads.copy().items()):  # copies, because a tool may still run in another thread
+    for source, paths in sorted(
+        recorded_reads.copy().items()
+    ):  # copies, because a tool may still run in another thread
         if Path(source).resolve() not in sources:
             continue
         for path, is_import in paths.copy().items():
@@ -63,6 +67,10 @@ def _find_undeclared_files(config: TrialConfig, only_imports: bool) -> dict[str,
 
 def _list_declared_paths(config: TrialConfig) -> set[str]:
     """The paths that parameters name, except folders that contain the current one: those are not in the id."""
-    texts = [text for _, text in texts_in([custom_parameters(config), config.task.params], "") if "\0" not in text]
+    texts = [
+        text
+        for _, text in iter_nested_strings([custom_code_parameters(config), config.task.params], "")
+        if "\0" not in text
+    ]
     paths = {os.path.realpath(os.path.expanduser(text)) for text in texts}
     return {path for path in paths if not Path.cwd().is_relative_to(path)}

@@ -15,12 +15,12 @@ from typing import TYPE_CHECKING
 
 from minrl.core.errors import ConfigError
 from minrl.core.former import hint
-from minrl.trainer.config import ModelConfig, TrialConfig, is_given
-from minrl.trainer.config.hub import cached_folder, files_without_weights
-from minrl.trainer.config.machine import model_folder
-from minrl.trainer.custom_code.task_loading import data_parameters
+from minrl.trainer.config import ModelConfig, TrialConfig, is_pretrained
+from minrl.trainer.config.hub import download_without_weights, find_cached_model_folder
+from minrl.trainer.config.machine import find_local_model_folder
+from minrl.trainer.custom_code.task_loading import data_path_parameters
 from minrl.trainer.custom_code.task_protocols import CleaningTask, Task, TaskWithColumns
-from minrl.trainer.custom_code.tools import has_turns, tools_of
+from minrl.trainer.custom_code.tools import is_multi_turn_task, load_all_tools
 from minrl.trainer.data.heldout_sample import select_fixed_sample, select_validation_problems, split_train_eval
 from minrl.trainer.data.overlap import check_no_heldout_leak
 from minrl.trainer.models.prompt_lengths import (
@@ -100,11 +100,11 @@ def _check_problems(config: TrialConfig, task: Task, base: Path | None) -> Check
     if isinstance(task, CleaningTask):
         notes += task.data_notes()
     notes += check_episode_settings(task, config.task)
-    if config.task.tool_params and not tools_of(task, config.task):
+    if config.task.tool_params and not load_all_tools(task, config.task):
         notes.append("task.tool_params has no effect, because neither the task nor task.tools lists a function")
     evaluated = _list_evaluated_problems(config, task, heldout)
     files, prompts = base or find_model_files(config.model), None
-    if files is None and is_given(config.model):
+    if files is None and is_pretrained(config.model):
         notes.append("the lengths of the prompts are not checked yet, because the model's tokenizer is not available")
     else:
         prompts = _check_prompts(config, task, files, training, evaluated)
@@ -118,11 +118,15 @@ def find_model_files(model: ModelConfig) -> Path | None:
     """A folder with the configuration and tokenizer of a given model; None if they are not available."""
     if model.path is None:
         return None
-    return model_folder(model.path) or cached_folder(model.path) or files_without_weights(model.path)
+    return (
+        find_local_model_folder(model.path)
+        or find_cached_model_folder(model.path)
+        or download_without_weights(model.path)
+    )
 
 
 def _check_prepared_datasets(config: TrialConfig) -> list[str]:
-    if not data_parameters(config.task.name):
+    if not data_path_parameters(config.task.name):
         return []
     from minrl.trainer.data.prepare.required_datasets import (  # only here, because it brings pyarrow
         check_sources,
@@ -163,11 +167,13 @@ def _check_prompts(
     model_config = load_hf_config(files)
     tokenizer = load_tokenizer(files, config.model.chat_template_kwargs)
     prompt_limit = compute_length_limits(
-        config.rollout, get_context_length(model_config), "the model" if is_given(config.model) else TOY_MODEL_LABEL
+        config.rollout,
+        get_context_length(model_config),
+        "the model" if is_pretrained(config.model) else TOY_MODEL_LABEL,
     )
     check_response_prefixes(config, tokenizer, problems)
     notes = []
-    if has_turns(task, config.task):
+    if is_multi_turn_task(task, config.task):
         eos_tokens = get_eos_token_ids(read_generation_config(files, model_config), model_config, tokenizer)
         notes = check_chat_format(build_chat_format(task, config.task, tokenizer, eos_tokens), problems)
     prompts = filter_overlong_prompts(tokenizer, prompt_limit, training, evaluated)

@@ -25,7 +25,7 @@ from minrl.core.errors import ConfigError, DivergedError
 from minrl.trainer.algorithm.mini_batches import MiniBatch
 from minrl.trainer.config import AlgorithmConfig, TrialConfig
 from minrl.trainer.config.choices import Dtype, Offload
-from minrl.trainer.config.device import on_gpu
+from minrl.trainer.config.device import runs_on_gpu
 from minrl.trainer.engines.compiled_ops import load_deepspeed_ops
 from minrl.trainer.engines.deepspeed_settings import (
     build_deepspeed_config,
@@ -90,7 +90,7 @@ class DeepSpeedShard:
         self.policy = policy.eval()  # evaluation mode, for the same reasons as in the torch engine
         self.reference = None if reference is None else reference.to(device).eval().requires_grad_(False)
         self._device = device
-        self._min_chunks = count_logit_chunks(config.engine) if on_gpu(config) else 1
+        self._min_chunks = count_logit_chunks(config.engine) if runs_on_gpu(config) else 1
         self._pass_config = replace(config.engine, dtype=Dtype.float32)  # no autocast: the weights themselves are bf16
         self._passes = MicroBatchRunner(
             self._pass_config,
@@ -220,7 +220,7 @@ class DeepSpeedShard:
 
 def _initialize_deepspeed(root: _PolicyWrapper, config: TrialConfig, bf16: bool) -> Any:
     """Creates DeepSpeed's engine. DeepSpeed is imported only here, because it reads its environment when imported."""
-    if not on_gpu(config):
+    if not runs_on_gpu(config):
         os.environ.setdefault("DS_ACCELERATOR", "cpu")
     import deepspeed
 

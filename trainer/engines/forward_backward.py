@@ -28,7 +28,7 @@ from minrl.trainer.algorithm.loss import (
 from minrl.trainer.algorithm.mini_batches import MiniBatch, TrainingSample, find_rows_with_gradient
 from minrl.trainer.config import AlgorithmConfig, EngineConfig
 from minrl.trainer.config.choices import Objective
-from minrl.trainer.config.device import same_bits_backward
+from minrl.trainer.config.device import deterministic_backward
 from minrl.trainer.engines.update_metrics import merge_loss_totals
 from minrl.trainer.models.attention import get_compute_dtype, uses_packed_sequences, uses_prefix_tree
 from minrl.trainer.models.collate import TokenBatch, collate_for_model
@@ -191,7 +191,7 @@ class MicroBatchRunner:
             loss, sums = self._micro_batch_loss(
                 policy, mini_batch, micro_batch, micro_weights, scores, algorithm, batch_loss
             )
-            with same_bits_backward():
+            with deterministic_backward():
                 backward(loss)
             totals = merge_loss_totals(
                 [totals, {name: value.item() if micro_batch.counts else 0.0 for name, value in sums.items()}]

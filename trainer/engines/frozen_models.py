@@ -17,7 +17,7 @@ from transformers import PreTrainedConfig, PreTrainedModel, PreTrainedTokenizerB
 from minrl.core.errors import ConfigError, nearest
 from minrl.trainer.config import TrialConfig
 from minrl.trainer.config.choices import Attention, Dtype
-from minrl.trainer.config.model import OWN_MODELS
+from minrl.trainer.config.model import RESERVED_MODEL_NAMES
 from minrl.trainer.engines.forward_backward import MicroBatchRunner, num_tokens
 from minrl.trainer.models.adapter_weights import merge_adapters
 from minrl.trainer.models.attention import configure_attention, get_compute_dtype
@@ -94,7 +94,7 @@ class FrozenModels:
         if name == "base" and name not in self._models:
             self._models[name] = load_frozen_model(self._base, self._config, self._device, is_base=True)
         if name not in self._models:
-            known = [*OWN_MODELS, *self._config.model.others]
+            known = [*RESERVED_MODEL_NAMES, *self._config.model.others]
             raise ConfigError(
                 f"unknown model {name!r}{nearest(str(name), known)}: add model.others.{name}=PATH, or use one of "
                 f"{', '.join(known)}"

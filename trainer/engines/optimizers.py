@@ -15,7 +15,7 @@ from torch.optim import Optimizer
 from minrl.core.errors import ConfigError
 from minrl.trainer.algorithm.custom_functions import CustomFunction, bind_function_params, load_custom_function
 from minrl.trainer.config import OptimConfig
-from minrl.trainer.custom_code.loading import reported_at_line
+from minrl.trainer.custom_code.loading import add_location_to_errors
 
 NamedParameters = Sequence[tuple[str, Parameter]]
 _LAYER_INDEX = re.compile(r"\.\d+\.")
@@ -70,7 +70,7 @@ class CombinedOptimizer:
 
     def __init__(self, parameters: NamedParameters, optim: OptimConfig) -> None:
         function = load_optimizer_factory(optim)
-        with reported_at_line(function.given):
+        with add_location_to_errors(function.given):
             created = function(list(parameters))
         self._all: list[Optimizer] = list(created) if isinstance(created, list | tuple) else [created]
         if not self._all or not all(isinstance(optimizer, Optimizer) for optimizer in self._all):

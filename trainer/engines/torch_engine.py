@@ -23,7 +23,7 @@ from minrl.core.errors import DivergedError
 from minrl.trainer.algorithm.gae import compute_value_loss
 from minrl.trainer.algorithm.mini_batches import MiniBatch
 from minrl.trainer.config import AlgorithmConfig, EngineConfig, OptimConfig
-from minrl.trainer.config.device import same_bits_backward
+from minrl.trainer.config.device import deterministic_backward
 from minrl.trainer.engines.forward_backward import MicroBatchRunner, make_autocast, num_tokens
 from minrl.trainer.engines.legacy_checkpoints import drop_frozen_parameters
 from minrl.trainer.engines.optimizers import CombinedOptimizer
@@ -213,7 +213,7 @@ class CriticTrainer:
         ):
             losses, is_clipped = self._compute_value_losses(mini, rows, old_values, algorithm)
             micro_loss = losses.sum() / sum(mini.kept_lengths)
-            with same_bits_backward():
+            with deterministic_backward():
                 micro_loss.backward()
             loss += micro_loss.item()
             clipped += is_clipped.sum().item() / sum(mini.kept_lengths)

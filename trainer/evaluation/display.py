@@ -16,8 +16,8 @@ from rich.text import Text
 
 from minrl.core.durations import clock
 from minrl.core.text_table import TextTable
-from minrl.trainer.config.device import on_gpu
-from minrl.trainer.config.sampling import PLAIN, evaluation_sampling
+from minrl.trainer.config.device import runs_on_gpu
+from minrl.trainer.config.sampling import DEFAULT_SAMPLING, eval_sampling_options
 from minrl.trainer.evaluation.evaluated_model import Subject
 from minrl.trainer.evaluation.metrics import ALL, Measures
 from minrl.trainer.evaluation.run import By, EvaluationPlan, EvaluationResult
@@ -37,8 +37,8 @@ def describe(plan: EvaluationPlan) -> Iterator[str]:
     num_problems = len(plan.problems)
     share = f"{num_problems:,}" if num_problems == plan.available else f"{num_problems:,} of {plan.available:,}"
     yield f"{plan.config.task.name} ({sets}): {share} problems x {plan.asked.k} samples, seed {plan.asked.seed}"
-    sampling = evaluation_sampling(plan.config)
-    if sampling != PLAIN:
+    sampling = eval_sampling_options(plan.config)
+    if sampling != DEFAULT_SAMPLING:
         yield (
             "greedy decoding"
             if sampling.is_greedy
@@ -47,7 +47,7 @@ def describe(plan: EvaluationPlan) -> Iterator[str]:
     longest = max(max(lengths) for lengths in plan.prompts)
     yield f"responses of at most {plan.limit:,} tokens, {plan.length_from}; prompts of at most {longest:,}"
     yield from _describe_rules(plan)
-    if torch.cuda.is_available() and not on_gpu(plan.config):
+    if torch.cuda.is_available() and not runs_on_gpu(plan.config):
         yield "sampled on the CPU, though there is a GPU: add resources.gpus=1 to use it"
 
 

@@ -12,7 +12,7 @@ from minrl.core.seeds import derive
 from minrl.trainer.algorithm.advantage import compute_advantages
 from minrl.trainer.algorithm.kl_reward import compute_kl_penalties
 from minrl.trainer.config import TrialConfig
-from minrl.trainer.config.sampling import evaluation_sampling, training_sampling
+from minrl.trainer.config.sampling import eval_sampling_options, train_sampling_options
 from minrl.trainer.custom_code.task_protocols import Task
 from minrl.trainer.engines import Engine
 from minrl.trainer.models.token_texts import decode_each_token
@@ -71,7 +71,7 @@ def evaluate(
     scored = to_score(groups, config)
     count = len(scored)
     scores = engine.score([rollout for group in scored for rollout in group.rollouts])
-    is_on_policy = evaluation_sampling(config) == training_sampling(config)
+    is_on_policy = eval_sampling_options(config) == train_sampling_options(config)
     kl_metrics = _divergences(scored, scores, k) if is_on_policy else {}
     metrics = _accuracies(groups, k) | kl_metrics
     metrics |= {keys.val(keys.VAL_ALL, name): value for name, value in compute_episode_metrics(groups).items()}

@@ -13,8 +13,8 @@ from transformers import AutoConfig, PreTrainedTokenizerBase
 from minrl.core.errors import ConfigError, damaged
 from minrl.core.files import local_path
 from minrl.trainer.config import ModelConfig, TrialConfig
-from minrl.trainer.config.machine import check_merged, check_model
-from minrl.trainer.config.pretrained import ON_THE_HUB, place_of
+from minrl.trainer.config.machine import check_adapter_merged, check_models_available
+from minrl.trainer.config.pretrained import HUB_NAMES, fetched_model_folder
 from minrl.trainer.models.build import load_tokenizer
 from minrl.trainer.records.checksums import changed
 from minrl.trainer.records.directory import TrialRecord
@@ -60,10 +60,10 @@ def find_subject(model: str, runs_dir: Path) -> Subject:
     trial without a trained model, and `DamagedError` if the trained model is corrupted.
     """
     folder = local_path(model, "MODEL")
-    if model in ON_THE_HUB and not folder.exists():
-        fetched = place_of(model, runs_dir)
-        path = str(fetched) if fetched.exists() else ON_THE_HUB[model]
-        check_model(TrialConfig(model=ModelConfig(path=path)))
+    if model in HUB_NAMES and not folder.exists():
+        fetched = fetched_model_folder(model, runs_dir)
+        path = str(fetched) if fetched.exists() else HUB_NAMES[model]
+        check_models_available(TrialConfig(model=ModelConfig(path=path)))
         return Subject(model, path, None)
     trial = TrialRecord(folder)
     if trial.exists:
@@ -74,7 +74,7 @@ def find_subject(model: str, runs_dir: Path) -> Subject:
         return saved_policy(model, trial, "policy")
     if folder.is_dir() and not (folder / "config.json").is_file():
         raise ConfigError(f"{model} holds neither config.json nor trial.json: give the folder of a model or of a trial")
-    check_model(TrialConfig(model=ModelConfig(path=model)))
+    check_models_available(TrialConfig(model=ModelConfig(path=model)))
     return Subject(model, str(folder) if folder.is_dir() else model, None)
 
 
@@ -92,7 +92,7 @@ def find_owner(model: Path) -> TrialRecord | None:
 def saved_policy(name: str, trial: TrialRecord, folder: str) -> Subject:
     """The policy in this `folder` of a trial. Raises `ConfigError` if it is only an adapter, missing or corrupted."""
     policy = trial.path / folder
-    check_merged(policy)
+    check_adapter_merged(policy)
     corrupted = changed(trial.path, below=f"{folder}/")
     if corrupted:
         raise damaged(corrupted[0], "it has changed since the trial wrote it")

@@ -14,8 +14,8 @@ import pyarrow.parquet as pq
 
 from minrl.core import keys
 from minrl.core.files import atomic_folder, local_path, write_json
-from minrl.trainer.config.compose import to_dict
-from minrl.trainer.config.sampling import evaluation_sampling
+from minrl.trainer.config.compose import config_to_dict
+from minrl.trainer.config.sampling import eval_sampling_options
 from minrl.trainer.data.prepared import read_manifest
 from minrl.trainer.evaluation.evaluated_model import Subject
 from minrl.trainer.evaluation.metrics import LEVEL
@@ -78,14 +78,14 @@ def summary(plan: EvaluationPlan, result: EvaluationResult) -> dict[str, Any]:
         "level": LEVEL,
         "k": request.k,
         "seed": request.seed,
-        **asdict(evaluation_sampling(config)),
+        **asdict(eval_sampling_options(config)),
         "max_response_length": plan.limit,
         "max_response_length_from": plan.length_from,
         "problems": {"evaluated": len(plan.problems), "available": plan.available, "sha256": _problems_hash(plan)},
         "task": asdict(copy_rules(plan.rules[0].settings, config.task)),
         "prepared": dict(_prepared(config.task.params)),
         "trained_on": list(plan.trained_on),
-        "rollout": to_dict(config)["rollout"],
+        "rollout": config_to_dict(config)["rollout"],
         "environment": environment(),
     }
 

@@ -13,11 +13,17 @@ from typing import Any
 from minrl.core import keys
 from minrl.core.errors import ConfigError
 from minrl.trainer.config import TaskConfig, TrialConfig
-from minrl.trainer.config.compose import compose_on, key_of
+from minrl.trainer.config.compose import apply_overrides, override_key
 from minrl.trainer.config.measurement import EPISODE_RULES
-from minrl.trainer.custom_code.task_loading import close, load_task, one_name
-from minrl.trainer.custom_code.task_protocols import EPISODE, BatchVerifier, Task, takes
-from minrl.trainer.custom_code.tools import RemoteTurns, has_turns, own_tools, reply_of, schemas_of
+from minrl.trainer.custom_code.task_loading import canonical_task_name, close_task, load_task
+from minrl.trainer.custom_code.task_protocols import EPISODE_PARAMETER, BatchVerifier, Task, has_parameter
+from minrl.trainer.custom_code.tools import (
+    RemoteMultiTurnTask,
+    find_reply_method,
+    is_multi_turn_task,
+    list_task_tools,
+    load_tool_schemas,
+)
 from minrl.trainer.evaluation.settings import check_recorded, reads_datasets
 from minrl.trainer.records.directory import TrialRecord
 from minrl.trainer.rollout import Problem
@@ -47,7 +53,7 @@ class ModelRules:
 
     @property
     def has_turns(self) -> bool:
-        return has_turns(self.task, self.settings)
+        return is_multi_turn_task(self.task, self.settings)
 
     @property
     def is_plain(self) -> bool:
@@ -57,10 +63,10 @@ class ModelRules:
     def summarize(self) -> dict[str, Any]:
         """The rules that are in effect, for JSON."""
         task, settings = self.task, self.settings
-        tools = [schema["function"]["name"] for schema in schemas_of(task, settings)]
-        has_reply = reply_of(task) is not None or _is_remote(task)
+        tools = [schema["function"]["name"] for schema in load_tool_schemas(task, settings)]
+        has_reply = find_reply_method(task) is not None or _is_remote(task)
         return {
-            "task": one_name(settings.name) if has_reply or own_tools(task) else None,
+            "task": canonical_task_name(settings.name) if has_reply or list_task_tools(task) else None,
             "tools": tools,
             "tools_from": settings.tools,
             "tool_params": settings.tool_params if tools else {},
@@ -114,10 +120,10 @@ def load_rules(
 
     Raises `ConfigError` if their code is missing or not allowed, or cannot work on the shared problems.
     """
-    is_same_class = one_name(trial.config().task.name) == one_name(shared.config.task.name)
+    is_same_class = canonical_task_name(trial.config().task.name) == canonical_task_name(shared.config.task.name)
     applied = (*_KEYS, "task.params") if is_same_class else _KEYS
-    rule_overrides = [override for override in overrides if key_of(override).startswith(applied)]
-    trial_task = _settings_in_effect(compose_on(trial.config(), rule_overrides))
+    rule_overrides = [override for override in overrides if override_key(override).startswith(applied)]
+    trial_task = _settings_in_effect(apply_overrides(trial.config(), rule_overrides))
     settings = copy_rules(trial_task, shared.config.task)
     try:
         check_recorded(settings, overrides, allowed_code)
@@ -142,7 +148,7 @@ def load_rules(
     try:
         return _fit_to_problems(name, task, settings, shared)
     except BaseException:
-        close(task)
+        close_task(task)
         raise
 
 
@@ -164,19 +170,19 @@ def _fit_to_problems(name: str, task: Task, settings: TaskConfig, shared: Shared
     if _is_remote(task):
         raise ConfigError(f"the environment of {name} can play only its own problems: {WITHOUT_RULES}")
     if (
-        reply_of(task)
+        find_reply_method(task)
         and all(problem.hidden for problem in task_problems.values())
         and not any(problem.hidden for problem in shared.problems)
     ):
         raise ConfigError(
             f"the task of {name} replies to problems with a hidden text, and these problems have none: {WITHOUT_RULES}"
         )
-    if reply_of(task):
+    if find_reply_method(task):
         warnings.append(f"{settings.name} replies to problems that are not its own. If it cannot, {WITHOUT_RULES}")
     systems = {problem.system for problem in task_problems.values() if problem.system} - {
         problem.system for problem in shared.problems
     }
-    if get_stop_strings(task, settings) or (systems and has_turns(task, settings)):
+    if get_stop_strings(task, settings) or (systems and is_multi_turn_task(task, settings)):
         warnings.append(
             f"{name} gets the prompts of task {prompt_task}. If its own prompts explain the tools, give that text as "
             "task.params.system or task.params.instruction"
@@ -191,8 +197,12 @@ def _settings_in_effect(config: TrialConfig) -> TaskConfig:
 
 
 def _is_remote(task: object) -> bool:
-    return isinstance(task, RemoteTurns) and task.has_turns
+    return isinstance(task, RemoteMultiTurnTask) and task.has_turns
 
 
 def _grades_episodes(task: Task) -> bool:
-    return takes(task.verify_all, "episodes") if isinstance(task, BatchVerifier) else takes(task.verify, EPISODE)
+    return (
+        has_parameter(task.verify_all, "episodes")
+        if isinstance(task, BatchVerifier)
+        else has_parameter(task.verify, EPISODE_PARAMETER)
+    )

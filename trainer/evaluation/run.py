@@ -13,12 +13,12 @@ import torch
 from minrl.core.errors import ConfigError
 from minrl.core.former import hint
 from minrl.trainer.config import EngineConfig, TrialConfig
-from minrl.trainer.config.compose import key_of
-from minrl.trainer.config.machine import check_installed
+from minrl.trainer.config.compose import override_key
+from minrl.trainer.config.machine import require_vllm_and_compilers
 from minrl.trainer.custom_code.open_episodes import close_ungraded_episodes
-from minrl.trainer.custom_code.task_loading import close, load_task
+from minrl.trainer.custom_code.task_loading import close_task, load_task
 from minrl.trainer.custom_code.task_protocols import Task
-from minrl.trainer.custom_code.tools import schemas_of
+from minrl.trainer.custom_code.tools import load_tool_schemas
 from minrl.trainer.data.check import check_columns
 from minrl.trainer.data.heldout_sample import select_fixed_sample
 from minrl.trainer.data.overlap import find_leaked_problems
@@ -138,7 +138,7 @@ def plan(request: EvaluationRequest) -> EvaluationPlan:
     trials = _find_trials(models)
     config = configure(overrides, trials[0], request.data, request.allowed_code)
     config = with_sampling(config, request.k, request.temperature, request.top_p)
-    check_installed(replace(config, engine=EngineConfig()))  # it samples without the engine
+    require_vllm_and_compilers(replace(config, engine=EngineConfig()))  # it samples without the engine
     models = [replace(model, template_kwargs=config.model.chat_template_kwargs) for model in models]
     task = load_task(config.task)
     check_reward_functions(task, config.task)
@@ -148,10 +148,12 @@ def plan(request: EvaluationRequest) -> EvaluationPlan:
     problems = select_fixed_sample(heldout, request.problems)
     if not problems:
         raise ConfigError(f"task {config.task.name} has no held-out problems: there is nothing to evaluate on")
-    shared = SharedTask(task, config, problems, is_named=not request.data and "task.name" in map(key_of, overrides))
+    shared = SharedTask(
+        task, config, problems, is_named=not request.data and "task.name" in map(override_key, overrides)
+    )
     rules = _choose_rules(replace(request, overrides=overrides), trials, shared)
     for model, model_rules in zip(models, rules, strict=True):
-        set_tool_schemas(model.tokenizer, schemas_of(model_rules.task, model_rules.settings))
+        set_tool_schemas(model.tokenizer, load_tool_schemas(model_rules.task, model_rules.settings))
     prompt_lengths = [list(map(len, encode_prompts(model.tokenizer, problems))) for model in models]
     limit, length_from = _length(request, config, models, prompt_lengths, trials[0] is not None)
     for model, model_rules, lengths in zip(models, rules, prompt_lengths, strict=True):
@@ -194,7 +196,7 @@ def run_evaluation(plan: EvaluationPlan, make_progress_callback: Callable[[Subje
             close_ungraded_episodes(rules.task)
         tasks = [plan.task, *(rules.task for rules in plan.rules)]
         for task in {id(task): task for task in tasks if isinstance(task, Task)}.values():
-            close(task)
+            close_task(task)
     rows_by_subset = parted(groups[0])
     measured: list[By] = [
         {
@@ -255,7 +257,9 @@ def _choose_rules(
     if request.single_turn:
         return [shared.single_turn_rules] * len(trials)
     presets = (
-        [] if request.data else [override for override in request.overrides if key_of(override) in ("task", "scale")]
+        []
+        if request.data
+        else [override for override in request.overrides if override_key(override) in ("task", "scale")]
     )
     chosen: list[ModelRules] = []
     for trial in trials:
@@ -272,7 +276,7 @@ def _choose_rules(
     is_limit_named = (
         request.max_response_length is not None
         or names_length(request.overrides)
-        or "evaluation.max_response_length" in map(key_of, request.overrides)
+        or "evaluation.max_response_length" in map(override_key, request.overrides)
     )
     second = trials[-1]
     if (
@@ -336,7 +340,7 @@ def _trained_on(
         try:
             shared = find_leaked_problems(trained.train(), problems)
         finally:
-            close(trained)
+            close_task(trained)
     except ConfigError as error:
         return f"cannot check whether {model.name} was trained on some of these problems: {error}"
     if not shared:

@@ -11,7 +11,7 @@ import torch
 from minrl.core.seeds import derive
 from minrl.trainer.config import RolloutConfig, TrialConfig
 from minrl.trainer.config.device import pick_device
-from minrl.trainer.config.sampling import PROBLEMS, problems_in_a_call
+from minrl.trainer.config.sampling import MIN_PROBLEMS_PER_CALL, problems_per_sampler_call
 from minrl.trainer.custom_code.task_protocols import Task
 from minrl.trainer.evaluation.rules import ModelRules
 from minrl.trainer.models.build import load_tokenizer
@@ -102,7 +102,7 @@ def _sized(config: TrialConfig, problems: int, k: int) -> TrialConfig:
     vLLM's sleep mode is off, because nothing is trained. After sleeping, it would keep memory that a second model
     needs.
     """
-    evaluation = replace(config.evaluation, problems=min(problems, PROBLEMS), k=k)
+    evaluation = replace(config.evaluation, problems=min(problems, MIN_PROBLEMS_PER_CALL), k=k)
     return replace(config, rollout=replace(config.rollout, prompts_per_step=1, n=1, sleep=False), evaluation=evaluation)
 
 
@@ -110,7 +110,7 @@ def _chunks(prompts: Sequence[int], k: int, config: TrialConfig, by_batch: bool)
     """The row numbers of problems that are sampled together."""
     if not by_batch:
         rows = list(range(len(prompts)))
-        size = problems_in_a_call(config, k)
+        size = problems_per_sampler_call(config, k)
         for start in range(0, len(rows), size):
             yield rows[start : start + size]
         return

@@ -9,12 +9,12 @@ from typing import Any
 from minrl.core.errors import ConfigError
 from minrl.core.files import local_path
 from minrl.trainer.config import TaskConfig, TrialConfig
-from minrl.trainer.config.compose import compose, compose_on, key_of
-from minrl.trainer.config.unused_settings import UNREAD_BY_EVALUATE, note_unread, unread_in
-from minrl.trainer.config.validate import sampling_errors, validate
-from minrl.trainer.custom_code.loading import names_in
-from minrl.trainer.custom_code.permission import check_code
-from minrl.trainer.custom_code.task_loading import data_paths, module_of
+from minrl.trainer.config.compose import apply_overrides, compose, override_key
+from minrl.trainer.config.unused_settings import UNUSED_BY_EVALUATE, find_unused_settings, warn_unused_overrides
+from minrl.trainer.config.validate import find_sampling_errors, validate_config
+from minrl.trainer.custom_code.loading import split_function_names
+from minrl.trainer.custom_code.permission import check_task_code_allowed
+from minrl.trainer.custom_code.task_loading import data_paths, task_module_name
 from minrl.trainer.data.prepared import PROBLEMS_FILE
 from minrl.trainer.records.directory import TrialRecord
 
@@ -32,20 +32,22 @@ def configure(
     raises it for a task whose code is named only in the trial's record, and not in `overrides` or `allowed_code`
     (`check_recorded`).
     """
-    note_unread(overrides, UNREAD_BY_EVALUATE)
+    warn_unused_overrides(overrides, UNUSED_BY_EVALUATE)
     if data:
         _refuse_beside_data(overrides)
         trial_task = TaskConfig() if trial is None else trial.config().task
         if not reads_datasets(trial_task):
-            has_custom_reward = "task.reward" in map(key_of, overrides)
+            has_custom_reward = "task.reward" in map(override_key, overrides)
             overrides = ["task=data" if has_custom_reward else "task=math", *overrides]
-    config = compose(overrides) if trial is None else compose_on(trial.config(), overrides)
+    config = compose(overrides) if trial is None else apply_overrides(trial.config(), overrides)
     if trial is not None:
         check_recorded(config.task, overrides, allowed_code)
     if _is_math(config.task) or (data and config.task.name == "data"):
         config = replace(config, task=_heldout_only(config.task, data))
-    validate(config)
-    note_unread(overrides, {key: reason for key, reason in unread_in(config).items() if not key.startswith("model")})
+    validate_config(config)
+    warn_unused_overrides(
+        overrides, {key: reason for key, reason in find_unused_settings(config).items() if not key.startswith("model")}
+    )
     return config
 
 
@@ -59,34 +61,35 @@ def with_sampling(
         temperature=current.temperature if temperature is None else temperature,
         top_p=current.top_p if top_p is None else top_p,
     )
-    error = next(sampling_errors(evaluation, k, "--temperature", "--top-p", "--k 1"), None)
+    error = next(find_sampling_errors(evaluation, k, "--temperature", "--top-p", "--k 1"), None)
     if error is not None:
         raise ConfigError(error)
     return replace(config, evaluation=evaluation)
 
 
 def check_recorded(task: TaskConfig, overrides: Sequence[str], allowed_code: Sequence[str]) -> None:
-    """Raises `ConfigError` if a task from a trial's record would run code that the user has not allowed (`check_code`).
+    """Raises `ConfigError` if a task from a trial's record would run code that the user has not allowed
+    (`check_task_code_allowed`).
 
     The record may come from anybody. The command line comes from the user, and so does a task's name in `overrides`.
     """
-    check_code(task, [*allowed_code, *named_modules(overrides)])
+    check_task_code_allowed(task, [*allowed_code, *named_modules(overrides)])
 
 
 def named_modules(overrides: Sequence[str]) -> list[str]:
     """The modules of the task and of the reward functions that `overrides` name."""
-    values = [override.partition("=")[2] for override in overrides if key_of(override) in _NAME_CODE]
-    return [name.partition(":")[0] for value in values for name in names_in(value) if ":" in name]
+    values = [override.partition("=")[2] for override in overrides if override_key(override) in _NAME_CODE]
+    return [name.partition(":")[0] for value in values for name in split_function_names(value) if ":" in name]
 
 
 def resolve_episode_overrides(overrides: Sequence[str], single_turn: bool) -> list[str]:
     """`overrides` with the settings that they imply. Raises `ConfigError` for one that contradicts `single_turn`."""
     if single_turn:
         for override in overrides:
-            if key_of(override).startswith(("task.tool", "task.max_turns", "evaluation.max_turns")):
+            if override_key(override).startswith(("task.tool", "task.max_turns", "evaluation.max_turns")):
                 raise ConfigError(f"--single-turn has no tools and one turn: leave out {override}, or --single-turn")
         return ["task.tools=null", "task.stops=null", *overrides]
-    if "task.max_turns" in map(key_of, overrides):  # the trial's limit for evaluations would hide it
+    if "task.max_turns" in map(override_key, overrides):  # the trial's limit for evaluations would hide it
         return ["evaluation.max_turns=null", *overrides]
     return list(overrides)
 
@@ -98,12 +101,12 @@ def reads_datasets(task: TaskConfig) -> bool:
 
 def names_threads(overrides: Sequence[str]) -> bool:
     """Whether `overrides` set the number of threads. Otherwise torch chooses it."""
-    return any(key_of(override) == "engine.threads" for override in overrides)
+    return any(override_key(override) == "engine.threads" for override in overrides)
 
 
 def names_length(overrides: Sequence[str]) -> bool:
     """Whether `overrides` set the length of responses, directly or by a scale."""
-    return any(key_of(override) in ("scale", "rollout.max_response_length") for override in overrides)
+    return any(override_key(override) in ("scale", "rollout.max_response_length") for override in overrides)
 
 
 def positions_limit(prompts: Sequence[int], positions: int | None) -> int:
@@ -149,12 +152,12 @@ def _heldout_only(task: TaskConfig, data: Sequence[str]) -> TaskConfig:
 
 
 def _is_math(task: TaskConfig) -> bool:
-    return module_of(task.name) == MATH
+    return task_module_name(task.name) == MATH
 
 
 def _refuse_beside_data(overrides: Sequence[str]) -> None:
     for override in overrides:
-        key = key_of(override)
+        key = override_key(override)
         if key in ("task", "task.name") and not override.endswith("=math"):
             raise ConfigError(f"--data holds problems of the task math: leave out {override}, or --data")
         if key.startswith(("task.params.eval", "task.params.train")):

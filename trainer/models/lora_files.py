@@ -17,7 +17,7 @@ from transformers import PreTrainedModel
 
 from minrl.core.files import as_made_here, disk_errors, read_json, write_json
 from minrl.trainer.config import ModelConfig
-from minrl.trainer.config.machine import ADAPTER as FOLDER
+from minrl.trainer.config.machine import ADAPTER_DIR
 from minrl.trainer.models.adapter_weights import NamedWeights, get_base_tensors, iter_weight_entries, merge_adapters
 from minrl.trainer.models.base_files import CONFIG_FILE, complete_from_base, set_saved_dtype
 from minrl.trainer.models.build import load_hf_config, load_policy
@@ -45,7 +45,7 @@ def save_lora_policy(
     model: PreTrainedModel, folder: Path, adapter: Mapping[str, Tensor], weights: NamedWeights | None
 ) -> None:
     """Writes the `adapter` weights of `model`, and also the merged model if its `weights` are given."""
-    _save_adapter(model, adapter, folder / FOLDER)
+    _save_adapter(model, adapter, folder / ADAPTER_DIR)
     if weights is not None:
         _save_merged_model(model, folder, merge_adapters(weights), torch.float32)
 
@@ -86,8 +86,10 @@ def merge_saved_adapter(folder: Path, base: str | None = None) -> None:
     """
     from peft import PeftConfig
 
-    base = base or PeftConfig.from_pretrained(folder / FOLDER).base_model_name_or_path
-    rounding = read_json(folder / FOLDER / ROUNDING_FILE) if (folder / FOLDER / ROUNDING_FILE).is_file() else {}
+    base = base or PeftConfig.from_pretrained(folder / ADAPTER_DIR).base_model_name_or_path
+    rounding = (
+        read_json(folder / ADAPTER_DIR / ROUNDING_FILE) if (folder / ADAPTER_DIR / ROUNDING_FILE).is_file() else {}
+    )
     model = load_policy(base, torch.bfloat16 if rounding else torch.float32)
     _load_adapter(model, folder)
     merged_dtype = torch.bfloat16 if "dtype" in rounding else torch.float32
@@ -103,7 +105,7 @@ def merge_saved_adapter(folder: Path, base: str | None = None) -> None:
 
 def read_saved_adapter_rank(folder: Path | str, dtype: torch.dtype) -> int:
     """The rank of the adapter that a saved policy needs to compute in `dtype`; 0 if its merged weights are enough."""
-    adapter = Path(folder) / FOLDER
+    adapter = Path(folder) / ADAPTER_DIR
     if (
         dtype is torch.float32
         or not (adapter / ADAPTER_WEIGHTS_FILE).is_file()
@@ -132,11 +134,11 @@ def _load_adapter(model: PreTrainedModel, folder: Path) -> None:
 
     Release 0.5 also saved untrained adapters for the frozen parts that read images. They change no output.
     """
-    settings = read_json(folder / FOLDER / "adapter_config.json")
+    settings = read_json(folder / ADAPTER_DIR / "adapter_config.json")
     frozen = {name for name, parameter in model.named_parameters() if not parameter.requires_grad}
     add_lora_adapters(model, ModelConfig(lora_rank=settings["r"], lora_alpha=settings["lora_alpha"]), seed=0)
     state = {}
-    for name, tensor in load_file(folder / FOLDER / ADAPTER_WEIGHTS_FILE).items():
+    for name, tensor in load_file(folder / ADAPTER_DIR / ADAPTER_WEIGHTS_FILE).items():
         layer, matrix, _ = name.removeprefix(_PEFT_PREFIX).rsplit(".", 2)
         if f"{layer}.weight" not in frozen:
             state[f"{layer}.{matrix}.{ADAPTER_NAME}.weight"] = tensor

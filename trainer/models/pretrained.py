@@ -7,10 +7,16 @@ from pathlib import Path
 from minrl.core.errors import ConfigError, MissingError
 from minrl.core.files import read_json
 from minrl.trainer.config import ModelConfig
-from minrl.trainer.config.hub import download
-from minrl.trainer.config.machine import check_hub, model_folder
-from minrl.trainer.config.pretrained import COPIES, COPY_RECORD, ON_THE_HUB, hub_name, place_of
-from minrl.trainer.custom_code.file_hashes import files_in, hashes
+from minrl.trainer.config.hub import download_model
+from minrl.trainer.config.machine import check_model_on_hub, find_local_model_folder
+from minrl.trainer.config.pretrained import (
+    HUB_NAMES,
+    LEGACY_COPY_FILE,
+    LEGACY_COPY_HASHES,
+    fetched_model_folder,
+    resolve_hub_name,
+)
+from minrl.trainer.custom_code.file_hashes import hash_files, list_files_recursively
 
 
 def find_pretrained_model(model: ModelConfig, runs_dir: Path) -> Path | None:
@@ -21,10 +27,10 @@ def find_pretrained_model(model: ModelConfig, runs_dir: Path) -> Path | None:
     """
     if model.fetched is not None:
         return _require_installed_copy(model.fetched, runs_dir)
-    folder = model_folder(model.path)
+    folder = find_local_model_folder(model.path)
     if folder is not None or model.path is None:
         return folder
-    check_hub(model.path)
+    check_model_on_hub(model.path)
     return Path(model.path)
 
 
@@ -34,7 +40,7 @@ def fetch_model(name: str, runs_dir: Path) -> Path:
     If an earlier release installed a copy there, the copy stays for its trials, and the folder in the cache is
     returned. Raises `ConfigError` for an unknown name, and `MissingError` for a model that cannot be downloaded.
     """
-    folder, link = download(hub_name(name)), place_of(name, runs_dir)
+    folder, link = download_model(resolve_hub_name(name)), fetched_model_folder(name, runs_dir)
     if link.exists() and not link.is_symlink():
         return folder
     try:
@@ -52,13 +58,13 @@ def _require_installed_copy(name: str, runs_dir: Path) -> Path:
     Raises `MissingError` if it is missing, and `ConfigError` if it has changed: its trials cannot start from other
     weights.
     """
-    folder = place_of(name, runs_dir)
-    advice = f"restore that folder, or start a new trial with model.path={ON_THE_HUB[name]}"
+    folder = fetched_model_folder(name, runs_dir)
+    advice = f"restore that folder, or start a new trial with model.path={HUB_NAMES[name]}"
     try:
-        record = read_json(folder / COPY_RECORD)
+        record = read_json(folder / LEGACY_COPY_FILE)
     except (OSError, ValueError) as error:
         raise MissingError(f"{folder}, the model that this trial started from, is missing: {advice}") from error
-    files = hashes(files_in(folder, (".*", "README.md", COPY_RECORD)))
-    if (record.get("sha256"), record.get("files")) != (COPIES[name], files):
+    files = hash_files(list_files_recursively(folder, (".*", "README.md", LEGACY_COPY_FILE)))
+    if (record.get("sha256"), record.get("files")) != (LEGACY_COPY_HASHES[name], files):
         raise ConfigError(f"{folder}, the model that this trial started from, has changed: {advice}")
     return folder.resolve()

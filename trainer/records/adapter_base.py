@@ -9,7 +9,7 @@ from pathlib import Path
 from minrl.core.errors import ConfigError
 from minrl.core.files import read_json
 from minrl.trainer.config import ModelConfig
-from minrl.trainer.config.machine import ADAPTER
+from minrl.trainer.config.machine import ADAPTER_DIR
 from minrl.trainer.records.directory import BASE_WEIGHTS, MODEL_CONTENTS, TrialRecord
 from minrl.trainer.records.trial_ids import digest, given_hash, weights_hash
 
@@ -20,7 +20,7 @@ def base_of(policy: Path, trial: TrialRecord) -> str:
     The adapter records a path. Its suffixes are also tried in each parent of the policy, because the two usually move
     together. A folder counts only if it has the model that the trial has recorded.
     """
-    recorded = str(read_json(policy / ADAPTER / "adapter_config.json")["base_model_name_or_path"])
+    recorded = str(read_json(policy / ADAPTER_DIR / "adapter_config.json")["base_model_name_or_path"])
     folder = next(
         (candidate for candidate in _places(Path(recorded), policy.resolve()) if _is_base(candidate, recorded, trial)),
         None,

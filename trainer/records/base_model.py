@@ -12,8 +12,8 @@ from pathlib import Path
 from typing import Any
 
 from minrl.core.errors import DamagedError
-from minrl.trainer.config import TrialConfig, is_trained_first
-from minrl.trainer.config.compose import to_dict
+from minrl.trainer.config import TrialConfig, needs_base_training
+from minrl.trainer.config.compose import config_to_dict
 from minrl.trainer.records.directory import BASE_WEIGHTS, TrialRecord
 from minrl.trainer.records.result_versions import VERSIONS
 from minrl.trainer.records.trial_ids import digest, weights_hash
@@ -56,7 +56,7 @@ def describe_base(record: TrialRecord, base: Path) -> dict[str, str]:
     Logs a warning if the trial began with another model. Empty for a model that is used without training it first.
     """
     config, environment = record.config(), record.environment()
-    if not is_trained_first(config.model):
+    if not needs_base_training(config.model):
         return {}
     weights = weights_hash(base)
     if environment.get(BASE_WEIGHTS, weights) != weights or _recorded_id(environment, config) not in (None, base.name):
@@ -73,11 +73,11 @@ def _recorded_id(environment: Mapping[str, Any], config: TrialConfig) -> str | N
         return base
     # With a hash of weights, a later release has resumed the trial from a base model of its own.
     is_first_release = environment.get("code_hash") == VERSIONS[0].label and BASE_WEIGHTS not in environment
-    return _first_id(config) if is_first_release and is_trained_first(config.model) else None
+    return _first_id(config) if is_first_release and needs_base_training(config.model) else None
 
 
 def _first_id(config: TrialConfig) -> str:
-    content = to_dict(config)
+    content = config_to_dict(config)
     model = {name: content["model"][name] for name in FIRST_MODEL}
     model["base"] = {name: content["model"]["base"][name] for name in FIRST_RECIPE}
     task = {name: content["task"][name] for name in ("name", "params")}

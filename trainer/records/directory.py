@@ -35,8 +35,8 @@ from minrl.core.errors import DamagedError, damaged
 from minrl.core.files import read_bytes, read_sealed, write_atomically, write_sealed
 from minrl.core.values import settings
 from minrl.trainer.config import TrialConfig
-from minrl.trainer.config.compose import flatten, from_dict, to_dict
-from minrl.trainer.config.run_names import Names, names_of
+from minrl.trainer.config.compose import config_from_dict, config_to_dict, flatten_config
+from minrl.trainer.config.run_names import RunDescription, build_run_description
 
 LONGEST_NAME = 200  # characters; file systems allow 255, and temporary files add a suffix
 _NUMBERED = re.compile(r"step_(\d+)")
@@ -158,7 +158,7 @@ class TrialRecord:
 
     def write_config(self, config: TrialConfig) -> None:
         """Writes config.yaml, and its checksum to environment.json, which must exist already."""
-        text = yaml.dump(to_dict(config), Dumper=_Dumper, sort_keys=False)
+        text = yaml.dump(config_to_dict(config), Dumper=_Dumper, sort_keys=False)
         write_atomically(self.path / "config.yaml", text)
         self.write_environment({**self.environment(), CONFIG_SEAL: zlib.crc32(text.encode())})
         self._config = None
@@ -167,7 +167,7 @@ class TrialRecord:
         """The configuration, which is read only once. This method and all below raise `DamagedError`."""
         if self._config is None:
             try:
-                self._config = from_dict(self.read_config_dict())
+                self._config = config_from_dict(self.read_config_dict())
             except (ValueError, TypeError) as error:  # written by a version without checksums
                 raise damaged(self.path / "config.yaml", "it holds no configuration") from error
         return self._config
@@ -202,9 +202,9 @@ class TrialRecord:
         """Records the number of held-out problems in evaluations, which is known only once the task has been built."""
         self.write_environment({**self.environment(), HELDOUT: problems})
 
-    def names(self) -> Names:
+    def names(self) -> RunDescription:
         """Readable names of the model, the task and the held-out problems."""
-        return names_of(flatten(self.config()), self.environment().get(HELDOUT))
+        return build_run_description(flatten_config(self.config()), self.environment().get(HELDOUT))
 
     # --- status -----------------------------------------------------------------------------------------------------
 

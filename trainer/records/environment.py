@@ -19,10 +19,10 @@ from minrl.core.host import available_cores
 from minrl.core.installation import installed_commit
 from minrl.core.moved import OWN
 from minrl.trainer.config import TrialConfig
-from minrl.trainer.config.hub import cached_commit
-from minrl.trainer.config.machine import model_folder
-from minrl.trainer.custom_code.approved_hashes import CODE, code_of
-from minrl.trainer.custom_code.trial_hashes import algorithm_code
+from minrl.trainer.config.hub import find_cached_model_commit
+from minrl.trainer.config.machine import find_local_model_folder
+from minrl.trainer.custom_code.approved_hashes import TASK_CODE_KEY, hash_task_modules
+from minrl.trainer.custom_code.trial_hashes import hash_algorithm_modules
 from minrl.trainer.records.result_versions import EPISODE_VERSION, code_hash
 
 COMMIT = "MINRL_COMMIT"  # variable with the commit of sources sent to a cluster, and " dirty" if they had changed since
@@ -72,15 +72,15 @@ def with_commit(environment: Mapping[str, Any], config: TrialConfig) -> dict[str
     one in between.
     """
     commit = None
-    if config.model.path is not None and model_folder(config.model.path) is None:
-        commit = cached_commit(config.model.path)
+    if config.model.path is not None and find_local_model_folder(config.model.path) is None:
+        commit = find_cached_model_commit(config.model.path)
     commits = list(environment.get("model_commits", ()))
     latest = commits[-1] if commits else None
     extended = dict(environment)
     if commit is not None and commit != latest:
         extended["model_commits"] = [*commits, commit]
-    if code := code_of(config.task) | algorithm_code(config):
-        extended[CODE] = code
+    if code := hash_task_modules(config.task) | hash_algorithm_modules(config):
+        extended[TASK_CODE_KEY] = code
     return extended
 
 

@@ -13,14 +13,14 @@ from typing import Any
 from minrl.core.errors import ConfigError
 from minrl.core.files import local_path
 from minrl.trainer.config import ModelConfig, TaskConfig, TrialConfig
-from minrl.trainer.config.external_trainer import scripts
-from minrl.trainer.config.model import at_step
-from minrl.trainer.config.trunks import trunks_of
+from minrl.trainer.config.external_trainer import find_command_files
+from minrl.trainer.config.model import parse_variant_at_step
+from minrl.trainer.config.trunks import trunks_by_setting
 from minrl.trainer.custom_code import trial_hashes
-from minrl.trainer.custom_code.approved_hashes import CODE, code_of
-from minrl.trainer.custom_code.dependencies import FILE, texts_in
-from minrl.trainer.custom_code.file_hashes import hashes
-from minrl.trainer.custom_code.task_loading import data_parameters
+from minrl.trainer.custom_code.approved_hashes import TASK_CODE_KEY, hash_task_modules
+from minrl.trainer.custom_code.dependencies import FILE_KEY_PREFIX, iter_nested_strings
+from minrl.trainer.custom_code.file_hashes import hash_files
+from minrl.trainer.custom_code.task_loading import data_path_parameters
 from minrl.trainer.records import trial_ids
 from minrl.trainer.records.directory import TrialRecord
 
@@ -31,17 +31,21 @@ INPUTS, WRITTEN = "inputs", "written_files"
 def inputs(config: TrialConfig) -> dict[str, str]:
     """The hash of each input of a trial, as its id includes it. Data that are not on this machine are left out."""
     if config.program.command is not None:
-        return hashes(scripts(config.program))
-    paths = {label: path for key in data_parameters(config.task.name) for label, path in _paths(config, key)}
+        return hash_files(find_command_files(config.program))
+    paths = {label: path for key in data_path_parameters(config.task.name) for label, path in _paths(config, key)}
     data = {label: trial_ids.contents_hash(path) for label, path in paths.items() if path.exists()}
     code = {
         f"module {module}": digest
-        for module, digest in (code_of(config.task) | trial_hashes.algorithm_code(config)).items()
+        for module, digest in (hash_task_modules(config.task) | trial_hashes.hash_algorithm_modules(config)).items()
     }
-    others = {f"model.others.{name}": path for name, path in config.model.others.items() if at_step(path) is None}
+    others = {
+        f"model.others.{name}": path
+        for name, path in config.model.others.items()
+        if parse_variant_at_step(path) is None
+    }
     models = {label: str(trial_ids.given_hash(ModelConfig(path))) for label, path in others.items()}
     trunk_inputs = {
-        label: digest for trunk in trunks_of(config).values() for label, digest in inputs(trunk.config).items()
+        label: digest for trunk in trunks_by_setting(config).values() for label, digest in inputs(trunk.config).items()
     }
     return trunk_inputs | data | code | models | trial_ids.further_inputs(config)
 
@@ -54,7 +58,7 @@ def noted_inputs(config: TrialConfig) -> dict[str, Any]:
 
 def changed_inputs(environment: Mapping[str, Any], config: TrialConfig) -> list[str]:
     """The inputs that differ from those with which a trial began. Files that its own code has written do not count."""
-    legacy_hashes = {f"module {module}": digest for module, digest in environment.get(CODE, {}).items()}
+    legacy_hashes = {f"module {module}": digest for module, digest in environment.get(TASK_CODE_KEY, {}).items()}
     recorded = environment.get(INPUTS, {}).get("hashes", legacy_hashes)
     current = inputs(config)
     return [
@@ -75,12 +79,12 @@ def changed_grading(record: TrialRecord, task: TaskConfig) -> list[str]:
 
 def is_data(label: str, task: TaskConfig) -> bool:
     """Whether this key of `inputs` is a file or folder with problems."""
-    return re.split(r"[.=\[]", label.removeprefix("task.params."))[0] in data_parameters(task.name)
+    return re.split(r"[.=\[]", label.removeprefix("task.params."))[0] in data_path_parameters(task.name)
 
 
 def forget_hashes() -> None:
     """Makes this process read data and code again for their hashes."""
-    for cached_function in (trial_ids.contents_hash, trial_hashes.task_source_hash, trial_hashes.foreign_source_hash):
+    for cached_function in (trial_ids.contents_hash, trial_hashes.task_source_hash, trial_hashes.module_source_hash):
         cached_function.cache_clear()
 
 
@@ -92,7 +96,7 @@ def refuse_changed(config: TrialConfig, recorded: Mapping[str, str]) -> None:
     changed = [
         label
         for label, digest in recorded.items()
-        if current.get(label, digest) != digest and not label.startswith(FILE)
+        if current.get(label, digest) != digest and not label.startswith(FILE_KEY_PREFIX)
     ]
     if changed:
         raise ConfigError(
@@ -103,5 +107,5 @@ def refuse_changed(config: TrialConfig, recorded: Mapping[str, str]) -> None:
 
 def _paths(config: TrialConfig, key: str) -> Iterator[tuple[str, Path]]:
     """Each path in a parameter, with the setting that names it."""
-    for setting, value in texts_in(config.task.params.get(key), f"task.params.{key}"):
+    for setting, value in iter_nested_strings(config.task.params.get(key), f"task.params.{key}"):
         yield f"{setting}={value}", local_path(value, setting).resolve()

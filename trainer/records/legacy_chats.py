@@ -6,7 +6,7 @@ from collections.abc import Mapping
 
 from minrl.core.files import local_path
 from minrl.trainer.config import TrialConfig
-from minrl.trainer.custom_code.task_loading import load_task, module_of
+from minrl.trainer.custom_code.task_loading import load_task, task_module_name
 
 
 def once_dropped(config: TrialConfig) -> bool:
@@ -17,7 +17,7 @@ def once_dropped(config: TrialConfig) -> bool:
     """
     params = config.task.params
     has_sft = config.model.sft.steps > 0
-    match module_of(config.task.name):
+    match task_module_name(config.task.name):
         case "trainer.tasks.math":
             from minrl.trainer.data.files import has_chat_context  # here, because it brings pyarrow
 

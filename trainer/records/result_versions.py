@@ -16,8 +16,8 @@ from typing import Any
 
 from minrl.core import keys
 from minrl.core.errors import ConfigError
-from minrl.trainer.config.hub import cached_folder
-from minrl.trainer.config.machine import model_folder
+from minrl.trainer.config.hub import find_cached_model_folder
+from minrl.trainer.config.machine import find_local_model_folder
 from minrl.trainer.models.config_files import (
     has_logit_transform,
     has_recurrent_layers,
@@ -50,7 +50,7 @@ class Version:
 def _files(settings: Settings) -> Path | None:
     """The folder of a pretrained model; None if it is not downloaded."""
     path = settings.get("model", {}).get("path")
-    return model_folder(path) or (None if path is None else cached_folder(path))
+    return find_local_model_folder(path) or (None if path is None else find_cached_model_folder(path))
 
 
 def _uses_tags(settings: Settings) -> bool:

@@ -14,11 +14,11 @@ from typing import Any, NamedTuple
 from minrl.core.errors import ConfigError, DamagedError
 from minrl.trainer.config import TrialConfig
 from minrl.trainer.config.choices import Schedule
-from minrl.trainer.config.compose import compose, flatten, from_dict, key_of, to_dict
-from minrl.trainer.config.schema import TRUNKS, operational_settings
-from minrl.trainer.config.trunks import trunks_of
-from minrl.trainer.config.validate import validate
-from minrl.trainer.custom_code.static_analysis import settings_read
+from minrl.trainer.config.compose import compose, config_from_dict, config_to_dict, flatten_config, override_key
+from minrl.trainer.config.schema import TRUNKS_KEY, operational_settings
+from minrl.trainer.config.trunks import trunks_by_setting
+from minrl.trainer.config.validate import validate_config
+from minrl.trainer.custom_code.static_analysis import settings_read_by_custom_code
 from minrl.trainer.records.checksums import SUMS
 from minrl.trainer.records.directory import (
     CODE_WARNINGS,
@@ -65,18 +65,18 @@ def _part_of_experiment(config: TrialConfig) -> set[str]:
     These are all that custom code reads. The number of steps also counts if offline training samples once for all
     steps, or if a decay of the learning rate ends at the last step.
     """
-    settings = settings_read(config)
+    settings = settings_read_by_custom_code(config)
     if config.rollout.refresh_every is None or config.optim.schedule is not Schedule.constant:
         settings.add("trainer.steps")
     if config.trainer.trunks is not None:
-        for trunk in trunks_of(config).values():
+        for trunk in trunks_by_setting(config).values():
             settings |= _part_of_experiment(trunk.config) - changed(config, trunk.config).keys()
     return settings
 
 
 def changed(before: TrialConfig, after: TrialConfig) -> dict[str, tuple[object, object]]:
     """The settings that differ, each with both values."""
-    old, new = flatten(before), flatten(after)
+    old, new = flatten_config(before), flatten_config(after)
     return {key: (old.get(key), new.get(key)) for key in {**old, **new} if old.get(key) != new.get(key)}
 
 
@@ -97,18 +97,18 @@ def with_changes(
     a preset that a release has changed does not count as a change by the user. Raises `ConfigError` for an invalid
     combination.
     """
-    content = to_dict(recorded)
+    content = config_to_dict(recorded)
     if "task.clean" in explicit and now.task.clean and not recorded.task.clean:
         explicit = (*explicit, "task.clean_version")
-    leaves, old, new = (dict(_leaves(settings)) for settings in (content, to_dict(before), to_dict(now)))
+    leaves, old, new = (dict(_leaves(settings)) for settings in (content, config_to_dict(before), config_to_dict(now)))
     for path in {**leaves, **old, **new}:
         if old.get(path, ...) != new.get(path, ...) or _is_in(path, (*explicit, *OF_EACH_TRIAL)):
             leaves.pop(path, None)
             if path in new:
                 leaves[path] = new[path]
     resumed = _nested(leaves)
-    config = recorded if resumed == content else from_dict(resumed)  # composing takes longest
-    validate(config)
+    config = recorded if resumed == content else config_from_dict(resumed)  # composing takes longest
+    validate_config(config)
     return config
 
 
@@ -120,7 +120,7 @@ def earlier_defaults(trials: Iterable[tuple[TrialConfig, TrialConfig]]) -> list[
     changes: list[EarlierDefault] = []
     for recorded, today in trials:
         if recorded != today:
-            old, new = (dict(_leaves(to_dict(config))) for config in (recorded, today))
+            old, new = (dict(_leaves(config_to_dict(config))) for config in (recorded, today))
             values = [EarlierDefault(path, old.get(path, ...), new.get(path, ...)) for path in {**old, **new}]
             changes += [change for change in values if change.then != change.today and change not in changes]
     return changes
@@ -128,12 +128,12 @@ def earlier_defaults(trials: Iterable[tuple[TrialConfig, TrialConfig]]) -> list[
 
 def with_defaults(config: TrialConfig, defaults: Iterable[EarlierDefault], explicit: Collection[str]) -> TrialConfig:
     """`config` with earlier defaults in place of today's, except in the `explicit` settings and sections."""
-    leaves = dict(_leaves(to_dict(config)))
+    leaves = dict(_leaves(config_to_dict(config)))
     for path, then, today in defaults:
         if leaves.get(path, ...) == today and not _is_in(path, explicit):
             leaves[path] = then
-    earlier = from_dict(_nested({path: value for path, value in leaves.items() if value is not ...}))
-    validate(earlier)
+    earlier = config_from_dict(_nested({path: value for path, value in leaves.items() if value is not ...}))
+    validate_config(earlier)
     return earlier
 
 
@@ -174,10 +174,10 @@ def _resumed(record: TrialRecord, config: TrialConfig, overrides: Sequence[str])
     """The configuration to resume `record` with; None if it is certainly another trial."""
     recorded, environment = record.config(), record.environment()
     if GIVEN in environment:
-        new_keys = {key_of(override) for override in overrides if override not in environment[GIVEN]}
-        return with_changes(recorded, compose(environment[GIVEN]), config, {*new_keys, TRUNKS})
+        new_keys = {override_key(override) for override in overrides if override not in environment[GIVEN]}
+        return with_changes(recorded, compose(environment[GIVEN]), config, {*new_keys, TRUNKS_KEY})
     presets = next((version.presets for version in VERSIONS if version.label == environment.get("code_hash")), {})
-    explicit, now = {key_of(override) for override in overrides}, flatten(config)
+    explicit, now = {override_key(override) for override in overrides}, flatten_config(config)
     for key, (old_value, _) in changed(recorded, config).items():
         changed_by_release = key not in explicit and (
             old_value in presets.get(key, ()) or key in ("task.clean", "task.clean_version")
@@ -189,14 +189,14 @@ def _resumed(record: TrialRecord, config: TrialConfig, overrides: Sequence[str])
 
 def with_values(config: TrialConfig, values: Mapping[str, object]) -> TrialConfig:
     """`config` with other values of some settings, by dotted key."""
-    content = to_dict(config)
+    content = config_to_dict(config)
     for key, value in values.items():
         *path, name = key.split(".")
         section = content
         for part in path:
             section = section[part]
         section[name] = value
-    return from_dict(content)
+    return config_from_dict(content)
 
 
 def resume_with(record: TrialRecord, config: TrialConfig) -> Status | None:
@@ -210,7 +210,7 @@ def resume_with(record: TrialRecord, config: TrialConfig) -> Status | None:
     if settings:
         _note(record, status, {"settings": settings})
         if status is not None and status.step:
-            _warn_of_read(record, settings.keys() & settings_read(config), status.step)
+            _warn_of_read(record, settings.keys() & settings_read_by_custom_code(config), status.step)
         record.write_config(config)
         (record.path / MIRROR).unlink(missing_ok=True)
     if status is not None and has_more_steps(status, config.trainer.steps):
@@ -219,7 +219,7 @@ def resume_with(record: TrialRecord, config: TrialConfig) -> Status | None:
         drop(record)
         record.write_status(status)
     if status is not None and not status.state.final:
-        last, now = _last_code(record), to_dict(config)
+        last, now = _last_code(record), config_to_dict(config)
         if computed_otherwise({"code_hash": last}, now):
             _note(record, status, {"code_hash": [last, code_hash(now)]})
     return status

@@ -13,35 +13,48 @@ from typing import Any
 from minrl.core.errors import ConfigError
 from minrl.core.files import local_path
 from minrl.core.moved import stored_name
-from minrl.trainer.config import SCHEMA_VERSION, ModelConfig, ProgramConfig, TaskConfig, TrialConfig, is_trained_first
-from minrl.trainer.config.compose import to_dict
-from minrl.trainer.config.external_trainer import scripts
-from minrl.trainer.config.machine import model_folder, named_as_other
-from minrl.trainer.config.pretrained import COPIES, COPY_RECORD
-from minrl.trainer.config.schema import EPISODE_LIMITS, REWARD_SETTINGS, START_FROM, defaults, operational_settings
-from minrl.trainer.config.trunks import trunks_of
-from minrl.trainer.custom_code.dependencies import helper_hashes, parameter_hashes
-from minrl.trainer.custom_code.file_hashes import file_hash, files_in, hashes
-from minrl.trainer.custom_code.loading import names_in
-from minrl.trainer.custom_code.static_analysis import import_hashes
+from minrl.trainer.config import (
+    SCHEMA_VERSION,
+    ModelConfig,
+    ProgramConfig,
+    TaskConfig,
+    TrialConfig,
+    needs_base_training,
+)
+from minrl.trainer.config.compose import config_to_dict
+from minrl.trainer.config.external_trainer import find_command_files
+from minrl.trainer.config.machine import find_local_model_folder, rename_model_path_in_errors
+from minrl.trainer.config.pretrained import LEGACY_COPY_FILE, LEGACY_COPY_HASHES
+from minrl.trainer.config.schema import (
+    EPISODE_LIMITS,
+    REWARD_SETTINGS,
+    START_FROM_KEY,
+    default_settings,
+    operational_settings,
+)
+from minrl.trainer.config.trunks import trunks_by_setting
+from minrl.trainer.custom_code.dependencies import hash_helper_modules, hash_parameter_files
+from minrl.trainer.custom_code.file_hashes import file_hash, hash_files, list_files_recursively
+from minrl.trainer.custom_code.loading import split_function_names
+from minrl.trainer.custom_code.static_analysis import hash_indirect_imports
 from minrl.trainer.custom_code.task_loading import (
-    base_parameters,
-    data_parameters,
+    canonical_task_name,
+    data_path_parameters,
     data_paths,
-    foreign_modules,
     load_task,
-    module_of,
-    one_name,
+    modules_named_in_task_params,
+    select_base_model_params,
+    task_module_name,
 )
 from minrl.trainer.custom_code.task_protocols import CleaningTask
 from minrl.trainer.custom_code.trial_hashes import (
-    algorithm_code,
-    foreign_source_hash,
     has_custom_code,
-    task_function_code,
-    task_packages,
+    hash_algorithm_modules,
+    hash_reward_and_tool_modules,
+    list_tool_docstrings,
+    module_source_hash,
+    task_package_versions,
     task_source_hash,
-    tool_texts,
 )
 from minrl.trainer.records.legacy_chats import once_dropped
 from minrl.trainer.records.result_versions import sft_hash, toy_base_hash
@@ -63,7 +76,7 @@ UNREAD = (
     "runs",
     "checkpoint-*",
     "global_step*",
-    COPY_RECORD,
+    LEGACY_COPY_FILE,
     # the state of a training run
     "optimizer.pt",
     "optimizer.bin",
@@ -149,9 +162,9 @@ def ids_of(config: TrialConfig) -> Ids:
         return Ids(digest({**code, "values": config.program.values, "seed": config.seed}), base="")
     content, source = _content(config), _task_source(config)
     base = _base_hash(config, content)
-    if functions := algorithm_code(config):
+    if functions := hash_algorithm_modules(config):
         source["algorithm_source"] = functions
-    if config.task.reward and (code := task_function_code(config.task)):
+    if config.task.reward and (code := hash_reward_and_tool_modules(config.task)):
         content["task"]["reward"] = _by_hashes(config.task.reward, code)
         module, _, function = (config.task.correct_by or "").partition(":")
         if function:
@@ -161,7 +174,7 @@ def ids_of(config: TrialConfig) -> Ids:
         del content["engine"][name]
     for name in IN_THE_BASE:
         content["model"].pop(name, None)
-    if model_folder(config.model.path) is not None:
+    if find_local_model_folder(config.model.path) is not None:
         del content["model"]["path"]
     _name_by_contents(config, content, base)
     plain = digest({"schema": SCHEMA_VERSION, "base": base, "config": content, **source, **_device(config)})
@@ -172,46 +185,50 @@ def ids_of(config: TrialConfig) -> Ids:
 def task_hash(config: TrialConfig) -> str:
     """A hash of the task's settings, data and code, in 16 hex digits."""
     only_task = TrialConfig(task=config.task)
-    code = [_task_source(config), task_function_code(config.task), further_inputs(only_task)]
+    code = [_task_source(config), hash_reward_and_tool_modules(config.task), further_inputs(only_task)]
     return digest([_content(only_task)["task"], *code])
 
 
 def _by_hashes(names: str, code: Mapping[str, str]) -> list[str]:
     """The functions in a setting. Hashes replace the names of their files, which may move."""
-    parts = (name.partition(":") for name in names_in(names))
+    parts = (name.partition(":") for name in split_function_names(names))
     return [f"{code.get(module, module)}:{function}" for module, _, function in parts]
 
 
 def further_inputs(config: TrialConfig) -> dict[str, str]:
     """The hashes of local modules and of files that the custom code of a trial or of its trunks depends on."""
     dependencies = (
-        helper_hashes(config) | parameter_hashes(config) | import_hashes(config) if has_custom_code(config) else {}
+        hash_helper_modules(config) | hash_parameter_files(config) | hash_indirect_imports(config)
+        if has_custom_code(config)
+        else {}
     )
     return dependencies | {
-        key: value for trunk in trunks_of(config).values() for key, value in further_inputs(trunk.config).items()
+        key: value
+        for trunk in trunks_by_setting(config).values()
+        for key, value in further_inputs(trunk.config).items()
     }
 
 
 def _name_by_contents(config: TrialConfig, content: dict[str, Any], base: str) -> None:
     """Replaces the paths of other models by their hashes, and the labels of trunks by their ids."""
-    trunks, names = trunks_of(config), {}
+    trunks, names = trunks_by_setting(config), {}
     for setting, trunk in trunks.items():
         ids = ids_of(trunk.config)
-        if setting == START_FROM and ids.base != base:
+        if setting == START_FROM_KEY and ids.base != base:
             raise ConfigError(
                 f"{setting}={config.trainer.start_from} has another base model: use the same task in both"
             )
         names[setting] = f"{ids.plain}@{trunk.step}"
     for name, path in config.model.others.items():
-        with named_as_other(name):
+        with rename_model_path_in_errors(name):
             content["model"]["others"][name] = names.get(f"model.others.{name}") or given_hash(ModelConfig(path))
     if trunks:
-        content["trainer"] |= {"trunks": None, "start_from": names.get(START_FROM)}
+        content["trainer"] |= {"trunks": None, "start_from": names.get(START_FROM_KEY)}
 
 
 def program_code(program: ProgramConfig) -> dict[str, Any]:
     """The command, and hashes of the files that it names."""
-    return {"command": program.command, "files": hashes(scripts(program))}
+    return {"command": program.command, "files": hash_files(find_command_files(program))}
 
 
 def base_hash(config: TrialConfig) -> str:
@@ -232,10 +249,10 @@ def base_hash(config: TrialConfig) -> str:
 
 def _base_hash(config: TrialConfig, content: Mapping[str, Any]) -> str:
     pretrained_hash = given_hash(config.model)
-    module = module_of(config.task.name)
+    module = task_module_name(config.task.name)
     left_out = (*REWARD_SETTINGS, *EPISODE_LIMITS, "stops")
     task = {key: value for key, value in content["task"].items() if key not in left_out}
-    task["params"] = base_parameters(config.task.name, task["params"])
+    task["params"] = select_base_model_params(config.task.name, task["params"])
     if "tool_params" in task:  # their names change what the model reads about the tools, but their values do not
         task["tool_params"] = sorted(task["tool_params"])
     if pretrained_hash is None:
@@ -244,7 +261,7 @@ def _base_hash(config: TrialConfig, content: Mapping[str, Any]) -> str:
         }
         sources = toy_base_hash(module)
         return digest({"model": model, "task": task, "sources": sources, **_task_source(config)})
-    if not is_trained_first(config.model):
+    if not needs_base_training(config.model):
         return pretrained_hash
     recipe = {"sft": content["model"]["sft"], "seed": config.model.base_seed, "task": task}
     if config.model.chat_template_kwargs:
@@ -256,14 +273,14 @@ def _base_hash(config: TrialConfig, content: Mapping[str, Any]) -> str:
 
 def weights_hash(folder: Path) -> str:
     """16 hex digits over the weights in a model's folder, without its other files."""
-    return digest({"weights": hashes({file.name: file for file in sorted(folder.glob("*.safetensors"))})})
+    return digest({"weights": hash_files({file.name: file for file in sorted(folder.glob("*.safetensors"))})})
 
 
 def given_hash(model: ModelConfig) -> str | None:
     """The hash of a pretrained model before any training, in 16 hex digits; None for a toy base model."""
     if model.fetched is not None:
-        return digest({"file": COPIES[model.fetched], "conversion": 1})
-    folder = model_folder(model.path)
+        return digest({"file": LEGACY_COPY_HASHES[model.fetched], "conversion": 1})
+    folder = find_local_model_folder(model.path)
     if folder is not None:
         return _folder_hash(folder)
     return None if model.path is None else digest({"hub": model.path})
@@ -279,22 +296,24 @@ def _task_source(config: TrialConfig) -> dict[str, Any]:
     Also the descriptions of its tools, and whether its prompts differ from those of earlier releases.
     """
     source_hash = task_source_hash(config.task.name)
-    foreign = {module: foreign_source_hash(module, file) for module, file in foreign_modules(config.task).items()}
-    packages = task_packages(config.task.name)
+    foreign = {
+        module: module_source_hash(module, file) for module, file in modules_named_in_task_params(config.task).items()
+    }
+    packages = task_package_versions(config.task.name)
     fingerprint = {
         "task_source": source_hash,
         "task_foreign": foreign,
         "task_packages": packages,
         "chats": once_dropped(config),
-        "tool_texts": tool_texts(config.task),
+        "tool_texts": list_tool_docstrings(config.task),
     }
     return {name: value for name, value in fingerprint.items() if value}
 
 
 def _content(config: TrialConfig) -> dict[str, Any]:
     """The configuration as ids include it: without newer settings that have no effect, and with hashes of data."""
-    content = to_dict(config)
-    for key, default in defaults().items():
+    content = config_to_dict(config)
+    for key, default in default_settings().items():
         section, _, name = key.rpartition(".")
         if name not in FIRST_SETTINGS.get(section, ()):
             _drop(content, key, None if key in operational_settings() else [default])
@@ -314,10 +333,10 @@ def _content(config: TrialConfig) -> dict[str, Any]:
     task = content["task"]
     task.pop("clean", None)
     task.pop("clean_version", None)
-    task["name"] = one_name(config.task.name)
+    task["name"] = canonical_task_name(config.task.name)
     if config.task.tools:
-        task["tools"] = _by_hashes(config.task.tools, task_function_code(config.task))
-    for name in data_parameters(config.task.name):
+        task["tools"] = _by_hashes(config.task.tools, hash_reward_and_tool_modules(config.task))
+    for name in data_path_parameters(config.task.name):
         if name in task["params"]:
             task["params"][name] = _with_contents(task["params"][name], f"task.params.{name}")
     if cleaned := _cleaning_hash(config.task, task["params"]):
@@ -330,7 +349,9 @@ _cleaning_hashes: dict[str, str | None] = {}  # by the task's parameters, with t
 
 def names_data_file(config: TaskConfig) -> bool:
     """Whether the task reads a file directly, and not only prepared folders."""
-    return any(path.is_file() for name in data_parameters(config.name) for path in data_paths(config, name).values())
+    return any(
+        path.is_file() for name in data_path_parameters(config.name) for path in data_paths(config, name).values()
+    )
 
 
 def _cleaning_hash(config: TaskConfig, hashed_params: Mapping[str, Any]) -> str | None:
@@ -391,12 +412,12 @@ def contents_hash(path: Path) -> str:
         if not isinstance(sha256, str) or not sha256:
             raise ConfigError(f"{path / MANIFEST_FILE} is not the manifest of a dataset: {PREPARE_HINT} once more")
         return sha256
-    return digest(hashes(files_in(path)))
+    return digest(hash_files(list_files_recursively(path)))
 
 
 @cache
 def _folder_hash(folder: Path) -> str:
-    return digest(hashes(files_in(folder, UNREAD)))
+    return digest(hash_files(list_files_recursively(folder, UNREAD)))
 
 
 def digest(content: Any) -> str:

@@ -7,12 +7,18 @@ from dataclasses import replace
 
 from minrl.core.errors import ConfigError
 from minrl.trainer.config import TaskConfig
-from minrl.trainer.custom_code.concurrent_calls import SERVICE_HINT, FailedCallError, is_async, results, status_of
-from minrl.trainer.custom_code.loading import failure, place_of
+from minrl.trainer.custom_code.concurrent_calls import (
+    SERVICE_HINT,
+    FailedCallError,
+    call_for_each,
+    find_http_status,
+    is_async,
+)
+from minrl.trainer.custom_code.loading import format_error_location, make_custom_code_error
 from minrl.trainer.custom_code.open_episodes import closing_episodes
-from minrl.trainer.custom_code.return_values import as_number, is_finite, shortened
+from minrl.trainer.custom_code.return_values import is_finite_number, to_float_or_nan, truncate_for_message
 from minrl.trainer.custom_code.task_loading import is_verify_concurrent
-from minrl.trainer.custom_code.task_protocols import EPISODE, BatchVerifier, GradingTask, Task, takes
+from minrl.trainer.custom_code.task_protocols import EPISODE_PARAMETER, BatchVerifier, GradingTask, Task, has_parameter
 from minrl.trainer.custom_code.thread_checks import watch_alarms
 from minrl.trainer.rewards.reward_functions import TrainerState, grade_with_reward_functions, task_decides_correctness
 from minrl.trainer.rollout import Graded, Group, Problem, Rollout, Verdict
@@ -89,23 +95,27 @@ def _build_group(rollouts: Sequence[Rollout], optional_grades: Sequence[Graded |
 
 def _call_verify(task: Task, rollouts: Sequence[Rollout], config: TaskConfig) -> Sequence[object]:
     pairs = [(rollout.problem, rollout.response) for rollout in rollouts]
-    takes_episode = takes(task.verify, EPISODE)
-    kwargs = [{EPISODE: rollout.as_episode()} if takes_episode else {} for rollout in rollouts]
+    takes_episode = has_parameter(task.verify, EPISODE_PARAMETER)
+    kwargs = [{EPISODE_PARAMETER: rollout.as_episode()} if takes_episode else {} for rollout in rollouts]
     try:
-        return results(task.verify, list(zip(pairs, kwargs, strict=True)), config, is_verify_concurrent(task))
+        return call_for_each(task.verify, list(zip(pairs, kwargs, strict=True)), config, is_verify_concurrent(task))
     except FailedCallError as failed:
         context, hint = "", "return a Verdict whatever the response is"
         if failed.place is not None:
             problem, response = pairs[failed.place]
             context = f"problem {problem.id!r}"
-            hint = f"{hint}; it was {shortened(response)!r}"
-        hint = hint if status_of(failed.error) is None else SERVICE_HINT
-        raise failure(f"{_format_task_name(task)}.verify", failed.error, hint, context) from failed.error
+            hint = f"{hint}; it was {truncate_for_message(response)!r}"
+        hint = hint if find_http_status(failed.error) is None else SERVICE_HINT
+        raise make_custom_code_error(f"{_format_task_name(task)}.verify", failed.error, hint, context) from failed.error
 
 
 def _call_verify_all(task: BatchVerifier, rollouts: Sequence[Rollout], config: TaskConfig) -> Sequence[object]:
     pairs = [(rollout.problem, rollout.response) for rollout in rollouts]
-    kwargs = {"episodes": [rollout.as_episode() for rollout in rollouts]} if takes(task.verify_all, "episodes") else {}
+    kwargs = (
+        {"episodes": [rollout.as_episode() for rollout in rollouts]}
+        if has_parameter(task.verify_all, "episodes")
+        else {}
+    )
     method_name = f"{_format_task_name(task)}.verify_all"
     if is_async(task.verify_all):
         raise ConfigError(
@@ -113,18 +123,18 @@ def _call_verify_all(task: BatchVerifier, rollouts: Sequence[Rollout], config: T
             "at the same time"
         )
     try:
-        [returned] = results(task.verify_all, [([pairs], kwargs)], config, batch_size=len(pairs))
+        [returned] = call_for_each(task.verify_all, [([pairs], kwargs)], config, batch_size=len(pairs))
     except FailedCallError as failed:
         error = failed.error
         if isinstance(error, TypeError) and "NoneType" in str(error):  # TRL's functions may return None
             raise ConfigError(
-                f"{method_name} met a reward of None ({place_of(error)}: {error}): return a number for every "
+                f"{method_name} met a reward of None ({format_error_location(error)}: {error}): return a number for every "
                 "response, e.g. 0.0"
             ) from error
-        raise failure(method_name, error, "return a result for every response") from error
+        raise make_custom_code_error(method_name, error, "return a result for every response") from error
     if not hasattr(returned, "__len__"):
         raise ConfigError(
-            f"{method_name} returned {shortened(repr(returned))}: return a list with one result for each response"
+            f"{method_name} returned {truncate_for_message(repr(returned))}: return a list with one result for each response"
         )
     if len(returned) != len(pairs):
         raise ConfigError(f"{method_name} returned {len(returned)} verdicts for {len(pairs)} responses")
@@ -141,7 +151,7 @@ def _validate_grade(task: Task, problem: Problem, result: object, has_scores: bo
             return Graded(result, 0.0)
         hint = "give the task a threshold" if isinstance(result, Graded) else "e.g. Verdict.correct or Verdict.wrong"
         raise ConfigError(f"{_describe_grade(task, problem, result)}: return a minrl.Verdict, {hint}")
-    if isinstance(result, Graded) and not is_finite(result.score):
+    if isinstance(result, Graded) and not is_finite_number(result.score):
         raise ConfigError(
             f"{_format_task_name(task)} gave problem {problem.id!r} the score {result.score}: return a finite number for every "
             "response, e.g. 0.0"
@@ -152,7 +162,7 @@ def _validate_grade(task: Task, problem: Problem, result: object, has_scores: bo
             "e.g. Graded(Verdict.wrong, 0.5)"
         )
     for name, value in result.parts.items():
-        if not isinstance(name, str) or not is_finite(value):
+        if not isinstance(name, str) or not is_finite_number(value):
             raise ConfigError(
                 f"{_describe_grade(task, problem, result)}: part {name!r} of the score must be a finite number"
             )
@@ -163,7 +173,9 @@ def _validate_grade(task: Task, problem: Problem, result: object, has_scores: bo
             "from there on, and only for these"
         )
     return Graded(
-        result.verdict, as_number(result.score), {name: as_number(value) for name, value in result.parts.items()}
+        result.verdict,
+        to_float_or_nan(result.score),
+        {name: to_float_or_nan(value) for name, value in result.parts.items()},
     )
 
 

@@ -17,9 +17,9 @@ from minrl.core.errors import ConfigError, nearest
 from minrl.core.former import hint
 from minrl.core.keys import BY_TASK
 from minrl.trainer.config import TaskConfig, TrialConfig
-from minrl.trainer.custom_code.concurrent_calls import SERVICE_HINT, FailedCallError, results, status_of
-from minrl.trainer.custom_code.loading import failure, load_custom, names_in
-from minrl.trainer.custom_code.return_values import as_number, is_finite, shortened
+from minrl.trainer.custom_code.concurrent_calls import SERVICE_HINT, FailedCallError, call_for_each, find_http_status
+from minrl.trainer.custom_code.loading import import_custom_object, make_custom_code_error, split_function_names
+from minrl.trainer.custom_code.return_values import is_finite_number, to_float_or_nan, truncate_for_message
 from minrl.trainer.custom_code.task_protocols import Task
 from minrl.trainer.rewards.signatures import (
     NO_REWARD_MESSAGE,
@@ -88,25 +88,27 @@ def load_reward_functions(config: TaskConfig) -> list[RewardFunction]:
     A name may stand for a list of functions. Raises `ConfigError` for wrong settings.
     """
     functions: list[RewardFunction] = []
-    for name in names_in(config.reward or ""):
-        loaded = load_custom("task.reward", name, "function: write file.py:function, e.g. rewards.py:accuracy")
+    for name in split_function_names(config.reward or ""):
+        loaded = import_custom_object("task.reward", name, "function: write file.py:function, e.g. rewards.py:accuracy")
         is_list = isinstance(loaded, list | tuple)
         for function in loaded if is_list and loaded else [loaded]:
             label = _get_function_name(function) if is_list else name.partition(":")[2]
             setting = f"task.reward={name}{f' ({label})' if is_list else ''}"
             if inspect.isclass(function) or not callable(function):
-                raise ConfigError(f"{setting} must be a function or a list of them, not {shortened(repr(function))}")
+                raise ConfigError(
+                    f"{setting} must be a function or a list of them, not {truncate_for_message(repr(function))}"
+                )
             used_names = {SCORE_KEY, *(reward.name for reward in functions)}
             number = len(functions) + 1
             functions.append(RewardFunction(setting, f"{label}_{number}" if label in used_names else label, function))
     weights = config.reward_weights
     names = ", ".join(reward.name for reward in functions)
-    if weights is not None and (len(weights) != len(functions) or not all(map(is_finite, weights))):
+    if weights is not None and (len(weights) != len(functions) or not all(map(is_finite_number, weights))):
         raise ConfigError(f"task.reward_weights={weights} must have one finite number for each of {names}")
     if ":" in (name := config.correct_by or ""):
-        function = load_custom("task.correct_by", name, "function: write file.py:function")
+        function = import_custom_object("task.correct_by", name, "function: write file.py:function")
         if inspect.isclass(function) or not callable(function):
-            raise ConfigError(f"task.correct_by={name} must be a function, not {shortened(repr(function))}")
+            raise ConfigError(f"task.correct_by={name} must be a function, not {truncate_for_message(repr(function))}")
         functions.append(RewardFunction(f"task.correct_by={name}", name, function))
     for key in config.reward_params:
         if not any(reward.takes_var_kwargs or key in reward.keyword_parameters for reward in functions):
@@ -190,11 +192,13 @@ def _call_reward_function(
     threaded = bool(getattr(function.function, "threaded", False))
     batch_size = len(rollouts) if batched else None
     try:
-        returned = results(function.function, [((), kwargs) for kwargs in arguments], config, threaded, batch_size)
+        returned = call_for_each(
+            function.function, [((), kwargs) for kwargs in arguments], config, threaded, batch_size
+        )
     except FailedCallError as failed:
         rollout = None if batched or failed.place is None else rollouts[failed.place]
         context = "" if rollout is None else f"problem {rollout.problem.id!r}"
-        raise failure(
+        raise make_custom_code_error(
             function.given, failed.error, _suggest_fix(failed.error, rollout, rows[0]), context
         ) from failed.error
     values = _require_reward_list(function, returned[0], len(rollouts)) if batched else returned
@@ -226,7 +230,7 @@ def _require_reward_list(function: RewardFunction, returned: Any, count: int) ->
     is_list = (isinstance(returned, Sequence) and not isinstance(returned, str)) or getattr(returned, "ndim", 0) > 0
     if not is_list:
         raise ConfigError(
-            f"{function.given} returned {shortened(repr(returned))}: return a list with a number per response"
+            f"{function.given} returned {truncate_for_message(repr(returned))}: return a list with a number per response"
         )
     if len(returned) != count:
         raise ConfigError(
@@ -244,23 +248,25 @@ def _parse_reward_result(
     has_score = isinstance(returned, Mapping) and SCORE_KEY in returned
     others = {**logged, **returned} if has_score else {**logged, SCORE_KEY: returned}
     score = others.pop(SCORE_KEY)
-    if score is not None and not is_finite(score):
+    if score is not None and not is_finite_number(score):
         raise ConfigError(
-            f"{function.given} returned {shortened(repr(returned))} for problem {problem.id!r}: return a "
+            f"{function.given} returned {truncate_for_message(repr(returned))} for problem {problem.id!r}: return a "
             "finite number, a dict with one under 'score', or None to abstain"
         )
-    numbers = {str(key): number for key, value in others.items() if is_finite(number := as_number(value))}
+    numbers = {str(key): number for key, value in others.items() if is_finite_number(number := to_float_or_nan(value))}
     if texts := [str(key) for key, value in others.items() if str(key) not in numbers and value is not None]:
         hint(f"only finite numbers are recorded, so not {', '.join(texts)} of {function.given}")
-    return None if score is None else as_number(score), numbers
+    return None if score is None else to_float_or_nan(score), numbers
 
 
 def _suggest_fix(error: BaseException, rollout: Rollout | None, row: RewardRow) -> str:
-    if status_of(error) is not None:
+    if find_http_status(error) is not None:
         return SERVICE_HINT
     if isinstance(row.prompt, str) and "string indices" in str(error):
         return "completions are texts, as the prompts are; for lists of messages, set task.params.chat=true"
-    return "return a number whatever the response is" + (f"; it was {shortened(rollout.response)!r}" if rollout else "")
+    return "return a number whatever the response is" + (
+        f"; it was {truncate_for_message(rollout.response)!r}" if rollout else ""
+    )
 
 
 def _get_function_name(function: Any) -> str:

@@ -24,7 +24,7 @@ from typing import Any, Protocol, runtime_checkable
 
 from minrl.core.errors import ConfigError, nearest
 from minrl.core.former import hint
-from minrl.trainer.custom_code.task_protocols import EPISODE
+from minrl.trainer.custom_code.task_protocols import EPISODE_PARAMETER
 from minrl.trainer.rollout import Episode, PlayedTurn, Problem, Rollout
 
 RESPONSE_ARGS = ("response", "completion", "model_output", "predict_str")  # the last two are from verl's own functions
@@ -175,7 +175,7 @@ class RewardFunction:
             CallingConvention.plain: [*columns, "prompt"],
         }[convention]
         available = [*columns, "prompt", *RESPONSE_ARGS, *TRL_ARGS, *VERL_ARGS, *VERL_BATCH_ARGS, *shared]
-        for name in (EPISODE, EPISODES) if self.is_batched(rows[0]) else (EPISODE,):
+        for name in (EPISODE_PARAMETER, EPISODES) if self.is_batched(rows[0]) else (EPISODE_PARAMETER,):
             # With a default such as 0, the name means something else.
             if name in self.keyword_parameters and not isinstance(
                 self.keyword_parameters[name].default, int | float | str
@@ -195,7 +195,7 @@ class RewardFunction:
                     f"{self.given} needs {name!r}{nearest(name, columns)}: add this column to those of the data "
                     f"({', '.join(columns)}), or set task.reward_params.{name}=VALUE"
                 )
-            if name in (EPISODE, EPISODES, *UNSUPPORTED_ARGS) and name not in (*available, *params):
+            if name in (EPISODE_PARAMETER, EPISODES, *UNSUPPORTED_ARGS) and name not in (*available, *params):
                 hint(
                     f"{self.given} keeps its default {name}={parameter.default!r}, because minrl does not pass this "
                     "argument (docs/reference/rewards.md)"
@@ -244,7 +244,7 @@ def _build_argument(name: str, convention: CallingConvention, rollout: Rollout, 
         return rollout.transcript if _is_multi_turn(rollout) else rollout.response
     if name == "completions":
         return _episode_to_messages(rollout.as_episode())
-    if name in (EPISODE, EPISODES) and name not in row.columns:
+    if name in (EPISODE_PARAMETER, EPISODES) and name not in row.columns:
         return rollout.as_episode()
     if name == "completion_ids":
         return list(rollout.completion_ids if _is_multi_turn(rollout) else rollout.response_ids)

@@ -11,7 +11,7 @@ from collections.abc import Iterable, Iterator, Sequence
 from contextlib import contextmanager, suppress
 from typing import TYPE_CHECKING, Protocol, runtime_checkable
 
-from minrl.trainer.config.sampling import Sampling
+from minrl.trainer.config.sampling import SamplingOptions
 from minrl.trainer.rollout import Problem, Rollout
 
 if TYPE_CHECKING:
@@ -32,7 +32,7 @@ class TrainingSampler(Sampler, Protocol):
     """What the training loop needs from a sampler."""
 
     def sample(
-        self, problems: Sequence[Problem], n: int, seed: int, sampling: Sampling | None = None
+        self, problems: Sequence[Problem], n: int, seed: int, sampling: SamplingOptions | None = None
     ) -> list[list[Rollout]]:
         """Like `Sampler.sample`. `sampling` replaces that of training."""
 

@@ -12,8 +12,8 @@ from transformers import PreTrainedModel
 from minrl.core.errors import ConfigError
 from minrl.trainer.config import TrialConfig
 from minrl.trainer.config.choices import GeneratorBackend
-from minrl.trainer.config.machine import check_installed
-from minrl.trainer.config.schema import sleeps
+from minrl.trainer.config.machine import require_vllm_and_compilers
+from minrl.trainer.config.schema import uses_vllm_sleep
 from minrl.trainer.models.attention import get_compute_dtype
 from minrl.trainer.models.build import load_tokenizer
 from minrl.trainer.models.cpu_bfloat16 import speed_up_cpu_bfloat16
@@ -49,14 +49,14 @@ def build_sampler(
                 return NativeSampler(model, tokenizer, config.rollout, dtype, shared, prompt_tokens)
             return TransformersSampler(model, tokenizer, config.rollout, shared, prompt_tokens)
         case GeneratorBackend.vllm:
-            check_installed(config)
+            require_vllm_and_compilers(config)
             # Imported here because most runs do not need it, and many machines have no vLLM.
             from minrl.trainer.sampling.vllm_sampler import VllmSampler
 
             tokens = peak_tokens_in_flight(config, prompt_tokens)
             deterministic = config.trainer.deterministic
             shared = 0 < config.resources.gpus < 1
-            rollout = replace(config.rollout, sleep=sleeps(config))
+            rollout = replace(config.rollout, sleep=uses_vllm_sleep(config))
             return VllmSampler(
                 base, tokenizer, rollout, dtype, device, tokens, prompt_tokens, deterministic, shared, adapter_rank
             )

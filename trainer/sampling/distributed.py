@@ -6,7 +6,7 @@ from collections.abc import Callable, Iterable, Iterator, Sequence
 
 from torch import Tensor
 
-from minrl.trainer.config.sampling import Sampling
+from minrl.trainer.config.sampling import SamplingOptions
 from minrl.trainer.engines.distributed.controller import RankController
 from minrl.trainer.engines.distributed.process_group import TrialProcessGroup
 from minrl.trainer.rollout import Continuation, Problem, Rollout
@@ -34,7 +34,9 @@ class RankSampler:
         self._weights = weights
         self._rank, self._ranks = world.rank, world.ranks
 
-    def sample(self, problems: Sequence[Problem], n: int, seed: int, sampling: Sampling | None) -> list[list[Rollout]]:
+    def sample(
+        self, problems: Sequence[Problem], n: int, seed: int, sampling: SamplingOptions | None
+    ) -> list[list[Rollout]]:
         """The responses for this rank's share of the problems."""
         ranks = assign_ranks(problems, self._ranks)
         share = [problem for problem, rank in zip(problems, ranks, strict=True) if rank == self._rank]
@@ -58,7 +60,7 @@ class DistributedSampler:
         self._local = local
 
     def sample(
-        self, problems: Sequence[Problem], n: int, seed: int, sampling: Sampling | None = None
+        self, problems: Sequence[Problem], n: int, seed: int, sampling: SamplingOptions | None = None
     ) -> list[list[Rollout]]:
         shares: list[list[list[Rollout]]] = self._controller.call("sampler.sample", list(problems), n, seed, sampling)
         groups = [iter(share) for share in shares]

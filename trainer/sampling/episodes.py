@@ -11,7 +11,7 @@ from dataclasses import dataclass
 from typing import TYPE_CHECKING
 
 from minrl.core.seeds import derive
-from minrl.trainer.config.sampling import Sampling
+from minrl.trainer.config.sampling import SamplingOptions
 from minrl.trainer.models.prompt_lengths import encode_prompts_within_limit
 from minrl.trainer.rollout import Continuation, Problem, Rollout
 from minrl.trainer.sampling import TrainingSampler, keep_sampler_awake
@@ -43,7 +43,7 @@ class EpisodeSampler:
         return self.rules.has_environment or bool(self.rules.stops) or any(len(problem.prefix) for problem in problems)
 
     def sample(
-        self, problems: Sequence[Problem], n: int, seed: int, sampling: Sampling | None = None
+        self, problems: Sequence[Problem], n: int, seed: int, sampling: SamplingOptions | None = None
     ) -> list[list[Rollout]]:
         """Like `TrainingSampler.sample`. The episodes stay open until `trainer.rewards.grading` has graded them."""
         if not problems or not self.needs_episodes(problems):
@@ -71,7 +71,7 @@ class EpisodeSampler:
         limit = min(limit, self.limit or limit)
         return [EpisodeContext(self.rules, problem, prompt, limit, seed, index, self.max_turns) for index in range(n)]
 
-    def _sample_turn(self, shared: Sequence[SharedContext], seed: int, sampling: Sampling | None) -> None:
+    def _sample_turn(self, shared: Sequence[SharedContext], seed: int, sampling: SamplingOptions | None) -> None:
         """Samples one turn of each episode, and answers it."""
         requests = [self._make_request(index, group[0]) for index, group in shared]
         contexts = [context for _, group in shared for context in group]

@@ -9,7 +9,7 @@ from typing import TYPE_CHECKING
 from minrl.core.errors import ConfigError
 from minrl.trainer.config import TrialConfig
 from minrl.trainer.config.choices import GeneratorBackend
-from minrl.trainer.config.sampling import Sampling, evaluation_sampling, training_sampling
+from minrl.trainer.config.sampling import SamplingOptions, eval_sampling_options, train_sampling_options
 from minrl.trainer.models.eos_tokens import decode_response
 from minrl.trainer.rollout import Problem, Rollout
 from minrl.trainer.sampling import Sampler, TrainingSampler
@@ -20,7 +20,7 @@ if TYPE_CHECKING:
 
 
 class _NoLogprobsSampler:
-    def __init__(self, sampler: TrainingSampler, sampling: Sampling) -> None:
+    def __init__(self, sampler: TrainingSampler, sampling: SamplingOptions) -> None:
         self._inner, self._sampling = sampler, sampling
 
     def sample(self, problems: Sequence[Problem], n: int, seed: int) -> list[list[Rollout]]:
@@ -30,7 +30,7 @@ class _NoLogprobsSampler:
 
 
 class _FewLogprobsSampler:
-    def __init__(self, sampler: TrainingSampler, sampling: Sampling) -> None:
+    def __init__(self, sampler: TrainingSampler, sampling: SamplingOptions) -> None:
         self._inner = sampler
         self._sampling = sampling
 
@@ -74,14 +74,14 @@ def make_evaluation_sampler(
     tokenizer: needed for `evaluation.max_response_length`.
     scored: the problems whose responses the engine will score. vLLM returns log-probabilities only for these.
     """
-    sampling = evaluation_sampling(config)
+    sampling = eval_sampling_options(config)
     limit = config.evaluation.max_response_length
     if isinstance(
         training_sampler, EpisodeSampler
     ):  # an episode cannot be shortened afterwards, because its state has moved on
         training_sampler = replace(training_sampler, limit=limit, max_turns=config.evaluation.max_turns)
     sampler: Sampler = training_sampler
-    if sampling != training_sampling(config):
+    if sampling != train_sampling_options(config):
         sampler = _NoLogprobsSampler(training_sampler, replace(sampling, logprobs_of=frozenset()))
     elif config.rollout.backend is GeneratorBackend.vllm:
         ids = frozenset(problem.id for problem in scored)

@@ -16,7 +16,7 @@ from transformers import PreTrainedModel, PreTrainedTokenizerBase
 
 from minrl.core.seeds import derive
 from minrl.trainer.config import RolloutConfig
-from minrl.trainer.config.sampling import Sampling
+from minrl.trainer.config.sampling import SamplingOptions
 from minrl.trainer.models.eos_tokens import decode_response, get_eos_token_ids
 from minrl.trainer.models.lora import copy_weights
 from minrl.trainer.models.prompt_lengths import compute_length_limits, encode_prompts_within_limit, get_context_length
@@ -56,7 +56,7 @@ class NativeSampler:
 
     @torch.no_grad()
     def sample(
-        self, problems: Sequence[Problem], n: int, seed: int, sampling: Sampling | None = None
+        self, problems: Sequence[Problem], n: int, seed: int, sampling: SamplingOptions | None = None
     ) -> list[list[Rollout]]:
         if not problems:
             return []
@@ -75,7 +75,7 @@ class NativeSampler:
             self._config.max_response_length,
             self._policy.device,
             entropies=self._matches_engine and sampling is None,
-            sampling=sampling or Sampling(self._config.temperature),
+            sampling=sampling or SamplingOptions(self._config.temperature),
         )
         groups = []
         for problem, prompt, limit in zip(problems, prompts, limits, strict=True):

@@ -18,7 +18,7 @@ from transformers import (
 from minrl.core.errors import DivergedError
 from minrl.core.seeds import derive
 from minrl.trainer.config import RolloutConfig
-from minrl.trainer.config.sampling import PLAIN, Sampling
+from minrl.trainer.config.sampling import DEFAULT_SAMPLING, SamplingOptions
 from minrl.trainer.models.attention import use_padded_attention
 from minrl.trainer.models.eos_tokens import decode_response, get_eos_token_ids
 from minrl.trainer.models.lora import adapter_autocast, copy_weights
@@ -54,9 +54,9 @@ class TransformersSampler:
         )
 
     def sample(
-        self, problems: Sequence[Problem], n: int, seed: int, sampling: Sampling | None = None
+        self, problems: Sequence[Problem], n: int, seed: int, sampling: SamplingOptions | None = None
     ) -> list[list[Rollout]]:
-        options = sampling or Sampling(self._config.temperature)
+        options = sampling or SamplingOptions(self._config.temperature)
         settings = build_generation_config(self._config, self._eos_ids, self._pad_id, options)
         prompts = [tuple(ids) for ids in encode_prompts_within_limit(self._tokenizer, self._length_limits, problems)]
         problems = with_thinking_tags(self._tokenizer, problems, prompts)
@@ -172,7 +172,7 @@ def _require_finite_logits(input_ids: Tensor, logits: Tensor) -> Tensor:
 
 
 def build_generation_config(
-    config: RolloutConfig, eos_ids: Sequence[int], pad: int, sampling: Sampling = PLAIN
+    config: RolloutConfig, eos_ids: Sequence[int], pad: int, sampling: SamplingOptions = DEFAULT_SAMPLING
 ) -> GenerationConfig:
     """Settings for sampling until one of `eos_ids` or the maximum length."""
     random_options = {"do_sample": True, "temperature": sampling.temperature, "top_k": 0, "top_p": sampling.top_p}

@@ -27,8 +27,8 @@ from minrl.core.errors import ConfigError, SyncError
 from minrl.core.seeds import derive
 from minrl.core.values import few
 from minrl.trainer.config import RolloutConfig
-from minrl.trainer.config.device import note_gpu_memory
-from minrl.trainer.config.sampling import Sampling
+from minrl.trainer.config.device import update_peak_gpu_memory
+from minrl.trainer.config.sampling import SamplingOptions
 from minrl.trainer.models.adapter_weights import LoraAdapter, NamedWeights, pair_with_adapters
 from minrl.trainer.models.build import load_hf_config
 from minrl.trainer.models.eos_tokens import decode_response, get_eos_token_ids, read_generation_config
@@ -164,7 +164,7 @@ class VllmSampler:
             self._sleep()  # the engine is built next and needs the memory
 
     def sample(
-        self, problems: Sequence[Problem], n: int, seed: int, sampling: Sampling | None = None
+        self, problems: Sequence[Problem], n: int, seed: int, sampling: SamplingOptions | None = None
     ) -> list[list[Rollout]]:
         if not problems:  # a rank without a share
             with self._guest():
@@ -175,7 +175,7 @@ class VllmSampler:
         prompts = encode_prompts_within_limit(self._tokenizer, self._length_limits, problems)
         problems = with_thinking_tags(self._tokenizer, problems, prompts)
         requests = [{"prompt_token_ids": prompt} for prompt in prompts for _ in range(n)]
-        options = sampling or Sampling(self._config.temperature)
+        options = sampling or SamplingOptions(self._config.temperature)
         params = [
             self._build_sampling_params(derive(seed, problem.id + problem.draw, i), options, prompt, problem)
             for problem, prompt in zip(problems, prompts, strict=True)
@@ -268,7 +268,7 @@ class VllmSampler:
             cleanup_dist_env_and_memory()  # older versions do not do this at shutdown
 
     def _build_sampling_params(
-        self, seed: int, options: Sampling, prompt: Sequence[int], problem: Problem
+        self, seed: int, options: SamplingOptions, prompt: Sequence[int], problem: Problem
     ) -> SamplingParams:
         from vllm import SamplingParams
 
@@ -306,14 +306,14 @@ class VllmSampler:
     def _sleep(self) -> None:
         if not self._config.sleep or self._is_kept_awake:
             return
-        note_gpu_memory()
+        update_peak_gpu_memory()
         self._wake(*SLEEP_TAGS)  # vLLM cannot fall asleep while a part of it sleeps
         self._llm.sleep(level=2)  # discards the weights, too
         self._asleep = set(SLEEP_TAGS)
 
     def _wake(self, *parts: str) -> None:
         if self._asleep.intersection(parts):  # older versions do not free torch's cache, which counts as used
-            note_gpu_memory()
+            update_peak_gpu_memory()
             gc.collect()
             torch.cuda.empty_cache()
         for part in parts:

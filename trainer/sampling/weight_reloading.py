@@ -10,7 +10,7 @@ from collections.abc import Callable, Iterable, Sequence
 
 from torch import Tensor
 
-from minrl.trainer.config.sampling import Sampling
+from minrl.trainer.config.sampling import SamplingOptions
 from minrl.trainer.rollout import Problem, Rollout
 from minrl.trainer.sampling import TrainingSampler, set_keep_awake
 
@@ -26,7 +26,7 @@ class WeightReloadingSampler:
         self._is_kept_awake = False
 
     def sample(
-        self, problems: Sequence[Problem], n: int, seed: int, sampling: Sampling | None = None
+        self, problems: Sequence[Problem], n: int, seed: int, sampling: SamplingOptions | None = None
     ) -> list[list[Rollout]]:
         if not self._is_kept_awake:
             self._sampler.load_weights(self._get_weights())

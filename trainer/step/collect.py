@@ -15,8 +15,8 @@ from minrl.trainer.algorithm.advantage import apply_random_rewards, depends_on_v
 from minrl.trainer.algorithm.custom_functions import load_advantage_function
 from minrl.trainer.config import TrialConfig, dynamic_sampling
 from minrl.trainer.config.choices import GeneratorBackend, Rejected
-from minrl.trainer.config.required_passes import spares_passes
-from minrl.trainer.config.sampling import GREEDY, Sampling, training_sampling
+from minrl.trainer.config.required_passes import uses_partial_scoring
+from minrl.trainer.config.sampling import GREEDY, SamplingOptions, train_sampling_options
 from minrl.trainer.records.checkpoint import TrialProgress
 from minrl.trainer.rewards.grading import TrainerState, grade_rollouts
 from minrl.trainer.rollout import Group, Problem, Rollout, Scores
@@ -60,7 +60,7 @@ class RolloutCollector:
         self._reward_seed = derive(components.config.seed, "assign", number)
         self._num_sample_calls = 0
         self.parents = ParentEpisodeIndex()
-        self.scores_partially = spares_passes(components.config)
+        self.scores_partially = uses_partial_scoring(components.config)
         self.tokens = self.responses = 0
         self.has_batch = self.is_sampler_stale = self.has_updated = False
         self.measurable: list[MeasuredSamples] = []
@@ -78,7 +78,7 @@ class RolloutCollector:
             return self.measurable[0]
         return _first_group_per_problem(self.measurable, self._parts.order.batch(self.number))
 
-    def sample_batch(self, n: int, sampling: Sampling | None = None) -> list[list[Response]]:
+    def sample_batch(self, n: int, sampling: SamplingOptions | None = None) -> list[list[Response]]:
         """Samples the problems that all variants of the seed get in this step, with dynamic sampling if it is set."""
         config = self._config
         problems = self._parts.order.batch(self.number)
@@ -90,7 +90,7 @@ class RolloutCollector:
         return self._score_and_record(groups, sampling, range(len(groups)))
 
     def sample(
-        self, problems: Sequence[Problem], sizes: Sequence[int], sampling: Sampling | None
+        self, problems: Sequence[Problem], sizes: Sequence[int], sampling: SamplingOptions | None
     ) -> list[list[Response]]:
         """Samples, grades and scores ``sizes[i]`` responses to ``problems[i]``."""
         problems = [
@@ -111,7 +111,7 @@ class RolloutCollector:
         return [next(scored) if size else [] for size in sizes]
 
     def _sample_dynamically(
-        self, problems: Sequence[Problem], n: int, seed: int, sampling: Sampling | None
+        self, problems: Sequence[Problem], n: int, seed: int, sampling: SamplingOptions | None
     ) -> list[list[Response]]:
         """Dynamic sampling (DAPO, arXiv 2503.14476, section 3.2): other problems replace rejected groups."""
         batch_size = len(problems)
@@ -121,7 +121,9 @@ class RolloutCollector:
         spare_problems = islice(self._parts.order.resampling_candidates(self.number), rounds * batch_size)
         requested = list(problems)
         if samples_ahead and self._progress.pass_rate is not None:
-            requested += islice(spare_problems, dynamic_sampling.asked_with_batch(batch_size, self._progress.pass_rate))
+            requested += islice(
+                spare_problems, dynamic_sampling.num_extra_problems(batch_size, self._progress.pass_rate)
+            )
         groups = self.sample_and_grade(requested, [n] * len(requested), seed, sampling)
         responses = self._score_and_record(groups[:batch_size], sampling, range(batch_size))
         rejected = [index for index in range(batch_size) if not self._passes(groups[index])]
@@ -129,14 +131,16 @@ class RolloutCollector:
         num_tried = len(requested)
 
         def current_pass_rate() -> float:
-            return dynamic_sampling.pass_rate(batch_size - len(rejected) + len(accepted), num_tried)
+            return dynamic_sampling.estimate_pass_rate(batch_size - len(rejected) + len(accepted), num_tried)
 
         for _ in range(rounds):
             missing = max(0, len(rejected) - len(accepted))
             requested = list(
                 islice(
                     spare_problems,
-                    dynamic_sampling.asked_for(missing, current_pass_rate()) if samples_ahead else missing,
+                    dynamic_sampling.num_problems_to_resample(missing, current_pass_rate())
+                    if samples_ahead
+                    else missing,
                 )
             )
             if not requested:
@@ -163,7 +167,7 @@ class RolloutCollector:
             group = replace(group, unscored=group.unscored | group.undecided)
         return apply_random_rewards(group, self._config.algorithm, self._reward_seed)
 
-    def _next_seed(self, sampling: Sampling | None) -> int:
+    def _next_seed(self, sampling: SamplingOptions | None) -> int:
         if sampling != GREEDY:
             self._num_sample_calls += 1
         return derive(self._config.seed, "rollout", self.number, self._num_sample_calls)
@@ -171,7 +175,7 @@ class RolloutCollector:
     # --- sampling and grading -----------------------------------------------------------------------------------------
 
     def sample_and_grade(
-        self, problems: Sequence[Problem], sizes: Sequence[int], seed: int, sampling: Sampling | None
+        self, problems: Sequence[Problem], sizes: Sequence[int], seed: int, sampling: SamplingOptions | None
     ) -> list[Group]:
         """Samples and grades a group for each problem. The engine does not score them yet."""
         if self.is_sampler_stale:
@@ -206,7 +210,7 @@ class RolloutCollector:
         if rules is not None and rules.has_environment:
             self.clock.move_seconds(rules.replies.seconds - tool_seconds, source="sample", target="tools")
 
-    def _sampling_with_few_logprobs(self) -> Sampling | None:
+    def _sampling_with_few_logprobs(self) -> SamplingOptions | None:
         """Asks vLLM for only a few log-probabilities if just the sync check reads them. All would take seconds."""
         config = self._config
         if (
@@ -215,7 +219,7 @@ class RolloutCollector:
             or config.algorithm.tis_clip
         ):
             return None
-        return replace(training_sampling(config), logprobs_of=self._metric_problem_ids)
+        return replace(train_sampling_options(config), logprobs_of=self._metric_problem_ids)
 
     @cached_property
     def _metric_problem_ids(self) -> frozenset[str]:
@@ -236,7 +240,7 @@ class RolloutCollector:
     # --- scoring ------------------------------------------------------------------------------------------------------
 
     def _score_and_record(
-        self, groups: Sequence[Group], sampling: Sampling | None, measurable: Sequence[int]
+        self, groups: Sequence[Group], sampling: SamplingOptions | None, measurable: Sequence[int]
     ) -> list[list[Response]]:
         """Scores the groups, and records those at the indices `measurable` for the step's metrics."""
         if not groups:

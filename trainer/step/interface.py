@@ -24,7 +24,7 @@ from minrl.trainer.algorithm.mini_batches import MiniBatch, find_rows_with_gradi
 from minrl.trainer.algorithm.zero_variance import add_zero_variance_advantages
 from minrl.trainer.config import AlgorithmConfig, TrialConfig
 from minrl.trainer.config.choices import Baseline
-from minrl.trainer.config.sampling import Sampling
+from minrl.trainer.config.sampling import SamplingOptions
 from minrl.trainer.engines.frozen_models import FrozenModels
 from minrl.trainer.rollout import Problem, Rollout, Scores
 from minrl.trainer.sampling.multi_turn.given_responses import attach_to_problems
@@ -171,7 +171,7 @@ class Step:
         return self._audit.track_sampled_groups(groups, is_greedy=sampling is not None and sampling.is_greedy)
 
     def _sample_groups(
-        self, problems: Iterable[Problem] | None, n: int | Sequence[int] | None, sampling: Sampling | None
+        self, problems: Iterable[Problem] | None, n: int | Sequence[int] | None, sampling: SamplingOptions | None
     ) -> list[list[Response]]:
         if problems is None and n is None and sampling is None and self._tally.ahead is not None:
             groups = self._tally.ahead
@@ -189,12 +189,12 @@ class Step:
             )
         return self._collector.sample(requested, [_require_integer(size, "n", minimum=0) for size in sizes], sampling)
 
-    def _sampling_for_temperature(self, temperature: float | None) -> Sampling | None:
+    def _sampling_for_temperature(self, temperature: float | None) -> SamplingOptions | None:
         if temperature is None or temperature == self._config.rollout.temperature:
             return None
         if (value := require_finite_float(temperature, "temperature")) < 0:
             raise ConfigError(f"temperature={value} must not be negative: 0 gives the greedy response")
-        return Sampling(value)
+        return SamplingOptions(value)
 
     def score(self, responses: Iterable[Response | str], problems: Iterable[Problem] | None = None) -> list[Response]:
         """Scores given responses with the current policy, so that you can train on them.

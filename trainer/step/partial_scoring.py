@@ -16,7 +16,7 @@ from minrl.core import keys
 from minrl.core.seeds import derive
 from minrl.trainer.algorithm.mini_batches import MiniBatch, TrainingSample, find_rows_with_gradient
 from minrl.trainer.config import AlgorithmConfig, TrialConfig
-from minrl.trainer.config.required_passes import needs_old_logprobs, needs_reference
+from minrl.trainer.config.required_passes import needs_old_logprobs, needs_reference_model
 from minrl.trainer.engines import Engine
 from minrl.trainer.rollout import Group, Problem, Rollout, Scores, Scoring, is_scored
 
@@ -67,7 +67,7 @@ def add_scores_for_loss(
     if needs_old_logprobs(algorithm):
         later = [sample for samples in by_update[1:] for sample in samples]
         _fill_missing_scores(logprobs, later, engine, Scoring.policy)
-    if needs_reference(algorithm):
+    if needs_reference_model(algorithm):
         _fill_missing_scores(
             references, [sample for samples in by_update for sample in samples], engine, Scoring.reference
         )
@@ -95,7 +95,7 @@ def drop_unmeasured_metrics(
 ) -> dict[str, float]:
     """The metrics of an update, without those that would need scores which were left out."""
     unmeasured: list[str] = []
-    if not needs_reference(algorithm):
+    if not needs_reference_model(algorithm):
         unmeasured.append(keys.ACTOR_KL_LOSS)
     if updates > 1 and not needs_old_logprobs(algorithm):
         unmeasured += RATIO_METRICS

@@ -11,7 +11,7 @@ from typing import Any
 from minrl.core.errors import ConfigError, nearest
 from minrl.trainer.config import AlgorithmConfig, TrialConfig
 from minrl.trainer.config.choices import Schedule
-from minrl.trainer.config.validate import algorithm_errors
+from minrl.trainer.config.validate import find_algorithm_errors
 from minrl.trainer.step.response import require_finite_float
 
 ASSIGN_SETTINGS = (
@@ -61,7 +61,7 @@ def override_algorithm(config: TrialConfig, settings: Mapping[str, Any], allowed
         name: _convert_setting_value(name, value, getattr(config.algorithm, name)) for name, value in settings.items()
     }
     algorithm = replace(config.algorithm, **values)
-    error = next(algorithm_errors(replace(config, algorithm=algorithm)), None)
+    error = next(find_algorithm_errors(replace(config, algorithm=algorithm)), None)
     if error is not None:
         raise ConfigError(error)
     return algorithm

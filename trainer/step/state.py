@@ -16,7 +16,7 @@ import torch
 from torch import Tensor
 
 from minrl.core.errors import ConfigError
-from minrl.trainer.custom_code.dependencies import imported_modules, local_modules
+from minrl.trainer.custom_code.dependencies import find_custom_module_files, loaded_custom_modules
 from minrl.trainer.engines.sharded_checkpoints import STEP_STATE_KEY
 from minrl.trainer.step.components import TrialComponents
 
@@ -78,7 +78,7 @@ def restore_step_state(components: TrialComponents, state: Mapping[str, Any]) ->
 
 
 def _unpickle_state(saved: Mapping[str, Any], components: TrialComponents) -> Any:
-    custom_modules = {*local_modules(components.config), *imported_modules(components.config)}
+    custom_modules = {*find_custom_module_files(components.config), *loaded_custom_modules(components.config)}
     return _StepStateUnpickler(io.BytesIO(saved["state"].numpy().tobytes()), saved["tensors"], custom_modules).load()
 
 

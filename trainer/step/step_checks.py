@@ -16,7 +16,7 @@ from minrl.trainer.config import AlgorithmConfig, TrialConfig
 from minrl.trainer.config.choices import Baseline, Normalize, Objective, Rejected, Sign
 from minrl.trainer.config.required_passes import needs_old_logprobs
 from minrl.trainer.config.validate import GROUP_BASELINES
-from minrl.trainer.custom_code.static_analysis import names_in_code
+from minrl.trainer.custom_code.static_analysis import names_used_by_custom_code
 from minrl.trainer.rollout import Problem
 from minrl.trainer.step.components import TrialComponents
 from minrl.trainer.step.effect_tracking import StepAction, find_caller_location
@@ -248,7 +248,7 @@ def _settings_needing_assign(config: TrialConfig) -> Iterable[str]:
         names = [name for name in names if name not in _FILTER_SETTINGS]
     if not names:
         return []
-    in_code = names_in_code(config)
+    in_code = names_used_by_custom_code(config)
     return [name for name in names if not {"config", "algorithm", name} <= in_code]
 
 

@@ -11,13 +11,12 @@ from pathlib import Path
 import torch
 
 from minrl.core.seeds import derive
-from minrl.trainer.config import TrialConfig, every_rank_samples, is_given
+from minrl.trainer.config import TrialConfig, every_rank_samples, is_pretrained
 from minrl.trainer.config.choices import Baseline, EngineBackend, GeneratorBackend
-from minrl.trainer.config.device import ask_for_same_bits, pick_device
-from minrl.trainer.config.machine import check_installed, other_model
-from minrl.trainer.config.schema import sleeps
-from minrl.trainer.custom_code.task_loading import close as close_task
-from minrl.trainer.custom_code.task_loading import load_task
+from minrl.trainer.config.device import configure_determinism, pick_device
+from minrl.trainer.config.machine import require_vllm_and_compilers, resolve_frozen_model_path
+from minrl.trainer.config.schema import uses_vllm_sleep
+from minrl.trainer.custom_code.task_loading import close_task, load_task
 from minrl.trainer.custom_code.task_protocols import Task
 from minrl.trainer.data.check import check_data
 from minrl.trainer.data.order import ProblemOrder
@@ -50,7 +49,10 @@ def build_parts(
 
     trunks: the folders of those of `model.others` that are policies of other variants.
     """
-    others = {name: (trunks or {}).get(name) or other_model(name, path) for name, path in config.model.others.items()}
+    others = {
+        name: (trunks or {}).get(name) or resolve_frozen_model_path(name, path)
+        for name, path in config.model.others.items()
+    }
     parts = _of_policy(config, base, launcher)
     try:  # last, because vLLM measures the free memory of the GPU
         for line in unread_settings(config):
@@ -95,19 +97,19 @@ def close_parts(parts: TrialComponents) -> None:
 
 def _of_policy(config: TrialConfig, base: Path, launcher: RankLauncher) -> TrialComponents:
     torch.set_num_threads(config.engine.threads)
-    ask_for_same_bits(config)
+    configure_determinism(config)
     device = pick_device(config)
     task = load_task(config.task)
     data = check_data(config, task, base)  # before anything large is loaded
     for note in data.notes:
         log.info("%s", note)
-    if is_given(config.model):
+    if is_pretrained(config.model):
         for note in check_pretrained_model(resolve_model_folder(base), config, is_download=not base.is_dir()):
             log.info("%s", note)
     order = ProblemOrder(data.training, config.rollout.prompts_per_step, config.seed)
     assert data.prompts is not None  # the base model has a tokenizer
     parts = _with_models(config, base, launcher, task, order, device, data.prompts.longest)
-    if config.rollout.backend is GeneratorBackend.vllm and sleeps(config):
+    if config.rollout.backend is GeneratorBackend.vllm and uses_vllm_sleep(config):
         parts = replace(parts, generator=WeightReloadingSampler(parts.generator, parts.engine.weights))
     return replace(parts, data=data)
 
@@ -163,7 +165,7 @@ def _with_deepspeed(
     device: torch.device,
     prompt_tokens: int,
 ) -> TrialComponents:
-    check_installed(config)
+    require_vllm_and_compilers(config)
     # Imported here because most runs do not need it and it takes seconds.
     from minrl.trainer.engines.deepspeed_engine import DeepSpeedEngine
     from minrl.trainer.sampling.distributed import DistributedSampler

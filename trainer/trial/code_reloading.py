@@ -12,9 +12,18 @@ import psutil
 
 from minrl.core.errors import ConfigError
 from minrl.trainer.config import TrialConfig
-from minrl.trainer.custom_code.dependencies import modules_from, modules_in
-from minrl.trainer.custom_code.loading import custom_file, import_name, import_root, reported_at_line
-from minrl.trainer.custom_code.trial_hashes import custom_settings, imported_by, is_installed
+from minrl.trainer.custom_code.dependencies import find_module_dependencies, modules_loaded_from
+from minrl.trainer.custom_code.loading import (
+    add_location_to_errors,
+    module_import_name,
+    module_import_root,
+    resolve_module_and_file,
+)
+from minrl.trainer.custom_code.trial_hashes import (
+    is_site_packages_or_stdlib,
+    iter_imported_modules,
+    list_custom_code_settings,
+)
 from minrl.trainer.records.input_hashes import forget_hashes
 
 Texts = dict[Path, bytes]
@@ -33,10 +42,10 @@ def reload_edited(config: TrialConfig) -> None:
     files = _files(config)
     for name in _in_order(files, list(files), set()):
         file = files[name].resolve()
-        texts = {source.resolve(): source.read_bytes() for source in modules_from(name, file).values()}
+        texts = {source.resolve(): source.read_bytes() for source in find_module_dependencies(name, file).values()}
         if _is_outdated(file, texts):
             _ran_with[file] = {}  # if it fails now, it runs again even after the edit is undone
-            for module in modules_in([file]).values():
+            for module in modules_loaded_from([file]).values():
                 if module.__name__ != "__main__":
                     _run_again(module, file)
         _ran_with[file] = texts
@@ -44,13 +53,13 @@ def reload_edited(config: TrialConfig) -> None:
 
 def _files(config: TrialConfig) -> dict[str, Path]:
     files: dict[str, Path] = {}
-    for _, name in custom_settings(config):
+    for _, name in list_custom_code_settings(config):
         try:
-            module, file = custom_file(name)
+            module, file = resolve_module_and_file(name)
         except (ConfigError, ValueError):  # it has no file, like a notebook's __main__, or loading reports it
             continue
-        if not is_installed(import_root(import_name(module, file), file)):
-            files |= modules_from(module, file)
+        if not is_site_packages_or_stdlib(module_import_root(module_import_name(module, file), file)):
+            files |= find_module_dependencies(module, file)
     return files
 
 
@@ -60,7 +69,7 @@ def _in_order(files: Mapping[str, Path], names: list[str], visited: set[str]) ->
     for name in names:
         if name in files and name not in visited:
             visited.add(name)
-            order += _in_order(files, list(imported_by(name, files[name])), visited)
+            order += _in_order(files, list(iter_imported_modules(name, files[name])), visited)
             order.append(name)
     return order
 
@@ -78,5 +87,5 @@ def _run_again(module: ModuleType, file: Path) -> None:
     for name, value in namespace.copy().items():
         if not name.startswith("__") and not isinstance(value, ModuleType):
             del namespace[name]
-    with reported_at_line(f"module {module.__name__}"):
+    with add_location_to_errors(f"module {module.__name__}"):
         exec(compile(file.read_bytes(), module.__file__ or file, "exec", dont_inherit=True), namespace)

@@ -1,7 +1,7 @@
 """Checks what `trainer.deterministic` promises: takes the first step twice and compares the results, bit for bit.
 
 On a CPU they are equal with a fixed number of threads. On a GPU, torch sums in a random order of threads unless it is
-asked for deterministic kernels (`trainer.config.device.ask_for_same_bits`), and some operations have none.
+asked for deterministic kernels (`trainer.config.device.configure_determinism`), and some operations have none.
 """
 
 from __future__ import annotations
@@ -17,7 +17,7 @@ import torch
 
 from minrl.core import keys
 from minrl.core.errors import DivergedError
-from minrl.trainer.custom_code.isolation import seed_generators
+from minrl.trainer.custom_code.isolation import seed_global_rngs
 from minrl.trainer.loop import train_step
 from minrl.trainer.records.checkpoint import TrialProgress
 from minrl.trainer.step.components import TrialComponents
@@ -63,7 +63,7 @@ def check_determinism(parts: TrialComponents, step: int = 1, times: int = 2) -> 
 
 def _take(parts: TrialComponents, step: int) -> dict[str, float | str]:
     """The step's metrics, without those of time and machine, and a digest of the updated weights."""
-    seed_generators(parts.config, "step", step)
+    seed_global_rngs(parts.config, "step", step)
     try:
         metrics = train_step(step, parts, TrialProgress(), lambda phase: None)
     except DivergedError as error:  # the trial will report it

@@ -20,8 +20,8 @@ from minrl.core import keys
 from minrl.core.allocator import give_back
 from minrl.core.seeds import derive
 from minrl.trainer.config import TrialConfig
-from minrl.trainer.config.sampling import problems_in_a_call
-from minrl.trainer.custom_code.isolation import seed_generators
+from minrl.trainer.config.sampling import problems_per_sampler_call
+from minrl.trainer.custom_code.isolation import seed_global_rngs
 from minrl.trainer.data.heldout_sample import list_eval_problems, select_fixed_sample
 from minrl.trainer.evaluation.base_model import SEED, BaseEvaluation
 from minrl.trainer.evaluation.final import Averaged, final_seed, keep_final
@@ -86,7 +86,7 @@ def _evaluate_base(parts: TrialComponents, base: Path, size: Size, tokenizer: Pr
     """The verified groups of the base model. The engine gets its weights back, because a rehearsal checks them."""
     parts.engine.add_to_average(kept=0.0)  # the average now holds the present weights
     _set_weights(parts, _load_untrained_weights(base, parts.config))
-    seed_generators(replace(parts.config, seed=SEED), "final")
+    seed_global_rngs(replace(parts.config, seed=SEED), "final")
     groups, _ = _evaluate(parts, size, tokenizer, SEED)
     _set_weights(parts, parts.engine.average())
     return groups
@@ -123,7 +123,7 @@ def _evaluate(
     seed = derive(seed, "evaluate", 0)
     sampler = make_evaluation_sampler(parts.generator, parts.config, tokenizer)
     groups: list[Group] = []
-    batch_size = problems_in_a_call(parts.config, size.k)
+    batch_size = problems_per_sampler_call(parts.config, size.k)
     for start in range(0, len(problems), batch_size):
         sampled = sampler.sample(problems[start : start + batch_size], size.k, seed)
         graded = grade_rollouts(parts.task, sampled, parts.config.task, TrainerState.at_end(parts.config))

@@ -26,18 +26,18 @@ from minrl.core.machine_check import (
 from minrl.core.nonfatal import warn_on_error
 from minrl.core.values import plural, written
 from minrl.trainer.config import TrialConfig
-from minrl.trainer.config.accelerators import WITHOUT_BFLOAT16
+from minrl.trainer.config.accelerators import NO_BFLOAT16_ADVICE
 from minrl.trainer.config.choices import Attention, Dtype, GeneratorBackend, Offload
-from minrl.trainer.config.hub import cached_folder
+from minrl.trainer.config.hub import find_cached_model_folder
 from minrl.trainer.config.machine import (
-    check_bfloat16,
-    check_cuda,
-    check_gpus,
-    check_peft,
-    check_vllm,
-    check_wandb,
+    check_cuda_support,
+    check_enough_gpus,
+    check_gpu_has_bfloat16,
+    check_peft_installed,
+    check_vllm_installed,
+    check_wandb_installed,
+    find_local_model_folder,
     find_missing_compilers,
-    model_folder,
 )
 from minrl.trainer.trial.forecast.estimate import Disk, disk_of, estimate, share_of_gpu
 from minrl.trainer.trial.forecast.fitting import with_settings
@@ -67,7 +67,7 @@ class Workload:
 def check_trial_machine(config: TrialConfig, runs_dir: Path) -> None:
     """Raises `UnsuitableMachineError` with all problems if a single trial cannot start here."""
     findings = list(find_setup_problems([config]))
-    for check in (check_vllm, check_peft, check_wandb):
+    for check in (check_vllm_installed, check_peft_installed, check_wandb_installed):
         try:
             check(config)
         except MissingError as error:
@@ -80,9 +80,9 @@ def find_setup_problems(configs: Sequence[TrialConfig]) -> Iterator[Finding]:
     """Checks GPUs, driver and compilers. A custom trainer has its own software, so only its GPUs are counted."""
     built_in = [config for config in configs if config.program.command is None]
     for topic, check, checked, suggest in (
-        ("gpus", check_gpus, configs, _suggest_cpu),
-        ("driver", check_cuda, built_in, None),
-        ("bfloat16", check_bfloat16, built_in, _suggest_float32),
+        ("gpus", check_enough_gpus, configs, _suggest_cpu),
+        ("driver", check_cuda_support, built_in, None),
+        ("bfloat16", check_gpu_has_bfloat16, built_in, _suggest_float32),
     ):
         try:
             for config in sorted(checked, key=lambda config: -config.resources.gpus * config.engine.ranks):
@@ -110,7 +110,7 @@ def _suggest_cpu(configs: Sequence[TrialConfig]) -> str | None:
 def _suggest_float32(configs: Sequence[TrialConfig]) -> str | None:
     memory = read_gpu_memory_gib()
     if memory is None:
-        return WITHOUT_BFLOAT16
+        return NO_BFLOAT16_ADVICE
     for lora, text in (({}, ""), ({"model.lora_rank": 16}, " model.lora_rank=16")):
         changed = [with_settings(config, {"engine.dtype": Dtype.float32, **lora}) for config in _distinct(configs)]
         if all(share_of_gpu(config, memory, None, None) <= 1 for config in changed):
@@ -206,8 +206,8 @@ def _download_bytes(configs: Sequence[TrialConfig]) -> float:
     """The size of the models that are not downloaded yet, if they are published in bfloat16."""
     total = 0.0
     for path, model in {config.model.path: config.model for config in configs}.items():
-        if path is not None and model_folder(path) is None:
-            cached = cached_folder(path)
+        if path is not None and find_local_model_folder(path) is None:
+            cached = find_cached_model_folder(path)
             if cached is None or not any(cached.glob("*.safetensors")):
                 total += 2 * shape_of(model).parameters
     return total

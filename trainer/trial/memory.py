@@ -17,7 +17,7 @@ from minrl.core.allocator import give_back, keep_freed_memory, return_freed_memo
 from minrl.core.errors import MachineError
 from minrl.core.host import read_host_memory
 from minrl.trainer.config import TrialConfig
-from minrl.trainer.config.device import forget_gpu_memory, note_gpu_memory, on_gpu
+from minrl.trainer.config.device import reset_peak_gpu_memory, runs_on_gpu, update_peak_gpu_memory
 
 TIGHT = 0.5  # share of the host's memory that a trial holds before its first step
 
@@ -27,8 +27,8 @@ def start_afresh(config: TrialConfig) -> None:
     gc.collect()
     give_back()
     keep_freed_memory()
-    forget_gpu_memory()
-    if on_gpu(config):
+    reset_peak_gpu_memory()
+    if runs_on_gpu(config):
         return
     with contextlib.suppress(OSError):  # not supported everywhere; then the peak is that of the whole process
         Path("/proc/self/clear_refs").write_text("5")
@@ -40,7 +40,7 @@ def spare_if_tight(config: TrialConfig) -> None:
     Otherwise the pieces that `give_back` describes add up within one update: to 0.1 GiB for each layer of a model with
     1.7 B parameters. Giving them back makes an update about a quarter slower.
     """
-    if on_gpu(config) or _resident() < TIGHT * read_host_memory().limit:
+    if runs_on_gpu(config) or _resident() < TIGHT * read_host_memory().limit:
         return
     return_freed_memory()
 
@@ -69,8 +69,8 @@ def peak(config: TrialConfig) -> dict[str, float]:
 
     The GPU is measured after each step, and whenever vLLM or torch is about to free its memory for the other.
     """
-    if on_gpu(config):
-        return {keys.PERF_PEAK_MEMORY: note_gpu_memory() / 2**30}
+    if runs_on_gpu(config):
+        return {keys.PERF_PEAK_MEMORY: update_peak_gpu_memory() / 2**30}
     return {keys.PERF_PEAK_MEMORY: _peak_of_process() / 2**30}
 
 

@@ -15,22 +15,22 @@ from minrl.core.errors import ConfigError, MissingError
 from minrl.core.former import hint
 from minrl.trainer.algorithm.advantage import NO_SCORES_HINT
 from minrl.trainer.algorithm.custom_functions import load_advantage_function, load_loss_function, load_step_function
-from minrl.trainer.config import ModelConfig, TrialConfig, is_given
+from minrl.trainer.config import ModelConfig, TrialConfig, is_pretrained
 from minrl.trainer.config.choices import GeneratorBackend, Reward
-from minrl.trainer.config.compose import flatten
-from minrl.trainer.config.hub import cached_folder
+from minrl.trainer.config.compose import flatten_config
+from minrl.trainer.config.hub import find_cached_model_folder
 from minrl.trainer.config.machine import (
-    check_model,
-    check_peft,
-    check_vllm,
-    check_wandb,
-    model_folder,
+    check_models_available,
+    check_peft_installed,
+    check_vllm_installed,
+    check_wandb_installed,
+    find_local_model_folder,
 )
-from minrl.trainer.config.model import at_step
-from minrl.trainer.config.run_names import Names, names_of
-from minrl.trainer.config.schema import custom_functions
-from minrl.trainer.custom_code.loading import custom_errors
-from minrl.trainer.custom_code.task_loading import close, data_parameters, load_task
+from minrl.trainer.config.model import parse_variant_at_step
+from minrl.trainer.config.run_names import RunDescription, build_run_description
+from minrl.trainer.config.schema import custom_function_names
+from minrl.trainer.custom_code.loading import wrap_custom_code_errors
+from minrl.trainer.custom_code.task_loading import close_task, data_path_parameters, load_task
 from minrl.trainer.custom_code.task_protocols import GradingTask, Task
 from minrl.trainer.data.check import TOY_MODEL_LABEL, check_data, find_model_files
 from minrl.trainer.data.heldout_sample import select_validation_problems
@@ -64,7 +64,7 @@ def check_response(config: TrialConfig) -> None:
     if folder is not None:
         require_lm_head(folder)
         require_eos_token(folder)
-    if folder is not None or not is_given(config.model):
+    if folder is not None or not is_pretrained(config.model):
         _room(config, folder)
 
 
@@ -79,13 +79,15 @@ def check_weights(config: TrialConfig, passed: set[str]) -> None:
     if (folder := _find_config_folder(config.model.path)) is not None:
         from minrl.trainer.models.model_check import check_pretrained_model  # only here, because it brings torch
 
-        for note in check_pretrained_model(folder, config, is_download=model_folder(config.model.path) is None):
+        for note in check_pretrained_model(
+            folder, config, is_download=find_local_model_folder(config.model.path) is None
+        ):
             hint(note)
     for path in config.model.others.values():
-        if at_step(path) is None and (folder := _find_config_folder(path)) is not None:
+        if parse_variant_at_step(path) is None and (folder := _find_config_folder(path)) is not None:
             from minrl.trainer.models.model_check import inspect_available_files
 
-            inspect_available_files(folder, is_download=model_folder(path) is None)
+            inspect_available_files(folder, is_download=find_local_model_folder(path) is None)
     passed.add(cache_key)
 
 
@@ -110,7 +112,7 @@ def check_generator(config: TrialConfig) -> None:
         if size is not None:
             check_cpu_head_size(size, on_cpu, of_toy=False)
         check_vllm_architecture(read_architectures(folder))
-    elif not is_given(config.model):
+    elif not is_pretrained(config.model):
         check_cpu_head_size(config.model.hidden_size // config.model.num_heads, on_cpu, of_toy=True)
 
 
@@ -125,7 +127,7 @@ def check_task(config: TrialConfig, passed: set[str] | None = None) -> None:
     cache_key = repr((config.task, config.model, config.algorithm.reward))
     if passed is not None and cache_key in passed:
         return
-    if data_parameters(config.task.name):
+    if data_path_parameters(config.task.name):
         from minrl.trainer.data.prepare.required_datasets import (
             require_prepared_datasets,  # only here, because it brings pyarrow
         )
@@ -137,7 +139,7 @@ def check_task(config: TrialConfig, passed: set[str] | None = None) -> None:
     check_reward_functions(task, config.task)
     if config.task.reward is not None and config.algorithm.reward is not Reward.score:
         hint(f"algorithm.reward={config.algorithm.reward} trains on right and wrong, not on the scores of task.reward")
-    if not is_given(config.model) and _needs_language_model(task):
+    if not is_pretrained(config.model) and _needs_language_model(task):
         raise ConfigError(
             f"task {config.task.name} needs a language model, and the toy model only adds numbers: add "
             "scale=one_gpu (on a CPU scale=smollm2_135m), or model.path=MODEL"
@@ -145,7 +147,7 @@ def check_task(config: TrialConfig, passed: set[str] | None = None) -> None:
     folder = _files(config.model)
     if folder is not None:
         check_chat_template(folder, task.heldout(), config.model.chat_template_kwargs)
-    elif not is_given(config.model):
+    elif not is_pretrained(config.model):
         check_template_kwargs(None, config.model.chat_template_kwargs, "the toy model")
     if passed is not None:
         passed.add(cache_key)
@@ -169,18 +171,18 @@ def check_custom(config: TrialConfig) -> None:
     algorithm, optim = config.algorithm, config.optim
     if algorithm.step is not None:
         load_step_function(algorithm)
-    if not custom_functions(config).keys() - {"algorithm.step"} and not optim.optimizer_params:
+    if not custom_function_names(config).keys() - {"algorithm.step"} and not optim.optimizer_params:
         return
     # Imported here, because they bring torch.
     from minrl.trainer.algorithm.smoke_test import check_custom_functions, warn_once
-    from minrl.trainer.custom_code.isolation import Watch
+    from minrl.trainer.custom_code.isolation import SideEffectMonitor
     from minrl.trainer.engines.optimizers import load_optimizer_factory
 
     load_optimizer_factory(optim)
     for name, load in ((algorithm.advantage, load_advantage_function), (algorithm.loss, load_loss_function)):
         if name is not None:
             load(algorithm)  # before the watch begins
-    monitor = Watch(config)
+    monitor = SideEffectMonitor(config)
     check_custom_functions(algorithm, (config.rollout.n, config.evaluation.k), config.resources.gpus > 0)
     for line in monitor.warnings():
         warn_once(line)
@@ -209,10 +211,10 @@ def summarize_data(config: TrialConfig) -> DataSummary:
     """Runs `check_data` before a trial, and raises its errors."""
     task = load_task(config.task)
     try:
-        with custom_errors():
+        with wrap_custom_code_errors():
             data = check_data(config, task)
     finally:
-        close(task)
+        close_task(task)
     longest = None if data.prompts is None else data.prompts.longest
     summary = _summaries[data_settings(config)] = DataSummary(data.training[0], longest, data.notes)
     return summary
@@ -241,7 +243,7 @@ def first_prompt(config: TrialConfig) -> tuple[Problem, str | None] | None:
     problem, folder = summary.first_problem, find_model_files(config.model)
     if folder is not None:
         return problem, render_prompt_from_files(folder, problem, config.model.chat_template_kwargs)
-    if is_given(config.model) and problem.chat is not False:
+    if is_pretrained(config.model) and problem.chat is not False:
         return problem, None
     return problem, problem.prompt
 
@@ -272,7 +274,7 @@ def _room(config: TrialConfig, folder: Path | None) -> LengthLimits:
 
 def _files(model: ModelConfig) -> Path | None:
     """The folder of a given model; None if it is not downloaded yet, because then it is checked when it is loaded."""
-    return model_folder(model.path) or (None if model.path is None else cached_folder(model.path))
+    return find_local_model_folder(model.path) or (None if model.path is None else find_cached_model_folder(model.path))
 
 
 Checks = tuple[Callable[[TrialConfig], None], ...]
@@ -283,10 +285,20 @@ def checks(runs_dir: Path | None) -> Checks:
 
     Use the same checks for all trials of a sweep: those with the same task are then checked only once.
     """
-    models = partial(check_model, runs_dir=runs_dir)
+    models = partial(check_models_available, runs_dir=runs_dir)
     task = partial(check_task, passed=set())
     weights = partial(check_weights, passed=set())
-    return check_vllm, check_peft, check_wandb, check_custom, models, check_response, check_generator, task, weights
+    return (
+        check_vllm_installed,
+        check_peft_installed,
+        check_wandb_installed,
+        check_custom,
+        models,
+        check_response,
+        check_generator,
+        task,
+        weights,
+    )
 
 
 def checks_here(runs_dir: Path) -> Checks:
@@ -294,16 +306,16 @@ def checks_here(runs_dir: Path) -> Checks:
     return partial(check_trial_machine, runs_dir=runs_dir), *checks(runs_dir)
 
 
-def names_before(config: TrialConfig) -> Names:
+def names_before(config: TrialConfig) -> RunDescription:
     """The model and task of a trial that has not run yet, with the number of held-out problems if the task can load.
 
     An error of the task is not reported here: the checks and the trial report it.
     """
     if config.program.command is not None:
-        return names_of(flatten(config))
+        return build_run_description(flatten_config(config))
     try:
         evaluation = config.evaluation
         heldout = len(select_validation_problems(load_task(config.task), evaluation.problems, evaluation.tuning))
     except Exception:
-        return names_of(flatten(config))
-    return names_of(flatten(config), heldout)
+        return build_run_description(flatten_config(config))
+    return build_run_description(flatten_config(config), heldout)

@@ -9,8 +9,8 @@ from pathlib import Path
 
 from minrl.core import keys
 from minrl.core.errors import ConfigError
-from minrl.trainer.config import is_trained_first
-from minrl.trainer.config.machine import check_model
+from minrl.trainer.config import needs_base_training
+from minrl.trainer.config.machine import check_models_available
 from minrl.trainer.custom_code.task_loading import load_task
 from minrl.trainer.evaluation.base_model import SEED, BaseEvaluation
 from minrl.trainer.evaluation.evaluated_model import saved_policy
@@ -94,13 +94,13 @@ def _measure_base(record: TrialRecord, planned: EvaluationPlan, bases_dir: Path)
 def _find_base(record: TrialRecord, bases_dir: Path) -> tuple[str, Path] | None:
     """The id and the folder or Hub name of the model that the trial began with; None if it is missing or changed."""
     config, recorded = record.config(), record.environment()
-    if is_trained_first(config.model):
+    if needs_base_training(config.model):
         trained_id = kept_base(record, config, bases_dir)
         if trained_id is None or recorded.get(BASE_WEIGHTS) not in (None, weights_hash(bases_dir / trained_id)):
             return None
         return trained_id, bases_dir / trained_id
     try:
-        check_model(config)
+        check_models_available(config)
         base_id, base_path = base_hash(config), ensure_base(config, bases_dir)
     except ConfigError:
         return None

@@ -24,12 +24,12 @@ from minrl.core.errors import ConfigError, DivergedError, MachineError, NewProce
 from minrl.core.files import write_json
 from minrl.core.seeds import derive
 from minrl.trainer.config import TrialConfig
-from minrl.trainer.config.compose import to_dict
-from minrl.trainer.config.evaluation import average_power
-from minrl.trainer.config.trunks import NO_FORKS, Forks
-from minrl.trainer.custom_code.approved_hashes import noted_folder
-from minrl.trainer.custom_code.isolation import Watch, fresh_code, seed_generators
-from minrl.trainer.custom_code.loading import custom_errors
+from minrl.trainer.config.compose import config_to_dict
+from minrl.trainer.config.evaluation import weight_averaging_power
+from minrl.trainer.config.trunks import NO_FORKS, ForkPlan
+from minrl.trainer.custom_code.approved_hashes import code_folder_entry
+from minrl.trainer.custom_code.isolation import SideEffectMonitor, reset_custom_modules, seed_global_rngs
+from minrl.trainer.custom_code.loading import wrap_custom_code_errors
 from minrl.trainer.custom_code.trial_hashes import has_custom_code
 from minrl.trainer.custom_code.undeclared_files import describe_undeclared_files
 from minrl.trainer.data.heldout_sample import select_validation_problems
@@ -93,7 +93,7 @@ def run_trial(
     launcher: RankLauncher | None = None,
     on_phase: Callable[[int, str], None] | None = None,
     base: str | None = None,
-    forks: Forks = NO_FORKS,
+    forks: ForkPlan = NO_FORKS,
 ) -> Generator[Status, None, None]:
     """Runs one trial from its newest checkpoint in `path` to its end; yields its status after every step.
 
@@ -117,7 +117,7 @@ def run_owned(
     on_phase: Callable[[int, str], None] | None = None,
     given: Sequence[str] | None = None,
     base: str | None = None,
-    forks: Forks = NO_FORKS,
+    forks: ForkPlan = NO_FORKS,
     until: int | None = None,
     on_parts: Callable[[TrialComponents], TrialComponents] | None = None,
 ) -> Generator[Status, None, None]:
@@ -126,7 +126,7 @@ def run_owned(
     until: for a trunk, the step after which it saves its state and policy, and stops.
     on_parts: for a rehearsal. It gets the parts once they are built, and returns those that the trial uses.
     """
-    fresh_code(config)
+    reset_custom_modules(config)
     record = TrialRecord(path)
     repair(record, config, identity)
     status = resume_with(record, config) if record.exists else record.status()
@@ -135,11 +135,11 @@ def run_owned(
         return
     if not record.exists:
         overrides_entry = {} if given is None else {GIVEN: list(given)}
-        metadata = environment() | {"code_hash": code_hash(to_dict(config))}
+        metadata = environment() | {"code_hash": code_hash(config_to_dict(config))}
         metadata |= {
             MODEL_CONTENTS: given_hash(config.model),
             **noted_inputs(config),
-            **noted_folder(config.task, path),
+            **code_folder_entry(config.task, path),
         }
         record.create(config, identity, metadata | overrides_entry)
     if status is not None and status.state is State.running:  # its last process died silently
@@ -148,7 +148,10 @@ def run_owned(
     base = base or base_hash(config)
     trial = _Trial(config, record, bases_dir, tracking, launcher or LocalLauncher(), status, on_phase, base, on_parts)
     try:
-        with heartbeat(path) as set_phase, custom_errors(SystemExit):  # an exit of custom code is no interruption
+        with (
+            heartbeat(path) as set_phase,
+            wrap_custom_code_errors(SystemExit),
+        ):  # an exit of custom code is no interruption
             yield from trial.run(set_phase, forks, until)
     except GeneratorExit:
         trial.interrupt()
@@ -193,12 +196,12 @@ class _Trial:
         self._metric_lines = {line.step: line for line in record.repair_metrics()}
         self._mirror = background_mirror(tracking, record)
         self._progress = TrialProgress()
-        self._average = WeightAverage(average_power(config.evaluation))
+        self._average = WeightAverage(weight_averaging_power(config.evaluation))
         self._started_at = previous.started_at if previous else time.time()
         self._furthest_step = previous.step if previous else 0  # shown until a resumed trial has come as far again
         self._latest_metrics = dict(previous.metrics) if previous else {}
         self._parts: TrialComponents | None = None
-        self._monitor: Watch | None = None
+        self._monitor: SideEffectMonitor | None = None
         self._no_effect_warnings: list[str] = []
         self._base: Path
         self._base_evaluation: BaseEvaluation
@@ -207,7 +210,9 @@ class _Trial:
 
     # --- stepping -----------------------------------------------------------------------------------------------------
 
-    def run(self, set_phase: Callable[[str], None], forks: Forks, until: int | None) -> Generator[Status, None, None]:
+    def run(
+        self, set_phase: Callable[[str], None], forks: ForkPlan, until: int | None
+    ) -> Generator[Status, None, None]:
         """Takes all steps from the newest checkpoint on. `set_phase` is called with each phase."""
         self._set_phase = set_phase
         self._update_status(State.running)
@@ -245,7 +250,7 @@ class _Trial:
         self._record_effect_warnings(is_over=until is None)
         yield self._finish_trial(parts, early_stop) if until is None else self._finish_trunk()
 
-    def _prepare_trunks(self, forks: Forks) -> Generator[Status, None, dict[str, Path]]:
+    def _prepare_trunks(self, forks: ForkPlan) -> Generator[Status, None, dict[str, Path]]:
         """Copies the steps of the trial's trunk. Returns the policies of other trunks, for `model.others`."""
 
         def train(config: TrialConfig, identity: TrialIdentity, path: Path, base: str, step: int) -> Statuses:
@@ -281,7 +286,7 @@ class _Trial:
         if self._config.trainer.keep_state:
             self._saver.save_checkpoint(self._progress)
         self._report_phase(self._progress.step, "saving and evaluating the final policy")
-        seed_generators(self._config, "final")
+        seed_global_rngs(self._config, "final")
         finish_policies(
             parts,
             self._record,
@@ -305,7 +310,7 @@ class _Trial:
             metrics = self._evaluate(0, parts, heldout)
             check_rules(0, metrics, self._config.trainer)
             return metrics, None
-        seed_generators(self._config, "step", step)
+        seed_global_rngs(self._config, "step", step)
         update_average = partial(self._average.add, step, parts.engine)
         metrics = train_step(step, parts, self._progress, partial(self._report_phase, step), update_average)
         check_rules(step, metrics, self._config.trainer)
@@ -321,7 +326,7 @@ class _Trial:
         """Loads or trains the base model, and restores the newest checkpoint."""
         self._report_phase(0, "loading the model")
         self._base = ensure_base(self._config, self._bases_dir, base=self._base_id)
-        fresh_code(self._config)  # a trunk, or the training of the base model, may have used it
+        reset_custom_modules(self._config)  # a trunk, or the training of the base model, may have used it
         parts = self._parts = build_parts(self._config, self._base, self._launcher, policies)
         if self._on_parts is not None:
             parts = self._on_parts(parts)
@@ -332,7 +337,9 @@ class _Trial:
         frame = build_prompt_frame_record(self._tokenizer, parts.order.batch(1)[0])
         metadata = with_commit(self._record.environment(), self._config) | describe_base(self._record, self._base)
         if metadata.get("code_hash") == code_hash() and not self._record.metric_lines():
-            metadata["code_hash"] = code_hash(to_dict(self._config))  # a model of the hub may not have been here before
+            metadata["code_hash"] = code_hash(
+                config_to_dict(self._config)
+            )  # a model of the hub may not have been here before
         checkpoint = load_checkpoint(self._record.path / "checkpoints")
         if checkpoint is not None and not self._record.has_steps(checkpoint[0].step):
             log.warning("%s lacks steps before its checkpoint: it starts again", self._record.path / "metrics.jsonl")
@@ -349,7 +356,7 @@ class _Trial:
         parts.generator.load_weights(parts.engine.weights())
         self._record.write_environment({**metadata, **frame})
         self._base_evaluation = BaseEvaluation(parts.config, self._record, self._bases_dir, self._base_id)
-        self._monitor = Watch(self._config, parts.task) if has_custom_code(self._config) else None
+        self._monitor = SideEffectMonitor(self._config, parts.task) if has_custom_code(self._config) else None
         self._run_determinism_check(parts)
         return parts
 
@@ -375,8 +382,8 @@ class _Trial:
         self._record.write_environment(environment | {_REHEARSAL: round(check.seconds, 3)})
         if self._monitor is not None:
             self._record_code_warnings(differs=check.differs)
-            fresh_code(config, force=bool(check.differs))
-            self._monitor = Watch(config, parts.task)
+            reset_custom_modules(config, force=bool(check.differs))
+            self._monitor = SideEffectMonitor(config, parts.task)
 
     def _record_code_warnings(self, differs: Sequence[str] = ()) -> None:
         """Records warnings about state of custom code that no checkpoint has.
@@ -436,7 +443,7 @@ class _Trial:
         give_back()  # updates leave free memory in pieces, too small for an evaluation's larger tensors
         with timer("evaluate"):
             seed = derive(self._config.seed, "evaluate", step)
-            seed_generators(self._config, "evaluate", step)
+            seed_global_rngs(self._config, "evaluate", step)
             sampler = make_evaluation_sampler(
                 parts.generator, self._config, self._tokenizer, to_score(heldout, parts.config)
             )

@@ -20,11 +20,11 @@ from minrl.core.signals import StopSignals
 from minrl.core.terminal import open_console
 from minrl.trainer.config import TrialConfig
 from minrl.trainer.config.compose import compose
-from minrl.trainer.config.schema import START_FROM
-from minrl.trainer.config.setting_warnings import cautions
-from minrl.trainer.config.trunks import all_trunks, with_trunks
-from minrl.trainer.config.unused_settings import UNREAD_BY_TRAIN, note_unread, unread_in
-from minrl.trainer.custom_code.permission import check_algorithm_code, check_code
+from minrl.trainer.config.schema import START_FROM_KEY
+from minrl.trainer.config.setting_warnings import list_setting_warnings
+from minrl.trainer.config.trunks import embed_trunk_configs, list_trunks_recursively
+from minrl.trainer.config.unused_settings import UNUSED_BY_TRAIN, find_unused_settings, warn_unused_overrides
+from minrl.trainer.custom_code.permission import check_algorithm_code_allowed, check_task_code_allowed
 from minrl.trainer.custom_code.trial_hashes import has_custom_code
 from minrl.trainer.records.base_model import kept_base
 from minrl.trainer.records.directory import Status, TrialIdentity, TrialRecord
@@ -51,10 +51,10 @@ def train_single(
         raise ConfigError(f"--name {name!r} cannot name a folder: use letters, digits and . _ + = -")
     config = _with_trunks(compose(overrides), runs_dir)
     if has_custom_code(config):
-        from minrl.trainer.custom_code.isolation import fresh_code  # only here, because it brings torch
+        from minrl.trainer.custom_code.isolation import reset_custom_modules  # only here, because it brings torch
 
-        fresh_code(config)  # before the checks import it
-    note_unread(overrides, {**UNREAD_BY_TRAIN, **unread_in(config)})
+        reset_custom_modules(config)  # before the checks import it
+    warn_unused_overrides(overrides, {**UNUSED_BY_TRAIN, **find_unused_settings(config)})
     for check in checks_here(runs_dir):  # so that errors are reported before anything is written
         check(config)
     ids = ids_of(config)
@@ -75,19 +75,19 @@ def _with_trunks(config: TrialConfig, runs_dir: Path) -> TrialConfig:
 
     def load_config(name: str) -> TrialConfig:
         matches = (runs_dir / SINGLE).glob(f"{glob.escape(name)}-seed{config.seed}-*") if "/" not in name else ()
-        folders = (local_path(name, START_FROM), *sorted(matches))
+        folders = (local_path(name, START_FROM_KEY), *sorted(matches))
         records = [record for record in map(TrialRecord, folders) if record.exists]
         if not records:
             raise ConfigError(f"no trial {name!r} with seed {config.seed} in {runs_dir / SINGLE}: train it first")
         if len(records) > 1:
             raise ConfigError(f"several trials are called {name}: write the folder, as in {records[0].path}@STEP")
         other = records[0].config()
-        for trial in (other, *(trunk.config for trunk in all_trunks(other))):
-            check_code(trial.task, (), Path.cwd())
-            check_algorithm_code(trial, (), Path.cwd())
+        for trial in (other, *(trunk.config for trunk in list_trunks_recursively(other))):
+            check_task_code_allowed(trial.task, (), Path.cwd())
+            check_algorithm_code_allowed(trial, (), Path.cwd())
         return other
 
-    return with_trunks(config, load_config)
+    return embed_trunk_configs(config, load_config)
 
 
 def _train_rest(
@@ -119,7 +119,7 @@ def _train_rest(
         return 0
     with warn_on_error("the search for warnings"):
         space = find_space_problems(Workload([config], runs_dir, folders=[record.path]))
-        _warn([*cautions(config), *(finding.text for finding in space)], set())
+        _warn([*list_setting_warnings(config), *(finding.text for finding in space)], set())
     tracking = None if offline else _tracking(tracking_uri, runs_dir)
     return _train(config, identity, record, runs_dir, tracking, overrides, base)
 

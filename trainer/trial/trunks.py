@@ -19,9 +19,9 @@ from pathlib import Path
 from minrl.core.errors import ConfigError, DamagedError, DivergedError, NewProcessError
 from minrl.core.files import atomic_folder, link_or_copy
 from minrl.trainer.config import TrialConfig
-from minrl.trainer.config.compose import to_dict
-from minrl.trainer.config.schema import START_FROM, TrackingConfig
-from minrl.trainer.config.trunks import NO_FORKS, Forks, Trunk, can_stop_at, trunks_of
+from minrl.trainer.config.compose import config_to_dict
+from minrl.trainer.config.schema import START_FROM_KEY, TrackingConfig
+from minrl.trainer.config.trunks import NO_FORKS, ForkPlan, Trunk, can_checkpoint_at, trunks_by_setting
 from minrl.trainer.records.base_model import kept_base
 from minrl.trainer.records.cached_folders import TRUNKS
 from minrl.trainer.records.checkpoint import has_checkpoint
@@ -53,7 +53,7 @@ class Trunks:
         self.has_taken_over = False
         self._forks = NO_FORKS
 
-    def prepare(self, forks: Forks) -> Generator[str, None, None]:
+    def prepare(self, forks: ForkPlan) -> Generator[str, None, None]:
         """Trains or waits for the trial's trunks, and yields a progress message after each step.
 
         Raises `DivergedError` if the trunk of a fork diverges.
@@ -61,8 +61,8 @@ class Trunks:
         config = self._config
         self._forks = forks
         fork_steps = dict(forks.by_label)
-        trunks = trunks_of(self._config)
-        start = trunks.pop(START_FROM, None)
+        trunks = trunks_by_setting(self._config)
+        start = trunks.pop(START_FROM_KEY, None)
         for setting, trunk in trunks.items():
             base = self._base if base_hash(trunk.config) == base_hash(config) else base_hash(trunk.config)
             try:
@@ -83,7 +83,7 @@ class Trunks:
         self.has_taken_over = True
 
     def folder(self, trunk: Trunk, base: str) -> Path:
-        name = digest([trial_id(trunk.config), code_hash(to_dict(trunk.config)), base])
+        name = digest([trial_id(trunk.config), code_hash(config_to_dict(trunk.config)), base])
         return self._bases_dir / TRUNKS / f"{name}-step{trunk.step}"
 
     def _ensure_trained(self, trunk: Trunk, base: str, fork_steps: Iterable[int] = ()) -> Iterator[str]:
@@ -94,7 +94,7 @@ class Trunks:
         """
         folder = self.folder(trunk, base)
         name = f"{trunk.label}@{trunk.step}"
-        earlier = [step for step in fork_steps if step < trunk.step and can_stop_at(trunk.config, step)]
+        earlier = [step for step in fork_steps if step < trunk.step and can_checkpoint_at(trunk.config, step)]
         earlier_trunk = trunk._replace(step=max(earlier)) if earlier else None
         source = None if _is_ready(folder, trunk.step) else self._find_finished_trial(trunk, base)
         if earlier_trunk is not None and source is None and not _is_ready(folder, trunk.step):

@@ -20,7 +20,7 @@ from minrl.analysis.runs.stores.artifacts import content_in, files_in
 from minrl.analysis.runs.stores.points import Points, points_of_run
 from minrl.core import keys
 from minrl.core.errors import DamagedError, damaged
-from minrl.trainer.config.compose import flatten_written
+from minrl.trainer.config.compose import flatten_config_dict
 from minrl.trainer.records import reevaluation
 from minrl.trainer.records.directory import MetricLine, State, Status, TrialIdentity, TrialRecord, parse_config
 from minrl.trainer.records.plan import PLAN_FILE, read_plan
@@ -196,7 +196,7 @@ def _settings(record: TrialRecord) -> dict[str, Any]:
 
 @lru_cache(maxsize=4096)  # parsing takes longer than everything else, and the trials of a sweep share most sections
 def _section(text: bytes) -> Mapping[str, Any]:
-    return flatten_written(parse_config(text))
+    return flatten_config_dict(parse_config(text))
 
 
 def _points(run_id: str, lines: Sequence[MetricLine]) -> Points:

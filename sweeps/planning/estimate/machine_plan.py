@@ -15,10 +15,10 @@ from minrl.sweeps.planning.estimate.needs import print_disk, print_needs, varian
 from minrl.sweeps.planning.estimate.pace import in_turn
 from minrl.sweeps.planning.estimate.totals import FORECAST_NOTE, Needs, forecast_totals, gpus_of
 from minrl.sweeps.planning.trials import Trial
-from minrl.trainer.config import MissingError, is_given
-from minrl.trainer.config.accelerators import Machine
-from minrl.trainer.config.machine import check_model
-from minrl.trainer.config.preset_files import presets
+from minrl.trainer.config import MissingError, is_pretrained
+from minrl.trainer.config.accelerators import MachineSpec
+from minrl.trainer.config.machine import check_models_available
+from minrl.trainer.config.preset_files import list_presets
 from minrl.trainer.trial.forecast.estimate import TrialEstimate
 from minrl.trainer.trial.forecast.placement import at_a_time, to_reserve, trials_on_one_gpu
 from minrl.trainer.trial.preflight import check_task
@@ -29,13 +29,13 @@ if TYPE_CHECKING:
 
 def paper_scales() -> list[str]:
     """The scales with the paper's data."""
-    return [name for name in presets("scale") if name.startswith("paper_")]
+    return [name for name in list_presets("scale") if name.startswith("paper_")]
 
 
 def print_machine_plan(
     trials: Sequence[Trial],
     remaining: Sequence[Trial],
-    machine: Machine,
+    machine: MachineSpec,
     concurrency: int | None,
     price: Price | None,
     console: Console,
@@ -52,7 +52,7 @@ def print_machine_plan(
     needs = {name: estimate for estimate, names in grouped.items() for name in names}
     if not any(trial.config.resources.gpus for trial in placed):
         advice = "set resources: {gpus: 1} in the sweep file"
-        if not any(is_given(trial.config.model) for trial in placed):
+        if not any(is_pretrained(trial.config.model) for trial in placed):
             advice = f"they train toy models. For a real model, add --scale with one of {', '.join(paper_scales())}"
         warn(f"the trials do not use the GPUs of {machine}: {advice}", console)
         return grouped
@@ -106,14 +106,14 @@ def _with_whole_gpus(trial: Trial) -> Trial:
     return replace(trial, config=replace(trial.config, resources=resources))
 
 
-def _on(machine: Machine, trial: Trial) -> Trial:
+def _on(machine: MachineSpec, trial: Trial) -> Trial:
     if not trial.config.resources.gpus:
         return trial
     resources = replace(trial.config.resources, accelerator=machine.accelerator)
     return replace(trial, config=replace(trial.config, resources=resources))
 
 
-def _with_ranks_of(machine: Machine, trial: Trial) -> Trial:
+def _with_ranks_of(machine: MachineSpec, trial: Trial) -> Trial:
     engine = replace(trial.config.engine, ranks=min(trial.config.engine.ranks, machine.gpus * machine.nodes))
     return replace(trial, config=replace(trial.config, engine=engine))
 
@@ -123,7 +123,7 @@ def _kinds(trials: Sequence[Trial]) -> dict[str, Trial]:
     return {variant_of(trial): trial for trial in trials}
 
 
-def _too_few(trials: Sequence[Trial], machine: Machine) -> str:
+def _too_few(trials: Sequence[Trial], machine: MachineSpec) -> str:
     config = max((trial.config for trial in trials), key=gpus_of)
     num_gpus = machine.gpus * machine.nodes
     return f"a trial needs {gpus_of(config):g} GPUs, and {machine} has {num_gpus}: set engine.ranks={num_gpus}"
@@ -134,7 +134,7 @@ def _not_checked(trials: Sequence[Trial]) -> list[str]:
     messages: dict[str, None] = {}
     passed: set[str] = set()
     for trial in _kinds(trials).values():
-        for check in (check_model, partial(check_task, passed=passed)):
+        for check in (check_models_available, partial(check_task, passed=passed)):
             try:
                 check(trial.config)
             except MissingError as error:

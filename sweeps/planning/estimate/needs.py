@@ -13,9 +13,9 @@ from minrl.core.nonfatal import warn_on_error
 from minrl.sweeps.planning.estimate.pace import at_once, in_turn, measured
 from minrl.sweeps.planning.trials import Trial
 from minrl.trainer.config import ModelConfig, TrialConfig
-from minrl.trainer.config.accelerators import Machine
-from minrl.trainer.config.model import at_step
-from minrl.trainer.config.setting_warnings import cautions
+from minrl.trainer.config.accelerators import MachineSpec
+from minrl.trainer.config.model import parse_variant_at_step
+from minrl.trainer.config.setting_warnings import list_setting_warnings
 from minrl.trainer.trial.display.tables import estimate_table, size
 from minrl.trainer.trial.forecast.estimate import TrialEstimate, estimate, share_of_gpu
 from minrl.trainer.trial.forecast.shapes import fetch_config, has_known_shape, parameters_on_meta
@@ -27,7 +27,7 @@ if TYPE_CHECKING:
 
 
 def print_needs(
-    trials: Sequence[Trial], missing: Sequence[str], console: Console, machine: Machine | None = None
+    trials: Sequence[Trial], missing: Sequence[str], console: Console, machine: MachineSpec | None = None
 ) -> dict[TrialEstimate, list[str]]:
     """Prints warnings about what does not fit and what is `missing` here, and the memory of a trial.
 
@@ -102,7 +102,7 @@ def count_heldout(config: TrialConfig) -> int | None:
 
 def print_cautions(trials: Sequence[Trial], console: Console) -> None:
     """Prints warnings about the trials' settings, each once."""
-    for line in dict.fromkeys(line for trial in trials for line in cautions(trial.config)):
+    for line in dict.fromkeys(line for trial in trials for line in list_setting_warnings(trial.config)):
         warn(line, console)
     temperatures = {trial.config.rollout.temperature for trial in trials if trial.config.evaluation.temperature is None}
     if len(temperatures) > 1:
@@ -113,7 +113,7 @@ def print_cautions(trials: Sequence[Trial], console: Console) -> None:
         )
 
 
-def group_by_need(trials: Sequence[Trial], machine: Machine | None = None) -> dict[TrialEstimate, list[str]]:
+def group_by_need(trials: Sequence[Trial], machine: MachineSpec | None = None) -> dict[TrialEstimate, list[str]]:
     """Groups the variants (with their axes) by their estimate, which is the same for all seeds.
 
     machine: where they will run; default: the accelerator in their configuration. Raises `ConfigError` like `estimate`.
@@ -165,7 +165,7 @@ def _parameters(model: ModelConfig, parameter_cache: dict[str, int]) -> int | No
 
 
 def _others(model: ModelConfig) -> list[str]:
-    return [path for path in model.others.values() if at_step(path) is None]
+    return [path for path in model.others.values() if parse_variant_at_step(path) is None]
 
 
 def _problems(config: TrialConfig, cache: dict[str, tuple[int | None, int | None]]) -> tuple[int | None, int | None]:

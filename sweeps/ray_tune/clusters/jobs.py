@@ -24,8 +24,8 @@ from minrl.core.moved import OWN, PACKAGES
 from minrl.sweeps.file.spec import SweepSpec
 from minrl.sweeps.ray_tune.clusters.checks import check_reachable
 from minrl.trainer.config import ProgramConfig
-from minrl.trainer.config.external_trainer import scripts
-from minrl.trainer.custom_code.loading import is_file_name, module_file
+from minrl.trainer.config.external_trainer import find_command_files
+from minrl.trainer.custom_code.loading import find_module_file, is_python_file_name
 from minrl.trainer.records.environment import COMMIT, git_state
 
 FORMER_NAME = "from minrl.core.moved import keep_former_names\n\nkeep_former_names(__name__)\n"
@@ -148,7 +148,7 @@ def _copy_named_code(spec: SweepSpec, folder: str) -> None:
     """Copies the Python files of other folders in which the sweep names code."""
     for code_name in spec.code_names:
         name = code_name.partition(":")[0]
-        code = module_file(name, spec.folder) if is_file_name(name) or is_module_name(name) else None
+        code = find_module_file(name, spec.folder) if is_python_file_name(name) or is_module_name(name) else None
         if code is not None and (subfolder := os.path.relpath(code.parent, spec.folder)) != ".":  # may be no package
             for source in code.parent.rglob("*.py"):
                 copy = Path(folder, subfolder, source.relative_to(code.parent))
@@ -158,7 +158,7 @@ def _copy_named_code(spec: SweepSpec, folder: str) -> None:
 
 def _copy_scripts(program: ProgramConfig, folder: str) -> None:
     """Copies the scripts with which a custom trainer trains and evaluates."""
-    scripts_by_name = scripts(program) | scripts(replace(program, command=program.evaluate))
+    scripts_by_name = find_command_files(program) | find_command_files(replace(program, command=program.evaluate))
     for name, script in scripts_by_name.items():
         copy = Path(folder, name)
         if copy.resolve().is_relative_to(folder):

@@ -28,7 +28,7 @@ from minrl.sweeps.studies.audit.formula import (
 from minrl.sweeps.studies.audit.recording import Recording, recording_of
 from minrl.sweeps.studies.audit.result import Audit, read_expected
 from minrl.sweeps.studies.audit.running import record
-from minrl.trainer.config.preset_files import presets
+from minrl.trainer.config.preset_files import list_presets
 
 
 def run_audit(command: Sequence[str], expected: Expected | None, timeout_s: float) -> Audit:
@@ -44,7 +44,7 @@ def run_audit(command: Sequence[str], expected: Expected | None, timeout_s: floa
 
 def find_expected(name: str) -> Expected:
     """Loads a preset of `algorithm`, or the file of an earlier audit. Raises `ConfigError` for any other name."""
-    known = presets("algorithm")
+    known = list_presets("algorithm")
     if name not in known:
         if (file := local_path(name, "--expect")).is_file():
             return read_expected(file)

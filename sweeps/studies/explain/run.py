@@ -31,8 +31,8 @@ from minrl.sweeps.studies.explain.variants import (
 from minrl.trainer.algorithm.smoke_test import warn_once
 from minrl.trainer.config import TrialConfig
 from minrl.trainer.config.device import pick_device
-from minrl.trainer.config.machine import other_model
-from minrl.trainer.custom_code.isolation import seed_generators
+from minrl.trainer.config.machine import resolve_frozen_model_path
+from minrl.trainer.custom_code.isolation import seed_global_rngs
 from minrl.trainer.data.order import ProblemOrder
 from minrl.trainer.engines.forward_backward import MicroBatchRunner
 from minrl.trainer.engines.frozen_models import FrozenModels
@@ -84,7 +84,7 @@ class Laboratory:
             if reason := why_not(variant):
                 self.left_out[name] = reason
                 continue
-            others = {other: other_model(other, path) for other, path in variant.model.others.items()}
+            others = {other: resolve_frozen_model_path(other, path) for other, path in variant.model.others.items()}
             self._variants[name] = Variant(
                 variant, FrozenModels(replace(config, model=variant.model), base, others, device)
             )
@@ -100,7 +100,7 @@ class Laboratory:
         for name, variant in self._variants.items():
             try:
                 if name not in self.left_out:
-                    seed_generators(replace(variant.config, seed=batch.parts.config.seed), "explain")
+                    seed_global_rngs(replace(variant.config, seed=batch.parts.config.seed), "explain")
                     losses[name] = variant.record_losses(batch, self._passes)
             except NotExplainedError as error:
                 self.left_out[name] = str(error)

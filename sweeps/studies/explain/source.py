@@ -17,8 +17,8 @@ from minrl.sweeps.planning.trials import expand, read_plan
 from minrl.trainer.config import ModelConfig, TrialConfig
 from minrl.trainer.config.choices import EngineBackend, GeneratorBackend
 from minrl.trainer.config.device import pick_device
-from minrl.trainer.config.schema import AlgorithmConfig, is_trained_first
-from minrl.trainer.custom_code.permission import check_code
+from minrl.trainer.config.schema import AlgorithmConfig, needs_base_training
+from minrl.trainer.custom_code.permission import check_task_code_allowed
 from minrl.trainer.engines.distributed.launch import LocalLauncher
 from minrl.trainer.engines.legacy_checkpoints import drop_frozen_parameters
 from minrl.trainer.engines.torch_engine import TorchEngine
@@ -88,7 +88,7 @@ def find_source(spec: SweepSpec, baseline: str, model: str | None, seed: int | N
         variants = _variants(spec, spec.seeds[0] if seed is None else seed, {}, runs_dir)
         return Source(model, variants[baseline], variants, Path(path))
     identity, config = trial.identity(), trial.config()
-    check_code(config.task, spec.allowed_code, spec.folder)
+    check_task_code_allowed(config.task, spec.allowed_code, spec.folder)
     variants = _variants(spec, identity.seed, identity.axes, runs_dir)
     name = f"{identity.point} seed {identity.seed}"
     if (step := trial.checkpoint_step()) is not None:
@@ -141,7 +141,7 @@ def load(source: Source, runs_dir: Path) -> tuple[TrialComponents, Path]:
         base = source.place
     else:
         assert source.trial is not None
-        if (base_id := kept_base(source.trial, config, bases)) is None and is_trained_first(config.model):
+        if (base_id := kept_base(source.trial, config, bases)) is None and needs_base_training(config.model):
             raise ConfigError(f"the base model of {source.name} is not in {bases}: give its --runs-dir, or its policy/")
         base = ensure_base(config, bases, base=base_id)
     _check_memory(config, base)

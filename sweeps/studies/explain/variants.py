@@ -13,12 +13,12 @@ from minrl.trainer.algorithm.custom_functions import load_step_function
 from minrl.trainer.algorithm.mini_batches import MiniBatch
 from minrl.trainer.config import AlgorithmConfig, TrialConfig
 from minrl.trainer.config.choices import Baseline, GeneratorBackend, Rejected
-from minrl.trainer.config.compose import flatten
+from minrl.trainer.config.compose import flatten_config
 from minrl.trainer.config.measurement import EPISODE_RULES
-from minrl.trainer.config.sampling import GREEDY, Sampling
-from minrl.trainer.config.schema import operational_settings, references
-from minrl.trainer.custom_code.loading import reported_at_line
-from minrl.trainer.custom_code.static_analysis import names_in_code
+from minrl.trainer.config.sampling import GREEDY, SamplingOptions
+from minrl.trainer.config.schema import find_trunk_references, operational_settings
+from minrl.trainer.custom_code.loading import add_location_to_errors
+from minrl.trainer.custom_code.static_analysis import names_used_by_custom_code
 from minrl.trainer.engines import Engine
 from minrl.trainer.engines.forward_backward import MicroBatchRunner
 from minrl.trainer.engines.frozen_models import FrozenModels
@@ -65,8 +65,8 @@ class NotExplainedError(Exception):
 
 def unseen(config: TrialConfig, baseline: TrialConfig, is_own_reference: bool) -> list[str]:
     """The differences between two variants that one batch cannot show, in words or as settings."""
-    settings = flatten(config)
-    baseline_settings = flatten(baseline)
+    settings = flatten_config(config)
+    baseline_settings = flatten_config(baseline)
     ignored = (*_SHOWN, *operational_settings())
     differing = [key for key in settings | baseline_settings if settings.get(key) != baseline_settings.get(key)]
     descriptions = [
@@ -88,7 +88,7 @@ def why_not(config: TrialConfig) -> str | None:
     """Why a variant's update cannot be calculated at another variant's checkpoint; None if it can."""
     if config.algorithm.baseline is Baseline.critic:
         return "it needs its own trained critic"
-    if any(setting.startswith("model.others") for setting in references(config)):
+    if any(setting.startswith("model.others") for setting in find_trunk_references(config)):
         return "its model.others names a variant: give the folder of that policy"
     return None
 
@@ -102,7 +102,9 @@ class Batch:
     drawn: dict[object, list[Group]] = field(default_factory=dict)
     scored: dict[object, tuple[Sequence[Rollout], Scores]] = field(default_factory=dict)
 
-    def draw(self, problems: Sequence[Problem], n: int, seed: int, sampling: Sampling | None = None) -> list[Group]:
+    def draw(
+        self, problems: Sequence[Problem], n: int, seed: int, sampling: SamplingOptions | None = None
+    ) -> list[Group]:
         key = tuple(problem.id for problem in problems), n, sampling
         if key not in self.drawn:
             collector = RolloutCollector(self.number, self.parts, TrialProgress(), PhaseTimer(lambda doing: None))
@@ -152,7 +154,7 @@ class Variant:
             default_step(step)
         else:
             try:
-                with reported_at_line(algorithm.step, passing=NotExplainedError):
+                with add_location_to_errors(algorithm.step, passing=NotExplainedError):
                     load_step_function(algorithm)(step)
             except ConfigError as error:  # it may need the state of earlier steps
                 raise NotExplainedError(f"it fails in step {batch.number} without earlier steps: {error}") from error
@@ -164,7 +166,7 @@ class Variant:
         return recorder.losses
 
     def _needs_sampler_logprobs(self) -> bool:
-        is_read = "sampler_logprobs" in names_in_code(self.config)
+        is_read = "sampler_logprobs" in names_used_by_custom_code(self.config)
         has_logprobs = self.config.rollout.backend is not GeneratorBackend.transformers
         return self.config.algorithm.tis_clip is not None or (is_read and has_logprobs)
 
@@ -201,7 +203,7 @@ class _SharedSamples(RolloutCollector):
         self._batch, self._has_shared = batch, False
 
     def sample_and_grade(
-        self, problems: Sequence[Problem], sizes: Sequence[int], seed: int, sampling: Sampling | None
+        self, problems: Sequence[Problem], sizes: Sequence[int], seed: int, sampling: SamplingOptions | None
     ) -> list[Group]:
         groups = self._batch.groups
         is_batch = list(problems) == [group.problem for group in groups]

@@ -6,7 +6,7 @@ from operator import attrgetter
 
 from minrl.trainer.config import EngineConfig, RolloutConfig, TrialConfig
 from minrl.trainer.config.choices import EngineBackend, GeneratorBackend, Offload
-from minrl.trainer.config.schema import sleeps
+from minrl.trainer.config.schema import uses_vllm_sleep
 from minrl.trainer.trial.forecast.fitting import Settings, with_settings
 from minrl.trainer.trial.rehearsal.job import FullMemory
 
@@ -33,7 +33,7 @@ def _less_gpu_memory(config: TrialConfig, divisor: int) -> dict[str, object]:
     settings = _smaller_passes(config, divisor)
     if config.rollout.backend is not GeneratorBackend.vllm:
         settings |= _fewer_tokens_in_flight(config, divisor)
-    elif sleeps(with_settings(config, {"rollout.sleep": True})):  # then its share does not matter in an update
+    elif uses_vllm_sleep(with_settings(config, {"rollout.sleep": True})):  # then its share does not matter in an update
         settings["rollout.sleep"] = True
     else:
         settings |= _smaller_vllm_share(config)

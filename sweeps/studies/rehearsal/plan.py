@@ -11,12 +11,12 @@ from pathlib import Path
 from minrl.core.errors import MissingError
 from minrl.sweeps.planning.estimate.needs import variant_of
 from minrl.sweeps.planning.trials import Trial
-from minrl.trainer.config import AlgorithmConfig, ModelConfig, TrialConfig, is_given
+from minrl.trainer.config import AlgorithmConfig, ModelConfig, TrialConfig, is_pretrained
 from minrl.trainer.config.choices import Attention, Baseline, Dtype, GeneratorBackend, Offload, Rejected, Sign
-from minrl.trainer.config.machine import check_gpus, check_model
-from minrl.trainer.config.model import at_step
-from minrl.trainer.config.schema import START_FROM, references
-from minrl.trainer.config.trunks import trunks_of, with_trunks
+from minrl.trainer.config.machine import check_enough_gpus, check_models_available
+from minrl.trainer.config.model import parse_variant_at_step
+from minrl.trainer.config.schema import START_FROM_KEY, find_trunk_references
+from minrl.trainer.config.trunks import embed_trunk_configs, trunks_by_setting
 from minrl.trainer.trial.forecast.shapes import has_known_shape
 
 MOST_RANKS = 2  # of a shrunk trial
@@ -54,7 +54,7 @@ def _path_of(config: TrialConfig) -> str:
 
 def lacks_gpus(config: TrialConfig) -> bool:
     try:
-        check_gpus(config)
+        check_enough_gpus(config)
     except MissingError:
         return True
     return False
@@ -62,7 +62,7 @@ def lacks_gpus(config: TrialConfig) -> bool:
 
 def pause_of(config: TrialConfig) -> int:
     """The step after which a short trial writes its checkpoint."""
-    _, start_step = references(config).get(START_FROM, ("", 0))
+    _, start_step = find_trunk_references(config).get(START_FROM_KEY, ("", 0))
     return start_step + (config.rollout.refresh_every or 1)
 
 
@@ -76,10 +76,10 @@ class Shortener:
 
     def shorten(self, config: TrialConfig) -> TrialConfig:
         """The trial with one step before a checkpoint and one after it. Variants that it names are as short."""
-        trunks = {trunk.label: self.shorten(trunk.config) for trunk in trunks_of(config).values()}
+        trunks = {trunk.label: self.shorten(trunk.config) for trunk in trunks_by_setting(config).values()}
 
         def refer_to_last_step(value: str | None) -> str | None:
-            reference = at_step(value)
+            reference = parse_variant_at_step(value)
             return value if reference is None else f"{reference[0]}@{trunks[reference[0]].trainer.steps}"
 
         if lacks_gpus(config):
@@ -97,7 +97,7 @@ class Shortener:
         trainer = replace(
             trainer, steps=steps, stop_at={}, stop_below={}, keep_policy_every=min(trainer.keep_policy_every, 1)
         )
-        return with_trunks(replace(config, trainer=trainer), trunks.__getitem__)
+        return embed_trunk_configs(replace(config, trainer=trainer), trunks.__getitem__)
 
     def _shrink_for_this_machine(self, config: TrialConfig) -> TrialConfig:
         import torch  # only here, because it takes seconds
@@ -127,10 +127,10 @@ class Shortener:
 
     def _shrink_model(self, model: ModelConfig) -> ModelConfig:
         others = {
-            name: path if at_step(path) else self._ensure_stand_in_model(ModelConfig(path))
+            name: path if parse_variant_at_step(path) else self._ensure_stand_in_model(ModelConfig(path))
             for name, path in model.others.items()
         }
-        if is_given(model):
+        if is_pretrained(model):
             return replace(
                 model,
                 path=self._ensure_stand_in_model(model),
@@ -147,7 +147,7 @@ class Shortener:
         name = str(model.path)
         if name not in self._stand_ins:
             if not has_known_shape(name):
-                check_model(TrialConfig(model=ModelConfig(name)))  # a mistyped name must not get a stand-in
+                check_models_available(TrialConfig(model=ModelConfig(name)))  # a mistyped name must not get a stand-in
             folder = self._folder / f"stand-in-{len(self._stand_ins) + 1}"
             self.not_checked += build_stand_in(model, folder)
             self._stand_ins[name] = str(folder)

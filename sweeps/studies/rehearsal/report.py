@@ -17,7 +17,7 @@ from minrl.core.host import read_host_memory
 from minrl.core.installation import installed_version
 from minrl.sweeps.studies.rehearsal.results import Failure, Rehearsal, RehearsedTrial
 from minrl.trainer.config import TrialConfig
-from minrl.trainer.config.compose import flatten, is_free_form
+from minrl.trainer.config.compose import flatten_config, is_free_form
 from minrl.trainer.records.environment import environment
 
 HIDDEN = "***"
@@ -83,7 +83,7 @@ def _describe_trial(trial: RehearsedTrial, config: TrialConfig) -> dict[str, Any
         **_select_fields(trial, TRIAL_FIELDS),
         "failure": None if trial.failure is None else _select_fields(trial.failure, FAILURE_FIELDS),
         "warnings": [IN_THE_LOG for _ in trial.warnings],
-        "settings": {key: _allowed_value(config, key, value) for key, value in flatten(config).items()},
+        "settings": {key: _allowed_value(config, key, value) for key, value in flatten_config(config).items()},
     }
 
 

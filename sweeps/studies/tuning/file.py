@@ -13,7 +13,7 @@ from minrl.core.files import write_atomically
 from minrl.core.values import read_yaml
 from minrl.sweeps.file.spec import SweepSpec, built_in_modules
 from minrl.sweeps.file.values import Tuned
-from minrl.trainer.config.compose import key_of
+from minrl.trainer.config.compose import override_key
 
 
 def place(spec: SweepSpec) -> Path:
@@ -54,5 +54,5 @@ def write_tuned(spec: SweepSpec, file: Path, chosen: Mapping[str, Sequence[str]]
 
 def _with(overrides: Sequence[str], chosen: Sequence[str]) -> list[str]:
     """The variant's overrides with the chosen ones in place of earlier values."""
-    keys = {key_of(override) for override in chosen}
-    return list(map(str, [*(override for override in overrides if key_of(override) not in keys), *chosen]))
+    keys = {override_key(override) for override in chosen}
+    return list(map(str, [*(override for override in overrides if override_key(override) not in keys), *chosen]))

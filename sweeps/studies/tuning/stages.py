@@ -9,7 +9,7 @@ from pathlib import Path
 from minrl.sweeps.file.spec import SweepSpec
 from minrl.sweeps.planning.trials import expand, inherited_axes
 from minrl.sweeps.studies.tuning.grid import Grid, Point, best
-from minrl.trainer.config.schema import references
+from minrl.trainer.config.schema import find_trunk_references
 
 Parents = Mapping[str, list[str]]  # the variants that one names, each with the tuned settings that both must share
 
@@ -18,7 +18,7 @@ def parents_of(search: SweepSpec, runs_dir: Path) -> dict[str, Parents]:
     """Finds the trunks and teachers of each variant of a tuning sweep. Raises `ConfigError` for invalid trials."""
     parents: dict[str, Parents] = {}
     for trial in expand(search, search.seeds[:1], missing=[], runs_dir=runs_dir):
-        labels = [label for label, _ in references(trial.config).values()]
+        labels = [label for label, _ in find_trunk_references(trial.config).values()]
         parents[trial.identity.variant] = {label: inherited_axes(trial.config, label, search.axes) for label in labels}
     return parents
 

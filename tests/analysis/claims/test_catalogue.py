@@ -16,7 +16,7 @@ from minrl.analysis.runs.stores.points import matches
 from minrl.analysis.runs.untrained import UNTRAINED
 from minrl.core.errors import ConfigError
 from minrl.sweeps.file.spec import SPECS_DIR, load_spec
-from minrl.trainer.config.preset_files import presets
+from minrl.trainer.config.preset_files import list_presets
 
 CONTENT = yaml.safe_load(CLAIMS_FILE.read_text())
 
@@ -47,7 +47,7 @@ def test_one_difference_matters_for_an_endpoint_whichever_way_a_claim_asks() -> 
 
 def test_roles_are_the_presets_that_there_are_and_four_that_come_later() -> None:
     later = {"ppo", "dpo", "raftpp_entropy_bonus"}
-    assert set(load_claims().roles.values()) - later <= set(presets("algorithm"))
+    assert set(load_claims().roles.values()) - later <= set(list_presets("algorithm"))
 
 
 def test_both_halves_of_the_contradicted_claims_are_written_down() -> None:

@@ -13,8 +13,8 @@ from minrl.analysis.compare.estimator import Doubt
 from minrl.analysis.compare.notes import NoteKind
 from minrl.analysis.runs.archive import BUILT_IN, read_archive
 from minrl.analysis.statistics.sampling_noise import responses_behind
-from minrl.trainer.config import defaults
-from minrl.trainer.config.measurement import Role, role_of
+from minrl.trainer.config import default_settings
+from minrl.trainer.config.measurement import SettingRole, classify_setting
 from tests.analysis.compare.test_conditions import table
 
 
@@ -66,9 +66,9 @@ def test_the_values_in_effect_decide(recorded, settings, is_tested):
 def test_no_setting_hides_a_lead_at_step_0(recorded):
     # These name a run or its steps. Runs for tuning are never compared.
     left_out = {"seed", "model.base_seed", "trainer.steps", "trainer.start_from", "evaluation.tuning"}
-    for name in defaults().keys() - left_out:
+    for name in default_settings().keys() - left_out:
         difference = changed(recorded, {name: (1, 2)}, lead_at_0=0.25)
-        if role_of(name) is Role.model:
+        if classify_setting(name) is SettingRole.model:
             assert any(it.kind is NoteKind.before_training and "+25.0" in it for it in difference.notes), name
         else:
             assert not difference.is_tested, name

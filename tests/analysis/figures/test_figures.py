@@ -20,7 +20,7 @@ from minrl.analysis.runs import Runs
 from minrl.analysis.runs.load import load
 from minrl.analysis.runs.replicates import seed_range
 from minrl.core import keys
-from minrl.trainer.config.preset_files import presets
+from minrl.trainer.config.preset_files import list_presets
 
 if TYPE_CHECKING:
     from tests.analysis.conftest import Planted, Store
@@ -145,7 +145,7 @@ def test_shares_of_groups_add_up_to_one(draw: Draw) -> None:
 
 
 def test_every_preset_has_a_name_and_a_look_of_its_own() -> None:
-    assigned = looks(presets("algorithm"))
+    assigned = looks(list_presets("algorithm"))
     assert all(look.name != label for label, look in assigned.items())
     assert len({(look.colour, look.dash) for look in assigned.values()}) == len(assigned)
 

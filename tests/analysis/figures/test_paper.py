@@ -5,7 +5,7 @@ from __future__ import annotations
 import pytest
 
 from minrl.analysis.figures.paper import LLAMA, QWEN, TABLE_1_SETS, VARIANTS, digitised_curves, table_1
-from minrl.trainer.config.preset_files import presets
+from minrl.trainer.config.preset_files import list_presets
 
 
 def test_table_1_is_in_shares_and_its_average_is_the_mean_of_its_sets() -> None:
@@ -29,4 +29,4 @@ def test_digitised_curves_name_a_variant_each_and_have_every_metric() -> None:
 
 
 def test_methods_are_presets_of_the_trainer() -> None:
-    assert set(VARIANTS.values()) - {"ppo", "dpo"} <= set(presets("algorithm"))
+    assert set(VARIANTS.values()) - {"ppo", "dpo"} <= set(list_presets("algorithm"))

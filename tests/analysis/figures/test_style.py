@@ -12,7 +12,7 @@ import pytest
 
 from minrl.analysis.figures.page import STYLE
 from minrl.analysis.figures.style import looks
-from minrl.trainer.config.preset_files import presets
+from minrl.trainer.config.preset_files import list_presets
 
 # Machado, Oliveira and Fernandes (2009), severity 1: what is left of linear RGB without one kind of cone.
 CONES = {
@@ -46,7 +46,7 @@ def distance(one: str, other: str, cones: str, dark: bool) -> float:
 
 def studies() -> list[Sequence[str]]:
     """The study on SmolLM2, custom variants, and random choices of presets."""
-    choose, names = random.Random(0), sorted(presets("algorithm"))
+    choose, names = random.Random(0), sorted(list_presets("algorithm"))
     chosen = [choose.sample(names, size) for size in (2, 3, 5, 7, 10, 15, 25) for _ in range(10)]
     return [SMOLLM2, *([f"mine{number}" for number in range(size)] for size in (5, 15, 25)), *chosen]
 

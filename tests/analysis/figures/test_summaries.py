@@ -18,7 +18,7 @@ from minrl.analysis.runs import Runs
 from minrl.analysis.runs.load import load
 from minrl.analysis.runs.replicates import BASE_SEED
 from minrl.core import keys
-from minrl.trainer.config.preset_files import presets
+from minrl.trainer.config.preset_files import list_presets
 
 if TYPE_CHECKING:
     from tests.analysis.conftest import Store
@@ -94,7 +94,7 @@ def test_the_forest_plot_shows_every_effect_once_a_panel_under_its_switch(filter
 
 
 def test_every_switch_compares_two_presets() -> None:
-    assert {preset for effect in EFFECTS for preset in effect.weights} <= set(presets("algorithm"))
+    assert {preset for effect in EFFECTS for preset in effect.weights} <= set(list_presets("algorithm"))
 
 
 def test_two_switches_and_all_four_combinations_give_factorial_effects(empty_store: Store) -> None:

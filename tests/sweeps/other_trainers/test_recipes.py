@@ -14,7 +14,7 @@ from minrl.sweeps.file.spec import SPECS_DIR, load_spec
 from minrl.sweeps.other_trainers.run import run_external
 from minrl.sweeps.planning.commands import command_of
 from minrl.sweeps.planning.trials import expand
-from minrl.trainer.config.setting_warnings import cautions
+from minrl.trainer.config.setting_warnings import list_setting_warnings
 from minrl.trainer.records.directory import State, TrialRecord
 
 MAIN = """
@@ -130,4 +130,4 @@ def test_a_copy_of_minimal_rl_trains_with_rewards_of_one_and_minus_one(installed
     command = command_of(configs["reinforce_rej_pm1"], "reinforce_rej_pm1", tmp_path)
     printed = subprocess.check_output(["sh", "-ec", command], cwd=file.parent)
     assert json.loads(printed) == [{"score": 1, "acc": 1}, {"score": -1, "acc": 0}]
-    assert [variant for variant, config in configs.items() if cautions(config)] == ["reinforce_rej"]
+    assert [variant for variant, config in configs.items() if list_setting_warnings(config)] == ["reinforce_rej"]

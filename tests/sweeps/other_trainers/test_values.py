@@ -18,7 +18,7 @@ from minrl.core.errors import ConfigError
 from minrl.sweeps.file.spec import SPECS_DIR, SweepSpec, load_spec
 from minrl.sweeps.other_trainers.consent import check_consent
 from minrl.sweeps.planning.trials import Trial, differences, expand
-from minrl.trainer.custom_code.file_hashes import hashes
+from minrl.trainer.custom_code.file_hashes import hash_files
 from minrl.trainer.records.directory import TrialRecord
 from minrl.trainer.records.trial_ids import digest
 from tests.in_process import run_minrl
@@ -88,7 +88,7 @@ def test_built_in_sweeps_pass_what_they_passed_before() -> None:
     trials = expand(load_spec(SPECS_DIR / "verl_advantages.yaml"))
     values = {"estimator": "grpo", "normalize": "true", "average": "token-mean", "divisor": "null"}
     assert trials[0].config.program.values == values
-    command, files = trials[0].config.program.command, hashes({"verl_main.py": SPECS_DIR / "verl_main.py"})
+    command, files = trials[0].config.program.command, hash_files({"verl_main.py": SPECS_DIR / "verl_main.py"})
     assert trials[0].identity.trial_id == digest({"command": command, "files": files, "values": values, "seed": 0})
 
 

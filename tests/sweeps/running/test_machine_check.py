@@ -110,7 +110,7 @@ def test_disk_savings_are_suggested_only_if_they_are_enough(machine, tmp_path, d
 
 def test_a_download_is_compared_with_the_disk_of_the_cache(machine, monkeypatch, tmp_path):
     monkeypatch.setattr(machine_needs, "is_same_disk", lambda *_: False)
-    monkeypatch.setattr(machine_needs, "cached_folder", lambda name: tmp_path)
+    monkeypatch.setattr(machine_needs, "find_cached_model_folder", lambda name: tmp_path)
     workload = Workload([compose(["model=qwen2_5_math_1_5b"])], tmp_path)
     machine(disk=1)
     assert "cache" in {finding.topic for finding in find_space_problems(workload)}

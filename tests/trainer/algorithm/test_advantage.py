@@ -20,7 +20,7 @@ from minrl.core.errors import ConfigError
 from minrl.trainer.algorithm.advantage import GroupAdvantages, compute_advantages
 from minrl.trainer.config import AlgorithmConfig
 from minrl.trainer.config.compose import compose
-from minrl.trainer.config.preset_files import precompose, presets
+from minrl.trainer.config.preset_files import list_presets, precompose_algorithms
 from minrl.trainer.rollout import Group, Verdict
 
 MakeGroup = Callable[..., Group]
@@ -115,7 +115,7 @@ BY_HAND: dict[str, Row] = {
 
 @cache
 def algorithm(*overrides: str) -> AlgorithmConfig:
-    precompose(presets("algorithm"))  # all at the price of one
+    precompose_algorithms(list_presets("algorithm"))  # all at the price of one
     return compose(overrides).algorithm
 
 
@@ -135,7 +135,7 @@ def agree(found: list[float | None], wanted: list[float | None]) -> bool:
 
 def test_every_preset_has_numbers_worked_by_hand() -> None:
     """But DPO (test_preference.py) and random rewards, which are drawn; PPO's are those before its critic."""
-    assert sorted([*BY_HAND, "dpo", "random_reward"]) == presets("algorithm")
+    assert sorted([*BY_HAND, "dpo", "random_reward"]) == list_presets("algorithm")
 
 
 @pytest.mark.parametrize("correct", range(5))

@@ -11,8 +11,8 @@ from minrl.api import consent
 from minrl.api.consent import with_consent
 from minrl.core.errors import ConfigError
 from minrl.trainer.config import AlgorithmConfig, TaskConfig, TrialConfig
-from minrl.trainer.custom_code.approved_hashes import CODE, code_of
-from minrl.trainer.custom_code.permission import check_algorithm_code, check_code
+from minrl.trainer.custom_code.approved_hashes import TASK_CODE_KEY, hash_task_modules
+from minrl.trainer.custom_code.permission import check_algorithm_code_allowed, check_task_code_allowed
 from tests.conftest import Minrl
 
 TASK = "from minrl.trainer.tasks.arithmetic import ArithmeticTask\n\nclass Own(ArithmeticTask): ...\n"
@@ -27,7 +27,7 @@ def here(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Path:
 def ran(runs: Path, code: dict[str, str]) -> None:
     trial = runs / "sweep" / "trial"
     trial.mkdir(parents=True)
-    (trial / "environment.json").write_text(json.dumps({CODE: code}))
+    (trial / "environment.json").write_text(json.dumps({TASK_CODE_KEY: code}))
 
 
 def test_code_that_a_trial_here_has_run_may_run_again_until_it_changes(here: Path, monkeypatch) -> None:
@@ -36,12 +36,12 @@ def test_code_that_a_trial_here_has_run_may_run_again_until_it_changes(here: Pat
     monkeypatch.syspath_prepend(here)
     runs = here / "runs"
     assert with_consent([], ["ran_before:Own"], runs) == []
-    ran(runs, code_of(TaskConfig("ran_before:Own")))
+    ran(runs, hash_task_modules(TaskConfig("ran_before:Own")))
     assert with_consent(["other"], ["ran_before:Own", "arithmetic"], runs) == ["other", "ran_before"]
     file.write_text(TASK + "print('changed')\n")
     from minrl.trainer.custom_code import trial_hashes
 
-    trial_hashes.foreign_source_hash.cache_clear()
+    trial_hashes.module_source_hash.cache_clear()
     assert with_consent([], ["ran_before:Own"], runs) == []
 
 
@@ -63,11 +63,11 @@ def test_a_module_on_pythonpath_needs_no_consent(here: Path, monkeypatch) -> Non
     (here / "lib").mkdir()
     (here / "lib" / "on_path.py").write_text(TASK)
     with pytest.raises(ConfigError, match="--allow-code on_path"):
-        check_code(TaskConfig("on_path:Own"), (), here)
+        check_task_code_allowed(TaskConfig("on_path:Own"), (), here)
     monkeypatch.setenv("PYTHONPATH", f"{here / 'lib'}")
     monkeypatch.syspath_prepend(here / "lib")
-    check_code(TaskConfig("on_path:Own"), (), here)
-    check_code(TaskConfig("on_path:Own"), ())
+    check_task_code_allowed(TaskConfig("on_path:Own"), (), here)
+    check_task_code_allowed(TaskConfig("on_path:Own"), ())
 
 
 def test_a_sweep_file_elsewhere_names_a_module_of_the_current_folder(here: Path, minrl: Minrl) -> None:
@@ -95,6 +95,10 @@ def test_a_custom_loss_needs_the_same_permission_as_a_task(here: Path, minrl: Mi
 
 def test_of_minrl_itself_a_file_may_name_the_methods_alone(here: Path, monkeypatch) -> None:
     monkeypatch.setenv("PYTHONPATH", "")
-    check_algorithm_code(TrialConfig(algorithm=AlgorithmConfig(loss="trainer.algorithm.methods.sapo:loss")), (), here)
+    check_algorithm_code_allowed(
+        TrialConfig(algorithm=AlgorithmConfig(loss="trainer.algorithm.methods.sapo:loss")), (), here
+    )
     with pytest.raises(ConfigError, match=r"--allow-code minrl\.core\.files"):
-        check_algorithm_code(TrialConfig(algorithm=AlgorithmConfig(loss="minrl.core.files:write_json")), (), here)
+        check_algorithm_code_allowed(
+            TrialConfig(algorithm=AlgorithmConfig(loss="minrl.core.files:write_json")), (), here
+        )

@@ -7,30 +7,30 @@ import re
 import pytest
 
 from minrl.core.errors import ConfigError
-from minrl.trainer.config.accelerators import ACCELERATORS, Machine, machine_of
+from minrl.trainer.config.accelerators import ACCELERATORS, MachineSpec, parse_machine
 
 
 @pytest.mark.parametrize(
     ("text", "machine"),
     [
-        ("8xH100", Machine("h100-80gb", 8)),
-        ("H100", Machine("h100-80gb", 1)),
-        ("1x4090", Machine("rtx4090-24gb", 1)),
-        ("2 x RTX 4090", Machine("rtx4090-24gb", 2)),
-        ("4xA100-40GB", Machine("a100-40gb", 4)),
-        ("4xa100-80", Machine("a100-80gb", 4)),
-        ("2x8xH200", Machine("h200-141gb", 8, nodes=2)),
-        ("1xH20", Machine("h20-96gb", 1)),  # not an H200
-        ("3xL4", Machine("l4-24gb", 3)),  # not an L40S
+        ("8xH100", MachineSpec("h100-80gb", 8)),
+        ("H100", MachineSpec("h100-80gb", 1)),
+        ("1x4090", MachineSpec("rtx4090-24gb", 1)),
+        ("2 x RTX 4090", MachineSpec("rtx4090-24gb", 2)),
+        ("4xA100-40GB", MachineSpec("a100-40gb", 4)),
+        ("4xa100-80", MachineSpec("a100-80gb", 4)),
+        ("2x8xH200", MachineSpec("h200-141gb", 8, nodes=2)),
+        ("1xH20", MachineSpec("h20-96gb", 1)),  # not an H200
+        ("3xL4", MachineSpec("l4-24gb", 3)),  # not an L40S
     ],
 )
-def test_a_machine_is_understood(text: str, machine: Machine) -> None:
-    assert machine_of(text) == machine
+def test_machine_is_parsed(text: str, machine: MachineSpec) -> None:
+    assert parse_machine(text) == machine
 
 
 @pytest.mark.parametrize("name", ACCELERATORS)
 def test_every_type_is_understood_by_its_own_name(name: str) -> None:
-    assert machine_of(f"2x{name}") == Machine(name, 2)
+    assert parse_machine(f"2x{name}") == MachineSpec(name, 2)
 
 
 @pytest.mark.parametrize(
@@ -43,6 +43,6 @@ def test_every_type_is_understood_by_its_own_name(name: str) -> None:
         ("", "--machine needs a number and a type of GPU, e.g. 8xH100, not ''"),
     ],
 )
-def test_what_is_not_understood_is_an_error_with_what_to_write(text: str, says: str) -> None:
+def test_invalid_machine_is_rejected_with_advice(text: str, says: str) -> None:
     with pytest.raises(ConfigError, match=re.escape(says)):
-        machine_of(text)
+        parse_machine(text)

@@ -2,7 +2,7 @@ import pytest
 
 from minrl.core.errors import ConfigError
 from minrl.trainer.config.compose import compose
-from minrl.trainer.config.setting_warnings import cautions
+from minrl.trainer.config.setting_warnings import list_setting_warnings
 
 
 def instructed(text):
@@ -23,4 +23,4 @@ def test_a_command_that_became_a_control_character_is_rejected(text, command):
 def test_an_escape_that_stays_as_it_is_gets_a_warning(text, warnings):
     config = instructed(text)
     assert config.task.params["instruction"] == text
-    assert len(cautions(config)) == warnings
+    assert len(list_setting_warnings(config)) == warnings

@@ -7,8 +7,8 @@ from typing import Any
 import pytest
 
 from minrl.core.errors import ConfigError
-from minrl.trainer.config.compose import compose, compose_on
-from minrl.trainer.config.preset_files import presets
+from minrl.trainer.config.compose import apply_overrides, compose
+from minrl.trainer.config.preset_files import list_presets
 
 OWN = ["task=own", "task.name=module:Class"]
 
@@ -27,18 +27,18 @@ OWN = ["task=own", "task.name=module:Class"]
         (["task.params={}"], {}),
     ],
 )
-def test_a_dictionary_says_what_its_keys_do_one_by_one(overrides: list[str], params: dict[str, Any]) -> None:
+def test_dictionary_override_equals_single_key_overrides(overrides: list[str], params: dict[str, Any]) -> None:
     assert compose([*OWN, *overrides]).task.params == params
-    assert compose_on(compose(OWN), overrides).task.params == params, "on top of a trial"
+    assert apply_overrides(compose(OWN), overrides).task.params == params, "on top of a trial"
 
 
-@pytest.mark.parametrize("scale", presets("scale"))
-def test_a_task_of_ones_own_has_nothing_of_the_scale_s(scale: str) -> None:
+@pytest.mark.parametrize("scale", list_presets("scale"))
+def test_custom_task_inherits_no_params_from_the_scale(scale: str) -> None:
     assert compose([f"scale={scale}", *OWN, "task.params.bits=3"]).task.params == {"bits": 3}
     assert compose([*OWN, f"scale={scale}", "task.params.bits=3"]).task.params == {"bits": 3}, "in any order"
 
 
-def test_it_is_merged_with_the_presets_unless_that_is_taken_out_first() -> None:
+def test_dictionary_is_merged_with_the_preset_unless_deleted_first() -> None:
     levels = compose(["task.params={levels: {sum2: {share: 5}}}"]).task.params["levels"]
     assert set(levels) == {"sum2", "sum3", "sum4", "far2", "far3"}
     assert levels["sum2"] == {"operands": 2, "low": 1, "high": 29, "share": 5, "within_reach": True}
@@ -47,17 +47,17 @@ def test_it_is_merged_with_the_presets_unless_that_is_taken_out_first() -> None:
     assert alone["train_problems"] == 4096
 
 
-def test_on_a_trial_it_is_merged_with_what_the_trial_has_not_with_a_preset() -> None:
+def test_dictionary_is_merged_with_a_recorded_trial_and_not_a_preset() -> None:
     trial = compose(["task=math", "task.params.train=data/mine", "task.params.eval={one: data/one}", "seed=3"])
-    changed = compose_on(trial, ["task.params={system: Be brief., eval: {two: data/two}}", "rollout.n=7"])
+    changed = apply_overrides(trial, ["task.params={system: Be brief., eval: {two: data/two}}", "rollout.n=7"])
     assert changed.task.params == {
         **trial.task.params,
         "system": "Be brief.",
         "eval": {"one": "data/one", "two": "data/two"},
     }
     assert (changed.rollout.n, changed.seed) == (7, 3)
-    assert compose_on(trial, ["scale=small"]).seed == 3
-    assert "two" not in compose_on(changed, ["~task.params.eval.two"]).task.params["eval"]
+    assert apply_overrides(trial, ["scale=small"]).seed == 3
+    assert "two" not in apply_overrides(changed, ["~task.params.eval.two"]).task.params["eval"]
 
 
 @pytest.mark.parametrize("override", ["trainer.stop_at={reward/accuracy: 0.9}", "trainer.stop_at.reward/accuracy=0.9"])
@@ -77,14 +77,14 @@ def test_the_name_of_a_metric_may_be_a_key(override: str) -> None:
         ("trainer.stop_at={reward/accuracy: high}", "trainer.stop_at"),
     ],
 )
-def test_what_is_no_such_dictionary_is_refused_in_one_line(override: str, message: str) -> None:
+def test_invalid_dictionary_override_is_rejected_in_one_line(override: str, message: str) -> None:
     with pytest.raises(ConfigError, match=message) as refused:
         compose([override])
     assert "\n" not in str(refused.value)
 
 
 @pytest.mark.parametrize("path", ["runs/s/grpo-n=8-seed0/policy", "a(b", "a,b", "a#b", "~/model", "[old]/x", "it's"])
-def test_a_text_stands_as_it_is_written(path: str) -> None:
+def test_text_value_is_taken_literally(path: str) -> None:
     assert compose([f"model.path={path}"]).model.path == path
     assert compose([*OWN, f"task.params.of={path}"] if "," not in path and path[0] != "[" else OWN).task.params in (
         {"of": path},
@@ -106,14 +106,14 @@ def test_a_quoted_key_is_reported(override: str, message: str) -> None:
         compose([override])
 
 
-def test_half_a_character_is_replaced() -> None:
+def test_lone_surrogate_is_replaced() -> None:
     """It stands for a byte that is not UTF-8, and no file can hold it."""
     assert compose([*OWN, "task.params.of=caf\udce9"]).task.params == {"of": "caf\ufffd"}
 
 
 def test_another_sampler_or_engine_keeps_what_a_trial_measures() -> None:
     trial = compose(["scale=paper_qwen_1_5b", "rollout.temperature=0.7", "engine.dtype=float32"])
-    changed = compose_on(trial, ["rollout=native", "engine=torch", "resources.gpus=1"])
+    changed = apply_overrides(trial, ["rollout=native", "engine=torch", "resources.gpus=1"])
     assert (changed.rollout.backend.name, changed.engine.backend.name) == ("native", "torch")
     assert changed.rollout.max_response_length == trial.rollout.max_response_length
     assert (changed.rollout.temperature, changed.engine.dtype) == (0.7, trial.engine.dtype)

@@ -14,10 +14,15 @@ import torch
 from minrl.core import machine_check
 from minrl.core.errors import ConfigError, MissingError
 from minrl.trainer.config import TrialConfig
-from minrl.trainer.config.accelerators import machine_of
+from minrl.trainer.config.accelerators import parse_machine
 from minrl.trainer.config.compose import compose
-from minrl.trainer.config.device import ask_for_same_bits, hide_broken_flash_attn, pick_device, same_bits_backward
-from minrl.trainer.config.machine import check_bfloat16
+from minrl.trainer.config.device import (
+    configure_determinism,
+    deterministic_backward,
+    hide_broken_flash_attn,
+    pick_device,
+)
+from minrl.trainer.config.machine import check_gpu_has_bfloat16
 from minrl.trainer.models import attention
 from minrl.trainer.models.attention import get_compute_dtype
 
@@ -77,8 +82,8 @@ def test_a_deterministic_trial_is_strict_in_the_backward_pass_alone(
     gpus(1, True)
     try:
         for wanted, mode in (("true", "warn"), ("false", "default")):
-            ask_for_same_bits(trial(f"trainer.deterministic={wanted}"))
-            with same_bits_backward():
+            configure_determinism(trial(f"trainer.deterministic={wanted}"))
+            with deterministic_backward():
                 (2 * weight).sum().backward()
             assert torch.get_deterministic_debug_mode() == {"default": 0, "warn": 1}[mode]
     finally:
@@ -105,19 +110,19 @@ def test_a_gpu_without_bfloat16_is_rejected_before_the_model_is_looked_for(minrl
 @pytest.mark.usefixtures("t4")
 def test_the_advice_for_a_gpu_without_bfloat16_works():
     config = trial("scale=smollm2_135m", "rollout=vllm", "engine.dtype=float32", "model.lora_rank=16")
-    check_bfloat16(config)
+    check_gpu_has_bfloat16(config)
     assert get_compute_dtype(config.engine, torch.device("cuda")) is torch.float32
 
 
 def test_a_gpu_with_bfloat16_is_accepted(gpus, monkeypatch):
     gpus(1, True)
     monkeypatch.setattr(torch.cuda, "get_device_capability", lambda _: (8, 9))
-    check_bfloat16(trial())
+    check_gpu_has_bfloat16(trial())
 
 
 def test_a_forecast_for_an_older_gpu_says_how_to_train_on_it():
     with pytest.raises(ConfigError, match=r"engine\.dtype=float32"):
-        machine_of("1xT4")
+        parse_machine("1xT4")
 
 
 @pytest.fixture

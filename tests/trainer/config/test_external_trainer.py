@@ -10,7 +10,7 @@ from pathlib import Path
 import pytest
 
 from minrl.core.errors import ConfigError
-from minrl.trainer.config.external_trainer import fields_of, filled, placeholders
+from minrl.trainer.config.external_trainer import fill_placeholders, list_command_placeholders, list_placeholder_names
 
 SHOW = "env printf '%s\\0'"  # a real program, which prints its arguments
 PIECES = (
@@ -87,7 +87,7 @@ def test_a_value_arrives_unchanged(command: str, shell: str, tmp_path: Path) -> 
         pytest.skip(f"{shell} is not installed")
     (tmp_path / "a").touch()  # for globs to match
     for value in odd_values(25):
-        line = filled(command.replace("SHOW", SHOW), {"x": value})
+        line = fill_placeholders(command.replace("SHOW", SHOW), {"x": value})
         done = subprocess.run(["sh", "-c", line], executable=program, cwd=tmp_path, capture_output=True, check=True)
         assert done.stdout.decode().split("\0")[:-1] == [each.replace("@", value) for each in ARRIVES[command]], line
         assert [file.name for file in tmp_path.iterdir()] == ["a"], line
@@ -95,31 +95,34 @@ def test_a_value_arrives_unchanged(command: str, shell: str, tmp_path: Path) -> 
 
 @pytest.mark.parametrize("command", CODE)
 def test_only_plain_values_are_accepted_where_they_are_read_as_code(command: str) -> None:
-    assert "1e-6" in filled(command, {"x": "1e-6"})
+    assert "1e-6" in fill_placeholders(command, {"x": "1e-6"})
     for value in ("$(touch marker)", "a b", "a'", ""):
         with pytest.raises(ConfigError, match=r"^x="):
-            filled(command, {"x": value})
+            fill_placeholders(command, {"x": value})
 
 
 @pytest.mark.parametrize("command", DATA)
 def test_arguments_and_input_of_a_program_are_data(command: str) -> None:
-    assert filled(command, {"x": "a b"}).startswith("minrl_x='a b'; ")
-    assert not any(each.place.runs for each in placeholders(command))
+    assert fill_placeholders(command, {"x": "a b"}).startswith("minrl_x='a b'; ")
+    assert not any(each.place.runs for each in list_command_placeholders(command))
 
 
 def test_a_command_stays_readable() -> None:
     values = {"lr": "1e-6", "text": "x; rm y", "seed": "7"}
-    assert filled("train '{lr}' {seed:0>3} {{a}}", values) == "train '1e-6' 007 {a}"
-    assert filled("train {text} {text!r}", values) == """minrl_text='x; rm y'; train "${minrl_text}" "${minrl_text}\""""
+    assert fill_placeholders("train '{lr}' {seed:0>3} {{a}}", values) == "train '1e-6' 007 {a}"
+    assert (
+        fill_placeholders("train {text} {text!r}", values)
+        == """minrl_text='x; rm y'; train "${minrl_text}" "${minrl_text}\""""
+    )
 
 
 @pytest.mark.parametrize(("value", "cause"), [("a\0b", "NUL"), ("a " * 70_000, "bytes")], ids=["NUL", "long"])
 def test_a_value_that_no_program_can_receive_is_rejected(value: str, cause: str) -> None:
     with pytest.raises(ConfigError, match=cause):
-        filled("train {x}", {"x": value})
+        fill_placeholders("train {x}", {"x": value})
 
 
 @pytest.mark.parametrize("command", ["train \0", "train {seed:x}", "train {a:{b}}", "$(" * 2000])
 def test_a_command_that_cannot_be_filled_is_rejected(command: str) -> None:
     with pytest.raises(ConfigError):
-        fields_of(command)
+        list_placeholder_names(command)

@@ -8,9 +8,9 @@ import pytest
 
 from minrl.core.errors import ConfigError
 from minrl.sweeps.file.spec import find_spec
-from minrl.trainer.config.compose import NAMES, compose
-from minrl.trainer.config.machine import model_folder
-from minrl.trainer.config.schema import defaults
+from minrl.trainer.config.compose import ALIASES_BY_KEY, compose
+from minrl.trainer.config.machine import find_local_model_folder
+from minrl.trainer.config.schema import default_settings
 
 
 @pytest.mark.parametrize(
@@ -26,12 +26,10 @@ from minrl.trainer.config.schema import defaults
 def test_a_setting_is_suggested_by_what_other_trainers_call_it(key: str, meant: str) -> None:
     with pytest.raises(ConfigError, match=f"unknown key '{key}' \\(did you mean '{meant}'"):
         compose(["algorithm=grpo", f"{key}=1"])
-    assert set(NAMES) <= {*defaults(), "model.others.teacher"}
+    assert set(ALIASES_BY_KEY) <= {*default_settings(), "model.others.teacher"}
 
 
-def test_a_sweep_file_that_lies_there_is_suggested_before_a_built_in_one(
-    tmp_path: Path, monkeypatch: pytest.MonkeyPatch
-) -> None:
+def test_local_sweep_file_is_suggested_before_a_built_in_one(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.chdir(tmp_path)
     Path("my_ablation.yaml").touch()
     with pytest.raises(ConfigError, match=r"no sweep file 'my_ablaton.yaml' \(did you mean 'my_ablation.yaml'\?\)"):
@@ -42,4 +40,4 @@ def test_the_folder_of_a_trial_as_a_model_names_its_policy(tmp_path: Path) -> No
     (tmp_path / "policy").mkdir()
     (tmp_path / "policy" / "config.json").touch()
     with pytest.raises(ConfigError, match=r"is the folder of a trial, whose model is in model\.path=\S+policy$"):
-        model_folder(str(tmp_path))
+        find_local_model_folder(str(tmp_path))

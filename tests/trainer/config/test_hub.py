@@ -60,12 +60,12 @@ def hub(monkeypatch: pytest.MonkeyPatch) -> Iterator[ThreadingHTTPServer]:
     ],
 )
 @pytest.mark.usefixtures("hub")
-def test_the_cause_is_the_hub_s_own(kind: str, owner: str, told: str | None) -> None:
+def test_error_names_the_cause_that_the_hub_reports(kind: str, owner: str, told: str | None) -> None:
     found = why_not_on_hub(kind, f"{owner}/x")
     assert (found is None) if told is None else re.search(told, str(found)), found
 
 
-def test_a_hub_that_is_away_is_no_missing_model(hub: ThreadingHTTPServer) -> None:
+def test_unreachable_hub_is_not_reported_as_a_missing_model(hub: ThreadingHTTPServer) -> None:
     hub.shutdown()
     hub.server_close()
     assert "does not answer" in str(why_not_on_hub("models", "public/x"))

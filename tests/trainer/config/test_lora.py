@@ -7,8 +7,8 @@ import pytest
 from minrl.core.errors import ConfigError, MissingError
 from minrl.trainer.config import machine
 from minrl.trainer.config.compose import compose
-from minrl.trainer.config.setting_warnings import cautions
-from minrl.trainer.config.unused_settings import note_unread, unread_in
+from minrl.trainer.config.setting_warnings import list_setting_warnings
+from minrl.trainer.config.unused_settings import find_unused_settings, warn_unused_overrides
 from minrl.trainer.records.trial_ids import ids_of
 
 LORA = "model.lora_rank=32"
@@ -31,8 +31,8 @@ def test_a_preset_s_learning_rate_is_raised_for_adapters_and_a_user_s_is_not(ove
 
 
 def test_a_usual_rate_for_adapters_gives_no_warning() -> None:
-    assert cautions(compose(["scale=smollm2_135m", LORA])) == []
-    (line,) = cautions(compose(["model.path=gpt2", LORA]))
+    assert list_setting_warnings(compose(["scale=smollm2_135m", LORA])) == []
+    (line,) = list_setting_warnings(compose(["model.path=gpt2", LORA]))
     assert (
         line
         == "a learning rate of 0.001 is high for a pretrained model: most published runs use optim.lr=1e-5 for LoRA"
@@ -51,9 +51,9 @@ def test_settings_of_adapters_have_an_effect_for_given_models_and_only_with_a_ra
     capsys: pytest.CaptureFixture[str],
 ) -> None:
     given = ["model.path=gpt2", LORA, "model.lora_alpha=16", "model.lora_merge=false"]
-    note_unread(given, unread_in(compose(given)))
+    warn_unused_overrides(given, find_unused_settings(compose(given)))
     assert capsys.readouterr().err == ""
-    note_unread(["model.lora_alpha=16"], unread_in(compose(["model.lora_alpha=16"])))
+    warn_unused_overrides(["model.lora_alpha=16"], find_unused_settings(compose(["model.lora_alpha=16"])))
     assert "model.lora_alpha=16 has no effect here: it is for LoRA: set model.lora_rank, too" in capsys.readouterr().err
 
 
@@ -65,6 +65,6 @@ def test_a_rank_or_alpha_without_a_meaning_is_rejected(wrong: str) -> None:
 
 def test_a_missing_peft_is_reported_with_the_command_that_installs_it(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(machine, "find_spec", lambda name: None)
-    machine.check_peft(compose([]))
+    machine.check_peft_installed(compose([]))
     with pytest.raises(MissingError, match=r"needs the package peft, which is not installed: run .*install peft"):
-        machine.check_peft(compose([LORA]))
+        machine.check_peft_installed(compose([LORA]))

@@ -13,6 +13,6 @@ def test_a_missing_client_of_wandb_is_reported_with_the_command_that_installs_it
     monkeypatch: pytest.MonkeyPatch,
 ) -> None:
     monkeypatch.setattr(machine, "find_spec", lambda name: None)
-    machine.check_wandb(compose([]))
+    machine.check_wandb_installed(compose([]))
     with pytest.raises(MissingError, match=r"needs the package wandb, which is not installed: run .*install .*wandb"):
-        machine.check_wandb(compose(["tracking.wandb=true"]))
+        machine.check_wandb_installed(compose(["tracking.wandb=true"]))

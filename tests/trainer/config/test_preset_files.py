@@ -17,8 +17,8 @@ from omegaconf import OmegaConf
 from minrl.core.errors import ConfigError
 from minrl.sweeps.file.spec import SPECS_DIR, load_spec, shipped_specs
 from minrl.trainer.config import TrialConfig, preset_files
-from minrl.trainer.config.compose import compose, is_free_form, key_of, to_dict
-from minrl.trainer.config.preset_files import PRESETS_DIR, _composed, precompose, presets
+from minrl.trainer.config.compose import compose, config_to_dict, is_free_form, override_key
+from minrl.trainer.config.preset_files import PRESETS_DIR, _compose_with_hydra, list_presets, precompose_algorithms
 
 ConfigStore.instance().store(name="trial_config", node=TrialConfig)
 
@@ -38,18 +38,18 @@ def text_of(content: Any) -> str:
 def in_hydras_syntax(override: str) -> str:
     """Hydra needs ``++`` for a new key in a free-form dictionary such as `task.params`. minrl does not."""
     is_plain = not override.startswith(("+", "~"))
-    return f"++{override}" if is_plain and is_free_form(key_of(override), inside=True) else override
+    return f"++{override}" if is_plain and is_free_form(override_key(override), inside=True) else override
 
 
 def by_us(*overrides: str) -> str:
-    return json.dumps(to_dict(compose(overrides)))
+    return json.dumps(config_to_dict(compose(overrides)))
 
 
 @pytest.mark.thorough
 @pytest.mark.parametrize(
     "name", [pytest.param(name, marks=[pytest.mark.long] * (name != "quickstart")) for name in shipped_specs()]
 )
-def test_every_variant_that_ships_is_composed_as_hydra_composes_it(name: str) -> None:
+def test_built_in_variants_compose_as_with_hydra(name: str) -> None:
     spec = load_spec(SPECS_DIR / f"{name}.yaml")
     if spec.program is not None:  # its variants are settings of another trainer
         return
@@ -87,26 +87,26 @@ def test_every_kind_of_value_is_read_as_hydra_reads_it(overrides: list[str]) -> 
 
 
 @pytest.mark.parametrize("override", ["seed=1,2", "seed=range(3)", "seed=choice(1,2)", "rollout.n@here=3", "seed=[1"])
-def test_what_is_not_one_key_with_one_value_is_refused_in_one_line(override: str) -> None:
+def test_malformed_override_is_rejected_in_one_line(override: str) -> None:
     with pytest.raises(ConfigError) as refused:
         compose([override])
     assert "\n" not in str(refused.value)
 
 
-def test_what_a_configuration_holds_is_not_shared_with_the_next_one() -> None:
+def test_configs_share_no_mutable_state() -> None:
     first = compose(["task=arithmetic"])
     first.task.params["levels"].clear()
-    to_dict(first)["task"]["params"].clear()
+    config_to_dict(first)["task"]["params"].clear()
     assert compose(["task=arithmetic"]).task.params["levels"]
     assert first.task.params
 
 
 @pytest.mark.thorough
 @pytest.mark.long
-def test_algorithms_that_were_composed_together_are_what_each_is_alone(monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr("minrl.trainer.config.preset_files._foreseen", {})
-    precompose([*presets("algorithm"), "no such one"])
-    for name, scale in zip(presets("algorithm"), itertools.cycle(("tiny", "small")), strict=False):
+def test_precomposed_algorithms_equal_separately_composed_ones(monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr("minrl.trainer.config.preset_files._precomposed", {})
+    precompose_algorithms([*list_presets("algorithm"), "no such one"])
+    for name, scale in zip(list_presets("algorithm"), itertools.cycle(("tiny", "small")), strict=False):
         overrides = [f"scale={scale}", f"algorithm={name}", "rollout.n=6"]
         assert by_us(*overrides) == by_hydra(*overrides)
     with pytest.raises(ConfigError, match="unknown algorithm 'no such one'"):
@@ -122,8 +122,8 @@ def test_trials_with_the_same_presets_are_composed_by_hydra_once(monkeypatch: py
         return hydra_compose(name, overrides)
 
     monkeypatch.setattr("hydra.compose", counted)
-    monkeypatch.setattr("minrl.trainer.config.preset_files._foreseen", {})
-    _composed.cache_clear()
+    monkeypatch.setattr("minrl.trainer.config.preset_files._precomposed", {})
+    _compose_with_hydra.cache_clear()
     for algorithm in ("rloo", "grpo"):
         for seed in range(5):
             assert compose([f"algorithm={algorithm}", "scale=small", f"seed={seed}"]).seed == seed
@@ -136,9 +136,9 @@ def test_a_preset_in_the_folder_of_the_first_releases_still_works(
     folder = tmp_path / "a folder" / "algorithm"
     folder.mkdir(parents=True)
     (folder / "former_rloo.yaml").write_text("baseline: leave_one_out\nclip_ratio_high: 0.28\n")
-    monkeypatch.setattr(preset_files, "FORMER_DIR", folder.parent)
+    monkeypatch.setattr(preset_files, "LEGACY_PRESETS_DIR", folder.parent)
     algorithm = compose(["algorithm=former_rloo"]).algorithm
     assert (algorithm.baseline, algorithm.clip_ratio_high) == ("leave_one_out", 0.28)
     assert f"move {folder / 'former_rloo.yaml'} there" in capsys.readouterr().err
-    precompose(["former_rloo", "grpo"])
+    precompose_algorithms(["former_rloo", "grpo"])
     assert compose(["algorithm=former_rloo"]).algorithm == algorithm

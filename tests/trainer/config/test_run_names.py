@@ -4,8 +4,13 @@ from __future__ import annotations
 
 import pytest
 
-from minrl.trainer.config.compose import compose, flatten
-from minrl.trainer.config.run_names import Names, description_of, model_name, names_of
+from minrl.trainer.config.compose import compose, flatten_config
+from minrl.trainer.config.run_names import (
+    RunDescription,
+    build_run_description,
+    format_run_descriptions,
+    short_model_name,
+)
 from minrl.trainer.records.tracking.contents import param_text
 from minrl.trainer.trial.forecast.shapes import shape_of
 
@@ -16,12 +21,12 @@ GYM = ["scale=tiny", "task=reasoning_gym"]
 MIXED = [*GYM, "task.params.mix={leg_counting: {weight: 2}, gcd: {weight: 1, config: {max_value: 9}}}"]
 
 
-def of(*overrides: str) -> Names:
-    return names_of(flatten(compose(list(overrides))))
+def of(*overrides: str) -> RunDescription:
+    return build_run_description(flatten_config(compose(list(overrides))))
 
 
-def test_a_toy_is_told_by_its_shape_and_sums_by_their_number() -> None:
-    assert of("scale=tiny") == Names("toy Qwen2, 0.2 M parameters", "arithmetic", 96)
+def test_description_has_toy_shape_and_problem_count() -> None:
+    assert of("scale=tiny") == RunDescription("toy Qwen2, 0.2 M parameters", "arithmetic", 96)
     assert str(of("scale=small")) == "toy Qwen2, 34 M parameters; arithmetic, 512 held-out problems"
     assert of("model=tiny_llama").model == "toy Llama, 0.2 M parameters"
 
@@ -40,9 +45,12 @@ def test_a_toys_parameters_are_those_of_the_forecast(overrides: list[str]) -> No
     assert f", {count / size:.2g} {unit} parameters" in str(of(*overrides).model)
 
 
-def test_a_given_model_is_told_by_its_name_and_a_task_of_ones_own_by_its_class() -> None:
+def test_description_has_pretrained_name_and_custom_task_class() -> None:
     assert str(of(*OWN)) == "Qwen2.5-Math-1.5B; parity:Parity"
-    assert str(names_of(flatten(compose(OWN)), 40)) == "Qwen2.5-Math-1.5B; parity:Parity, 40 held-out problems"
+    assert (
+        str(build_run_description(flatten_config(compose(OWN)), 40))
+        == "Qwen2.5-Math-1.5B; parity:Parity, 40 held-out problems"
+    )
 
 
 def test_mathematics_comes_with_the_names_of_its_sets() -> None:
@@ -58,31 +66,33 @@ def test_an_environment_comes_with_its_name() -> None:
 
 
 def test_reasoning_gym_comes_with_the_names_of_its_data_sets() -> None:
-    assert of(*GYM, "task.params.dataset=chain_sum") == Names(
+    assert of(*GYM, "task.params.dataset=chain_sum") == RunDescription(
         "toy Qwen2, 0.2 M parameters", "reasoning-gym (chain_sum)", 96
     )
     assert of(*MIXED, "task.params.heldout_problems=50").heldout == 50
     assert of(*MIXED).task == "reasoning-gym (gcd, leg_counting)"
 
 
-def test_what_mlflow_gives_back_says_the_same() -> None:
+def test_mlflow_params_give_the_same_description() -> None:
     for overrides in (["scale=tiny"], OWN, LISTED, MIXED):
-        flat = flatten(compose(overrides))
-        assert names_of({key: param_text(value) for key, value in flat.items()}) == names_of(flat)
+        flat = flatten_config(compose(overrides))
+        assert build_run_description({key: param_text(value) for key, value in flat.items()}) == build_run_description(
+            flat
+        )
 
 
 def test_what_is_not_known_is_left_out() -> None:
-    assert str(names_of({"rollout.n": 4})) == ""
-    assert str(names_of({"model.path": None, "task.name": "arithmetic"})) == "arithmetic"
+    assert str(build_run_description({"rollout.n": 4})) == ""
+    assert str(build_run_description({"model.path": None, "task.name": "arithmetic"})) == "arithmetic"
     assert of("evaluation.problems=254").heldout is None  # of 256, shared out over five levels: 254 or a few less
     assert of("evaluation.problems=251").heldout == 251
-    assert str(names_of({}, heldout=1)) == "1 held-out problem"
+    assert str(build_run_description({}, heldout=1)) == "1 held-out problem"
 
 
-def test_runs_of_several_kinds_are_told_together() -> None:
-    kinds = [Names("b", "math", 10), Names("a", "math", 20), Names("b", "math", None)]
-    assert description_of(kinds) == "a and b; math, 10 or 20 held-out problems"
-    assert description_of([]) == ""
+def test_different_runs_share_one_description() -> None:
+    kinds = [RunDescription("b", "math", 10), RunDescription("a", "math", 20), RunDescription("b", "math", None)]
+    assert format_run_descriptions(kinds) == "a and b; math, 10 or 20 held-out problems"
+    assert format_run_descriptions([]) == ""
 
 
 @pytest.mark.parametrize(
@@ -94,8 +104,8 @@ def test_runs_of_several_kinds_are_told_together() -> None:
         ("/h/hub/models--Qwen--Qwen2.5-0.5B/snapshots/0a1b", "Qwen2.5-0.5B"),
     ],
 )
-def test_a_path_names_the_model_and_not_its_place(path: str, name: str) -> None:
-    assert model_name(path) == name
+def test_model_name_does_not_depend_on_its_folder(path: str, name: str) -> None:
+    assert short_model_name(path) == name
 
 
 @pytest.mark.parametrize(
@@ -108,4 +118,4 @@ def test_a_path_names_the_model_and_not_its_place(path: str, name: str) -> None:
     ],
 )
 def test_another_trainer_is_named_without_its_options(command: str, name: str) -> None:
-    assert str(names_of({"program.command": command})) == name
+    assert str(build_run_description({"program.command": command})) == name

@@ -3,18 +3,18 @@ from __future__ import annotations
 import pytest
 
 from minrl.trainer.config.compose import compose
-from minrl.trainer.config.setting_warnings import cautions
+from minrl.trainer.config.setting_warnings import list_setting_warnings
 
 
 @pytest.mark.parametrize(
     "overrides", [[], ["model.path=gpt2", "optim.lr=1e-6"], ["scale=smollm2_135m"], ["optim.lr=1e-3"]]
 )
 def test_usual_settings_give_no_warning(overrides: list[str]) -> None:
-    assert cautions(compose(overrides)) == []
+    assert list_setting_warnings(compose(overrides)) == []
 
 
 def test_the_toys_learning_rate_is_high_for_a_pretrained_model() -> None:
-    (line,) = cautions(compose(["model.path=gpt2", "optim.lr_scale=3"]))
+    (line,) = list_setting_warnings(compose(["model.path=gpt2", "optim.lr_scale=3"]))
     assert line == ("a learning rate of 0.0003 is high for a pretrained model: most published runs use optim.lr=1e-6")
 
 
@@ -34,7 +34,7 @@ def test_the_toys_learning_rate_is_high_for_a_pretrained_model() -> None:
 def test_fine_tuning_in_float32_for_trials_in_bfloat16(overrides: list[str], warned: bool) -> None:
     if "model.sft.steps=0" not in overrides:
         overrides = [*overrides, "model.sft.steps=5"]
-    lines = cautions(compose(["scale=smollm2_135m", *overrides]))
+    lines = list_setting_warnings(compose(["scale=smollm2_135m", *overrides]))
     assert any("model.sft.dtype=bfloat16" in line for line in lines) == warned
 
 
@@ -49,4 +49,7 @@ def test_fine_tuning_in_float32_for_trials_in_bfloat16(overrides: list[str], war
     ],
 )
 def test_reinforce_rej_without_a_penalty(settings: str, warned: bool) -> None:
-    assert any("penalises no wrong response" in line for line in cautions(compose(settings.split()))) == warned
+    assert (
+        any("penalises no wrong response" in line for line in list_setting_warnings(compose(settings.split())))
+        == warned
+    )

@@ -16,13 +16,13 @@ from minrl.sweeps.planning.trials import expand
 from minrl.trainer.config import TrialConfig
 from minrl.trainer.config.compose import compose
 from minrl.trainer.config.unused_settings import (
-    UNREAD_BY_BASE,
-    UNREAD_BY_EVALUATE,
-    UNREAD_BY_TRAIN,
-    Unread,
-    note_unread,
-    refuse_unread,
-    unread_in,
+    UNUSED_BY_BASE,
+    UNUSED_BY_EVALUATE,
+    UNUSED_BY_TRAIN,
+    UnusedSettings,
+    find_unused_settings,
+    reject_unused_overrides,
+    warn_unused_overrides,
 )
 from minrl.trainer.evaluation.settings import configure
 
@@ -45,21 +45,21 @@ def keys_of(section: Any, prefix: str = "") -> list[str]:
     return found
 
 
-def acting(unread: Unread) -> set[str]:
+def acting(unread: UnusedSettings) -> set[str]:
     """The schema's keys that are not refused."""
     found = set()
     for key in keys_of(TrialConfig()):
         try:
-            refuse_unread([f"{key}=1"], unread)
+            reject_unused_overrides([f"{key}=1"], unread)
         except ConfigError:
             continue
         found.add(key)
     return found
 
 
-def test_what_acts_in_an_evaluation() -> None:
+def test_settings_that_affect_an_evaluation() -> None:
     sampling = {f"rollout.{name}" for name in ("backend", "max_response_length", "max_tokens_in_flight", "sleep")}
-    assert acting(UNREAD_BY_EVALUATE) == OF_A_TASK | {"model.chat_template_kwargs"} | sampling | {
+    assert acting(UNUSED_BY_EVALUATE) == OF_A_TASK | {"model.chat_template_kwargs"} | sampling | {
         *("rollout.temperature", "evaluation.temperature", "evaluation.top_p"),
         "evaluation.max_response_length",
         "evaluation.max_turns",
@@ -69,22 +69,24 @@ def test_what_acts_in_an_evaluation() -> None:
     }
 
 
-def test_what_acts_on_a_base() -> None:
+def test_settings_that_affect_a_base_model() -> None:
     lengths = {f"rollout.max_{name}" for name in ("response_length", "prompt_length", "tokens_in_flight")}
-    assert acting(UNREAD_BY_BASE) == OF_A_TASK | {"model.chat_template_kwargs"} | OF_A_BASE | lengths
+    assert acting(UNUSED_BY_BASE) == OF_A_TASK | {"model.chat_template_kwargs"} | OF_A_BASE | lengths
 
 
-def test_what_acts_in_a_trial() -> None:
-    assert set(keys_of(TrialConfig())) - acting(UNREAD_BY_TRAIN) == {"resources.cpus", "resources.accelerator"}
+def test_settings_that_affect_a_trial() -> None:
+    assert set(keys_of(TrialConfig())) - acting(UNUSED_BY_TRAIN) == {"resources.cpus", "resources.accelerator"}
     own = compose(["model.path=some/model"])
-    assert acting(unread_in(own)) & OF_A_BASE == OF_A_GIVEN_MODEL
+    assert acting(find_unused_settings(own)) & OF_A_BASE == OF_A_GIVEN_MODEL
     tuned = compose(["model=smollm2_135m", "model.sft.steps=1"])
-    assert acting(unread_in(tuned)) & OF_A_BASE == OF_A_GIVEN_MODEL | {"model.base_seed"}
-    assert "rollout.gpu_memory_utilization" not in acting(unread_in(own))
-    assert acting(unread_in(compose([]))) >= OF_A_BASE
-    assert "rollout.gpu_memory_utilization" in acting(unread_in(compose(["rollout=vllm", "resources.gpus=1"])))
-    assert "trainer.shuffle_responses" in acting(unread_in(compose([])))
-    assert "trainer.shuffle_responses" not in acting(unread_in(compose(["trainer.updates_per_step=1"])))
+    assert acting(find_unused_settings(tuned)) & OF_A_BASE == OF_A_GIVEN_MODEL | {"model.base_seed"}
+    assert "rollout.gpu_memory_utilization" not in acting(find_unused_settings(own))
+    assert acting(find_unused_settings(compose([]))) >= OF_A_BASE
+    assert "rollout.gpu_memory_utilization" in acting(
+        find_unused_settings(compose(["rollout=vllm", "resources.gpus=1"]))
+    )
+    assert "trainer.shuffle_responses" in acting(find_unused_settings(compose([])))
+    assert "trainer.shuffle_responses" not in acting(find_unused_settings(compose(["trainer.updates_per_step=1"])))
 
 
 def test_train_continues_without_a_setting_that_has_no_effect(minrl: Minrl) -> None:
@@ -100,8 +102,8 @@ def test_train_continues_without_a_setting_that_has_no_effect(minrl: Minrl) -> N
 
 def test_evaluate_and_base_continue_without_a_setting_that_has_no_effect(capsys: pytest.CaptureFixture[str]) -> None:
     assert configure(["algorithm=dr_grpo", "seed=7"], None, []).task == configure([], None, []).task
-    note_unread(["evaluation.k=3", "rollout.max_response_length=4"], UNREAD_BY_EVALUATE)
-    note_unread(["seed=8", "++optim.lr=1"], UNREAD_BY_BASE)
+    warn_unused_overrides(["evaluation.k=3", "rollout.max_response_length=4"], UNUSED_BY_EVALUATE)
+    warn_unused_overrides(["seed=8", "++optim.lr=1"], UNUSED_BY_BASE)
     assert [line.removeprefix("note: ") for line in capsys.readouterr().err.splitlines()] == [
         "algorithm=dr_grpo has no effect here: no policy is trained, so leave it out",
         "seed=7 has no effect here: write --seed",

@@ -7,7 +7,7 @@ from dataclasses import replace
 import pytest
 
 from minrl.core.errors import ConfigError
-from minrl.trainer.config.compose import compose, compose_on, compose_seeds, from_dict, to_dict
+from minrl.trainer.config.compose import apply_overrides, compose, compose_for_seeds, config_from_dict, config_to_dict
 
 SENSELESS = [
     ("model.intermediate_size=-1", "must be above 0"),
@@ -31,7 +31,7 @@ SENSELESS = [
 
 
 @pytest.mark.parametrize(("override", "told"), SENSELESS)
-def test_what_is_senseless_is_refused_in_one_line(override: str, told: str) -> None:
+def test_invalid_settings_are_rejected_in_one_line(override: str, told: str) -> None:
     with pytest.raises(ConfigError, match=told) as refused:
         compose([override])
     assert "\n" not in str(refused.value)
@@ -64,7 +64,7 @@ def test_deepspeed_without_zero_trains_in_float32_alone() -> None:
         ("x", "no trial logs 'x'"),
     ],
 )
-def test_a_metric_that_never_comes_stops_no_trial(metric: str, told: str) -> None:
+def test_stop_rule_with_an_unknown_metric_is_rejected(metric: str, told: str) -> None:
     with pytest.raises(ConfigError, match=told):
         compose([f"trainer.stop_at.{metric}=0.9"])
 
@@ -84,22 +84,22 @@ def test_a_trial_may_stop_at_anything_that_it_logs(metric: str) -> None:
     assert compose([f"trainer.stop_at.{metric}=0.9"]).trainer.stop_at == {metric: 0.9}
 
 
-def test_an_environment_s_secret_is_not_read_out_of_a_recorded_configuration(monkeypatch: pytest.MonkeyPatch) -> None:
+def test_recorded_config_cannot_interpolate_environment_variables(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setenv("SECRET", "1234")
-    content = to_dict(compose([]))
+    content = config_to_dict(compose([]))
     content["seed"] = "${oc.env:SECRET}"
     with pytest.raises(ConfigError, match="recorded configuration") as refused:
-        from_dict(content)
+        config_from_dict(content)
     assert "1234" not in str(refused.value)
 
 
 def test_each_recorded_trial_of_a_variant_keeps_its_seeds() -> None:
-    by_seed = compose_seeds(["algorithm=raft", "model.base_seed=null"], [3, 0, 12])
+    by_seed = compose_for_seeds(["algorithm=raft", "model.base_seed=null"], [3, 0, 12])
     more = [compose(["seed=3", "rollout.n=8"]), compose(["seed=3", "model.hidden_size=32"])]
     for config in (*by_seed.values(), *more):
-        assert from_dict(to_dict(config)) == config
+        assert config_from_dict(config_to_dict(config)) == config
     with pytest.raises(ConfigError, match="seed"):
-        from_dict({**to_dict(more[0]), "seed": True})
+        config_from_dict({**config_to_dict(more[0]), "seed": True})
 
 
 def test_a_base_seed_of_null_is_the_trial_s_own() -> None:
@@ -107,18 +107,18 @@ def test_a_base_seed_of_null_is_the_trial_s_own() -> None:
     assert compose([*follows, "seed=7"]).model.base_seed == 7
     assert compose(["seed=7", *follows]).model.base_seed == 7
     assert compose([*follows, "seed=7", "model.base_seed=2"]).model.base_seed == 2, "the last one counts"
-    by_seed = compose_seeds(follows, [3, 0])
+    by_seed = compose_for_seeds(follows, [3, 0])
     assert by_seed == {seed: compose([*follows, f"seed={seed}"]) for seed in (3, 0)}
-    assert compose_seeds(["model.base_seed=2"], [3])[3].model.base_seed == 2
-    assert to_dict(by_seed[3])["model"]["base_seed"] == 3, "what is recorded is the number"
+    assert compose_for_seeds(["model.base_seed=2"], [3])[3].model.base_seed == 2
+    assert config_to_dict(by_seed[3])["model"]["base_seed"] == 3, "what is recorded is the number"
 
 
-def test_on_a_recorded_trial_it_is_that_trial_s_seed() -> None:
+def test_null_base_seed_uses_the_seed_of_a_recorded_trial() -> None:
     trial = replace(compose([]), seed=5)
-    assert compose_on(trial, ["model.base_seed=null"]).model.base_seed == 5
+    assert apply_overrides(trial, ["model.base_seed=null"]).model.base_seed == 5
 
 
-def test_a_given_model_is_one_whatever_the_seed_unless_it_is_fine_tuned() -> None:
+def test_pretrained_model_depends_on_the_seed_only_with_sft() -> None:
     given = ["model=smollm2_135m", "model.base_seed=null", "seed=7"]
     assert compose(given).model.base_seed == 0
     assert compose([*given, "model.sft.steps=5"]).model.base_seed == 7

@@ -38,7 +38,7 @@ REFUSED = [
 
 
 @pytest.mark.parametrize(("overrides", "said"), REFUSED, ids=[" ".join(overrides) for overrides, _ in REFUSED])
-def test_what_means_nothing_is_refused(overrides: list[str], said: str) -> None:
+def test_meaningless_combinations_are_rejected(overrides: list[str], said: str) -> None:
     with pytest.raises(ConfigError, match=said) as caught:
         compose(overrides)
     assert "\n" not in str(caught.value)
@@ -54,5 +54,5 @@ def test_what_means_nothing_is_refused(overrides: list[str], said: str) -> None:
         ["algorithm=zvp", "algorithm.keep_all_wrong=false", *RESAMPLE],
     ],
 )
-def test_what_is_merely_unusual_is_not(overrides: list[str]) -> None:
+def test_unusual_combinations_are_accepted(overrides: list[str]) -> None:
     compose(overrides)

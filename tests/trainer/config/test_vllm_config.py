@@ -13,13 +13,13 @@ from minrl.core.errors import ConfigError
 from minrl.trainer.config import machine
 from minrl.trainer.config.choices import GeneratorBackend
 from minrl.trainer.config.compose import compose
-from minrl.trainer.config.machine import check_installed
+from minrl.trainer.config.machine import require_vllm_and_compilers
 from minrl.trainer.evaluation import sampling
 from minrl.trainer.sampling.vllm_isolation import VllmIsolation
 from minrl.trainer.sampling.vllm_limits import check_deterministic_support
 
 
-def test_one_word_chooses_vllm() -> None:
+def test_rollout_preset_selects_vllm() -> None:
     assert compose([]).rollout.backend is GeneratorBackend.native
     chosen = compose(["rollout=vllm", "rollout.sleep=true", "algorithm.tis_clip=2.0"])
     assert chosen.rollout.backend is GeneratorBackend.vllm
@@ -39,7 +39,7 @@ def test_one_word_chooses_vllm() -> None:
         (["rollout=vllm", "rollout.max_prompt_length=0"], "rollout.max_prompt_length=0 must be above 0"),
     ],
 )
-def test_what_has_no_meaning_is_refused(overrides: list[str], message: str) -> None:
+def test_invalid_vllm_settings_are_rejected(overrides: list[str], message: str) -> None:
     with pytest.raises(ConfigError, match=message):
         compose(overrides)
 
@@ -62,11 +62,11 @@ def test_vllm_does_not_sleep_in_an_evaluation() -> None:
     assert not sampling._sized(config, problems=10, k=4).rollout.sleep
 
 
-def test_a_missing_vllm_is_told_with_what_to_install(monkeypatch: pytest.MonkeyPatch) -> None:
+def test_missing_vllm_error_names_the_install_command(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setitem(sys.modules, "vllm", None)
-    check_installed(compose([]))
+    require_vllm_and_compilers(compose([]))
     with pytest.raises(ConfigError, match=r"vLLM, which is not installed: set rollout=transformers, or .*\[gpu\]"):
-        check_installed(compose(["rollout=vllm"]))
+        require_vllm_and_compilers(compose(["rollout=vllm"]))
 
 
 def test_on_a_gpu_vllm_needs_a_c_compiler(monkeypatch: pytest.MonkeyPatch) -> None:
@@ -75,11 +75,11 @@ def test_on_a_gpu_vllm_needs_a_c_compiler(monkeypatch: pytest.MonkeyPatch) -> No
     monkeypatch.setenv("PATH", "")
     monkeypatch.delenv("CC", raising=False)
     on_gpu = compose(["rollout=vllm", "resources.gpus=1"])
-    check_installed(compose(["rollout=vllm"]))
+    require_vllm_and_compilers(compose(["rollout=vllm"]))
     with pytest.raises(ConfigError, match="install gcc"):
-        check_installed(on_gpu)
+        require_vllm_and_compilers(on_gpu)
     monkeypatch.setenv("CC", compiler)
-    check_installed(on_gpu)
+    require_vllm_and_compilers(on_gpu)
 
 
 @pytest.mark.parametrize(("given", "seen"), [({}, "0"), ({"VLLM_USE_FLASHINFER_SAMPLER": "1"}, "1")])

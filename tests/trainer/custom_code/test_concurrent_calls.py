@@ -20,7 +20,7 @@ import requests
 from minrl.core.errors import ConfigError, ServiceError
 from minrl.trainer.config import TaskConfig
 from minrl.trainer.custom_code import concurrent_calls
-from minrl.trainer.custom_code.task_loading import close
+from minrl.trainer.custom_code.task_loading import close_task
 from minrl.trainer.rewards.grading import grade_rollouts
 from minrl.trainer.rollout import Graded, Problem, Rollout, Verdict
 
@@ -75,7 +75,7 @@ def sampled(*texts: str) -> list[list[Rollout]]:
 
 @pytest.fixture
 def no_pauses(monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr(concurrent_calls, "_pause", lambda error, attempt: 0.0)
+    monkeypatch.setattr(concurrent_calls, "_retry_delay", lambda error, attempt: 0.0)
 
 
 def replies(*found: object) -> Callable[[str], object]:
@@ -164,7 +164,7 @@ def test_a_client_stays_in_one_event_loop_over_steps_and_is_closed_there() -> No
     task = Client()
     for _ in range(2):
         grade_rollouts(task, sampled("correct"))
-    close(task)
+    close_task(task)
     assert (len(loops), task.closed) == (1, True)
 
 
@@ -192,15 +192,15 @@ def test_nothing_keeps_a_process_alive_whose_call_never_returns() -> None:
         (ValueError("no number"), False),
     ],
 )
-def test_which_errors_are_of_the_network(error: Exception, again: bool) -> None:
-    assert concurrent_calls.is_of_the_network(error) is again
+def test_which_errors_are_retryable(error: Exception, again: bool) -> None:
+    assert concurrent_calls.is_retryable_error(error) is again
 
 
-def test_pauses_grow_unless_the_service_asks_for_its_own() -> None:
-    pauses = [concurrent_calls._pause(ConnectionError(), attempt) for attempt in (0, 5, 10)]
+def test_backoff_grows_unless_the_service_sends_retry_after() -> None:
+    pauses = [concurrent_calls._retry_delay(ConnectionError(), attempt) for attempt in (0, 5, 10)]
     assert [1 <= pause / usual <= 1.25 for pause, usual in zip(pauses, (0.25, 8, 60), strict=True)] == [True] * 3
     limited = httpx.HTTPStatusError("", request=REQUEST, response=httpx.Response(429, headers={"Retry-After": "20"}))
-    assert 20 <= concurrent_calls._pause(limited, 0) <= 25
+    assert 20 <= concurrent_calls._retry_delay(limited, 0) <= 25
 
 
 def test_calls_run_in_the_callers_thread_even_if_it_runs_another_loop() -> None:

@@ -14,10 +14,10 @@ import pytest
 
 from minrl.core.errors import ConfigError
 from minrl.trainer.custom_code import file_hashes
-from minrl.trainer.custom_code.file_hashes import file_hash, files_in, hashes
+from minrl.trainer.custom_code.file_hashes import file_hash, hash_files, list_files_recursively
 
-BIG = b"x" * file_hashes.LARGE
-OTHER = b"y" * file_hashes.LARGE
+BIG = b"x" * file_hashes.MIN_CACHED_BYTES
+OTHER = b"y" * file_hashes.MIN_CACHED_BYTES
 
 
 @pytest.fixture(autouse=True)
@@ -30,7 +30,7 @@ def kept(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Path:
 @pytest.fixture
 def old(monkeypatch: pytest.MonkeyPatch) -> None:
     """Every file is old enough to be kept: a test has no two seconds for each to grow so."""
-    monkeypatch.setattr(file_hashes, "YOUNG_NS", 0)
+    monkeypatch.setattr(file_hashes, "MIN_CACHED_AGE_NS", 0)
 
 
 def sha256(content: bytes) -> str:
@@ -60,7 +60,7 @@ def test_a_small_file_is_always_read(tmp_path: Path, kept: Path, old: None) -> N
     assert not kept.exists()
 
 
-def test_a_file_that_has_just_been_written_is_not_kept(tmp_path: Path, kept: Path) -> None:
+def test_hash_of_a_new_file_is_not_cached(tmp_path: Path, kept: Path) -> None:
     """It may change again within a tick of the clock, and look as it did."""
     assert file_hash(written(tmp_path / "weights", BIG)) == sha256(BIG)
     assert not kept.exists()
@@ -93,7 +93,7 @@ def test_one_file_under_two_names_is_read_once(tmp_path: Path, kept: Path, old: 
 @pytest.mark.parametrize(
     "damage", ["", "{", "[]", "3", '{"PATH": 3}', '{"PATH": []}', '{"PATH": [1, "abc"]}', "\udcff"]
 )
-def test_damaged_hashes_are_none(damage: str, tmp_path: Path, kept: Path, old: None) -> None:
+def test_damaged_cache_is_ignored(damage: str, tmp_path: Path, kept: Path, old: None) -> None:
     file = written(tmp_path / "weights", BIG)
     kept.parent.mkdir(parents=True)
     kept.write_bytes(damage.replace("PATH", str(file)).encode(errors="surrogateescape"))
@@ -101,17 +101,17 @@ def test_damaged_hashes_are_none(damage: str, tmp_path: Path, kept: Path, old: N
     assert forged(kept) == file_hash(file)
 
 
-def test_without_a_place_to_keep_them_all_is_read(tmp_path: Path, monkeypatch: pytest.MonkeyPatch, old: None) -> None:
+def test_files_are_always_read_without_a_cache_folder(
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch, old: None
+) -> None:
     file = written(tmp_path / "weights", BIG)
     for place in ("/proc/nobody", str(file)):
         monkeypatch.setenv("XDG_CACHE_HOME", place)
         assert file_hash(file) == sha256(BIG)
 
 
-def test_there_is_an_end_to_what_is_kept(
-    tmp_path: Path, monkeypatch: pytest.MonkeyPatch, kept: Path, old: None
-) -> None:
-    monkeypatch.setattr(file_hashes, "MOST_KEPT", 2)
+def test_cache_size_is_limited(tmp_path: Path, monkeypatch: pytest.MonkeyPatch, kept: Path, old: None) -> None:
+    monkeypatch.setattr(file_hashes, "MAX_CACHE_ENTRIES", 2)
     files = [written(tmp_path / name, BIG) for name in "abc"]
     for file in files:
         file_hash(file)
@@ -119,7 +119,7 @@ def test_there_is_an_end_to_what_is_kept(
 
 
 @pytest.mark.long
-def test_processes_that_keep_hashes_at_once_leave_a_whole_file(tmp_path: Path, kept: Path) -> None:
+def test_concurrent_writers_leave_an_intact_cache(tmp_path: Path, kept: Path) -> None:
     for name in "abcdefgh":
         written(tmp_path / name, BIG)
     code = (
@@ -139,23 +139,23 @@ def test_processes_that_keep_hashes_at_once_leave_a_whole_file(tmp_path: Path, k
     assert [file.name for file in kept.parent.iterdir() if file.name != kept.name] == []
 
 
-def test_a_long_reading_is_told_and_a_short_one_is_not(
+def test_only_large_reads_are_logged(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch, caplog: pytest.LogCaptureFixture, old: None
 ) -> None:
     files = {name: written(tmp_path / name, BIG) for name in ("one", "two")}
-    monkeypatch.setattr(file_hashes, "WORTH_TELLING", 2 * file_hashes.LARGE)
+    monkeypatch.setattr(file_hashes, "MIN_LOGGED_BYTES", 2 * file_hashes.MIN_CACHED_BYTES)
     with caplog.at_level(logging.WARNING):
-        hashes({"one": files["one"]})
+        hash_files({"one": files["one"]})
         assert caplog.messages == []
-        hashes({"two": files["two"], "three": written(tmp_path / "three", BIG)})
+        hash_files({"two": files["two"], "three": written(tmp_path / "three", BIG)})
         assert caplog.messages == [
             f"reading 0.0 GB in {tmp_path}, for their checksums; this happens once, until they change"
         ]
-        hashes(files)
+        hash_files(files)
     assert len(caplog.messages) == 1
 
 
-def test_files_are_found_wherever_links_lead_and_round_no_circle(tmp_path: Path) -> None:
+def test_symlinks_are_followed_without_loops(tmp_path: Path) -> None:
     folder = tmp_path / "folder"
     (folder / "sub").mkdir(parents=True)
     written(folder / "sub" / "a", b"a")
@@ -166,15 +166,15 @@ def test_files_are_found_wherever_links_lead_and_round_no_circle(tmp_path: Path)
     (folder / "sub" / "round").symlink_to(folder)
     (folder / "gone").symlink_to(tmp_path / "nowhere")
     os.mkfifo(folder / "pipe")  # to open it would wait for ever
-    assert list(files_in(folder)) == ["b", "sub/a", "twice/a"]
-    assert list(files_in(folder, ("sub", "twice"))) == [".hidden", "b"]
+    assert list(list_files_recursively(folder)) == ["b", "sub/a", "twice/a"]
+    assert list(list_files_recursively(folder, ("sub", "twice"))) == [".hidden", "b"]
 
 
-def test_what_cannot_be_read_is_one_line(tmp_path: Path) -> None:
+def test_unreadable_path_gives_a_one_line_error(tmp_path: Path) -> None:
     (tmp_path / "weights").symlink_to("/proc/self/mem")  # even root cannot read its first byte
     with pytest.raises(ConfigError, match=r"weights cannot be read \(Input/output error\)"):
         file_hash(tmp_path / "weights")
     with pytest.raises(ConfigError, match=r"none cannot be read \(No such file"):
         file_hash(tmp_path / "none")
     with pytest.raises(ConfigError, match=r"none cannot be read \(No such file"):
-        files_in(tmp_path / "none")
+        list_files_recursively(tmp_path / "none")

@@ -10,7 +10,7 @@ import pytest
 
 from minrl.core.errors import ServiceError
 from minrl.trainer.config import TaskConfig
-from minrl.trainer.custom_code.concurrent_calls import results
+from minrl.trainer.custom_code.concurrent_calls import call_for_each
 
 pytestmark = pytest.mark.timeout(30)
 
@@ -44,11 +44,11 @@ async def blocks_the_loop():
 @pytest.mark.parametrize("reward", [computes, backtracks, waits, hides_errors, awaits, blocks_the_loop])
 def test_a_call_that_hangs_is_an_error(reward):
     with pytest.raises(ServiceError, match="hang_timeout_s"):
-        results(reward, [((), {})], TaskConfig(hang_timeout_s=0.1), batch_size=4)
+        call_for_each(reward, [((), {})], TaskConfig(hang_timeout_s=0.1), batch_size=4)
     assert signal.getitimer(signal.ITIMER_VIRTUAL) == (0, 0)
-    assert results(asyncio.sleep, [((0, 1.0), {})], TaskConfig()) == [1.0]
+    assert call_for_each(asyncio.sleep, [((0, 1.0), {})], TaskConfig()) == [1.0]
 
 
 def test_the_limit_is_for_one_call_and_grows_with_its_batch():
-    assert len(results(time.sleep, [((0.02,), {})] * 40, TaskConfig(hang_timeout_s=0.6))) == 40
-    assert results(time.sleep, [((0.2,), {})], TaskConfig(hang_timeout_s=0.1), batch_size=6400) == [None]
+    assert len(call_for_each(time.sleep, [((0.02,), {})] * 40, TaskConfig(hang_timeout_s=0.6))) == 40
+    assert call_for_each(time.sleep, [((0.2,), {})], TaskConfig(hang_timeout_s=0.1), batch_size=6400) == [None]

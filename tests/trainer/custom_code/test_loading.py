@@ -5,7 +5,7 @@ import sys
 
 import pytest
 
-from minrl.trainer.custom_code.loading import BESIDE, hide_no_package
+from minrl.trainer.custom_code.loading import SEARCH_FOLDER_ENV_VAR, move_cwd_last_in_sys_path
 
 
 @pytest.mark.parametrize(
@@ -16,10 +16,10 @@ from minrl.trainer.custom_code.loading import BESIDE, hide_no_package
         (["scripts", "here", "packages"], ["scripts", "here", "packages"]),  # code that was sent to a cluster
     ],
 )
-def test_only_what_ray_has_put_first_moves(
+def test_cwd_moves_in_sys_path_only_if_ray_put_it_first(
     before: list[str], after: list[str], monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    monkeypatch.delenv(BESIDE, raising=False)
+    monkeypatch.delenv(SEARCH_FOLDER_ENV_VAR, raising=False)
     monkeypatch.setattr(sys, "path", [os.getcwd() if place == "here" else place for place in before])
-    hide_no_package()
+    move_cwd_last_in_sys_path()
     assert sys.path == [os.getcwd() if place == "here" else place for place in after]

@@ -14,8 +14,8 @@ from minrl.sweeps.file.spec import SweepSpec
 from minrl.sweeps.planning.trials import expand
 from minrl.trainer.config import TaskConfig
 from minrl.trainer.config.compose import compose
-from minrl.trainer.custom_code.loading import BESIDE
-from minrl.trainer.custom_code.permission import check_code
+from minrl.trainer.custom_code.loading import SEARCH_FOLDER_ENV_VAR
+from minrl.trainer.custom_code.permission import check_task_code_allowed
 from minrl.trainer.custom_code.task_loading import load_task
 from minrl.trainer.evaluation.settings import configure
 from minrl.trainer.records.directory import TrialIdentity, TrialRecord
@@ -35,7 +35,7 @@ Write = Callable[[str], Path]
 @pytest.fixture(autouse=True)
 def as_before(monkeypatch: pytest.MonkeyPatch) -> None:
     """What processes inherit is each test's own."""
-    monkeypatch.setenv(BESIDE, "")
+    monkeypatch.setenv(SEARCH_FOLDER_ENV_VAR, "")
     importlib.invalidate_caches()
 
 
@@ -73,7 +73,7 @@ def test_no_installed_module_is_run_because_a_file_names_it(name: str, tmp_path:
     assert "antigravity" not in sys.modules
 
 
-def test_what_is_no_task_is_known_before_it_is_called(tmp_path: Path) -> None:
+def test_non_task_is_rejected_before_it_is_called(tmp_path: Path) -> None:
     made = tmp_path / "made"
     for name, says in {"subprocess:Popen": "it lacks train, heldout, verify()", "os:system": "must be a class"}.items():
         assert says in refusal(tmp_path, name, "subprocess", "os", args=f"[touch,{made}]")
@@ -106,7 +106,7 @@ def test_a_package_that_is_allowed_allows_its_modules_and_no_namesake(write: Wri
     assert not ran.exists()
 
 
-def test_the_file_means_the_module_beside_it_and_none_that_is_called_alike(write: Write, tmp_path: Path) -> None:
+def test_module_next_to_the_file_is_not_confused_with_a_namesake(write: Write, tmp_path: Path) -> None:
     beside, here = write("sweeps/twin.py"), write("here/twin.py")
     sys.path.append(str(tmp_path / "here"))
     assert len(expand(sweep(tmp_path / "sweeps", "twin:Own"))) == 1
@@ -117,7 +117,7 @@ def test_the_file_means_the_module_beside_it_and_none_that_is_called_alike(write
 
 
 @pytest.mark.parametrize("name", ["':'", "'a/b:C'", "'..x:C'", "'x:'", "'x:C.d'", "'../beside:Own'", "'import:C'"])
-def test_what_is_no_name_of_a_class_is_refused(name: str, write: Write, tmp_path: Path) -> None:
+def test_invalid_class_name_is_rejected(name: str, write: Write, tmp_path: Path) -> None:
     ran = write("beside.py")
     assert "module:Class" in refusal(tmp_path, name) or "is not next to" in refusal(tmp_path, name)
     assert not ran.exists()
@@ -127,10 +127,10 @@ def test_the_command_line_may_name_any_module_but_a_record_may_not(write: Write)
     ran = write("here/recorded.py")
     task = TaskConfig("recorded:Own", {"train_problems": 4, "heldout_problems": 2, "levels": {}})
     with pytest.raises(ConfigError, match=r"the record alone names module recorded: .*--allow-code recorded$"):
-        check_code(task, ())
+        check_task_code_allowed(task, ())
     assert not ran.exists()
-    check_code(task, ["recorded"])
-    check_code(TaskConfig("arithmetic"), ())
+    check_task_code_allowed(task, ["recorded"])
+    check_task_code_allowed(TaskConfig("arithmetic"), ())
 
 
 def test_a_trial_of_a_strangers_task_is_evaluated_where_the_command_line_names_it(write: Write, tmp_path: Path) -> None:
@@ -149,15 +149,15 @@ def test_an_environment_that_a_file_names_is_code_like_a_task(write: Write, tmp_
     write("here/lab/__init__.py")
     task = TaskConfig("verifiers", {"environment": "lab.taskset:Own"})
     with pytest.raises(ConfigError, match=r"--allow-code lab\.taskset"):
-        check_code(task, (), tmp_path)
+        check_task_code_allowed(task, (), tmp_path)
     assert not ran.exists()
     assert not ran.with_name("__init__.ran").exists(), "to look for a module must not import its package"
-    check_code(task, ("lab",), tmp_path)
+    check_task_code_allowed(task, ("lab",), tmp_path)
 
 
 @pytest.mark.parametrize(
     "text", ["raise ValueError('a\\nb')", "import sys; sys.exit(0)", "def", "import nowhere_at_all"]
 )
-def test_a_module_that_cannot_be_imported_is_one_line(text: str, tmp_path: Path) -> None:
+def test_import_failure_gives_a_one_line_error(text: str, tmp_path: Path) -> None:
     (tmp_path / "faulty.py").write_text(text)
     assert "task.name=faulty:Own: " in refusal(tmp_path, "faulty:Own")

@@ -11,7 +11,7 @@ from pathlib import Path
 import pytest
 
 from minrl.core.moved import OWN
-from minrl.trainer.custom_code.source_hashes import modules_hash, parsed
+from minrl.trainer.custom_code.source_hashes import hash_module_asts, parse_python_file
 
 FIRST = {
     "pack/words.py": "LIMIT = 3\n\ndef half(x: int) -> float:\n    return x / 2\n",
@@ -26,7 +26,7 @@ def _hash(folder: Path, files: dict[str, str]) -> str:
     for name, text in files.items():
         (folder / name).parent.mkdir(parents=True, exist_ok=True)
         (folder / name).write_text(text)
-    return modules_hash(
+    return hash_module_asts(
         {name.removesuffix(".py").removesuffix("/__init__").replace("/", "."): folder / name for name in files}
     )
 
@@ -83,12 +83,12 @@ OTHER = {
 
 
 @pytest.mark.parametrize("name", SAME)
-def test_what_moves_or_explains_changes_no_hash(name: str, tmp_path: Path) -> None:
+def test_moving_code_or_editing_comments_keeps_the_hash(name: str, tmp_path: Path) -> None:
     assert _hash(tmp_path, SAME[name]) == _hash(tmp_path, FIRST)
 
 
 @pytest.mark.parametrize("name", OTHER)
-def test_what_computes_otherwise_does(name: str, tmp_path: Path) -> None:
+def test_changed_behaviour_changes_the_hash(name: str, tmp_path: Path) -> None:
     assert _hash(tmp_path, OTHER[name]) != _hash(tmp_path, FIRST)
 
 
@@ -112,7 +112,7 @@ def test_sources_are_read_by_several_threads_at_once() -> None:
     def read(file: Path) -> bool:
         for _ in range(20):
             Cycle()
-        return bool(parsed(file).body)
+        return bool(parse_python_file(file).body)
 
     try:
         with ThreadPoolExecutor(4) as pool:

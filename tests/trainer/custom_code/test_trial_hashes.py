@@ -9,7 +9,7 @@ import pytest
 
 from minrl.core.errors import ConfigError, MissingError
 from minrl.trainer.config.compose import compose
-from minrl.trainer.custom_code.trial_hashes import task_packages, task_source_hash
+from minrl.trainer.custom_code.trial_hashes import task_package_versions, task_source_hash
 from minrl.trainer.records.trial_ids import base_hash, trial_id
 from tests.in_process import own_modules
 
@@ -81,13 +81,13 @@ def test_a_module_and_what_it_imports_from_beside_it_count(
     ],
 )
 @pytest.mark.parametrize("name", ["lab.tasks.parity:Parity", "lab.tasks:Parity"])
-def test_of_a_package_the_modules_that_are_imported_count(name: str, file: str, counts: bool, tmp_path: Path) -> None:
+def test_hash_covers_only_imported_modules_of_a_package(name: str, file: str, counts: bool, tmp_path: Path) -> None:
     before = said(tmp_path, PACKAGE, name)
     after = said(tmp_path, {file: PACKAGE.get(file, "") + "\nNEW = 1\n"}, name)
     assert [one != other for one, other in zip(before, after, strict=True)] == [counts] * 3
 
 
-def test_the_place_of_a_task_does_not_count(tmp_path: Path) -> None:
+def test_hash_does_not_depend_on_the_folder(tmp_path: Path) -> None:
     (tmp_path / "one").mkdir()
     (tmp_path / "two").mkdir()
     one = said(tmp_path / "one", ALONE, "parity:Parity")
@@ -116,7 +116,7 @@ def test_a_docstring_counts_where_it_is_read(tmp_path: Path) -> None:
     assert one[0] != two[0]
 
 
-def test_a_source_that_is_no_python_is_one_line(tmp_path: Path) -> None:
+def test_syntax_error_gives_a_one_line_error(tmp_path: Path) -> None:
     [answer] = said(tmp_path, {**ALONE, "sums.py": "ONE = = 1\n"}, "parity:Parity")
     assert answer.startswith("task.name=parity:Parity: a source that it imports cannot be read: invalid syntax")
     assert len(answer.splitlines()) == 1
@@ -133,10 +133,10 @@ def test_a_task_counts_by_the_versions_of_the_packages_that_it_names(monkeypatch
     monkeypatch.setattr("minrl.trainer.custom_code.trial_hashes.version", lambda package: versions[package])
     found = []
     for versions["reasoning-gym"] in ("0.1.25", "0.1.26"):
-        task_packages.cache_clear()
+        task_package_versions.cache_clear()
         found.append((trial_id(compose(["task=reasoning_gym"])), base_hash(compose(["task=reasoning_gym"]))))
-        assert task_packages("arithmetic") == {}
-    task_packages.cache_clear()
+        assert task_package_versions("arithmetic") == {}
+    task_package_versions.cache_clear()
     assert len({*found[0], *found[1]}) == 4
 
 
@@ -144,17 +144,17 @@ def test_a_package_that_is_not_installed_is_missing(monkeypatch: pytest.MonkeyPa
     monkeypatch.setattr(
         "minrl.trainer.tasks.environments.reasoning_gym.ReasoningGymTask.PACKAGES", ("no-such-package",)
     )
-    task_packages.cache_clear()
+    task_package_versions.cache_clear()
     with pytest.raises(MissingError, match=r"task reasoning_gym needs no-such-package, .*: .*install no-such-package"):
-        task_packages("reasoning_gym")
-    task_packages.cache_clear()
+        task_package_versions("reasoning_gym")
+    task_package_versions.cache_clear()
 
 
-def test_of_an_installed_module_the_packages_beside_it_do_not_count() -> None:
+def test_hash_of_an_installed_module_ignores_other_packages() -> None:
     """`typing` imports a dozen modules of the standard library that lie beside it."""
     from minrl.trainer.custom_code import trial_hashes
 
-    reached = trial_hashes.reached("typing", Path(sys.modules["typing"].__file__ or ""))
+    reached = trial_hashes.collect_source_files("typing", Path(sys.modules["typing"].__file__ or ""))
     assert list(reached) == ["typing"]
-    package = trial_hashes.reached("json.decoder", Path(sys.modules["json.decoder"].__file__ or ""))
+    package = trial_hashes.collect_source_files("json.decoder", Path(sys.modules["json.decoder"].__file__ or ""))
     assert sorted(package) == ["json", "json.decoder", "json.encoder", "json.scanner"]

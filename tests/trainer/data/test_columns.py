@@ -17,7 +17,7 @@ from transformers import PreTrainedTokenizerFast
 from minrl.core.errors import ConfigError
 from minrl.sweeps.file.spec import load_spec
 from minrl.sweeps.planning.data import DataOptions, prepare_for
-from minrl.trainer.config.compose import compose, from_dict, to_dict
+from minrl.trainer.config.compose import compose, config_from_dict, config_to_dict
 from minrl.trainer.custom_code.task_loading import load_task
 from minrl.trainer.data.check import check_template_marks
 from minrl.trainer.data.columns import ColumnSettings
@@ -55,7 +55,7 @@ def list_overrides(*params: str, task: str = "math") -> list[str]:
 
 
 def open_task(*params: str, task: str = "math") -> Any:
-    return load_task(from_dict(to_dict(compose(list_overrides(*params, task=task)))).task)
+    return load_task(config_from_dict(config_to_dict(compose(list_overrides(*params, task=task)))).task)
 
 
 def read_problems(*params: str, task: str = "math") -> list[Problem]:
@@ -245,7 +245,7 @@ def test_a_finished_prompt_stays_as_it_is(text: str, is_finished: bool, task: st
     first = read_problems("instruction=Go", "system=Help", task=task)[0]
     expected = (text.format(0), False, None) if is_finished else (text.format(0) + "Go", True, "Help")
     assert (first.prompt, first.chat, first.system) == expected
-    assert (code_hash(to_dict(compose(list_overrides(task=task)))) != code_hash()) == is_finished
+    assert (code_hash(config_to_dict(compose(list_overrides(task=task)))) != code_hash()) == is_finished
 
 
 @pytest.mark.parametrize("start", ["", "<s>"])

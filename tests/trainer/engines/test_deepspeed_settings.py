@@ -9,7 +9,7 @@ import pytest
 
 from minrl.core.errors import ConfigError
 from minrl.trainer.config.compose import compose
-from minrl.trainer.config.preset_files import presets
+from minrl.trainer.config.preset_files import list_presets
 from minrl.trainer.engines.deepspeed_settings import build_deepspeed_config, deepspeed_clips_gradients
 
 
@@ -33,8 +33,8 @@ def test_invalid_distributed_settings_are_rejected_in_one_line(overrides: list[s
 
 
 def test_every_preset_of_an_engine_is_valid() -> None:
-    assert {"torch", "deepspeed", "deepspeed_zero3"} <= set(presets("engine"))
-    for name in presets("engine"):
+    assert {"torch", "deepspeed", "deepspeed_zero3"} <= set(list_presets("engine"))
+    for name in list_presets("engine"):
         compose([f"engine={name}"])
 
 

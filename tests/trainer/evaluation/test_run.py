@@ -216,7 +216,7 @@ def test_where_each_response_has_its_own_seed_chunks_change_nothing(
     whole = responses(None)
     assert responses(None, "rollout.max_tokens_in_flight=200") == whole, "less than the four to one problem"
     assert responses(3).items() <= whole.items()
-    monkeypatch.setattr("minrl.trainer.config.sampling.PROBLEMS", 2)
+    monkeypatch.setattr("minrl.trainer.config.sampling.MIN_PROBLEMS_PER_CALL", 2)
     assert responses(None) == whole
 
 

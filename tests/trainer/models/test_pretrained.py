@@ -18,15 +18,15 @@ import pytest
 from minrl.core import former
 from minrl.core.errors import ConfigError, MissingError
 from minrl.trainer.config import ModelConfig, SftRecipe, TrialConfig
-from minrl.trainer.config.compose import compose, from_dict, to_dict
-from minrl.trainer.config.machine import check_hub, check_model
-from minrl.trainer.config.pretrained import COPIES, COPY_RECORD, ON_THE_HUB, place_of
-from minrl.trainer.custom_code.file_hashes import hashes
+from minrl.trainer.config.compose import compose, config_from_dict, config_to_dict
+from minrl.trainer.config.machine import check_model_on_hub, check_models_available
+from minrl.trainer.config.pretrained import HUB_NAMES, LEGACY_COPY_FILE, LEGACY_COPY_HASHES, fetched_model_folder
+from minrl.trainer.custom_code.file_hashes import hash_files
 from minrl.trainer.records.trial_ids import base_hash, trial_id
 from minrl.trainer.trial.base_models.ensure import ensure_base
 
 NAME = "smollm2_135m"
-ORIGINAL = ON_THE_HUB[NAME]
+ORIGINAL = HUB_NAMES[NAME]
 COMMIT = "0123456789abcdef0123456789abcdef01234567"
 SMALL = {"config.json": b"{}", "tokenizer_config.json": b"{}", "model.safetensors": b"weights"}
 FILES = {**SMALL, "onnx/model.onnx": b"for another program"}
@@ -34,17 +34,19 @@ FILES = {**SMALL, "onnx/model.onnx": b"for another program"}
 
 def recorded(sft: SftRecipe) -> TrialConfig:
     """What trials recorded that began with a copy."""
-    return from_dict(to_dict(replace(compose([]), model=ModelConfig(fetched=NAME, sft=sft))))
+    return config_from_dict(config_to_dict(replace(compose([]), model=ModelConfig(fetched=NAME, sft=sft))))
 
 
 @pytest.fixture
 def copy(tmp_path: Path) -> Path:
     """As an earlier release installed it in the runs folder `tmp_path`."""
-    folder = place_of(NAME, tmp_path)
+    folder = fetched_model_folder(NAME, tmp_path)
     folder.mkdir(parents=True)
     (folder / "config.json").write_text("{}")
-    files = hashes({"config.json": folder / "config.json"})
-    (folder / COPY_RECORD).write_text(json.dumps({"sha256": COPIES[NAME], "conversion": 1, "files": files}))
+    files = hash_files({"config.json": folder / "config.json"})
+    (folder / LEGACY_COPY_FILE).write_text(
+        json.dumps({"sha256": LEGACY_COPY_HASHES[NAME], "conversion": 1, "files": files})
+    )
     return folder
 
 
@@ -73,20 +75,20 @@ def test_trials_that_began_with_a_copy_resume_with_it(copy: Path, tmp_path: Path
     (copy / "config.json").write_text('{"other": 1}')
     with pytest.raises(ConfigError, match=rf"has changed: restore that folder, or start .* model\.path={ORIGINAL}"):
         ensure_base(config, tmp_path / ".bases")
-    (copy / COPY_RECORD).unlink()
+    (copy / LEGACY_COPY_FILE).unlink()
     with pytest.raises(MissingError, match="is missing: restore that folder"):
         ensure_base(config, tmp_path / ".bases")
 
 
 def test_a_copy_needs_no_network(copy: Path, tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     """The sweep file says the original, and its trials resume with the copy."""
-    check_hub.cache_clear()  # another test may have asked
-    monkeypatch.setattr("minrl.trainer.config.machine.is_cached", lambda name, file: False)
+    check_model_on_hub.cache_clear()  # another test may have asked
+    monkeypatch.setattr("minrl.trainer.config.machine.is_in_hub_cache", lambda name, file: False)
     monkeypatch.setattr("minrl.trainer.config.machine.why_not_on_hub", lambda kind, name: "the Hub does not answer")
     config = replace(compose([]), model=ModelConfig(path=ORIGINAL))
-    check_model(config, copy.parents[1])
+    check_models_available(config, copy.parents[1])
     with pytest.raises(MissingError, match=rf"^model\.path='{ORIGINAL}' is not a folder here, and the Hub does not"):
-        check_model(config, tmp_path / "other")
+        check_models_available(config, tmp_path / "other")
 
 
 class Hub(BaseHTTPRequestHandler):
@@ -145,7 +147,7 @@ def test_fetch_downloads_the_original_once_and_links_to_it(hub: str, tmp_path: P
     assert failed.returncode == 2
     assert f"error: {ORIGINAL} cannot be downloaded: the Hugging Face Hub does not answer" in failed.stderr
     assert list(tmp_path.iterdir()) == []
-    done, link = fetch(hub), place_of(NAME, tmp_path)
+    done, link = fetch(hub), fetched_model_folder(NAME, tmp_path)
     assert done.stdout.splitlines()[-1:] == [str(link)], done.stderr
     assert {file.name for file in link.iterdir()} == {*SMALL}
     assert (link / "model.safetensors").read_bytes() == b"weights"

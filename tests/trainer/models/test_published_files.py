@@ -6,7 +6,7 @@ import pytest
 import torch
 
 from minrl.trainer.config import ModelConfig, RolloutConfig
-from minrl.trainer.config.sampling import Sampling
+from minrl.trainer.config.sampling import SamplingOptions
 from minrl.trainer.models import lora, lora_files
 from minrl.trainer.models.build import build_character_tokenizer, load_policy, load_tokenizer
 from minrl.trainer.models.config_files import has_unlisted_turn_end
@@ -74,7 +74,7 @@ def test_only_the_response_to_a_long_prompt_is_shortened_to_the_positions(tmp_pa
     problems = [Problem(str(length), "1" * length, "", "", "") for length in (5, 31, 15, 25)]
     native = NativeSampler(policy, tokenizer, config, torch.float32, prompt_tokens=31)
     for generator in (native, TransformersSampler(policy, tokenizer, config, prompt_tokens=31)):
-        groups = generator.sample(problems, 2, 0, Sampling(stops=False))
+        groups = generator.sample(problems, 2, 0, SamplingOptions(stops=False))
         assert [len(group[1].response_ids) for group in groups] == [12, 1, 12, 7]
 
 

@@ -11,7 +11,7 @@ from transformers import PreTrainedTokenizerBase
 
 from minrl.core.errors import ConfigError
 from minrl.trainer.config import ModelConfig, RolloutConfig
-from minrl.trainer.config.compose import compose, to_dict
+from minrl.trainer.config.compose import compose, config_to_dict
 from minrl.trainer.models.build import build_character_tokenizer, build_model, load_tokenizer
 from minrl.trainer.models.eos_tokens import decode_response
 from minrl.trainer.models.prompts import check_chat_template, encode_prompt, render_prompt_from_files
@@ -105,7 +105,7 @@ def test_recorded_samples_name_the_earlier_messages() -> None:
 def test_only_models_with_tags_have_a_new_version_of_results(
     tmp_path: Path, template: str, special: tuple[str, ...], is_changed: bool
 ) -> None:
-    settings = to_dict(compose([f"model.path={saved(tmp_path, template, special)}"]))
+    settings = config_to_dict(compose([f"model.path={saved(tmp_path, template, special)}"]))
     assert (code_hash(settings) != code_hash()) is is_changed
     assert (computed_otherwise({"code_hash": code_hash()}, settings) is not None) is is_changed
     assert computed_otherwise({"code_hash": code_hash(settings)}, settings) is None

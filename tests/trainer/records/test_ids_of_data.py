@@ -18,7 +18,7 @@ import yaml
 from minrl.core.errors import ConfigError
 from minrl.trainer.config import TaskConfig
 from minrl.trainer.config.compose import compose
-from minrl.trainer.custom_code.task_loading import data_parameters
+from minrl.trainer.custom_code.task_loading import data_path_parameters
 from minrl.trainer.data.prepared import PreparedProblem, write_prepared_dataset
 from minrl.trainer.records import trial_ids
 from minrl.trainer.records.trial_ids import base_hash, trial_id
@@ -135,9 +135,14 @@ def test_what_is_not_declared_is_the_text_that_it_is(tmp_path: Path) -> None:
 def test_a_declaration_is_inherited_and_read_without_building_the_task(tmp_path: Path) -> None:
     one, two = prepared(tmp_path / "one"), prepared(tmp_path / "two")
     assert known(str(one), name="own:Child") == known(str(two), name="own:Child")
-    assert data_parameters("own:Child") == ("data",)
-    assert data_parameters("math") == ("train", "eval", "question_file")
-    assert data_parameters("arithmetic") == data_parameters("own:Plain") == data_parameters("subprocess:Popen") == ()
+    assert data_path_parameters("own:Child") == ("data",)
+    assert data_path_parameters("math") == ("train", "eval", "question_file")
+    assert (
+        data_path_parameters("arithmetic")
+        == data_path_parameters("own:Plain")
+        == data_path_parameters("subprocess:Popen")
+        == ()
+    )
 
 
 @pytest.mark.parametrize(

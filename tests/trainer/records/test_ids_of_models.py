@@ -220,8 +220,8 @@ def test_a_hub_model_in_the_cache_counts_by_its_name(in_hub_cache: Callable[[str
         "from minrl.trainer.records.trial_ids import base_hash\n"
         "one, two = (base_hash(compose([f'model.path=org/{n}'])) for n in ('one', 'two')); assert one != two\n"
         "from minrl.trainer.config import ConfigError\n"
-        "from minrl.trainer.config.machine import check_model; check_model(compose(['model.path=org/one']))\n"
-        "try:\n    check_model(compose(['model.path=org/three']))\nexcept ConfigError as error:\n    print(error)"
+        "from minrl.trainer.config.machine import check_models_available; check_models_available(compose(['model.path=org/one']))\n"
+        "try:\n    check_models_available(compose(['model.path=org/three']))\nexcept ConfigError as error:\n    print(error)"
     )
     assert answer.startswith("model.path='org/three' is not a folder here, and the model is not in")
     assert len(answer.splitlines()) == 1

@@ -46,7 +46,9 @@ def test_training_data_count_for_an_evaluation_if_the_held_out_problems_are_part
 def test_a_module_that_changed_after_the_sweep_started_is_named(monkeypatch: pytest.MonkeyPatch) -> None:
     config = compose(["algorithm=grpo", "task=arithmetic"])
     code = {"slow": "1"}
-    monkeypatch.setattr(input_hashes, "code_of", lambda task: dict(code) if isinstance(task, TaskConfig) else {})
+    monkeypatch.setattr(
+        input_hashes, "hash_task_modules", lambda task: dict(code) if isinstance(task, TaskConfig) else {}
+    )
     noted = inputs(config)
     code["slow"] = "2"
     with pytest.raises(ConfigError, match=r"^module slow changed after the sweep started"):

@@ -4,7 +4,7 @@ import pytest
 
 from minrl.sweeps.file.spec import SPECS_DIR
 from minrl.trainer.config.compose import compose
-from minrl.trainer.config.trunks import with_trunks
+from minrl.trainer.config.trunks import embed_trunk_configs
 from minrl.trainer.records.input_hashes import forget_hashes
 from minrl.trainer.records.resuming import same_experiment
 from minrl.trainer.records.trial_ids import ids_of
@@ -58,7 +58,7 @@ def test_more_steps_continue_a_trial_unless_its_code_reads_their_number(setting,
 def test_the_schedule_of_a_trunk_counts_for_its_fork():
     def fork(steps):
         trunk = compose(["algorithm.step=ideas.py:clip_schedule", steps])
-        return with_trunks(compose(["trainer.start_from=trunk@2", steps]), lambda label: trunk)
+        return embed_trunk_configs(compose(["trainer.start_from=trunk@2", steps]), lambda label: trunk)
 
     assert not same_experiment(fork("trainer.steps=4"), fork("trainer.steps=8"))
 

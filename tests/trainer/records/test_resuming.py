@@ -13,7 +13,7 @@ from minrl.core.errors import ConfigError
 from minrl.core.files import FORMAT, write_sealed
 from minrl.trainer.config import TrialConfig
 from minrl.trainer.config.compose import compose
-from minrl.trainer.config.schema import OptimConfig, defaults
+from minrl.trainer.config.schema import OptimConfig, default_settings
 from minrl.trainer.records import trial_ids
 from minrl.trainer.records.directory import State, TrialIdentity, TrialRecord
 from minrl.trainer.records.result_versions import VERSIONS
@@ -48,7 +48,7 @@ def test_a_setting_that_a_later_release_adds_changes_no_id(monkeypatch: pytest.M
     config = compose(["algorithm=grpo", "seed=3"])
     before = trial_ids.trial_id(config), trial_ids.base_hash(config)
     later = make_dataclass("LaterOptimConfig", [("nesterov", bool, False)], bases=(OptimConfig,))
-    monkeypatch.setattr(trial_ids, "defaults", lambda: {**defaults(), "optim.nesterov": False})
+    monkeypatch.setattr(trial_ids, "default_settings", lambda: {**default_settings(), "optim.nesterov": False})
     idle, used = (replace(config, optim=later(**asdict(config.optim), nesterov=value)) for value in (False, True))
     assert (trial_ids.trial_id(idle), trial_ids.base_hash(idle)) == before
     assert trial_ids.trial_id(used) != before[0]

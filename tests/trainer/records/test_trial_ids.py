@@ -30,7 +30,7 @@ from minrl.trainer.config.choices import (
     Schedule,
     Sign,
 )
-from minrl.trainer.config.compose import compose, from_dict, to_dict
+from minrl.trainer.config.compose import compose, config_from_dict, config_to_dict
 from minrl.trainer.records.environment import environment
 from minrl.trainer.records.result_versions import code_hash
 from minrl.trainer.records.trial_ids import base_hash, ids_of, trial_id
@@ -95,17 +95,17 @@ def _other(key: str, value: Any) -> Any:
 
 
 def _changed(key: str, value: Any) -> TrialConfig:
-    content = deepcopy(to_dict(CONFIG))
+    content = deepcopy(config_to_dict(CONFIG))
     *sections, name = key.split(".")
     place = content
     for section in sections:
         place = place[section]
     place[name] = value
-    return from_dict(content)
+    return config_from_dict(content)
 
 
 TESTED_ELSEWHERE = ("model.path", "model.fetched", "trainer.trunks")
-LEAVES = [(key, value) for key, value in _leaves(to_dict(CONFIG)) if key not in TESTED_ELSEWHERE]
+LEAVES = [(key, value) for key, value in _leaves(config_to_dict(CONFIG)) if key not in TESTED_ELSEWHERE]
 
 
 @pytest.mark.parametrize(("key", "value"), LEAVES, ids=[key for key, _ in LEAVES])
@@ -142,7 +142,7 @@ def test_whether_there_is_a_gpu_counts_and_not_how_many() -> None:
 def test_the_order_of_overrides_does_not_matter_and_reading_back_keeps_the_id() -> None:
     one = compose(["algorithm=grpo", "seed=3", "rollout.n=8"])
     assert trial_id(one) == trial_id(compose(["rollout.n=8", "seed=3", "algorithm=grpo"]))
-    assert trial_id(one) == trial_id(from_dict(to_dict(one)))
+    assert trial_id(one) == trial_id(config_from_dict(config_to_dict(one)))
     assert re.fullmatch("[0-9a-f]{16}", trial_id(one))
 
 

@@ -8,7 +8,7 @@ from minrl.core import former
 from minrl.core.errors import ConfigError
 from minrl.trainer.config.compose import compose
 from minrl.trainer.custom_code import trial_hashes
-from minrl.trainer.custom_code.permission import check_code
+from minrl.trainer.custom_code.permission import check_task_code_allowed
 from minrl.trainer.custom_code.task_loading import load_task
 from minrl.trainer.records.trial_ids import ids_of
 from minrl.trainer.rollout import Verdict
@@ -47,10 +47,10 @@ def test_the_measuring_function_is_custom_code_like_a_reward():
     write("other.py", "def f(response):\n    return 1\n")
     config = configured(TWO, "task.correct_by=other.py:f", name="mine.py:letters")
     with pytest.raises(ConfigError, match=r"--allow-code other\.py"):
-        check_code(config.task, ["mine.py"])
+        check_task_code_allowed(config.task, ["mine.py"])
     before = ids_of(config).plain
     write("other.py", "def f(response):\n    return 0.5\n")
-    trial_hashes.foreign_source_hash.cache_clear()
+    trial_hashes.module_source_hash.cache_clear()
     assert ids_of(config).plain != before
 
 

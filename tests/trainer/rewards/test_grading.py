@@ -9,7 +9,7 @@ from typing import Any
 import pytest
 
 from minrl.core.errors import ConfigError
-from minrl.trainer.custom_code.task_loading import close
+from minrl.trainer.custom_code.task_loading import close_task
 from minrl.trainer.rewards.accuracy import compute_mean_score, compute_score_metrics
 from minrl.trainer.rewards.grading import grade_rollouts
 from minrl.trainer.rollout import Graded, Problem, Rollout, Verdict
@@ -66,9 +66,9 @@ def test_each_group_gets_its_own_verdicts_in_the_order_of_samples(task: Echo) ->
 def test_a_batch_verifier_is_called_once_and_closed() -> None:
     task = EchoAll()
     grade_rollouts(task, sampled(("correct",) * 4, ("wrong",) * 4))
-    close(task)
+    close_task(task)
     assert (task.asked, task.closed) == (1, 1)
-    close(Echo())  # has nothing to close
+    close_task(Echo())  # has nothing to close
 
 
 def test_a_verifier_that_raises_is_named_with_the_problem_and_the_error() -> None:

@@ -74,7 +74,7 @@ def judge(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Iterator[Counter[s
     rows = "".join(f"{number:08b}=,{number.bit_count() % 2}\n" for number in range(200))
     (tmp_path / "mine.csv").write_text(f"question,answer\n{rows}")
     monkeypatch.chdir(tmp_path)
-    monkeypatch.setattr(concurrent_calls, "_pause", lambda error, attempt: 0.01)
+    monkeypatch.setattr(concurrent_calls, "_retry_delay", lambda error, attempt: 0.01)
     Judge.answered.clear()
     with Server(("127.0.0.1", 0), Judge) as server:
         threading.Thread(target=server.serve_forever, daemon=True).start()

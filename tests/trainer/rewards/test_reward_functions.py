@@ -17,8 +17,8 @@ from minrl.trainer.algorithm.advantage import compute_advantages
 from minrl.trainer.config import TrialConfig
 from minrl.trainer.config.compose import compose
 from minrl.trainer.custom_code import trial_hashes
-from minrl.trainer.custom_code.loading import BESIDE, custom_errors
-from minrl.trainer.custom_code.permission import check_code
+from minrl.trainer.custom_code.loading import SEARCH_FOLDER_ENV_VAR, wrap_custom_code_errors
+from minrl.trainer.custom_code.permission import check_task_code_allowed
 from minrl.trainer.custom_code.task_loading import load_task
 from minrl.trainer.data.prepared import PreparedProblem, write_prepared_dataset
 from minrl.trainer.records.trial_ids import ids_of
@@ -37,7 +37,7 @@ def folder(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Iterator[Path]:
     """An empty current directory, whose modules are forgotten afterwards."""
     monkeypatch.chdir(tmp_path)
     monkeypatch.setattr(sys, "path", [*sys.path])
-    monkeypatch.setenv(BESIDE, "")
+    monkeypatch.setenv(SEARCH_FOLDER_ENV_VAR, "")
     yield tmp_path
     for name, module in [*sys.modules.items()]:
         if str(vars(module).get("__file__") if module else "").startswith(str(tmp_path)):
@@ -223,7 +223,10 @@ def test_an_exit_by_a_signal_is_no_failure_of_the_function() -> None:
 def test_an_exit_anywhere_in_a_custom_module_is_one_line() -> None:
     write("leaves.py", "class Task:\n    def train(self):\n        raise SystemExit(0)\n    heldout = verify = train")
     task = load_task(compose(["task=own", "task.name=leaves.py:Task"]).task)
-    with pytest.raises(ConfigError, match=r"leaves:train raised SystemExit \(0\) at leaves.py line 3"), custom_errors():
+    with (
+        pytest.raises(ConfigError, match=r"leaves:train raised SystemExit \(0\) at leaves.py line 3"),
+        wrap_custom_code_errors(),
+    ):
         task.train()
 
 
@@ -299,7 +302,7 @@ def test_a_prepared_set_gives_its_turns_and_answers() -> None:
 
 def test_the_id_follows_code_parameters_and_data_but_not_paths() -> None:
     def ids(*settings: str) -> Any:
-        trial_hashes.foreign_source_hash.cache_clear()
+        trial_hashes.module_source_hash.cache_clear()
         return ids_of(compose(settings))
 
     for path in ("mine.py", "there/mine.py", "other/mine.py"):
@@ -318,11 +321,11 @@ def test_the_id_follows_code_parameters_and_data_but_not_paths() -> None:
 def test_a_sweep_file_may_name_only_files_in_its_folder(folder: Path) -> None:
     for path in ("outside.py", "sweep/inside.py"):
         write(path, "raise RuntimeError('imported')")
-    check_code(compose(["task.reward=inside.py:f"]).task, [], folder / "sweep")
+    check_task_code_allowed(compose(["task.reward=inside.py:f"]).task, [], folder / "sweep")
     for name in ("outside.py", "../outside.py", str(folder / "outside.py"), "outside", "os"):
         task = compose([f"task.reward=[inside.py:f,{name}:f]"]).task
         with pytest.raises(ConfigError, match="--allow-code"):
-            check_code(task, [], folder / "sweep")
-        check_code(task, [name], folder / "sweep")
+            check_task_code_allowed(task, [], folder / "sweep")
+        check_task_code_allowed(task, [name], folder / "sweep")
     with pytest.raises(ConfigError, match="--allow-code"):
-        check_code(compose(["task.reward=outside.py:f"]).task, [])
+        check_task_code_allowed(compose(["task.reward=outside.py:f"]).task, [])

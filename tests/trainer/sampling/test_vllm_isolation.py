@@ -20,7 +20,7 @@ from minrl.core.errors import ConfigError
 from minrl.trainer.algorithm.mini_batches import MiniBatch, TrainingSample
 from minrl.trainer.config import AlgorithmConfig, EngineConfig, ModelConfig, OptimConfig, RolloutConfig
 from minrl.trainer.config.choices import Architecture
-from minrl.trainer.config.sampling import GREEDY, Sampling
+from minrl.trainer.config.sampling import GREEDY, SamplingOptions
 from minrl.trainer.engines.torch_engine import TorchEngine
 from minrl.trainer.models.build import build_character_tokenizer, build_model, load_policy
 from minrl.trainer.records.checkpoint import TrialProgress
@@ -127,7 +127,7 @@ def test_log_probabilities_have_the_temperature_of_the_samples(base: Path) -> No
         rollouts = [rollout for group in generator.sample(PROBLEMS, 4, seed=0) for rollout in group]
         differences = check_sampler_sync(rollouts, engine.score(rollouts), TrialProgress())
         assert differences[keys.SYNC_LOGPROB_DIFF_MAX] < 1e-4
-        narrow = [generator.sample(PROBLEMS, 2, seed, Sampling(0.6, top_p=1e-6)) for seed in (1, 2)]
+        narrow = [generator.sample(PROBLEMS, 2, seed, SamplingOptions(0.6, top_p=1e-6)) for seed in (1, 2)]
         likely = generator.sample(PROBLEMS, 2, 0, GREEDY)
         tokens = [[[rollout.response_ids for rollout in group] for group in groups] for groups in (*narrow, likely)]
         assert tokens[0] == tokens[1] == tokens[2], "the most likely token is left"

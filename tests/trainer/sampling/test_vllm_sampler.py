@@ -18,7 +18,7 @@ from minrl.core import keys
 from minrl.core.errors import ConfigError, SyncError
 from minrl.trainer.algorithm.mini_batches import MiniBatch, TrainingSample
 from minrl.trainer.config import AlgorithmConfig, EngineConfig, ModelConfig, OptimConfig, RolloutConfig
-from minrl.trainer.config.sampling import Sampling
+from minrl.trainer.config.sampling import SamplingOptions
 from minrl.trainer.engines.torch_engine import TorchEngine
 from minrl.trainer.models.build import build_character_tokenizer, build_model, load_policy
 from minrl.trainer.models.lora import add_lora_adapters
@@ -320,7 +320,7 @@ def test_one_weight_that_does_not_arrive_is_found_although_it_differs_by_one_bit
 
 def test_log_probabilities_come_only_for_the_problems_that_need_them(pair: Pair) -> None:
     expected = pair.generator.sample(PROBLEMS[:2], 4, 0)
-    first, second = pair.generator.sample(PROBLEMS[:2], 4, 0, Sampling(logprobs_of=frozenset([PROBLEMS[0].id])))
+    first, second = pair.generator.sample(PROBLEMS[:2], 4, 0, SamplingOptions(logprobs_of=frozenset([PROBLEMS[0].id])))
     assert first == expected[0]
     assert second == [replace(rollout, logprobs=None) for rollout in expected[1]]
 

@@ -14,7 +14,7 @@ from minrl import ConfigError, Response
 from minrl.core import keys
 from minrl.sweeps.specs import ideas
 from minrl.trainer.config import OptimConfig
-from minrl.trainer.custom_code.dependencies import imported_modules
+from minrl.trainer.custom_code.dependencies import loaded_custom_modules
 from minrl.trainer.engines.optimizers import CombinedOptimizer
 from tests.trainer.step.conftest import flat
 from tests.trainer.trial.test_run import run, start
@@ -231,6 +231,6 @@ def test_another_thread_may_import_while_modules_are_listed(module, tiny_config,
     gc.callbacks.append(add_module)
     try:
         for _ in range(20):
-            imported_modules(config)
+            loaded_custom_modules(config)
     finally:
         gc.callbacks.remove(add_module)

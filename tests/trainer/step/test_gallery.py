@@ -12,7 +12,7 @@ import torch
 from minrl.core import keys
 from minrl.sweeps.file.spec import SPECS_DIR, load_spec
 from minrl.sweeps.specs import ideas
-from minrl.trainer.config.trunks import with_trunks
+from minrl.trainer.config.trunks import embed_trunk_configs
 from minrl.trainer.tasks.arithmetic import format_sum_solution
 from tests.trainer.step.conftest import flat, plain_logprobs, plain_model
 from tests.trainer.trial.test_run import numbers, policy, run, start
@@ -253,7 +253,7 @@ def test_a_method_resumes_to_the_same_bytes(name, tiny_config, bases_dir, tmp_pa
         every = ["algorithm.step_params.every=2"] * (label == "reset_reference")
         return tiny_config(FEW_PROBLEMS, "trainer.steps=5", "evaluation.every=5", *own, *every)
 
-    config = with_trunks(config_of(name), config_of)
+    config = embed_trunk_configs(config_of(name), config_of)
     whole, first = run(config, tmp_path / "whole", bases_dir), start(config, tmp_path / "parts", bases_dir)
     next(status for status in first if status.step == 3)
     first.close()

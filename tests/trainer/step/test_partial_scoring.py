@@ -9,7 +9,7 @@ import pytest
 import torch
 
 from minrl.core import keys
-from minrl.trainer.config.required_passes import spares_passes
+from minrl.trainer.config.required_passes import uses_partial_scoring
 from minrl.trainer.loop import train_step
 from minrl.trainer.records.checkpoint import TrialProgress
 from minrl.trainer.rollout import Scores, Scoring
@@ -70,7 +70,7 @@ def two_steps(config, base):
 )
 def test_the_updates_are_those_with_all_scores(settings, tiny_config, base):
     config = tiny_config(*PLAIN, *settings, SPARING)
-    assert spares_passes(config)
+    assert uses_partial_scoring(config)
     expected, all_metrics = two_steps(tiny_config(*PLAIN, *settings), base)
     found, metrics = two_steps(config, base)
     tolerance = 0.05 if "engine.dtype=bfloat16" in settings else 1e-4
@@ -160,4 +160,4 @@ def test_a_trial_with_both_savings_resumes_to_the_same_bytes(tiny_config, bases_
 
 def test_old_samples_get_all_scores(tiny_config):
     config = tiny_config(SPARING)
-    assert not spares_passes(replace(config, rollout=replace(config.rollout, refresh_every=2)))
+    assert not uses_partial_scoring(replace(config, rollout=replace(config.rollout, refresh_every=2)))

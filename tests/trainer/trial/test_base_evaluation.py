@@ -19,7 +19,7 @@ from minrl.dashboards.documents.session import Session
 from minrl.sweeps.planning.ledger import TrialRow, TrialState
 from minrl.sweeps.progress.table import summary_table
 from minrl.trainer.config.base_evaluation import NO_BASE_EVALUATION
-from minrl.trainer.custom_code.trial_hashes import foreign_source_hash
+from minrl.trainer.custom_code.trial_hashes import module_source_hash
 from minrl.trainer.evaluation.size import Size
 from minrl.trainer.records.cached_folders import ANSWERS, made_once
 from minrl.trainer.records.checksums import write_sums
@@ -104,7 +104,7 @@ def test_other_grading_code_is_another_measurement(tiny_config, tmp_path):
     hashes = set()
     for reward in (0.0, 1.0):
         (tmp_path / "grade.py").write_text(f"def grade(completions, **_):\n    return [{reward}] * len(completions)\n")
-        foreign_source_hash.cache_clear()  # a process reads each module once
+        module_source_hash.cache_clear()  # a process reads each module once
         hashes |= {task_hash(tiny_config(f"task.reward={tmp_path}/grade.py:grade", f"seed={seed}")) for seed in (0, 1)}
     assert len(hashes) == 2
 

@@ -13,7 +13,7 @@ from minrl.core.errors import ConfigError
 from minrl.sweeps.file.spec import load_spec
 from minrl.sweeps.planning.trials import expand
 from minrl.trainer.config.compose import compose
-from minrl.trainer.config.hub import cached_folder
+from minrl.trainer.config.hub import find_cached_model_folder
 from minrl.trainer.engines.distributed.launch import LocalLauncher
 from minrl.trainer.models.build import build_character_tokenizer, build_model
 from minrl.trainer.trial.build import build_parts
@@ -158,11 +158,11 @@ def test_a_model_of_the_hub_is_checked_once_it_lies_in_the_cache(
     (cached / "refs" / "main").write_text("abc")
     (cached / "snapshots").mkdir()
     model.rename(cached / "snapshots" / "abc")
-    assert cached_folder("some/model") == cached / "snapshots" / "abc"
+    assert find_cached_model_folder("some/model") == cached / "snapshots" / "abc"
     with pytest.raises(ConfigError, match="System role not supported"):
         check_task(config)
     (cached / "snapshots" / "abc" / "tokenizer_config.json").unlink()
-    assert cached_folder("some/model") is None, "half of it was downloaded"
+    assert find_cached_model_folder("some/model") is None, "half of it was downloaded"
 
 
 def test_the_problems_of_a_task_are_made_once_for_all_trials_that_use_it() -> None:

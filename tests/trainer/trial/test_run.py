@@ -18,7 +18,7 @@ import pytest
 from minrl.core import keys
 from minrl.core.errors import ConfigError, MachineError
 from minrl.trainer.config import TrialConfig
-from minrl.trainer.config.preset_files import presets
+from minrl.trainer.config.preset_files import list_presets
 from minrl.trainer.records.directory import MetricLine, State, Status, TrialIdentity, TrialRecord
 from minrl.trainer.records.owner import ALIVE, owned
 from minrl.trainer.records.samples import read_samples
@@ -88,7 +88,7 @@ def reinforce_at_rest(
 
 @pytest.mark.thorough
 @pytest.mark.parametrize(
-    "preset", [pytest.param(name, marks=[pytest.mark.long] * (name != "grpo")) for name in presets("algorithm")]
+    "preset", [pytest.param(name, marks=[pytest.mark.long] * (name != "grpo")) for name in list_presets("algorithm")]
 )
 def test_with_learning_rate_zero_every_preset_measures_the_same(
     preset: str,

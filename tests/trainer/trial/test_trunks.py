@@ -5,7 +5,7 @@ import shutil
 import pytest
 
 from minrl import ConfigError
-from minrl.trainer.config.trunks import NO_FORKS, Forks, with_trunks
+from minrl.trainer.config.trunks import NO_FORKS, ForkPlan, embed_trunk_configs
 from minrl.trainer.records.directory import TrialIdentity, TrialRecord
 from minrl.trainer.records.trial_ids import trial_id
 from minrl.trainer.trial import run as running
@@ -23,7 +23,7 @@ VARIANTS = {
 @pytest.fixture
 def config_of(tiny_config):
     def config(label, *more):
-        return with_trunks(tiny_config("trainer.steps=4", *VARIANTS[label], *more), config)
+        return embed_trunk_configs(tiny_config("trainer.steps=4", *VARIANTS[label], *more), config)
 
     return config
 
@@ -49,7 +49,7 @@ def train(config_of, tiny_config, bases_dir, tmp_path, monkeypatch):
 def test_a_fork_with_equal_settings_is_its_trunk_and_each_step_is_trained_once(train):
     alone, _ = train("grpo", "alone")
     same, first = train("same")
-    grpo, second = train("grpo", forks=Forks(own=(2,)))
+    grpo, second = train("grpo", forks=ForkPlan(own=(2,)))
     raftpp, third = train("raftpp")
     assert (first, second, third) == ([1, 2, 3, 4], [3, 4], [3, 4])
     for each in (same, grpo):  # so the optimizer's state and the order of problems were taken over

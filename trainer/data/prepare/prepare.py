@@ -15,7 +15,7 @@ from minrl.core.errors import ConfigError
 from minrl.core.files import local_path
 from minrl.core.former import hint
 from minrl.core.values import plural
-from minrl.trainer.config.hub import is_cached, is_hub_name, why_not_on_hub
+from minrl.trainer.config.hub import is_hub_name, is_in_hub_cache, why_not_on_hub
 from minrl.trainer.config.schema import EXACT_CLEANING
 from minrl.trainer.data.cleaning.counts import MAX_LOST_SHARE, CleaningLog, RowCounts
 from minrl.trainer.data.cleaning.filters import (
@@ -269,7 +269,7 @@ def _make_unusable_row(row: Row, mapping: ColumnMapping, id: str) -> UnusableRow
 
 def _make_token_counter(name: str) -> Callable[[PreparedProblem], int]:
     """Counts a question's tokens as the task `math` asks it by default: with its instruction, in the chat template."""
-    if not local_path(name, "--tokenizer").is_dir() and not is_cached(name, "tokenizer_config.json"):
+    if not local_path(name, "--tokenizer").is_dir() and not is_in_hub_cache(name, "tokenizer_config.json"):
         reason = why_not_on_hub("models", name) if is_hub_name(name) else "this cannot be the name of one"
         if reason is not None:
             raise ConfigError(f"--tokenizer {name} is neither a folder nor a model of the hub ({reason})")

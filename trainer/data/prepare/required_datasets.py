@@ -15,7 +15,7 @@ from typing import Any
 from minrl.core.errors import ConfigError, MissingError, nearest
 from minrl.trainer.config import TaskConfig
 from minrl.trainer.config.schema import EXACT_CLEANING
-from minrl.trainer.custom_code.task_loading import data_parameters, data_paths, one_name
+from minrl.trainer.custom_code.task_loading import canonical_task_name, data_path_parameters, data_paths
 from minrl.trainer.data import columns
 from minrl.trainer.data.cleaning.counts import MAX_LOST_SHARE
 from minrl.trainer.data.prepare.published_datasets import CUSTOM_DATASET, NO_COLUMN_OPTIONS, PUBLISHED_DATASETS
@@ -165,7 +165,7 @@ def read_prepared_split(folder: Path) -> str | None:
 
 
 def _dataset_paths(task: TaskConfig, parameter: str) -> dict[str, Path]:
-    return data_paths(task, parameter) if parameter in data_parameters(task.name) else {}
+    return data_paths(task, parameter) if parameter in data_path_parameters(task.name) else {}
 
 
 def _find_required_dataset(task: TaskConfig, folder: Path, default_split: str) -> RequiredDataset | None:
@@ -188,7 +188,7 @@ def _find_required_dataset(task: TaskConfig, folder: Path, default_split: str) -
 
 def _find_column_settings(task: TaskConfig, folder: Path) -> columns.ColumnSettings:
     """The task's settings for the columns of a source. Those of other tasks than math refer to the prepared set."""
-    if one_name(task.name) != "math":
+    if canonical_task_name(task.name) != "math":
         return NO_COLUMN_OPTIONS
     values: dict[str, Any] = {key: task.params.get(key) for key in columns.COLUMN_SETTING_KEYS}
     shared = columns.ColumnSettings(**values).with_question_file(task.params.get("question_file"))

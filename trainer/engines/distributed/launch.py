@@ -22,7 +22,7 @@ import torch
 from minrl.core.errors import ConfigError
 from minrl.core.signals import REQUESTS
 from minrl.trainer.config import TrialConfig
-from minrl.trainer.config.device import on_gpu
+from minrl.trainer.config.device import runs_on_gpu
 
 
 @dataclass(frozen=True)
@@ -68,7 +68,7 @@ class LocalLauncher:
         self._processes: dict[int, subprocess.Popen[bytes]] = {}
 
     def start(self, seats: Sequence[RankConfig]) -> None:
-        devices = _visible_devices() if seats and on_gpu(seats[0].config) else None
+        devices = _visible_devices() if seats and runs_on_gpu(seats[0].config) else None
         if devices is not None and len(seats) >= len(devices):
             raise ConfigError(
                 f"engine.ranks={len(seats) + 1}, but there are {len(devices)} CUDA devices: set it to that"

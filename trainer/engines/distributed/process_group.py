@@ -15,7 +15,7 @@ import torch
 import torch.distributed as dist
 from torch.distributed import distributed_c10d
 
-from minrl.trainer.config.device import on_gpu
+from minrl.trainer.config.device import runs_on_gpu
 from minrl.trainer.engines.distributed.launch import RankConfig
 from minrl.trainer.engines.distributed.messages import serialize_message
 
@@ -38,7 +38,7 @@ class TrialProcessGroup:
     def __init__(self, rank_config: RankConfig) -> None:
         """On rank 0, listens on a free port and sets `port` to it. Entering the `with` block waits for the others."""
         self.rank, self.ranks = rank_config.rank, rank_config.ranks
-        self._on_gpu = on_gpu(rank_config.config)
+        self._on_gpu = runs_on_gpu(rank_config.config)
         self._store: Any = dist.TCPStore(  # type: ignore[attr-defined]
             rank_config.host,
             rank_config.port,

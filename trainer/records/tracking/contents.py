@@ -14,8 +14,8 @@ from typing import Any, NamedTuple
 from minrl.core import keys
 from minrl.core.errors import DamagedError
 from minrl.core.files import read_sealed
-from minrl.trainer.config.compose import flatten, flatten_written
-from minrl.trainer.config.run_names import names_of
+from minrl.trainer.config.compose import flatten_config, flatten_config_dict
+from minrl.trainer.config.run_names import build_run_description
 from minrl.trainer.records.directory import (
     BASE_WEIGHTS,
     DIED,
@@ -107,7 +107,7 @@ def samples_table(record: TrialRecord, step: int | None = None) -> dict[str, lis
 
 def settings_of(record: TrialRecord) -> dict[str, Any]:
     """The flattened configuration, and hashes that tell models of the same name apart."""
-    return settings_from(flatten(record.config()), record.environment())
+    return settings_from(flatten_config(record.config()), record.environment())
 
 
 def settings_from(settings: Mapping[str, Any], environment: Mapping[str, Any]) -> dict[str, Any]:
@@ -129,7 +129,7 @@ def params_of(record: TrialRecord) -> dict[str, str]:
 
 def written_settings(record: TrialRecord) -> set[str]:
     """The dotted names of the settings in config.yaml: those that existed in the release that wrote it."""
-    return set(flatten_written(record.read_config_dict()))
+    return set(flatten_config_dict(record.read_config_dict()))
 
 
 def param_text(value: str | int | float | bool | None) -> str:
@@ -140,7 +140,7 @@ def param_text(value: str | int | float | bool | None) -> str:
 
 def tags_of(record: TrialRecord, parent_run_id: str | None) -> dict[str, str]:
     """The tags of the trial's run: its identity, model, task and environment."""
-    return tags_from(flatten(record.config()), record.environment(), record.identity(), parent_run_id)
+    return tags_from(flatten_config(record.config()), record.environment(), record.identity(), parent_run_id)
 
 
 def tags_from(
@@ -150,7 +150,7 @@ def tags_from(
     parent_run_id: str | None = None,
 ) -> dict[str, str]:
     """The tags of a run, from its flattened configuration, its environment.json and its identity."""
-    names = names_of(settings, environment.get(HELDOUT))
+    names = build_run_description(settings, environment.get(HELDOUT))
     tags = {
         keys.TAG_KIND: "rehearsal" if identity.sweep == REHEARSALS else "trial",  # readers take only trials
         keys.TAG_SWEEP: identity.sweep,

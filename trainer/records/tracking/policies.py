@@ -16,7 +16,7 @@ from typing import TYPE_CHECKING
 
 from minrl.core import keys
 from minrl.core.errors import damaged
-from minrl.trainer.config.machine import check_merged
+from minrl.trainer.config.machine import check_adapter_merged
 from minrl.trainer.records.checksums import changed
 from minrl.trainer.records.directory import State, TrialRecord
 from minrl.trainer.records.tracking.contents import read_mark
@@ -57,7 +57,7 @@ def _log(client: MlflowClient, record: TrialRecord) -> bool:
         if model.status == LoggedModelStatus.READY:
             return False
         client.delete_logged_model(model.model_id)  # an earlier upload was interrupted
-    check_merged(record.path / "policy")
+    check_adapter_merged(record.path / "policy")
     if changed_files := changed(record.path, below="policy/"):
         raise damaged(changed_files[0], "its content has changed")
     params = {key: run.data.tags[tag] for key, tag in SHOWN.items() if tag in run.data.tags}

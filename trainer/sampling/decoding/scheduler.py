@@ -11,7 +11,7 @@ import torch
 from numpy.random import Generator, Philox
 from torch import Tensor
 
-from minrl.trainer.config.sampling import PLAIN, Sampling
+from minrl.trainer.config.sampling import DEFAULT_SAMPLING, SamplingOptions
 from minrl.trainer.models.packing import pack_by_token_budget
 from minrl.trainer.sampling.decoding.kv_cache import KVCache
 from minrl.trainer.sampling.decoding.network import NativeDecoder
@@ -58,7 +58,7 @@ class DecodeScheduler:
         length: int,
         device: torch.device,
         entropies: bool,
-        sampling: Sampling = PLAIN,
+        sampling: SamplingOptions = DEFAULT_SAMPLING,
     ) -> None:
         self._network = network
         self._eos_ids = frozenset(eos_ids)
@@ -209,7 +209,7 @@ def draw_seeded_uniforms(seeds: Sequence[int], length: int) -> Tensor:
     return torch.from_numpy(drawn)
 
 
-def apply_temperature_and_top_p(logits: Tensor, sampling: Sampling) -> Tensor:
+def apply_temperature_and_top_p(logits: Tensor, sampling: SamplingOptions) -> Tensor:
     """The logits [R, V] after temperature and top-p."""
     if sampling.temperature not in (0, 1):
         logits = logits / sampling.temperature

@@ -14,7 +14,7 @@ from os.path import commonprefix
 from typing import TYPE_CHECKING, Any
 
 from minrl.core.errors import ConfigError, MissingError
-from minrl.trainer.custom_code.tools import Schema
+from minrl.trainer.custom_code.tools import ToolSchema
 from minrl.trainer.models.config_files import TURN_END_TOKENS
 from minrl.trainer.models.eos_tokens import find_template_end_token
 from minrl.trainer.models.prompts import has_chat_template, render_chat, template_supports_tools
@@ -58,7 +58,7 @@ class ChatFormat:
         self,
         tokenizer: PreTrainedTokenizerBase,
         eos_ids: Sequence[int],
-        schemas: Sequence[Schema],
+        schemas: Sequence[ToolSchema],
         response_template: ResponseTemplate | None = None,
     ) -> None:
         self._tokenizer = tokenizer

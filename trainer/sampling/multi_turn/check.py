@@ -8,7 +8,13 @@ from typing import TYPE_CHECKING
 from minrl.core.errors import ConfigError
 from minrl.trainer.config import TaskConfig, TrialConfig
 from minrl.trainer.config.schema import EPISODE_LIMITS
-from minrl.trainer.custom_code.tools import find_episode_method, has_turns, own_tools, reply_of, schemas_of
+from minrl.trainer.custom_code.tools import (
+    find_episode_method,
+    find_reply_method,
+    is_multi_turn_task,
+    list_task_tools,
+    load_tool_schemas,
+)
 from minrl.trainer.models.prompts import encode_response_prefix, one_problem_per_chat_layout, set_tool_schemas
 from minrl.trainer.rollout import Problem
 
@@ -24,9 +30,9 @@ def check_episode_settings(task: object, config: TaskConfig) -> Iterator[str]:
     Raises `ConfigError` for an invalid tool or invalid stop strings.
     """
     name = type(task).__qualname__
-    if callable(getattr(task, "reply", None)) and reply_of(task) is None:
+    if callable(getattr(task, "reply", None)) and find_reply_method(task) is None:
         yield f"{name}.reply is never called, because it has no parameter episode: write reply(self, problem, episode)"
-    if getattr(task, "tools", None) and not own_tools(task):
+    if getattr(task, "tools", None) and not list_task_tools(task):
         yield f"the model cannot call {name}.tools, because that is not a list of functions"
     for hook in ("start_episode", "close_episode"):
         if hasattr(task, hook) and find_episode_method(task, hook) is None:
@@ -34,8 +40,8 @@ def check_episode_settings(task: object, config: TaskConfig) -> Iterator[str]:
     get_stop_strings(task, config)
     if not _is_list_of_strings(getattr(task, "stops", None) or ()):
         yield f"{name}.stops has no effect, because it is not a list of strings"
-    if has_turns(task, config):
-        schemas_of(task, config)
+    if is_multi_turn_task(task, config):
+        load_tool_schemas(task, config)
         return
     for setting in EPISODE_LIMITS:
         if getattr(config, setting) != getattr(TaskConfig, setting):
@@ -49,7 +55,7 @@ def get_stop_strings(task: object, config: TaskConfig) -> tuple[str, ...]:
     """
     task_stops = getattr(task, "stops", ())
     if not _is_list_of_strings(task_stops):
-        if has_turns(task, config):
+        if is_multi_turn_task(task, config):
             raise ConfigError(f'{type(task).__qualname__}.stops must be a list of texts, such as ["</search>"]')
         task_stops = ()
     if not _is_list_of_strings(config.stops or ()):
@@ -69,7 +75,7 @@ def build_chat_format(
         ChatFormat,  # only here, because tasks with one turn do not need it
     )
 
-    schemas = schemas_of(task, config)
+    schemas = load_tool_schemas(task, config)
     set_tool_schemas(tokenizer, schemas)
     return ChatFormat(tokenizer, eos_ids, schemas, getattr(task, "response_template", None))
 

@@ -9,7 +9,7 @@ from pathlib import Path
 from typing import TYPE_CHECKING
 
 from minrl.trainer.config import TrialConfig
-from minrl.trainer.custom_code.tools import has_turns
+from minrl.trainer.custom_code.tools import is_multi_turn_task
 from minrl.trainer.models.build import load_hf_config, load_tokenizer
 from minrl.trainer.models.eos_tokens import (
     decode_response,
@@ -48,7 +48,7 @@ class EpisodeRules:
         self._warn = warn
         self.max_turns = config.task.max_turns
         self.max_response_length = config.rollout.max_response_length
-        self.has_turns = has_turns(task, config.task)
+        self.has_turns = is_multi_turn_task(task, config.task)
         self.stops = get_stop_strings(task, config.task)
         self.replies = EnvironmentRunner(task, config.task, self._report_warning)
         self.has_environment = self.has_turns or self.replies.has_hooks

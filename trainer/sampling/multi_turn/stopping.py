@@ -9,7 +9,7 @@ from collections.abc import Callable, Sequence
 from functools import lru_cache
 from typing import TYPE_CHECKING
 
-from minrl.trainer.config.sampling import Sampling
+from minrl.trainer.config.sampling import SamplingOptions
 from minrl.trainer.rollout import Continuation, Problem
 
 if TYPE_CHECKING:
@@ -61,7 +61,7 @@ _cached_condition = lru_cache(maxsize=8)(StopCondition)
 
 
 def make_stop_check(
-    tokenizer: PreTrainedTokenizerBase, request: Problem, sampling: Sampling | None
+    tokenizer: PreTrainedTokenizerBase, request: Problem, sampling: SamplingOptions | None
 ) -> StopCheck | None:
     """The check for the responses to `request`; None if only the model's EOS tokens end them."""
     if not isinstance(request, Continuation) or not (request.stop_tokens or request.stop_strings):

@@ -16,8 +16,8 @@ from typing import TYPE_CHECKING, Any
 from jsonschema import Draft202012Validator
 from jsonschema.exceptions import best_match
 
-from minrl.trainer.custom_code.return_values import shortened
-from minrl.trainer.custom_code.tools import Schema
+from minrl.trainer.custom_code.return_values import truncate_for_message
+from minrl.trainer.custom_code.tools import ToolSchema
 from minrl.trainer.models.thinking import text_after_thinking
 from minrl.trainer.rollout import CallError, ToolCall
 
@@ -72,7 +72,7 @@ def parse_chat_tool_calls(
 class ToolCallParser:
     """Parses tool calls, and validates them against the tools' schemas."""
 
-    def __init__(self, schemas: Sequence[Schema]) -> None:
+    def __init__(self, schemas: Sequence[ToolSchema]) -> None:
         self._parameters = {schema["function"]["name"]: schema["function"]["parameters"] for schema in schemas}
         self._validators = {name: Draft202012Validator(schema) for name, schema in self._parameters.items()}
 
@@ -107,7 +107,7 @@ class ToolCallParser:
     def _validate_call(self, name: Any, arguments: Any, is_xml: bool = False) -> ToolCall:
         if not isinstance(name, str) or name not in self._parameters:
             return make_malformed_call(
-                f"unknown tool {shortened(str(name))}. The tools are {', '.join(self._parameters)}"
+                f"unknown tool {truncate_for_message(str(name))}. The tools are {', '.join(self._parameters)}"
             )
         properties = self._parameters[name].get("properties", {})
         arguments = _coerce_to_schema_type(arguments, {"type": "object"})
@@ -115,7 +115,7 @@ class ToolCallParser:
             return make_malformed_call("the arguments must be an object", name)
         for key in arguments:
             if key not in properties:
-                return make_malformed_call(f"unknown argument {shortened(str(key))}", name)
+                return make_malformed_call(f"unknown argument {truncate_for_message(str(key))}", name)
         values = {key: _coerce_to_schema_type(value, properties[key], is_xml) for key, value in arguments.items()}
         validator = self._validators[name]
         # transformers marks optional values with "nullable", which JSON Schema does not know.
@@ -126,7 +126,7 @@ class ToolCallParser:
         ]
         if (error := best_match(errors)) is not None:
             location = f"{error.path[0]}: " if error.path else ""
-            return make_malformed_call(location + shortened(error.message), name)
+            return make_malformed_call(location + truncate_for_message(error.message), name)
         return ToolCall(name, values)
 
 

@@ -20,21 +20,27 @@ from typing import Any
 from minrl.core.errors import ConfigError, MachineError, ServiceError
 from minrl.trainer.config import TaskConfig
 from minrl.trainer.config.choices import ToolErrors
-from minrl.trainer.custom_code.concurrent_calls import FailedCallError, answers, in_thread, is_async
+from minrl.trainer.custom_code.concurrent_calls import FailedCallError, is_async, run_calls_concurrently, run_in_thread
 from minrl.trainer.custom_code.loading import (
-    LONGEST,
+    MAX_ERROR_LENGTH,
     THREAD_ADVICE,
     THREAD_ERROR,
-    failure,
-    is_failure,
+    format_error_location,
+    is_custom_code_failure,
     is_thread_error,
-    place_of,
+    make_custom_code_error,
 )
 from minrl.trainer.custom_code.open_episodes import OPEN_EPISODES, OpenEpisode, WorkerThread
-from minrl.trainer.custom_code.return_values import shortened
-from minrl.trainer.custom_code.task_protocols import EPISODE, takes
+from minrl.trainer.custom_code.return_values import truncate_for_message
+from minrl.trainer.custom_code.task_protocols import EPISODE_PARAMETER, has_parameter
 from minrl.trainer.custom_code.thread_checks import watch_alarms, watch_output_capture
-from minrl.trainer.custom_code.tools import RemoteTurns, Tool, find_episode_method, reply_of, tools_of
+from minrl.trainer.custom_code.tools import (
+    RemoteMultiTurnTask,
+    Tool,
+    find_episode_method,
+    find_reply_method,
+    load_all_tools,
+)
 from minrl.trainer.rollout import CallError, Episode, PlayedTurn, ToolCall, ToolError
 from minrl.trainer.sampling.multi_turn.time_limits import SharedClock
 
@@ -64,15 +70,15 @@ class EnvironmentRunner:
         self._config = config
         self._warn = warn
         self._warned: set[object] = set()
-        self._tools = {tool.name: tool for tool in tools_of(task, config)}
-        self._reply = reply_of(task)
+        self._tools = {tool.name: tool for tool in load_all_tools(task, config)}
+        self._reply = find_reply_method(task)
         self._start = find_episode_method(task, "start_episode")
         self._close = find_episode_method(task, "close_episode")
         self.has_hooks = self._start is not None or self._close is not None
         functions = [tool.function for tool in self._tools.values()]
         if self._reply is not None:
             functions.append(self._reply)
-        stateful = [function for function in functions if takes(function, EPISODE)]
+        stateful = [function for function in functions if has_parameter(function, EPISODE_PARAMETER)]
         self._keeps_threads = self.has_hooks or bool(stateful)
         # The start and the close run where the functions that use their objects do.
         self._are_hooks_threaded = any(map(self._is_threaded, stateful or functions))
@@ -90,7 +96,7 @@ class EnvironmentRunner:
         parent_turns: for branches that repeat a turn of their parent. They get the same results or reply.
         """
         started_at = time.perf_counter()
-        if isinstance(self.task, RemoteTurns) and self.task.has_turns:
+        if isinstance(self.task, RemoteMultiTurnTask) and self.task.has_turns:
             self.task.continue_all(episodes)
             self._check_remote_calls(episodes)
         else:
@@ -113,7 +119,7 @@ class EnvironmentRunner:
     def _run_for_all(self, work: Callable[[Episode], Awaitable[None]], episodes: Sequence[Episode]) -> None:
         try:
             with watch_alarms(), watch_output_capture():
-                answers([partial(work, episode) for episode in episodes], self._config, limited=False)
+                run_calls_concurrently([partial(work, episode) for episode in episodes], self._config, limited=False)
         except FailedCallError as failed:
             episode = None if failed.place is None else episodes[failed.place]
             raise self._make_failure_error(episode, failed.error) from failed.error
@@ -143,7 +149,9 @@ class EnvironmentRunner:
                     )
                 else:
                     advice = "closing must also work if the episode was cut off"
-                    errors.append(failure("closing an episode", error, advice, f"problem {episode.problem.id!r}"))
+                    errors.append(
+                        make_custom_code_error("closing an episode", error, advice, f"problem {episode.problem.id!r}")
+                    )
 
     async def _answer_last_turn(self, episode: Episode) -> None:
         """Runs the tool calls of the last turn, or else the task's `reply`.
@@ -164,7 +172,7 @@ class EnvironmentRunner:
         reply = await self._run_method("reply", call, episode, self._is_threaded(self._reply))
         if reply is not None and not isinstance(reply, str):
             raise ConfigError(
-                f"{self._method_label('reply')} returned {shortened(repr(reply))} for problem {episode.problem.id!r}: "
+                f"{self._method_label('reply')} returned {truncate_for_message(repr(reply))} for problem {episode.problem.id!r}: "
                 "return a text, or None to end the episode"
             )
         self._warn_of_thread_error(self._method_label("reply"), reply or "")
@@ -175,8 +183,8 @@ class EnvironmentRunner:
             return replace(call, result="Error: the episode is over", error=CallError.rejected)
         tool_limit = self._config.tool_timeout_s
         arguments = {**call.arguments, **tool.params}
-        if takes(tool.function, EPISODE):
-            arguments[EPISODE] = episode
+        if has_parameter(tool.function, EPISODE_PARAMETER):
+            arguments[EPISODE_PARAMETER] = episode
         limit_s = tool_limit or self._config.timeout_s
         try:
             result = await self._run(
@@ -201,13 +209,13 @@ class EnvironmentRunner:
             raise self._make_failure_error(episode, error) from error
         if isinstance(error, ToolError):
             return replace(call, result=f"Error: {error}", error=CallError.rejected)
-        if self._config.tool_errors is ToolErrors.stop or not is_failure(error):
+        if self._config.tool_errors is ToolErrors.stop or not is_custom_code_failure(error):
             if _is_timeout_raised_by_tool(error):  # it must not be repeated like a network error
                 raise self._make_failure_error(episode, error) from error
             raise error
         kind = type(error).__name__
-        self._warn_of_tool(call.name, f"raised {kind} at {place_of(error)}", "tool_crashes")
-        return replace(call, result=f"Error: {kind}: {shorten(str(error), LONGEST)}", error=CallError.crashed)
+        self._warn_of_tool(call.name, f"raised {kind} at {format_error_location(error)}", "tool_crashes")
+        return replace(call, result=f"Error: {kind}: {shorten(str(error), MAX_ERROR_LENGTH)}", error=CallError.crashed)
 
     async def _run_method(self, name: str, call: Callable[[], Any], episode: Episode, is_threaded: bool) -> Any:
         try:
@@ -219,12 +227,12 @@ class EnvironmentRunner:
         """The result of `call`, from the episode's thread or the main one. Raises `_HungError`."""
         opened = OPEN_EPISODES[episode]
         if is_threaded and opened.thread.is_busy:
-            await in_thread(opened.free_thread)
+            await run_in_thread(opened.free_thread)
         thread = opened.thread if self._keeps_threads else None
         timer: asyncio.Timeout
         try:
             async with self._clock.timeout(limit_s) as timer:
-                result = await in_thread(call, thread) if is_threaded else call()
+                result = await run_in_thread(call, thread) if is_threaded else call()
                 return await result if inspect.isawaitable(result) else result
         except TimeoutError:
             if timer.expired():
@@ -241,7 +249,9 @@ class EnvironmentRunner:
         """Copies the parent's results of tools that do not get the episode, and so cannot change its state."""
         calls = list(episode.turns[-1].calls)
         for index, parent_call in enumerate(parent_turn.calls[: len(calls)]):
-            if parent_call.name in self._tools and not takes(self._tools[parent_call.name].function, EPISODE):
+            if parent_call.name in self._tools and not has_parameter(
+                self._tools[parent_call.name].function, EPISODE_PARAMETER
+            ):
                 calls[index] = parent_call
         _update_last_turn(episode, calls=tuple(calls))
 
@@ -269,16 +279,16 @@ class EnvironmentRunner:
 
     def _make_failure_error(self, episode: Episode | None, error: BaseException) -> ConfigError:
         if episode is None:
-            return failure("a tool or reply", error, "correct the code")
+            return make_custom_code_error("a tool or reply", error, "correct the code")
         context = f"problem {episode.problem.id!r}"
         if not episode.turns:
-            return failure(self._method_label("start_episode"), error, "correct the code", context)
+            return make_custom_code_error(self._method_label("start_episode"), error, "correct the code", context)
         turn = episode.turns[-1]
         for call in turn.calls:
             if call.result is None:
-                return failure(f"the tool {_format_call(call)}", error, TOOL_CRASH_ADVICE, context)
-        advice = f"return a text or None whatever the model wrote; it wrote {shortened(turn.text)!r}"
-        return failure(self._method_label("reply"), error, advice, context)
+                return make_custom_code_error(f"the tool {_format_call(call)}", error, TOOL_CRASH_ADVICE, context)
+        advice = f"return a text or None whatever the model wrote; it wrote {truncate_for_message(turn.text)!r}"
+        return make_custom_code_error(self._method_label("reply"), error, advice, context)
 
     def _check_remote_calls(self, episodes: Sequence[Episode]) -> None:
         for episode in episodes:
@@ -309,7 +319,7 @@ class EnvironmentRunner:
 
 def _bind_episode(method: Callable[..., Any], episode: Episode) -> partial[Any]:
     """Binds the arguments of a task's method: the episode alone, or the problem and the episode."""
-    if next(iter(inspect.signature(method).parameters)) == EPISODE:
+    if next(iter(inspect.signature(method).parameters)) == EPISODE_PARAMETER:
         return partial(method, episode=episode)
     return partial(method, episode.problem, episode=episode)
 
@@ -328,4 +338,4 @@ def _is_timeout_raised_by_tool(error: BaseException) -> bool:
 
 def _format_call(call: ToolCall) -> str:
     arguments = ", ".join(f"{name}={value!r}" for name, value in call.arguments.items())
-    return f"{call.name}({shortened(arguments)})"
+    return f"{call.name}({truncate_for_message(arguments)})"

@@ -24,7 +24,7 @@ from typing import Any
 from minrl.core.errors import ConfigError, MissingError, nearest
 from minrl.core.installation import install_command
 from minrl.core.seeds import derive
-from minrl.trainer.custom_code.loading import make_importable, module_file
+from minrl.trainer.custom_code.loading import add_code_folders_to_sys_path, find_module_file
 from minrl.trainer.rewards.answers.processes import GraderProcessPool, WorkerScript
 from minrl.trainer.rollout import CallError, Episode, Graded, PlayedTurn, Problem, ToolCall, Turn, Verdict
 from minrl.trainer.tasks.environments import DETERMINISTIC_ENV
@@ -307,7 +307,7 @@ def environment_module_name(name: str) -> str:
 
 def find_environment_file(name: str) -> Path | None:
     """The file of that module: in verifiers' own collection, on Python's path, or in the current directory."""
-    make_importable()
+    add_code_folders_to_sys_path()
     module = environment_module_name(name)
     verifiers = importlib.util.find_spec("verifiers")
     if verifiers:
@@ -323,7 +323,7 @@ def find_environment_file(name: str) -> Path | None:
         return None
     if submodule:
         folders = map(Path, spec.submodule_search_locations or ())
-        return next((file for folder in folders if (file := module_file(submodule, folder)) is not None), None)
+        return next((file for folder in folders if (file := find_module_file(submodule, folder)) is not None), None)
     return Path(spec.origin) if spec.origin is not None and spec.has_location else None
 
 

@@ -203,9 +203,9 @@ def main() -> None:
     os.dup2(2, 1)  # so that what a library prints is not taken for a row
     logging.disable(logging.CRITICAL)
     sys.path.append(ROOT)  # last, because the project's folder must not hide other packages
-    from minrl.trainer.custom_code.loading import make_importable  # here, because it can be found only now
+    from minrl.trainer.custom_code.loading import add_code_folders_to_sys_path  # here, because it can be found only now
 
-    make_importable()
+    add_code_folders_to_sys_path()
     json.dump(load_requested_sets(json.load(sys.stdin)), replies)
 
 

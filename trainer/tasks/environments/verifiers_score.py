@@ -28,10 +28,10 @@ REQUEST_ENV_VAR = "MINRL_VERIFIERS"
 
 def main() -> None:
     sys.path.append(ROOT)  # last, because the project's folder must not hide other packages
-    from minrl.trainer.custom_code.loading import make_importable
+    from minrl.trainer.custom_code.loading import add_code_folders_to_sys_path
     from minrl.trainer.rewards.answers.guard import serve_requests  # here, because they can be found only now
 
-    make_importable()
+    add_code_folders_to_sys_path()
 
     environments: list[VerifiersEnvironment] = []
     replayers: list[EpisodeReplayer] = []

@@ -18,10 +18,10 @@ from minrl.core.allocator import keep_freed_memory
 from minrl.core.errors import ConfigError
 from minrl.core.files import as_made_here, disk_errors, write_json
 from minrl.core.seeds import derive
-from minrl.trainer.config import EngineConfig, SftRecipe, TrialConfig, is_trained_first
+from minrl.trainer.config import EngineConfig, SftRecipe, TrialConfig, needs_base_training
 from minrl.trainer.config.choices import Attention
 from minrl.trainer.config.device import pick_device
-from minrl.trainer.custom_code.task_loading import close, load_task
+from minrl.trainer.custom_code.task_loading import close_task, load_task
 from minrl.trainer.custom_code.task_protocols import DemonstratedTask, SupervisedTask, Task
 from minrl.trainer.data.heldout_sample import select_validation_problems
 from minrl.trainer.models.attention import resolve_dtype
@@ -62,7 +62,7 @@ def ensure_base(
     for a task without training examples.
     """
     pretrained = find_pretrained_model(config.model, bases_dir.parent)
-    if pretrained is not None and not is_trained_first(config.model):
+    if pretrained is not None and not needs_base_training(config.model):
         return pretrained
     folder = bases_dir / (base or base_hash(config))
     return made_once(folder, "the base model", lambda temporary: _train(config, pretrained, temporary, on_step))
@@ -81,7 +81,7 @@ def _train(config: TrialConfig, pretrained: Path | None, folder: Path, on_step: 
         )
     finally:
         torch.set_num_threads(threads)
-        close(task)
+        close_task(task)
     as_made_here(folder)
     write_json(folder / "report.json", report)
 

@@ -16,8 +16,8 @@ import pyarrow.parquet as pq
 
 from minrl.trainer.config import TrialConfig
 from minrl.trainer.config.choices import GeneratorBackend
-from minrl.trainer.config.compose import to_dict
-from minrl.trainer.config.sampling import evaluation_sampling
+from minrl.trainer.config.compose import config_to_dict
+from minrl.trainer.config.sampling import eval_sampling_options
 from minrl.trainer.records.cached_folders import ANSWERS, made_once
 from minrl.trainer.records.directory import BASE_WEIGHTS, TrialRecord
 from minrl.trainer.records.environment import environment, with_commit
@@ -75,7 +75,7 @@ class BaseAnswers:
         For a base that was trained first, the weights count too: the same seed gives other weights on another
         processor.
         """
-        settings = to_dict(self._config)
+        settings = config_to_dict(self._config)
         is_vllm = self._config.rollout.backend is GeneratorBackend.vllm
         metadata = with_commit(environment(), self._config)
         return {
@@ -85,7 +85,7 @@ class BaseAnswers:
             "template": self._config.model.chat_template_kwargs,
             "limit": self._config.evaluation.max_response_length,
             "scored": self._config.evaluation.score_problems if is_vllm else None,  # others have no log-probabilities
-            "sampling": asdict(evaluation_sampling(self._config)),
+            "sampling": asdict(eval_sampling_options(self._config)),
             "deterministic": self._config.trainer.deterministic,
             "gpu": self._config.resources.gpus > 0,
             **{name: metadata.get(name) for name in ("code_hash", "versions", "python", "hardware", "model_commits")},

@@ -18,7 +18,7 @@ from typing import Any
 
 from minrl.core import keys
 from minrl.core.errors import DamagedError
-from minrl.trainer.config.compose import flatten_written
+from minrl.trainer.config.compose import flatten_config_dict
 from minrl.trainer.records.directory import CODE_WARNINGS, Status, TrialRecord
 
 Metrics = Mapping[str, float]
@@ -89,7 +89,7 @@ def code_warnings(record: TrialRecord) -> list[str]:
 def _read(path: Path, step: int, is_over: bool, updated_at: float) -> tuple[str, ...]:
     record = TrialRecord(path)
     steps = [line.metrics for line in record.metric_lines() if line.step <= step]
-    return tuple(no_signal(steps, flatten_written(record.read_config_dict()), is_over))
+    return tuple(no_signal(steps, flatten_config_dict(record.read_config_dict()), is_over))
 
 
 def _varied(step: Metrics) -> dict[str, float]:

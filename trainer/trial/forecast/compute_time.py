@@ -15,9 +15,9 @@ from dataclasses import dataclass
 from minrl.trainer.config import TrialConfig, dynamic_sampling, every_rank_samples
 from minrl.trainer.config.accelerators import Accelerator
 from minrl.trainer.config.choices import GeneratorBackend, Rejected
-from minrl.trainer.config.evaluation import average_power
-from minrl.trainer.config.required_passes import needs_old_logprobs, needs_reference, spares_passes
-from minrl.trainer.config.sampling import problems_in_a_call
+from minrl.trainer.config.evaluation import weight_averaging_power
+from minrl.trainer.config.required_passes import needs_old_logprobs, needs_reference_model, uses_partial_scoring
+from minrl.trainer.config.sampling import problems_per_sampler_call
 from minrl.trainer.trial.forecast.memory import Memory, count_recomputed_layers, has_copy, in_bfloat16
 from minrl.trainer.trial.forecast.scenarios import Lengths, Scenario, assumed_lengths
 from minrl.trainer.trial.forecast.shapes import Shape
@@ -93,7 +93,7 @@ def evaluated(config: TrialConfig, heldout: int | None) -> tuple[int, int]:
 
 def final_policies(config: TrialConfig) -> int:
     """How many policies a trial saves and evaluates at its end: the last one, and perhaps the averaged one."""
-    return 1 if average_power(config.evaluation) is None else 2
+    return 1 if weight_averaging_power(config.evaluation) is None else 2
 
 
 def trial_flops(
@@ -128,9 +128,9 @@ def problems_by_call(config: TrialConfig) -> list[int]:
     if config.algorithm.rejected is not Rejected.resample:
         return [batch]
     if config.rollout.resample_ahead:  # the first call falls short in half of the steps; the forecast takes those
-        first = batch + dynamic_sampling.asked_with_batch(batch, PASS_RATE)
+        first = batch + dynamic_sampling.num_extra_problems(batch, PASS_RATE)
         shortfall = math.ceil(math.sqrt(first * PASS_RATE * (1 - PASS_RATE)))
-        return [first, dynamic_sampling.asked_for(shortfall, PASS_RATE)]
+        return [first, dynamic_sampling.num_problems_to_resample(shortfall, PASS_RATE)]
     rounds = range((config.algorithm.resample_rounds or 0) + 1)
     calls = [round(batch * (1 - PASS_RATE) ** number) for number in rounds]
     return [problems for problems in calls if problems]
@@ -162,11 +162,11 @@ def _evaluation_passes(config: TrialConfig) -> int:
 def _scoring_passes(config: TrialConfig) -> float:
     """The forward passes before a step's updates, in units of one over the whole batch."""
     rollout, algorithm = config.rollout, config.algorithm
-    if not spares_passes(config):
+    if not uses_partial_scoring(config):
         replaced = 1 - PASS_RATE if algorithm.rejected is Rejected.resample else 0.0
         return _evaluation_passes(config) * (1 + replaced)
     measured = min(1.0, (rollout.score_problems or 0) / rollout.prompts_per_step)
-    for_loss = 1.0 if needs_reference(algorithm) else 0.0
+    for_loss = 1.0 if needs_reference_model(algorithm) else 0.0
     if needs_old_logprobs(algorithm) and not _tells(config):
         for_loss += 1 - 1 / config.trainer.updates_per_step
     return measured * _evaluation_passes(config) + (1 - measured) * for_loss
@@ -208,7 +208,7 @@ def seconds_of(
     evaluation = time_to_sample(problems * eval_config.k) + scored * work.sample_flops / work.responses / speed
     per_policy = 0.0
     if eval_config.final_k:
-        batch_size = problems_in_a_call(config, eval_config.final_k)
+        batch_size = problems_per_sampler_call(config, eval_config.final_k)
         final_batches = [min(batch_size, final_problems - start) for start in range(0, final_problems, batch_size)]
         per_policy = sum(time_to_sample(count * eval_config.final_k) for count in final_batches)
     final = final_policies(config) * per_policy

@@ -9,7 +9,7 @@ from typing import Any
 from minrl.core.values import written
 from minrl.trainer.config import ConfigError, TrialConfig
 from minrl.trainer.config.choices import EngineBackend, GeneratorBackend, Offload
-from minrl.trainer.config.validate import validate
+from minrl.trainer.config.validate import validate_config
 
 Settings = Mapping[str, Any]
 Lever = Sequence[Settings]  # settings of one kind; each saves more memory than the one before
@@ -125,7 +125,7 @@ def _halved(config: TrialConfig, key: str) -> Lever:
 
 def _is_valid(config: TrialConfig) -> bool:
     try:
-        validate(config)
+        validate_config(config)
     except ConfigError:
         return False
     return True

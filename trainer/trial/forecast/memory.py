@@ -20,9 +20,9 @@ from dataclasses import dataclass, replace
 from minrl.trainer.config import EngineConfig, TrialConfig
 from minrl.trainer.config.accelerators import Accelerator
 from minrl.trainer.config.choices import Baseline, Dtype, EngineBackend, GeneratorBackend, Objective, Offload
-from minrl.trainer.config.evaluation import average_power
-from minrl.trainer.config.schema import sleeps
-from minrl.trainer.config.trunks import trunks_of
+from minrl.trainer.config.evaluation import weight_averaging_power
+from minrl.trainer.config.schema import uses_vllm_sleep
+from minrl.trainer.config.trunks import trunks_by_setting
 from minrl.trainer.models.prompt_lengths import peak_tokens_in_flight
 from minrl.trainer.trial.forecast.shapes import Shape, shape_of
 
@@ -141,7 +141,7 @@ def trained_parameters(config: TrialConfig, shape: Shape, parameters: int) -> in
 
 def average_bytes(config: TrialConfig, shape: Shape, parameters: int) -> float:
     """The size of the float32 average of the policy's trained parameters; 0 without one."""
-    if average_power(config.evaluation) is None:
+    if weight_averaging_power(config.evaluation) is None:
         return 0.0
     return 4.0 * (shape.adapter_parameters(config.model.lora_rank) or parameters)
 
@@ -220,7 +220,7 @@ def memory_of(
         process=0.0 if config.resources.gpus else process_gib * GIB,
         checkpoint=STATE_BYTES * trained / engine.ranks,
         average=average_bytes(config, shape, parameters),
-        lent=sleeps(config) or config.rollout.backend is not GeneratorBackend.vllm,
+        lent=uses_vllm_sleep(config) or config.rollout.backend is not GeneratorBackend.vllm,
         kept=kept_gradients,
         others=_other_parameters(config) * compute,
         backward=update.tokens * 2 * compute * shape.intermediate_size,
@@ -229,7 +229,7 @@ def memory_of(
 
 def _other_parameters(config: TrialConfig) -> int:
     """The parameters of all `model.others`. A model without a local config.json counts with the policy's shape."""
-    trunks = trunks_of(config) if config.trainer.trunks else {}
+    trunks = trunks_by_setting(config) if config.trainer.trunks else {}
     models = (
         trunks[key].config.model if (key := f"model.others.{name}") in trunks else replace(config.model, path=path)
         for name, path in config.model.others.items()

@@ -7,7 +7,7 @@ share of the memory that it needs (`Estimate.gpu_share`), so that all of them fi
 from __future__ import annotations
 
 from minrl.trainer.config import TrialConfig
-from minrl.trainer.config.accelerators import Machine
+from minrl.trainer.config.accelerators import MachineSpec
 
 ROUNDING = 1e-6  # 1 / 0.1 is a little less than 10 in floating point
 
@@ -34,7 +34,7 @@ def places(num_gpus: int, gpus_per_rank: float) -> int:
     return num_gpus * trials_on_one_gpu(gpus_per_rank) if gpus_per_rank < 1 else num_gpus // int(gpus_per_rank)
 
 
-def at_a_time(config: TrialConfig, machine: Machine, needed: float | None) -> int:
+def at_a_time(config: TrialConfig, machine: MachineSpec, needed: float | None) -> int:
     """How many trials like this one run at the same time; 0 if the machine has too few GPUs for one.
 
     Counts only GPUs, not processor cores.

@@ -9,7 +9,7 @@ import math
 from dataclasses import dataclass
 from statistics import NormalDist
 
-from minrl.trainer.config import TrialConfig, is_given
+from minrl.trainer.config import TrialConfig, is_pretrained
 
 PROMPT_TOKENS = 128  # a competition problem with its chat template
 # Lengths are log-normal, and are cut off at the limit. The medians reproduce the logs' mean lengths, and the standard
@@ -54,7 +54,7 @@ def assumed_lengths(config: TrialConfig) -> Lengths:
 
 def _assume_response_lengths(config: TrialConfig) -> tuple[float, float, float]:
     limit = config.rollout.max_response_length
-    if not is_given(config.model):  # a toy model, whose limit is chosen for its longest solution
+    if not is_pretrained(config.model):  # a toy model, whose limit is chosen for its longest solution
         return limit / 4, limit / 2, limit
     short, expected, long = (mean_length(median, limit) for median in NUMINA_MEDIANS)
     trains_on_numina = "numina" in str(config.task.params.get("train")).lower()

@@ -21,9 +21,9 @@ from minrl.core.files import local_path
 from minrl.core.values import read_yaml
 from minrl.trainer.config import ModelConfig
 from minrl.trainer.config.choices import Architecture
-from minrl.trainer.config.hub import download_config
+from minrl.trainer.config.hub import download_model_config
 from minrl.trainer.config.preset_files import PRESETS_DIR
-from minrl.trainer.config.run_names import TOY_VOCABULARY
+from minrl.trainer.config.run_names import TOY_VOCAB_SIZE
 
 _fetched: dict[str, Path] = {}  # the config.json of each model
 
@@ -148,7 +148,7 @@ def fetch_config(path: str) -> None:
         return
     folder = tempfile.TemporaryDirectory(prefix="minrl-config-", ignore_cleanup_errors=True)
     atexit.register(folder.cleanup)
-    if (file := download_config(path, Path(folder.name))) is not None:
+    if (file := download_model_config(path, Path(folder.name))) is not None:
         _fetched[path] = file
 
 
@@ -179,7 +179,7 @@ def parameters_on_meta(model: ModelConfig) -> int:
     from minrl.trainer.models.loading import build_meta_model, load_hf_config
 
     file = config_file(model.path)
-    shape = build_hf_config(model, model.vocab_size or TOY_VOCABULARY) if file is None else load_hf_config(file)
+    shape = build_hf_config(model, model.vocab_size or TOY_VOCAB_SIZE) if file is None else load_hf_config(file)
     return sum(parameter.numel() for parameter in build_meta_model(shape).parameters())
 
 
@@ -223,7 +223,7 @@ def _from_preset(model: ModelConfig) -> Shape:
         num_layers=model.num_layers,
         attention_width=model.hidden_size,
         kv_width=(model.num_kv_heads or model.num_heads) * head_size,
-        vocab_size=model.vocab_size or TOY_VOCABULARY,
+        vocab_size=model.vocab_size or TOY_VOCAB_SIZE,
         max_positions=model.max_positions,
         tied=model.tie_embeddings,
         qkv_bias=model.architecture is Architecture.qwen2,

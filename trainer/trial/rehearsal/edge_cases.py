@@ -12,11 +12,11 @@ from pathlib import Path
 
 from minrl.trainer.config import TrialConfig
 from minrl.trainer.config.choices import GeneratorBackend
-from minrl.trainer.config.sampling import PROBLEMS, training_sampling
-from minrl.trainer.custom_code.isolation import seed_generators
+from minrl.trainer.config.sampling import MIN_PROBLEMS_PER_CALL, train_sampling_options
+from minrl.trainer.custom_code.isolation import seed_global_rngs
 from minrl.trainer.custom_code.open_episodes import close_episodes
-from minrl.trainer.custom_code.task_loading import foreign_modules
-from minrl.trainer.custom_code.trial_hashes import custom_settings, has_custom_code
+from minrl.trainer.custom_code.task_loading import modules_named_in_task_params
+from minrl.trainer.custom_code.trial_hashes import has_custom_code, list_custom_code_settings
 from minrl.trainer.data.order import ProblemOrder
 from minrl.trainer.loop import train_step
 from minrl.trainer.models.build import load_hf_config
@@ -143,7 +143,7 @@ class Drills:
         parts = self._parts
         problems = [self._prompts.longest_training[0], self._prompts.longest_heldout[0]]
         parts.generator.load_weights(parts.engine.weights())
-        groups = parts.generator.sample(problems, 1, 0, replace(training_sampling(parts.config), stops=False))
+        groups = parts.generator.sample(problems, 1, 0, replace(train_sampling_options(parts.config), stops=False))
         rollouts = [rollout for group in groups for rollout in group]
         check_sampler_sync(rollouts, parts.engine.score(rollouts), TrialProgress(), parts.dtype)
         grade_rollouts(parts.task, groups, parts.config.task, TrainerState.at_end(parts.config))
@@ -162,7 +162,7 @@ class Drills:
         if self._job.is_shrunk or rollout.backend is GeneratorBackend.vllm:
             return
         during, final = evaluated(config, len(problems))
-        calls = [(during, evaluation.k), (min(final, PROBLEMS), evaluation.final_k or 0)]
+        calls = [(during, evaluation.k), (min(final, MIN_PROBLEMS_PER_CALL), evaluation.final_k or 0)]
         count, k = max(calls, key=math.prod)
         capacity = rollout.max_tokens_in_flight // (self._prompts.longest + rollout.max_response_length)
         if min(count * k, capacity) > rollout.prompts_per_step * rollout.n:
@@ -251,7 +251,10 @@ class Drills:
     def grade_power_towers(self) -> None:
         """Checks that custom grading does not hang on `POWER_TOWERS`. The built-in answer checker has a time limit."""
         config = self._parts.config
-        if not (foreign_modules(config.task) or any(key.startswith("task.") for key, _ in custom_settings(config))):
+        if not (
+            modules_named_in_task_params(config.task)
+            or any(key.startswith("task.") for key, _ in list_custom_code_settings(config))
+        ):
             return
         for text in POWER_TOWERS:
             self._events.send("doing", f"grading the response {text}")
@@ -280,7 +283,7 @@ class Drills:
     def _run_step(self, parts: TrialComponents, sampler: TrainingSampler, regrade: Regrade) -> None:
         """Takes the next step. A step function's state must then survive a checkpoint."""
         self._step_number = min(self._step_number + 1, self._job.real_steps)
-        seed_generators(parts.config, "step", self._step_number)
+        seed_global_rngs(parts.config, "step", self._step_number)
         staged = replace(parts, generator=EpisodeSampler(sampler, self._rules), regrade=regrade)
         train_step(self._step_number, staged, TrialProgress(step=self._step_number - 1), lambda phase: None)
         restore_step_state(parts, serialize_step_state(parts))

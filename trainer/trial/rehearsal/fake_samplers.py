@@ -9,7 +9,7 @@ from itertools import cycle, islice
 from torch import Tensor
 from transformers import PreTrainedTokenizerBase
 
-from minrl.trainer.config.sampling import Sampling
+from minrl.trainer.config.sampling import SamplingOptions
 from minrl.trainer.models.eos_tokens import decode_response
 from minrl.trainer.models.prompt_lengths import LengthLimits, encode_prompts_within_limit
 from minrl.trainer.models.prompts import with_thinking_tags
@@ -48,7 +48,7 @@ class FixedSampler:
         self._eos_id = end
 
     def sample(
-        self, problems: Sequence[Problem], n: int, seed: int, sampling: Sampling | None = None
+        self, problems: Sequence[Problem], n: int, seed: int, sampling: SamplingOptions | None = None
     ) -> list[list[Rollout]]:
         groups = []
         for problem in problems:
@@ -87,7 +87,7 @@ class StagedSampler:
         self._num_full_length, self._short_length = longest, min(short, room.response - 1)
 
     def sample(
-        self, problems: Sequence[Problem], n: int, seed: int, sampling: Sampling | None = None
+        self, problems: Sequence[Problem], n: int, seed: int, sampling: SamplingOptions | None = None
     ) -> list[list[Rollout]]:
         prompts = encode_prompts_within_limit(self._tokenizer, self._limits, problems)
         rollouts: list[Rollout] = []

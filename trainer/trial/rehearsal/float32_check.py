@@ -12,7 +12,7 @@ from torch import Tensor
 
 from minrl.trainer.config import TrialConfig
 from minrl.trainer.config.device import pick_device
-from minrl.trainer.config.machine import ADAPTER
+from minrl.trainer.config.machine import ADAPTER_DIR
 from minrl.trainer.models.attention import get_compute_dtype
 from minrl.trainer.trial.rehearsal.float32_model import PlainModel, load_plain_model
 from minrl.trainer.trial.rehearsal.gradients import ALL, Deviation, Gradient, compare_gradients
@@ -86,7 +86,7 @@ def compare_with_plain(probe: Probe, policy: Path, base: Path, config: TrialConf
     differences = [compare_first_group(base, probe.scores.ref_logprobs)]
     if probe.adapter and (policy / "config.json").is_file():
         differences.append(compare_first_group(policy, probe.saved_logprobs))
-    model = load_plain_model(base, policy / ADAPTER) if probe.adapter else load_plain_model(policy)
+    model = load_plain_model(base, policy / ADAPTER_DIR) if probe.adapter else load_plain_model(policy)
     for name, weight in probe.adapter.items():
         model.get_parameter(name).data.copy_(weight)
     plain = PlainModel(model, config)

@@ -14,7 +14,7 @@ from torch import Tensor, nn
 
 from minrl.trainer.config import TrialConfig
 from minrl.trainer.config.choices import Denominator, LossAggMode, Ratio
-from minrl.trainer.config.device import on_gpu
+from minrl.trainer.config.device import runs_on_gpu
 from minrl.trainer.models.loading import load_checked_model
 from minrl.trainer.rollout import Rollout
 from minrl.trainer.trial.rehearsal.gradients import Gradient, sketch_gradient
@@ -38,7 +38,7 @@ class PlainModel:
     def __init__(self, model: nn.Module, config: TrialConfig) -> None:
         needed = 3 * sum(parameter.nbytes for parameter in model.parameters())
         self.device = "cpu"
-        if on_gpu(config):
+        if runs_on_gpu(config):
             torch.cuda.empty_cache()
             self.device = "cuda" if torch.cuda.mem_get_info()[0] > needed else "cpu"
         self._model = model.to(self.device)

@@ -13,7 +13,7 @@ from pathlib import Path
 from torch import nn
 
 from minrl.trainer.config import TrialConfig
-from minrl.trainer.config.machine import ADAPTER
+from minrl.trainer.config.machine import ADAPTER_DIR
 from minrl.trainer.engines import Engine
 from minrl.trainer.models.adapter_weights import NamedWeights, merge_adapters
 from minrl.trainer.trial.rehearsal.float32_model import load_plain_model
@@ -42,7 +42,9 @@ def check_saved_weights(expected: WeightChecksums, policy: Path, base: Path) -> 
     if expected.model:
         _compare_checksums(expected.model, load_plain_model(policy), policy.name)
     if expected.adapter:
-        _compare_checksums(expected.adapter, load_plain_model(base, policy / ADAPTER), f"{policy.name}/{ADAPTER}")
+        _compare_checksums(
+            expected.adapter, load_plain_model(base, policy / ADAPTER_DIR), f"{policy.name}/{ADAPTER_DIR}"
+        )
 
 
 def _compare_checksums(expected: Mapping[str, int], model: nn.Module, folder: str) -> None:

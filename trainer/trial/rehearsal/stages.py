@@ -24,12 +24,12 @@ from typing import cast
 from minrl.core import keys
 from minrl.core.errors import ConfigError, DivergedError, MachineError
 from minrl.core.values import few
-from minrl.trainer.config import is_given
-from minrl.trainer.config.device import on_gpu
-from minrl.trainer.custom_code.isolation import fresh_code
-from minrl.trainer.custom_code.loading import make_importable
+from minrl.trainer.config import is_pretrained
+from minrl.trainer.config.device import runs_on_gpu
+from minrl.trainer.custom_code.isolation import reset_custom_modules
+from minrl.trainer.custom_code.loading import add_code_folders_to_sys_path
 from minrl.trainer.custom_code.open_episodes import close_episodes
-from minrl.trainer.custom_code.tools import schemas_of
+from minrl.trainer.custom_code.tools import load_tool_schemas
 from minrl.trainer.custom_code.trial_hashes import has_custom_code
 from minrl.trainer.engines.distributed.launch import exit_when_parent_dies
 from minrl.trainer.models.build import load_tokenizer
@@ -218,7 +218,7 @@ def _write_probe(job: RehearsalJob, parts: TrialComponents, samples: Sequence[Ro
 
 def _report_uncalled_tools(parts: TrialComponents, called: set[str], events: Events) -> None:
     """Warns of tools that no step has called. Only the warning names them, and its text stays out of the report."""
-    offered = [schema.get("function", schema)["name"] for schema in schemas_of(parts.task, parts.config.task)]
+    offered = [schema.get("function", schema)["name"] for schema in load_tool_schemas(parts.task, parts.config.task)]
     if uncalled := [name for name in offered if name not in called]:
         events.send_measurements(uncalled_tools=len(uncalled))
         events.send("warning", f"no training step called these tools, so they were not tested: {', '.join(uncalled)}")
@@ -230,10 +230,10 @@ def _base(job: RehearsalJob) -> Path:
 
 def _share_toy_base(job: RehearsalJob, events: Events) -> None:
     """Takes the real toy base model from the runs folder, or trains it there, because the sweep needs it, too."""
-    if is_given(job.config.model) or job.is_shrunk:
+    if is_pretrained(job.config.model) or job.is_shrunk:
         return
     events.send("doing", "training the base model")
-    fresh_code(job.config)
+    reset_custom_modules(job.config)
     base = ensure_base(job.config, job.runs_dir / ".bases")
     shutil.copytree(base, job.folder / ".bases" / base.name)
 
@@ -257,7 +257,7 @@ def _measure_first_step(job: RehearsalJob, events: Events, compilation: CompileM
 
 
 def _measure_gpu(job: RehearsalJob, events: Events) -> None:
-    if on_gpu(job.config):
+    if runs_on_gpu(job.config):
         events.send_measurements(gpu_memory_bytes=memory.peak(job.config)[keys.PERF_PEAK_MEMORY] * 2**30)
 
 
@@ -290,7 +290,7 @@ def _described(error: BaseException) -> dict[str, object]:
 
 def run_stage(stage: str, job: RehearsalJob, events: Events) -> None:
     """Runs start, resume or reload. An error becomes an event."""
-    make_importable()
+    add_code_folders_to_sys_path()
     try:
         {"start": start, "resume": resume, "reload": reload}[stage](job, events)
     except (Exception, SystemExit) as error:

@@ -10,14 +10,14 @@ from transformers import AutoModelForCausalLM, PreTrainedConfig, PreTrainedModel
 from minrl.core.errors import MissingError
 from minrl.trainer.config import ModelConfig
 from minrl.trainer.config.choices import Architecture
-from minrl.trainer.config.pretrained import ON_THE_HUB
+from minrl.trainer.config.pretrained import HUB_NAMES
 from minrl.trainer.data.check import find_model_files
 from minrl.trainer.models.build import build_hf_config, load_hf_config, load_tokenizer
 from minrl.trainer.models.eos_tokens import get_eos_token_ids, read_generation_config
 from minrl.trainer.models.prompt_lengths import get_context_length
 from minrl.trainer.models.saving import copy_base_model_files, save_model
 
-SPARE_TOKENIZER = ON_THE_HUB["smollm2_135m"]
+SPARE_TOKENIZER = HUB_NAMES["smollm2_135m"]
 LAYERS, HEADS, HEAD_SIZE = 2, 2, 32  # vLLM supports no smaller heads on a CPU
 WIDTH = HEADS * HEAD_SIZE
 SIZES = {

@@ -16,7 +16,7 @@ from minrl.sweeps.planning.estimate.needs import group_by_need, print_cautions, 
 from minrl.sweeps.planning.estimate.totals import describe_price, forecast_totals
 from minrl.sweeps.planning.trials import expand
 from minrl.trainer.config.compose import compose
-from minrl.trainer.config.machine import check_gpus, slow_arithmetic
+from minrl.trainer.config.machine import check_enough_gpus, describe_slow_bfloat16
 from minrl.trainer.trial.display.tables import size
 
 WriteSpec = Callable[..., Path]
@@ -107,7 +107,7 @@ def test_a_run_of_several_ranks_needs_a_gpu_for_each(write_spec: WriteSpec) -> N
     overrides = ["resources.gpus=1", "engine=deepspeed", "engine.ranks=4"]
     config = expand(load_spec(write_spec(overrides=overrides)))[0].config
     with pytest.raises(MissingError, match=r"resources\.gpus=1 on each of engine\.ranks=4, and this machine has none"):
-        check_gpus(config)
+        check_enough_gpus(config)
 
 
 def test_what_is_missing_is_refused_unless_it_is_asked_for(write_spec: WriteSpec) -> None:
@@ -126,13 +126,13 @@ def test_bfloat16_on_a_processor_without_it_is_told_once_and_not_refused(
 ) -> None:
     trials = expand(load_spec(write_spec(overrides=["engine.dtype=bfloat16"], seeds=[0, 1])))
     for can, count in ((False, 1), (True, 0)):
-        monkeypatch.setattr("minrl.trainer.config.machine.multiplies_bfloat16", lambda can=can: can)
+        monkeypatch.setattr("minrl.trainer.config.machine.cpu_supports_bfloat16", lambda can=can: can)
         console = Console(file=StringIO(), width=200)
         print_cautions(trials, console)
         assert console.file.getvalue().count("warning: engine.dtype=bfloat16 is slower than float32") == count
-    monkeypatch.setattr("minrl.trainer.config.machine.multiplies_bfloat16", lambda: False)
-    assert slow_arithmetic(compose(["scale=smollm2_135m"])) is None
-    assert slow_arithmetic(compose(["engine.dtype=bfloat16", "resources.gpus=1"])) is None
+    monkeypatch.setattr("minrl.trainer.config.machine.cpu_supports_bfloat16", lambda: False)
+    assert describe_slow_bfloat16(compose(["scale=smollm2_135m"])) is None
+    assert describe_slow_bfloat16(compose(["engine.dtype=bfloat16", "resources.gpus=1"])) is None
 
 
 @pytest.mark.parametrize(("overrides", "warned"), [([], True), (["evaluation.temperature=1"], False)])

@@ -5,7 +5,7 @@ from dataclasses import replace
 
 from minrl.sweeps.studies.rehearsal.report import write_report
 from minrl.sweeps.studies.rehearsal.results import Failure, Rehearsal, RehearsedTrial
-from minrl.trainer.config.compose import compose, flatten
+from minrl.trainer.config.compose import compose, flatten_config
 
 SECRET = "90817263"  # no pattern would find it
 
@@ -25,7 +25,7 @@ def test_no_error_warning_or_parameter_reaches_the_report(tmp_path):
     assert "HTTPError" in report["failures"][0]
     assert len(report["warnings"]) == 1
     assert report["trials"][0]["failure"]["places"] == ["judge.py:7 in reward"]
-    settings, real = report["trials"][0]["settings"], flatten(config)
+    settings, real = report["trials"][0]["settings"], flatten_config(config)
     assert settings.keys() == real.keys()
     for key in ("model.path", "optim.lr", "rollout.backend", "engine.dtype", "algorithm.baseline"):
         assert settings[key] == real[key]

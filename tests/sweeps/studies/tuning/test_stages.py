@@ -10,7 +10,7 @@ from minrl.sweeps.planning.trials import expand
 from minrl.sweeps.studies.tuning import search
 from minrl.sweeps.studies.tuning.grid import grid_of
 from minrl.sweeps.studies.tuning.stages import best_with, parents_of
-from minrl.trainer.config.trunks import all_trunks
+from minrl.trainer.config.trunks import list_trunks_recursively
 from minrl.trainer.records.directory import TrialRecord
 
 VARIANTS = {
@@ -21,7 +21,9 @@ VARIANTS = {
 
 
 def rates_of_trunks(configs):
-    return {(trunk.label, trunk.config.optim.lr_scale) for config in configs for trunk in all_trunks(config)}
+    return {
+        (trunk.label, trunk.config.optim.lr_scale) for config in configs for trunk in list_trunks_recursively(config)
+    }
 
 
 @pytest.mark.long

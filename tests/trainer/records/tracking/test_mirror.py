@@ -27,7 +27,7 @@ from mlflow.entities import Run
 from minrl.core import keys
 from minrl.core.errors import ConfigError
 from minrl.core.files import write_json
-from minrl.trainer.config.compose import compose, flatten
+from minrl.trainer.config.compose import compose, flatten_config
 from minrl.trainer.records.directory import MIRROR, State, Status, TrialIdentity, TrialRecord
 from minrl.trainer.records.samples import SampleRow, write_samples
 from minrl.trainer.records.tracking import mirror
@@ -93,7 +93,7 @@ def test_a_trial_is_one_run_with_its_tags_and_parameters(store_uri: str, record:
     assert run.data.tags[keys.TAG_TRIAL_ID] == IDENTITY.trial_id
     assert json.loads(run.data.tags[keys.TAG_AXES]) == {"rollout.n": 8}
     assert run.data.tags[keys.TAG_GIT_DIRTY] == "true"
-    assert set(run.data.params) == set(flatten(CONFIG))
+    assert set(run.data.params) == set(flatten_config(CONFIG))
     assert run.data.params["algorithm.clip_ratio_c"] == "null"
     assert run.data.params["algorithm.keep_all_correct"] == "true"
     assert run.data.params["algorithm.normalize"] == "group_std"

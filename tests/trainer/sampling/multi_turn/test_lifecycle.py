@@ -16,7 +16,7 @@ import pytest
 from minrl import ConfigError, ToolError, Verdict
 from minrl.trainer.config import TaskConfig
 from minrl.trainer.custom_code.open_episodes import OPEN_EPISODES
-from minrl.trainer.custom_code.task_loading import close
+from minrl.trainer.custom_code.task_loading import close_task
 from minrl.trainer.rewards.grading import grade_rollouts
 from tests.trainer.sampling.multi_turn.test_tool_execution import ONE_CALL, first_call, raising, task_with
 
@@ -103,7 +103,7 @@ def test_episodes_are_closed_after_an_error_of_the_sampler_and_with_their_task(p
         play(task, [QUERY], n=2)
     assert task.events.count("close") == 2
     play(task, ["done"])
-    close(task)
+    close_task(task)
     assert task.events.count("close") == 3
 
 

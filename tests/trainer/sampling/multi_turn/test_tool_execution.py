@@ -9,7 +9,7 @@ import pytest
 
 from minrl import ConfigError, MachineError, ToolError
 from minrl.trainer.config.compose import compose
-from minrl.trainer.custom_code.permission import check_code
+from minrl.trainer.custom_code.permission import check_task_code_allowed
 from minrl.trainer.records.trial_ids import ids_of
 
 ONE_CALL = ["[tool()]", "done"]
@@ -146,4 +146,4 @@ def test_the_code_and_the_description_of_a_tool_are_in_the_id(tmp_path, monkeypa
 
 def test_a_file_needs_permission_to_name_a_tool():
     with pytest.raises(ConfigError, match="--allow-code"):
-        check_code(compose(["task.tools=shutil:rmtree"]).task, allowed=())
+        check_task_code_allowed(compose(["task.tools=shutil:rmtree"]).task, allowed=())

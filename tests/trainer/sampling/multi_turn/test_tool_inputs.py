@@ -14,7 +14,7 @@ from minrl.core.errors import ConfigError
 from minrl.trainer.config import TaskConfig, TrialConfig
 from minrl.trainer.config.compose import compose
 from minrl.trainer.custom_code.task_loading import load_task
-from minrl.trainer.custom_code.tools import tools_of
+from minrl.trainer.custom_code.tools import load_all_tools
 from minrl.trainer.custom_code.undeclared_files import describe_undeclared_files
 from minrl.trainer.data.check import check_columns
 from minrl.trainer.records.environment import environment
@@ -79,7 +79,7 @@ def test_a_tool_gets_parameters_that_the_model_cannot_set(play, tool, params):
 
 def test_an_unknown_parameter_is_rejected():
     with pytest.raises(ConfigError, match=r"task.tool_params.corpos.*did you mean.*corpus"):
-        tools_of(SimpleNamespace(tools=[search]), TaskConfig(tool_params={"corpos": "c"}))
+        load_all_tools(SimpleNamespace(tools=[search]), TaskConfig(tool_params={"corpos": "c"}))
 
 
 def test_the_text_null_is_none_only_in_xml(play):
@@ -101,7 +101,7 @@ def test_undeclared_files_are_named(reader):
     def find_names(*paths, task="running"):
         return [line.rpartition("=")[2] for line in describe_undeclared_files(reader(*paths), task)]
 
-    [tool] = tools_of(None, reader().task)
+    [tool] = load_all_tools(None, reader().task)
     with ThreadPoolExecutor() as pool:
         pool.submit(tool.function).result()
     assert find_names() == find_names(".") == ["early.txt", "corpus/late.txt", "shop.db"]

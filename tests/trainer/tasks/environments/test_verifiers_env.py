@@ -18,7 +18,7 @@ from minrl.trainer.config import TaskConfig
 from minrl.trainer.config.compose import compose
 from minrl.trainer.custom_code.task_loading import load_task
 from minrl.trainer.custom_code.task_protocols import DemonstratedTask, GradingTask
-from minrl.trainer.custom_code.trial_hashes import foreign_source_hash, task_packages
+from minrl.trainer.custom_code.trial_hashes import module_source_hash, task_package_versions
 from minrl.trainer.records.trial_ids import trial_id
 from minrl.trainer.rollout import Graded, Verdict
 from minrl.trainer.tasks.environments import verifiers_rows
@@ -187,18 +187,18 @@ def test_without_the_package_its_install_command_is_reported(monkeypatch: pytest
 def test_the_trial_id_depends_on_source_and_package_version(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.chdir(tmp_path)
     monkeypatch.syspath_prepend(str(tmp_path))
-    assert task_packages(NAME) == {"verifiers": version("verifiers")}
+    assert task_package_versions(NAME) == {"verifiers": version("verifiers")}
 
     def known(text: str, overrides: tuple[str, ...] = ()) -> str:
         (tmp_path / "some_lab.py").write_text(text)
-        foreign_source_hash.cache_clear()
+        module_source_hash.cache_clear()
         return trial_id(compose(["task=own", f"task.name={NAME}", "+task.params.environment=some-lab", *overrides]))
 
     first = known("ONE = 1\n")
     assert known("ONE = 1  # as it was\n") == first
     assert known("ONE = 2\n") != first
     assert known("ONE = 1\n", ("+task.params.threshold=0.5",)) != first
-    monkeypatch.setattr("minrl.trainer.records.trial_ids.task_packages", lambda name: {"verifiers": "0.0.1"})
+    monkeypatch.setattr("minrl.trainer.records.trial_ids.task_package_versions", lambda name: {"verifiers": "0.0.1"})
     assert known("ONE = 1\n") != first
 
 

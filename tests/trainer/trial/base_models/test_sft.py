@@ -17,7 +17,7 @@ from minrl.core.errors import ConfigError
 from minrl.trainer.config import AlgorithmConfig, BaseRecipe, ModelConfig, SftRecipe, TrialConfig
 from minrl.trainer.config.choices import Architecture, Dtype
 from minrl.trainer.config.compose import compose
-from minrl.trainer.custom_code.task_loading import close, load_task
+from minrl.trainer.custom_code.task_loading import close_task, load_task
 from minrl.trainer.custom_code.task_protocols import Task
 from minrl.trainer.data.prepared import PreparedProblem, write_prepared_dataset
 from minrl.trainer.models.build import build_character_tokenizer, build_model, load_policy, load_tokenizer
@@ -67,7 +67,7 @@ def configure(given: Path, tmp_path_factory: pytest.TempPathFactory) -> Configur
 def task(configure: Configure) -> Iterator[Task]:
     made = load_task(configure().task)
     yield made
-    close(made)
+    close_task(made)
 
 
 def test_a_response_is_learned_after_the_prompt_that_is_sampled_after_and_ends(task: Task, given: Path) -> None:

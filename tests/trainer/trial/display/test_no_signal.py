@@ -17,7 +17,7 @@ from minrl.sweeps.progress.table import print_details
 from minrl.sweeps.progress.views import SweepProgress, view
 from minrl.trainer.algorithm.advantage import compute_advantages
 from minrl.trainer.config import AlgorithmConfig
-from minrl.trainer.config.compose import compose, flatten
+from minrl.trainer.config.compose import compose, flatten_config
 from minrl.trainer.records.directory import State, Status, TrialIdentity, TrialRecord
 from minrl.trainer.rollout import Group
 from minrl.trainer.step.reward_variance import reward_variation_metrics
@@ -28,7 +28,7 @@ CUT, UNPARSABLE, UNCLOSED = keys.RESPONSE_LENGTH_CLIP_RATIO, keys.VERIFY_UNPARSA
 VARIED, PART = keys.GROUP_VARIED_REWARD, "group/varied/score_format"
 HEALTHY = {CUT: 0.1, UNPARSABLE: 0.1, VARIED: 0.5, keys.REWARD_ACCURACY: 0.4, keys.BATCH_KEPT: 1.0}
 WRONG = {VARIED: 0.0, keys.REWARD_ACCURACY: 0.0}
-SETTINGS = flatten(compose(["task=math", "task.params.train=x", "rollout.n=4", "rollout.prompts_per_step=4"]))
+SETTINGS = flatten_config(compose(["task=math", "task.params.train=x", "rollout.n=4", "rollout.prompts_per_step=4"]))
 
 
 def warnings(steps: Sequence[Mapping[str, float]], is_over: bool = False, **settings: Any) -> list[str]:
@@ -62,7 +62,7 @@ def test_one_warning_names_the_cause(step: dict[str, float], settings: dict[str,
 
 
 def test_the_advice_on_thinking_is_a_setting() -> None:
-    assert flatten(compose([NO_THINKING, "model.path=m"]))[NO_THINKING.partition("=")[0]] is False
+    assert flatten_config(compose([NO_THINKING, "model.path=m"]))[NO_THINKING.partition("=")[0]] is False
 
 
 @pytest.mark.parametrize(

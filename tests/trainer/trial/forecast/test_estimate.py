@@ -17,7 +17,7 @@ from minrl.trainer.config import EngineConfig, ModelConfig, OptimConfig, TrialCo
 from minrl.trainer.config.accelerators import ACCELERATORS
 from minrl.trainer.config.choices import Architecture, Objective
 from minrl.trainer.config.compose import compose
-from minrl.trainer.config.preset_files import presets
+from minrl.trainer.config.preset_files import list_presets
 from minrl.trainer.engines.torch_engine import TorchEngine
 from minrl.trainer.models.attention import configure_attention
 from minrl.trainer.models.build import build_character_tokenizer, build_model
@@ -26,7 +26,7 @@ from minrl.trainer.models.logprobs import response_hidden_states
 from minrl.trainer.rollout import Problem, Rollout
 from minrl.trainer.trial.forecast.estimate import RESERVED_GIB, estimate
 from minrl.trainer.trial.forecast.memory import BUCKET_VALUES, GIB, LOGITS_BYTES, PROCESS_GIB, Pass, largest_pass
-from minrl.trainer.trial.forecast.shapes import TOY_VOCABULARY, fetch_config, parameters_on_meta, shape_of
+from minrl.trainer.trial.forecast.shapes import TOY_VOCAB_SIZE, fetch_config, parameters_on_meta, shape_of
 
 CPU = torch.device("cpu")
 BFLOAT16 = [False, pytest.param(True, marks=pytest.mark.long)]  # slow on a CPU
@@ -48,7 +48,7 @@ def without_weights(config: TrialConfig) -> TrialConfig:
     return replace(config, model=replace(config.model, path=path))
 
 
-@pytest.mark.parametrize("name", presets("model"))
+@pytest.mark.parametrize("name", list_presets("model"))
 def test_the_parameters_are_those_of_the_model_that_is_built(name: str) -> None:
     model = without_weights(compose([f"model={name}"])).model
     counted = shape_of(model).parameters
@@ -57,7 +57,7 @@ def test_the_parameters_are_those_of_the_model_that_is_built(name: str) -> None:
 
 
 def test_the_toy_vocabulary_is_the_tokenizer_s() -> None:
-    assert len(build_character_tokenizer()) == TOY_VOCABULARY
+    assert len(build_character_tokenizer()) == TOY_VOCAB_SIZE
 
 
 def test_a_shape_is_read_from_the_model_s_own_file(tmp_path: Path) -> None:
@@ -76,7 +76,7 @@ def test_the_shape_of_a_model_that_is_not_here_comes_from_the_hub(
     shape = ModelConfig(architecture=Architecture.llama, hidden_size=48, num_heads=4, num_layers=2)
     build_model(shape, build_character_tokenizer(), 0).save_pretrained(tmp_path)
     monkeypatch.setattr(
-        "minrl.trainer.trial.forecast.shapes.download_config", lambda name, folder: tmp_path / "config.json"
+        "minrl.trainer.trial.forecast.shapes.download_model_config", lambda name, folder: tmp_path / "config.json"
     )
     far = ModelConfig(path="nobody/far-away")
     assert shape_of(far) != shape_of(shape)
@@ -195,7 +195,7 @@ def test_adapters_take_the_bytes_that_are_estimated(bfloat16: bool) -> None:
     assert kept[1] - kept[0] == pytest.approx(memory.activations, rel=0.05)
 
 
-@pytest.mark.parametrize("name", presets("scale"))
+@pytest.mark.parametrize("name", list_presets("scale"))
 def test_every_shipped_scale_fits_the_hardware_that_it_is_meant_for(name: str) -> None:
     config = without_weights(scale(name))
     found = estimate(config)

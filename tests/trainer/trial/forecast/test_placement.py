@@ -4,11 +4,11 @@ from __future__ import annotations
 
 import pytest
 
-from minrl.trainer.config.accelerators import Machine
+from minrl.trainer.config.accelerators import MachineSpec
 from minrl.trainer.config.compose import compose
 from minrl.trainer.trial.forecast.placement import at_a_time, places, to_reserve
 
-EIGHT, TWO_NODES = Machine("h100-80gb", 8), Machine("h100-80gb", 8, nodes=2)
+EIGHT, TWO_NODES = MachineSpec("h100-80gb", 8), MachineSpec("h100-80gb", 8, nodes=2)
 
 
 @pytest.mark.parametrize(
@@ -28,7 +28,7 @@ EIGHT, TWO_NODES = Machine("h100-80gb", 8), Machine("h100-80gb", 8, nodes=2)
     ],
 )
 def test_trials_run_where_there_is_room_for_them(
-    gpus: float, ranks: int, needed: float | None, machine: Machine, trials: int
+    gpus: float, ranks: int, needed: float | None, machine: MachineSpec, trials: int
 ) -> None:
     engine = ["engine=deepspeed", f"engine.ranks={ranks}"] if ranks > 1 else []
     assert at_a_time(compose([f"resources.gpus={gpus}", *engine]), machine, needed) == trials
