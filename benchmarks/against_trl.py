@@ -33,7 +33,7 @@ from minrl.trainer.config import ModelConfig
 from minrl.trainer.config.compose import compose
 from minrl.trainer.config.machine import cpu_supports_bfloat16
 from minrl.trainer.models.pretrained import fetch_model
-from minrl.trainer.trial.base_models.ensure import ensure_base
+from minrl.trainer.trial.base_models.ensure import ensure_base_model
 
 TRL = "TRL"
 BFLOAT16 = "grpo in bfloat16"
@@ -79,7 +79,7 @@ def real(tiny: bool) -> Case:
     if tiny:
         overrides += ["model.base.skill_steps=5", "model.base.habit_steps=1"]
     config = compose(overrides)
-    base = ensure_base(config, cache_dir() / "bases")
+    base = ensure_base_model(config, cache_dir() / "bases")
     rollout, optim = config.rollout, config.optim
     work = Work(
         str(base),

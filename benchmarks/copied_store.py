@@ -21,12 +21,25 @@ from minrl.core.addresses import default_uri
 from minrl.core.files import write_sealed
 from minrl.sweeps.planning.ledger import read_ledger
 from minrl.sweeps.planning.trials import read_plan
-from minrl.trainer.records.directory import MIRROR, TrialRecord
-from minrl.trainer.records.reevaluation import all_lines
-from minrl.trainer.records.tracking.contents import end_of, end_tags, files_of, params_of, points_of, read_mark, tags_of
-from minrl.trainer.records.tracking.database import ARTIFACTS
-from minrl.trainer.records.tracking.parent import ensure_parent, finish_parent, mirror_sweep, prepare_store
-from minrl.trainer.records.tracking.store import Tracking
+from minrl.trainer.records.directory import MIRROR_FILE, TrialRecord
+from minrl.trainer.records.reevaluation import read_all_metric_lines
+from minrl.trainer.records.tracking.contents import (
+    final_state_tags,
+    list_artifact_files,
+    list_metric_values,
+    read_mirror_file,
+    read_run_end,
+    read_run_params,
+    read_run_tags,
+)
+from minrl.trainer.records.tracking.database import ARTIFACTS_DIR
+from minrl.trainer.records.tracking.parent import (
+    ensure_sweep_run,
+    finish_sweep_run,
+    prepare_mlflow_store,
+    sync_sweep_to_mlflow,
+)
+from minrl.trainer.records.tracking.store import MlflowTarget
 
 Row = Mapping[str, Any]
 
@@ -34,12 +47,12 @@ Row = Mapping[str, Any]
 def fill_store(runs_dir: Path, sweep: str) -> None:
     """Adds all trials of the sweep to the store of `runs_dir`."""
     uri, rows = default_uri(runs_dir), read_ledger(runs_dir / sweep)
-    prepare_store(uri)
-    parent = ensure_parent(uri, sweep, read_plan(runs_dir / sweep) or {})
+    prepare_mlflow_store(uri)
+    parent = ensure_sweep_run(uri, sweep, read_plan(runs_dir / sweep) or {})
     first, *others = (TrialRecord(row.path) for row in rows)
-    mirror_sweep(Tracking(uri, parent), sweep, [first])
+    sync_sweep_to_mlflow(MlflowTarget(uri, parent), sweep, [first])
     with contextlib.closing(sqlite3.connect(runs_dir / "mlflow.db")) as database, database:
-        like = _like(database, str(read_mark(first.path)["run_id"]))
+        like = _like(database, str(read_mirror_file(first.path)["run_id"]))
         for record in others:
             for table, rows_of_table in groupby(_rows(record, parent, uri, *like), key=itemgetter(0)):
                 values = [row for _, row in rows_of_table]
@@ -47,7 +60,7 @@ def fill_store(runs_dir: Path, sweep: str) -> None:
                 marks = ", ".join("?" * len(values[0]))
                 inserted = (tuple(row.values()) for row in values)
                 database.executemany(f"INSERT INTO {table} ({names}) VALUES ({marks})", inserted)
-    finish_parent(uri, parent, {row.path.name: str(row.standing) for row in rows})
+    finish_sweep_run(uri, parent, {row.path.name: str(row.standing) for row in rows})
 
 
 def _like(database: sqlite3.Connection, run_id: str) -> tuple[Row, Row]:
@@ -60,26 +73,26 @@ def _like(database: sqlite3.Connection, run_id: str) -> tuple[Row, Row]:
 
 def _rows(record: TrialRecord, parent: str, uri: str, run: Row, tags: Row) -> Iterator[tuple[str, Row]]:
     """Yields each table with a row for the trial. Also links the trial's files, and marks its folder as sent."""
-    run_id, mark, end = uuid.uuid4().hex, uuid.uuid4().hex, end_of(record)
+    run_id, mark, end = uuid.uuid4().hex, uuid.uuid4().hex, read_run_end(record)
     assert end is not None
     place = str(run["artifact_uri"]).replace(run["run_uuid"], run_id)
     identity = record.identity()
     yield "runs", {**run, "run_uuid": run_id, "name": identity.run_name, "artifact_uri": place}
-    own = tags_of(record, parent) | end_tags(end.state, end.reason) | {keys.TAG_RECORD: mark}
+    own = read_run_tags(record, parent) | final_state_tags(end.state, end.reason) | {keys.TAG_RECORD: mark}
     for key, value in {**tags, **own, "mlflow.runName": identity.run_name}.items():
         yield "tags", {"run_uuid": run_id, "key": key, "value": value}
-    for key, value in params_of(record).items():
+    for key, value in read_run_params(record).items():
         yield "params", {"run_uuid": run_id, "key": key, "value": value}
     latest = {}
-    for point in points_of(all_lines(record)):
+    for point in list_metric_values(read_all_metric_lines(record)):
         missing = math.isnan(point.value)
         value = {"value": 0.0 if missing else point.value, "is_nan": missing}
         latest[point.key] = {"run_uuid": run_id, "key": point.key, "step": point.step, "timestamp": point.timestamp_ms}
         latest[point.key] |= value
         yield "metrics", latest[point.key]
     yield from (("latest_metrics", row) for row in latest.values())
-    for file in files_of(record):
-        target = record.path.parents[1] / ARTIFACTS / run_id / "artifacts" / file.relative_to(record.path)
+    for file in list_artifact_files(record):
+        target = record.path.parents[1] / ARTIFACTS_DIR / run_id / "artifacts" / file.relative_to(record.path)
         target.parent.mkdir(parents=True, exist_ok=True)
         os.link(file, target)
-    write_sealed(record.path / MIRROR, {"record": mark, "run_id": run_id, "uri": uri})
+    write_sealed(record.path / MIRROR_FILE, {"record": mark, "run_id": run_id, "uri": uri})

@@ -20,12 +20,12 @@ from minrl.core import keys
 from minrl.sweeps.file.spec import load_spec
 from minrl.sweeps.planning.recorded import settings_of
 from minrl.sweeps.planning.trials import Trial, describe, expand, of_what, write_plan
-from minrl.trainer.records.checksums import write_sums
-from minrl.trainer.records.directory import HELDOUT, MetricLine, State, Status, TrialRecord
-from minrl.trainer.records.reevaluation import write as write_final
-from minrl.trainer.records.result_versions import code_hash
+from minrl.trainer.records.checksums import write_checksums
+from minrl.trainer.records.directory import HELDOUT_COUNT_KEY, LifecycleState, MetricLine, TrialRecord, TrialStatus
+from minrl.trainer.records.reevaluation import write_final_evaluation
+from minrl.trainer.records.result_versions import current_results_version
 from minrl.trainer.records.samples import SampleRow, write_samples
-from minrl.trainer.records.solve_counts import write_solved
+from minrl.trainer.records.solve_counts import write_solve_counts
 from minrl.trainer.rollout import Group, Problem, Verdict
 
 SEEDS = 10
@@ -56,7 +56,7 @@ def write_sweep(folder: Path, runs: int, steps: int) -> Path:
     trials = expand(spec)
     sweep_dir = folder / "runs" / spec.name
     sweep_dir.mkdir(parents=True)
-    plan = describe(spec, trials, code_hash())
+    plan = describe(spec, trials, current_results_version())
     write_plan(sweep_dir, {**plan, "settings": settings_of(trials), "of": of_what(trials), "looks": []})
     for trial in trials:
         _write_trial(TrialRecord(sweep_dir / trial.directory), trial, steps)
@@ -65,7 +65,11 @@ def write_sweep(folder: Path, runs: int, steps: int) -> Path:
 
 def _write_trial(record: TrialRecord, trial: Trial, steps: int) -> None:
     noise = random.Random(trial.identity.trial_id)
-    record.create(trial.config, trial.identity, {**ENVIRONMENT, "code_hash": code_hash(), HELDOUT: PROBLEMS})
+    record.create(
+        trial.config,
+        trial.identity,
+        {**ENVIRONMENT, "code_hash": current_results_version(), HELDOUT_COUNT_KEY: PROBLEMS},
+    )
     lines = list(_lines(steps, noise))
     record.replace_metrics(lines)
     for step in range(0, steps + 1, max(steps // EVALUATIONS, 1)):
@@ -75,12 +79,14 @@ def _write_trial(record: TrialRecord, trial: Trial, steps: int) -> None:
     accuracy = noise.gauss(0.35, 0.02)
     final = {keys.final(keys.VAL_ALL, keys.average_at(FINAL_K)): accuracy}
     final[keys.final(keys.VAL_ALL, keys.PROBLEMS)] = PROBLEMS
-    write_final(
+    write_final_evaluation(
         record, MetricLine(steps, lines[-1].timestamp_ms + 1000, final), {"k": FINAL_K}, _groups(noise, FINAL_K)
     )
     now = time.time()
-    record.write_status(Status(State.done, steps, steps, now - 60, now, 2**22 + 1, "elsewhere", metrics=last))
-    write_sums(record.path, record.permanent_files())
+    record.write_status(
+        TrialStatus(LifecycleState.done, steps, steps, now - 60, now, 2**22 + 1, "elsewhere", metrics=last)
+    )
+    write_checksums(record.path, record.permanent_files())
 
 
 def _lines(steps: int, noise: random.Random) -> Iterator[MetricLine]:
@@ -118,7 +124,7 @@ def _solved(number: int) -> bytes:
     """The file with the outcomes of an evaluation during training."""
     with tempfile.TemporaryDirectory() as folder:
         file = Path(folder) / "solved.parquet"
-        write_solved(file, _groups(random.Random(number), K))
+        write_solve_counts(file, _groups(random.Random(number), K))
         return file.read_bytes()
 
 

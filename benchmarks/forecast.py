@@ -44,7 +44,7 @@ from minrl.trainer.config import TrialConfig
 from minrl.trainer.config.compose import compose, flatten_config
 from minrl.trainer.config.machine import cpu_supports_bfloat16
 from minrl.trainer.records.directory import TrialIdentity, TrialRecord
-from minrl.trainer.records.trial_ids import trial_id
+from minrl.trainer.records.trial_ids import compute_trial_id
 from minrl.trainer.rollout import Verdict
 from minrl.trainer.trial.run import run_trial
 
@@ -85,7 +85,7 @@ def archived() -> list[Archived]:
             continue
         for runs in read_archive(file, metric_keys=()):
             for comparison in _of_sweep(f"{file}:{runs.sweep}", runs):
-                key = trial_id(comparison.baseline), trial_id(comparison.config), comparison.quantity
+                key = compute_trial_id(comparison.baseline), compute_trial_id(comparison.config), comparison.quantity
                 if key not in most_seeds or comparison.seeds > most_seeds[key].seeds:
                     most_seeds[key] = comparison
     return [comparison for comparison in most_seeds.values() if comparison.difference]
@@ -153,12 +153,12 @@ def with_accuracy(lab: Laboratory, batch: Batch) -> BatchGradients:
 def forecasts(differences: list[Archived], runs_dir: Path) -> Iterator[dict[str, object]]:
     """differences: of one baseline."""
     config = differences[0].baseline
-    trial = TrialRecord(runs_dir / "forecast" / trial_id(config))
+    trial = TrialRecord(runs_dir / "forecast" / compute_trial_id(config))
     for _ in run_trial(
-        config, TrialIdentity("forecast", "grpo", SEED, trial_id(config)), trial.path, runs_dir / ".bases", None
+        config, TrialIdentity("forecast", "grpo", SEED, compute_trial_id(config)), trial.path, runs_dir / ".bases", None
     ):
         pass
-    variants = {"grpo": config} | {trial_id(each.config): each.config for each in differences}
+    variants = {"grpo": config} | {compute_trial_id(each.config): each.config for each in differences}
     step = trial.checkpoint_step()
     count = batches_for(config, None)
     start = time.process_time()
@@ -173,7 +173,7 @@ def forecasts(differences: list[Archived], runs_dir: Path) -> Iterator[dict[str,
         "trial_s": trial.metric_lines()[-1].metrics["perf/wall_time_s"],
     }
     for each in differences:
-        own = estimates.Updates(batches, trial_id(each.config), config.optim.lr)
+        own = estimates.Updates(batches, compute_trial_id(each.config), config.optim.lr)
         push = estimates.push(probes[each.quantity], own.whole - theirs.whole)
         row = {name: value for name, value in vars(each).items() if name not in ("baseline", "config")}
         yield {
@@ -213,7 +213,7 @@ def main() -> None:
     if not options.table:
         by_baseline: dict[str, list[Archived]] = {}
         for each in archived():
-            by_baseline.setdefault(trial_id(each.baseline), []).append(each)
+            by_baseline.setdefault(compute_trial_id(each.baseline), []).append(each)
         for name, differences in sorted(by_baseline.items(), key=lambda each: -len(each[1])):
             file = options.runs_dir / f"{name}.csv"
             print(differences[0].sweep, [each.quantity[0] for each in differences], flush=True)

@@ -22,18 +22,18 @@ from minrl.trainer.config import TrialConfig
 from minrl.trainer.config.compose import compose
 from minrl.trainer.engines.distributed.launch import LocalLauncher
 from minrl.trainer.sampling.episodes import EpisodeSampler
-from minrl.trainer.trial.base_models.ensure import ensure_base
-from minrl.trainer.trial.build import build_parts, close_parts
-from minrl.trainer.trial.rehearsal.float32_check import PlainComparison, compare_with_plain
+from minrl.trainer.trial.base_models.ensure import ensure_base_model
+from minrl.trainer.trial.build import build_components, close_components
+from minrl.trainer.trial.rehearsal.float32_check import Float32Comparison, compare_with_float32
 from minrl.trainer.trial.rehearsal.probe import ProbedEngine, probe_engine
 from minrl.trainer.trial.rehearsal.probe_batch import build_probe_batch
 
 HEADING = ["batch", "nats (limit)", "direction (limit)", "size (limit)", "most of a limit", "where", "not checked"]
 
 
-def compare_batches(config: TrialConfig, base: Path, batches: int) -> Iterator[PlainComparison]:
+def compare_batches(config: TrialConfig, base: Path, batches: int) -> Iterator[Float32Comparison]:
     """Each batch is cut from two responses to each of two problems, as in a rehearsal."""
-    parts = build_parts(config, base, LocalLauncher())
+    parts = build_components(config, base, LocalLauncher())
     try:
         assert isinstance(parts.generator, EpisodeSampler)
         parts.generator.load_weights(parts.engine.weights())
@@ -45,12 +45,12 @@ def compare_batches(config: TrialConfig, base: Path, batches: int) -> Iterator[P
                 sampled = [*groups[2 * number], *groups[2 * number + 1]]
                 batch = build_probe_batch(sampled, parts.generator.rules.eos_ids[0], config, config.seed + number)
                 probe = probe_engine(cast("ProbedEngine", parts.engine), config, batch)
-                yield compare_with_plain(probe, Path(policy), base, config)
+                yield compare_with_float32(probe, Path(policy), base, config)
     finally:
-        close_parts(parts)
+        close_components(parts)
 
 
-def format_row(number: int, comparison: PlainComparison) -> list[str]:
+def format_row(number: int, comparison: Float32Comparison) -> list[str]:
     whole = map(comparison.overall_deviation, ("direction", "size"))
     return [
         str(number),
@@ -70,7 +70,7 @@ def main(arguments: Sequence[str] | None = None) -> int:
     options = parser.parse_args(arguments)
     config = compose(["algorithm=grpo", "engine.dtype=bfloat16", *options.settings])
     keep_freed_memory()
-    comparisons = list(compare_batches(config, ensure_base(config, options.runs_dir / ".bases"), options.batches))
+    comparisons = list(compare_batches(config, ensure_base_model(config, options.runs_dir / ".bases"), options.batches))
     rows = [format_row(number, comparison) for number, comparison in enumerate(comparisons, 1)]
     print("\n".join(aligned([HEADING, *rows], "rrrrrlr")))
     passed = sum(it.worst.share_of_limit <= 1 and it.logprob_difference <= it.logprob_limit for it in comparisons)

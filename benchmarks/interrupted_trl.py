@@ -31,8 +31,8 @@ from transformers import LlamaConfig, LlamaForCausalLM, PreTrainedTokenizerFast
 from minrl.core import keys
 from minrl.core.text_table import Cell, TextTable
 from minrl.sweeps.file.spec import SPECS_DIR
-from minrl.trainer.records.directory import State, TrialRecord
-from minrl.trainer.records.reevaluation import final_metrics
+from minrl.trainer.records.directory import LifecycleState, TrialRecord
+from minrl.trainer.records.reevaluation import read_final_metrics
 
 STEPS, PROBLEMS = 40, 8
 PATIENCE_S = 90  # after SIGKILL, Ray's agents need a minute to end
@@ -170,13 +170,15 @@ def check(trial: Path, rows: list[list[Cell]]) -> bool:
     trained = [line["step"] for line in lines if "loss" in line]
     scores = [json.loads(it.read_text())["results"]["sums"]["exact_match,none"] for it in trial.rglob("results_*.json")]
     finals = [
-        value for key, value in final_metrics(record).items() if key == keys.final(keys.VAL_ALL, keys.average_at(1))
+        value
+        for key, value in read_final_metrics(record).items()
+        if key == keys.final(keys.VAL_ALL, keys.average_at(1))
     ]
     state = status.state if status else None
     equal = sum(ours.get(point) == value for point, value in theirs.items())
     row = (trial.name, state and state.value, len(trained) - STEPS, f"{equal} of {len(theirs)}", scores, finals)
     rows.append(list(map(str, row)))
-    is_complete = state is State.done and set(trained) == set(range(1, STEPS + 1))
+    is_complete = state is LifecycleState.done and set(trained) == set(range(1, STEPS + 1))
     return is_complete and ours == theirs and len(scores) == 1 and finals == scores
 
 

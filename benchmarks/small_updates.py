@@ -37,8 +37,8 @@ from minrl.trainer.rewards.grading import grade_rollouts
 from minrl.trainer.sampling.decoding import projection
 from minrl.trainer.step.components import TrialComponents
 from minrl.trainer.trial.averaging import WeightAverage
-from minrl.trainer.trial.base_models.ensure import ensure_base
-from minrl.trainer.trial.build import build_parts
+from minrl.trainer.trial.base_models.ensure import ensure_base_model
+from minrl.trainer.trial.build import build_components
 
 SETTINGS = ("algorithm=grpo", "rollout.prompts_per_step=16", "trainer.steps=100", "optim.warmup_updates=0")
 # Of Qwen2.5-Math-1.5B at the GPU scales. The standard deviation of its weights is an assumption.
@@ -62,7 +62,7 @@ def merging_adapters() -> Iterator[None]:
 
 
 def train(base: Path, *overrides: str) -> TrialComponents:
-    parts = build_parts(compose([*SETTINGS, *overrides]), base, LocalLauncher())
+    parts = build_components(compose([*SETTINGS, *overrides]), base, LocalLauncher())
     progress = TrialProgress()
     average = WeightAverage(parts.config.evaluation.average_power)
     for step in range(1, parts.config.trainer.steps + 1):
@@ -86,7 +86,7 @@ def with_interval(values: Sequence[float]) -> str:
 
 
 def lora_table(base: Path, lr: float, seeds: Sequence[int]) -> TextTable:
-    untrained = [evaluate(build_parts(compose([f"seed={seed}"]), base, LocalLauncher())) for seed in seeds]
+    untrained = [evaluate(build_components(compose([f"seed={seed}"]), base, LocalLauncher())) for seed in seeds]
     results = {"untrained": untrained}
     for seed in seeds:
         for arm, dtype in ARMS.items():
@@ -122,7 +122,7 @@ def main() -> None:
     parser.add_argument("--runs-dir", type=Path, default=Path("runs"))
     given = parser.parse_args()
     seeds = parse_seeds(given.seeds)
-    toy = ensure_base(compose([]), given.runs_dir / ".bases")
+    toy = ensure_base_model(compose([]), given.runs_dir / ".bases")
     model = load_policy(toy, torch.bfloat16)
     relative_std = linear_weights(model.state_dict()).float().std().item() / WEIGHT_STD
     # Adam moves B by about the learning rate, and A starts at a size of 1 / sqrt(width).

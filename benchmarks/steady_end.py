@@ -32,13 +32,13 @@ from minrl.core.text_table import TextTable
 from minrl.trainer.config.compose import compose
 from minrl.trainer.config.sampling import MIN_PROBLEMS_PER_CALL
 from minrl.trainer.engines.distributed.launch import LocalLauncher
-from minrl.trainer.evaluation.final import final_seed
+from minrl.trainer.evaluation.final import final_evaluation_seed
 from minrl.trainer.loop import train_step
 from minrl.trainer.records.checkpoint import TrialProgress
 from minrl.trainer.rewards.grading import grade_rollouts
 from minrl.trainer.step.components import TrialComponents
-from minrl.trainer.trial.base_models.ensure import ensure_base
-from minrl.trainer.trial.build import build_parts
+from minrl.trainer.trial.base_models.ensure import ensure_base_model
+from minrl.trainer.trial.build import build_components
 
 VARIANTS = ("grpo", "raftpp")
 DECAY = {"grpo": 2.0, "raftpp": 1.3}  # the learning rate at the start, as a multiple of the constant one
@@ -75,7 +75,7 @@ def accuracy(parts: TrialComponents, number: int) -> tuple[float, float, float]:
     """
     begun, config = time.process_time(), parts.config
     problems = parts.task.heldout()
-    seed = derive(final_seed(config.seed), "evaluate", number)
+    seed = derive(final_evaluation_seed(config.seed), "evaluate", number)
     k = 32
     rows = []
     for start in range(0, len(problems), MIN_PROBLEMS_PER_CALL):
@@ -91,7 +91,7 @@ def run(variant: str, seed: int, decay: bool, bases: Path) -> Iterator[Sequence[
     """Trains one run, and yields a row for its training and for each policy."""
     decayed = ["optim.schedule=linear", f"optim.lr_scale={DECAY[variant]}"] if decay else []
     config = compose([f"algorithm={variant}", f"seed={seed}", *decayed])
-    parts = build_parts(config, ensure_base(config, bases), LocalLauncher())
+    parts = build_components(config, ensure_base_model(config, bases), LocalLauncher())
     progress, kept, begun = TrialProgress(), {}, time.process_time()
     for step in range(1, config.trainer.steps + 1):
         train_step(step, parts, progress, lambda doing: None)

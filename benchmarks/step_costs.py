@@ -33,7 +33,7 @@ from minrl.trainer.models.logprobs import target_logprobs_and_entropies
 from minrl.trainer.records.checkpoint import TrialProgress
 from minrl.trainer.records.directory import TrialRecord
 from minrl.trainer.rollout import Problem, Rollout, Scores
-from minrl.trainer.trial.build import build_parts
+from minrl.trainer.trial.build import build_components
 
 ROUNDS = 5
 PRODUCTS = ("aten::mm", "aten::addmm", "aten::bmm", "aten::baddbmm")
@@ -105,7 +105,7 @@ def logits(tokens: int = 256, vocabulary: int = 151_936, width: int = 1024) -> s
 def products() -> str:
     with tempfile.TemporaryDirectory() as folder:
         work = fixed_length(LONG, *LONG_WORK, updates=4, folder=Path(folder))
-        parts = build_parts(configuration(work, "grpo"), Path(folder), LocalLauncher())
+        parts = build_components(configuration(work, "grpo"), Path(folder), LocalLauncher())
         progress = TrialProgress()
         plain = train_step(1, parts, progress, lambda _: None)["timing_s/step"]
         with torch.profiler.profile() as profile:

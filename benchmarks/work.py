@@ -45,12 +45,12 @@ from minrl.trainer.models.lora import load_training_models
 from minrl.trainer.records.checkpoint import TrialProgress
 from minrl.trainer.rollout import Group, Problem, Rollout, Scores, Scoring, Verdict
 from minrl.trainer.step.components import TrialComponents
-from minrl.trainer.trial.base_models.ensure import ensure_base
-from minrl.trainer.trial.build import build_parts, close_parts
+from minrl.trainer.trial.base_models.ensure import ensure_base_model
+from minrl.trainer.trial.build import build_components, close_components
 from minrl.trainer.trial.forecast.fitting import with_settings
 from minrl.trainer.trial.forecast.scenarios import LOG_LENGTH_STD, NUMINA_MEDIANS, PROMPT_TOKENS
-from minrl.trainer.trial.forecast.shapes import shape_of
-from minrl.trainer.trial.rank_worker import follow
+from minrl.trainer.trial.forecast.shapes import read_decoder_shape
+from minrl.trainer.trial.rank_worker import run_worker_rank
 
 SETTINGS = (
     "model.hidden_size=64",
@@ -100,7 +100,7 @@ def forward(rollouts: Iterable[Rollout], config: TrialConfig) -> int:
     rollouts = list(rollouts)
     prompts = sum(map(len, {rollout.prompt_ids for rollout in rollouts}))
     predicted = sum(len(rollout.response_ids) for rollout in rollouts)
-    shape = shape_of(config.model)
+    shape = read_decoder_shape(config.model)
     body = shape.body_parameters + shape.adapter_parameters(config.model.lora_rank)
     return 2 * (body * (prompts + predicted - len(rollouts)) + shape.head_parameters * predicted)
 
@@ -215,7 +215,7 @@ def count(parts: TrialComponents, config: TrialConfig, meter: Meter, steps: int 
 def print_operations(setup: str, bases: Path) -> None:
     settings = [*SETTINGS, *SETUPS[setup]]
     config = compose(settings)
-    parts = build_parts(config, ensure_base(config, bases), _MeteredLauncher())
+    parts = build_components(config, ensure_base_model(config, bases), _MeteredLauncher())
     meter = Meter()
     if config.engine.ranks == 1:
         meter.watch(parts.engine)
@@ -228,7 +228,7 @@ def print_operations(setup: str, bases: Path) -> None:
             calls = " and ".join(f"{each.calls / (STEPS - 1):g}" for each in (plain, saving))
             print(f"| {name} | {ratios} | {calls} |", flush=True)
     finally:
-        close_parts(parts)
+        close_components(parts)
 
 
 class _WithoutModels:
@@ -264,7 +264,7 @@ class _RandomSampler(_WithoutModels):
     """Samples random tokens. Lengths are those that the forecast expects, divided by `LENGTH_DIVISOR`."""
 
     def __init__(self, config: TrialConfig) -> None:
-        self._vocabulary = range(shape_of(config.model).vocab_size)
+        self._vocabulary = range(read_decoder_shape(config.model).vocab_size)
         self._limit = config.rollout.max_response_length
 
     def sample(self, problems: Sequence[Problem], n: int, seed: int, how: object = None) -> list[list[Rollout]]:
@@ -296,7 +296,7 @@ def shrink_config(config: TrialConfig) -> TrialConfig:
         "model.path": None,
         "model.hidden_size": model.hidden_size // WIDTH_DIVISOR,
         "model.intermediate_size": model.intermediate_size // WIDTH_DIVISOR,
-        "model.vocab_size": shape_of(model).vocab_size * layers // model.num_layers // WIDTH_DIVISOR,
+        "model.vocab_size": read_decoder_shape(model).vocab_size * layers // model.num_layers // WIDTH_DIVISOR,
         "model.num_layers": layers,
         "model.lora_rank": math.ceil(model.lora_rank / WIDTH_DIVISOR),
         "model.num_heads": model.num_heads // shared_heads,
@@ -316,7 +316,7 @@ def shrink_config(config: TrialConfig) -> TrialConfig:
 def count_shrunk_step(config: TrialConfig) -> float:
     """The spent operations of one step, divided by the needed ones."""
     config, device = shrink_config(config), torch.device("cpu")
-    shape = build_hf_config(config.model, shape_of(config.model).vocab_size)
+    shape = build_hf_config(config.model, read_decoder_shape(config.model).vocab_size)
     dtype = get_compute_dtype(config.engine, device)
     speed_up_cpu_bfloat16(dtype, device)
     with tempfile.TemporaryDirectory() as folder:
@@ -374,6 +374,6 @@ if __name__ == "__main__":
     meter_of_shards()
     is_other_rank = sys.argv[-1].isdigit()  # the launcher passes the id of rank 0's process
     if is_other_rank:
-        follow(read_rank_config())
+        run_worker_rank(read_rank_config())
     else:
         main()

@@ -95,7 +95,7 @@ def initialised_database(tmp_path_factory: pytest.TempPathFactory) -> Path:
     from sqlalchemy import event
     from sqlalchemy.engine import Engine
 
-    from minrl.trainer.records.tracking.store import connect
+    from minrl.trainer.records.tracking.store import connect_to_mlflow
 
     @event.listens_for(Engine, "connect")
     def without_waiting_for_the_disk(connection: object, _: object) -> None:
@@ -103,7 +103,7 @@ def initialised_database(tmp_path_factory: pytest.TempPathFactory) -> Path:
             connection.execute("PRAGMA synchronous=OFF")
 
     file = tmp_path_factory.mktemp("initialised") / "mlflow.db"
-    connect(f"sqlite:///{file}").search_experiments()
+    connect_to_mlflow(f"sqlite:///{file}").search_experiments()
     return file
 
 
@@ -111,11 +111,11 @@ def initialised_database(tmp_path_factory: pytest.TempPathFactory) -> Path:
 def store_uri(initialised_database: Path, tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> str:
     """A real SQLite store of the test's own at ``tmp_path / "mlflow.db"``, ready to be written to."""
     from minrl.core.addresses import default_uri
-    from minrl.trainer.records.tracking.store import prepare_store
+    from minrl.trainer.records.tracking.store import prepare_mlflow_store
 
     monkeypatch.delenv("MLFLOW_TRACKING_URI", raising=False)
     shutil.copy(initialised_database, tmp_path / "mlflow.db")
-    prepare_store(default_uri(tmp_path))
+    prepare_mlflow_store(default_uri(tmp_path))
     return default_uri(tmp_path)
 
 

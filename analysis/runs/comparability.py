@@ -26,7 +26,7 @@ from minrl.core import keys
 from minrl.core.errors import ConfigError
 from minrl.trainer.config.run_names import short_model_name
 from minrl.trainer.config.schema import LOOSE_CLEANING
-from minrl.trainer.records.result_versions import current_labels
+from minrl.trainer.records.result_versions import current_version_labels
 
 log = logging.getLogger(__name__)
 
@@ -201,7 +201,7 @@ def _studied(source: Runs) -> Sequence[str]:
 def has_mixed_code(runs: Runs) -> bool:
     """Whether different versions of the trainer made the runs. One version can give two models different labels."""
     hashes = set(runs.runs["code_hash"].dropna())
-    if len(hashes) < 2 or not hashes <= set(current_labels()):
+    if len(hashes) < 2 or not hashes <= set(current_version_labels()):
         return len(hashes) > 1
     table = runs.runs.dropna(subset="code_hash")
     model_settings = table.filter(regex=r"^(?:model\.path$|task\.params\.)").astype(str)

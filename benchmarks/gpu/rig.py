@@ -23,7 +23,7 @@ from minrl.trainer.models.gradient_checkpointing import enable_gradient_checkpoi
 from minrl.trainer.rewards.grading import grade_rollouts
 from minrl.trainer.rollout import Group, Problem, Rollout, Scores
 from minrl.trainer.sampling.native_sampler import NativeSampler
-from minrl.trainer.trial.forecast.shapes import Shape, shape_of
+from minrl.trainer.trial.forecast.shapes import DecoderShape, read_decoder_shape
 
 GRPO = AlgorithmConfig(baseline=Baseline.group_mean, normalize=Normalize.group_std)
 SMOLLM2 = ModelConfig(
@@ -61,7 +61,7 @@ class Rig:
     engine: TorchEngine
     sampler: NativeSampler
     task: Coin
-    shape: Shape
+    shape: DecoderShape
     n: int
 
     def sample(self, prompts: int, seed: int) -> list[Group]:
@@ -105,7 +105,7 @@ def build(
         TorchEngine(policy, reference, engine_config, OptimConfig(), length, where),
         NativeSampler(policy, tokenizer, rollout, get_compute_dtype(engine_config, where)),
         Coin(),
-        shape_of(config),
+        read_decoder_shape(config),
         n,
     )
 
@@ -142,7 +142,7 @@ def written(lengths: Sequence[int], prompt: int, vocabulary: int, n: int) -> lis
     return groups
 
 
-def flops_of_update(shape: Shape, groups: Sequence[Group]) -> float:
+def flops_of_update(shape: DecoderShape, groups: Sequence[Group]) -> float:
     """The operations that an update needs for its own tokens, with the prompt counted for each response.
 
     Padding, and what gradient checkpointing computes again, are not included.

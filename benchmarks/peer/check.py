@@ -22,7 +22,7 @@ from minrl.trainer.algorithm.mini_batches import split_into_mini_batches
 from minrl.trainer.engines.distributed.launch import LocalLauncher
 from minrl.trainer.rewards.grading import grade_rollouts
 from minrl.trainer.rollout import Group
-from minrl.trainer.trial.build import build_parts
+from minrl.trainer.trial.build import build_components
 
 UPDATES = 3
 EQUAL = 1e-5
@@ -76,7 +76,7 @@ def same_update(work: Work, peer: Path, folder: Path) -> Same:
 def _ours(work: Work) -> tuple[list[tuple[float, float]], list[Group]]:
     """The loss and gradient norm of each update, and the groups of step 1 that were used."""
     config = configuration(work, "grpo")
-    parts = build_parts(config, Path(work.model), LocalLauncher())
+    parts = build_components(config, Path(work.model), LocalLauncher())
     groups = grade_rollouts(parts.task, parts.generator.sample(parts.order.batch(1), work.n, seed=1))
     [mini] = split_into_mini_batches(groups, compute_advantages(groups, config.algorithm, 0), 1)
     scores = parts.engine.score([rollout for group in groups for rollout in group.rollouts])

@@ -26,8 +26,8 @@ from minrl.trainer.loop import train_step
 from minrl.trainer.models.build import build_character_tokenizer, build_model, load_tokenizer
 from minrl.trainer.models.prompts import encode_prompts
 from minrl.trainer.records.checkpoint import TrialProgress
-from minrl.trainer.trial.build import build_parts
-from minrl.trainer.trial.memory import start_afresh
+from minrl.trainer.trial.build import build_components
+from minrl.trainer.trial.memory import free_memory_and_reset_peak
 
 PHASES = {"sampling": "sampling", "checking": "verifying", "scoring": "scoring", "updating": "updating"}
 
@@ -61,8 +61,8 @@ def configuration(work: Work, algorithm: str) -> TrialConfig:
 def main() -> None:
     work, algorithm = read_work(sys.argv[1]), sys.argv[2]
     config = configuration(work, algorithm)
-    start_afresh(config)  # sets up the memory allocator, as each trial does
-    parts = build_parts(config, Path(work.model), LocalLauncher())
+    free_memory_and_reset_peak(config)  # sets up the memory allocator, as each trial does
+    parts = build_components(config, Path(work.model), LocalLauncher())
     meter, progress = Meter(work.device), TrialProgress()
     parameters = sum(parameter.numel() for parameter in parts.engine.policy.parameters())  # type: ignore[attr-defined]
     tokenizer = load_tokenizer(work.model)

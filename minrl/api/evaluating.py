@@ -11,10 +11,21 @@ from rich.console import Console
 
 from minrl.api.consent import allow_recorded
 from minrl.core.terminal import open_console
-from minrl.trainer.evaluation.display import describe, print_measures, shown_standing, warnings
-from minrl.trainer.evaluation.evaluated_model import find_owner
+from minrl.trainer.evaluation.display import (
+    describe_evaluation_plan,
+    list_evaluation_warnings,
+    print_evaluation_tables,
+    show_sampling_progress,
+)
+from minrl.trainer.evaluation.evaluated_model import find_owning_trial
 from minrl.trainer.evaluation.results import write_results
-from minrl.trainer.evaluation.run import EvaluationPlan, EvaluationRequest, EvaluationResult, plan, run_evaluation
+from minrl.trainer.evaluation.run import (
+    EvaluationPlan,
+    EvaluationRequest,
+    EvaluationResult,
+    plan_evaluation,
+    run_evaluation,
+)
 
 
 def request_of(
@@ -33,7 +44,7 @@ def request_of(
     single_turn: bool = False,
 ) -> EvaluationRequest:
     """Builds a request from the options of `minrl evaluate`. Asks for consent to the trials' custom code."""
-    trials = [find_owner(Path(name).expanduser()) for name in (model, against) if name is not None]
+    trials = [find_owning_trial(Path(name).expanduser()) for name in (model, against) if name is not None]
     allowed = allow_recorded(allow_code, filter(None, trials), runs_dir)
     if k is None:
         k = 1 if temperature == 0 else 4
@@ -56,10 +67,10 @@ def request_of(
 
 def evaluated(request: EvaluationRequest, console: Console) -> tuple[EvaluationPlan, EvaluationResult]:
     """Samples and grades the responses, and shows the settings and the progress."""
-    evaluation_plan = plan(request)
-    for line in describe(evaluation_plan):
+    evaluation_plan = plan_evaluation(request)
+    for line in describe_evaluation_plan(evaluation_plan):
         console.out(line)
-    with shown_standing(console, evaluation_plan) as on_progress:
+    with show_sampling_progress(console, evaluation_plan) as on_progress:
         return evaluation_plan, run_evaluation(evaluation_plan, on_progress)
 
 
@@ -67,7 +78,7 @@ def evaluate_into(out: Path, **options: Any) -> None:
     """Evaluates with the options of `request_of`, prints the measures, and writes the results to a new folder."""
     console = open_console()
     evaluation_plan, result = evaluated(request_of(**options), console)
-    print_measures(console, evaluation_plan, result)
-    for line in warnings(evaluation_plan, result):
+    print_evaluation_tables(console, evaluation_plan, result)
+    for line in list_evaluation_warnings(evaluation_plan, result):
         print(f"warning: {line}", file=sys.stderr)
     write_results(out, evaluation_plan, result)

@@ -23,11 +23,11 @@ from minrl.trainer.rollout import Scores
 from minrl.trainer.step.components import TrialComponents
 from minrl.trainer.step.interface import Step
 from minrl.trainer.step.response import Response
-from minrl.trainer.trial.base_models.ensure import ensure_base
-from minrl.trainer.trial.build import build_parts, close_parts
-from minrl.trainer.trial.code_reloading import reload_edited
-from minrl.trainer.trial.display.progress import shown_base_training
-from minrl.trainer.trial.preflight import check_prompts, checks_here
+from minrl.trainer.trial.base_models.ensure import ensure_base_model
+from minrl.trainer.trial.build import build_components, close_components
+from minrl.trainer.trial.code_reloading import reload_edited_modules
+from minrl.trainer.trial.display.progress import open_base_training_display
+from minrl.trainer.trial.preflight import check_data_and_warn, make_local_preflight_checks
 
 log = logging.getLogger(__name__)
 
@@ -96,7 +96,7 @@ class OpenStep(Step):
 
     def close(self) -> None:
         """Frees the models, and logs the remaining warnings about your method."""
-        close_parts(self._parts)
+        close_components(self._parts)
         if self._audit:
             self._audit.end()
         self._log_new_warnings(is_over=True)
@@ -153,12 +153,12 @@ def open_step(*settings: Settings, runs_dir: PathLike | None = None) -> OpenStep
     setting = next(iter(find_trunk_references(config)), None)
     if setting is not None:
         raise ConfigError(f"{setting} names another trial, which only training can use: give the folder of its policy")
-    reload_edited(config)
-    for check in checks_here(folder):
+    reload_edited_modules(config)
+    for check in make_local_preflight_checks(folder):
         check(config)
-    check_prompts(config)
-    with shown_base_training(open_console()) as on_step:
-        base = ensure_base(config, folder / ".bases", on_step)
-    parts = build_parts(config, base, LocalLauncher())
+    check_data_and_warn(config)
+    with open_base_training_display(open_console()) as on_step:
+        base = ensure_base_model(config, folder / ".bases", on_step)
+    parts = build_components(config, base, LocalLauncher())
     parts.generator.load_weights(parts.engine.weights())
     return OpenStep(parts)

@@ -29,9 +29,9 @@ from minrl.sweeps.file.spec import LABEL, NAME_CODE
 from minrl.sweeps.planning.trials import as_override
 from minrl.trainer.config import TrialConfig
 from minrl.trainer.custom_code.loading import find_module_file, find_package_spec, is_python_file_name
-from minrl.trainer.evaluation.output_folder import check_out
-from minrl.trainer.records.directory import State, TrialRecord
-from minrl.trainer.records.reevaluation import all_lines
+from minrl.trainer.evaluation.output_folder import check_output_folder
+from minrl.trainer.records.directory import LifecycleState, TrialRecord
+from minrl.trainer.records.reevaluation import read_all_metric_lines
 
 Numbers = str | int | Iterable[int]
 Settings = str | Sequence[str] | Mapping[str, Any]
@@ -297,14 +297,14 @@ def train(
     overrides = as_overrides(settings)
     options = name, runs_folder(runs_dir), tracking_address(tracking_uri), offline
     path, exit_code = call_in_child(
-        "minrl.trainer.trial.single:train_single", overrides, *options, path=_folders(overrides)
+        "minrl.trainer.trial.single:train_single_trial", overrides, *options, path=_folders(overrides)
     )
     record = TrialRecord(path.absolute())
     status = record.status()
-    if exit_code or status is None or not status.state.final or status.state is State.failed:
+    if exit_code or status is None or not status.state.final or status.state is LifecycleState.failed:
         raise TrialError(f"the trial in {path} has not finished: see the output above. Call again to resume")
     steps: dict[int, dict[str, float]] = {}
-    for line in all_lines(record):
+    for line in read_all_metric_lines(record):
         steps.setdefault(line.step, {}).update(line.metrics)
     metrics = pd.DataFrame.from_dict(steps, orient="index").sort_index().rename_axis("step")
     return Trial(record.path, str(status.state), status.reason, metrics)
@@ -360,7 +360,7 @@ def evaluate(
     require_full("minrl.evaluate")
     overrides = as_overrides(settings)
     with tempfile.TemporaryDirectory(prefix="minrl-") as scratch:
-        check_out(folder := Path(scratch, "results") if out is None else output_path(os.fspath(out)))
+        check_output_folder(folder := Path(scratch, "results") if out is None else output_path(os.fspath(out)))
         call_in_child(
             "minrl.api.evaluating:evaluate_into",
             folder,

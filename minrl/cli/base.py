@@ -34,11 +34,11 @@ def base_command(overrides: Overrides = None, runs_dir: RunsDir = Path("runs")) 
     warn_unused_overrides(overrides or [], UNUSED_BY_BASE)
     from minrl.core.files import read_json
     from minrl.core.terminal import open_console
-    from minrl.trainer.trial.base_models.ensure import ensure_base
-    from minrl.trainer.trial.display.progress import shown_base_training
-    from minrl.trainer.trial.display.tables import base_table
+    from minrl.trainer.trial.base_models.ensure import ensure_base_model
+    from minrl.trainer.trial.display.progress import open_base_training_display
+    from minrl.trainer.trial.display.tables import base_model_report_table
 
-    with shown_base_training(open_console()) as on_step:
-        folder = ensure_base(config, runs_dir / ".bases", on_step)
-    open_console().print(base_table(read_json(folder / "report.json")))
+    with open_base_training_display(open_console()) as on_step:
+        folder = ensure_base_model(config, runs_dir / ".bases", on_step)
+    open_console().print(base_model_report_table(read_json(folder / "report.json")))
     print(folder)

@@ -22,7 +22,7 @@ from minrl.sweeps.storage.bases import describe_bases
 from minrl.sweeps.storage.sharing import finished
 from minrl.trainer.config.accelerators import MachineSpec, parse_machine
 from minrl.trainer.trial.forecast.estimate import TrialEstimate
-from minrl.trainer.trial.preflight import first_prompt
+from minrl.trainer.trial.preflight import first_problem_and_prompt
 
 
 def print_plan(submission: Submission, console: Console, machine: str | None = None) -> None:
@@ -79,7 +79,7 @@ def print_plan(submission: Submission, console: Console, machine: str | None = N
 
 def _print_prompt(trial: Trial, console: Console) -> None:
     """Prints one whole prompt as the model will see it, and its reference. Control characters are escaped."""
-    example = first_prompt(trial.config)
+    example = first_problem_and_prompt(trial.config)
     if example is None:
         return
     problem, text = example

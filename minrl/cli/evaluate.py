@@ -12,7 +12,7 @@ import typer
 from minrl.cli.options import AllowCode, Overrides, RunsDir
 from minrl.core.errors import ConfigError
 from minrl.core.files import output_path
-from minrl.trainer.evaluation.output_folder import check_out
+from minrl.trainer.evaluation.output_folder import check_output_folder
 
 if TYPE_CHECKING:
     from minrl.trainer.evaluation.run import EvaluationRequest
@@ -121,25 +121,25 @@ def _check(show: int, out: Path | None, as_json: bool) -> None:
     if show and as_json:
         raise ConfigError("--json has no responses: leave out --show, and take --out DIR, which writes all of them")
     if out is not None:
-        check_out(out)
+        check_output_folder(out)
 
 
 def _evaluate(request: EvaluationRequest, show: int, out: Path | None, as_json: bool) -> None:
     from minrl.api.evaluating import evaluated
     from minrl.cli.responses import show_responses
     from minrl.core.terminal import open_console
-    from minrl.trainer.evaluation.display import print_measures, warnings
-    from minrl.trainer.evaluation.results import summary, write_results
+    from minrl.trainer.evaluation.display import list_evaluation_warnings, print_evaluation_tables
+    from minrl.trainer.evaluation.results import build_evaluation_summary, write_results
 
     console = open_console(stderr=as_json)
     plan, result = evaluated(request, console)
     if as_json:
-        print(json.dumps(summary(plan, result), indent=1))
+        print(json.dumps(build_evaluation_summary(plan, result), indent=1))
     else:
-        print_measures(console, plan, result)
+        print_evaluation_tables(console, plan, result)
     if show:
         show_responses(console, plan, result, show)
-    for line in warnings(plan, result):
+    for line in list_evaluation_warnings(plan, result):
         print(f"warning: {line}", file=sys.stderr)
     if out is not None:
         try:

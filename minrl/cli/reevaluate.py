@@ -51,13 +51,13 @@ def reevaluate_command(
     from minrl.sweeps.running.repair.syncing import sync
     from minrl.sweeps.storage.objects import Storage
     from minrl.sweeps.studies.reevaluation import reevaluate
-    from minrl.trainer.evaluation.size import Size
+    from minrl.trainer.evaluation.size import EvaluationSize
     from minrl.trainer.records.directory import TrialRecord
 
     console = open_console()
     records = [TrialRecord(row.path) for row in read_ledger(runs_dir / named_sweep(sweep, runs_dir))]
     allowed_code = allow_recorded(allow_code or [], records, runs_dir)
-    size = Size(k, problems, tuple(overrides or ()))
+    size = EvaluationSize(k, problems, tuple(overrides or ()))
     if storage and address:
         raise ConfigError("--storage evaluates on this machine: leave out --address")
     object_storage = Storage(storage) if storage else None

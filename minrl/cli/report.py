@@ -56,8 +56,12 @@ def report_command(
     write_page(session, path)
     typer.echo(str(path))
     if log:
-        from minrl.trainer.records.tracking.parent import attach  # only here, because importing MLflow takes seconds
+        from minrl.trainer.records.tracking.parent import (
+            log_sweep_artifacts,  # only here, because importing MLflow takes seconds
+        )
 
         for sweep in session.live_sweep_names:
-            attach(session.tracking_uri, sweep, [path])
-            attach(session.tracking_uri, sweep, sorted((runs_dir / sweep / "figures").glob("*.png")), "figures")
+            log_sweep_artifacts(session.tracking_uri, sweep, [path])
+            log_sweep_artifacts(
+                session.tracking_uri, sweep, sorted((runs_dir / sweep / "figures").glob("*.png")), "figures"
+            )

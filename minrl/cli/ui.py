@@ -81,21 +81,24 @@ def _page(uri: str, sweep: str | None, runs_dir: Path, console: Console) -> str:
     Raises `ConfigError` if the store lacks a sweep that the user named.
     """
     from minrl.trainer.records.tracking.store import (  # only here, because `--help` should not wait for MLflow
-        one_line,
-        store_errors,
+        format_store_error,
+        store_error_types,
     )
-    from minrl.trainer.records.tracking.view import PAGE, sweep_page
+    from minrl.trainer.records.tracking.view import RUNS_PER_PAGE, prepare_sweep_page
 
     sweep_name = sweep or (newest_sweep(runs_dir) if sweep_names(runs_dir) else None)
     try:
-        page, num_trials = sweep_page(uri, sweep_name)
-    except store_errors() as error:
-        _tell(console, f"MLflow cannot show the sweep: {one_line(error, uri)}")
+        page, num_trials = prepare_sweep_page(uri, sweep_name)
+    except store_error_types() as error:
+        _tell(console, f"MLflow cannot show the sweep: {format_store_error(error, uri)}")
         return ""
     if sweep and not num_trials:
         raise ConfigError(f"the MLflow store {public(uri)} has no trial of a sweep {sweep!r}: `minrl sync` sends it")
-    if num_trials > PAGE:
-        _tell(console, f"MLflow draws {PAGE} of the {num_trials} trials until you click `Load more` below their list.")
+    if num_trials > RUNS_PER_PAGE:
+        _tell(
+            console,
+            f"MLflow draws {RUNS_PER_PAGE} of the {num_trials} trials until you click `Load more` below their list.",
+        )
     return page
 
 
@@ -119,12 +122,12 @@ def _check_store(uri: str) -> None:
         )
     if os.access(file, os.W_OK) and os.access(file.parent, os.W_OK):
         from minrl.trainer.records.tracking.store import (  # only here, because `--help` should not wait for it
-            answering,
-            prepare_file,
+            explain_store_errors,
+            prepare_sqlite_store,
         )
 
-        with answering(uri):
-            prepare_file(uri)
+        with explain_store_errors(uri):
+            prepare_sqlite_store(uri)
 
 
 @contextmanager

@@ -15,7 +15,7 @@ from minrl.sweeps.file.command import setting
 from minrl.sweeps.file.spec import SPECS_DIR, SweepSpec
 from minrl.trainer.config.external_trainer import list_command_placeholders
 from minrl.trainer.custom_code.approved_hashes import ALLOWED_CODE_FILE, read_json_or_empty
-from minrl.trainer.records.trial_ids import digest, program_code
+from minrl.trainer.records.trial_ids import command_fingerprint, hash_json
 
 ALLOW_COMMAND = "--allow-command"
 
@@ -28,10 +28,10 @@ def check_consent(spec: SweepSpec, runs_dir: Path, allowed: bool) -> None:
     program = spec.program
     assert program is not None
     code = _values_that_run(spec)
-    agreed_to: list[object] = [program_code(program), program.resume, *code]
+    agreed_to: list[object] = [command_fingerprint(program), program.resume, *code]
     if program.evaluate:
         agreed_to.append(program.evaluate)
-    consent_key = f"command {digest(agreed_to)}"
+    consent_key = f"command {hash_json(agreed_to)}"
     if Path(spec.source).parent == SPECS_DIR or consent_key in read_json_or_empty(runs_dir / ALLOWED_CODE_FILE):
         return
     if not allowed:

@@ -18,9 +18,9 @@ from minrl.analysis.imports.options import ReadOptions
 from minrl.core import keys
 from minrl.core.errors import ConfigError
 from minrl.core.values import few
-from minrl.trainer.records.directory import FINAL, MetricLine, TrialRecord
-from minrl.trainer.records.reevaluation import write_metrics
-from minrl.trainer.records.solve_counts import SCHEMA, write_table
+from minrl.trainer.records.directory import FINAL_DIR, MetricLine, TrialRecord
+from minrl.trainer.records.reevaluation import write_final_metrics
+from minrl.trainer.records.solve_counts import SCHEMA, write_solve_count_table
 
 _ACCURACY = re.compile(rf"val/(?P<set>[^/]+)/{keys.AVERAGE_AT}(?P<k>\d+)")
 _MOST_RESPONSES = 256
@@ -58,11 +58,11 @@ def record_results(record: TrialRecord, folder: Path, step: int, request: Mappin
         metrics[overall] = float(np.average([values[match[0]] for match in sets.values()], weights=sizes))
     if solved is not None:
         metrics[keys.final(keys.VAL_ALL, keys.PROBLEMS)] = float(len(solved))
-        (record.path / FINAL).mkdir(exist_ok=True)
-        write_table(
-            record.path / FINAL / f"step_{step}.parquet", pa.Table.from_pandas(solved, SCHEMA, preserve_index=False)
+        (record.path / FINAL_DIR).mkdir(exist_ok=True)
+        write_solve_count_table(
+            record.path / FINAL_DIR / f"step_{step}.parquet", pa.Table.from_pandas(solved, SCHEMA, preserve_index=False)
         )
-    write_metrics(record, MetricLine(step, time.time_ns() // 1_000_000, metrics), request)
+    write_final_metrics(record, MetricLine(step, time.time_ns() // 1_000_000, metrics), request)
 
 
 def _solved(problems: pa.Table | None, keys_by_set: Mapping[str, str]) -> pd.DataFrame | None:

@@ -21,16 +21,24 @@ from minrl.sweeps.planning.commands import OUTPUT, command_of, evaluation_id
 from minrl.sweeps.planning.named_files import NAMED, named_files, note_read, note_written
 from minrl.trainer.config import TrialConfig
 from minrl.trainer.config.external_trainer import RESULTS, split_command_without_outputs
-from minrl.trainer.records.checksums import SUMS, write_sums
-from minrl.trainer.records.directory import MIRROR, PROGRAM, MetricLine, State, Status, TrialIdentity, TrialRecord
-from minrl.trainer.records.environment import environment
-from minrl.trainer.records.owner import heartbeat, owned
-from minrl.trainer.records.reevaluation import all_lines, asked, drop
+from minrl.trainer.records.checksums import CHECKSUMS_FILE, write_checksums
+from minrl.trainer.records.directory import (
+    MIRROR_FILE,
+    PROGRAM_KEY,
+    LifecycleState,
+    MetricLine,
+    TrialIdentity,
+    TrialRecord,
+    TrialStatus,
+)
+from minrl.trainer.records.environment import collect_environment
+from minrl.trainer.records.owner import lock_trial_dir, run_heartbeat
+from minrl.trainer.records.reevaluation import delete_final_evaluation, read_all_metric_lines, read_final_eval_settings
 from minrl.trainer.records.tracking.background import BackgroundMirror
-from minrl.trainer.records.tracking.mirror import Mirror
-from minrl.trainer.records.tracking.store import Tracking
-from minrl.trainer.records.trial_ids import program_code
-from minrl.trainer.trial.early_stopping import End, end_of
+from minrl.trainer.records.tracking.mirror import MlflowMirror
+from minrl.trainer.records.tracking.store import MlflowTarget
+from minrl.trainer.records.trial_ids import command_fingerprint
+from minrl.trainer.trial.early_stopping import EarlyStop, find_early_stop
 
 POLL_S = 0.5
 READ_EVERY_S = 2.0  # if reading the logs is slow, wait twenty times as long as it takes
@@ -54,33 +62,39 @@ class CommandError(RuntimeError):
 
 
 def run_external(
-    config: TrialConfig, identity: TrialIdentity, path: Path, stdout_file: Path, tracking: Tracking | None
-) -> Generator[Status, None, None]:
+    config: TrialConfig, identity: TrialIdentity, path: Path, stdout_file: Path, tracking: MlflowTarget | None
+) -> Generator[TrialStatus, None, None]:
     """Runs a trial's command until it ends, and yields the trial's status repeatedly.
 
     All output goes to `stdout_file`. An interrupted trial continues with the command `resume`. It starts again if there
     is none, or if that fails before it has logged anything. Closing the generator sends SIGTERM, and waits until the
     command has ended.
     """
-    with owned(path):
+    with lock_trial_dir(path):
         record = TrialRecord(path)
         status = record.status()
-        if status is not None and status.state.final and not (status.state is State.done and _is_due(config, record)):
+        if (
+            status is not None
+            and status.state.final
+            and not (status.state is LifecycleState.done and _is_due(config, record))
+        ):
             yield status
             return
         if not record.exists:
-            program = {**program_code(config.program), NAMED: named_files(config, identity.variant)}
-            record.create(config, identity, {**environment(), PROGRAM: program})
-        with heartbeat(path) as report_phase:
+            program = {**command_fingerprint(config.program), NAMED: named_files(config, identity.variant)}
+            record.create(config, identity, {**collect_environment(), PROGRAM_KEY: program})
+        with run_heartbeat(path) as report_phase:
             wait_for_earlier(path)
-            if status is not None and (status.state is State.done or record.environment().get(TRAINED)):
-                reason = status.reason if status.state is State.done else record.environment()[TRAINED]["reason"]
+            if status is not None and (status.state is LifecycleState.done or record.environment().get(TRAINED)):
+                reason = (
+                    status.reason if status.state is LifecycleState.done else record.environment()[TRAINED]["reason"]
+                )
                 attempt = _Attempt(config, record, stdout_file, tracking, resumes=True, reads=False)
-                yield from attempt.run(report_phase, End(State.done, reason or ""))
+                yield from attempt.run(report_phase, EarlyStop(LifecycleState.done, reason or ""))
                 return
             _note_trained(record, None)
             if config.program.resume is None or status is None or not any((path / OUTPUT).glob("*")):
-                for name in (*_OF_AN_ATTEMPT, MIRROR, "status.json"):
+                for name in (*_OF_AN_ATTEMPT, MIRROR_FILE, "status.json"):
                     _remove(path / name)
                 yield from _Attempt(config, record, stdout_file, tracking, resumes=False).run(report_phase)
                 return
@@ -99,10 +113,10 @@ def run_external(
 def _is_due(config: TrialConfig, record: TrialRecord) -> bool:
     """Whether the trial lacks the results of its command `evaluate`."""
     command_id = evaluation_id(config, record.identity().variant)
-    return command_id is not None and command_id != (asked(record) or {}).get("evaluate")
+    return command_id is not None and command_id != (read_final_eval_settings(record) or {}).get("evaluate")
 
 
-def _note_trained(record: TrialRecord, end: End | None) -> None:
+def _note_trained(record: TrialRecord, end: EarlyStop | None) -> None:
     """Records how training has ended, for attempts that only evaluate."""
     others = {key: value for key, value in record.environment().items() if key != TRAINED}
     record.write_environment(others | ({} if end is None else {TRAINED: {"reason": end.reason}}))
@@ -112,15 +126,15 @@ def _again(
     config: TrialConfig,
     record: TrialRecord,
     stdout_file: Path,
-    tracking: Tracking | None,
+    tracking: MlflowTarget | None,
     report_phase: Callable[[str], None],
-) -> Generator[Status, None, None]:
+) -> Generator[TrialStatus, None, None]:
     """Starts from the beginning. If this fails at once too, the checkpoints were not the cause, and are put back."""
     path = record.path
     backup_dir = record.path / ABANDONED / time.strftime("%Y%m%d-%H%M%S")
     backup_dir.mkdir(parents=True, exist_ok=True)
     _move(path, backup_dir)
-    _remove(path / MIRROR)
+    _remove(path / MIRROR_FILE)
     try:
         yield from _Attempt(config, record, stdout_file, tracking, resumes=False).run(report_phase)
     except CommandError as error:
@@ -138,7 +152,7 @@ class _Attempt:
         config: TrialConfig,
         record: TrialRecord,
         stdout_file: Path,
-        tracking: Tracking | None,
+        tracking: MlflowTarget | None,
         resumes: bool,
         reads: bool = True,
     ) -> None:
@@ -158,34 +172,36 @@ class _Attempt:
         self._mirror = BackgroundMirror(tracking, record) if tracking else None
         self._started_at = time.time()
         self._has_trained = False
-        self._early_stop: End | None = None  # what a rule of `stop` asks for
+        self._early_stop: EarlyStop | None = None  # what a rule of `stop` asks for
         if resumes:
             self._record_new_logs(include_last=True)  # what an attempt has logged after minrl was killed
             self._has_trained = False
         self._last_output = 0, time.monotonic()  # the size of the output, and when it last grew
 
-    def run(self, report_phase: Callable[[str], None], end: End | None = None) -> Generator[Status, None, None]:
+    def run(
+        self, report_phase: Callable[[str], None], end: EarlyStop | None = None
+    ) -> Generator[TrialStatus, None, None]:
         """Yields until the commands have ended. Raises an error if one failed. end: of the training, if it is over."""
         if end is not None:
             _note_trained(self._record, end)
-        yield self._update_status(State.running)
+        yield self._update_status(LifecycleState.running)
         try:
             if end is None:
                 report_phase("running its command")
                 end = yield from self._train()
-            if end.state is State.done and _is_due(self._config, self._record):
+            if end.state is LifecycleState.done and _is_due(self._config, self._record):
                 report_phase("evaluating")
                 end = yield from self._evaluate(end)
         except GeneratorExit:
             self._record_new_logs(include_last=True)
-            self._finish(End(State.interrupted, ""))
+            self._finish(EarlyStop(LifecycleState.interrupted, ""))
             raise
         except Exception as error:
-            self._finish(End(State.failed, str(error).splitlines()[0]))
+            self._finish(EarlyStop(LifecycleState.failed, str(error).splitlines()[0]))
             raise
         yield self._finish(end)
 
-    def _train(self) -> Generator[Status, None, End]:
+    def _train(self) -> Generator[TrialStatus, None, EarlyStop]:
         files = named_files(self._config, self._variant)
         if not self._resumes:
             note_read(self._record, files)
@@ -193,18 +209,18 @@ class _Attempt:
             result = yield from self._run_command(self._program.resume if self._resumes else self._program.command)
         finally:
             note_written(self._record, files, named_files(self._config, self._variant))
-        if isinstance(result, End):
+        if isinstance(result, EarlyStop):
             return result
         self._record_new_logs(include_last=True, required=not result)
         if self._logs.not_finite is not None:
-            return End(State.diverged, self._logs.not_finite)
+            return EarlyStop(LifecycleState.diverged, self._logs.not_finite)
         self._check_exit_code("the command", result)
         rules = {*self._config.trainer.stop_at, *self._config.trainer.stop_below}
         if unknown := rules - set(self._logs.add_original_names(self._metrics_writer.newest)):
             log.warning("stop: the trainer has not logged %s, so this rule had no effect", ", ".join(sorted(unknown)))
-        return End(State.done, "")
+        return EarlyStop(LifecycleState.done, "")
 
-    def _evaluate(self, end: End) -> Generator[Status, None, End]:
+    def _evaluate(self, end: EarlyStop) -> Generator[TrialStatus, None, EarlyStop]:
         """Replaces an earlier evaluation. A failure does not lose the training."""
         record = self._record
         folder = record.path / RESULTS
@@ -215,21 +231,21 @@ class _Attempt:
         self._has_trained = True
         if record.config().program != self._program:
             record.write_config(self._config)
-        _remove(record.path / SUMS)
-        drop(record)
+        _remove(record.path / CHECKSUMS_FILE)
+        delete_final_evaluation(record)
         _remove(folder)
         folder.mkdir()
         result = yield from self._run_command(self._program.evaluate)
-        if isinstance(result, End):
+        if isinstance(result, EarlyStop):
             return result
         self._check_exit_code("evaluate", result)
         record_results(record, folder, self._metrics_writer.step, {"evaluate": str(command_id)})
         if self._mirror is not None:
-            self._mirror.log(all_lines(record)[-1])
+            self._mirror.log(read_all_metric_lines(record)[-1])
             self._mirror.log_artifacts(record.artifacts())
         return end
 
-    def _run_command(self, text: str | None) -> Generator[Status, None, End | int]:
+    def _run_command(self, text: str | None) -> Generator[TrialStatus, None, EarlyStop | int]:
         """The command's exit code, or the end that a rule or the user has asked for."""
         with started(self._config, self._variant, self._record.path, text) as command:
             log.info("runs in %s: %s", self._program.folder, command.text)
@@ -239,7 +255,7 @@ class _Attempt:
                 command.stop(self._program.grace)
                 raise
 
-    def _monitor_command(self, command: Command) -> Generator[Status, None, End | int]:
+    def _monitor_command(self, command: Command) -> Generator[TrialStatus, None, EarlyStop | int]:
         next_read_at = 0.0
         started_at = time.monotonic()
         self._last_output = 0, started_at
@@ -248,7 +264,7 @@ class _Attempt:
             if (read_start := time.monotonic()) >= next_read_at:
                 is_new = self._record_new_logs(include_last=False)
                 next_read_at = time.monotonic() + max(READ_EVERY_S, 20 * (time.monotonic() - read_start))
-            end = self._early_stop or end_of({}, self._config.trainer, self._record.path)
+            end = self._early_stop or find_early_stop({}, self._config.trainer, self._record.path)
             if (error := self._find_timeout_error(started_at, is_new)) or end:
                 command.stop(self._program.grace or PATIENCE_S)
                 self._record_new_logs(include_last=True)
@@ -256,10 +272,10 @@ class _Attempt:
                     return end
                 assert error is not None
                 raise error
-            yield self._update_status(State.running, save=is_new)
+            yield self._update_status(LifecycleState.running, save=is_new)
         if code in SIGNALLED:  # if minrl has got the signal too, the trial is interrupted here
             time.sleep(POLL_S)
-            yield self._update_status(State.running, save=False)
+            yield self._update_status(LifecycleState.running, save=False)
         return code
 
     def _find_timeout_error(self, started_at: float, has_logged: bool) -> Exception | None:
@@ -310,30 +326,30 @@ class _Attempt:
         new_lines = self._metrics_writer.merge(logged)
         for line in new_lines:
             metrics = self._logs.add_original_names(line.metrics)
-            self._early_stop = self._early_stop or end_of(metrics, self._config.trainer, self._record.path)
+            self._early_stop = self._early_stop or find_early_stop(metrics, self._config.trainer, self._record.path)
             if self._mirror is not None:
                 self._mirror.log(line)
         self._has_trained = self._has_trained or bool(new_lines)
         return bool(new_lines)
 
-    def _finish(self, end: End) -> Status:
+    def _finish(self, end: EarlyStop) -> TrialStatus:
         state, reason = end.state, end.reason or None
-        if state is State.done:
-            write_sums(self._record.path, self._record.permanent_files())
+        if state is LifecycleState.done:
+            write_checksums(self._record.path, self._record.permanent_files())
         if self._mirror is not None:
             self._mirror.finish(state, reason)
         if self._resumes and state.final:  # MLflow cannot remove the points of abandoned steps: a new run has none
-            _remove(self._record.path / MIRROR)
+            _remove(self._record.path / MIRROR_FILE)
             if self._tracking is not None:
-                Mirror(self._tracking, self._record).finish(state, reason)
+                MlflowMirror(self._tracking, self._record).finish(state, reason)
         return self._update_status(state, reason)
 
-    def _update_status(self, state: State, reason: str | None = None, save: bool = True) -> Status:
+    def _update_status(self, state: LifecycleState, reason: str | None = None, save: bool = True) -> TrialStatus:
         step = self._metrics_writer.step
         now = time.time()
         host = socket.gethostname()
-        steps = step if state is State.done and reason is None else self._logs.steps
-        status = Status(
+        steps = step if state is LifecycleState.done and reason is None else self._logs.steps
+        status = TrialStatus(
             state, step, steps, self._started_at, now, os.getpid(), host, reason, self._metrics_writer.newest
         )
         if save:

@@ -23,7 +23,7 @@ from minrl.trainer.config.external_trainer import (
     list_placeholder_names,
 )
 from minrl.trainer.config.shell import PlaceholderSlot, QuoteContext
-from minrl.trainer.records.trial_ids import digest, program_code
+from minrl.trainer.records.trial_ids import command_fingerprint, hash_json
 
 MODEL = "external"  # placeholder for a model that minrl neither creates nor reads
 OUTPUT = "output"  # {dir}: the folder within the trial's folder for the command's files
@@ -91,7 +91,7 @@ def evaluation_id(config: TrialConfig, variant: str) -> str | None:
         return None
     evaluate_config = replace(config, program=replace(program, command=program.evaluate))
     values = {name: program.values.get(name) for name in list_placeholder_names(program.evaluate)}
-    return digest([program_code(evaluate_config.program), values, named_files(evaluate_config, variant)])
+    return hash_json([command_fingerprint(evaluate_config.program), values, named_files(evaluate_config, variant)])
 
 
 def axis(values: Sequence[Scalar]) -> list[tuple[Scalar, Scalar]]:

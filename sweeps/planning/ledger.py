@@ -16,14 +16,21 @@ from minrl.core.errors import ConfigError, DamagedError, nearest
 from minrl.core.nonfatal import warn_on_error
 from minrl.core.values import settings
 from minrl.sweeps.planning.trials import PLAN_FILE, read_plan
-from minrl.trainer.records.directory import CODE_WARNINGS, DIED, PROGRAM, State, Status, TrialRecord
-from minrl.trainer.records.owner import doing, owner_alive
-from minrl.trainer.records.reevaluation import asked, final_metrics
-from minrl.trainer.records.repair import faults
-from minrl.trainer.records.result_versions import describe_earlier_episodes
-from minrl.trainer.records.resuming import has_more_steps, why_outdated
-from minrl.trainer.records.stop_request import requested_stop
-from minrl.trainer.trial.display.no_signal import trial_warnings
+from minrl.trainer.records.directory import (
+    CODE_WARNINGS,
+    CRASH_COUNT_KEY,
+    PROGRAM_KEY,
+    LifecycleState,
+    TrialRecord,
+    TrialStatus,
+)
+from minrl.trainer.records.owner import is_owner_alive, read_current_phase
+from minrl.trainer.records.reevaluation import read_final_eval_settings, read_final_metrics
+from minrl.trainer.records.repair import find_record_damage
+from minrl.trainer.records.result_versions import legacy_multi_turn_warnings
+from minrl.trainer.records.resuming import has_more_steps, why_results_outdated
+from minrl.trainer.records.stop_request import read_stop_request
+from minrl.trainer.trial.display.no_signal import read_no_signal_warnings
 from minrl.trainer.trial.display.progress import held_out_accuracy
 
 
@@ -194,8 +201,8 @@ def _row(sweep_dir: Path, entry: Mapping[str, Any], glance: bool) -> TrialRow:
     try:
         status = record.status()
         # The process of a running trial has already checked them.
-        if not glance and (status is None or status.state is not State.running):
-            fault = next(faults(record), None)
+        if not glance and (status is None or status.state is not LifecycleState.running):
+            fault = next(find_record_damage(record), None)
     except DamagedError as error:
         fault = error
     environment = _environment(record)
@@ -206,8 +213,8 @@ def _row(sweep_dir: Path, entry: Mapping[str, Any], glance: bool) -> TrialRow:
         state = TrialState.interrupted  # only its evaluation is left
     signal_warnings: Sequence[str] = ()
     with warn_on_error("the search for warnings"):
-        signal_warnings = trial_warnings(record, status) if status else ()
-    version_warnings = describe_earlier_episodes(environment, status.metrics) if status and environment else []
+        signal_warnings = read_no_signal_warnings(record, status) if status else ()
+    version_warnings = legacy_multi_turn_warnings(environment, status.metrics) if status and environment else []
     return TrialRow(
         variant=entry["variant"],
         seed=entry["seed"],
@@ -223,8 +230,8 @@ def _row(sweep_dir: Path, entry: Mapping[str, Any], glance: bool) -> TrialRow:
         started_at=status.started_at if status else None,
         updated_at=status.updated_at if status else None,
         other_code=other_code,
-        doing=doing(record.path) if state is TrialState.running else None,
-        died=(environment or {}).get(DIED, 0),
+        doing=read_current_phase(record.path) if state is TrialState.running else None,
+        died=(environment or {}).get(CRASH_COUNT_KEY, 0),
         ended_at=status.step if status and has_more_steps(status, entry["steps"]) else None,
         warnings=(*(environment or {}).get(CODE_WARNINGS, ()), *signal_warnings, *version_warnings),
     )
@@ -232,7 +239,7 @@ def _row(sweep_dir: Path, entry: Mapping[str, Any], glance: bool) -> TrialRow:
 
 def _final(record: TrialRecord) -> Mapping[str, float]:
     try:
-        return final_metrics(record)
+        return read_final_metrics(record)
     except DamagedError:  # reported as a fault, except with `glance`
         return {}
 
@@ -240,13 +247,13 @@ def _final(record: TrialRecord) -> Mapping[str, float]:
 def _evaluated(record: TrialRecord) -> str | None:
     """The id of the command `evaluate` whose results the trial has."""
     try:
-        return (asked(record) or {}).get("evaluate")
+        return (read_final_eval_settings(record) or {}).get("evaluate")
     except DamagedError:
         return None
 
 
 def _other_code(record: TrialRecord, environment: Mapping[str, Any]) -> bool:
-    return PROGRAM not in environment and (not environment or why_outdated(record) is not None)
+    return PROGRAM_KEY not in environment and (not environment or why_results_outdated(record) is not None)
 
 
 def _environment(record: TrialRecord) -> dict[str, Any] | None:
@@ -259,26 +266,26 @@ def _environment(record: TrialRecord) -> dict[str, Any] | None:
         return {}
 
 
-def _standing(record: TrialRecord, status: Status | None, steps: int) -> TrialState:
+def _standing(record: TrialRecord, status: TrialStatus | None, steps: int) -> TrialState:
     state = _standing_of(record, status, steps)
     # A trial that a user has stopped does not start again, even if its process could not write this state.
     resumes = state in (TrialState.planned, TrialState.interrupted, TrialState.failed)
-    return TrialState.stopped if resumes and requested_stop(record.path) is not None else state
+    return TrialState.stopped if resumes and read_stop_request(record.path) is not None else state
 
 
-def _standing_of(record: TrialRecord, status: Status | None, steps: int) -> TrialState:
+def _standing_of(record: TrialRecord, status: TrialStatus | None, steps: int) -> TrialState:
     if status is None:  # also if the process was killed after creating the folder, before it wrote a status
         return TrialState.failed if _is_on_full_disk(record) else TrialState.planned
-    if status.state is State.running:
-        return TrialState.running if owner_alive(status, record.path) else TrialState.interrupted
+    if status.state is LifecycleState.running:
+        return TrialState.running if is_owner_alive(status, record.path) else TrialState.interrupted
     if has_more_steps(status, steps):
         return TrialState.interrupted
     return TrialState(status.state.value)
 
 
-def _reason(record: TrialRecord, status: Status | None, state: TrialState) -> str | None:
-    if state is TrialState.stopped and (status is None or status.state is not State.stopped):
-        return requested_stop(record.path)
+def _reason(record: TrialRecord, status: TrialStatus | None, state: TrialState) -> str | None:
+    if state is TrialState.stopped and (status is None or status.state is not LifecycleState.stopped):
+        return read_stop_request(record.path)
     if status is None:
         return "the disk is full: free some space, and run the sweep again" if state is TrialState.failed else None
     return status.reason

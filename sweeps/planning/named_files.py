@@ -20,9 +20,9 @@ from minrl.trainer.config.external_trainer import (
     split_command_without_outputs,
 )
 from minrl.trainer.custom_code.file_hashes import hash_files
-from minrl.trainer.records.directory import PROGRAM, TrialRecord
+from minrl.trainer.records.directory import PROGRAM_KEY, TrialRecord
 
-NAMED, WROTE = "named", "wrote"  # in the entry `PROGRAM` of environment.json
+NAMED, WROTE = "named", "wrote"  # in the entry `PROGRAM_KEY` of environment.json
 _PLACEHOLDER = re.compile(r"{{|}}|{(\w+)(?::([^{}]*))?}")
 
 
@@ -56,16 +56,16 @@ def _is_input(name: str, path: Path) -> bool:
 def note_read(record: TrialRecord, files: Mapping[str, str]) -> None:
     """Records the named files with which a trial starts from the beginning."""
     environment = record.environment()
-    record.write_environment({**environment, PROGRAM: {**environment.get(PROGRAM, {}), NAMED: dict(files)}})
+    record.write_environment({**environment, PROGRAM_KEY: {**environment.get(PROGRAM_KEY, {}), NAMED: dict(files)}})
 
 
 def note_written(record: TrialRecord, before: Mapping[str, str], after: Mapping[str, str]) -> None:
     """Records the named files that have changed while the command ran."""
     environment = record.environment()
-    program = environment.get(PROGRAM) or {}
+    program = environment.get(PROGRAM_KEY) or {}
     written_names = {*program.get(WROTE, ()), *(name for name in before if after.get(name) != before[name])}
     if written_names:
-        record.write_environment({**environment, PROGRAM: {**program, WROTE: sorted(written_names)}})
+        record.write_environment({**environment, PROGRAM_KEY: {**program, WROTE: sorted(written_names)}})
 
 
 def has_read(program: Mapping[str, Any], current_hashes: Mapping[str, str]) -> bool:

@@ -22,19 +22,19 @@ from minrl.sweeps.planning.trials import Trial, expand, read_plan
 from minrl.trainer.config import TrialConfig, needs_base_training
 from minrl.trainer.config.compose import config_from_dict, config_to_dict, override_key
 from minrl.trainer.config.external_trainer import list_placeholder_names
-from minrl.trainer.records.base_model import kept_base
-from minrl.trainer.records.directory import PROGRAM, TrialRecord
-from minrl.trainer.records.input_hashes import INPUTS, changed_inputs
-from minrl.trainer.records.result_versions import VERSIONS
+from minrl.trainer.records.base_model import find_recorded_base_id
+from minrl.trainer.records.directory import PROGRAM_KEY, TrialRecord
+from minrl.trainer.records.input_hashes import INPUTS_KEY, find_changed_inputs
+from minrl.trainer.records.result_versions import RESULTS_VERSIONS
 from minrl.trainer.records.resuming import (
-    begun_with,
-    earlier_defaults,
-    same_experiment,
-    why_outdated,
-    with_changes,
-    with_defaults,
+    apply_user_changes,
+    find_changed_defaults,
+    is_same_experiment,
+    read_original_config,
+    restore_earlier_defaults,
+    why_results_outdated,
 )
-from minrl.trainer.records.trial_ids import ids_of, program_code, trial_id
+from minrl.trainer.records.trial_ids import command_fingerprint, compute_trial_and_base_ids, compute_trial_id
 
 
 @dataclass(frozen=True)
@@ -69,9 +69,11 @@ def with_recorded(spec: SweepSpec, trials: Sequence[Trial], sweep_dir: Path) -> 
         for cell, recorded_cell in resumed.items()
         if recorded_cell is not None
     ]
-    if None in resumed.values() and (defaults := earlier_defaults(config_pairs)):
+    if None in resumed.values() and (defaults := find_changed_defaults(config_pairs)):
         for cell, trial in first_trials.items():
-            resumed[cell] = resumed[cell] or Began(with_defaults(trial.config, defaults, _named(spec, trial)), {})
+            resumed[cell] = resumed[cell] or Began(
+                restore_earlier_defaults(trial.config, defaults, _named(spec, trial)), {}
+            )
     return [_continued(trial, resumed[_point_of(trial)]) for trial in trials]
 
 
@@ -92,7 +94,7 @@ def _is_same(trial: Trial, record: TrialRecord) -> bool:
     environment = record.environment()
     config = trial.config
     recorded_config = record.config()
-    program = environment.get(PROGRAM) or {}
+    program = environment.get(PROGRAM_KEY) or {}
     if (recorded_config.trainer.stop_at, recorded_config.trainer.stop_below) != (
         config.trainer.stop_at,
         config.trainer.stop_below,
@@ -103,7 +105,7 @@ def _is_same(trial: Trial, record: TrialRecord) -> bool:
         return record.identity().trial_id == trial.former_id and not is_doubtful
     has_same_command = (
         training_values(recorded_config.program) == training_values(config.program)
-        and program_code(config.program).items() <= program.items()
+        and command_fingerprint(config.program).items() <= program.items()
     )
     return has_same_command and has_read(program, named_files(config, trial.identity.variant))
 
@@ -118,8 +120,8 @@ def with_kept_bases(trials: Sequence[Trial], sweep_dir: Path, bases_dir: Path, r
         if trial.base in pinned or not needs_base_training(trial.config.model):
             continue
         record = TrialRecord(sweep_dir / trial.directory)
-        base = kept_base(record, trial.config, bases_dir)
-        if base is not None and not (rerun_changed and why_outdated(record)):
+        base = find_recorded_base_id(record, trial.config, bases_dir)
+        if base is not None and not (rerun_changed and why_results_outdated(record)):
             pinned[trial.base] = base
     return [replace(trial, base=pinned.get(trial.base, trial.base)) for trial in trials]
 
@@ -133,15 +135,15 @@ def _resumed(
     if cell not in recorded or (earlier is not None and cell not in earlier):
         return None
     original = recorded[cell]
-    updated = with_changes(original.config, config if earlier is None else earlier[cell], config, new_keys)
-    return Began(updated, original.ids if same_experiment(_at(original.config, updated), updated) else {})
+    updated = apply_user_changes(original.config, config if earlier is None else earlier[cell], config, new_keys)
+    return Began(updated, original.ids if is_same_experiment(_at(original.config, updated), updated) else {})
 
 
 def _continued(trial: Trial, cell: Began | None) -> Trial:
     if cell is None:
         return trial
     config = _at(cell.config, trial.config)
-    ids = ids_of(config)
+    ids = compute_trial_and_base_ids(config)
     recorded_id = cell.ids.get(trial.identity.seed)
     return Trial(replace(trial.identity, trial_id=recorded_id or ids.trial), config, ids.base, forks=trial.forks)
 
@@ -201,12 +203,12 @@ def _same_contents(record: TrialRecord, has_planned_id: bool) -> bool:
     `further_inputs`. For their trials, only an id in the plan can show a change of these.
     """
     environment = record.environment()
-    if environment.get("code_hash") == VERSIONS[0].label:
+    if environment.get("code_hash") == RESULTS_VERSIONS[0].label:
         return True
     try:
-        ids = ids_of(config := begun_with(record))
-        if INPUTS in environment:
-            return ids.plain == environment[INPUTS]["id"] and not changed_inputs(environment, config)
+        ids = compute_trial_and_base_ids(config := read_original_config(record))
+        if INPUTS_KEY in environment:
+            return ids.plain == environment[INPUTS_KEY]["id"] and not find_changed_inputs(environment, config)
         return record.identity().trial_id == (ids.trial if has_planned_id else ids.plain)
     except ConfigError:  # the data or model is not on this machine
         return True
@@ -219,7 +221,7 @@ def _same_as_planned(settings: Mapping[str, Any], cell: str) -> bool:
     """
     planned = settings.get("ids", {}).get(cell)
     try:
-        ids = None if planned is None else ids_of(config_from_dict(_of_plan(settings, cell)))
+        ids = None if planned is None else compute_trial_and_base_ids(config_from_dict(_of_plan(settings, cell)))
         return ids is not None and planned in (ids.trial, ids.plain)
     except ConfigError:  # the data or model of that submission is gone
         return False
@@ -259,7 +261,7 @@ def settings_of(trials: Sequence[Trial]) -> dict[str, Any]:
         if cell not in cells:
             content = config_to_dict(trial.config)
             cells[cell] = {name: section for name, section in content.items() if section != common[name]}
-            ids[cell] = trial_id(trial.config)
+            ids[cell] = compute_trial_id(trial.config)
     return {"common": common, "points": cells, "ids": ids}
 
 

@@ -24,7 +24,7 @@ from minrl.sweeps.planning.seed_budget import fit_seeds_to_budget
 from minrl.sweeps.planning.trials import Trial, expand
 from minrl.trainer.config.preset_files import PRESETS_DIR, list_presets
 from minrl.trainer.data.prepare.required_datasets import list_required_datasets
-from minrl.trainer.trial.display.tables import size
+from minrl.trainer.trial.display.tables import format_byte_size
 
 LONG_S = 7 * 24 * 3600  # from here on, the output names the cost of a seed
 
@@ -101,11 +101,13 @@ def _print_cost(spec: SweepSpec, trials: Sequence[Trial], console: Console) -> N
         return
     totals = forecast_totals(trials)
     if totals.seconds is None:
-        lines = [f"estimate: {size(totals.disk_bytes)} of disk space, and no GPU. The rehearsal measures the time"]
+        lines = [
+            f"estimate: {format_byte_size(totals.disk_bytes)} of disk space, and no GPU. The rehearsal measures the time"
+        ]
     else:
         lines = [
             f"estimate: {totals.describe_gpu_hours(spec.price)}; about {duration(totals.seconds)} on {totals.machine}; "
-            f"{size(totals.disk_bytes)} of disk space",
+            f"{format_byte_size(totals.disk_bytes)} of disk space",
             FORECAST_NOTE,
         ]
         if totals.seconds > LONG_S:

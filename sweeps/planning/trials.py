@@ -37,8 +37,8 @@ from minrl.trainer.records.plan import PLAN_COPY as PLAN_COPY
 from minrl.trainer.records.plan import PLAN_FILE as PLAN_FILE
 from minrl.trainer.records.plan import read_plan as read_plan
 from minrl.trainer.records.plan import write_plan as write_plan
-from minrl.trainer.records.trial_ids import ids_of
-from minrl.trainer.trial.preflight import checks, names_before
+from minrl.trainer.records.trial_ids import compute_trial_and_base_ids
+from minrl.trainer.trial.preflight import describe_planned_run, make_preflight_checks
 
 
 @dataclass(frozen=True)
@@ -167,7 +167,7 @@ def _points(
         yield from _external_points(spec, spec.program, settings, seeds, runs_dir)
         return
     settings += spec.stop.settings
-    trial_checks = checks(runs_dir)  # of models, packages and tasks
+    trial_checks = make_preflight_checks(runs_dir)  # of models, packages and tasks
     precompose_algorithms(
         override.removeprefix("algorithm=") for overrides in spec.variants.values() for override in overrides
     )
@@ -282,12 +282,14 @@ def _trial(spec: SweepSpec, cell: _Point, seed: int) -> Trial:
     settings = flatten_config(config)
     axes = {key: settings.get(key, value) for key, value in cell.axes.items()}
     if spec.program is None:
-        ids = ids_of(config)
+        ids = compute_trial_and_base_ids(config)
         former_id = None
     else:
         id_config = external.identified(config, cell.settings)
-        ids = ids_of(external.with_inputs(id_config, cell.variant, named_files(config, cell.variant)))
-        former_id = ids_of(id_config).trial
+        ids = compute_trial_and_base_ids(
+            external.with_inputs(id_config, cell.variant, named_files(config, cell.variant))
+        )
+        former_id = compute_trial_and_base_ids(id_config).trial
     return Trial(
         TrialIdentity(spec.name, cell.variant, config.seed, ids.trial, axes), config, ids.base, former_id, cell.forks
     )
@@ -328,7 +330,7 @@ def of_what(trials: Sequence[Trial]) -> str:
     for config in (trial.config for trial in trials if trial.identity.seed == first_seed):
         setup = repr((config.model, config.task, config.evaluation))
         if setup not in names_by_setup:
-            names_by_setup[setup] = names_before(config)
+            names_by_setup[setup] = describe_planned_run(config)
     return format_run_descriptions(names_by_setup.values())
 
 

@@ -23,23 +23,23 @@ from minrl.sweeps.progress.late import HELD_OUT, Late, late_means
 from minrl.sweeps.progress.table import Outcome, common_and_own, count_states, not_done, print_details, summary_table
 from minrl.sweeps.storage.stopping import StopRequest
 from minrl.trainer.config.run_names import append_final_problem_count
-from minrl.trainer.records.directory import State, TrialRecord
-from minrl.trainer.records.tracking.parent import Results, finish_parent, mirror_sweep
-from minrl.trainer.records.tracking.store import Tracking
+from minrl.trainer.records.directory import LifecycleState, TrialRecord
+from minrl.trainer.records.tracking.parent import SweepRunSummary, finish_sweep_run, sync_sweep_to_mlflow
+from minrl.trainer.records.tracking.store import MlflowTarget
 
 SEEDS = 5  # enough to show a large difference
 
 
-def end_run(rows: Sequence[TrialRow], trials: Sequence[Trial], description: str, tracking: Tracking | None) -> None:
+def end_run(rows: Sequence[TrialRow], trials: Sequence[Trial], description: str, tracking: MlflowTarget | None) -> None:
     """Sends missing results to MLflow, and ends the sweep's run there with a summary."""
     if tracking is None or tracking.parent_run_id is None:
         return
     sweep = trials[0].identity.sweep
-    mirror_sweep(tracking, sweep, (TrialRecord(row.path) for row in rows))
+    sync_sweep_to_mlflow(tracking, sweep, (TrialRecord(row.path) for row in rows))
     summary = None
     with warn_on_error("the summary for MLflow"):
         summary = results(rows, sweep, description, differences(trials))
-    finish_parent(tracking.uri, tracking.parent_run_id, {row.path.name: final_state(row) for row in rows}, summary)
+    finish_sweep_run(tracking.uri, tracking.parent_run_id, {row.path.name: final_state(row) for row in rows}, summary)
 
 
 def print_end(
@@ -97,9 +97,13 @@ def with_error(row: TrialRow, error: str | None) -> TrialRow:
     return replace(row, standing=TrialState.failed, reason=error)
 
 
-def final_state(row: TrialRow) -> State:
+def final_state(row: TrialRow) -> LifecycleState:
     """The final state for MLflow. Trials that have not started or not ended are interrupted."""
-    return State(row.standing.value) if row.standing in (*FINISHED, TrialState.failed) else State.interrupted
+    return (
+        LifecycleState(row.standing.value)
+        if row.standing in (*FINISHED, TrialState.failed)
+        else LifecycleState.interrupted
+    )
 
 
 def more_seeds(seeds: Collection[int], sweep_argument: str) -> str | None:
@@ -162,7 +166,7 @@ _MARKUP = re.compile(r"([\\`*_{}\[\]()#+.!~=|:-])")
 
 def results(
     rows: Sequence[TrialRow], sweep: str, description: str, differing: Mapping[str, Mapping[str, str]]
-) -> Results:
+) -> SweepRunSummary:
     """The results of trials that have ended.
 
     differing: from `sweeps.planning.trials.differences`.
@@ -187,7 +191,7 @@ def results(
         "\n".join(_fitting([f"- {line}" for line in _differences(differing)])),
         f"Next: `minrl report {sweep}` writes the result, the curves and the models' responses to one HTML file.",
     ]
-    return Results("\n\n".join(parts), means)
+    return SweepRunSummary("\n\n".join(parts), means)
 
 
 def plain(text: str) -> str:

@@ -9,7 +9,7 @@ import pandas as pd
 
 from minrl.analysis.runs import Runs
 from minrl.core import keys
-from minrl.trainer.trial.display.no_signal import is_read, is_suspect, no_signal
+from minrl.trainer.trial.display.no_signal import find_no_signal_warnings, is_signal_metric, may_lack_reward_signal
 
 
 def logged_warnings(runs: Runs) -> dict[str, list[str]]:
@@ -18,9 +18,9 @@ def logged_warnings(runs: Runs) -> dict[str, list[str]]:
 
 
 def _warnings(runs: Runs) -> dict[str, list[str]]:
-    metrics = runs.metrics[runs.metrics["key"].isin([key for key in runs.logged if is_read(key)])]
+    metrics = runs.metrics[runs.metrics["key"].isin([key for key in runs.logged if is_signal_metric(key)])]
     newest = metrics.groupby(["run_id", "key"], observed=True)["value"].last().unstack().to_dict("index")
-    suspects = [run_id for run_id, values in newest.items() if is_suspect(_known(values))]
+    suspects = [run_id for run_id, values in newest.items() if may_lack_reward_signal(_known(values))]
     settings_by_run = (
         runs.runs[runs.runs["run_id"].isin(suspects)].set_index("run_id").to_dict("index") if suspects else {}
     )
@@ -31,7 +31,7 @@ def _warnings(runs: Runs) -> dict[str, list[str]]:
         for step, key, value in sorted(logged.to_numpy(dtype=object).tolist()):
             steps.setdefault(step, {})[key] = value
         settings = _known(settings_by_run[run_id])
-        if warnings := no_signal(list(steps.values()), settings, settings.get("state") in keys.ENDED):
+        if warnings := find_no_signal_warnings(list(steps.values()), settings, settings.get("state") in keys.ENDED):
             warnings_by_run[str(run_id)] = warnings
     return warnings_by_run
 

@@ -17,7 +17,7 @@ from rich.text import Text
 
 from minrl.core import keys
 from minrl.sweeps.planning.ledger import FINISHED, TrialRow, TrialState
-from minrl.trainer.trial.display.progress import held_out_accuracy, number
+from minrl.trainer.trial.display.progress import format_keeping_nonzero, held_out_accuracy
 
 COLOURS = {
     TrialState.running: "cyan",
@@ -220,4 +220,4 @@ def _held_out(rows: Sequence[TrialRow]) -> tuple[str, bool]:
 
 def metric(value: float | None) -> str:
     """Formats a metric with three decimals. Returns an empty string if it was not measured."""
-    return "" if value is None or math.isnan(value) else number(value, ".3f")
+    return "" if value is None or math.isnan(value) else format_keeping_nonzero(value, ".3f")

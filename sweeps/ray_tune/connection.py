@@ -28,7 +28,7 @@ from minrl.core.signals import signals_blocked
 from minrl.sweeps.ray_tune.usage_stats import disable_usage_stats
 from minrl.sweeps.storage.stopping import StopRequest
 from minrl.trainer.config import TrialConfig
-from minrl.trainer.records.owner import is_alive
+from minrl.trainer.records.owner import is_process_alive
 
 ENVIRONMENT = {
     "RAY_AIR_NEW_OUTPUT": "0",
@@ -142,7 +142,9 @@ def _end_with_raylet(started: Collection[psutil.Process]) -> None:
 def _wait_for(processes: Collection[psutil.Process], seconds: float) -> list[psutil.Process]:
     """Returns the processes that still run after this time. psutil's own function would also wait for zombies."""
     deadline = time.monotonic() + seconds
-    while (alive := [process for process in processes if is_alive(process.pid)]) and time.monotonic() < deadline:
+    while (
+        alive := [process for process in processes if is_process_alive(process.pid)]
+    ) and time.monotonic() < deadline:
         time.sleep(0.02)
     return alive
 

@@ -20,7 +20,7 @@ from ray.util.scheduling_strategies import PlacementGroupSchedulingStrategy
 
 from minrl.trainer.config import ResourcesConfig, TrialConfig
 from minrl.trainer.custom_code.loading import move_cwd_last_in_sys_path
-from minrl.trainer.records.log import log_to
+from minrl.trainer.records.log import redirect_output_to_log
 
 if TYPE_CHECKING:  # the driver of a sweep uses `placement` and needs no torch
     from minrl.trainer.engines.distributed.launch import RankConfig
@@ -78,11 +78,11 @@ class _Follower:
 
     def follow(self, rank_config: RankConfig, log: Path) -> None:
         move_cwd_last_in_sys_path()
-        log_to(log)
+        redirect_output_to_log(log)
         # Imported in the actor, because a trial with a single rank needs no DeepSpeed.
-        from minrl.trainer.trial.rank_worker import follow
+        from minrl.trainer.trial.rank_worker import run_worker_rank
 
-        follow(rank_config)
+        run_worker_rank(rank_config)
 
 
 def _bundle(resources: ResourcesConfig) -> dict[str, float]:

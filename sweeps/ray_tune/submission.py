@@ -34,7 +34,7 @@ from minrl.sweeps.storage.shared_folder import SharedFolder, StoredFolder
 from minrl.sweeps.storage.sharing import sent_in_background, take_over
 from minrl.sweeps.storage.stopping import StopRequest
 from minrl.sweeps.storage.sync import StorageSync
-from minrl.trainer.records.tracking.store import Tracking, prepare_store
+from minrl.trainer.records.tracking.store import MlflowTarget, prepare_mlflow_store
 from minrl.trainer.trial.display.progress import PROGRESS_DISPLAY
 
 if TYPE_CHECKING:
@@ -69,7 +69,7 @@ def submit(submission: Submission, console: Console) -> int:
                 stack.enter_context(_ray_ahead(submission, to_train, stop))
             if submission.uri is not None:
                 with console.status("opening MLflow's store"):  # a new store takes seconds to create
-                    prepare_store(submission.uri)
+                    prepare_mlflow_store(submission.uri)
             with locked(submission.sweep_dir), stop.fresh_stop_file():
                 return _submit_locked(submission, trials, archived, stop, console)
     except KeyboardInterrupt:
@@ -166,7 +166,7 @@ def _run(
     submission: Submission,
     trials: Sequence[Trial],
     to_run: Sequence[Trial],
-    tracking: Tracking | None,
+    tracking: MlflowTarget | None,
     stop: StopRequest,
     console: Console,
     description: str,
@@ -216,7 +216,7 @@ def _run_trials(
     submission: Submission,
     to_run: Sequence[Trial],
     gpus: Mapping[str, float],
-    tracking: Tracking | None,
+    tracking: MlflowTarget | None,
     stop: StopRequest,
     on_tick: Callable[[], None],
 ) -> dict[str, str]:

@@ -14,9 +14,9 @@ from minrl.core.addresses import sqlite_file
 from minrl.core.errors import ConfigError, DamagedError
 from minrl.core.locks import local_lock_option, lock
 from minrl.core.repeater import Repeater
-from minrl.trainer.records.directory import MIRROR, TrialRecord
-from minrl.trainer.records.tracking.mirror import Mirror
-from minrl.trainer.records.tracking.store import Tracking
+from minrl.trainer.records.directory import MIRROR_FILE, TrialRecord
+from minrl.trainer.records.tracking.mirror import MlflowMirror
+from minrl.trainer.records.tracking.store import MlflowTarget
 
 EVERY_S = 5.0
 
@@ -43,7 +43,7 @@ def turn(uri: str | None) -> Iterator[None]:
 @contextmanager
 def sent_from_here(
     trials: Sequence[Path],
-    tracking: Tracking | None,
+    tracking: MlflowTarget | None,
     store_lock: Callable[[], AbstractContextManager[None]] = nullcontext,
 ) -> Iterator[None]:
     """Sends new metrics and files of the trials while the block runs, each time within `store_lock`.
@@ -69,9 +69,9 @@ def sent_from_here(
 class _Copy:
     """A trial's run in MLflow, with what was already sent."""
 
-    def __init__(self, path: Path, tracking: Tracking) -> None:
+    def __init__(self, path: Path, tracking: MlflowTarget) -> None:
         self._record, self._tracking = TrialRecord(path), tracking
-        self._mirror: Mirror | None = None
+        self._mirror: MlflowMirror | None = None
         self._metrics_offset = 0  # position in the file of metrics
         self._sent_files: set[Path] = set()
 
@@ -82,8 +82,10 @@ class _Copy:
             if offset == self._metrics_offset or not self._record.exists or self._record.status() is None:
                 return
             files = set(self._record.artifacts())
-            if self._mirror is None or offset < self._metrics_offset or not (self._record.path / MIRROR).exists():
-                self._mirror = Mirror(self._tracking, TrialRecord(self._record.path))  # sends everything written so far
+            if self._mirror is None or offset < self._metrics_offset or not (self._record.path / MIRROR_FILE).exists():
+                self._mirror = MlflowMirror(
+                    self._tracking, TrialRecord(self._record.path)
+                )  # sends everything written so far
             else:
                 for line in lines:
                     self._mirror.log(line)

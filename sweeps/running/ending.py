@@ -16,7 +16,7 @@ from minrl.sweeps.progress.notice import news, tell
 from minrl.sweeps.progress.table import Outcome
 from minrl.sweeps.running.preparation import Submission
 from minrl.sweeps.storage.stopping import StopRequest
-from minrl.trainer.records.tracking.store import Tracking
+from minrl.trainer.records.tracking.store import MlflowTarget
 
 
 def conclude(
@@ -24,7 +24,7 @@ def conclude(
     trials: Sequence[Trial],
     rows: Sequence[TrialRow],
     description: str,
-    tracking: Tracking | None,
+    tracking: MlflowTarget | None,
     stop: StopRequest,
     console: Console,
 ) -> int:

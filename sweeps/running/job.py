@@ -18,11 +18,11 @@ from minrl.trainer.config.choices import EngineBackend, GeneratorBackend
 from minrl.trainer.config.trunks import NO_FORKS, ForkPlan, list_trunks_recursively
 from minrl.trainer.custom_code.loading import set_code_search_folder
 from minrl.trainer.custom_code.trial_hashes import has_custom_code
-from minrl.trainer.records.directory import Status, TrialIdentity
-from minrl.trainer.records.input_hashes import refuse_changed
-from minrl.trainer.records.log import LOG_FILE, log_to
-from minrl.trainer.records.stop_request import requested_stop
-from minrl.trainer.records.tracking.store import Tracking
+from minrl.trainer.records.directory import TrialIdentity, TrialStatus
+from minrl.trainer.records.input_hashes import check_inputs_unchanged
+from minrl.trainer.records.log import LOG_FILE, redirect_output_to_log
+from minrl.trainer.records.stop_request import read_stop_request
+from minrl.trainer.records.tracking.store import MlflowTarget
 
 if TYPE_CHECKING:  # it brings torch
     from minrl.trainer.engines.distributed.launch import RankLauncher
@@ -48,7 +48,7 @@ class Job:
     base: str
     path: Path
     bases_dir: Path
-    tracking: Tracking | None
+    tracking: MlflowTarget | None
     stop_file: Path
     beside: Path | None = None
     inputs: Mapping[str, str] = field(default_factory=dict)
@@ -87,7 +87,7 @@ def _keeps_models(config: TrialConfig) -> bool:
 
 
 @cache
-def load_trainer() -> Callable[..., Generator[Status, None, None]]:
+def load_trainer() -> Callable[..., Generator[TrialStatus, None, None]]:
     """Returns `trainer.trial.run.run_trial`. The first call takes seconds, mostly for PyTorch and transformers."""
     gc.disable()  # garbage collection would take a tenth of the time and free nothing
     try:
@@ -113,8 +113,8 @@ class Steps:
         self._is_ready = self._has_started = False
         self._storage = job.make_trial_storage()
         path = self._storage.path
-        log_to(path / LOG_FILE)
-        self._statuses: Generator[Status, None, None]
+        redirect_output_to_log(path / LOG_FILE)
+        self._statuses: Generator[TrialStatus, None, None]
         if job.config.program.command is not None:
             from minrl.sweeps.other_trainers.run import run_external  # only here, because it needs pandas
 
@@ -137,7 +137,7 @@ class Steps:
         """
         self._is_ready = self._is_ready or self._storage.wait_until_ready(self._job.trained_base)
         # A trial that has started checks for the request itself, and records the reason.
-        is_cancelled = not self._has_started and requested_stop(self._storage.path) is not None
+        is_cancelled = not self._has_started and read_stop_request(self._storage.path) is not None
         if self._storage.should_stop() or not self._is_ready or is_cancelled:
             self.close()
             return {"done": True}
@@ -149,7 +149,7 @@ class Steps:
                     )
 
                     reset_custom_modules(self._job.config)  # before the next line imports a custom task
-                refuse_changed(self._job.config, self._job.inputs)
+                check_inputs_unchanged(self._job.config, self._job.inputs)
                 self._has_started = True
             next(self._statuses)
         except StopIteration:

@@ -25,7 +25,7 @@ from minrl.sweeps.planning.ledger import FINISHED, TrialRow, read_rows
 from minrl.sweeps.planning.recorded import settings_of, with_kept_bases, with_recorded
 from minrl.sweeps.planning.trials import Trial, all_seeds, bases_of, describe, entries, expand, read_plan, write_plan
 from minrl.sweeps.running.job import Job
-from minrl.sweeps.running.repair.leftovers import SUPERSEDED, can_continue, set_aside
+from minrl.sweeps.running.repair.leftovers import SUPERSEDED_DIR, can_continue, set_aside
 from minrl.sweeps.storage.bases import missing_bases
 from minrl.sweeps.storage.objects import Storage
 from minrl.sweeps.storage.other_cleaning import describe_unshared, sets_cleaning
@@ -34,13 +34,13 @@ from minrl.trainer.custom_code.loading import get_code_search_folder
 from minrl.trainer.custom_code.task_loading import data_path_parameters
 from minrl.trainer.custom_code.undeclared_files import describe_undeclared_files
 from minrl.trainer.records.directory import TrialRecord
-from minrl.trainer.records.input_hashes import inputs
-from minrl.trainer.records.result_versions import code_hash
-from minrl.trainer.records.resuming import why_outdated
-from minrl.trainer.records.tracking.parent import ensure_parent
-from minrl.trainer.records.tracking.store import Tracking
-from minrl.trainer.trial.machine_needs import Workload, find_setup_problems, find_space_problems
-from minrl.trainer.trial.preflight import data_settings, summarize_data
+from minrl.trainer.records.input_hashes import hash_trial_inputs
+from minrl.trainer.records.result_versions import current_results_version
+from minrl.trainer.records.resuming import why_results_outdated
+from minrl.trainer.records.tracking.parent import ensure_sweep_run
+from minrl.trainer.records.tracking.store import MlflowTarget
+from minrl.trainer.trial.machine_needs import Workload, find_disk_and_memory_problems, find_setup_problems
+from minrl.trainer.trial.preflight import data_cache_key, summarize_data
 
 if TYPE_CHECKING:
     from minrl.sweeps.storage.archives import Archived
@@ -181,7 +181,7 @@ def find_machine_problems(submission: Submission, trials: Sequence[Trial]) -> It
             *submission.find_archived(remaining),
         }
         if to_train := [trial for trial in remaining if trial.identity.trial_id not in reused]:
-            yield from find_space_problems(plan_workload(submission, to_train), on_cluster)
+            yield from find_disk_and_memory_problems(plan_workload(submission, to_train), on_cluster)
 
 
 def count_concurrent_trials(submission: Submission, trials: Sequence[Trial]) -> int:
@@ -233,7 +233,7 @@ def check_all_data(submission: Submission, trials: Sequence[Trial], console: Con
     trials_by_data: dict[str, Trial] = {}
     to_run = set()
     for trial, row in zip(trials, submission.read_rows(trials), strict=True):
-        data_key = data_settings(trial.config)
+        data_key = data_cache_key(trial.config)
         if submission.has_to_run(row):
             to_run.add(data_key)
         if data_key in to_run or data_path_parameters(
@@ -265,7 +265,7 @@ def settle_changed(to_run: Sequence[TrialRow], submission: Submission, console: 
     to_restart = [row for row in outdated if submission.rerun_changed or not can_continue(row)]
     if not outdated:
         return
-    reasons = filter(None, {why_outdated(TrialRecord(row.path)) for row in outdated})
+    reasons = filter(None, {why_results_outdated(TrialRecord(row.path)) for row in outdated})
     console.print(
         f"an earlier version of the trainer began {len(outdated)} of them: {'; '.join(reasons)}", soft_wrap=True
     )
@@ -277,11 +277,11 @@ def settle_changed(to_run: Sequence[TrialRow], submission: Submission, console: 
         )
     if to_restart:
         set_aside(to_restart, submission.spec.name, submission.uri)
-        old_dir = submission.sweep_dir / SUPERSEDED
+        old_dir = submission.sweep_dir / SUPERSEDED_DIR
         console.print(f"{len(to_restart)} start again from step 0: their records are kept in {old_dir}", soft_wrap=True)
 
 
-def announce(submission: Submission, trials: Sequence[Trial], description: str) -> Tracking | None:
+def announce(submission: Submission, trials: Sequence[Trial], description: str) -> MlflowTarget | None:
     """Writes the plan, and creates the sweep's run in MLflow. `description` names the models and tasks."""
     plan = plan_of(submission, trials, description)
     write_plan(submission.sweep_dir, plan)
@@ -291,20 +291,20 @@ def announce(submission: Submission, trials: Sequence[Trial], description: str) 
 def plan_of(submission: Submission, trials: Sequence[Trial], description: str) -> dict[str, Any]:
     """The content of plan.json."""
     looks = submission.looks or (read_plan(submission.sweep_dir) or {}).get("looks", ())
-    plan = describe(submission.spec, trials, code_hash())
+    plan = describe(submission.spec, trials, current_results_version())
     if submission.confirms is not None:
         plan["confirms"] = dict(submission.confirms.claims)
     return {**plan, "settings": settings_of(trials), "of": description, "looks": list(looks)}
 
 
-def tracked(submission: Submission, plan: Mapping[str, Any]) -> Tracking | None:
+def tracked(submission: Submission, plan: Mapping[str, Any]) -> MlflowTarget | None:
     """Creates the sweep's run in MLflow if it is missing; None for a sweep without MLflow."""
     if submission.uri is None:
         return None
-    return Tracking(submission.uri, ensure_parent(submission.uri, submission.spec.name, plan))
+    return MlflowTarget(submission.uri, ensure_sweep_run(submission.uri, submission.spec.name, plan))
 
 
-def job_of(submission: Submission, trial: Trial, tracking: Tracking | None, stop_file: Path, gpus: float) -> Job:
+def job_of(submission: Submission, trial: Trial, tracking: MlflowTarget | None, stop_file: Path, gpus: float) -> Job:
     """What the trial's process needs. `gpus` is what each rank reserves."""
     return Job(
         config=trial.config,
@@ -316,7 +316,7 @@ def job_of(submission: Submission, trial: Trial, tracking: Tracking | None, stop
         stop_file=stop_file.resolve(),
         beside=get_code_search_folder(),
         storage=submission.storage,
-        inputs=inputs(trial.config),
+        inputs=hash_trial_inputs(trial.config),
         gpus=gpus,
         forks=trial.forks,
     )

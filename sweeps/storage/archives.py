@@ -33,22 +33,22 @@ from minrl.sweeps.storage.other_cleaning import advise_cleaning, name_cleaning, 
 from minrl.sweeps.storage.sharing import HALF_COPIED
 from minrl.trainer.config.compose import config_to_dict, flatten_config
 from minrl.trainer.config.schema import default_settings
-from minrl.trainer.evaluation.size import Size
-from minrl.trainer.records.checksums import write_sums
+from minrl.trainer.evaluation.size import EvaluationSize
+from minrl.trainer.records.checksums import write_checksums
 from minrl.trainer.records.directory import (
-    BASE_WEIGHTS,
-    HELDOUT,
-    MODEL_CONTENTS,
-    PROGRAM,
-    RESTORED,
+    BASE_WEIGHTS_KEY,
+    HELDOUT_COUNT_KEY,
+    MODEL_HASH_KEY,
+    PROGRAM_KEY,
+    RESTORED_FROM_KEY,
+    LifecycleState,
     MetricLine,
-    State,
-    Status,
     TrialRecord,
+    TrialStatus,
 )
-from minrl.trainer.records.reevaluation import write_metrics
-from minrl.trainer.records.result_versions import computed_otherwise
-from minrl.trainer.records.trial_ids import names_data_file, program_code
+from minrl.trainer.records.reevaluation import write_final_metrics
+from minrl.trainer.records.result_versions import describe_version_changes
+from minrl.trainer.records.trial_ids import command_fingerprint, reads_raw_data_file
 
 # A trial's id does not depend on these, but its results do.
 LENGTH_AND_EVALUATION = ("trainer.steps", "evaluation.every", "evaluation.final_k", "evaluation.final_problems")
@@ -145,7 +145,7 @@ def _explain_other_results(row: Mapping[Any, Any], trial: Trial) -> str | None:
     names = LENGTH_AND_EVALUATION if pd.isna(row.get(power)) else (*LENGTH_AND_EVALUATION, power)
     if differences := _compare_settings(row, flatten_config(trial.config), names):
         return f"the archive has {few(differences, 3)}"
-    change = computed_otherwise(row, config_to_dict(trial.config))
+    change = describe_version_changes(row, config_to_dict(trial.config))
     return change and f"the archive is from another version of the trainer ({change})"
 
 
@@ -170,7 +170,7 @@ def _explain_absence(stored: Sequence[Archived], trial: Trial) -> str:
     reason = "the settings are equal, so the data, the model's files or the custom code differ"
     task = trial.config.task
     is_older = candidates[0].get("task.clean_version") != task.clean_version
-    if task.clean and is_older and not names_data_file(task):
+    if task.clean and is_older and not reads_raw_data_file(task):
         reason += ". To prepare datasets as minrl 0.5 did, set task.clean_version=1 in the sweep file"
     return reason
 
@@ -221,8 +221,8 @@ def _write(record: TrialRecord, trial: Trial, archived: Archived, tables: Mappin
     record.replace_metrics(_without_gaps(lines))
     for line in _lines(metric_rows[is_final]):
         responses = by_step[FINAL][line.step]["responses"][0].as_py()
-        write_metrics(record, line, Size(responses, trial.config.evaluation.final_problems).to_dict())
-    write_sums(record.path, record.permanent_files())
+        write_final_metrics(record, line, EvaluationSize(responses, trial.config.evaluation.final_problems).to_dict())
+    write_checksums(record.path, record.permanent_files())
     record.write_status(_status(archived.row, trial, lines))
 
 
@@ -273,22 +273,22 @@ def _environment(archived: Archived, trial: Trial, solved: Mapping[int, pa.Table
     content = {
         **{name: machine.get(name) for name in _MACHINE},
         **{name: row.get(name) for name in (*_CODE_AND_HARDWARE, "git_dirty", SYSTEM_TEXT)},
-        MODEL_CONTENTS: row.get(keys.PARAM_CONTENTS),
-        BASE_WEIGHTS: row.get(keys.PARAM_BASE_WEIGHTS),
-        HELDOUT: next(map(len, solved.values()), None),
-        PROGRAM: program_code(program) if program.command is not None else None,
+        MODEL_HASH_KEY: row.get(keys.PARAM_CONTENTS),
+        BASE_WEIGHTS_KEY: row.get(keys.PARAM_BASE_WEIGHTS),
+        HELDOUT_COUNT_KEY: next(map(len, solved.values()), None),
+        PROGRAM_KEY: command_fingerprint(program) if program.command is not None else None,
         "format": FORMAT,
-        RESTORED: Path(archived.runs.source).name,
+        RESTORED_FROM_KEY: Path(archived.runs.source).name,
     }
     return {name: value for name, value in content.items() if value is not None}
 
 
-def _status(row: Mapping[Any, Any], trial: Trial, lines: Sequence[MetricLine]) -> Status:
+def _status(row: Mapping[Any, Any], trial: Trial, lines: Sequence[MetricLine]) -> TrialStatus:
     started_at = row["started"].timestamp()
     step = lines[-1].step if lines else 0
     reason = row["finish_reason"]
-    return Status(
-        state=State(row["state"]),
+    return TrialStatus(
+        state=LifecycleState(row["state"]),
         step=step,
         steps=trial.config.trainer.steps if trial.config.program.command is None else step,
         started_at=started_at,

@@ -122,11 +122,11 @@ def _train_base(name: str, config: TrialConfig, bases_dir: Path, sender: Connect
     for signal_number in REQUESTS:  # the driver receives them too, and then ends this process
         signal.signal(signal_number, signal.SIG_IGN)
     from minrl.trainer.trial.base_models.ensure import (
-        ensure_base,  # only in this process, because the driver needs no torch
+        ensure_base_model,  # only in this process, because the driver needs no torch
     )
 
     try:
-        ensure_base(config, bases_dir, lambda step, steps, loss: sender.send(step / steps), name)
+        ensure_base_model(config, bases_dir, lambda step, steps, loss: sender.send(step / steps), name)
         sender.send(None)
     except ConfigError as error:
         sender.send(str(error))

@@ -18,7 +18,7 @@ from minrl.sweeps.planning.trials import Trial, read_plan
 from minrl.sweeps.storage.sharing import finished
 from minrl.trainer.config.compose import override_key
 from minrl.trainer.config.schema import EXACT_CLEANING, LOOSE_CLEANING
-from minrl.trainer.records.trial_ids import ids_of, names_data_file
+from minrl.trainer.records.trial_ids import compute_trial_and_base_ids, reads_raw_data_file
 
 CLEANINGS = {  # the override, and its values of `task.clean` and `task.clean_version`
     "task.clean=true task.clean_version=2": (True, EXACT_CLEANING),
@@ -51,10 +51,10 @@ def with_other_cleanings(trials: Sequence[Trial], cleanings: Collection[str]) ->
 
 def _with_cleaning(trial: Trial, clean: bool, version: int) -> Trial:
     task = replace(trial.config.task, clean=clean, clean_version=version)
-    if trial.config.program.command is not None or task == trial.config.task or not names_data_file(task):
+    if trial.config.program.command is not None or task == trial.config.task or not reads_raw_data_file(task):
         return trial
     config = replace(trial.config, task=task)
-    ids = ids_of(config)
+    ids = compute_trial_and_base_ids(config)
     return replace(trial, identity=replace(trial.identity, trial_id=ids.trial), config=config, base=ids.base)
 
 

@@ -15,11 +15,11 @@ from minrl.core.errors import MachineError
 from minrl.core.files import write_json
 from minrl.core.repeater import Repeater
 from minrl.sweeps.storage.shared_folder import WORKERS, SharedFolder
-from minrl.trainer.records.owner import HEARTBEAT_S, REMOTE_SILENCE_S, is_alive
+from minrl.trainer.records.owner import HEARTBEAT_S, HEARTBEAT_TIMEOUT_S, is_process_alive
 
 PROCESS = "process.json"  # its time is the worker's newest heartbeat
 LATE_S = 3 * HEARTBEAT_S  # a network file system may show a heartbeat a minute late
-UNHEARD_S = REMOTE_SILENCE_S - 2 * HEARTBEAT_S  # without an answer of the storage
+UNHEARD_S = HEARTBEAT_TIMEOUT_S - 2 * HEARTBEAT_S  # without an answer of the storage
 
 
 class Life(StrEnum):
@@ -76,7 +76,7 @@ class Presence:
 class Others:
     """Observes the workers of a sweep.
 
-    A worker on another machine counts as gone after `REMOTE_SILENCE_S` without a new heartbeat. The time is measured
+    A worker on another machine counts as gone after `HEARTBEAT_TIMEOUT_S` without a new heartbeat. The time is measured
     here, because the clocks of two machines may differ by more than that. It starts again if this process could not
     look for a while: the storage may have been unreachable for all workers.
     """
@@ -94,7 +94,7 @@ class Others:
         except FileNotFoundError:
             return Life.gone
         if process["host"] == socket.gethostname():
-            return Life.alive if is_alive(process["pid"], process["since"]) else Life.gone
+            return Life.alive if is_process_alive(process["pid"], process["since"]) else Life.gone
         now = time.monotonic()
         if worker not in self._heartbeats or heartbeat_at != self._heartbeats[worker][0]:
             self._heartbeats[worker] = heartbeat_at, now, worker in self._heartbeats
@@ -102,7 +102,7 @@ class Others:
             self._heartbeats[worker] = heartbeat_at, now, False
         self._checked_at[worker] = now
         _, seen_at, has_advanced = self._heartbeats[worker]
-        if now - seen_at >= REMOTE_SILENCE_S:
+        if now - seen_at >= HEARTBEAT_TIMEOUT_S:
             return Life.gone
         return Life.alive if has_advanced and now - seen_at < LATE_S else Life.silent
 
@@ -122,8 +122,8 @@ def _seems_alive(shared: SharedFolder, worker: str) -> bool:
     except FileNotFoundError:
         return False
     if process["host"] == socket.gethostname():
-        return is_alive(process["pid"], process["since"])
-    return time.time() - heartbeat_at < REMOTE_SILENCE_S
+        return is_process_alive(process["pid"], process["since"])
+    return time.time() - heartbeat_at < HEARTBEAT_TIMEOUT_S
 
 
 def _seen(shared: SharedFolder, worker: str) -> tuple[dict[str, Any], float]:

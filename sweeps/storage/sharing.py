@@ -16,11 +16,11 @@ from minrl.core.errors import DamagedError
 from minrl.core.files import link_or_copy, write_sealed
 from minrl.sweeps.planning.ledger import FINISHED, TrialRow, read_rows, sweep_names
 from minrl.sweeps.planning.trials import Trial, read_plan
-from minrl.trainer.records.base_model import kept_base
-from minrl.trainer.records.directory import MIRROR, TrialRecord
-from minrl.trainer.records.owner import ALIVE
-from minrl.trainer.records.tracking.parent import mirror_sweep
-from minrl.trainer.records.tracking.store import Tracking
+from minrl.trainer.records.base_model import find_recorded_base_id
+from minrl.trainer.records.directory import MIRROR_FILE, TrialRecord
+from minrl.trainer.records.owner import HEARTBEAT_FILE
+from minrl.trainer.records.tracking.parent import sync_sweep_to_mlflow
+from minrl.trainer.records.tracking.store import MlflowTarget
 
 HALF_COPIED = ".taking"
 
@@ -48,7 +48,10 @@ def _has_results_of(row: TrialRow, trial: Trial) -> bool:
     """Whether `row` has the results of `trial`. With equal ids, it may still have an earlier release's base model."""
     if row.standing not in FINISHED or row.other_code:
         return False
-    return kept_base(TrialRecord(row.path), trial.config, row.path.parents[1] / ".bases") in (None, trial.base)
+    return find_recorded_base_id(TrialRecord(row.path), trial.config, row.path.parents[1] / ".bases") in (
+        None,
+        trial.base,
+    )
 
 
 def take_over(trials: Sequence[Trial], sweep_dir: Path) -> dict[str, str]:
@@ -64,7 +67,7 @@ def take_over(trials: Sequence[Trial], sweep_dir: Path) -> dict[str, str]:
 
 
 @contextmanager
-def sent_in_background(trials: Sequence[Path], tracking: Tracking | None) -> Iterator[None]:
+def sent_in_background(trials: Sequence[Path], tracking: MlflowTarget | None) -> Iterator[None]:
     """Sends reused trials to MLflow while the block runs, so that they can be compared with the running ones.
 
     The end of the sweep sends the rest.
@@ -77,7 +80,7 @@ def sent_in_background(trials: Sequence[Path], tracking: Tracking | None) -> Ite
     def mirror_trials() -> None:
         for path in trials:
             if not ended.is_set():
-                mirror_sweep(tracking, path.parent.name, [TrialRecord(path)])
+                sync_sweep_to_mlflow(tracking, path.parent.name, [TrialRecord(path)])
 
     thread = Thread(target=mirror_trials, name="sends what was taken over")
     thread.start()
@@ -92,7 +95,9 @@ def _copy(source: Path, target: Path, trial: Trial) -> None:
     """Copies a trial's folder so that it appears only when it is complete."""
     staging_dir = target.parent / f"{HALF_COPIED}.{target.name}"  # workers copy several at the same time
     shutil.rmtree(staging_dir, ignore_errors=True)
-    shutil.copytree(source, staging_dir, copy_function=link_or_copy, ignore=shutil.ignore_patterns(MIRROR, ALIVE))
+    shutil.copytree(
+        source, staging_dir, copy_function=link_or_copy, ignore=shutil.ignore_patterns(MIRROR_FILE, HEARTBEAT_FILE)
+    )
     write_sealed(staging_dir / "trial.json", asdict(trial.identity))
     record = TrialRecord(staging_dir)
     record.write_environment({**record.environment(), "taken_from": source.parent.name})

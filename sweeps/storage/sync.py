@@ -13,13 +13,13 @@ from minrl.core.repeater import Repeater
 from minrl.sweeps.storage.objects import Copy, Storage
 from minrl.sweeps.storage.stopping import STOP_FILE, stop_requested
 from minrl.sweeps.storage.trial import BASES, STOP_OBJECT, fetch_base, has_base, send_base
-from minrl.trainer.records.directory import POLICIES
-from minrl.trainer.records.stop_request import STOP
+from minrl.trainer.records.directory import POLICIES_DIR
+from minrl.trainer.records.stop_request import STOP_FILE as STOP
 
 log = logging.getLogger(__name__)
 
 EVERY_S = 2.0
-HEAVY = ("checkpoints", "policy", POLICIES, "output", "abandoned")  # folders that are fetched only at the end
+HEAVY = ("checkpoints", "policy", POLICIES_DIR, "output", "abandoned")  # folders that are fetched only at the end
 OWN = ("figures", "explain")  # subfolders that are not synchronised, because only the driver's machine uses them
 
 

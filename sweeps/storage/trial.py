@@ -17,8 +17,8 @@ from minrl.sweeps.storage.bases import wait_for_base
 from minrl.sweeps.storage.objects import Copy, Storage, Uploader
 from minrl.sweeps.storage.stopping import stop_requested
 from minrl.trainer.records.log import LOG_FILE
-from minrl.trainer.records.owner import HEARTBEAT_S, is_alive, wait_until_left
-from minrl.trainer.records.stop_request import STOP
+from minrl.trainer.records.owner import HEARTBEAT_S, is_process_alive, wait_for_remote_owner
+from minrl.trainer.records.stop_request import STOP_FILE
 
 SCRATCH = "MINRL_SCRATCH"  # sets a folder on a node's fast disk; by default the system's temporary folder
 BASES = ".bases"
@@ -42,7 +42,7 @@ class TrialStorage:
         """Waits until the trial can start here; False if it has to stop first. `base` is a base model to wait for."""
         if base is not None and not wait_for_base(self.bases_dir / base, self.should_stop):
             return False
-        return wait_until_left(self.path, self.should_stop)
+        return wait_for_remote_owner(self.path, self.should_stop)
 
     def save_progress(self) -> None:
         """Saves what the trial has written so far, so that it survives the node."""
@@ -74,9 +74,9 @@ class SyncedTrialStorage(TrialStorage):
         if not self._stopped and time.monotonic() >= self._polled_at + ASKED_S:
             self._stopped = self._storage.exists(self._stop_name)
             self._polled_at = time.monotonic()
-            if self._uploader is not None and not (self.path / STOP).exists():
+            if self._uploader is not None and not (self.path / STOP_FILE).exists():
                 with suppress(FileNotFoundError):  # no user has stopped this trial
-                    self._storage.download(f"{self._name}/{STOP}", self.path / STOP)
+                    self._storage.download(f"{self._name}/{STOP_FILE}", self.path / STOP_FILE)
         return self._stopped
 
     def wait_until_ready(self, base: str | None) -> bool:
@@ -85,7 +85,7 @@ class SyncedTrialStorage(TrialStorage):
                 return False
             time.sleep(ASKED_S)
         self._synced_folder.pull(_but_the_log)  # includes the last heartbeat of the trial's previous owner
-        if not wait_until_left(self.path, self.should_stop):
+        if not wait_for_remote_owner(self.path, self.should_stop):
             return False
         self._synced_folder.pull(_but_the_log)  # what the previous owner may have written since
         # A step may take longer than the time after which an owner counts as dead.
@@ -107,7 +107,7 @@ class SyncedTrialStorage(TrialStorage):
 def _clear(scratch_dir: Path) -> None:
     """Removes folders of killed processes on this machine."""
     for folder in scratch_dir.glob(f"{glob.escape(socket.gethostname())}:*"):
-        if not is_alive(int(folder.name.rpartition(":")[2])):
+        if not is_process_alive(int(folder.name.rpartition(":")[2])):
             shutil.rmtree(folder, ignore_errors=True)
 
 

@@ -22,11 +22,15 @@ from minrl.trainer.config import TrialConfig
 from minrl.trainer.custom_code.approved_hashes import TASK_CODE_KEY
 from minrl.trainer.custom_code.loading import get_code_search_folder
 from minrl.trainer.custom_code.task_loading import close_task, load_task
-from minrl.trainer.evaluation.settings import configure, named_modules, with_sampling
-from minrl.trainer.evaluation.size import Size
-from minrl.trainer.records.directory import AVERAGED_POLICY, RESTORED, TrialRecord
-from minrl.trainer.records.input_hashes import INPUTS, changed_grading, is_data
-from minrl.trainer.records.reevaluation import FILE, asked
+from minrl.trainer.evaluation.settings import (
+    build_evaluation_config,
+    list_modules_in_overrides,
+    with_evaluation_sampling,
+)
+from minrl.trainer.evaluation.size import EvaluationSize
+from minrl.trainer.records.directory import AVERAGED_POLICY_DIR, RESTORED_FROM_KEY, TrialRecord
+from minrl.trainer.records.input_hashes import INPUTS_KEY, find_changed_eval_inputs, is_dataset_input
+from minrl.trainer.records.reevaluation import FINAL_EVAL_FILE, read_final_eval_settings
 
 WAIT_S = 0.5
 
@@ -39,7 +43,7 @@ class Job:
     """
 
     path: Path
-    size: Size
+    size: EvaluationSize
     runs_dir: Path
     allowed_code: tuple[str, ...]
     beside: Path | None
@@ -48,7 +52,7 @@ class Job:
 
 def reevaluate(
     sweep: str,
-    size: Size,
+    size: EvaluationSize,
     runs_dir: Path,
     console: Console,
     concurrency: int | None = None,
@@ -83,7 +87,7 @@ def reevaluate(
                     f"no trial of {sweep} has a saved model: train them in another folder without --reuse"
                 )
             _check(size, first, allowed_code)
-            to_evaluate = [row for row in ended if asked(TrialRecord(row.path)) != size.to_dict()]
+            to_evaluate = [row for row in ended if read_final_eval_settings(TrialRecord(row.path)) != size.to_dict()]
             for row in to_evaluate:
                 _refuse_changed(size, row, allowed_code)
             others = f", {len(rows) - len(ended)} others have no final policy" if len(ended) < len(rows) else ""
@@ -106,28 +110,28 @@ def _stopped_with_policy(row: TrialRow) -> bool:
 
 def _is_from_archive(row: TrialRow) -> bool:
     """Whether the trial was restored by --reuse, and so has no model."""
-    return bool(TrialRecord(row.path).environment().get(RESTORED))
+    return bool(TrialRecord(row.path).environment().get(RESTORED_FROM_KEY))
 
 
-def _check(size: Size, record: TrialRecord, allowed_code: Sequence[str]) -> None:
+def _check(size: EvaluationSize, record: TrialRecord, allowed_code: Sequence[str]) -> None:
     """Raises `ConfigError` before Ray starts, if the trials' task does not accept the settings."""
-    config = with_sampling(configure(size.overrides, record, (), allowed_code), size.k)
+    config = with_evaluation_sampling(build_evaluation_config(size.overrides, record, (), allowed_code), size.k)
     close_task(load_task(config.task))
 
 
-def _refuse_changed(size: Size, row: TrialRow, allowed_code: Sequence[str]) -> None:
+def _refuse_changed(size: EvaluationSize, row: TrialRow, allowed_code: Sequence[str]) -> None:
     """Raises `ConfigError` if the held-out problems have changed, or code that the user does not name again."""
     record = TrialRecord(row.path)
-    if not record.environment().keys() & {INPUTS, TASK_CODE_KEY}:
+    if not record.environment().keys() & {INPUTS_KEY, TASK_CODE_KEY}:
         return
-    task = configure(size.overrides, record, (), allowed_code).task
-    changed = changed_grading(record, task)
-    if data := [path for path in changed if is_data(path, task)]:
+    task = build_evaluation_config(size.overrides, record, (), allowed_code).task
+    changed = find_changed_eval_inputs(record, task)
+    if data := [path for path in changed if is_dataset_input(path, task)]:
         raise ConfigError(
             f"{' and '.join(data)} changed after {row.name} was trained, and with it the held-out problems: restore "
             "the old version, or give the new one another path and name that"
         )
-    if not changed or named_modules(size.overrides):
+    if not changed or list_modules_in_overrides(size.overrides):
         return
     override = f"task.reward={task.reward}" if task.reward else f"task.name={task.name}"
     remedy = f", or add {shlex.quote(override)} to grade with the new version" if ":" in override else ""
@@ -197,25 +201,25 @@ def _resources(config: TrialConfig) -> dict[str, float]:
 def evaluate_job(job: Job) -> list[str]:
     """Evaluates one trial in a Ray process, stores the result in its folder, and returns warnings."""
     from minrl.trainer.custom_code.loading import move_cwd_last_in_sys_path, set_code_search_folder
-    from minrl.trainer.trial.reevaluate import evaluate_policy  # only here, because the driver needs no PyTorch
+    from minrl.trainer.trial.reevaluate import reevaluate_trial  # only here, because the driver needs no PyTorch
 
     move_cwd_last_in_sys_path()
     if job.beside is not None:
         set_code_search_folder(job.beside)
     with nullcontext() if job.storage is None else policy_of(job.path, job.storage):
-        return evaluate_policy(job.path, job.size, job.runs_dir, job.allowed_code)
+        return reevaluate_trial(job.path, job.size, job.runs_dir, job.allowed_code)
 
 
 @contextmanager
 def policy_of(trial: Path, storage: Storage) -> Iterator[None]:
     """Fetches the trial's models while the block runs, and then sends the evaluation to `storage`."""
     name = f"{trial.parent.name}/{trial.name}"
-    absent = [folder for folder in ("policy", AVERAGED_POLICY) if not (trial / folder).exists()]
+    absent = [folder for folder in ("policy", AVERAGED_POLICY_DIR) if not (trial / folder).exists()]
     try:
         for folder in absent:
             Copy(storage, f"{name}/{folder}", trial / folder).pull()
         yield
-        for file in (trial / FILE, *TrialRecord(trial).final_files()):
+        for file in (trial / FINAL_EVAL_FILE, *TrialRecord(trial).final_files()):
             storage.upload(file, f"{name}/{file.relative_to(trial).as_posix()}")
     finally:
         for folder in absent:

@@ -17,8 +17,8 @@ from minrl.core.values import parse_yaml
 from minrl.trainer.config.compose import compose
 from minrl.trainer.config.schema import uses_vllm_sleep
 from minrl.trainer.data.files import read_data_file
-from minrl.trainer.trial.forecast.estimate import estimate
-from minrl.trainer.trial.memory import shortage
+from minrl.trainer.trial.forecast.estimate import estimate_trial_resources
+from minrl.trainer.trial.memory import explain_out_of_memory
 
 
 def test_no_break_spaces_count_as_spaces_in_the_structure_and_stay_in_texts():
@@ -85,11 +85,11 @@ def test_a_file_may_be_allowed_as_messages_advise():
 def test_vllm_sleeps_only_on_its_own_gpu():
     own, shared = (compose(["scale=one_gpu", f"resources.gpus={gpus}"]) for gpus in (1, 0.5))
     assert (uses_vllm_sleep(own), uses_vllm_sleep(shared)) == (True, False)
-    assert (estimate(own).memory.lent, estimate(shared).memory.lent) == (True, False)
+    assert (estimate_trial_resources(own).memory.lent, estimate_trial_resources(shared).memory.lent) == (True, False)
 
 
 def test_a_failed_wake_up_advises_a_smaller_share():
     error = RuntimeError("CUDA Error: out of memory at /workspace/csrc/cumem_allocator.cpp:62")
-    advice = shortage(error, compose(["scale=one_gpu", "rollout.gpu_memory_utilization=0.4"]))
+    advice = explain_out_of_memory(error, compose(["scale=one_gpu", "rollout.gpu_memory_utilization=0.4"]))
     assert isinstance(advice, MachineError)
     assert "rollout.gpu_memory_utilization=0.3 " in str(advice)

@@ -15,7 +15,7 @@ from benchmarks.gpu.rig import TINY, flops_of_update, written
 from benchmarks.peer.environment import trl_python
 from benchmarks.results import read
 from minrl.trainer.models.build import build_character_tokenizer, build_model
-from minrl.trainer.trial.forecast.shapes import shape_of
+from minrl.trainer.trial.forecast.shapes import read_decoder_shape
 
 if TYPE_CHECKING:
     from tests.benchmarks.conftest import RunModule
@@ -56,12 +56,12 @@ def test_operations_of_a_pass_are_those_of_its_products() -> None:
     counter = FlopCounterMode(display=False)
     with counter, torch.no_grad():
         model(torch.arange(2, 2 + length)[None])
-    sizes = dataclasses.replace(shape_of(config), vocab_size=model.config.vocab_size)
+    sizes = dataclasses.replace(read_decoder_shape(config), vocab_size=model.config.vocab_size)
     # The counter takes attention for every pair of tokens, minrl only for those that a token sees.
     assert counter.get_total_flops() == sizes.forward_flops(length, length, length)
 
 
 def test_operations_of_an_update_are_three_forward_passes() -> None:
-    sizes = shape_of(TINY)
+    sizes = read_decoder_shape(TINY)
     groups = written([5, 5, 5, 5], 3, 100, 4)
     assert flops_of_update(sizes, groups) == pytest.approx(3 * 4 * sizes.forward_flops(8, 5, 4))

@@ -2,7 +2,7 @@
 
 from minrl.sweeps.file.spec import find_spec, load_spec
 from minrl.sweeps.planning.trials import expand
-from minrl.trainer.records.resuming import changed
+from minrl.trainer.records.resuming import diff_configs
 from tests.conftest import ROOT
 
 
@@ -11,5 +11,5 @@ def test_it_differs_from_the_study_only_in_shuffling():
         each for each in expand(load_spec(find_spec("word_problems")), missing=[]) if each.identity.variant == "grpo"
     ]
     shuffled = expand(load_spec(ROOT / "benchmarks" / "trl_parity_shuffled.yaml"), missing=[])
-    differences = [changed(one.config, other.config) for one, other in zip(study, shuffled, strict=True)]
+    differences = [diff_configs(one.config, other.config) for one, other in zip(study, shuffled, strict=True)]
     assert differences == [{"trainer.shuffle_responses": (False, True)}] * 10

@@ -7,7 +7,7 @@ from pathlib import Path
 
 import pytest
 
-from minrl.trainer.records.checkpoint import TrialProgress, load_checkpoint
+from minrl.trainer.records.checkpoint import TrialProgress, load_latest_checkpoint
 from tests.compatibility.conftest import HERE
 
 
@@ -15,7 +15,7 @@ def test_a_checkpoint_of_two_ranks_opens(tmp_path: Path) -> None:
     """ZeRO-2 after two updates of a model with 1,472 parameters, tied embeddings included."""
     with tarfile.open(HERE / "checkpoint_of_two_ranks.tar.xz") as archive:
         archive.extractall(tmp_path, filter="data")
-    loaded = load_checkpoint(tmp_path)
+    loaded = load_latest_checkpoint(tmp_path)
     assert loaded is not None
     progress, state = loaded
     assert progress == TrialProgress(1)

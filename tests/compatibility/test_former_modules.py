@@ -13,7 +13,7 @@ import pytest
 from minrl.core import moved
 from minrl.core.moved import own_module, stored_name
 from minrl.trainer.config.compose import compose
-from minrl.trainer.records.trial_ids import trial_id
+from minrl.trainer.records.trial_ids import compute_trial_id
 
 pytestmark = pytest.mark.long  # each needs a new interpreter
 
@@ -128,7 +128,7 @@ def test_settings_name_built_in_code_by_either_name() -> None:
         "algorithm.loss={}trainer.algorithm.methods.sapo:loss",
         "task.name={}trainer.tasks.arithmetic:ArithmeticTask",
     ):
-        assert trial_id(compose([setting.format("")])) == trial_id(compose([setting.format("minrl.")]))
+        assert compute_trial_id(compose([setting.format("")])) == compute_trial_id(compose([setting.format("minrl.")]))
     assert stored_name("minrl.trainer.tasks.math:MathTask") == "trainer.tasks.math:MathTask"
     assert own_module("trainer.tasks.math") == "minrl.trainer.tasks.math"
     assert own_module("trainer.tasks.theirs") is None

@@ -11,7 +11,7 @@ import pytest
 from minrl.sweeps.file.spec import find_spec, load_spec
 from minrl.sweeps.planning.trials import expand
 from minrl.trainer.config.compose import compose
-from minrl.trainer.records.trial_ids import digest, ids_of
+from minrl.trainer.records.trial_ids import compute_trial_and_base_ids, hash_json
 from tests.in_process import own_modules
 
 RECORDED = json.loads(Path(__file__).with_name("ids.json").read_text())
@@ -27,13 +27,13 @@ CUSTOM = {
 
 
 def of_settings(settings: str) -> str:
-    ids = ids_of(compose(settings.split()))
+    ids = compute_trial_and_base_ids(compose(settings.split()))
     return f"{ids.trial} {ids.base}"
 
 
 def of_sweep(name: str) -> str:
     identities = [trial.identity for trial in expand(load_spec(find_spec(name)), [0])]
-    return digest([identity.trial_id for identity in identities if (name, identity.variant) not in ADDED_LATER])
+    return hash_json([identity.trial_id for identity in identities if (name, identity.variant) not in ADDED_LATER])
 
 
 @pytest.mark.parametrize("group", RECORDED["presets"])

@@ -11,9 +11,9 @@ import pytest
 from minrl.core import keys
 from minrl.sweeps.file.spec import load_spec
 from minrl.sweeps.running.preparation import Submission, announce
-from minrl.trainer.records.base_model import BASE_ID, describe_base, kept_base
+from minrl.trainer.records.base_model import BASE_ID, base_model_metadata, find_recorded_base_id
 from minrl.trainer.records.directory import TrialRecord
-from minrl.trainer.records.result_versions import code_hash
+from minrl.trainer.records.result_versions import current_results_version
 from minrl.trainer.trial.run import run_trial
 from tests.compatibility.conftest import Stored
 
@@ -65,7 +65,7 @@ def test_another_base_model_is_reported(
 ) -> None:
     other = (interrupted.bases_dir / BASES[stored.release]).rename(interrupted.bases_dir / ("0" * 16))
     shutil.copy(stored.trial("grpo") / "policy" / "model.safetensors", other)
-    describe_base(TrialRecord(interrupted.sweep_dir / interrupted.plan_trials()[1].directory), other)
+    base_model_metadata(TrialRecord(interrupted.sweep_dir / interrupted.plan_trials()[1].directory), other)
     assert "continues with another base model" in caplog.text
 
 
@@ -73,7 +73,7 @@ def test_a_record_cannot_name_a_folder_elsewhere(interrupted: Submission) -> Non
     trial = interrupted.plan_trials()[1]
     record = TrialRecord(interrupted.sweep_dir / trial.directory)
     record.write_environment({BASE_ID: "../fin"})
-    assert kept_base(record, trial.config, interrupted.bases_dir) is None
+    assert find_recorded_base_id(record, trial.config, interrupted.bases_dir) is None
 
 
 def test_trials_that_were_trained_again_keep_their_folders(interrupted: Submission, stored: Stored) -> None:
@@ -83,5 +83,7 @@ def test_trials_that_were_trained_again_keep_their_folders(interrupted: Submissi
     announce(again, trials, "")
     for trial in trials:
         shutil.rmtree(again.sweep_dir / trial.directory, ignore_errors=True)
-        TrialRecord(again.sweep_dir / trial.directory).create(trial.config, trial.identity, {"code_hash": code_hash()})
+        TrialRecord(again.sweep_dir / trial.directory).create(
+            trial.config, trial.identity, {"code_hash": current_results_version()}
+        )
     assert interrupted.plan_trials() == trials

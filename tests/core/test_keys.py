@@ -7,7 +7,7 @@ import random
 from mlflow.utils.validation import _validate_metric_name
 
 from minrl.core import keys
-from minrl.trainer.evaluation.during_training import _accuracies
+from minrl.trainer.evaluation.during_training import _compute_accuracy_metrics
 from minrl.trainer.rollout import Group, Problem, Rollout, Verdict
 
 ODD = [
@@ -60,7 +60,7 @@ def test_every_set_has_its_own_accuracy() -> None:
         _group("all", "y", True),
         _group("level_x", "y", True),
     ]
-    found = _accuracies(groups, 1)
+    found = _compute_accuracy_metrics(groups, 1)
     accuracies = {
         name: found[keys.val(name, keys.average_at(1))] for name in ("all", "a/b", "a_b", "level_x", "level_y")
     }

@@ -18,8 +18,8 @@ from minrl.core.locks import local_lock_option, lock, locked
 from minrl.sweeps.running.central_mirror import turn
 from minrl.sweeps.running.repair.leftovers import SweepRunningError, joined
 from minrl.sweeps.running.repair.leftovers import locked as sweep_locked
-from minrl.trainer.records.cached_folders import made_once
-from minrl.trainer.records.owner import owned
+from minrl.trainer.records.cached_folders import ensure_cached_folder
+from minrl.trainer.records.owner import lock_trial_dir
 
 
 @pytest.fixture(params=["flock", "noflock"])
@@ -75,9 +75,9 @@ def test_workers_share_a_sweep_but_not_with_a_driver(shared: Path) -> None:
 
 
 def test_a_base_model_is_made_and_a_trial_owned(shared: Path) -> None:
-    made = made_once(shared / "base", "base model", lambda folder: (folder / "x").touch())
+    made = ensure_cached_folder(shared / "base", "base model", lambda folder: (folder / "x").touch())
     assert (made / "x").exists()
-    with owned(shared / "trial"):
+    with lock_trial_dir(shared / "trial"):
         (shared / "trial" / "x").touch()
     assert (shared / "trial" / "x").exists()
 

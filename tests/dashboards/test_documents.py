@@ -23,7 +23,7 @@ from minrl.dashboards.documents.settings import packages
 from minrl.sweeps.file.spec import SweepSpec
 from minrl.sweeps.planning.trials import describe, expand, write_plan
 from minrl.sweeps.progress.imported import archived_rows
-from minrl.trainer.trial.display.no_signal import no_signal
+from minrl.trainer.trial.display.no_signal import find_no_signal_warnings
 
 
 @pytest.fixture(scope="module")
@@ -212,7 +212,7 @@ def test_an_alarm_is_what_lasts(histories: dict[str, list[float]], told: str | N
 
 @pytest.mark.parametrize(("key", "values"), [("batch/kept_frac", [0.5, *[0.0] * 10]), (CUT_OFF, [0.95] * 3)])
 def test_alarms_include_the_warnings_of_the_commands(key: str, values: list[float]) -> None:
-    [warning] = no_signal([{key: value} for value in values], {})
+    [warning] = find_no_signal_warnings([{key: value} for value in values], {})
     assert alarms(runs_with(**{key: values})) == {"t": [warning]}
 
 

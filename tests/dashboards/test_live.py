@@ -20,10 +20,10 @@ from minrl.sweeps.planning.ledger import TrialState, read_ledger
 from minrl.sweeps.planning.trials import describe, expand, write_plan
 from minrl.sweeps.progress.history import add_note
 from minrl.trainer.records.directory import TrialRecord
-from minrl.trainer.records.result_versions import code_hash
+from minrl.trainer.records.result_versions import current_results_version
 from minrl.trainer.records.tracking import mirror
-from minrl.trainer.records.tracking.parent import ensure_parent
-from minrl.trainer.records.tracking.store import Tracking, prepare_store
+from minrl.trainer.records.tracking.parent import ensure_sweep_run
+from minrl.trainer.records.tracking.store import MlflowTarget, prepare_mlflow_store
 from minrl.trainer.trial.run import run_trial
 from tests.dashboards.browsing import opened, until
 from tests.sweeps.conftest import SECOND_LONG
@@ -49,9 +49,9 @@ class Sweep:
         variants = {"grpo": ("algorithm=grpo",), "raft": ("algorithm=raft",)}
         spec = SweepSpec(source="", name=folder.name, variants=variants, seeds=(0,), overrides=overrides)
         trials, uri = expand(spec), default_uri(folder.parent)
-        plan = describe(spec, trials, code_hash())
+        plan = describe(spec, trials, current_results_version())
         write_plan(folder, plan)
-        tracking = Tracking(uri, ensure_parent(uri, spec.name, plan))
+        tracking = MlflowTarget(uri, ensure_sweep_run(uri, spec.name, plan))
         bases = folder.parent / ".bases"
         self._running = [
             run_trial(trial.config, trial.identity, folder / trial.directory, bases, tracking) for trial in trials
@@ -75,7 +75,7 @@ def sweep(tmp_path_factory: pytest.TempPathFactory, initialised_database: Path) 
     """Two evaluations and some steps after its begin."""
     runs = tmp_path_factory.mktemp("runs")
     shutil.copy(initialised_database, runs / "mlflow.db")
-    prepare_store(default_uri(runs))
+    prepare_mlflow_store(default_uri(runs))
     with pytest.MonkeyPatch.context() as patched:
         patched.setattr(mirror, "FLUSH_SECONDS", 0.0)  # no later step would send what waits
         patched.setattr(session, "REST_FACTOR", 1.0)  # on a busy machine a reading alone takes seconds

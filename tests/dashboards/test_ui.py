@@ -26,11 +26,11 @@ from minrl.core.errors import ConfigError
 from minrl.dashboards.ports import free_port
 from minrl.sweeps.planning.trials import write_plan
 from minrl.trainer.config.compose import compose
-from minrl.trainer.records.directory import State, Status, TrialIdentity, TrialRecord
-from minrl.trainer.records.owner import is_alive
-from minrl.trainer.records.tracking.parent import mirror_sweep
-from minrl.trainer.records.tracking.store import Tracking, prepare_store
-from minrl.trainer.records.trial_ids import trial_id
+from minrl.trainer.records.directory import LifecycleState, TrialIdentity, TrialRecord, TrialStatus
+from minrl.trainer.records.owner import is_process_alive
+from minrl.trainer.records.tracking.parent import sync_sweep_to_mlflow
+from minrl.trainer.records.tracking.store import MlflowTarget, prepare_mlflow_store
+from minrl.trainer.records.trial_ids import compute_trial_id
 from tests.dashboards.browsing import until
 from tests.sweeps.conftest import start_python
 
@@ -78,7 +78,7 @@ def _served(runs: Path, ending: signal.Signals) -> Iterator[str]:
         process.send_signal(ending)
         process.communicate(timeout=120)
     assert process.returncode == 0
-    assert [number for number in server if is_alive(number)] == []
+    assert [number for number in server if is_process_alive(number)] == []
 
 
 @pytest.mark.thorough
@@ -87,7 +87,7 @@ def test_it_serves_the_store_and_leaves_nothing_behind_when_ended(initialised_da
     runs = tmp_path / "which? 100%20"
     runs.mkdir()
     shutil.copy(initialised_database, runs / "mlflow.db")
-    prepare_store(default_uri(runs))
+    prepare_mlflow_store(default_uri(runs))
     with _served(runs, signal.SIGTERM) as address:
         with urllib.request.urlopen(address, timeout=60) as page:
             assert b"<title>MLflow" in page.read()
@@ -100,17 +100,17 @@ def _record(path: Path, variant: str, seed: int) -> TrialRecord:
     """A trial that has ended, of which a KL over trained samples would be first by name."""
     config = compose([f"algorithm={variant}", f"seed={seed}"])
     record = TrialRecord(path / f"{variant}-{seed}")
-    record.create(config, TrialIdentity("pair", variant, seed, trial_id(config)), {"code_hash": "c0de"})
+    record.create(config, TrialIdentity("pair", variant, seed, compute_trial_id(config)), {"code_hash": "c0de"})
     for step in range(5):
         record.append_metrics(step, dict.fromkeys((keys.ACTOR_KL_LOSS, *FIRST_ROW), step / 4 + seed))
-    record.write_status(Status(State.done, 4, 4, 1000.0, 2000.0, 1, "host"))
+    record.write_status(TrialStatus(LifecycleState.done, 4, 4, 1000.0, 2000.0, 1, "host"))
     return record
 
 
 @pytest.mark.long
 def test_a_browser_opens_at_the_sweeps_curves_by_variant(store_uri: str, tmp_path: Path, browser: Browser) -> None:
     records = [_record(tmp_path / "pair", variant, seed) for variant in ("grpo", "raft") for seed in (0, 1)]
-    mirror_sweep(Tracking(store_uri), "pair", records)
+    sync_sweep_to_mlflow(MlflowTarget(store_uri), "pair", records)
     write_plan(tmp_path / "pair", {"name": "pair", "trials": []})
     with _served(tmp_path, signal.SIGINT) as address:
         page = browser.new_page(viewport={"width": 1440, "height": 900})

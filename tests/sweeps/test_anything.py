@@ -30,7 +30,7 @@ from minrl.sweeps.planning.trials import Trial, entries, expand
 from minrl.trainer.config import default_settings
 from minrl.trainer.config.compose import config_from_dict, config_to_dict
 from minrl.trainer.config.preset_files import PRESET_GROUPS, list_presets
-from minrl.trainer.records.trial_ids import trial_id
+from minrl.trainer.records.trial_ids import compute_trial_id
 
 USUAL = 60
 CASES = int(os.environ.get("MINRL_CASES", USUAL))
@@ -256,7 +256,7 @@ def check_recorded(trial: Trial) -> None:
     assert trial.directory.isprintable()
     assert len(trial.directory.encode()) <= 255
     recorded = config_from_dict(yaml.safe_load(yaml.safe_dump(config_to_dict(trial.config), sort_keys=False)))
-    assert trial_id(recorded) == trial_id(trial.config) == trial.identity.trial_id
+    assert compute_trial_id(recorded) == compute_trial_id(trial.config) == trial.identity.trial_id
 
 
 @pytest.mark.thorough

@@ -14,7 +14,7 @@ from minrl.sweeps.file.spec import load_spec
 from minrl.sweeps.planning.evaluated_alike import evaluation_warnings
 from minrl.sweeps.planning.trials import describe, expand, write_plan
 from minrl.trainer.config.compose import compose, flatten_config
-from minrl.trainer.records.result_versions import code_hash
+from minrl.trainer.records.result_versions import current_results_version
 from minrl.trainer.trial.run import run_trial
 
 # Whether a response is correct depends on its temperature, top-p and length, and on the problem.
@@ -112,7 +112,7 @@ def plan(tmp_path, monkeypatch):
 
 def trained(spec, trials, runs):
     (runs / spec.name).mkdir(parents=True)
-    write_plan(runs / spec.name, describe(spec, trials, code_hash()))
+    write_plan(runs / spec.name, describe(spec, trials, current_results_version()))
     for trial in trials:
         *_, status = run_trial(trial.config, trial.identity, runs / spec.name / trial.directory, runs / ".bases", None)
         assert status.state == "done", trial.directory

@@ -11,8 +11,8 @@ from minrl.sweeps.file.spec import load_spec
 from minrl.sweeps.planning.trials import expand
 from minrl.trainer.config.compose import compose
 from minrl.trainer.records.directory import TrialRecord
-from minrl.trainer.trial.forecast.estimate import estimate
-from minrl.trainer.trial.forecast.shapes import shape_of
+from minrl.trainer.trial.forecast.estimate import estimate_trial_resources
+from minrl.trainer.trial.forecast.shapes import read_decoder_shape
 from tests.trainer.trial.test_run import numbers, policy
 
 METHODS = """
@@ -102,6 +102,6 @@ def test_a_part_of_a_sweep_keeps_the_variants_that_it_continues(write_spec):
 def test_the_estimate_of_memory_counts_a_teacher():
     alone = compose(["scale=paper_qwen_1_5b", "algorithm.step=mine:distill"])
     taught = replace(alone, model=replace(alone.model, others={"teacher": alone.model.path}))
-    shape = shape_of(alone.model)
-    peaks = [estimate(config, None, None).memory.peak for config in (alone, taught)]
+    shape = read_decoder_shape(alone.model)
+    peaks = [estimate_trial_resources(config, None, None).memory.peak for config in (alone, taught)]
     assert peaks[1] - peaks[0] == pytest.approx(2 * shape.parameters)

@@ -5,7 +5,7 @@ The manual's table of families comes from `tests.model_families.FAMILIES`.
 
 import pytest
 
-from minrl.trainer.records.directory import State, TrialRecord
+from minrl.trainer.records.directory import LifecycleState, TrialRecord
 from tests.model_families import FAMILIES, load_as_user, logprob_gap, write_family
 from tests.small_model import small_settings, sums, write_rows
 from tests.sweeps.studies.rehearsal.test_rehearsal import in_this_process  # noqa: F401
@@ -44,7 +44,7 @@ def test_a_family_goes_the_whole_way(name, rank, minrl, write_spec, trained_here
         stop_after_first_step(interruption)
         minrl("sweep", file)
     [trial] = map(TrialRecord, trained_here.glob("small/grpo-seed0-*"))
-    assert trial.status().state is not State.done
+    assert trial.status().state is not LifecycleState.done
     assert list(trial.path.glob("checkpoints/*1"))
     succeed("sweep", file)
     succeed("sweep", file, "--add-seeds", "1")
@@ -64,13 +64,13 @@ def test_a_family_goes_the_whole_way(name, rank, minrl, write_spec, trained_here
 
 
 def stop_after_first_step(monkeypatch):
-    from minrl.trainer.trial.checkpoints import Saver
+    from minrl.trainer.trial.checkpoints import CheckpointSaver
 
-    after_step = Saver.save_if_due
+    after_step = CheckpointSaver.save_if_due
 
     def save_and_fail(saver, progress):
         after_step(saver, progress)
         if progress.step == 1:
             raise OSError("the machine is gone")
 
-    monkeypatch.setattr(Saver, "save_if_due", save_and_fail)
+    monkeypatch.setattr(CheckpointSaver, "save_if_due", save_and_fail)

@@ -16,8 +16,8 @@ import pytest
 from minrl.sweeps.planning.ledger import TrialState, read_ledger
 from minrl.trainer.config.compose import compose
 from minrl.trainer.records.directory import TrialIdentity
-from minrl.trainer.records.owner import is_alive
-from minrl.trainer.records.trial_ids import trial_id
+from minrl.trainer.records.owner import is_process_alive
+from minrl.trainer.records.trial_ids import compute_trial_id
 from minrl.trainer.trial.run import run_trial
 from tests.command import Started
 
@@ -50,7 +50,7 @@ def test_a_sweep_that_was_stopped_before_its_first_trial_runs_by_the_same_comman
         process.send_signal(number)
         printed, _ = process.communicate(timeout=TIMEOUT_S)
         assert process.returncode == 128 + number, printed
-        assert [name for child, name in seen.items() if is_alive(child.pid)] == []
+        assert [name for child, name in seen.items() if is_process_alive(child.pid)] == []
 
     process = start("sweep", spec)
     seen = _watch(process, lambda names: False)
@@ -58,7 +58,7 @@ def test_a_sweep_that_was_stopped_before_its_first_trial_runs_by_the_same_comman
     assert process.returncode == 0, printed
     started = Counter(seen.values())
     assert started.keys() >= NEEDED
-    assert [name for child, name in seen.items() if is_alive(child.pid)] == []
+    assert [name for child, name in seen.items() if is_process_alive(child.pid)] == []
     assert started["default_worker.py"] == 1  # no process starts that runs no trial
 
     first, second = read_ledger(runs_dir / "small")
@@ -69,7 +69,7 @@ def test_a_sweep_that_was_stopped_before_its_first_trial_runs_by_the_same_comman
     assert _pid(first.path) == _pid(second.path)
     assert (second.path / "log.txt").is_file()
     config = compose([*second_long, "algorithm=raft", "seed=0"])
-    identity = TrialIdentity("alone", "raft", 0, trial_id(config))
+    identity = TrialIdentity("alone", "raft", 0, compute_trial_id(config))
     assert identity.trial_id == second.trial_id
     for _ in run_trial(config, identity, tmp_path / "alone", runs_dir / ".bases", None):
         pass

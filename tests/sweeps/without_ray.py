@@ -15,8 +15,8 @@ import pytest
 
 from minrl.core import keys
 from minrl.trainer.config import TrialConfig
-from minrl.trainer.records.directory import State, Status, TrialRecord
-from minrl.trainer.records.result_versions import code_hash
+from minrl.trainer.records.directory import LifecycleState, TrialRecord, TrialStatus
+from minrl.trainer.records.result_versions import current_results_version
 
 if TYPE_CHECKING:  # it brings Ray, which most tests need not import
     from minrl.sweeps.running.job import Job
@@ -65,18 +65,20 @@ def train_here(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr("minrl.sweeps.ray_tune.submission._ray_ahead", lambda *_: nullcontext())
     monkeypatch.setattr("minrl.sweeps.ray_tune.tuner.run_jobs", partial(run_jobs, trained))
     monkeypatch.setattr("minrl.sweeps.ray_tune.submission.BaseTraining", BasesHere)
-    monkeypatch.setattr("minrl.sweeps.running.job.log_to", lambda path: None)  # it would take what pytest prints, too
+    monkeypatch.setattr(
+        "minrl.sweeps.running.job.redirect_output_to_log", lambda path: None
+    )  # it would take what pytest prints, too
     monkeypatch.setattr("minrl.sweeps.ray_tune.trial.RayLauncher", lambda resources, log: None)
 
 
 def recorded(job: Job) -> None:
     """Writes the record of a trial that is done and has learned nothing."""
     record, steps = TrialRecord(job.path), job.config.trainer.steps
-    record.create(job.config, job.identity, {"code_hash": code_hash()})
+    record.create(job.config, job.identity, {"code_hash": current_results_version()})
     for step in range(steps + 1):
         record.append_metrics(step, {keys.REWARD_ACCURACY: 0.0})
     now = time.time()
-    record.write_status(Status(State.done, steps, steps, now, now, os.getpid(), socket.gethostname()))
+    record.write_status(TrialStatus(LifecycleState.done, steps, steps, now, now, os.getpid(), socket.gethostname()))
 
 
 class NoBases:
@@ -97,7 +99,7 @@ class BasesHere(NoBases):
     """The same for trials that are trained: the bases are made first, in this process."""
 
     def __init__(self, bases: Mapping[str, TrialConfig], bases_dir: Path) -> None:
-        from minrl.trainer.trial.base_models.ensure import ensure_base  # here, for it brings PyTorch
+        from minrl.trainer.trial.base_models.ensure import ensure_base_model  # here, for it brings PyTorch
 
         for config in bases.values():
-            ensure_base(config, bases_dir)
+            ensure_base_model(config, bases_dir)

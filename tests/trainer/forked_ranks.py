@@ -10,7 +10,7 @@ from collections.abc import Sequence
 from multiprocessing.process import BaseProcess
 
 from minrl.trainer.engines.distributed.launch import RankConfig
-from minrl.trainer.trial.rank_worker import follow
+from minrl.trainer.trial.rank_worker import run_worker_rank
 from tests.command import SERVER  # a process of pytest has one such server, with one list of what it imports
 
 
@@ -24,7 +24,7 @@ class ForkedLauncher:
 
     def start(self, seats: Sequence[RankConfig]) -> None:
         for seat in seats:
-            self._processes[seat.rank] = SERVER.Process(target=follow, args=(seat,), daemon=True)
+            self._processes[seat.rank] = SERVER.Process(target=run_worker_rank, args=(seat,), daemon=True)
             self._processes[seat.rank].start()
 
     def list_dead_ranks(self) -> list[int]:

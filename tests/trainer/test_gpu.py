@@ -20,10 +20,10 @@ from minrl.trainer.models.build import build_model, load_policy, load_policy_and
 from minrl.trainer.models.collate import collate_rollouts
 from minrl.trainer.models.gradient_checkpointing import enable_gradient_checkpointing
 from minrl.trainer.models.logprobs import logprobs_and_entropies
-from minrl.trainer.records.directory import State, TrialIdentity, TrialRecord
+from minrl.trainer.records.directory import LifecycleState, TrialIdentity, TrialRecord
 from minrl.trainer.rollout import Problem, Rollout
 from minrl.trainer.sampling.transformers_sampler import TransformersSampler
-from minrl.trainer.trial.base_models.ensure import ensure_base
+from minrl.trainer.trial.base_models.ensure import ensure_base_model
 from minrl.trainer.trial.run import run_trial
 
 pytestmark = [
@@ -42,7 +42,7 @@ def _engine(config: TrialConfig, base: Path, device: str) -> TorchEngine:
 
 def test_float32_scores_agree_with_the_cpu(tiny_config: Compose, bases_dir: Path) -> None:
     config = tiny_config("engine.dtype=float32")
-    base = ensure_base(config, bases_dir)
+    base = ensure_base_model(config, bases_dir)
     on_cpu, on_gpu = _engine(config, base, "cpu"), _engine(config, base, "cuda")
     generator = TransformersSampler(on_gpu.policy, load_tokenizer(base), config.rollout)
     rollouts = [r for group in generator.sample(load_task(config.task).heldout(), 4, seed=0) for r in group]
@@ -60,7 +60,7 @@ def test_a_trial_runs_to_its_end_on_the_device(
 ) -> None:
     config = tiny_config(f"algorithm={preset}", f"engine.dtype={dtype}", "resources.gpus=1")
     *_, last = run_trial(config, TrialIdentity("gpu", preset, 0, "0" * 16), tmp_path, bases_dir, None)
-    assert last.state is State.done
+    assert last.state is LifecycleState.done
     for line in TrialRecord(tmp_path).metric_lines():
         assert all(map(math.isfinite, line.metrics.values()))
     assert keys.ROLLOUT_KL_K3 in last.metrics
@@ -72,7 +72,7 @@ def test_flash_on_packed_tokens_scores_and_updates_like_torch_s_attention_on_pad
 ) -> None:
     """In bfloat16 both: the two kernels round differently, so the bounds are bfloat16's."""
     device = torch.device("cuda")
-    base = ensure_base(tiny_config(), bases_dir)
+    base = ensure_base_model(tiny_config(), bases_dir)
 
     def run(*overrides: str) -> tuple[list[torch.Tensor], dict[str, float]]:
         config = tiny_config("engine.dtype=bfloat16", "algorithm=reinforce", *overrides)
@@ -97,7 +97,7 @@ def test_flash_on_packed_tokens_scores_and_updates_like_torch_s_attention_on_pad
 
 
 def test_gradient_checkpointing_lowers_the_peak_of_an_update(tiny_config: Compose, bases_dir: Path) -> None:
-    base = ensure_base(tiny_config(), bases_dir)
+    base = ensure_base_model(tiny_config(), bases_dir)
     device = torch.device("cuda")
 
     def peak(recompute: bool) -> int:

@@ -10,7 +10,7 @@ import pytest
 
 from minrl.core import keys
 from minrl.trainer.config import TrialConfig
-from minrl.trainer.records.checksums import changed
+from minrl.trainer.records.checksums import find_checksum_mismatches
 from minrl.trainer.records.directory import TrialRecord
 from tests.trainer.trial.test_run import numbers, policy, run, start, steps_taken
 
@@ -61,7 +61,7 @@ def test_an_adapter_saved_alone_is_merged_by_the_command_that_others_name(
     assert minrl("model", "merge", str(alone.path)).returncode == 0
     assert policy(alone) == policy(whole)
     assert files(alone.path / "policy").keys() == files(whole.path / "policy").keys()
-    assert changed(TrialRecord(alone.path).path) == []
+    assert find_checksum_mismatches(TrialRecord(alone.path).path) == []
     again = minrl("model", "merge", str(alone.path / "policy"))
     assert (again.returncode, "holds the merged model already" in again.stdout) == (0, True)
     assert minrl("evaluate", str(alone.path), "--problems", "4").returncode == 0

@@ -15,7 +15,7 @@ from minrl.core import keys
 from minrl.core.errors import SyncError
 from minrl.trainer.config import TrialConfig
 from minrl.trainer.engines.torch_engine import TorchEngine
-from minrl.trainer.records.directory import State, TrialIdentity, TrialRecord
+from minrl.trainer.records.directory import LifecycleState, TrialIdentity, TrialRecord
 from minrl.trainer.trial.run import run_trial
 
 pytestmark = [
@@ -125,7 +125,7 @@ def test_an_interrupted_trial_resumes_to_the_same_numbers(
     record = run(config, path, bases_dir)
     status = record.status()
     assert status is not None
-    assert status.state is State.done
+    assert status.state is LifecycleState.done
     assert numbers(record) == numbers(undisturbed)
     solved = [file.read_bytes() for file in record.final_files()]
     assert solved == [file.read_bytes() for file in undisturbed.final_files()]
@@ -166,7 +166,7 @@ def test_a_trial_whose_weights_do_not_arrive_fails_with_one_line_and_resumes_onc
     monkeypatch.undo()
     status = TrialRecord(path).status()
     assert status is not None
-    assert status.state is State.failed
+    assert status.state is LifecycleState.failed
     assert status.reason is not None
     assert status.reason.startswith("SyncError: ")
     assert "lm_head.weight" in status.reason

@@ -16,8 +16,8 @@ import psutil
 import yaml
 
 from minrl.core import keys
-from minrl.trainer.records.directory import State, TrialRecord
-from minrl.trainer.records.reevaluation import final_metrics
+from minrl.trainer.records.directory import LifecycleState, TrialRecord
+from minrl.trainer.records.reevaluation import read_final_metrics
 from tests.command import Command
 from tests.sweeps.conftest import SECOND_LONG
 
@@ -121,7 +121,7 @@ class Place:
 def _numbers(record: TrialRecord) -> Numbers:
     status = record.status()
     lines = record.metric_lines()
-    if status is None or status.state is not State.done:
+    if status is None or status.state is not LifecycleState.done:
         raise WrongEndError(f"{record.path.name} is {status and status.state}, not done")
     if len({line.step for line in lines}) != len(lines):
         raise WrongEndError(f"a step of {record.path.name} has two lines of metrics")
@@ -132,7 +132,7 @@ def _numbers(record: TrialRecord) -> Numbers:
     is_custom = record.config().program.command is not None
     model = record.path / ("output/model.json" if is_custom else "policy/model.safetensors")
     if is_custom:
-        metrics[-1] = dict(final_metrics(record))
+        metrics[-1] = dict(read_final_metrics(record))
     weights = hashlib.sha256(model.read_bytes()).hexdigest()
     return Numbers(metrics, weights)
 

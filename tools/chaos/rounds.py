@@ -9,7 +9,7 @@ from collections.abc import Mapping, Sequence
 from dataclasses import dataclass
 from pathlib import Path
 
-from minrl.trainer.records.cached_folders import ANSWERS
+from minrl.trainer.records.cached_folders import BASE_RESPONSES_DIR
 from tools.chaos.kinds import KINDS, unmount
 from tools.chaos.place import ARTIFACTS, Numbers, Place, WrongEndError, assert_whole
 
@@ -34,7 +34,7 @@ def prepare(folder: Path, command: Sequence[str]) -> Prepared:
         if sweep.name != ARTIFACTS:
             shutil.rmtree(sweep)
     shutil.rmtree(
-        first.runs / ".bases" / ANSWERS, ignore_errors=True
+        first.runs / ".bases" / BASE_RESPONSES_DIR, ignore_errors=True
     )  # so that rounds are disturbed while they ask, too
     whole.prepare(first.runs)
     lasts = _undisturbed(whole)

@@ -14,18 +14,18 @@ from minrl.core.files import read_sealed, write_sealed
 from minrl.core.seeds import derive
 from minrl.trainer.config import TrialConfig
 from minrl.trainer.config.base_evaluation import base_evaluation_settings
-from minrl.trainer.evaluation.final import final_metrics
-from minrl.trainer.records.cached_folders import ANSWERS, made_once
-from minrl.trainer.records.directory import BASE_WEIGHTS, TrialRecord
-from minrl.trainer.records.environment import environment, with_commit
-from minrl.trainer.records.trial_ids import digest, task_hash
+from minrl.trainer.evaluation.final import compute_final_metrics
+from minrl.trainer.records.cached_folders import BASE_RESPONSES_DIR, ensure_cached_folder
+from minrl.trainer.records.directory import BASE_WEIGHTS_KEY, TrialRecord
+from minrl.trainer.records.environment import collect_environment, with_code_and_model_versions
+from minrl.trainer.records.trial_ids import hash_json, task_hash
 from minrl.trainer.rollout import Group, Problem
 
-SEED = derive(0, "base model")  # not a trial's seed, so the result does not depend on which trial ends first
-_FILE = "metrics.json"
+BASE_MODEL_SEED = derive(0, "base model")  # not a trial's seed, so the result does not depend on which trial ends first
+_METRICS_FILE = "metrics.json"
 
 
-class BaseEvaluation:
+class BaseModelEvaluation:
     """The evaluation of the base model with the id `base`, as `config` sets it.
 
     Create it when the task is loaded, because the task's files may be edited while a trial runs.
@@ -33,11 +33,11 @@ class BaseEvaluation:
 
     def __init__(self, config: TrialConfig, trial: TrialRecord, bases_dir: Path, base: str) -> None:
         self._settings = config.evaluation
-        self._folder = bases_dir / ANSWERS
-        current_environment = with_commit(environment(), config)
+        self._folder = bases_dir / BASE_RESPONSES_DIR
+        current_environment = with_code_and_model_versions(collect_environment(), config)
         self._identity = {
             "base": base,
-            "weights": trial.environment().get(BASE_WEIGHTS),
+            "weights": trial.environment().get(BASE_WEIGHTS_KEY),
             "task": task_hash(config),
             "settings": base_evaluation_settings(config),
             **{name: current_environment.get(name) for name in ("code_hash", "versions", "hardware", "model_commits")},
@@ -46,15 +46,17 @@ class BaseEvaluation:
     def measure_once(self, problems: Sequence[Problem], evaluate: Callable[[], Sequence[Group]]) -> dict[str, float]:
         """The metrics base_final/*. Calls `evaluate` unless another trial has, and waits for one that is at it.
 
-        evaluate: samples the base model's responses to `problems` with `SEED`, and verifies them.
+        evaluate: samples the base model's responses to `problems` with `BASE_MODEL_SEED`, and verifies them.
         """
 
         def write_metrics(folder: Path) -> None:
             assert self._settings.final_k is not None
-            metrics = final_metrics(evaluate(), self._settings.final_k, keys.base_final, self._settings.mean_of_sets)
-            write_sealed(folder / _FILE, {"metrics": metrics})
+            metrics = compute_final_metrics(
+                evaluate(), self._settings.final_k, keys.base_final, self._settings.mean_of_sets
+            )
+            write_sealed(folder / _METRICS_FILE, {"metrics": metrics})
 
         questions = [repr((problem.id, problem.messages, problem.answer)) for problem in problems]
-        folder = self._folder / f"final-{digest([self._identity, questions])}"
-        made_once(folder, "the base model's final evaluation in", write_metrics)
-        return dict(read_sealed(folder / _FILE)["metrics"])
+        folder = self._folder / f"final-{hash_json([self._identity, questions])}"
+        ensure_cached_folder(folder, "the base model's final evaluation in", write_metrics)
+        return dict(read_sealed(folder / _METRICS_FILE)["metrics"])

@@ -18,20 +18,20 @@ from minrl.core.durations import clock
 from minrl.core.text_table import TextTable
 from minrl.trainer.config.device import runs_on_gpu
 from minrl.trainer.config.sampling import DEFAULT_SAMPLING, eval_sampling_options
-from minrl.trainer.evaluation.evaluated_model import Subject
-from minrl.trainer.evaluation.metrics import ALL, Measures
-from minrl.trainer.evaluation.run import By, EvaluationPlan, EvaluationResult
+from minrl.trainer.evaluation.evaluated_model import EvaluatedModel
+from minrl.trainer.evaluation.metrics import ALL, EvaluationMetrics
+from minrl.trainer.evaluation.run import EvaluationPlan, EvaluationResult, MetricsBySubset
 from minrl.trainer.evaluation.sampling import OnProgress, SamplingProgress
 from minrl.trainer.models.prompts import extract_default_system_text, render_prompt_frame
 
-LINE_EVERY_S = 10.0  # in a log
+LOG_INTERVAL_S = 10.0  # in a log
 DASH = "-"  # for undefined values
 WIDTH = 80  # columns of the narrowest terminal
 
 Row = TypeVar("Row")
 
 
-def describe(plan: EvaluationPlan) -> Iterator[str]:
+def describe_evaluation_plan(plan: EvaluationPlan) -> Iterator[str]:
     """The settings of the evaluation, before anything is sampled."""
     sets = ", ".join(sorted({problem.split_set for problem in plan.problems}))
     num_problems = len(plan.problems)
@@ -76,10 +76,10 @@ def _format_rules(rules: Mapping[str, Any], differing: Sequence[str]) -> str:
     return "; ".join(parts)
 
 
-def warnings(plan: EvaluationPlan, result: EvaluationResult) -> Iterator[str]:
+def list_evaluation_warnings(plan: EvaluationPlan, result: EvaluationResult) -> Iterator[str]:
     """Warnings about results that may mislead, with what to write instead."""
     yield from plan.trained_on
-    yield from _other_system_texts(plan)
+    yield from _system_text_warnings(plan)
     yield from dict.fromkeys(line for rules in plan.rules for line in rules.warnings)
     if differing := plan.find_differing_rules():
         yield (
@@ -99,7 +99,7 @@ def warnings(plan: EvaluationPlan, result: EvaluationResult) -> Iterator[str]:
         yield f"{cut_off:.0%} of the responses of {model.name} were cut off at {limit:,} tokens: {advice}"
 
 
-def _other_system_texts(plan: EvaluationPlan) -> Iterator[str]:
+def _system_text_warnings(plan: EvaluationPlan) -> Iterator[str]:
     """A warning if the chat templates of two models add different instructions, which no problem shows."""
     if "tools" in plan.find_differing_rules():  # templates describe the tools there, and that has its own warning
         return
@@ -117,20 +117,20 @@ def _other_system_texts(plan: EvaluationPlan) -> Iterator[str]:
 
 
 @contextmanager
-def shown_standing(console: Console, plan: EvaluationPlan) -> Iterator[Callable[[Subject], OnProgress]]:
+def show_sampling_progress(console: Console, plan: EvaluationPlan) -> Iterator[Callable[[EvaluatedModel], OnProgress]]:
     """A function that returns the progress callback for a model. It shows a bar on a terminal, and lines in a log."""
     if not console.is_terminal:
-        yield lambda model: _teller(model.name, console)
+        yield lambda model: _make_progress_logger(model.name, console)
         return
     columns = (BarColumn(bar_width=20), TextColumn("{task.description}", markup=False), TimeElapsedColumn())
     with Progress(*columns, console=console, transient=True) as progress:
 
-        def make_callback(model: Subject) -> OnProgress:
+        def make_callback(model: EvaluatedModel) -> OnProgress:
             bar = progress.add_task("loading the model", total=len(plan.problems))
             started_at = time.monotonic()
 
             def show(status: SamplingProgress) -> None:
-                line = standing_line(status, time.monotonic() - started_at)
+                line = format_sampling_progress(status, time.monotonic() - started_at)
                 progress.update(bar, completed=status.done, description=line)
 
             return show
@@ -138,7 +138,7 @@ def shown_standing(console: Console, plan: EvaluationPlan) -> Iterator[Callable[
         yield make_callback
 
 
-def standing_line(status: SamplingProgress, seconds: float) -> str:
+def format_sampling_progress(status: SamplingProgress, seconds: float) -> str:
     """``120/500 problems  average 0.412  checking  0:35 left``: the progress, and an estimate of the remaining time."""
     parts = [f"{status.done:,}/{status.total:,} problems"]
     if status.accuracy is not None:
@@ -149,71 +149,73 @@ def standing_line(status: SamplingProgress, seconds: float) -> str:
     return "  ".join(parts)
 
 
-def _teller(name: str, console: Console) -> OnProgress:
+def _make_progress_logger(name: str, console: Console) -> OnProgress:
     started_at = last_logged = time.monotonic()
 
     def log_progress(status: SamplingProgress) -> None:
         nonlocal last_logged
         now = time.monotonic()
-        if now - last_logged >= LINE_EVERY_S:
+        if now - last_logged >= LOG_INTERVAL_S:
             last_logged = now
-            console.out(f"{name}: {standing_line(status, now - started_at)}")
+            console.out(f"{name}: {format_sampling_progress(status, now - started_at)}")
 
     return log_progress
 
 
-def print_measures(console: Console, plan: EvaluationPlan, result: EvaluationResult) -> None:
+def print_evaluation_tables(console: Console, plan: EvaluationPlan, result: EvaluationResult) -> None:
     """Prints the tables of every model, and that of their difference if there are two."""
     for model, metrics in zip(plan.subjects, result.measures, strict=True):
-        for table in measure_tables(model.name, metrics):
+        for table in build_metric_tables(model.name, metrics):
             console.print(table)
     if result.comparison is not None:
-        console.print(comparison_table(plan, result))
+        console.print(build_comparison_table(plan, result))
 
 
-def measure_tables(name: str, metrics: By) -> Iterator[Shown]:
+def build_metric_tables(name: str, metrics: MetricsBySubset) -> Iterator[Shown]:
     """Tables of accuracy and of the responses, and one of the pass@j curve if it does not fit into the first."""
-    rows = list(_named_rows(metrics))
+    rows = list(_iter_labelled_rows(metrics))
     k, sizes = metrics[ALL][ALL].k, list(metrics[ALL][ALL].passed)
     inline_sizes = [j for j in sizes if j > 1] if k <= 4 else [k]
-    yield _accuracy_table(name, rows, k, inline_sizes)
+    yield _build_accuracy_table(name, rows, k, inline_sizes)
     if len(inline_sizes) < len(sizes) - 1:
-        yield _table(
+        yield _build_table(
             "share of problems with a correct one among j responses",
             [f"pass@{j}" for j in sizes],
-            [(label, [_share(row.passed[j]) for j in sizes]) for label, row in rows],
+            [(label, [_format_share(row.passed[j]) for j in sizes]) for label, row in rows],
         )
-    yield _responses_table(rows, k)
+    yield _build_responses_table(rows, k)
 
 
-def _accuracy_table(name: str, rows: Sequence[tuple[str, Measures]], k: int, sizes: Sequence[int]) -> Shown:
+def _build_accuracy_table(
+    name: str, rows: Sequence[tuple[str, EvaluationMetrics]], k: int, sizes: Sequence[int]
+) -> Shown:
     has_majority = k > 2 and rows[0][1].majority is not None  # with two answers, the first one always wins
     has_score = rows[0][1].score is not None
     score = ["score"] if has_score else []
     columns = ["problems", f"average@{k}", "95% interval", *score, *(f"pass@{j}" for j in sizes)]
     lines = []
     for label, row in rows:
-        cells = [f"{row.problems:,}", _share(row.average), _interval(row.interval)]
+        cells = [f"{row.problems:,}", _format_share(row.average), _format_interval(row.interval)]
         if has_score:
-            cells.append(_share(row.score))
-        cells += [_share(row.passed[j]) for j in sizes]
+            cells.append(_format_share(row.score))
+        cells += [_format_share(row.passed[j]) for j in sizes]
         if has_majority:
-            cells.append(_share(row.majority))
+            cells.append(_format_share(row.majority))
         lines.append((label, cells))
     if has_majority:
         columns.append(f"majority@{k}")
-    return _table(name, columns, lines)
+    return _build_table(name, columns, lines)
 
 
-def _responses_table(rows: Sequence[tuple[str, Measures]], k: int) -> Shown:
+def _build_responses_table(rows: Sequence[tuple[str, EvaluationMetrics]], k: int) -> Shown:
     """The shares of problems solved never, sometimes and always; shares of responses; and their lengths in tokens."""
     lines = []
     has_thinking = any(row.unclosed_thinking is not None for _, row in rows)
     for label, row in rows:
-        problems = [_percent(share) for share in (row.all_wrong, row.mixed, row.all_correct)] if k > 1 else []
-        responses = [_percent(share) for share in (row.cut_off, row.unparsable, row.timed_out)]
+        problems = [_format_percent(share) for share in (row.all_wrong, row.mixed, row.all_correct)] if k > 1 else []
+        responses = [_format_percent(share) for share in (row.cut_off, row.unparsable, row.timed_out)]
         if has_thinking:
-            responses.append(_percent(row.unclosed_thinking or 0.0))
+            responses.append(_format_percent(row.unclosed_thinking or 0.0))
         lengths = (row.lengths.mean, row.lengths.p50, row.lengths.p90, row.lengths.max)
         lines.append((label, [*problems, *responses, *(f"{value:,.0f}" for value in lengths)]))
     groups = ["all wrong", "mixed", "all right"] if k > 1 else []
@@ -221,23 +223,23 @@ def _responses_table(rows: Sequence[tuple[str, Measures]], k: int) -> Shown:
     shares = ["cut off", "no answer", "timed out"]
     if has_thinking:
         shares.append("unclosed thinking")
-    return _table(title, [*groups, *shares, "mean", "p50", "p90", "max"], lines)
+    return _build_table(title, [*groups, *shares, "mean", "p50", "p90", "max"], lines)
 
 
-def comparison_table(plan: EvaluationPlan, result: EvaluationResult) -> Shown:
+def build_comparison_table(plan: EvaluationPlan, result: EvaluationResult) -> Shown:
     """The first model minus the second, paired by problem."""
     assert result.comparison is not None
     first, second = (model.name for model in plan.subjects)
     lines = []
-    for label, row in _named_rows(result.comparison):
-        p = _p_value(row.p)
+    for label, row in _iter_labelled_rows(result.comparison):
+        p = _format_p_value(row.p)
         counts = [f"{number:,}" for number in (row.better, row.equal, row.worse)]
-        lines.append((label, [f"{row.difference:+.3f}", _interval(row.interval, "+"), p, *counts]))
+        lines.append((label, [f"{row.difference:+.3f}", _format_interval(row.interval, "+"), p, *counts]))
     columns = [f"average@{plan.asked.k}", "95% interval", "p", "better", "equal", "worse"]
-    return _table(f"{first} minus {second}, paired by problem", columns, lines)
+    return _build_table(f"{first} minus {second}, paired by problem", columns, lines)
 
 
-def _named_rows(by_subset: Mapping[str, Mapping[str, Row]]) -> Iterator[tuple[str, Row]]:
+def _iter_labelled_rows(by_subset: Mapping[str, Mapping[str, Row]]) -> Iterator[tuple[str, Row]]:
     """Rows for all problems, and for each set and each difficulty if there are several."""
     yield ALL, by_subset[ALL][ALL]
     for kind, prefix in (("sets", "set "), ("difficulties", "")):
@@ -245,9 +247,9 @@ def _named_rows(by_subset: Mapping[str, Mapping[str, Row]]) -> Iterator[tuple[st
             yield from ((f"{prefix}{name}", row) for name, row in by_subset[kind].items())
 
 
-def _table(title: str, columns: Sequence[str], lines: Sequence[tuple[str, Sequence[str]]]) -> Shown:
+def _build_table(title: str, columns: Sequence[str], lines: Sequence[tuple[str, Sequence[str]]]) -> Shown:
     """A table without a frame, which would need too much width. Numbers are never cut, and long names wrap."""
-    headings = [_folded(column, [cells[index] for _, cells in lines]) for index, column in enumerate(columns)]
+    headings = [_wrap_heading(column, [cells[index] for _, cells in lines]) for index, column in enumerate(columns)]
     head = ["", *(heading for heading, _ in headings)]
     table = TextTable(head, [(label, *cells) for label, cells in lines], "lr").terminal()
     table.columns[0].max_width = max(12, WIDTH - sum(width + 2 for _, width in headings))
@@ -256,17 +258,17 @@ def _table(title: str, columns: Sequence[str], lines: Sequence[tuple[str, Sequen
     return Shown(Text(f"\n{title}", "italic"), table)
 
 
-def _folded(heading: str, cells: Sequence[str]) -> tuple[str, int]:
+def _wrap_heading(heading: str, cells: Sequence[str]) -> tuple[str, int]:
     """A heading wrapped to the width of its longest word or cell, and that width."""
     width = max(map(len, (*heading.split(), *cells)))
     return "\n".join(textwrap.wrap(heading, width)), width
 
 
-def _share(value: float | None) -> str:
+def _format_share(value: float | None) -> str:
     return DASH if value is None else f"{value:.3f}"
 
 
-def _p_value(p: float | None) -> str:
+def _format_p_value(p: float | None) -> str:
     if p is None:
         return DASH
     if p < 0.001:
@@ -274,7 +276,7 @@ def _p_value(p: float | None) -> str:
     return f"{p:.3f}"
 
 
-def _percent(value: float) -> str:
+def _format_percent(value: float) -> str:
     """A share with two digits: 54%, 5.4%, 0.54%."""
     if value == 0:
         return "0"
@@ -283,5 +285,5 @@ def _percent(value: float) -> str:
     return "100%"
 
 
-def _interval(bounds: tuple[float, float] | None, sign: str = "") -> str:
+def _format_interval(bounds: tuple[float, float] | None, sign: str = "") -> str:
     return DASH if bounds is None else f"{bounds[0]:{sign}.3f}..{bounds[1]:{sign}.3f}"

@@ -37,7 +37,7 @@ Item = TypeVar("Item")
 
 
 @dataclass(frozen=True, slots=True)
-class Evaluation:
+class HeldoutEvaluation:
     """The graded groups of k responses, in the problems' order.
 
     `scores` has one row per response of the `scored` groups.
@@ -49,7 +49,7 @@ class Evaluation:
     metrics: Mapping[str, float]
 
 
-def evaluate(
+def evaluate_heldout(
     sampler: Sampler,
     engine: Engine,
     task: Task,
@@ -57,7 +57,7 @@ def evaluate(
     seed: int,
     config: TrialConfig,
     step: int = 0,
-) -> Evaluation:
+) -> HeldoutEvaluation:
     """Samples `evaluation.k` responses to each problem, and measures the val/* metrics.
 
     Entropy and KL are measured on only `evaluation.score_problems` problems. They need two forward passes, which cost
@@ -68,12 +68,12 @@ def evaluate(
     groups = grade_rollouts(
         task, sampler.sample(problems, k, seed), config.task, TrainerState(step, config.trainer.steps)
     )
-    scored = to_score(groups, config)
+    scored = select_problems_to_score(groups, config)
     count = len(scored)
     scores = engine.score([rollout for group in scored for rollout in group.rollouts])
     is_on_policy = eval_sampling_options(config) == train_sampling_options(config)
-    kl_metrics = _divergences(scored, scores, k) if is_on_policy else {}
-    metrics = _accuracies(groups, k) | kl_metrics
+    kl_metrics = _entropy_and_kl_metrics(scored, scores, k) if is_on_policy else {}
+    metrics = _compute_accuracy_metrics(groups, k) | kl_metrics
     metrics |= {keys.val(keys.VAL_ALL, name): value for name, value in compute_episode_metrics(groups).items()}
     if config.evaluation.mean_of_sets:
         metrics |= {keys.val(keys.VAL_ALL, name): value for name, value in macro_average_over_sets(groups, k).items()}
@@ -81,18 +81,18 @@ def evaluate(
         others = [group for group in groups if not any(group is scored_group for scored_group in scored)]
         scored += others[: config.evaluation.record_problems - count]
         scores = engine.score([rollout for group in scored for rollout in group.rollouts])
-    return Evaluation(groups, scored, scores, metrics)
+    return HeldoutEvaluation(groups, scored, scores, metrics)
 
 
-def to_score(by_problem: Sequence[Item], config: TrialConfig) -> list[Item]:
+def select_problems_to_score(by_problem: Sequence[Item], config: TrialConfig) -> list[Item]:
     """`evaluation.score_problems` of the problems or their groups, evenly spread."""
     total = len(by_problem)
     count = min(total, config.evaluation.score_problems or total)
     return [by_problem[index * total // count] for index in range(count)]
 
 
-def recorded_samples(
-    step: int, result: Evaluation, config: TrialConfig, tokenizer: PreTrainedTokenizerBase
+def build_evaluation_sample_rows(
+    step: int, result: HeldoutEvaluation, config: TrialConfig, tokenizer: PreTrainedTokenizerBase
 ) -> list[SampleRow]:
     """The responses to the first problems, with the advantages that they would have in a training batch."""
     groups = result.scored[: config.evaluation.record_problems]
@@ -102,9 +102,9 @@ def recorded_samples(
     return build_sample_rows(step, groups, advantages, result.scores, partial(decode_each_token, tokenizer))
 
 
-def _accuracies(groups: Sequence[Group], k: int) -> dict[str, float]:
+def _compute_accuracy_metrics(groups: Sequence[Group], k: int) -> dict[str, float]:
     metrics: dict[str, float] = {}
-    for name, rows in _by_set(groups).items():
+    for name, rows in _rows_by_heldout_set(groups).items():
         members = [groups[row] for row in rows]
         values = (
             compute_accuracy_metrics(members, k) | compute_pass_at_k_curve(members, k) | compute_score_metrics(members)
@@ -120,15 +120,15 @@ def _accuracies(groups: Sequence[Group], k: int) -> dict[str, float]:
     return metrics
 
 
-def _divergences(scored: Sequence[Group], scores: Scores, k: int) -> dict[str, float]:
+def _entropy_and_kl_metrics(scored: Sequence[Group], scores: Scores, k: int) -> dict[str, float]:
     metrics: dict[str, float] = {}
-    for name, rows in _by_set(scored).items():
+    for name, rows in _rows_by_heldout_set(scored).items():
         stats = compute_entropy_and_kl(scores, [row * k + i for row in rows for i in range(k)])
         metrics |= {keys.val(name, "entropy"): stats.entropy, keys.val(name, "kl_k3"): stats.kl_k3}
     return metrics
 
 
-def _by_set(groups: Sequence[Group]) -> dict[str, list[int]]:
+def _rows_by_heldout_set(groups: Sequence[Group]) -> dict[str, list[int]]:
     """The rows of each held-out set, and of all together."""
     sets: dict[str, list[int]] = {}
     for row, group in enumerate(groups):

@@ -16,13 +16,13 @@ from minrl.trainer.config import ModelConfig, TrialConfig
 from minrl.trainer.config.machine import check_adapter_merged, check_models_available
 from minrl.trainer.config.pretrained import HUB_NAMES, fetched_model_folder
 from minrl.trainer.models.build import load_tokenizer
-from minrl.trainer.records.checksums import changed
+from minrl.trainer.records.checksums import find_checksum_mismatches
 from minrl.trainer.records.directory import TrialRecord
-from minrl.trainer.records.trial_ids import base_hash
+from minrl.trainer.records.trial_ids import base_model_hash
 
 
 @dataclass(frozen=True)
-class Subject:
+class EvaluatedModel:
     """A model to evaluate.
 
     `name` is what the user wrote, `place` what transformers loads, `trial` set for a trial's policy.
@@ -36,7 +36,7 @@ class Subject:
     @cached_property
     def identity(self) -> str:
         """16 hex digits over the contents of a local model, or over the name of a hub model."""
-        return base_hash(TrialConfig(model=ModelConfig(path=self.place)))
+        return base_model_hash(TrialConfig(model=ModelConfig(path=self.place)))
 
     @cached_property
     def tokenizer(self) -> PreTrainedTokenizerBase:
@@ -53,7 +53,7 @@ class Subject:
         return getattr(hf_config, "max_position_embeddings", None)
 
 
-def find_subject(model: str, runs_dir: Path) -> Subject:
+def resolve_evaluated_model(model: str, runs_dir: Path) -> EvaluatedModel:
     """Finds the model that the user named. A folder takes precedence over a short name.
 
     `minrl model fetch` puts models with a short name in `runs_dir`. Raises `ConfigError` for an unknown model and for a
@@ -64,21 +64,23 @@ def find_subject(model: str, runs_dir: Path) -> Subject:
         fetched = fetched_model_folder(model, runs_dir)
         path = str(fetched) if fetched.exists() else HUB_NAMES[model]
         check_models_available(TrialConfig(model=ModelConfig(path=path)))
-        return Subject(model, path, None)
+        return EvaluatedModel(model, path, None)
     trial = TrialRecord(folder)
     if trial.exists:
         if trial.config().program.command is not None:
             raise ConfigError(f"{model} has a custom trainer: give the folder of a model that it saved in output/")
         if not (folder / "policy").is_dir():
-            raise ConfigError(f"{model} has no policy/ yet ({_standing(trial)}): it is written when the trial is done")
-        return saved_policy(model, trial, "policy")
+            raise ConfigError(
+                f"{model} has no policy/ yet ({_describe_trial_status(trial)}): it is written when the trial is done"
+            )
+        return require_saved_policy(model, trial, "policy")
     if folder.is_dir() and not (folder / "config.json").is_file():
         raise ConfigError(f"{model} holds neither config.json nor trial.json: give the folder of a model or of a trial")
     check_models_available(TrialConfig(model=ModelConfig(path=model)))
-    return Subject(model, str(folder) if folder.is_dir() else model, None)
+    return EvaluatedModel(model, str(folder) if folder.is_dir() else model, None)
 
 
-def find_owner(model: Path) -> TrialRecord | None:
+def find_owning_trial(model: Path) -> TrialRecord | None:
     """The trial in this folder, or the one that has saved this model in policy/ or policies/."""
     path = model.absolute()
     folders = [model]
@@ -89,17 +91,17 @@ def find_owner(model: Path) -> TrialRecord | None:
     return next((trial for trial in map(TrialRecord, folders) if trial.exists), None)
 
 
-def saved_policy(name: str, trial: TrialRecord, folder: str) -> Subject:
+def require_saved_policy(name: str, trial: TrialRecord, folder: str) -> EvaluatedModel:
     """The policy in this `folder` of a trial. Raises `ConfigError` if it is only an adapter, missing or corrupted."""
     policy = trial.path / folder
     check_adapter_merged(policy)
-    corrupted = changed(trial.path, below=f"{folder}/")
+    corrupted = find_checksum_mismatches(trial.path, below=f"{folder}/")
     if corrupted:
         raise damaged(corrupted[0], "it has changed since the trial wrote it")
-    return Subject(name, str(policy), trial)
+    return EvaluatedModel(name, str(policy), trial)
 
 
-def refuse_same(first: Subject, second: Subject) -> None:
+def require_different_models(first: EvaluatedModel, second: EvaluatedModel) -> None:
     """Raises `ConfigError` if both are the same model: all differences would be sampling noise."""
     if first.identity == second.identity:
         raise ConfigError(
@@ -107,6 +109,6 @@ def refuse_same(first: Subject, second: Subject) -> None:
         )
 
 
-def _standing(trial: TrialRecord) -> str:
+def _describe_trial_status(trial: TrialRecord) -> str:
     status = trial.status()
     return "not begun" if status is None else f"{status.state} at step {status.step} of {status.steps}"

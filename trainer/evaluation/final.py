@@ -8,10 +8,10 @@ from dataclasses import dataclass
 
 from minrl.core import keys
 from minrl.core.seeds import derive
-from minrl.trainer.evaluation.metrics import parted
-from minrl.trainer.evaluation.size import Size
+from minrl.trainer.evaluation.metrics import rows_by_set_and_difficulty
+from minrl.trainer.evaluation.size import EvaluationSize
 from minrl.trainer.records.directory import MetricLine, TrialRecord
-from minrl.trainer.records.reevaluation import write
+from minrl.trainer.records.reevaluation import write_final_evaluation
 from minrl.trainer.rewards.accuracy import (
     compute_accuracy_metrics,
     compute_pass_at_k_curve,
@@ -22,25 +22,25 @@ from minrl.trainer.rollout import Group
 
 
 @dataclass(frozen=True)
-class Averaged:
+class AveragedWeightsResult:
     """The graded groups of the averaged weights, and the power with which these were averaged."""
 
     groups: Sequence[Group]
     power: float
 
 
-def final_seed(seed: int) -> int:
+def final_evaluation_seed(seed: int) -> int:
     """The seed for a trial's final evaluation. Variants share random numbers, and different seeds are independent."""
     return derive(seed, "reevaluate")
 
 
-def keep_final(
+def save_final_evaluation(
     record: TrialRecord,
     step: int,
     groups: Sequence[Group],
-    size: Size,
+    size: EvaluationSize,
     seconds: float,
-    averaged: Averaged | None = None,
+    averaged: AveragedWeightsResult | None = None,
     base: Mapping[str, float] | None = None,
 ) -> MetricLine:
     """Stores the evaluation of the policy after `step`, replaces an earlier one, and returns its metrics.
@@ -48,23 +48,25 @@ def keep_final(
     base: the metrics of the base model in the same evaluation.
     """
     by_set = record.config().evaluation.mean_of_sets
-    metrics = final_metrics(groups, size.k, keys.final, by_set) | {keys.timing("final"): seconds}
+    metrics = compute_final_metrics(groups, size.k, keys.final, by_set) | {keys.timing("final"): seconds}
     if averaged is not None:
-        metrics |= final_metrics(averaged.groups, size.k, keys.averaged, by_set) | {keys.AVERAGE_POWER: averaged.power}
+        metrics |= compute_final_metrics(averaged.groups, size.k, keys.averaged, by_set) | {
+            keys.AVERAGE_POWER: averaged.power
+        }
     metrics.update(base or {})
     line = MetricLine(step, time.time_ns() // 1_000_000, metrics)
-    write(record, line, size.to_dict(), groups, () if averaged is None else averaged.groups)
+    write_final_evaluation(record, line, size.to_dict(), groups, () if averaged is None else averaged.groups)
     return line
 
 
-def final_metrics(
+def compute_final_metrics(
     groups: Sequence[Group], k: int, make_key: Callable[[str, str], str] = keys.final, by_set: bool = False
 ) -> dict[str, float]:
     """The metrics of graded groups of k responses, by set and by difficulty. `make_key` makes their keys.
 
     by_set: the overall metrics are means over the sets (`evaluation.mean_of_sets`).
     """
-    subsets = parted(groups)
+    subsets = rows_by_set_and_difficulty(groups)
     sets = {keys.VAL_ALL: range(len(groups)), **{keys.own_set(name): rows for name, rows in subsets["sets"].items()}}
     metrics = {make_key(keys.VAL_ALL, keys.PROBLEMS): float(len(groups))}
     for name, rows in sets.items():

@@ -14,16 +14,16 @@ from minrl.trainer.custom_code.task_protocols import AnsweringTask
 from minrl.trainer.rollout import Group, Verdict
 
 
-def majority(task: AnsweringTask, groups: Sequence[Group]) -> float:
+def majority_vote_accuracy(task: AnsweringTask, groups: Sequence[Group]) -> float:
     """The share of problems whose most frequent answer is right.
 
     Responses without an answer do not vote. A problem without any vote is not solved. If several answers have the most
     votes, the one that was sampled first counts.
     """
-    return sum(_solved(task, group) for group in groups) / len(groups)
+    return sum(_is_majority_correct(task, group) for group in groups) / len(groups)
 
 
-def _solved(task: AnsweringTask, group: Group) -> bool:
+def _is_majority_correct(task: AnsweringTask, group: Group) -> bool:
     answers = [task.answer(group.problem.thinking_tag + rollout.response) for rollout in group.rollouts]
     votes = Counter(answer for answer in answers if answer is not None)
     if not votes:

@@ -15,16 +15,16 @@ import numpy as np
 from scipy.special import stdtr, stdtrit
 
 from minrl.trainer.custom_code.task_protocols import AnsweringTask, Task
-from minrl.trainer.evaluation.majority_vote import majority
+from minrl.trainer.evaluation.majority_vote import majority_vote_accuracy
 from minrl.trainer.rewards.accuracy import compute_mean_score, estimate_pass_at_k, unclosed_thinking_share
 from minrl.trainer.rollout import Group, Verdict
 
-LEVEL = 0.95
+CONFIDENCE_LEVEL = 0.95
 ALL = "all"
 
 
 @dataclass(frozen=True)
-class Lengths:
+class ResponseLengthStats:
     """Response lengths in tokens, including the end of sequence; p50 is the median."""
 
     mean: float
@@ -35,7 +35,7 @@ class Lengths:
 
 
 @dataclass(frozen=True)
-class Measures:
+class EvaluationMetrics:
     """The results of k responses to each of `problems`.
 
     - `average`: average@k, the mean over problems of the share of correct responses, with its 95% `interval`
@@ -61,23 +61,25 @@ class Measures:
     all_wrong: float
     mixed: float
     all_correct: float
-    lengths: Lengths
+    lengths: ResponseLengthStats
     unclosed_thinking: float | None = None
 
 
-def measure(task: Task, groups: Sequence[Group]) -> Measures:
+def compute_evaluation_metrics(task: Task, groups: Sequence[Group]) -> EvaluationMetrics:
     """The metrics of one or more groups, all of size k."""
     k = len(groups[0].rollouts)
     rollouts = [rollout for group in groups for rollout in group.rollouts]
     verdicts = [verdict for group in groups for verdict in group.verdicts]
-    shares = shares_correct(groups)
-    return Measures(
+    shares = per_problem_accuracies(groups)
+    return EvaluationMetrics(
         problems=len(groups),
         k=k,
         average=_mean(shares),
-        interval=share_interval(shares),
-        passed={j: _mean([estimate_pass_at_k(k, group.num_correct, j) for group in groups]) for j in curve_sizes(k)},
-        majority=majority(task, groups) if isinstance(task, AnsweringTask) else None,
+        interval=accuracy_confidence_interval(shares),
+        passed={
+            j: _mean([estimate_pass_at_k(k, group.num_correct, j) for group in groups]) for j in pass_at_k_sizes(k)
+        },
+        majority=majority_vote_accuracy(task, groups) if isinstance(task, AnsweringTask) else None,
         score=compute_mean_score(groups),
         cut_off=_mean([rollout.finish_reason == "length" for rollout in rollouts]),
         unparsable=_mean([verdict is Verdict.unparsable for verdict in verdicts]),
@@ -85,12 +87,12 @@ def measure(task: Task, groups: Sequence[Group]) -> Measures:
         all_wrong=_mean([group.all_wrong for group in groups]),
         mixed=_mean([group.mixed for group in groups]),
         all_correct=_mean([group.all_correct for group in groups]),
-        lengths=_lengths([len(rollout.response_ids) for rollout in rollouts]),
+        lengths=_summarize_lengths([len(rollout.response_ids) for rollout in rollouts]),
         unclosed_thinking=unclosed_thinking_share(groups),
     )
 
 
-def parted(groups: Sequence[Group]) -> dict[str, dict[str, list[int]]]:
+def rows_by_set_and_difficulty(groups: Sequence[Group]) -> dict[str, dict[str, list[int]]]:
     """The row numbers of all groups, of each set and of each difficulty: {"all": {"all": ...}, "sets": ..., ...}."""
     sets: dict[str, list[int]] = {}
     difficulties: dict[str, list[int]] = {}
@@ -104,17 +106,17 @@ def parted(groups: Sequence[Group]) -> dict[str, dict[str, list[int]]]:
     }
 
 
-def shares_correct(groups: Sequence[Group]) -> list[float]:
+def per_problem_accuracies(groups: Sequence[Group]) -> list[float]:
     """The share of correct responses to each problem."""
     return [group.num_correct / len(group.verdicts) for group in groups]
 
 
-def curve_sizes(k: int) -> list[int]:
+def pass_at_k_sizes(k: int) -> list[int]:
     """The values of j for pass@j: 1, 2, 4, ... and k."""
     return sorted({k, *(2**power for power in range(k.bit_length()))})
 
 
-def share_interval(shares: Sequence[float]) -> tuple[float, float] | None:
+def accuracy_confidence_interval(shares: Sequence[float]) -> tuple[float, float] | None:
     """The 95% interval of the mean of problems' shares: Student's t over problems, within 0 and 1.
 
     If all shares are 0, or all are 1, there is no spread, but there is an exact bound. With a true mean of m, the
@@ -125,16 +127,16 @@ def share_interval(shares: Sequence[float]) -> tuple[float, float] | None:
     if n < 2:
         return None
     if mean in (0.0, 1.0):
-        bound = 1 - ((1 - LEVEL) / 2) ** (1 / n)
+        bound = 1 - ((1 - CONFIDENCE_LEVEL) / 2) ** (1 / n)
         return (0.0, bound) if mean == 0 else (1 - bound, 1.0)
-    half = half_width(shares)
+    half = t_interval_half_width(shares)
     return None if half is None else (max(0.0, mean - half), min(1.0, mean + half))
 
 
-def half_width(values: Sequence[float]) -> float | None:
+def t_interval_half_width(values: Sequence[float]) -> float | None:
     """Half the width of the mean's two-sided t interval; None if the values have no spread."""
     error = standard_error(values)
-    return float(stdtrit(len(values) - 1, (1 + LEVEL) / 2)) * error if error else None
+    return float(stdtrit(len(values) - 1, (1 + CONFIDENCE_LEVEL) / 2)) * error if error else None
 
 
 def standard_error(values: Sequence[float]) -> float:
@@ -144,9 +146,9 @@ def standard_error(values: Sequence[float]) -> float:
     return float(np.std(values, ddof=1)) / math.sqrt(len(values))
 
 
-def _lengths(tokens: Sequence[int]) -> Lengths:
+def _summarize_lengths(tokens: Sequence[int]) -> ResponseLengthStats:
     low, median, high = (float(value) for value in np.percentile(tokens, [10, 50, 90]))
-    return Lengths(_mean(tokens), low, median, high, max(tokens))
+    return ResponseLengthStats(_mean(tokens), low, median, high, max(tokens))
 
 
 def _mean(values: Sequence[float]) -> float:
@@ -158,7 +160,7 @@ def _mean(values: Sequence[float]) -> float:
 
 
 @dataclass(frozen=True)
-class Comparison:
+class PairedModelComparison:
     """The first model's average@k minus the second's: mean over problems, 95% interval, and two-sided p-value.
 
     Interval and p-value use Student's t on the differences per problem, so they agree at 0.05. Both are None if all
@@ -174,16 +176,16 @@ class Comparison:
     worse: int
 
 
-def compare(first: Sequence[Group], second: Sequence[Group]) -> Comparison:
+def compare_paired_by_problem(first: Sequence[Group], second: Sequence[Group]) -> PairedModelComparison:
     """Compares groups of the same problems in the same order. Raises ValueError for different problems."""
     if [group.problem for group in first] != [group.problem for group in second]:
         raise ValueError("the two models answered different problems")
     k = len(first[0].rollouts)  # subtracts counts, because equal differences of shares may differ in the last bit
     differences = [(group.num_correct - other.num_correct) / k for group, other in zip(first, second, strict=True)]
     mean = sum(differences) / len(differences)
-    half = half_width(differences)
+    half = t_interval_half_width(differences)
     error = standard_error(differences)
-    return Comparison(
+    return PairedModelComparison(
         problems=len(differences),
         difference=mean,
         interval=None if half is None else (mean - half, mean + half),

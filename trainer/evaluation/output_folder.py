@@ -9,7 +9,7 @@ from pathlib import Path
 from minrl.core.errors import ConfigError
 
 
-def check_out(out: Path) -> None:
+def check_output_folder(out: Path) -> None:
     """Raises `ConfigError` if `results.write_results` could not write to `out`, before hours of sampling."""
     if out.exists() and not out.is_dir():
         raise ConfigError(f"--out {out} is a file: give a folder")

@@ -24,14 +24,14 @@ from minrl.trainer.custom_code.tools import (
     list_task_tools,
     load_tool_schemas,
 )
-from minrl.trainer.evaluation.settings import check_recorded, reads_datasets
+from minrl.trainer.evaluation.settings import check_recorded_code_allowed, is_dataset_task
 from minrl.trainer.records.directory import TrialRecord
 from minrl.trainer.rollout import Problem
 from minrl.trainer.sampling.multi_turn.check import get_stop_strings
 
-WITHOUT_RULES = "add --single-turn to evaluate without tools and replies"
-_SETTINGS = (*EPISODE_RULES, "concurrency", "timeout_s", "retries")  # of `TaskConfig`
-_KEYS = (*(f"task.{name}" for name in _SETTINGS), "evaluation.max_turns")
+SINGLE_TURN_HINT = "add --single-turn to evaluate without tools and replies"
+_EPISODE_SETTINGS = (*EPISODE_RULES, "concurrency", "timeout_s", "retries")  # of `TaskConfig`
+_EPISODE_KEYS = (*(f"task.{name}" for name in _EPISODE_SETTINGS), "evaluation.max_turns")
 
 
 @dataclass(frozen=True)
@@ -64,7 +64,7 @@ class ModelRules:
         """The rules that are in effect, for JSON."""
         task, settings = self.task, self.settings
         tools = [schema["function"]["name"] for schema in load_tool_schemas(task, settings)]
-        has_reply = find_reply_method(task) is not None or _is_remote(task)
+        has_reply = find_reply_method(task) is not None or _has_remote_turns(task)
         return {
             "task": canonical_task_name(settings.name) if has_reply or list_task_tools(task) else None,
             "tools": tools,
@@ -92,7 +92,7 @@ class SharedTask:
 
     @property
     def rules(self) -> ModelRules:
-        return ModelRules(self.task, _settings_in_effect(self.config))
+        return ModelRules(self.task, _evaluation_task_config(self.config))
 
     @property
     def single_turn_rules(self) -> ModelRules:
@@ -102,18 +102,18 @@ class SharedTask:
         return ModelRules(SimpleNamespace(**hooks), self.config.task)
 
 
-def played_episodes(trial: TrialRecord) -> bool:
+def has_episode_rules(trial: TrialRecord) -> bool:
     """Whether the trial's record shows tools, replies or stop strings. This runs none of its code."""
     task = trial.config().task
     return bool(task.tools or task.stops) or any(keys.EPISODE_TURNS in line.metrics for line in trial.metric_lines())
 
 
-def copy_rules(source: TaskConfig, target: TaskConfig) -> TaskConfig:
+def copy_episode_settings(source: TaskConfig, target: TaskConfig) -> TaskConfig:
     """`target` with the settings of episodes from `source`."""
-    return replace(target, **{name: getattr(source, name) for name in _SETTINGS})
+    return replace(target, **{name: getattr(source, name) for name in _EPISODE_SETTINGS})
 
 
-def load_rules(
+def load_episode_rules(
     name: str, trial: TrialRecord, shared: SharedTask, overrides: Sequence[str], allowed_code: Sequence[str]
 ) -> ModelRules:
     """The rules of the trial `name`, changed by `overrides`. The caller must close their task.
@@ -121,15 +121,15 @@ def load_rules(
     Raises `ConfigError` if their code is missing or not allowed, or cannot work on the shared problems.
     """
     is_same_class = canonical_task_name(trial.config().task.name) == canonical_task_name(shared.config.task.name)
-    applied = (*_KEYS, "task.params") if is_same_class else _KEYS
+    applied = (*_EPISODE_KEYS, "task.params") if is_same_class else _EPISODE_KEYS
     rule_overrides = [override for override in overrides if override_key(override).startswith(applied)]
-    trial_task = _settings_in_effect(apply_overrides(trial.config(), rule_overrides))
-    settings = copy_rules(trial_task, shared.config.task)
+    trial_task = _evaluation_task_config(apply_overrides(trial.config(), rule_overrides))
+    settings = copy_episode_settings(trial_task, shared.config.task)
     try:
-        check_recorded(settings, overrides, allowed_code)
-        if shared.is_named or (is_same_class and (trial_task.params == settings.params or reads_datasets(trial_task))):
+        check_recorded_code_allowed(settings, overrides, allowed_code)
+        if shared.is_named or (is_same_class and (trial_task.params == settings.params or is_dataset_task(trial_task))):
             return ModelRules(shared.task, settings)
-        if reads_datasets(trial_task):  # these classes have no rules, and the trial's datasets may be gone
+        if is_dataset_task(trial_task):  # these classes have no rules, and the trial's datasets may be gone
             return ModelRules(None, settings)
         settings = replace(
             settings,
@@ -138,21 +138,21 @@ def load_rules(
             clean=trial_task.clean,
             clean_version=trial_task.clean_version,
         )
-        check_recorded(settings, overrides, allowed_code)
+        check_recorded_code_allowed(settings, overrides, allowed_code)
         task = load_task(settings)
     except ConfigError as error:
-        if played_episodes(trial):
-            raise ConfigError(f"cannot load the episode rules of {name}: {error}. Or {WITHOUT_RULES}") from error
+        if has_episode_rules(trial):
+            raise ConfigError(f"cannot load the episode rules of {name}: {error}. Or {SINGLE_TURN_HINT}") from error
         warning = f"the task of {name} was not loaded, so its stop strings do not apply, if it has any: {error}"
-        return ModelRules(None, copy_rules(trial_task, shared.config.task), warnings=(warning,))
+        return ModelRules(None, copy_episode_settings(trial_task, shared.config.task), warnings=(warning,))
     try:
-        return _fit_to_problems(name, task, settings, shared)
+        return _adapt_rules_to_problems(name, task, settings, shared)
     except BaseException:
         close_task(task)
         raise
 
 
-def _fit_to_problems(name: str, task: Task, settings: TaskConfig, shared: SharedTask) -> ModelRules:
+def _adapt_rules_to_problems(name: str, task: Task, settings: TaskConfig, shared: SharedTask) -> ModelRules:
     """The rules of a `task` that does not supply the problems. Raises `ConfigError` if it needs its own."""
     if ModelRules(task, settings).is_plain and shared.rules.is_plain:
         return ModelRules(task, settings)
@@ -167,18 +167,18 @@ def _fit_to_problems(name: str, task: Task, settings: TaskConfig, shared: Shared
         if [match.messages for match in matches if match] != [problem.messages for problem in shared.problems]:
             warnings.append(f"{name} gets the prompts of task {prompt_task}, which differ from its own")
         return ModelRules(task, settings, grades=grades, warnings=tuple(warnings))
-    if _is_remote(task):
-        raise ConfigError(f"the environment of {name} can play only its own problems: {WITHOUT_RULES}")
+    if _has_remote_turns(task):
+        raise ConfigError(f"the environment of {name} can play only its own problems: {SINGLE_TURN_HINT}")
     if (
         find_reply_method(task)
         and all(problem.hidden for problem in task_problems.values())
         and not any(problem.hidden for problem in shared.problems)
     ):
         raise ConfigError(
-            f"the task of {name} replies to problems with a hidden text, and these problems have none: {WITHOUT_RULES}"
+            f"the task of {name} replies to problems with a hidden text, and these problems have none: {SINGLE_TURN_HINT}"
         )
     if find_reply_method(task):
-        warnings.append(f"{settings.name} replies to problems that are not its own. If it cannot, {WITHOUT_RULES}")
+        warnings.append(f"{settings.name} replies to problems that are not its own. If it cannot, {SINGLE_TURN_HINT}")
     systems = {problem.system for problem in task_problems.values() if problem.system} - {
         problem.system for problem in shared.problems
     }
@@ -192,11 +192,11 @@ def _fit_to_problems(name: str, task: Task, settings: TaskConfig, shared: Shared
     return ModelRules(task, settings, has_other_problems=True, warnings=tuple(warnings))
 
 
-def _settings_in_effect(config: TrialConfig) -> TaskConfig:
+def _evaluation_task_config(config: TrialConfig) -> TaskConfig:
     return replace(config.task, max_turns=config.evaluation.max_turns or config.task.max_turns)
 
 
-def _is_remote(task: object) -> bool:
+def _has_remote_turns(task: object) -> bool:
     return isinstance(task, RemoteMultiTurnTask) and task.has_turns
 
 

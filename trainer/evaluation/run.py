@@ -22,34 +22,56 @@ from minrl.trainer.custom_code.tools import load_tool_schemas
 from minrl.trainer.data.check import check_columns
 from minrl.trainer.data.heldout_sample import select_fixed_sample
 from minrl.trainer.data.overlap import find_leaked_problems
-from minrl.trainer.evaluation.evaluated_model import Subject, find_owner, find_subject, refuse_same
-from minrl.trainer.evaluation.metrics import Comparison, Measures, compare, measure, parted
-from minrl.trainer.evaluation.rules import WITHOUT_RULES, ModelRules, SharedTask, load_rules, played_episodes
-from minrl.trainer.evaluation.sampling import OnProgress, respond
+from minrl.trainer.evaluation.evaluated_model import (
+    EvaluatedModel,
+    find_owning_trial,
+    require_different_models,
+    resolve_evaluated_model,
+)
+from minrl.trainer.evaluation.metrics import (
+    EvaluationMetrics,
+    PairedModelComparison,
+    compare_paired_by_problem,
+    compute_evaluation_metrics,
+    rows_by_set_and_difficulty,
+)
+from minrl.trainer.evaluation.rules import (
+    SINGLE_TURN_HINT,
+    ModelRules,
+    SharedTask,
+    has_episode_rules,
+    load_episode_rules,
+)
+from minrl.trainer.evaluation.sampling import OnProgress, sample_and_grade_problems
 from minrl.trainer.evaluation.settings import (
-    LONGEST,
-    check_length,
-    check_recorded,
-    configure,
-    names_length,
-    names_threads,
-    positions_limit,
+    DEFAULT_RESPONSE_LIMIT,
+    build_evaluation_config,
+    check_fits_context_length,
+    check_recorded_code_allowed,
+    default_response_limit,
     resolve_episode_overrides,
-    with_sampling,
+    sets_response_length,
+    sets_thread_count,
+    with_evaluation_sampling,
 )
 from minrl.trainer.models.prompts import encode_prompts, set_tool_schemas
 from minrl.trainer.records.directory import TrialRecord
-from minrl.trainer.records.input_hashes import changed_grading
+from minrl.trainer.records.input_hashes import find_changed_eval_inputs
 from minrl.trainer.rewards.reward_functions import check_reward_functions
 from minrl.trainer.rollout import Group, Problem
 
 log = logging.getLogger(__name__)
 
-PHRASING = ("instruction", "system", "chat", "take")  # parameters of tasks that only phrase a question differently
+PHRASING_PARAMS = (
+    "instruction",
+    "system",
+    "chat",
+    "take",
+)  # parameters of tasks that only phrase a question differently
 
 AS_TRAINED = "as the trial was trained"
 
-By = dict[str, dict[str, Measures]]
+MetricsBySubset = dict[str, dict[str, EvaluationMetrics]]
 
 
 @dataclass(frozen=True)
@@ -85,7 +107,7 @@ class EvaluationPlan:
 
     asked: EvaluationRequest
     config: TrialConfig
-    subjects: Sequence[Subject]
+    subjects: Sequence[EvaluatedModel]
     task: Task
     problems: Sequence[Problem]
     available: int
@@ -117,27 +139,29 @@ class EvaluationPlan:
 class EvaluationResult:
     """Groups and measures of each model, and a comparison if there are two. Results are grouped by set and difficulty.
 
-    The keys are those of `parted`: "all", "sets" and "difficulties", and the names in each.
+    The keys are those of `rows_by_set_and_difficulty`: "all", "sets" and "difficulties", and the names in each.
     """
 
     groups: Sequence[Sequence[Group]]
-    measures: Sequence[By]
-    comparison: dict[str, dict[str, Comparison]] | None = field(default=None)
+    measures: Sequence[MetricsBySubset]
+    comparison: dict[str, dict[str, PairedModelComparison]] | None = field(default=None)
 
 
-def plan(request: EvaluationRequest) -> EvaluationPlan:
+def plan_evaluation(request: EvaluationRequest) -> EvaluationPlan:
     """Loads tokenizers and problems, and chooses the length. Raises `ConfigError` if the evaluation cannot run."""
     if request.k < 1:
         raise ConfigError(f"--k {request.k} samples no response: give 1 or more")
     if request.problems is not None and request.problems < 1:
         raise ConfigError(f"--problems {request.problems} is too small: give 1 or more, or leave it out for all")
-    models = [find_subject(name, request.runs_dir) for name in (request.model, request.against) if name is not None]
+    models = [
+        resolve_evaluated_model(name, request.runs_dir) for name in (request.model, request.against) if name is not None
+    ]
     if len(models) == 2:
-        refuse_same(*models)
+        require_different_models(*models)
     overrides = resolve_episode_overrides(request.overrides, request.single_turn)
-    trials = _find_trials(models)
-    config = configure(overrides, trials[0], request.data, request.allowed_code)
-    config = with_sampling(config, request.k, request.temperature, request.top_p)
+    trials = _find_settings_trials(models)
+    config = build_evaluation_config(overrides, trials[0], request.data, request.allowed_code)
+    config = with_evaluation_sampling(config, request.k, request.temperature, request.top_p)
     require_vllm_and_compilers(replace(config, engine=EngineConfig()))  # it samples without the engine
     models = [replace(model, template_kwargs=config.model.chat_template_kwargs) for model in models]
     task = load_task(config.task)
@@ -151,20 +175,22 @@ def plan(request: EvaluationRequest) -> EvaluationPlan:
     shared = SharedTask(
         task, config, problems, is_named=not request.data and "task.name" in map(override_key, overrides)
     )
-    rules = _choose_rules(replace(request, overrides=overrides), trials, shared)
+    rules = _choose_episode_rules(replace(request, overrides=overrides), trials, shared)
     for model, model_rules in zip(models, rules, strict=True):
         set_tool_schemas(model.tokenizer, load_tool_schemas(model_rules.task, model_rules.settings))
     prompt_lengths = [list(map(len, encode_prompts(model.tokenizer, problems))) for model in models]
-    limit, length_from = _length(request, config, models, prompt_lengths, trials[0] is not None)
+    limit, length_from = _choose_response_limit(request, config, models, prompt_lengths, trials[0] is not None)
     for model, model_rules, lengths in zip(models, rules, prompt_lengths, strict=True):
         is_trial_limit = model_rules.max_response_length or (
             model is models[0] and model.trial and length_from == AS_TRAINED
         )
         if not is_trial_limit:  # a trial was trained with its own limit, so that fits
-            check_length(limit, [problem.id for problem in problems], lengths, model.positions, model.name)
+            check_fits_context_length(limit, [problem.id for problem in problems], lengths, model.positions, model.name)
     longest = max(max(lengths) for lengths in prompt_lengths)
     rollout = replace(config.rollout, max_response_length=limit, max_prompt_length=longest)
-    overlap_warnings = [line for model in models if (line := _trained_on(model, config, problems, request)) is not None]
+    overlap_warnings = [
+        line for model in models if (line := _describe_training_overlap(model, config, problems, request)) is not None
+    ]
     config = replace(config, rollout=rollout, evaluation=replace(config.evaluation, max_response_length=None))
     for model, model_rules in zip(models, rules, strict=True):
         used = (
@@ -173,7 +199,10 @@ def plan(request: EvaluationRequest) -> EvaluationPlan:
             else [config.task, model_rules.settings]
         )
         changed = dict.fromkeys(
-            source for task_config in used if model.trial for source in changed_grading(model.trial, task_config)
+            source
+            for task_config in used
+            if model.trial
+            for source in find_changed_eval_inputs(model.trial, task_config)
         )
         if changed:
             hint(f"{' and '.join(changed)} changed after {model.name} was trained: results may differ from its own")
@@ -182,14 +211,17 @@ def plan(request: EvaluationRequest) -> EvaluationPlan:
     )
 
 
-def run_evaluation(plan: EvaluationPlan, make_progress_callback: Callable[[Subject], OnProgress]) -> EvaluationResult:
+def run_evaluation(
+    plan: EvaluationPlan, make_progress_callback: Callable[[EvaluatedModel], OnProgress]
+) -> EvaluationResult:
     """Samples from one model after the other. `make_progress_callback` returns the progress callback for a model."""
     request = plan.asked
-    if names_threads(request.overrides):
+    if sets_thread_count(request.overrides):
         torch.set_num_threads(plan.config.engine.threads)
     try:
         groups = [
-            _sample_model(plan, index, make_progress_callback(model)) for index, model in enumerate(plan.subjects)
+            _sample_and_grade_model(plan, index, make_progress_callback(model))
+            for index, model in enumerate(plan.subjects)
         ]
     finally:
         for rules in plan.rules:
@@ -197,10 +229,13 @@ def run_evaluation(plan: EvaluationPlan, make_progress_callback: Callable[[Subje
         tasks = [plan.task, *(rules.task for rules in plan.rules)]
         for task in {id(task): task for task in tasks if isinstance(task, Task)}.values():
             close_task(task)
-    rows_by_subset = parted(groups[0])
-    measured: list[By] = [
+    rows_by_subset = rows_by_set_and_difficulty(groups[0])
+    measured: list[MetricsBySubset] = [
         {
-            kind: {name: measure(plan.task, [model_groups[row] for row in rows]) for name, rows in subsets.items()}
+            kind: {
+                name: compute_evaluation_metrics(plan.task, [model_groups[row] for row in rows])
+                for name, rows in subsets.items()
+            }
             for kind, subsets in rows_by_subset.items()
         }
         for model_groups in groups
@@ -209,13 +244,16 @@ def run_evaluation(plan: EvaluationPlan, make_progress_callback: Callable[[Subje
         return EvaluationResult(groups, measured)
     first, second = groups
     compared = {
-        kind: {name: compare([first[i] for i in rows], [second[i] for i in rows]) for name, rows in subsets.items()}
+        kind: {
+            name: compare_paired_by_problem([first[i] for i in rows], [second[i] for i in rows])
+            for name, rows in subsets.items()
+        }
         for kind, subsets in rows_by_subset.items()
     }
     return EvaluationResult(groups, measured, compared)
 
 
-def _sample_model(plan: EvaluationPlan, index: int, on_progress: OnProgress) -> list[Group]:
+def _sample_and_grade_model(plan: EvaluationPlan, index: int, on_progress: OnProgress) -> list[Group]:
     """The graded responses of one of the plan's models, under its own rules."""
     model, rules, prompt_lengths, request = plan.subjects[index], plan.rules[index], plan.prompts[index], plan.asked
     config = replace(
@@ -225,16 +263,18 @@ def _sample_model(plan: EvaluationPlan, index: int, on_progress: OnProgress) -> 
     )
     grader = rules.task if rules.grades and isinstance(rules.task, Task) else plan.task
     try:
-        return respond(
+        return sample_and_grade_problems(
             model.place, config, grader, plan.problems, prompt_lengths, request.k, request.seed, on_progress, rules
         )
     except ConfigError as error:
         if rules.has_other_problems and rules.has_turns:
-            raise ConfigError(f"{error}. If {rules.settings.name} needs its own problems, {WITHOUT_RULES}") from error
+            raise ConfigError(
+                f"{error}. If {rules.settings.name} needs its own problems, {SINGLE_TURN_HINT}"
+            ) from error
         raise
 
 
-def _find_trials(models: Sequence[Subject]) -> list[TrialRecord | None]:
+def _find_settings_trials(models: Sequence[EvaluatedModel]) -> list[TrialRecord | None]:
     """The trial whose settings each model gets.
 
     A model's folder gets those of a multi-turn trial that has saved it, or else of the trial it is compared with. The
@@ -242,15 +282,15 @@ def _find_trials(models: Sequence[Subject]) -> list[TrialRecord | None]:
     """
     trials = []
     for model in models:
-        owner = model.trial or find_owner(Path(model.place))
+        owner = model.trial or find_owning_trial(Path(model.place))
         is_usable = owner is not None and owner.config().program.command is None
         trials.append(owner if is_usable else None)
-    if not any(trial is not None and played_episodes(trial) for trial in trials):
+    if not any(trial is not None and has_episode_rules(trial) for trial in trials):
         return [model.trial or models[0].trial for model in models]
     return [trial or trials[0] or trials[-1] for trial in trials]
 
 
-def _choose_rules(
+def _choose_episode_rules(
     request: EvaluationRequest, trials: Sequence[TrialRecord | None], shared: SharedTask
 ) -> list[ModelRules]:
     """The episode rules of each model. Raises `ConfigError` if those of a trial cannot be kept."""
@@ -269,13 +309,13 @@ def _choose_rules(
             rules = shared.rules
         elif presets:
             warning = f"{presets[-1]} replaces the tools and replies of {trial.path}: --data SET would keep them"
-            rules = replace(shared.rules, warnings=(warning,) if played_episodes(trial) else ())
+            rules = replace(shared.rules, warnings=(warning,) if has_episode_rules(trial) else ())
         else:
-            rules = load_rules(str(trial.path), trial, shared, request.overrides, request.allowed_code)
+            rules = load_episode_rules(str(trial.path), trial, shared, request.overrides, request.allowed_code)
         chosen.append(rules)
     is_limit_named = (
         request.max_response_length is not None
-        or names_length(request.overrides)
+        or sets_response_length(request.overrides)
         or "evaluation.max_response_length" in map(override_key, request.overrides)
     )
     second = trials[-1]
@@ -291,15 +331,15 @@ def _choose_rules(
     return chosen
 
 
-def _length(
+def _choose_response_limit(
     request: EvaluationRequest,
     config: TrialConfig,
-    models: Sequence[Subject],
+    models: Sequence[EvaluatedModel],
     prompt_lengths: Sequence[Sequence[int]],
     is_of_trial: bool,
 ) -> tuple[int, str]:
     """The longest response allowed, and how it was chosen. A toy model's default length is never used by accident."""
-    is_overridden = names_length(request.overrides)
+    is_overridden = sets_response_length(request.overrides)
     if request.max_response_length is not None and is_overridden:
         raise ConfigError("--max-response-length and a setting both limit the length of responses: give one of them")
     positions = [model.positions for model in models]
@@ -315,13 +355,17 @@ def _length(
         limit = config.rollout.max_response_length
         reason = AS_TRAINED
     else:
-        limit = max(1, min(map(positions_limit, prompt_lengths, positions)))
-        reason = "all that the positions leave" if limit < LONGEST else "for --max-response-length says nothing"
+        limit = max(1, min(map(default_response_limit, prompt_lengths, positions)))
+        reason = (
+            "all that the positions leave"
+            if limit < DEFAULT_RESPONSE_LIMIT
+            else "for --max-response-length says nothing"
+        )
     return limit, reason
 
 
-def _trained_on(
-    model: Subject, config: TrialConfig, problems: Sequence[Problem], request: EvaluationRequest
+def _describe_training_overlap(
+    model: EvaluatedModel, config: TrialConfig, problems: Sequence[Problem], request: EvaluationRequest
 ) -> str | None:
     """A line if a trial's policy was trained on some of these problems. Its own task keeps them separate."""
     if model.trial is None:
@@ -332,10 +376,10 @@ def _trained_on(
             return None
         # The same question with another instruction still counts as the same.
         trial_task = replace(
-            trial_task, params={**trial_task.params, **{key: params[key] for key in PHRASING if key in params}}
+            trial_task, params={**trial_task.params, **{key: params[key] for key in PHRASING_PARAMS if key in params}}
         )
     try:
-        check_recorded(trial_task, request.overrides, request.allowed_code)
+        check_recorded_code_allowed(trial_task, request.overrides, request.allowed_code)
         trained = load_task(trial_task)
         try:
             shared = find_leaked_problems(trained.train(), problems)

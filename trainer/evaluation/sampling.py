@@ -43,7 +43,7 @@ class SamplingProgress:
 OnProgress = Callable[[SamplingProgress], None]
 
 
-def respond(
+def sample_and_grade_problems(
     model_path: str,
     config: TrialConfig,
     task: Task,
@@ -64,7 +64,9 @@ def respond(
     """
     model_rules = model_rules or ModelRules(task, config.task)
     rules = EpisodeRules(replace(config, task=model_rules.settings), model_rules.task, model_path, max(prompts))
-    backend = build_saved_model_sampler(_sized(config, len(problems), k), model_path, pick_device(config), max(prompts))
+    backend = build_saved_model_sampler(
+        _size_config_for_evaluation(config, len(problems), k), model_path, pick_device(config), max(prompts)
+    )
     tokenizer = None if config.evaluation.max_response_length is None else load_tokenizer(model_path)
     sampler = make_evaluation_sampler(EpisodeSampler(backend, rules), config, tokenizer)
     graded = dict[int, Group]()
@@ -77,11 +79,11 @@ def respond(
 
     try:
         by_batch = isinstance(backend, TransformersSampler)
-        for chunk_index, rows in enumerate(_chunks(prompts, k, config, by_batch)):
+        for chunk_index, rows in enumerate(_split_into_chunks(prompts, k, config, by_batch)):
             report_progress("sampling")
-            per_call = _at_once([prompts[row] for row in rows], k, config.rollout) if by_batch else k
+            per_call = _responses_per_call([prompts[row] for row in rows], k, config.rollout) if by_batch else k
             chunk_seed = derive(seed, "evaluate", chunk_index if by_batch else 0)
-            sampled = _sample(sampler, [problems[row] for row in rows], k, per_call, chunk_seed)
+            sampled = _sample_in_several_calls(sampler, [problems[row] for row in rows], k, per_call, chunk_seed)
             report_progress("checking")
             graded.update(
                 zip(rows, grade_rollouts(task, sampled, config.task, TrainerState.at_end(config)), strict=True)
@@ -96,7 +98,7 @@ def respond(
     return [graded[row] for row in range(len(problems))]
 
 
-def _sized(config: TrialConfig, problems: int, k: int) -> TrialConfig:
+def _size_config_for_evaluation(config: TrialConfig, problems: int, k: int) -> TrialConfig:
     """`config` for a trial that holds no more tokens at once than this evaluation: no steps, and one chunk for vLLM.
 
     vLLM's sleep mode is off, because nothing is trained. After sleeping, it would keep memory that a second model
@@ -106,7 +108,7 @@ def _sized(config: TrialConfig, problems: int, k: int) -> TrialConfig:
     return replace(config, rollout=replace(config.rollout, prompts_per_step=1, n=1, sleep=False), evaluation=evaluation)
 
 
-def _chunks(prompts: Sequence[int], k: int, config: TrialConfig, by_batch: bool) -> Iterator[list[int]]:
+def _split_into_chunks(prompts: Sequence[int], k: int, config: TrialConfig, by_batch: bool) -> Iterator[list[int]]:
     """The row numbers of problems that are sampled together."""
     if not by_batch:
         rows = list(range(len(prompts)))
@@ -118,14 +120,16 @@ def _chunks(prompts: Sequence[int], k: int, config: TrialConfig, by_batch: bool)
     yield from map(sorted, pack_by_token_budget(token_counts, config.rollout.max_tokens_in_flight))
 
 
-def _at_once(prompts: Sequence[int], k: int, config: RolloutConfig) -> int:
+def _responses_per_call(prompts: Sequence[int], k: int, config: RolloutConfig) -> int:
     """Responses per problem in one call. Fewer than k if those to a single problem exceed the limit on tokens."""
     if len(prompts) > 1:
         return k
     return max(1, config.max_tokens_in_flight // (prompts[0] + config.max_response_length))
 
 
-def _sample(sampler: Sampler, problems: Sequence[Problem], k: int, per_call: int, seed: int) -> list[list[Rollout]]:
+def _sample_in_several_calls(
+    sampler: Sampler, problems: Sequence[Problem], k: int, per_call: int, seed: int
+) -> list[list[Rollout]]:
     """Samples k responses per problem, `per_call` per call."""
     if per_call >= k:
         return sampler.sample(problems, k, seed)

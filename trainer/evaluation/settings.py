@@ -18,32 +18,32 @@ from minrl.trainer.custom_code.task_loading import data_paths, task_module_name
 from minrl.trainer.data.prepared import PROBLEMS_FILE
 from minrl.trainer.records.directory import TrialRecord
 
-LONGEST = 4096  # default limit in tokens; a model with 131,072 positions could write for hours
-MATH = "trainer.tasks.math"  # the module of the task that reads prepared sets
-_NAME_CODE = ("task.name", "task.reward", "task.correct_by", "task.tools")
+DEFAULT_RESPONSE_LIMIT = 4096  # default limit in tokens; a model with 131,072 positions could write for hours
+MATH_TASK_MODULE = "trainer.tasks.math"  # the module of the task that reads prepared sets
+_CODE_SETTINGS = ("task.name", "task.reward", "task.correct_by", "task.tools")
 
 
-def configure(
+def build_evaluation_config(
     overrides: Sequence[str], trial: TrialRecord | None, data: Sequence[str], allowed_code: Sequence[str] = ()
 ) -> TrialConfig:
     """The configuration of a trial, or of the scale tiny, changed by `overrides` and with the prepared sets `data`.
 
     A task with prepared sets needs only its held-out ones here. Raises `ConfigError` for contradictory settings. Also
     raises it for a task whose code is named only in the trial's record, and not in `overrides` or `allowed_code`
-    (`check_recorded`).
+    (`check_recorded_code_allowed`).
     """
     warn_unused_overrides(overrides, UNUSED_BY_EVALUATE)
     if data:
-        _refuse_beside_data(overrides)
+        _check_data_option_conflicts(overrides)
         trial_task = TaskConfig() if trial is None else trial.config().task
-        if not reads_datasets(trial_task):
+        if not is_dataset_task(trial_task):
             has_custom_reward = "task.reward" in map(override_key, overrides)
             overrides = ["task=data" if has_custom_reward else "task=math", *overrides]
     config = compose(overrides) if trial is None else apply_overrides(trial.config(), overrides)
     if trial is not None:
-        check_recorded(config.task, overrides, allowed_code)
-    if _is_math(config.task) or (data and config.task.name == "data"):
-        config = replace(config, task=_heldout_only(config.task, data))
+        check_recorded_code_allowed(config.task, overrides, allowed_code)
+    if _is_math_task(config.task) or (data and config.task.name == "data"):
+        config = replace(config, task=_keep_only_heldout_sets(config.task, data))
     validate_config(config)
     warn_unused_overrides(
         overrides, {key: reason for key, reason in find_unused_settings(config).items() if not key.startswith("model")}
@@ -51,7 +51,7 @@ def configure(
     return config
 
 
-def with_sampling(
+def with_evaluation_sampling(
     config: TrialConfig, k: int, temperature: float | None = None, top_p: float | None = None
 ) -> TrialConfig:
     """`config` with these settings for its evaluations, unless they are None. Raises `ConfigError` for invalid ones."""
@@ -67,18 +67,18 @@ def with_sampling(
     return replace(config, evaluation=evaluation)
 
 
-def check_recorded(task: TaskConfig, overrides: Sequence[str], allowed_code: Sequence[str]) -> None:
+def check_recorded_code_allowed(task: TaskConfig, overrides: Sequence[str], allowed_code: Sequence[str]) -> None:
     """Raises `ConfigError` if a task from a trial's record would run code that the user has not allowed
     (`check_task_code_allowed`).
 
     The record may come from anybody. The command line comes from the user, and so does a task's name in `overrides`.
     """
-    check_task_code_allowed(task, [*allowed_code, *named_modules(overrides)])
+    check_task_code_allowed(task, [*allowed_code, *list_modules_in_overrides(overrides)])
 
 
-def named_modules(overrides: Sequence[str]) -> list[str]:
+def list_modules_in_overrides(overrides: Sequence[str]) -> list[str]:
     """The modules of the task and of the reward functions that `overrides` name."""
-    values = [override.partition("=")[2] for override in overrides if override_key(override) in _NAME_CODE]
+    values = [override.partition("=")[2] for override in overrides if override_key(override) in _CODE_SETTINGS]
     return [name.partition(":")[0] for value in values for name in split_function_names(value) if ":" in name]
 
 
@@ -94,27 +94,31 @@ def resolve_episode_overrides(overrides: Sequence[str], single_turn: bool) -> li
     return list(overrides)
 
 
-def reads_datasets(task: TaskConfig) -> bool:
+def is_dataset_task(task: TaskConfig) -> bool:
     """Whether this is one of the two built-in tasks that can take the sets of --data."""
-    return _is_math(task) or task.name == "data"
+    return _is_math_task(task) or task.name == "data"
 
 
-def names_threads(overrides: Sequence[str]) -> bool:
+def sets_thread_count(overrides: Sequence[str]) -> bool:
     """Whether `overrides` set the number of threads. Otherwise torch chooses it."""
     return any(override_key(override) == "engine.threads" for override in overrides)
 
 
-def names_length(overrides: Sequence[str]) -> bool:
+def sets_response_length(overrides: Sequence[str]) -> bool:
     """Whether `overrides` set the length of responses, directly or by a scale."""
     return any(override_key(override) in ("scale", "rollout.max_response_length") for override in overrides)
 
 
-def positions_limit(prompts: Sequence[int], positions: int | None) -> int:
-    """The response length that the longest prompt leaves in the model's `positions`, in tokens, at most `LONGEST`."""
-    return LONGEST if positions is None else min(LONGEST, positions - max(prompts))
+def default_response_limit(prompts: Sequence[int], positions: int | None) -> int:
+    """The response length that the longest prompt leaves in the model's `positions`, in tokens, at most
+    `DEFAULT_RESPONSE_LIMIT`.
+    """
+    return DEFAULT_RESPONSE_LIMIT if positions is None else min(DEFAULT_RESPONSE_LIMIT, positions - max(prompts))
 
 
-def check_length(limit: int, ids: Sequence[str], prompts: Sequence[int], positions: int | None, model: str) -> None:
+def check_fits_context_length(
+    limit: int, ids: Sequence[str], prompts: Sequence[int], positions: int | None, model: str
+) -> None:
     """Raises `ConfigError` if prompt and response exceed the model's positions."""
     longest = max(range(len(prompts)), key=prompts.__getitem__)
     if positions is None or prompts[longest] + limit <= positions:
@@ -126,7 +130,7 @@ def check_length(limit: int, ids: Sequence[str], prompts: Sequence[int], positio
     raise ConfigError(f"{message}, too few for {limit} more: write --max-response-length {left} at most")
 
 
-def _heldout_only(task: TaskConfig, data: Sequence[str]) -> TaskConfig:
+def _keep_only_heldout_sets(task: TaskConfig, data: Sequence[str]) -> TaskConfig:
     """The task with held-out sets only.
 
     It requires a training set, but an evaluation reads none, and it may be gone. A task without held-out sets stays as
@@ -151,11 +155,11 @@ def _heldout_only(task: TaskConfig, data: Sequence[str]) -> TaskConfig:
     return replace(task, params=params)
 
 
-def _is_math(task: TaskConfig) -> bool:
-    return task_module_name(task.name) == MATH
+def _is_math_task(task: TaskConfig) -> bool:
+    return task_module_name(task.name) == MATH_TASK_MODULE
 
 
-def _refuse_beside_data(overrides: Sequence[str]) -> None:
+def _check_data_option_conflicts(overrides: Sequence[str]) -> None:
     for override in overrides:
         key = override_key(override)
         if key in ("task", "task.name") and not override.endswith("=math"):

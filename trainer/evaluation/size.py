@@ -8,7 +8,7 @@ from minrl.trainer.config import TrialConfig
 
 
 @dataclass(frozen=True)
-class Size:
+class EvaluationSize:
     """The size of an evaluation: k responses to each held-out problem, and settings that differ from the trial's.
 
     `problems` limits the number of problems (None: all).
@@ -23,7 +23,7 @@ class Size:
         return {"k": self.k, "problems": self.problems, "overrides": list(self.overrides)}
 
 
-def final_size(config: TrialConfig) -> Size | None:
+def final_evaluation_size(config: TrialConfig) -> EvaluationSize | None:
     """The size of the final evaluation at the end of a trial; None without one."""
     k = config.evaluation.final_k
-    return None if k is None else Size(k, config.evaluation.final_problems)
+    return None if k is None else EvaluationSize(k, config.evaluation.final_problems)

@@ -10,11 +10,11 @@ from minrl.core.errors import ConfigError
 from minrl.core.files import read_json
 from minrl.trainer.config import ModelConfig
 from minrl.trainer.config.machine import ADAPTER_DIR
-from minrl.trainer.records.directory import BASE_WEIGHTS, MODEL_CONTENTS, TrialRecord
-from minrl.trainer.records.trial_ids import digest, given_hash, weights_hash
+from minrl.trainer.records.directory import BASE_WEIGHTS_KEY, MODEL_HASH_KEY, TrialRecord
+from minrl.trainer.records.trial_ids import hash_json, pretrained_model_hash, weights_hash
 
 
-def base_of(policy: Path, trial: TrialRecord) -> str:
+def find_adapter_base_model(policy: Path, trial: TrialRecord) -> str:
     """The folder or Hub name of the base model. Raises `ConfigError` if its folder is not found.
 
     The adapter records a path. Its suffixes are also tried in each parent of the policy, because the two usually move
@@ -22,12 +22,16 @@ def base_of(policy: Path, trial: TrialRecord) -> str:
     """
     recorded = str(read_json(policy / ADAPTER_DIR / "adapter_config.json")["base_model_name_or_path"])
     folder = next(
-        (candidate for candidate in _places(Path(recorded), policy.resolve()) if _is_base(candidate, recorded, trial)),
+        (
+            candidate
+            for candidate in _candidate_folders(Path(recorded), policy.resolve())
+            if _is_recorded_base_model(candidate, recorded, trial)
+        ),
         None,
     )
     if folder is not None:
         return str(folder)
-    if not Path(recorded).is_absolute() and (not trial.exists or _is_of_hub(recorded, trial)):
+    if not Path(recorded).is_absolute() and (not trial.exists or _is_recorded_hub_model(recorded, trial)):
         return recorded
     raise ConfigError(
         f"the base model of {policy} was in {recorded}, which is gone or has changed: run "
@@ -35,25 +39,25 @@ def base_of(policy: Path, trial: TrialRecord) -> str:
     )
 
 
-def _places(recorded: Path, policy: Path) -> Iterator[Path]:
+def _candidate_folders(recorded: Path, policy: Path) -> Iterator[Path]:
     yield recorded
     first = 1 if recorded.is_absolute() else 0  # skips the root
     for start in range(first, len(recorded.parts)):
         yield from (parent.joinpath(*recorded.parts[start:]) for parent in policy.parents)
 
 
-def _is_base(folder: Path, recorded: str, trial: TrialRecord) -> bool:
+def _is_recorded_base_model(folder: Path, recorded: str, trial: TrialRecord) -> bool:
     if not (folder / "config.json").is_file():
         return False
     environment = trial.environment() if trial.exists else {}
-    if BASE_WEIGHTS in environment:
-        return bool(weights_hash(folder) == environment[BASE_WEIGHTS])
-    if environment.get(MODEL_CONTENTS) is None:
+    if BASE_WEIGHTS_KEY in environment:
+        return bool(weights_hash(folder) == environment[BASE_WEIGHTS_KEY])
+    if environment.get(MODEL_HASH_KEY) is None:
         return folder == Path(recorded)
     if (fetched := trial.config().model.fetched) is not None:  # its record has no hash of files
         return fetched in folder.name
-    return bool(given_hash(ModelConfig(path=str(folder.resolve()))) == environment[MODEL_CONTENTS])
+    return bool(pretrained_model_hash(ModelConfig(path=str(folder.resolve()))) == environment[MODEL_HASH_KEY])
 
 
-def _is_of_hub(name: str, trial: TrialRecord) -> bool:
-    return trial.environment().get(MODEL_CONTENTS) in (None, digest({"hub": name}))
+def _is_recorded_hub_model(name: str, trial: TrialRecord) -> bool:
+    return trial.environment().get(MODEL_HASH_KEY) in (None, hash_json({"hub": name}))

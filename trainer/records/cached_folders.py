@@ -10,34 +10,36 @@ from pathlib import Path
 from minrl.core.errors import DamagedError
 from minrl.core.files import atomic_folder
 from minrl.core.locks import locked
-from minrl.trainer.records.checksums import changed, write_sums
+from minrl.trainer.records.checksums import find_checksum_mismatches, write_checksums
 
-ANSWERS = "answers"  # next to the base models: their responses before training, and their final evaluations
-TRUNKS = "trunks"  # next to the base models: the common beginnings of trials (`trainer.trial.trunks`)
+BASE_RESPONSES_DIR = "answers"  # next to the base models: their responses before training, and their final evaluations
+TRUNKS_DIR = "trunks"  # next to the base models: the common beginnings of trials (`trainer.trial.trunks`)
 
 log = logging.getLogger(__name__)
 
 
-def made_once(folder: Path, description: str, fill: Callable[[Path], None]) -> Path:
+def ensure_cached_folder(folder: Path, description: str, fill: Callable[[Path], None]) -> Path:
     """Returns `folder`, and fills it with `fill` if it is missing or corrupted. `description` names it in a warning."""
     with locked(folder.with_name(f"{folder.name}.lock")):
-        if not _is_whole(folder, description):
+        if not _verify_or_remove_folder(folder, description):
             try:
                 with atomic_folder(folder) as temporary:
                     fill(temporary)
-                    write_sums(temporary, (file for file in temporary.rglob("*") if file.is_file()))
+                    write_checksums(temporary, (file for file in temporary.rglob("*") if file.is_file()))
             except OSError:
-                if not _is_whole(folder, description):  # otherwise a machine that cannot see the lock was faster
+                if not _verify_or_remove_folder(
+                    folder, description
+                ):  # otherwise a machine that cannot see the lock was faster
                     raise
     return folder
 
 
-def _is_whole(folder: Path, description: str) -> bool:
+def _verify_or_remove_folder(folder: Path, description: str) -> bool:
     """Whether the folder exists and is intact. A corrupted one is logged and removed."""
     if not folder.is_dir():
         return False
     try:
-        corrupted = [str(file) for file in changed(folder)]
+        corrupted = [str(file) for file in find_checksum_mismatches(folder)]
     except DamagedError as error:
         corrupted = [str(error)]
     if corrupted:

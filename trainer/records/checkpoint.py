@@ -18,7 +18,7 @@ import torch
 
 from minrl.core.files import atomic_folder, atomic_path
 from minrl.trainer.engines.sharded_checkpoints import FILES_KEY, load_sharded_state
-from minrl.trainer.records.directory import steps_in
+from minrl.trainer.records.directory import list_saved_steps
 
 log = logging.getLogger(__name__)
 
@@ -51,7 +51,7 @@ def save_checkpoint(
     (`trainer.engines.sharded_checkpoints`).
     """
     target = folder / f"step_{progress.step}"
-    steps = steps_in(folder)
+    steps = list_saved_steps(folder)
     newest = folder / f"step_{steps[0]}" if steps else None
     if folder.exists():
         for other in folder.iterdir():
@@ -61,10 +61,10 @@ def save_checkpoint(
         if write_parts is not None:
             write_parts(temporary)
         with atomic_path(temporary / "state.pt") as temporary_file, open(temporary_file, "wb") as file:
-            torch.save({"progress": _plain(progress), "engine": engine_state}, file)
+            torch.save({"progress": _progress_to_dict(progress), "engine": engine_state}, file)
 
 
-def _plain(progress: TrialProgress) -> dict[str, Any]:
+def _progress_to_dict(progress: TrialProgress) -> dict[str, Any]:
     """The progress as a dictionary. An unset pass rate is left out, so that earlier releases can read it."""
     content = asdict(progress)
     if progress.pass_rate is None:
@@ -72,17 +72,17 @@ def _plain(progress: TrialProgress) -> dict[str, Any]:
     return content
 
 
-def drop_checkpoints(folder: Path, keep: int) -> None:
+def prune_checkpoints(folder: Path, keep: int) -> None:
     """Removes all checkpoints except the newest `keep`. If that is 0, it removes the folder too."""
-    for step in steps_in(folder)[keep:]:
+    for step in list_saved_steps(folder)[keep:]:
         shutil.rmtree(folder / f"step_{step}")
     if not keep:
         shutil.rmtree(folder, ignore_errors=True)
 
 
-def load_checkpoint(folder: Path) -> tuple[TrialProgress, dict[str, Any]] | None:
+def load_latest_checkpoint(folder: Path) -> tuple[TrialProgress, dict[str, Any]] | None:
     """The newest intact checkpoint in `folder`, or None. Damaged ones are removed."""
-    for step in steps_in(folder):
+    for step in list_saved_steps(folder):
         if not isinstance(result := read_checkpoint(folder / f"step_{step}"), str):
             return result
         log.warning("%s: resuming from the previous checkpoint, or from the start", result)
@@ -92,17 +92,17 @@ def load_checkpoint(folder: Path) -> tuple[TrialProgress, dict[str, Any]] | None
 
 def read_checkpoint(checkpoint: Path, mmap: bool = False) -> tuple[TrialProgress, dict[str, Any]] | str:
     """The content of one checkpoint, or what is wrong with it. With `mmap`, only the tensors that are used are read."""
-    if fault := _fault(checkpoint / "state.pt"):
+    if fault := _find_corruption(checkpoint / "state.pt"):
         return fault
     content = torch.load(checkpoint / "state.pt", map_location="cpu", weights_only=True, mmap=mmap)
     state = content["engine"]
     files = [checkpoint / name for name in state.get(FILES_KEY, ())]
-    if fault := next(filter(None, map(_fault, files)), None):
+    if fault := next(filter(None, map(_find_corruption, files)), None):
         return fault
     return TrialProgress(**content["progress"]), load_sharded_state(state, files) if files else state
 
 
-def _fault(file: Path) -> str | None:
+def _find_corruption(file: Path) -> str | None:
     """What is wrong with a file, or None. It is a zip archive, and torch does not verify its checksums."""
     try:
         with zipfile.ZipFile(file) as archive:

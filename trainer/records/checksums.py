@@ -11,34 +11,34 @@ from pathlib import Path
 from minrl.core.errors import damaged
 from minrl.core.files import read_bytes, write_atomically
 
-SUMS = "SHA256SUMS"
+CHECKSUMS_FILE = "SHA256SUMS"
 _LINE = re.compile(r"([0-9a-f]{64})  (.+)")
-_SEAL = "# crc32 "  # checksum of the lines before it; sha256sum ignores this line
+_CRC_PREFIX = "# crc32 "  # checksum of the lines before it; sha256sum ignores this line
 
 
-def write_sums(folder: Path, files: Iterable[Path]) -> None:
+def write_checksums(folder: Path, files: Iterable[Path]) -> None:
     """Writes the checksums of `files`, which are below `folder`."""
-    lines = "".join(f"{_hash(file)}  {file.relative_to(folder).as_posix()}\n" for file in sorted(files))
-    write_atomically(folder / SUMS, f"{lines}{_SEAL}{zlib.crc32(lines.encode())}\n")
+    lines = "".join(f"{_file_sha256(file)}  {file.relative_to(folder).as_posix()}\n" for file in sorted(files))
+    write_atomically(folder / CHECKSUMS_FILE, f"{lines}{_CRC_PREFIX}{zlib.crc32(lines.encode())}\n")
 
 
-def changed(folder: Path, below: str = "") -> list[Path]:
+def find_checksum_mismatches(folder: Path, below: str = "") -> list[Path]:
     """The files that are missing or have changed since the checksums were written. `below` is a prefix of their paths.
 
     Empty if the folder has no checksums. Raises `DamagedError` if they cannot be read.
     """
     try:
-        lines, _, crc = read_bytes(folder / SUMS).decode(errors="replace").rpartition(_SEAL)
+        lines, _, crc = read_bytes(folder / CHECKSUMS_FILE).decode(errors="replace").rpartition(_CRC_PREFIX)
     except FileNotFoundError:
         return []
     if crc.strip() != str(zlib.crc32(lines.encode())):
-        raise damaged(folder / SUMS, "its own checksum does not match")
+        raise damaged(folder / CHECKSUMS_FILE, "its own checksum does not match")
     matches = [_LINE.fullmatch(line) for line in lines.splitlines()]
     expected = {folder / match[2]: match[1] for match in matches if match and match[2].startswith(below)}
-    return [file for file, checksum in expected.items() if _hash(file) != checksum]
+    return [file for file, checksum in expected.items() if _file_sha256(file) != checksum]
 
 
-def _hash(file: Path) -> str | None:
+def _file_sha256(file: Path) -> str | None:
     """The hash of a file; None if it cannot be read.
 
     Not cached, because a disk can corrupt a file without changing its times.

@@ -38,31 +38,35 @@ from minrl.trainer.config import TrialConfig
 from minrl.trainer.config.compose import config_from_dict, config_to_dict, flatten_config
 from minrl.trainer.config.run_names import RunDescription, build_run_description
 
-LONGEST_NAME = 200  # characters; file systems allow 255, and temporary files add a suffix
-_NUMBERED = re.compile(r"step_(\d+)")
-_STEP = re.compile(rb'{"step": (\d+),')
+MAX_NAME_LENGTH = 200  # characters; file systems allow 255, and temporary files add a suffix
+_STEP_NAME = re.compile(r"step_(\d+)")
+_STEP_FIELD = re.compile(rb'{"step": (\d+),')
 _NOT_IN_A_FOLDER_NAME = re.compile(r"[^A-Za-z0-9_.+=-]")
-MODEL_CONTENTS = "model_contents"  # in environment.json: hash of a given model, to tell models of equal names apart
-BASE_WEIGHTS = "base_weights"  # in environment.json: hash of the trained base model that the trial starts from
-CONFIG_SEAL = "config_crc32"  # in environment.json: checksum of config.yaml, kept out of the readable file
-MIRROR = "mlflow.json"  # finds the trial's run in MLflow: the value of its tag, and its last known id
-SUPERSEDED = ".superseded"  # next to the trials: the folder of those that were trained again
-POLICIES = "policies"  # the folder of the policies that `trainer.keep_policy_every` keeps
-FINAL = "final"  # the folder that shows which problems the final evaluation solved
-AVERAGED = "averaged"  # the same for the averaged weights
-AVERAGED_POLICY = f"{POLICIES}/averaged"  # the folder of the policy with these weights
-DIED = "died"  # in environment.json: how often a process of the trial died without reporting an error
-PROGRAM = "program"  # in environment.json: the command that trained instead of minrl, and hashes of its files
-RESTORED = "restored_from"  # in environment.json: the archive that the trial was restored from, without its weights
-REHEARSALS = ".rehearsals"  # in place of a sweep's name, for the trials of a rehearsal; no sweep can have it
+MODEL_HASH_KEY = "model_contents"  # in environment.json: hash of a given model, to tell models of equal names apart
+BASE_WEIGHTS_KEY = "base_weights"  # in environment.json: hash of the trained base model that the trial starts from
+CONFIG_CRC_KEY = "config_crc32"  # in environment.json: checksum of config.yaml, kept out of the readable file
+MIRROR_FILE = "mlflow.json"  # finds the trial's run in MLflow: the value of its tag, and its last known id
+SUPERSEDED_DIR = ".superseded"  # next to the trials: the folder of those that were trained again
+POLICIES_DIR = "policies"  # the folder of the policies that `trainer.keep_policy_every` keeps
+FINAL_DIR = "final"  # the folder that shows which problems the final evaluation solved
+AVERAGED_DIR = "averaged"  # the same for the averaged weights
+AVERAGED_POLICY_DIR = f"{POLICIES_DIR}/averaged"  # the folder of the policy with these weights
+CRASH_COUNT_KEY = "died"  # in environment.json: how often a process of the trial died without reporting an error
+PROGRAM_KEY = "program"  # in environment.json: the command that trained instead of minrl, and hashes of its files
+RESTORED_FROM_KEY = (
+    "restored_from"  # in environment.json: the archive that the trial was restored from, without its weights
+)
+REHEARSALS_DIR = ".rehearsals"  # in place of a sweep's name, for the trials of a rehearsal; no sweep can have it
 CODE_WARNINGS = "code_warnings"  # in environment.json: custom code that has no effect, or may not resume exactly
-HELDOUT = "heldout_problems"  # in environment.json, after a trial's first evaluation: the number of held-out problems
+HELDOUT_COUNT_KEY = (
+    "heldout_problems"  # in environment.json, after a trial's first evaluation: the number of held-out problems
+)
 # The C versions, if PyYAML has them.
 _Loader = getattr(yaml, "CSafeLoader", yaml.SafeLoader)
 _Dumper = getattr(yaml, "CSafeDumper", yaml.SafeDumper)
 
 
-class State(StrEnum):
+class LifecycleState(StrEnum):
     """The state of a trial. A killed trial stays `running`; `trainer.records.owner` checks whether its process runs.
 
     `stopped` trials ended for good, by a bound in `trainer.stop_below` or by the user.
@@ -104,18 +108,18 @@ class TrialIdentity:
     @property
     def folder(self) -> str:
         """The name of the trial's folder. The id at its end tells trials apart whose names become equal here."""
-        return f"{_NOT_IN_A_FOLDER_NAME.sub('_', self.run_name)[:LONGEST_NAME]}-{self.trial_id[:8]}"
+        return f"{_NOT_IN_A_FOLDER_NAME.sub('_', self.run_name)[:MAX_NAME_LENGTH]}-{self.trial_id[:8]}"
 
 
 @dataclass(frozen=True)
-class Status:
+class TrialStatus:
     """The content of status.json. Times are in seconds since the epoch.
 
     `reason` is one line, for trials that ended early. `metrics` repeats the newest values that live tables show, so
     that watching a sweep reads only one small file per trial.
     """
 
-    state: State
+    state: LifecycleState
     step: int
     steps: int
     started_at: float
@@ -160,7 +164,7 @@ class TrialRecord:
         """Writes config.yaml, and its checksum to environment.json, which must exist already."""
         text = yaml.dump(config_to_dict(config), Dumper=_Dumper, sort_keys=False)
         write_atomically(self.path / "config.yaml", text)
-        self.write_environment({**self.environment(), CONFIG_SEAL: zlib.crc32(text.encode())})
+        self.write_environment({**self.environment(), CONFIG_CRC_KEY: zlib.crc32(text.encode())})
         self._config = None
 
     def config(self) -> TrialConfig:
@@ -174,13 +178,13 @@ class TrialRecord:
 
     def read_config_dict(self) -> dict[str, Any]:
         """The content of config.yaml. Settings that its release did not have are missing."""
-        return parse_config(self.config_text())
+        return parse_config_yaml(self.config_text())
 
     def config_text(self) -> bytes:
         """The content of config.yaml, after comparing it with its checksum."""
         file = self.path / "config.yaml"
         text = read_bytes(file)
-        if not text or self.environment().get(CONFIG_SEAL, zlib.crc32(text)) != zlib.crc32(text):
+        if not text or self.environment().get(CONFIG_CRC_KEY, zlib.crc32(text)) != zlib.crc32(text):
             raise damaged(file, "its checksum does not match")
         return text
 
@@ -200,31 +204,31 @@ class TrialRecord:
 
     def write_heldout_count(self, problems: int) -> None:
         """Records the number of held-out problems in evaluations, which is known only once the task has been built."""
-        self.write_environment({**self.environment(), HELDOUT: problems})
+        self.write_environment({**self.environment(), HELDOUT_COUNT_KEY: problems})
 
     def names(self) -> RunDescription:
         """Readable names of the model, the task and the held-out problems."""
-        return build_run_description(flatten_config(self.config()), self.environment().get(HELDOUT))
+        return build_run_description(flatten_config(self.config()), self.environment().get(HELDOUT_COUNT_KEY))
 
     # --- status -----------------------------------------------------------------------------------------------------
 
-    def status(self) -> Status | None:
+    def status(self) -> TrialStatus | None:
         """The newest status; None before the trial's process has written one."""
         file = self.path / "status.json"
         try:
             content = read_sealed(file)
-            return Status(**{**content, "state": State(content["state"])})
+            return TrialStatus(**{**content, "state": LifecycleState(content["state"])})
         except FileNotFoundError:
             return None
         except (KeyError, TypeError, ValueError) as error:
             raise damaged(file, "an entry is missing or unknown") from error
 
-    def write_status(self, status: Status) -> None:
+    def write_status(self, status: TrialStatus) -> None:
         write_sealed(self.path / "status.json", asdict(status))
 
     def checkpoint_step(self) -> int | None:
         """The step of the checkpoint that the trial resumes from; None without a checkpoint."""
-        return next(iter(steps_in(self.path / "checkpoints")), None)
+        return next(iter(list_saved_steps(self.path / "checkpoints")), None)
 
     # --- metrics ----------------------------------------------------------------------------------------------------
 
@@ -234,7 +238,7 @@ class TrialRecord:
             raw = read_bytes(self.path / "metrics.jsonl")
         except FileNotFoundError:
             return []
-        return [line for text in raw.split(b"\n") if (line := _parse(text)) is not None]
+        return [line for text in raw.split(b"\n") if (line := _parse_metric_line(text)) is not None]
 
     def count_corrupted_lines(self) -> int:
         """The number of lines that `metric_lines` leaves out."""
@@ -242,7 +246,7 @@ class TrialRecord:
             raw = read_bytes(self.path / "metrics.jsonl")
         except FileNotFoundError:
             return 0
-        return sum(_whole(text) is None for text in raw.split(b"\n") if text)
+        return sum(_verified_line_body(text) is None for text in raw.split(b"\n") if text)
 
     def metrics_since(self, offset: int) -> tuple[list[MetricLine], int]:
         """The lines after the first `offset` bytes, and where the last of them ends. For following a running trial.
@@ -256,13 +260,13 @@ class TrialRecord:
         end = raw.rfind(b"\n") + 1
         if end < offset:
             return [], 0
-        return [line for text in raw[offset:end].split(b"\n") if (line := _parse(text)) is not None], end
+        return [line for text in raw[offset:end].split(b"\n") if (line := _parse_metric_line(text)) is not None], end
 
     def first_metrics(self) -> MetricLine | None:
         """The line of the first step; None if it is missing or damaged."""
         try:
             with open(self.path / "metrics.jsonl", "rb") as file:
-                return _parse(file.readline().rstrip(b"\n"))
+                return _parse_metric_line(file.readline().rstrip(b"\n"))
         except FileNotFoundError:
             return None
 
@@ -270,7 +274,7 @@ class TrialRecord:
         """Writes one step's line durably and returns it. Call `repair_metrics` once before the first append."""
         line = MetricLine(step, time.time_ns() // 1_000_000, dict(metrics))
         with open(self.path / "metrics.jsonl", "ab") as file:
-            file.write(_format(line))
+            file.write(_format_metric_line(line))
             file.flush()
             os.fsync(file.fileno())
         return line
@@ -280,7 +284,7 @@ class TrialRecord:
 
         Other trainers may log more values of a step after the next step has started.
         """
-        write_atomically(self.path / "metrics.jsonl", b"".join(map(_format, lines)))
+        write_atomically(self.path / "metrics.jsonl", b"".join(map(_format_metric_line, lines)))
 
     def has_steps(self, last: int) -> bool:
         """Whether the file has an intact line for every step from 0 to `last`.
@@ -291,12 +295,16 @@ class TrialRecord:
             lines = read_bytes(self.path / "metrics.jsonl").split(b"\n")
         except FileNotFoundError:
             return False
-        steps = {int(match[1]) for line in lines if (body := _whole(line)) and (match := _STEP.match(body))}
+        steps = {
+            int(match[1])
+            for line in lines
+            if (body := _verified_line_body(line)) and (match := _STEP_FIELD.match(body))
+        }
         if len(steps) > last:
             return steps >= set(range(last + 1))
         with suppress(DamagedError, FileNotFoundError):
             is_intact = len(steps) == len([line for line in lines if line])
-            return bool(self.environment().get(PROGRAM)) and is_intact and (last in steps or not last)
+            return bool(self.environment().get(PROGRAM_KEY)) and is_intact and (last in steps or not last)
         return False
 
     def repair_metrics(self) -> list[MetricLine]:
@@ -307,7 +315,7 @@ class TrialRecord:
 
     def permanent_files(self) -> list[Path]:
         """The files of a finished trial that nobody changes afterwards."""
-        folders = (self.path / name for name in ("samples", "eval", "policy", POLICIES))
+        folders = (self.path / name for name in ("samples", "eval", "policy", POLICIES_DIR))
         files = [file for folder in folders for file in folder.rglob("*") if file.is_file()]
         return [self.path / "config.yaml", self.path / "metrics.jsonl", *files]
 
@@ -320,10 +328,10 @@ class TrialRecord:
 
     def final_files(self) -> list[Path]:
         """The files that show which problems the final evaluation solved."""
-        return [file for folder in (FINAL, AVERAGED) for file in sorted((self.path / folder).glob("step_*"))]
+        return [file for folder in (FINAL_DIR, AVERAGED_DIR) for file in sorted((self.path / folder).glob("step_*"))]
 
 
-def parse_config(text: bytes) -> dict[str, Any]:
+def parse_config_yaml(text: bytes) -> dict[str, Any]:
     """The entries of config.yaml, or of a part of it. Raises ValueError for other text."""
     try:
         content = yaml.load(text, _Loader)
@@ -334,18 +342,18 @@ def parse_config(text: bytes) -> dict[str, Any]:
     return content
 
 
-def steps_in(folder: Path, suffix: str = "") -> list[int]:
+def list_saved_steps(folder: Path, suffix: str = "") -> list[int]:
     """The number k of each entry named ``step_<k>`` plus `suffix`, newest first."""
-    matches = (_NUMBERED.fullmatch(path.name.removesuffix(suffix)) for path in folder.glob(f"step_*{suffix}"))
+    matches = (_STEP_NAME.fullmatch(path.name.removesuffix(suffix)) for path in folder.glob(f"step_*{suffix}"))
     return sorted((int(match[1]) for match in matches if match), reverse=True)
 
 
-def _format(line: MetricLine) -> bytes:
+def _format_metric_line(line: MetricLine) -> bytes:
     body = json.dumps({"step": line.step, "timestamp_ms": line.timestamp_ms, "metrics": dict(line.metrics)})
     return f'{{"crc32": {zlib.crc32(body.encode())}, "line": {body}}}\n'.encode()
 
 
-def _whole(text: bytes) -> bytes | None:
+def _verified_line_body(text: bytes) -> bytes | None:
     """The JSON object of a line, or None if its checksum is wrong."""
     prefix, separator, rest = text.partition(b', "line": ')
     if not separator or not rest.endswith(b"}"):
@@ -356,6 +364,6 @@ def _whole(text: bytes) -> bytes | None:
     return body
 
 
-def _parse(text: bytes) -> MetricLine | None:
-    body = _whole(text)
+def _parse_metric_line(text: bytes) -> MetricLine | None:
+    body = _verified_line_body(text)
     return None if body is None else MetricLine(**json.loads(body))

@@ -23,10 +23,12 @@ from minrl.trainer.config.hub import find_cached_model_commit
 from minrl.trainer.config.machine import find_local_model_folder
 from minrl.trainer.custom_code.approved_hashes import TASK_CODE_KEY, hash_task_modules
 from minrl.trainer.custom_code.trial_hashes import hash_algorithm_modules
-from minrl.trainer.records.result_versions import EPISODE_VERSION, code_hash
+from minrl.trainer.records.result_versions import EPISODE_VERSION, current_results_version
 
-COMMIT = "MINRL_COMMIT"  # variable with the commit of sources sent to a cluster, and " dirty" if they had changed since
-PACKAGES = (
+COMMIT_ENV_VAR = (
+    "MINRL_COMMIT"  # variable with the commit of sources sent to a cluster, and " dirty" if they had changed since
+)
+RECORDED_PACKAGES = (
     "torch",
     "transformers",
     "ray",
@@ -44,13 +46,15 @@ PACKAGES = (
 )
 
 
-def environment() -> dict[str, Any]:
+def collect_environment() -> dict[str, Any]:
     """The content of environment.json. It names GPUs only if torch is already imported."""
-    gpus, cpu = _gpus(), _cpu_model()
-    commit, dirty = git_state()
+    gpus, cpu = _list_gpu_names(), _cpu_model()
+    commit, dirty = read_git_state()
     return {
         "python": platform.python_version(),
-        "versions": {name: installed for name in PACKAGES if (installed := _version(name)) is not None},
+        "versions": {
+            name: installed for name in RECORDED_PACKAGES if (installed := _package_version(name)) is not None
+        },
         "platform": platform.platform(),
         "hardware": f"{len(gpus)} x {gpus[0]}" if gpus else f"{available_cores()} cores of {cpu}",
         "cpu": cpu,
@@ -59,13 +63,13 @@ def environment() -> dict[str, Any]:
         "host": socket.gethostname(),
         "git_commit": commit,
         "git_dirty": dirty,
-        "code_hash": code_hash(),
+        "code_hash": current_results_version(),
         "episode_version": EPISODE_VERSION,
         "format": FORMAT,
     }
 
 
-def with_commit(environment: Mapping[str, Any], config: TrialConfig) -> dict[str, Any]:
+def with_code_and_model_versions(environment: Mapping[str, Any], config: TrialConfig) -> dict[str, Any]:
     """Copies an environment, and adds the hashes of custom code and the commit of a downloaded Hub model.
 
     `model_commits` lists every commit that the trial started or resumed with, because a model's owner may publish a new
@@ -85,14 +89,14 @@ def with_commit(environment: Mapping[str, Any], config: TrialConfig) -> dict[str
 
 
 @cache
-def _version(package: str) -> str | None:
+def _package_version(package: str) -> str | None:
     try:
         return version(package)
     except PackageNotFoundError:
         return None
 
 
-def _gpus() -> list[str]:
+def _list_gpu_names() -> list[str]:
     torch = sys.modules.get("torch")
     if torch is None or not torch.cuda.is_available():
         return []
@@ -112,24 +116,24 @@ def _cpu_model() -> str:
 
 
 @cache
-def git_state() -> tuple[str | None, bool | None]:
+def read_git_state() -> tuple[str | None, bool | None]:
     """Commit and dirty flag of the repository with the sources, or else of the working directory; None without one.
 
-    Untracked files do not count as changes. Sources that were sent to a cluster have no repository there, so `COMMIT`
-    gives their commit. For an installation from a git URL, pip has recorded it.
+    Untracked files do not count as changes. Sources that were sent to a cluster have no repository there, so
+    `COMMIT_ENV_VAR` gives their commit. For an installation from a git URL, pip has recorded it.
     """
-    if from_env := os.environ.get(COMMIT):
+    if from_env := os.environ.get(COMMIT_ENV_VAR):
         return from_env.partition(" ")[0], " " in from_env
     if installed := installed_commit():
         return installed, False
     for folder in (OWN, Path.cwd()):
-        commit = _git(folder, "rev-parse", "HEAD")
+        commit = _run_git(folder, "rev-parse", "HEAD")
         if commit:
-            return commit, bool(_git(folder, "status", "--porcelain", "--untracked-files=no"))
+            return commit, bool(_run_git(folder, "status", "--porcelain", "--untracked-files=no"))
     return None, None
 
 
-def _git(folder: Path, *arguments: str) -> str | None:
+def _run_git(folder: Path, *arguments: str) -> str | None:
     try:
         result = subprocess.run(["git", "-C", str(folder), *arguments], capture_output=True, text=True, timeout=10)
     except (FileNotFoundError, subprocess.TimeoutExpired):

@@ -25,15 +25,19 @@ from minrl.trainer.records import trial_ids
 from minrl.trainer.records.directory import TrialRecord
 
 # In environment.json: the trial's first plain id and inputs, and the files in parameters that it has written.
-INPUTS, WRITTEN = "inputs", "written_files"
+INPUTS_KEY, WRITTEN_FILES_KEY = "inputs", "written_files"
 
 
-def inputs(config: TrialConfig) -> dict[str, str]:
+def hash_trial_inputs(config: TrialConfig) -> dict[str, str]:
     """The hash of each input of a trial, as its id includes it. Data that are not on this machine are left out."""
     if config.program.command is not None:
         return hash_files(find_command_files(config.program))
-    paths = {label: path for key in data_path_parameters(config.task.name) for label, path in _paths(config, key)}
-    data = {label: trial_ids.contents_hash(path) for label, path in paths.items() if path.exists()}
+    paths = {
+        label: path
+        for key in data_path_parameters(config.task.name)
+        for label, path in _paths_in_parameter(config, key)
+    }
+    data = {label: trial_ids.hash_path_contents(path) for label, path in paths.items() if path.exists()}
     code = {
         f"module {module}": digest
         for module, digest in (hash_task_modules(config.task) | trial_hashes.hash_algorithm_modules(config)).items()
@@ -43,55 +47,65 @@ def inputs(config: TrialConfig) -> dict[str, str]:
         for name, path in config.model.others.items()
         if parse_variant_at_step(path) is None
     }
-    models = {label: str(trial_ids.given_hash(ModelConfig(path))) for label, path in others.items()}
+    models = {label: str(trial_ids.pretrained_model_hash(ModelConfig(path))) for label, path in others.items()}
     trunk_inputs = {
-        label: digest for trunk in trunks_by_setting(config).values() for label, digest in inputs(trunk.config).items()
+        label: digest
+        for trunk in trunks_by_setting(config).values()
+        for label, digest in hash_trial_inputs(trunk.config).items()
     }
-    return trunk_inputs | data | code | models | trial_ids.further_inputs(config)
+    return trunk_inputs | data | code | models | trial_ids.hash_code_dependencies(config)
 
 
-def noted_inputs(config: TrialConfig) -> dict[str, Any]:
+def input_hashes_entry(config: TrialConfig) -> dict[str, Any]:
     """The entry for the environment.json of a new trial, if it has any inputs."""
-    input_hashes = inputs(config)
-    return {INPUTS: {"id": trial_ids.ids_of(config).plain, "hashes": input_hashes}} if input_hashes else {}
+    input_hashes = hash_trial_inputs(config)
+    return (
+        {INPUTS_KEY: {"id": trial_ids.compute_trial_and_base_ids(config).plain, "hashes": input_hashes}}
+        if input_hashes
+        else {}
+    )
 
 
-def changed_inputs(environment: Mapping[str, Any], config: TrialConfig) -> list[str]:
+def find_changed_inputs(environment: Mapping[str, Any], config: TrialConfig) -> list[str]:
     """The inputs that differ from those with which a trial began. Files that its own code has written do not count."""
     legacy_hashes = {f"module {module}": digest for module, digest in environment.get(TASK_CODE_KEY, {}).items()}
-    recorded = environment.get(INPUTS, {}).get("hashes", legacy_hashes)
-    current = inputs(config)
+    recorded = environment.get(INPUTS_KEY, {}).get("hashes", legacy_hashes)
+    current = hash_trial_inputs(config)
     return [
         key
         for key, digest in recorded.items()
-        if current.get(key, digest) != digest and key not in environment.get(WRITTEN, ())
+        if current.get(key, digest) != digest and key not in environment.get(WRITTEN_FILES_KEY, ())
     ]
 
 
-def changed_grading(record: TrialRecord, task: TaskConfig) -> list[str]:
-    """`changed_inputs` for an evaluation of the trial with `task`: its code, its files and its held-out data.
+def find_changed_eval_inputs(record: TrialRecord, task: TaskConfig) -> list[str]:
+    """`find_changed_inputs` for an evaluation of the trial with `task`: its code, its files and its held-out data.
 
     Training data count only without held-out sets, because the held-out problems are then a part of them.
     """
-    changed = changed_inputs(record.environment(), TrialConfig(task=task))
+    changed = find_changed_inputs(record.environment(), TrialConfig(task=task))
     return [label for label in changed if not (label.startswith("task.params.train") and task.params.get("eval"))]
 
 
-def is_data(label: str, task: TaskConfig) -> bool:
-    """Whether this key of `inputs` is a file or folder with problems."""
+def is_dataset_input(label: str, task: TaskConfig) -> bool:
+    """Whether this key of `hash_trial_inputs` is a file or folder with problems."""
     return re.split(r"[.=\[]", label.removeprefix("task.params."))[0] in data_path_parameters(task.name)
 
 
-def forget_hashes() -> None:
+def clear_hash_caches() -> None:
     """Makes this process read data and code again for their hashes."""
-    for cached_function in (trial_ids.contents_hash, trial_hashes.task_source_hash, trial_hashes.module_source_hash):
+    for cached_function in (
+        trial_ids.hash_path_contents,
+        trial_hashes.task_source_hash,
+        trial_hashes.module_source_hash,
+    ):
         cached_function.cache_clear()
 
 
-def refuse_changed(config: TrialConfig, recorded: Mapping[str, str]) -> None:
-    """Raises `ConfigError` if an input in `recorded` (from `inputs`) has changed since."""
-    forget_hashes()
-    current = inputs(config)
+def check_inputs_unchanged(config: TrialConfig, recorded: Mapping[str, str]) -> None:
+    """Raises `ConfigError` if an input in `recorded` (from `hash_trial_inputs`) has changed since."""
+    clear_hash_caches()
+    current = hash_trial_inputs(config)
     # A file in a parameter may be an output of earlier trials.
     changed = [
         label
@@ -105,7 +119,7 @@ def refuse_changed(config: TrialConfig, recorded: Mapping[str, str]) -> None:
         )
 
 
-def _paths(config: TrialConfig, key: str) -> Iterator[tuple[str, Path]]:
+def _paths_in_parameter(config: TrialConfig, key: str) -> Iterator[tuple[str, Path]]:
     """Each path in a parameter, with the setting that names it."""
     for setting, value in iter_nested_strings(config.task.params.get(key), f"task.params.{key}"):
         yield f"{setting}={value}", local_path(value, setting).resolve()

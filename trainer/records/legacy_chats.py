@@ -9,7 +9,7 @@ from minrl.trainer.config import TrialConfig
 from minrl.trainer.custom_code.task_loading import load_task, task_module_name
 
 
-def once_dropped(config: TrialConfig) -> bool:
+def has_formerly_dropped_messages(config: TrialConfig) -> bool:
     """Whether the trial's prompts have a system message or earlier turns that an earlier release left out.
 
     The task `math` left out those of its data files. Fine-tuning on an environment left out the system message, and

@@ -9,7 +9,7 @@ from pathlib import Path
 LOG_FILE = "log.txt"
 
 
-def log_to(path: Path) -> None:
+def redirect_output_to_log(path: Path) -> None:
     """Writes Python's logging and all output of the process to the trial's log. Earlier attempts are kept."""
     path.parent.mkdir(parents=True, exist_ok=True)
     descriptor = os.open(path, os.O_WRONLY | os.O_CREAT | os.O_APPEND, 0o644)

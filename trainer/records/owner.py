@@ -19,32 +19,34 @@ from pathlib import Path
 from minrl.core.errors import ConfigError, DamagedError
 from minrl.core.locks import lock
 from minrl.core.repeater import Repeater
-from minrl.trainer.records.directory import State, Status, TrialRecord
+from minrl.trainer.records.directory import LifecycleState, TrialRecord, TrialStatus
 
-REMOTE_SILENCE_S = 180.0  # an owner on another host counts as gone after this long without a heartbeat
+HEARTBEAT_TIMEOUT_S = 180.0  # an owner on another host counts as gone after this long without a heartbeat
 HEARTBEAT_S = 30.0  # a status is written only after a step, and a step or an evaluation can take longer
-NOTED_S = 0.5  # readers see what a trial is doing after this delay at most
-ALIVE = "alive"  # a file in the trial's directory, which its owner locks, touches, and writes its current phase to
+POLL_INTERVAL_S = 0.5  # readers see what a trial is doing after this delay at most
+HEARTBEAT_FILE = (
+    "alive"  # a file in the trial's directory, which its owner locks, touches, and writes its current phase to
+)
 
 
 @contextmanager
-def owned(trial: Path) -> Iterator[None]:
+def lock_trial_dir(trial: Path) -> Iterator[None]:
     """Reserves the trial's directory for this process while the block runs, and creates it if it is missing.
 
     Raises `ConfigError` with the owner if another process has it. The directory is removed if nothing was written
     there.
     """
     new_parents = [folder for folder in trial.parents if not folder.exists()]
-    status = _readable_status(trial)
-    running = status is not None and status.state is State.running and owner_alive(status, trial)
+    status = _read_status_or_none(trial)
+    running = status is not None and status.state is LifecycleState.running and is_owner_alive(status, trial)
     owner = describe_owner(status, trial) if status is not None and running else None
-    file, supports_locks = _locked(trial)
+    file, supports_locks = _acquire_lock_file(trial)
     try:
-        if owner is not None and status is not None and (_elsewhere(status) or not supports_locks):
+        if owner is not None and status is not None and (_is_on_other_host(status) or not supports_locks):
             raise ConfigError(f"{trial} is being run {owner}")
         yield
     finally:
-        if {path.name for path in trial.glob("*")} == {ALIVE}:
+        if {path.name for path in trial.glob("*")} == {HEARTBEAT_FILE}:
             shutil.rmtree(trial, ignore_errors=True)
             with suppress(OSError):  # the folder holds another trial by now
                 for folder in new_parents:
@@ -52,24 +54,24 @@ def owned(trial: Path) -> Iterator[None]:
         os.close(file)
 
 
-def wait_until_left(trial: Path, stopped: Callable[[], bool]) -> bool:
+def wait_for_remote_owner(trial: Path, stopped: Callable[[], bool]) -> bool:
     """Waits while an owner on another host may still run the trial. Returns False once `stopped` is true.
 
     For callers that know that the owner died.
     """
     while (
-        (status := _readable_status(trial))
-        and status.state is State.running
-        and _elsewhere(status)
-        and owner_alive(status, trial)
+        (status := _read_status_or_none(trial))
+        and status.state is LifecycleState.running
+        and _is_on_other_host(status)
+        and is_owner_alive(status, trial)
     ):
         if stopped():
             return False
-        time.sleep(NOTED_S)
+        time.sleep(POLL_INTERVAL_S)
     return True
 
 
-def _readable_status(trial: Path) -> Status | None:
+def _read_status_or_none(trial: Path) -> TrialStatus | None:
     """The status; None if it is damaged. That does not block the trial, because its next owner repairs the file."""
     try:
         return TrialRecord(trial).status()
@@ -77,7 +79,7 @@ def _readable_status(trial: Path) -> Status | None:
         return None
 
 
-def _locked(trial: Path) -> tuple[int, bool]:
+def _acquire_lock_file(trial: Path) -> tuple[int, bool]:
     """The open lock file of `trial`, for `os.close`, and whether this file system supports locks.
 
     After locking, the file is checked again, because its last owner may have removed it in between.
@@ -85,17 +87,17 @@ def _locked(trial: Path) -> tuple[int, bool]:
     while True:
         try:
             trial.mkdir(parents=True, exist_ok=True)
-            file = os.open(trial / ALIVE, os.O_RDWR | os.O_CREAT, 0o666)
+            file = os.open(trial / HEARTBEAT_FILE, os.O_RDWR | os.O_CREAT, 0o666)
         except FileNotFoundError:  # the last owner has just removed the folder
             continue
         try:
             if not lock(file, wait=False):
                 return file, False
-            if os.path.samestat(os.fstat(file), os.stat(trial / ALIVE)):
+            if os.path.samestat(os.fstat(file), os.stat(trial / HEARTBEAT_FILE)):
                 return file, True
         except BlockingIOError:
             os.close(file)
-            status = _readable_status(trial)
+            status = _read_status_or_none(trial)
             owner = describe_owner(status, trial) if status else "by another process: wait for it, or stop it first"
             raise ConfigError(f"{trial} is being run {owner}") from None
         except FileNotFoundError:
@@ -103,20 +105,20 @@ def _locked(trial: Path) -> tuple[int, bool]:
         os.close(file)
 
 
-def describe_owner(status: Status, trial: Path) -> str:
+def describe_owner(status: TrialStatus, trial: Path) -> str:
     """Which process runs a trial, and what the user can do about it."""
-    if not _elsewhere(status):
+    if not _is_on_other_host(status):
         return f"by process {status.pid}: wait for it, or stop it first"
-    silent_s = time.time() - _last_word(status, trial)
+    silent_s = time.time() - _last_heartbeat_time(status, trial)
     return (
         f"on {status.host}, last heard of {max(silent_s, 0):.0f} s ago: wait for it, or stop it first "
-        f"(it counts as gone after {REMOTE_SILENCE_S / 60:g} min of silence)"
+        f"(it counts as gone after {HEARTBEAT_TIMEOUT_S / 60:g} min of silence)"
     )
 
 
 @contextmanager
-def heartbeat(trial: Path, every_s: float = HEARTBEAT_S) -> Iterator[Callable[[str], None]]:
-    """Touches the trial's file `ALIVE` from a thread while the block runs.
+def run_heartbeat(trial: Path, every_s: float = HEARTBEAT_S) -> Iterator[Callable[[str], None]]:
+    """Touches the trial's file `HEARTBEAT_FILE` from a thread while the block runs.
 
     Yields a function that takes the trial's current phase, which the thread writes to the file. A status is written
     only after a step, which may take minutes, and this shows readers what happens meanwhile. Phases of a few
@@ -133,49 +135,49 @@ def heartbeat(trial: Path, every_s: float = HEARTBEAT_S) -> Iterator[Callable[[s
         nonlocal written_phase, touched_at
         with suppress(OSError):  # a disk that is full for a moment must not stop the heartbeat
             if (phase := current_phase) != written_phase:
-                (trial / ALIVE).write_text(phase)
+                (trial / HEARTBEAT_FILE).write_text(phase)
                 written_phase = phase
             elif time.monotonic() >= touched_at + every_s:
-                (trial / ALIVE).touch()
+                (trial / HEARTBEAT_FILE).touch()
                 touched_at = time.monotonic()
 
-    with Repeater(beat, min(every_s, NOTED_S), "heartbeat of the trial") as repeater:
+    with Repeater(beat, min(every_s, POLL_INTERVAL_S), "heartbeat of the trial") as repeater:
         repeater.wake()
         yield set_phase
 
 
-def doing(trial: Path) -> str | None:
+def read_current_phase(trial: Path) -> str | None:
     """The phase that the owner of a trial noted last."""
     try:
-        return (trial / ALIVE).read_text(errors="replace") or None
+        return (trial / HEARTBEAT_FILE).read_text(errors="replace") or None
     except OSError:
         return None
 
 
-def owner_alive(status: Status, trial: Path) -> bool:
+def is_owner_alive(status: TrialStatus, trial: Path) -> bool:
     """Whether the process that wrote `status` in the directory `trial` still runs.
 
     On this host the process must also have started before the status was written: after a reboot, another program may
     have its process id.
     """
-    if _elsewhere(status):
-        return time.time() - _last_word(status, trial) < REMOTE_SILENCE_S
-    return is_alive(status.pid, status.updated_at)
+    if _is_on_other_host(status):
+        return time.time() - _last_heartbeat_time(status, trial) < HEARTBEAT_TIMEOUT_S
+    return is_process_alive(status.pid, status.updated_at)
 
 
-def _elsewhere(status: Status) -> bool:
+def _is_on_other_host(status: TrialStatus) -> bool:
     return status.host != socket.gethostname() or os.name != "posix"  # Windows only reads trials, also those of WSL
 
 
-def _last_word(status: Status, trial: Path) -> float:
-    """When the owner last wrote a status or touched `ALIVE`, in seconds since the epoch."""
+def _last_heartbeat_time(status: TrialStatus, trial: Path) -> float:
+    """When the owner last wrote a status or touched `HEARTBEAT_FILE`, in seconds since the epoch."""
     try:
-        return max(status.updated_at, (trial / ALIVE).stat().st_mtime)
+        return max(status.updated_at, (trial / HEARTBEAT_FILE).stat().st_mtime)
     except FileNotFoundError:
         return status.updated_at
 
 
-def is_alive(pid: int, started_by: float = math.inf) -> bool:
+def is_process_alive(pid: int, started_by: float = math.inf) -> bool:
     """Whether process `pid` runs, is not a zombie, and had started by `started_by`, in seconds since the epoch.
 
     A dead process keeps its id until its parent has read its exit status. Orphans belong to the system's first process,

@@ -11,23 +11,23 @@ from collections.abc import Mapping, Sequence
 from typing import Any
 
 from minrl.core.files import read_sealed, write_sealed
-from minrl.trainer.records.directory import AVERAGED, FINAL, MIRROR, MetricLine, TrialRecord
+from minrl.trainer.records.directory import AVERAGED_DIR, FINAL_DIR, MIRROR_FILE, MetricLine, TrialRecord
 from minrl.trainer.rollout import Group
 
-FILE = "evaluation.json"
+FINAL_EVAL_FILE = "evaluation.json"
 
 
-def asked(record: TrialRecord) -> Mapping[str, Any] | None:
+def read_final_eval_settings(record: TrialRecord) -> Mapping[str, Any] | None:
     """The settings of the final evaluation; None if there was none. Raises `DamagedError`."""
-    return None if (content := _read(record)) is None else dict(content["asked"])
+    return None if (content := _read_evaluation_file(record)) is None else dict(content["asked"])
 
 
-def final_metrics(record: TrialRecord) -> Mapping[str, float]:
+def read_final_metrics(record: TrialRecord) -> Mapping[str, float]:
     """The metrics of the final evaluation; empty if there was none. Raises `DamagedError`."""
-    return {} if (content := _read(record)) is None else dict(content["metrics"])
+    return {} if (content := _read_evaluation_file(record)) is None else dict(content["metrics"])
 
 
-def write(
+def write_final_evaluation(
     record: TrialRecord,
     line: MetricLine,
     settings: Mapping[str, Any],
@@ -39,42 +39,42 @@ def write(
     `groups` are those of the last policy, `averaged` those of the averaged weights.
     """
     from minrl.trainer.records.solve_counts import (
-        write_solved,  # here, because it brings pyarrow, which reading does not need
+        write_solve_counts,  # here, because it brings pyarrow, which reading does not need
     )
 
-    if (record.path / FILE).exists():
-        (record.path / MIRROR).unlink(missing_ok=True)
-    for folder, graded_groups in ((FINAL, groups), (AVERAGED, averaged)):
+    if (record.path / FINAL_EVAL_FILE).exists():
+        (record.path / MIRROR_FILE).unlink(missing_ok=True)
+    for folder, graded_groups in ((FINAL_DIR, groups), (AVERAGED_DIR, averaged)):
         if graded_groups:
             (record.path / folder).mkdir(exist_ok=True)
-            write_solved(record.path / folder / f"step_{line.step}.parquet", graded_groups)
+            write_solve_counts(record.path / folder / f"step_{line.step}.parquet", graded_groups)
         else:
             shutil.rmtree(record.path / folder, ignore_errors=True)
-    write_metrics(record, line, settings)
+    write_final_metrics(record, line, settings)
 
 
-def write_metrics(record: TrialRecord, line: MetricLine, settings: Mapping[str, Any]) -> None:
+def write_final_metrics(record: TrialRecord, line: MetricLine, settings: Mapping[str, Any]) -> None:
     """Writes the metrics and settings of the evaluation, after the file of its problems."""
     content = {"step": line.step, "timestamp_ms": line.timestamp_ms, "metrics": dict(line.metrics)}
-    write_sealed(record.path / FILE, {**content, "asked": dict(settings)})
+    write_sealed(record.path / FINAL_EVAL_FILE, {**content, "asked": dict(settings)})
 
 
-def drop(record: TrialRecord) -> None:
+def delete_final_evaluation(record: TrialRecord) -> None:
     """Removes the evaluation of a trial that takes more steps, because they change its policy."""
-    (record.path / FILE).unlink(missing_ok=True)
-    for folder in (FINAL, AVERAGED):
+    (record.path / FINAL_EVAL_FILE).unlink(missing_ok=True)
+    for folder in (FINAL_DIR, AVERAGED_DIR):
         shutil.rmtree(record.path / folder, ignore_errors=True)
 
 
-def all_lines(record: TrialRecord) -> list[MetricLine]:
+def read_all_metric_lines(record: TrialRecord) -> list[MetricLine]:
     """The metric lines of training and of the final evaluation. Raises `DamagedError`."""
-    content = _read(record)
+    content = _read_evaluation_file(record)
     final_lines = [] if content is None else [MetricLine(content["step"], content["timestamp_ms"], content["metrics"])]
     return [*record.metric_lines(), *final_lines]
 
 
-def _read(record: TrialRecord) -> dict[str, Any] | None:
+def _read_evaluation_file(record: TrialRecord) -> dict[str, Any] | None:
     try:
-        return read_sealed(record.path / FILE)
+        return read_sealed(record.path / FINAL_EVAL_FILE)
     except FileNotFoundError:
         return None

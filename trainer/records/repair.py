@@ -1,7 +1,7 @@
 """Finds corrupted files in a trial's directory, and repairs them before the trial resumes.
 
 Intact lines of metrics stay, and steps with corrupted lines are repeated, bit for bit. Corrupted files are kept under a
-name that ends in `ASIDE`.
+name that ends in `DAMAGED_SUFFIX`.
 """
 
 from __future__ import annotations
@@ -16,22 +16,22 @@ from pathlib import Path
 from minrl.core.errors import DamagedError, damaged
 from minrl.core.files import write_sealed
 from minrl.trainer.config import TrialConfig
-from minrl.trainer.records.checksums import SUMS
-from minrl.trainer.records.directory import MIRROR, State, TrialIdentity, TrialRecord
-from minrl.trainer.records.reevaluation import asked, drop
+from minrl.trainer.records.checksums import CHECKSUMS_FILE
+from minrl.trainer.records.directory import MIRROR_FILE, LifecycleState, TrialIdentity, TrialRecord
+from minrl.trainer.records.reevaluation import delete_final_evaluation, read_final_eval_settings
 
-ASIDE = ".damaged"
+DAMAGED_SUFFIX = ".damaged"
 
 log = logging.getLogger(__name__)
 
 
-def faults(record: TrialRecord) -> Iterator[DamagedError]:
+def find_record_damage(record: TrialRecord) -> Iterator[DamagedError]:
     """Finds small files of a trial that cannot be read, and steps that a finished trial lacks. Reads no weights."""
     readers: list[Callable[[], object]] = [
         record.environment,
         record.identity,
         record.config_text,
-        lambda: asked(record),
+        lambda: read_final_eval_settings(record),
     ]
     if record.exists:
         for read in readers:
@@ -46,11 +46,11 @@ def faults(record: TrialRecord) -> Iterator[DamagedError]:
     except DamagedError as error:
         yield error
         return
-    if status is not None and status.state is State.done and not record.has_steps(status.step):
+    if status is not None and status.state is LifecycleState.done and not record.has_steps(status.step):
         yield damaged(record.path / "metrics.jsonl", "steps are missing")
 
 
-def repair(record: TrialRecord, config: TrialConfig, identity: TrialIdentity) -> None:
+def repair_trial_record(record: TrialRecord, config: TrialConfig, identity: TrialIdentity) -> None:
     """Rewrites a corrupted trial.json or config.yaml, and reopens a trial that looks finished but lacks files.
 
     Raises `DamagedError` if the record no longer shows which code ran the trial.
@@ -58,35 +58,37 @@ def repair(record: TrialRecord, config: TrialConfig, identity: TrialIdentity) ->
     if not record.exists:
         return
     record.environment()
-    for fault in faults(record):
+    for fault in find_record_damage(record):
         log.warning("%s", fault)
-    if _unreadable(record.identity):
-        _set_aside(record.path / "trial.json")
+    if _is_unreadable(record.identity):
+        _rename_as_damaged(record.path / "trial.json")
         write_sealed(record.path / "trial.json", asdict(identity))
-    if _unreadable(record.config_text):
-        _set_aside(record.path / "config.yaml")
+    if _is_unreadable(record.config_text):
+        _rename_as_damaged(record.path / "config.yaml")
         record.write_config(config)
-    _part_from_lost_points(record)
-    if list(faults(record)):  # in its status or its steps
-        reopen(record)
+    _detach_mlflow_if_steps_lost(record)
+    if list(find_record_damage(record)):  # in its status or its steps
+        reopen_trial(record)
 
 
-def reopen(record: TrialRecord, corrupted: Iterable[Path] = ()) -> None:
+def reopen_trial(record: TrialRecord, corrupted: Iterable[Path] = ()) -> None:
     """Makes a finished trial run again with the same command, which then rewrites the files that are set aside here.
 
     Metrics stay: each line has a checksum, and intact lines keep the timestamps that MLflow has.
     """
-    _part_from_lost_points(record)
+    _detach_mlflow_if_steps_lost(record)
     for file in (*corrupted, record.path / "status.json"):
         if file.name != "metrics.jsonl":
-            _set_aside(file)
-    if (record.path / SUMS).exists():  # the trial was finished: resuming from its last state would rewrite nothing
+            _rename_as_damaged(file)
+    if (
+        record.path / CHECKSUMS_FILE
+    ).exists():  # the trial was finished: resuming from its last state would rewrite nothing
         shutil.rmtree(record.path / "checkpoints", ignore_errors=True)
-    (record.path / SUMS).unlink(missing_ok=True)
-    drop(record)
+    (record.path / CHECKSUMS_FILE).unlink(missing_ok=True)
+    delete_final_evaluation(record)
 
 
-def _part_from_lost_points(record: TrialRecord) -> None:
+def _detach_mlflow_if_steps_lost(record: TrialRecord) -> None:
     """Detaches the trial from its MLflow run if lines of metrics are lost.
 
     The trial repeats these steps with new timestamps, which would not match the points in MLflow. So a new run replaces
@@ -96,11 +98,11 @@ def _part_from_lost_points(record: TrialRecord) -> None:
         status = record.status()
     except DamagedError:
         return
-    if status is not None and status.state is not State.diverged and not record.has_steps(status.step):
-        (record.path / MIRROR).unlink(missing_ok=True)
+    if status is not None and status.state is not LifecycleState.diverged and not record.has_steps(status.step):
+        (record.path / MIRROR_FILE).unlink(missing_ok=True)
 
 
-def _unreadable(read: Callable[[], object]) -> bool:
+def _is_unreadable(read: Callable[[], object]) -> bool:
     try:
         read()
     except (DamagedError, FileNotFoundError):
@@ -108,6 +110,6 @@ def _unreadable(read: Callable[[], object]) -> bool:
     return False
 
 
-def _set_aside(file: Path) -> None:
+def _rename_as_damaged(file: Path) -> None:
     if file.exists():
-        os.replace(file, file.with_name(file.name + ASIDE))
+        os.replace(file, file.with_name(file.name + DAMAGED_SUFFIX))

@@ -1,8 +1,8 @@
 """The version of the results, which changes only when the trainer computes other numbers on purpose.
 
-Editing the trainer's source invalidates no trials: only the last entry of `VERSIONS` that applies to a trial counts.
-If a change alters what a trial computes beyond rounding, `tests/trainer/records/test_result_versions.py` fails. Then
-either correct the change, or add an entry here with a reason that users understand.
+Editing the trainer's source invalidates no trials: only the last entry of `RESULTS_VERSIONS` that applies to a trial
+counts. If a change alters what a trial computes beyond rounding, `tests/trainer/records/test_result_versions.py` fails.
+Then either correct the change, or add an entry here with a reason that users understand.
 """
 
 from __future__ import annotations
@@ -32,8 +32,8 @@ Settings = Mapping[str, Any]  # a trial's configuration, as nested dictionaries
 
 
 @dataclass(frozen=True)
-class Version:
-    """One version of the trainer's results. Trials record its label as `code_hash`.
+class ResultsVersion:
+    """One version of the trainer's results. Trials record its label as `current_results_version`.
 
     `presets` holds values that built-in presets had then and no longer have. They are needed for old trials, which did
     not record what the user wrote.
@@ -47,7 +47,7 @@ class Version:
     applies: Callable[[Settings], bool] | None = None
 
 
-def _files(settings: Settings) -> Path | None:
+def _find_model_files(settings: Settings) -> Path | None:
     """The folder of a pretrained model; None if it is not downloaded."""
     path = settings.get("model", {}).get("path")
     return find_local_model_folder(path) or (None if path is None else find_cached_model_folder(path))
@@ -59,7 +59,7 @@ def _uses_tags(settings: Settings) -> bool:
     if has_thinking_tag(str(settings.get("task", {}).get("params"))):
         return path is not None or settings.get("model", {}).get("fetched") is not None
     try:
-        return (folder := _files(settings)) is not None and _has_tags(folder)
+        return (folder := _find_model_files(settings)) is not None and _has_tags(folder)
     except (ConfigError, OSError):
         return False
 
@@ -71,14 +71,14 @@ def _has_tags(folder: Path) -> bool:
 
 def _changes_logits(settings: Settings) -> bool:
     try:
-        return (folder := _files(settings)) is not None and has_logit_transform(folder)
+        return (folder := _find_model_files(settings)) is not None and has_logit_transform(folder)
     except (ConfigError, OSError):
         return False
 
 
 def _runs_past_its_turn(settings: Settings) -> bool:
     try:
-        folder = _files(settings)
+        folder = _find_model_files(settings)
         return folder is not None and _has_unlisted_turn_end(folder)
     except (ConfigError, OSError):
         return False
@@ -95,7 +95,7 @@ def _is_lora_in_bfloat16(settings: Settings) -> bool:
     return bool(settings.get("model", {}).get("lora_rank") and (dtype == "bfloat16" or (dtype == "auto" and gpus)))
 
 
-def _has_finished_prompts(settings: Settings) -> bool:
+def _has_templated_prompts(settings: Settings) -> bool:
     """Whether earlier releases added something to prompts of the trial, as far as its data are here."""
     task = settings.get("task", {})
     if task.get("name") not in ("math", "data"):
@@ -123,14 +123,14 @@ def _may_have_mixed_sequences(settings: Settings) -> bool:
 def _read_model_config(settings: Settings) -> Mapping[str, Any]:
     """The config.json of a pretrained model; empty if it is not here."""
     try:
-        folder = _files(settings)
+        folder = _find_model_files(settings)
         return {} if folder is None else read_model_json(folder, "config.json")
     except (ConfigError, OSError):
         return {}
 
 
-VERSIONS = (
-    Version(
+RESULTS_VERSIONS = (
+    ResultsVersion(
         "bed64552b76a8447",
         "the first release",
         presets={
@@ -143,61 +143,61 @@ VERSIONS = (
             "rollout.backend": ("transformers",),
         },
     ),
-    Version(
+    ResultsVersion(
         "e8933508c950ba8b",
         "toy base models are trained by another procedure, and responses are sampled with other random numbers",
         presets={"model.fetched": ("smollm2_135m",), "model.path": (None,)},
     ),
-    Version(
+    ResultsVersion(
         "3c7d1f5a90b2e648",
         "only the text after a model's thinking is graded, and rewards see tags that are special tokens",
         applies=_uses_tags,
     ),
-    Version(
+    ResultsVersion(
         "a41f6c08d93e7b25",
         "LoRA in bfloat16 trains the merged weights that it samples from and saves",
         applies=_is_lora_in_bfloat16,
     ),
-    Version(
+    ResultsVersion(
         "d20b7c94e15f3a68",
         "models that limit or scale their logits are trained on the distribution that they sample from",
         applies=_changes_logits,
     ),
-    Version(
+    ResultsVersion(
         "6e85b1d07c2f49a3",
         "text that a model writes after the end of its turn is not graded",
         applies=_runs_past_its_turn,
     ),
-    Version(
+    ResultsVersion(
         "f7b3049c5d1e82a6",
         "LoRA in bfloat16 keeps small updates, which rounding removed",
         applies=_is_lora_in_bfloat16,
     ),
-    Version(
+    ResultsVersion(
         "92c5e7a1b04d6f38",
         "a prompt that already has a chat template gets no second template, instruction or BOS token",
-        applies=_has_finished_prompts,
+        applies=_has_templated_prompts,
     ),
-    Version(
+    ResultsVersion(
         "5b92e7a1c4d8f036",
         "with flash-attn, models with convolutions or recurrent layers mixed packed sequences",
         applies=_may_have_mixed_sequences,
     ),
 )
 
-# Settings do not show whether a custom task is multi-turn, so `VERSIONS` cannot select such trials.
+# Settings do not show whether a custom task is multi-turn, so `RESULTS_VERSIONS` cannot select such trials.
 EPISODE_VERSION = 2
 
 # Labels for the training of base models, by the module of the task ("" for any other task). They are part of a base
 # model's hash. Change a label when that training changes on purpose, and base models are trained again.
-TOY_BASES = {
+TOY_BASE_VERSIONS = {
     "": "6f1582e388ca7ee8",
     "trainer.tasks.arithmetic": "4b6df40ceb37f195",
     "trainer.tasks.math": "5aab11408e3dab00",
     "trainer.tasks.environments.verifiers_env": "e0dc768ba0efd085",
     "trainer.tasks.environments.reasoning_gym": "44bb14d192a07e94",
 }
-FINE_TUNED = {
+SFT_VERSIONS = {
     "": "760cb55bab017a7b",
     "trainer.tasks.arithmetic": "c7643d757dba3c26",
     "trainer.tasks.math": "ed18fd5005ad8a51",
@@ -206,43 +206,48 @@ FINE_TUNED = {
 }
 
 
-def code_hash(settings: Settings | None = None) -> str:
+def current_results_version(settings: Settings | None = None) -> str:
     """The label of the current results of a trial. Trials with equal labels were computed in the same way.
 
     Without `settings`, it is the label of the last version that changed all trials.
     """
-    return _applying(VERSIONS, settings)[-1].label
+    return _applicable_versions(RESULTS_VERSIONS, settings)[-1].label
 
 
-def current_labels() -> list[str]:
+def current_version_labels() -> list[str]:
     """The labels that trials can get today."""
-    labels = [version.label for version in VERSIONS]
-    return labels[labels.index(code_hash()) :]
+    labels = [version.label for version in RESULTS_VERSIONS]
+    return labels[labels.index(current_results_version()) :]
 
 
-def toy_base_hash(task_module: str | None) -> str:
+def toy_training_version(task_module: str | None) -> str:
     """The label for the training of a toy base model on a task, which is part of that model's hash."""
-    return _of_task(TOY_BASES, task_module)
+    return _label_for_task(TOY_BASE_VERSIONS, task_module)
 
 
-def sft_hash(task_module: str | None) -> str:
+def sft_training_version(task_module: str | None) -> str:
     """The label for the fine-tuning of a pretrained model on a task, which is part of that model's hash."""
-    return _of_task(FINE_TUNED, task_module)
+    return _label_for_task(SFT_VERSIONS, task_module)
 
 
-def computed_otherwise(environment: Mapping[str, Any], settings: Settings | None = None) -> str | None:
+def describe_version_changes(environment: Mapping[str, Any], settings: Settings | None = None) -> str | None:
     """Why a trial's results would be different today, for the user; None if they would not be.
 
     `environment` and `settings` are what the trial recorded.
     """
     label = str(environment.get("code_hash"))
-    labels = [version.label for version in VERSIONS]
+    labels = [version.label for version in RESULTS_VERSIONS]
     if label not in labels:
         return "it was computed by a version between two releases"
-    return "; ".join(version.reason for version in _applying(VERSIONS[labels.index(label) + 1 :], settings)) or None
+    return (
+        "; ".join(
+            version.reason for version in _applicable_versions(RESULTS_VERSIONS[labels.index(label) + 1 :], settings)
+        )
+        or None
+    )
 
 
-def describe_earlier_episodes(environment: Mapping[str, Any], metrics: Mapping[str, float]) -> list[str]:
+def legacy_multi_turn_warnings(environment: Mapping[str, Any], metrics: Mapping[str, float]) -> list[str]:
     """A warning for a multi-turn trial that began before `EPISODE_VERSION`. metrics: its newest ones."""
     turns = metrics.get(keys.EPISODE_TURNS)
     has_only_prefixes = turns == 1 and metrics.get(keys.EPISODE_REPLY_TOKENS)
@@ -254,7 +259,7 @@ def describe_earlier_episodes(environment: Mapping[str, Any], metrics: Mapping[s
     ]
 
 
-def _applying(versions: Sequence[Version], settings: Settings | None) -> list[Version]:
+def _applicable_versions(versions: Sequence[ResultsVersion], settings: Settings | None) -> list[ResultsVersion]:
     return [
         version
         for version in versions
@@ -262,7 +267,7 @@ def _applying(versions: Sequence[Version], settings: Settings | None) -> list[Ve
     ]
 
 
-def _of_task(labels: Mapping[str, str], module: str | None) -> str:
+def _label_for_task(labels: Mapping[str, str], module: str | None) -> str:
     """The label for a task's module. A built-in task without an entry, added by a later release, gets its own label."""
     name = module or ""
     if name in labels or not name.startswith("trainer.tasks."):

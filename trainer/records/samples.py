@@ -16,7 +16,7 @@ from minrl.core.errors import damaged
 from minrl.core.files import atomic_path
 from minrl.trainer.rollout import Problem
 
-EARLIER, TURNS = "earlier_messages", "turns"
+EARLIER_MESSAGES_COLUMN, TURNS_COLUMN = "earlier_messages", "turns"
 
 
 @dataclass(frozen=True, slots=True)
@@ -58,7 +58,7 @@ class SampleRow:
     turns: str | None = None
 
 
-def earlier_messages(problem: Problem) -> str | None:
+def earlier_messages_json(problem: Problem) -> str | None:
     """The system message and the earlier turns of a problem, as a JSON list of messages; None if it has neither."""
     before = problem.messages[:-1]
     return json.dumps(before, ensure_ascii=False) if before else None
@@ -87,8 +87,8 @@ SCHEMA = pa.schema(
 )
 
 
-LISTS = ("token_ids", "logprobs", "entropies", "pieces", "ref_logprobs")
-LATER = LISTS[3:]  # missing in files of earlier versions
+TOKEN_COLUMNS = ("token_ids", "logprobs", "entropies", "pieces", "ref_logprobs")
+OPTIONAL_TOKEN_COLUMNS = TOKEN_COLUMNS[3:]  # missing in files of earlier versions
 
 
 def write_samples(path: Path, rows: Iterable[SampleRow]) -> None:
@@ -97,7 +97,11 @@ def write_samples(path: Path, rows: Iterable[SampleRow]) -> None:
     part_names = dict.fromkeys(name for row in rows for name in row.parts)
     columns: dict[str, list[object]] = {name: [] for name in SCHEMA.names}
     for row in rows:
-        lengths = {name: len(getattr(row, name)) for name in LISTS if name not in LATER or getattr(row, name)}
+        lengths = {
+            name: len(getattr(row, name))
+            for name in TOKEN_COLUMNS
+            if name not in OPTIONAL_TOKEN_COLUMNS or getattr(row, name)
+        }
         if len(set(lengths.values())) > 1:
             details = ", ".join(f"{length} {name}" for name, length in lengths.items())
             raise ValueError(f"{row.problem_id}, sample {row.sample_index}: {details}")
@@ -105,7 +109,7 @@ def write_samples(path: Path, rows: Iterable[SampleRow]) -> None:
             column.append(getattr(row, name))
     with atomic_path(path) as temporary:
         table = pa.table(columns, schema=SCHEMA)
-        for name in (EARLIER, TURNS):
+        for name in (EARLIER_MESSAGES_COLUMN, TURNS_COLUMN):
             if any(texts := [getattr(row, name) for row in rows]):
                 table = table.append_column(name, pa.array(texts, pa.string()))
         for name in part_names:
@@ -113,7 +117,7 @@ def write_samples(path: Path, rows: Iterable[SampleRow]) -> None:
         pq.write_table(table, temporary, compression="zstd", write_page_checksum=True)
 
 
-def read_rows(path: Path, columns: Sequence[str] | None = None) -> list[dict[str, Any]]:
+def read_parquet_rows(path: Path, columns: Sequence[str] | None = None) -> list[dict[str, Any]]:
     """The rows of one file as dictionaries, with all columns or only `columns`. Raises `DamagedError`.
 
     Floating-point numbers have float32 precision.
@@ -130,13 +134,15 @@ def read_rows(path: Path, columns: Sequence[str] | None = None) -> list[dict[str
 
 def read_samples(path: Path) -> list[SampleRow]:
     """The rows of one file, in the order of writing. Raises `DamagedError`."""
-    rows = read_rows(path)
+    rows = read_parquet_rows(path)
     try:
-        return [_row(row) for row in rows]
+        return [_to_sample_row(row) for row in rows]
     except (KeyError, TypeError) as error:  # column names have no checksum
         raise damaged(path, f"it has no columns of samples, but {', '.join(rows[0])}") from error
 
 
-def _row(row: Mapping[str, Any]) -> SampleRow:
+def _to_sample_row(row: Mapping[str, Any]) -> SampleRow:
     fields = {name: value for name, value in row.items() if not name.startswith(keys.PART)}
-    return SampleRow(**{**fields, **{name: tuple(row.get(name, ())) for name in LISTS}}, parts=keys.parts_in(row))
+    return SampleRow(
+        **{**fields, **{name: tuple(row.get(name, ())) for name in TOKEN_COLUMNS}}, parts=keys.parts_in(row)
+    )

@@ -23,7 +23,7 @@ SCHEMA = pa.schema(
 )
 
 
-def write_solved(path: Path, groups: Sequence[Group]) -> None:
+def write_solve_counts(path: Path, groups: Sequence[Group]) -> None:
     """Writes the file atomically.
 
     It keeps single outcomes, not only their counts. Variants with the same seed sample with the same random numbers, so
@@ -38,10 +38,10 @@ def write_solved(path: Path, groups: Sequence[Group]) -> None:
         "responses": [len(group.verdicts) for group in groups],
         "outcomes": ["".join(str(int(verdict is Verdict.correct)) for verdict in group.verdicts) for group in groups],
     }
-    write_table(path, pa.table(columns, schema=SCHEMA))
+    write_solve_count_table(path, pa.table(columns, schema=SCHEMA))
 
 
-def write_table(path: Path, table: pa.Table) -> None:
+def write_solve_count_table(path: Path, table: pa.Table) -> None:
     """Writes rows with `SCHEMA` atomically."""
     with atomic_path(path) as temporary:
         pq.write_table(table, temporary, compression="zstd", write_page_checksum=True)

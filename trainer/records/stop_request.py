@@ -9,17 +9,17 @@ from pathlib import Path
 
 from minrl.core.files import write_atomically
 
-STOP = "stop.txt"  # its text is the reason
+STOP_FILE = "stop.txt"  # its text is the reason
 
 
 def request_stop(trial: Path, reason: str) -> None:
     trial.mkdir(parents=True, exist_ok=True)
-    write_atomically(trial / STOP, reason)
+    write_atomically(trial / STOP_FILE, reason)
 
 
-def requested_stop(trial: Path) -> str | None:
+def read_stop_request(trial: Path) -> str | None:
     """The reason for the stop in one line; None if there is no request."""
     try:
-        return " ".join((trial / STOP).read_text(encoding="utf-8", errors="replace").split())
+        return " ".join((trial / STOP_FILE).read_text(encoding="utf-8", errors="replace").split())
     except FileNotFoundError:
         return None

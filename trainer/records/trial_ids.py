@@ -56,12 +56,12 @@ from minrl.trainer.custom_code.trial_hashes import (
     task_package_versions,
     task_source_hash,
 )
-from minrl.trainer.records.legacy_chats import once_dropped
-from minrl.trainer.records.result_versions import sft_hash, toy_base_hash
+from minrl.trainer.records.legacy_chats import has_formerly_dropped_messages
+from minrl.trainer.records.result_versions import sft_training_version, toy_training_version
 
 # Files and folders of a model that neither transformers nor vLLM opens. All others count, because there is no complete
 # list of what they open: many kinds of tokenizers, shards named in an index, code named in a configuration.
-UNREAD = (
+IGNORED_MODEL_FILES = (
     # hidden, compiled, for people
     ".*",
     "__pycache__",
@@ -99,11 +99,11 @@ UNREAD = (
     "*.ot",
     "*.tflite",
 )
-SPREADING = ("ranks", "zero_stage", "offload")  # settings of the engine that only distribute the work
+DISTRIBUTION_SETTINGS = ("ranks", "zero_stage", "offload")  # settings of the engine that only distribute the work
 # Ids always include these settings, by section: those that existed when ids were first compared across releases. Any
 # other setting counts only if it differs from its default, so a release that adds a setting changes no id. Never add
 # anything here.
-FIRST_SETTINGS: Mapping[str, frozenset[str]] = {
+ALWAYS_HASHED_SETTINGS: Mapping[str, frozenset[str]] = {
     section: frozenset(names.split())
     for section, names in {
         "": "scale seed",
@@ -125,15 +125,15 @@ FIRST_SETTINGS: Mapping[str, frozenset[str]] = {
         "resources": "cpus gpus accelerator",
     }.items()
 }
-IN_THE_BASE = ("fetched", "sft")  # model settings that a trial's id includes through the hash of the base model
-ON_THE_BASE = ("lora_rank", "lora_alpha", "others")  # model settings that do not affect the base model
+BASE_ONLY_SETTINGS = ("fetched", "sft")  # model settings that a trial's id includes through the hash of the base model
+TRIAL_ONLY_SETTINGS = ("lora_rank", "lora_alpha", "others")  # model settings that do not affect the base model
 
 
 @dataclass(frozen=True)
-class Ids:
+class TrialIds:
     """The ids of a trial and of the model that it starts from, 16 hex digits each.
 
-    plain: the trial's id without its `further_inputs`, as releases before them computed it.
+    plain: the trial's id without its `hash_code_dependencies`, as releases before them computed it.
     """
 
     trial: str
@@ -141,61 +141,62 @@ class Ids:
     plain: str = ""
 
 
-def trial_id(config: TrialConfig) -> str:
-    """The id of the trial alone, see `ids_of`."""
-    return ids_of(config).trial
+def compute_trial_id(config: TrialConfig) -> str:
+    """The id of the trial alone, see `compute_trial_and_base_ids`."""
+    return compute_trial_and_base_ids(config).trial
 
 
-def ids_of(config: TrialConfig) -> Ids:
-    """Hashes of everything that can change a result of the trial, and of the model that it starts from (`base_hash`).
+def compute_trial_and_base_ids(config: TrialConfig) -> TrialIds:
+    """Hashes of everything that can change a result of the trial, and of the model that it starts from
+    (`base_model_hash`).
 
-    They include the contents of local models and data, custom code with its `further_inputs`, the ids of trunks, and
-    the versions of packages that a task relies on. They leave out where local files are, the name of the scale, the
-    number of ranks, and `resources` except whether there is a GPU. If another command trains instead of minrl, they
-    include that command and its files.
+    They include the contents of local models and data, custom code with its `hash_code_dependencies`, the ids of
+    trunks, and the versions of packages that a task relies on. They leave out where local files are, the name of the
+    scale, the number of ranks, and `resources` except whether there is a GPU. If another command trains instead of
+    minrl, they include that command and its files.
 
     Compute this once, when a trial is planned. Raises `ConfigError` for an unknown task, and for a model or data that
     cannot be read.
     """
     if config.program.command is not None:
-        code = program_code(config.program)
-        return Ids(digest({**code, "values": config.program.values, "seed": config.seed}), base="")
-    content, source = _content(config), _task_source(config)
-    base = _base_hash(config, content)
+        code = command_fingerprint(config.program)
+        return TrialIds(hash_json({**code, "values": config.program.values, "seed": config.seed}), base="")
+    content, source = _config_for_hashing(config), _task_fingerprint(config)
+    base = _hash_base_model(config, content)
     if functions := hash_algorithm_modules(config):
         source["algorithm_source"] = functions
     if config.task.reward and (code := hash_reward_and_tool_modules(config.task)):
-        content["task"]["reward"] = _by_hashes(config.task.reward, code)
+        content["task"]["reward"] = _replace_modules_by_hashes(config.task.reward, code)
         module, _, function = (config.task.correct_by or "").partition(":")
         if function:
             content["task"]["correct_by"] = f"{code.get(module, module)}:{function}"
     del content["resources"], content["scale"]
-    for name in SPREADING:
+    for name in DISTRIBUTION_SETTINGS:
         del content["engine"][name]
-    for name in IN_THE_BASE:
+    for name in BASE_ONLY_SETTINGS:
         content["model"].pop(name, None)
     if find_local_model_folder(config.model.path) is not None:
         del content["model"]["path"]
-    _name_by_contents(config, content, base)
-    plain = digest({"schema": SCHEMA_VERSION, "base": base, "config": content, **source, **_device(config)})
-    dependencies = further_inputs(config)
-    return Ids(digest([plain, dependencies]) if dependencies else plain, base, plain)
+    _replace_references_by_hashes(config, content, base)
+    plain = hash_json({"schema": SCHEMA_VERSION, "base": base, "config": content, **source, **_device_entry(config)})
+    dependencies = hash_code_dependencies(config)
+    return TrialIds(hash_json([plain, dependencies]) if dependencies else plain, base, plain)
 
 
 def task_hash(config: TrialConfig) -> str:
     """A hash of the task's settings, data and code, in 16 hex digits."""
     only_task = TrialConfig(task=config.task)
-    code = [_task_source(config), hash_reward_and_tool_modules(config.task), further_inputs(only_task)]
-    return digest([_content(only_task)["task"], *code])
+    code = [_task_fingerprint(config), hash_reward_and_tool_modules(config.task), hash_code_dependencies(only_task)]
+    return hash_json([_config_for_hashing(only_task)["task"], *code])
 
 
-def _by_hashes(names: str, code: Mapping[str, str]) -> list[str]:
+def _replace_modules_by_hashes(names: str, code: Mapping[str, str]) -> list[str]:
     """The functions in a setting. Hashes replace the names of their files, which may move."""
     parts = (name.partition(":") for name in split_function_names(names))
     return [f"{code.get(module, module)}:{function}" for module, _, function in parts]
 
 
-def further_inputs(config: TrialConfig) -> dict[str, str]:
+def hash_code_dependencies(config: TrialConfig) -> dict[str, str]:
     """The hashes of local modules and of files that the custom code of a trial or of its trunks depends on."""
     dependencies = (
         hash_helper_modules(config) | hash_parameter_files(config) | hash_indirect_imports(config)
@@ -205,15 +206,15 @@ def further_inputs(config: TrialConfig) -> dict[str, str]:
     return dependencies | {
         key: value
         for trunk in trunks_by_setting(config).values()
-        for key, value in further_inputs(trunk.config).items()
+        for key, value in hash_code_dependencies(trunk.config).items()
     }
 
 
-def _name_by_contents(config: TrialConfig, content: dict[str, Any], base: str) -> None:
+def _replace_references_by_hashes(config: TrialConfig, content: dict[str, Any], base: str) -> None:
     """Replaces the paths of other models by their hashes, and the labels of trunks by their ids."""
     trunks, names = trunks_by_setting(config), {}
     for setting, trunk in trunks.items():
-        ids = ids_of(trunk.config)
+        ids = compute_trial_and_base_ids(trunk.config)
         if setting == START_FROM_KEY and ids.base != base:
             raise ConfigError(
                 f"{setting}={config.trainer.start_from} has another base model: use the same task in both"
@@ -221,21 +222,23 @@ def _name_by_contents(config: TrialConfig, content: dict[str, Any], base: str) -
         names[setting] = f"{ids.plain}@{trunk.step}"
     for name, path in config.model.others.items():
         with rename_model_path_in_errors(name):
-            content["model"]["others"][name] = names.get(f"model.others.{name}") or given_hash(ModelConfig(path))
+            content["model"]["others"][name] = names.get(f"model.others.{name}") or pretrained_model_hash(
+                ModelConfig(path)
+            )
     if trunks:
         content["trainer"] |= {"trunks": None, "start_from": names.get(START_FROM_KEY)}
 
 
-def program_code(program: ProgramConfig) -> dict[str, Any]:
+def command_fingerprint(program: ProgramConfig) -> dict[str, Any]:
     """The command, and hashes of the files that it names."""
     return {"command": program.command, "files": hash_files(find_command_files(program))}
 
 
-def base_hash(config: TrialConfig) -> str:
+def base_model_hash(config: TrialConfig) -> str:
     """16 hex digits over everything that determines the weights that a trial starts from.
 
     - Toy base model: its shape, recipe and seed, its task, and the version of its training.
-    - Local model: the contents of its folder, except files that nothing reads (`UNREAD`).
+    - Local model: the contents of its folder, except files that nothing reads (`IGNORED_MODEL_FILES`).
     - Hub model: its name alone, whether it is downloaded or not (`check_model`). Its newest commit is known only where
       it has been downloaded, but its trials are also planned elsewhere.
     - Copy that an earlier release installed: the file that it was made from.
@@ -244,11 +247,11 @@ def base_hash(config: TrialConfig) -> str:
 
     Raises `ConfigError` for a path that is neither a model's folder nor a possible name.
     """
-    return _base_hash(config, _content(config))
+    return _hash_base_model(config, _config_for_hashing(config))
 
 
-def _base_hash(config: TrialConfig, content: Mapping[str, Any]) -> str:
-    pretrained_hash = given_hash(config.model)
+def _hash_base_model(config: TrialConfig, content: Mapping[str, Any]) -> str:
+    pretrained_hash = pretrained_model_hash(config.model)
     module = task_module_name(config.task.name)
     left_out = (*REWARD_SETTINGS, *EPISODE_LIMITS, "stops")
     task = {key: value for key, value in content["task"].items() if key not in left_out}
@@ -257,40 +260,48 @@ def _base_hash(config: TrialConfig, content: Mapping[str, Any]) -> str:
         task["tool_params"] = sorted(task["tool_params"])
     if pretrained_hash is None:
         model = {
-            key: value for key, value in content["model"].items() if key not in ("path", *IN_THE_BASE, *ON_THE_BASE)
+            key: value
+            for key, value in content["model"].items()
+            if key not in ("path", *BASE_ONLY_SETTINGS, *TRIAL_ONLY_SETTINGS)
         }
-        sources = toy_base_hash(module)
-        return digest({"model": model, "task": task, "sources": sources, **_task_source(config)})
+        sources = toy_training_version(module)
+        return hash_json({"model": model, "task": task, "sources": sources, **_task_fingerprint(config)})
     if not needs_base_training(config.model):
         return pretrained_hash
     recipe = {"sft": content["model"]["sft"], "seed": config.model.base_seed, "task": task}
     if config.model.chat_template_kwargs:
         recipe["template"] = config.model.chat_template_kwargs
-    return digest(
-        {"from": pretrained_hash, **recipe, "sources": sft_hash(module), **_task_source(config), **_device(config)}
+    return hash_json(
+        {
+            "from": pretrained_hash,
+            **recipe,
+            "sources": sft_training_version(module),
+            **_task_fingerprint(config),
+            **_device_entry(config),
+        }
     )
 
 
 def weights_hash(folder: Path) -> str:
     """16 hex digits over the weights in a model's folder, without its other files."""
-    return digest({"weights": hash_files({file.name: file for file in sorted(folder.glob("*.safetensors"))})})
+    return hash_json({"weights": hash_files({file.name: file for file in sorted(folder.glob("*.safetensors"))})})
 
 
-def given_hash(model: ModelConfig) -> str | None:
+def pretrained_model_hash(model: ModelConfig) -> str | None:
     """The hash of a pretrained model before any training, in 16 hex digits; None for a toy base model."""
     if model.fetched is not None:
-        return digest({"file": LEGACY_COPY_HASHES[model.fetched], "conversion": 1})
+        return hash_json({"file": LEGACY_COPY_HASHES[model.fetched], "conversion": 1})
     folder = find_local_model_folder(model.path)
     if folder is not None:
-        return _folder_hash(folder)
-    return None if model.path is None else digest({"hub": model.path})
+        return _model_folder_hash(folder)
+    return None if model.path is None else hash_json({"hub": model.path})
 
 
-def _device(config: TrialConfig) -> dict[str, str]:
+def _device_entry(config: TrialConfig) -> dict[str, str]:
     return {"device": "gpu"} if config.resources.gpus > 0 else {}
 
 
-def _task_source(config: TrialConfig) -> dict[str, Any]:
+def _task_fingerprint(config: TrialConfig) -> dict[str, Any]:
     """What ids include of a task's code outside the trainer: its module, others that it runs, package versions.
 
     Also the descriptions of its tools, and whether its prompts differ from those of earlier releases.
@@ -304,41 +315,41 @@ def _task_source(config: TrialConfig) -> dict[str, Any]:
         "task_source": source_hash,
         "task_foreign": foreign,
         "task_packages": packages,
-        "chats": once_dropped(config),
+        "chats": has_formerly_dropped_messages(config),
         "tool_texts": list_tool_docstrings(config.task),
     }
     return {name: value for name, value in fingerprint.items() if value}
 
 
-def _content(config: TrialConfig) -> dict[str, Any]:
+def _config_for_hashing(config: TrialConfig) -> dict[str, Any]:
     """The configuration as ids include it: without newer settings that have no effect, and with hashes of data."""
     content = config_to_dict(config)
     for key, default in default_settings().items():
         section, _, name = key.rpartition(".")
-        if name not in FIRST_SETTINGS.get(section, ()):
-            _drop(content, key, None if key in operational_settings() else [default])
+        if name not in ALWAYS_HASHED_SETTINGS.get(section, ()):
+            _drop_setting_if_in(content, key, None if key in operational_settings() else [default])
     for name in ("advantage_params", "loss_params", "step_params"):
-        _drop(content, f"algorithm.{name}", [{}])
+        _drop_setting_if_in(content, f"algorithm.{name}", [{}])
     for name in ("advantage", "loss", "step"):
         if name in content["algorithm"]:
             content["algorithm"][name] = stored_name(content["algorithm"][name])
-    _drop(content, "task.reward_params", [{}])
-    _drop(content, "task.tool_params", [{}])
-    _drop(content, "model.chat_template_kwargs", [{}])
-    _drop(content, "model.others", [{}])
-    _drop(content, "optim.optimizer_params", [{}])
-    _drop(content, "program.values", [{}])
-    _drop(content, "trainer.stop_below", [{}])
-    _drop(content, "task.data", None)
+    _drop_setting_if_in(content, "task.reward_params", [{}])
+    _drop_setting_if_in(content, "task.tool_params", [{}])
+    _drop_setting_if_in(content, "model.chat_template_kwargs", [{}])
+    _drop_setting_if_in(content, "model.others", [{}])
+    _drop_setting_if_in(content, "optim.optimizer_params", [{}])
+    _drop_setting_if_in(content, "program.values", [{}])
+    _drop_setting_if_in(content, "trainer.stop_below", [{}])
+    _drop_setting_if_in(content, "task.data", None)
     task = content["task"]
     task.pop("clean", None)
     task.pop("clean_version", None)
     task["name"] = canonical_task_name(config.task.name)
     if config.task.tools:
-        task["tools"] = _by_hashes(config.task.tools, hash_reward_and_tool_modules(config.task))
+        task["tools"] = _replace_modules_by_hashes(config.task.tools, hash_reward_and_tool_modules(config.task))
     for name in data_path_parameters(config.task.name):
         if name in task["params"]:
-            task["params"][name] = _with_contents(task["params"][name], f"task.params.{name}")
+            task["params"][name] = _replace_paths_by_hashes(task["params"][name], f"task.params.{name}")
     if cleaned := _cleaning_hash(config.task, task["params"]):
         task["cleaned"] = cleaned
     return content
@@ -347,7 +358,7 @@ def _content(config: TrialConfig) -> dict[str, Any]:
 _cleaning_hashes: dict[str, str | None] = {}  # by the task's parameters, with the hashes of its data
 
 
-def names_data_file(config: TaskConfig) -> bool:
+def reads_raw_data_file(config: TaskConfig) -> bool:
     """Whether the task reads a file directly, and not only prepared folders."""
     return any(
         path.is_file() for name in data_path_parameters(config.name) for path in data_paths(config, name).values()
@@ -356,7 +367,7 @@ def names_data_file(config: TaskConfig) -> bool:
 
 def _cleaning_hash(config: TaskConfig, hashed_params: Mapping[str, Any]) -> str | None:
     """The hash of what cleaning leaves out of a task's files. None if nothing, so that sound files keep their ids."""
-    if not config.clean or not names_data_file(config):
+    if not config.clean or not reads_raw_data_file(config):
         return None
     key = repr((config.name, config.clean_version, config.reward is None, hashed_params))
     if key not in _cleaning_hashes:
@@ -365,27 +376,29 @@ def _cleaning_hash(config: TaskConfig, hashed_params: Mapping[str, Any]) -> str 
             changed = task.cleaned_away() if isinstance(task, CleaningTask) else []
         except ConfigError:  # no trial can start with these data, and `check_data` reports why
             return None
-        _cleaning_hashes[key] = digest(changed) if any(changed) else None
+        _cleaning_hashes[key] = hash_json(changed) if any(changed) else None
     return _cleaning_hashes[key]
 
 
-def _drop(content: dict[str, Any], key: str, values: Sequence[object] | None) -> None:
+def _drop_setting_if_in(content: dict[str, Any], key: str, values: Sequence[object] | None) -> None:
     """Removes a setting if it has one of `values` (None: any), and its section if that becomes empty."""
     first, _, rest = key.partition(".")
     if rest:
-        _drop(content[first], rest, values)
+        _drop_setting_if_in(content[first], rest, values)
         if not content[first]:
             del content[first]
     elif values is None or content[key] in values:
         del content[key]
 
 
-def _with_contents(value: Any, key: str) -> Any:
+def _replace_paths_by_hashes(value: Any, key: str) -> Any:
     """Replaces paths by hashes of their contents. In a list file names count too, because they name held-out sets."""
     if isinstance(value, dict):
-        return {name: _with_contents(item, f"{key}.{name}") for name, item in value.items()}
+        return {name: _replace_paths_by_hashes(item, f"{key}.{name}") for name, item in value.items()}
     if isinstance(value, list):
-        return [{Path(item).name: _with_contents(item, key)} if isinstance(item, str) else item for item in value]
+        return [
+            {Path(item).name: _replace_paths_by_hashes(item, key)} if isinstance(item, str) else item for item in value
+        ]
     return _data_hash(value, key) if isinstance(value, str) else value
 
 
@@ -396,11 +409,11 @@ def _data_hash(value: str, key: str) -> str:
     """
     path = local_path(value, key)
     exists = value != "" and (path.is_dir() or path.is_file())
-    return contents_hash(path.resolve()) if exists else value
+    return hash_path_contents(path.resolve()) if exists else value
 
 
 @cache
-def contents_hash(path: Path) -> str:
+def hash_path_contents(path: Path) -> str:
     """The hash of a file or folder. A prepared dataset has it in its manifest, and reading the set verifies it."""
     if path.is_file():
         return file_hash(path)
@@ -412,15 +425,15 @@ def contents_hash(path: Path) -> str:
         if not isinstance(sha256, str) or not sha256:
             raise ConfigError(f"{path / MANIFEST_FILE} is not the manifest of a dataset: {PREPARE_HINT} once more")
         return sha256
-    return digest(hash_files(list_files_recursively(path)))
+    return hash_json(hash_files(list_files_recursively(path)))
 
 
 @cache
-def _folder_hash(folder: Path) -> str:
-    return digest(hash_files(list_files_recursively(folder, UNREAD)))
+def _model_folder_hash(folder: Path) -> str:
+    return hash_json(hash_files(list_files_recursively(folder, IGNORED_MODEL_FILES)))
 
 
-def digest(content: Any) -> str:
+def hash_json(content: Any) -> str:
     """16 hex digits over the canonical JSON text, so that neither the order of keys nor the process matters."""
     text = json.dumps(content, sort_keys=True, separators=(",", ":"))
     return hashlib.sha256(text.encode()).hexdigest()[:16]

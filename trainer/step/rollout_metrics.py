@@ -19,7 +19,7 @@ from minrl.trainer.algorithm.advantage import GroupAdvantages
 from minrl.trainer.algorithm.gae import explained_variance
 from minrl.trainer.algorithm.loss import estimate_token_kl
 from minrl.trainer.config.choices import KlLossType
-from minrl.trainer.records.samples import SampleRow, earlier_messages
+from minrl.trainer.records.samples import SampleRow, earlier_messages_json
 from minrl.trainer.rewards.accuracy import compute_score_metrics, unclosed_thinking_share
 from minrl.trainer.rollout import Group, Scores, Verdict, is_scored
 from minrl.trainer.sampling.multi_turn.metrics import compute_episode_metrics, turns_to_json
@@ -219,7 +219,7 @@ def build_sample_rows(
                     problem_id=group.problem.id,
                     sample_index=rollout.sample_index,
                     prompt=group.problem.prompt,
-                    earlier_messages=earlier_messages(group.problem),
+                    earlier_messages=earlier_messages_json(group.problem),
                     response=rollout.response,
                     turns=turns_to_json(rollout),
                     answer=group.problem.answer,

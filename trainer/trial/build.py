@@ -37,12 +37,12 @@ from minrl.trainer.sampling.episodes import EpisodeSampler
 from minrl.trainer.sampling.multi_turn.rules import EpisodeRules
 from minrl.trainer.sampling.weight_reloading import WeightReloadingSampler
 from minrl.trainer.step.components import TrialComponents
-from minrl.trainer.trial.unread_settings import unread_settings
+from minrl.trainer.trial.unread_settings import describe_unread_settings
 
 log = logging.getLogger(__name__)
 
 
-def build_parts(
+def build_components(
     config: TrialConfig, base: Path, launcher: RankLauncher, trunks: Mapping[str, Path] | None = None
 ) -> TrialComponents:
     """The parts of a trial that starts from the model in the folder `base`. `launcher` starts the other ranks.
@@ -53,9 +53,9 @@ def build_parts(
         name: (trunks or {}).get(name) or resolve_frozen_model_path(name, path)
         for name, path in config.model.others.items()
     }
-    parts = _of_policy(config, base, launcher)
+    parts = _build_policy_components(config, base, launcher)
     try:  # last, because vLLM measures the free memory of the GPU
-        for line in unread_settings(config):
+        for line in describe_unread_settings(config):
             parts.effects.warn(line)
         if isinstance(parts.engine, TorchEngine):
             for line in parts.engine.warnings:
@@ -65,7 +65,7 @@ def build_parts(
                 "model.path is a policy with a merged LoRA adapter, and bfloat16 loses its small updates: "
                 "continue its own trial, or set engine.dtype=float32"
             )
-        frozen = _frozen_models(parts, base, others)
+        frozen = _build_frozen_models(parts, base, others)
         assert parts.data is not None
         assert parts.data.prompts is not None
         rules = EpisodeRules(config, parts.task, base, parts.data.prompts.longest, parts.effects.warn)
@@ -73,11 +73,11 @@ def build_parts(
             frozen.tokenizer = rules.tokenizer  # so that its prompts describe the tools, too
         return replace(parts, generator=EpisodeSampler(parts.generator, rules), frozen=frozen, rules=rules)
     except BaseException:
-        close_parts(parts)
+        close_components(parts)
         raise
 
 
-def _frozen_models(parts: TrialComponents, base: Path, others: Mapping[str, Path]) -> FrozenModels:
+def _build_frozen_models(parts: TrialComponents, base: Path, others: Mapping[str, Path]) -> FrozenModels:
     device = pick_device(parts.config)
     if parts.config.engine.backend is not EngineBackend.deepspeed:
         return FrozenModels(parts.config, base, others, device)
@@ -87,7 +87,7 @@ def _frozen_models(parts: TrialComponents, base: Path, others: Mapping[str, Path
     return parts.engine.build_frozen_models(base, others, device)
 
 
-def close_parts(parts: TrialComponents) -> None:
+def close_components(parts: TrialComponents) -> None:
     """Closes all parts, including processes of the answer checker, so that this process can run another trial."""
     with ExitStack() as stack:  # closes each of them, even if another fails
         stack.callback(close_task, parts.task)
@@ -95,7 +95,7 @@ def close_parts(parts: TrialComponents) -> None:
         stack.callback(parts.engine.close)
 
 
-def _of_policy(config: TrialConfig, base: Path, launcher: RankLauncher) -> TrialComponents:
+def _build_policy_components(config: TrialConfig, base: Path, launcher: RankLauncher) -> TrialComponents:
     torch.set_num_threads(config.engine.threads)
     configure_determinism(config)
     device = pick_device(config)
@@ -108,13 +108,13 @@ def _of_policy(config: TrialConfig, base: Path, launcher: RankLauncher) -> Trial
             log.info("%s", note)
     order = ProblemOrder(data.training, config.rollout.prompts_per_step, config.seed)
     assert data.prompts is not None  # the base model has a tokenizer
-    parts = _with_models(config, base, launcher, task, order, device, data.prompts.longest)
+    parts = _build_engine_and_sampler(config, base, launcher, task, order, device, data.prompts.longest)
     if config.rollout.backend is GeneratorBackend.vllm and uses_vllm_sleep(config):
         parts = replace(parts, generator=WeightReloadingSampler(parts.generator, parts.engine.weights))
     return replace(parts, data=data)
 
 
-def _with_models(
+def _build_engine_and_sampler(
     config: TrialConfig,
     base: Path,
     launcher: RankLauncher,
@@ -126,20 +126,20 @@ def _with_models(
     """Loads the models, and returns the trial's components with their engine and sampler."""
     dtype = get_compute_dtype(config.engine, device)
     if config.engine.backend is EngineBackend.deepspeed:
-        return _with_deepspeed(config, base, launcher, task, order, device, max_prompt_tokens)
+        return _build_deepspeed_components(config, base, launcher, task, order, device, max_prompt_tokens)
     if config.rollout.backend is GeneratorBackend.vllm:  # first, because it measures the free memory of the GPU
         sampler = build_sampler(config, base, None, device, max_prompt_tokens)
         try:
-            return TrialComponents(config, task, order, sampler, _torch_engine(config, base, device), dtype=dtype)
+            return TrialComponents(config, task, order, sampler, _build_torch_engine(config, base, device), dtype=dtype)
         except BaseException:
             sampler.close()
             raise
-    engine = _torch_engine(config, base, device)
+    engine = _build_torch_engine(config, base, device)
     sampler = build_sampler(config, base, engine.policy, device, max_prompt_tokens)
     return TrialComponents(config, task, order, sampler, engine, dtype=dtype)
 
 
-def _torch_engine(config: TrialConfig, base: Path, device: torch.device) -> TorchEngine:
+def _build_torch_engine(config: TrialConfig, base: Path, device: torch.device) -> TorchEngine:
     # Frozen weights need no higher precision than the computation.
     dtype = get_compute_dtype(config.engine, device) if config.model.lora_rank else torch.float32
     policy, reference = load_training_models(base, dtype, config, device)
@@ -156,7 +156,7 @@ def _torch_engine(config: TrialConfig, base: Path, device: torch.device) -> Torc
     return TorchEngine(policy, reference, config.engine, config.optim, limit, device, critic, temperature)
 
 
-def _with_deepspeed(
+def _build_deepspeed_components(
     config: TrialConfig,
     base: Path,
     launcher: RankLauncher,
@@ -169,11 +169,11 @@ def _with_deepspeed(
     # Imported here because most runs do not need it and it takes seconds.
     from minrl.trainer.engines.deepspeed_engine import DeepSpeedEngine
     from minrl.trainer.sampling.distributed import DistributedSampler
-    from minrl.trainer.trial.rank_worker import build_member
+    from minrl.trainer.trial.rank_worker import build_rank_worker
 
     local_sampler = None if every_rank_samples(config) else build_sampler(config, base, None, device, prompt_tokens)
     rank_config = RankConfig(config, base, 0, config.engine.ranks, prompt_tokens)
-    controller = RankController(rank_config, launcher, lambda world: build_member(rank_config, world))
+    controller = RankController(rank_config, launcher, lambda world: build_rank_worker(rank_config, world))
     sampler = local_sampler or DistributedSampler(controller, controller.served.sampler)
     dtype = get_compute_dtype(config.engine, device)
     return TrialComponents(config, task, order, sampler, DeepSpeedEngine(config, controller), dtype=dtype)

@@ -11,7 +11,7 @@ from pathlib import Path
 from minrl.core.files import as_made_here, atomic_folder
 from minrl.trainer.models.saving import copy_base_model_files
 from minrl.trainer.records.checkpoint import TrialProgress, has_checkpoint, save_checkpoint
-from minrl.trainer.records.directory import POLICIES, TrialRecord
+from minrl.trainer.records.directory import POLICIES_DIR, TrialRecord
 from minrl.trainer.step.collect import get_refresh_interval
 from minrl.trainer.step.components import TrialComponents
 from minrl.trainer.step.state import serialize_step_state
@@ -20,7 +20,7 @@ from minrl.trainer.trial.averaging import WeightAverage
 log = logging.getLogger(__name__)
 
 
-class Saver:
+class CheckpointSaver:
     """Saves the state of `parts`, and the `average` of its weights, to the trial's folder.
 
     A checkpoint is copied to the host's memory, and a thread writes the copy while training continues. The next one
@@ -42,7 +42,7 @@ class Saver:
         if self._is_checkpoint_due(step, trainer.checkpoint_every):
             self.save_checkpoint(progress)
         if trainer.keep_policy_every and step and step % trainer.keep_policy_every == 0:
-            self.save_policy(self._path / POLICIES / f"step_{step}")
+            self.save_policy(self._path / POLICIES_DIR / f"step_{step}")
 
     def save_checkpoint(self, progress: TrialProgress) -> None:
         """Starts to save a checkpoint, except between two refreshes, because waiting samples would be lost."""

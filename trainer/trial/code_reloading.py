@@ -24,34 +24,36 @@ from minrl.trainer.custom_code.trial_hashes import (
     iter_imported_modules,
     list_custom_code_settings,
 )
-from minrl.trainer.records.input_hashes import forget_hashes
+from minrl.trainer.records.input_hashes import clear_hash_caches
 
-Texts = dict[Path, bytes]
+SourceTexts = dict[Path, bytes]
 
-_ran_with: dict[Path, Texts] = {}  # for each module, its text and those of its local imports when it last ran
+_sources_at_last_run: dict[
+    Path, SourceTexts
+] = {}  # for each module, its text and those of its local imports when it last ran
 
 
-def reload_edited(config: TrialConfig) -> None:
+def reload_edited_modules(config: TrialConfig) -> None:
     """Reloads each of the trial's modules that was edited, or that imports an edited one. Raises `ConfigError`.
 
     The modules stay the same objects, as with `importlib.reload`, so the caller's own imports of them stay valid.
     """
     importlib.invalidate_caches()
     linecache.checkcache()
-    forget_hashes()
-    files = _files(config)
-    for name in _in_order(files, list(files), set()):
+    clear_hash_caches()
+    files = _find_editable_modules(config)
+    for name in _sort_by_imports(files, list(files), set()):
         file = files[name].resolve()
         texts = {source.resolve(): source.read_bytes() for source in find_module_dependencies(name, file).values()}
         if _is_outdated(file, texts):
-            _ran_with[file] = {}  # if it fails now, it runs again even after the edit is undone
+            _sources_at_last_run[file] = {}  # if it fails now, it runs again even after the edit is undone
             for module in modules_loaded_from([file]).values():
                 if module.__name__ != "__main__":
-                    _run_again(module, file)
-        _ran_with[file] = texts
+                    _reload_module(module, file)
+        _sources_at_last_run[file] = texts
 
 
-def _files(config: TrialConfig) -> dict[str, Path]:
+def _find_editable_modules(config: TrialConfig) -> dict[str, Path]:
     files: dict[str, Path] = {}
     for _, name in list_custom_code_settings(config):
         try:
@@ -63,25 +65,25 @@ def _files(config: TrialConfig) -> dict[str, Path]:
     return files
 
 
-def _in_order(files: Mapping[str, Path], names: list[str], visited: set[str]) -> list[str]:
+def _sort_by_imports(files: Mapping[str, Path], names: list[str], visited: set[str]) -> list[str]:
     """These modules, each after those that it imports."""
     order = []
     for name in names:
         if name in files and name not in visited:
             visited.add(name)
-            order += _in_order(files, list(iter_imported_modules(name, files[name])), visited)
+            order += _sort_by_imports(files, list(iter_imported_modules(name, files[name])), visited)
             order.append(name)
     return order
 
 
-def _is_outdated(file: Path, texts: Texts) -> bool:
-    if file in _ran_with:
-        return _ran_with[file] != texts
+def _is_outdated(file: Path, texts: SourceTexts) -> bool:
+    if file in _sources_at_last_run:
+        return _sources_at_last_run[file] != texts
     started = psutil.Process().create_time()  # the caller may have imported it at any time since
     return any(source.stat().st_mtime > started for source in texts)
 
 
-def _run_again(module: ModuleType, file: Path) -> None:
+def _reload_module(module: ModuleType, file: Path) -> None:
     """Runs a module again from its source. Python's bytecode cache misses an edit of equal length within a second."""
     namespace = vars(module)
     for name, value in namespace.copy().items():

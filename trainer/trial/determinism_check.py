@@ -27,7 +27,7 @@ NOT_CHECKED = "not checked"  # recorded for a trial that did not ask for the che
 
 
 @dataclass(frozen=True, slots=True)
-class DeterminismCheck:
+class DeterminismResult:
     """The result of the check.
 
     `differs` names what was different the second time, metrics first. Empty if nothing was.
@@ -42,7 +42,7 @@ class DeterminismCheck:
         return f"did not hold: {', '.join(self.differs[:3])}" + (" and more" if len(self.differs) > 3 else "")
 
 
-def check_determinism(parts: TrialComponents, step: int = 1, times: int = 2) -> DeterminismCheck:
+def check_determinism(parts: TrialComponents, step: int = 1, times: int = 2) -> DeterminismResult:
     """Takes this step twice from the current state of `parts`, and then restores that state.
 
     times: with 1, nothing is compared, but mistakes of a step function still raise their errors.
@@ -53,15 +53,15 @@ def check_determinism(parts: TrialComponents, step: int = 1, times: int = 2) -> 
     saved_state = parts.engine.state() | serialize_step_state(parts)
     results = []
     for _ in range(times):
-        results.append(_take(parts, step))
-        _put_back(parts, saved_state)
+        results.append(_run_step(parts, step))
+        _restore_state(parts, saved_state)
     first, second = results[0], results[-1]
-    differs = [name for name in first if not _same(first[name], second.get(name))]
+    differs = [name for name in first if not _equal_or_both_nan(first[name], second.get(name))]
     differs += [name for name in second if name not in first]
-    return DeterminismCheck(tuple(differs), time.perf_counter() - start)
+    return DeterminismResult(tuple(differs), time.perf_counter() - start)
 
 
-def _take(parts: TrialComponents, step: int) -> dict[str, float | str]:
+def _run_step(parts: TrialComponents, step: int) -> dict[str, float | str]:
     """The step's metrics, without those of time and machine, and a digest of the updated weights."""
     seed_global_rngs(parts.config, "step", step)
     try:
@@ -75,7 +75,7 @@ def _take(parts: TrialComponents, step: int) -> dict[str, float | str]:
     return {**comparable, "the weights": weights_digest(parts)}
 
 
-def _put_back(parts: TrialComponents, saved_state: dict[str, Any]) -> None:
+def _restore_state(parts: TrialComponents, saved_state: dict[str, Any]) -> None:
     parts.engine.load_state(copy.deepcopy(saved_state))
     restore_step_state(parts, saved_state)
     parts.generator.load_weights(parts.engine.weights())
@@ -90,6 +90,6 @@ def weights_digest(parts: TrialComponents) -> str:
     return digest.hexdigest()
 
 
-def _same(value: float | str, other: float | str | None) -> bool:
+def _equal_or_both_nan(value: float | str, other: float | str | None) -> bool:
     both_nan = isinstance(value, float) and isinstance(other, float) and math.isnan(value) and math.isnan(other)
     return value == other or both_nan

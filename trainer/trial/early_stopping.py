@@ -9,44 +9,44 @@ from pathlib import Path
 
 from minrl.core.errors import ConfigError
 from minrl.trainer.config import TrainerConfig
-from minrl.trainer.records.directory import State
-from minrl.trainer.records.stop_request import requested_stop
+from minrl.trainer.records.directory import LifecycleState
+from minrl.trainer.records.stop_request import read_stop_request
 
 # In steps 0 and 1, these metrics are those of the base model, because step 1 samples before its first update.
-OF_THE_BASE = ("val/", "rollout/", "reward/", "group/", "verify/", "response_length/")
+BASE_METRIC_PREFIXES = ("val/", "rollout/", "reward/", "group/", "verify/", "response_length/")
 
 
 @dataclass(frozen=True)
-class End:
+class EarlyStop:
     """The state in which a trial ends, and the reason in one line."""
 
-    state: State
+    state: LifecycleState
     reason: str
 
 
-def end_of(metrics: Mapping[str, float], config: TrainerConfig, trial: Path) -> End | None:
+def find_early_stop(metrics: Mapping[str, float], config: TrainerConfig, trial: Path) -> EarlyStop | None:
     """The end of a trial after a step with these metrics; None if it continues.
 
     Targets are checked first, then bounds, then the user's request.
     """
     for key, bound in config.stop_at.items():
         if metrics.get(key, -math.inf) >= bound:
-            return End(State.done, f"stop_at: {key} reached {bound}")
+            return EarlyStop(LifecycleState.done, f"stop_at: {key} reached {bound}")
     for key, bound in config.stop_below.items():
         if metrics.get(key, math.inf) < bound:
-            return End(State.stopped, f"{key} fell below {bound:g}")
-    reason = requested_stop(trial)
-    return None if reason is None else End(State.stopped, reason)
+            return EarlyStop(LifecycleState.stopped, f"{key} fell below {bound:g}")
+    reason = read_stop_request(trial)
+    return None if reason is None else EarlyStop(LifecycleState.stopped, reason)
 
 
-def check_rules(step: int, metrics: Mapping[str, float], config: TrainerConfig) -> None:
+def check_stop_rules_not_yet_met(step: int, metrics: Mapping[str, float], config: TrainerConfig) -> None:
     """Raises `ConfigError` for a rule that the base model already fulfils, because it would end the trial at once.
 
     `metrics` are those of the evaluation at step 0, or only those of the training step.
     """
     if step > 1:
         return
-    untrained = {key: value for key, value in metrics.items() if key.startswith(OF_THE_BASE)}
+    untrained = {key: value for key, value in metrics.items() if key.startswith(BASE_METRIC_PREFIXES)}
     for key, bound in config.stop_at.items():
         if untrained.get(key, -math.inf) >= bound:
             raise ConfigError(

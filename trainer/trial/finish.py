@@ -23,71 +23,76 @@ from minrl.trainer.config import TrialConfig
 from minrl.trainer.config.sampling import problems_per_sampler_call
 from minrl.trainer.custom_code.isolation import seed_global_rngs
 from minrl.trainer.data.heldout_sample import list_eval_problems, select_fixed_sample
-from minrl.trainer.evaluation.base_model import SEED, BaseEvaluation
-from minrl.trainer.evaluation.final import Averaged, final_seed, keep_final
-from minrl.trainer.evaluation.size import Size, final_size
+from minrl.trainer.evaluation.base_model import BASE_MODEL_SEED, BaseModelEvaluation
+from minrl.trainer.evaluation.final import AveragedWeightsResult, final_evaluation_seed, save_final_evaluation
+from minrl.trainer.evaluation.size import EvaluationSize, final_evaluation_size
 from minrl.trainer.models.build import load_policy
 from minrl.trainer.models.lora import add_lora_adapters, trainable_parameters
-from minrl.trainer.records.directory import AVERAGED_POLICY, TrialRecord
-from minrl.trainer.records.reevaluation import asked, final_metrics
+from minrl.trainer.records.directory import AVERAGED_POLICY_DIR, TrialRecord
+from minrl.trainer.records.reevaluation import read_final_eval_settings, read_final_metrics
 from minrl.trainer.records.tracking.background import BackgroundMirror
 from minrl.trainer.rewards.grading import TrainerState, grade_rollouts
 from minrl.trainer.rollout import Group, Problem
 from minrl.trainer.sampling.for_evaluation import make_evaluation_sampler
 from minrl.trainer.step.components import TrialComponents
 from minrl.trainer.trial.averaging import WeightAverage
-from minrl.trainer.trial.checkpoints import Saver
+from minrl.trainer.trial.checkpoints import CheckpointSaver
 
 
-def finish_policies(
+def save_and_evaluate_policies(
     parts: TrialComponents,
     record: TrialRecord,
     step: int,
     average: WeightAverage,
-    saver: Saver,
+    saver: CheckpointSaver,
     mirror: BackgroundMirror | None,
     tokenizer: PreTrainedTokenizerBase,
     base: Path,
-    base_evaluation: BaseEvaluation,
+    base_evaluation: BaseModelEvaluation,
 ) -> None:
     """Saves the policy after `step` and the averaged one, and evaluates both and the model in `base`.
 
     Afterwards the engine has the averaged weights, so it must take no more steps. Nothing is evaluated if the trial has
     this evaluation already, because it was killed afterwards.
     """
-    size = final_size(parts.config)
+    size = final_evaluation_size(parts.config)
     power = average.power if average.exists else None
-    if size is not None and (asked(record), final_metrics(record).get(keys.AVERAGE_POWER)) == (size.to_dict(), power):
+    if size is not None and (read_final_eval_settings(record), read_final_metrics(record).get(keys.AVERAGE_POWER)) == (
+        size.to_dict(),
+        power,
+    ):
         size = None
     saver.save_policy(record.path / "policy")
-    seed = final_seed(parts.config.seed)
-    groups, seconds = _evaluate(parts, size, tokenizer, seed)
+    seed = final_evaluation_seed(parts.config.seed)
+    groups, seconds = _sample_and_grade(parts, size, tokenizer, seed)
     averaged = None
     if power is None:
-        shutil.rmtree(record.path / AVERAGED_POLICY, ignore_errors=True)  # from an earlier end of this trial
+        shutil.rmtree(record.path / AVERAGED_POLICY_DIR, ignore_errors=True)  # from an earlier end of this trial
     else:
         _set_weights(parts, parts.engine.average())
-        saver.save_policy(record.path / AVERAGED_POLICY)
-        averaged_groups, averaged_seconds = _evaluate(parts, size, tokenizer, seed)
-        averaged = Averaged(averaged_groups, power)
+        saver.save_policy(record.path / AVERAGED_POLICY_DIR)
+        averaged_groups, averaged_seconds = _sample_and_grade(parts, size, tokenizer, seed)
+        averaged = AveragedWeightsResult(averaged_groups, power)
         seconds += averaged_seconds
     if size is None:
         return
     base_metrics = base_evaluation.measure_once(
         _select_problems(parts, size), partial(_evaluate_base, parts, base, size, tokenizer)
     )
-    line = keep_final(record, step, groups, size, seconds, averaged, base_metrics)
+    line = save_final_evaluation(record, step, groups, size, seconds, averaged, base_metrics)
     if mirror is not None:
         mirror.log(line)
         mirror.log_artifacts(record.final_files())
 
 
-def _evaluate_base(parts: TrialComponents, base: Path, size: Size, tokenizer: PreTrainedTokenizerBase) -> list[Group]:
+def _evaluate_base(
+    parts: TrialComponents, base: Path, size: EvaluationSize, tokenizer: PreTrainedTokenizerBase
+) -> list[Group]:
     """The verified groups of the base model. The engine gets its weights back, because a rehearsal checks them."""
     parts.engine.add_to_average(kept=0.0)  # the average now holds the present weights
     _set_weights(parts, _load_untrained_weights(base, parts.config))
-    seed_global_rngs(replace(parts.config, seed=SEED), "final")
-    groups, _ = _evaluate(parts, size, tokenizer, SEED)
+    seed_global_rngs(replace(parts.config, seed=BASE_MODEL_SEED), "final")
+    groups, _ = _sample_and_grade(parts, size, tokenizer, BASE_MODEL_SEED)
     _set_weights(parts, parts.engine.average())
     return groups
 
@@ -101,18 +106,18 @@ def _load_untrained_weights(base: Path, config: TrialConfig) -> dict[str, torch.
     """The base model's weights in the host's memory. With LoRA, these are new adapters, which change no output."""
     if config.model.lora_rank:
         model = load_policy(base, torch.bfloat16)  # only its shapes are needed
-        add_lora_adapters(model, config.model, SEED)
+        add_lora_adapters(model, config.model, BASE_MODEL_SEED)
     else:
         model = load_policy(base, torch.float32)
     return {name: parameter.detach() for name, parameter in trainable_parameters(model).items()}
 
 
-def _select_problems(parts: TrialComponents, size: Size) -> Sequence[Problem]:
+def _select_problems(parts: TrialComponents, size: EvaluationSize) -> Sequence[Problem]:
     return select_fixed_sample(list_eval_problems(parts.task, parts.config.evaluation.tuning), size.problems)
 
 
-def _evaluate(
-    parts: TrialComponents, size: Size | None, tokenizer: PreTrainedTokenizerBase, seed: int
+def _sample_and_grade(
+    parts: TrialComponents, size: EvaluationSize | None, tokenizer: PreTrainedTokenizerBase, seed: int
 ) -> tuple[list[Group], float]:
     """Evaluates the sampler's current weights. Returns the graded groups (none without a `size`) and the seconds."""
     if size is None:

@@ -39,10 +39,15 @@ from minrl.trainer.config.machine import (
     find_local_model_folder,
     find_missing_compilers,
 )
-from minrl.trainer.trial.forecast.estimate import Disk, disk_of, estimate, share_of_gpu
+from minrl.trainer.trial.forecast.estimate import (
+    DiskEstimate,
+    estimate_disk_usage,
+    estimate_gpu_memory_share,
+    estimate_trial_resources,
+)
 from minrl.trainer.trial.forecast.fitting import with_settings
-from minrl.trainer.trial.forecast.scenarios import assume_scenarios
-from minrl.trainer.trial.forecast.shapes import fetch_config, has_known_shape, shape_of
+from minrl.trainer.trial.forecast.scenarios import build_forecast_scenarios
+from minrl.trainer.trial.forecast.shapes import fetch_model_config, has_known_shape, read_decoder_shape
 
 DISK_SAVINGS = {"model.lora_merge": False, "trainer.keep_state": False, "trainer.keep_policy_every": 0}
 CERTAIN_SHARE = 0.75  # of the calculated weights: a model of another family can have fewer parameters
@@ -73,7 +78,7 @@ def check_trial_machine(config: TrialConfig, runs_dir: Path) -> None:
         except MissingError as error:
             findings.append(Finding("missing", str(error)))
     if any(finding.is_fatal for finding in findings):
-        raise_if_fatal([*findings, *find_space_problems(Workload([config], runs_dir))])
+        raise_if_fatal([*findings, *find_disk_and_memory_problems(Workload([config], runs_dir))])
 
 
 def find_setup_problems(configs: Sequence[TrialConfig]) -> Iterator[Finding]:
@@ -90,7 +95,7 @@ def find_setup_problems(configs: Sequence[TrialConfig]) -> Iterator[Finding]:
         except MissingError as error:
             advice = None
             with warn_on_error("the estimate of memory and disk space"):
-                advice = suggest(checked) if suggest and _fetch_shapes(checked) else None
+                advice = suggest(checked) if suggest and _fetch_model_configs(checked) else None
             yield Finding(topic, f"{error}, or {advice}" if advice else str(error))
             if topic == "driver":  # no other dtype would help
                 break
@@ -98,11 +103,11 @@ def find_setup_problems(configs: Sequence[TrialConfig]) -> Iterator[Finding]:
 
 
 def _suggest_cpu(configs: Sequence[TrialConfig]) -> str | None:
-    for config in _distinct(configs):
+    for config in _unique_ignoring_seeds(configs):
         needs_gpu = config.engine.attention is Attention.flash or config.engine.offload is not Offload.none
         if needs_gpu or config.rollout.backend is GeneratorBackend.vllm or config.program.command is not None:
             return None
-        if _host_bytes(with_settings(config, {"resources.gpus": 0.0})) > read_host_memory().limit:
+        if _estimate_host_bytes(with_settings(config, {"resources.gpus": 0.0})) > read_host_memory().limit:
             return None
     return "set resources.gpus=0 to train on the CPU"
 
@@ -112,31 +117,33 @@ def _suggest_float32(configs: Sequence[TrialConfig]) -> str | None:
     if memory is None:
         return NO_BFLOAT16_ADVICE
     for lora, text in (({}, ""), ({"model.lora_rank": 16}, " model.lora_rank=16")):
-        changed = [with_settings(config, {"engine.dtype": Dtype.float32, **lora}) for config in _distinct(configs)]
-        if all(share_of_gpu(config, memory, None, None) <= 1 for config in changed):
+        changed = [
+            with_settings(config, {"engine.dtype": Dtype.float32, **lora}) for config in _unique_ignoring_seeds(configs)
+        ]
+        if all(estimate_gpu_memory_share(config, memory, None, None) <= 1 for config in changed):
             return f"set engine.dtype=float32{text}"
     return None
 
 
-def find_space_problems(workload: Workload, on_cluster: bool = False) -> Iterator[Finding]:
+def find_disk_and_memory_problems(workload: Workload, on_cluster: bool = False) -> Iterator[Finding]:
     """Checks disk, /dev/shm and host memory. Trials on a cluster share only the runs folder with this machine."""
     if not workload.configs or workload.configs[0].program.command is not None:
         return
     if not on_cluster and any(config.resources.gpus and config.engine.ranks > 1 for config in workload.configs):
         yield from find_small_shared_memory()
     with warn_on_error("the check of memory and disk space"):
-        if not _fetch_shapes(workload.configs):
+        if not _fetch_model_configs(workload.configs):
             return
-        download = 0.0 if on_cluster else _download_bytes(workload.configs)
-        if download and not is_same_disk(_hub_cache(), workload.runs_dir):
-            yield from _find_small_cache(download)
+        download = 0.0 if on_cluster else _estimate_download_bytes(workload.configs)
+        if download and not is_same_disk(_hub_cache_dir(), workload.runs_dir):
+            yield from _find_hub_cache_shortage(download)
             download = 0.0
-        yield from find_small_disk(workload, download_bytes=download)
+        yield from find_disk_shortage(workload, download_bytes=download)
         if not on_cluster:
-            yield from _find_small_memory(workload)
+            yield from _find_memory_shortage(workload)
 
 
-def find_small_disk(
+def find_disk_shortage(
     workload: Workload, measured_bytes: float | None = None, download_bytes: float = 0.0
 ) -> Iterator[Finding]:
     """Yields a finding if the trials do not fit on the disk.
@@ -144,7 +151,7 @@ def find_small_disk(
     `measured_bytes` is the peak that a rehearsal has measured. It replaces the estimate.
     """
     free = read_free_bytes(workload.runs_dir)
-    peak = _peak_bytes(workload) if measured_bytes is None else measured_bytes
+    peak = _estimate_peak_disk_bytes(workload) if measured_bytes is None else measured_bytes
     if peak + download_bytes <= free:
         return
     used = sum(map(_folder_bytes, workload.folders))
@@ -157,41 +164,43 @@ def find_small_disk(
     )
     with warn_on_error("the estimate of savings"):
         # Files that are already written may stay, so the advice does not count on their space.
-        text += _suggest_savings(workload, free, download_bytes + max(0.0, peak - _peak_bytes(workload)))
-    yield Finding("disk", text, is_fatal=workload.must_fit and _certain_bytes(workload) - used > free)
+        text += _suggest_disk_savings(
+            workload, free, download_bytes + max(0.0, peak - _estimate_peak_disk_bytes(workload))
+        )
+    yield Finding("disk", text, is_fatal=workload.must_fit and _min_disk_bytes(workload) - used > free)
 
 
-def _suggest_savings(workload: Workload, free: float, other_bytes: float) -> str:
+def _suggest_disk_savings(workload: Workload, free: float, other_bytes: float) -> str:
     """The fewest settings with which the trials fit, as the end of a sentence; empty if none are enough."""
     for count in range(1, len(DISK_SAVINGS) + 1):
         for settings in itertools.combinations(DISK_SAVINGS.items(), count):
             configs = [with_settings(config, dict(settings)) for config in workload.configs]
-            needed = _peak_bytes(replace(workload, configs=configs)) + other_bytes
+            needed = _estimate_peak_disk_bytes(replace(workload, configs=configs)) + other_bytes
             if needed <= free:
                 text = " ".join(f"{key}={written(value)}" for key, value in settings)
                 return f", or set {text} ({format_bytes(needed)})"
     return ""
 
 
-def peak_disk(disks: Sequence[Disk], together: int) -> float:
+def peak_disk_bytes(disks: Sequence[DiskEstimate], together: int) -> float:
     """The peak disk usage of these trials in bytes, if so many run `together`."""
     return sum(disk.after for disk in disks) + together * max(disk.peak - disk.after for disk in disks)
 
 
-def _peak_bytes(workload: Workload) -> float:
-    return peak_disk([_estimate_disk(config) for config in workload.configs], workload.together)
+def _estimate_peak_disk_bytes(workload: Workload) -> float:
+    return peak_disk_bytes([_estimate_disk(config) for config in workload.configs], workload.together)
 
 
-def _certain_bytes(workload: Workload) -> float:
+def _min_disk_bytes(workload: Workload) -> float:
     """The final weights and optimizer states. They do not depend on responses, or on when a trial stops."""
     disks = [_estimate_disk(with_settings(config, {"trainer.keep_policy_every": 0})) for config in workload.configs]
     return CERTAIN_SHARE * sum(disk.state + disk.policies for disk in disks)
 
 
-def _estimate_disk(config: TrialConfig) -> Disk:
-    shape = shape_of(config.model)
-    _, expected, _ = assume_scenarios(config, None)
-    return disk_of(config, shape, shape.parameters, expected.lengths)
+def _estimate_disk(config: TrialConfig) -> DiskEstimate:
+    shape = read_decoder_shape(config.model)
+    _, expected, _ = build_forecast_scenarios(config, None)
+    return estimate_disk_usage(config, shape, shape.parameters, expected.lengths)
 
 
 def _folder_bytes(folder: Path) -> int:
@@ -202,36 +211,39 @@ def _folder_bytes(folder: Path) -> int:
     return total
 
 
-def _download_bytes(configs: Sequence[TrialConfig]) -> float:
+def _estimate_download_bytes(configs: Sequence[TrialConfig]) -> float:
     """The size of the models that are not downloaded yet, if they are published in bfloat16."""
     total = 0.0
     for path, model in {config.model.path: config.model for config in configs}.items():
         if path is not None and find_local_model_folder(path) is None:
             cached = find_cached_model_folder(path)
             if cached is None or not any(cached.glob("*.safetensors")):
-                total += 2 * shape_of(model).parameters
+                total += 2 * read_decoder_shape(model).parameters
     return total
 
 
-def _hub_cache() -> Path:
+def _hub_cache_dir() -> Path:
     from huggingface_hub import constants  # only here, because toy models do not need it
 
     return Path(constants.HF_HUB_CACHE)
 
 
-def _find_small_cache(download_bytes: float) -> Iterator[Finding]:
-    free = read_free_bytes(_hub_cache())
+def _find_hub_cache_shortage(download_bytes: float) -> Iterator[Finding]:
+    free = read_free_bytes(_hub_cache_dir())
     if download_bytes > free:
         yield Finding(
             "cache",
-            f"the model's download needs about {format_bytes(download_bytes)}, and the disk of {_hub_cache()} has "
+            f"the model's download needs about {format_bytes(download_bytes)}, and the disk of {_hub_cache_dir()} has "
             f"{format_bytes(free)} left: choose a larger one with HF_HUB_CACHE",
             is_fatal=False,
         )
 
 
-def _find_small_memory(workload: Workload) -> Iterator[Finding]:
-    per_trial, limit = max(map(_host_bytes, _distinct(workload.configs))), read_host_memory().limit
+def _find_memory_shortage(workload: Workload) -> Iterator[Finding]:
+    per_trial, limit = (
+        max(map(_estimate_host_bytes, _unique_ignoring_seeds(workload.configs))),
+        read_host_memory().limit,
+    )
     if workload.together * per_trial > limit:
         remedy = f"add --concurrency {int(limit // per_trial)}" if per_trial <= limit else "use a larger machine"
         yield Finding(
@@ -242,9 +254,9 @@ def _find_small_memory(workload: Workload) -> Iterator[Finding]:
         )
 
 
-def _host_bytes(config: TrialConfig) -> float:
+def _estimate_host_bytes(config: TrialConfig) -> float:
     """A rough peak of all ranks. On GPUs, each loads the model on the host, and later stages checkpoints there."""
-    forecast = estimate(drop_unused_accelerator(config))
+    forecast = estimate_trial_resources(drop_unused_accelerator(config))
     memory, ranks = forecast.memory, config.engine.ranks
     if not config.resources.gpus:
         return ranks * memory.peak + memory.host
@@ -257,16 +269,16 @@ def drop_unused_accelerator(config: TrialConfig) -> TrialConfig:
     return config if config.resources.gpus else with_settings(config, {"resources.accelerator": None})
 
 
-def _fetch_shapes(configs: Sequence[TrialConfig]) -> bool:
+def _fetch_model_configs(configs: Sequence[TrialConfig]) -> bool:
     """Returns whether the sizes of all models are known now. If not, the check of the model reports why."""
     paths = {config.model.path for config in configs if config.model.path is not None}
     for path in paths:
         if not has_known_shape(path):
-            fetch_config(path)
+            fetch_model_config(path)
     return all(map(has_known_shape, paths))
 
 
-def _distinct(configs: Sequence[TrialConfig]) -> list[TrialConfig]:
+def _unique_ignoring_seeds(configs: Sequence[TrialConfig]) -> list[TrialConfig]:
     """One of each group of trials that differ only in their seeds."""
     unseeded = (replace(config, seed=0, model=replace(config.model, base_seed=0)) for config in configs)
     return list({repr(config): config for config in unseeded}.values())

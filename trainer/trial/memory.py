@@ -19,10 +19,10 @@ from minrl.core.host import read_host_memory
 from minrl.trainer.config import TrialConfig
 from minrl.trainer.config.device import reset_peak_gpu_memory, runs_on_gpu, update_peak_gpu_memory
 
-TIGHT = 0.5  # share of the host's memory that a trial holds before its first step
+TIGHT_MEMORY_SHARE = 0.5  # share of the host's memory that a trial holds before its first step
 
 
-def start_afresh(config: TrialConfig) -> None:
+def free_memory_and_reset_peak(config: TrialConfig) -> None:
     """Frees what an earlier trial has left, and restarts the measurement of the peak. Call it before a trial."""
     gc.collect()
     give_back()
@@ -34,18 +34,18 @@ def start_afresh(config: TrialConfig) -> None:
         Path("/proc/self/clear_refs").write_text("5")
 
 
-def spare_if_tight(config: TrialConfig) -> None:
+def release_eagerly_if_low(config: TrialConfig) -> None:
     """If the models fill much of the host's memory, the process gives freed tensors back at once from now on.
 
     Otherwise the pieces that `give_back` describes add up within one update: to 0.1 GiB for each layer of a model with
     1.7 B parameters. Giving them back makes an update about a quarter slower.
     """
-    if runs_on_gpu(config) or _resident() < TIGHT * read_host_memory().limit:
+    if runs_on_gpu(config) or _resident_bytes() < TIGHT_MEMORY_SHARE * read_host_memory().limit:
         return
     return_freed_memory()
 
 
-def shortage(error: Exception, config: TrialConfig) -> MachineError | None:
+def explain_out_of_memory(error: Exception, config: TrialConfig) -> MachineError | None:
     """An error with advice if `error` means that memory has run out, on any device. Otherwise None."""
     if "out of memory" in str(error) and "cumem_allocator" in str(error):  # vLLM could not wake up
         share = max(round(config.rollout.gpu_memory_utilization * 0.75, 2), 0.01)
@@ -64,25 +64,25 @@ def shortage(error: Exception, config: TrialConfig) -> MachineError | None:
     )
 
 
-def peak(config: TrialConfig) -> dict[str, float]:
-    """The peak memory since `start_afresh`: of the GPU if there is one, else of this process.
+def measure_peak_memory(config: TrialConfig) -> dict[str, float]:
+    """The peak memory since `free_memory_and_reset_peak`: of the GPU if there is one, else of this process.
 
     The GPU is measured after each step, and whenever vLLM or torch is about to free its memory for the other.
     """
     if runs_on_gpu(config):
         return {keys.PERF_PEAK_MEMORY: update_peak_gpu_memory() / 2**30}
-    return {keys.PERF_PEAK_MEMORY: _peak_of_process() / 2**30}
+    return {keys.PERF_PEAK_MEMORY: _peak_resident_bytes() / 2**30}
 
 
-def _resident() -> int:
+def _resident_bytes() -> int:
     """The bytes that this process holds now. On a Linux without /proc, its peak stands in for them."""
     try:
         return int(psutil.Process().memory_info().rss)
     except (psutil.Error, OSError):
-        return _peak_of_process()
+        return _peak_resident_bytes()
 
 
-def _peak_of_process() -> int:
+def _peak_resident_bytes() -> int:
     """The peak resident memory in bytes. Without Linux's /proc, as on a Mac, it cannot be reset."""
     try:
         status = Path("/proc/self/status").read_text()

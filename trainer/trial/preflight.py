@@ -52,23 +52,23 @@ from minrl.trainer.sampling.vllm_limits import (
     check_vllm_architecture,
     check_vllm_model_config,
 )
-from minrl.trainer.trial.forecast.shapes import config_file, fetch_config, has_known_shape
+from minrl.trainer.trial.forecast.shapes import fetch_model_config, find_model_config_file, has_known_shape
 from minrl.trainer.trial.machine_needs import check_trial_machine
 
 log = logging.getLogger(__name__)
 
 
-def check_response(config: TrialConfig) -> None:
+def check_model_can_generate(config: TrialConfig) -> None:
     """Raises `ConfigError` for a model that cannot generate text, never ends it, or has no positions for a prompt."""
-    folder = _files(config.model)
+    folder = _find_model_files(config.model)
     if folder is not None:
         require_lm_head(folder)
         require_eos_token(folder)
     if folder is not None or not is_pretrained(config.model):
-        _room(config, folder)
+        _prompt_length_limits(config, folder)
 
 
-def check_weights(config: TrialConfig, passed: set[str]) -> None:
+def check_model_trainable(config: TrialConfig, passed: set[str]) -> None:
     """Raises `ConfigError` for a pretrained model that cannot be trained, and prints which tensors stay untrained.
 
     passed: remembers what has passed, so that the variants of a sweep share one check.
@@ -94,12 +94,12 @@ def check_weights(config: TrialConfig, passed: set[str]) -> None:
 def _find_config_folder(path: str | None) -> Path | None:
     """The folder with the config.json of a pretrained model. That file is downloaded, unless a preset has the model."""
     if path is not None and not has_known_shape(path):
-        fetch_config(path)
-    file = config_file(path)
+        fetch_model_config(path)
+    file = find_model_config_file(path)
     return None if file is None else file.parent
 
 
-def check_generator(config: TrialConfig) -> None:
+def check_vllm_supports_model(config: TrialConfig) -> None:
     """Raises `ConfigError` for a model or a setting that vLLM does not support, before a base is trained for it."""
     if config.rollout.backend is not GeneratorBackend.vllm:
         return
@@ -144,7 +144,7 @@ def check_task(config: TrialConfig, passed: set[str] | None = None) -> None:
             f"task {config.task.name} needs a language model, and the toy model only adds numbers: add "
             "scale=one_gpu (on a CPU scale=smollm2_135m), or model.path=MODEL"
         )
-    folder = _files(config.model)
+    folder = _find_model_files(config.model)
     if folder is not None:
         check_chat_template(folder, task.heldout(), config.model.chat_template_kwargs)
     elif not is_pretrained(config.model):
@@ -166,7 +166,7 @@ def _needs_language_model(task: Task) -> bool:
         return False
 
 
-def check_custom(config: TrialConfig) -> None:
+def check_custom_algorithm(config: TrialConfig) -> None:
     """Raises `ConfigError` for a custom step, advantage, loss or optimizer that cannot be used for training."""
     algorithm, optim = config.algorithm, config.optim
     if algorithm.step is not None:
@@ -200,7 +200,7 @@ class DataSummary:
 _summaries: dict[str, DataSummary] = {}  # of the last check of each kind of trial; large sets take a while to read
 
 
-def data_settings(config: TrialConfig) -> str:
+def data_cache_key(config: TrialConfig) -> str:
     """A text that is equal for trials for which `check_data` does the same."""
     rollout, model = config.rollout, replace(config.model, base_seed=0)
     sizes = (rollout.prompts_per_step, rollout.max_prompt_length, rollout.max_response_length)
@@ -216,28 +216,28 @@ def summarize_data(config: TrialConfig) -> DataSummary:
     finally:
         close_task(task)
     longest = None if data.prompts is None else data.prompts.longest
-    summary = _summaries[data_settings(config)] = DataSummary(data.training[0], longest, data.notes)
+    summary = _summaries[data_cache_key(config)] = DataSummary(data.training[0], longest, data.notes)
     return summary
 
 
-def check_prompts(config: TrialConfig) -> None:
+def check_data_and_warn(config: TrialConfig) -> None:
     """`summarize_data` for a single trial, with its notes as warnings."""
     for note in summarize_data(config).notes:
         log.warning("warning: %s", note)
 
 
-def longest_prompt(config: TrialConfig) -> int | None:
+def longest_prompt_tokens(config: TrialConfig) -> int | None:
     """The approximate number of tokens in the longest prompt; None if the model or the data are not here."""
-    summary = _summary_if_here(config)
+    summary = _data_summary_or_none(config)
     return None if summary is None else summary.longest_prompt
 
 
-def first_prompt(config: TrialConfig) -> tuple[Problem, str | None] | None:
+def first_problem_and_prompt(config: TrialConfig) -> tuple[Problem, str | None] | None:
     """The first training problem with its whole prompt, which is None without the model's files.
 
     None if the data are not here.
     """
-    summary = _summary_if_here(config)
+    summary = _data_summary_or_none(config)
     if summary is None:
         return None
     problem, folder = summary.first_problem, find_model_files(config.model)
@@ -248,14 +248,14 @@ def first_prompt(config: TrialConfig) -> tuple[Problem, str | None] | None:
     return problem, problem.prompt
 
 
-def _summary_if_here(config: TrialConfig) -> DataSummary | None:
+def _data_summary_or_none(config: TrialConfig) -> DataSummary | None:
     try:
-        return _summaries.get(data_settings(config)) or summarize_data(config)
+        return _summaries.get(data_cache_key(config)) or summarize_data(config)
     except MissingError:  # `check_task` names what is missing
         return None
 
 
-def heldout_problems(config: TrialConfig) -> int | None:
+def count_task_heldout_problems(config: TrialConfig) -> int | None:
     """The number of held-out problems of the task; None if it cannot load here, which the checks report."""
     try:
         return len(load_task(config.task).heldout())
@@ -263,7 +263,7 @@ def heldout_problems(config: TrialConfig) -> int | None:
         return None
 
 
-def _room(config: TrialConfig, folder: Path | None) -> LengthLimits:
+def _prompt_length_limits(config: TrialConfig, folder: Path | None) -> LengthLimits:
     """How long prompts may be for the model in `folder`, or for the toy model."""
     if folder is None:
         return compute_length_limits(config.rollout, config.model.max_positions, TOY_MODEL_LABEL)
@@ -272,41 +272,41 @@ def _room(config: TrialConfig, folder: Path | None) -> LengthLimits:
     )
 
 
-def _files(model: ModelConfig) -> Path | None:
+def _find_model_files(model: ModelConfig) -> Path | None:
     """The folder of a given model; None if it is not downloaded yet, because then it is checked when it is loaded."""
     return find_local_model_folder(model.path) or (None if model.path is None else find_cached_model_folder(model.path))
 
 
-Checks = tuple[Callable[[TrialConfig], None], ...]
+PreflightChecks = tuple[Callable[[TrialConfig], None], ...]
 
 
-def checks(runs_dir: Path | None) -> Checks:
+def make_preflight_checks(runs_dir: Path | None) -> PreflightChecks:
     """The checks of trials. They raise `MissingError` for what only this machine lacks, and else `ConfigError`.
 
     Use the same checks for all trials of a sweep: those with the same task are then checked only once.
     """
     models = partial(check_models_available, runs_dir=runs_dir)
     task = partial(check_task, passed=set())
-    weights = partial(check_weights, passed=set())
+    weights = partial(check_model_trainable, passed=set())
     return (
         check_vllm_installed,
         check_peft_installed,
         check_wandb_installed,
-        check_custom,
+        check_custom_algorithm,
         models,
-        check_response,
-        check_generator,
+        check_model_can_generate,
+        check_vllm_supports_model,
         task,
         weights,
     )
 
 
-def checks_here(runs_dir: Path) -> Checks:
-    """The checks of a trial that starts on this machine. Call `check_prompts` next, with its final settings."""
-    return partial(check_trial_machine, runs_dir=runs_dir), *checks(runs_dir)
+def make_local_preflight_checks(runs_dir: Path) -> PreflightChecks:
+    """The checks of a trial that starts on this machine. Call `check_data_and_warn` next, with its final settings."""
+    return partial(check_trial_machine, runs_dir=runs_dir), *make_preflight_checks(runs_dir)
 
 
-def names_before(config: TrialConfig) -> RunDescription:
+def describe_planned_run(config: TrialConfig) -> RunDescription:
     """The model and task of a trial that has not run yet, with the number of held-out problems if the task can load.
 
     An error of the task is not reported here: the checks and the trial report it.

@@ -24,7 +24,7 @@ from minrl.trainer.sampling.distributed import RankSampler
 
 
 @dataclass(frozen=True)
-class Member:
+class RankWorker:
     """The object that runs rank 0's commands. `sampler` is None if only rank 0 samples."""
 
     shard: DeepSpeedShard
@@ -32,7 +32,7 @@ class Member:
     frozen: FrozenModelsShard
 
 
-def build_member(rank_config: RankConfig, world: TrialProcessGroup) -> Member:
+def build_rank_worker(rank_config: RankConfig, world: TrialProcessGroup) -> RankWorker:
     """Builds one rank's engine shard and sampler. Policy, reference and sampler start from the base model."""
     config = rank_config.config
     torch.set_num_threads(config.engine.threads)
@@ -51,13 +51,13 @@ def build_member(rank_config: RankConfig, world: TrialProcessGroup) -> Member:
             generator.close()
         raise
     sampler = None if generator is None else RankSampler(generator, shard.weights, world)
-    return Member(shard, sampler, FrozenModelsShard(config, shard, device, world))
+    return RankWorker(shard, sampler, FrozenModelsShard(config, shard, device, world))
 
 
-def follow(rank_config: RankConfig) -> None:
+def run_worker_rank(rank_config: RankConfig) -> None:
     """Runs a rank other than 0. Returns when rank 0 ends the trial, and raises an error if rank 0 is gone."""
     with TrialProcessGroup(rank_config) as world:
-        worker = build_member(rank_config, world)
+        worker = build_rank_worker(rank_config, world)
         run_command_loop(worker, world)
         worker.shard.close()
         if worker.sampler is not None:
@@ -66,4 +66,4 @@ def follow(rank_config: RankConfig) -> None:
 
 if __name__ == "__main__":
     with protect_output():
-        follow(read_rank_config())
+        run_worker_rank(read_rank_config())

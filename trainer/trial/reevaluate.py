@@ -12,24 +12,24 @@ from minrl.core.errors import ConfigError
 from minrl.trainer.config import needs_base_training
 from minrl.trainer.config.machine import check_models_available
 from minrl.trainer.custom_code.task_loading import load_task
-from minrl.trainer.evaluation.base_model import SEED, BaseEvaluation
-from minrl.trainer.evaluation.evaluated_model import saved_policy
-from minrl.trainer.evaluation.final import Averaged, final_seed, keep_final
-from minrl.trainer.evaluation.run import EvaluationPlan, EvaluationRequest, plan, run_evaluation
-from minrl.trainer.evaluation.size import Size
-from minrl.trainer.records.base_model import kept_base
-from minrl.trainer.records.directory import AVERAGED_POLICY, BASE_WEIGHTS, MODEL_CONTENTS, TrialRecord
-from minrl.trainer.records.reevaluation import final_metrics
-from minrl.trainer.records.trial_ids import base_hash, weights_hash
+from minrl.trainer.evaluation.base_model import BASE_MODEL_SEED, BaseModelEvaluation
+from minrl.trainer.evaluation.evaluated_model import require_saved_policy
+from minrl.trainer.evaluation.final import AveragedWeightsResult, final_evaluation_seed, save_final_evaluation
+from minrl.trainer.evaluation.run import EvaluationPlan, EvaluationRequest, plan_evaluation, run_evaluation
+from minrl.trainer.evaluation.size import EvaluationSize
+from minrl.trainer.records.base_model import find_recorded_base_id
+from minrl.trainer.records.directory import AVERAGED_POLICY_DIR, BASE_WEIGHTS_KEY, MODEL_HASH_KEY, TrialRecord
+from minrl.trainer.records.reevaluation import read_final_metrics
+from minrl.trainer.records.trial_ids import base_model_hash, weights_hash
 from minrl.trainer.rollout import Group
-from minrl.trainer.trial.base_models.ensure import ensure_base
+from minrl.trainer.trial.base_models.ensure import ensure_base_model
 
 
-def evaluate_policy(path: Path, size: Size, runs_dir: Path, allowed_code: Sequence[str] = ()) -> list[str]:
+def reevaluate_trial(path: Path, size: EvaluationSize, runs_dir: Path, allowed_code: Sequence[str] = ()) -> list[str]:
     """Evaluates the trial in `path`; returns warnings. Raises `ConfigError` for a trial without a policy."""
     record = TrialRecord(path)
     status = record.status()
-    seed = final_seed(record.identity().seed)
+    seed = final_evaluation_seed(record.identity().seed)
     if status is None:
         raise ConfigError(f"{path} has not begun")
     request = EvaluationRequest(
@@ -43,28 +43,28 @@ def evaluate_policy(path: Path, size: Size, runs_dir: Path, allowed_code: Sequen
         runs_dir=runs_dir,
         allowed_code=allowed_code,
     )
-    planned = plan(request)
-    power = final_metrics(record).get(keys.AVERAGE_POWER)
+    planned = plan_evaluation(request)
+    power = read_final_metrics(record).get(keys.AVERAGE_POWER)
     if power is not None:
-        policies = [*planned.subjects, saved_policy(str(path), record, AVERAGED_POLICY)]
+        policies = [*planned.subjects, require_saved_policy(str(path), record, AVERAGED_POLICY_DIR)]
         planned = replace(
             planned, subjects=policies, prompts=[*planned.prompts, *planned.prompts], rules=list(planned.rules) * 2
         )
     started_at = time.perf_counter()
     result = run_evaluation(planned, lambda subject: lambda progress: None)
-    averaged = None if power is None else Averaged(result.groups[1], power)
+    averaged = None if power is None else AveragedWeightsResult(result.groups[1], power)
     seconds = time.perf_counter() - started_at
     warnings = [*planned.trained_on, *planned.rules[0].warnings]
-    base_metrics = _measure_base(record, planned, runs_dir / ".bases")
+    base_metrics = _evaluate_base_model(record, planned, runs_dir / ".bases")
     if base_metrics is None:
         warnings.append("a base model is missing or has changed since training, so it was not evaluated")
-    keep_final(record, status.step, result.groups[0], size, seconds, averaged, base_metrics)
+    save_final_evaluation(record, status.step, result.groups[0], size, seconds, averaged, base_metrics)
     return warnings
 
 
-def _measure_base(record: TrialRecord, planned: EvaluationPlan, bases_dir: Path) -> dict[str, float] | None:
+def _evaluate_base_model(record: TrialRecord, planned: EvaluationPlan, bases_dir: Path) -> dict[str, float] | None:
     """The metrics of the trial's base model in the `planned` evaluation; None if that model is not here."""
-    base = _find_base(record, bases_dir)
+    base = _find_base_model(record, bases_dir)
     if base is None:
         return None
     base_id, base_path = base
@@ -73,7 +73,7 @@ def _measure_base(record: TrialRecord, planned: EvaluationPlan, bases_dir: Path)
         task = load_task(planned.config.task)  # the policies' evaluation has closed its own
         base_plan = replace(
             planned,
-            asked=replace(planned.asked, seed=SEED),
+            asked=replace(planned.asked, seed=BASE_MODEL_SEED),
             subjects=[replace(planned.subjects[0], place=str(base_path), trial=None)],
             prompts=planned.prompts[:1],
             task=task,
@@ -87,21 +87,21 @@ def _measure_base(record: TrialRecord, planned: EvaluationPlan, bases_dir: Path)
         final_problems=planned.asked.problems,
         mean_of_sets=record.config().evaluation.mean_of_sets,
     )
-    evaluation = BaseEvaluation(replace(planned.config, evaluation=settings), record, bases_dir, base_id)
+    evaluation = BaseModelEvaluation(replace(planned.config, evaluation=settings), record, bases_dir, base_id)
     return evaluation.measure_once(planned.problems, evaluate)
 
 
-def _find_base(record: TrialRecord, bases_dir: Path) -> tuple[str, Path] | None:
+def _find_base_model(record: TrialRecord, bases_dir: Path) -> tuple[str, Path] | None:
     """The id and the folder or Hub name of the model that the trial began with; None if it is missing or changed."""
     config, recorded = record.config(), record.environment()
     if needs_base_training(config.model):
-        trained_id = kept_base(record, config, bases_dir)
-        if trained_id is None or recorded.get(BASE_WEIGHTS) not in (None, weights_hash(bases_dir / trained_id)):
+        trained_id = find_recorded_base_id(record, config, bases_dir)
+        if trained_id is None or recorded.get(BASE_WEIGHTS_KEY) not in (None, weights_hash(bases_dir / trained_id)):
             return None
         return trained_id, bases_dir / trained_id
     try:
         check_models_available(config)
-        base_id, base_path = base_hash(config), ensure_base(config, bases_dir)
+        base_id, base_path = base_model_hash(config), ensure_base_model(config, bases_dir)
     except ConfigError:
         return None
-    return (base_id, base_path) if recorded.get(MODEL_CONTENTS) in (None, base_id) else None
+    return (base_id, base_path) if recorded.get(MODEL_HASH_KEY) in (None, base_id) else None

@@ -26,48 +26,52 @@ from minrl.trainer.config.trunks import embed_trunk_configs, list_trunks_recursi
 from minrl.trainer.config.unused_settings import UNUSED_BY_TRAIN, find_unused_settings, warn_unused_overrides
 from minrl.trainer.custom_code.permission import check_algorithm_code_allowed, check_task_code_allowed
 from minrl.trainer.custom_code.trial_hashes import has_custom_code
-from minrl.trainer.records.base_model import kept_base
-from minrl.trainer.records.directory import Status, TrialIdentity, TrialRecord
-from minrl.trainer.records.owner import owned
-from minrl.trainer.records.reevaluation import all_lines
-from minrl.trainer.records.repair import repair
-from minrl.trainer.records.result_versions import describe_earlier_episodes
-from minrl.trainer.records.resuming import begun_before, has_more_steps, why_outdated
-from minrl.trainer.records.trial_ids import base_hash, ids_of
-from minrl.trainer.trial.display.no_signal import code_warnings, trial_warnings
-from minrl.trainer.trial.display.progress import reached, shown_base_training, shown_progress
-from minrl.trainer.trial.machine_needs import Workload, find_space_problems
-from minrl.trainer.trial.preflight import check_prompts, checks_here, names_before
+from minrl.trainer.records.base_model import find_recorded_base_id
+from minrl.trainer.records.directory import TrialIdentity, TrialRecord, TrialStatus
+from minrl.trainer.records.owner import lock_trial_dir
+from minrl.trainer.records.reevaluation import read_all_metric_lines
+from minrl.trainer.records.repair import repair_trial_record
+from minrl.trainer.records.result_versions import legacy_multi_turn_warnings
+from minrl.trainer.records.resuming import find_trial_to_resume, has_more_steps, why_results_outdated
+from minrl.trainer.records.trial_ids import base_model_hash, compute_trial_and_base_ids
+from minrl.trainer.trial.display.no_signal import read_custom_code_warnings, read_no_signal_warnings
+from minrl.trainer.trial.display.progress import format_trial_summary, open_base_training_display, open_trial_display
+from minrl.trainer.trial.machine_needs import Workload, find_disk_and_memory_problems
+from minrl.trainer.trial.preflight import check_data_and_warn, describe_planned_run, make_local_preflight_checks
 
 if TYPE_CHECKING:
-    from minrl.trainer.records.tracking.store import Tracking
+    from minrl.trainer.records.tracking.store import MlflowTarget
 
 
-def train_single(
+def train_single_trial(
     overrides: list[str], name: str | None, runs_dir: Path, tracking_uri: str | None, offline: bool
 ) -> tuple[Path, int]:
     """Starts or resumes a trial. Returns its folder and the exit code. Raises `ConfigError` before it writes."""
     if name is not None and not re.fullmatch(r"[\w.+=-]*\w[\w.+=-]*", name):
         raise ConfigError(f"--name {name!r} cannot name a folder: use letters, digits and . _ + = -")
-    config = _with_trunks(compose(overrides), runs_dir)
+    config = _resolve_trunks(compose(overrides), runs_dir)
     if has_custom_code(config):
         from minrl.trainer.custom_code.isolation import reset_custom_modules  # only here, because it brings torch
 
         reset_custom_modules(config)  # before the checks import it
     warn_unused_overrides(overrides, {**UNUSED_BY_TRAIN, **find_unused_settings(config)})
-    for check in checks_here(runs_dir):  # so that errors are reported before anything is written
+    for check in make_local_preflight_checks(runs_dir):  # so that errors are reported before anything is written
         check(config)
-    ids = ids_of(config)
+    ids = compute_trial_and_base_ids(config)
     identity = TrialIdentity(SINGLE, name or _algorithm_name(overrides), config.seed, ids.trial)
-    identity, resumed = begun_before(runs_dir / SINGLE, identity, config, overrides)
-    check_prompts(resumed)
+    identity, resumed = find_trial_to_resume(runs_dir / SINGLE, identity, config, overrides)
+    check_data_and_warn(resumed)
     record = TrialRecord(runs_dir / SINGLE / identity.folder)
-    base = kept_base(record, resumed, runs_dir / ".bases") or (ids.base if resumed is config else base_hash(resumed))
-    with owned(record.path):
-        return record.path, _train_rest(resumed, identity, record, runs_dir, offline, tracking_uri, overrides, base)
+    base = find_recorded_base_id(record, resumed, runs_dir / ".bases") or (
+        ids.base if resumed is config else base_model_hash(resumed)
+    )
+    with lock_trial_dir(record.path):
+        return record.path, _train_unless_finished(
+            resumed, identity, record, runs_dir, offline, tracking_uri, overrides, base
+        )
 
 
-def _with_trunks(config: TrialConfig, runs_dir: Path) -> TrialConfig:
+def _resolve_trunks(config: TrialConfig, runs_dir: Path) -> TrialConfig:
     """Adds the settings of the trunks that `config` names.
 
     ``NAME@STEP`` names a trial of `minrl train` with the same seed, or the folder of any trial.
@@ -90,7 +94,7 @@ def _with_trunks(config: TrialConfig, runs_dir: Path) -> TrialConfig:
     return embed_trunk_configs(config, load_config)
 
 
-def _train_rest(
+def _train_unless_finished(
     config: TrialConfig,
     identity: TrialIdentity,
     record: TrialRecord,
@@ -102,34 +106,34 @@ def _train_rest(
 ) -> int:
     """Trains the remaining steps of a trial that this process owns."""
 
-    repair(record, config, identity)
+    repair_trial_record(record, config, identity)
     status = record.status()
-    outdated_reason = why_outdated(record) if record.exists else None
+    outdated_reason = why_results_outdated(record) if record.exists else None
     if outdated_reason is not None:
         print(
             f"this trial was started by an earlier version of minrl: {outdated_reason}. To train it again, add --name"
         )
     if status is not None:
-        _warn(describe_earlier_episodes(record.environment(), status.metrics), set())
+        _print_new_warnings(legacy_multi_turn_warnings(record.environment(), status.metrics), set())
     if status is not None and status.state.final and not has_more_steps(status, config.trainer.steps):
         with warn_on_error("the search for warnings"):
-            _warn([*code_warnings(record), *trial_warnings(record, status)], set())
+            _print_new_warnings([*read_custom_code_warnings(record), *read_no_signal_warnings(record, status)], set())
         print("already ", end="")
-        _conclude(status, record, runs_dir)
+        _print_summary(status, record, runs_dir)
         return 0
     with warn_on_error("the search for warnings"):
-        space = find_space_problems(Workload([config], runs_dir, folders=[record.path]))
-        _warn([*list_setting_warnings(config), *(finding.text for finding in space)], set())
-    tracking = None if offline else _tracking(tracking_uri, runs_dir)
-    return _train(config, identity, record, runs_dir, tracking, overrides, base)
+        space = find_disk_and_memory_problems(Workload([config], runs_dir, folders=[record.path]))
+        _print_new_warnings([*list_setting_warnings(config), *(finding.text for finding in space)], set())
+    tracking = None if offline else _prepare_tracking(tracking_uri, runs_dir)
+    return _train_with_progress(config, identity, record, runs_dir, tracking, overrides, base)
 
 
-def _train(
+def _train_with_progress(
     config: TrialConfig,
     identity: TrialIdentity,
     record: TrialRecord,
     runs_dir: Path,
-    tracking: Tracking | None,
+    tracking: MlflowTarget | None,
     given: list[str],
     base: str,
 ) -> int:
@@ -137,21 +141,21 @@ def _train(
 
     The base model comes first, where Ctrl-C may stop at once.
     """
-    from minrl.trainer.trial.base_models.ensure import ensure_base
-    from minrl.trainer.trial.run import run_owned
+    from minrl.trainer.trial.base_models.ensure import ensure_base_model
+    from minrl.trainer.trial.run import run_locked_trial
 
     with warn_on_error("the description of the trial"):
-        print(f"{identity.run_name}: {record.path}\n{names_before(config)}", flush=True)
-        resume_note = _what_was_left(record)
+        print(f"{identity.run_name}: {record.path}\n{describe_planned_run(config)}", flush=True)
+        resume_note = _describe_resume(record)
         if resume_note:
             print(resume_note, flush=True)
-    with shown_base_training(open_console()) as on_step:
-        ensure_base(config, runs_dir / ".bases", on_step, base)
+    with open_base_training_display(open_console()) as on_step:
+        ensure_base_model(config, runs_dir / ".bases", on_step, base)
     stop = StopSignals()
     stop.install()
     warned: set[str] = set()
-    with shown_progress(open_console()) as show:
-        run = run_owned(
+    with open_trial_display(open_console()) as show:
+        run = run_locked_trial(
             config,
             identity,
             record.path,
@@ -164,11 +168,11 @@ def _train(
         try:
             for status in run:
                 with warn_on_error("the search for warnings"):
-                    _warn(code_warnings(record), warned)
+                    _print_new_warnings(read_custom_code_warnings(record), warned)
                 if status.metrics or status.state.final:  # otherwise a trunk is being trained
                     show(status)
                 with warn_on_error("the search for warnings"):
-                    _warn(trial_warnings(record, status), warned)
+                    _print_new_warnings(read_no_signal_warnings(record, status), warned)
                 if stop.number and not status.state.final:
                     run.close()
                     break
@@ -181,13 +185,13 @@ def _train(
         finally:
             stop.restore()
     if status.state.final:
-        _conclude(status, record, runs_dir)
+        _print_summary(status, record, runs_dir)
         return 0
     print(f"stopped after step {status.step} of {status.steps}; run the same command again to resume")
     return stop.exit_code or 0
 
 
-def _warn(lines: Iterable[str], warned: set[str]) -> None:
+def _print_new_warnings(lines: Iterable[str], warned: set[str]) -> None:
     """Prints the warnings that are not in `warned`, and adds them."""
     for line in lines:
         if line not in warned:
@@ -195,20 +199,20 @@ def _warn(lines: Iterable[str], warned: set[str]) -> None:
             print(f"warning: {line}", file=sys.stderr, flush=True)
 
 
-def _conclude(status: Status, record: TrialRecord, runs_dir: Path) -> None:
+def _print_summary(status: TrialStatus, record: TrialRecord, runs_dir: Path) -> None:
     """Prints how the trial ended, where it is, its results, and what to do next."""
 
     done = status.state in ("done", "stopped")  # both leave a model
     path = record.path / "policy" if done else record.path
     print(f"{status.state}{f' ({status.reason})' if status.reason else ''}: {path}")
     with warn_on_error("the summary"):
-        for line in reached(all_lines(record)):
+        for line in format_trial_summary(read_all_metric_lines(record)):
             print(line)
     if done:
         print("next:", command(f"evaluate {shlex.quote(str(record.path))} --show 4", runs_dir))
 
 
-def _what_was_left(record: TrialRecord) -> str | None:
+def _describe_resume(record: TrialRecord) -> str | None:
     """From where a trial resumes; None if it has not started before."""
     status, step = record.status(), record.checkpoint_step()
     if status is None:
@@ -219,12 +223,12 @@ def _what_was_left(record: TrialRecord) -> str | None:
     return f"resuming from its checkpoint of step {step} of {status.steps}: {ended} after step {status.step}"
 
 
-def _tracking(uri: str | None, runs_dir: Path) -> Tracking:
-    from minrl.trainer.records.tracking.store import Tracking, prepare_store
+def _prepare_tracking(uri: str | None, runs_dir: Path) -> MlflowTarget:
+    from minrl.trainer.records.tracking.store import MlflowTarget, prepare_mlflow_store
 
     uri = uri or default_uri(runs_dir)
-    prepare_store(uri)
-    return Tracking(uri, parent_run_id=None)
+    prepare_mlflow_store(uri)
+    return MlflowTarget(uri, parent_run_id=None)
 
 
 def _algorithm_name(overrides: list[str]) -> str:

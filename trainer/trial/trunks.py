@@ -22,28 +22,30 @@ from minrl.trainer.config import TrialConfig
 from minrl.trainer.config.compose import config_to_dict
 from minrl.trainer.config.schema import START_FROM_KEY, TrackingConfig
 from minrl.trainer.config.trunks import NO_FORKS, ForkPlan, Trunk, can_checkpoint_at, trunks_by_setting
-from minrl.trainer.records.base_model import kept_base
-from minrl.trainer.records.cached_folders import TRUNKS
+from minrl.trainer.records.base_model import find_recorded_base_id
+from minrl.trainer.records.cached_folders import TRUNKS_DIR
 from minrl.trainer.records.checkpoint import has_checkpoint
-from minrl.trainer.records.directory import State, Status, TrialIdentity, TrialRecord
-from minrl.trainer.records.owner import owned
-from minrl.trainer.records.result_versions import code_hash
-from minrl.trainer.records.resuming import ID_DIGITS, why_outdated
-from minrl.trainer.records.trial_ids import base_hash, digest, trial_id
+from minrl.trainer.records.directory import LifecycleState, TrialIdentity, TrialRecord, TrialStatus
+from minrl.trainer.records.owner import lock_trial_dir
+from minrl.trainer.records.result_versions import current_results_version
+from minrl.trainer.records.resuming import ID_DIGITS, why_results_outdated
+from minrl.trainer.records.trial_ids import base_model_hash, compute_trial_id, hash_json
 
-WAIT_S = 1.0
-Statuses = Generator[Status, None, None]
+POLL_INTERVAL_S = 1.0
+StatusStream = Generator[TrialStatus, None, None]
 # Trains a configuration in a folder that the caller owns, from the base model with an id, up to a step.
-Train = Callable[[TrialConfig, TrialIdentity, Path, str, int], Statuses]
+TrainFunction = Callable[[TrialConfig, TrialIdentity, Path, str, int], StatusStream]
 
 
-class Trunks:
+class TrunkManager:
     """The trunks of the trial in `record`, whose base model has the id `base`.
 
     After `prepare`, `policies` has the folders for `model.others`, and `has_taken_over` whether steps were copied.
     """
 
-    def __init__(self, config: TrialConfig, record: TrialRecord, bases_dir: Path, base: str, train: Train) -> None:
+    def __init__(
+        self, config: TrialConfig, record: TrialRecord, bases_dir: Path, base: str, train: TrainFunction
+    ) -> None:
         self._config = config
         self._record = record
         self._bases_dir = bases_dir
@@ -64,13 +66,17 @@ class Trunks:
         trunks = trunks_by_setting(self._config)
         start = trunks.pop(START_FROM_KEY, None)
         for setting, trunk in trunks.items():
-            base = self._base if base_hash(trunk.config) == base_hash(config) else base_hash(trunk.config)
+            base = (
+                self._base
+                if base_model_hash(trunk.config) == base_model_hash(config)
+                else base_model_hash(trunk.config)
+            )
             try:
                 yield from self._ensure_trained(trunk, base, fork_steps.get(trunk.label, ()))
             except DivergedError as error:
                 raise ConfigError(f"{setting}: {error}") from error
             self.policies[setting.removeprefix("model.others.")] = self.folder(trunk, base) / "policy"
-        if self._record.checkpoint_step() is None and forks.own and _plain(config).trainer == config.trainer:
+        if self._record.checkpoint_step() is None and forks.own and _as_trunk_config(config).trainer == config.trainer:
             shared_trunk = Trunk(self._record.identity().variant, max(forks.own), config)
             with suppress(DivergedError):  # the trial then diverges by itself, and records its steps
                 yield from self._start_from_trunk(shared_trunk, forks.own)
@@ -79,12 +85,12 @@ class Trunks:
 
     def _start_from_trunk(self, trunk: Trunk, fork_steps: Iterable[int]) -> Iterator[str]:
         yield from self._ensure_trained(trunk, self._base, fork_steps)
-        take_over(TrialRecord(self.folder(trunk, self._base)), self._record)
+        copy_trial_progress(TrialRecord(self.folder(trunk, self._base)), self._record)
         self.has_taken_over = True
 
     def folder(self, trunk: Trunk, base: str) -> Path:
-        name = digest([trial_id(trunk.config), code_hash(config_to_dict(trunk.config)), base])
-        return self._bases_dir / TRUNKS / f"{name}-step{trunk.step}"
+        name = hash_json([compute_trial_id(trunk.config), current_results_version(config_to_dict(trunk.config)), base])
+        return self._bases_dir / TRUNKS_DIR / f"{name}-step{trunk.step}"
 
     def _ensure_trained(self, trunk: Trunk, base: str, fork_steps: Iterable[int] = ()) -> Iterator[str]:
         """Trains the trunk, or waits for the trial that does. Yields what it is doing after each step.
@@ -96,52 +102,52 @@ class Trunks:
         name = f"{trunk.label}@{trunk.step}"
         earlier = [step for step in fork_steps if step < trunk.step and can_checkpoint_at(trunk.config, step)]
         earlier_trunk = trunk._replace(step=max(earlier)) if earlier else None
-        source = None if _is_ready(folder, trunk.step) else self._find_finished_trial(trunk, base)
-        if earlier_trunk is not None and source is None and not _is_ready(folder, trunk.step):
+        source = None if _is_trunk_trained(folder, trunk.step) else self._find_finished_trial(trunk, base)
+        if earlier_trunk is not None and source is None and not _is_trunk_trained(folder, trunk.step):
             yield from self._ensure_trained(earlier_trunk, base, earlier)
             source = TrialRecord(self.folder(earlier_trunk, base))
-        while not _is_ready(folder, trunk.step):
+        while not _is_trunk_trained(folder, trunk.step):
             with ExitStack() as stack:
                 try:
-                    stack.enter_context(owned(folder))
+                    stack.enter_context(lock_trial_dir(folder))
                 except ConfigError:
                     if self._forks.leaves_while_waiting:
                         raise NewProcessError(f"waiting for {name}, which another trial trains") from None
-                    time.sleep(WAIT_S)
+                    time.sleep(POLL_INTERVAL_S)
                     yield f"waiting for {name}, which another trial trains"
                     continue
                 has_trained = False
                 for status in stack.enter_context(closing(self._train_trunk(trunk, base, source))):
-                    if status.state is State.diverged:
+                    if status.state is LifecycleState.diverged:
                         raise DivergedError(f"{name} has diverged ({status.reason})")
                     has_trained = True
                     yield f"training {name}: step {status.step}"
             if has_trained and self._forks.leaves_after_trunk:
                 raise NewProcessError(f"it has trained {name}, and continues in a new process")
 
-    def _train_trunk(self, trunk: Trunk, base: str, source: TrialRecord | None) -> Statuses:
+    def _train_trunk(self, trunk: Trunk, base: str, source: TrialRecord | None) -> StatusStream:
         record = TrialRecord(self.folder(trunk, base))
-        if _is_ready(record.path, trunk.step):
+        if _is_trunk_trained(record.path, trunk.step):
             return
         if source is not None and record.checkpoint_step() is None:
-            take_over(source, record)
-        identity = TrialIdentity(TRUNKS, trunk.label, trunk.config.seed, trial_id(trunk.config))
-        yield from self._train(_plain(trunk.config), identity, record.path, base, trunk.step)
+            copy_trial_progress(source, record)
+        identity = TrialIdentity(TRUNKS_DIR, trunk.label, trunk.config.seed, compute_trial_id(trunk.config))
+        yield from self._train(_as_trunk_config(trunk.config), identity, record.path, base, trunk.step)
 
     def _find_finished_trial(self, trunk: Trunk, base: str) -> TrialRecord | None:
         """A trial of the trunk's variant that has ended at the trunk's step, and has kept its state."""
-        for path in sorted(self._record.path.parent.glob(f"*-{trial_id(trunk.config)[:ID_DIGITS]}")):
+        for path in sorted(self._record.path.parent.glob(f"*-{compute_trial_id(trunk.config)[:ID_DIGITS]}")):
             record = TrialRecord(path)
             with suppress(DamagedError, FileNotFoundError):
                 status = record.status()
-                has_base = kept_base(record, trunk.config, self._bases_dir) in (None, base)
+                has_base = find_recorded_base_id(record, trunk.config, self._bases_dir) in (None, base)
                 ended_at_step = status is not None and status.state.final and record.checkpoint_step() == trunk.step
-                if ended_at_step and has_base and why_outdated(record) is None:
+                if ended_at_step and has_base and why_results_outdated(record) is None:
                     return record
         return None
 
 
-def take_over(source: TrialRecord, target: TrialRecord) -> None:
+def copy_trial_progress(source: TrialRecord, target: TrialRecord) -> None:
     """Copies the steps of `source` up to its checkpoint. The checkpoint comes last, so it marks a complete copy."""
     step = source.checkpoint_step()
     assert step is not None
@@ -158,11 +164,11 @@ def take_over(source: TrialRecord, target: TrialRecord) -> None:
         )
 
 
-def _is_ready(folder: Path, step: int) -> bool:
+def _is_trunk_trained(folder: Path, step: int) -> bool:
     return has_checkpoint(folder / "checkpoints", step) and (folder / "policy").is_dir()
 
 
-def _plain(config: TrialConfig) -> TrialConfig:
+def _as_trunk_config(config: TrialConfig) -> TrialConfig:
     """The settings for training a trunk: no stop rules, no trackers, and a policy that any trial can load."""
     trainer = replace(config.trainer, stop_at={}, stop_below={}, keep_policy_every=0)
     return replace(config, trainer=trainer, tracking=TrackingConfig(), model=replace(config.model, lora_merge=True))

@@ -10,7 +10,7 @@ from minrl.trainer.config.choices import OPTIMIZERS, Baseline
 from minrl.trainer.engines.optimizers import load_optimizer_factory
 
 
-def unread_settings(config: TrialConfig) -> Iterator[str]:
+def describe_unread_settings(config: TrialConfig) -> Iterator[str]:
     """Yields a warning for each setting that a custom function never reads."""
     algorithm = config.algorithm
     optim = config.optim

@@ -16,8 +16,8 @@ from minrl.core import keys
 from minrl.core.addresses import default_uri, public, sqlite_file
 from minrl.core.errors import ConfigError
 from minrl.core.values import few, plural
-from minrl.trainer.records.directory import SUPERSEDED, State
-from minrl.trainer.records.tracking.contents import read_mark
+from minrl.trainer.records.directory import SUPERSEDED_DIR, LifecycleState
+from minrl.trainer.records.tracking.contents import read_mirror_file
 
 NAMED = 3  # trials in one warning
 
@@ -57,7 +57,7 @@ class CombinedStore:
         local = [run for run in local if _trial(run) not in replaced]
         if self._store is not None:
             self._warn_of_deleted(local, stored)
-        ended = [run for run in remote if _state(run) != State.running]  # others may have started a moment ago
+        ended = [run for run in remote if _state(run) != LifecycleState.running]  # others may have started a moment ago
         if local and ended:
             reason = f"whose folders in {self._sweep_dir} are missing, corrupted or outdated"
             warn_once(f"read from {public(uri)}: {_listed(ended)}, {reason}")
@@ -104,7 +104,7 @@ class CombinedStore:
         plan = self._folders.plan(self._sweep)
         planned = None if plan is None else {trial["trial_id"] for trial in plan["trials"]}
         # MLflow does not know which trials were trained again, or planned again, with --offline.
-        replaced = {read_mark(folder).get("run_id") for folder in self._sweep_dir.glob(f"{SUPERSEDED}/*/")}
+        replaced = {read_mirror_file(folder).get("run_id") for folder in self._sweep_dir.glob(f"{SUPERSEDED_DIR}/*/")}
         current = [run for run in stored if run.tags.get(keys.TAG_SUPERSEDED) != "true" and run.run_id not in replaced]
         remote = []
         unplanned = []
@@ -138,7 +138,7 @@ def _is_outdated(local: StoredRun, copy: StoredRun | None) -> bool:
     """Whether another machine has trained the trial again, or has finished it. copy: the folder's run in MLflow."""
     if copy is None:
         return False
-    has_ended = _state(copy) in keys.ENDED and _state(local) in (State.interrupted, State.failed)
+    has_ended = _state(copy) in keys.ENDED and _state(local) in (LifecycleState.interrupted, LifecycleState.failed)
     return has_ended or copy.tags.get(keys.TAG_SUPERSEDED) == "true"
 
 
@@ -151,7 +151,7 @@ def _is_same(sent_to: str | None, uri: str) -> bool:
 
 
 def _state(run: StoredRun) -> str:
-    return run.tags.get(keys.TAG_STATE, State.running)
+    return run.tags.get(keys.TAG_STATE, LifecycleState.running)
 
 
 def _trial(run: StoredRun) -> str:

@@ -22,10 +22,24 @@ from minrl.core import keys
 from minrl.core.errors import DamagedError, damaged
 from minrl.trainer.config.compose import flatten_config_dict
 from minrl.trainer.records import reevaluation
-from minrl.trainer.records.directory import MetricLine, State, Status, TrialIdentity, TrialRecord, parse_config
+from minrl.trainer.records.directory import (
+    LifecycleState,
+    MetricLine,
+    TrialIdentity,
+    TrialRecord,
+    TrialStatus,
+    parse_config_yaml,
+)
 from minrl.trainer.records.plan import PLAN_FILE, read_plan
-from minrl.trainer.records.repair import faults
-from minrl.trainer.records.tracking.contents import end_of, end_tags, param_text, read_mark, settings_from, tags_from
+from minrl.trainer.records.repair import find_record_damage
+from minrl.trainer.records.tracking.contents import (
+    build_run_settings,
+    build_run_tags,
+    final_state_tags,
+    format_mlflow_param,
+    read_mirror_file,
+    read_run_end,
+)
 
 log = logging.getLogger(__name__)
 
@@ -76,9 +90,9 @@ class FolderStore:
 
     def read_histories(self, runs: Sequence[StoredRun], patterns: Sequence[str]) -> Iterator[Points]:
         for run in runs:
-            yield _points(run.run_id, reevaluation.all_lines(TrialRecord(Path(run.artifact_uri)))).select_metrics(
-                patterns
-            )
+            yield _points(
+                run.run_id, reevaluation.read_all_metric_lines(TrialRecord(Path(run.artifact_uri)))
+            ).select_metrics(patterns)
 
     def list_artifacts(self, run: StoredRun, folder: str) -> list[str]:
         """The sorted paths of a run's files in `folder`; empty if there are none."""
@@ -132,7 +146,7 @@ class _CachedRecord(TrialRecord):
         self._environment: dict[str, Any] | None = None
         self._identity: TrialIdentity | None = None
         self._config_text: bytes | None = None
-        self._status: Status | None = None
+        self._status: TrialStatus | None = None
 
     def environment(self) -> dict[str, Any]:
         self._environment = self._environment or super().environment()
@@ -146,9 +160,9 @@ class _CachedRecord(TrialRecord):
         self._config_text = self._config_text or super().config_text()
         return self._config_text
 
-    def status(self) -> Status | None:
+    def status(self) -> TrialStatus | None:
         """A running trial is read again. If it has just ended, its old status would make it look killed."""
-        if self._status is None or self._status.state is State.running:
+        if self._status is None or self._status.state is LifecycleState.running:
             self._status = super().status()
         return self._status
 
@@ -159,30 +173,30 @@ def _run(record: TrialRecord) -> StoredRun | None:
     if status is None:
         return None
     stamp = _stamp(record.path)  # before reading, so that a line that is added meanwhile changes it
-    if fault := next(faults(record), None):
+    if fault := next(find_record_damage(record), None):
         raise fault
-    end = end_of(record)
-    if end is not None and end.state is not State.done and (lost := record.count_corrupted_lines()):
+    end = read_run_end(record)
+    if end is not None and end.state is not LifecycleState.done and (lost := record.count_corrupted_lines()):
         warn_once(f"{record.path / _METRICS} has lines that are cut off or corrupted: {lost} left out")
     identity = replace(record.identity(), sweep=record.path.parent.name)  # the folder may have been renamed
     environment = record.environment()
-    mark = read_mark(record.path)
+    mark = read_mirror_file(record.path)
     settings = _settings(record)
-    tags = tags_from(settings, environment, identity)
-    tags |= {keys.TAG_STATE: str(State.running)} if end is None else end_tags(end.state, end.reason)
+    tags = build_run_tags(settings, environment, identity)
+    tags |= {keys.TAG_STATE: str(LifecycleState.running)} if end is None else final_state_tags(end.state, end.reason)
     if mark.get("run_id") and mark.get("uri"):
         tags |= {SENT_TO: str(mark["uri"])}
     fallback_id = hashlib.sha256(f"{identity.sweep}/{identity.trial_id}".encode()).hexdigest()[:32]
-    params = {name: _text(value) for name, value in settings_from(settings, environment).items()}
+    params = {name: _text(value) for name, value in build_run_settings(settings, environment).items()}
     started_ms = int(status.started_at * 1000)
     return StoredRun(str(mark.get("run_id") or fallback_id), tags, params, started_ms, str(record.path), stamp=stamp)
 
 
-_text = lru_cache(maxsize=4096, typed=True)(param_text)
+_text = lru_cache(maxsize=4096, typed=True)(format_mlflow_param)
 
 
 def _stamp(folder: Path) -> str:
-    stats = (file.stat() for name in (_METRICS, reevaluation.FILE) if (file := folder / name).exists())
+    stats = (file.stat() for name in (_METRICS, reevaluation.FINAL_EVAL_FILE) if (file := folder / name).exists())
     return " ".join(f"{stat.st_size}:{stat.st_mtime_ns}" for stat in stats)
 
 
@@ -196,11 +210,13 @@ def _settings(record: TrialRecord) -> dict[str, Any]:
 
 @lru_cache(maxsize=4096)  # parsing takes longer than everything else, and the trials of a sweep share most sections
 def _section(text: bytes) -> Mapping[str, Any]:
-    return flatten_config_dict(parse_config(text))
+    return flatten_config_dict(parse_config_yaml(text))
 
 
 def _points(run_id: str, lines: Sequence[MetricLine]) -> Points:
-    """`trainer.records.tracking.contents.points_of` as columns, which avoids a Python object for each value."""
+    """`trainer.records.tracking.contents.list_metric_values` as columns, which avoids a Python object for each
+    value.
+    """
     counts = np.array([len(line.metrics) for line in lines], np.int64)
     value = np.fromiter(chain.from_iterable(line.metrics.values() for line in lines), np.float64)
     step = np.repeat(np.array([line.step for line in lines], np.int64), counts)

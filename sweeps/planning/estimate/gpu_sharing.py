@@ -10,7 +10,7 @@ from minrl.core.nonfatal import warn_on_error
 from minrl.sweeps.planning.estimate.needs import gpu_shares
 from minrl.sweeps.planning.trials import Trial
 from minrl.trainer.config.accelerators import ACCELERATORS
-from minrl.trainer.trial.forecast.placement import to_reserve, trials_on_one_gpu
+from minrl.trainer.trial.forecast.placement import gpu_reservation_per_rank, max_trials_per_gpu
 
 if TYPE_CHECKING:
     from rich.console import Console
@@ -36,14 +36,17 @@ def _estimate_shares(trials: Sequence[Trial], on_cluster: bool, console: Console
     if memory_gib is None:
         return {}
     shares = gpu_shares(sharing, memory_gib)
-    reserved = {trial.identity.trial_id: to_reserve(trial.config, shares[trial.identity.trial_id]) for trial in sharing}
+    reserved = {
+        trial.identity.trial_id: gpu_reservation_per_rank(trial.config, shares[trial.identity.trial_id])
+        for trial in sharing
+    }
     largest_trial = max(sharing, key=lambda trial: reserved[trial.identity.trial_id])
     configured_share = largest_trial.config.resources.gpus
     needed_share = reserved[largest_trial.identity.trial_id]
-    if trials_on_one_gpu(needed_share) < trials_on_one_gpu(configured_share):
+    if max_trials_per_gpu(needed_share) < max_trials_per_gpu(configured_share):
         console.print(
-            f"{trials_on_one_gpu(configured_share)} trials do not fit on one GPU of {memory_gib:.0f} GiB: "
-            f"{trials_on_one_gpu(needed_share)} at a time run there. `--dry-run` shows settings that help",
+            f"{max_trials_per_gpu(configured_share)} trials do not fit on one GPU of {memory_gib:.0f} GiB: "
+            f"{max_trials_per_gpu(needed_share)} at a time run there. `--dry-run` shows settings that help",
             soft_wrap=True,
         )
     return reserved

@@ -20,7 +20,7 @@ from minrl.trainer.config.accelerators import MachineSpec
 from minrl.trainer.config.machine import check_models_available
 from minrl.trainer.config.preset_files import list_presets
 from minrl.trainer.trial.forecast.estimate import TrialEstimate
-from minrl.trainer.trial.forecast.placement import at_a_time, to_reserve, trials_on_one_gpu
+from minrl.trainer.trial.forecast.placement import gpu_reservation_per_rank, max_concurrent_trials, max_trials_per_gpu
 from minrl.trainer.trial.preflight import check_task
 
 if TYPE_CHECKING:
@@ -59,14 +59,15 @@ def print_machine_plan(
     if not needs:
         return grouped
     capacities = {
-        name: at_a_time(trial.config, machine, needs[name].gpu_share) for name, trial in _kinds(placed).items()
+        name: max_concurrent_trials(trial.config, machine, needs[name].gpu_share)
+        for name, trial in _kinds(placed).items()
     }
     if not min(capacities.values()):
         warn(_too_few(placed, machine), console)
         return grouped
     num_parallel = min(*capacities.values(), concurrency or len(trials), len(trials))
-    shares = [to_reserve(trial.config, needs[name].gpu_share) for name, trial in _kinds(placed).items()]
-    trials_per_gpu = max(map(trials_on_one_gpu, filter(None, shares)))
+    shares = [gpu_reservation_per_rank(trial.config, needs[name].gpu_share) for name, trial in _kinds(placed).items()]
+    trials_per_gpu = max(map(max_trials_per_gpu, filter(None, shares)))
     per_gpu_text = (
         f", up to {min(trials_per_gpu, num_parallel)} on each GPU" if min(trials_per_gpu, num_parallel) > 1 else ""
     )

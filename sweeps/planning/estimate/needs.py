@@ -16,11 +16,11 @@ from minrl.trainer.config import ModelConfig, TrialConfig
 from minrl.trainer.config.accelerators import MachineSpec
 from minrl.trainer.config.model import parse_variant_at_step
 from minrl.trainer.config.setting_warnings import list_setting_warnings
-from minrl.trainer.trial.display.tables import estimate_table, size
-from minrl.trainer.trial.forecast.estimate import TrialEstimate, estimate, share_of_gpu
-from minrl.trainer.trial.forecast.shapes import fetch_config, has_known_shape, parameters_on_meta
-from minrl.trainer.trial.machine_needs import drop_unused_accelerator, peak_disk
-from minrl.trainer.trial.preflight import heldout_problems, longest_prompt
+from minrl.trainer.trial.display.tables import build_estimate_table, format_byte_size
+from minrl.trainer.trial.forecast.estimate import TrialEstimate, estimate_gpu_memory_share, estimate_trial_resources
+from minrl.trainer.trial.forecast.shapes import count_parameters_on_meta, fetch_model_config, has_known_shape
+from minrl.trainer.trial.machine_needs import drop_unused_accelerator, peak_disk_bytes
+from minrl.trainer.trial.preflight import count_task_heldout_problems, longest_prompt_tokens
 
 if TYPE_CHECKING:
     from rich.console import Console
@@ -53,7 +53,7 @@ def print_needs(
         largest = max(needs, key=lambda need: need.memory.peak)
         up_to = "up to " if len(needs) > 1 else ""
         where = f"on each {largest.accelerator}" if largest.accelerator else "of memory"
-        console.print(f"a trial needs {up_to}{size(largest.memory.peak)} {where}")
+        console.print(f"a trial needs {up_to}{format_byte_size(largest.memory.peak)} {where}")
     return needs
 
 
@@ -61,7 +61,7 @@ def print_estimates(needs: Mapping[TrialEstimate, Sequence[str]], console: Conso
     """Prints a table for each distinct estimate."""
     for need, labels in needs.items():
         subject = "every trial" if len(needs) == 1 else ", ".join(labels)
-        console.print(estimate_table(need, f"estimate of {subject}"))
+        console.print(build_estimate_table(need, f"estimate of {subject}"))
         if need.estimate_seconds is not None:
             console.print(f"a trial takes about {duration(need.estimate_seconds.trial)}, with its evaluations")
 
@@ -75,8 +75,10 @@ def print_disk(
     if not disks:
         return
     final_bytes = sum(disk.after for disk in disks)
-    peak_bytes = peak_disk(disks, concurrency)
-    console.print(f"they write {size(final_bytes)} in all, and up to {size(peak_bytes)} while they run")
+    peak_bytes = peak_disk_bytes(disks, concurrency)
+    console.print(
+        f"they write {format_byte_size(final_bytes)} in all, and up to {format_byte_size(peak_bytes)} while they run"
+    )
 
 
 def duration_here(trials: Sequence[Trial], runs_dir: Path, concurrency: int | None = None) -> float | None:
@@ -97,7 +99,7 @@ def count_heldout(config: TrialConfig) -> int | None:
         count_published_heldout,  # only here, because it brings pyarrow
     )
 
-    return heldout_problems(config) or count_published_heldout(config.task)
+    return count_task_heldout_problems(config) or count_published_heldout(config.task)
 
 
 def print_cautions(trials: Sequence[Trial], console: Console) -> None:
@@ -116,7 +118,8 @@ def print_cautions(trials: Sequence[Trial], console: Console) -> None:
 def group_by_need(trials: Sequence[Trial], machine: MachineSpec | None = None) -> dict[TrialEstimate, list[str]]:
     """Groups the variants (with their axes) by their estimate, which is the same for all seeds.
 
-    machine: where they will run; default: the accelerator in their configuration. Raises `ConfigError` like `estimate`.
+    machine: where they will run; default: the accelerator in their configuration. Raises `ConfigError` like
+    `estimate_trial_resources`.
     """
     gpus = machine.gpus * machine.nodes if machine else None
     first_trials: dict[str, Trial] = {}
@@ -128,7 +131,9 @@ def group_by_need(trials: Sequence[Trial], machine: MachineSpec | None = None) -
     for name, trial in first_trials.items():
         prompt_tokens, heldout = _problems(trial.config, size_cache)
         parameters = _parameters(trial.config.model, parameter_cache)
-        need = estimate(drop_unused_accelerator(trial.config), parameters, prompt_tokens, heldout=heldout, gpus=gpus)
+        need = estimate_trial_resources(
+            drop_unused_accelerator(trial.config), parameters, prompt_tokens, heldout=heldout, gpus=gpus
+        )
         needs.setdefault(need, []).append(name)
     return needs
 
@@ -141,7 +146,7 @@ def gpu_shares(trials: Sequence[Trial], memory_gib: float) -> dict[str, float]:
     for trial in trials:
         if (name := variant_of(trial)) not in shares:
             prompt_tokens, _ = _problems(trial.config, size_cache)
-            shares[name] = share_of_gpu(
+            shares[name] = estimate_gpu_memory_share(
                 trial.config, memory_gib, _parameters(trial.config.model, parameter_cache), prompt_tokens
             )
     return {trial.identity.trial_id: shares[variant_of(trial)] for trial in trials}
@@ -155,12 +160,12 @@ def variant_of(trial: Trial) -> str:
 def _parameters(model: ModelConfig, parameter_cache: dict[str, int]) -> int | None:
     """The number of parameters of a given model, which is built without weights. None for a toy base model."""
     for other in _others(model):
-        fetch_config(other)
+        fetch_model_config(other)
     if model.path is None:
         return None
     if model.path not in parameter_cache:
-        fetch_config(model.path)
-        parameter_cache[model.path] = parameters_on_meta(model)
+        fetch_model_config(model.path)
+        parameter_cache[model.path] = count_parameters_on_meta(model)
     return parameter_cache[model.path]
 
 
@@ -175,7 +180,7 @@ def _problems(config: TrialConfig, cache: dict[str, tuple[int | None, int | None
     """
     key = repr((config.task, config.model.path, config.model.fetched, config.evaluation.problems))
     if key not in cache:
-        cache[key] = longest_prompt(config), count_heldout(config)
+        cache[key] = longest_prompt_tokens(config), count_heldout(config)
     return cache[key]
 
 

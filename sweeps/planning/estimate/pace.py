@@ -19,11 +19,11 @@ from minrl.sweeps.planning.ledger import ENDED, TrialRow, TrialState, read_rows,
 from minrl.sweeps.planning.trials import read_plan
 from minrl.trainer.config import TrialConfig
 from minrl.trainer.records.directory import TrialRecord
-from minrl.trainer.records.reevaluation import all_lines
-from minrl.trainer.trial.forecast.compute_time import trial_flops
-from minrl.trainer.trial.forecast.placement import places
-from minrl.trainer.trial.forecast.shapes import shape_of
-from minrl.trainer.trial.preflight import heldout_problems
+from minrl.trainer.records.reevaluation import read_all_metric_lines
+from minrl.trainer.trial.forecast.compute_time import estimate_trial_flops
+from minrl.trainer.trial.forecast.placement import max_ranks_per_node
+from minrl.trainer.trial.forecast.shapes import read_decoder_shape
+from minrl.trainer.trial.preflight import count_task_heldout_problems
 
 # Read at most this many trials of an earlier sweep, because reading configurations takes time; the first ones are one
 # of each variant.
@@ -42,7 +42,7 @@ def at_once(config: TrialConfig, concurrency: int | None, gpus: float | None = N
     if resources.gpus:
         import torch  # only here, because importing it takes seconds that sweeps without a GPU need not wait
 
-        capacity = min(capacity, places(torch.cuda.device_count(), gpus or resources.gpus) / ranks)
+        capacity = min(capacity, max_ranks_per_node(torch.cuda.device_count(), gpus or resources.gpus) / ranks)
     return max(1, min(int(capacity), concurrency or int(capacity)))
 
 
@@ -90,7 +90,7 @@ def _spent(row: TrialRow, since: float = 0.0) -> float | None:
 class MeasuredPace:
     """How long trials of a scale took on this machine.
 
-    - training, evaluating: seconds per floating-point operation (`trial_flops`)
+    - training, evaluating: seconds per floating-point operation (`estimate_trial_flops`)
     - rest: seconds of everything else: loading the model, waiting for checkpoints, saving the policy
     """
 
@@ -152,12 +152,14 @@ def _parts(row: TrialRow) -> tuple[float, float, float] | None:
 
 
 def _sum(record: TrialRecord, names: Sequence[str]) -> float:
-    return math.fsum(line.metrics.get(keys.timing(name), 0.0) for line in all_lines(record) for name in names)
+    return math.fsum(
+        line.metrics.get(keys.timing(name), 0.0) for line in read_all_metric_lines(record) for name in names
+    )
 
 
 def _flops(config: TrialConfig) -> tuple[float, float]:
-    """`trial_flops`, with the number of held-out problems, because a final evaluation may use all of them."""
+    """`estimate_trial_flops`, with the number of held-out problems, because a final evaluation may use all of them."""
     task = repr(config.task)
     if task not in _heldout:
-        _heldout[task] = heldout_problems(config)
-    return trial_flops(config, shape_of(config.model), heldout=_heldout[task])
+        _heldout[task] = count_task_heldout_problems(config)
+    return estimate_trial_flops(config, read_decoder_shape(config.model), heldout=_heldout[task])

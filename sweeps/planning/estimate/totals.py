@@ -13,10 +13,10 @@ from minrl.sweeps.planning.estimate.pace import measured
 from minrl.sweeps.planning.trials import Trial
 from minrl.trainer.config import TrialConfig
 from minrl.trainer.config.base_evaluation import base_evaluation_settings
-from minrl.trainer.trial.display.tables import count
-from minrl.trainer.trial.forecast.estimate import TrialEstimate, estimate
-from minrl.trainer.trial.forecast.shapes import fetch_config
-from minrl.trainer.trial.machine_needs import drop_unused_accelerator, peak_disk
+from minrl.trainer.trial.display.tables import format_with_si_prefix
+from minrl.trainer.trial.forecast.estimate import TrialEstimate, estimate_trial_resources
+from minrl.trainer.trial.forecast.shapes import fetch_model_config
+from minrl.trainer.trial.machine_needs import drop_unused_accelerator, peak_disk_bytes
 
 FORECAST_NOTE = (
     "The range is an estimate from the response lengths and sampling times of public runs. minrl has not been tested "
@@ -56,7 +56,7 @@ def forecast_totals(trials: Sequence[Trial], needs: Needs | None = None) -> Tota
     needs: the estimates of their variants, if the caller has them. The data need not be prepared.
     """
     by_variant = _index_by_variant(needs) if needs else _estimate_variants(trials)
-    disk = peak_disk([by_variant[variant_of(trial)].disk for trial in trials], together=1)
+    disk = peak_disk_bytes([by_variant[variant_of(trial)].disk for trial in trials], together=1)
     if not any(trial.config.resources.gpus for trial in trials):
         return Totals(None, 0.0, disk, "")
     times = []
@@ -128,7 +128,7 @@ def describe_cost(trials: Sequence[Trial], runs_dir: Path) -> str:
     if totals.seconds is not None:
         return f"{totals.describe_gpu_hours()} on {totals.machine}"
     by_variant = _index_by_variant(needs)
-    return f"{count(sum(by_variant[variant_of(trial)].flops for trial in trials))}FLOP"
+    return f"{format_with_si_prefix(sum(by_variant[variant_of(trial)].flops for trial in trials))}FLOP"
 
 
 def _index_by_variant(needs: Needs) -> dict[str, TrialEstimate]:
@@ -139,10 +139,12 @@ def _estimate_variants(trials: Sequence[Trial]) -> dict[str, TrialEstimate]:
     configs = {variant_of(trial): drop_unused_accelerator(trial.config) for trial in trials}
     for path in {config.model.path for config in configs.values()}:
         if path is not None:
-            fetch_config(path)
+            fetch_model_config(path)
     tasks = {repr(config.task): config for config in configs.values()}
     heldout = {task: count_heldout(config) for task, config in tasks.items()}
-    return {name: estimate(config, heldout=heldout[repr(config.task)]) for name, config in configs.items()}
+    return {
+        name: estimate_trial_resources(config, heldout=heldout[repr(config.task)]) for name, config in configs.items()
+    }
 
 
 def _describe_hours(hours: float, price: Price | None) -> str:

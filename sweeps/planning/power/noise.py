@@ -27,7 +27,7 @@ from minrl.sweeps.planning.estimate.needs import count_heldout
 from minrl.sweeps.planning.trials import read_plan
 from minrl.trainer.config import TrialConfig
 from minrl.trainer.records.plan import PLAN_FILE
-from minrl.trainer.trial.forecast.compute_time import evaluated
+from minrl.trainer.trial.forecast.compute_time import count_eval_problems
 
 log = logging.getLogger(__name__)
 
@@ -80,7 +80,7 @@ def _accuracy_sds(config: TrialConfig) -> list[float]:
 def _count_final_responses(config: TrialConfig) -> int:
     """The responses behind a run's final accuracy: of its final evaluation, or else of its late evaluations."""
     evaluation = config.evaluation
-    problems, final_problems = evaluated(config, count_heldout(config))
+    problems, final_problems = count_eval_problems(config, count_heldout(config))
     if evaluation.final_k:
         return evaluation.final_k * final_problems
     late_evaluations = max(1, math.ceil(keys.LATE_SHARE * config.trainer.steps / evaluation.every))

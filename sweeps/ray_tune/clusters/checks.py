@@ -19,7 +19,7 @@ from minrl.core.errors import ConfigError
 from minrl.sweeps.planning.trials import Trial
 from minrl.sweeps.ray_tune.clusters.nodes import CONNECTED, PATIENCE_S
 from minrl.sweeps.storage.objects import Storage
-from minrl.trainer.records.environment import environment
+from minrl.trainer.records.environment import collect_environment
 
 CONNECT_S = 60.0  # a head node that is busy or has just started may need many seconds
 REACH_S = 3.0  # for connecting to the port
@@ -45,7 +45,7 @@ def check_cluster(address: str, runs_dir: Path, trials: Sequence[Trial], storage
     path = str(runs_dir.resolve()) if storage is None else storage.uri
     with _marker_in(runs_dir) if storage is None else storage.temporary_marker() as marker:
         nodes = _ask(address, marker)
-    local = environment()
+    local = collect_environment()
     for node in nodes:
         problem = _fault(node["seen"], local, path, storage is not None)
         if problem:

@@ -26,7 +26,7 @@ from minrl.sweeps.ray_tune.clusters.checks import check_reachable
 from minrl.trainer.config import ProgramConfig
 from minrl.trainer.config.external_trainer import find_command_files
 from minrl.trainer.custom_code.loading import find_module_file, is_python_file_name
-from minrl.trainer.records.environment import COMMIT, git_state
+from minrl.trainer.records.environment import COMMIT_ENV_VAR, read_git_state
 
 FORMER_NAME = "from minrl.core.moved import keep_former_names\n\nkeep_former_names(__name__)\n"
 HEAVY = ("shipped", "notebooks")  # not needed by sweeps
@@ -73,10 +73,10 @@ def submit_job(
     sweep = spec.name if file is None else file.name
     command = ["minrl", "sweep", sweep, "--address", "auto", "--runs-dir", runs_dir, *options]
     grace_s = (GRACE_S if spec.grace_s is None else spec.grace_s) + TIME_TO_END_S
-    commit, dirty = git_state()
+    commit, dirty = read_git_state()
     variables = {"RAY_JOB_STOP_WAIT_TIME_S": str(round(grace_s)), "COLUMNS": "120"}
     if commit:
-        variables[COMMIT] = f"{commit} dirty" if dirty else commit
+        variables[COMMIT_ENV_VAR] = f"{commit} dirty" if dirty else commit
     with _job_package(spec, file) as folder:
         return _submitted(
             client,

@@ -33,10 +33,10 @@ def seen_there(file: str) -> dict[str, Any]:
         except Exception as error:  # each service has its own errors, and a package may be missing
             report["why"] = " ".join(str(error).split()) or type(error).__name__
     try:
-        from minrl.trainer.records.environment import environment
+        from minrl.trainer.records.environment import collect_environment
     except ImportError as error:
         return {**report, "lacks": str(error.name)}
-    node_environment = environment()
+    node_environment = collect_environment()
     return {**report, **{key: node_environment[key] for key in ("versions", "code_hash")}}
 
 

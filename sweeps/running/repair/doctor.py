@@ -17,13 +17,13 @@ from minrl.core.errors import ConfigError, DamagedError
 from minrl.core.files import read_sealed
 from minrl.core.terminal import followed
 from minrl.sweeps.planning.trials import PLAN_COPY, PLAN_FILE
-from minrl.sweeps.running.repair.leftovers import SUPERSEDED, aside_from
+from minrl.sweeps.running.repair.leftovers import SUPERSEDED_DIR, aside_from
 from minrl.sweeps.storage.sharing import HALF_COPIED
-from minrl.trainer.records.cached_folders import ANSWERS
-from minrl.trainer.records.checksums import changed
-from minrl.trainer.records.directory import State, TrialRecord
-from minrl.trainer.records.owner import is_alive, owned, owner_alive
-from minrl.trainer.records.repair import faults, reopen
+from minrl.trainer.records.cached_folders import BASE_RESPONSES_DIR
+from minrl.trainer.records.checksums import find_checksum_mismatches
+from minrl.trainer.records.directory import LifecycleState, TrialRecord
+from minrl.trainer.records.owner import is_owner_alive, is_process_alive, lock_trial_dir
+from minrl.trainer.records.repair import find_record_damage, reopen_trial
 
 BASES = ".bases"
 PLANNED = ("trial.json", "config.yaml")  # files of a trial whose content is also in the plan
@@ -97,12 +97,12 @@ def _trial(record: TrialRecord) -> Iterator[Fault]:
     """Finds files of a trial that cannot be read or have changed since they were written. Skips running trials."""
     with suppress(DamagedError):
         status = record.status()
-        if status is not None and status.state is State.running and owner_alive(status, record.path):
+        if status is not None and status.state is LifecycleState.running and is_owner_alive(status, record.path):
             return
-    record_faults = list(faults(record))
+    record_faults = list(find_record_damage(record))
     for fault in record_faults:
         if fault.path.name == "environment.json":
-            remedy = f"its code is unknown: the trial moves to {SUPERSEDED}, and starts again"
+            remedy = f"its code is unknown: the trial moves to {SUPERSEDED_DIR}, and starts again"
             yield Fault(fault.path, DAMAGED, remedy, partial(_move_aside, record))
             return
         if fault.path.name in PLANNED:
@@ -112,7 +112,7 @@ def _trial(record: TrialRecord) -> Iterator[Fault]:
     if record_faults:
         return
     try:
-        corrupted = changed(record.path)
+        corrupted = find_checksum_mismatches(record.path)
     except DamagedError as error:
         corrupted = [error.path]
     for file in corrupted:
@@ -121,28 +121,28 @@ def _trial(record: TrialRecord) -> Iterator[Fault]:
 
 def _reopen(record: TrialRecord) -> None:
     """Sets aside all corrupted files of a trial at once, because the trial runs again only once."""
-    with owned(record.path):
+    with lock_trial_dir(record.path):
         try:
-            corrupted = changed(record.path)
+            corrupted = find_checksum_mismatches(record.path)
         except DamagedError as error:
             corrupted = [error.path]
-        reopen(record, corrupted)
+        reopen_trial(record, corrupted)
 
 
 def _move_aside(record: TrialRecord) -> None:
-    with owned(record.path):
+    with lock_trial_dir(record.path):
         shutil.move(record.path, aside_from(record.path))
 
 
 def _bases(folder: Path) -> Iterator[Fault]:
     remedies = {
         folder: "the base model is removed, and trained again by the next trial that needs it",
-        folder / ANSWERS: "it is removed; the next trial that needs it asks the base model again",
+        folder / BASE_RESPONSES_DIR: "it is removed; the next trial that needs it asks the base model again",
     }
     for parent, remedy in remedies.items():
         for cached_dir in sorted(path for path in parent.glob("*") if path.is_dir() and not path.name.startswith(".")):
             try:
-                corrupted = changed(cached_dir)
+                corrupted = find_checksum_mismatches(cached_dir)
             except DamagedError as error:
                 corrupted = [error.path]
             if corrupted:
@@ -153,7 +153,7 @@ def _leftovers(runs_dir: Path) -> Iterator[Fault]:
     """Finds files that were never finished because their process ended."""
     for path in sorted(runs_dir.rglob(".*")):
         match = _TEMPORARY.fullmatch(path.name)
-        if path.name.startswith(HALF_COPIED) or (match and not is_alive(int(match[1]))):
+        if path.name.startswith(HALF_COPIED) or (match and not is_process_alive(int(match[1]))):
             yield Fault(path, "was never finished", "it is removed", partial(_remove, path))
 
 

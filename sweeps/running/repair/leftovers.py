@@ -19,10 +19,10 @@ from minrl.sweeps.planning.ledger import TrialRow, TrialState
 from minrl.sweeps.progress.views import ReadRows
 from minrl.sweeps.storage.presence import workers
 from minrl.sweeps.storage.shared_folder import SharedFolder
-from minrl.trainer.records.directory import SUPERSEDED as SUPERSEDED
+from minrl.trainer.records.directory import SUPERSEDED_DIR as SUPERSEDED_DIR
 from minrl.trainer.records.directory import TrialRecord
-from minrl.trainer.records.owner import describe_owner, is_alive
-from minrl.trainer.records.tracking.parent import mark_superseded
+from minrl.trainer.records.owner import describe_owner, is_process_alive
+from minrl.trainer.records.tracking.parent import mark_trial_superseded
 
 LOCK = ".lock"  # in the sweep's folder; contains the process that holds it
 NAMED = 4  # trials named in one line
@@ -76,7 +76,7 @@ def is_run(shared: SharedFolder) -> bool:
         pid, host = (shared.path / LOCK).read_text().split()
     except (FileNotFoundError, ValueError):
         return False
-    return host != socket.gethostname() or is_alive(int(pid))
+    return host != socket.gethostname() or is_process_alive(int(pid))
 
 
 def without_orphans(read_rows: ReadRows, console: Console) -> list[TrialRow]:
@@ -133,7 +133,7 @@ def set_aside(rows: Sequence[TrialRow], sweep: str, uri: str | None) -> None:
     """Moves trials of other code to another folder, because results of different code cannot form one trial."""
     for row in rows:
         if uri is not None:
-            mark_superseded(uri, row.trial_id, sweep)
+            mark_trial_superseded(uri, row.trial_id, sweep)
         shutil.move(row.path, aside_from(row.path))
 
 
@@ -143,7 +143,7 @@ def aside_from(trial: Path) -> Path:
         code = str(TrialRecord(trial).environment().get("code_hash", "unknown"))[:8]
     except (DamagedError, FileNotFoundError):
         code = "unknown"
-    target = trial.parent / SUPERSEDED / f"{trial.name}-{code}"
+    target = trial.parent / SUPERSEDED_DIR / f"{trial.name}-{code}"
     target.parent.mkdir(exist_ok=True)
     names = (target if number == 1 else target.with_name(f"{target.name}.{number}") for number in range(1, 10_000))
     return next(name for name in names if not name.exists())

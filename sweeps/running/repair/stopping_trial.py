@@ -9,11 +9,11 @@ from dataclasses import replace
 
 from minrl.core.errors import ConfigError, DamagedError, nearest
 from minrl.sweeps.planning.ledger import FINISHED, TrialRow, TrialState
-from minrl.trainer.records.checksums import SUMS
-from minrl.trainer.records.directory import State, Status, TrialRecord
-from minrl.trainer.records.owner import owned
-from minrl.trainer.records.reevaluation import drop
-from minrl.trainer.records.stop_request import STOP, request_stop, requested_stop
+from minrl.trainer.records.checksums import CHECKSUMS_FILE
+from minrl.trainer.records.directory import LifecycleState, TrialRecord, TrialStatus
+from minrl.trainer.records.owner import lock_trial_dir
+from minrl.trainer.records.reevaluation import delete_final_evaluation
+from minrl.trainer.records.stop_request import STOP_FILE, read_stop_request, request_stop
 
 
 def find_trial(rows: Sequence[TrialRow], name: str) -> TrialRow:
@@ -37,34 +37,34 @@ def stop_trial(row: TrialRow, reason: str) -> str:
     request_stop(row.path, reason)
     if row.standing is TrialState.running:
         return f"{row.name} stops after its current step"
-    _note(TrialRecord(row.path), State.stopped, reason)
+    _note(TrialRecord(row.path), LifecycleState.stopped, reason)
     return f"{row.name} is stopped: it will not start again"
 
 
 def resume_trial(row: TrialRow) -> str:
     """Undoes `stop_trial`, and returns a message. Raises `ConfigError` if the trial was not stopped that way."""
-    if requested_stop(row.path) is None:
+    if read_stop_request(row.path) is None:
         raise ConfigError(f"{row.name} was not stopped by `minrl stop`: it is {row.standing}")
-    (row.path / STOP).unlink()
+    (row.path / STOP_FILE).unlink()
     if row.standing is TrialState.running:
         return f"{row.name} continues"
     record = TrialRecord(row.path)
-    if _note(record, State.interrupted, None):
-        (row.path / SUMS).unlink(missing_ok=True)
-        drop(record)
+    if _note(record, LifecycleState.interrupted, None):
+        (row.path / CHECKSUMS_FILE).unlink(missing_ok=True)
+        delete_final_evaluation(record)
     else:
         with suppress(OSError):  # not empty, because the trial has started
             os.rmdir(row.path)
     return f"{row.name} is planned again: run the sweep again to train it"
 
 
-def _note(record: TrialRecord, state: State, reason: str | None) -> bool:
+def _note(record: TrialRecord, state: LifecycleState, reason: str | None) -> bool:
     """Writes the state of a trial that is not running. Returns False if the trial has no status yet."""
-    status: Status | None = None
+    status: TrialStatus | None = None
     with suppress(DamagedError):  # the next run of the sweep repairs the status
         status = record.status()
     if status is None:
         return False
-    with owned(record.path):
+    with lock_trial_dir(record.path):
         record.write_status(replace(status, state=state, reason=reason))
     return True

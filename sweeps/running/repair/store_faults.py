@@ -18,10 +18,15 @@ from minrl.sweeps.running.repair.doctor import Fault
 from minrl.sweeps.running.repair.leftovers import locked
 from minrl.sweeps.running.repair.syncing import all_names, records_of, sync
 from minrl.trainer.records.directory import TrialRecord
-from minrl.trainer.records.repair import ASIDE
-from minrl.trainer.records.tracking.contents import read_mark
-from minrl.trainer.records.tracking.parent import Missing, missing, prepare_store, send
-from minrl.trainer.records.tracking.store import DamagedStoreError, Tracking, answering
+from minrl.trainer.records.repair import DAMAGED_SUFFIX
+from minrl.trainer.records.tracking.contents import read_mirror_file
+from minrl.trainer.records.tracking.parent import (
+    UnsyncedData,
+    find_unsynced_data,
+    prepare_mlflow_store,
+    resend_trial_to_mlflow,
+)
+from minrl.trainer.records.tracking.store import DamagedStoreError, MlflowTarget, explain_store_errors
 
 
 def examine_store(runs_dir: Path, tracking_uri: str | None) -> Iterator[Fault]:
@@ -38,7 +43,7 @@ def examine_store(runs_dir: Path, tracking_uri: str | None) -> Iterator[Fault]:
             yield Fault(file, "is gone, though trials were sent to it", remedy, partial(_renew, uri, file, runs_dir))
         return
     try:
-        with answering(uri):
+        with explain_store_errors(uri):
             for sweep in all_names(runs_dir) or [SINGLE]:  # a store can be corrupted before any trial is recorded
                 yield from _sweep(runs_dir / sweep, uri)
     except DamagedStoreError:
@@ -51,17 +56,17 @@ def examine_store(runs_dir: Path, tracking_uri: str | None) -> Iterator[Fault]:
 
 def _renew(uri: str, file: Path, runs_dir: Path) -> None:
     try:
-        prepare_store(uri)
+        prepare_mlflow_store(uri)
     except DamagedStoreError:
-        os.replace(file, file.with_name(file.name + ASIDE))
-        prepare_store(uri)
+        os.replace(file, file.with_name(file.name + DAMAGED_SUFFIX))
+        prepare_mlflow_store(uri)
     if all_names(runs_dir):
         sync((), runs_dir, uri, open_console(quiet=True))
 
 
 def _was_sent_to(file: Path, record: TrialRecord) -> bool:
     """Whether the trial was sent to this database, possibly before the runs folder was moved."""
-    uri = read_mark(record.path).get("uri")
+    uri = read_mirror_file(record.path).get("uri")
     sent_to = sqlite_file(str(uri)) if uri else None
     if sent_to is None or sent_to.name != file.name:
         return False
@@ -76,14 +81,14 @@ def _records(sweep_dir: Path) -> list[TrialRecord]:
 
 
 def _sweep(sweep_dir: Path, uri: str) -> Iterator[Fault]:
-    tracking = Tracking(uri, None)
+    tracking = MlflowTarget(uri, None)
     records = followed(_records(sweep_dir), f"comparing {sweep_dir.name} with MLflow")
-    for gap in missing(tracking, sweep_dir.name, records):
+    for gap in find_unsynced_data(tracking, sweep_dir.name, records):
         if gap and not gap.only_newer:
             yield Fault(gap.record.path, _told(gap), "it is sent again", partial(_send, tracking, gap))
 
 
-def _told(gap: Missing) -> str:
+def _told(gap: UnsyncedData) -> str:
     parts = (
         (gap.points, f"{gap.points} points"),
         (gap.files, f"{len(gap.files)} files"),
@@ -98,6 +103,6 @@ def _told(gap: Missing) -> str:
     return "; ".join(problems)
 
 
-def _send(tracking: Tracking, gap: Missing) -> None:
-    with locked(gap.record.path.parent), answering(tracking.uri):
-        send(tracking, gap)
+def _send(tracking: MlflowTarget, gap: UnsyncedData) -> None:
+    with locked(gap.record.path.parent), explain_store_errors(tracking.uri):
+        resend_trial_to_mlflow(tracking, gap)

@@ -15,10 +15,17 @@ from minrl.sweeps.planning.trials import read_plan
 from minrl.sweeps.progress.conclusion import final_state
 from minrl.sweeps.running.repair.leftovers import SweepRunningError, locked
 from minrl.trainer.records.directory import TrialRecord
-from minrl.trainer.records.repair import faults
-from minrl.trainer.records.tracking.parent import Missing, ensure_parent, finish_parent, missing, prepare_store, send
-from minrl.trainer.records.tracking.policies import log_policies
-from minrl.trainer.records.tracking.store import Tracking, answering
+from minrl.trainer.records.repair import find_record_damage
+from minrl.trainer.records.tracking.parent import (
+    UnsyncedData,
+    ensure_sweep_run,
+    find_unsynced_data,
+    finish_sweep_run,
+    prepare_mlflow_store,
+    resend_trial_to_mlflow,
+)
+from minrl.trainer.records.tracking.policies import log_policies_to_mlflow
+from minrl.trainer.records.tracking.store import MlflowTarget, explain_store_errors
 
 
 def sync(names: Sequence[str], runs_dir: Path, uri: str, console: Console, policies: Collection[str] = ()) -> int:
@@ -39,15 +46,15 @@ def sync(names: Sequence[str], runs_dir: Path, uri: str, console: Console, polic
             raise ConfigError(f"no sweep {name!r} in {runs_dir}{nearest(name, known)}; there: {', '.join(known)}")
     sweeps = list(dict.fromkeys(names or known))
     _check_variants(policies, [runs_dir / name for name in sweeps])
-    prepare_store(uri)
+    prepare_mlflow_store(uri)
     is_complete = True
     for name in sweeps:
         try:
-            with locked(runs_dir / name), answering(uri):
+            with locked(runs_dir / name), explain_store_errors(uri):
                 line, num_incomplete = _sync_one(name, runs_dir / name, uri, console)
                 if policies:
                     records = [record for record in _whole(runs_dir / name) if record.identity().variant in policies]
-                    line += f"; {_count(log_policies(uri, records), 'new model')}"
+                    line += f"; {_count(log_policies_to_mlflow(uri, records), 'new model')}"
         except SweepRunningError as error:
             line, num_incomplete = f"{name}: {error}", 1
         console.print(line, soft_wrap=True)
@@ -72,23 +79,25 @@ def _check_variants(variants: Collection[str], folders: Sequence[Path]) -> None:
 
 def _whole(sweep_dir: Path) -> list[TrialRecord]:
     """The trials that have started and can be read."""
-    return [record for record in records_of(sweep_dir) if record.exists and next(faults(record), None) is None]
+    return [
+        record for record in records_of(sweep_dir) if record.exists and next(find_record_damage(record), None) is None
+    ]
 
 
 def _sync_one(sweep: str, sweep_dir: Path, uri: str, console: Console) -> tuple[str, int]:
     """The line to print, and the number of trials that are still incomplete."""
     plan, records = read_plan(sweep_dir), records_of(sweep_dir)
-    num_corrupted = sum(next(faults(record), None) is not None for record in records)
-    tracking = Tracking(uri, ensure_parent(uri, sweep, plan) if plan is not None else None)
-    compared = missing(tracking, sweep, followed(records, f"comparing {sweep} with MLflow"))
+    num_corrupted = sum(next(find_record_damage(record), None) is not None for record in records)
+    tracking = MlflowTarget(uri, ensure_sweep_run(uri, sweep, plan) if plan is not None else None)
+    compared = find_unsynced_data(tracking, sweep, followed(records, f"comparing {sweep} with MLflow"))
     gaps = [gap for gap in compared if gap]
     for gap in followed(gaps, f"sending {sweep}"):
-        if not send(tracking, gap):
+        if not resend_trial_to_mlflow(tracking, gap):
             break
-    unsent = [gap for gap in missing(tracking, sweep, [gap.record for gap in gaps]) if gap] if gaps else []
+    unsent = [gap for gap in find_unsynced_data(tracking, sweep, [gap.record for gap in gaps]) if gap] if gaps else []
     if tracking.parent_run_id is not None:
         states = {row.path.name: final_state(row) for row in read_ledger(sweep_dir)}
-        finish_parent(uri, tracking.parent_run_id, states)
+        finish_sweep_run(uri, tracking.parent_run_id, states)
     suffix = f"; {_count(num_corrupted, 'damaged trial')} left out: see `minrl doctor`" if num_corrupted else ""
     return f"{sweep}: {_told(compared, gaps, unsent)}{suffix}", len(unsent) + num_corrupted
 
@@ -100,7 +109,7 @@ def records_of(sweep_dir: Path) -> list[TrialRecord]:
     return [TrialRecord(path.parent) for path in sorted(sweep_dir.glob("[!.]*/trial.json"))]
 
 
-def _told(compared: Sequence[Missing], gaps: Sequence[Missing], unsent: Sequence[Missing]) -> str:
+def _told(compared: Sequence[UnsyncedData], gaps: Sequence[UnsyncedData], unsent: Sequence[UnsyncedData]) -> str:
     num_complete = len(compared) - len(gaps)
     if not gaps:
         return (

@@ -17,7 +17,7 @@ from typing import Any
 from minrl.core.files import read_json, write_json
 from minrl.core.locks import locked
 from minrl.core.machine_check import query_gpus
-from minrl.trainer.records.owner import is_alive
+from minrl.trainer.records.owner import is_process_alive
 
 VISIBLE = "CUDA_VISIBLE_DEVICES"
 PATIENCE_S = 30.0  # the driver may have to start first
@@ -92,6 +92,8 @@ def _uses() -> Iterator[list[dict[str, Any]]]:
     file = Path(tempfile.gettempdir(), f"minrl-gpus-{os.getuid()}.json")
     with locked(file.with_suffix(".lock")):
         stored = read_json(file)["uses"] if file.exists() else []
-        reservations = [reservation for reservation in stored if is_alive(reservation["pid"], reservation["since"])]
+        reservations = [
+            reservation for reservation in stored if is_process_alive(reservation["pid"], reservation["since"])
+        ]
         yield reservations
         write_json(file, {"uses": reservations})

@@ -16,7 +16,7 @@ from minrl.sweeps.planning.ledger import FINISHED, TrialRow, TrialState
 from minrl.sweeps.storage.presence import Life, Others
 from minrl.sweeps.storage.shared_folder import SharedFolder
 from minrl.trainer.records.directory import TrialRecord
-from minrl.trainer.records.owner import is_alive
+from minrl.trainer.records.owner import is_process_alive
 
 LEASES = ".leases"  # in the sweep's folder
 CONTENT = "lease.json"
@@ -124,4 +124,6 @@ def _ends_now(row: TrialRow) -> bool:
     if row.standing is not TrialState.running:
         return False
     status = TrialRecord(row.path).status()
-    return status is not None and status.host == socket.gethostname() and is_alive(status.pid, status.updated_at)
+    return (
+        status is not None and status.host == socket.gethostname() and is_process_alive(status.pid, status.updated_at)
+    )

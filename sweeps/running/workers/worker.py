@@ -56,9 +56,9 @@ from minrl.sweeps.storage.shared_folder import SharedFolder, StoredFolder
 from minrl.sweeps.storage.sharing import take_over
 from minrl.sweeps.storage.stopping import StopRequest, stop_requested
 from minrl.sweeps.storage.trial import STOP_OBJECT, has_base, send_base
-from minrl.trainer.records.directory import DIED, State, Status, TrialRecord
-from minrl.trainer.records.tracking.parent import mirror_sweep
-from minrl.trainer.records.tracking.store import Tracking, prepare_store
+from minrl.trainer.records.directory import CRASH_COUNT_KEY, LifecycleState, TrialRecord, TrialStatus
+from minrl.trainer.records.tracking.parent import sync_sweep_to_mlflow
+from minrl.trainer.records.tracking.store import MlflowTarget, prepare_mlflow_store
 from minrl.trainer.trial.display.progress import PROGRESS_DISPLAY
 
 POLL_S = 0.5
@@ -114,7 +114,7 @@ def _leave(
     trials: Sequence[Trial],
     description: str,
     shared: SharedFolder,
-    tracking: Tracking | None,
+    tracking: MlflowTarget | None,
     stop: StopRequest,
     console: Console,
 ) -> int:
@@ -143,7 +143,7 @@ def _shared(submission: Submission) -> SharedFolder:
 
 def _announce(
     submission: Submission, shared: SharedFolder, trials: Sequence[Trial], description: str
-) -> Tracking | None:
+) -> MlflowTarget | None:
     """Writes the plan, unless other workers have written the same one, and creates the sweep's run in MLflow."""
     plan = plan_of(submission, trials, description)
     stored_plan = read_plan(submission.sweep_dir)
@@ -153,7 +153,7 @@ def _announce(
         shared.publish(submission.sweep_dir / PLAN_FILE)
     with turn(submission.uri):
         if submission.uri is not None:
-            prepare_store(submission.uri)
+            prepare_mlflow_store(submission.uri)
         return tracked(submission, plan)
 
 
@@ -171,7 +171,7 @@ class Worker:
         description: str,
         shared: SharedFolder,
         presence: Presence,
-        tracking: Tracking | None,
+        tracking: MlflowTarget | None,
         stop: StopRequest,
         console: Console,
     ) -> None:
@@ -256,7 +256,7 @@ class Worker:
         if self._sqlite_tracking is not None:
             self._shared.refresh()
             with turn(self._submission.uri):
-                mirror_sweep(self._sqlite_tracking, self._submission.spec.name, [TrialRecord(row.path)])
+                sync_sweep_to_mlflow(self._sqlite_tracking, self._submission.spec.name, [TrialRecord(row.path)])
 
     def _prepare_trial(self, trial: Trial, row: TrialRow, lease: Lease, view: NonfatalView) -> bool:
         """Handles what earlier processes have left of a trial. Returns False if it is not to be trained."""
@@ -354,10 +354,10 @@ def note_death(trial: Path) -> None:
     record = TrialRecord(trial)
     with suppress(DamagedError, FileNotFoundError):  # the trial repairs its files when it starts
         status = record.status()
-        if status is not None and status.state is State.running:
+        if status is not None and status.state is LifecycleState.running:
             environment = record.environment()
-            record.write_environment({**environment, DIED: environment.get(DIED, 0) + 1})
-            record.write_status(replace(status, state=State.interrupted))
+            record.write_environment({**environment, CRASH_COUNT_KEY: environment.get(CRASH_COUNT_KEY, 0) + 1})
+            record.write_status(replace(status, state=LifecycleState.interrupted))
 
 
 def note_failure(trial: Path, steps: int, reason: str) -> None:
@@ -366,8 +366,8 @@ def note_failure(trial: Path, steps: int, reason: str) -> None:
     status = None
     with suppress(DamagedError):  # it is replaced
         status = record.status()
-    if status is not None and (status.state.final or status.state is State.failed):
+    if status is not None and (status.state.final or status.state is LifecycleState.failed):
         return
     now = time.time()
-    blank = Status(State.failed, 0, steps, now, now, os.getpid(), socket.gethostname())
-    record.write_status(replace(status or blank, state=State.failed, updated_at=now, reason=reason))
+    blank = TrialStatus(LifecycleState.failed, 0, steps, now, now, os.getpid(), socket.gethostname())
+    record.write_status(replace(status or blank, state=LifecycleState.failed, updated_at=now, reason=reason))

@@ -39,9 +39,9 @@ from minrl.sweeps.ray_tune.submission import submit
 from minrl.sweeps.running.preparation import Submission
 from minrl.sweeps.running.repair.syncing import sync
 from minrl.sweeps.studies.reevaluation import reevaluate
-from minrl.trainer.evaluation.size import Size, final_size
+from minrl.trainer.evaluation.size import EvaluationSize, final_evaluation_size
 from minrl.trainer.records.directory import TrialRecord
-from minrl.trainer.records.reevaluation import asked as evaluated_as
+from minrl.trainer.records.reevaluation import read_final_eval_settings
 
 EVERY = 2  # seeds that are added between two tests
 
@@ -102,7 +102,7 @@ def looks(planned: int, max_seeds: int) -> tuple[int, ...]:
     return (*range(planned, max_seeds, EVERY), max_seeds)
 
 
-def _chosen(submission: Submission) -> tuple[Size | None, bool]:
+def _chosen(submission: Submission) -> tuple[EvaluationSize | None, bool]:
     """The evaluation that an earlier command has chosen, and whether it can still be chosen.
 
     If the first seeds are done, or seeds were added, the claims may have been tested, so it is too late.
@@ -111,14 +111,14 @@ def _chosen(submission: Submission) -> tuple[Size | None, bool]:
     initial_rows = [row for row in rows if row.seed in submission.spec.seeds]
     done = [TrialRecord(row.path) for row in initial_rows if row.standing in FINISHED]
     for record in done:
-        size = evaluated_as(record)
-        configured = final_size(record.config())
+        size = read_final_eval_settings(record)
+        configured = final_evaluation_size(record.config())
         if size is not None and (configured is None or size != configured.to_dict()):
-            return Size(size["k"], size["problems"], tuple(size["overrides"])), False
+            return EvaluationSize(size["k"], size["problems"], tuple(size["overrides"])), False
     return None, not rows or len(done) < len(initial_rows) == len(rows)
 
 
-def _choose(source: Runs, verdicts: Sequence[ClaimVerdict], console: Console) -> Size | None:
+def _choose(source: Runs, verdicts: Sequence[ClaimVerdict], console: Console) -> EvaluationSize | None:
     """The evaluation that saves time compared with more seeds; None if that of the trials is precise enough."""
     responses = None
     with warn_on_error("the estimate of the evaluation's size"):
@@ -127,10 +127,10 @@ def _choose(source: Runs, verdicts: Sequence[ClaimVerdict], console: Console) ->
         return None
     text = f"{responses} responses to each problem take less time than more seeds: evaluating all trials"
     console.print(text, soft_wrap=True)
-    return Size(responses, problems_to_ask(source))
+    return EvaluationSize(responses, problems_to_ask(source))
 
 
-def _evaluate(submission: Submission, size: Size, console: Console) -> int:
+def _evaluate(submission: Submission, size: EvaluationSize, console: Console) -> int:
     """Evaluates all trials that have no evaluation of this size yet, and updates MLflow. Returns the exit code."""
     spec = submission.spec
     storage = submission.storage

@@ -37,7 +37,7 @@ from minrl.trainer.data.order import ProblemOrder
 from minrl.trainer.engines.forward_backward import MicroBatchRunner
 from minrl.trainer.engines.frozen_models import FrozenModels
 from minrl.trainer.engines.torch_engine import TorchEngine
-from minrl.trainer.trial.build import close_parts
+from minrl.trainer.trial.build import close_components
 
 log = logging.getLogger(__name__)
 
@@ -116,7 +116,7 @@ class Laboratory:
                     warn_once(f"{name}: {line}")
 
     def close(self) -> None:
-        close_parts(self.parts)
+        close_components(self.parts)
 
 
 def batches_for(config: TrialConfig, responses: int | None) -> int:

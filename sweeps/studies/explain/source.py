@@ -22,17 +22,17 @@ from minrl.trainer.custom_code.permission import check_task_code_allowed
 from minrl.trainer.engines.distributed.launch import LocalLauncher
 from minrl.trainer.engines.legacy_checkpoints import drop_frozen_parameters
 from minrl.trainer.engines.torch_engine import TorchEngine
-from minrl.trainer.evaluation.evaluated_model import find_subject
+from minrl.trainer.evaluation.evaluated_model import resolve_evaluated_model
 from minrl.trainer.models.build import load_policy
 from minrl.trainer.models.lora import load_checkpoint_state_dict
-from minrl.trainer.records.base_model import kept_base
+from minrl.trainer.records.base_model import find_recorded_base_id
 from minrl.trainer.records.checkpoint import read_checkpoint
-from minrl.trainer.records.directory import State, TrialRecord
+from minrl.trainer.records.directory import LifecycleState, TrialRecord
 from minrl.trainer.step.components import TrialComponents
-from minrl.trainer.trial.base_models.ensure import ensure_base
-from minrl.trainer.trial.build import build_parts
-from minrl.trainer.trial.forecast.estimate import estimate
-from minrl.trainer.trial.forecast.shapes import parameters_on_meta
+from minrl.trainer.trial.base_models.ensure import ensure_base_model
+from minrl.trainer.trial.build import build_components
+from minrl.trainer.trial.forecast.estimate import estimate_trial_resources
+from minrl.trainer.trial.forecast.shapes import count_parameters_on_meta
 
 
 @dataclass(frozen=True)
@@ -84,7 +84,7 @@ def find_source(spec: SweepSpec, baseline: str, model: str | None, seed: int | N
     """
     trial = _furthest(spec, baseline, seed, runs_dir) if model is None else TrialRecord(Path(model).expanduser())
     if model is not None and (not trial.exists or trial.config().program.command is not None):
-        path = find_subject(model, runs_dir).place
+        path = resolve_evaluated_model(model, runs_dir).place
         variants = _variants(spec, spec.seeds[0] if seed is None else seed, {}, runs_dir)
         return Source(model, variants[baseline], variants, Path(path))
     identity, config = trial.identity(), trial.config()
@@ -98,7 +98,7 @@ def find_source(spec: SweepSpec, baseline: str, model: str | None, seed: int | N
         name,
         config,
         variants,
-        Path(find_subject(str(trial.path), runs_dir).place),
+        Path(resolve_evaluated_model(str(trial.path), runs_dir).place),
         trial,
         status.step if status else None,
     )
@@ -108,7 +108,7 @@ def _furthest(spec: SweepSpec, baseline: str, seed: int | None, runs_dir: Path) 
     rows = [row for row in read_ledger(runs_dir / spec.name) if row.variant == baseline and seed in (None, row.seed)]
     for row in sorted(rows, key=lambda row: -row.step):
         trial = TrialRecord(row.path)
-        is_usable = row.step and (status := trial.status()) is not None and status.state is not State.diverged
+        is_usable = row.step and (status := trial.status()) is not None and status.state is not LifecycleState.diverged
         if is_usable and (trial.checkpoint_step() is not None or (row.path / "policy").is_dir()):
             return trial
     label = baseline if seed is None else f"{baseline} with seed {seed}"
@@ -141,11 +141,13 @@ def load(source: Source, runs_dir: Path) -> tuple[TrialComponents, Path]:
         base = source.place
     else:
         assert source.trial is not None
-        if (base_id := kept_base(source.trial, config, bases)) is None and needs_base_training(config.model):
+        if (base_id := find_recorded_base_id(source.trial, config, bases)) is None and needs_base_training(
+            config.model
+        ):
             raise ConfigError(f"the base model of {source.name} is not in {bases}: give its --runs-dir, or its policy/")
-        base = ensure_base(config, bases, base=base_id)
+        base = ensure_base_model(config, bases, base=base_id)
     _check_memory(config, base)
-    parts = build_parts(config, base, LocalLauncher())
+    parts = build_components(config, base, LocalLauncher())
     assert isinstance(parts.engine, TorchEngine)
     if not source.is_own_reference:
         load_checkpoint_state_dict(parts.engine.policy, _weights(source.place, parts.engine.policy))
@@ -182,7 +184,7 @@ def _check_memory(config: TrialConfig, base: Path) -> None:
     Policy, reference and gradient each take 4 bytes per weight. With LoRA there is one model, with 2 or more.
     """
     device = pick_device(config)
-    needed = parameters_on_meta(ModelConfig(path=str(base))) * (2 if config.model.lora_rank else 12)
+    needed = count_parameters_on_meta(ModelConfig(path=str(base))) * (2 if config.model.lora_rank else 12)
     total = psutil.virtual_memory().total
     if device.type == "cuda":
         total = torch.cuda.get_device_properties(device).total_memory
@@ -198,5 +200,5 @@ def _check_memory(config: TrialConfig, base: Path) -> None:
 def sampling_seconds(source: Source, batches: int) -> float | None:
     """The forecast for sampling so many batches on one GPU; None on a CPU, or if the type of GPU is unknown."""
     config = _in_one_process(source.config)
-    seconds = estimate(config).seconds if config.resources.gpus else None
+    seconds = estimate_trial_resources(config).seconds if config.resources.gpus else None
     return None if seconds is None else batches * seconds.sample

@@ -13,7 +13,7 @@ from minrl.sweeps.file.values import Price
 from minrl.sweeps.planning.estimate.needs import warn
 from minrl.sweeps.planning.estimate.totals import FORECAST_NOTE, Totals
 from minrl.sweeps.studies.rehearsal.results import Rehearsal, RehearsedTrial
-from minrl.trainer.trial.display.tables import size
+from minrl.trainer.trial.display.tables import format_byte_size
 
 
 def print_first_step(trial: RehearsedTrial, console: Console) -> None:
@@ -45,9 +45,9 @@ def _first_step(measured: Mapping[str, float]) -> Iterator[tuple[str, str]]:
 
 def _rows(trial: RehearsedTrial) -> Iterator[tuple[str, str]]:
     measured = trial.measured
-    memory = f"{size(measured['host_memory_bytes'])} on the host"
+    memory = f"{format_byte_size(measured['host_memory_bytes'])} on the host"
     if "gpu_memory_bytes" in measured:
-        memory = f"{size(measured['gpu_memory_bytes'])} on the first GPU, {memory}"
+        memory = f"{format_byte_size(measured['gpu_memory_bytes'])} on the first GPU, {memory}"
     yield "peak memory", f"{memory}, with the stand-in" if trial.is_shrunk else memory
     trained = measured["longest_trained_tokens"]
     sampled = measured["longest_sampled_tokens"]
@@ -64,7 +64,10 @@ def _rows(trial: RehearsedTrial) -> Iterator[tuple[str, str]]:
     if trial.is_shrunk:
         yield "responses", "their length, and the shares of cut-off ones and all-wrong groups, need the real model"
         return
-    yield "files", f"{size(measured['checkpoint_bytes'])} a checkpoint, {size(measured['policy_bytes'])} a model"
+    yield (
+        "files",
+        f"{format_byte_size(measured['checkpoint_bytes'])} a checkpoint, {format_byte_size(measured['policy_bytes'])} a model",
+    )
 
 
 def print_totals(totals: Totals, trials: int, is_measured: bool, price: Price | None, console: Console) -> None:
@@ -73,7 +76,7 @@ def print_totals(totals: Totals, trials: int, is_measured: bool, price: Price | 
         needs.append(f"about {duration(totals.seconds)} on {totals.machine}")
     if totals.gpu_hours:
         needs.append(totals.describe_gpu_hours(price))
-    needs.append(f"{size(totals.disk_bytes)} of disk space")
+    needs.append(f"{format_byte_size(totals.disk_bytes)} of disk space")
     console.print(f"{plural(trials, 'trial')} to run: {'; '.join(needs)}", soft_wrap=True)
     if is_measured:
         console.print(

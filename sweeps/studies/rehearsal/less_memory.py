@@ -8,21 +8,21 @@ from minrl.trainer.config import EngineConfig, RolloutConfig, TrialConfig
 from minrl.trainer.config.choices import EngineBackend, GeneratorBackend, Offload
 from minrl.trainer.config.schema import uses_vllm_sleep
 from minrl.trainer.trial.forecast.fitting import Settings, with_settings
-from minrl.trainer.trial.rehearsal.job import FullMemory
+from minrl.trainer.trial.rehearsal.job import ExhaustedMemory
 
 MOST_TOKENS = 16384  # of a micro-batch. A far larger limit may never be reached, so halving it would change nothing
 DIVISORS = (2, 4)  # of each further attempt: the first costs little time, and the last saves as much as possible
 VLLM_SHARE = 0.8  # of its previous share
 
 
-def smaller_settings(config: TrialConfig, full_memory: FullMemory, divisor: int) -> Settings:
+def smaller_settings(config: TrialConfig, full_memory: ExhaustedMemory, divisor: int) -> Settings:
     """Changes that save the memory which has run out with `config`. Empty if there are none."""
     settings: dict[str, object]
     if config.resources.gpus == 0:
         settings = _smaller_passes(config, divisor) | _fewer_tokens_in_flight(config, divisor)
-    elif full_memory is FullMemory.host:  # passes and sampling use the GPU's memory
+    elif full_memory is ExhaustedMemory.host:  # passes and sampling use the GPU's memory
         settings = {"engine.offload": Offload.none}
-    elif full_memory is FullMemory.vllm:
+    elif full_memory is ExhaustedMemory.vllm:
         settings = _smaller_vllm_share(config)
     else:
         settings = _less_gpu_memory(config, divisor)

@@ -142,14 +142,16 @@ class Shortener:
         return replace(small, base=base, others=others)
 
     def _ensure_stand_in_model(self, model: ModelConfig) -> str:
-        from minrl.trainer.trial.rehearsal.tiny_model import build_stand_in  # only here, because it brings torch
+        from minrl.trainer.trial.rehearsal.tiny_model import (
+            write_tiny_stand_in_model,  # only here, because it brings torch
+        )
 
         name = str(model.path)
         if name not in self._stand_ins:
             if not has_known_shape(name):
                 check_models_available(TrialConfig(model=ModelConfig(name)))  # a mistyped name must not get a stand-in
             folder = self._folder / f"stand-in-{len(self._stand_ins) + 1}"
-            self.not_checked += build_stand_in(model, folder)
+            self.not_checked += write_tiny_stand_in_model(model, folder)
             self._stand_ins[name] = str(folder)
         return self._stand_ins[name]
 

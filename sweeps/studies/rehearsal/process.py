@@ -22,7 +22,12 @@ from minrl.core.host import read_host_memory
 from minrl.core.nonfatal import warn_on_error
 from minrl.sweeps.studies.rehearsal.display import print_first_step
 from minrl.sweeps.studies.rehearsal.results import Failure, RehearsedTrial
-from minrl.trainer.trial.rehearsal.job import FullMemory, RehearsalJob, find_full_memory, resident_bytes
+from minrl.trainer.trial.rehearsal.job import (
+    ExhaustedMemory,
+    RehearsalJob,
+    classify_out_of_memory,
+    process_tree_resident_bytes,
+)
 
 STAGES = ("start", "resume", "reload")
 POLL_S, REMINDER_S = 0.25, 60.0
@@ -90,7 +95,7 @@ class _Stage:
         # Another rank's error is only in the log. A wrong result is never blamed on memory.
         if failure is not None and not failure.out_of_memory and (failure.error_type or not self._has_ended):
             output_text = log.read_bytes()[log_offset:].decode(errors="replace")
-            self._result.failure = replace(failure, full_memory=find_full_memory(output_text))
+            self._result.failure = replace(failure, full_memory=classify_out_of_memory(output_text))
 
     def _monitor_process(self, process: subprocess.Popen[bytes], events: TextIO) -> None:
         unfinished = ""
@@ -108,7 +113,7 @@ class _Stage:
                 self._result.failure = Failure(self._current_check, self._activity, message)
                 self._has_ended = True
             if self._name != "reload":  # no trial loads the plain model
-                self._handle_event("measured", {"host_memory_bytes": resident_bytes(process.pid)})
+                self._handle_event("measured", {"host_memory_bytes": process_tree_resident_bytes(process.pid)})
             if time.monotonic() - self._printed_at > REMINDER_S:
                 self._print(f"  ...     {self._activity or self._current_check}")
             time.sleep(POLL_S)
@@ -139,7 +144,7 @@ class _Stage:
                 result.not_checked.append(value)
             case "error":
                 message, locations = value["message"], tuple(value["places"])
-                full_memory = value["full_memory"] and FullMemory(value["full_memory"])
+                full_memory = value["full_memory"] and ExhaustedMemory(value["full_memory"])
                 result.failure = Failure(
                     self._current_check, self._activity, message, locations, full_memory, value["type"]
                 )
@@ -149,7 +154,7 @@ class _Stage:
     def _make_exit_failure(self, code: int) -> Failure:
         if code == -signal.SIGKILL:
             message = "the process was killed, most likely because the machine ran out of memory"
-            return Failure(self._current_check, self._activity, message, full_memory=FullMemory.host)
+            return Failure(self._current_check, self._activity, message, full_memory=ExhaustedMemory.host)
         cause = f"by signal {-code}" if code < 0 else f"with exit code {code}"
         return Failure(self._current_check, self._activity, f"the process ended {cause}")
 

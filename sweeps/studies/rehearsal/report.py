@@ -18,7 +18,7 @@ from minrl.core.installation import installed_version
 from minrl.sweeps.studies.rehearsal.results import Failure, Rehearsal, RehearsedTrial
 from minrl.trainer.config import TrialConfig
 from minrl.trainer.config.compose import flatten_config, is_free_form
-from minrl.trainer.records.environment import environment
+from minrl.trainer.records.environment import collect_environment
 
 HIDDEN = "***"
 IN_THE_LOG = "the text is in the log"
@@ -58,7 +58,7 @@ def write_report(rehearsal: Rehearsal, configs: Sequence[TrialConfig]) -> None:
     trials = [replace(trial, failure=_without_error_text(trial.failure)) for trial in rehearsal.trials]
     # If no trial has failed, the failures are minrl's own sentences on disk space and memory.
     failures = [trial.describe_failure() for trial in trials if trial.failure] or rehearsal.failures
-    machine = environment()
+    machine = collect_environment()
     content = {
         "format": 1,
         "minrl": installed_version(),

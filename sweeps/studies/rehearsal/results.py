@@ -5,12 +5,12 @@ from __future__ import annotations
 from dataclasses import dataclass, field
 from pathlib import Path
 
-from minrl.trainer.trial.rehearsal.job import FullMemory
+from minrl.trainer.trial.rehearsal.job import ExhaustedMemory
 
 OUT_OF_MEMORY = {
-    FullMemory.host: "out of host memory",
-    FullMemory.gpu: "out of GPU memory",
-    FullMemory.vllm: "out of GPU memory for vLLM's share",
+    ExhaustedMemory.host: "out of host memory",
+    ExhaustedMemory.gpu: "out of GPU memory",
+    ExhaustedMemory.vllm: "out of GPU memory for vLLM's share",
 }
 
 
@@ -25,7 +25,7 @@ class Failure:
     doing: str
     message: str
     places: tuple[str, ...] = ()
-    full_memory: FullMemory | None = None
+    full_memory: ExhaustedMemory | None = None
     error_type: str | None = None
 
     @property

@@ -36,14 +36,14 @@ from minrl.sweeps.studies.rehearsal.results import Failure, Rehearsal, Rehearsed
 from minrl.sweeps.studies.rehearsal.totals import measured_totals
 from minrl.sweeps.studies.rehearsal.tracking import delete_run, mlflow_warning
 from minrl.trainer.config import TrialConfig
-from minrl.trainer.records.directory import REHEARSALS, TrialIdentity
-from minrl.trainer.records.tracking.store import Tracking, prepare_store
-from minrl.trainer.trial.display.tables import size
-from minrl.trainer.trial.forecast.estimate import estimate
+from minrl.trainer.records.directory import REHEARSALS_DIR, TrialIdentity
+from minrl.trainer.records.tracking.store import MlflowTarget, prepare_mlflow_store
+from minrl.trainer.trial.display.tables import format_byte_size
+from minrl.trainer.trial.forecast.estimate import estimate_trial_resources
 from minrl.trainer.trial.forecast.fitting import with_settings
-from minrl.trainer.trial.machine_needs import check_trial_machine, find_small_disk
-from minrl.trainer.trial.preflight import check_task, checks
-from minrl.trainer.trial.rehearsal.job import FullMemory, RehearsalJob
+from minrl.trainer.trial.machine_needs import check_trial_machine, find_disk_shortage
+from minrl.trainer.trial.preflight import check_task, make_preflight_checks
+from minrl.trainer.trial.rehearsal.job import ExhaustedMemory, RehearsalJob
 
 NEVER_CHECKED = "Ray, other machines, evaluations at their full size, and whether the model learns"
 RAY_KILLS_AT = 0.95  # share of the host's memory
@@ -79,7 +79,7 @@ def rehearse(submission: Submission, console: Console) -> Rehearsal:
         jobs = [_job(submission, group, shortener, folder) for group in groups]
         check_all_data(submission, [Trial(job.identity, job.config, base="") for job in jobs], console)
         if submission.uri is not None:
-            prepare_store(submission.uri)
+            prepare_mlflow_store(submission.uri)
         log.parent.mkdir(exist_ok=True)
         log.write_text("")
         rehearsed = [_rehearse_path(job, log, console) for job in jobs]
@@ -97,7 +97,7 @@ def rehearse(submission: Submission, console: Console) -> Rehearsal:
 @contextmanager
 def _scratch_folder(submission: Submission) -> Iterator[Path]:
     """A folder on the disk of the runs, where no command looks for trials."""
-    folder = submission.runs_dir / REHEARSALS / submission.spec.name
+    folder = submission.runs_dir / REHEARSALS_DIR / submission.spec.name
     with locked(folder.with_name(f"{folder.name}.lock")):
         shutil.rmtree(folder, ignore_errors=True)  # of a rehearsal that was killed
         folder.mkdir(parents=True)
@@ -113,18 +113,18 @@ def _job(
     label, real_config = next(iter(variants.items()))
     config = shortener.shorten(real_config)
     check_trial_machine(config, submission.runs_dir)
-    for check in checks(submission.runs_dir):
+    for check in make_preflight_checks(submission.runs_dir):
         check(config)
     return RehearsalJob(
         config=config,
-        identity=TrialIdentity(REHEARSALS, label, real_config.seed, uuid.uuid4().hex[:16]),
+        identity=TrialIdentity(REHEARSALS_DIR, label, real_config.seed, uuid.uuid4().hex[:16]),
         pause=pause_of(config),
         real_steps=max(real_config.trainer.steps, config.trainer.steps),
         variants=variants,
         is_shrunk=lacks_gpus(real_config),
         folder=folder / "work",
         runs_dir=submission.runs_dir,
-        tracking=None if submission.uri is None else Tracking(submission.uri),
+        tracking=None if submission.uri is None else MlflowTarget(submission.uri),
     )
 
 
@@ -134,7 +134,7 @@ def _rehearse_path(job: RehearsalJob, log: Path, console: Console) -> RehearsedT
     result = _attempt(job, log, console)
     if job.is_shrunk:  # the forecast is all that is known about the real model's memory
         with warn_on_error("the memory estimate"):
-            result.warnings += estimate(next(iter(job.variants.values()))).warnings
+            result.warnings += estimate_trial_resources(next(iter(job.variants.values()))).warnings
         return result
     attempt = result
     settings: dict[str, object] = {}
@@ -235,7 +235,7 @@ def _weak_signal(trial: RehearsedTrial) -> Iterator[str]:
 
 
 def _lack_of_disk(totals: Totals, submission: Submission, to_run: Sequence[Trial]) -> list[str]:
-    return [finding.text for finding in find_small_disk(plan_workload(submission, to_run), totals.disk_bytes)]
+    return [finding.text for finding in find_disk_shortage(plan_workload(submission, to_run), totals.disk_bytes)]
 
 
 def _find_memory_failure(trial: RehearsedTrial) -> Failure | None:
@@ -243,10 +243,10 @@ def _find_memory_failure(trial: RehearsedTrial) -> Failure | None:
     needed, usable = _host_bytes_at_end(trial), _usable_host_bytes()
     if needed <= usable:
         return None
-    message = f"a trial needs {size(needed)} of host memory, and Ray leaves {size(usable)} on this machine"
+    message = f"a trial needs {format_byte_size(needed)} of host memory, and Ray leaves {format_byte_size(usable)} on this machine"
     if trial.measured["host_memory_bytes"] <= usable:  # smaller passes would not stop the growth
         return Failure("memory that grows in each step", "", f"by its last step, {message}")
-    return Failure("memory next to Ray", "", message, full_memory=FullMemory.host)
+    return Failure("memory next to Ray", "", message, full_memory=ExhaustedMemory.host)
 
 
 def _lack_of_memory(rehearsed: Sequence[RehearsedTrial], concurrency: int) -> Iterator[str]:
@@ -256,8 +256,8 @@ def _lack_of_memory(rehearsed: Sequence[RehearsedTrial], concurrency: int) -> It
     needed = concurrency * trial_bytes
     if needed > usable:
         yield (
-            f"with {plural(concurrency, 'trial')} at a time, the sweep needs {size(needed)} of host memory, and "
-            f"Ray leaves {size(usable)} on this machine: add --concurrency {int(usable // trial_bytes)}"
+            f"with {plural(concurrency, 'trial')} at a time, the sweep needs {format_byte_size(needed)} of host memory, and "
+            f"Ray leaves {format_byte_size(usable)} on this machine: add --concurrency {int(usable // trial_bytes)}"
         )
 
 

@@ -11,10 +11,19 @@ from minrl.sweeps.planning.estimate.totals import Totals, mark_base_evaluations,
 from minrl.sweeps.planning.trials import Trial
 from minrl.sweeps.studies.rehearsal.results import RehearsedTrial
 from minrl.trainer.config import TrialConfig
-from minrl.trainer.trial.forecast.compute_time import evaluated, evaluations, final_policies
-from minrl.trainer.trial.forecast.estimate import Disk, checkpoints_at_once, estimate, kept_policies
-from minrl.trainer.trial.machine_needs import peak_disk
-from minrl.trainer.trial.preflight import heldout_problems
+from minrl.trainer.trial.forecast.compute_time import (
+    count_eval_problems,
+    count_final_policies,
+    count_planned_evaluations,
+)
+from minrl.trainer.trial.forecast.estimate import (
+    DiskEstimate,
+    count_intermediate_policies,
+    estimate_trial_resources,
+    max_checkpoints_on_disk,
+)
+from minrl.trainer.trial.machine_needs import peak_disk_bytes
+from minrl.trainer.trial.preflight import count_task_heldout_problems
 
 
 def measured_totals(trials: Sequence[Trial], rehearsed: Sequence[RehearsedTrial], concurrency: int) -> Totals:
@@ -22,7 +31,7 @@ def measured_totals(trials: Sequence[Trial], rehearsed: Sequence[RehearsedTrial]
     measured = {variant: result.measured for result in rehearsed for variant in result.variants}
     configs = {variant_of(trial): trial.config for trial in trials}
     tasks = {repr(config.task): config for config in configs.values()}
-    heldout = {task: heldout_problems(config) for task, config in tasks.items()}
+    heldout = {task: count_task_heldout_problems(config) for task, config in tasks.items()}
     seconds = [
         trial_seconds(trial.config, measured[variant_of(trial)], heldout[repr(trial.config.task)], evaluates_base)
         for trial, evaluates_base in zip(trials, mark_base_evaluations(trials), strict=True)
@@ -35,7 +44,7 @@ def measured_totals(trials: Sequence[Trial], rehearsed: Sequence[RehearsedTrial]
         gpu_hours=hours,
         gpu_hours_range=(hours, hours),
         trial_seconds=tuple(seconds),
-        disk_bytes=peak_disk([disks[name] for name in names], concurrency),
+        disk_bytes=peak_disk_bytes([disks[name] for name in names], concurrency),
         machine=f"this machine, {concurrency} at a time",
     )
 
@@ -48,21 +57,26 @@ def trial_seconds(
     responses = config.rollout.prompts_per_step * config.rollout.n
     answer_s = (measured["sample_s"] + measured["verify_s"]) / responses
     score_s = measured["score_s"] / responses
-    periodic_problems, final_problems = evaluated(config, heldout)
+    periodic_problems, final_problems = count_eval_problems(config, heldout)
     scored = min(periodic_problems, settings.score_problems or periodic_problems)
     evaluation_s = settings.k * (periodic_problems * answer_s + scored * score_s)
-    policies = final_policies(config) + (1 if evaluates_base else 0)
+    policies = count_final_policies(config) + (1 if evaluates_base else 0)
     final_s = policies * final_problems * (settings.final_k or 0) * answer_s
     startup_s = measured["start_s"] + measured.get("compile_s", 0.0)
-    return startup_s + config.trainer.steps * measured["step_s"] + evaluations(config) * evaluation_s + final_s
+    return (
+        startup_s
+        + config.trainer.steps * measured["step_s"]
+        + count_planned_evaluations(config) * evaluation_s
+        + final_s
+    )
 
 
-def _disk(config: TrialConfig, measured: Mapping[str, float]) -> Disk:
+def _disk(config: TrialConfig, measured: Mapping[str, float]) -> DiskEstimate:
     """The forecast, with the measured sizes of a checkpoint and a policy."""
     checkpoint = measured["checkpoint_bytes"]
     return replace(
-        estimate(config).disk,
-        checkpoints=checkpoints_at_once(config) * checkpoint,
+        estimate_trial_resources(config).disk,
+        checkpoints=max_checkpoints_on_disk(config) * checkpoint,
         state=checkpoint if config.trainer.keep_state else 0,
-        policies=(final_policies(config) + kept_policies(config)) * measured["policy_bytes"],
+        policies=(count_final_policies(config) + count_intermediate_policies(config)) * measured["policy_bytes"],
     )

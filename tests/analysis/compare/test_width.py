@@ -17,7 +17,7 @@ from minrl.analysis.runs.archiving import write_archive
 from minrl.analysis.runs.load import load
 from minrl.analysis.statistics.components import Components
 from minrl.core import keys
-from minrl.trainer.records.solve_counts import write_solved
+from minrl.trainer.records.solve_counts import write_solve_counts
 from minrl.trainer.rollout import Group, Problem, Rollout, Verdict
 
 if TYPE_CHECKING:
@@ -43,7 +43,7 @@ def recorded(empty_store: Store, tmp_path: Path) -> Store:
             run_id = empty_store.trial("ours", variant, seed, {keys.val(keys.VAL_ALL, keys.average_at(K)): accuracy})
             for step, correct in drawn.items():
                 file = tmp_path / run_id / f"step_{step}.parquet"
-                write_solved(file, [group(number, row) for number, row in enumerate(correct)])
+                write_solve_counts(file, [group(number, row) for number, row in enumerate(correct)])
                 empty_store.client.log_artifact(run_id, str(file), "eval")
     return empty_store
 

@@ -13,7 +13,7 @@ from minrl.analysis.runs import Runs
 from minrl.analysis.runs.comparability import check_comparable, has_mixed_code, studied
 from minrl.analysis.runs.load import load
 from minrl.core.errors import ConfigError
-from minrl.trainer.records.result_versions import current_labels
+from minrl.trainer.records.result_versions import current_version_labels
 
 if TYPE_CHECKING:
     from tests.analysis.conftest import Store
@@ -125,7 +125,7 @@ def test_what_sweeps_study_is_read_off_their_plans(pair: Runs) -> None:
 
 
 def test_one_version_may_give_two_models_different_labels(pair: Runs) -> None:
-    plain, *_, tagged = current_labels()
+    plain, *_, tagged = current_version_labels()
     mixed = changed(pair, "code_hash", [plain, plain, tagged, tagged])
     assert not has_mixed_code(changed(mixed, "model.path", ["a", "a", "b", "b"]))
     assert has_mixed_code(changed(mixed, "model.path", ["a", "b", "b", "b"]))

@@ -22,10 +22,10 @@ from minrl.sweeps.planning.commands import command_of
 from minrl.sweeps.planning.ledger import read_rows
 from minrl.sweeps.planning.recorded import with_recorded
 from minrl.sweeps.planning.trials import entries, expand
-from minrl.trainer.records.directory import PROGRAM, State, TrialRecord
-from minrl.trainer.records.reevaluation import final_metrics
-from minrl.trainer.records.repair import faults
-from minrl.trainer.records.tracking.store import Tracking
+from minrl.trainer.records.directory import PROGRAM_KEY, LifecycleState, TrialRecord
+from minrl.trainer.records.reevaluation import read_final_metrics
+from minrl.trainer.records.repair import find_record_damage
+from minrl.trainer.records.tracking.store import MlflowTarget
 
 pytestmark = pytest.mark.long  # these tests start programs
 
@@ -95,7 +95,7 @@ def test_a_failure_anywhere_fails_the_trial(tmp_path, command):
     sweep = Sweep(tmp_path, "log([1]); sys.exit(len(sys.argv) == 3)", command)
     with pytest.raises(RuntimeError, match="exit code"):
         sweep.run()
-    assert sweep.record.status().state is State.failed
+    assert sweep.record.status().state is LifecycleState.failed
 
 
 def test_without_bash_a_failed_line_fails_too(monkeypatch):
@@ -124,7 +124,7 @@ def test_a_command_that_asks_for_no_gpu_sees_none(tmp_path, monkeypatch, keys, s
     monkeypatch.setenv("CUDA_VISIBLE_DEVICES", "3,4")
     assert (
         Sweep(tmp_path, f"assert os.environ['CUDA_VISIBLE_DEVICES'] == {seen!r}; log([1])", **keys).run().state
-        is State.done
+        is LifecycleState.done
     )
 
 
@@ -160,7 +160,7 @@ def test_every_process_gets_the_signal_and_time_to_save(tmp_path, command):
     running.close()
     assert ((tmp_path / "saved").exists(), (tmp_path / "went_on").exists()) == (True, False)
     assert is_gone(tmp_path / "pid")
-    assert sweep.record.status().state is State.interrupted
+    assert sweep.record.status().state is LifecycleState.interrupted
 
 
 @pytest.mark.parametrize("command", [f"exec {TRAIN} alone", TRAIN])
@@ -191,7 +191,7 @@ def test_no_process_outlives_the_command(tmp_path):
     script = (
         "pathlib.Path('pid').write_text(str(subprocess.Popen(['sleep', '60'], start_new_session=True).pid)); log([1])"
     )
-    assert Sweep(tmp_path, script).run().state is State.done
+    assert Sweep(tmp_path, script).run().state is LifecycleState.done
     assert is_gone(tmp_path / "pid")
 
 
@@ -219,7 +219,8 @@ def test_a_limit_ends_a_command_that_hangs(tmp_path, key, error):
 
 def test_a_command_that_logs_is_not_silent(tmp_path):
     assert (
-        Sweep(tmp_path, "for step in range(25): log([step]); time.sleep(0.2)", silence="4 s").run().state is State.done
+        Sweep(tmp_path, "for step in range(25): log([step]); time.sleep(0.2)", silence="4 s").run().state
+        is LifecycleState.done
     )
 
 
@@ -257,7 +258,7 @@ def test_a_file_that_the_command_writes_is_no_input(tmp_path, exists, end):
         (tmp_path / "result.txt").write_text("old")
     sweep = Sweep(tmp_path, "log([1]); open('result.txt', 'a').write('new')", f"{TRAIN} {end}")
     sweep.run()
-    assert sweep.record.status().state is State.done
+    assert sweep.record.status().state is LifecycleState.done
 
 
 def test_a_trial_of_an_earlier_release_stays_done(tmp_path, monkeypatch):
@@ -268,13 +269,17 @@ def test_a_trial_of_an_earlier_release_stays_done(tmp_path, monkeypatch):
         sweep.run()
         record = sweep.record
     environment = record.environment()
-    record.write_environment({**environment, PROGRAM: {key: environment[PROGRAM][key] for key in ("command", "files")}})
+    record.write_environment(
+        {**environment, PROGRAM_KEY: {key: environment[PROGRAM_KEY][key] for key in ("command", "files")}}
+    )
     assert sweep.record.path == record.path
     record.write_environment({**record.environment(), "taken_from": "other"})  # perhaps of another label
     assert not sweep.record.exists
 
 
-@pytest.mark.parametrize(("rule", "state"), [({"eval_accuracy": 0.7}, State.done), ({SCORE: "< 0.2"}, State.stopped)])
+@pytest.mark.parametrize(
+    ("rule", "state"), [({"eval_accuracy": 0.7}, LifecycleState.done), ({SCORE: "< 0.2"}, LifecycleState.stopped)]
+)
 def test_stop_rules_take_both_names_of_a_metric(tmp_path, rule, state):
     status = Sweep(tmp_path, "log([1]); log([2], 0.8); log([3], 0.1); log([4]); time.sleep(60)", stop=rule).run()
     assert (status.state, status.reason is not None) == (state, True)
@@ -284,21 +289,24 @@ def test_stop_rules_take_both_names_of_a_metric(tmp_path, rule, state):
 def test_metrics_that_turn_nan_for_good_are_a_divergence(tmp_path, code):
     sweep = Sweep(tmp_path, f"log([1, 2], loss=1); log([3, 4], float('nan'), loss=float('nan')); sys.exit({code})")
     status = sweep.run()
-    assert (status.state, "step 3" in status.reason, sweep.scores) == (State.diverged, True, {1: 0.5, 2: 0.5})
+    assert (status.state, "step 3" in status.reason, sweep.scores) == (LifecycleState.diverged, True, {1: 0.5, 2: 0.5})
 
 
 def test_one_step_with_nan_is_none(tmp_path):
-    assert Sweep(tmp_path, "log([1], loss=1); log([2], loss=float('nan')); log([3], loss=1)").run().state is State.done
+    assert (
+        Sweep(tmp_path, "log([1], loss=1); log([2], loss=float('nan')); log([3], loss=1)").run().state
+        is LifecycleState.done
+    )
 
 
 def test_steps_may_be_any_numbers(tmp_path):
     sweep = Sweep(tmp_path, "log(range(10**8, 10**9 + 1, 10**8))")
     assert sweep.run().step == 10**9
     assert [*sweep.scores] == [*range(10**8, 10**9 + 1, 10**8)]
-    assert not [*faults(sweep.record)]
+    assert not [*find_record_damage(sweep.record)]
     file = sweep.record.path / "metrics.jsonl"
     file.write_text(file.read_text().replace("0.5", "0.6", 1))
-    assert [*faults(sweep.record)]
+    assert [*find_record_damage(sweep.record)]
 
 
 RESUMING = """
@@ -319,19 +327,19 @@ def test_a_resume_replaces_the_steps_that_it_trains_again(tmp_path, folder, empt
     )
     sweep.until("up").close()
     assert sweep.scores[90] == 0.1
-    assert sweep.run().state is State.done
+    assert sweep.run().state is LifecycleState.done
     assert sweep.scores == {10: 0.1, 20: 0.1, **dict.fromkeys(range(30, 110, 10), 0.9)}
 
 
 def test_mlflow_has_no_abandoned_steps(tmp_path):
-    from minrl.trainer.records.tracking.store import connect, prepare_store
+    from minrl.trainer.records.tracking.store import connect_to_mlflow, prepare_mlflow_store
 
     uri = f"sqlite:///{tmp_path}/mlflow.db"
-    prepare_store(uri)
+    prepare_mlflow_store(uri)
     sweep = Sweep(tmp_path, RESUMING.replace("FOLDER", ".").replace("EMPTIES", "False"), resume=TRAIN + " again")
-    sweep.until("up", sweep.start(tracking=Tracking(uri))).close()
-    sweep.run(Tracking(uri))
-    client = connect(uri)
+    sweep.until("up", sweep.start(tracking=MlflowTarget(uri))).close()
+    sweep.run(MlflowTarget(uri))
+    client = connect_to_mlflow(uri)
     [stored] = load(uri, "s", [SCORE]).runs["run_id"]
     points = sorted((each.step, each.value) for each in client.get_metric_history(stored, SCORE))
     assert points == sorted(sweep.scores.items())
@@ -355,7 +363,7 @@ def test_a_resume_that_fails_starts_again_and_loses_nothing(tmp_path):
         sweep.run()
     assert "0.1" in (sweep.record.path / "output" / "log.jsonl").read_text()
     (tmp_path / "broken").unlink()
-    assert (sweep.run().state, sweep.scores) == (State.done, {1: 0.9, 2: 0.9})
+    assert (sweep.run().state, sweep.scores) == (LifecycleState.done, {1: 0.9, 2: 0.9})
     assert len([*sweep.record.path.glob("abandoned/*/output/log.jsonl")]) == 1
 
 
@@ -411,14 +419,18 @@ def test_evaluate_gives_the_final_evaluation_and_never_trains_again(tmp_path):
     with pytest.raises(RuntimeError, match="evaluate"):
         sweep(1).run()
     (tmp_path / "broken").unlink()
-    assert (sweep(1).run().state, standing(sweep(1)), standing(sweep(4))) == (State.done, "done", "interrupted")
-    assert [sweep(4).run().state, sweep(4).run().state] == [State.done] * 2
+    assert (sweep(1).run().state, standing(sweep(1)), standing(sweep(4))) == (
+        LifecycleState.done,
+        "done",
+        "interrupted",
+    )
+    assert [sweep(4).run().state, sweep(4).run().state] == [LifecycleState.done] * 2
     assert (tmp_path / "started").read_text().split() == ["train", *["evaluate"] * 3]
     record = sweep(4).record
     sets = {"gsm8k": 4 / 8, "aime24": 1.0, "all": 8 / 12}
-    assert {name: final_metrics(record)[f"final/{name}/average_at_1"] for name in sets} == pytest.approx(sets)
+    assert {name: read_final_metrics(record)[f"final/{name}/average_at_1"] for name in sets} == pytest.approx(sets)
     assert pd.read_parquet(record.path / "final" / "step_2.parquet")["correct"].sum() == 8
-    assert not [*faults(record)]
+    assert not [*find_record_damage(record)]
 
 
 def test_an_interrupted_evaluation_does_not_train_again(tmp_path):
@@ -426,7 +438,10 @@ def test_an_interrupted_evaluation_does_not_train_again(tmp_path):
     evaluate = "test -e up || (touch up; sleep 60); echo '{{\"accuracy\": 0.5}}' > {results}/a.json"
     sweep = Sweep(tmp_path, script, evaluate=evaluate)
     sweep.until("up").close()
-    assert (sweep.run().state, final_metrics(sweep.record)) == (State.done, {"final/all/average_at_1": 0.5})
+    assert (sweep.run().state, read_final_metrics(sweep.record)) == (
+        LifecycleState.done,
+        {"final/all/average_at_1": 0.5},
+    )
 
 
 @pytest.mark.thorough

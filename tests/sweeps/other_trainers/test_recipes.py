@@ -15,7 +15,7 @@ from minrl.sweeps.other_trainers.run import run_external
 from minrl.sweeps.planning.commands import command_of
 from minrl.sweeps.planning.trials import expand
 from minrl.trainer.config.setting_warnings import list_setting_warnings
-from minrl.trainer.records.directory import State, TrialRecord
+from minrl.trainer.records.directory import LifecycleState, TrialRecord
 
 MAIN = """
 import json, os, pathlib, sys
@@ -106,7 +106,7 @@ def test_equal_models_have_equal_entropy_in_all_variants_of_verl(installed, tmp_
     trial, path = trial_of("verl_advantages", variant), tmp_path / "trial"
     path.mkdir()
     (path / "log.txt").touch()
-    assert [*run_external(trial.config, trial.identity, path, path / "log.txt", None)][-1].state is State.done
+    assert [*run_external(trial.config, trial.identity, path, path / "log.txt", None)][-1].state is LifecycleState.done
     lines = [line.metrics for line in TrialRecord(path).metric_lines()]
     assert [(each[keys.ROLLOUT_ENTROPY], each.get("actor/entropy")) for each in lines] == [(0.5, logged)] * 2
 

@@ -16,7 +16,7 @@ from minrl.sweeps.other_trainers.run import run_external
 from minrl.sweeps.planning.commands import configs
 from minrl.trainer.config import TrialConfig
 from minrl.trainer.config.external_trainer import ProgramConfig
-from minrl.trainer.records.directory import State, TrialIdentity, TrialRecord
+from minrl.trainer.records.directory import LifecycleState, TrialIdentity, TrialRecord
 from minrl.trainer.records.stop_request import request_stop
 
 pytestmark = pytest.mark.long
@@ -30,7 +30,7 @@ def trial(folder: Path, end: str, resume: str | None = None) -> TrialConfig:
     return configs(program, ["bonus=0.25", f"end={end}"], {}, [], [3])[3]
 
 
-def run(config: TrialConfig, path: Path, until: int | None = None) -> State:
+def run(config: TrialConfig, path: Path, until: int | None = None) -> LifecycleState:
     """To its end, or until it has taken a step."""
     path.mkdir(exist_ok=True)
     printed = path / "log.txt"
@@ -45,7 +45,7 @@ def run(config: TrialConfig, path: Path, until: int | None = None) -> State:
 
 
 def test_what_it_logs_is_recorded_under_our_names(tmp_path: Path) -> None:
-    assert run(trial(tmp_path, "''"), tmp_path / "trial") is State.done
+    assert run(trial(tmp_path, "''"), tmp_path / "trial") is LifecycleState.done
     lines = TrialRecord(tmp_path / "trial").metric_lines()
     assert [line.step for line in lines] == [0, 1, 2, 3, 4]
     assert lines[2].metrics == pytest.approx({"val/all/average_at_1": 0.48, "loss": 1 / 3})
@@ -55,13 +55,13 @@ def test_a_trainer_that_uses_ray_does_not_join_the_sweeps(tmp_path: Path) -> Non
     program = ProgramConfig('test "$RAY_ADDRESS" = local && ' + COMMAND, None, "jsonl:", str(tmp_path))
     shutil.copy(Path(__file__).with_name("trainer.py"), tmp_path)
     (config,) = configs(program, ["bonus=0", "end=''"], {}, [], [3]).values()
-    assert run(config, tmp_path / "trial") is State.done
+    assert run(config, tmp_path / "trial") is LifecycleState.done
 
 
 def test_an_interrupted_trial_continues_by_its_other_command(tmp_path: Path) -> None:
     config = trial(tmp_path, "wait", resume="python trainer.py --seed {seed} --out {dir} --resume")
-    assert run(config, tmp_path / "trial", until=1) is State.interrupted
-    assert run(config, tmp_path / "trial") is State.done
+    assert run(config, tmp_path / "trial", until=1) is LifecycleState.interrupted
+    assert run(config, tmp_path / "trial") is LifecycleState.done
     accuracy = [line.metrics["val/all/average_at_1"] for line in TrialRecord(tmp_path / "trial").metric_lines()]
     assert accuracy == pytest.approx([0.28, 0.38, 0.48, 0.33, 0.43])  # the other command gives no bonus
 
@@ -70,8 +70,8 @@ def test_a_user_stops_a_trial_for_good(tmp_path: Path) -> None:
     config = trial(tmp_path, "wait")
     (tmp_path / "trial").mkdir()
     request_stop(tmp_path / "trial", "loss is flat")
-    assert run(config, tmp_path / "trial") is State.stopped, "without it, the command never ends"
-    assert run(config, tmp_path / "trial") is State.stopped
+    assert run(config, tmp_path / "trial") is LifecycleState.stopped, "without it, the command never ends"
+    assert run(config, tmp_path / "trial") is LifecycleState.stopped
     status = TrialRecord(tmp_path / "trial").status()
     assert status is not None
     assert status.reason == "loss is flat"
@@ -82,7 +82,7 @@ def test_a_command_that_fails_is_named_with_its_last_line(tmp_path: Path) -> Non
         run(trial(tmp_path, "fail"), tmp_path / "trial")
     status = TrialRecord(tmp_path / "trial").status()
     assert status is not None
-    assert status.state is State.failed
+    assert status.state is LifecycleState.failed
 
 
 def test_nothing_is_left_where_the_process_of_a_trial_is_killed() -> None:

@@ -13,7 +13,7 @@ from minrl.core.errors import ConfigError
 from minrl.sweeps.file.spec import load_spec
 from minrl.sweeps.planning.trials import differences, expand
 from minrl.trainer.config.compose import compose
-from minrl.trainer.records.input_hashes import inputs, refuse_changed
+from minrl.trainer.records.input_hashes import check_inputs_unchanged, hash_trial_inputs
 
 COMMAND = "python train.py --loss {loss} --seed {seed} --out {dir}"
 
@@ -86,8 +86,8 @@ def test_a_script_that_changes_during_the_sweep_stops_later_trials(tmp_path: Pat
     """They would run other code under the id of the old one."""
     (tmp_path / "train.py").write_text("1")
     config = expand(load_spec(written(tmp_path)))[0].config
-    noted = inputs(config)
-    refuse_changed(config, noted)
+    noted = hash_trial_inputs(config)
+    check_inputs_unchanged(config, noted)
     (tmp_path / "train.py").write_text("22")
     with pytest.raises(ConfigError, match=r"train\.py changed after the sweep started"):
-        refuse_changed(config, noted)
+        check_inputs_unchanged(config, noted)

@@ -20,7 +20,7 @@ from minrl.sweeps.other_trainers.consent import check_consent
 from minrl.sweeps.planning.trials import Trial, differences, expand
 from minrl.trainer.custom_code.file_hashes import hash_files
 from minrl.trainer.records.directory import TrialRecord
-from minrl.trainer.records.trial_ids import digest
+from minrl.trainer.records.trial_ids import hash_json
 from tests.in_process import run_minrl
 from tests.trainer.config.test_external_trainer import odd_values
 
@@ -46,7 +46,7 @@ def only_trial(folder: Path, value: str, way: str = WAYS[0], command: str = COMM
 
 def earlier_id(value: str, command: str = COMMAND) -> str:
     """The id that release 0.2.0 gave a trial with this value."""
-    return digest({"command": command, "files": {}, "values": {"x": value}, "seed": 0})
+    return hash_json({"command": command, "files": {}, "values": {"x": value}, "seed": 0})
 
 
 @pytest.mark.parametrize("way", WAYS)
@@ -89,7 +89,7 @@ def test_built_in_sweeps_pass_what_they_passed_before() -> None:
     values = {"estimator": "grpo", "normalize": "true", "average": "token-mean", "divisor": "null"}
     assert trials[0].config.program.values == values
     command, files = trials[0].config.program.command, hash_files({"verl_main.py": SPECS_DIR / "verl_main.py"})
-    assert trials[0].identity.trial_id == digest({"command": command, "files": files, "values": values, "seed": 0})
+    assert trials[0].identity.trial_id == hash_json({"command": command, "files": files, "values": values, "seed": 0})
 
 
 @pytest.mark.parametrize(

@@ -5,8 +5,8 @@ import pytest
 import minrl
 from minrl.sweeps.file.spec import load_spec
 from minrl.trainer.config.compose import compose
-from minrl.trainer.trial.forecast.compute_time import evaluation_share
-from minrl.trainer.trial.forecast.estimate import estimate
+from minrl.trainer.trial.forecast.compute_time import eval_share_of_responses
+from minrl.trainer.trial.forecast.estimate import estimate_trial_resources
 from minrl.trainer.trial.forecast.fitting import with_settings
 from minrl.trainer.trial.forecast.recomputation import choose_recomputation
 
@@ -21,7 +21,9 @@ def written(tmp_path, *settings, sweep="paper", scale="paper_qwen_7b", variant="
 )
 def test_evaluation_is_at_most_a_fifth_of_the_responses(scale, heldout, tmp_path):
     config = written(tmp_path, scale=scale)
-    assert evaluation_share(config, heldout) <= 0.2 < evaluation_share(compose([f"scale={scale}"]), heldout)
+    assert (
+        eval_share_of_responses(config, heldout) <= 0.2 < eval_share_of_responses(compose([f"scale={scale}"]), heldout)
+    )
     assert config.evaluation.final_k >= 16
     assert config.evaluation.final_problems is None
 
@@ -29,7 +31,7 @@ def test_evaluation_is_at_most_a_fifth_of_the_responses(scale, heldout, tmp_path
 def test_the_share_at_the_paper_s_own_settings():
     """61 evaluations with 16 responses and two with 64, against 300 steps of 4,096."""
     evaluated = 1446 * (61 * 16 + 2 * 64)
-    assert evaluation_share(compose(["scale=paper_qwen_7b"]), 1446) == evaluated / (evaluated + 300 * 4096)
+    assert eval_share_of_responses(compose(["scale=paper_qwen_7b"]), 1446) == evaluated / (evaluated + 300 * 4096)
 
 
 def test_a_setting_of_the_user_stays(tmp_path):
@@ -42,14 +44,14 @@ def test_a_new_file_recomputes_nothing_and_older_files_stay_as_they_are(scale, t
     config, usual = written(tmp_path, scale=scale), compose([f"scale={scale}"]).engine
     assert not config.engine.gradient_checkpointing
     assert config.engine.logit_chunk_tokens == config.engine.micro_batch_tokens
-    assert not estimate(config).warnings
+    assert not estimate_trial_resources(config).warnings
     assert (usual.gradient_checkpointing, usual.micro_batch_tokens, usual.logit_chunk_tokens) == (True, 16384, 1024)
 
 
 def test_as_many_layers_are_stored_as_leave_a_fifth_of_the_gpu_free(tmp_path):
     config = written(tmp_path, "rollout.gpu_memory_utilization=0.3")  # so that updates need more than sampling
     with_one_more = with_settings(config, {"engine.stored_layers": config.engine.stored_layers + 1})
-    assert estimate(config).gpu_share <= 0.8 < estimate(with_one_more).gpu_share
+    assert estimate_trial_resources(config).gpu_share <= 0.8 < estimate_trial_resources(with_one_more).gpu_share
 
 
 @pytest.mark.parametrize(
@@ -84,7 +86,7 @@ def test_the_engine_spends_at_most_a_tenth_more_than_needed(tmp_path):
 
 def test_the_forecast_includes_dynamic_sampling():
     def sampling(*settings):
-        found = estimate(compose(["scale=paper_qwen_7b", *settings]))
+        found = estimate_trial_resources(compose(["scale=paper_qwen_7b", *settings]))
         return found.work.responses, found.seconds.sample
 
     once, rounds = sampling("algorithm=grpo"), sampling("algorithm=dapo")

@@ -21,9 +21,9 @@ from minrl.sweeps.planning.ledger import CachedLedger, TrialRow, TrialState, rea
 from minrl.sweeps.planning.trials import Trial, all_seeds, describe, expand, read_plan, write_plan
 from minrl.sweeps.progress.table import count_states
 from minrl.sweeps.running.repair.leftovers import what_was_left
-from minrl.trainer.records.directory import State, Status, TrialRecord
-from minrl.trainer.records.owner import ALIVE, doing, heartbeat
-from minrl.trainer.records.result_versions import code_hash
+from minrl.trainer.records.directory import LifecycleState, TrialRecord, TrialStatus
+from minrl.trainer.records.owner import HEARTBEAT_FILE, read_current_phase, run_heartbeat
+from minrl.trainer.records.result_versions import current_results_version
 
 SPEC = SweepSpec(source="small.yaml", name="small", variants={"grpo": ("algorithm=grpo",)}, seeds=(0, 1))
 
@@ -32,7 +32,7 @@ SPEC = SweepSpec(source="small.yaml", name="small", variants={"grpo": ("algorith
 def trials(tmp_path: Path) -> list[Trial]:
     """Two planned trials of the sweep in tmp_path/small."""
     planned = expand(SPEC)
-    write_plan(tmp_path / "small", describe(SPEC, planned, code_hash()))
+    write_plan(tmp_path / "small", describe(SPEC, planned, current_results_version()))
     return planned
 
 
@@ -40,13 +40,13 @@ def trials(tmp_path: Path) -> list[Trial]:
 def begin(tmp_path: Path, trials: list[Trial]) -> Callable[..., TrialRow]:
     """Gives the first trial a record with the given status, and reads the ledger's row of it."""
 
-    def write(state: State, code: str | None = None, **changed: Any) -> TrialRow:
+    def write(state: LifecycleState, code: str | None = None, **changed: Any) -> TrialRow:
         record = TrialRecord(tmp_path / "small" / trials[0].directory)
-        record.create(trials[0].config, trials[0].identity, {"code_hash": code or code_hash()})
+        record.create(trials[0].config, trials[0].identity, {"code_hash": code or current_results_version()})
         for step in range(int(changed.get("step", 3)) + 1):
             record.append_metrics(step, {})
         now = time.time()
-        status = Status(state, 3, 80, now, now, os.getpid(), socket.gethostname())
+        status = TrialStatus(state, 3, 80, now, now, os.getpid(), socket.gethostname())
         record.write_status(replace(status, **changed))
         return read_ledger(tmp_path / "small")[0]
 
@@ -75,67 +75,71 @@ def test_a_sweep_that_was_never_submitted_has_no_rows(tmp_path: Path) -> None:
     assert read_ledger(tmp_path / "nothing") == []
 
 
-@pytest.mark.parametrize("state", [State.interrupted, State.done, State.diverged, State.failed])
-def test_a_state_that_was_written_is_told(state: State, begin: Callable[..., TrialRow]) -> None:
+@pytest.mark.parametrize(
+    "state", [LifecycleState.interrupted, LifecycleState.done, LifecycleState.diverged, LifecycleState.failed]
+)
+def test_a_state_that_was_written_is_told(state: LifecycleState, begin: Callable[..., TrialRow]) -> None:
     row = begin(state, reason="because")
     assert row.standing.value == state.value
     assert (row.step, row.reason, row.other_code) == (3, "because", False)
 
 
 def test_a_trial_runs_while_its_process_does(begin: Callable[..., TrialRow]) -> None:
-    assert begin(State.running).standing is TrialState.running
+    assert begin(LifecycleState.running).standing is TrialState.running
 
 
 def test_a_trial_whose_process_is_gone_is_interrupted(begin: Callable[..., TrialRow]) -> None:
     beyond_any = 2**22 + 1  # Linux gives no process such a number
-    assert begin(State.running, pid=beyond_any).standing is TrialState.interrupted
+    assert begin(LifecycleState.running, pid=beyond_any).standing is TrialState.interrupted
 
 
 @pytest.mark.long
 def test_a_zombie_does_not_run(begin: Callable[..., TrialRow]) -> None:
     zombie = subprocess.Popen([sys.executable, "-c", ""])
     os.waitid(os.P_PID, zombie.pid, os.WEXITED | os.WNOWAIT)  # ended, and not yet reaped
-    assert begin(State.running, pid=zombie.pid).standing is TrialState.interrupted
+    assert begin(LifecycleState.running, pid=zombie.pid).standing is TrialState.interrupted
     zombie.wait()
 
 
 def test_a_process_id_that_went_to_another_program_does_not_run(begin: Callable[..., TrialRow]) -> None:
     """The status is older than the process that has its number now."""
-    assert begin(State.running, updated_at=time.time() - 86400 * 365).standing is TrialState.interrupted
+    assert begin(LifecycleState.running, updated_at=time.time() - 86400 * 365).standing is TrialState.interrupted
 
 
 def test_an_owner_on_another_host_is_believed_for_three_minutes(begin: Callable[..., TrialRow]) -> None:
-    assert begin(State.running, host="elsewhere").standing is TrialState.running
-    silent = begin(State.running, host="elsewhere", updated_at=time.time() - 200)
+    assert begin(LifecycleState.running, host="elsewhere").standing is TrialState.running
+    silent = begin(LifecycleState.running, host="elsewhere", updated_at=time.time() - 200)
     assert silent.standing is TrialState.interrupted
-    with heartbeat(silent.path, every_s=0.01):
-        while not (silent.path / ALIVE).exists():  # or pytest ends it
+    with run_heartbeat(silent.path, every_s=0.01):
+        while not (silent.path / HEARTBEAT_FILE).exists():  # or pytest ends it
             time.sleep(0.01)
     [row] = [row for row in read_ledger(silent.path.parent) if row.path == silent.path]
     assert row.standing is TrialState.running, "a long step, in which no status was written"
 
 
 def test_what_an_earlier_version_has_finished_is_done(begin: Callable[..., TrialRow]) -> None:
-    row = begin(State.done, step=50, code="0123456789abcdef")
+    row = begin(LifecycleState.done, step=50, code="0123456789abcdef")
     assert row.standing is TrialState.done
     assert row.other_code is True
 
 
 def test_a_trial_that_is_done_has_steps_left_when_the_plan_has_more(begin: Callable[..., TrialRow]) -> None:
-    row = begin(State.done, step=40)
+    row = begin(LifecycleState.done, step=40)
     assert (row.standing, row.ended_at, row.steps) == (TrialState.interrupted, 40, 50)
     assert what_was_left([row]) == ["from the start: grpo, seed 0, which did not keep its state after step 40"]
-    assert begin(State.done, step=40, reason="stop_at: reward/accuracy reached 0.9").standing is TrialState.done
+    assert (
+        begin(LifecycleState.done, step=40, reason="stop_at: reward/accuracy reached 0.9").standing is TrialState.done
+    )
 
 
 def test_what_other_code_has_begun_is_marked(begin: Callable[..., TrialRow]) -> None:
-    row = begin(State.interrupted, code="0123456789abcdef")
+    row = begin(LifecycleState.interrupted, code="0123456789abcdef")
     assert row.standing is TrialState.interrupted
     assert row.other_code is True
 
 
 def test_a_trials_time_left_follows_its_pace_so_far(begin: Callable[..., TrialRow]) -> None:
-    row = begin(State.running, step=20, metrics={keys.PERF_WALL_TIME: 40.0})
+    row = begin(LifecycleState.running, step=20, metrics={keys.PERF_WALL_TIME: 40.0})
     assert row.seconds_left == pytest.approx(2.0 * (row.steps - 20))
 
 
@@ -143,7 +147,7 @@ def test_added_seeds_stay_in_the_plan(tmp_path: Path) -> None:
     sweep_dir = tmp_path / "small"
     seeds = all_seeds(SPEC, sweep_dir, added=(7, 5))
     assert seeds == (0, 1, 7, 5)
-    write_plan(sweep_dir, describe(SPEC, expand(SPEC, seeds), code_hash()))
+    write_plan(sweep_dir, describe(SPEC, expand(SPEC, seeds), current_results_version()))
     assert all_seeds(SPEC, sweep_dir, added=()) == (0, 1, 5, 7)
     assert len(read_ledger(sweep_dir)) == 4
 
@@ -151,9 +155,14 @@ def test_added_seeds_stay_in_the_plan(tmp_path: Path) -> None:
 @pytest.mark.parametrize(
     ("state", "changed", "checkpoint", "told"),
     [
-        (State.interrupted, {}, 2, ["resuming: grpo, seed 0 from step 2 of 50", "from the start: 1 not begun yet"]),
         (
-            State.failed,
+            LifecycleState.interrupted,
+            {},
+            2,
+            ["resuming: grpo, seed 0 from step 2 of 50", "from the start: 1 not begun yet"],
+        ),
+        (
+            LifecycleState.failed,
             {"reason": "ValueError: no"},
             10,
             [
@@ -162,7 +171,7 @@ def test_added_seeds_stay_in_the_plan(tmp_path: Path) -> None:
             ],
         ),
         (
-            State.failed,
+            LifecycleState.failed,
             {"reason": "ValueError: no"},
             None,
             [
@@ -171,13 +180,13 @@ def test_added_seeds_stay_in_the_plan(tmp_path: Path) -> None:
             ],
         ),
         (
-            State.interrupted,
+            LifecycleState.interrupted,
             {},
             None,
             ["from the start: grpo, seed 0, which was stopped before its first checkpoint; 1 not begun yet"],
         ),
         (
-            State.interrupted,
+            LifecycleState.interrupted,
             {"code": "another"},
             2,
             ["resuming: grpo, seed 0 from step 2 of 50", "from the start: 1 not begun yet"],
@@ -187,7 +196,7 @@ def test_added_seeds_stay_in_the_plan(tmp_path: Path) -> None:
 def test_what_was_left_is_told_with_the_step_that_it_goes_on_from(
     begin: Callable[..., TrialRow],
     tmp_path: Path,
-    state: State,
+    state: LifecycleState,
     changed: dict[str, str],
     checkpoint: int | None,
     told: list[str],
@@ -200,25 +209,29 @@ def test_what_was_left_is_told_with_the_step_that_it_goes_on_from(
 
 
 def test_a_running_trial_tells_what_it_is_doing(begin: Callable[..., TrialRow], tmp_path: Path) -> None:
-    row = begin(State.running)
-    with heartbeat(row.path, every_s=0.01) as note:
+    row = begin(LifecycleState.running)
+    with run_heartbeat(row.path, every_s=0.01) as note:
         note("step 4: sampling")
-        while not doing(row.path):  # or pytest ends it
+        while not read_current_phase(row.path):  # or pytest ends it
             time.sleep(0.01)
     assert read_ledger(tmp_path / "small")[0].doing == "step 4: sampling"
-    TrialRecord(row.path).write_status(Status(State.interrupted, 3, 80, 0.0, 0.0, os.getpid(), socket.gethostname()))
+    TrialRecord(row.path).write_status(
+        TrialStatus(LifecycleState.interrupted, 3, 80, 0.0, 0.0, os.getpid(), socket.gethostname())
+    )
     assert read_ledger(tmp_path / "small")[0].doing is None
 
 
 def test_glances_see_what_changes(begin: Callable[..., TrialRow], tmp_path: Path) -> None:
-    ended = begin(State.failed, reason="because")
+    ended = begin(LifecycleState.failed, reason="because")
     plan = read_plan(tmp_path / "small")
     assert plan is not None
     look = CachedLedger(tmp_path / "small", plan["trials"])
     assert [row.standing for row in look()] == [TrialState.failed, TrialState.planned]
     assert all(one is again for one, again in zip(look(), look(), strict=True)), "what does not run is not read again"
     now = time.time()
-    TrialRecord(ended.path).write_status(Status(State.running, 4, 80, now, now, os.getpid(), socket.gethostname()))
+    TrialRecord(ended.path).write_status(
+        TrialStatus(LifecycleState.running, 4, 80, now, now, os.getpid(), socket.gethostname())
+    )
     assert [(row.standing, row.step) for row in look()] == [(TrialState.running, 4), (TrialState.planned, 0)]
 
 
@@ -227,7 +240,7 @@ def test_a_sweep_that_was_never_begun_has_left_nothing(trials: list[Trial], tmp_
 
 
 def test_of_many_trials_some_are_named(begin: Callable[..., TrialRow]) -> None:
-    row = begin(State.interrupted)
+    row = begin(LifecycleState.interrupted)
     (row.path / "checkpoints" / "step_2").mkdir(parents=True)
     [line] = what_was_left([row] * 9)
     assert line == f"resuming: {'; '.join(['grpo, seed 0 from step 2 of 50'] * 4)} and 5 more"

@@ -13,8 +13,8 @@ from minrl.sweeps.planning.recorded import settings_of, with_recorded
 from minrl.sweeps.planning.trials import Trial, describe, expand, write_plan
 from minrl.trainer.config.compose import compose
 from minrl.trainer.records.directory import TrialRecord
-from minrl.trainer.records.result_versions import VERSIONS, code_hash
-from minrl.trainer.records.trial_ids import trial_id
+from minrl.trainer.records.result_versions import RESULTS_VERSIONS, current_results_version
+from minrl.trainer.records.trial_ids import compute_trial_id
 
 VARIANTS = {"grpo": ("algorithm=grpo",), "raft": ("algorithm=raft",)}
 SPEC = SweepSpec(source="small.yaml", name="small", variants=VARIANTS, seeds=(0, 1))
@@ -37,9 +37,9 @@ def _by_a_release(trials: Sequence[Trial], *defaults: str) -> list[Trial]:
 def earlier(tmp_path: Path) -> list[Trial]:
     """A sweep of the first release, whose learning rate was another by default; GRPO's first seed was begun."""
     trials = _by_a_release(expand(SPEC), "optim.lr=0.5")
-    plan = describe(SPEC, trials, VERSIONS[0].label)
+    plan = describe(SPEC, trials, RESULTS_VERSIONS[0].label)
     write_plan(tmp_path, plan)
-    _begin(tmp_path, trials[0], VERSIONS[0].label)
+    _begin(tmp_path, trials[0], RESULTS_VERSIONS[0].label)
     return trials
 
 
@@ -70,12 +70,12 @@ def test_what_the_file_changes_changes(
     assert first.config.optim.lr == rate
     assert (first.identity.trial_id == earlier[0].identity.trial_id) is same
     if not same:
-        assert first.identity.trial_id == trial_id(first.config)
+        assert first.identity.trial_id == compute_trial_id(first.config)
 
 
 def test_what_was_planned_and_not_begun_keeps_its_settings_too(tmp_path: Path) -> None:
     trials = _by_a_release(expand(SPEC), "optim.lr=0.5")
-    write_plan(tmp_path, {**describe(SPEC, trials, code_hash()), "settings": settings_of(trials)})
+    write_plan(tmp_path, {**describe(SPEC, trials, current_results_version()), "settings": settings_of(trials)})
     assert {trial.config.optim.lr for trial in with_recorded(SPEC, expand(SPEC), tmp_path)} == {0.5}
 
 
@@ -83,8 +83,8 @@ def test_trials_of_other_data_are_others(tmp_path: Path) -> None:
     """The id that was recorded is not the one that the same settings have here: what they name has changed."""
     trials = expand(SPEC)
     changed = [replace(trial, identity=replace(trial.identity, trial_id="f" * 16)) for trial in trials]
-    write_plan(tmp_path, describe(SPEC, changed, code_hash()))
-    _begin(tmp_path, changed[0], code_hash())
+    write_plan(tmp_path, describe(SPEC, changed, current_results_version()))
+    _begin(tmp_path, changed[0], current_results_version())
     assert with_recorded(SPEC, trials, tmp_path) == trials
 
 
@@ -104,4 +104,4 @@ def test_an_added_variant_differs_from_the_others_only_in_what_it_names(
     added = [trial for trial in with_recorded(spec, expand(spec), tmp_path) if trial.identity.variant == "rloo"]
     expected = [compose(["algorithm=rloo", f"seed={seed}", f"optim.lr={rate}"]) for seed in (0, 1)]
     assert [trial.config for trial in added] == expected
-    assert [trial.identity.trial_id for trial in added] == [trial_id(config) for config in expected]
+    assert [trial.identity.trial_id for trial in added] == [compute_trial_id(config) for config in expected]

@@ -14,8 +14,8 @@ from minrl.sweeps.file.spec import load_spec
 from minrl.sweeps.planning.ledger import TrialState
 from minrl.sweeps.planning.trials import PLAN_COPY, PLAN_FILE, describe, expand, write_plan
 from minrl.sweeps.progress.history import NOTES, add_note, history, read_notes
-from minrl.trainer.records.directory import State, Status, TrialRecord
-from minrl.trainer.records.result_versions import code_hash
+from minrl.trainer.records.directory import LifecycleState, TrialRecord, TrialStatus
+from minrl.trainer.records.result_versions import current_results_version
 
 
 @pytest.fixture
@@ -74,9 +74,9 @@ def test_the_terminal_reads_records_whole(runs: Path, minrl: Callable[..., tuple
     spec = load_spec(runs.parent / "first.yaml")
     trial = expand(spec)[0]
     record = TrialRecord(runs / "first" / trial.directory)
-    record.create(trial.config, trial.identity, {"code_hash": code_hash()})
+    record.create(trial.config, trial.identity, {"code_hash": current_results_version()})
     record.append_metrics(0, {})
-    record.write_status(Status(State.done, 50, 50, 1.0, 2.0, os.getpid(), "host"))
+    record.write_status(TrialStatus(LifecycleState.done, 50, 50, 1.0, 2.0, os.getpid(), "host"))
     (record.path / "config.yaml").write_text("")
     glanced = next(past for past in history(runs, glance=True) if past.name == "first")
     assert glanced.rows[0].standing is TrialState.done

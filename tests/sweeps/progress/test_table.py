@@ -15,7 +15,7 @@ from minrl.sweeps.planning.ledger import TrialRow, TrialState
 from minrl.sweeps.progress.table import Outcome, details, headline, print_differences, summary_table, trial_table
 from minrl.sweeps.progress.views import SweepProgress, noted, view
 from minrl.trainer.config.compose import compose
-from minrl.trainer.records.directory import State, Status, TrialIdentity, TrialRecord
+from minrl.trainer.records.directory import LifecycleState, TrialIdentity, TrialRecord, TrialStatus
 
 ROW = TrialRow("grpo", 0, {}, "id", Path("runs/mine/grpo"), TrialState.running, 3, 80)
 
@@ -99,7 +99,7 @@ def trial(folder: Path, accuracy: float, last: int, final: dict[str, float] | No
     for step in range(1, last + 1):
         metrics = {keys.val(keys.VAL_ALL, keys.average_at(4)): accuracy, keys.ROLLOUT_ENTROPY: float(step)}
         record.append_metrics(step, metrics | (final or {} if step == last else {}))
-    record.write_status(Status(State(row.standing), last, row.steps, 0.0, 1.0, 1, "elsewhere"))
+    record.write_status(TrialStatus(LifecycleState(row.standing), last, row.steps, 0.0, 1.0, 1, "elsewhere"))
     return row
 
 

@@ -17,7 +17,7 @@ import psutil
 import pytest
 
 from minrl.sweeps.ray_tune.connection import _wait_for, exposed_addresses
-from minrl.trainer.records.owner import is_alive
+from minrl.trainer.records.owner import is_process_alive
 
 pytestmark = pytest.mark.long
 
@@ -32,7 +32,7 @@ RAY = """
 import ipaddress, os, psutil, ray, time
 from minrl.sweeps.storage.stopping import StopRequest
 from minrl.sweeps.ray_tune.connection import connected
-from minrl.trainer.records.owner import is_alive
+from minrl.trainer.records.owner import is_process_alive
 from pathlib import Path
 with connected(None, StopRequest(Path("stop"), None), [], None):
     started = psutil.Process().children(recursive=True)
@@ -41,7 +41,7 @@ with connected(None, StopRequest(Path("stop"), None), [], None):
     assert ray.get(ray.remote(lambda: os.nice(0)).remote()) == os.nice(0), "Ray has lowered its worker's priority"
     begun = time.monotonic()
 assert hosts and all(ipaddress.ip_address(host).is_loopback for host in hosts), hosts
-assert started and not [process for process in started if is_alive(process.pid)]
+assert started and not [process for process in started if is_process_alive(process.pid)]
 print("ended in", time.monotonic() - begun)
 """
 
@@ -56,11 +56,11 @@ def zombie() -> Iterator[int]:
 
 def test_who_has_ended_does_not_run(zombie: int) -> None:
     assert psutil.pid_exists(zombie)
-    assert not is_alive(zombie)
-    assert is_alive(os.getpid())
+    assert not is_process_alive(zombie)
+    assert is_process_alive(os.getpid())
     gone = subprocess.Popen([sys.executable, "-c", ""])
     gone.wait()
-    assert not is_alive(gone.pid)
+    assert not is_process_alive(gone.pid)
 
 
 def test_waiting_ends_with_the_processes_or_with_the_patience(zombie: int) -> None:
@@ -105,7 +105,7 @@ from pathlib import Path
 from minrl.core.errors import MachineError
 from minrl.sweeps.ray_tune import connection
 from minrl.sweeps.storage.stopping import StopRequest
-from minrl.trainer.records.owner import is_alive
+from minrl.trainer.records.owner import is_process_alive
 seen = []
 connection.exposed_addresses = lambda processes: seen.extend(processes) or ["0.0.0.0:6379"]
 try:
@@ -113,7 +113,7 @@ try:
         print("trials would run")
 except MachineError as error:
     print(error)
-assert seen and not [process for process in seen if is_alive(process.pid)]
+assert seen and not [process for process in seen if is_process_alive(process.pid)]
 """
     done = subprocess.run([sys.executable, "-c", script], capture_output=True, text=True, timeout=240)
     assert done.returncode == 0, done.stderr

@@ -14,8 +14,8 @@ from minrl.core import keys
 from minrl.sweeps.running import central_mirror
 from minrl.sweeps.running.central_mirror import sent_from_here
 from minrl.trainer.config.compose import compose
-from minrl.trainer.records.directory import MIRROR, State, Status, TrialIdentity, TrialRecord
-from minrl.trainer.records.tracking.store import Tracking, prepare_store
+from minrl.trainer.records.directory import MIRROR_FILE, LifecycleState, TrialIdentity, TrialRecord, TrialStatus
+from minrl.trainer.records.tracking.store import MlflowTarget, prepare_mlflow_store
 
 
 def wait_for(client: MlflowClient, points: int) -> Run:
@@ -37,18 +37,20 @@ def test_metrics_and_files_arrive_while_the_trial_runs(
     monkeypatch.setattr(central_mirror, "EVERY_S", 0.02)
     shutil.copy(initialised_database, tmp_path / "mlflow.db")
     uri = f"sqlite:///{tmp_path}/mlflow.db"
-    prepare_store(uri)
+    prepare_mlflow_store(uri)
     client = MlflowClient(uri)
     record = TrialRecord(tmp_path / "demo" / "grpo-seed0")
-    with sent_from_here([record.path, tmp_path / "demo" / "not-begun"], Tracking(uri)):
+    with sent_from_here([record.path, tmp_path / "demo" / "not-begun"], MlflowTarget(uri)):
         record.create(compose(["algorithm=grpo"]), TrialIdentity("demo", "grpo", 0, "0" * 16), {})
-        record.write_status(Status(State.running, 0, 9, 1.0, 2.0, 1, "far.away"))
+        record.write_status(TrialStatus(LifecycleState.running, 0, 9, 1.0, 2.0, 1, "far.away"))
         record.append_metrics(0, {"reward/mean": 0.5})
         first = wait_for(client, points=1)
         (record.path / "eval" / "step_1.json").write_text("{}")
         record.append_metrics(1, {"reward/mean": 0.75})
         assert wait_for(client, points=2).info.run_id == first.info.run_id
-        (record.path / MIRROR).unlink()  # the trial resumed with other settings, which MLflow cannot change in a run
+        (
+            record.path / MIRROR_FILE
+        ).unlink()  # the trial resumed with other settings, which MLflow cannot change in a run
         record.append_metrics(2, {"reward/mean": 1.0})
         assert wait_for(client, points=3).info.run_id != first.info.run_id
     assert [file.path for file in client.list_artifacts(first.info.run_id, "eval")] == ["eval/step_1.json"]

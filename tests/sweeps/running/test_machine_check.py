@@ -15,7 +15,12 @@ from minrl.sweeps.running import preparation
 from minrl.sweeps.running.preparation import Submission, find_machine_problems
 from minrl.trainer.config.compose import compose
 from minrl.trainer.trial import machine_needs
-from minrl.trainer.trial.machine_needs import Workload, find_setup_problems, find_small_disk, find_space_problems
+from minrl.trainer.trial.machine_needs import (
+    Workload,
+    find_disk_and_memory_problems,
+    find_disk_shortage,
+    find_setup_problems,
+)
 
 LARGE = ["model=qwen2_5_math_1_5b", "model.path=null", "model.vocab_size=null", "trainer.keep_state=true"]
 
@@ -92,15 +97,15 @@ def test_a_small_disk_stops_only_a_new_sweep_that_certainly_does_not_fit(machine
 def test_the_files_of_a_resumed_trial_are_not_counted_twice(machine, tmp_path):
     machine(disk=1 / 1024)
     workload = Workload([compose([])], tmp_path, folders=[tmp_path])
-    assert list(find_small_disk(workload, measured_bytes=2**21))
+    assert list(find_disk_shortage(workload, measured_bytes=2**21))
     (tmp_path / "checkpoint").write_bytes(bytes(2**20))
-    assert not list(find_small_disk(workload, measured_bytes=2**21))
+    assert not list(find_disk_shortage(workload, measured_bytes=2**21))
 
 
 @pytest.mark.parametrize(("disk", "count"), [(30, 1), (12, 2), (1, 0)])
 def test_disk_savings_are_suggested_only_if_they_are_enough(machine, tmp_path, disk, count):
     def check(*settings):
-        return list(find_small_disk(Workload([compose([*LARGE, "model.lora_rank=32", *settings])] * 30, tmp_path)))
+        return list(find_disk_shortage(Workload([compose([*LARGE, "model.lora_rank=32", *settings])] * 30, tmp_path)))
 
     machine(disk=disk)
     advice = re.findall(r"\S+=\w+", check()[0].text)
@@ -113,14 +118,14 @@ def test_a_download_is_compared_with_the_disk_of_the_cache(machine, monkeypatch,
     monkeypatch.setattr(machine_needs, "find_cached_model_folder", lambda name: tmp_path)
     workload = Workload([compose(["model=qwen2_5_math_1_5b"])], tmp_path)
     machine(disk=1)
-    assert "cache" in {finding.topic for finding in find_space_problems(workload)}
+    assert "cache" in {finding.topic for finding in find_disk_and_memory_problems(workload)}
     (tmp_path / "model.safetensors").touch()
-    assert "cache" not in {finding.topic for finding in find_space_problems(workload)}
+    assert "cache" not in {finding.topic for finding in find_disk_and_memory_problems(workload)}
 
 
 def test_a_failing_estimate_is_a_warning(sweep, monkeypatch, capsys):
     monkeypatch.delenv(STRICT_VARIABLE)
-    monkeypatch.setattr(machine_needs, "disk_of", lambda *_: 1 / 0)
+    monkeypatch.setattr(machine_needs, "estimate_disk_usage", lambda *_: 1 / 0)
     with protect_output():
         assert fatal_by_topic(sweep()) == {}
     assert "ZeroDivisionError" in capsys.readouterr().err
@@ -129,16 +134,16 @@ def test_a_failing_estimate_is_a_warning(sweep, monkeypatch, capsys):
 def test_little_memory_is_a_warning_with_a_concurrency_that_fits(machine, tmp_path):
     machine(memory=4)
     workload = Workload([compose([])] * 16, tmp_path, together=16)
-    [finding] = find_space_problems(workload)
+    [finding] = find_disk_and_memory_problems(workload)
     assert (finding.topic, finding.is_fatal) == ("memory", False)
-    assert not list(find_space_problems(replace(workload, together=int(finding.text.split()[-1]))))
+    assert not list(find_disk_and_memory_problems(replace(workload, together=int(finding.text.split()[-1]))))
 
 
 @pytest.mark.parametrize(("ranks", "shared", "count"), [(4, 1 / 16, 1), (4, 1, 0), (1, 1 / 16, 0)])
 def test_only_several_gpus_need_shared_memory(machine, tmp_path, ranks, shared, count):
     machine(shared=shared)
     config = compose(["resources.gpus=1", "engine=deepspeed", f"engine.ranks={ranks}"])
-    assert len(list(find_space_problems(Workload([config], tmp_path)))) == count
+    assert len(list(find_disk_and_memory_problems(Workload([config], tmp_path)))) == count
 
 
 def test_the_suggested_cores_fit(sweep, monkeypatch):

@@ -18,7 +18,7 @@ from minrl.sweeps.storage import trial as trial_storage
 from minrl.sweeps.storage.objects import Copy, Storage, Uploader
 from minrl.sweeps.storage.stopping import STOP_FILE
 from minrl.sweeps.storage.sync import StorageSync
-from minrl.trainer.records.stop_request import request_stop, requested_stop
+from minrl.trainer.records.stop_request import read_stop_request, request_stop
 from tests.sweeps.object_store import BUCKET, Store, object_store
 
 
@@ -87,10 +87,10 @@ def test_a_request_to_stop_one_trial_reaches_its_node(
     monkeypatch.setattr(trial_storage, "ASKED_S", 0.0)
     trial = trial_storage.SyncedTrialStorage(storage, "mine/grpo-seed0", tmp_path / STOP_FILE)
     assert trial.wait_until_ready(None)
-    assert (trial.should_stop(), requested_stop(trial.path)) == (False, None)
+    assert (trial.should_stop(), read_stop_request(trial.path)) == (False, None)
     request_stop(tmp_path / "mine" / "grpo-seed0", "empty answers")
     StorageSync(storage, tmp_path / "mine")._upload_stop_requests()
-    assert (trial.should_stop(), requested_stop(trial.path)) == (False, "empty answers"), "the sweep continues"
+    assert (trial.should_stop(), read_stop_request(trial.path)) == (False, "empty answers"), "the sweep continues"
     trial.close()
 
 

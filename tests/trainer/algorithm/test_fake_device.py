@@ -25,7 +25,7 @@ from minrl.trainer.records.checkpoint import TrialProgress
 from minrl.trainer.records.directory import TrialIdentity
 from minrl.trainer.rollout import Verdict
 from minrl.trainer.trial import build
-from minrl.trainer.trial.base_models.ensure import ensure_base
+from minrl.trainer.trial.base_models.ensure import ensure_base_model
 from minrl.trainer.trial.run import run_trial
 
 Configure = Callable[..., TrialConfig]
@@ -63,9 +63,9 @@ def step(second: FakeDeviceMode, tiny_config: Configure, bases_dir: Path) -> Ste
 
     def take(*overrides: str) -> list[str]:
         config = tiny_config(*SMALL, *overrides)
-        base = ensure_base(config, bases_dir)
+        base = ensure_base_model(config, bases_dir)
         with second:
-            parts = build.build_parts(config, base, LocalLauncher())
+            parts = build.build_components(config, base, LocalLauncher())
             metrics = train_step(1, parts, TrialProgress(), lambda phase: None)
             assert {weight.device for _, weight in parts.engine.weights()} == {second.device}
         assert metrics[keys.ACTOR_GRAD_NORM] > 0, "the step must include an update"
@@ -101,7 +101,7 @@ def test_a_trial_that_resumes_evaluates_and_saves(
     second: FakeDeviceMode, tiny_config: Configure, bases_dir: Path, tmp_path: Path, settings: str
 ) -> None:
     config = tiny_config(*SMALL, settings, "trainer.steps=2", "evaluation.final_k=2", "evaluation.average_power=1")
-    ensure_base(config, bases_dir)
+    ensure_base_model(config, bases_dir)
     arguments = (config, TrialIdentity("s", "v", 0, "0" * 16), tmp_path, bases_dir, None)
     with second:
         first = run_trial(*arguments)

@@ -14,7 +14,7 @@ from minrl.trainer.algorithm.smoke_test import check_custom_functions, learns_wi
 from minrl.trainer.config import AlgorithmConfig, TrialConfig
 from minrl.trainer.config.compose import compose
 from minrl.trainer.records.directory import TrialIdentity, TrialRecord
-from minrl.trainer.trial.preflight import check_custom
+from minrl.trainer.trial.preflight import check_custom_algorithm
 from minrl.trainer.trial.run import run_trial
 
 HEAD = """import numpy as np
@@ -116,11 +116,11 @@ def test_a_result_on_the_cpu_is_rejected_for_a_gpu(write: Write) -> None:
 def test_for_a_cpu_mixed_devices_are_one_warning(write: Write, caplog: pytest.LogCaptureFixture) -> None:
     write("return plain * torch.ones(T)")
     for seed in (0, 1):
-        check_custom(compose(["algorithm.loss=idea:loss", f"seed={seed}"]))
+        check_custom_algorithm(compose(["algorithm.loss=idea:loss", f"seed={seed}"]))
     [warning] = caplog.messages
     assert f"line {LINE}" in warning
     with pytest.raises(ConfigError, match=f"line {LINE}"):
-        check_custom(compose(["algorithm.loss=idea:loss", "resources.gpus=1"]))
+        check_custom_algorithm(compose(["algorithm.loss=idea:loss", "resources.gpus=1"]))
 
 
 @pytest.mark.parametrize(
@@ -169,7 +169,7 @@ def test_a_loss_that_is_nan_on_padding_trains_like_one_that_is_not(
     found = []
     for name in ("loss", "divided"):
         config = tiny_config(f"algorithm.loss=idea:{name}", "trainer.steps=2", "rollout.temperature=1.5")
-        check_custom(config)
+        check_custom_algorithm(config)
         *_, status = run_trial(config, TrialIdentity("s", name, 0, "0" * 16), tmp_path / name, bases_dir, None)
         assert status.state == "done"
         found.append(TrialRecord(tmp_path / name).metric_lines()[-1].metrics)

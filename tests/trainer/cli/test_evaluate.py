@@ -18,9 +18,9 @@ from rich.console import Console
 from minrl.cli.responses import chosen, shortened
 from minrl.trainer.config import ModelConfig
 from minrl.trainer.config.choices import Architecture
-from minrl.trainer.evaluation.display import measure_tables, standing_line
-from minrl.trainer.evaluation.metrics import Lengths, Measures
-from minrl.trainer.evaluation.run import By
+from minrl.trainer.evaluation.display import build_metric_tables, format_sampling_progress
+from minrl.trainer.evaluation.metrics import EvaluationMetrics, ResponseLengthStats
+from minrl.trainer.evaluation.run import MetricsBySubset
 from minrl.trainer.evaluation.sampling import SamplingProgress
 from minrl.trainer.models.build import build_character_tokenizer, build_model
 from minrl.trainer.rollout import Group
@@ -125,13 +125,13 @@ def test_an_out_that_cannot_be_made_is_refused_first(minrl: Minrl, models: list[
     assert sorted(path.name for path in tmp_path.iterdir()) == ["file", "full"]
 
 
-def measures(k: int, problems: int = 1234, score: float | None = None) -> Measures:
+def measures(k: int, problems: int = 1234, score: float | None = None) -> EvaluationMetrics:
     passed = dict.fromkeys([1, 2, 4, 8, 16, 32, 64, 128, 256], 0.123)
-    lengths = Lengths(2345.6, 12, 2345, 4096, 4096)
+    lengths = ResponseLengthStats(2345.6, 12, 2345, 4096, 4096)
     shares = {"cut_off": 0.0678, "unparsable": 0.0578, "timed_out": 0.00321}
     groups = {"all_wrong": 0.543, "mixed": 0.4012, "all_correct": 0.0558}
     passed = {j: share for j, share in passed.items() if j <= k}
-    return Measures(problems, k, 0.1234, (0.1, 0.2), passed, 0.5, score, **shares, **groups, lengths=lengths)
+    return EvaluationMetrics(problems, k, 0.1234, (0.1, 0.2), passed, 0.5, score, **shares, **groups, lengths=lengths)
 
 
 @pytest.mark.parametrize("score", [None, 0.4567])
@@ -139,13 +139,13 @@ def measures(k: int, problems: int = 1234, score: float | None = None) -> Measur
 def test_tables_fit_into_80_columns(k: int, score: float | None) -> None:
     row = measures(k, score=score)
     names = ["math500_Intermediate Algebra", "math500_Counting & Probability"]
-    by: By = {
+    by: MetricsBySubset = {
         "all": {"all": row},
         "sets": {"math500": row, "olympiadbench_open_ended": row},
         "difficulties": {name: row for name in names},
     }
     console = Console(width=80, record=True, file=io.StringIO())
-    for table in measure_tables("a/model/of/some/name", by):
+    for table in build_metric_tables("a/model/of/some/name", by):
         console.print(table)
     text = console.export_text()
     assert max(map(len, text.splitlines())) <= 80
@@ -156,17 +156,17 @@ def test_tables_fit_into_80_columns(k: int, score: float | None) -> None:
 
 
 def test_what_is_undefined_is_a_dash() -> None:
-    row = Measures(1, 1, 1.0, None, {1: 1.0}, None, None, 0, 0, 0, 0, 0, 1, Lengths(3, 3, 3, 3, 3))
+    row = EvaluationMetrics(1, 1, 1.0, None, {1: 1.0}, None, None, 0, 0, 0, 0, 0, 1, ResponseLengthStats(3, 3, 3, 3, 3))
     console = Console(width=80, record=True, file=io.StringIO())
-    by: By = {"all": {"all": row}, "sets": {"s": row}, "difficulties": {"d": row}}
-    console.print(next(iter(measure_tables("m", by))))
+    by: MetricsBySubset = {"all": {"all": row}, "sets": {"s": row}, "difficulties": {"d": row}}
+    console.print(next(iter(build_metric_tables("m", by))))
     assert console.export_text().split()[-4:] == ["all", "1", "1.000", "-"]
 
 
 def test_progress_is_extrapolated_from_what_is_done() -> None:
-    assert standing_line(SamplingProgress(0, 500, "sampling", None), 3.0) == "0/500 problems  sampling"
+    assert format_sampling_progress(SamplingProgress(0, 500, "sampling", None), 3.0) == "0/500 problems  sampling"
     assert (
-        standing_line(SamplingProgress(100, 500, "checking", 0.25), 30.0)
+        format_sampling_progress(SamplingProgress(100, 500, "checking", 0.25), 30.0)
         == "100/500 problems  average 0.250  checking  2:00 left"
     )
 

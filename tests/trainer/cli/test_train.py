@@ -19,11 +19,11 @@ from mlflow import MlflowClient
 from minrl.core import keys
 from minrl.core.addresses import default_uri
 from minrl.core.installation import program
-from minrl.trainer.records.directory import MetricLine, State, TrialRecord
+from minrl.trainer.records.directory import LifecycleState, MetricLine, TrialRecord
 from minrl.trainer.trial.display.progress import held_out_accuracy
-from minrl.trainer.trial.forecast.estimate import estimate
+from minrl.trainer.trial.forecast.estimate import estimate_trial_resources
 from minrl.trainer.trial.forecast.memory import GIB
-from minrl.trainer.trial.preflight import longest_prompt
+from minrl.trainer.trial.preflight import longest_prompt_tokens
 from tests.command import Command
 
 Minrl = Callable[..., subprocess.CompletedProcess[str]]
@@ -59,7 +59,7 @@ def test_a_run_shows_its_steps_and_leaves_a_policy_that_can_be_evaluated(
     record = only_trial(tmp_path)
     status = record.status()
     assert status is not None
-    assert status.state is State.done
+    assert status.state is LifecycleState.done
     assert record.identity().variant == "grpo"
     client = MlflowClient(default_uri(tmp_path / "runs"))
     [mirrored] = client.search_runs([client.get_experiment_by_name(keys.EXPERIMENT).experiment_id])
@@ -119,7 +119,7 @@ def test_a_run_that_is_stopped_twice_goes_on_to_the_same_numbers(
 
     status, config = whole.status(), whole.config()  # of a process that did nothing else
     assert status is not None
-    expected = estimate(config, longest_prompt=longest_prompt(config)).memory.peak / GIB
+    expected = estimate_trial_resources(config, longest_prompt=longest_prompt_tokens(config)).memory.peak / GIB
     assert expected / 1.5 < status.metrics[keys.PERF_PEAK_MEMORY] < expected * 1.5
 
 
@@ -165,6 +165,6 @@ def test_the_toy_trains_without_proc(quick, tmp_path, environment):
     done = subprocess.run(command, cwd=tmp_path, env=environment, capture_output=True, text=True)
     assert done.returncode == 0, done.stderr
     record = only_trial(tmp_path)
-    assert record.status().state is State.done
+    assert record.status().state is LifecycleState.done
     peaks = [line.metrics.get(keys.PERF_PEAK_MEMORY, 0) for line in record.metric_lines()]
     assert 0.1 < max(peaks) < 20

@@ -11,8 +11,8 @@ from minrl.trainer.config.run_names import (
     format_run_descriptions,
     short_model_name,
 )
-from minrl.trainer.records.tracking.contents import param_text
-from minrl.trainer.trial.forecast.shapes import shape_of
+from minrl.trainer.records.tracking.contents import format_mlflow_param
+from minrl.trainer.trial.forecast.shapes import read_decoder_shape
 
 OWN = ["model.path=Qwen/Qwen2.5-Math-1.5B", "task=own", "task.name=parity:Parity"]
 LISTED = ["task=own", "task.name=math", "task.params.train=x", "task.params.eval=[data/gsm8k, svamp]"]
@@ -40,7 +40,7 @@ def test_description_has_toy_shape_and_problem_count() -> None:
     ],
 )
 def test_a_toys_parameters_are_those_of_the_forecast(overrides: list[str]) -> None:
-    count = shape_of(compose(overrides).model).parameters
+    count = read_decoder_shape(compose(overrides).model).parameters
     size, unit = (1e6, "M") if count >= 1e5 else (1e3, "k")
     assert f", {count / size:.2g} {unit} parameters" in str(of(*overrides).model)
 
@@ -76,9 +76,9 @@ def test_reasoning_gym_comes_with_the_names_of_its_data_sets() -> None:
 def test_mlflow_params_give_the_same_description() -> None:
     for overrides in (["scale=tiny"], OWN, LISTED, MIXED):
         flat = flatten_config(compose(overrides))
-        assert build_run_description({key: param_text(value) for key, value in flat.items()}) == build_run_description(
-            flat
-        )
+        assert build_run_description(
+            {key: format_mlflow_param(value) for key, value in flat.items()}
+        ) == build_run_description(flat)
 
 
 def test_what_is_not_known_is_left_out() -> None:

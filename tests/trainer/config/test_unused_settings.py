@@ -24,7 +24,7 @@ from minrl.trainer.config.unused_settings import (
     reject_unused_overrides,
     warn_unused_overrides,
 )
-from minrl.trainer.evaluation.settings import configure
+from minrl.trainer.evaluation.settings import build_evaluation_config
 
 Minrl = Callable[..., subprocess.CompletedProcess[str]]
 
@@ -101,7 +101,10 @@ def test_train_continues_without_a_setting_that_has_no_effect(minrl: Minrl) -> N
 
 
 def test_evaluate_and_base_continue_without_a_setting_that_has_no_effect(capsys: pytest.CaptureFixture[str]) -> None:
-    assert configure(["algorithm=dr_grpo", "seed=7"], None, []).task == configure([], None, []).task
+    assert (
+        build_evaluation_config(["algorithm=dr_grpo", "seed=7"], None, []).task
+        == build_evaluation_config([], None, []).task
+    )
     warn_unused_overrides(["evaluation.k=3", "rollout.max_response_length=4"], UNUSED_BY_EVALUATE)
     warn_unused_overrides(["seed=8", "++optim.lr=1"], UNUSED_BY_BASE)
     assert [line.removeprefix("note: ") for line in capsys.readouterr().err.splitlines()] == [

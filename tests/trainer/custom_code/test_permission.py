@@ -17,7 +17,7 @@ from minrl.trainer.config.compose import compose
 from minrl.trainer.custom_code.loading import SEARCH_FOLDER_ENV_VAR
 from minrl.trainer.custom_code.permission import check_task_code_allowed
 from minrl.trainer.custom_code.task_loading import load_task
-from minrl.trainer.evaluation.settings import configure
+from minrl.trainer.evaluation.settings import build_evaluation_config
 from minrl.trainer.records.directory import TrialIdentity, TrialRecord
 
 LOUD = """
@@ -138,9 +138,12 @@ def test_a_trial_of_a_strangers_task_is_evaluated_where_the_command_line_names_i
     trial = TrialRecord(tmp_path / "trial")
     trial.create(compose(["task.name=recorded:Own"]), TrialIdentity("s", "a", 0, "0" * 16), {})
     with pytest.raises(ConfigError, match="--allow-code recorded"):
-        configure([], trial, [])
+        build_evaluation_config([], trial, [])
     assert not ran.exists()
-    assert configure([], trial, [], ["recorded"]).task == configure(["task.name=recorded:Own"], trial, []).task
+    assert (
+        build_evaluation_config([], trial, [], ["recorded"]).task
+        == build_evaluation_config(["task.name=recorded:Own"], trial, []).task
+    )
 
 
 def test_an_environment_that_a_file_names_is_code_like_a_task(write: Write, tmp_path: Path) -> None:

@@ -10,7 +10,7 @@ import pytest
 from minrl.core.errors import ConfigError, MissingError
 from minrl.trainer.config.compose import compose
 from minrl.trainer.custom_code.trial_hashes import task_package_versions, task_source_hash
-from minrl.trainer.records.trial_ids import base_hash, trial_id
+from minrl.trainer.records.trial_ids import base_model_hash, compute_trial_id
 from tests.in_process import own_modules
 
 TASK = (
@@ -49,7 +49,7 @@ def said(folder: Path, files: dict[str, str], name: str, place: Path | None = No
             patch.syspath_prepend(found)
         own = compose(["task=own", f"task.name={name}"])
         try:
-            return [str(task_source_hash(name)), base_hash(own), trial_id(own)]
+            return [str(task_source_hash(name)), base_model_hash(own), compute_trial_id(own)]
         except ConfigError as error:
             return [str(error)]
 
@@ -134,7 +134,9 @@ def test_a_task_counts_by_the_versions_of_the_packages_that_it_names(monkeypatch
     found = []
     for versions["reasoning-gym"] in ("0.1.25", "0.1.26"):
         task_package_versions.cache_clear()
-        found.append((trial_id(compose(["task=reasoning_gym"])), base_hash(compose(["task=reasoning_gym"]))))
+        found.append(
+            (compute_trial_id(compose(["task=reasoning_gym"])), base_model_hash(compose(["task=reasoning_gym"])))
+        )
         assert task_package_versions("arithmetic") == {}
     task_package_versions.cache_clear()
     assert len({*found[0], *found[1]}) == 4

@@ -7,7 +7,7 @@ import pytest
 from minrl.core.errors import ConfigError
 from minrl.trainer.config.compose import compose
 from minrl.trainer.data.prepare.prepare import PrepareRequest, prepare_dataset
-from minrl.trainer.records.trial_ids import trial_id
+from minrl.trainer.records.trial_ids import compute_trial_id
 from minrl.trainer.tasks.math import MathTask
 from tests.small_model import sums, write_rows
 
@@ -50,7 +50,9 @@ def test_a_file_gives_the_problems_of_its_prepared_set_also_from_the_cache(tmp_p
 )
 def test_cleaning_changes_the_id_only_if_it_changes_the_problems(tmp_path, more, is_same):
     settings = ["scale=one_gpu", f"task.params.train={write_rows(tmp_path / 'mine.jsonl', sums(range(20)) + more)}"]
-    assert (trial_id(compose(settings)) == trial_id(compose([*settings, "task.clean=false"]))) == is_same
+    assert (
+        compute_trial_id(compose(settings)) == compute_trial_id(compose([*settings, "task.clean=false"]))
+    ) == is_same
 
 
 def test_an_unknown_placeholder_is_named(tmp_path):

@@ -25,11 +25,11 @@ from minrl.trainer.data.multiple_choice import LETTER_REQUEST
 from minrl.trainer.data.prepare.prepare import PrepareRequest, prepare_dataset
 from minrl.trainer.data.prepare.published_datasets import CustomColumns
 from minrl.trainer.data.prepared import read_prepared_dataset
-from minrl.trainer.evaluation.settings import configure
+from minrl.trainer.evaluation.settings import build_evaluation_config
 from minrl.trainer.models.prompts import encode_prompt
-from minrl.trainer.records.input_hashes import forget_hashes
-from minrl.trainer.records.result_versions import code_hash
-from minrl.trainer.records.trial_ids import trial_id
+from minrl.trainer.records.input_hashes import clear_hash_caches
+from minrl.trainer.records.result_versions import current_results_version
+from minrl.trainer.records.trial_ids import compute_trial_id
 from minrl.trainer.rollout import Problem, Verdict
 
 MakeRow = Callable[[int], dict[str, Any]]
@@ -245,7 +245,9 @@ def test_a_finished_prompt_stays_as_it_is(text: str, is_finished: bool, task: st
     first = read_problems("instruction=Go", "system=Help", task=task)[0]
     expected = (text.format(0), False, None) if is_finished else (text.format(0) + "Go", True, "Help")
     assert (first.prompt, first.chat, first.system) == expected
-    assert (code_hash(config_to_dict(compose(list_overrides(task=task)))) != code_hash()) == is_finished
+    assert (
+        current_results_version(config_to_dict(compose(list_overrides(task=task)))) != current_results_version()
+    ) == is_finished
 
 
 @pytest.mark.parametrize("start", ["", "<s>"])
@@ -262,8 +264,8 @@ def test_the_id_has_the_content_of_a_template_file(task: str) -> None:
     ids = []
     for name, text in (("a", "{{question}}"), ("b", "{{question}}"), ("a", "${{question}}\n")):
         Path(name).write_text(text)
-        forget_hashes()
-        ids.append(trial_id(compose(list_overrides(f"question_file={name}", task=task))))
+        clear_hash_caches()
+        ids.append(compute_trial_id(compose(list_overrides(f"question_file={name}", task=task))))
     assert ids[0] == ids[1] != ids[2]
     assert read_problems("question_file=a", task=task)[0].prompt == "$Q0?"
 
@@ -287,7 +289,7 @@ def test_prepare_and_evaluate_build_the_same_problems() -> None:
         prepare_for(load_spec(Path("s.yaml")), DataOptions(processes=1), Console(quiet=True))
 
     prepare_with("choices=x.text")
-    config = configure(["task.params.choices=x.text", "task.params.instruction=''"], None, ["rows.jsonl"])
+    config = build_evaluation_config(["task.params.choices=x.text", "task.params.instruction=''"], None, ["rows.jsonl"])
     for problems in (read_prepared_dataset(Path("data/mine")), load_task(config.task).heldout()):
         assert {row.prompt: row.answer for row in problems} == {f"Q{n}?\n{LETTERED}": "ABC"[n % 3] for n in range(ROWS)}
     assert not find_warnings("train=data/mine", "choices=x.text")

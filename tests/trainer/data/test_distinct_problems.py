@@ -10,7 +10,7 @@ from minrl.trainer.custom_code.task_loading import load_task
 from minrl.trainer.data.overlap import find_leaked_problems
 from minrl.trainer.data.prepare.prepare import PrepareRequest, prepare_dataset
 from minrl.trainer.data.prepared import read_prepared_dataset
-from minrl.trainer.records.trial_ids import trial_id
+from minrl.trainer.records.trial_ids import compute_trial_id
 from tests.small_model import sums, write_rows
 
 pytestmark = pytest.mark.usefixtures("checked_here")
@@ -78,7 +78,7 @@ def test_a_reward_function_gets_each_test_of_a_question(tmp_path, name):
     assert has_rows([*task.train(), *task.heldout()], rows)
     assert not find_leaked_problems(task.train(), task.heldout())
     earlier = configure("train.jsonl", REWARD, f"task={name}", "task.clean_version=1")
-    assert (trial_id(config) == trial_id(earlier)) == (name == "data")
+    assert (compute_trial_id(config) == compute_trial_id(earlier)) == (name == "data")
 
 
 @pytest.mark.parametrize(("answer", "warns"), [("4", True), ("4.0", True), ("5", False)])

@@ -33,10 +33,10 @@ from minrl.trainer.engines.distributed.controller import RankController
 from minrl.trainer.engines.distributed.launch import LocalLauncher, RankConfig, RankLauncher
 from minrl.trainer.engines.torch_engine import TorchEngine
 from minrl.trainer.models.build import build_character_tokenizer, build_model, load_policy
-from minrl.trainer.records.checkpoint import TrialProgress, load_checkpoint, save_checkpoint
+from minrl.trainer.records.checkpoint import TrialProgress, load_latest_checkpoint, save_checkpoint
 from minrl.trainer.rollout import Group, Problem, Rollout, Scores, Verdict
 from minrl.trainer.trial.averaging import WeightAverage
-from minrl.trainer.trial.rank_worker import build_member
+from minrl.trainer.trial.rank_worker import build_rank_worker
 from tests.trainer.forked_ranks import ForkedLauncher
 
 pytestmark = [
@@ -82,7 +82,7 @@ def deepspeed(
     base: Path, stage: int, ranks: int, *overrides: str, launcher: RankLauncher | None = None
 ) -> DeepSpeedEngine:
     seat = RankConfig(config(stage, ranks, *overrides), base, 0, ranks, prompt_tokens=16)
-    controller = RankController(seat, launcher or ForkedLauncher(), lambda world: build_member(seat, world))
+    controller = RankController(seat, launcher or ForkedLauncher(), lambda world: build_rank_worker(seat, world))
     return DeepSpeedEngine(seat.config, controller)
 
 
@@ -216,7 +216,7 @@ def checkpoint(engine: Engine, trial: Path) -> dict[str, Any]:
     trial.mkdir(exist_ok=True)
     state, write_parts = engine.snapshot(trial)
     save_checkpoint(trial / "checkpoints", TrialProgress(1), state, write_parts)
-    loaded = load_checkpoint(trial / "checkpoints")
+    loaded = load_latest_checkpoint(trial / "checkpoints")
     assert loaded is not None
     return loaded[1]
 
@@ -247,7 +247,7 @@ def an_average_is_saved_and_replaces_the_weights(engine: DeepSpeedEngine, base: 
         state |= average.state(engine, in_parts=write_parts is not None)
         save_checkpoint(Path(folder), TrialProgress(2), state, write_parts)
         engine.add_to_average(0.0)  # forgets it
-        resumed.load_state(load_checkpoint(Path(folder))[1], engine)
+        resumed.load_state(load_latest_checkpoint(Path(folder))[1], engine)
     assert_close(engine.average(), averaged, atol=0.0)
     engine.set_trained_weights(averaged)
     assert_close(weights(engine), {name: (steps[0][name] + steps[1][name]) / 2 for name in steps[0]}, atol=1e-7)

@@ -11,12 +11,12 @@ from minrl.core import keys
 from minrl.trainer.config import TrialConfig
 from minrl.trainer.custom_code.task_loading import load_task
 from minrl.trainer.engines.torch_engine import TorchEngine
-from minrl.trainer.evaluation.during_training import Evaluation, _accuracies, evaluate
+from minrl.trainer.evaluation.during_training import HeldoutEvaluation, _compute_accuracy_metrics, evaluate_heldout
 from minrl.trainer.models.build import load_policy, load_tokenizer
 from minrl.trainer.rewards.accuracy import compute_accuracy_metrics, compute_pass_at_k_curve, estimate_pass_at_k
 from minrl.trainer.rollout import Group
 from minrl.trainer.sampling.transformers_sampler import TransformersSampler
-from minrl.trainer.trial.base_models.ensure import ensure_base
+from minrl.trainer.trial.base_models.ensure import ensure_base_model
 
 
 @pytest.mark.parametrize(
@@ -52,28 +52,28 @@ def test_the_curve_of_pass_at_k_has_the_powers_of_two_and_k(make_group: Callable
 
 
 @pytest.fixture(scope="module")
-def measured(tiny_config: Callable[..., TrialConfig], bases_dir: Path) -> Callable[[int | None], Evaluation]:
+def measured(tiny_config: Callable[..., TrialConfig], bases_dir: Path) -> Callable[[int | None], HeldoutEvaluation]:
     """Evaluates the base, scoring all problems or as many as are given."""
     config = tiny_config("rollout.max_tokens_in_flight=200")  # several generation batches
-    base = ensure_base(config, bases_dir)
+    base = ensure_base_model(config, bases_dir)
     policy, reference = load_policy(base, torch.float32), load_policy(base, torch.float32)
     engine = TorchEngine(policy, reference, config.engine, config.optim, 8, torch.device("cpu"))
     generator = TransformersSampler(policy, load_tokenizer(base), config.rollout)
     task = load_task(config.task)
 
-    def measure(scored: int | None) -> Evaluation:
+    def measure(scored: int | None) -> HeldoutEvaluation:
         asked = replace(config, evaluation=replace(config.evaluation, k=4, score_problems=scored))
-        return evaluate(generator, engine, task, task.heldout(), 0, asked)
+        return evaluate_heldout(generator, engine, task, task.heldout(), 0, asked)
 
     return measure
 
 
 @pytest.fixture(scope="module")
-def evaluation(measured: Callable[[int | None], Evaluation]) -> Evaluation:
+def evaluation(measured: Callable[[int | None], HeldoutEvaluation]) -> HeldoutEvaluation:
     return measured(None)
 
 
-def test_sets_and_levels_add_up_to_all(evaluation: Evaluation) -> None:
+def test_sets_and_levels_add_up_to_all(evaluation: HeldoutEvaluation) -> None:
     groups, metrics = evaluation.groups, evaluation.metrics
     average = keys.average_at(4)
     for name in {group.problem.split_set for group in groups}:
@@ -90,7 +90,7 @@ def test_sets_and_levels_add_up_to_all(evaluation: Evaluation) -> None:
     )
 
 
-def test_entropy_is_the_mean_over_the_tokens_of_the_set(evaluation: Evaluation) -> None:
+def test_entropy_is_the_mean_over_the_tokens_of_the_set(evaluation: HeldoutEvaluation) -> None:
     rows = [
         4 * number + i
         for number, group in enumerate(evaluation.groups)
@@ -103,7 +103,7 @@ def test_entropy_is_the_mean_over_the_tokens_of_the_set(evaluation: Evaluation) 
 
 
 def test_a_subset_that_is_scored_is_spread_evenly_and_changes_no_accuracy(
-    measured: Callable[[int | None], Evaluation], evaluation: Evaluation
+    measured: Callable[[int | None], HeldoutEvaluation], evaluation: HeldoutEvaluation
 ) -> None:
     some = measured(5)
     count = len(evaluation.groups)
@@ -117,7 +117,7 @@ def test_a_subset_that_is_scored_is_spread_evenly_and_changes_no_accuracy(
     assert measured(10_000).metrics == evaluation.metrics
 
 
-def test_responses_end_with_the_end_of_sequence_or_at_the_maximal_length(evaluation: Evaluation) -> None:
+def test_responses_end_with_the_end_of_sequence_or_at_the_maximal_length(evaluation: HeldoutEvaluation) -> None:
     for group in evaluation.groups:
         assert [rollout.sample_index for rollout in group.rollouts] == [0, 1, 2, 3]
         for rollout in group.rollouts:
@@ -132,5 +132,5 @@ def test_scores_are_reported_by_set_where_the_task_grades(make_group: Callable[.
         replace(make_group(1), scores=(1.0, 0.5, 0.0, 0.0)),
         replace(make_group(0), scores=(0.25, 0.25, 0.0, 0.0)),
     ]
-    assert _accuracies(graded, 4)[keys.val("all", "score")] == pytest.approx(2 / 8)
-    assert keys.val("all", "score") not in _accuracies([make_group(1)], 4)
+    assert _compute_accuracy_metrics(graded, 4)[keys.val("all", "score")] == pytest.approx(2 / 8)
+    assert keys.val("all", "score") not in _compute_accuracy_metrics([make_group(1)], 4)

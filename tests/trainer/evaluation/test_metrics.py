@@ -12,7 +12,13 @@ from scipy import stats
 from minrl.trainer.config.compose import compose
 from minrl.trainer.custom_code.task_loading import load_task
 from minrl.trainer.custom_code.task_protocols import Task
-from minrl.trainer.evaluation.metrics import compare, curve_sizes, measure, parted, share_interval
+from minrl.trainer.evaluation.metrics import (
+    accuracy_confidence_interval,
+    compare_paired_by_problem,
+    compute_evaluation_metrics,
+    pass_at_k_sizes,
+    rows_by_set_and_difficulty,
+)
 from minrl.trainer.rollout import Group, Problem, Rollout, Verdict
 
 MakeGroup = Callable[..., Group]
@@ -50,7 +56,7 @@ def test_shares_are_over_problems_and_over_responses(task: Task, make_group: Mak
     cut = [replace(rollout, finish_reason="length") for rollout in first.rollouts[:3]]
     verdicts = (Verdict.unparsable, Verdict.unparsable, Verdict.timed_out, Verdict.wrong)
     groups[0] = Group(first.problem, (*cut, first.rollouts[3]), verdicts)
-    found = measure(task, groups)
+    found = compute_evaluation_metrics(task, groups)
     assert (found.problems, found.k) == (3, 4)
     assert found.average == pytest.approx(5 / 12)
     assert (found.all_wrong, found.mixed, found.all_correct) == pytest.approx((1 / 3, 1 / 3, 1 / 3))
@@ -61,12 +67,12 @@ def test_shares_are_over_problems_and_over_responses(task: Task, make_group: Mak
 
 def test_the_score_is_the_mean_over_responses_where_the_task_grades(task: Task, make_group: MakeGroup) -> None:
     graded = [replace(make_group(1), scores=(1.0, 0.5, 0.0, 0.0)), replace(make_group(0), scores=(0.1, 0.0, 0.0, 0.0))]
-    assert measure(task, graded).score == pytest.approx(1.6 / 8)
-    assert measure(task, [make_group(1)]).score is None
+    assert compute_evaluation_metrics(task, graded).score == pytest.approx(1.6 / 8)
+    assert compute_evaluation_metrics(task, [make_group(1)]).score is None
 
 
 def test_lengths_are_in_tokens(task: Task, make_group: MakeGroup) -> None:
-    found = measure(task, [make_group(1, n=5, lengths=[1, 2, 3, 4, 100])]).lengths
+    found = compute_evaluation_metrics(task, [make_group(1, n=5, lengths=[1, 2, 3, 4, 100])]).lengths
     assert (found.mean, found.p50, found.max) == (22, 3, 100)
     assert (found.p10, found.p90) == pytest.approx((1.4, 4 + 0.6 * 96))
 
@@ -74,7 +80,7 @@ def test_lengths_are_in_tokens(task: Task, make_group: MakeGroup) -> None:
 def test_the_interval_is_students_over_problems() -> None:
     shares = [0.0, 0.25, 0.5, 0.5, 1.0, 0.75]
     low, high = stats.t.interval(0.95, 5, loc=np.mean(shares), scale=stats.sem(shares))
-    assert share_interval(shares) == pytest.approx((low, high))
+    assert accuracy_confidence_interval(shares) == pytest.approx((low, high))
 
 
 def test_the_interval_has_its_nominal_coverage() -> None:
@@ -83,7 +89,7 @@ def test_the_interval_has_its_nominal_coverage() -> None:
     covered = 0
     for _ in range(400):
         chances = rng.beta(0.5, 0.5, size=60)  # mean 1/2: most problems nearly always or nearly never
-        interval = share_interval(list(rng.binomial(8, chances) / 8))
+        interval = accuracy_confidence_interval(list(rng.binomial(8, chances) / 8))
         assert interval is not None
         covered += interval[0] <= 0.5 <= interval[1]
     assert 0.92 <= covered / 400 <= 0.98
@@ -101,11 +107,11 @@ def test_the_interval_has_its_nominal_coverage() -> None:
     ],
 )
 def test_an_interval_that_is_undefined_is_none(shares: list[float], expected: tuple[float, float] | None) -> None:
-    assert share_interval(shares) == (None if expected is None else pytest.approx(expected))
+    assert accuracy_confidence_interval(shares) == (None if expected is None else pytest.approx(expected))
 
 
 def test_the_curve_has_one_the_powers_of_two_and_k() -> None:
-    assert [curve_sizes(k) for k in (1, 2, 3, 8, 12)] == [[1], [1, 2], [1, 2, 3], [1, 2, 4, 8], [1, 2, 4, 8, 12]]
+    assert [pass_at_k_sizes(k) for k in (1, 2, 3, 8, 12)] == [[1], [1, 2], [1, 2, 3], [1, 2, 4, 8], [1, 2, 4, 8, 12]]
 
 
 @pytest.mark.parametrize(
@@ -121,18 +127,18 @@ def test_the_curve_has_one_the_powers_of_two_and_k() -> None:
     ],
 )
 def test_the_majority_decides(task: Task, responses: list[str], solved: bool) -> None:
-    assert measure(task, [answering(responses)]).majority == float(solved)
+    assert compute_evaluation_metrics(task, [answering(responses)]).majority == float(solved)
 
 
 def test_without_answers_there_is_no_majority() -> None:
-    assert measure(Silent(), [answering(["#7", "#7"])]).majority is None
+    assert compute_evaluation_metrics(Silent(), [answering(["#7", "#7"])]).majority is None
 
 
 def test_rows_are_those_of_all_of_each_set_and_of_each_difficulty(make_group: MakeGroup) -> None:
     groups = [make_group(1), make_group(2), make_group(3)]
     other = replace(groups[1].problem, split_set="far", difficulty="hard")
     groups[1] = replace(groups[1], problem=other)
-    assert parted(groups) == {
+    assert rows_by_set_and_difficulty(groups) == {
         "all": {"all": [0, 1, 2]},
         "sets": {"far": [1], "within_reach": [0, 2]},
         "difficulties": {"easy": [0, 2], "hard": [1]},
@@ -142,7 +148,7 @@ def test_rows_are_those_of_all_of_each_set_and_of_each_difficulty(make_group: Ma
 def test_two_models_are_compared_by_problem(make_group: MakeGroup) -> None:
     first = [make_group(correct, name=str(i)) for i, correct in enumerate([4, 3, 2, 1, 0])]
     second = [make_group(correct, name=str(i)) for i, correct in enumerate([2, 3, 1, 2, 0])]
-    found = compare(first, second)
+    found = compare_paired_by_problem(first, second)
     one, other = [1.0, 0.75, 0.5, 0.25, 0.0], [0.5, 0.75, 0.25, 0.5, 0.0]
     expected = stats.ttest_rel(one, other)
     interval = expected.confidence_interval(0.95)
@@ -155,12 +161,12 @@ def test_two_models_are_compared_by_problem(make_group: MakeGroup) -> None:
 def test_differences_without_spread_have_neither_interval_nor_p(make_group: MakeGroup) -> None:
     first = [make_group(correct, n=3, name=str(correct)) for correct in (1, 2, 3)]
     second = [make_group(correct - 1, n=3, name=str(correct)) for correct in (1, 2, 3)]
-    found = compare(first, second)  # thirds, whose differences differ in the last bit
+    found = compare_paired_by_problem(first, second)  # thirds, whose differences differ in the last bit
     assert found.difference == pytest.approx(1 / 3)
     assert (found.interval, found.p) == (None, None)
-    assert compare(first[:1], second[:1]).p is None
+    assert compare_paired_by_problem(first[:1], second[:1]).p is None
 
 
 def test_answers_to_different_problems_are_not_compared(make_group: MakeGroup) -> None:
     with pytest.raises(ValueError, match="different problems"):
-        compare([make_group(1, name="a")], [make_group(1, name="b")])
+        compare_paired_by_problem([make_group(1, name="a")], [make_group(1, name="b")])

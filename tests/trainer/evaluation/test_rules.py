@@ -12,10 +12,10 @@ from minrl.core.errors import ConfigError
 from minrl.sweeps.studies.explain.variants import find_other_rules
 from minrl.trainer.config.compose import compose
 from minrl.trainer.evaluation import sampling
-from minrl.trainer.evaluation.base_model import BaseEvaluation
-from minrl.trainer.evaluation.display import describe, warnings
-from minrl.trainer.evaluation.results import summary
-from minrl.trainer.evaluation.run import EvaluationRequest, plan, run_evaluation
+from minrl.trainer.evaluation.base_model import BaseModelEvaluation
+from minrl.trainer.evaluation.display import describe_evaluation_plan, list_evaluation_warnings
+from minrl.trainer.evaluation.results import build_evaluation_summary
+from minrl.trainer.evaluation.run import EvaluationRequest, plan_evaluation, run_evaluation
 from minrl.trainer.models.build import build_character_tokenizer
 from minrl.trainer.records.directory import TrialIdentity, TrialRecord
 from minrl.trainer.rollout import Rollout
@@ -59,7 +59,7 @@ def on_data(prepared):
 
 
 def evaluate(model, **options):
-    planned = plan(EvaluationRequest(model, **{"k": 1, "allowed_code": ["rules_tasks"], **options}))
+    planned = plan_evaluation(EvaluationRequest(model, **{"k": 1, "allowed_code": ["rules_tasks"], **options}))
     return planned, run_evaluation(planned, lambda subject: lambda progress: None)
 
 
@@ -76,21 +76,23 @@ def test_other_data_keep_the_tools(make_trial, on_data, task):
     trial = make_trial(*task, "task.tool_params.b=4", "task.stops=[END]")
     planned, result = evaluate(trial, **on_data)
     assert [turn.calls[0].result for turn in first_episodes(result)[0].turns] == ["7"] * 3
-    assert "episodes: at most 3 turns; tools: add (b=4); stops at 'END'" in describe(planned)
+    assert "episodes: at most 3 turns; tools: add (b=4); stops at 'END'" in describe_evaluation_plan(planned)
     with pytest.raises(ConfigError, match=r"--allow-code rules_tasks.*--single-turn"):
         evaluate(trial, allowed_code=[], **on_data)
-    assert "episodes: single-turn; no tools" in describe(plan(EvaluationRequest(trial, single_turn=True, **on_data)))
+    assert "episodes: single-turn; no tools" in describe_evaluation_plan(
+        plan_evaluation(EvaluationRequest(trial, single_turn=True, **on_data))
+    )
 
 
 def test_a_single_turn_trial_needs_no_code_on_other_data(make_trial, on_data):
-    assert plan(EvaluationRequest(make_trial("Plain"), **on_data)).rules[0].is_plain
+    assert plan_evaluation(EvaluationRequest(make_trial("Plain"), **on_data)).rules[0].is_plain
 
 
 def test_other_data_keep_the_reply_start_and_close(make_trial, on_data):
     planned, result = evaluate(make_trial("Game"), **on_data)
     [episode] = first_episodes(result)
     assert (len(episode.turns), episode.state) == (3, {"is_open": False})
-    assert any("not its own" in line for line in warnings(planned, result))
+    assert any("not its own" in line for line in list_evaluation_warnings(planned, result))
 
 
 @pytest.mark.parametrize("task", ["Secret", "ById", "Remote"])
@@ -106,10 +108,10 @@ def test_two_trials_keep_their_rules_in_either_order(make_trial, task):
     assert count_turns(tools, against=plain) == [3, 1]
     assert count_turns(tools, against=plain, single_turn=True) == [1, 1]
     planned, result = evaluate(plain, against=tools)
-    stored = json.loads(json.dumps(summary(planned, result)))
+    stored = json.loads(json.dumps(build_evaluation_summary(planned, result)))
     assert [model["rules"]["tools"] for model in stored["models"]] == [[], ["add"]]
     assert {"tools", "max_turns", "max_response_length"} <= set(stored["differing_rules"])
-    assert any("different episode rules" in line for line in warnings(planned, result))
+    assert any("different episode rules" in line for line in list_evaluation_warnings(planned, result))
 
 
 def test_a_task_that_reads_episodes_grades_its_own(make_trial):
@@ -132,7 +134,7 @@ def test_the_limit_on_turns(make_trial):
     assert count_turns(long, against=short, overrides=["task.max_turns=2"]) == [2, 2]
     planned, result = evaluate(short, against=long, overrides=["evaluation.max_turns=4"])
     assert [len(episode.turns) for episode in first_episodes(result)] == [4, 4]
-    assert not list(warnings(planned, result))
+    assert not list(list_evaluation_warnings(planned, result))
     with pytest.raises(ConfigError, match=r"evaluation\.max_turns"):
         compose(["evaluation.max_turns=0"])
     with pytest.raises(ConfigError, match=r"leave out task\.max_turns=2"):
@@ -151,7 +153,7 @@ def test_other_rules_get_their_own_evaluation_of_the_base_model(make_trial, tmp_
     measured = []
     for setting in ["seed=0", "seed=1", *others]:
         config = compose(["task.tools=rules_tasks:add", "evaluation.final_k=1", setting])
-        evaluation = BaseEvaluation(config, planned.subjects[0].trial, tmp_path / "bases", "base")
+        evaluation = BaseModelEvaluation(config, planned.subjects[0].trial, tmp_path / "bases", "base")
         evaluation.measure_once(planned.problems, lambda setting=setting: measured.append(setting) or result.groups[0])
     assert measured == ["seed=0", *others]
 

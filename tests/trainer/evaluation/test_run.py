@@ -12,10 +12,16 @@ import pytest
 from minrl.core.errors import ConfigError
 from minrl.trainer.config.compose import compose
 from minrl.trainer.data.prepared import DEFAULT_INSTRUCTION
-from minrl.trainer.evaluation.display import warnings
-from minrl.trainer.evaluation.run import EvaluationPlan, EvaluationRequest, EvaluationResult, plan, run_evaluation
-from minrl.trainer.evaluation.sampling import SamplingProgress, respond
-from minrl.trainer.evaluation.settings import LONGEST
+from minrl.trainer.evaluation.display import list_evaluation_warnings
+from minrl.trainer.evaluation.run import (
+    EvaluationPlan,
+    EvaluationRequest,
+    EvaluationResult,
+    plan_evaluation,
+    run_evaluation,
+)
+from minrl.trainer.evaluation.sampling import SamplingProgress, sample_and_grade_problems
+from minrl.trainer.evaluation.settings import DEFAULT_RESPONSE_LIMIT
 from minrl.trainer.records.directory import TrialIdentity, TrialRecord
 
 pytest.importorskip("math_verify", reason="needs Math-Verify")
@@ -53,29 +59,34 @@ def trial(policies: Policies, prepared: Prepared, tmp_path: Path) -> Path:
 
 def test_a_model_may_use_the_positions_that_its_longest_prompt_leaves(policies: Policies, prepared: Prepared) -> None:
     data = [str(prepared("d", range(8, 12)))]
-    assert plan(EvaluationRequest(str(policies(200, 0)), data=data)).limit == 200 - FRAME
-    assert plan(EvaluationRequest(str(policies(9000, 0)), data=data)).limit == LONGEST
-    assert plan(EvaluationRequest(str(policies(200, 0)), against=str(policies(180, 0)), data=data)).limit == 180 - FRAME
-    assert plan(EvaluationRequest(str(policies(200, 0)), data=data, max_response_length=9)).limit == 9
-    assert plan(EvaluationRequest(str(policies(200, 0)), ["rollout.max_response_length=8"], data)).limit == 8
+    assert plan_evaluation(EvaluationRequest(str(policies(200, 0)), data=data)).limit == 200 - FRAME
+    assert plan_evaluation(EvaluationRequest(str(policies(9000, 0)), data=data)).limit == DEFAULT_RESPONSE_LIMIT
+    assert (
+        plan_evaluation(EvaluationRequest(str(policies(200, 0)), against=str(policies(180, 0)), data=data)).limit
+        == 180 - FRAME
+    )
+    assert plan_evaluation(EvaluationRequest(str(policies(200, 0)), data=data, max_response_length=9)).limit == 9
+    assert plan_evaluation(EvaluationRequest(str(policies(200, 0)), ["rollout.max_response_length=8"], data)).limit == 8
 
 
 def test_a_trial_brings_its_task_and_length_and_settings_resume_top(trial: Path) -> None:
-    own = plan(EvaluationRequest(str(trial)))
+    own = plan_evaluation(EvaluationRequest(str(trial)))
     assert own.limit == 7
     assert len(own.problems) == 6
     assert {problem.system for problem in own.problems} == {"Be brief."}
-    changed = plan(EvaluationRequest(str(trial), ["task.params.system=null", "rollout.max_tokens_in_flight=4096"]))
+    changed = plan_evaluation(
+        EvaluationRequest(str(trial), ["task.params.system=null", "rollout.max_tokens_in_flight=4096"])
+    )
     assert {problem.system for problem in changed.problems} == {None}
     assert changed.problems[0].id == own.problems[0].id
     assert changed.limit == 7
-    other = plan(EvaluationRequest(str(trial), ["task=arithmetic"]))
+    other = plan_evaluation(EvaluationRequest(str(trial), ["task=arithmetic"]))
     assert other.config.task.name == "arithmetic"
 
 
 def test_a_trial_is_evaluated_where_its_training_set_is_gone(trial: Path) -> None:
     shutil.rmtree(TrialRecord(trial).config().task.params["train"])
-    assert len(plan(EvaluationRequest(str(trial))).problems) == 6
+    assert len(plan_evaluation(EvaluationRequest(str(trial))).problems) == 6
 
 
 def test_a_trial_without_a_held_out_set_is_evaluated_on_the_part_that_it_held_back(policies, prepared, tmp_path):
@@ -83,7 +94,7 @@ def test_a_trial_without_a_held_out_set_is_evaluated_on_the_part_that_it_held_ba
     record = TrialRecord(tmp_path / "trial")
     record.create(config, TrialIdentity("single", "grpo", 0, "0" * 16), {})
     shutil.copytree(policies(200, 5), record.path / "policy")
-    planned = plan(EvaluationRequest(str(record.path), max_response_length=7))
+    planned = plan_evaluation(EvaluationRequest(str(record.path), max_response_length=7))
     assert len(planned.problems) == 3
     assert planned.trained_on == []
 
@@ -93,21 +104,21 @@ def test_a_trial_without_a_held_out_set_is_evaluated_on_the_part_that_it_held_ba
 
 def test_several_sets_are_asked_together_without_a_training_set(policies: Policies, prepared: Prepared) -> None:
     data = [str(prepared("one", range(5))), str(prepared("two", range(5, 8)))]
-    planned = plan(EvaluationRequest(str(policies(200, 0)), data=data))
+    planned = plan_evaluation(EvaluationRequest(str(policies(200, 0)), data=data))
     assert sorted(problem.split_set for problem in planned.problems) == ["one"] * 5 + ["two"] * 3
     assert {problem.system for problem in planned.problems} == {None}
 
 
 def test_overlap_with_the_training_set_is_reported(trial: Path, prepared: Prepared) -> None:
-    assert plan(EvaluationRequest(str(trial))).trained_on == []
+    assert plan_evaluation(EvaluationRequest(str(trial))).trained_on == []
     apart, shared = str(prepared("apart", range(30, 34))), str(prepared("shared", range(18, 24)))
-    assert plan(EvaluationRequest(str(trial), data=[apart])).trained_on == []
+    assert plan_evaluation(EvaluationRequest(str(trial), data=[apart])).trained_on == []
     line = f"{trial} was trained on 2 of these 6 problems, e.g. shared/q1"
     for overrides in ([], ["task.params.instruction=Box it."]):
-        (told,) = plan(EvaluationRequest(str(trial), overrides, [shared])).trained_on
+        (told,) = plan_evaluation(EvaluationRequest(str(trial), overrides, [shared])).trained_on
         assert told.startswith(line)
     shutil.rmtree(TrialRecord(trial).config().task.params["train"])
-    (told,) = plan(EvaluationRequest(str(trial), data=[shared])).trained_on
+    (told,) = plan_evaluation(EvaluationRequest(str(trial), data=[shared])).trained_on
     assert "cannot check" in told
 
 
@@ -160,7 +171,7 @@ def test_what_cannot_be_run_is_reported_before_anything_is_sampled(
         against=asked.against and asked.against.format(**places),
     )
     with pytest.raises(ConfigError) as error:
-        plan(asked)
+        plan_evaluation(asked)
     assert says in str(error.value)
     assert "\n" not in str(error.value)
 
@@ -168,7 +179,7 @@ def test_what_cannot_be_run_is_reported_before_anything_is_sampled(
 def test_a_trial_that_is_not_done_has_nothing_to_evaluate(trial: Path) -> None:
     shutil.rmtree(trial / "policy")
     with pytest.raises(ConfigError, match=r"has no policy/ yet \(not begun\)"):
-        plan(EvaluationRequest(str(trial)))
+        plan_evaluation(EvaluationRequest(str(trial)))
 
 
 # --- sampling -------------------------------------------------------------------------------------------------------
@@ -181,13 +192,13 @@ def test_chunks_keep_the_problem_order_and_report_progress(policies: Policies, p
         "rollout.max_tokens_in_flight=1500",
     ]  # of 4 x (101 + 20): three problems a chunk
     asked = EvaluationRequest(str(policies(200, 0)), settings, [str(prepared("d", range(8)))], max_response_length=20)
-    planned = plan(asked)
+    planned = plan_evaluation(asked)
     told: list[SamplingProgress] = []
     found = run_evaluation(planned, lambda subject: told.append)
     assert [group.problem for group in found.groups[0]] == list(planned.problems)
     assert [standing.done for standing in told] == [0, 0, 3, 3, 6, 6, 8]
     assert [standing.doing for standing in told] == ["sampling", "checking"] * 3 + ["done"]
-    assert run(plan(asked)).groups == found.groups
+    assert run(plan_evaluation(asked)).groups == found.groups
 
 
 def test_many_responses_to_one_problem_are_drawn_in_parts(policies: Policies, prepared: Prepared) -> None:
@@ -195,7 +206,7 @@ def test_many_responses_to_one_problem_are_drawn_in_parts(policies: Policies, pr
     asked = EvaluationRequest(
         str(policies(200, 0)), settings, [str(prepared("d", range(2)))], k=8, max_response_length=20
     )
-    for group in run(plan(asked)).groups[0]:
+    for group in run(plan_evaluation(asked)).groups[0]:
         assert [rollout.sample_index for rollout in group.rollouts] == list(range(8))
         assert len({rollout.response_ids for rollout in group.rollouts}) == 8, "a part must not repeat another"
 
@@ -210,7 +221,8 @@ def test_where_each_response_has_its_own_seed_chunks_change_nothing(
             str(policies(200, 0)), ["rollout=native", *settings], data, problems=problems, max_response_length=20
         )
         return {
-            group.problem.id: [each.response_ids for each in group.rollouts] for group in run(plan(asked)).groups[0]
+            group.problem.id: [each.response_ids for each in group.rollouts]
+            for group in run(plan_evaluation(asked)).groups[0]
         }
 
     whole = responses(None)
@@ -224,10 +236,14 @@ def test_where_each_response_has_its_own_seed_chunks_change_nothing(
 def test_the_second_model_meets_the_problems_of_the_first(policies: Policies, prepared: Prepared) -> None:
     data = [str(prepared("d", range(8)))]
     one, other = str(policies(200, 0)), str(policies(200, 1))
-    both = run(plan(EvaluationRequest(one, data=data, against=other, problems=5, max_response_length=12)))
-    assert both.groups[0] == run(plan(EvaluationRequest(one, data=data, problems=5, max_response_length=12))).groups[0]
+    both = run(plan_evaluation(EvaluationRequest(one, data=data, against=other, problems=5, max_response_length=12)))
     assert (
-        both.groups[1] == run(plan(EvaluationRequest(other, data=data, problems=5, max_response_length=12))).groups[0]
+        both.groups[0]
+        == run(plan_evaluation(EvaluationRequest(one, data=data, problems=5, max_response_length=12))).groups[0]
+    )
+    assert (
+        both.groups[1]
+        == run(plan_evaluation(EvaluationRequest(other, data=data, problems=5, max_response_length=12))).groups[0]
     )
     assert both.comparison is not None
     assert both.comparison["all"]["all"].problems == 5
@@ -235,10 +251,10 @@ def test_the_second_model_meets_the_problems_of_the_first(policies: Policies, pr
 
 
 def test_evaluated_responses_are_those_of_the_sampler(policies: Policies, prepared: Prepared) -> None:
-    planned = plan(
+    planned = plan_evaluation(
         EvaluationRequest(str(policies(200, 0)), data=[str(prepared("d", range(3)))], max_response_length=12)
     )
-    again = respond(
+    again = sample_and_grade_problems(
         planned.subjects[0].place, planned.config, planned.task, planned.problems, planned.prompts[0], 4, 1, print
     )
     assert again != run(planned).groups[0], "another seed"
@@ -254,6 +270,6 @@ def test_a_system_text_that_one_models_template_adds_is_reported(
     template.write_text("<system>You are a helpful assistant." + template.read_text())
     asked = EvaluationRequest(str(one), data=data, against=str(other), problems=1, k=1, max_response_length=1)
     for overrides, reported in ([], True), (["task.params.system=Be brief."], False):
-        planned = plan(replace(asked, overrides=overrides))
-        told = [line for line in warnings(planned, run(planned)) if "system text" in line]
+        planned = plan_evaluation(replace(asked, overrides=overrides))
+        told = [line for line in list_evaluation_warnings(planned, run(planned)) if "system text" in line]
         assert ["other: 'You are a helpful assistant.'" in line for line in told] == [True] * reported

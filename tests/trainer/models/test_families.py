@@ -15,9 +15,9 @@ from minrl.trainer.models.build import build_character_tokenizer, load_policy
 from minrl.trainer.models.collate import collate_for_model
 from minrl.trainer.models.logprobs import logprobs_and_entropies
 from minrl.trainer.models.saving import copy_base_model_files, save_model
-from minrl.trainer.records.result_versions import code_hash
+from minrl.trainer.records.result_versions import current_results_version
 from minrl.trainer.rollout import Problem, Rollout
-from minrl.trainer.trial.preflight import check_generator
+from minrl.trainer.trial.preflight import check_vllm_supports_model
 
 TEXT = {"vocab_size": 98, "hidden_size": 32, "intermediate_size": 32, "num_hidden_layers": 2, "head_dim": 32}
 TEXT |= {"num_attention_heads": 1, "num_key_value_heads": 1, "initializer_range": 0.5, "eos_token_id": 1}
@@ -85,7 +85,7 @@ def test_an_unknown_function_of_the_logits_is_rejected(base, monkeypatch):
 
 @pytest.mark.parametrize("family", ["qwen2", "granite", "capped"])
 def test_only_models_that_change_their_logits_have_a_new_version_of_results(base, family):
-    assert (code_hash({"model": {"path": str(base)}}) == code_hash()) == (family == "qwen2")
+    assert (current_results_version({"model": {"path": str(base)}}) == current_results_version()) == (family == "qwen2")
 
 
 @pytest.mark.parametrize("family", ["gemma3", "qwen3_5"])
@@ -124,5 +124,5 @@ def test_a_configuration_of_transformers_5_gets_the_key_that_4_reads(base):
 def test_vllm_is_rejected_before_training_and_the_advice_is_accepted(base):
     given = ["scale=one_gpu", f"model.path={base}", "task=arithmetic"]
     with pytest.raises(ConfigError, match=r"rollout=transformers and rollout\.sleep=false"):
-        check_generator(compose(given))
-    check_generator(compose([*given, "rollout=transformers", "rollout.sleep=false"]))
+        check_vllm_supports_model(compose(given))
+    check_vllm_supports_model(compose([*given, "rollout=transformers", "rollout.sleep=false"]))

@@ -6,8 +6,8 @@ from transformers import AutoModelForCausalLM, GPT2Config
 from minrl.core import keys
 from minrl.core.errors import ConfigError
 from minrl.trainer.models import fused_kernels
-from minrl.trainer.trial.base_models.ensure import ensure_base
-from minrl.trainer.trial.rehearsal.fused_check import compare_fused
+from minrl.trainer.trial.base_models.ensure import ensure_base_model
+from minrl.trainer.trial.rehearsal.fused_check import compare_fused_with_unfused
 from minrl.trainer.trial.rehearsal.job import RehearsalError
 from tests.trainer.step.test_guarantees import resumed
 from tests.trainer.step.test_partial_scoring import PLAIN, TWO_RANKS, two_steps
@@ -18,7 +18,7 @@ FUSED = "engine.fused=true"
 
 @pytest.fixture
 def base(tiny_config, bases_dir):
-    return ensure_base(tiny_config(), bases_dir)
+    return ensure_base_model(tiny_config(), bases_dir)
 
 
 @pytest.mark.long
@@ -46,12 +46,12 @@ def test_a_trial_resumes_to_the_same_bytes(tiny_config, bases_dir, tmp_path):
 
 @pytest.mark.long
 def test_the_rehearsal_measures_them_and_finds_a_wrong_kernel(tiny_config, base, monkeypatch):
-    layer = compare_fused(tiny_config(FUSED), base)
+    layer = compare_fused_with_unfused(tiny_config(FUSED), base)
     assert layer.gradient_difference < 1e-5
     assert layer.speed > 0
     monkeypatch.setattr(fused_kernels, "_swiglu", lambda gate, up: gate.relu() * up)
     with pytest.raises(RehearsalError, match=r"engine\.fused=false"):
-        compare_fused(tiny_config(FUSED), base)
+        compare_fused_with_unfused(tiny_config(FUSED), base)
 
 
 def test_a_model_of_another_family_is_rejected():

@@ -22,8 +22,8 @@ from minrl.trainer.config.compose import compose, config_from_dict, config_to_di
 from minrl.trainer.config.machine import check_model_on_hub, check_models_available
 from minrl.trainer.config.pretrained import HUB_NAMES, LEGACY_COPY_FILE, LEGACY_COPY_HASHES, fetched_model_folder
 from minrl.trainer.custom_code.file_hashes import hash_files
-from minrl.trainer.records.trial_ids import base_hash, trial_id
-from minrl.trainer.trial.base_models.ensure import ensure_base
+from minrl.trainer.records.trial_ids import base_model_hash, compute_trial_id
+from minrl.trainer.trial.base_models.ensure import ensure_base_model
 
 NAME = "smollm2_135m"
 ORIGINAL = HUB_NAMES[NAME]
@@ -66,18 +66,18 @@ def test_the_short_name_and_the_former_setting_mean_the_original(
 )
 def test_trials_that_began_with_a_copy_keep_their_ids(steps: int, ids: tuple[str, str]) -> None:
     config = recorded(SftRecipe(steps=steps))
-    assert (base_hash(config), trial_id(config)) == ids
+    assert (base_model_hash(config), compute_trial_id(config)) == ids
 
 
 def test_trials_that_began_with_a_copy_resume_with_it(copy: Path, tmp_path: Path) -> None:
     config = recorded(SftRecipe())
-    assert ensure_base(config, tmp_path / ".bases") == copy
+    assert ensure_base_model(config, tmp_path / ".bases") == copy
     (copy / "config.json").write_text('{"other": 1}')
     with pytest.raises(ConfigError, match=rf"has changed: restore that folder, or start .* model\.path={ORIGINAL}"):
-        ensure_base(config, tmp_path / ".bases")
+        ensure_base_model(config, tmp_path / ".bases")
     (copy / LEGACY_COPY_FILE).unlink()
     with pytest.raises(MissingError, match="is missing: restore that folder"):
-        ensure_base(config, tmp_path / ".bases")
+        ensure_base_model(config, tmp_path / ".bases")
 
 
 def test_a_copy_needs_no_network(copy: Path, tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:

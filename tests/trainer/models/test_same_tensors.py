@@ -25,9 +25,9 @@ from minrl.trainer.models.packing_check import find_packing_obstacle, leaks_betw
 from minrl.trainer.models.saving import copy_base_model_files, save_model
 from minrl.trainer.rollout import Problem
 from minrl.trainer.sampling.build import build_saved_model_sampler
-from minrl.trainer.trial.build import _torch_engine
-from minrl.trainer.trial.forecast.shapes import shape_of
-from minrl.trainer.trial.preflight import check_generator
+from minrl.trainer.trial.build import _build_torch_engine
+from minrl.trainer.trial.forecast.shapes import read_decoder_shape
+from minrl.trainer.trial.preflight import check_vllm_supports_model
 from tests.model_families import FAMILIES, load_as_user, logprob_gap, update_once, write_family
 
 pytestmark = pytest.mark.both_transformers
@@ -109,14 +109,14 @@ def test_the_dry_run_names_untrained_tensors_and_counts_the_parameters(base, nam
     assert ("vision" in notes or "visual" in notes) == ("vision_config" in family.config)
     assert ("quantized" in notes) == ("quantization_config" in family.config)
     assert ("does not use" in notes) == bool(family.unused)
-    shape, (policy, _) = shape_of(config.model), load_training_models(base, torch.float32, config, CPU)
+    shape, (policy, _) = read_decoder_shape(config.model), load_training_models(base, torch.float32, config, CPU)
     assert shape.adapter_parameters(4) == policy.num_parameters(only_trainable=True)
     assert shape.parameters + shape.adapter_parameters(4) == policy.num_parameters()
     if family.vllm:
-        check_generator(configure(base, "rollout=vllm"))
+        check_vllm_supports_model(configure(base, "rollout=vllm"))
     else:
         with pytest.raises(ConfigError, match="rollout=transformers"):
-            check_generator(configure(base, "rollout=vllm"))
+            check_vllm_supports_model(configure(base, "rollout=vllm"))
 
 
 @pytest.mark.parametrize(
@@ -241,12 +241,12 @@ def test_the_measurement_finds_a_convolution_and_a_tiny_leak_of_an_unknown_kind(
 def test_each_family_trains_samples_and_has_a_critic_in_bfloat16_as_on_a_gpu(base, name, rank):
     settings = [f"model.lora_rank={rank}", "engine.dtype=bfloat16", "rollout.max_response_length=3"]
     config = configure(base, *settings, "rollout=transformers", "engine.gradient_checkpointing=true")
-    engine = _torch_engine(config, base, CPU)
+    engine = _build_torch_engine(config, base, CPU)
     update_once(engine, lr=1e-3)
     policy = save(engine, base)
     with closing(build_saved_model_sampler(config, str(policy), CPU, prompt_tokens=8)) as generator:
         [rollouts] = generator.sample([Problem("p", "1+1=", "2", "set", "level", chat=False)], 2, seed=0)
-    exact = _torch_engine(configure(policy, "algorithm=ppo"), policy, CPU).score(rollouts)
+    exact = _build_torch_engine(configure(policy, "algorithm=ppo"), policy, CPU).score(rollouts)
     torch.testing.assert_close(engine.score(rollouts).logprobs, exact.logprobs, rtol=0, atol=0.1)
     assert len(exact.values) == 2
 
@@ -255,9 +255,9 @@ def test_each_family_trains_samples_and_has_a_critic_in_bfloat16_as_on_a_gpu(bas
 @pytest.mark.parametrize("name", ["qwen3_5", "qwen3_vl", "gemma4"])
 def test_the_copy_in_mlflow_has_all_tensors_of_the_policy(base, tmp_path):
     from minrl.trainer.records.directory import TrialRecord
-    from minrl.trainer.records.tracking.policies import _write
+    from minrl.trainer.records.tracking.policies import _save_mlflow_model
 
     policy = save(build_engine(base), base)
-    _write(TrialRecord(tmp_path), "m-1", str(tmp_path / "logged"))
+    _save_mlflow_model(TrialRecord(tmp_path), "m-1", str(tmp_path / "logged"))
     logged = load_file(tmp_path / "logged" / "model" / "model.safetensors")
     torch.testing.assert_close(logged, load_file(policy / "model.safetensors"), rtol=0, atol=0)

@@ -8,9 +8,9 @@ import pytest
 
 from minrl.core.errors import ConfigError
 from minrl.trainer.config.compose import compose
-from minrl.trainer.records.adapter_base import base_of
-from minrl.trainer.records.directory import MODEL_CONTENTS, TrialIdentity, TrialRecord
-from minrl.trainer.records.trial_ids import _folder_hash, given_hash
+from minrl.trainer.records.adapter_base import find_adapter_base_model
+from minrl.trainer.records.directory import MODEL_HASH_KEY, TrialIdentity, TrialRecord
+from minrl.trainer.records.trial_ids import _model_folder_hash, pretrained_model_hash
 
 
 def write_model(folder, weights="1"):
@@ -21,23 +21,25 @@ def write_model(folder, weights="1"):
 
 def write_trial(project, base):
     trial, config = TrialRecord(project / "runs" / "single" / "grpo"), compose([f"model.path={base}"])
-    trial.create(config, TrialIdentity("single", "grpo", 0, "0" * 16), {MODEL_CONTENTS: given_hash(config.model)})
+    trial.create(
+        config, TrialIdentity("single", "grpo", 0, "0" * 16), {MODEL_HASH_KEY: pretrained_model_hash(config.model)}
+    )
     (trial.path / "policy" / "adapter").mkdir(parents=True)
     (trial.path / "policy/adapter/adapter_config.json").write_text(json.dumps({"base_model_name_or_path": str(base)}))
 
 
 def found(project):
     trial = TrialRecord(project / "runs" / "single" / "grpo")
-    return base_of(trial.path / "policy", trial)
+    return find_adapter_base_model(trial.path / "policy", trial)
 
 
 @pytest.mark.parametrize("place", ["runs/models/toy", "toy"])
-def test_it_moves_with_the_project(tmp_path, place):
+def test_base_model_is_found_after_the_project_has_moved(tmp_path, place):
     write_model(tmp_path / "before" / place)
     write_trial(tmp_path / "before", tmp_path / "before" / place)
     after = (tmp_path / "before").rename(tmp_path / "after")
     write_model(tmp_path / "before" / place, weights="other")
-    _folder_hash.cache_clear()  # as in a new process
+    _model_folder_hash.cache_clear()  # as in a new process
     assert found(after) == str(after / place)
     (after / place / "config.json").unlink()
     with pytest.raises(ConfigError, match="--base FOLDER"):

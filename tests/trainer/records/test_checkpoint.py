@@ -6,14 +6,14 @@ from pathlib import Path
 import pytest
 import torch
 
-from minrl.trainer.records.checkpoint import TrialProgress, load_checkpoint, save_checkpoint
+from minrl.trainer.records.checkpoint import TrialProgress, load_latest_checkpoint, save_checkpoint
 
 
-def test_a_checkpoint_comes_back_and_all_but_the_one_before_it_go(tmp_path: Path) -> None:
+def test_checkpoint_round_trips_and_only_two_are_kept(tmp_path: Path) -> None:
     save_checkpoint(tmp_path, TrialProgress(8), {})
     save_checkpoint(tmp_path, TrialProgress(9, 100, 50, 1.5), {"weight": torch.zeros(2)})
     save_checkpoint(tmp_path, TrialProgress(10, 110, 55, 1.75), {"weight": torch.tensor([1.0, 2.0])})
-    loaded = load_checkpoint(tmp_path)
+    loaded = load_latest_checkpoint(tmp_path)
     assert loaded is not None
     assert loaded[0] == TrialProgress(10, 110, 55, 1.75)
     assert loaded[1]["weight"].tolist() == [1.0, 2.0]
@@ -38,7 +38,7 @@ def test_a_damaged_checkpoint_is_named_and_the_one_before_it_taken(
     (tmp_path / "step_x").mkdir()
     file = tmp_path / "step_4" / "state.pt"
     file.write_bytes(harm(file.read_bytes()))
-    loaded = load_checkpoint(tmp_path)
+    loaded = load_latest_checkpoint(tmp_path)
     assert loaded is not None
     assert loaded[0].step == 3
     assert str(file) in caplog.text
@@ -63,7 +63,7 @@ def test_parts_of_two_ranks_are_joined_and_checked(tmp_path: Path, caplog: pytes
 
     for step in (3, 4):
         save_checkpoint(tmp_path, TrialProgress(step), layout, write_parts)
-    loaded = load_checkpoint(tmp_path)
+    loaded = load_latest_checkpoint(tmp_path)
     assert loaded is not None
     policy, optimizer = loaded[1]["policy"], loaded[1]["optimizer"]
     assert policy.keys() == {"embed", "head"}
@@ -73,7 +73,7 @@ def test_parts_of_two_ranks_are_joined_and_checked(tmp_path: Path, caplog: pytes
     assert moments == {"step": 7, "exp_avg": [[6, 7], [8, 9], [10, 11]], "exp_avg_sq": [[1, 1]] * 3}
 
     (tmp_path / "step_4" / "rank_1.pt").unlink()
-    loaded = load_checkpoint(tmp_path)
+    loaded = load_latest_checkpoint(tmp_path)
     assert loaded is not None
     assert loaded[0].step == 3
     assert "rank_1.pt is damaged" in caplog.text
@@ -84,15 +84,15 @@ def test_steps_are_compared_as_numbers(tmp_path: Path) -> None:
     save_checkpoint(tmp_path / "a", TrialProgress(9), {})
     save_checkpoint(tmp_path / "b", TrialProgress(10), {})
     (tmp_path / "a" / "step_9").rename(tmp_path / "b" / "step_9")
-    loaded = load_checkpoint(tmp_path / "b")
+    loaded = load_latest_checkpoint(tmp_path / "b")
     assert loaded is not None
     assert loaded[0].step == 10
 
 
-def test_what_a_crash_left_unfinished_is_no_checkpoint(tmp_path: Path) -> None:
-    assert load_checkpoint(tmp_path) is None
+def test_unfinished_checkpoint_is_ignored(tmp_path: Path) -> None:
+    assert load_latest_checkpoint(tmp_path) is None
     (tmp_path / ".step_7.123.tmp").mkdir()
     (tmp_path / ".step_7.123.tmp" / "state.pt").write_bytes(b"half")
-    assert load_checkpoint(tmp_path) is None
+    assert load_latest_checkpoint(tmp_path) is None
     save_checkpoint(tmp_path, TrialProgress(8), {})
     assert [path.name for path in tmp_path.iterdir()] == ["step_8"]

@@ -16,7 +16,7 @@ import pytest
 from minrl.core.errors import DamagedError
 from minrl.core.files import atomic_path, read_json, write_atomically
 from minrl.trainer.config.compose import compose
-from minrl.trainer.records.directory import CONFIG_SEAL, State, Status, TrialIdentity, TrialRecord
+from minrl.trainer.records.directory import CONFIG_CRC_KEY, LifecycleState, TrialIdentity, TrialRecord, TrialStatus
 
 IDENTITY = TrialIdentity("demo", "grpo", 3, "0123456789abcdef", {"rollout.n": 8})
 
@@ -31,16 +31,16 @@ def _created(record: TrialRecord) -> TrialRecord:
     return record
 
 
-def test_a_configuration_that_is_none_is_named_where_no_checksum_tells(record: TrialRecord) -> None:
+def test_invalid_config_is_reported_without_a_checksum(record: TrialRecord) -> None:
     environment = _created(record).environment()
-    record.write_environment({name: value for name, value in environment.items() if name != CONFIG_SEAL})
+    record.write_environment({name: value for name, value in environment.items() if name != CONFIG_CRC_KEY})
     for text in ("a text", "- a list", "3", "seed: [1]", "no_such_key: 1"):
         (record.path / "config.yaml").write_text(text)
         with pytest.raises(DamagedError, match=r"config\.yaml is damaged"):
             TrialRecord(record.path).config()
 
 
-def test_what_a_trial_is_comes_back_from_its_directory(record: TrialRecord) -> None:
+def test_trial_metadata_round_trips(record: TrialRecord) -> None:
     assert not record.exists
     _created(record)
     assert record.exists
@@ -55,7 +55,7 @@ def test_what_a_trial_is_comes_back_from_its_directory(record: TrialRecord) -> N
 def test_status_is_none_before_the_first_and_then_the_newest(record: TrialRecord) -> None:
     _created(record)
     assert record.status() is None
-    status = Status(State.running, 4, 10, 1.0, 2.0, 77, "host", metrics={"reward/accuracy": 0.5})
+    status = TrialStatus(LifecycleState.running, 4, 10, 1.0, 2.0, 77, "host", metrics={"reward/accuracy": 0.5})
     record.write_status(status)
     assert record.status() == status
 
@@ -125,7 +125,7 @@ def test_a_record_is_read_while_another_host_replaces_its_files(
 ) -> None:
     """NFS raises ESTALE for a file that was replaced between `open` and `read`."""
     _created(record)
-    status = Status(State.running, 4, 10, 1.0, 2.0, 77, "host")
+    status = TrialStatus(LifecycleState.running, 4, 10, 1.0, 2.0, 77, "host")
     record.write_status(status)
     line = record.append_metrics(1, {"reward/mean": 0.5})
     read, opened = Path.read_bytes, Counter[Path]()

@@ -21,7 +21,7 @@ from minrl.trainer.config.compose import compose
 from minrl.trainer.custom_code.task_loading import data_path_parameters
 from minrl.trainer.data.prepared import PreparedProblem, write_prepared_dataset
 from minrl.trainer.records import trial_ids
-from minrl.trainer.records.trial_ids import base_hash, trial_id
+from minrl.trainer.records.trial_ids import base_model_hash, compute_trial_id
 
 Minrl = Callable[..., subprocess.CompletedProcess[str]]
 
@@ -63,12 +63,12 @@ def own(monkeypatch: pytest.MonkeyPatch) -> Iterator[None]:
         setattr(module, each.__name__, each)
     monkeypatch.setitem(sys.modules, "own", module)
     yield
-    trial_ids.contents_hash.cache_clear()
+    trial_ids.hash_path_contents.cache_clear()
 
 
 def known(data: Any, name: str = "own:Reader", **params: Any) -> str:
-    trial_ids.contents_hash.cache_clear()
-    return trial_id(replace(compose([]), task=TaskConfig(name, {"data": data, **params})))
+    trial_ids.hash_path_contents.cache_clear()
+    return compute_trial_id(replace(compose([]), task=TaskConfig(name, {"data": data, **params})))
 
 
 def prepared(folder: Path, number: int = 3) -> Path:
@@ -78,7 +78,7 @@ def prepared(folder: Path, number: int = 3) -> Path:
     return folder
 
 
-def test_a_prepared_set_counts_by_its_manifest_wherever_it_lies(tmp_path: Path) -> None:
+def test_prepared_dataset_is_hashed_by_its_manifest_in_any_folder(tmp_path: Path) -> None:
     one, two = prepared(tmp_path / "one"), prepared(tmp_path / "two")
     other = prepared(tmp_path / "other", number=4)
     assert known(str(one)) == known(str(two)) != known(str(other))
@@ -113,7 +113,7 @@ def test_a_file_or_folder_counts_by_its_contents(tmp_path: Path) -> None:
     assert known(str(two)) != before[0]
 
 
-def test_a_path_counts_as_written_where_nothing_lies(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+def test_missing_path_is_hashed_as_text(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     assert len({known("nowhere"), known("elsewhere"), known(""), known(None)}) == 4
     monkeypatch.setenv("HOME", str(tmp_path))
     prepared(tmp_path / "set")
@@ -122,7 +122,7 @@ def test_a_path_counts_as_written_where_nothing_lies(tmp_path: Path, monkeypatch
     assert known("set") == known("~/set")
 
 
-def test_what_is_not_declared_is_the_text_that_it_is(tmp_path: Path) -> None:
+def test_undeclared_parameter_is_hashed_as_text(tmp_path: Path) -> None:
     one, two = prepared(tmp_path / "one"), prepared(tmp_path / "two")
     for name, key in (("own:Reader", "text"), ("own:Plain", "data")):
         first, second = (known(**{"data": "d", "name": name, key: str(path)}) for path in (one, two))
@@ -155,7 +155,7 @@ def test_a_declaration_is_inherited_and_read_without_building_the_task(tmp_path:
         ("arithmetik", "unknown task.name=arithmetik (did you mean 'arithmetic'?)"),
     ],
 )
-def test_a_task_or_declaration_that_is_wrong_is_one_line(name: str, says: str) -> None:
+def test_invalid_task_or_declaration_gives_a_one_line_error(name: str, says: str) -> None:
     with pytest.raises(ConfigError) as error:
         known("d", name=name)
     assert says in str(error.value)
@@ -163,7 +163,7 @@ def test_a_task_or_declaration_that_is_wrong_is_one_line(name: str, says: str) -
 
 
 @pytest.mark.parametrize("manifest", ["", "{", "[]", "{}", '{"sha256": null}', '{"sha256": 3}', "\udcff"])
-def test_a_damaged_manifest_is_one_line(manifest: str, tmp_path: Path) -> None:
+def test_damaged_manifest_gives_a_one_line_error(manifest: str, tmp_path: Path) -> None:
     folder = prepared(tmp_path / "set")
     (folder / "manifest.json").write_bytes(manifest.encode(errors="surrogateescape"))
     with pytest.raises(ConfigError, match=r"set/manifest\.json is not .*`minrl data prepare` once more$") as error:
@@ -172,7 +172,7 @@ def test_a_damaged_manifest_is_one_line(manifest: str, tmp_path: Path) -> None:
 
 
 @pytest.mark.parametrize("path", ["~nobody_here/set", "x" * 300])
-def test_a_declared_path_that_is_none_is_one_line(path: str) -> None:
+def test_invalid_data_path_gives_a_one_line_error(path: str) -> None:
     with pytest.raises(ConfigError, match=r"^task\.params\.data\.a=.* is no path: ") as error:
         known({"a": path})
     assert "\n" not in str(error.value)
@@ -182,8 +182,8 @@ def test_a_declared_path_that_is_none_is_one_line(path: str) -> None:
 def test_a_class_is_one_task_however_it_is_named() -> None:
     """By the name of the trainer's entry point, so that no id depends on which way a sweep file chose."""
     by_entry, by_class = compose([]), compose(["task.name=trainer.tasks.arithmetic:ArithmeticTask"])
-    assert trial_id(by_entry) == trial_id(by_class)
-    assert base_hash(by_entry) == base_hash(by_class)
+    assert compute_trial_id(by_entry) == compute_trial_id(by_class)
+    assert base_model_hash(by_entry) == base_model_hash(by_class)
 
 
 def test_a_long_instruction_plans_a_sweep(minrl: Minrl, tmp_path: Path) -> None:

@@ -22,7 +22,7 @@ from minrl.trainer.config.schema import ModelConfig
 from minrl.trainer.models.build import build_character_tokenizer, build_model, load_policy, load_tokenizer
 from minrl.trainer.models.prompts import encode_prompt
 from minrl.trainer.records import trial_ids
-from minrl.trainer.records.trial_ids import base_hash, trial_id
+from minrl.trainer.records.trial_ids import base_model_hash, compute_trial_id
 from minrl.trainer.rollout import Problem
 
 READ = (
@@ -55,12 +55,12 @@ def ids(tmp_path: Path) -> Iterator[Callable[[Path], tuple[str, str]]]:
     """A base's hash and a trial's id, by what the folder holds now: contents are hashed once a process."""
 
     def look(folder: Path) -> tuple[str, str]:
-        trial_ids._folder_hash.cache_clear()
+        trial_ids._model_folder_hash.cache_clear()
         config = compose([f"model.path={folder}"])
-        return base_hash(config), trial_id(config)
+        return base_model_hash(config), compute_trial_id(config)
 
     yield look
-    trial_ids._folder_hash.cache_clear()
+    trial_ids._model_folder_hash.cache_clear()
 
 
 def _write(file: Path, text: str) -> None:
@@ -94,11 +94,11 @@ def test_every_name_that_transformers_has_for_a_file_counts() -> None:
     }
     assert {"config.json", "model.safetensors", "chat_template.jinja", "additional_chat_templates"} <= known
     files = {name for name in known if "." in name.strip(".") or name.endswith("templates")}
-    left_out = {name for name in files if any(fnmatchcase(name, each) for each in trial_ids.UNREAD)}
+    left_out = {name for name in files if any(fnmatchcase(name, each) for each in trial_ids.IGNORED_MODEL_FILES)}
     assert left_out <= {"tf_model.h5", "flax_model.msgpack"}
 
 
-def test_neither_place_nor_times_nor_links_count(
+def test_hash_ignores_location_timestamps_and_links(
     folder: Path, tmp_path: Path, ids: Callable[[Path], tuple[str, str]]
 ) -> None:
     before = ids(folder)
@@ -135,9 +135,7 @@ def test_a_file_counts_by_its_name_too(folder: Path, ids: Callable[[Path], tuple
     assert ids(folder) != before
 
 
-def test_a_real_model_is_read_the_same_without_what_does_not_count(
-    tmp_path: Path, ids: Callable[[Path], tuple[str, str]]
-) -> None:
+def test_real_model_loads_without_the_ignored_files(tmp_path: Path, ids: Callable[[Path], tuple[str, str]]) -> None:
     tokenizer = build_character_tokenizer()
     shape = ModelConfig(Architecture.qwen2, hidden_size=32, intermediate_size=48, num_layers=1, num_heads=2)
     model = build_model(shape, tokenizer, seed=0)
@@ -165,29 +163,29 @@ def test_a_real_model_is_read_the_same_without_what_does_not_count(
     assert all(loaded[name].equal(weight) for name, weight in model.state_dict().items())
 
 
-def test_a_file_that_cannot_be_read_is_one_line(folder: Path) -> None:
+def test_unreadable_file_gives_a_one_line_error(folder: Path) -> None:
     (folder / "vocab.json").unlink()
     (folder / "vocab.json").symlink_to("/proc/self/mem")  # even root cannot read its first byte
-    trial_ids._folder_hash.cache_clear()
+    trial_ids._model_folder_hash.cache_clear()
     with pytest.raises(ConfigError, match=r"vocab\.json cannot be read \(Input/output error\)") as error:
-        trial_id(compose([f"model.path={folder}"]))
+        compute_trial_id(compose([f"model.path={folder}"]))
     assert "\n" not in str(error.value)
 
 
 @pytest.mark.parametrize("path", ["~nobody_here/model", "x" * 300, "a/" * 3000])
-def test_a_path_that_is_none_is_one_line(path: str) -> None:
+def test_invalid_model_path_gives_a_one_line_error(path: str) -> None:
     with pytest.raises(ConfigError, match=r"^model\.path=") as error:
-        trial_id(compose([f"model.path='{path}'"]))
+        compute_trial_id(compose([f"model.path='{path}'"]))
     assert "\n" not in str(error.value)
     assert len(str(error.value)) < 300
 
 
 def test_a_model_that_does_not_exist_is_one_clear_line(tmp_path: Path) -> None:
     with pytest.raises(ConfigError, match=r"^model\.path='.*/none' is neither a folder nor a model.*null for the toy"):
-        trial_id(compose([f"model.path={tmp_path}/none"]))
+        compute_trial_id(compose([f"model.path={tmp_path}/none"]))
     (tmp_path / "empty").mkdir()
     with pytest.raises(ConfigError, match=r"empty holds no config\.json"):
-        trial_id(compose([f"model.path={tmp_path}/empty"]))
+        compute_trial_id(compose([f"model.path={tmp_path}/empty"]))
 
 
 @pytest.fixture
@@ -217,8 +215,8 @@ def in_hub_cache(tmp_path: Path) -> Callable[[str], str]:
 @pytest.mark.long
 def test_a_hub_model_in_the_cache_counts_by_its_name(in_hub_cache: Callable[[str], str]) -> None:
     answer = in_hub_cache(
-        "from minrl.trainer.records.trial_ids import base_hash\n"
-        "one, two = (base_hash(compose([f'model.path=org/{n}'])) for n in ('one', 'two')); assert one != two\n"
+        "from minrl.trainer.records.trial_ids import base_model_hash\n"
+        "one, two = (base_model_hash(compose([f'model.path=org/{n}'])) for n in ('one', 'two')); assert one != two\n"
         "from minrl.trainer.config import ConfigError\n"
         "from minrl.trainer.config.machine import check_models_available; check_models_available(compose(['model.path=org/one']))\n"
         "try:\n    check_models_available(compose(['model.path=org/three']))\nexcept ConfigError as error:\n    print(error)"
@@ -232,10 +230,10 @@ def test_the_environment_names_the_commits_of_a_hub_model_that_a_trial_has_had(
     in_hub_cache: Callable[[str], str], tmp_path: Path
 ) -> None:
     script = (
-        "from minrl.trainer.records.environment import with_commit\n"
-        "for name in ('org/one', 'org/three', 'null'):\n    print(with_commit({}, compose([f'model.path={name}'])))\n"
+        "from minrl.trainer.records.environment import with_code_and_model_versions\n"
+        "for name in ('org/one', 'org/three', 'null'):\n    print(with_code_and_model_versions({}, compose([f'model.path={name}'])))\n"
         "one = compose(['model.path=org/one'])\n"
-        "print(with_commit({'model_commits': ['abc']}, one), with_commit({'model_commits': ['old']}, one))"
+        "print(with_code_and_model_versions({'model_commits': ['abc']}, one), with_code_and_model_versions({'model_commits': ['old']}, one))"
     )
     told = ["{'model_commits': ['abc']}", "{}", "{}", "{'model_commits': ['abc']} {'model_commits': ['old', 'abc']}"]
     assert in_hub_cache(script).splitlines() == told

@@ -11,7 +11,7 @@ from minrl.core.errors import ConfigError
 from minrl.trainer.config import TaskConfig
 from minrl.trainer.config.compose import compose
 from minrl.trainer.records import input_hashes
-from minrl.trainer.records.input_hashes import inputs, refuse_changed
+from minrl.trainer.records.input_hashes import check_inputs_unchanged, hash_trial_inputs
 
 
 def test_a_file_that_changed_after_the_sweep_started_is_named(tmp_path: Path) -> None:
@@ -19,14 +19,14 @@ def test_a_file_that_changed_after_the_sweep_started_is_named(tmp_path: Path) ->
         (tmp_path / name).write_text("old")
     settings = [f"task.params.train={tmp_path / 'train'}", f"task.params.eval.h={tmp_path / 'held'}"]
     config = compose(["algorithm=grpo", "task=math", *settings, "task.params.eval.later=not/here"])
-    noted = inputs(config)
+    noted = hash_trial_inputs(config)
     assert len(noted) == 2, "what is not here yet cannot be compared"
-    refuse_changed(config, noted)
+    check_inputs_unchanged(config, noted)
     (tmp_path / "held").write_text("new")
     with pytest.raises(
         ConfigError, match=r"^task\.params\.eval\.h=\S+held changed after the sweep started: run the same"
     ):
-        refuse_changed(config, noted)
+        check_inputs_unchanged(config, noted)
 
 
 @pytest.mark.parametrize("has_held_out_set", [False, True])
@@ -35,12 +35,12 @@ def test_training_data_count_for_an_evaluation_if_the_held_out_problems_are_part
         (tmp_path / name).write_text("old")
     held_out = [f"task.params.eval.h={tmp_path / 'held'}"] * has_held_out_set
     config = compose(["algorithm=grpo", "task=math", f"task.params.train={tmp_path / 'train'}", *held_out])
-    environment = {input_hashes.INPUTS: {"hashes": inputs(config)}}
+    environment = {input_hashes.INPUTS_KEY: {"hashes": hash_trial_inputs(config)}}
     (tmp_path / "train").write_text("new")
-    input_hashes.trial_ids.contents_hash.cache_clear()
-    changed = input_hashes.changed_grading(SimpleNamespace(environment=lambda: environment), config.task)
-    assert [input_hashes.is_data(place, config.task) for place in changed] == [True] * (not has_held_out_set)
-    assert not input_hashes.is_data("module train", config.task)
+    input_hashes.trial_ids.hash_path_contents.cache_clear()
+    changed = input_hashes.find_changed_eval_inputs(SimpleNamespace(environment=lambda: environment), config.task)
+    assert [input_hashes.is_dataset_input(place, config.task) for place in changed] == [True] * (not has_held_out_set)
+    assert not input_hashes.is_dataset_input("module train", config.task)
 
 
 def test_a_module_that_changed_after_the_sweep_started_is_named(monkeypatch: pytest.MonkeyPatch) -> None:
@@ -49,7 +49,7 @@ def test_a_module_that_changed_after_the_sweep_started_is_named(monkeypatch: pyt
     monkeypatch.setattr(
         input_hashes, "hash_task_modules", lambda task: dict(code) if isinstance(task, TaskConfig) else {}
     )
-    noted = inputs(config)
+    noted = hash_trial_inputs(config)
     code["slow"] = "2"
     with pytest.raises(ConfigError, match=r"^module slow changed after the sweep started"):
-        refuse_changed(config, noted)
+        check_inputs_unchanged(config, noted)

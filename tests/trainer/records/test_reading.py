@@ -5,9 +5,9 @@ import pytest
 from minrl.sweeps.file.spec import SPECS_DIR
 from minrl.trainer.config.compose import compose
 from minrl.trainer.config.trunks import embed_trunk_configs
-from minrl.trainer.records.input_hashes import forget_hashes
-from minrl.trainer.records.resuming import same_experiment
-from minrl.trainer.records.trial_ids import ids_of
+from minrl.trainer.records.input_hashes import clear_hash_caches
+from minrl.trainer.records.resuming import is_same_experiment
+from minrl.trainer.records.trial_ids import compute_trial_and_base_ids
 
 CODE = """
 def total(settings):
@@ -51,8 +51,8 @@ def folder(tmp_path, monkeypatch):
 )
 def test_more_steps_continue_a_trial_unless_its_code_reads_their_number(setting, continues):
     pilot = compose([setting, "trainer.steps=2"])
-    assert same_experiment(pilot, compose([setting, "trainer.steps=4"])) is continues
-    assert same_experiment(pilot, compose([setting, "trainer.steps=2", "trainer.checkpoint_every=1"]))
+    assert is_same_experiment(pilot, compose([setting, "trainer.steps=4"])) is continues
+    assert is_same_experiment(pilot, compose([setting, "trainer.steps=2", "trainer.checkpoint_every=1"]))
 
 
 def test_the_schedule_of_a_trunk_counts_for_its_fork():
@@ -60,7 +60,7 @@ def test_the_schedule_of_a_trunk_counts_for_its_fork():
         trunk = compose(["algorithm.step=ideas.py:clip_schedule", steps])
         return embed_trunk_configs(compose(["trainer.start_from=trunk@2", steps]), lambda label: trunk)
 
-    assert not same_experiment(fork("trainer.steps=4"), fork("trainer.steps=8"))
+    assert not is_same_experiment(fork("trainer.steps=4"), fork("trainer.steps=8"))
 
 
 @pytest.mark.parametrize(
@@ -80,8 +80,8 @@ def test_an_import_that_chooses_other_code_changes_the_id(text, tmp_path):
     for name in ("first", "second"):
         (tmp_path / "mine.py").write_text(text.format(name))
         (tmp_path / "between.py").write_text(f"from first import {name} as chosen")
-        forget_hashes()
-        ids.add(ids_of(compose(["task.reward=mine.py:reward"])).trial)
+        clear_hash_caches()
+        ids.add(compute_trial_and_base_ids(compose(["task.reward=mine.py:reward"])).trial)
     assert len(ids) == 2
 
 
@@ -90,5 +90,5 @@ def test_ordinary_imports_add_nothing_to_the_id(tmp_path):
         "import os\nimport numpy as np\nfrom math import exp, log\nfrom ideas import flat\n"
         "def method(step):\n    step.log(size=exp(np.size(flat(step.sample()))))"
     )
-    ids = ids_of(compose(["algorithm.step=usual.py:method"]))
+    ids = compute_trial_and_base_ids(compose(["algorithm.step=usual.py:method"]))
     assert ids.trial == ids.plain

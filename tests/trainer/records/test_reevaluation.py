@@ -10,9 +10,15 @@ import pytest
 
 from minrl.core.errors import DamagedError
 from minrl.trainer.config import TrialConfig
-from minrl.trainer.records.directory import MIRROR, MetricLine, TrialIdentity, TrialRecord
-from minrl.trainer.records.reevaluation import FILE, all_lines, asked, drop, write
-from minrl.trainer.records.repair import faults
+from minrl.trainer.records.directory import MIRROR_FILE, MetricLine, TrialIdentity, TrialRecord
+from minrl.trainer.records.reevaluation import (
+    FINAL_EVAL_FILE,
+    delete_final_evaluation,
+    read_all_metric_lines,
+    read_final_eval_settings,
+    write_final_evaluation,
+)
+from minrl.trainer.records.repair import find_record_damage
 
 if TYPE_CHECKING:
     from tests.trainer.conftest import MakeGroup
@@ -28,34 +34,34 @@ def record(tmp_path: Path) -> TrialRecord:
     return found
 
 
-def test_it_follows_the_lines_of_training(record: TrialRecord, make_group: MakeGroup) -> None:
-    before = all_lines(record)
-    assert (len(before), asked(record)) == (1, None)
+def test_final_metrics_follow_the_training_metrics(record: TrialRecord, make_group: MakeGroup) -> None:
+    before = read_all_metric_lines(record)
+    assert (len(before), read_final_eval_settings(record)) == (1, None)
     line = MetricLine(1, 5, {"final/all/average_at_64": 0.25})
-    write(record, line, ASKED, [make_group(3, name="a")])
-    assert all_lines(record) == [*before, line]
+    write_final_evaluation(record, line, ASKED, [make_group(3, name="a")])
+    assert read_all_metric_lines(record) == [*before, line]
     (solved,) = pq.read_table(record.path / "final" / "step_1.parquet").to_pylist()
     assert (solved["problem_id"], solved["correct"], solved["responses"]) == ("a", 3, 4)
     assert record.metric_lines() == before
-    assert asked(record) == ASKED
-    drop(record)
-    assert all_lines(record) == before
+    assert read_final_eval_settings(record) == ASKED
+    delete_final_evaluation(record)
+    assert read_all_metric_lines(record) == before
     assert not (record.path / "final").exists()
 
 
-def test_another_evaluation_replaces_it_in_mlflow_too(record: TrialRecord) -> None:
-    (record.path / MIRROR).touch()
-    write(record, MetricLine(1, 5, {"final/all/average_at_64": 0.25}), ASKED, [])
-    assert (record.path / MIRROR).exists()
-    write(record, MetricLine(1, 6, {"final/all/average_at_64": 0.5}), ASKED, [])
-    assert not (record.path / MIRROR).exists()
-    assert [line.timestamp_ms for line in all_lines(record)][1:] == [6]
+def test_new_final_evaluation_replaces_the_old_one_in_mlflow(record: TrialRecord) -> None:
+    (record.path / MIRROR_FILE).touch()
+    write_final_evaluation(record, MetricLine(1, 5, {"final/all/average_at_64": 0.25}), ASKED, [])
+    assert (record.path / MIRROR_FILE).exists()
+    write_final_evaluation(record, MetricLine(1, 6, {"final/all/average_at_64": 0.5}), ASKED, [])
+    assert not (record.path / MIRROR_FILE).exists()
+    assert [line.timestamp_ms for line in read_all_metric_lines(record)][1:] == [6]
 
 
-def test_a_damaged_one_is_a_fault(record: TrialRecord) -> None:
-    write(record, MetricLine(1, 5, {"final/all/average_at_64": 0.25}), ASKED, [])
-    file = record.path / FILE
+def test_damaged_final_evaluation_is_reported(record: TrialRecord) -> None:
+    write_final_evaluation(record, MetricLine(1, 5, {"final/all/average_at_64": 0.25}), ASKED, [])
+    file = record.path / FINAL_EVAL_FILE
     file.write_text(file.read_text().replace("0.25", "0.75"))
     with pytest.raises(DamagedError):
-        all_lines(record)
-    assert [str(fault) for fault in faults(record) if FILE in str(fault)]
+        read_all_metric_lines(record)
+    assert [str(fault) for fault in find_record_damage(record) if FINAL_EVAL_FILE in str(fault)]

@@ -11,11 +11,11 @@ import pytest
 from minrl.core import keys
 from minrl.core.errors import DamagedError
 from minrl.trainer.config import TrialConfig
-from minrl.trainer.records.checksums import changed
-from minrl.trainer.records.directory import State, TrialIdentity, TrialRecord
-from minrl.trainer.records.owner import ALIVE
-from minrl.trainer.records.repair import faults, reopen
-from minrl.trainer.records.trial_ids import trial_id
+from minrl.trainer.records.checksums import find_checksum_mismatches
+from minrl.trainer.records.directory import LifecycleState, TrialIdentity, TrialRecord
+from minrl.trainer.records.owner import HEARTBEAT_FILE
+from minrl.trainer.records.repair import find_record_damage, reopen_trial
+from minrl.trainer.records.trial_ids import compute_trial_id
 from minrl.trainer.trial.run import run_trial
 
 Compose = Callable[..., TrialConfig]
@@ -33,7 +33,7 @@ def _flipped(content: bytes, place: int) -> bytes:
 
 def _run(config: TrialConfig, path: Path, bases_dir: Path, steps: int | None = None) -> TrialRecord:
     """To its end, or until it has taken so many steps."""
-    identity = TrialIdentity("sweep", "variant", config.seed, trial_id(config))
+    identity = TrialIdentity("sweep", "variant", config.seed, compute_trial_id(config))
     trial = run_trial(config, identity, path, bases_dir, tracking=None)
     for status in trial:
         if status.step == steps:
@@ -50,7 +50,7 @@ def _numbers(record: TrialRecord) -> dict[int, dict[str, float]]:
 
 def _files(trial: Path) -> Iterator[Path]:
     for file in sorted(trial.rglob("*")):
-        if file.is_file() and file.name != ALIVE:
+        if file.is_file() and file.name != HEARTBEAT_FILE:
             yield file.relative_to(trial)
 
 
@@ -66,7 +66,7 @@ def trials(tmp_path_factory: pytest.TempPathFactory, tiny_config: Compose, bases
 @pytest.mark.long
 @pytest.mark.parametrize("harm", HARMS)
 @pytest.mark.parametrize("ended", ["done", "interrupted"])
-def test_no_damage_is_used_and_the_same_command_ends_as_if_there_were_none(
+def test_rerun_after_corruption_gives_the_same_results(
     harm: str, ended: str, trials: dict[str, TrialRecord], tmp_path: Path, tiny_config: Compose, bases_dir: Path
 ) -> None:
     config, whole, left = tiny_config(*STEPS), trials["done"], trials[ended]
@@ -77,7 +77,7 @@ def test_no_damage_is_used_and_the_same_command_ends_as_if_there_were_none(
         shutil.copytree(left.path, record.path)
         (record.path / name).write_bytes(HARMS[harm]((left.path / name).read_bytes()))
         harmed = _changed(record.path)
-        told = " ".join(map(str, [*faults(record), *harmed]))
+        told = " ".join(map(str, [*find_record_damage(record), *harmed]))
         if ended == "done" and name.parts[0] != "checkpoints":  # a damaged state is found when a trial continues
             assert str(record.path / name) in told, name
         if name.name == "environment.json":
@@ -85,16 +85,16 @@ def test_no_damage_is_used_and_the_same_command_ends_as_if_there_were_none(
                 _run(config, record.path, bases_dir)
             continue
         if harmed:  # which the command does not look for: `minrl doctor` does
-            reopen(record, harmed)
+            reopen_trial(record, harmed)
         _run(config, record.path, bases_dir)
         status = record.status()
         assert status is not None
-        assert status.state is State.done, name
+        assert status.state is LifecycleState.done, name
         assert _numbers(record) == _numbers(whole), name
         assert (record.path / "policy" / "model.safetensors").read_bytes() == (
             whole.path / "policy" / "model.safetensors"
         ).read_bytes(), name
-        assert not [*faults(record), *changed(record.path)], name
+        assert not [*find_record_damage(record), *find_checksum_mismatches(record.path)], name
         assert {*_files(whole.path)} <= {*_files(record.path)}, name
         looked_at += 1
     assert looked_at >= 8
@@ -102,6 +102,6 @@ def test_no_damage_is_used_and_the_same_command_ends_as_if_there_were_none(
 
 def _changed(trial: Path) -> list[Path]:
     try:
-        return changed(trial)
+        return find_checksum_mismatches(trial)
     except DamagedError as error:
         return [error.path]

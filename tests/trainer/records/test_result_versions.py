@@ -14,9 +14,14 @@ import pytest
 from minrl.core import keys
 from minrl.trainer.config import TrialConfig
 from minrl.trainer.config.compose import compose
-from minrl.trainer.records.directory import MODEL_CONTENTS, TrialIdentity, TrialRecord
-from minrl.trainer.records.result_versions import VERSIONS, code_hash, computed_otherwise, toy_base_hash
-from minrl.trainer.records.resuming import why_outdated
+from minrl.trainer.records.directory import MODEL_HASH_KEY, TrialIdentity, TrialRecord
+from minrl.trainer.records.result_versions import (
+    RESULTS_VERSIONS,
+    current_results_version,
+    describe_version_changes,
+    toy_training_version,
+)
+from minrl.trainer.records.resuming import why_results_outdated
 from minrl.trainer.trial.run import run_trial
 
 RECORDED = Path(__file__).with_name("recorded_steps.json")
@@ -40,11 +45,13 @@ def test_a_few_steps_give_the_recorded_numbers(
         lines = TrialRecord(path).metric_lines()
         found[preset] = [{key: line.metrics[key] for key in CHECKED if key in line.metrics} for line in lines]
     if os.environ.get("RECORD_STEPS") == "1":
-        RECORDED.write_text(json.dumps({"results": code_hash(), "steps": found}, indent=1) + "\n")
+        RECORDED.write_text(json.dumps({"results": current_results_version(), "steps": found}, indent=1) + "\n")
         pytest.skip(f"wrote {RECORDED.name}, and compared nothing")
     assert RECORDED.exists(), f"{RECORDED.name} is missing: restore it with git, or write it with {RECORD}"
     recorded = json.loads(RECORDED.read_text())
-    assert recorded["results"] == code_hash(), f"the results have a new version: record them with {RECORD}"
+    assert recorded["results"] == current_results_version(), (
+        f"the results have a new version: record them with {RECORD}"
+    )
     assert [*recorded["steps"]] == [*PRESETS]
     for preset, steps in recorded["steps"].items():
         for step, (then, now) in enumerate(zip(steps, found[preset], strict=True)):
@@ -54,12 +61,12 @@ def test_a_few_steps_give_the_recorded_numbers(
             )
 
 
-def test_a_trial_learns_what_has_changed_since_it_was_computed() -> None:
-    first, *_, today = (version for version in VERSIONS if version.applies is None)
-    assert computed_otherwise({"code_hash": today.label}) is None
-    assert today.reason in (computed_otherwise({"code_hash": first.label}) or "")
-    assert "between two releases" in (computed_otherwise({"code_hash": "0123456789abcdef"}) or "")
-    assert len({version.label for version in VERSIONS}) == len(VERSIONS)
+def test_outdated_trial_reports_what_has_changed() -> None:
+    first, *_, today = (version for version in RESULTS_VERSIONS if version.applies is None)
+    assert describe_version_changes({"code_hash": today.label}) is None
+    assert today.reason in (describe_version_changes({"code_hash": first.label}) or "")
+    assert "between two releases" in (describe_version_changes({"code_hash": "0123456789abcdef"}) or "")
+    assert len({version.label for version in RESULTS_VERSIONS}) == len(RESULTS_VERSIONS)
 
 
 @pytest.mark.parametrize(
@@ -73,12 +80,14 @@ def test_a_trial_learns_what_has_changed_since_it_was_computed() -> None:
     ],
 )
 def test_only_lora_in_bfloat16_has_other_results(overrides: list[str], is_changed: bool, tmp_path: Path) -> None:
-    record, earlier = TrialRecord(tmp_path / "trial"), {"code_hash": code_hash(), MODEL_CONTENTS: None}
+    record, earlier = TrialRecord(tmp_path / "trial"), {"code_hash": current_results_version(), MODEL_HASH_KEY: None}
     record.create(compose(overrides), TrialIdentity("sweep", "variant", 0, "0" * 16), earlier)
-    assert (why_outdated(record) is not None) is is_changed
+    assert (why_results_outdated(record) is not None) is is_changed
 
 
 def test_a_base_model_belongs_to_its_task() -> None:
-    own, arithmetic, later = map(toy_base_hash, ("somebody.elses", "trainer.tasks.arithmetic", "trainer.tasks.later"))
-    assert own == toy_base_hash(None)
+    own, arithmetic, later = map(
+        toy_training_version, ("somebody.elses", "trainer.tasks.arithmetic", "trainer.tasks.later")
+    )
+    assert own == toy_training_version(None)
     assert len({own, arithmetic, later}) == 3

@@ -15,21 +15,28 @@ from minrl.trainer.config import TrialConfig
 from minrl.trainer.config.compose import compose
 from minrl.trainer.config.schema import OptimConfig, default_settings
 from minrl.trainer.records import trial_ids
-from minrl.trainer.records.directory import State, TrialIdentity, TrialRecord
-from minrl.trainer.records.result_versions import VERSIONS
-from minrl.trainer.records.resuming import CHANGES, GIVEN, begun_before, begun_with, same_experiment, with_changes
-from minrl.trainer.trial.run import run_owned
+from minrl.trainer.records.directory import LifecycleState, TrialIdentity, TrialRecord
+from minrl.trainer.records.result_versions import RESULTS_VERSIONS
+from minrl.trainer.records.resuming import (
+    CHANGES_KEY,
+    OVERRIDES_KEY,
+    apply_user_changes,
+    find_trial_to_resume,
+    is_same_experiment,
+    read_original_config,
+)
+from minrl.trainer.trial.run import run_locked_trial
 
-FIRST = VERSIONS[0]
+FIRST = RESULTS_VERSIONS[0]
 
 
 def _identity(config: TrialConfig) -> TrialIdentity:
-    return TrialIdentity("single", "grpo", config.seed, trial_ids.trial_id(config))
+    return TrialIdentity("single", "grpo", config.seed, trial_ids.compute_trial_id(config))
 
 
 def _run(config: TrialConfig, path: Path, bases_dir: Path, steps: int | None = None) -> TrialRecord:
     """To its end, or for so many steps."""
-    run = run_owned(config, _identity(config), path, bases_dir, None)
+    run = run_locked_trial(config, _identity(config), path, bases_dir, None)
     for status in run:
         if status.step == steps:
             run.close()
@@ -46,12 +53,12 @@ def _numbers(record: TrialRecord) -> list[tuple[int, dict[str, float]]]:
 
 def test_a_setting_that_a_later_release_adds_changes_no_id(monkeypatch: pytest.MonkeyPatch) -> None:
     config = compose(["algorithm=grpo", "seed=3"])
-    before = trial_ids.trial_id(config), trial_ids.base_hash(config)
+    before = trial_ids.compute_trial_id(config), trial_ids.base_model_hash(config)
     later = make_dataclass("LaterOptimConfig", [("nesterov", bool, False)], bases=(OptimConfig,))
     monkeypatch.setattr(trial_ids, "default_settings", lambda: {**default_settings(), "optim.nesterov": False})
     idle, used = (replace(config, optim=later(**asdict(config.optim), nesterov=value)) for value in (False, True))
-    assert (trial_ids.trial_id(idle), trial_ids.base_hash(idle)) == before
-    assert trial_ids.trial_id(used) != before[0]
+    assert (trial_ids.compute_trial_id(idle), trial_ids.base_model_hash(idle)) == before
+    assert trial_ids.compute_trial_id(used) != before[0]
 
 
 @pytest.mark.parametrize(
@@ -65,19 +72,19 @@ def test_a_setting_that_a_later_release_adds_changes_no_id(monkeypatch: pytest.M
         ("evaluation.problems=9", False),
     ],
 )
-def test_only_settings_of_how_a_trial_runs_are_no_new_experiment(override: str, same: bool) -> None:
-    assert same_experiment(compose(["algorithm=grpo"]), compose(["algorithm=grpo", override])) is same
+def test_only_operational_changes_keep_the_same_experiment(override: str, same: bool) -> None:
+    assert is_same_experiment(compose(["algorithm=grpo"]), compose(["algorithm=grpo", override])) is same
 
 
 @pytest.mark.parametrize("setting", ["rollout.refresh_every=null", "optim.schedule=cosine"])
 def test_more_steps_are_another_experiment_where_their_number_changes_earlier_ones(setting: str) -> None:
     """All samples are drawn at once, or the learning rate falls until the last step."""
     given = ["algorithm=raft", setting]
-    assert not same_experiment(compose(given), compose([*given, "trainer.steps=9"]))
+    assert not is_same_experiment(compose(given), compose([*given, "trainer.steps=9"]))
 
 
 @pytest.mark.long
-def test_a_trial_that_is_done_continues_to_what_one_run_gives(
+def test_extended_trial_equals_an_uninterrupted_one(
     tiny_config: Callable[..., TrialConfig], bases_dir: Path, tmp_path: Path
 ) -> None:
     short, long = (tiny_config("algorithm=grpo", f"trainer.steps={steps}", "evaluation.every=3") for steps in (3, 6))
@@ -87,14 +94,14 @@ def test_a_trial_that_is_done_continues_to_what_one_run_gives(
     record = _run(long, record.path, bases_dir)
     status = record.status()
     assert status is not None
-    assert (status.state, status.step, status.steps) == (State.done, 6, 6)
+    assert (status.state, status.step, status.steps) == (LifecycleState.done, 6, 6)
     assert _numbers(record) == _numbers(at_once)
     weights = (record.path / "policy" / "model.safetensors").read_bytes()
     assert weights == (at_once.path / "policy" / "model.safetensors").read_bytes() != policy
-    [change] = record.environment()[CHANGES]
+    [change] = record.environment()[CHANGES_KEY]
     assert (change["step"], change["settings"]) == (3, {"trainer.steps": [3, 6]})
     assert record.config() == long
-    assert begun_with(record) == short
+    assert read_original_config(record) == short
 
 
 @pytest.mark.long
@@ -104,11 +111,11 @@ def test_a_trial_that_needs_too_much_memory_continues_with_smaller_micro_batches
     config = tiny_config("algorithm=grpo", "trainer.steps=4")
     record = _run(config, tmp_path / "trial", bases_dir, steps=2)
     smaller = tiny_config("algorithm=grpo", "trainer.steps=4", "engine.micro_batch_tokens=64")
-    identity, resumed = begun_before(tmp_path, _identity(smaller), smaller, ["engine.micro_batch_tokens=64"])
+    identity, resumed = find_trial_to_resume(tmp_path, _identity(smaller), smaller, ["engine.micro_batch_tokens=64"])
     assert identity.trial_id == _identity(smaller).trial_id, "the folder has no name of a trial's"
     record = _run(resumed, record.path, bases_dir)
     assert [line.step for line in record.metric_lines()] == [0, 1, 2, 3, 4]
-    [change] = record.environment()[CHANGES]
+    [change] = record.environment()[CHANGES_KEY]
     assert (change["step"], change["settings"]) == (2, {"engine.micro_batch_tokens": [4096, 64]})
 
 
@@ -136,7 +143,7 @@ def test_the_same_command_finds_what_the_first_release_began(
     former = compose([*WRITTEN, "rollout.backend=transformers", "model.base.batch_size=64", "model.base.lr=0.005"])
     begun = _begin(tmp_path, former, code_hash=FIRST.label)
     config = compose(given)
-    identity, resumed = begun_before(tmp_path, _identity(config), config, given)
+    identity, resumed = find_trial_to_resume(tmp_path, _identity(config), config, given)
     if changes is None:
         assert (identity, resumed) == (_identity(config), config)
         return
@@ -149,20 +156,20 @@ def test_the_same_command_finds_what_the_first_release_began(
     )
 
 
-def test_what_the_user_wrote_decides_once_it_is_recorded(tmp_path: Path) -> None:
+def test_recorded_overrides_decide_which_trial_resumes(tmp_path: Path) -> None:
     """As if a later release had another learning rate by default: the trial keeps its own until the user changes it."""
     former = compose([*WRITTEN, "optim.lr=0.5"])
-    begun = _begin(tmp_path, former, code_hash=VERSIONS[-1].label, **{GIVEN: WRITTEN})
+    begun = _begin(tmp_path, former, code_hash=RESULTS_VERSIONS[-1].label, **{OVERRIDES_KEY: WRITTEN})
     config = compose(WRITTEN)
-    assert begun_before(tmp_path, _identity(config), config, WRITTEN) == (begun.identity(), former)
+    assert find_trial_to_resume(tmp_path, _identity(config), config, WRITTEN) == (begun.identity(), former)
     other = compose([*WRITTEN, "optim.lr=0.1"])
-    assert begun_before(tmp_path, _identity(other), other, WRITTEN) == (_identity(other), other)
+    assert find_trial_to_resume(tmp_path, _identity(other), other, WRITTEN) == (_identity(other), other)
 
 
-def test_a_users_changes_are_taken_over_and_a_releases_are_not() -> None:
+def test_resume_applies_user_changes_but_not_changed_presets() -> None:
     recorded = compose(["algorithm=grpo", "optim.lr=0.5", "task.params.levels.sum2.share=4"])
     before, now = compose(["algorithm=grpo"]), compose(["algorithm=grpo", "rollout.n=8", "~task.params.levels.far3"])
-    merged = with_changes(recorded, before, now)
+    merged = apply_user_changes(recorded, before, now)
     assert (merged.optim.lr, merged.rollout.n) == (0.5, 8)
     assert merged.task.params["levels"]["sum2"]["share"] == 4
     assert "far3" not in merged.task.params["levels"]
@@ -173,4 +180,4 @@ def test_a_folder_of_a_newer_release_is_left_alone(tmp_path: Path) -> None:
     record = _begin(tmp_path, config)
     write_sealed(record.path / "environment.json", {**record.environment(), "format": FORMAT + 1})
     with pytest.raises(ConfigError, match="was written by a newer release of minrl: upgrade minrl"):
-        next(run_owned(config, _identity(config), record.path, tmp_path, None))
+        next(run_locked_trial(config, _identity(config), record.path, tmp_path, None))

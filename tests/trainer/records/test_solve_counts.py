@@ -6,17 +6,17 @@ from pathlib import Path
 
 import pyarrow.parquet as pq
 
-from minrl.trainer.records.solve_counts import write_solved
+from minrl.trainer.records.solve_counts import write_solve_counts
 from minrl.trainer.rollout import Group, Problem, Rollout, Verdict
 
 
-def test_a_row_a_problem(tmp_path: Path) -> None:
+def test_file_has_one_row_per_problem(tmp_path: Path) -> None:
     groups = []
     for name, verdicts in (("1+2", (Verdict.correct, Verdict.wrong)), ("9+9", (Verdict.unparsable, Verdict.timed_out))):
         problem = Problem(name, f"{name}=", "3", "within_reach", "sum2")
         rollouts = tuple(Rollout(problem, i, (1,), (2,), "3", "stop") for i in range(2))
         groups.append(Group(problem, rollouts, verdicts))
-    write_solved(tmp_path / "eval" / "step_10.parquet", groups)
+    write_solve_counts(tmp_path / "eval" / "step_10.parquet", groups)
     both = {"split_set": "within_reach", "difficulty": "sum2"}
     assert pq.read_table(tmp_path / "eval" / "step_10.parquet").to_pylist() == [
         {"problem_id": "1+2", "correct": 1, "responses": 2, "outcomes": "10"} | both,

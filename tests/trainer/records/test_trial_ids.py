@@ -31,9 +31,9 @@ from minrl.trainer.config.choices import (
     Sign,
 )
 from minrl.trainer.config.compose import compose, config_from_dict, config_to_dict
-from minrl.trainer.records.environment import environment
-from minrl.trainer.records.result_versions import code_hash
-from minrl.trainer.records.trial_ids import base_hash, ids_of, trial_id
+from minrl.trainer.records.environment import collect_environment
+from minrl.trainer.records.result_versions import current_results_version
+from minrl.trainer.records.trial_ids import base_model_hash, compute_trial_and_base_ids, compute_trial_id
 
 CONFIG = compose(["algorithm=grpo", "seed=3"])
 ENUMS = (
@@ -112,13 +112,13 @@ LEAVES = [(key, value) for key, value in _leaves(config_to_dict(CONFIG)) if key 
 def test_every_field_but_scale_name_resources_and_ranks_is_part_of_the_id(key: str, value: Any) -> None:
     other = _changed(key, _other(key, value))
     assert other != CONFIG
-    assert (trial_id(other) == trial_id(CONFIG)) == (key in WITHOUT_EFFECT)
+    assert (compute_trial_id(other) == compute_trial_id(CONFIG)) == (key in WITHOUT_EFFECT)
 
 
-def test_a_trial_that_does_without_a_later_setting_is_the_one_that_it_was() -> None:
+def test_unused_newer_setting_keeps_the_id() -> None:
     """Ids from before there were zero_variance_weight and resample_rounds, on a base that depends on no source."""
     for preset, known in {"grpo": "3605bfcd4093703e", "ppo": "31d463f94ef50239"}.items():
-        assert trial_id(compose([f"algorithm={preset}", "seed=3", "model.path=Qwen/Qwen2.5-Math-7B"])) == known
+        assert compute_trial_id(compose([f"algorithm={preset}", "seed=3", "model.path=Qwen/Qwen2.5-Math-7B"])) == known
 
 
 def test_a_custom_loss_counts_by_what_it_does(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
@@ -130,29 +130,29 @@ def test_a_custom_loss_counts_by_what_it_does(tmp_path: Path, monkeypatch: pytes
         with monkeypatch.context() as there:
             there.chdir(folder)
             there.syspath_prepend(folder)
-            found.append(trial_id(_changed("algorithm.loss", "my_idea:loss")))
+            found.append(compute_trial_id(_changed("algorithm.loss", "my_idea:loss")))
     assert found[0] == found[1] != found[2]
 
 
 def test_whether_there_is_a_gpu_counts_and_not_how_many() -> None:
-    one, two = (trial_id(_changed("resources.gpus", number)) for number in (1.0, 2.0))
-    assert one == two != trial_id(CONFIG)
+    one, two = (compute_trial_id(_changed("resources.gpus", number)) for number in (1.0, 2.0))
+    assert one == two != compute_trial_id(CONFIG)
 
 
 def test_the_order_of_overrides_does_not_matter_and_reading_back_keeps_the_id() -> None:
     one = compose(["algorithm=grpo", "seed=3", "rollout.n=8"])
-    assert trial_id(one) == trial_id(compose(["rollout.n=8", "seed=3", "algorithm=grpo"]))
-    assert trial_id(one) == trial_id(config_from_dict(config_to_dict(one)))
-    assert re.fullmatch("[0-9a-f]{16}", trial_id(one))
+    assert compute_trial_id(one) == compute_trial_id(compose(["rollout.n=8", "seed=3", "algorithm=grpo"]))
+    assert compute_trial_id(one) == compute_trial_id(config_from_dict(config_to_dict(one)))
+    assert re.fullmatch("[0-9a-f]{16}", compute_trial_id(one))
 
 
 @pytest.mark.long
 def test_two_processes_agree_whatever_their_hash_seed() -> None:
     script = (
         "from minrl.trainer.config.compose import compose\n"
-        "from minrl.trainer.records.trial_ids import base_hash, ids_of, trial_id\n"
-        "from minrl.trainer.records.result_versions import code_hash\n"
-        "c = compose(['algorithm=grpo', 'seed=3']); print(trial_id(c), base_hash(c), code_hash())\n"
+        "from minrl.trainer.records.trial_ids import base_model_hash, compute_trial_and_base_ids, compute_trial_id\n"
+        "from minrl.trainer.records.result_versions import current_results_version\n"
+        "c = compose(['algorithm=grpo', 'seed=3']); print(compute_trial_id(c), base_model_hash(c), current_results_version())\n"
         "import sys; assert not {'torch', 'ray', 'mlflow', 'transformers'} & set(sys.modules)"
     )
     answers = {
@@ -165,35 +165,35 @@ def test_two_processes_agree_whatever_their_hash_seed() -> None:
         ).stdout.strip()
         for seed in ("1", "2")
     }
-    assert answers == {f"{trial_id(CONFIG)} {base_hash(CONFIG)} {code_hash()}"}
+    assert answers == {f"{compute_trial_id(CONFIG)} {base_model_hash(CONFIG)} {current_results_version()}"}
 
 
 def test_a_toy_base_depends_on_model_and_task_alone() -> None:
     same = compose(["algorithm=raft", "seed=9", "rollout.n=16", "optim.lr=0.1"])
-    assert base_hash(same) == base_hash(CONFIG)
+    assert base_model_hash(same) == base_model_hash(CONFIG)
     for override in ("model.base_seed=1", "model=tiny_llama", "model.base.lr=0.1", "task.params.seed=1"):
-        assert base_hash(compose([override])) != base_hash(CONFIG)
+        assert base_model_hash(compose([override])) != base_model_hash(CONFIG)
 
 
 def test_all_shares_out_of_reach_have_one_base_model():
-    harder = ids_of(compose(["task.params.out_of_reach=0.5"]))
-    assert harder.base == base_hash(CONFIG)
-    assert harder.trial != ids_of(CONFIG).trial
+    harder = compute_trial_and_base_ids(compose(["task.params.out_of_reach=0.5"]))
+    assert harder.base == base_model_hash(CONFIG)
+    assert harder.trial != compute_trial_and_base_ids(CONFIG).trial
 
 
 @pytest.mark.parametrize("listed", ["out_of_reach", ("out_of_range",)])
-def test_a_task_must_name_parameters_as_those_that_are_not_in_the_base(listed, monkeypatch):
+def test_not_in_the_base_must_list_parameter_names(listed, monkeypatch):
     monkeypatch.setattr("minrl.trainer.tasks.arithmetic.ArithmeticTask.NOT_IN_THE_BASE", listed)
     with pytest.raises(ConfigError, match="NOT_IN_THE_BASE"):
-        base_hash(CONFIG)
+        base_model_hash(CONFIG)
 
 
 def test_the_environment_names_what_a_reader_needs_to_repeat_a_run() -> None:
-    found = environment()
+    found = collect_environment()
     assert found["python"].startswith("3.")
     assert {"torch", "mlflow", "ray", "transformers"} <= set(found["versions"])
     assert found["cores"] >= 1
     assert found["hardware"]
-    assert found["code_hash"] == code_hash()
+    assert found["code_hash"] == current_results_version()
     commit = found["git_commit"]
     assert commit is None or re.fullmatch("[0-9a-f]{40}", commit)

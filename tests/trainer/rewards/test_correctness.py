@@ -10,7 +10,7 @@ from minrl.trainer.config.compose import compose
 from minrl.trainer.custom_code import trial_hashes
 from minrl.trainer.custom_code.permission import check_task_code_allowed
 from minrl.trainer.custom_code.task_loading import load_task
-from minrl.trainer.records.trial_ids import ids_of
+from minrl.trainer.records.trial_ids import compute_trial_and_base_ids
 from minrl.trainer.rollout import Verdict
 from tests.trainer.rewards.test_reward_functions import TEXT, configured, folder, graded, write
 
@@ -48,10 +48,10 @@ def test_the_measuring_function_is_custom_code_like_a_reward():
     config = configured(TWO, "task.correct_by=other.py:f", name="mine.py:letters")
     with pytest.raises(ConfigError, match=r"--allow-code other\.py"):
         check_task_code_allowed(config.task, ["mine.py"])
-    before = ids_of(config).plain
+    before = compute_trial_and_base_ids(config).plain
     write("other.py", "def f(response):\n    return 0.5\n")
     trial_hashes.module_source_hash.cache_clear()
-    assert ids_of(config).plain != before
+    assert compute_trial_and_base_ids(config).plain != before
 
 
 def test_the_answer_checker_of_the_task_can_measure():

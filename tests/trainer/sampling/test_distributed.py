@@ -21,7 +21,7 @@ from minrl.trainer.records.checkpoint import TrialProgress
 from minrl.trainer.rollout import Problem, Rollout
 from minrl.trainer.sampling import TrainingSampler
 from minrl.trainer.step.sync_check import check_sampler_sync
-from minrl.trainer.trial.build import build_parts
+from minrl.trainer.trial.build import build_components
 
 pytestmark = [
     pytest.mark.vllm,
@@ -60,7 +60,7 @@ def start(base: Path) -> Iterator[Callable[[int], Run]]:
     def started(ranks: int) -> Run:
         spread = ["engine=deepspeed", "engine.zero_stage=3", f"engine.ranks={ranks}", "rollout=vllm"]
         config = compose([*spread, "rollout.max_response_length=12", "rollout.max_prompt_length=40"])
-        parts = build_parts(config, base, LocalLauncher())
+        parts = build_components(config, base, LocalLauncher())
         parts.generator.load_weights(parts.engine.weights())
         return Run(parts.generator, parts.engine)
 

@@ -8,7 +8,7 @@ import torch
 from transformers import AutoModelForCausalLM
 
 import minrl
-from minrl.trainer.trial.base_models.ensure import ensure_base
+from minrl.trainer.trial.base_models.ensure import ensure_base_model
 
 
 @pytest.fixture
@@ -24,7 +24,7 @@ def opened(tiny_overrides, bases_dir, tmp_path):
 
 @pytest.fixture(scope="session")
 def base(tiny_config, bases_dir):
-    return ensure_base(tiny_config(), bases_dir)
+    return ensure_base_model(tiny_config(), bases_dir)
 
 
 @pytest.fixture(scope="session")

@@ -7,8 +7,8 @@ import torch
 
 from minrl import ConfigError
 from minrl.trainer.records.directory import TrialIdentity, TrialRecord
-from minrl.trainer.records.trial_ids import ids_of, trial_id
-from minrl.trainer.trial.base_models.ensure import ensure_base
+from minrl.trainer.records.trial_ids import compute_trial_and_base_ids, compute_trial_id
+from minrl.trainer.trial.base_models.ensure import ensure_base_model
 from minrl.trainer.trial.run import run_trial
 from tests.trainer.forked_ranks import ForkedLauncher
 from tests.trainer.trial.test_run import numbers, policy, run, start
@@ -126,7 +126,7 @@ def test_a_stateful_method_with_a_teacher_runs_with_vllm_and_resumes(module, tin
     pytest.importorskip("vllm")
     module("everything", EVERYTHING)
     wide = ("model.num_heads=1", "model.base.skill_steps=60")  # the CPU build needs heads of 32
-    other = f"model.others.teacher={ensure_base(tiny_config(), bases_dir)}"
+    other = f"model.others.teacher={ensure_base_model(tiny_config(), bases_dir)}"
     config = tiny_config(*LONGER, *wide, "rollout=vllm", "algorithm.step=everything:method", other)
     whole, parts = run(config, tmp_path / "whole", bases_dir), resumed(config, tmp_path / "parts", bases_dir)
     assert (numbers(parts), policy(parts)) == (numbers(whole), policy(whole))
@@ -171,14 +171,14 @@ def test_the_id_covers_imported_modules_files_in_parameters_and_teachers(module,
     module("helper", "SCALE = 1\n")
     (tmp_path / "hints.txt").write_text("one")
     settings = ("algorithm.step=methods/mine.py:method", "algorithm.step_params.hints=hints.txt")
-    found = [ids_of(tiny_config(*settings))]
+    found = [compute_trial_and_base_ids(tiny_config(*settings))]
     module("helper", "SCALE = 22\n")
-    found.append(ids_of(tiny_config(*settings)))
+    found.append(compute_trial_and_base_ids(tiny_config(*settings)))
     (tmp_path / "hints.txt").write_text("three")
-    found.append(ids_of(tiny_config(*settings)))
+    found.append(compute_trial_and_base_ids(tiny_config(*settings)))
     module("helper", "SCALE = 22  # a comment changes nothing\n")
-    assert trial_id(tiny_config(*settings)) == found[-1].trial
-    found.append(ids_of(tiny_config(*settings, f"model.others.teacher={teacher}")))
+    assert compute_trial_id(tiny_config(*settings)) == found[-1].trial
+    found.append(compute_trial_and_base_ids(tiny_config(*settings, f"model.others.teacher={teacher}")))
     assert len({each.trial for each in found}) == 4
     (tmp_path / "moved").symlink_to(teacher)
-    assert trial_id(tiny_config(*settings, "model.others.teacher=moved")) == found[-1].trial
+    assert compute_trial_id(tiny_config(*settings, "model.others.teacher=moved")) == found[-1].trial

@@ -18,7 +18,7 @@ from minrl.trainer.step.rollout_metrics import (
     entropy_kl_standard_errors,
     keep_scores_of_problems,
 )
-from minrl.trainer.trial.build import build_parts, close_parts
+from minrl.trainer.trial.build import build_components, close_components
 from tests.trainer.forked_ranks import ForkedLauncher
 from tests.trainer.step.test_guarantees import resumed
 from tests.trainer.trial.test_run import numbers, policy, run
@@ -32,11 +32,11 @@ NO_KL = "algorithm.kl_loss_coef=0"
 
 @contextmanager
 def built(config, base):
-    parts = build_parts(config, base, ForkedLauncher())
+    parts = build_components(config, base, ForkedLauncher())
     try:
         yield parts
     finally:
-        close_parts(parts)
+        close_components(parts)
 
 
 def weights(parts):

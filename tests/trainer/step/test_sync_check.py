@@ -12,7 +12,7 @@ from torch.distributions import Categorical
 
 from minrl.core import keys
 from minrl.core.errors import SyncError
-from minrl.trainer.records.checkpoint import TrialProgress, load_checkpoint, save_checkpoint
+from minrl.trainer.records.checkpoint import TrialProgress, load_latest_checkpoint, save_checkpoint
 from minrl.trainer.rollout import Problem, Rollout, Scores
 from minrl.trainer.step.sync_check import check_sampler_sync
 
@@ -129,6 +129,6 @@ def test_only_rows_that_the_engine_scored_are_compared() -> None:
 
 def test_the_floor_survives_a_checkpoint(tmp_path: Path) -> None:
     save_checkpoint(tmp_path, TrialProgress(step=3, sync_floor=0.01), {})
-    loaded = load_checkpoint(tmp_path)
+    loaded = load_latest_checkpoint(tmp_path)
     assert loaded is not None
     assert asdict(loaded[0]) == asdict(TrialProgress(step=3, sync_floor=0.01))

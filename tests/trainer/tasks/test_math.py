@@ -22,7 +22,7 @@ from minrl.trainer.custom_code.task_protocols import BatchVerifier
 from minrl.trainer.data.prepared import DEFAULT_INSTRUCTION, PreparedProblem, write_prepared_dataset
 from minrl.trainer.models.build import build_character_tokenizer, build_model
 from minrl.trainer.records.directory import TrialRecord
-from minrl.trainer.records.trial_ids import trial_id
+from minrl.trainer.records.trial_ids import compute_trial_id
 from minrl.trainer.rewards.answers.math_verify_worker import check_with_math_verify
 from minrl.trainer.rollout import Problem, Verdict
 from minrl.trainer.tasks.math import MathTask
@@ -186,7 +186,7 @@ def test_invalid_parameters_are_rejected(paths: dict[str, str], params: dict[str
 
 def test_the_trial_id_depends_on_the_data_and_not_its_path(paths: dict[str, str], tmp_path: Path) -> None:
     def trial(train: str) -> str:
-        return trial_id(compose(["task=math", f"task.params.train={train}", "+task.params.eval.m=x"]))
+        return compute_trial_id(compose(["task=math", f"task.params.train={train}", "+task.params.eval.m=x"]))
 
     assert trial(prepared(tmp_path / "moved", range(20))) == trial(paths["train"])
     assert trial(prepared(tmp_path / "other", range(19))) != trial(paths["train"])

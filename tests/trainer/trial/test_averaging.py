@@ -15,13 +15,13 @@ from torch import Tensor
 from minrl.core import keys
 from minrl.core.errors import ConfigError
 from minrl.trainer.config import TrialConfig
-from minrl.trainer.evaluation.size import Size
-from minrl.trainer.records.checksums import changed
-from minrl.trainer.records.directory import AVERAGED_POLICY, TrialIdentity, TrialRecord
-from minrl.trainer.records.reevaluation import all_lines, final_metrics
+from minrl.trainer.evaluation.size import EvaluationSize
+from minrl.trainer.records.checksums import find_checksum_mismatches
+from minrl.trainer.records.directory import AVERAGED_POLICY_DIR, TrialIdentity, TrialRecord
+from minrl.trainer.records.reevaluation import read_all_metric_lines, read_final_metrics
 from minrl.trainer.records.stop_request import request_stop
-from minrl.trainer.records.trial_ids import trial_id
-from minrl.trainer.trial.reevaluate import evaluate_policy
+from minrl.trainer.records.trial_ids import compute_trial_id
+from minrl.trainer.trial.reevaluate import reevaluate_trial
 from minrl.trainer.trial.run import run_trial
 from tests.conftest import Minrl
 
@@ -35,7 +35,9 @@ def train(tiny_config: Callable[..., TrialConfig], bases_dir: Path) -> Train:
 
     def run(path: Path, *overrides: str, until: int | None = None) -> TrialRecord:
         config = tiny_config(*AVERAGING, *overrides)
-        trial = run_trial(config, TrialIdentity("sweep", "grpo", 0, trial_id(config)), path, bases_dir, tracking=None)
+        trial = run_trial(
+            config, TrialIdentity("sweep", "grpo", 0, compute_trial_id(config)), path, bases_dir, tracking=None
+        )
         list(islice(trial, None if until is None else until + 1))
         trial.close()
         return TrialRecord(path)
@@ -53,12 +55,15 @@ def weights(record: TrialRecord, folder: str, file: str = "model.safetensors") -
 
 
 def results(record: TrialRecord) -> list[dict[str, float]]:
-    return [{k: v for k, v in line.metrics.items() if not keys.is_machine_metric(k)} for line in all_lines(record)]
+    return [
+        {k: v for k, v in line.metrics.items() if not keys.is_machine_metric(k)}
+        for line in read_all_metric_lines(record)
+    ]
 
 
 def assert_average(record: TrialRecord, shares: dict[str, float], file: str = "model.safetensors") -> None:
     """The averaged policy is the sum of these folders' weights times their shares, and not the last policy."""
-    found, last = weights(record, AVERAGED_POLICY, file), weights(record, "policy", file)
+    found, last = weights(record, AVERAGED_POLICY_DIR, file), weights(record, "policy", file)
     parts = [(share, weights(record, folder, file)) for folder, share in shares.items()]
     for name, weight in found.items():
         torch.testing.assert_close(weight, sum(share * each[name] for share, each in parts), rtol=0, atol=1e-6)
@@ -70,8 +75,8 @@ OF_THREE = {"policies/step_1": 1 / 9, "policies/step_2": 3 / 9, "policy": 5 / 9}
 
 def test_the_steps_have_shares_by_the_power(undisturbed: TrialRecord) -> None:
     assert_average(undisturbed, OF_THREE)
-    assert final_metrics(undisturbed)[keys.AVERAGE_POWER] == 2
-    assert changed(undisturbed.path) == []
+    assert read_final_metrics(undisturbed)[keys.AVERAGE_POWER] == 2
+    assert find_checksum_mismatches(undisturbed.path) == []
 
 
 def test_training_and_the_last_policy_do_not_change(train: Train, undisturbed: TrialRecord, tmp_path: Path) -> None:
@@ -83,7 +88,7 @@ def test_training_and_the_last_policy_do_not_change(train: Train, undisturbed: T
     ]
     assert plain.identity() == undisturbed.identity()
     torch.testing.assert_close(weights(plain, "policy"), weights(undisturbed, "policy"), rtol=0, atol=0)
-    assert not (tmp_path / AVERAGED_POLICY).exists()
+    assert not (tmp_path / AVERAGED_POLICY_DIR).exists()
 
 
 @pytest.mark.parametrize("finished", [False, True], ids=["interrupted", "finished with fewer steps"])
@@ -94,7 +99,9 @@ def test_a_resumed_trial_has_the_same_average(
     assert first.checkpoint_step() == 2
     resumed = train(tmp_path)
     assert results(resumed) == results(undisturbed)
-    torch.testing.assert_close(weights(resumed, AVERAGED_POLICY), weights(undisturbed, AVERAGED_POLICY), rtol=0, atol=0)
+    torch.testing.assert_close(
+        weights(resumed, AVERAGED_POLICY_DIR), weights(undisturbed, AVERAGED_POLICY_DIR), rtol=0, atol=0
+    )
     assert [file.name for file in resumed.final_files()] == ["step_3.parquet"] * 2
 
 
@@ -102,9 +109,9 @@ def test_a_stopped_trial_averages_the_steps_that_it_took(train: Train, tmp_path:
     train(tmp_path, until=1)
     request_stop(tmp_path, "enough")
     stopped = train(tmp_path, "trainer.checkpoint_every=5")
-    assert all_lines(stopped)[-1].step == 1
-    torch.testing.assert_close(weights(stopped, AVERAGED_POLICY), weights(stopped, "policy"), rtol=0, atol=0)
-    found = final_metrics(stopped)
+    assert read_all_metric_lines(stopped)[-1].step == 1
+    torch.testing.assert_close(weights(stopped, AVERAGED_POLICY_DIR), weights(stopped, "policy"), rtol=0, atol=0)
+    found = read_final_metrics(stopped)
     assert found["averaged/all/average_at_4"] == found["final/all/average_at_4"]
 
 
@@ -116,8 +123,8 @@ def test_a_checkpoint_without_this_average_gives_none(
     with caplog.at_level(logging.WARNING):
         resumed = train(tmp_path)
     assert "evaluation.average_power=2" in caplog.text
-    assert {key.partition("/")[0] for key in final_metrics(resumed)} == {"final", "base_final", keys.TIMING}
-    assert not (tmp_path / AVERAGED_POLICY).exists()
+    assert {key.partition("/")[0] for key in read_final_metrics(resumed)} == {"final", "base_final", keys.TIMING}
+    assert not (tmp_path / AVERAGED_POLICY_DIR).exists()
 
 
 @pytest.mark.long
@@ -132,7 +139,7 @@ def test_with_lora_the_adapters_are_averaged_and_merged_later(
     at_once = results(record)
     assert minrl("model", "merge", "trial").returncode == 0
     (tmp_path / ".bases").symlink_to(bases_dir)
-    evaluate_policy(record.path, Size(4), tmp_path)
+    reevaluate_trial(record.path, EvaluationSize(4), tmp_path)
     assert results(record) == at_once
 
 

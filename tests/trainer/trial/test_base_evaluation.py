@@ -20,14 +20,14 @@ from minrl.sweeps.planning.ledger import TrialRow, TrialState
 from minrl.sweeps.progress.table import summary_table
 from minrl.trainer.config.base_evaluation import NO_BASE_EVALUATION
 from minrl.trainer.custom_code.trial_hashes import module_source_hash
-from minrl.trainer.evaluation.size import Size
-from minrl.trainer.records.cached_folders import ANSWERS, made_once
-from minrl.trainer.records.checksums import write_sums
+from minrl.trainer.evaluation.size import EvaluationSize
+from minrl.trainer.records.cached_folders import BASE_RESPONSES_DIR, ensure_cached_folder
+from minrl.trainer.records.checksums import write_checksums
 from minrl.trainer.records.directory import MetricLine, TrialIdentity, TrialRecord
-from minrl.trainer.records.reevaluation import asked, final_metrics, write_metrics
-from minrl.trainer.records.trial_ids import task_hash, trial_id
-from minrl.trainer.trial.base_models.ensure import ensure_base
-from minrl.trainer.trial.reevaluate import evaluate_policy
+from minrl.trainer.records.reevaluation import read_final_eval_settings, read_final_metrics, write_final_metrics
+from minrl.trainer.records.trial_ids import compute_trial_id, task_hash
+from minrl.trainer.trial.base_models.ensure import ensure_base_model
+from minrl.trainer.trial.reevaluate import reevaluate_trial
 from minrl.trainer.trial.run import run_trial
 
 SETTINGS = ("evaluation.final_k=8", "evaluation.final_problems=10", "trainer.steps=2", "optim.lr=0.01")
@@ -45,13 +45,19 @@ ACCURACY = "base_final/all/average_at_8"
 @pytest.fixture
 def train(tmp_path, tiny_config, bases_dir):
     """Runs a trial in `tmp_path`, where nothing was evaluated yet."""
-    base = ensure_base(tiny_config(), bases_dir)
+    base = ensure_base_model(tiny_config(), bases_dir)
     shutil.copytree(base, tmp_path / ".bases" / base.name)
 
     def run(name, *overrides, resumes=False):
         config = tiny_config(*SETTINGS, *overrides)
         path = tmp_path / "sweep" / name
-        trial = (config, TrialIdentity("sweep", name, config.seed, trial_id(config)), path, tmp_path / ".bases", None)
+        trial = (
+            config,
+            TrialIdentity("sweep", name, config.seed, compute_trial_id(config)),
+            path,
+            tmp_path / ".bases",
+            None,
+        )
         if resumes:
             statuses = run_trial(*trial)
             next(status for status in statuses if status.step == 1)
@@ -64,14 +70,17 @@ def train(tmp_path, tiny_config, bases_dir):
 
 
 def base_metrics(record):
-    return {key: value for key, value in final_metrics(record).items() if key.startswith("base_final/")}
+    return {key: value for key, value in read_final_metrics(record).items() if key.startswith("base_final/")}
 
 
 def shared_files(runs_dir):
-    return {file: file.stat().st_mtime_ns for file in (runs_dir / ".bases" / ANSWERS).glob("final-*/metrics.json")}
+    return {
+        file: file.stat().st_mtime_ns
+        for file in (runs_dir / ".bases" / BASE_RESPONSES_DIR).glob("final-*/metrics.json")
+    }
 
 
-def test_trials_share_it_unless_they_are_evaluated_differently(train, tmp_path):
+def test_trials_share_the_base_evaluation_unless_its_settings_differ(train, tmp_path):
     first = train("a")
     written = shared_files(tmp_path)
     assert base_metrics(train("b", "seed=1", "algorithm=raft", "rollout.n=2")) == base_metrics(first)
@@ -86,16 +95,16 @@ def test_trials_share_it_unless_they_are_evaluated_differently(train, tmp_path):
 @pytest.mark.parametrize(
     "overrides", [(), LORA, pytest.param(SHARDED, marks=SLOW), pytest.param((*SHARDED, *LORA), marks=SLOW)]
 )
-def test_it_measures_what_the_base_model_s_own_files_give(overrides, train, tmp_path):
+def test_base_evaluation_equals_evaluating_the_saved_base_model(overrides, train, tmp_path):
     record = train("a", *overrides)
     in_trial = base_metrics(record)
-    assert in_trial[ACCURACY] != final_metrics(record)["final/all/average_at_8"]
-    shutil.rmtree(tmp_path / ".bases" / ANSWERS)
-    assert evaluate_policy(record.path, Size(8, 10), tmp_path) == []
+    assert in_trial[ACCURACY] != read_final_metrics(record)["final/all/average_at_8"]
+    shutil.rmtree(tmp_path / ".bases" / BASE_RESPONSES_DIR)
+    assert reevaluate_trial(record.path, EvaluationSize(8, 10), tmp_path) == []
     assert base_metrics(record) == in_trial
 
     shutil.rmtree(tmp_path / ".bases")
-    [warning] = evaluate_policy(record.path, Size(8, 5), tmp_path)
+    [warning] = reevaluate_trial(record.path, EvaluationSize(8, 5), tmp_path)
     assert "base model is missing" in warning
     assert not base_metrics(record)
 
@@ -114,15 +123,15 @@ def test_the_result_of_a_faster_machine_without_the_lock_stays(tmp_path):
         (folder / "result").write_text("slow")
         (tmp_path / "shared").mkdir()
         (tmp_path / "shared" / "result").write_text("fast")
-        write_sums(tmp_path / "shared", [tmp_path / "shared" / "result"])
+        write_checksums(tmp_path / "shared", [tmp_path / "shared" / "result"])
 
-    assert (made_once(tmp_path / "shared", "it", lose_race) / "result").read_text() == "fast"
+    assert (ensure_cached_folder(tmp_path / "shared", "it", lose_race) / "result").read_text() == "fast"
     with pytest.raises(FileNotFoundError):
-        made_once(tmp_path / "other", "it", lambda folder: (folder / "missing").read_text())
+        ensure_cached_folder(tmp_path / "other", "it", lambda folder: (folder / "missing").read_text())
 
 
 def summarise(record):
-    metrics = final_metrics(record)
+    metrics = read_final_metrics(record)
     row = TrialRow("a", 0, {}, record.identity().trial_id, record.path, TrialState.done, 2, 2, metrics=metrics)
     console = Console(file=StringIO(), width=300)
     console.print(summary_table([row], None))
@@ -137,7 +146,7 @@ def show_answer(record):
     return answer(Session([str(archive)], archive.parent), "summary", {})["answer"]
 
 
-def test_tables_show_it_or_say_that_the_measurements_differ(train):
+def test_tables_show_the_base_evaluation_or_note_that_measurements_differ(train):
     record, other = train("a"), train("b", "seed=1")
     accuracy = base_metrics(record)[ACCURACY]
     runs = load_trials([record.path, other.path], METRIC_KEYS)
@@ -150,8 +159,8 @@ def test_tables_show_it_or_say_that_the_measurements_differ(train):
     assert page["rows"][0][1] == f"{accuracy:.3f}"
     assert NO_BASE_EVALUATION not in page["method"]
 
-    earlier = {key: value for key, value in final_metrics(record).items() if key not in base_metrics(record)}
-    write_metrics(record, MetricLine(2, 0, earlier), asked(record))
+    earlier = {key: value for key, value in read_final_metrics(record).items() if key not in base_metrics(record)}
+    write_final_metrics(record, MetricLine(2, 0, earlier), read_final_eval_settings(record))
     assert NO_BASE_EVALUATION in final_markdown(load_trials([record.path, other.path], METRIC_KEYS))
     assert NO_BASE_EVALUATION in summarise(record)
     assert NO_BASE_EVALUATION in show_answer(record)["method"]

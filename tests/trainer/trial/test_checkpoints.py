@@ -18,8 +18,8 @@ from minrl.core.errors import MachineError
 from minrl.trainer.config import TrialConfig
 from minrl.trainer.loop import train_step
 from minrl.trainer.records.checkpoint import save_checkpoint
-from minrl.trainer.records.directory import State, Status, TrialIdentity, TrialRecord
-from minrl.trainer.records.trial_ids import trial_id
+from minrl.trainer.records.directory import LifecycleState, TrialIdentity, TrialRecord, TrialStatus
+from minrl.trainer.records.trial_ids import compute_trial_id
 from minrl.trainer.trial import checkpoints, run
 from minrl.trainer.trial.run import run_trial
 
@@ -27,8 +27,8 @@ Compose = Callable[..., TrialConfig]
 EVERY_STEP = ("algorithm=grpo", "trainer.steps=4", "trainer.checkpoint_every=1", "evaluation.every=4")
 
 
-def start(config: TrialConfig, path: Path, bases_dir: Path) -> Generator[Status, None, None]:
-    identity = TrialIdentity("sweep", "variant", config.seed, trial_id(config))
+def start(config: TrialConfig, path: Path, bases_dir: Path) -> Generator[TrialStatus, None, None]:
+    identity = TrialIdentity("sweep", "variant", config.seed, compute_trial_id(config))
     return run_trial(config, identity, path, bases_dir, tracking=None)
 
 
@@ -77,7 +77,7 @@ def test_a_checkpoint_that_cannot_be_written_fails_the_trial(
         list(start(tiny_config(*EVERY_STEP), tmp_path / "trial", bases_dir))
     status = TrialRecord(tmp_path / "trial").status()
     assert status is not None
-    assert (status.state, status.step) == (State.failed, 2)
+    assert (status.state, status.step) == (LifecycleState.failed, 2)
     assert "No space left" in str(status.reason)
 
 

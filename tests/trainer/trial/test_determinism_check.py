@@ -15,11 +15,11 @@ from minrl.core.errors import DivergedError
 from minrl.trainer.config import TrialConfig
 from minrl.trainer.engines.distributed.launch import LocalLauncher
 from minrl.trainer.records.directory import TrialIdentity, TrialRecord
-from minrl.trainer.records.trial_ids import trial_id
+from minrl.trainer.records.trial_ids import compute_trial_id
 from minrl.trainer.step.components import TrialComponents
-from minrl.trainer.trial.base_models.ensure import ensure_base
-from minrl.trainer.trial.build import build_parts
-from minrl.trainer.trial.determinism_check import DeterminismCheck, check_determinism
+from minrl.trainer.trial.base_models.ensure import ensure_base_model
+from minrl.trainer.trial.build import build_components
+from minrl.trainer.trial.determinism_check import DeterminismResult, check_determinism
 from minrl.trainer.trial.run import run_trial
 
 Compose = Callable[..., TrialConfig]
@@ -28,7 +28,7 @@ Compose = Callable[..., TrialConfig]
 @pytest.fixture
 def parts(tiny_config: Compose, bases_dir: Path) -> Iterator[TrialComponents]:
     config = tiny_config("algorithm=grpo", "trainer.deterministic=true")
-    yield build_parts(config, ensure_base(config, bases_dir), LocalLauncher())
+    yield build_components(config, ensure_base_model(config, bases_dir), LocalLauncher())
     torch.use_deterministic_algorithms(False)
 
 
@@ -36,7 +36,7 @@ def weights(parts: TrialComponents) -> dict[str, torch.Tensor]:
     return {name: weight.clone() for name, weight in parts.engine.weights()}
 
 
-def test_on_a_cpu_it_holds_and_leaves_the_parts_where_they_were(parts: TrialComponents) -> None:
+def test_check_passes_on_a_cpu_and_restores_the_state(parts: TrialComponents) -> None:
     assert torch.are_deterministic_algorithms_enabled()
     before = weights(parts)
     found = check_determinism(parts)
@@ -47,9 +47,7 @@ def test_on_a_cpu_it_holds_and_leaves_the_parts_where_they_were(parts: TrialComp
     assert not parts.engine.state()["optimizer"]["state"], "as before the first update"
 
 
-def test_an_update_that_rounds_otherwise_each_time_is_told(
-    parts: TrialComponents, monkeypatch: pytest.MonkeyPatch
-) -> None:
+def test_nondeterministic_update_is_reported(parts: TrialComponents, monkeypatch: pytest.MonkeyPatch) -> None:
     """As threads do that add up in whatever order they come: the same metrics at first, and other bits."""
     update, calls = parts.engine.update, iter(range(1, 100))
 
@@ -67,7 +65,7 @@ def test_an_update_that_rounds_otherwise_each_time_is_told(
     assert all(torch.equal(before[name], after) for name, after in weights(parts).items())
 
 
-def test_a_sampler_that_draws_otherwise_is_told_by_what_it_measures(
+def test_nondeterministic_sampler_is_reported_by_its_metrics(
     parts: TrialComponents, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     kind, calls = type(parts.generator), iter(range(100))
@@ -76,7 +74,9 @@ def test_a_sampler_that_draws_otherwise_is_told_by_what_it_measures(
     assert keys.ROLLOUT_ENTROPY in check_determinism(parts).differs
 
 
-def test_what_only_one_of_them_has_differs_too(parts: TrialComponents, monkeypatch: pytest.MonkeyPatch) -> None:
+def test_metric_of_only_one_repetition_counts_as_a_difference(
+    parts: TrialComponents, monkeypatch: pytest.MonkeyPatch
+) -> None:
     """A step that diverges the second time alone says so in place of its metrics."""
     update, calls = parts.engine.update, iter(range(100))
     updates = parts.config.trainer.updates_per_step
@@ -102,17 +102,17 @@ def test_what_only_one_of_them_has_differs_too(parts: TrialComponents, monkeypat
         (("a", "b", "c", "d"), "did not hold: a, b, c and more"),
     ],
 )
-def test_it_says_in_a_few_words_what_differs(differs: tuple[str, ...], says: str) -> None:
-    assert str(DeterminismCheck(differs, 1.0)) == says
+def test_result_briefly_names_the_differences(differs: tuple[str, ...], says: str) -> None:
+    assert str(DeterminismResult(differs, 1.0)) == says
 
 
 @pytest.mark.long
 @pytest.mark.parametrize("asked", [True, False])
-def test_a_trial_says_what_came_of_it_and_is_the_same_trial(
+def test_check_is_recorded_and_does_not_change_the_trial(
     asked: bool, tmp_path: Path, tiny_config: Compose, bases_dir: Path
 ) -> None:
     config = tiny_config(f"trainer.deterministic={asked}", "trainer.steps=1")
-    identity = TrialIdentity("sweep", "variant", config.seed, trial_id(config))
+    identity = TrialIdentity("sweep", "variant", config.seed, compute_trial_id(config))
     for _ in run_trial(config, identity, tmp_path / "trial", bases_dir, tracking=None):
         assert torch.are_deterministic_algorithms_enabled() == asked, "also after a trial that asked"
     environment = TrialRecord(tmp_path / "trial").environment()
@@ -122,7 +122,7 @@ def test_a_trial_says_what_came_of_it_and_is_the_same_trial(
 
 
 @pytest.mark.long
-def test_a_step_that_differs_is_a_warning_in_the_log_and_the_trial_goes_on(
+def test_failed_check_logs_a_warning_and_training_continues(
     tmp_path: Path,
     tiny_config: Compose,
     bases_dir: Path,
@@ -132,7 +132,7 @@ def test_a_step_that_differs_is_a_warning_in_the_log_and_the_trial_goes_on(
     calls = iter(range(100))
     monkeypatch.setattr("minrl.trainer.trial.determinism_check.weights_digest", lambda parts: str(next(calls)))
     config = tiny_config("trainer.deterministic=true", "trainer.steps=1")
-    identity = TrialIdentity("sweep", "variant", config.seed, trial_id(config))
+    identity = TrialIdentity("sweep", "variant", config.seed, compute_trial_id(config))
     with caplog.at_level(logging.WARNING):
         last = [*run_trial(config, identity, tmp_path / "trial", bases_dir, tracking=None)][-1]
     assert last.state == "done"

@@ -8,9 +8,9 @@ import pytest
 
 from minrl.core.errors import ConfigError
 from minrl.trainer.config import TrainerConfig
-from minrl.trainer.records.directory import State
+from minrl.trainer.records.directory import LifecycleState
 from minrl.trainer.records.stop_request import request_stop
-from minrl.trainer.trial.early_stopping import End, check_rules, end_of
+from minrl.trainer.trial.early_stopping import EarlyStop, check_stop_rules_not_yet_met, find_early_stop
 
 RULES = TrainerConfig(stop_at={"reward/accuracy": 0.9}, stop_below={"rollout/entropy": 0.01})
 
@@ -20,21 +20,21 @@ RULES = TrainerConfig(stop_at={"reward/accuracy": 0.9}, stop_below={"rollout/ent
     [
         (0.5, 0.5, None),
         (0.5, 0.01, None),
-        (0.9, 0.5, End(State.done, "stop_at: reward/accuracy reached 0.9")),
-        (0.5, 0.009, End(State.stopped, "rollout/entropy fell below 0.01")),
-        (0.9, 0.009, End(State.done, "stop_at: reward/accuracy reached 0.9")),
+        (0.9, 0.5, EarlyStop(LifecycleState.done, "stop_at: reward/accuracy reached 0.9")),
+        (0.5, 0.009, EarlyStop(LifecycleState.stopped, "rollout/entropy fell below 0.01")),
+        (0.9, 0.009, EarlyStop(LifecycleState.done, "stop_at: reward/accuracy reached 0.9")),
     ],
 )
 def test_a_trial_ends_at_a_target_or_below_a_bound(
-    accuracy: float, entropy: float, end: End | None, tmp_path: Path
+    accuracy: float, entropy: float, end: EarlyStop | None, tmp_path: Path
 ) -> None:
-    assert end_of({"reward/accuracy": accuracy, "rollout/entropy": entropy}, RULES, tmp_path) == end
+    assert find_early_stop({"reward/accuracy": accuracy, "rollout/entropy": entropy}, RULES, tmp_path) == end
 
 
-def test_a_metric_that_a_step_does_not_log_ends_nothing_and_a_user_does(tmp_path: Path) -> None:
-    assert end_of({}, RULES, tmp_path) is None
+def test_missing_metric_does_not_stop_a_trial_but_a_request_does(tmp_path: Path) -> None:
+    assert find_early_stop({}, RULES, tmp_path) is None
     request_stop(tmp_path, "answers are empty\n")
-    assert end_of({}, RULES, tmp_path) == End(State.stopped, "answers are empty")
+    assert find_early_stop({}, RULES, tmp_path) == EarlyStop(LifecycleState.stopped, "answers are empty")
 
 
 @pytest.mark.parametrize(
@@ -46,11 +46,13 @@ def test_a_metric_that_a_step_does_not_log_ends_nothing_and_a_user_does(tmp_path
 )
 def test_a_rule_that_holds_for_the_base_model_is_rejected(step: int, metrics: dict[str, float], says: str) -> None:
     with pytest.raises(ConfigError, match=says):
-        check_rules(step, metrics, RULES)
-    check_rules(2, metrics, RULES)
+        check_stop_rules_not_yet_met(step, metrics, RULES)
+    check_stop_rules_not_yet_met(2, metrics, RULES)
 
 
-def test_what_an_update_measures_may_end_the_first_step() -> None:
-    check_rules(1, {"actor/grad_norm": 5.0}, TrainerConfig(stop_at={"actor/grad_norm": 1.0}))
+def test_update_metrics_can_stop_a_trial_at_step_1() -> None:
+    check_stop_rules_not_yet_met(1, {"actor/grad_norm": 5.0}, TrainerConfig(stop_at={"actor/grad_norm": 1.0}))
     with pytest.raises(ConfigError, match=r"val/all/average_at_4 is 0\.5 before training"):
-        check_rules(0, {"val/all/average_at_4": 0.5}, TrainerConfig(stop_at={"val/all/average_at_4": 0.5}))
+        check_stop_rules_not_yet_met(
+            0, {"val/all/average_at_4": 0.5}, TrainerConfig(stop_at={"val/all/average_at_4": 0.5})
+        )

@@ -9,30 +9,32 @@ import pytest
 
 from minrl.core import keys
 from minrl.trainer.config import TrialConfig
-from minrl.trainer.evaluation.size import Size
+from minrl.trainer.evaluation.size import EvaluationSize
 from minrl.trainer.records.directory import TrialIdentity, TrialRecord
-from minrl.trainer.records.reevaluation import all_lines, asked
-from minrl.trainer.records.trial_ids import trial_id
-from minrl.trainer.trial.reevaluate import evaluate_policy
+from minrl.trainer.records.reevaluation import read_all_metric_lines, read_final_eval_settings
+from minrl.trainer.records.trial_ids import compute_trial_id
+from minrl.trainer.trial.reevaluate import reevaluate_trial
 from minrl.trainer.trial.run import run_trial
 
 
 def final(record: TrialRecord) -> dict[str, float]:
-    line = all_lines(record)[-1]
+    line = read_all_metric_lines(record)[-1]
     assert line.step == 3
     return {key: value for key, value in line.metrics.items() if not keys.is_machine_metric(key)}
 
 
 @pytest.mark.long
-def test_it_samples_what_a_later_evaluation_would(
+def test_final_evaluation_samples_the_same_as_reevaluate(
     tmp_path: Path, tiny_config: Callable[..., TrialConfig], bases_dir: Path
 ) -> None:
     config = tiny_config("evaluation.final_k=8", "evaluation.final_problems=10", "evaluation.average_power=1")
     path = tmp_path / "runs" / "sweep" / "trial"
-    *_, status = run_trial(config, TrialIdentity("sweep", "grpo", 0, trial_id(config)), path, bases_dir, tracking=None)
-    record, size = TrialRecord(path), Size(8, 10)
+    *_, status = run_trial(
+        config, TrialIdentity("sweep", "grpo", 0, compute_trial_id(config)), path, bases_dir, tracking=None
+    )
+    record, size = TrialRecord(path), EvaluationSize(8, 10)
     assert (status.state, status.step) == ("done", 3)
-    assert asked(record) == size.to_dict()
+    assert read_final_eval_settings(record) == size.to_dict()
     at_once = final(record)
     assert at_once["final/all/problems"] == 10
     assert 0 < at_once["final/all/average_at_8"] < 1
@@ -42,6 +44,6 @@ def test_it_samples_what_a_later_evaluation_would(
     assert len(set(solved)) == 2, "the averaged weights give other responses"
 
     (tmp_path / "runs" / ".bases").symlink_to(bases_dir)
-    evaluate_policy(path, size, tmp_path / "runs")
+    reevaluate_trial(path, size, tmp_path / "runs")
     assert final(record) == at_once
     assert [file.read_bytes() for file in record.final_files()] == solved

@@ -21,10 +21,10 @@ def test_the_peak_on_a_gpu_is_what_its_driver_saw_in_use(monkeypatch: pytest.Mon
     monkeypatch.setattr(torch.cuda, "is_available", lambda: True)
     monkeypatch.setattr(torch.cuda, "mem_get_info", lambda: (next(free) * 2**30, total))
     config = compose(["resources.gpus=1"])
-    memory.start_afresh(config)
-    assert [memory.peak(config)[keys.PERF_PEAK_MEMORY] for _ in range(3)] == [30, 60, 60]
-    memory.start_afresh(config)
-    assert memory.peak(config) == {keys.PERF_PEAK_MEMORY: 20}
+    memory.free_memory_and_reset_peak(config)
+    assert [memory.measure_peak_memory(config)[keys.PERF_PEAK_MEMORY] for _ in range(3)] == [30, 60, 60]
+    memory.free_memory_and_reset_peak(config)
+    assert memory.measure_peak_memory(config) == {keys.PERF_PEAK_MEMORY: 20}
 
 
 def test_an_error_for_lack_of_memory_names_a_setting_and_others_stay() -> None:
@@ -32,8 +32,10 @@ def test_an_error_for_lack_of_memory_names_a_setting_and_others_stay() -> None:
     with pytest.raises(RuntimeError) as raised:
         torch.empty(2**50)
     for error in (raised.value, MemoryError(), torch.OutOfMemoryError("CUDA out of memory")):
-        assert "out of memory: add engine.micro_batch_tokens=1024 and" in str(memory.shortage(error, config))
-    assert memory.shortage(RuntimeError("shapes differ"), config) is None
+        assert "out of memory: add engine.micro_batch_tokens=1024 and" in str(
+            memory.explain_out_of_memory(error, config)
+        )
+    assert memory.explain_out_of_memory(RuntimeError("shapes differ"), config) is None
 
 
 FREEING = """
@@ -61,4 +63,4 @@ def test_freed_tensors_go_back_at_once_only_if_memory_is_tight(tight_from, is_gi
 
 def test_a_gpu_trial_that_stores_all_layers_is_advised_to_recompute() -> None:
     config = compose(["scale=paper_24gb", "engine.gradient_checkpointing=false"])
-    assert "engine.gradient_checkpointing=true" in str(memory.shortage(torch.OutOfMemoryError(), config))
+    assert "engine.gradient_checkpointing=true" in str(memory.explain_out_of_memory(torch.OutOfMemoryError(), config))

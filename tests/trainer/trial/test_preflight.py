@@ -16,8 +16,13 @@ from minrl.trainer.config.compose import compose
 from minrl.trainer.config.hub import find_cached_model_folder
 from minrl.trainer.engines.distributed.launch import LocalLauncher
 from minrl.trainer.models.build import build_character_tokenizer, build_model
-from minrl.trainer.trial.build import build_parts
-from minrl.trainer.trial.preflight import check_generator, check_prompts, check_response, check_task
+from minrl.trainer.trial.build import build_components
+from minrl.trainer.trial.preflight import (
+    check_data_and_warn,
+    check_model_can_generate,
+    check_task,
+    check_vllm_supports_model,
+)
 
 Minrl = Callable[..., subprocess.CompletedProcess[str]]
 WITHOUT_SYSTEM = (
@@ -77,9 +82,7 @@ def told(result: subprocess.CompletedProcess[str]) -> str:
     return line
 
 
-def test_a_template_without_a_system_role_is_foreseen(
-    minrl: Minrl, tmp_path: Path, task: list[str], model: Path
-) -> None:
+def test_template_without_a_system_role_is_rejected(minrl: Minrl, tmp_path: Path, task: list[str], model: Path) -> None:
     sweep = tmp_path / "spoken.yaml"
     overrides = [*task, "+task.params.system=Be brief.", f"model.path={model}"]
     sweep.write_text(
@@ -94,10 +97,8 @@ def test_a_template_without_a_system_role_is_foreseen(
     check_task(compose([*task, f"model.path={model}"]))
 
 
-def test_a_model_at_which_no_response_could_end_is_foreseen(
-    minrl: Minrl, tmp_path: Path, task: list[str], model: Path
-) -> None:
-    check_response(compose([*task, f"model.path={model}"]))
+def test_model_without_an_eos_token_is_rejected(minrl: Minrl, tmp_path: Path, task: list[str], model: Path) -> None:
+    check_model_can_generate(compose([*task, f"model.path={model}"]))
     without_ends(model)
     line = told(minrl("train", *task, f"model.path={model}", "--offline"))
     assert "names no EOS token" in line
@@ -105,11 +106,11 @@ def test_a_model_at_which_no_response_could_end_is_foreseen(
 
 
 @pytest.mark.parametrize("base", ["path", "toy"])
-def test_a_response_that_leaves_no_room_for_a_prompt_is_foreseen(base: str, task: list[str], model: Path) -> None:
+def test_response_length_that_leaves_no_prompt_tokens_is_rejected(base: str, task: list[str], model: Path) -> None:
     start = f"model.path={model}" if base == "path" else "model.max_positions=64"
-    check_response(compose([*task, start, "rollout.max_response_length=63"]))
+    check_model_can_generate(compose([*task, start, "rollout.max_response_length=63"]))
     with pytest.raises(ConfigError, match="max_response_length=64 leaves no room for a prompt in the 64 positions"):
-        check_response(compose([*task, start, "rollout.max_response_length=64"]))
+        check_model_can_generate(compose([*task, start, "rollout.max_response_length=64"]))
 
 
 @pytest.mark.long
@@ -120,7 +121,7 @@ def test_a_response_that_leaves_no_room_for_a_prompt_is_foreseen(base: str, task
         ("rollout.max_response_length=40", 25, "leave 24 after rollout.max_response_length=40"),
     ],
 )
-def test_prompts_that_are_too_long_are_told_before_the_first_step(
+def test_long_prompts_are_reported_before_the_first_step(
     minrl: Minrl, tmp_path: Path, task: list[str], model: Path, setting: str, longest: int, bound: str
 ) -> None:
     (model / "chat_template.jinja").unlink()
@@ -134,17 +135,17 @@ def test_prompts_that_are_too_long_are_told_before_the_first_step(
     assert minrl("train", *overrides, f"+task.params.longest={longest - 1}").returncode == 0
 
 
-def test_a_trial_of_a_sweep_tells_it_too_before_it_loads_a_model(task: list[str], model: Path) -> None:
+def test_sweep_trial_reports_long_prompts_before_loading_a_model(task: list[str], model: Path) -> None:
     (model / "model.safetensors").unlink()
     config = compose([*task, "+task.params.longest=70", f"model.path={model}", "rollout.prompts_per_step=4"])
     with pytest.raises(ConfigError, match="1 of 24 training problems"):
-        build_parts(config, model, LocalLauncher())
+        build_components(config, model, LocalLauncher())
 
 
 def test_the_toy_base_takes_no_longer_prompts_than_it_has_positions(task: list[str]) -> None:
     config = compose([*task, "+task.params.longest=60", "model.max_positions=64"])
     with pytest.raises(ConfigError, match=r"the 64 positions of the toy base .* leave 56"):
-        check_prompts(config)
+        check_data_and_warn(config)
 
 
 def test_a_model_of_the_hub_is_checked_once_it_lies_in_the_cache(
@@ -186,15 +187,13 @@ def test_a_reward_that_the_task_cannot_give_is_refused(task: list[str]) -> None:
         (["model.num_heads=2", "rollout.sleep=true"], "rollout.sleep=true frees GPU memory, and there is no GPU"),
     ],
 )
-def test_what_vllm_would_refuse_is_foreseen_before_a_base_is_trained(
-    tmp_path: Path, overrides: list[str], told: str
-) -> None:
+def test_vllm_limits_are_checked_before_base_training(tmp_path: Path, overrides: list[str], told: str) -> None:
     """It needs no vLLM, so a dry run tells it wherever it is looked at; on a GPU neither is refused."""
     with pytest.raises(ConfigError, match=told):
-        check_generator(compose(["rollout=vllm", *overrides]))
-    check_generator(compose(["rollout=vllm", *overrides, "resources.gpus=1"]))
-    check_generator(compose(["rollout=vllm", "model.num_heads=2"]))
-    check_generator(compose([each for each in overrides if "sleep" not in each]))
+        check_vllm_supports_model(compose(["rollout=vllm", *overrides]))
+    check_vllm_supports_model(compose(["rollout=vllm", *overrides, "resources.gpus=1"]))
+    check_vllm_supports_model(compose(["rollout=vllm", "model.num_heads=2"]))
+    check_vllm_supports_model(compose([each for each in overrides if "sleep" not in each]))
     sweep = tmp_path / "mine.yaml"
     content = "name: mine\nseeds: [0]\nvariants: {grpo: [algorithm=grpo]}\n"
     content += f"overrides: {json.dumps(['rollout=vllm', *overrides])}\n"
@@ -208,16 +207,16 @@ def test_what_vllm_would_refuse_is_foreseen_before_a_base_is_trained(
 def test_the_heads_of_a_given_model_are_read_from_its_files(model: Path) -> None:
     given = ["rollout=vllm", f"model.path={model}"]
     with pytest.raises(ConfigError, match=r"no attention for heads of 16, .* take another model"):
-        check_generator(compose(given))
+        check_vllm_supports_model(compose(given))
     content = json.loads((model / "config.json").read_text())
     (model / "config.json").write_text(json.dumps({**content, "head_dim": 64}))
-    check_generator(compose(given))
+    check_vllm_supports_model(compose(given))
 
 
 @pytest.mark.parametrize("architecture", ["Qwen2ForSequenceClassification", "Qwen2Model", "BertForMaskedLM"])
-def test_a_model_without_a_head_that_says_text_is_foreseen(architecture: str, model: Path, task: list[str]) -> None:
+def test_model_without_an_lm_head_is_rejected(architecture: str, model: Path, task: list[str]) -> None:
     """transformers would draw the missing head at random."""
     content = json.loads((model / "config.json").read_text())
     (model / "config.json").write_text(json.dumps({**content, "architectures": [architecture]}))
     with pytest.raises(ConfigError, match=f"is a {architecture}, which cannot generate text"):
-        check_response(compose([*task, f"model.path={model}"]))
+        check_model_can_generate(compose([*task, f"model.path={model}"]))

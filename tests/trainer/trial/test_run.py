@@ -19,12 +19,12 @@ from minrl.core import keys
 from minrl.core.errors import ConfigError, MachineError
 from minrl.trainer.config import TrialConfig
 from minrl.trainer.config.preset_files import list_presets
-from minrl.trainer.records.directory import MetricLine, State, Status, TrialIdentity, TrialRecord
-from minrl.trainer.records.owner import ALIVE, owned
+from minrl.trainer.records.directory import LifecycleState, MetricLine, TrialIdentity, TrialRecord, TrialStatus
+from minrl.trainer.records.owner import HEARTBEAT_FILE, lock_trial_dir
 from minrl.trainer.records.samples import read_samples
 from minrl.trainer.records.stop_request import request_stop
-from minrl.trainer.records.trial_ids import trial_id, weights_hash
-from minrl.trainer.trial.base_models.ensure import ensure_base
+from minrl.trainer.records.trial_ids import compute_trial_id, weights_hash
+from minrl.trainer.trial.base_models.ensure import ensure_base_model
 from minrl.trainer.trial.run import run_trial
 
 Compose = Callable[..., TrialConfig]
@@ -32,8 +32,8 @@ AT_REST = ("optim.lr=0", "trainer.steps=2")
 LONGER = ("trainer.steps=5", "algorithm=grpo", "evaluation.every=3")  # a checkpoint after steps 2 and 4
 
 
-def start(config: TrialConfig, path: Path, bases_dir: Path) -> Generator[Status, None, None]:
-    identity = TrialIdentity("sweep", "variant", config.seed, trial_id(config))
+def start(config: TrialConfig, path: Path, bases_dir: Path) -> Generator[TrialStatus, None, None]:
+    identity = TrialIdentity("sweep", "variant", config.seed, compute_trial_id(config))
     return run_trial(config, identity, path, bases_dir, tracking=None)
 
 
@@ -43,7 +43,7 @@ def run(config: TrialConfig, path: Path, bases_dir: Path) -> TrialRecord:
     return TrialRecord(path)
 
 
-def steps_taken(run: Generator[Status, None, None], count: int) -> list[Status]:
+def steps_taken(run: Generator[TrialStatus, None, None], count: int) -> list[TrialStatus]:
     """The first `count` statuses: of step 0, 1, ..."""
     return [next(run) for _ in range(count)]
 
@@ -140,7 +140,7 @@ def test_the_same_seed_gives_the_same_numbers_and_the_same_policy(
 def test_a_finished_trial_leaves_its_record_and_its_last_state(undisturbed: TrialRecord) -> None:
     status = undisturbed.status()
     assert status is not None
-    assert (status.state, status.step, status.steps) == (State.done, 5, 5)
+    assert (status.state, status.step, status.steps) == (LifecycleState.done, 5, 5)
     assert [step for step, _ in numbers(undisturbed)] == [0, 1, 2, 3, 4, 5]
     evaluated = [step for step, metrics in numbers(undisturbed) if keys.val("all", keys.average_at(4)) in metrics]
     assert evaluated == [0, 3, 5]
@@ -152,11 +152,11 @@ def test_a_finished_trial_leaves_its_record_and_its_last_state(undisturbed: Tria
 
 
 @pytest.mark.long
-def test_a_trial_says_which_weights_its_base_had(
+def test_trial_records_the_hash_of_its_base_weights(
     undisturbed: TrialRecord, tmp_path: Path, tiny_config: Compose, bases_dir: Path, caplog: pytest.LogCaptureFixture
 ) -> None:
     """A base's seed does not: the same recipe comes to other weights on another processor."""
-    base = ensure_base(undisturbed.config(), bases_dir)
+    base = ensure_base_model(undisturbed.config(), bases_dir)
     assert undisturbed.environment()["base_weights"] == weights_hash(base)
     config = tiny_config("trainer.steps=2")
     began = start(config, tmp_path / "moved", bases_dir)
@@ -172,7 +172,7 @@ def test_a_trial_says_which_weights_its_base_had(
 
 
 @pytest.mark.long
-def test_a_policy_says_of_itself_what_its_base_says(
+def test_saved_policy_keeps_the_settings_of_its_base_model(
     undisturbed: TrialRecord, tmp_path: Path, tiny_config: Compose, bases_dir: Path
 ) -> None:
     """Started from a policy that names a second end of sequence, and settings for users, as published models do."""
@@ -204,7 +204,7 @@ def test_the_trained_policy_and_its_base_are_as_readable_as_the_record(
     undisturbed: TrialRecord, tiny_config: Compose, bases_dir: Path
 ) -> None:
     mode = (undisturbed.path / "trial.json").stat().st_mode
-    for folder in (undisturbed.path / "policy", ensure_base(tiny_config(*LONGER), bases_dir)):
+    for folder in (undisturbed.path / "policy", ensure_base_model(tiny_config(*LONGER), bases_dir)):
         assert (folder / "model.safetensors").stat().st_mode == mode
 
 
@@ -212,7 +212,7 @@ def test_the_trained_policy_and_its_base_are_as_readable_as_the_record(
 
 
 @pytest.mark.parametrize("after", [pytest.param(1, marks=pytest.mark.long), 2, 3])
-def test_an_interrupted_trial_goes_on_to_the_same_bits(
+def test_interrupted_trial_resumes_bit_for_bit(
     after: int, undisturbed: TrialRecord, tmp_path: Path, tiny_config: Compose, bases_dir: Path
 ) -> None:
     config, path = tiny_config(*LONGER), tmp_path / "trial"
@@ -222,7 +222,7 @@ def test_an_interrupted_trial_goes_on_to_the_same_bits(
     record = TrialRecord(path)
     status, before = record.status(), times(record.metric_lines())
     assert status is not None
-    assert (status.state, status.step) == (State.interrupted, after)
+    assert (status.state, status.step) == (LifecycleState.interrupted, after)
     assert f"step_{after}" in [p.name for p in (path / "checkpoints").iterdir()]
 
     second = list(start(config, path, bases_dir))
@@ -249,7 +249,7 @@ def test_the_steps_of_a_killed_trial_never_fall(tmp_path: Path, tiny_config: Com
         shown.append(getattr(record.status(), "step", 0))
 
     shown: list[int] = []
-    identity = TrialIdentity("sweep", "variant", config.seed, trial_id(config))
+    identity = TrialIdentity("sweep", "variant", config.seed, compute_trial_id(config))
     taken = [status.step for status in run_trial(config, identity, path, bases_dir, None, on_phase=reached)]
     assert taken == [3, 4, 5], "from the checkpoint after step 2"
     assert shown == sorted(shown)
@@ -277,7 +277,7 @@ def test_samples_that_were_drawn_ahead_are_drawn_again_by_the_same_policy(
 
 
 @pytest.mark.long
-def test_a_trial_of_our_own_sampler_goes_on_to_the_same_bits_and_its_logprobs_are_the_engines(
+def test_native_sampler_resumes_bit_for_bit_and_matches_engine_logprobs(
     tmp_path: Path, tiny_config: Compose, bases_dir: Path
 ) -> None:
     config = tiny_config(*LONGER, "rollout=native")
@@ -295,7 +295,7 @@ def test_a_trial_of_our_own_sampler_goes_on_to_the_same_bits_and_its_logprobs_ar
 
 @pytest.mark.long
 @pytest.mark.parametrize("preset", ["ppo", "dpo", "dapo"])
-def test_what_a_method_has_beside_the_policy_survives_an_interruption_too(
+def test_method_state_survives_an_interruption(
     preset: str, tmp_path: Path, tiny_config: Compose, bases_dir: Path
 ) -> None:
     config = tiny_config("trainer.steps=4", f"algorithm={preset}", "evaluation.every=4")
@@ -362,17 +362,17 @@ def test_a_trial_has_one_owner(tmp_path: Path, tiny_config: Compose, bases_dir: 
     next(start(tiny_config(*LONGER), tmp_path / "trial", bases_dir))
 
 
-def test_an_owner_on_another_host_is_told_until_it_has_been_silent_for_minutes(tmp_path: Path) -> None:
+def test_remote_owner_is_reported_until_its_heartbeat_times_out(tmp_path: Path) -> None:
     record = TrialRecord(tmp_path / "trial")
     now = time.time()
-    status = Status(State.running, 3, 9, started_at=now, updated_at=now - 20, pid=1, host="far.away")
+    status = TrialStatus(LifecycleState.running, 3, 9, started_at=now, updated_at=now - 20, pid=1, host="far.away")
     record.write_status(status)
     told = r"on far.away, last heard of 2\d s ago: .* gone after 3 min of silence"
-    with pytest.raises(ConfigError, match=told), owned(record.path):
+    with pytest.raises(ConfigError, match=told), lock_trial_dir(record.path):
         pass
-    os.utime(record.path / ALIVE, (now - 200, now - 200))
+    os.utime(record.path / HEARTBEAT_FILE, (now - 200, now - 200))
     record.write_status(replace(status, updated_at=now - 200))
-    with owned(record.path):
+    with lock_trial_dir(record.path):
         pass
 
 
@@ -390,7 +390,7 @@ def test_a_trial_whose_directory_is_removed_ends_and_makes_no_other(
 def test_a_finished_trial_is_not_run_again(undisturbed: TrialRecord, tiny_config: Compose, bases_dir: Path) -> None:
     before = (undisturbed.path / "metrics.jsonl").read_bytes()
     [status] = start(tiny_config(*LONGER), undisturbed.path, bases_dir)
-    assert status.state is State.done
+    assert status.state is LifecycleState.done
     assert (undisturbed.path / "metrics.jsonl").read_bytes() == before
 
 
@@ -405,7 +405,7 @@ def test_a_loss_that_is_not_finite_ends_a_trial_as_diverged(
     record = run(at_rate(tiny_config(), 1e30), tmp_path / "trial", bases_dir)
     status = record.status()
     assert status is not None
-    assert status.state is State.diverged
+    assert status.state is LifecycleState.diverged
     assert status.state.final
     assert status.reason == "step 1: the loss or its gradient is not finite"
     assert [step for step, _ in numbers(record)] == [0]
@@ -421,7 +421,10 @@ def test_a_policy_that_gives_no_probabilities_any_more_has_diverged(
     once = ("trainer.updates_per_step=1", f"rollout={rollout}", f"evaluation.every={every}")
     status = run(at_rate(tiny_config(*once), 1e18), tmp_path / "trial", bases_dir).status()
     assert status is not None
-    assert (status.state, status.reason) == (State.diverged, f"step {step}: the policy's {told} are not finite")
+    assert (status.state, status.reason) == (
+        LifecycleState.diverged,
+        f"step {step}: the policy's {told} are not finite",
+    )
 
 
 @pytest.mark.parametrize(
@@ -443,7 +446,7 @@ def test_a_run_stops_as_done_once_its_bound_is_reached(tmp_path: Path, tiny_conf
     record = run(tiny_config("+trainer.stop_at={actor/grad_norm: 0}"), tmp_path / "trial", bases_dir)
     status = record.status()
     assert status is not None
-    assert (status.state, status.step) == (State.done, 1)
+    assert (status.state, status.step) == (LifecycleState.done, 1)
     assert status.reason == "stop_at: actor/grad_norm reached 0.0"
     assert keys.val("all", keys.average_at(4)) in record.metric_lines()[-1].metrics
     assert policy(record)
@@ -459,11 +462,11 @@ def test_a_run_is_stopped_below_a_bound_and_by_its_user(tmp_path: Path, tiny_con
     *_, last = began
     for status, reason in ((bounded.status(), "actor/ratio/min fell below 10"), (last, "answers are empty")):
         assert status is not None
-        assert (status.state, status.reason) == (State.stopped, reason)
+        assert (status.state, status.reason) == (LifecycleState.stopped, reason)
         assert status.step < config.trainer.steps
     assert policy(bounded)
     assert policy(TrialRecord(tmp_path / "asked"))
-    assert [status.state for status in start(config, tmp_path / "asked", bases_dir)] == [State.stopped]
+    assert [status.state for status in start(config, tmp_path / "asked", bases_dir)] == [LifecycleState.stopped]
 
 
 @pytest.mark.long
@@ -499,7 +502,7 @@ def test_a_verifier_that_keeps_processes_is_closed_with_its_trial(
     (tmp_path / "counting.py").write_text(COUNTING)
     monkeypatch.syspath_prepend(tmp_path)
     config = tiny_config("task.name=counting:Counting", "model.base.skill_steps=2")
-    ensure_base(config, bases_dir)
+    ensure_base_model(config, bases_dir)
     task = sys.modules["counting"].Counting
     task.closed = 0  # the base's report has one of its own
     trial = start(config, tmp_path / "trial", bases_dir)
@@ -519,9 +522,9 @@ def test_a_verifier_that_keeps_processes_is_closed_with_its_trial(
 def test_the_peak_is_that_of_this_process_since_the_trial_began() -> None:
     """Not of what it held before, nor of the process that started it: getrusage tells the larger of all three."""
     code = (
-        "from minrl.trainer.config.compose import compose; from minrl.trainer.trial.memory import peak, start_afresh\n"
-        "config = compose([]); held = b'x' * 2**29; [before] = peak(config).values(); del held\n"
-        "start_afresh(config); print(before, *peak(config).values())"
+        "from minrl.trainer.config.compose import compose; from minrl.trainer.trial.memory import measure_peak_memory, free_memory_and_reset_peak\n"
+        "config = compose([]); held = b'x' * 2**29; [before] = measure_peak_memory(config).values(); del held\n"
+        "free_memory_and_reset_peak(config); print(before, *measure_peak_memory(config).values())"
     )
     held = b"x" * (3 * 2**29)
     done = subprocess.run([sys.executable, "-c", code], capture_output=True, text=True, check=True)

@@ -6,7 +6,7 @@ import pytest
 from minrl import open_study
 from minrl.analysis.measures.problems import ProblemResults
 from minrl.trainer.records.directory import TrialRecord
-from minrl.trainer.records.reevaluation import final_metrics
+from minrl.trainer.records.reevaluation import read_final_metrics
 from minrl.trainer.rollout import Verdict
 from minrl.trainer.tasks.math import MathTask
 from tests.small_model import small_settings, sums, write_model, write_rows
@@ -33,7 +33,9 @@ def test_the_overall_accuracy_weighs_sets_or_problems(minrl, settings, tmp_path,
     [record] = map(TrialRecord, (tmp_path / "runs" / "single").glob("*-seed0-*"))
     assert record.metric_lines()[0].metrics["val/all/average_at_4"] == accuracy
     assert (
-        final_metrics(record)["final/all/average_at_2"] == final_metrics(record)["averaged/all/pass_at_2"] == accuracy
+        read_final_metrics(record)["final/all/average_at_2"]
+        == read_final_metrics(record)["averaged/all/pass_at_2"]
+        == accuracy
     )
     [runs] = open_study("single", tmp_path / "runs")._sources
     assert ProblemResults([runs]).read_by_step(runs.runs["run_id"][0], "final/all/average_at_2")[2].mean() == accuracy

@@ -7,9 +7,9 @@ import pytest
 from minrl import ConfigError
 from minrl.trainer.config.trunks import NO_FORKS, ForkPlan, embed_trunk_configs
 from minrl.trainer.records.directory import TrialIdentity, TrialRecord
-from minrl.trainer.records.trial_ids import trial_id
+from minrl.trainer.records.trial_ids import compute_trial_id
 from minrl.trainer.trial import run as running
-from minrl.trainer.trial.base_models.ensure import ensure_base
+from minrl.trainer.trial.base_models.ensure import ensure_base_model
 from tests.trainer.trial.test_run import numbers, policy
 
 VARIANTS = {
@@ -31,7 +31,7 @@ def config_of(tiny_config):
 @pytest.fixture
 def train(config_of, tiny_config, bases_dir, tmp_path, monkeypatch):
     """Returns the record, and the numbers of the steps that were really taken."""
-    ensure_base(tiny_config(), bases_dir)
+    ensure_base_model(tiny_config(), bases_dir)
     shutil.copytree(bases_dir, tmp_path / "bases", ignore=shutil.ignore_patterns("trunks"))
     steps, real = [], running.train_step
     monkeypatch.setattr(running, "train_step", lambda number, *rest: steps.append(number) or real(number, *rest))
@@ -39,7 +39,7 @@ def train(config_of, tiny_config, bases_dir, tmp_path, monkeypatch):
     def trained(label, folder="sweep", forks=NO_FORKS):
         steps.clear()
         config, path = config_of(label), tmp_path / folder / label
-        identity = TrialIdentity(folder, label, 0, trial_id(config))
+        identity = TrialIdentity(folder, label, 0, compute_trial_id(config))
         [*running.run_trial(config, identity, path, tmp_path / "bases", None, forks=forks)]
         return TrialRecord(path), [*steps]
 
@@ -67,9 +67,9 @@ def test_a_fork_can_be_a_trunk(train):
 
 
 def test_the_id_of_a_fork_covers_its_trunk(config_of, monkeypatch):
-    before = trial_id(config_of("back"))
+    before = compute_trial_id(config_of("back"))
     monkeypatch.setitem(VARIANTS, "grpo", ["algorithm=grpo", "optim.lr=0.1"])
-    assert trial_id(config_of("back")) != before
+    assert compute_trial_id(config_of("back")) != before
 
 
 @pytest.mark.parametrize(

@@ -42,7 +42,7 @@ class RankConfig:
 
 
 class RankLauncher(Protocol):
-    """Starts processes that call `trainer.trial.rank_worker.follow` with a `RankConfig`, and ends them.
+    """Starts processes that call `trainer.trial.rank_worker.run_worker_rank` with a `RankConfig`, and ends them.
 
     `host` is the address where they reach rank 0's process. They must end when that process ends.
     """

@@ -15,18 +15,18 @@ from pathlib import Path
 from threading import Event
 from typing import Protocol
 
-from minrl.trainer.records.directory import MetricLine, State, TrialRecord
-from minrl.trainer.records.reevaluation import all_lines
-from minrl.trainer.records.tracking.mirror import Mirror
-from minrl.trainer.records.tracking.store import Tracking
+from minrl.trainer.records.directory import LifecycleState, MetricLine, TrialRecord
+from minrl.trainer.records.reevaluation import read_all_metric_lines
+from minrl.trainer.records.tracking.mirror import MlflowMirror
+from minrl.trainer.records.tracking.store import MlflowTarget
 from minrl.trainer.records.tracking.wandb_run import WandbRun
 
 log = logging.getLogger(__name__)
 
-FIRST_STEP_S = 10.0  # if the first step takes longer, the run appears in MLflow before it ends
+FIRST_STEP_WAIT_S = 10.0  # if the first step takes longer, the run appears in MLflow before it ends
 
 
-class Copy(Protocol):
+class TrackerBackend(Protocol):
     """Logs a trial to MLflow, W&B or TensorBoard. No method raises if the store or service fails."""
 
     def log(self, line: MetricLine) -> None: ...
@@ -35,10 +35,10 @@ class Copy(Protocol):
 
     def log_names(self) -> None: ...
 
-    def finish(self, state: State, reason: str | None = None) -> None: ...
+    def finish(self, state: LifecycleState, reason: str | None = None) -> None: ...
 
 
-def background_mirror(tracking: Tracking | None, record: TrialRecord) -> BackgroundMirror | None:
+def start_background_mirror(tracking: MlflowTarget | None, record: TrialRecord) -> BackgroundMirror | None:
     """Starts to log the trial to the trackers that its settings and `tracking` enable; None if there are none."""
     settings = record.config().tracking
     return BackgroundMirror(tracking, record) if tracking or settings.wandb or settings.tensorboard else None
@@ -50,16 +50,18 @@ class BackgroundMirror:
     No error of a tracker reaches the trial. The first error of each tracker is logged.
     """
 
-    def __init__(self, tracking: Tracking | None, record: TrialRecord) -> None:
+    def __init__(self, tracking: MlflowTarget | None, record: TrialRecord) -> None:
         self._first_step_done = Event()
         settings = record.config().tracking
-        self._threads: list[_Thread] = []
+        self._threads: list[_BackendThread] = []
         if tracking is not None:
-            self._threads.append(_Thread("mlflow", lambda: Mirror(tracking, record), self._first_step_done))
+            self._threads.append(
+                _BackendThread("mlflow", lambda: MlflowMirror(tracking, record), self._first_step_done)
+            )
         if settings.wandb:
-            self._threads.append(_Thread("wandb", lambda: WandbRun(record), self._first_step_done))
+            self._threads.append(_BackendThread("wandb", lambda: WandbRun(record), self._first_step_done))
         if settings.tensorboard:
-            self._threads.append(_Thread("tensorboardX", lambda: TensorboardLog(record), self._first_step_done))
+            self._threads.append(_BackendThread("tensorboardX", lambda: TensorboardLog(record), self._first_step_done))
 
     def log(self, line: MetricLine) -> None:
         self._submit_to_all(lambda backend: backend.log(line))
@@ -73,35 +75,35 @@ class BackgroundMirror:
     def log_names(self) -> None:
         self._submit_to_all(lambda backend: backend.log_names())
 
-    def finish(self, state: State, reason: str | None = None) -> None:
+    def finish(self, state: LifecycleState, reason: str | None = None) -> None:
         """Returns when the runs have ended and everything that could be sent has been sent."""
         self._first_step_done.set()
         self._submit_to_all(lambda backend: backend.finish(state, reason))
         for thread in self._threads:
             thread.wait()
 
-    def _submit_to_all(self, action: Callable[[Copy], None]) -> None:
+    def _submit_to_all(self, action: Callable[[TrackerBackend], None]) -> None:
         for thread in self._threads:
             thread.submit(action)
 
 
-class _Thread:
+class _BackendThread:
     """Calls one tracker's methods, one after another. `package` is what the tracker imports."""
 
-    def __init__(self, package: str, start: Callable[[], Copy], first_step_done: Event) -> None:
+    def __init__(self, package: str, start: Callable[[], TrackerBackend], first_step_done: Event) -> None:
         self._package = package
-        self._backend: Copy | None = None
+        self._backend: TrackerBackend | None = None
         self._warned = False
         self._thread = ThreadPoolExecutor(1, package)  # it ends with this object
 
         def open_backend() -> None:
             if package not in sys.modules:
-                first_step_done.wait(FIRST_STEP_S)
+                first_step_done.wait(FIRST_STEP_WAIT_S)
             self._backend = start()
 
         self._last_future = self._thread.submit(self._call_or_warn, open_backend)
 
-    def submit(self, action: Callable[[Copy], None]) -> None:
+    def submit(self, action: Callable[[TrackerBackend], None]) -> None:
         def call_backend() -> None:
             if self._backend is not None:
                 action(self._backend)
@@ -126,7 +128,7 @@ class _Thread:
 # When a trial resumes, a new file with all steps replaces the old one. So no step is missing or duplicated.
 
 
-FOLDER = "tensorboard"  # in the trial's folder
+TENSORBOARD_DIR = "tensorboard"  # in the trial's folder
 
 
 class TensorboardLog:
@@ -135,11 +137,11 @@ class TensorboardLog:
     def __init__(self, record: TrialRecord) -> None:
         from tensorboardX import SummaryWriter  # here, because few trials need it; Ray Tune brings it
 
-        folder = record.path / FOLDER
+        folder = record.path / TENSORBOARD_DIR
         shutil.rmtree(folder, ignore_errors=True)
         self._writer = SummaryWriter(str(folder))
         self._logged: set[tuple[int, int]] = set()
-        for line in all_lines(record):
+        for line in read_all_metric_lines(record):
             self.log(line)
 
     def log(self, line: MetricLine) -> None:
@@ -156,5 +158,5 @@ class TensorboardLog:
     def log_names(self) -> None:
         """The event file has only metrics."""
 
-    def finish(self, state: State, reason: str | None = None) -> None:
+    def finish(self, state: LifecycleState, reason: str | None = None) -> None:
         self._writer.close()

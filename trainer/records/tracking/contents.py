@@ -17,42 +17,42 @@ from minrl.core.files import read_sealed
 from minrl.trainer.config.compose import flatten_config, flatten_config_dict
 from minrl.trainer.config.run_names import build_run_description
 from minrl.trainer.records.directory import (
-    BASE_WEIGHTS,
-    DIED,
-    HELDOUT,
-    MIRROR,
-    MODEL_CONTENTS,
-    REHEARSALS,
+    BASE_WEIGHTS_KEY,
+    CRASH_COUNT_KEY,
+    HELDOUT_COUNT_KEY,
+    MIRROR_FILE,
+    MODEL_HASH_KEY,
+    REHEARSALS_DIR,
+    LifecycleState,
     MetricLine,
-    State,
     TrialIdentity,
     TrialRecord,
-    steps_in,
+    list_saved_steps,
 )
-from minrl.trainer.records.owner import owner_alive
+from minrl.trainer.records.owner import is_owner_alive
 
-PARAM_LENGTH = 6000  # MLflow's limit
+MAX_PARAM_LENGTH = 6000  # MLflow's limit
 SAMPLES_TABLE = "samples.json"
-_SHOWN = ["step", "problem_id", "prompt", "response", "answer", "verdict", "reward", "advantage", "kept"]
+_TABLE_COLUMNS = ["step", "problem_id", "prompt", "response", "answer", "verdict", "reward", "advantage", "kept"]
 RUN_STATUS = {
-    State.running: "RUNNING",
-    State.done: "FINISHED",
-    State.diverged: "FAILED",
-    State.stopped: "KILLED",
-    State.failed: "FAILED",
-    State.interrupted: "KILLED",
+    LifecycleState.running: "RUNNING",
+    LifecycleState.done: "FINISHED",
+    LifecycleState.diverged: "FAILED",
+    LifecycleState.stopped: "KILLED",
+    LifecycleState.failed: "FAILED",
+    LifecycleState.interrupted: "KILLED",
 }
 
 
 class RunEnd(NamedTuple):
     """How a trial ended; at_ms is milliseconds since the epoch."""
 
-    state: State
+    state: LifecycleState
     reason: str | None
     at_ms: int
 
 
-class Point(NamedTuple):
+class LoggedMetricValue(NamedTuple):
     """One value of a metric."""
 
     key: str
@@ -61,58 +61,60 @@ class Point(NamedTuple):
     value: float
 
 
-def end_of(record: TrialRecord) -> RunEnd | None:
+def read_run_end(record: TrialRecord) -> RunEnd | None:
     """How the trial ended. None if it never started or still runs, because then its process writes to MLflow."""
     status = record.status()
-    if status is None or (status.state is State.running and owner_alive(status, record.path)):
+    if status is None or (status.state is LifecycleState.running and is_owner_alive(status, record.path)):
         return None
-    state = State.interrupted if status.state is State.running else status.state  # a killed process wrote no end
+    state = (
+        LifecycleState.interrupted if status.state is LifecycleState.running else status.state
+    )  # a killed process wrote no end
     return RunEnd(state, status.reason, int(status.updated_at * 1000))
 
 
-def points_of(lines: Iterable[MetricLine]) -> list[Point]:
+def list_metric_values(lines: Iterable[MetricLine]) -> list[LoggedMetricValue]:
     """All values of these lines. NaN is kept. Infinity is left out, because MLflow would store it as 1.8e308."""
     return [
-        Point(key, line.step, line.timestamp_ms, value)
+        LoggedMetricValue(key, line.step, line.timestamp_ms, value)
         for line in lines
         for key, value in line.metrics.items()
         if not math.isinf(value)
     ]
 
 
-def files_of(record: TrialRecord) -> list[Path]:
+def list_artifact_files(record: TrialRecord) -> list[Path]:
     """The artifacts of a trial that has ended."""
     return [*record.artifacts(), record.path / "environment.json"]
 
 
-def samples_table(record: TrialRecord, step: int | None = None) -> dict[str, list[Any]] | None:
+def read_samples_table(record: TrialRecord, step: int | None = None) -> dict[str, list[Any]] | None:
     """The responses of a step, by default the newest, as a table: `columns`, and `data` with one list per row.
 
     None if there are none yet, and for a damaged file. That file is sent as it is, and `minrl doctor` reports it.
     """
     from minrl.trainer.records.samples import (
-        read_rows,  # here, because it imports pyarrow, which `minrl status` does not need
+        read_parquet_rows,  # here, because it imports pyarrow, which `minrl status` does not need
     )
 
     folder = record.path / "samples"
-    steps = steps_in(folder, ".parquet")
+    steps = list_saved_steps(folder, ".parquet")
     if not steps or step not in (None, *steps):
         return None
     try:
-        rows = read_rows(folder / f"step_{steps[0] if step is None else step}.parquet", _SHOWN)
+        rows = read_parquet_rows(folder / f"step_{steps[0] if step is None else step}.parquet", _TABLE_COLUMNS)
     except DamagedError:
         return None
-    return {"columns": _SHOWN, "data": [[row[name] for name in _SHOWN] for row in rows]}
+    return {"columns": _TABLE_COLUMNS, "data": [[row[name] for name in _TABLE_COLUMNS] for row in rows]}
 
 
-def settings_of(record: TrialRecord) -> dict[str, Any]:
+def read_run_settings(record: TrialRecord) -> dict[str, Any]:
     """The flattened configuration, and hashes that tell models of the same name apart."""
-    return settings_from(flatten_config(record.config()), record.environment())
+    return build_run_settings(flatten_config(record.config()), record.environment())
 
 
-def settings_from(settings: Mapping[str, Any], environment: Mapping[str, Any]) -> dict[str, Any]:
+def build_run_settings(settings: Mapping[str, Any], environment: Mapping[str, Any]) -> dict[str, Any]:
     """The settings of a run, from its flattened configuration and its environment.json."""
-    hashes = {keys.PARAM_CONTENTS: MODEL_CONTENTS, keys.PARAM_BASE_WEIGHTS: BASE_WEIGHTS}
+    hashes = {keys.PARAM_CONTENTS: MODEL_HASH_KEY, keys.PARAM_BASE_WEIGHTS: BASE_WEIGHTS_KEY}
     recorded = {key: environment[name] for key, name in hashes.items() if environment.get(name) is not None}
     if settings.get("program.command") is not None:  # another trainer does not read minrl's settings
         prefixes: tuple[str, ...] = ("program.", "resources.", "seed")
@@ -122,37 +124,37 @@ def settings_from(settings: Mapping[str, Any], environment: Mapping[str, Any]) -
     return {**settings, **recorded}
 
 
-def params_of(record: TrialRecord) -> dict[str, str]:
-    """`settings_of` as texts, for MLflow."""
-    return {key: param_text(value) for key, value in settings_of(record).items()}
+def read_run_params(record: TrialRecord) -> dict[str, str]:
+    """`read_run_settings` as texts, for MLflow."""
+    return {key: format_mlflow_param(value) for key, value in read_run_settings(record).items()}
 
 
-def written_settings(record: TrialRecord) -> set[str]:
+def read_config_keys(record: TrialRecord) -> set[str]:
     """The dotted names of the settings in config.yaml: those that existed in the release that wrote it."""
     return set(flatten_config_dict(record.read_config_dict()))
 
 
-def param_text(value: str | int | float | bool | None) -> str:
+def format_mlflow_param(value: str | int | float | bool | None) -> str:
     """The value as in JSON, but text without quotes: ``null``, ``true``, ``0.2``, ``group_std``."""
     text = value if isinstance(value, str) else json.dumps(value)
-    return text[:PARAM_LENGTH]
+    return text[:MAX_PARAM_LENGTH]
 
 
-def tags_of(record: TrialRecord, parent_run_id: str | None) -> dict[str, str]:
+def read_run_tags(record: TrialRecord, parent_run_id: str | None) -> dict[str, str]:
     """The tags of the trial's run: its identity, model, task and environment."""
-    return tags_from(flatten_config(record.config()), record.environment(), record.identity(), parent_run_id)
+    return build_run_tags(flatten_config(record.config()), record.environment(), record.identity(), parent_run_id)
 
 
-def tags_from(
+def build_run_tags(
     settings: Mapping[str, Any],
     environment: Mapping[str, Any],
     identity: TrialIdentity,
     parent_run_id: str | None = None,
 ) -> dict[str, str]:
     """The tags of a run, from its flattened configuration, its environment.json and its identity."""
-    names = build_run_description(settings, environment.get(HELDOUT))
+    names = build_run_description(settings, environment.get(HELDOUT_COUNT_KEY))
     tags = {
-        keys.TAG_KIND: "rehearsal" if identity.sweep == REHEARSALS else "trial",  # readers take only trials
+        keys.TAG_KIND: "rehearsal" if identity.sweep == REHEARSALS_DIR else "trial",  # readers take only trials
         keys.TAG_SWEEP: identity.sweep,
         keys.TAG_VARIANT: identity.variant,
         keys.TAG_POINT: identity.point,
@@ -168,25 +170,28 @@ def tags_from(
         keys.TAG_MODEL: names.model,
         keys.TAG_TASK: names.task,
         keys.TAG_HELDOUT: names.heldout,
-        keys.TAG_SYSTEM_TEXT: _system_text(environment.get("system_text")),
+        keys.TAG_SYSTEM_TEXT: _format_system_text(environment.get("system_text")),
         keys.TAG_DETERMINISTIC: environment.get("deterministic"),
-        keys.TAG_DIED: environment.get(DIED),
+        keys.TAG_DIED: environment.get(CRASH_COUNT_KEY),
     }
     return {key: str(value) for key, value in tags.items() if value is not None}
 
 
-def _system_text(text: str | None) -> str | None:
+def _format_system_text(text: str | None) -> str | None:
     """None if the text is not known, ``none`` if the template adds no text."""
-    return None if text is None else text[:PARAM_LENGTH] or "none"
+    return None if text is None else text[:MAX_PARAM_LENGTH] or "none"
 
 
-def end_tags(state: State, reason: str | None) -> dict[str, str]:
+def final_state_tags(state: LifecycleState, reason: str | None) -> dict[str, str]:
     return {keys.TAG_STATE: str(state), keys.TAG_FINISH_REASON: str(reason or state)}
 
 
-def read_mark(path: Path) -> dict[str, object]:
-    """The content of `MIRROR`. Empty if the trial was never sent or the file is damaged: then a new run is created."""
+def read_mirror_file(path: Path) -> dict[str, object]:
+    """The content of `MIRROR_FILE`.
+
+    Empty if the trial was never sent or the file is damaged: then a new run is created.
+    """
     try:
-        return read_sealed(path / MIRROR)
+        return read_sealed(path / MIRROR_FILE)
     except (FileNotFoundError, DamagedError):
         return {}

@@ -20,10 +20,13 @@ from minrl.core import keys
 from minrl.core.addresses import sqlite_uri
 from minrl.core.locks import locked
 
-ARTIFACTS = "mlartifacts"  # next to the database
-OURS = ("minrl.artifacts", "beside the database")  # tag of the experiment if minrl chose where artifacts go
-BUSY_S = 30.0  # seconds; a trial that writes locks the file for far less
-_LEFT_BESIDE = ("-journal", "-wal", "-shm")
+ARTIFACTS_DIR = "mlartifacts"  # next to the database
+DEFAULT_LOCATION_TAG = (
+    "minrl.artifacts",
+    "beside the database",
+)  # tag of the experiment if minrl chose where artifacts go
+BUSY_TIMEOUT_S = 30.0  # seconds; a trial that writes locks the file for far less
+_JOURNAL_SUFFIXES = ("-journal", "-wal", "-shm")
 
 
 def prepare_database(file: Path) -> None:
@@ -33,54 +36,54 @@ def prepare_database(file: Path) -> None:
     """
     file = file.resolve()
     with locked(file.with_name(f".{file.name}.lock")):
-        if not is_current(file):
-            _make_current(file)
-        _follow(file)
+        if not has_current_schema(file):
+            _migrate_database(file)
+        _update_artifact_locations(file)
 
 
-def is_current(file: Path) -> bool:
+def has_current_schema(file: Path) -> bool:
     """Whether the file has all tables of the installed MLflow; False if it does not exist."""
     if not file.is_file():
         return False
     from mlflow.store.db.utils import _get_latest_schema_revision
 
-    return bool(_revision(file) == _get_latest_schema_revision())
+    return bool(_read_schema_revision(file) == _get_latest_schema_revision())
 
 
-def points_in(database: sqlite3.Connection, run_id: str) -> dict[tuple[str, int, int], float]:
+def query_metric_values(database: sqlite3.Connection, run_id: str) -> dict[tuple[str, int, int], float]:
     """All values of a run by metric, step and timestamp. MLflow's client would need one request per metric."""
     rows = database.execute("SELECT key, step, timestamp, value, is_nan FROM metrics WHERE run_uuid = ?", (run_id,))
     return {(key, step, time): math.nan if is_nan else value for key, step, time, value, is_nan in rows}
 
 
-def artifacts_beside(file: Path) -> str:
+def default_artifact_uri(file: Path) -> str:
     """The address of the folder of artifacts that belongs to a database."""
-    return (file.resolve().parent / ARTIFACTS).as_uri()
+    return (file.resolve().parent / ARTIFACTS_DIR).as_uri()
 
 
 # --- creation and updates ---------------------------------------------------------------------------------------------
 
 
-def _revision(file: Path) -> str | None:
+def _read_schema_revision(file: Path) -> str | None:
     """The newest completed migration; None for a database without any."""
-    with opened(file) as database:
+    with sqlite_transaction(file) as database:
         table = database.execute("SELECT name FROM sqlite_master WHERE name = 'alembic_version'").fetchone()
         row = database.execute("SELECT version_num FROM alembic_version").fetchone() if table else None
     return str(row[0]) if row else None
 
 
-def _make_current(file: Path) -> None:
+def _migrate_database(file: Path) -> None:
     import sqlalchemy
     from mlflow.store.db.utils import _initialize_tables
 
     new = file.with_name(f".{file.name}.new")
-    for path in (new, *_beside(new)):
+    for path in (new, *_journal_files(new)):
         path.unlink(missing_ok=True)
     if file.is_file():
-        with opened(file) as old, contextlib.closing(sqlite3.connect(new)) as copy:
+        with sqlite_transaction(file) as old, contextlib.closing(sqlite3.connect(new)) as copy:
             old.backup(copy)
     else:
-        _set_aside_what_was_left(file)
+        _rename_stale_journals(file)
     engine = sqlalchemy.create_engine(sqlite_uri(new))
     try:
         _initialize_tables(engine)
@@ -89,51 +92,51 @@ def _make_current(file: Path) -> None:
     os.replace(new, file)
 
 
-def _set_aside_what_was_left(file: Path) -> None:
+def _rename_stale_journals(file: Path) -> None:
     """Renames journals of an earlier database that was moved away: SQLite would apply them to the new one."""
-    for path in _beside(file):
+    for path in _journal_files(file):
         with contextlib.suppress(FileNotFoundError):
             path.rename(f"{path}.old")
 
 
-def _beside(file: Path) -> list[Path]:
-    return [file.with_name(file.name + ending) for ending in _LEFT_BESIDE]
+def _journal_files(file: Path) -> list[Path]:
+    return [file.with_name(file.name + ending) for ending in _JOURNAL_SUFFIXES]
 
 
 @contextlib.contextmanager
-def opened(file: Path) -> Iterator[sqlite3.Connection]:
+def sqlite_transaction(file: Path) -> Iterator[sqlite3.Connection]:
     """Commits the changes of the block together, or none of them if it raises."""
-    with contextlib.closing(sqlite3.connect(file, timeout=BUSY_S)) as database, database:
+    with contextlib.closing(sqlite3.connect(file, timeout=BUSY_TIMEOUT_S)) as database, database:
         yield database
 
 
 # --- moved folders ----------------------------------------------------------------------------------------------------
 
 
-_PLACES = {"runs": "artifact_uri", "logged_models": "artifact_location"}
+_LOCATION_COLUMNS = {"runs": "artifact_uri", "logged_models": "artifact_location"}
 
 
-def _follow(file: Path) -> None:
+def _update_artifact_locations(file: Path) -> None:
     """Corrects the locations of artifacts after a runs folder was moved or copied: MLflow stores absolute paths.
 
     Locations that a user chose stay: only the project's experiment is corrected, and only if its artifacts were next to
     the database before.
     """
-    new_dir = file.parent / ARTIFACTS
-    with opened(file) as database:
+    new_dir = file.parent / ARTIFACTS_DIR
+    with sqlite_transaction(file) as database:
         execute = database.execute
         rows = execute("SELECT experiment_id, artifact_location FROM experiments WHERE name = ?", (keys.EXPERIMENT,))
         for experiment, stored_uri in rows.fetchall():
-            old_dir = _local(stored_uri or "")
-            if old_dir is None or old_dir == new_dir or old_dir.name != ARTIFACTS:
+            old_dir = _to_local_path(stored_uri or "")
+            if old_dir is None or old_dir == new_dir or old_dir.name != ARTIFACTS_DIR:
                 continue
-            if not _came_along(database, experiment, new_dir) and (
-                old_dir.is_dir() or not _is_ours(database, experiment)
+            if not _has_run_artifacts(database, experiment, new_dir) and (
+                old_dir.is_dir() or not _has_default_location(database, experiment)
             ):
                 continue
-            new_uri = artifacts_beside(file)
+            new_uri = default_artifact_uri(file)
             execute("UPDATE experiments SET artifact_location = ? WHERE experiment_id = ?", (new_uri, experiment))
-            for table, column in _PLACES.items():
+            for table, column in _LOCATION_COLUMNS.items():
                 execute(
                     f"UPDATE {table} SET {column} = ? || substr({column}, ?) "
                     f"WHERE experiment_id = ? AND substr({column}, 1, ?) = ?",
@@ -141,34 +144,34 @@ def _follow(file: Path) -> None:
                 )
 
 
-def artifacts_of(file: Path, stored_uri: str) -> Path | None:
+def find_artifact_folder(file: Path, stored_uri: str) -> Path | None:
     """The local folder of a run's artifacts, from the location that MLflow stored; None if there is none.
 
     They may have moved with the database. The next command that writes to the store corrects the locations, see
-    `_follow`.
+    `_update_artifact_locations`.
     """
-    old_dir = _local(stored_uri)
+    old_dir = _to_local_path(stored_uri)
     if old_dir is None or old_dir.is_dir():
         return old_dir
-    if ARTIFACTS not in old_dir.parts:
+    if ARTIFACTS_DIR not in old_dir.parts:
         return None
-    new_dir = (file.parent / ARTIFACTS).joinpath(*old_dir.parts[old_dir.parts.index(ARTIFACTS) + 1 :])
+    new_dir = (file.parent / ARTIFACTS_DIR).joinpath(*old_dir.parts[old_dir.parts.index(ARTIFACTS_DIR) + 1 :])
     return new_dir if new_dir.is_dir() else None
 
 
-def _came_along(database: sqlite3.Connection, experiment: int, new_dir: Path) -> bool:
+def _has_run_artifacts(database: sqlite3.Connection, experiment: int, new_dir: Path) -> bool:
     """Whether `new_dir` holds artifacts of the experiment's runs."""
     runs = database.execute("SELECT run_uuid FROM runs WHERE experiment_id = ?", (experiment,))
     return new_dir.is_dir() and not {run_id for (run_id,) in runs}.isdisjoint(os.listdir(new_dir))
 
 
-def _is_ours(database: sqlite3.Connection, experiment: int) -> bool:
+def _has_default_location(database: sqlite3.Connection, experiment: int) -> bool:
     """Whether minrl chose the location, next to the database. Needed when no run has an artifact yet."""
     query = "SELECT 1 FROM experiment_tags WHERE experiment_id = ? AND key = ? AND value = ?"
-    return database.execute(query, (experiment, *OURS)).fetchone() is not None
+    return database.execute(query, (experiment, *DEFAULT_LOCATION_TAG)).fetchone() is not None
 
 
-def _local(uri: str) -> Path | None:
+def _to_local_path(uri: str) -> Path | None:
     """The local folder of an artifact location; None for one in a bucket or on a server."""
     if uri.startswith("file:"):
         return Path(unquote(urlparse(uri).path))

@@ -22,31 +22,31 @@ from typing import TYPE_CHECKING
 from minrl.core import keys
 from minrl.core.addresses import public
 from minrl.core.files import write_sealed
-from minrl.trainer.records.directory import MIRROR, MetricLine, State, TrialRecord
-from minrl.trainer.records.reevaluation import all_lines
+from minrl.trainer.records.directory import MIRROR_FILE, LifecycleState, MetricLine, TrialRecord
+from minrl.trainer.records.reevaluation import read_all_metric_lines
 from minrl.trainer.records.tracking.contents import (
     RUN_STATUS,
     SAMPLES_TABLE,
-    end_tags,
-    files_of,
-    params_of,
-    points_of,
-    read_mark,
-    samples_table,
-    tags_of,
+    final_state_tags,
+    list_artifact_files,
+    list_metric_values,
+    read_mirror_file,
+    read_run_params,
+    read_run_tags,
+    read_samples_table,
 )
-from minrl.trainer.records.tracking.missing import Missing
+from minrl.trainer.records.tracking.missing import UnsyncedData
 from minrl.trainer.records.tracking.store import (
     FileStoreError,
-    Tracking,
-    connect,
-    experiment_id,
-    file_store,
-    one_line,
-    only_live,
-    probe,
-    runs_with_tags,
-    supersede,
+    MlflowTarget,
+    check_store_reachable,
+    connect_to_mlflow,
+    deduplicate_runs,
+    format_store_error,
+    get_or_create_experiment,
+    search_runs_by_tags,
+    tag_runs_superseded,
+    wrap_file_store_errors,
 )
 
 if TYPE_CHECKING:
@@ -57,23 +57,23 @@ log = logging.getLogger(__name__)
 FLUSH_SECONDS = 2.0
 FLUSH_LINES = 20
 BACK_OFF_S = 30.0  # between attempts to reach a store that does not answer; each attempt may take a few seconds
-FILES_LACKING = "MLflow could not store %s (%s): `minrl sync` sends files once its file store works"
-METRICS_A_BATCH, PARAMS_A_BATCH = 1000, 100  # MLflow's limits
+UPLOAD_FAILED_WARNING = "MLflow could not store %s (%s): `minrl sync` sends files once its file store works"
+MAX_METRICS_PER_BATCH, MAX_PARAMS_PER_BATCH = 1000, 100  # MLflow's limits
 
 
-def send(tracking: Tracking, missing: Missing) -> bool:
+def resend_trial_to_mlflow(tracking: MlflowTarget, missing: UnsyncedData) -> bool:
     """Sends everything of a trial that has ended, with its own timestamps.
 
     Returns whether the store has accepted it.
     """
     if missing.other:
-        (missing.record.path / MIRROR).unlink(missing_ok=True)  # without this file, a new run replaces the old one
-    mirror = Mirror(tracking, missing.record)
+        (missing.record.path / MIRROR_FILE).unlink(missing_ok=True)  # without this file, a new run replaces the old one
+    mirror = MlflowMirror(tracking, missing.record)
     mirror.finish(missing.end.state, missing.end.reason, missing.end.at_ms)
     return not mirror.behind
 
 
-class Mirror:
+class MlflowMirror:
     """A trial's run in MLflow. The constructor finds or creates it, marks it as running, and sends what it lacks.
 
     No method raises if the store fails. One warning is logged, and once the store is back, everything that it lacks is
@@ -81,7 +81,7 @@ class Mirror:
     minutes. Files are sent after metrics and state, which therefore arrive even if the files cannot.
     """
 
-    def __init__(self, tracking: Tracking, record: TrialRecord) -> None:
+    def __init__(self, tracking: MlflowTarget, record: TrialRecord) -> None:
         self._tracking = tracking
         self._record = record
         self._client: MlflowClient | None = None
@@ -121,7 +121,7 @@ class Mirror:
         """Sends the names of the model, task and held-out problems, and whether the trial is deterministic."""
         self._try_send(self._send_settings)
 
-    def finish(self, state: State, reason: str | None = None, at_ms: int | None = None) -> None:
+    def finish(self, state: LifecycleState, reason: str | None = None, at_ms: int | None = None) -> None:
         """Sends the remaining metrics, the configuration and the environment, and ends the run.
 
         `at_ms` is when the trial ended, in milliseconds since the epoch; by default now.
@@ -139,9 +139,11 @@ class Mirror:
         """
         from mlflow.entities import Metric
 
-        metrics = [Metric(point.key, point.value, point.timestamp_ms, point.step) for point in points_of(lines)]
-        for start in range(0, len(metrics), METRICS_A_BATCH):
-            self._active_client.log_batch(self._run_id, metrics=metrics[start : start + METRICS_A_BATCH])
+        metrics = [
+            Metric(point.key, point.value, point.timestamp_ms, point.step) for point in list_metric_values(lines)
+        ]
+        for start in range(0, len(metrics), MAX_METRICS_PER_BATCH):
+            self._active_client.log_batch(self._run_id, metrics=metrics[start : start + MAX_METRICS_PER_BATCH])
 
     # --- failures of the store --------------------------------------------------------------------------------------
 
@@ -157,7 +159,9 @@ class Mirror:
             self._client = None
             self._retry_at = time.monotonic() + BACK_OFF_S
             if not self._warned:
-                log.warning("MLflow lacks %s for now: %s", self._record.path.name, one_line(error, self._tracking.uri))
+                log.warning(
+                    "MLflow lacks %s for now: %s", self._record.path.name, format_store_error(error, self._tracking.uri)
+                )
             self._warned = True
             return
         self._try_send_files()
@@ -167,25 +171,29 @@ class Mirror:
         if not self._unsent_files or time.monotonic() < self._retry_files_at:
             return
         try:
-            with file_store():
+            with wrap_file_store_errors():
                 self._send_files(sorted(path for path in self._unsent_files if path.exists()))
         except FileStoreError as error:
             self._retry_files_at = time.monotonic() + BACK_OFF_S
             if not self._warned_of_files:
-                log.warning(FILES_LACKING, f"files of {self._record.path.name}", one_line(error, self._tracking.uri))
+                log.warning(
+                    UPLOAD_FAILED_WARNING,
+                    f"files of {self._record.path.name}",
+                    format_store_error(error, self._tracking.uri),
+                )
             self._warned_of_files = True
             return
         self._unsent_files.clear()
 
     def _catch_up(self) -> None:
         """Finds or creates the run, and sends everything that the directory holds."""
-        probe(self._tracking.uri)
-        self._client = connect(self._tracking.uri)
+        check_store_reachable(self._tracking.uri)
+        self._client = connect_to_mlflow(self._tracking.uri)
         self._run_id = self._find_or_create_run()
         self._active_client.update_run(self._run_id, status="RUNNING")
-        self._active_client.set_tag(self._run_id, keys.TAG_STATE, State.running)
+        self._active_client.set_tag(self._run_id, keys.TAG_STATE, LifecycleState.running)
         self._send_settings()
-        self.replay(all_lines(self._record))
+        self.replay(read_all_metric_lines(self._record))
         self._unsent_files.update(self._record.artifacts())
         if self._warned:
             log.warning("MLflow has all of %s again", self._record.path.name)
@@ -199,36 +207,39 @@ class Mirror:
     # --- content of the run -----------------------------------------------------------------------------------------
 
     def _find_or_create_run(self) -> str:
-        """The run with the id that `MIRROR` holds. If there is none, a new run replaces those of other directories."""
-        record_id = str(read_mark(self._record.path).get("record") or uuid.uuid4().hex)
+        """The run with the id that `MIRROR_FILE` holds.
+
+        If there is none, a new run replaces those of other directories.
+        """
+        record_id = str(read_mirror_file(self._record.path).get("record") or uuid.uuid4().hex)
         self._write_mirror_file(
             record_id, run_id=None
         )  # first, so that the run is found again after a crash in create_run
-        experiment = experiment_id(self._active_client, self._tracking.uri)
+        experiment = get_or_create_experiment(self._active_client, self._tracking.uri)
         run_id = self._find_run_id(experiment, record_id) or self._create_run(experiment, record_id)
         self._write_mirror_file(record_id, run_id)
         return run_id
 
     def _find_run_id(self, experiment: str, record_id: str) -> str | None:
-        run = only_live(
-            self._active_client, runs_with_tags(self._active_client, experiment, {keys.TAG_RECORD: record_id})
+        run = deduplicate_runs(
+            self._active_client, search_runs_by_tags(self._active_client, experiment, {keys.TAG_RECORD: record_id})
         )
         return None if run is None else str(run.info.run_id)
 
     def _create_run(self, experiment: str, record_id: str) -> str:
         identity, status = self._record.identity(), self._record.status()
-        supersede(self._active_client, experiment, identity.trial_id, identity.sweep)
+        tag_runs_superseded(self._active_client, experiment, identity.trial_id, identity.sweep)
         run = self._active_client.create_run(
             experiment,
             start_time=int(status.started_at * 1000) if status else None,
-            tags=tags_of(self._record, self._tracking.parent_run_id) | {keys.TAG_RECORD: record_id},
+            tags=read_run_tags(self._record, self._tracking.parent_run_id) | {keys.TAG_RECORD: record_id},
             run_name=identity.run_name,
         )
         return self._find_run_id(experiment, record_id) or str(run.info.run_id)
 
     def _write_mirror_file(self, record_id: str, run_id: str | None) -> None:
         content = {"record": record_id, "run_id": run_id, "uri": public(self._tracking.uri)}
-        write_sealed(self._record.path / MIRROR, content)
+        write_sealed(self._record.path / MIRROR_FILE, content)
 
     def _send_settings(self) -> None:
         """Sends tags, and parameters that the run lacks: MLflow cannot change one, and a crash may have left only some.
@@ -239,11 +250,11 @@ class Mirror:
         from mlflow.entities import Param, RunTag
 
         stored = self._active_client.get_run(self._run_id).data
-        params = [Param(key, text) for key, text in params_of(self._record).items() if key not in stored.params]
-        for start in range(0, len(params), PARAMS_A_BATCH):
-            self._active_client.log_batch(self._run_id, params=params[start : start + PARAMS_A_BATCH])
+        params = [Param(key, text) for key, text in read_run_params(self._record).items() if key not in stored.params]
+        for start in range(0, len(params), MAX_PARAMS_PER_BATCH):
+            self._active_client.log_batch(self._run_id, params=params[start : start + MAX_PARAMS_PER_BATCH])
         names = self._record.names()
-        tags = tags_of(self._record, self._tracking.parent_run_id)
+        tags = read_run_tags(self._record, self._tracking.parent_run_id)
         if stored.tags.get(keys.TAG_NOTE) in (None, "", str(names), str(replace(names, heldout=None))):
             tags[keys.TAG_NOTE] = str(names)
         self._active_client.log_batch(self._run_id, tags=[RunTag(key, tag) for key, tag in tags.items()])
@@ -261,14 +272,16 @@ class Mirror:
         """Replaces the previous table. MLflow's `log_table` would download that one and append to it."""
         from mlflow.utils.mlflow_tags import MLFLOW_LOGGED_ARTIFACTS
 
-        table = samples_table(self._record)
+        table = read_samples_table(self._record)
         if table is not None:
             self._active_client.log_dict(self._run_id, table, SAMPLES_TABLE)
             tag_value = json.dumps([{"path": SAMPLES_TABLE, "type": "table"}])
             self._active_client.set_tag(self._run_id, MLFLOW_LOGGED_ARTIFACTS, tag_value)
 
-    def _end_run(self, state: State, reason: str | None, at_ms: int | None) -> None:
-        self._unsent_files.update(file for file in files_of(self._record) if file.parent == self._record.path)
-        for key, tag in end_tags(state, reason).items():
+    def _end_run(self, state: LifecycleState, reason: str | None, at_ms: int | None) -> None:
+        self._unsent_files.update(
+            file for file in list_artifact_files(self._record) if file.parent == self._record.path
+        )
+        for key, tag in final_state_tags(state, reason).items():
             self._active_client.set_tag(self._run_id, key, tag)
         self._active_client.set_terminated(self._run_id, RUN_STATUS[state], end_time=at_ms)

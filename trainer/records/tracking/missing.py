@@ -20,43 +20,48 @@ from typing import TYPE_CHECKING, Any
 from minrl.core import keys
 from minrl.core.addresses import public, sqlite_file
 from minrl.trainer.records.directory import TrialRecord
-from minrl.trainer.records.reevaluation import all_lines
-from minrl.trainer.records.repair import faults
+from minrl.trainer.records.reevaluation import read_all_metric_lines
+from minrl.trainer.records.repair import find_record_damage
 from minrl.trainer.records.tracking.contents import (
     RUN_STATUS,
-    Point,
+    LoggedMetricValue,
     RunEnd,
-    end_of,
-    end_tags,
-    files_of,
-    params_of,
-    points_of,
-    read_mark,
-    tags_of,
-    written_settings,
+    final_state_tags,
+    list_artifact_files,
+    list_metric_values,
+    read_config_keys,
+    read_mirror_file,
+    read_run_end,
+    read_run_params,
+    read_run_tags,
 )
-from minrl.trainer.records.tracking.database import artifacts_of, is_current, opened, points_in
+from minrl.trainer.records.tracking.database import (
+    find_artifact_folder,
+    has_current_schema,
+    query_metric_values,
+    sqlite_transaction,
+)
 from minrl.trainer.records.tracking.store import (
     DamagedStoreError,
     FileStoreError,
-    Tracking,
-    connect,
-    file_store,
-    live,
-    load_mlflow,
-    probe,
-    runs_with_tags,
+    MlflowTarget,
+    check_store_reachable,
+    connect_to_mlflow,
+    drop_superseded_runs,
+    import_mlflow,
+    search_runs_by_tags,
+    wrap_file_store_errors,
 )
 
 if TYPE_CHECKING:
     from mlflow import MlflowClient
     from mlflow.entities import Run
 
-Place = tuple[str, int, int]  # identifies a point: metric, step, timestamp
+MetricValueId = tuple[str, int, int]  # identifies a point: metric, step, timestamp
 
 
 @dataclass(frozen=True)
-class Missing:
+class UnsyncedData:
     """What the store lacks of one trial that has ended. False if it lacks nothing.
 
     - `points`: the number of missing metric values
@@ -80,161 +85,166 @@ class Missing:
         return bool(self.points or self.files or self.settings or self.twins or self.other)
 
 
-def missing(tracking: Tracking, sweep: str, records: Iterable[TrialRecord], thorough: bool = True) -> list[Missing]:
+def find_unsynced_data(
+    tracking: MlflowTarget, sweep: str, records: Iterable[TrialRecord], thorough: bool = True
+) -> list[UnsyncedData]:
     """What the store lacks of each trial in `records` that has started and ended. Changes nothing.
 
-    All trials belong to one `sweep`. Damaged records are skipped, and `trainer.records.repair.faults` reports them.
+    All trials belong to one `sweep`. Damaged records are skipped, and `trainer.records.repair.find_record_damage`
+    reports them.
 
     `thorough` compares every point and every file, otherwise only the newest point of each metric is compared. Raises
     one of `store_errors` if the store does not answer, and `DamagedStoreError` for a database that must be updated
     first.
     """
-    client, file = _reader(tracking.uri), sqlite_file(tracking.uri)
-    runs = _runs(client, sweep) if client is not None else {}
+    client, file = _connect_if_exists(tracking.uri), sqlite_file(tracking.uri)
+    runs = _fetch_runs_by_record(client, sweep) if client is not None else {}
     unsynced = []
     # Opened once for all trials, because SQLite reads the definitions of all tables each time.
     client = client if thorough else None
-    with opened(file) if client is not None and file is not None else nullcontext() as database:
+    with sqlite_transaction(file) if client is not None and file is not None else nullcontext() as database:
         for record in records:
-            end = end_of(record) if next(faults(record), None) is None else None
+            end = read_run_end(record) if next(find_record_damage(record), None) is None else None
             if end is not None:
-                trial_runs = runs.get(str(read_mark(record.path).get("record")), [])
-                unsynced.append(_compare(client, database, trial_runs, record, end, tracking))
+                trial_runs = runs.get(str(read_mirror_file(record.path).get("record")), [])
+                unsynced.append(_compare_with_store(client, database, trial_runs, record, end, tracking))
     return unsynced
 
 
-def _reader(uri: str) -> MlflowClient | None:
+def _connect_if_exists(uri: str) -> MlflowClient | None:
     """A client for the store. None if its SQLite file does not exist, because MLflow would create it."""
     file = sqlite_file(uri)
-    load_mlflow(uri)
+    import_mlflow(uri)
     if file is not None and not file.is_file():
         return None
-    if file is not None and not is_current(file):
+    if file is not None and not has_current_schema(file):
         raise DamagedStoreError(f"the MLflow store {public(uri)} is not up to date: run `minrl sync`")
-    probe(uri)
-    return connect(uri)
+    check_store_reachable(uri)
+    return connect_to_mlflow(uri)
 
 
-def _runs(client: MlflowClient, sweep: str) -> dict[str, list[Run]]:
+def _fetch_runs_by_record(client: MlflowClient, sweep: str) -> dict[str, list[Run]]:
     """The sweep's runs, by the id in the `MIRROR` file of the directory that they copy."""
     experiment = client.get_experiment_by_name(keys.EXPERIMENT)
     runs: dict[str, list[Run]] = {}
     if experiment is not None:
-        for run in runs_with_tags(client, str(experiment.experiment_id), {keys.TAG_SWEEP: sweep}):
+        for run in search_runs_by_tags(client, str(experiment.experiment_id), {keys.TAG_SWEEP: sweep}):
             runs.setdefault(run.data.tags.get(keys.TAG_RECORD, ""), []).append(run)
     return runs
 
 
-def _compare(
+def _compare_with_store(
     client: MlflowClient | None,
     database: sqlite3.Connection | None,
     runs: list[Run],
     record: TrialRecord,
     end: RunEnd,
-    tracking: Tracking,
-) -> Missing:
+    tracking: MlflowTarget,
+) -> UnsyncedData:
     """What the store lacks of one trial. With a `client`, all points and files are compared.
 
     database: the store, if it is SQLite.
     """
     parent = tracking.parent_run_id
-    points = points_of(all_lines(record))
+    points = list_metric_values(read_all_metric_lines(record))
     if not runs:
-        files = tuple(_path(record, file) for file in files_of(record))
-        return Missing(record, end, len(points), files, (*params_of(record), *tags_of(record, parent)))
-    live_runs = live(runs)
+        files = tuple(_artifact_path(record, file) for file in list_artifact_files(record))
+        return UnsyncedData(record, end, len(points), files, (*read_run_params(record), *read_run_tags(record, parent)))
+    live_runs = drop_superseded_runs(runs)
     if not live_runs:  # a newer directory of the same trial has replaced these runs
-        return Missing(record, end)
+        return UnsyncedData(record, end)
     run = live_runs[0]
     num_missing, has_conflict = (
-        _all_points(client, run, points, database) if client is not None else _newest_points(run, points)
+        _compare_all_values(client, run, points, database)
+        if client is not None
+        else _compare_newest_values(run, points)
     )
-    files = _files(client, run, record, sqlite_file(tracking.uri)) if client is not None else ()
-    settings = tuple(_settings(run, record, end, parent))
+    files = _unsynced_files(client, run, record, sqlite_file(tracking.uri)) if client is not None else ()
+    settings = tuple(_unsynced_settings(run, record, end, parent))
     duplicates = len(live_runs) - 1
     only_newer = not (num_missing or files or duplicates or has_conflict) and all(
-        _is_newer(name, run, record) for name in settings
+        _is_newer_setting(name, run, record) for name in settings
     )
-    return Missing(record, end, num_missing, files, settings, duplicates, has_conflict, only_newer)
+    return UnsyncedData(record, end, num_missing, files, settings, duplicates, has_conflict, only_newer)
 
 
-def _settings(run: Run, record: TrialRecord, end: RunEnd, parent: str | None) -> Iterator[str]:
+def _unsynced_settings(run: Run, record: TrialRecord, end: RunEnd, parent: str | None) -> Iterator[str]:
     """The settings that are missing or differ.
 
     Parameters count by name only, because MLflow cannot change them and some may differ within one trial.
     """
-    yield from (key for key in params_of(record) if key not in run.data.params)
-    tags = tags_of(record, parent) | end_tags(end.state, end.reason)
+    yield from (key for key in read_run_params(record) if key not in run.data.params)
+    tags = read_run_tags(record, parent) | final_state_tags(end.state, end.reason)
     yield from (key for key, value in tags.items() if run.data.tags.get(key) != value)
     if run.info.status != RUN_STATUS[end.state]:
         yield "status"
 
 
-def _is_newer(setting: str, run: Run, record: TrialRecord) -> bool:
+def _is_newer_setting(setting: str, run: Run, record: TrialRecord) -> bool:
     """Whether the release that ran the trial did not have this setting yet."""
-    if setting in params_of(record):
-        return setting not in written_settings(record)
+    if setting in read_run_params(record):
+        return setting not in read_config_keys(record)
     return keys.TAG_POINT not in run.data.tags and setting not in run.data.tags and setting != "status"
 
 
 # --- points and files -------------------------------------------------------------------------------------------------
 
 
-def _newest_points(run: Run, points: list[Point]) -> tuple[int, bool]:
+def _compare_newest_values(run: Run, points: list[LoggedMetricValue]) -> tuple[int, bool]:
     """Counts the local values after the store's newest ones, and returns whether those conflict with local ones."""
     # `run.data.metrics` has only values
-    stored = {point.key: (_place(point), point.value) for point in run.data.to_proto().metrics}
-    local = {_place(point): point.value for point in points}
+    stored = {point.key: (_value_id(point), point.value) for point in run.data.to_proto().metrics}
+    local = {_value_id(point): point.value for point in points}
     num_missing = sum(value_id[0] not in stored or value_id > stored[value_id[0]][0] for value_id in local)
-    return num_missing, _has_other(local, dict(stored.values()))
+    return num_missing, _has_conflicting_values(local, dict(stored.values()))
 
 
-def _all_points(
-    client: MlflowClient, run: Run, points: list[Point], database: sqlite3.Connection | None
+def _compare_all_values(
+    client: MlflowClient, run: Run, points: list[LoggedMetricValue], database: sqlite3.Connection | None
 ) -> tuple[int, bool]:
-    """Like `_newest_points`, but compares all points."""
-    local = {_place(point): point.value for point in points}
+    """Like `_compare_newest_values`, but compares all points."""
+    local = {_value_id(point): point.value for point in points}
     if database is not None:
-        stored = points_in(database, run.info.run_id)
+        stored = query_metric_values(database, run.info.run_id)
     else:
         logged = {point.key for point in points} & run.data.metrics.keys()
         histories = (client.get_metric_history(run.info.run_id, key) for key in logged)
-        stored = {_place(point): point.value for history in histories for point in history}
+        stored = {_value_id(point): point.value for history in histories for point in history}
     if local == stored:  # usually, and much faster than comparing one by one
         return 0, False
-    return len(local.keys() - stored.keys()), _has_other(local, stored)
+    return len(local.keys() - stored.keys()), _has_conflicting_values(local, stored)
 
 
-def _has_other(local: Mapping[Place, float], stored: Mapping[Place, float]) -> bool:
+def _has_conflicting_values(local: Mapping[MetricValueId, float], stored: Mapping[MetricValueId, float]) -> bool:
     """Whether the store has a value of one of the trial's metrics that the trial's directory does not have."""
     logged = {key for key, _, _ in local}
-    return any(not _same(local.get(value_id), value) for value_id, value in stored.items() if value_id[0] in logged)
+    return any(not _is_close(local.get(value_id), value) for value_id, value in stored.items() if value_id[0] in logged)
 
 
-def _place(point: Any) -> Place:
-    """Identifies a `Point`, or a metric from MLflow."""
-    if isinstance(point, Point):
+def _value_id(point: Any) -> MetricValueId:
+    """Identifies a `LoggedMetricValue`, or a metric from MLflow."""
+    if isinstance(point, LoggedMetricValue):
         return point.key, point.step, point.timestamp_ms
     return point.key, int(point.step), int(point.timestamp)
 
 
-def _same(local: float | None, stored: float) -> bool:
+def _is_close(local: float | None, stored: float) -> bool:
     """Whether two values are equal, apart from a database's rounding."""
     if local is None:
         return False
     return (math.isnan(local) and math.isnan(stored)) or math.isclose(local, stored, rel_tol=1e-6, abs_tol=1e-300)
 
 
-def _files(client: MlflowClient, run: Run, record: TrialRecord, database: Path | None) -> tuple[str, ...]:
+def _unsynced_files(client: MlflowClient, run: Run, record: TrialRecord, database: Path | None) -> tuple[str, ...]:
     """The files that are missing in the store or have another size."""
-    local_sizes = {_path(record, file): file.stat().st_size for file in files_of(record)}
-    artifact_dir = None if database is None else artifacts_of(database, run.info.artifact_uri)
+    local_sizes = {_artifact_path(record, file): file.stat().st_size for file in list_artifact_files(record)}
+    artifact_dir = None if database is None else find_artifact_folder(database, run.info.artifact_uri)
     if artifact_dir is not None:
         return tuple(path for path, size in local_sizes.items() if not _has_size(artifact_dir / path, size))
     stored: dict[str, int | None] = {}
     for folder in {path.rpartition("/")[0] for path in local_sizes}:
         try:
-            with file_store():
+            with wrap_file_store_errors():
                 listed = client.list_artifacts(run.info.run_id, folder or None)
         except FileStoreError:  # sending the files reports the cause, and the metrics are still compared
             return tuple(local_sizes)
@@ -246,5 +256,5 @@ def _has_size(file: Path, size: int) -> bool:
     return file.is_file() and file.stat().st_size == size
 
 
-def _path(record: TrialRecord, file: Any) -> str:
+def _artifact_path(record: TrialRecord, file: Any) -> str:
     return str(file.relative_to(record.path).as_posix())

@@ -1,6 +1,6 @@
 """Everything that sweeps and trials write to MLflow. The rest of the project imports it from here.
 
-There is one experiment, with one run per sweep (the parent) and one run per trial (`Mirror`).
+There is one experiment, with one run per sweep (the parent) and one run per trial (`MlflowMirror`).
 """
 
 from __future__ import annotations
@@ -17,69 +17,69 @@ from typing import TYPE_CHECKING, Any
 from minrl.core import keys
 from minrl.core.addresses import public, remedy
 from minrl.core.errors import ConfigError
-from minrl.trainer.records.directory import State, TrialRecord
-from minrl.trainer.records.tracking.mirror import FILES_LACKING, Mirror, send
-from minrl.trainer.records.tracking.missing import Missing, missing
+from minrl.trainer.records.directory import LifecycleState, TrialRecord
+from minrl.trainer.records.tracking.mirror import UPLOAD_FAILED_WARNING, MlflowMirror, resend_trial_to_mlflow
+from minrl.trainer.records.tracking.missing import UnsyncedData, find_unsynced_data
 from minrl.trainer.records.tracking.store import (
     FileStoreError,
-    Tracking,
-    answering,
-    connect,
-    experiment_id,
-    file_store,
-    one_line,
-    only_live,
-    prepare_store,
-    probe,
-    runs_with_tags,
-    store_errors,
-    supersede,
+    MlflowTarget,
+    check_store_reachable,
+    connect_to_mlflow,
+    deduplicate_runs,
+    explain_store_errors,
+    format_store_error,
+    get_or_create_experiment,
+    prepare_mlflow_store,
+    search_runs_by_tags,
+    store_error_types,
+    tag_runs_superseded,
+    wrap_file_store_errors,
 )
-from minrl.trainer.records.tracking.view import page_of, save_view
+from minrl.trainer.records.tracking.view import save_sweep_view, sweep_page_path
 
 if TYPE_CHECKING:
     from mlflow import MlflowClient
     from mlflow.entities import Run
 
 __all__ = [
-    "Mirror",
-    "Missing",
-    "Results",
-    "Tracking",
-    "attach",
-    "ensure_parent",
-    "finish_parent",
-    "mark_superseded",
-    "mirror_sweep",
-    "missing",
-    "prepare_store",
-    "send",
+    "MlflowMirror",
+    "MlflowTarget",
+    "SweepRunSummary",
+    "UnsyncedData",
+    "ensure_sweep_run",
+    "find_unsynced_data",
+    "finish_sweep_run",
+    "log_sweep_artifacts",
+    "mark_trial_superseded",
+    "prepare_mlflow_store",
+    "resend_trial_to_mlflow",
+    "sync_sweep_to_mlflow",
 ]
 
 log = logging.getLogger(__name__)
 
 
-def ensure_parent(uri: str, sweep: str, plan: Mapping[str, Any]) -> str:
+def ensure_sweep_run(uri: str, sweep: str, plan: Mapping[str, Any]) -> str:
     """The id of the sweep's run, which is created if it is missing, with the plan as its artifact plan.json.
 
-    Call `prepare_store` first. Raises `ConfigError` if the store rejects the run.
+    Call `prepare_mlflow_store` first. Raises `ConfigError` if the store rejects the run.
     """
     try:
-        client = connect(uri)
-        experiment = experiment_id(client, uri)
+        client = connect_to_mlflow(uri)
+        experiment = get_or_create_experiment(client, uri)
         tags = {keys.TAG_KIND: "sweep", keys.TAG_SWEEP: sweep}
-        run = only_live(client, runs_with_tags(client, experiment, tags))
+        run = deduplicate_runs(client, search_runs_by_tags(client, experiment, tags))
         if run is None:
             created = client.create_run(experiment, tags=tags, run_name=sweep)
-            run = only_live(client, runs_with_tags(client, experiment, tags)) or created
+            run = deduplicate_runs(client, search_runs_by_tags(client, experiment, tags)) or created
         run_id = str(run.info.run_id)
         client.update_run(run_id, status="RUNNING")
-        _describe(client, run, str(plan.get("of", "")))
+        _set_run_description(client, run, str(plan.get("of", "")))
         _send_json(client, uri, run_id, plan, "plan.json")
-        _mark_planned(client, experiment, sweep, {str(trial["trial_id"]) for trial in plan.get("trials", ())})
-    except store_errors() as error:
+        _tag_unplanned_trials(client, experiment, sweep, {str(trial["trial_id"]) for trial in plan.get("trials", ())})
+    except store_error_types() as error:
         advice = remedy(uri, str(error))
-        message = f"the MLflow store rejects the run of sweep {sweep!r} ({one_line(error, uri)})"
+        message = f"the MLflow store rejects the run of sweep {sweep!r} ({format_store_error(error, uri)})"
         raise ConfigError(f"{message}: {advice}" if advice else message) from None
     return run_id
 
@@ -87,13 +87,13 @@ def ensure_parent(uri: str, sweep: str, plan: Mapping[str, Any]) -> str:
 def _send_json(client: MlflowClient, uri: str, run_id: str, content: Mapping[str, Any], name: str) -> None:
     """Adds a file to the sweep's run. If that fails, the sweep continues with a warning."""
     try:
-        with file_store():
+        with wrap_file_store_errors():
             client.log_dict(run_id, dict(content), name)
     except FileStoreError as error:
-        log.warning(FILES_LACKING, f"the sweep's {name}", one_line(error, uri))
+        log.warning(UPLOAD_FAILED_WARNING, f"the sweep's {name}", format_store_error(error, uri))
 
 
-def _describe(client: MlflowClient, run: Run, description: str) -> None:
+def _set_run_description(client: MlflowClient, run: Run, description: str) -> None:
     """Sets the description of the sweep's run (its model and task), unless a user has written one."""
     is_generated = run.data.tags.get(keys.TAG_NOTE, "") in ("", run.data.tags.get(keys.TAG_OF))
     tags = [keys.TAG_OF, keys.TAG_NOTE] if is_generated else [keys.TAG_OF]
@@ -102,9 +102,9 @@ def _describe(client: MlflowClient, run: Run, description: str) -> None:
             client.set_tag(run.info.run_id, tag, description)
 
 
-def _mark_planned(client: MlflowClient, experiment: str, sweep: str, trial_ids: Set[str]) -> None:
+def _tag_unplanned_trials(client: MlflowClient, experiment: str, sweep: str, trial_ids: Set[str]) -> None:
     """Tags trials that an edited sweep file no longer includes, so that figures do not count them as seeds."""
-    for run in runs_with_tags(client, experiment, {keys.TAG_KIND: "trial", keys.TAG_SWEEP: sweep}):
+    for run in search_runs_by_tags(client, experiment, {keys.TAG_KIND: "trial", keys.TAG_SWEEP: sweep}):
         planned = run.data.tags[keys.TAG_TRIAL_ID] in trial_ids
         tag = run.data.tags.get(keys.TAG_PLANNED)
         if planned and tag is not None:
@@ -114,14 +114,14 @@ def _mark_planned(client: MlflowClient, experiment: str, sweep: str, trial_ids: 
 
 
 @dataclass(frozen=True)
-class Results:
+class SweepRunSummary:
     """The results of a sweep: a description in Markdown, and numbers by metric key."""
 
     description: str
     metrics: Mapping[str, float]
 
 
-def finish_parent(uri: str, run_id: str, states: Mapping[str, str], results: Results | None = None) -> None:
+def finish_sweep_run(uri: str, run_id: str, states: Mapping[str, str], results: SweepRunSummary | None = None) -> None:
     """Writes the trials' final states (by directory name or trial id) as states.json, and ends the sweep's run.
 
     Also writes the results to the run, and the sweep's saved view. If the store fails, this only logs a warning,
@@ -130,55 +130,61 @@ def finish_parent(uri: str, run_id: str, states: Mapping[str, str], results: Res
     unfinished_states = set(states.values()) - set(keys.ENDED)
     if not unfinished_states:
         status = "FINISHED"
-    elif State.failed in unfinished_states:
+    elif LifecycleState.failed in unfinished_states:
         status = "FAILED"
     else:
         status = "KILLED"
     try:
-        probe(uri)
-        client = connect(uri)
+        check_store_reachable(uri)
+        client = connect_to_mlflow(uri)
         if results is not None:
-            _tell(client, client.get_run(run_id), results)
+            _log_sweep_summary(client, client.get_run(run_id), results)
         client.set_terminated(run_id, status)
         _send_json(client, uri, run_id, states, "states.json")
-    except store_errors() as error:
+    except store_error_types() as error:
         advice = remedy(uri, str(error)) or "run the same command again to send them"
-        log.warning("MLflow lacks the sweep's final states (%s): %s", one_line(error, uri), advice)
+        log.warning("MLflow lacks the sweep's final states (%s): %s", format_store_error(error, uri), advice)
 
 
-def attach(uri: str, sweep: str, files: Iterable[Path], folder: str | None = None) -> None:
+def log_sweep_artifacts(uri: str, sweep: str, files: Iterable[Path], folder: str | None = None) -> None:
     """Copies files to the artifacts of the sweep's run.
 
     Raises `ConfigError` if the store does not answer or has no such run.
     """
-    with answering(uri):
-        client = connect(uri)
+    with explain_store_errors(uri):
+        client = connect_to_mlflow(uri)
         experiment = client.get_experiment_by_name(keys.EXPERIMENT)
         tags = {keys.TAG_KIND: "sweep", keys.TAG_SWEEP: sweep}
-        run = only_live(client, runs_with_tags(client, experiment.experiment_id, tags)) if experiment else None
+        run = (
+            deduplicate_runs(client, search_runs_by_tags(client, experiment.experiment_id, tags))
+            if experiment
+            else None
+        )
         if run is None:
             raise ConfigError(f"the MLflow store {public(uri)} has no run of a sweep {sweep!r}: `minrl sync` sends it")
         for file in files:
-            with file_store():
+            with wrap_file_store_errors():
                 client.log_artifact(run.info.run_id, str(file), folder)
 
 
-def _tell(client: MlflowClient, run: Run, results: Results) -> None:
+def _log_sweep_summary(client: MlflowClient, run: Run, results: SweepRunSummary) -> None:
     """Writes the results of a sweep to its run. A description that a user has written stays.
 
     A mean that no longer exists becomes NaN. The step of a metric counts its revisions, because MLflow keeps all values
     and shows the last.
     """
-    from mlflow.entities import Metric, RunTag  # after `connect` has set MLflow's environment
+    from mlflow.entities import Metric, RunTag  # after `connect_to_mlflow` has set MLflow's environment
 
     experiment, tags = run.info.experiment_id, run.data.tags
-    save_view(client, experiment, tags[keys.TAG_SWEEP])
-    link = f"[Curves by variant]({page_of(experiment, tags[keys.TAG_SWEEP])})"
+    save_sweep_view(client, experiment, tags[keys.TAG_SWEEP])
+    link = f"[Curves by variant]({sweep_page_path(experiment, tags[keys.TAG_SWEEP])})"
     text = f"{link}\n\n{results.description}"
     now = round(time.time() * 1000)
     logged, run_id = run.data.metrics, run.info.run_id
     means = dict.fromkeys(logged, math.nan) | dict(results.metrics)
-    revised = {key: value for key, value in means.items() if key not in logged or not _same(value, logged[key])}
+    revised = {
+        key: value for key, value in means.items() if key not in logged or not _equal_or_both_nan(value, logged[key])
+    }
     steps = {key: len(client.get_metric_history(run_id, key)) if key in logged else 0 for key in revised}
     old_note = tags.get(keys.TAG_NOTE, "")
     is_generated = old_note in ("", tags.get(keys.TAG_OF)) or tags.get(keys.TAG_NOTED) == _checksum(old_note)
@@ -189,7 +195,7 @@ def _tell(client: MlflowClient, run: Run, results: Results) -> None:
     )
 
 
-def _same(value: float, other: float) -> bool:
+def _equal_or_both_nan(value: float, other: float) -> bool:
     return value == other or (math.isnan(value) and math.isnan(other))
 
 
@@ -197,24 +203,27 @@ def _checksum(text: str) -> str:
     return f"{zlib.crc32(text.encode()):08x}"
 
 
-def mirror_sweep(tracking: Tracking, sweep: str, records: Iterable[TrialRecord]) -> None:
+def sync_sweep_to_mlflow(tracking: MlflowTarget, sweep: str, records: Iterable[TrialRecord]) -> None:
     """Sends what the store lacks of trials that have ended, judging by its newest points.
 
     Trials may have ended offline, and the store may have been lost or restored from a backup since.
     """
     try:
-        for unsynced in missing(tracking, sweep, records, thorough=False):
-            if unsynced and not send(tracking, unsynced):
+        for unsynced in find_unsynced_data(tracking, sweep, records, thorough=False):
+            if unsynced and not resend_trial_to_mlflow(tracking, unsynced):
                 return  # the store does not answer, and each further trial would cost seconds
-    except store_errors() as error:
+    except store_error_types() as error:
         advice = remedy(tracking.uri, str(error)) or "run the same command again to send it"
         log.warning(
-            "MLflow lacks the finished trials of sweep %s (%s): %s", sweep, one_line(error, tracking.uri), advice
+            "MLflow lacks the finished trials of sweep %s (%s): %s",
+            sweep,
+            format_store_error(error, tracking.uri),
+            advice,
         )
 
 
-def mark_superseded(uri: str, trial_id: str, sweep: str) -> None:
+def mark_trial_superseded(uri: str, trial_id: str, sweep: str) -> None:
     """Marks the sweep's runs of this trial as replaced, before other code runs the trial again."""
-    with answering(uri):
-        client = connect(uri)
-        supersede(client, experiment_id(client, uri), trial_id, sweep)
+    with explain_store_errors(uri):
+        client = connect_to_mlflow(uri)
+        tag_runs_superseded(client, get_or_create_experiment(client, uri), trial_id, sweep)

@@ -17,40 +17,40 @@ from typing import TYPE_CHECKING
 from minrl.core import keys
 from minrl.core.errors import damaged
 from minrl.trainer.config.machine import check_adapter_merged
-from minrl.trainer.records.checksums import changed
-from minrl.trainer.records.directory import State, TrialRecord
-from minrl.trainer.records.tracking.contents import read_mark
-from minrl.trainer.records.tracking.store import connect, file_store
+from minrl.trainer.records.checksums import find_checksum_mismatches
+from minrl.trainer.records.directory import LifecycleState, TrialRecord
+from minrl.trainer.records.tracking.contents import read_mirror_file
+from minrl.trainer.records.tracking.store import connect_to_mlflow, wrap_file_store_errors
 
 if TYPE_CHECKING:
     from mlflow import MlflowClient
 
-NEEDED = ("torch", "transformers")  # to load a policy
+REQUIRED_PACKAGES = ("torch", "transformers")  # to load a policy
 # The tags of the run that MLflow's table of models shows.
-SHOWN = {"sweep": keys.TAG_SWEEP, "variant": keys.TAG_POINT, "seed": keys.TAG_SEED, "model": keys.TAG_MODEL}
+MODEL_TABLE_TAGS = {"sweep": keys.TAG_SWEEP, "variant": keys.TAG_POINT, "seed": keys.TAG_SEED, "model": keys.TAG_MODEL}
 
 
-def log_policies(uri: str, records: Iterable[TrialRecord]) -> int:
+def log_policies_to_mlflow(uri: str, records: Iterable[TrialRecord]) -> int:
     """Sends the policies of finished trials, and returns how many were new to the store.
 
     The trials must be in MLflow already, and no other process may send their policies at the same time. Raises
     `DamagedError` if weights have changed since they were written, `ConfigError` for an adapter without its model, and
     one of `store_errors`.
     """
-    client = connect(uri)
-    return sum(_log(client, record) for record in records if _done(record))
+    client = connect_to_mlflow(uri)
+    return sum(_log_policy(client, record) for record in records if _is_done(record))
 
 
-def _done(record: TrialRecord) -> bool:
+def _is_done(record: TrialRecord) -> bool:
     status = record.status()
-    return status is not None and status.state is State.done
+    return status is not None and status.state is LifecycleState.done
 
 
-def _log(client: MlflowClient, record: TrialRecord) -> bool:
+def _log_policy(client: MlflowClient, record: TrialRecord) -> bool:
     """Sends one policy. Returns False if the store already had it."""
     from mlflow.entities import LoggedModelStatus
 
-    run = client.get_run(str(read_mark(record.path)["run_id"]))
+    run = client.get_run(str(read_mirror_file(record.path)["run_id"]))
     experiment = run.info.experiment_id
     name = record.path.name.replace(".", "_")  # MLflow allows no dots in names
     for model in client.search_logged_models([experiment], f"source_run_id = '{run.info.run_id}' AND name = '{name}'"):
@@ -58,19 +58,19 @@ def _log(client: MlflowClient, record: TrialRecord) -> bool:
             return False
         client.delete_logged_model(model.model_id)  # an earlier upload was interrupted
     check_adapter_merged(record.path / "policy")
-    if changed_files := changed(record.path, below="policy/"):
+    if changed_files := find_checksum_mismatches(record.path, below="policy/"):
         raise damaged(changed_files[0], "its content has changed")
-    params = {key: run.data.tags[tag] for key, tag in SHOWN.items() if tag in run.data.tags}
+    params = {key: run.data.tags[tag] for key, tag in MODEL_TABLE_TAGS.items() if tag in run.data.tags}
     model = client.create_logged_model(experiment, name, run.info.run_id, params=params)
     with tempfile.TemporaryDirectory() as folder:
-        _write(record, model.model_id, f"{folder}/model")
-        with file_store():
+        _save_mlflow_model(record, model.model_id, f"{folder}/model")
+        with wrap_file_store_errors():
             client.log_model_artifacts(model.model_id, f"{folder}/model")
     client.finalize_logged_model(model.model_id, LoggedModelStatus.READY)
     return True
 
 
-def _write(record: TrialRecord, model_id: str, folder: str) -> None:
+def _save_mlflow_model(record: TrialRecord, model_id: str, folder: str) -> None:
     """Writes the policy from loaded objects: given only the folder, MLflow 3.17 fails with transformers 5.23."""
     import mlflow.transformers
     from mlflow.models import Model
@@ -92,7 +92,7 @@ def _write(record: TrialRecord, model_id: str, folder: str) -> None:
             folder,
             task="text-generation",
             mlflow_model=Model(model_id=model_id),
-            pip_requirements=[f"{name}=={version(name).partition('+')[0]}" for name in NEEDED],
+            pip_requirements=[f"{name}=={version(name).partition('+')[0]}" for name in REQUIRED_PACKAGES],
         )
     complete_from_base(policy, Path(folder, "model"))
     Path(folder, "LICENSE.txt").unlink(missing_ok=True)  # it refers the reader to a page of that name

@@ -1,9 +1,10 @@
 """Connects to an MLflow store: checks its address and whether it answers, and initialises it.
 
-MLflow itself waits for minutes if a store does not answer, so `probe` tries first with a short timeout. Requests to a
-server that answers keep MLflow's own limit of two minutes, because uploads and long lists of runs take time.
+MLflow itself waits for minutes if a store does not answer, so `check_store_reachable` tries first with a short timeout.
+Requests to a server that answers keep MLflow's own limit of two minutes, because uploads and long lists of runs take
+time.
 
-MLflow is imported in functions, after `load_mlflow` has set its environment, because it takes seconds.
+MLflow is imported in functions, after `import_mlflow` has set its environment, because it takes seconds.
 """
 
 from __future__ import annotations
@@ -21,62 +22,65 @@ from urllib.parse import urlsplit
 from minrl.core import keys
 from minrl.core.addresses import RUNS_A_PAGE, certificates, kind, public, remedy, sqlite_file, without_secrets
 from minrl.core.errors import ConfigError
-from minrl.trainer.records.tracking.database import OURS, artifacts_beside, prepare_database
+from minrl.trainer.records.tracking.database import DEFAULT_LOCATION_TAG, default_artifact_uri, prepare_database
 
 if TYPE_CHECKING:
     from mlflow import MlflowClient
     from mlflow.entities import Run
 
-DATABASES = ("sqlite", "postgresql", "mysql", "mssql")
+DATABASE_SCHEMES = ("sqlite", "postgresql", "mysql", "mssql")
 PROBE_TIMEOUT_S = 3
-LONGEST_REASON = 600  # characters; a server may answer with a whole page
-UNDERSTOOD = "use sqlite:///<file>, http(s)://<host>:<port> or postgresql://<user>@<host>/<database>"
+MAX_ERROR_LENGTH = 600  # characters; a server may answer with a whole page
+URI_ADVICE = "use sqlite:///<file>, http(s)://<host>:<port> or postgresql://<user>@<host>/<database>"
 
-_QUIET = ("mlflow", "alembic", "urllib3")
+_SILENCED_LOGGERS = ("mlflow", "alembic", "urllib3")
 _ENVIRONMENT = {
     "MLFLOW_DISABLE_TELEMETRY": "true",
     "MLFLOW_ENABLE_ASYNC_LOGGING": "false",  # a background queue would hide failed deliveries
     "MLFLOW_HTTP_REQUEST_MAX_RETRIES": "1",
     "MLFLOW_HTTP_REQUEST_BACKOFF_FACTOR": "1",
 }
-_OPENED_ANEW = ("MLFLOW_SQLALCHEMYSTORE_POOLCLASS", "NullPool")  # so that a replaced file is noticed at once
-_NO_ADDRESSES = "MLFLOW_SUPPRESS_PRINTING_URL_TO_STDOUT"  # MLflow would print addresses with their passwords
+_NO_POOLING_ENV = ("MLFLOW_SQLALCHEMYSTORE_POOLCLASS", "NullPool")  # so that a replaced file is noticed at once
+_SUPPRESS_URLS_ENV_VAR = "MLFLOW_SUPPRESS_PRINTING_URL_TO_STDOUT"  # MLflow would print addresses with their passwords
 
 log = logging.getLogger(__name__)
 
 
 @dataclass(frozen=True)
-class Tracking:
+class MlflowTarget:
     """Where a trial is copied to: the store, and the run of its sweep there (None for a single trial)."""
 
     uri: str = field(repr=False)  # it may hold a password
     parent_run_id: str | None = None
 
 
-def connect(uri: str) -> MlflowClient:
-    """A client that tries twice and logs nothing. Call `probe` first, because each try may take two minutes."""
-    load_mlflow(uri)
+def connect_to_mlflow(uri: str) -> MlflowClient:
+    """A client that tries twice and logs nothing.
+
+    Call `check_store_reachable` first, because each try may take two minutes.
+    """
+    import_mlflow(uri)
     from mlflow import MlflowClient  # after its environment is set
 
     return MlflowClient(tracking_uri=uri)
 
 
-def load_mlflow(uri: str) -> None:
+def import_mlflow(uri: str) -> None:
     """Imports MLflow and what it needs for `uri`, with its environment set. This takes seconds."""
     for name, value in _ENVIRONMENT.items():
         os.environ.setdefault(name, value)
-    os.environ[_NO_ADDRESSES] = "true"
+    os.environ[_SUPPRESS_URLS_ENV_VAR] = "true"
     if sqlite_file(uri) is not None:
-        os.environ.setdefault(*_OPENED_ANEW)
+        os.environ.setdefault(*_NO_POOLING_ENV)
     import mlflow
 
-    if kind(uri) in DATABASES:
+    if kind(uri) in DATABASE_SCHEMES:
         import mlflow.store.tracking.sqlalchemy_store  # noqa: F401
-    for name in _QUIET:
+    for name in _SILENCED_LOGGERS:
         logging.getLogger(name).setLevel(logging.CRITICAL)
 
 
-def store_errors() -> tuple[type[Exception], ...]:
+def store_error_types() -> tuple[type[Exception], ...]:
     """The exceptions of a missing or broken store: from MLflow, the database, the network and the file system."""
     from mlflow.exceptions import MlflowException
     from sqlalchemy.exc import SQLAlchemyError
@@ -89,7 +93,7 @@ class FileStoreError(OSError):
 
 
 @contextmanager
-def file_store() -> Iterator[None]:
+def wrap_file_store_errors() -> Iterator[None]:
     """Turns any error in the block into a `FileStoreError`: each kind of bucket has a client with its own errors."""
     try:
         yield
@@ -97,8 +101,8 @@ def file_store() -> Iterator[None]:
         raise FileStoreError(str(error) or type(error).__name__) from error
 
 
-def probe(uri: str) -> None:
-    """Raises one of `store_errors` within seconds if nothing answers. Does not check what answers."""
+def check_store_reachable(uri: str) -> None:
+    """Raises one of `store_error_types` within seconds if nothing answers. Does not check what answers."""
     if uri.startswith(("http://", "https://")):
         import requests
 
@@ -116,24 +120,24 @@ def probe(uri: str) -> None:
         engine.dispose()
 
 
-def prepare_store(uri: str) -> None:
+def prepare_mlflow_store(uri: str) -> None:
     """Initialises the store and the project's experiment. Call it once before any trial starts: migrations would race.
 
     Raises a one-line `ConfigError` if the address is not supported or the store does not answer. A SQLite file is
     created together with its folder. Its artifacts go to ``mlartifacts`` next to it, also after both were moved.
     """
-    _check_address(uri)
-    with answering(uri):
-        prepare_file(uri)
-        probe(uri)
-        experiment_id(connect(uri), uri)
+    _check_tracking_uri(uri)
+    with explain_store_errors(uri):
+        prepare_sqlite_store(uri)
+        check_store_reachable(uri)
+        get_or_create_experiment(connect_to_mlflow(uri), uri)
 
 
-def prepare_file(uri: str) -> None:
+def prepare_sqlite_store(uri: str) -> None:
     """Creates or updates a SQLite file, and corrects its paths if it was moved. Does nothing for other stores."""
     file = sqlite_file(uri)
     if file is not None:
-        load_mlflow(uri)
+        import_mlflow(uri)
         prepare_database(file)
 
 
@@ -142,7 +146,7 @@ class DamagedStoreError(ConfigError):
 
 
 @contextmanager
-def answering(uri: str) -> Iterator[None]:
+def explain_store_errors(uri: str) -> Iterator[None]:
     """Turns what the store raises within the block into a one-line `ConfigError` that says what to do."""
     try:
         yield
@@ -150,18 +154,18 @@ def answering(uri: str) -> Iterator[None]:
         raise
     except ModuleNotFoundError as error:
         raise ConfigError(f"tracking URI {public(uri)}: install the Python package {error.name!r} to use it") from None
-    except store_errors() as error:
-        advice, reason = remedy(uri, str(error)), one_line(error, uri)
+    except store_error_types() as error:
+        advice, reason = remedy(uri, str(error)), format_store_error(error, uri)
         if advice and sqlite_file(uri) is not None:
             raise DamagedStoreError(f"the MLflow store {public(uri)} is damaged ({reason}): {advice}") from None
-        if not advice and (proxy := _proxy_of(uri)):
+        if not advice and (proxy := _find_proxy(uri)):
             host = urlsplit(uri).hostname
             advice = f"the request went to the proxy {public(proxy)}. If the server is nearer, add {host} to no_proxy"
         advice = advice or "start it, choose another with --tracking-uri, or run trials without one, with --offline"
         raise ConfigError(f"the MLflow store {public(uri)} does not answer ({reason}): {advice}") from None
 
 
-def _proxy_of(uri: str) -> str | None:
+def _find_proxy(uri: str) -> str | None:
     """The proxy that the environment sets for this address."""
     if not uri.startswith(("http://", "https://")):
         return None
@@ -170,14 +174,14 @@ def _proxy_of(uri: str) -> str | None:
     return utils.select_proxy(uri, utils.get_environ_proxies(uri))
 
 
-def experiment_id(client: MlflowClient, uri: str) -> str:
+def get_or_create_experiment(client: MlflowClient, uri: str) -> str:
     """The id of the project's experiment, which is created if it is missing."""
     from mlflow.exceptions import MlflowException
 
     experiment = client.get_experiment_by_name(keys.EXPERIMENT)
     if experiment is None:
         file = sqlite_file(uri)
-        location, tags = (artifacts_beside(file), dict([OURS])) if file else (None, None)
+        location, tags = (default_artifact_uri(file), dict([DEFAULT_LOCATION_TAG])) if file else (None, None)
         try:
             return str(client.create_experiment(keys.EXPERIMENT, artifact_location=location, tags=tags))
         except MlflowException:  # another sweep was faster, or the answer to a first request was lost
@@ -190,7 +194,7 @@ def experiment_id(client: MlflowClient, uri: str) -> str:
     return str(experiment.experiment_id)
 
 
-def runs_with_tags(client: MlflowClient, experiment: str, tags: Mapping[str, str]) -> Sequence[Run]:
+def search_runs_by_tags(client: MlflowClient, experiment: str, tags: Mapping[str, str]) -> Sequence[Run]:
     """The runs that have all these tags, newest first, without deleted runs."""
     query = " and ".join(f"tags.`{key}` = '{value}'" for key, value in tags.items())
     runs: list[Run] = []
@@ -209,13 +213,13 @@ def runs_with_tags(client: MlflowClient, experiment: str, tags: Mapping[str, str
             return runs
 
 
-def supersede(client: MlflowClient, experiment: str, trial_id: str, sweep: str) -> None:
+def tag_runs_superseded(client: MlflowClient, experiment: str, trial_id: str, sweep: str) -> None:
     """Marks the sweep's runs of this trial as replaced by a newer one."""
-    for run in runs_with_tags(client, experiment, {keys.TAG_TRIAL_ID: trial_id, keys.TAG_SWEEP: sweep}):
+    for run in search_runs_by_tags(client, experiment, {keys.TAG_TRIAL_ID: trial_id, keys.TAG_SWEEP: sweep}):
         client.set_tag(run.info.run_id, keys.TAG_SUPERSEDED, "true")
 
 
-def live(runs: Sequence[Run]) -> list[Run]:
+def drop_superseded_runs(runs: Sequence[Run]) -> list[Run]:
     """The runs that no other has replaced. Those with the most metrics and tags come first, then the oldest."""
 
     def sort_key(run: Run) -> tuple[int, int, int, str]:
@@ -224,14 +228,14 @@ def live(runs: Sequence[Run]) -> list[Run]:
     return sorted((run for run in runs if run.data.tags.get(keys.TAG_SUPERSEDED) != "true"), key=sort_key)
 
 
-def only_live(client: MlflowClient, runs: Sequence[Run]) -> Run | None:
+def deduplicate_runs(client: MlflowClient, runs: Sequence[Run]) -> Run | None:
     """Returns one of the runs of a trial or sweep, and marks the others as superseded. None without runs.
 
     There can be several: if a server creates a run but its answer is lost, the request is repeated and creates another.
     """
     if not runs:
         return None
-    primary, *duplicates = live(runs) or [runs[0]]
+    primary, *duplicates = drop_superseded_runs(runs) or [runs[0]]
     for run in duplicates:
         client.set_tag(run.info.run_id, keys.TAG_SUPERSEDED, "true")
         if run.info.status == "RUNNING":
@@ -239,7 +243,7 @@ def only_live(client: MlflowClient, runs: Sequence[Run]) -> Run | None:
     return primary
 
 
-def one_line(error: Exception, uri: str) -> str:
+def format_store_error(error: Exception, uri: str) -> str:
     """The innermost cause that has a text: `Connection refused` rather than three layers of wrapping around it.
 
     Secrets in `uri` are removed, because requests, SQLAlchemy and MLflow quote the whole address.
@@ -248,22 +252,22 @@ def one_line(error: Exception, uri: str) -> str:
     lines = [line for line in stripped if line and not line.startswith("(raised as a result")] or [type(error).__name__]
     reason = re.search(r"\[Errno -?\d+\] ([^'\")]+)|(timed out|timeout=\S+?\))", lines[0])
     text = without_secrets(reason.group(0) if reason else lines[0], uri)
-    return text if len(text) <= LONGEST_REASON else text[: LONGEST_REASON - 3] + "..."
+    return text if len(text) <= MAX_ERROR_LENGTH else text[: MAX_ERROR_LENGTH - 3] + "..."
 
 
-def _check_address(uri: str) -> None:
+def _check_tracking_uri(uri: str) -> None:
     scheme, separator, _ = uri.partition("://")
     if scheme == "file" or (not separator and ":" not in uri):
         shown = public(uri)
         raise ConfigError(
-            f"tracking URI {shown!r} names MLflow's file store, which it no longer supports: {UNDERSTOOD}"
+            f"tracking URI {shown!r} names MLflow's file store, which it no longer supports: {URI_ADVICE}"
         )
-    is_supported = scheme in ("http", "https") or (kind(uri) in DATABASES and _has_a_port_of_digits(uri))
+    is_supported = scheme in ("http", "https") or (kind(uri) in DATABASE_SCHEMES and _is_valid_database_url(uri))
     if not separator or not is_supported or (kind(uri) == "sqlite" and sqlite_file(uri) is None):
-        raise ConfigError(f"tracking URI {public(uri)!r} is not understood: {UNDERSTOOD}")
+        raise ConfigError(f"tracking URI {public(uri)!r} is not understood: {URI_ADVICE}")
 
 
-def _has_a_port_of_digits(uri: str) -> bool:
+def _is_valid_database_url(uri: str) -> bool:
     """Whether SQLAlchemy can parse the address.
 
     It raises ValueError for a password with a plain colon or @, because it takes a part of the password for the port.

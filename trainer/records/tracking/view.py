@@ -17,53 +17,60 @@ from urllib.parse import urlencode
 
 from minrl.core import keys
 from minrl.core.values import settings
-from minrl.trainer.records.tracking.store import connect, live, probe, runs_with_tags
+from minrl.trainer.records.tracking.store import (
+    check_store_reachable,
+    connect_to_mlflow,
+    drop_superseded_runs,
+    search_runs_by_tags,
+)
 
 if TYPE_CHECKING:
     from mlflow import MlflowClient
     from mlflow.entities import Run
 
-PAGE = 100  # runs that MLflow's pages load at once
-MOST_COLUMNS = 12  # of settings; a table cannot show more
-LONGEST_STATE = 4600  # characters; older MLflow servers allow 5000 in the tag, which also has a name and dates
+RUNS_PER_PAGE = 100  # runs that MLflow's pages load at once
+MAX_COLUMNS = 12  # of settings; a table cannot show more
+MAX_STATE_LENGTH = 4600  # characters; older MLflow servers allow 5000 in the tag, which also has a name and dates
 _MAIN, _HELD_OUT = "by-variant", "held-out"  # ids of the first two sections
-_NO_SETTINGS = ("seed", keys.PARAM_BASE_WEIGHTS, keys.PARAM_CONTENTS)  # follow from the seed, or are hashes
+_IGNORED_PARAMS = ("seed", keys.PARAM_BASE_WEIGHTS, keys.PARAM_CONTENTS)  # follow from the seed, or are hashes
 
 
-def sweep_page(uri: str, sweep: str | None) -> tuple[str, int]:
+def prepare_sweep_page(uri: str, sweep: str | None) -> tuple[str, int]:
     """The path of a sweep's page on the MLflow server, and the number of the sweep's trials there.
 
     Without a sweep, or if the store does not have it, this is the page of all runs, and 0. Also writes the sweep's
     view. Raises one of `store_errors`.
     """
-    probe(uri)
-    client = connect(uri)
+    check_store_reachable(uri)
+    client = connect_to_mlflow(uri)
     stored = client.get_experiment_by_name(keys.EXPERIMENT)
     if stored is None:
         return "", 0
     experiment = str(stored.experiment_id)
-    num_trials = save_view(client, experiment, sweep) if sweep else 0
-    return page_of(experiment, sweep if num_trials else None), num_trials
+    num_trials = save_sweep_view(client, experiment, sweep) if sweep else 0
+    return sweep_page_path(experiment, sweep if num_trials else None), num_trials
 
 
-def page_of(experiment: str, sweep: str | None) -> str:
+def sweep_page_path(experiment: str, sweep: str | None) -> str:
     view = {"viewStateShareKey": keys.accepted(sweep)} if sweep else {}
     mode = {"compareRunsMode": "CHART", "workflowType": "machine_learning"}  # MLflow's default is its mode for GenAI
     return f"#/experiments/{experiment}/runs?{urlencode({**view, **mode})}"
 
 
-def save_view(client: MlflowClient, experiment: str, sweep: str) -> int:
+def save_sweep_view(client: MlflowClient, experiment: str, sweep: str) -> int:
     """Writes the view of a sweep if it has changed, and returns how many trials it shows.
 
     Without trials it writes none.
     """
-    runs = live(runs_with_tags(client, experiment, {keys.TAG_SWEEP: sweep, keys.TAG_KIND: "trial"}))
+    runs = drop_superseded_runs(
+        search_runs_by_tags(client, experiment, {keys.TAG_SWEEP: sweep, keys.TAG_KIND: "trial"})
+    )
     trials = [run for run in runs if run.data.tags.get(keys.TAG_PLANNED) != "false"]
     if not trials:
         return 0
-    _repair_tags(client, trials)
+    _migrate_tags(client, trials)
     tag = keys.TAG_VIEW + keys.accepted(sweep)
-    state = _with_sections(_state(sweep, trials), trials)
+    state = _to_json_with_sections(_build_view_state(sweep, trials), trials)
     old_view = json.loads(client.get_experiment(experiment).tags.get(tag, "{}"))
     if old_view.get("state") != state:
         now = round(time.time() * 1000)
@@ -72,7 +79,7 @@ def save_view(client: MlflowClient, experiment: str, sweep: str) -> int:
     return len(trials)
 
 
-def _repair_tags(client: MlflowClient, trials: Sequence[Run]) -> None:
+def _migrate_tags(client: MlflowClient, trials: Sequence[Run]) -> None:
     """Updates tags of earlier versions.
 
     They lacked `TAG_POINT`, and had "true" where the view expects no `TAG_PLANNED`.
@@ -86,13 +93,13 @@ def _repair_tags(client: MlflowClient, trials: Sequence[Run]) -> None:
             client.delete_tag(run.info.run_id, keys.TAG_PLANNED)
 
 
-def _state(sweep: str, trials: Sequence[Run]) -> dict[str, Any]:
+def _build_view_state(sweep: str, trials: Sequence[Run]) -> dict[str, Any]:
     """The view in MLflow's format. Runs are sorted by seed, so that a large sweep's first page has every variant."""
     conditions = {keys.TAG_SWEEP: f"= '{sweep}'", keys.TAG_KIND: "= 'trial'"}
     conditions |= dict.fromkeys((keys.TAG_SUPERSEDED, keys.TAG_PLANNED), "IS NULL")
     # A window of 1440 x 900 has room for one row of three charts. These metrics cover all responses, so they mean the
     # same for every variant. The titles of held-out accuracies are too long for a third of that row.
-    main = (keys.REWARD_ACCURACY, keys.ROLLOUT_ENTROPY, _kl_metric(trials))
+    main = (keys.REWARD_ACCURACY, keys.ROLLOUT_ENTROPY, _choose_kl_metric(trials))
     charts = dict.fromkeys(main, _MAIN) | dict.fromkeys(_held_out_metrics(trials), _HELD_OUT)
     return {
         "searchFilter": " and ".join(f"tags.`{tag}` {condition}" for tag, condition in conditions.items()),
@@ -103,15 +110,19 @@ def _state(sweep: str, trials: Sequence[Run]) -> dict[str, Any]:
             "groupByKeys": [{"mode": "tag", "groupByData": keys.TAG_POINT}],
         },
         "runsHiddenMode": "SHOW_ALL",
-        "runListHidden": len(trials) <= PAGE,  # it takes the charts' width, but has the button that loads more runs
+        "runListHidden": len(trials)
+        <= RUNS_PER_PAGE,  # it takes the charts' width, but has the button that loads more runs
         "selectedColumns": [
             f"tags.`{keys.TAG_SEED}`",
-            *(f"params.`{name}`" for name in _swept(trials)),
+            *(f"params.`{name}`" for name in _varying_params(trials)),
             *(f"metrics.`{key}`" for key in charts),
         ],
         "isAccordionReordered": True,  # otherwise sections are sorted by name
-        "compareRunSections": [_section(_MAIN, "by variant", columns=3), _section(_HELD_OUT, "held-out accuracy")],
-        "compareRunCharts": [_chart(key, section) for key, section in charts.items()],
+        "compareRunSections": [
+            _build_section(_MAIN, "by variant", columns=3),
+            _build_section(_HELD_OUT, "held-out accuracy"),
+        ],
+        "compareRunCharts": [_build_line_chart(key, section) for key, section in charts.items()],
     }
 
 
@@ -120,38 +131,38 @@ def _held_out_metrics(trials: Sequence[Run]) -> list[str]:
     return [keys.val(keys.VAL_ALL, keys.average_at(k)) for k in k_values]
 
 
-def _kl_metric(trials: Sequence[Run]) -> str:
+def _choose_kl_metric(trials: Sequence[Run]) -> str:
     """The KL metric for the chart: k1, unless a trial has only k3 and would be missing."""
     logged = [run.data.metrics for run in trials]
     lacks_k1 = any(keys.ROLLOUT_KL_K3 in metrics and keys.ROLLOUT_KL_K1 not in metrics for metrics in logged)
     return keys.ROLLOUT_KL_K3 if lacks_k1 else keys.ROLLOUT_KL_K1
 
 
-def _swept(trials: Sequence[Run]) -> list[str]:
+def _varying_params(trials: Sequence[Run]) -> list[str]:
     """The parameters in which the trials differ, without seeds."""
-    names = sorted({name for run in trials for name in run.data.params}.difference(_NO_SETTINGS))
-    return [name for name in names if len({run.data.params.get(name) for run in trials}) > 1][:MOST_COLUMNS]
+    names = sorted({name for run in trials for name in run.data.params}.difference(_IGNORED_PARAMS))
+    return [name for name in names if len({run.data.params.get(name) for run in trials}) > 1][:MAX_COLUMNS]
 
 
-def _with_sections(state: dict[str, Any], trials: Sequence[Run]) -> str:
+def _to_json_with_sections(state: dict[str, Any], trials: Sequence[Run]) -> str:
     """The state as JSON, with as many of the sections that MLflow would create as its tag has room for."""
     names = sorted({key.rpartition("/")[0] for run in trials for key in run.data.metrics} - {""})
     text = json.dumps(state, separators=(",", ":"))
     for number, name in enumerate(names):
-        state = {**state, "compareRunSections": [*state["compareRunSections"], _section(str(number), name)]}
+        state = {**state, "compareRunSections": [*state["compareRunSections"], _build_section(str(number), name)]}
         longer = json.dumps(state, separators=(",", ":"))
-        if len(json.dumps(longer)) > LONGEST_STATE:
+        if len(json.dumps(longer)) > MAX_STATE_LENGTH:
             break
         text = longer
     return text
 
 
-def _section(uuid: str, name: str, columns: int = 2) -> dict[str, Any]:
+def _build_section(uuid: str, name: str, columns: int = 2) -> dict[str, Any]:
     """A section of charts. It has two columns by default, because MLflow's three cut off most metric names."""
     return {"uuid": uuid, "name": name, "display": True, "isReordered": True, "columns": columns}
 
 
-def _chart(key: str, section: str) -> dict[str, Any]:
+def _build_line_chart(key: str, section: str) -> dict[str, Any]:
     return {
         "type": "LINE",
         "uuid": f"{section}-{key}",

@@ -18,20 +18,24 @@ from typing import TYPE_CHECKING, Any
 
 from minrl.core.errors import DamagedError
 from minrl.core.files import read_sealed, write_sealed
-from minrl.trainer.records.directory import MetricLine, State, TrialRecord
-from minrl.trainer.records.reevaluation import final_metrics
-from minrl.trainer.records.tracking.contents import samples_table, settings_of
-from minrl.trainer.records.tracking.store import probe
+from minrl.trainer.records.directory import LifecycleState, MetricLine, TrialRecord
+from minrl.trainer.records.reevaluation import read_final_metrics
+from minrl.trainer.records.tracking.contents import read_run_settings, read_samples_table
+from minrl.trainer.records.tracking.store import check_store_reachable
 
 if TYPE_CHECKING:
     from wandb import Run
 
 log = logging.getLogger(__name__)
 
-MARK = "wandb.json"  # in the trial's folder: the id of its run
-FOLDER = "wandb"  # in the trial's folder: what W&B writes, and `wandb sync` uploads
-START_S, FINISH_S = 30.0, 60.0  # the longest wait for the server when a run starts and ends
-EXIT_CODES = {State.done: 0, State.stopped: 0, State.interrupted: 255}  # W&B shows 255 as "killed", others as "failed"
+RUN_ID_FILE = "wandb.json"  # in the trial's folder: the id of its run
+WANDB_DIR = "wandb"  # in the trial's folder: what W&B writes, and `wandb sync` uploads
+INIT_TIMEOUT_S, FINISH_TIMEOUT_S = 30.0, 60.0  # the longest wait for the server when a run starts and ends
+EXIT_CODES = {
+    LifecycleState.done: 0,
+    LifecycleState.stopped: 0,
+    LifecycleState.interrupted: 255,
+}  # W&B shows 255 as "killed", others as "failed"
 _ENVIRONMENT = {"WANDB_SILENT": "true", "WANDB_ERROR_REPORTING": "false"}
 _SETTINGS = {  # only what the trial logs: no source code, terminal output, command line, git address or host
     "console": "off",
@@ -43,8 +47,8 @@ _SETTINGS = {  # only what the trial logs: no source code, terminal output, comm
     "x_save_requirements": False,
     "program": "minrl",
     "symlink": False,
-    "init_timeout": START_S,
-    "finish_timeout": FINISH_S,
+    "init_timeout": INIT_TIMEOUT_S,
+    "finish_timeout": FINISH_TIMEOUT_S,
     "finish_timeout_raises": True,
 }
 
@@ -72,7 +76,7 @@ class WandbRun:
     def log_names(self) -> None:
         """Does nothing, because the run's settings already name the model and the task."""
 
-    def finish(self, state: State, reason: str | None = None) -> None:
+    def finish(self, state: LifecycleState, reason: str | None = None) -> None:
         self._try_send(lambda: self._end_run(state, reason))
 
     def _try_send(self, send: Callable[[], None]) -> None:
@@ -84,7 +88,7 @@ class WandbRun:
         except Exception as error:
             self._failed = True
             reason = f"{type(error).__name__}: {error}".splitlines()[0]
-            folder = self._record.path / FOLDER
+            folder = self._record.path / WANDB_DIR
             log.warning("W&B lacks the rest of %s (%s): try `wandb sync %s/*run*`", folder.parent.name, reason, folder)
 
     def _open_run(self) -> None:
@@ -108,7 +112,7 @@ class WandbRun:
         import wandb
 
         try:
-            probe(wandb.setup().settings.base_url)
+            check_store_reachable(wandb.setup().settings.base_url)
         except requests.RequestException as error:
             return f"does not answer ({type(error).__name__})"
         return None if wandb.login(prompt=False, verify=False) else "has no API key here: run `wandb login`"
@@ -117,7 +121,7 @@ class WandbRun:
         import wandb
 
         identity = self._record.identity()
-        folder = self._record.path / FOLDER
+        folder = self._record.path / WANDB_DIR
         shutil.rmtree(folder, ignore_errors=True)
         folder.mkdir()
         return wandb.init(
@@ -132,7 +136,7 @@ class WandbRun:
         )
 
     def _get_or_create_run_id(self) -> str:
-        file = self._record.path / MARK
+        file = self._record.path / RUN_ID_FILE
         try:
             return str(read_sealed(file)["run"])
         except (FileNotFoundError, DamagedError):
@@ -142,18 +146,18 @@ class WandbRun:
 
     def _run_config(self) -> Mapping[str, Any]:
         identity = self._record.identity()
-        return {**settings_of(self._record), "sweep": identity.sweep, "variant": identity.variant}
+        return {**read_run_settings(self._record), "sweep": identity.sweep, "variant": identity.variant}
 
     def _send_line(self, line: MetricLine) -> None:
         import wandb
 
         if line.step < self._next_step:
             return
-        table = samples_table(self._record, line.step)
+        table = read_samples_table(self._record, line.step)
         responses = {} if table is None else {"samples": wandb.Table(**table)}
         self._run.log({**line.metrics, **responses}, step=line.step, commit=True)
         self._next_step = line.step + 1
 
-    def _end_run(self, state: State, reason: str | None) -> None:
-        self._run.summary.update({**final_metrics(self._record), "state": str(state), "reason": reason or ""})
+    def _end_run(self, state: LifecycleState, reason: str | None) -> None:
+        self._run.summary.update({**read_final_metrics(self._record), "state": str(state), "reason": reason or ""})
         self._run.finish(exit_code=EXIT_CODES.get(state, 1))

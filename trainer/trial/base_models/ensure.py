@@ -29,8 +29,8 @@ from minrl.trainer.models.build import build_character_tokenizer, load_policy, l
 from minrl.trainer.models.packing import pack_by_token_budget
 from minrl.trainer.models.pretrained import find_pretrained_model
 from minrl.trainer.models.saving import copy_base_model_files, save_model
-from minrl.trainer.records.cached_folders import made_once
-from minrl.trainer.records.trial_ids import base_hash
+from minrl.trainer.records.cached_folders import ensure_cached_folder
+from minrl.trainer.records.trial_ids import base_model_hash
 from minrl.trainer.rewards.accuracy import compute_accuracy_metrics
 from minrl.trainer.rewards.grading import grade_rollouts
 from minrl.trainer.rollout import Group, Problem
@@ -41,17 +41,17 @@ from minrl.trainer.sampling.multi_turn.rules import EpisodeRules
 from minrl.trainer.sampling.native_sampler import NativeSampler
 from minrl.trainer.sampling.transformers_sampler import TransformersSampler, build_generation_config
 from minrl.trainer.tasks.arithmetic import ArithmeticTask
-from minrl.trainer.trial.base_models.reuse import TRAINING, find_twin, training_key
-from minrl.trainer.trial.base_models.sft_loss import differentiate, encode_with_prefixes, lengths
-from minrl.trainer.trial.base_models.toy_training import OnStep, train_toy_base
+from minrl.trainer.trial.base_models.reuse import TRAINING_HASH_KEY, find_identical_base_model, hash_toy_training
+from minrl.trainer.trial.base_models.sft_loss import encode_with_prefixes, sft_forward_backward, token_counts
+from minrl.trainer.trial.base_models.toy_training import StepCallback, train_toy_base
 
 REPORT_PROBLEMS = 32  # for given models, whose responses are long; toy models answer all problems
 
 
-def ensure_base(
+def ensure_base_model(
     config: TrialConfig,
     bases_dir: Path,
-    on_step: OnStep = lambda step, steps, loss: None,
+    on_step: StepCallback = lambda step, steps, loss: None,
     base: str | None = None,
 ) -> Path:
     """The folder (or hub name) of the base model in Hugging Face format, which is trained if necessary.
@@ -64,20 +64,22 @@ def ensure_base(
     pretrained = find_pretrained_model(config.model, bases_dir.parent)
     if pretrained is not None and not needs_base_training(config.model):
         return pretrained
-    folder = bases_dir / (base or base_hash(config))
-    return made_once(folder, "the base model", lambda temporary: _train(config, pretrained, temporary, on_step))
+    folder = bases_dir / (base or base_model_hash(config))
+    return ensure_cached_folder(
+        folder, "the base model", lambda temporary: _train_base_model(config, pretrained, temporary, on_step)
+    )
 
 
-def _train(config: TrialConfig, pretrained: Path | None, folder: Path, on_step: OnStep) -> None:
+def _train_base_model(config: TrialConfig, pretrained: Path | None, folder: Path, on_step: StepCallback) -> None:
     keep_freed_memory()
     threads = torch.get_num_threads()
     torch.set_num_threads(config.model.base.threads if pretrained is None else config.model.sft.threads)
     task = load_task(config.task)
     try:
         report = (
-            _train_toy(config, task, folder, on_step)
+            _train_and_save_toy(config, task, folder, on_step)
             if pretrained is None
-            else _fine_tune(config, pretrained, task, folder, on_step)
+            else _fine_tune_and_save(config, pretrained, task, folder, on_step)
         )
     finally:
         torch.set_num_threads(threads)
@@ -86,14 +88,14 @@ def _train(config: TrialConfig, pretrained: Path | None, folder: Path, on_step: 
     write_json(folder / "report.json", report)
 
 
-def _train_toy(config: TrialConfig, task: Task, folder: Path, on_step: OnStep) -> Report:
+def _train_and_save_toy(config: TrialConfig, task: Task, folder: Path, on_step: StepCallback) -> BaseModelReport:
     if not isinstance(task, DemonstratedTask):
         raise ConfigError(
             f"task {config.task.name} has no demonstrations to train a toy base on: "
             "set model.path to a Hugging Face model, or give the task a demonstrations() method"
         )
-    key = training_key(config, task) if type(task) is ArithmeticTask else None
-    identical_base = None if key is None else find_twin(folder.parent, key)
+    key = hash_toy_training(config, task) if type(task) is ArithmeticTask else None
+    identical_base = None if key is None else find_identical_base_model(folder.parent, key)
     if identical_base is None:
         model, tokenizer = train_toy_base(config, task, on_step)
     else:
@@ -104,15 +106,17 @@ def _train_toy(config: TrialConfig, task: Task, folder: Path, on_step: OnStep) -
     save_model(model, folder)
     with disk_errors(folder):
         tokenizer.save_pretrained(folder)
-    report = base_report(model, tokenizer, folder, task, task.heldout(), config)
+    report = build_base_model_report(model, tokenizer, folder, task, task.heldout(), config)
     if key is not None:
-        report[TRAINING] = key
+        report[TRAINING_HASH_KEY] = key
     return report
 
 
-def _fine_tune(config: TrialConfig, pretrained: Path, task: Task, folder: Path, on_step: OnStep) -> Report:
+def _fine_tune_and_save(
+    config: TrialConfig, pretrained: Path, task: Task, folder: Path, on_step: StepCallback
+) -> BaseModelReport:
     """Fine-tunes a pretrained model. Its settings, tokenizer and chat template are copied unchanged."""
-    sft_examples = examples(task, config.task.name, config.model.base_seed)
+    sft_examples = iter_sft_examples(task, config.task.name, config.model.base_seed)
     device = pick_device(config)
     # Variants with different limits on turns share the base model.
     rules = EpisodeRules(replace(config, task=replace(config.task, max_turns=sys.maxsize)), task, pretrained)
@@ -122,7 +126,9 @@ def _fine_tune(config: TrialConfig, pretrained: Path, task: Task, folder: Path, 
     fine_tune(model, rules, sft_examples, config.model.sft, on_step)
     save_model(model, folder)
     copy_base_model_files(pretrained, folder)
-    return base_report(model, rules.tokenizer, folder, task, select_validation_problems(task, REPORT_PROBLEMS), config)
+    return build_base_model_report(
+        model, rules.tokenizer, folder, task, select_validation_problems(task, REPORT_PROBLEMS), config
+    )
 
 
 # --- sft --------------------------------------------------------------------------------------------------------------
@@ -132,7 +138,7 @@ def _fine_tune(config: TrialConfig, pretrained: Path, task: Task, folder: Path, 
 # learns to stop, and the form that the answer checker reads.
 
 
-def examples(task: Task, name: str, seed: int) -> Iterator[tuple[Problem, str]]:
+def iter_sft_examples(task: Task, name: str, seed: int) -> Iterator[tuple[Problem, str]]:
     """An endless stream of problems with responses to learn. Raises `ConfigError` for a task without any."""
     if isinstance(task, SupervisedTask):
         return task.supervision(derive(seed, "sft"))
@@ -149,7 +155,7 @@ def fine_tune(
     rules: EpisodeRules,
     sft_examples: Iterator[tuple[Problem, str]],
     recipe: SftRecipe,
-    on_step: OnStep,
+    on_step: StepCallback,
 ) -> None:
     """Trains with AdamW, linear warm-up and linear decay. The loss is the mean over a batch's response tokens.
 
@@ -162,7 +168,9 @@ def fine_tune(
     for step in range(recipe.steps):
         batch = encode_with_prefixes(rules, list(itertools.islice(sft_examples, recipe.batch_size)), seed=step)
         optimizer.zero_grad(set_to_none=True)
-        loss = differentiate(model, batch, pack_by_token_budget(lengths(batch), recipe.micro_batch_tokens), dtype)
+        loss = sft_forward_backward(
+            model, batch, pack_by_token_budget(token_counts(batch), recipe.micro_batch_tokens), dtype
+        )
         torch.nn.utils.clip_grad_norm_(model.parameters(), 1.0)
         for group in optimizer.param_groups:
             group["lr"] = recipe.lr * min(1.0, (step + 1) / recipe.warmup_steps) * max(0.05, 1 - step / recipe.steps)
@@ -174,37 +182,39 @@ def fine_tune(
 # Reports what a base model can do: accuracy by difficulty, and the share of groups with right and wrong answers.
 
 
-REPORT_N = 4  # the group size of the report
+REPORT_GROUP_SIZE = 4  # the group size of the report
 
-Report = dict[str, object]
+BaseModelReport = dict[str, object]
 
 
-def base_report(
+def build_base_model_report(
     model: PreTrainedModel,
     tokenizer: PreTrainedTokenizerBase,
     folder: Path,
     task: Task,
     problems: Sequence[Problem],
     config: TrialConfig,
-) -> Report:
+) -> BaseModelReport:
     """The content of report.json: the number of parameters, and a summary of "all" problems and of each difficulty.
 
     folder: where the model is saved.
     """
-    sampler = EpisodeSampler(_generator(model, tokenizer, config), EpisodeRules(config, task, folder))
-    sampled = sampler.sample(problems, REPORT_N, derive(config.model.base_seed, "report"))
+    sampler = EpisodeSampler(_build_report_sampler(model, tokenizer, config), EpisodeRules(config, task, folder))
+    sampled = sampler.sample(problems, REPORT_GROUP_SIZE, derive(config.model.base_seed, "report"))
     groups = grade_rollouts(task, sampled, replace(config.task, reward=None))  # all rewards share a base model
     by_difficulty: dict[str, list[Group]] = {}
     for group in groups:
         by_difficulty.setdefault(group.problem.difficulty, []).append(group)
     return {
         "parameters": sum(parameter.numel() for parameter in model.parameters()),
-        "all": _summary(groups),
-        **{difficulty: _summary(members) for difficulty, members in sorted(by_difficulty.items())},
+        "all": _summarize_groups(groups),
+        **{difficulty: _summarize_groups(members) for difficulty, members in sorted(by_difficulty.items())},
     }
 
 
-def _generator(model: PreTrainedModel, tokenizer: PreTrainedTokenizerBase, config: TrialConfig) -> TrainingSampler:
+def _build_report_sampler(
+    model: PreTrainedModel, tokenizer: PreTrainedTokenizerBase, config: TrialConfig
+) -> TrainingSampler:
     """The faster of the samplers that run everywhere. So the report does not depend on how trials sample."""
     rollout = replace(config.rollout, temperature=1.0)
     if find_unsupported_reason(model) is None:
@@ -213,10 +223,10 @@ def _generator(model: PreTrainedModel, tokenizer: PreTrainedTokenizerBase, confi
     return TransformersSampler(model, tokenizer, rollout)
 
 
-def _summary(groups: Sequence[Group]) -> dict[str, float]:
+def _summarize_groups(groups: Sequence[Group]) -> dict[str, float]:
     return {
         "problems": len(groups),
-        **compute_accuracy_metrics(groups, REPORT_N),
+        **compute_accuracy_metrics(groups, REPORT_GROUP_SIZE),
         "all_wrong_frac": sum(group.all_wrong for group in groups) / len(groups),
         "mixed_frac": sum(group.mixed for group in groups) / len(groups),
         "all_correct_frac": sum(group.all_correct for group in groups) / len(groups),

@@ -18,32 +18,32 @@ from minrl.trainer.config import TrialConfig
 from minrl.trainer.config.choices import GeneratorBackend
 from minrl.trainer.config.compose import config_to_dict
 from minrl.trainer.config.sampling import eval_sampling_options
-from minrl.trainer.records.cached_folders import ANSWERS, made_once
-from minrl.trainer.records.directory import BASE_WEIGHTS, TrialRecord
-from minrl.trainer.records.environment import environment, with_commit
-from minrl.trainer.records.trial_ids import base_hash, digest
+from minrl.trainer.records.cached_folders import BASE_RESPONSES_DIR, ensure_cached_folder
+from minrl.trainer.records.directory import BASE_WEIGHTS_KEY, TrialRecord
+from minrl.trainer.records.environment import collect_environment, with_code_and_model_versions
+from minrl.trainer.records.trial_ids import base_model_hash, hash_json
 from minrl.trainer.rollout import Problem, Rollout
 from minrl.trainer.sampling import Sampler
 
 _FILE = "rollouts.parquet"
 _TAG = "thinking_tag"  # a field of the problem; the other columns are fields of the rollout
-_NUMBERS = pa.list_(pa.float64())
-_TOKENS = pa.list_(pa.int32())
+_FLOAT_LIST = pa.list_(pa.float64())
+_TOKEN_LIST = pa.list_(pa.int32())
 SCHEMA = pa.schema(
     [
         ("sample_index", pa.int32()),
-        ("prompt_ids", _TOKENS),
-        ("response_ids", _TOKENS),
+        ("prompt_ids", _TOKEN_LIST),
+        ("response_ids", _TOKEN_LIST),
         ("response", pa.string()),
         ("finish_reason", pa.string()),
-        ("logprobs", _NUMBERS),
-        ("entropies", _NUMBERS),
+        ("logprobs", _FLOAT_LIST),
+        ("entropies", _FLOAT_LIST),
         (_TAG, pa.string()),
     ]
 )
 
 
-class BaseAnswers:
+class CachedBaseSampler:
     """A sampler that caches the responses of another one, which has the base's weights, in `bases_dir`."""
 
     def __init__(
@@ -51,9 +51,9 @@ class BaseAnswers:
     ) -> None:
         self._sampler = sampler
         self._config = config
-        self._base = base or base_hash(config)
+        self._base = base or base_model_hash(config)
         self._trial = trial
-        self._folder = bases_dir / ANSWERS
+        self._folder = bases_dir / BASE_RESPONSES_DIR
 
     def sample(self, problems: Sequence[Problem], n: int, seed: int) -> list[list[Rollout]]:
         cache_key = {
@@ -62,12 +62,12 @@ class BaseAnswers:
             "seed": seed,
             **self._sampling_fingerprint(),
         }
-        folder = made_once(
-            self._folder / digest(cache_key),
+        folder = ensure_cached_folder(
+            self._folder / hash_json(cache_key),
             "what the base model answered, in",
-            lambda temporary: _write(temporary / _FILE, self._sampler.sample(problems, n, seed)),
+            lambda temporary: _write_rollouts(temporary / _FILE, self._sampler.sample(problems, n, seed)),
         )
-        return _read(folder / _FILE, problems, n)
+        return _read_rollouts(folder / _FILE, problems, n)
 
     def _sampling_fingerprint(self) -> dict[str, Any]:
         """Everything that can change a response: weights, sampling and arithmetic settings, code, packages and machine.
@@ -77,10 +77,10 @@ class BaseAnswers:
         """
         settings = config_to_dict(self._config)
         is_vllm = self._config.rollout.backend is GeneratorBackend.vllm
-        metadata = with_commit(environment(), self._config)
+        metadata = with_code_and_model_versions(collect_environment(), self._config)
         return {
             "base": self._base,
-            "weights": self._trial.environment().get(BASE_WEIGHTS),
+            "weights": self._trial.environment().get(BASE_WEIGHTS_KEY),
             **{section: settings[section] for section in ("rollout", "engine")},
             "template": self._config.model.chat_template_kwargs,
             "limit": self._config.evaluation.max_response_length,
@@ -92,7 +92,7 @@ class BaseAnswers:
         }
 
 
-def _write(path: Path, groups: Sequence[Sequence[Rollout]]) -> None:
+def _write_rollouts(path: Path, groups: Sequence[Sequence[Rollout]]) -> None:
     rollouts = [rollout for group in groups for rollout in group]
     columns = {
         name: [getattr(rollout.problem if name == _TAG else rollout, name) for rollout in rollouts]
@@ -101,12 +101,12 @@ def _write(path: Path, groups: Sequence[Sequence[Rollout]]) -> None:
     pq.write_table(pa.table(columns, schema=SCHEMA), path, compression="zstd")
 
 
-def _read(path: Path, problems: Sequence[Problem], n: int) -> list[list[Rollout]]:
+def _read_rollouts(path: Path, problems: Sequence[Problem], n: int) -> list[list[Rollout]]:
     rows: list[dict[str, Any]] = pq.read_table(path, partitioning=None).to_pylist()
     row_problems = [replace(problems[index // n], thinking_tag=row.pop(_TAG)) for index, row in enumerate(rows)]
-    rollouts = [Rollout(problem, **_with_tuples(row)) for problem, row in zip(row_problems, rows, strict=True)]
+    rollouts = [Rollout(problem, **_lists_to_tuples(row)) for problem, row in zip(row_problems, rows, strict=True)]
     return [rollouts[start : start + n] for start in range(0, len(rollouts), n)]
 
 
-def _with_tuples(row: dict[str, Any]) -> dict[str, Any]:
+def _lists_to_tuples(row: dict[str, Any]) -> dict[str, Any]:
     return {name: tuple(value) if isinstance(value, list) else value for name, value in row.items()}

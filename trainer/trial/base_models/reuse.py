@@ -16,15 +16,15 @@ from minrl.core.errors import DamagedError
 from minrl.core.files import read_json
 from minrl.core.seeds import derive
 from minrl.trainer.config import TrialConfig
-from minrl.trainer.records.checksums import changed
-from minrl.trainer.records.result_versions import toy_base_hash
-from minrl.trainer.records.trial_ids import ON_THE_BASE, digest
+from minrl.trainer.records.checksums import find_checksum_mismatches
+from minrl.trainer.records.result_versions import toy_training_version
+from minrl.trainer.records.trial_ids import TRIAL_ONLY_SETTINGS, hash_json
 from minrl.trainer.tasks.arithmetic import ArithmeticTask
 
-TRAINING = "training"  # key in report.json
+TRAINING_HASH_KEY = "training"  # key in report.json
 
 
-def training_key(config: TrialConfig, task: ArithmeticTask) -> str:
+def hash_toy_training(config: TrialConfig, task: ArithmeticTask) -> str:
     """A hash of the model's settings, the device, the version of the training, and all demonstrations it may read."""
     recipe, seed = config.model.base, config.model.base_seed
     skill = islice(task.demonstrations(derive(seed, "skill"), 0.0), recipe.skill_steps * recipe.batch_size)
@@ -32,15 +32,15 @@ def training_key(config: TrialConfig, task: ArithmeticTask) -> str:
     examples_hash = hashlib.sha256()
     for example in (*skill, *islice(habit, recipe.habit_steps * recipe.batch_size)):
         examples_hash.update(repr(example).encode())
-    model = {name: value for name, value in asdict(config.model).items() if name not in ON_THE_BASE}
-    version = toy_base_hash(ArithmeticTask.__module__)
-    return digest([model, config.resources.gpus > 0, version, examples_hash.hexdigest()])
+    model = {name: value for name, value in asdict(config.model).items() if name not in TRIAL_ONLY_SETTINGS}
+    version = toy_training_version(ArithmeticTask.__module__)
+    return hash_json([model, config.resources.gpus > 0, version, examples_hash.hexdigest()])
 
 
-def find_twin(bases_dir: Path, key: str) -> Path | None:
-    """An intact base model with this `training_key`."""
+def find_identical_base_model(bases_dir: Path, key: str) -> Path | None:
+    """An intact base model with this `hash_toy_training`."""
     for report in sorted(bases_dir.glob("*/report.json")):
         with suppress(DamagedError, OSError, ValueError):  # its own trials repair it
-            if read_json(report).get(TRAINING) == key and not list(changed(report.parent)):
+            if read_json(report).get(TRAINING_HASH_KEY) == key and not list(find_checksum_mismatches(report.parent)):
                 return report.parent
     return None

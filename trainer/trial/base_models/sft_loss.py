@@ -23,7 +23,7 @@ from minrl.trainer.sampling.multi_turn.rules import EpisodeRules
 LOGIT_CHUNK_TOKENS = 1024
 
 
-def encode(tokenizer: PreTrainedTokenizerBase, examples: Sequence[tuple[Problem, str]]) -> list[Rollout]:
+def encode_sft_examples(tokenizer: PreTrainedTokenizerBase, examples: Sequence[tuple[Problem, str]]) -> list[Rollout]:
     """Encodes prompts exactly as for sampling. Each response ends with the end-of-sequence token.
 
     If the chat template opens the thinking and a response does not close it, the closing tag is put first.
@@ -43,8 +43,8 @@ def encode(tokenizer: PreTrainedTokenizerBase, examples: Sequence[tuple[Problem,
 
 
 def encode_with_prefixes(rules: EpisodeRules, examples: Sequence[tuple[Problem, str]], seed: int) -> list[Rollout]:
-    """Like `encode`, but each text continues its problem's response prefix, which is not trained on."""
-    rollouts = encode(rules.tokenizer, examples)
+    """Like `encode_sft_examples`, but each text continues its problem's response prefix, which is not trained on."""
+    rollouts = encode_sft_examples(rules.tokenizer, examples)
     contexts = {}
     for index, (problem, text) in enumerate(examples):
         if isinstance(problem.prefix, str) and problem.prefix and text.startswith(problem.prefix):
@@ -59,12 +59,12 @@ def encode_with_prefixes(rules: EpisodeRules, examples: Sequence[tuple[Problem, 
     return rollouts
 
 
-def lengths(batch: Sequence[Rollout]) -> list[int]:
+def token_counts(batch: Sequence[Rollout]) -> list[int]:
     """The length of each example in tokens, including its prompt."""
     return [rollout.num_tokens for rollout in batch]
 
 
-def differentiate(
+def sft_forward_backward(
     model: PreTrainedModel,
     batch: Sequence[Rollout],
     micro_batches: Sequence[Sequence[int]],

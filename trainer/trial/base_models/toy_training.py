@@ -24,15 +24,15 @@ from minrl.trainer.config.device import pick_device
 from minrl.trainer.custom_code.task_protocols import DemonstratedTask
 from minrl.trainer.models.build import build_character_tokenizer, build_model
 from minrl.trainer.rollout import Problem, Rollout
-from minrl.trainer.trial.base_models.sft_loss import differentiate, encode, lengths
+from minrl.trainer.trial.base_models.sft_loss import encode_sft_examples, sft_forward_backward, token_counts
 
-OnStep = Callable[[int, int, float], None]  # step, maximum number of steps, loss
+StepCallback = Callable[[int, int, float], None]  # step, maximum number of steps, loss
 
-LOOK_EVERY, LOOK_BACK = 10, 20  # in steps: how often the loss is checked, and over how many it is averaged
+LOSS_CHECK_EVERY, LOSS_WINDOW = 10, 20  # in steps: how often the loss is checked, and over how many it is averaged
 
 
 def train_toy_base(
-    config: TrialConfig, task: DemonstratedTask, on_step: OnStep
+    config: TrialConfig, task: DemonstratedTask, on_step: StepCallback
 ) -> tuple[PreTrainedModel, PreTrainedTokenizerBase]:
     """A model of the configured shape, trained on the task's demonstrations, and its tokenizer.
 
@@ -42,33 +42,33 @@ def train_toy_base(
     tokenizer = build_character_tokenizer()
     seed = config.model.base_seed
     model = build_model(config.model, tokenizer, derive(seed, "base weights")).to(pick_device(config))
-    _supervise(model, tokenizer, task, config.model.base, seed, on_step)
+    _train_both_phases(model, tokenizer, task, config.model.base, seed, on_step)
     return model, tokenizer
 
 
-def _supervise(
+def _train_both_phases(
     model: PreTrainedModel,
     tokenizer: PreTrainedTokenizerBase,
     task: DemonstratedTask,
     recipe: BaseRecipe,
     seed: int,
-    on_step: OnStep,
+    on_step: StepCallback,
 ) -> None:
     """Trains both phases.
 
     The learning rate is constant after a linear warm-up for the skill, and decays linearly for the habit.
     """
     optimizer = ToyOptimizer(model)
-    skill = _batches(tokenizer, task.demonstrations(derive(seed, "skill"), 0.0), recipe.batch_size)
-    habit = _batches(tokenizer, task.demonstrations(derive(seed, "habit"), recipe.direct_share), recipe.batch_size)
+    skill = _iter_batches(tokenizer, task.demonstrations(derive(seed, "skill"), 0.0), recipe.batch_size)
+    habit = _iter_batches(tokenizer, task.demonstrations(derive(seed, "habit"), recipe.direct_share), recipe.batch_size)
 
     def train_on_batch(batch: Sequence[Rollout], lr_scale: float) -> float:
-        loss = differentiate(model, batch, _halves(batch))
+        loss = sft_forward_backward(model, batch, _split_by_length(batch))
         optimizer.step(recipe.lr * lr_scale)
         return loss
 
     losses: list[float] = []
-    while len(losses) < recipe.skill_steps and not _learned(losses, recipe.skill_loss):
+    while len(losses) < recipe.skill_steps and not _has_reached_target_loss(losses, recipe.skill_loss):
         losses.append(train_on_batch(next(skill), min(1.0, (len(losses) + 1) / recipe.warmup_steps)))
         on_step(len(losses), recipe.skill_steps + recipe.habit_steps, losses[-1])
     steps = len(losses) + recipe.habit_steps
@@ -77,27 +77,34 @@ def _supervise(
         on_step(len(losses) + index + 1, steps, loss)
 
 
-def _learned(losses: Sequence[float], target_loss: float) -> bool:
-    """Whether the mean of the last `LOOK_BACK` losses is below `target_loss`. Checked every `LOOK_EVERY` steps."""
-    recent = losses[-LOOK_BACK:]
-    return len(recent) == LOOK_BACK and len(losses) % LOOK_EVERY == 0 and sum(recent) / LOOK_BACK < target_loss
+def _has_reached_target_loss(losses: Sequence[float], target_loss: float) -> bool:
+    """Whether the mean of the last `LOSS_WINDOW` losses is below `target_loss`.
+
+    Checked every `LOSS_CHECK_EVERY` steps.
+    """
+    recent = losses[-LOSS_WINDOW:]
+    return (
+        len(recent) == LOSS_WINDOW and len(losses) % LOSS_CHECK_EVERY == 0 and sum(recent) / LOSS_WINDOW < target_loss
+    )
 
 
-def _batches(
+def _iter_batches(
     tokenizer: PreTrainedTokenizerBase, demonstrations: Iterator[tuple[str, str]], size: int
 ) -> Iterator[list[Rollout]]:
     while True:
         examples = itertools.islice(demonstrations, size)
-        yield encode(tokenizer, [(Problem(prompt, prompt, "", "", ""), response) for prompt, response in examples])
+        yield encode_sft_examples(
+            tokenizer, [(Problem(prompt, prompt, "", "", ""), response) for prompt, response in examples]
+        )
 
 
-def _halves(batch: Sequence[Rollout]) -> list[list[int]]:
+def _split_by_length(batch: Sequence[Rollout]) -> list[list[int]]:
     """The longer and the shorter half of a batch. The rows of each half are padded to its longest.
 
     In one pass, all short sums and direct answers would be padded to the longest full answer. Batches of equal lengths
     would need no padding, but each would teach something different.
     """
-    tokens = lengths(batch)
+    tokens = token_counts(batch)
     longest_first = sorted(range(len(batch)), key=lambda row: (-tokens[row], row))
     middle = (len(batch) + 1) // 2
     return [rows for rows in (longest_first[:middle], longest_first[middle:]) if rows]
@@ -113,12 +120,14 @@ def _halves(batch: Sequence[Rollout]) -> list[list[int]]:
 # these float32 stacks, and fifteen times as long on a processor without bfloat16.
 
 
-MAX_NORM = 1.0
-DECAY = 0.01
+MAX_GRAD_NORM = 1.0
+WEIGHT_DECAY = 0.01
 MOMENTUM = 0.9
-SHARE = 0.1  # of the learning rate, by which a matrix's weights move; with AdamW, 0.2 to 0.4 of it (arXiv 2502.16982)
+MUON_UPDATE_SCALE = (
+    0.1  # of the learning rate, by which a matrix's weights move; with AdamW, 0.2 to 0.4 of it (arXiv 2502.16982)
+)
 NEWTON_SCHULZ = (3.4445, -4.7750, 2.0315)  # Jordan's values: singular values end up between about 0.7 and 1.2
-ITERATIONS = 5
+NEWTON_SCHULZ_STEPS = 5
 
 
 class ToyOptimizer:
@@ -134,10 +143,10 @@ class ToyOptimizer:
         self._parameters = list(model.parameters())
         self._muon = Muon(matrices)
         rest = [weight for weight in self._parameters if id(weight) not in muon_ids]
-        self._adamw = torch.optim.AdamW(rest, betas=(0.9, 0.95), weight_decay=DECAY, fused=True)
+        self._adamw = torch.optim.AdamW(rest, betas=(0.9, 0.95), weight_decay=WEIGHT_DECAY, fused=True)
 
     def step(self, lr: float) -> None:
-        torch.nn.utils.clip_grad_norm_(self._parameters, MAX_NORM)
+        torch.nn.utils.clip_grad_norm_(self._parameters, MAX_GRAD_NORM)
         self._muon.step(lr)
         for group in self._adamw.param_groups:
             group["lr"] = lr
@@ -159,19 +168,19 @@ class Muon:
         for stack, momentum in zip(self._stacks, self._momenta, strict=True):
             gradients = torch.stack([matrix.grad for matrix in stack if matrix.grad is not None])
             momentum.lerp_(gradients, 1 - MOMENTUM)
-            directions = orthogonal_parts(gradients.lerp(momentum, MOMENTUM))
-            scale = SHARE * max(momentum.shape[1:]) ** 0.5
+            directions = orthogonalize(gradients.lerp(momentum, MOMENTUM))
+            scale = MUON_UPDATE_SCALE * max(momentum.shape[1:]) ** 0.5
             for matrix, direction in zip(stack, directions, strict=True):
-                matrix.mul_(1 - lr * DECAY).sub_(direction, alpha=lr * scale)
+                matrix.mul_(1 - lr * WEIGHT_DECAY).sub_(direction, alpha=lr * scale)
 
 
-def orthogonal_parts(matrices: Tensor) -> Tensor:
+def orthogonalize(matrices: Tensor) -> Tensor:
     """Approximately U V' for each U S V' of `matrices` [M, rows, columns], by Newton-Schulz iteration."""
     tall = matrices.shape[1] > matrices.shape[2]
     result = matrices.mT if tall else matrices
     result = result / torch.linalg.matrix_norm(result, keepdim=True).clamp(min=1e-7)
     first, third, fifth = NEWTON_SCHULZ
-    for _ in range(ITERATIONS):
+    for _ in range(NEWTON_SCHULZ_STEPS):
         gram = result @ result.mT
         result = torch.baddbmm(result, torch.baddbmm(gram, gram, gram, beta=third, alpha=fifth), result, beta=first)
     return result.mT if tall else result

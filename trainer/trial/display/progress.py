@@ -14,9 +14,9 @@ from rich.text import Text
 from minrl.core import keys
 from minrl.core.durations import clock
 from minrl.core.nonfatal import open_display, warn_on_error
-from minrl.trainer.records.directory import MetricLine, Status
+from minrl.trainer.records.directory import MetricLine, TrialStatus
 
-SHOWN = (  # heading, metric, format
+STEP_COLUMNS = (  # heading, metric, format
     ("reward", keys.REWARD_MEAN, "+.3f"),
     ("accuracy", keys.REWARD_ACCURACY, ".3f"),
     ("entropy", keys.ROLLOUT_ENTROPY, ".3f"),
@@ -24,7 +24,7 @@ SHOWN = (  # heading, metric, format
     ("tokens/s", keys.PERF_TOKENS_PER_S, ",.0f"),
 )
 
-EVALUATED = (  # shown for step 0
+EVAL_COLUMNS = (  # shown for step 0
     ("entropy", keys.val(keys.VAL_ALL, "entropy"), ".3f"),
     ("KL (k3)", keys.val(keys.VAL_ALL, "kl_k3"), ".4f"),
 )
@@ -33,26 +33,26 @@ LINE_EVERY_S = 60.0  # in a log, within a long step
 BASE_LINE_EVERY, BASE_LINE_EVERY_S = 100, 30.0  # in a log, for base models: steps or seconds between lines
 
 
-class Show(Protocol):
+class TrialDisplay(Protocol):
     """Shows a trial's status after each step. Within a step, `show_phase` shows the current phase."""
 
-    def __call__(self, status: Status) -> None: ...
+    def __call__(self, status: TrialStatus) -> None: ...
 
     def show_phase(self, step: int, phase: str) -> None: ...
 
 
 @contextmanager
-def shown_progress(console: Console) -> Iterator[Show]:
+def open_trial_display(console: Console) -> Iterator[TrialDisplay]:
     """The object that shows a trial's progress within the block. Its errors are only warnings."""
     with open_display(PROGRESS_DISPLAY, lambda: _open_progress(console)) as show:
-        yield _NonfatalShow(show)
+        yield _NonfatalDisplay(show)
 
 
-class _NonfatalShow:
-    def __init__(self, show: Show | None) -> None:
+class _NonfatalDisplay:
+    def __init__(self, show: TrialDisplay | None) -> None:
         self._show = show
 
-    def __call__(self, status: Status) -> None:
+    def __call__(self, status: TrialStatus) -> None:
         if self._show is not None:
             with warn_on_error(PROGRESS_DISPLAY):
                 self._show(status)
@@ -64,25 +64,25 @@ class _NonfatalShow:
 
 
 @contextmanager
-def _open_progress(console: Console) -> Iterator[Show]:
+def _open_progress(console: Console) -> Iterator[TrialDisplay]:
     if not console.is_terminal:
-        yield _Lines()
+        yield _LogLineDisplay()
         return
-    columns = (BarColumn(bar_width=24), TextColumn("{task.description}", markup=False), _DoingColumn())
+    columns = (BarColumn(bar_width=24), TextColumn("{task.description}", markup=False), _PhaseColumn())
     with Progress(*columns, console=console) as progress:
-        yield _Bar(progress)
+        yield _ProgressBarDisplay(progress)
 
 
-class _Lines:
+class _LogLineDisplay:
     """Prints a line per step, and one per minute within a long step."""
 
     def __init__(self) -> None:
-        self._remaining = RemainingTime()
+        self._remaining = EtaEstimator()
         self._step_started_at = self._printed_at = time.monotonic()
 
-    def __call__(self, status: Status) -> None:
+    def __call__(self, status: TrialStatus) -> None:
         self._step_started_at = self._printed_at = time.monotonic()
-        print(step_line(status, self._remaining.seconds_left(status)), flush=True)
+        print(format_step_line(status, self._remaining.seconds_left(status)), flush=True)
 
     def show_phase(self, step: int, phase: str) -> None:
         now = time.monotonic()
@@ -91,23 +91,23 @@ class _Lines:
             print(f"  step {step}: {phase} after {clock(now - self._step_started_at)}", flush=True)
 
 
-class _Bar:
+class _ProgressBarDisplay:
     """Shows the line of the last step, and the current phase with its duration."""
 
     def __init__(self, progress: Progress) -> None:
-        self._remaining = RemainingTime()
+        self._remaining = EtaEstimator()
         self._progress = progress
         self._bar = progress.add_task("starting", total=None, doing="", since=0.0)
 
-    def __call__(self, status: Status) -> None:
-        line = step_line(status, self._remaining.seconds_left(status))
+    def __call__(self, status: TrialStatus) -> None:
+        line = format_step_line(status, self._remaining.seconds_left(status))
         self._progress.update(self._bar, total=status.steps, completed=status.step, description=line, doing="")
 
     def show_phase(self, step: int, phase: str) -> None:
         self._progress.update(self._bar, doing=phase, since=time.monotonic())
 
 
-class _DoingColumn(ProgressColumn):
+class _PhaseColumn(ProgressColumn):
     """The phase and its duration, like ``sampling 0:42``, updated every second. Empty in the first second."""
 
     def render(self, task: Task) -> Text:
@@ -116,7 +116,7 @@ class _DoingColumn(ProgressColumn):
 
 
 @contextmanager
-def shown_base_training(console: Console) -> Iterator[Callable[[int, int, float], None]]:
+def open_base_training_display(console: Console) -> Iterator[Callable[[int, int, float], None]]:
     """A function to call after each step of a base model's training. Without a call, nothing is shown."""
     with open_display(PROGRESS_DISPLAY, lambda: _open_base_progress(console)) as show:
 
@@ -152,20 +152,20 @@ def _open_base_progress(console: Console) -> Iterator[Callable[[int, int, float]
         yield show
 
 
-def step_line(status: Status, seconds_left: float | None) -> str:
+def format_step_line(status: TrialStatus, seconds_left: float | None) -> str:
     """``step 12/80  reward +0.016  accuracy 0.508  entropy 0.412  KL 0.0031  tokens/s 9,100  1:10 left``.
 
     A missing metric is a dash. After the first evaluation, the line includes the newest accuracy, ``held-out 0.398``.
     Step 0 is only an evaluation, and shows its metrics. A step without any update is marked.
     """
     accuracy = held_out_accuracy(status.metrics)
-    columns = SHOWN if status.step or accuracy is None else EVALUATED
-    heading = "held-out" if columns is SHOWN else "held-out accuracy"
+    columns = STEP_COLUMNS if status.step or accuracy is None else EVAL_COLUMNS
+    heading = "held-out" if columns is STEP_COLUMNS else "held-out accuracy"
     held_out = [] if accuracy is None else [f"{heading} {accuracy:.3f}"]
-    values = [f"{heading} {_value(status.metrics, key, spec)}" for heading, key, spec in columns]
-    insert_at = 2 if columns is SHOWN else 0
+    values = [f"{heading} {_format_metric(status.metrics, key, spec)}" for heading, key, spec in columns]
+    insert_at = 2 if columns is STEP_COLUMNS else 0
     left = [] if seconds_left is None else [f"{clock(seconds_left)} left"]
-    parts = [*values[:insert_at], *held_out, *values[insert_at:], *_not_trained(status.metrics), *left]
+    parts = [*values[:insert_at], *held_out, *values[insert_at:], *_describe_skipped_updates(status.metrics), *left]
     return "  ".join([f"step {status.step}/{status.steps}", *parts])
 
 
@@ -175,7 +175,7 @@ def held_out_accuracy(metrics: Mapping[str, float]) -> float | None:
     return next((value for name in names for key, value in metrics.items() if key.startswith(name)), None)
 
 
-def reached(lines: Sequence[MetricLine]) -> Iterator[str]:
+def format_trial_summary(lines: Sequence[MetricLine]) -> Iterator[str]:
     """The metrics at a trial's beginning and end, and how long it took::
 
                      beginning     end
@@ -193,7 +193,8 @@ def reached(lines: Sequence[MetricLine]) -> Iterator[str]:
         first, last = evaluated[0], evaluated[-1]
         rows = [("held-out accuracy", *(f"{held_out_accuracy(metrics):.3f}" for metrics in (first, last)))]
         rows += [
-            (heading, *(_value(metrics, key, spec) for metrics in (first, last))) for heading, key, spec in EVALUATED
+            (heading, *(_format_metric(metrics, key, spec) for metrics in (first, last)))
+            for heading, key, spec in EVAL_COLUMNS
         ]
         for heading, before, after in (("", "beginning", "end"), *rows):
             yield f"{heading:17}  {before:>9}  {after:>7}"
@@ -213,7 +214,7 @@ def reached(lines: Sequence[MetricLine]) -> Iterator[str]:
     yield f"in {clock(seconds)}, evaluations included"
 
 
-def _not_trained(metrics: Mapping[str, float]) -> list[str]:
+def _describe_skipped_updates(metrics: Mapping[str, float]) -> list[str]:
     """A note on mini-batches without kept samples, which cause no update. No other number shows that."""
     if metrics.get(keys.BATCH_KEPT) == 0:
         return ["no update: nothing was kept"]
@@ -224,13 +225,13 @@ def _not_trained(metrics: Mapping[str, float]) -> list[str]:
     return [f"{empty} {updates} left out: nothing was kept"]
 
 
-class RemainingTime:
+class EtaEstimator:
     """Estimates the remaining time from the steps of this process. Earlier steps of a resumed trial do not count."""
 
     def __init__(self) -> None:
         self._first: tuple[int, float] | None = None
 
-    def seconds_left(self, status: Status) -> float | None:
+    def seconds_left(self, status: TrialStatus) -> float | None:
         """Seconds until the last step; None before the second step."""
         now = time.monotonic()
         if self._first is None:
@@ -241,11 +242,11 @@ class RemainingTime:
         return (now - first_time) / (status.step - first_step) * (status.steps - status.step)
 
 
-def _value(metrics: Mapping[str, float], key: str, spec: str) -> str:
-    return number(metrics[key], spec) if key in metrics else "-"
+def _format_metric(metrics: Mapping[str, float], key: str, spec: str) -> str:
+    return format_keeping_nonzero(metrics[key], spec) if key in metrics else "-"
 
 
-def number(value: float, spec: str) -> str:
+def format_keeping_nonzero(value: float, spec: str) -> str:
     """The number in the format `spec`, or with one digit if that would show only zeros: 0.0031, but 2e-05."""
     text = format(value, spec)
     return format(value, ".1g") if value and not text.strip("+-0.,") else text

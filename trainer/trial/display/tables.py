@@ -12,7 +12,7 @@ from minrl.trainer.trial.forecast.estimate import RESERVED_GIB, TrialEstimate
 HEADINGS = {"all_wrong_frac": "all wrong", "mixed_frac": "mixed", "all_correct_frac": "all correct"}
 
 _REUSED = "reuses the memory of updates"
-_PARTS = {  # parts of a trial's memory, with remarks
+_MEMORY_REMARKS = {  # parts of a trial's memory, with remarks
     "process": "Python and libraries",
     "checkpoint": "a copy, while it is written",
     "average": "of the weights, over the steps",
@@ -29,23 +29,23 @@ _PARTS = {  # parts of a trial's memory, with remarks
     "generator": "",
 }
 
-_WRITTEN = {  # parts of what a trial writes, with remarks
+_DISK_REMARKS = {  # parts of what a trial writes, with remarks
     "checkpoints": "two during training",
     "policies": "",
     "samples": "",
     "metrics": "with MLflow's copy",
 }
 
-size = format_bytes
+format_byte_size = format_bytes
 
 
-def base_table(report: Mapping[str, Any]) -> TextTable:
+def base_model_report_table(report: Mapping[str, Any]) -> TextTable:
     """The table of a base model's report.json, with one row per difficulty."""
     rows = {name: row for name, row in report.items() if isinstance(row, Mapping)}
-    return _table(f"base model of {report['parameters']:,} parameters", rows)
+    return _difficulty_table(f"base model of {report['parameters']:,} parameters", rows)
 
 
-def estimate_table(estimate: TrialEstimate, title: str) -> TextTable:
+def build_estimate_table(estimate: TrialEstimate, title: str) -> TextTable:
     """Memory of the fullest GPU (or of the process), and the work and time of a step.
 
     Parts that are zero are left out.
@@ -56,14 +56,14 @@ def estimate_table(estimate: TrialEstimate, title: str) -> TextTable:
     rows: list[list[str]] = []
     reserved = f"of one {estimate.accelerator}, and {RESERVED_GIB:g} GiB for the driver"
     memory_remark = reserved if estimate.accelerator else "of the process"
-    rows.append(["parameters", count(estimate.parameters)])
+    rows.append(["parameters", format_with_si_prefix(estimate.parameters)])
     source = "of the task's problems" if estimate.prompt_known else "as rollout.max_prompt_length and the model allow"
     rows.append(["longest prompt", f"{estimate.prompt_tokens:,} tokens", source])
-    rows.append(["memory", size(memory.peak), memory_remark])
-    for name, remark in _PARTS.items():
+    rows.append(["memory", format_byte_size(memory.peak), memory_remark])
+    for name, remark in _MEMORY_REMARKS.items():
         if getattr(memory, name) and (name not in ("checkpoint", "average") or memory.process):
             note = _REUSED if name == "generator" and memory.lent else remark
-            rows.append([f"  {name}", size(getattr(memory, name)), note])
+            rows.append([f"  {name}", format_byte_size(getattr(memory, name)), note])
     if not memory.process:
         offloaded = "a copy of a checkpoint"
         if memory.average:
@@ -72,33 +72,35 @@ def estimate_table(estimate: TrialEstimate, title: str) -> TextTable:
             offloaded += ", and what is offloaded"
         host_remark = f"{offloaded}, all ranks" if estimate.ranks > 1 else offloaded
         host = memory.host + 2 * memory.average + memory.checkpoint * estimate.ranks
-        rows.append(["host memory", size(host), host_remark])
+        rows.append(["host memory", format_byte_size(host), host_remark])
     disk = estimate.disk
-    rows.append(["disk", size(disk.peak), f"during training, and {size(disk.after)} afterwards"])
-    for name, remark in _WRITTEN.items():
-        rows.append([f"  {name}", size(getattr(disk, name)), remark])
+    rows.append(
+        ["disk", format_byte_size(disk.peak), f"during training, and {format_byte_size(disk.after)} afterwards"]
+    )
+    for name, remark in _DISK_REMARKS.items():
+        rows.append([f"  {name}", format_byte_size(getattr(disk, name)), remark])
     short, long = estimate.response_range
     response = f"{estimate.lengths.response:,.0f} tokens ({short:,.0f} to {long:,.0f})"
     mean = f"assumed: {response}, prompts {estimate.lengths.prompt:,.0f}"
     rows.append(["a step's responses", f"{work.responses:,}", mean])
     for name in ("sample", "score", "update"):
-        operations = f"{count(getattr(work, f'{name}_flops'))}FLOP"
-        rows.append([f"  {name}", operations, _seconds(getattr(seconds, name)) if seconds else ""])
+        operations = f"{format_with_si_prefix(getattr(work, f'{name}_flops'))}FLOP"
+        rows.append([f"  {name}", operations, _format_seconds(getattr(seconds, name)) if seconds else ""])
     if seconds:
         ranks = f"on {estimate.ranks} x {estimate.accelerator}"
-        rows.append(["a step's time", _seconds(seconds.step), ranks])
-        rows.append(["an evaluation", _seconds(seconds.evaluation), ranks])
+        rows.append(["a step's time", _format_seconds(seconds.step), ranks])
+        rows.append(["an evaluation", _format_seconds(seconds.evaluation), ranks])
         if seconds.final:
-            rows.append(["the final evaluation", _seconds(seconds.final), ranks])
-        rows.append(["checkpoints and policies", _seconds(seconds.saving), "time that training waits"])
+            rows.append(["the final evaluation", _format_seconds(seconds.final), ranks])
+        rows.append(["checkpoints and policies", _format_seconds(seconds.saving), "time that training waits"])
     return TextTable(["", "estimate", ""], rows, title=title, framed=True)
 
 
-def _seconds(value: float) -> str:
+def _format_seconds(value: float) -> str:
     return f"{value:,.0f} s" if value >= 10 else f"{value:.2g} s"
 
 
-def count(value: float) -> str:
+def format_with_si_prefix(value: float) -> str:
     """The number with a prefix: ``3.2 P``, ``1.024 k``, ``12 ``. A unit can follow."""
     for unit, size in (("P", 1e15), ("T", 1e12), ("G", 1e9), ("M", 1e6), ("k", 1e3)):
         if value >= size:
@@ -106,7 +108,7 @@ def count(value: float) -> str:
     return f"{value:,.0f} "
 
 
-def _table(title: str, rows: Mapping[str, Mapping[str, float]]) -> TextTable:
+def _difficulty_table(title: str, rows: Mapping[str, Mapping[str, float]]) -> TextTable:
     columns = list(next(iter(rows.values())))
     head = ["difficulty", *(HEADINGS.get(column, column.replace("_at_", "@")) for column in columns)]
     lines = [

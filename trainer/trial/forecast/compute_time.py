@@ -18,16 +18,21 @@ from minrl.trainer.config.choices import GeneratorBackend, Rejected
 from minrl.trainer.config.evaluation import weight_averaging_power
 from minrl.trainer.config.required_passes import needs_old_logprobs, needs_reference_model, uses_partial_scoring
 from minrl.trainer.config.sampling import problems_per_sampler_call
-from minrl.trainer.trial.forecast.memory import Memory, count_recomputed_layers, has_copy, in_bfloat16
-from minrl.trainer.trial.forecast.scenarios import Lengths, Scenario, assumed_lengths
-from minrl.trainer.trial.forecast.shapes import Shape
+from minrl.trainer.trial.forecast.memory import (
+    MemoryEstimate,
+    computes_in_bfloat16,
+    count_recomputed_layers,
+    sampler_has_own_weights,
+)
+from minrl.trainer.trial.forecast.scenarios import ForecastScenario, MeanTokenLengths, assumed_token_lengths
+from minrl.trainer.trial.forecast.shapes import DecoderShape
 
 # In training and scoring, matrix products reach this share of the published speed. In addition, each value that a layer
 # keeps is moved this many times through memory, which matters more for small models. Together, an H100 reaches 0.38 of
 # its published speed with a model of 7 B parameters, and 0.15 with one of 0.5 B, as in published runs.
-PRODUCTS_REACHED = 0.8
-TIMES_MOVED = 9.7
-BANDWIDTH_REACHED = 0.6  # of the published memory bandwidth, in sampling
+MATMUL_EFFICIENCY = 0.8
+MEMORY_TRAFFIC_FACTOR = 9.7
+BANDWIDTH_EFFICIENCY = 0.6  # of the published memory bandwidth, in sampling
 # vLLM's time per token for scheduling, and for sampling the token of each running response. From published runs.
 ROUND_SECONDS, DRAW_SECONDS = 5e-3, 1e-5
 LAUNCH_SECONDS = {  # per layer and token, for any number of responses: Python calls, or a recorded CUDA graph
@@ -35,11 +40,11 @@ LAUNCH_SECONDS = {  # per layer and token, for any number of responses: Python c
     GeneratorBackend.native: 4e-4,
     GeneratorBackend.vllm: 1e-4,
 }
-PASS_RATE = 0.5  # of dynamic sampling
+ASSUMED_PASS_RATE = 0.5  # of dynamic sampling
 
 
 @dataclass(frozen=True, slots=True)
-class Work:
+class StepWork:
     """The work of one step: sampled responses, trained tokens with prompts, and floating-point operations by phase."""
 
     responses: int
@@ -54,7 +59,7 @@ class Work:
 
 
 @dataclass(frozen=True, slots=True)
-class Seconds:
+class TimeEstimate:
     """The time of one training step by phase, of one evaluation, of the final one, and of the whole trial.
 
     saving: what training waits for checkpoints and policies, in the whole trial
@@ -75,12 +80,12 @@ class Seconds:
         return self.sample + self.score + self.update
 
 
-def evaluations(config: TrialConfig) -> int:
+def count_planned_evaluations(config: TrialConfig) -> int:
     """How many evaluations run during training: of the base, every `evaluation.every` steps, and after the last one."""
     return 1 + math.ceil(config.trainer.steps / config.evaluation.every)
 
 
-def evaluated(config: TrialConfig, heldout: int | None) -> tuple[int, int]:
+def count_eval_problems(config: TrialConfig, heldout: int | None) -> tuple[int, int]:
     """The number of problems in an evaluation during training, and in the final one.
 
     `heldout` is the number of the task's held-out problems, if it is known.
@@ -91,54 +96,54 @@ def evaluated(config: TrialConfig, heldout: int | None) -> tuple[int, int]:
     return min(eval_config.problems, available), final
 
 
-def final_policies(config: TrialConfig) -> int:
+def count_final_policies(config: TrialConfig) -> int:
     """How many policies a trial saves and evaluates at its end: the last one, and perhaps the averaged one."""
     return 1 if weight_averaging_power(config.evaluation) is None else 2
 
 
-def trial_flops(
-    config: TrialConfig, shape: Shape, lengths: Lengths | None = None, heldout: int | None = None
+def estimate_trial_flops(
+    config: TrialConfig, shape: DecoderShape, lengths: MeanTokenLengths | None = None, heldout: int | None = None
 ) -> tuple[float, float]:
     """The operations of all training steps of a trial, and those of all its evaluations."""
-    work, eval_config = work_of(config, shape, lengths), config.evaluation
-    problems, final = evaluated(config, heldout)
+    work, eval_config = estimate_step_work(config, shape, lengths), config.evaluation
+    problems, final = count_eval_problems(config, heldout)
     scored = min(problems, eval_config.score_problems or problems)
-    passes_per_eval = eval_config.k * (problems + scored * _evaluation_passes(config))
-    final_responses = final_policies(config) * final * (eval_config.final_k or 0)
+    passes_per_eval = eval_config.k * (problems + scored * _count_eval_passes(config))
+    final_responses = count_final_policies(config) * final * (eval_config.final_k or 0)
     flops_per_response = work.sample_flops / work.responses
     return config.trainer.steps * work.flops, (
-        evaluations(config) * passes_per_eval + final_responses
+        count_planned_evaluations(config) * passes_per_eval + final_responses
     ) * flops_per_response
 
 
-def evaluation_share(config: TrialConfig, heldout: int | None) -> float:
+def eval_share_of_responses(config: TrialConfig, heldout: int | None) -> float:
     """The share of a trial's responses that its evaluations sample."""
     eval_config = config.evaluation
-    problems, final = evaluated(config, heldout)
-    responses = evaluations(config) * problems * eval_config.k + final_policies(config) * final * (
+    problems, final = count_eval_problems(config, heldout)
+    responses = count_planned_evaluations(config) * problems * eval_config.k + count_final_policies(config) * final * (
         eval_config.final_k or 0
     )
-    trained = config.trainer.steps * sum(problems_by_call(config)) * config.rollout.n
+    trained = config.trainer.steps * sum(sampler_batch_sizes(config)) * config.rollout.n
     return responses / (responses + trained)
 
 
-def problems_by_call(config: TrialConfig) -> list[int]:
+def sampler_batch_sizes(config: TrialConfig) -> list[int]:
     """The problems in each call of the sampler in a step. Only dynamic sampling has several calls."""
     batch = config.rollout.prompts_per_step
     if config.algorithm.rejected is not Rejected.resample:
         return [batch]
     if config.rollout.resample_ahead:  # the first call falls short in half of the steps; the forecast takes those
-        first = batch + dynamic_sampling.num_extra_problems(batch, PASS_RATE)
-        shortfall = math.ceil(math.sqrt(first * PASS_RATE * (1 - PASS_RATE)))
-        return [first, dynamic_sampling.num_problems_to_resample(shortfall, PASS_RATE)]
+        first = batch + dynamic_sampling.num_extra_problems(batch, ASSUMED_PASS_RATE)
+        shortfall = math.ceil(math.sqrt(first * ASSUMED_PASS_RATE * (1 - ASSUMED_PASS_RATE)))
+        return [first, dynamic_sampling.num_problems_to_resample(shortfall, ASSUMED_PASS_RATE)]
     rounds = range((config.algorithm.resample_rounds or 0) + 1)
-    calls = [round(batch * (1 - PASS_RATE) ** number) for number in rounds]
+    calls = [round(batch * (1 - ASSUMED_PASS_RATE) ** number) for number in rounds]
     return [problems for problems in calls if problems]
 
 
-def work_of(config: TrialConfig, shape: Shape, lengths: Lengths | None = None) -> Work:
+def estimate_step_work(config: TrialConfig, shape: DecoderShape, lengths: MeanTokenLengths | None = None) -> StepWork:
     """The work of one training step."""
-    lengths = lengths or assumed_lengths(config)
+    lengths = lengths or assumed_token_lengths(config)
     prompt = lengths.prompt
     response = lengths.response
     count = config.rollout.prompts_per_step * config.rollout.n
@@ -149,51 +154,51 @@ def work_of(config: TrialConfig, shape: Shape, lengths: Lengths | None = None) -
     backward = 1 + count_recomputed_layers(config.engine, shape) / shape.num_layers
     if config.model.lora_rank == 0:
         backward += 1
-    batches = sum(problems_by_call(config)) / config.rollout.prompts_per_step  # more than 1 with dynamic sampling
-    scored = _scoring_passes(config)
-    return Work(round(batches * count), tokens, batches * forward, scored * forward, (1 + backward) * forward)
+    batches = sum(sampler_batch_sizes(config)) / config.rollout.prompts_per_step  # more than 1 with dynamic sampling
+    scored = _count_scoring_passes(config)
+    return StepWork(round(batches * count), tokens, batches * forward, scored * forward, (1 + backward) * forward)
 
 
-def _evaluation_passes(config: TrialConfig) -> int:
+def _count_eval_passes(config: TrialConfig) -> int:
     """The forward passes that score a response: the reference, and the policy unless the sampler's scores are used."""
-    return 1 if _tells(config) else 2
+    return 1 if _reuses_sampler_logprobs(config) else 2
 
 
-def _scoring_passes(config: TrialConfig) -> float:
+def _count_scoring_passes(config: TrialConfig) -> float:
     """The forward passes before a step's updates, in units of one over the whole batch."""
     rollout, algorithm = config.rollout, config.algorithm
     if not uses_partial_scoring(config):
-        replaced = 1 - PASS_RATE if algorithm.rejected is Rejected.resample else 0.0
-        return _evaluation_passes(config) * (1 + replaced)
+        replaced = 1 - ASSUMED_PASS_RATE if algorithm.rejected is Rejected.resample else 0.0
+        return _count_eval_passes(config) * (1 + replaced)
     measured = min(1.0, (rollout.score_problems or 0) / rollout.prompts_per_step)
     for_loss = 1.0 if needs_reference_model(algorithm) else 0.0
-    if needs_old_logprobs(algorithm) and not _tells(config):
+    if needs_old_logprobs(algorithm) and not _reuses_sampler_logprobs(config):
         for_loss += 1 - 1 / config.trainer.updates_per_step
-    return measured * _evaluation_passes(config) + (1 - measured) * for_loss
+    return measured * _count_eval_passes(config) + (1 - measured) * for_loss
 
 
-def _tells(config: TrialConfig) -> bool:
+def _reuses_sampler_logprobs(config: TrialConfig) -> bool:
     """Whether the sampler's log-probabilities equal the engine's, which then scores only a few responses."""
-    is_exact = not (has_copy(config) or in_bfloat16(config))
+    is_exact = not (sampler_has_own_weights(config) or computes_in_bfloat16(config))
     return config.rollout.backend is GeneratorBackend.native and is_exact
 
 
-def seconds_of(
+def estimate_times(
     config: TrialConfig,
-    shape: Shape,
+    shape: DecoderShape,
     parameters: int,
-    memory: Memory,
+    memory: MemoryEstimate,
     device: Accelerator,
-    scenario: Scenario,
+    scenario: ForecastScenario,
     heldout: int | None = None,
-) -> Seconds:
+) -> TimeEstimate:
     """The times of a trial, without `saving`. Ranks share all work, except for sampling if only rank 0 samples.
 
     `heldout` is the number of the task's held-out problems, for a final evaluation on all of them.
     """
     lengths = scenario.lengths
-    work, eval_config = work_of(config, shape, lengths), config.evaluation
-    speed = flops_reached(device, shape) * config.engine.ranks
+    work, eval_config = estimate_step_work(config, shape, lengths), config.evaluation
+    speed = achieved_flops_per_second(device, shape) * config.engine.ranks
     samplers = config.engine.ranks if every_rank_samples(config) else 1
 
     def time_to_sample(responses: int) -> float:
@@ -203,73 +208,75 @@ def seconds_of(
         calculated = _sampling_seconds(config, shape, parameters, memory, device, per_sampler, lengths)
         return scenario.sampling_slowdown * calculated
 
-    problems, final_problems = evaluated(config, heldout)
-    scored = min(problems, eval_config.score_problems or problems) * eval_config.k * _evaluation_passes(config)
+    problems, final_problems = count_eval_problems(config, heldout)
+    scored = min(problems, eval_config.score_problems or problems) * eval_config.k * _count_eval_passes(config)
     evaluation = time_to_sample(problems * eval_config.k) + scored * work.sample_flops / work.responses / speed
     per_policy = 0.0
     if eval_config.final_k:
         batch_size = problems_per_sampler_call(config, eval_config.final_k)
         final_batches = [min(batch_size, final_problems - start) for start in range(0, final_problems, batch_size)]
         per_policy = sum(time_to_sample(count * eval_config.final_k) for count in final_batches)
-    final = final_policies(config) * per_policy
-    sample = sum(time_to_sample(count * config.rollout.n) for count in problems_by_call(config))
+    final = count_final_policies(config) * per_policy
+    sample = sum(time_to_sample(count * config.rollout.n) for count in sampler_batch_sizes(config))
     # With a small model, a pass takes as long as Python needs to call its layers. A backward pass takes twice as long.
     tokens = work.tokens / config.trainer.updates_per_step / config.engine.ranks
     passes = config.trainer.updates_per_step * math.ceil(tokens / config.engine.micro_batch_tokens)
     launch_seconds = passes * shape.num_layers * LAUNCH_SECONDS[GeneratorBackend.transformers]
     score = max(work.score_flops / speed, launch_seconds)
     update = max(work.update_flops / speed, 3 * launch_seconds)
-    trial = config.trainer.steps * (sample + score + update) + evaluations(config) * evaluation + final
-    return Seconds(sample, score, update, evaluation, final, 0.0, trial, base=per_policy)
+    trial = config.trainer.steps * (sample + score + update) + count_planned_evaluations(config) * evaluation + final
+    return TimeEstimate(sample, score, update, evaluation, final, 0.0, trial, base=per_policy)
 
 
-def flops_reached(device: Accelerator, shape: Shape) -> float:
+def achieved_flops_per_second(device: Accelerator, shape: DecoderShape) -> float:
     """Operations per second in training and scoring."""
-    moved = TIMES_MOVED * shape.num_layers * shape.activation_bytes(2, 2) / (2 * shape.body_parameters)
-    return 1 / (1 / (PRODUCTS_REACHED * device.tflops * 1e12) + moved / (device.bandwidth * 1e12))
+    moved = MEMORY_TRAFFIC_FACTOR * shape.num_layers * shape.activation_bytes(2, 2) / (2 * shape.body_parameters)
+    return 1 / (1 / (MATMUL_EFFICIENCY * device.tflops * 1e12) + moved / (device.bandwidth * 1e12))
 
 
 def _sampling_seconds(
     config: TrialConfig,
-    shape: Shape,
+    shape: DecoderShape,
     parameters: int,
-    memory: Memory,
+    memory: MemoryEstimate,
     device: Accelerator,
     responses: int,
-    lengths: Lengths,
+    lengths: MeanTokenLengths,
 ) -> float:
     """The time for sampling. The slowest part of each token counts: reading weights and cache, computing, or launching.
 
     The longest response ends alone, so there are at least as many rounds as it may have tokens.
     """
-    has_own_weights = has_copy(config) or config.rollout.backend is GeneratorBackend.native
-    width = 2 if in_bfloat16(config) and has_own_weights else 4
+    has_own_weights = sampler_has_own_weights(config) or config.rollout.backend is GeneratorBackend.native
+    width = 2 if computes_in_bfloat16(config) and has_own_weights else 4
     context = lengths.prompt + lengths.response / 2
     by_vllm = config.rollout.backend is GeneratorBackend.vllm
 
     def decode_step_seconds(running: float) -> float:
         bytes_read = parameters * width + running * context * shape.cache_bytes(width)
         seconds = max(
-            bytes_read / (device.bandwidth * 1e12 * BANDWIDTH_REACHED),
-            running * shape.forward_flops(1, 1, context) / flops_reached(device, shape),
+            bytes_read / (device.bandwidth * 1e12 * BANDWIDTH_EFFICIENCY),
+            running * shape.forward_flops(1, 1, context) / achieved_flops_per_second(device, shape),
             LAUNCH_SECONDS[config.rollout.backend] * shape.num_layers,
         )
         return seconds + (ROUND_SECONDS + running * DRAW_SECONDS if by_vllm else 0.0)
 
-    concurrent = max(1.0, min(responses, concurrent_responses(config, shape, parameters, memory, lengths.prompt)))
+    concurrent = max(1.0, min(responses, max_concurrent_responses(config, shape, parameters, memory, lengths.prompt)))
     rounds = responses * lengths.response / concurrent
     tail_rounds = max(0.0, config.rollout.max_response_length - rounds)
-    prefill = shape.forward_flops(responses * lengths.prompt, 0, lengths.prompt / 2) / flops_reached(device, shape)
+    prefill = shape.forward_flops(responses * lengths.prompt, 0, lengths.prompt / 2) / achieved_flops_per_second(
+        device, shape
+    )
     return rounds * decode_step_seconds(concurrent) + tail_rounds * decode_step_seconds(1) + prefill
 
 
-def concurrent_responses(
-    config: TrialConfig, shape: Shape, parameters: int, memory: Memory, prompt: float | None = None
+def max_concurrent_responses(
+    config: TrialConfig, shape: DecoderShape, parameters: int, memory: MemoryEstimate, prompt: float | None = None
 ) -> float:
     """The number of responses of maximum length that the sampler can hold at once."""
-    prompt = assumed_lengths(config).prompt if prompt is None else prompt
+    prompt = assumed_token_lengths(config).prompt if prompt is None else prompt
     tokens: float = config.rollout.max_tokens_in_flight
     if config.rollout.backend is GeneratorBackend.vllm:  # a share of the GPU, minus its weights
-        width = 2 if in_bfloat16(config) else 4
+        width = 2 if computes_in_bfloat16(config) else 4
         tokens = (memory.generator - parameters * width) / shape.cache_bytes(width)
     return max(0.0, tokens / (prompt + config.rollout.max_response_length))

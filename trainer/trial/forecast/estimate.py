@@ -12,28 +12,28 @@ from minrl.trainer.config import TrialConfig
 from minrl.trainer.config.accelerators import ACCELERATORS, Accelerator
 from minrl.trainer.config.choices import EngineBackend, GeneratorBackend
 from minrl.trainer.trial.forecast.compute_time import (
-    Seconds,
-    Work,
-    concurrent_responses,
-    evaluations,
-    final_policies,
-    seconds_of,
-    trial_flops,
-    work_of,
+    StepWork,
+    TimeEstimate,
+    count_final_policies,
+    count_planned_evaluations,
+    estimate_step_work,
+    estimate_times,
+    estimate_trial_flops,
+    max_concurrent_responses,
 )
-from minrl.trainer.trial.forecast.fitting import fitting_settings
+from minrl.trainer.trial.forecast.fitting import find_settings_that_fit
 from minrl.trainer.trial.forecast.memory import (
     GIB,
     STATE_BYTES,
-    Memory,
-    average_bytes,
-    in_bfloat16,
-    memory_of,
-    trained_parameters,
+    MemoryEstimate,
+    averaged_weights_bytes,
+    computes_in_bfloat16,
+    count_trained_parameters,
+    estimate_memory,
 )
-from minrl.trainer.trial.forecast.placement import share_reserved, trials_on_one_gpu
-from minrl.trainer.trial.forecast.scenarios import Lengths, Scenario, assume_scenarios
-from minrl.trainer.trial.forecast.shapes import Shape, shape_of
+from minrl.trainer.trial.forecast.placement import max_trials_per_gpu, reserved_gpu_share
+from minrl.trainer.trial.forecast.scenarios import ForecastScenario, MeanTokenLengths, build_forecast_scenarios
+from minrl.trainer.trial.forecast.shapes import DecoderShape, read_decoder_shape
 
 # --- disk -------------------------------------------------------------------------------------------------------------
 # Estimates what a trial writes to the disk, and how long training waits for it.
@@ -43,12 +43,15 @@ from minrl.trainer.trial.forecast.shapes import Shape, shape_of
 
 METRICS_BYTES = 25e3  # of a step: its line, and MLflow's rows with their index
 SAMPLES_BYTES = 15e3  # of an evaluation's files, with MLflow's copies
-SAMPLED_BYTES = 12  # of a saved response, per token
-COPIED, WRITTEN = 5e9, 1e9  # bytes per second: from the GPU to the host, and to a local disk or a fast shared one
+BYTES_PER_SAVED_TOKEN = 12  # of a saved response, per token
+COPY_BYTES_PER_S, WRITE_BYTES_PER_S = (
+    5e9,
+    1e9,
+)  # bytes per second: from the GPU to the host, and to a local disk or a fast shared one
 
 
 @dataclass(frozen=True, slots=True)
-class Disk:
+class DiskEstimate:
     """Bytes on the disk.
 
     - checkpoints: during training, when a new one is written next to the last
@@ -71,65 +74,74 @@ class Disk:
         return self.state + self.policies + self.samples + self.metrics
 
 
-def disk_of(config: TrialConfig, shape: Shape, parameters: int, lengths: Lengths) -> Disk:
+def estimate_disk_usage(
+    config: TrialConfig, shape: DecoderShape, parameters: int, lengths: MeanTokenLengths
+) -> DiskEstimate:
     """What a trial with so many parameters writes."""
     trainer = config.trainer
     evaluation = config.evaluation
-    state = STATE_BYTES * trained_parameters(config, shape, parameters) + average_bytes(config, shape, parameters)
+    state = STATE_BYTES * count_trained_parameters(config, shape, parameters) + averaged_weights_bytes(
+        config, shape, parameters
+    )
     saved_tokens = min(evaluation.record_problems, evaluation.problems) * evaluation.k * lengths.response
-    return Disk(
-        checkpoints=checkpoints_at_once(config) * state,
+    return DiskEstimate(
+        checkpoints=max_checkpoints_on_disk(config) * state,
         state=state if trainer.keep_state else 0.0,
-        policies=(final_policies(config) + kept_policies(config)) * policy_bytes(config, shape, parameters),
-        samples=2 * evaluations(config) * (SAMPLES_BYTES + SAMPLED_BYTES * saved_tokens),
+        policies=(count_final_policies(config) + count_intermediate_policies(config))
+        * policy_bytes(config, shape, parameters),
+        samples=2 * count_planned_evaluations(config) * (SAMPLES_BYTES + BYTES_PER_SAVED_TOKEN * saved_tokens),
         metrics=(trainer.steps + 1) * METRICS_BYTES,
     )
 
 
-def checkpoints_at_once(config: TrialConfig) -> int:
+def max_checkpoints_on_disk(config: TrialConfig) -> int:
     """A checkpoint is deleted only when the next one is complete."""
     trainer = config.trainer
     written = (trainer.steps - 1) // trainer.checkpoint_every + trainer.keep_state
     return min(2, written)
 
 
-def kept_policies(config: TrialConfig) -> int:
+def count_intermediate_policies(config: TrialConfig) -> int:
     """The number of policies that a trial keeps of earlier steps."""
     every = config.trainer.keep_policy_every
     return (config.trainer.steps - 1) // every if every else 0
 
 
-def policy_bytes(config: TrialConfig, shape: Shape, parameters: int) -> float:
+def policy_bytes(config: TrialConfig, shape: DecoderShape, parameters: int) -> float:
     """The size of one saved policy. Only DeepSpeed's full training saves bfloat16 weights."""
-    bf16, lora = in_bfloat16(config), config.model.lora_rank
+    bf16, lora = computes_in_bfloat16(config), config.model.lora_rank
     width = 2 if bf16 and not lora and config.engine.backend is EngineBackend.deepspeed else 4
     adapter = 4 * shape.adapter_parameters(lora)
     return adapter + (parameters * width if config.model.lora_merge or not lora else 0)
 
 
-def seconds_waited(config: TrialConfig, shape: Shape, parameters: int, step: float) -> float:
+def estimate_saving_seconds(config: TrialConfig, shape: DecoderShape, parameters: int, step: float) -> float:
     """How long training waits for checkpoints, policies and the average of the weights, if a step takes `step` seconds.
 
     Training waits for the copy of a checkpoint, and for its file only if the next one is due earlier.
     """
     trainer = config.trainer
-    state = STATE_BYTES * trained_parameters(config, shape, parameters)
-    copy_s = state / config.engine.ranks / COPIED  # each rank copies its part
-    average = average_bytes(config, shape, parameters)
+    state = STATE_BYTES * count_trained_parameters(config, shape, parameters)
+    copy_s = state / config.engine.ranks / COPY_BYTES_PER_S  # each rank copies its part
+    average = averaged_weights_bytes(config, shape, parameters)
     state += average
-    stall_s = max(0.0, state / WRITTEN - trainer.checkpoint_every * step)
+    stall_s = max(0.0, state / WRITE_BYTES_PER_S - trainer.checkpoint_every * step)
     checkpoints = (trainer.steps - 1) // trainer.checkpoint_every
-    last_checkpoint_s = copy_s + state / WRITTEN if trainer.keep_state else 0.0
-    policies = (final_policies(config) + kept_policies(config)) * policy_bytes(config, shape, parameters) / WRITTEN
+    last_checkpoint_s = copy_s + state / WRITE_BYTES_PER_S if trainer.keep_state else 0.0
+    policies = (
+        (count_final_policies(config) + count_intermediate_policies(config))
+        * policy_bytes(config, shape, parameters)
+        / WRITE_BYTES_PER_S
+    )
     # In each step, each rank copies its part of the weights, and adding them takes as long.
-    averaging = trainer.steps * 2 * average / config.engine.ranks / COPIED
+    averaging = trainer.steps * 2 * average / config.engine.ranks / COPY_BYTES_PER_S
     return math.fsum((checkpoints * (copy_s + stall_s), last_checkpoint_s, policies, averaging))
 
 
 # --- estimate ---------------------------------------------------------------------------------------------------------
 
 RESERVED_GIB = 2.0
-FEW_RESPONSES = 8  # at a time: a setting that leaves vLLM with fewer is not suggested
+MIN_CONCURRENT_RESPONSES = 8  # at a time: a setting that leaves vLLM with fewer is not suggested
 
 
 @dataclass(frozen=True, slots=True)
@@ -146,25 +158,25 @@ class TrialEstimate:
     parameters: int
     prompt_tokens: int
     prompt_known: bool
-    lengths: Lengths
+    lengths: MeanTokenLengths
     ranks: int
     accelerator: str | None
     gpu_share: float | None
-    memory: Memory
-    work: Work
+    memory: MemoryEstimate
+    work: StepWork
     flops: float
-    disk: Disk
-    seconds: Seconds | None
+    disk: DiskEstimate
+    seconds: TimeEstimate | None
     warnings: tuple[str, ...]
     response_range: tuple[float, float]
-    seconds_range: tuple[Seconds, Seconds] | None
+    seconds_range: tuple[TimeEstimate, TimeEstimate] | None
 
 
 @dataclass(frozen=True, slots=True)
-class _Sizes:
+class _ModelSizes:
     """The sizes of the model, and the length of the longest prompt if it is known."""
 
-    shape: Shape
+    shape: DecoderShape
     parameters: int
     longest_prompt: int | None
 
@@ -174,15 +186,15 @@ class _Sizes:
         limit = min(rollout.max_prompt_length, max(1, self.shape.max_positions - rollout.max_response_length))
         return limit if self.longest_prompt is None else min(self.longest_prompt, limit)
 
-    def estimate_memory(self, config: TrialConfig, device: Accelerator | None) -> Memory:
-        return memory_of(config, self.shape, self.parameters, device, self.max_prompt_tokens(config))
+    def estimate_memory(self, config: TrialConfig, device: Accelerator | None) -> MemoryEstimate:
+        return estimate_memory(config, self.shape, self.parameters, device, self.max_prompt_tokens(config))
 
 
-def estimate(
+def estimate_trial_resources(
     config: TrialConfig,
     parameters: int | None = None,
     longest_prompt: int | None = None,
-    lengths: Lengths | None = None,
+    lengths: MeanTokenLengths | None = None,
     heldout: int | None = None,
     gpus: int | None = None,
 ) -> TrialEstimate:
@@ -196,9 +208,9 @@ def estimate(
 
     Raises `ConfigError` if the model's config.json does not describe a decoder.
     """
-    shape = shape_of(config.model)
-    sizes = _Sizes(shape, parameters or shape.parameters, longest_prompt)
-    fast, expected, slow = assume_scenarios(config, lengths)
+    shape = read_decoder_shape(config.model)
+    sizes = _ModelSizes(shape, parameters or shape.parameters, longest_prompt)
+    fast, expected, slow = build_forecast_scenarios(config, lengths)
     lengths = expected.lengths
     name = config.resources.accelerator
     device = ACCELERATORS[name] if name is not None else None
@@ -206,7 +218,8 @@ def estimate(
     seconds = seconds_range = None
     if device is not None:
         low, seconds, high = (
-            _seconds(config, sizes, memory, device, scenario, heldout) for scenario in (fast, expected, slow)
+            _estimate_times_with_saving(config, sizes, memory, device, scenario, heldout)
+            for scenario in (fast, expected, slow)
         )
         seconds_range = (low, high)
     return TrialEstimate(
@@ -216,40 +229,52 @@ def estimate(
         lengths=lengths,
         ranks=config.engine.ranks,
         accelerator=name,
-        gpu_share=_share(memory, device) if device else None,
+        gpu_share=_gpu_memory_share(memory, device) if device else None,
         memory=memory,
-        work=work_of(config, shape, lengths),
-        flops=sum(trial_flops(config, shape, lengths, heldout)),
-        disk=disk_of(config, shape, sizes.parameters, lengths),
+        work=estimate_step_work(config, shape, lengths),
+        flops=sum(estimate_trial_flops(config, shape, lengths, heldout)),
+        disk=estimate_disk_usage(config, shape, sizes.parameters, lengths),
         seconds=seconds,
         seconds_range=seconds_range,
         response_range=(fast.lengths.response, slow.lengths.response),
-        warnings=tuple(_warnings(config, sizes, memory, device, gpus)),
+        warnings=tuple(_list_fit_warnings(config, sizes, memory, device, gpus)),
     )
 
 
-def _seconds(
-    config: TrialConfig, sizes: _Sizes, memory: Memory, device: Accelerator, scenario: Scenario, heldout: int | None
-) -> Seconds:
-    times = seconds_of(config, sizes.shape, sizes.parameters, memory, device, scenario, heldout)
-    saving = seconds_waited(config, sizes.shape, sizes.parameters, times.step)
+def _estimate_times_with_saving(
+    config: TrialConfig,
+    sizes: _ModelSizes,
+    memory: MemoryEstimate,
+    device: Accelerator,
+    scenario: ForecastScenario,
+    heldout: int | None,
+) -> TimeEstimate:
+    times = estimate_times(config, sizes.shape, sizes.parameters, memory, device, scenario, heldout)
+    saving = estimate_saving_seconds(config, sizes.shape, sizes.parameters, times.step)
     return replace(times, saving=saving, trial=times.trial + saving)
 
 
-def share_of_gpu(config: TrialConfig, memory_gib: float, parameters: int | None, longest_prompt: int | None) -> float:
-    """The share of a GPU with `memory_gib` that each rank needs. The other arguments are those of `estimate`."""
-    shape = shape_of(config.model)
+def estimate_gpu_memory_share(
+    config: TrialConfig, memory_gib: float, parameters: int | None, longest_prompt: int | None
+) -> float:
+    """The share of a GPU with `memory_gib` that each rank needs.
+
+    The other arguments are those of `estimate_trial_resources`.
+    """
+    shape = read_decoder_shape(config.model)
     device = Accelerator(memory_gib, tflops=0, bandwidth=0)  # the GPU may be of a type that is not listed
-    return _share(_Sizes(shape, parameters or shape.parameters, longest_prompt).estimate_memory(config, device), device)
+    return _gpu_memory_share(
+        _ModelSizes(shape, parameters or shape.parameters, longest_prompt).estimate_memory(config, device), device
+    )
 
 
-def _share(memory: Memory, device: Accelerator) -> float:
+def _gpu_memory_share(memory: MemoryEstimate, device: Accelerator) -> float:
     """The share of the device's memory, rounded up to ten-thousandths, because Ray counts in these."""
     return math.ceil((memory.peak / GIB + RESERVED_GIB) / device.memory_gib * 1e4) / 1e4
 
 
-def _warnings(
-    config: TrialConfig, sizes: _Sizes, memory: Memory, device: Accelerator | None, gpus: int | None
+def _list_fit_warnings(
+    config: TrialConfig, sizes: _ModelSizes, memory: MemoryEstimate, device: Accelerator | None, gpus: int | None
 ) -> list[str]:
     warnings: list[str] = []
     longest = config.rollout.max_response_length
@@ -261,15 +286,15 @@ def _warnings(
     if device is None:
         return warnings
     needed, total = memory.peak / GIB + RESERVED_GIB, device.memory_gib
-    share, reserved = _share(memory, device), share_reserved(config)
+    share, reserved = _gpu_memory_share(memory, device), reserved_gpu_share(config)
     if share > reserved:
-        requested, fitting = trials_on_one_gpu(reserved), trials_on_one_gpu(share)
+        requested, fitting = max_trials_per_gpu(reserved), max_trials_per_gpu(share)
         capacity = f"one {config.resources.accelerator} has {total:.0f} GiB"
         comparison = f"a trial needs {needed:.{1 if needed < 10 else 0}f} GiB, and {capacity}"
         reduced = f"{requested} trials do not fit on one GPU, so minrl runs {fitting} at a time there"
         problem = f"does not fit: {comparison}" if share > 1 else f"{reduced}: {comparison}"
-        warnings.append(f"{problem}. {_remedies(config, sizes, device, gpus)}".removesuffix(" "))
-    elif _running(config, sizes, memory) < 1:
+        warnings.append(f"{problem}. {_suggest_memory_settings(config, sizes, device, gpus)}".removesuffix(" "))
+    elif _vllm_response_capacity(config, sizes, memory) < 1:
         taken = config.rollout.gpu_memory_utilization
         warnings.append(
             f"rollout.gpu_memory_utilization={taken:g} ({taken * total:.0f} GiB) has no room for vLLM's copy of the "
@@ -278,22 +303,25 @@ def _warnings(
     return warnings
 
 
-def _running(config: TrialConfig, sizes: _Sizes, memory: Memory) -> float:
+def _vllm_response_capacity(config: TrialConfig, sizes: _ModelSizes, memory: MemoryEstimate) -> float:
     """The number of responses that vLLM can hold at once. Infinite for other samplers, which can always hold one."""
     if config.rollout.backend is not GeneratorBackend.vllm:
         return math.inf
-    return concurrent_responses(config, sizes.shape, sizes.parameters, memory)
+    return max_concurrent_responses(config, sizes.shape, sizes.parameters, memory)
 
 
-def _remedies(config: TrialConfig, sizes: _Sizes, device: Accelerator, gpus: int | None) -> str:
+def _suggest_memory_settings(config: TrialConfig, sizes: _ModelSizes, device: Accelerator, gpus: int | None) -> str:
     """A sentence with settings that make the trial fit, and the memory that it then needs."""
-    reserved = share_reserved(config)
+    reserved = reserved_gpu_share(config)
 
     def fits(changed: TrialConfig) -> bool:
         memory = sizes.estimate_memory(changed, device)
-        return _share(memory, device) <= reserved and _running(changed, sizes, memory) >= FEW_RESPONSES
+        return (
+            _gpu_memory_share(memory, device) <= reserved
+            and _vllm_response_capacity(changed, sizes, memory) >= MIN_CONCURRENT_RESPONSES
+        )
 
-    remedies = fitting_settings(config, fits, lambda changed: sizes.estimate_memory(changed, device).peak, gpus)
+    remedies = find_settings_that_fit(config, fits, lambda changed: sizes.estimate_memory(changed, device).peak, gpus)
     if not remedies:
         return "No setting makes it fit: use a larger GPU, more GPUs or a smaller model" if reserved == 1 else ""
     remedies = (

@@ -12,11 +12,11 @@ from minrl.trainer.config.choices import EngineBackend, GeneratorBackend, Offloa
 from minrl.trainer.config.validate import validate_config
 
 Settings = Mapping[str, Any]
-Lever = Sequence[Settings]  # settings of one kind; each saves more memory than the one before
-SMALLEST = {"engine.micro_batch_tokens": 2048, "engine.logit_chunk_tokens": 512, "rollout.max_tokens_in_flight": 4096}
+MemoryOption = Sequence[Settings]  # settings of one kind; each saves more memory than the one before
+MIN_SIZES = {"engine.micro_batch_tokens": 2048, "engine.logit_chunk_tokens": 512, "rollout.max_tokens_in_flight": 4096}
 
 
-def fitting_settings(
+def find_settings_that_fit(
     config: TrialConfig, fits: Callable[[TrialConfig], bool], peak: Callable[[TrialConfig], float], gpus: int | None
 ) -> list[tuple[str, float]]:
     """Overrides that make the trial fit, with its peak memory: for full training, and for LoRA if that is not in use.
@@ -30,9 +30,9 @@ def fitting_settings(
     remedies = []
     for start in starts:
         start_config = with_settings(config, start)
-        settings = _search(start_config, _levers(start_config, gpus), fits, peak)
+        settings = _search_settings(start_config, _list_memory_options(start_config, gpus), fits, peak)
         if settings is not None:
-            changed = {key: value for key, value in settings.items() if _value(config, key) != value}
+            changed = {key: value for key, value in settings.items() if _get_setting(config, key) != value}
             text = " ".join(f"{key}={written(value)}" for key, value in {**start, **changed}.items())
             remedies.append((text, peak(with_settings(start_config, settings))))
     return remedies
@@ -46,14 +46,14 @@ def with_settings(config: TrialConfig, settings: Settings) -> TrialConfig:
     return config
 
 
-def _value(config: TrialConfig, key: str) -> Any:
+def _get_setting(config: TrialConfig, key: str) -> Any:
     section, name = key.split(".")
     return getattr(getattr(config, section), name)
 
 
-def _search(
+def _search_settings(
     config: TrialConfig,
-    options: Sequence[Lever],
+    options: Sequence[MemoryOption],
     fits: Callable[[TrialConfig], bool],
     peak: Callable[[TrialConfig], float],
 ) -> Settings | None:
@@ -88,24 +88,29 @@ def _search(
     return merge_with(0, chosen[0])
 
 
-def _levers(config: TrialConfig, gpus: int | None) -> list[Lever]:
+def _list_memory_options(config: TrialConfig, gpus: int | None) -> list[MemoryOption]:
     """The options that save memory, ordered by the time that they cost."""
     engine, rollout = config.engine, config.rollout
-    options: list[Lever] = [_halved(config, "engine.micro_batch_tokens"), _halved(config, "engine.logit_chunk_tokens")]
+    options: list[MemoryOption] = [
+        _halving_steps(config, "engine.micro_batch_tokens"),
+        _halving_steps(config, "engine.logit_chunk_tokens"),
+    ]
     if rollout.backend is GeneratorBackend.vllm:
         share = int(rollout.gpu_memory_utilization * 20)
         options.insert(0, [{"rollout.sleep": True}])
         options.append([{"rollout.gpu_memory_utilization": step / 20} for step in range(share, 0, -1)])
     else:
-        options.append(_halved(config, "rollout.max_tokens_in_flight"))
+        options.append(_halving_steps(config, "rollout.max_tokens_in_flight"))
     options.append([{"engine.gradient_checkpointing": True, "engine.stored_layers": 0}])
     if config.resources.gpus >= 1:
         has_spare_gpus = gpus is not None and gpus > engine.ranks and config.resources.gpus == 1
-        options.append(list(_spread(gpus if has_spare_gpus and gpus else engine.ranks, max(1, engine.zero_stage))))
+        options.append(
+            list(_deepspeed_settings(gpus if has_spare_gpus and gpus else engine.ranks, max(1, engine.zero_stage)))
+        )
     return options
 
 
-def _spread(ranks: int, stage: int) -> Iterator[Settings]:
+def _deepspeed_settings(ranks: int, stage: int) -> Iterator[Settings]:
     """DeepSpeed's settings that split a trial over GPUs, and then those that also use the host's memory."""
     common = {"engine.backend": EngineBackend.deepspeed, "engine.ranks": ranks}
     if ranks > 1:
@@ -115,10 +120,10 @@ def _spread(ranks: int, stage: int) -> Iterator[Settings]:
     yield {**common, "engine.zero_stage": 3, "engine.offload": Offload.all}
 
 
-def _halved(config: TrialConfig, key: str) -> Lever:
-    size, sizes = _value(config, key), []
-    while size > SMALLEST[key]:
-        size = max(SMALLEST[key], size // 2)
+def _halving_steps(config: TrialConfig, key: str) -> MemoryOption:
+    size, sizes = _get_setting(config, key), []
+    while size > MIN_SIZES[key]:
+        size = max(MIN_SIZES[key], size // 2)
         sizes.append({key: size})
     return sizes
 

@@ -24,7 +24,7 @@ from minrl.trainer.config.evaluation import weight_averaging_power
 from minrl.trainer.config.schema import uses_vllm_sleep
 from minrl.trainer.config.trunks import trunks_by_setting
 from minrl.trainer.models.prompt_lengths import peak_tokens_in_flight
-from minrl.trainer.trial.forecast.shapes import Shape, shape_of
+from minrl.trainer.trial.forecast.shapes import DecoderShape, read_decoder_shape
 
 GIB = 2**30
 STATE_BYTES = 12.0  # of a checkpoint, per trained parameter: the float32 weight, and Adam's two moments
@@ -37,7 +37,7 @@ LOGITS_BYTES = 6  # per logit: float32, reused for log-probability and gradient,
 
 
 @dataclass(frozen=True, slots=True)
-class Memory:
+class MemoryEstimate:
     """Bytes on the fullest GPU (or of the process, on a CPU), and in the host's memory if DeepSpeed offloads.
 
     - others: the frozen models of `model.others`
@@ -91,14 +91,16 @@ class Memory:
 
 
 @dataclass(frozen=True, slots=True)
-class Pass:
+class MicroBatchSize:
     """The size of the largest micro-batch: its tokens, including padding, and how many of them have logits at once."""
 
     tokens: float
     predicted: float
 
 
-def largest_pass(config: TrialConfig, shape: Shape, problems: int, n: int, prompt_tokens: int) -> Pass:
+def largest_micro_batch(
+    config: TrialConfig, shape: DecoderShape, problems: int, n: int, prompt_tokens: int
+) -> MicroBatchSize:
     """The largest pass with n responses to each of `problems` prompts, split over the ranks.
 
     `prompt_tokens` is a maximum.
@@ -106,67 +108,67 @@ def largest_pass(config: TrialConfig, shape: Shape, problems: int, n: int, promp
     response = config.rollout.max_response_length
     budget = config.engine.micro_batch_tokens
     rows = math.ceil(problems * n / config.engine.ranks)
-    per_prompt = min(rows, _behind_a_prompt(config, n, prompt_tokens))
+    per_prompt = min(rows, _responses_per_prompt_copy(config, n, prompt_tokens))
     length = prompt_tokens + per_prompt * response
     inseparable = 2 if config.algorithm.objective is Objective.dpo else 1  # responses, which may exceed the budget
     tokens = min(max(budget, inseparable * (prompt_tokens + response)), math.ceil(rows / per_prompt) * length)
-    return Pass(tokens, min(config.engine.logit_chunk_tokens, rows * response, tokens))
+    return MicroBatchSize(tokens, min(config.engine.logit_chunk_tokens, rows * response, tokens))
 
 
-def _shares(config: TrialConfig) -> bool:
+def _shares_prompts(config: TrialConfig) -> bool:
     """Whether responses certainly share copies of their prompts. On a GPU, flash attention may pack them instead."""
     return not config.resources.gpus and config.algorithm.objective is not Objective.dpo
 
 
-def _behind_a_prompt(config: TrialConfig, n: int, prompt_tokens: int) -> int:
+def _responses_per_prompt_copy(config: TrialConfig, n: int, prompt_tokens: int) -> int:
     """How many of n responses of maximum length share one copy of their prompt."""
     free_tokens = config.engine.micro_batch_tokens - prompt_tokens
-    return max(1, min(n, free_tokens // config.rollout.max_response_length)) if _shares(config) else 1
+    return max(1, min(n, free_tokens // config.rollout.max_response_length)) if _shares_prompts(config) else 1
 
 
-def count_recomputed_layers(engine: EngineConfig, shape: Shape) -> int:
+def count_recomputed_layers(engine: EngineConfig, shape: DecoderShape) -> int:
     return max(0, shape.num_layers - engine.stored_layers) if engine.gradient_checkpointing else 0
 
 
-def in_bfloat16(config: TrialConfig) -> bool:
+def computes_in_bfloat16(config: TrialConfig) -> bool:
     """Whether the engine computes in bfloat16, assuming a GPU if the trial reserves one."""
     on_gpu = config.resources.gpus > 0
     return config.engine.dtype is Dtype.bfloat16 or (config.engine.dtype is Dtype.auto and on_gpu)
 
 
-def trained_parameters(config: TrialConfig, shape: Shape, parameters: int) -> int:
+def count_trained_parameters(config: TrialConfig, shape: DecoderShape, parameters: int) -> int:
     """The parameters with an optimizer state: all, or only the adapters."""
-    return _models(config) * (shape.adapter_parameters(config.model.lora_rank) or parameters)
+    return _count_trained_models(config) * (shape.adapter_parameters(config.model.lora_rank) or parameters)
 
 
-def average_bytes(config: TrialConfig, shape: Shape, parameters: int) -> float:
+def averaged_weights_bytes(config: TrialConfig, shape: DecoderShape, parameters: int) -> float:
     """The size of the float32 average of the policy's trained parameters; 0 without one."""
     if weight_averaging_power(config.evaluation) is None:
         return 0.0
     return 4.0 * (shape.adapter_parameters(config.model.lora_rank) or parameters)
 
 
-def _models(config: TrialConfig) -> int:
+def _count_trained_models(config: TrialConfig) -> int:
     """2 with a critic (PPO), which has its own weights, gradients and optimizer. Policy and critic run in turns."""
     return 2 if config.algorithm.baseline is Baseline.critic else 1
 
 
-def memory_of(
-    config: TrialConfig, shape: Shape, parameters: int, device: Accelerator | None, prompt_tokens: int
-) -> Memory:
+def estimate_memory(
+    config: TrialConfig, shape: DecoderShape, parameters: int, device: Accelerator | None, prompt_tokens: int
+) -> MemoryEstimate:
     """The memory for a model of this `shape` with so many parameters. vLLM takes a share of `device` if that is known.
 
     `prompt_tokens` is the length of the longest prompt.
     """
     engine = config.engine
-    bf16 = in_bfloat16(config)
+    bf16 = computes_in_bfloat16(config)
     sharded = engine.backend is EngineBackend.deepspeed
     bf16_weights = bf16 and sharded  # the torch engine keeps float32 weights and casts them when needed
     width = 2 if bf16_weights else 4
     stage = engine.zero_stage if sharded else 0
     lora_rank = config.model.lora_rank
-    trained = trained_parameters(config, shape, parameters)
-    frozen = _models(config) * parameters if lora_rank else 0
+    trained = count_trained_parameters(config, shape, parameters)
+    frozen = _count_trained_models(config) * parameters if lora_rank else 0
 
     weights = (trained * width + frozen * (2 if bf16 else 4)) / (engine.ranks if stage == 3 else 1)
     gradients = trained * 4 / (engine.ranks if stage >= 2 else 1)  # summed in float32 over the micro-batches
@@ -189,8 +191,8 @@ def memory_of(
     compute = 2 if bf16 else 4
     residual = 4 if lora_rank else width  # with adapters, all engines have float32 states between the layers
     layer_bytes = shape.activation_bytes(compute, residual, lora_rank)
-    if _shares(config):  # attention copies prompts to each response, but also stores its result without copies
-        per_prompt = _behind_a_prompt(config, config.rollout.n, prompt_tokens)
+    if _shares_prompts(config):  # attention copies prompts to each response, but also stores its result without copies
+        per_prompt = _responses_per_prompt_copy(config, config.rollout.n, prompt_tokens)
         response = config.rollout.max_response_length
         duplication = per_prompt * (prompt_tokens + response) / (prompt_tokens + per_prompt * response)
         layer_bytes += (duplication - 1) * shape.attention_bytes(compute) + compute * shape.attention_width
@@ -199,15 +201,15 @@ def memory_of(
     recomputed = count_recomputed_layers(engine, shape)
     layers = max(1, shape.num_layers - recomputed)
     stored = recomputed * shape.hidden_size * residual
-    update, scored = _passes(config, shape, prompt_tokens)
+    update, scored = _largest_micro_batches(config, shape, prompt_tokens)
     logit_bytes = shape.vocab_size * LOGITS_BYTES
     cast = 0 if lora_rank or sharded else parameters
     process_gib = PROCESS_GIB + DEEPSPEED_GIB if sharded else PROCESS_GIB
-    return Memory(
+    return MemoryEstimate(
         weights=weights,
         optimizer=optimizer,
         reference=0.0 if lora_rank else parameters * width,  # with adapters, the reference is the policy without them
-        copy=_copy(config, parameters, device, bf16),
+        copy=_sampler_weight_bytes(config, parameters, device, bf16),
         gradients=gradients,
         activations=update.tokens
         * (layers * layer_bytes + stored + 8 * shape.hidden_size),  # the last norm is in no layer
@@ -215,53 +217,62 @@ def memory_of(
         casts=2.0 * cast if bf16 else 0.0,
         scoring=scored.tokens * layer_bytes
         + scored.predicted * logit_bytes,  # a layer's values are freed after the next layer
-        generator=_generator(config, shape, parameters, device, bf16, prompt_tokens),
+        generator=_sampler_bytes(config, shape, parameters, device, bf16, prompt_tokens),
         host=host,
         process=0.0 if config.resources.gpus else process_gib * GIB,
         checkpoint=STATE_BYTES * trained / engine.ranks,
-        average=average_bytes(config, shape, parameters),
+        average=averaged_weights_bytes(config, shape, parameters),
         lent=uses_vllm_sleep(config) or config.rollout.backend is not GeneratorBackend.vllm,
         kept=kept_gradients,
-        others=_other_parameters(config) * compute,
+        others=_count_frozen_model_params(config) * compute,
         backward=update.tokens * 2 * compute * shape.intermediate_size,
     )
 
 
-def _other_parameters(config: TrialConfig) -> int:
+def _count_frozen_model_params(config: TrialConfig) -> int:
     """The parameters of all `model.others`. A model without a local config.json counts with the policy's shape."""
     trunks = trunks_by_setting(config) if config.trainer.trunks else {}
     models = (
         trunks[key].config.model if (key := f"model.others.{name}") in trunks else replace(config.model, path=path)
         for name, path in config.model.others.items()
     )
-    return sum(shape_of(model).parameters for model in models)
+    return sum(read_decoder_shape(model).parameters for model in models)
 
 
-def _passes(config: TrialConfig, shape: Shape, prompt_tokens: int) -> tuple[Pass, Pass]:
+def _largest_micro_batches(
+    config: TrialConfig, shape: DecoderShape, prompt_tokens: int
+) -> tuple[MicroBatchSize, MicroBatchSize]:
     """The largest pass of an update, and the larger one of those that score a step or an evaluation."""
     rollout, evaluation = config.rollout, config.evaluation
     updates = config.trainer.updates_per_step
     if config.trainer.shuffle_responses:  # an update has some responses to nearly every prompt
-        update = largest_pass(config, shape, rollout.prompts_per_step, math.ceil(rollout.n / updates), prompt_tokens)
+        update = largest_micro_batch(
+            config, shape, rollout.prompts_per_step, math.ceil(rollout.n / updates), prompt_tokens
+        )
     else:
-        update = largest_pass(config, shape, rollout.prompts_per_step // updates, rollout.n, prompt_tokens)
+        update = largest_micro_batch(config, shape, rollout.prompts_per_step // updates, rollout.n, prompt_tokens)
     evaluated = min(evaluation.problems, evaluation.score_problems or evaluation.problems)
     step, held_out = (
-        largest_pass(config, shape, problems, n, prompt_tokens)
+        largest_micro_batch(config, shape, problems, n, prompt_tokens)
         for problems, n in ((rollout.prompts_per_step, rollout.n), (evaluated, evaluation.k))
     )
-    scored = Pass(max(step.tokens, held_out.tokens), max(step.predicted, held_out.predicted))
+    scored = MicroBatchSize(max(step.tokens, held_out.tokens), max(step.predicted, held_out.predicted))
     return update, scored
 
 
-def _copy(config: TrialConfig, parameters: int, device: Accelerator | None, bf16: bool) -> float:
-    if not has_copy(config) or (config.rollout.backend is GeneratorBackend.vllm and device is not None):
+def _sampler_weight_bytes(config: TrialConfig, parameters: int, device: Accelerator | None, bf16: bool) -> float:
+    if not sampler_has_own_weights(config) or (config.rollout.backend is GeneratorBackend.vllm and device is not None):
         return 0.0
     return parameters * (2 if bf16 else 4)
 
 
-def _generator(
-    config: TrialConfig, shape: Shape, parameters: int, device: Accelerator | None, bf16: bool, prompt_tokens: int
+def _sampler_bytes(
+    config: TrialConfig,
+    shape: DecoderShape,
+    parameters: int,
+    device: Accelerator | None,
+    bf16: bool,
+    prompt_tokens: int,
 ) -> float:
     """The sampler's memory in bytes.
 
@@ -274,9 +285,11 @@ def _generator(
     if config.rollout.backend is GeneratorBackend.native:
         width = 2 if bf16 else 4
         return tokens * shape.cache_bytes(width) + parameters * width
-    return tokens * shape.cache_bytes(2 if bf16 and has_copy(config) and not config.model.lora_rank else 4)
+    return tokens * shape.cache_bytes(
+        2 if bf16 and sampler_has_own_weights(config) and not config.model.lora_rank else 4
+    )
 
 
-def has_copy(config: TrialConfig) -> bool:
+def sampler_has_own_weights(config: TrialConfig) -> bool:
     """Whether the sampler has its own weights: with vLLM, and with an engine that may shard its weights."""
     return config.rollout.backend is GeneratorBackend.vllm or config.engine.backend is EngineBackend.deepspeed

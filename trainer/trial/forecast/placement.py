@@ -9,34 +9,38 @@ from __future__ import annotations
 from minrl.trainer.config import TrialConfig
 from minrl.trainer.config.accelerators import MachineSpec
 
-ROUNDING = 1e-6  # 1 / 0.1 is a little less than 10 in floating point
+ROUNDING_TOLERANCE = 1e-6  # 1 / 0.1 is a little less than 10 in floating point
 
 
-def share_reserved(config: TrialConfig) -> float:
+def reserved_gpu_share(config: TrialConfig) -> float:
     """The share of a GPU that `resources.gpus` reserves for each rank; 1 if a rank uses whole GPUs."""
     return config.resources.gpus if 0 < config.resources.gpus < 1 else 1.0
 
 
-def trials_on_one_gpu(share: float) -> int:
+def max_trials_per_gpu(share: float) -> int:
     """How many ranks fit on one GPU if each reserves this `share` of it; at least 1."""
-    return max(1, int(1 / share + ROUNDING))
+    return max(1, int(1 / share + ROUNDING_TOLERANCE))
 
 
-def to_reserve(config: TrialConfig, needed: float | None) -> float:
+def gpu_reservation_per_rank(config: TrialConfig, needed: float | None) -> float:
     """The GPUs to reserve for each rank: `resources.gpus`, or more if trials that share a GPU need more memory."""
     if not 0 < config.resources.gpus < 1 or needed is None:
         return config.resources.gpus
     return min(1.0, max(config.resources.gpus, needed))
 
 
-def places(num_gpus: int, gpus_per_rank: float) -> int:
+def max_ranks_per_node(num_gpus: int, gpus_per_rank: float) -> int:
     """How many ranks fit on the `num_gpus` GPUs of a computer if each reserves `gpus_per_rank`."""
-    return num_gpus * trials_on_one_gpu(gpus_per_rank) if gpus_per_rank < 1 else num_gpus // int(gpus_per_rank)
+    return num_gpus * max_trials_per_gpu(gpus_per_rank) if gpus_per_rank < 1 else num_gpus // int(gpus_per_rank)
 
 
-def at_a_time(config: TrialConfig, machine: MachineSpec, needed: float | None) -> int:
+def max_concurrent_trials(config: TrialConfig, machine: MachineSpec, needed: float | None) -> int:
     """How many trials like this one run at the same time; 0 if the machine has too few GPUs for one.
 
     Counts only GPUs, not processor cores.
     """
-    return machine.nodes * places(machine.gpus, to_reserve(config, needed)) // config.engine.ranks
+    return (
+        machine.nodes
+        * max_ranks_per_node(machine.gpus, gpu_reservation_per_rank(config, needed))
+        // config.engine.ranks
+    )

@@ -17,12 +17,12 @@ PROMPT_TOKENS = 128  # a competition problem with its chat template
 LOG_LENGTH_STD = 0.97
 NUMINA_MEDIANS = (386, 492, 644)  # Qwen2.5-Math-1.5B: its shortest batch, all batches, and its longest batch
 GSM8K_MEDIAN = 122  # Qwen2-7B-Instruct
-LONGEST_MEASURED_LIMIT = 4096  # the positions of Qwen2.5-Math. A higher limit suggests a model that reasons for longer
+MAX_MEASURED_LIMIT = 4096  # the positions of Qwen2.5-Math. A higher limit suggests a model that reasons for longer
 SAMPLING_SLOWDOWNS = (1.0, 1.5, 2.0)
 
 
 @dataclass(frozen=True, slots=True)
-class Lengths:
+class MeanTokenLengths:
     """The mean lengths of a prompt and of a response, in tokens."""
 
     prompt: float
@@ -30,25 +30,25 @@ class Lengths:
 
 
 @dataclass(frozen=True, slots=True)
-class Scenario:
+class ForecastScenario:
     """The assumptions of one forecast. sampling_slowdown: the real time of sampling, divided by the calculated one."""
 
-    lengths: Lengths
+    lengths: MeanTokenLengths
     sampling_slowdown: float
 
 
-def assume_scenarios(config: TrialConfig, known: Lengths | None = None) -> list[Scenario]:
+def build_forecast_scenarios(config: TrialConfig, known: MeanTokenLengths | None = None) -> list[ForecastScenario]:
     """The fast, the expected and the slow scenario. With `known` lengths, they differ only in the sampler's speed."""
     prompt = min(PROMPT_TOKENS, config.rollout.max_prompt_length, config.rollout.max_response_length / 2)
     return [
-        Scenario(known or Lengths(prompt, response), slowdown)
+        ForecastScenario(known or MeanTokenLengths(prompt, response), slowdown)
         for response, slowdown in zip(_assume_response_lengths(config), SAMPLING_SLOWDOWNS, strict=True)
     ]
 
 
-def assumed_lengths(config: TrialConfig) -> Lengths:
+def assumed_token_lengths(config: TrialConfig) -> MeanTokenLengths:
     """The lengths of the expected scenario."""
-    _, expected, _ = assume_scenarios(config)
+    _, expected, _ = build_forecast_scenarios(config)
     return expected.lengths
 
 
@@ -56,14 +56,14 @@ def _assume_response_lengths(config: TrialConfig) -> tuple[float, float, float]:
     limit = config.rollout.max_response_length
     if not is_pretrained(config.model):  # a toy model, whose limit is chosen for its longest solution
         return limit / 4, limit / 2, limit
-    short, expected, long = (mean_length(median, limit) for median in NUMINA_MEDIANS)
+    short, expected, long = (capped_lognormal_mean(median, limit) for median in NUMINA_MEDIANS)
     trains_on_numina = "numina" in str(config.task.params.get("train")).lower()
-    if trains_on_numina and limit <= LONGEST_MEASURED_LIMIT:
+    if trains_on_numina and limit <= MAX_MEASURED_LIMIT:
         return short, expected, long
-    return mean_length(GSM8K_MEDIAN, limit), expected, max(long, limit / 2)
+    return capped_lognormal_mean(GSM8K_MEDIAN, limit), expected, max(long, limit / 2)
 
 
-def mean_length(median: float, limit: int) -> float:
+def capped_lognormal_mean(median: float, limit: int) -> float:
     """The mean of log-normal lengths with this median, after they are cut off at `limit`."""
     normal = NormalDist()
     z = math.log(limit / median) / LOG_LENGTH_STD

@@ -25,11 +25,11 @@ from minrl.trainer.config.hub import download_model_config
 from minrl.trainer.config.preset_files import PRESETS_DIR
 from minrl.trainer.config.run_names import TOY_VOCAB_SIZE
 
-_fetched: dict[str, Path] = {}  # the config.json of each model
+_fetched_configs: dict[str, Path] = {}  # the config.json of each model
 
 
 @dataclass(frozen=True, slots=True)
-class Shape:
+class DecoderShape:
     """The sizes of a decoder.
 
     - attention_width: query heads * head size
@@ -106,26 +106,26 @@ class Shape:
         return 2 * compute * (self.attention_width + self.kv_width)
 
 
-def shape_of(model: ModelConfig) -> Shape:
+def read_decoder_shape(model: ModelConfig) -> DecoderShape:
     """The shape of a model, from its config.json if available (locally or in the hub's cache), else from `model`.
 
     Raises `ConfigError` for a config.json that does not describe a decoder in the usual settings.
     """
-    file = config_file(model.path)
+    file = find_model_config_file(model.path)
     if file is None:
-        return _from_preset(model)
+        return _shape_from_preset(model)
     try:
         content = json.loads(file.read_text())
         if content.get("model_type") in (*Architecture, None):
-            return _from_json(content)
-        return _from_meta_model(file, file.stat().st_mtime_ns)
+            return _shape_from_json(content)
+        return _shape_from_meta_model(file, file.stat().st_mtime_ns)
     except ConfigError:
         raise
     except (KeyError, ValueError, AttributeError) as error:
         raise ConfigError(f"{file} does not give the shape of a decoder: {error} is missing or no number") from error
 
 
-def config_file(path: str | None) -> Path | None:
+def find_model_config_file(path: str | None) -> Path | None:
     """The config.json of a local model or of one in the hub's cache; None if there is none."""
     if path is None:
         return None
@@ -139,52 +139,55 @@ def config_file(path: str | None) -> Path | None:
         cached = try_to_load_from_cache(path, "config.json")
     except HFValidationError:  # not a hub name either, which is reported when the model is loaded
         return None
-    return Path(cached) if isinstance(cached, str) else _fetched.get(path)
+    return Path(cached) if isinstance(cached, str) else _fetched_configs.get(path)
 
 
-def fetch_config(path: str) -> None:
-    """Downloads the config.json of a model that is not here. `config_file` finds it until this process ends."""
-    if config_file(path) is not None:
+def fetch_model_config(path: str) -> None:
+    """Downloads the config.json of a model that is not here.
+
+    `find_model_config_file` finds it until this process ends.
+    """
+    if find_model_config_file(path) is not None:
         return
     folder = tempfile.TemporaryDirectory(prefix="minrl-config-", ignore_cleanup_errors=True)
     atexit.register(folder.cleanup)
     if (file := download_model_config(path, Path(folder.name))) is not None:
-        _fetched[path] = file
+        _fetched_configs[path] = file
 
 
 def has_known_shape(path: str) -> bool:
     """Whether the model's shape is known without a download: from its config.json, or from a preset."""
-    return config_file(path) is not None or path in _in_presets()
+    return find_model_config_file(path) is not None or path in _model_presets_by_path()
 
 
 def has_exact_shape(model: ModelConfig) -> bool:
-    """Whether `shape_of` gives the sizes of this pretrained model, and the formulas cover its family."""
-    file = config_file(model.path)
+    """Whether `read_decoder_shape` gives the sizes of this pretrained model, and the formulas cover its family."""
+    file = find_model_config_file(model.path)
     if file is not None:
         return json.loads(file.read_text()).get("model_type") in list(Architecture)
-    preset = _in_presets().get(model.path or "", {})
+    preset = _model_presets_by_path().get(model.path or "", {})
     return all(preset.get(key) == getattr(model, key) for key in ("hidden_size", "intermediate_size", "num_layers"))
 
 
 @cache
-def _in_presets() -> dict[str, Mapping[str, Any]]:
+def _model_presets_by_path() -> dict[str, Mapping[str, Any]]:
     """The presets of models, by their paths."""
     files = (PRESETS_DIR / "model").rglob("*.yaml")
     return {str(preset.get("path")): preset for preset in map(read_yaml, files)}
 
 
-def parameters_on_meta(model: ModelConfig) -> int:
+def count_parameters_on_meta(model: ModelConfig) -> int:
     """The number of parameters, from building the model without weights. Imports torch and transformers."""
     from minrl.trainer.models.build import build_hf_config
     from minrl.trainer.models.loading import build_meta_model, load_hf_config
 
-    file = config_file(model.path)
+    file = find_model_config_file(model.path)
     shape = build_hf_config(model, model.vocab_size or TOY_VOCAB_SIZE) if file is None else load_hf_config(file)
     return sum(parameter.numel() for parameter in build_meta_model(shape).parameters())
 
 
 @cache
-def _from_meta_model(file: Path, modified_ns: int) -> Shape:
+def _shape_from_meta_model(file: Path, modified_ns: int) -> DecoderShape:
     """The shape of a model of another family, which is built on the meta device.
 
     transformers knows where each family keeps its sizes, and the defaults of those that config.json leaves out.
@@ -200,7 +203,7 @@ def _from_meta_model(file: Path, modified_ns: int) -> Shape:
     sizes = text_config.to_dict()
     sizes |= {name: sizes.get(alias) for name, alias in text_config.attribute_map.items() if sizes.get(name) is None}
     sizes |= {"intermediate_size": 0, "max_position_embeddings": get_context_length(model.config) or 2**20}
-    without_mlp = _from_json(sizes)
+    without_mlp = _shape_from_json(sizes)
     matrices = [layer.get_parameter("weight") for layer in list_linear_layers(decoder).values()]
     experts = [weight for name, weight in decoder.named_parameters() if ".experts." in name and weight.dim() == 3]
     experts_per_token = sizes.get("num_experts_per_tok") or sizes.get("top_k_experts") or 1
@@ -215,9 +218,9 @@ def _from_meta_model(file: Path, modified_ns: int) -> Shape:
     )
 
 
-def _from_preset(model: ModelConfig) -> Shape:
+def _shape_from_preset(model: ModelConfig) -> DecoderShape:
     head_size = model.hidden_size // model.num_heads
-    return Shape(
+    return DecoderShape(
         hidden_size=model.hidden_size,
         intermediate_size=model.intermediate_size,
         num_layers=model.num_layers,
@@ -230,10 +233,10 @@ def _from_preset(model: ModelConfig) -> Shape:
     )
 
 
-def _from_json(content: Mapping[str, Any]) -> Shape:
+def _shape_from_json(content: Mapping[str, Any]) -> DecoderShape:
     heads = int(content["num_attention_heads"])
     head_size = int(content.get("head_dim") or content["hidden_size"] // heads)
-    return Shape(
+    return DecoderShape(
         hidden_size=int(content["hidden_size"]),
         intermediate_size=int(content["intermediate_size"]),
         num_layers=int(content["num_hidden_layers"]),

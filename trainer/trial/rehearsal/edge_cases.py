@@ -33,24 +33,24 @@ from minrl.trainer.step.state import restore_step_state, serialize_step_state
 from minrl.trainer.step.sync_check import check_sampler_sync
 from minrl.trainer.trial import memory
 from minrl.trainer.trial.averaging import WeightAverage
-from minrl.trainer.trial.checkpoints import Saver
-from minrl.trainer.trial.display.tables import size
-from minrl.trainer.trial.forecast.compute_time import evaluated
+from minrl.trainer.trial.checkpoints import CheckpointSaver
+from minrl.trainer.trial.display.tables import format_byte_size
+from minrl.trainer.trial.forecast.compute_time import count_eval_problems
 from minrl.trainer.trial.rehearsal.fake_samplers import (
-    SHORT,
-    FixedSampler,
+    SHORT_RESPONSE_TOKENS,
+    FixedTokenSampler,
     Regrade,
-    StagedSampler,
-    all_correct,
-    all_wrong,
-    mixed,
+    TokenReplaySampler,
+    force_all_correct,
+    force_all_wrong,
+    force_mixed_verdicts,
 )
-from minrl.trainer.trial.rehearsal.job import Events, RehearsalJob
-from minrl.trainer.trial.rehearsal.meters import GrowthMeter
+from minrl.trainer.trial.rehearsal.job import RehearsalEventWriter, RehearsalJob
+from minrl.trainer.trial.rehearsal.meters import MemoryGrowthMeter
 
 TIME_LIMIT_S = 60.0  # for grading all problems, and for taking all steps
-GRADED_AT_ONCE = 64  # problems
-CUSTOM_RESPONSES = 256  # custom code may rely on the size of the batch, so it keeps one of up to this size
+GRADING_BATCH_SIZE = 64  # problems
+CUSTOM_CODE_BATCH_SIZE = 256  # custom code may rely on the size of the batch, so it keeps one of up to this size
 LR_SCALE = 1e-3  # staged responses teach nonsense, which must not make the model diverge
 ODD_RESPONSES = (
     "",
@@ -82,7 +82,7 @@ def with_small_batch(
     config = parts.config
     problems = parts.order.problems if problems is None else problems
     if has_custom_code(config):
-        at_least = max(at_least, CUSTOM_RESPONSES // config.rollout.n)
+        at_least = max(at_least, CUSTOM_CODE_BATCH_SIZE // config.rollout.n)
     count = min(at_least, config.rollout.prompts_per_step, len(problems))
     updates = config.trainer.updates_per_step if count == config.rollout.prompts_per_step else 1
     rollout = replace(config.rollout, prompts_per_step=count)
@@ -91,11 +91,16 @@ def with_small_batch(
     return replace(parts, config=replace(config, rollout=rollout, trainer=trainer), order=order)
 
 
-class Drills:
+class EdgeCaseRunner:
     """Tests edge cases with the `parts` of a trial that has ended. `samples` are ordinary responses of its policy."""
 
     def __init__(
-        self, job: RehearsalJob, parts: TrialComponents, base: Path, samples: Sequence[Rollout], events: Events
+        self,
+        job: RehearsalJob,
+        parts: TrialComponents,
+        base: Path,
+        samples: Sequence[Rollout],
+        events: RehearsalEventWriter,
     ) -> None:
         assert parts.data is not None
         assert parts.data.prompts is not None
@@ -104,7 +109,7 @@ class Drills:
         self._samples = samples
         self._base = base
         self._data, self._prompts = parts.data, parts.data.prompts
-        self._parts = replace(parts, config=_for_drills(parts.config, job.real_steps), ahead={})
+        self._parts = replace(parts, config=_edge_case_config(parts.config, job.real_steps), ahead={})
         self._small_batch_parts = with_small_batch(self._parts)
         self._step_number = job.config.trainer.steps
         assert isinstance(parts.generator, EpisodeSampler)
@@ -117,7 +122,7 @@ class Drills:
             parts.config.rollout, get_context_length(shape), str(job.config.model.path or "the model")
         )
         self._make_fake_sampler = partial(
-            StagedSampler,
+            TokenReplaySampler,
             tokenizer=self._tokenizer,
             room=limits,
             tokens=tokens or samples[0].prompt_ids,
@@ -134,8 +139,8 @@ class Drills:
             responses = 2 * capacity * config.engine.ranks
         sized = with_small_batch(self._parts, problems, math.ceil(responses / config.rollout.n))
         count = sized.config.rollout.prompts_per_step
-        parts = replace(sized, order=_LongestFirst(self._parts.order.problems, problems[:count]))
-        self._run_step(parts, self._make_fake_sampler(parts, longest=responses), mixed)
+        parts = replace(sized, order=_FixedBatchOrder(self._parts.order.problems, problems[:count]))
+        self._run_step(parts, self._make_fake_sampler(parts, longest=responses), force_mixed_verdicts)
         self._events.send_measurements(longest_trained_tokens=tokens)
 
     def sample_longest(self) -> None:
@@ -161,7 +166,7 @@ class Drills:
         problems = self._data.evaluated
         if self._job.is_shrunk or rollout.backend is GeneratorBackend.vllm:
             return
-        during, final = evaluated(config, len(problems))
+        during, final = count_eval_problems(config, len(problems))
         calls = [(during, evaluation.k), (min(final, MIN_PROBLEMS_PER_CALL), evaluation.final_k or 0)]
         count, k = max(calls, key=math.prod)
         capacity = rollout.max_tokens_in_flight // (self._prompts.longest + rollout.max_response_length)
@@ -174,10 +179,10 @@ class Drills:
     def train_on_rare_batches(self) -> None:
         """Each variant gets a batch of mixed groups, of all-wrong ones, of all-correct ones, and of empty responses."""
         cases = (
-            ("mixed groups", mixed, SHORT),
-            ("all responses wrong", all_wrong, SHORT),
-            ("all responses correct", all_correct, SHORT),
-            ("empty responses", mixed, 0),
+            ("mixed groups", force_mixed_verdicts, SHORT_RESPONSE_TOKENS),
+            ("all responses wrong", force_all_wrong, SHORT_RESPONSE_TOKENS),
+            ("all responses correct", force_all_correct, SHORT_RESPONSE_TOKENS),
+            ("empty responses", force_mixed_verdicts, 0),
         )
         for label, variant in self._job.variants.items():
             parts = replace(
@@ -191,10 +196,10 @@ class Drills:
         """Custom code takes all remaining steps. If that takes too long, it takes ten that lead to the last."""
         parts, last = self._small_batch_parts, self._job.real_steps
         deadline = time.monotonic() + TIME_LIMIT_S
-        growth = GrowthMeter()
+        growth = MemoryGrowthMeter()
         while self._step_number < last and time.monotonic() < deadline:
             self._events.send("doing", f"step {self._step_number + 1}")
-            self._run_step(parts, self._make_fake_sampler(parts), mixed)
+            self._run_step(parts, self._make_fake_sampler(parts), force_mixed_verdicts)
             growth.count_step()
         reached = self._step_number
         numbers = sorted({last * tenth // 10 for tenth in range(1, 11)})
@@ -202,13 +207,13 @@ class Drills:
             if number > reached:
                 self._events.send("doing", f"step {number}, after skipping most steps since {reached}")
                 self._step_number = number - 1
-                self._run_step(parts, self._make_fake_sampler(parts), mixed)
+                self._run_step(parts, self._make_fake_sampler(parts), force_mixed_verdicts)
                 growth.count_step()
         self._report_growth(growth)
         if reached < last:
             self._events.send("not_checked", f"most steps of {self._job.identity.variant} after step {reached}")
 
-    def _report_growth(self, growth: GrowthMeter) -> None:
+    def _report_growth(self, growth: MemoryGrowthMeter) -> None:
         steps = self._job.real_steps
         batch_ratio = (
             self._parts.config.rollout.prompts_per_step / self._small_batch_parts.config.rollout.prompts_per_step
@@ -219,18 +224,18 @@ class Drills:
             self._events.send_measurements(**{f"{kind}_step_growth_bytes": per_step})
             if kind == "host":
                 self._events.send_measurements(host_later_growth_bytes=per_step * (steps - growth.steps))
-            total = f"{size(per_step * steps)} in {steps:,} steps"
+            total = f"{format_byte_size(per_step * steps)} in {steps:,} steps"
             if batch_ratio > 1:
-                total += f", or {size(per_step * steps * batch_ratio)} if it grows with each response"
+                total += f", or {format_byte_size(per_step * steps * batch_ratio)} if it grows with each response"
             name = "GPU" if kind == "gpu" else kind
-            self._events.send("warning", f"{name} memory grows by {size(per_step)} a step. That is {total}")
+            self._events.send("warning", f"{name} memory grows by {format_byte_size(per_step)} a step. That is {total}")
 
     def save_last_checkpoint(self) -> Path:
         """Writes a checkpoint with all the state that custom code has gathered. Returns the folder of checkpoints."""
         record = TrialRecord(self._job.trial_path)
         shutil.rmtree(record.path / "checkpoints", ignore_errors=True)
         self._events.send("doing", f"checkpoint at step {self._step_number}")
-        saver = Saver(self._parts, record, self._base, WeightAverage(None))
+        saver = CheckpointSaver(self._parts, record, self._base, WeightAverage(None))
         saver.save_checkpoint(TrialProgress(step=self._step_number))
         saver.wait()
         return record.path / "checkpoints"
@@ -242,11 +247,11 @@ class Drills:
         if has_custom_code(self._parts.config):
             problems += self._data.training
         deadline = time.monotonic() + TIME_LIMIT_S
-        for start in range(0, len(problems), GRADED_AT_ONCE):
+        for start in range(0, len(problems), GRADING_BATCH_SIZE):
             if time.monotonic() > deadline:
                 self._events.send("not_checked", f"grading {len(problems) - start:,} of {len(problems):,} problems")
                 return
-            self._grade_texts(problems[start : start + GRADED_AT_ONCE], [self._samples[0].response])
+            self._grade_texts(problems[start : start + GRADING_BATCH_SIZE], [self._samples[0].response])
 
     def grade_power_towers(self) -> None:
         """Checks that custom grading does not hang on `POWER_TOWERS`. The built-in answer checker has a time limit."""
@@ -275,7 +280,7 @@ class Drills:
         if not self._rules.has_turns:
             return replace(self._samples[0], problem=problem, response=text, episode=None)
         tokens = self._tokenizer(text, add_special_tokens=False)["input_ids"]
-        [[rollout]] = EpisodeSampler(FixedSampler(tokens, self._rules.eos_ids[0]), self._rules).sample(
+        [[rollout]] = EpisodeSampler(FixedTokenSampler(tokens, self._rules.eos_ids[0]), self._rules).sample(
             [problem], 1, seed=0
         )
         return rollout
@@ -287,10 +292,10 @@ class Drills:
         staged = replace(parts, generator=EpisodeSampler(sampler, self._rules), regrade=regrade)
         train_step(self._step_number, staged, TrialProgress(step=self._step_number - 1), lambda phase: None)
         restore_step_state(parts, serialize_step_state(parts))
-        memory.peak(parts.config)  # a GPU's peak is the largest of these readings
+        memory.measure_peak_memory(parts.config)  # a GPU's peak is the largest of these readings
 
 
-class _LongestFirst(ProblemOrder):
+class _FixedBatchOrder(ProblemOrder):
     """Has the same batch in every step."""
 
     def __init__(self, problems: Sequence[Problem], batch: Sequence[Problem]) -> None:
@@ -301,7 +306,7 @@ class _LongestFirst(ProblemOrder):
         return list(self._batch)
 
 
-def _for_drills(config: TrialConfig, steps: int) -> TrialConfig:
+def _edge_case_config(config: TrialConfig, steps: int) -> TrialConfig:
     return replace(
         config,
         trainer=replace(config.trainer, steps=steps),

@@ -17,30 +17,30 @@ from minrl.trainer.rollout import Continuation, Group, Problem, Rollout, Verdict
 from minrl.trainer.step.components import TrialComponents
 
 Regrade = Callable[[list[Group]], list[Group]]
-SHORT = 8  # tokens of a response whose length does not matter
+SHORT_RESPONSE_TOKENS = 8  # tokens of a response whose length does not matter
 
 
-def mixed(groups: list[Group]) -> list[Group]:
+def force_mixed_verdicts(groups: list[Group]) -> list[Group]:
     """Every second response counts as correct, so that each method has something to learn from."""
     is_correct = cycle((True, False))
-    return [_graded(group, [next(is_correct) for _ in group.verdicts]) for group in groups]
+    return [_with_verdicts(group, [next(is_correct) for _ in group.verdicts]) for group in groups]
 
 
-def all_wrong(groups: list[Group]) -> list[Group]:
-    return [_graded(group, [False] * len(group.verdicts)) for group in groups]
+def force_all_wrong(groups: list[Group]) -> list[Group]:
+    return [_with_verdicts(group, [False] * len(group.verdicts)) for group in groups]
 
 
-def all_correct(groups: list[Group]) -> list[Group]:
-    return [_graded(group, [True] * len(group.verdicts)) for group in groups]
+def force_all_correct(groups: list[Group]) -> list[Group]:
+    return [_with_verdicts(group, [True] * len(group.verdicts)) for group in groups]
 
 
-def _graded(group: Group, correct: Sequence[bool]) -> Group:
+def _with_verdicts(group: Group, correct: Sequence[bool]) -> Group:
     verdicts = tuple(Verdict.correct if is_correct else Verdict.wrong for is_correct in correct)
     scores = None if group.scores is None else tuple(map(float, correct))
     return replace(group, verdicts=verdicts, scores=scores, unscored=frozenset(), undecided=frozenset())
 
 
-class FixedSampler:
+class FixedTokenSampler:
     """A `Generator` for the turns of episodes, which always writes the same tokens."""
 
     def __init__(self, tokens: Sequence[int], end: int) -> None:
@@ -64,7 +64,7 @@ class FixedSampler:
         """There is nothing to release."""
 
 
-class StagedSampler:
+class TokenReplaySampler:
     """A `Generator` that takes no time, because it cuts its responses from tokens that were sampled before.
 
     The first `longest` responses of a call reach the length limit. The others end after at most `short` tokens.
@@ -78,7 +78,7 @@ class StagedSampler:
         tokens: Sequence[int],
         end: int,
         longest: int = 0,
-        short: int = SHORT,
+        short: int = SHORT_RESPONSE_TOKENS,
     ) -> None:
         self._parts = parts
         self._tokenizer = tokenizer

@@ -14,10 +14,10 @@ from minrl.trainer.config import TrialConfig
 from minrl.trainer.config.device import pick_device
 from minrl.trainer.config.machine import ADAPTER_DIR
 from minrl.trainer.models.attention import get_compute_dtype
-from minrl.trainer.trial.rehearsal.float32_model import PlainModel, load_plain_model
-from minrl.trainer.trial.rehearsal.gradients import ALL, Deviation, Gradient, compare_gradients
+from minrl.trainer.trial.rehearsal.float32_model import Float32Model, load_float32_model
+from minrl.trainer.trial.rehearsal.gradients import ALL_PARAMETERS, GradientDeviation, GradientSketch, compare_gradients
 from minrl.trainer.trial.rehearsal.job import RehearsalError
-from minrl.trainer.trial.rehearsal.probe import Probe, repeat_in_float32
+from minrl.trainer.trial.rehearsal.probe import EngineProbeResult, recompute_gradient_in_float32
 from minrl.trainer.trial.rehearsal.probe_batch import GROUP_SIZE
 
 FLOAT32_LOGPROB_LIMIT = 1e-3  # mean difference in nats
@@ -27,18 +27,20 @@ WIDE_LIMIT = 0.5  # a limit from here on lets gross errors pass
 
 
 @dataclass(frozen=True)
-class PlainComparison:
+class Float32Comparison:
     logprob_difference: float
     logprob_limit: float
-    deviations: Sequence[Deviation]
+    deviations: Sequence[GradientDeviation]
 
     @property
-    def worst(self) -> Deviation:
+    def worst(self) -> GradientDeviation:
         return max(self.deviations, key=lambda deviation: deviation.share_of_limit)
 
-    def overall_deviation(self, aspect: str) -> Deviation:
+    def overall_deviation(self, aspect: str) -> GradientDeviation:
         overall = [
-            deviation for deviation in self.deviations if (deviation.parameters, deviation.aspect) == (ALL, aspect)
+            deviation
+            for deviation in self.deviations
+            if (deviation.parameters, deviation.aspect) == (ALL_PARAMETERS, aspect)
         ]
         return max(overall, key=lambda deviation: deviation.error)
 
@@ -73,41 +75,41 @@ class PlainComparison:
             )
 
 
-def compare_with_plain(probe: Probe, policy: Path, base: Path, config: TrialConfig) -> PlainComparison:
+def compare_with_float32(probe: EngineProbeResult, policy: Path, base: Path, config: TrialConfig) -> Float32Comparison:
     """Compares the engine's log-probabilities and gradient with those of the saved policy in float32.
 
     Only one float32 model is in memory at a time.
     """
 
     def compare_first_group(folder: Path, logprobs: Sequence[Tensor]) -> float:
-        plain = PlainModel(load_plain_model(folder), config).score(probe.batch.rollouts[:GROUP_SIZE])
-        return _mean_difference(plain, logprobs[:GROUP_SIZE])
+        plain = Float32Model(load_float32_model(folder), config).score(probe.batch.rollouts[:GROUP_SIZE])
+        return _mean_abs_difference(plain, logprobs[:GROUP_SIZE])
 
     differences = [compare_first_group(base, probe.scores.ref_logprobs)]
     if probe.adapter and (policy / "config.json").is_file():
         differences.append(compare_first_group(policy, probe.saved_logprobs))
-    model = load_plain_model(base, policy / ADAPTER_DIR) if probe.adapter else load_plain_model(policy)
+    model = load_float32_model(base, policy / ADAPTER_DIR) if probe.adapter else load_float32_model(policy)
     for name, weight in probe.adapter.items():
         model.get_parameter(name).data.copy_(weight)
-    plain = PlainModel(model, config)
+    plain = Float32Model(model, config)
     logprobs, exact = plain.forward_backward(probe.batch)
-    differences.append(_mean_difference(logprobs, probe.scores.logprobs))
+    differences.append(_mean_abs_difference(logprobs, probe.scores.logprobs))
     difference = torch.tensor(differences).max().item()  # Python's max would drop a NaN
     if get_compute_dtype(config.engine, pick_device(config)) is torch.float32:
-        return PlainComparison(difference, FLOAT32_LOGPROB_LIMIT, compare_gradients(probe.gradient, exact, []))
-    rounded: list[Gradient] = []
+        return Float32Comparison(difference, FLOAT32_LOGPROB_LIMIT, compare_gradients(probe.gradient, exact, []))
+    rounded: list[GradientSketch] = []
     for grid in ROUNDING_GRIDS:  # one rounding error can be small by chance, so a failure needs several
         with plain.rounding_to_bfloat16(grid):
             rounded_logprobs, gradient = plain.forward_backward(probe.batch)
         rounded.append(gradient)
-        limit = FLOAT32_LOGPROB_LIMIT + LOGPROB_ROUNDING_FACTOR * _mean_difference(logprobs, rounded_logprobs)
-        comparison = PlainComparison(difference, limit, compare_gradients(probe.gradient, exact, rounded))
+        limit = FLOAT32_LOGPROB_LIMIT + LOGPROB_ROUNDING_FACTOR * _mean_abs_difference(logprobs, rounded_logprobs)
+        comparison = Float32Comparison(difference, limit, compare_gradients(probe.gradient, exact, rounded))
         if len(rounded) == 1 and comparison.worst.share_of_limit <= 1:
             break
     device = pick_device(config) if plain.device == "cuda" else torch.device("cpu")
     del plain, model
     gc.collect()
-    repeated = repeat_in_float32(probe, base if probe.adapter else policy, config, device)
+    repeated = recompute_gradient_in_float32(probe, base if probe.adapter else policy, config, device)
     precise = [
         replace(deviation, aspect=f"{deviation.aspect} in float32")
         for deviation in compare_gradients(repeated, exact, [])
@@ -115,5 +117,5 @@ def compare_with_plain(probe: Probe, policy: Path, base: Path, config: TrialConf
     return replace(comparison, deviations=[*comparison.deviations, *precise])
 
 
-def _mean_difference(first: Sequence[Tensor], second: Sequence[Tensor]) -> float:
+def _mean_abs_difference(first: Sequence[Tensor], second: Sequence[Tensor]) -> float:
     return (torch.cat(list(first)) - torch.cat(list(second))).abs().mean().item()

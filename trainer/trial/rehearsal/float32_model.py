@@ -17,11 +17,11 @@ from minrl.trainer.config.choices import Denominator, LossAggMode, Ratio
 from minrl.trainer.config.device import runs_on_gpu
 from minrl.trainer.models.loading import load_checked_model
 from minrl.trainer.rollout import Rollout
-from minrl.trainer.trial.rehearsal.gradients import Gradient, sketch_gradient
+from minrl.trainer.trial.rehearsal.gradients import GradientSketch, sketch_gradient
 from minrl.trainer.trial.rehearsal.probe_batch import CLIP_HIGH, CLIP_LOW, ProbeBatch
 
 
-def load_plain_model(folder: Path, adapter: Path | None = None) -> nn.Module:
+def load_float32_model(folder: Path, adapter: Path | None = None) -> nn.Module:
     """The model in the host's memory. Its parameters have the same names as in the engine."""
     model = load_checked_model(folder, torch.float32, attention="eager")
     if adapter is not None:
@@ -32,7 +32,7 @@ def load_plain_model(folder: Path, adapter: Path | None = None) -> nn.Module:
     return plain
 
 
-class PlainModel:
+class Float32Model:
     """Runs `model` on the GPU if its weights, their gradients and as much again fit there."""
 
     def __init__(self, model: nn.Module, config: TrialConfig) -> None:
@@ -49,7 +49,7 @@ class PlainModel:
         """The log-probabilities of each response, [T] for its T tokens."""
         return [self._forward(rollout)[0].cpu() for rollout in rollouts]
 
-    def forward_backward(self, batch: ProbeBatch) -> tuple[list[Tensor], Gradient]:
+    def forward_backward(self, batch: ProbeBatch) -> tuple[list[Tensor], GradientSketch]:
         """The log-probabilities of each response, and the gradient of the batch's loss."""
         scored = []
         for row, rollout in enumerate(batch.rollouts):

@@ -15,7 +15,7 @@ import psutil
 
 from minrl.trainer.config import TrialConfig
 from minrl.trainer.records.directory import TrialIdentity
-from minrl.trainer.records.tracking.store import Tracking
+from minrl.trainer.records.tracking.store import MlflowTarget
 
 
 @dataclass(frozen=True)
@@ -37,14 +37,14 @@ class RehearsalJob:
     is_shrunk: bool
     folder: Path
     runs_dir: Path
-    tracking: Tracking | None
+    tracking: MlflowTarget | None
 
     @property
     def trial_path(self) -> Path:
         return self.folder / "trial"
 
 
-class Events:
+class RehearsalEventWriter:
     """Writes a line of JSON for each event, at once: the process may be killed at any moment."""
 
     def __init__(self, file: TextIO) -> None:
@@ -75,7 +75,7 @@ class Events:
         self.send("time_limit", None)
 
 
-class FullMemory(StrEnum):
+class ExhaustedMemory(StrEnum):
     """Which memory has run out."""
 
     host = "host"
@@ -83,18 +83,18 @@ class FullMemory(StrEnum):
     vllm = "vllm"  # the GPU's, when vLLM wanted its share
 
 
-def find_full_memory(text: str) -> FullMemory | None:
+def classify_out_of_memory(text: str) -> ExhaustedMemory | None:
     """Reads an error with its type, or a process's output. None if it reports no lack of memory."""
     if ("out of memory" in text and "cumem_allocator" in text) or "less than desired GPU memory utilization" in text:
-        return FullMemory.vllm
+        return ExhaustedMemory.vllm
     if re.search(r"OutOfMemoryError|(?i:cuda.*out of memory)|CUBLAS_STATUS_ALLOC_FAILED", text):
-        return FullMemory.gpu
+        return ExhaustedMemory.gpu
     if re.search(r"MemoryError|(can't|Cannot) allocate memory|std::bad_alloc", text):
-        return FullMemory.host
+        return ExhaustedMemory.host
     return None
 
 
-def resident_bytes(pid: int) -> int:
+def process_tree_resident_bytes(pid: int) -> int:
     """The memory of a process and all its descendants, without mapped files, which the system can drop."""
     total = 0
     with suppress(psutil.Error):  # one has just ended; the next reading is complete again

@@ -14,12 +14,12 @@ from torch._dynamo.utils import calculate_time_spent
 from minrl.core.allocator import give_back
 from minrl.trainer.rollout import CallError, Group
 from minrl.trainer.step.timer import PHASE_LABELS
-from minrl.trainer.trial.rehearsal.job import resident_bytes
+from minrl.trainer.trial.rehearsal.job import process_tree_resident_bytes
 
 MIN_GROWTH_BYTES = 4 * 2**20  # between two readings; less may come from the allocator
 
 
-class CompileMeter:
+class CompileTimeMeter:
     """Splits the time of `torch.compile` in this process by the phases of a trial."""
 
     def __init__(self) -> None:
@@ -40,7 +40,7 @@ class CompileMeter:
         return sum(self.seconds[name] for name in phases)
 
 
-class GrowthMeter:
+class MemoryGrowthMeter:
     """Reads the memory in use after 1, 2, 4, 8, ... steps. Each reading needs a slow garbage collection."""
 
     def __init__(self) -> None:
@@ -52,15 +52,15 @@ class GrowthMeter:
         if self.steps.bit_count() == 1:
             gc.collect()
             give_back()
-            self._readings["host"][self.steps] = resident_bytes(os.getpid())
+            self._readings["host"][self.steps] = process_tree_resident_bytes(os.getpid())
             self._readings["gpu"][self.steps] = torch.cuda.memory_allocated() if torch.cuda.is_initialized() else 0
 
     def growth_per_step(self) -> dict[str, float]:
         """The growth of memory in bytes per step, for "host" and "gpu"."""
-        return {kind: steady_growth(readings) for kind, readings in self._readings.items()}
+        return {kind: steady_growth_per_step(readings) for kind, readings in self._readings.items()}
 
 
-def steady_growth(bytes_by_step: Mapping[int, int]) -> float:
+def steady_growth_per_step(bytes_by_step: Mapping[int, int]) -> float:
     """The lower slope of the last two intervals. So a single jump, or a cache that has filled up, counts as zero."""
     intervals = list(pairwise(bytes_by_step.items()))[-2:]
     changes = [(after - before, last - first) for (first, before), (last, after) in intervals]

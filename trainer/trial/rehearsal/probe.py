@@ -24,7 +24,7 @@ from minrl.trainer.models.build import load_policy_for_training
 from minrl.trainer.models.lora import add_lora_adapters, load_checkpoint_state_dict, trainable_parameters
 from minrl.trainer.models.prompt_sharing import count_group_tokens
 from minrl.trainer.rollout import Scores, Scoring
-from minrl.trainer.trial.rehearsal.gradients import Gradient, sketch_gradient
+from minrl.trainer.trial.rehearsal.gradients import GradientSketch, sketch_gradient
 from minrl.trainer.trial.rehearsal.probe_batch import GROUP_SIZE, ProbeBatch
 
 if TYPE_CHECKING:
@@ -38,7 +38,7 @@ MAX_CLIPPED_NORM = 100.0  # a larger optim.grad_clip is meant to switch clipping
 
 
 @dataclass(frozen=True)
-class Probe:
+class EngineProbeResult:
     """The engine's results.
 
     - saved_logprobs: of the batch's first group, under the weights that the trial has saved
@@ -49,16 +49,16 @@ class Probe:
     saved_logprobs: Sequence[Tensor]
     adapter: Mapping[str, Tensor]
     scores: Scores
-    gradient: Gradient
+    gradient: GradientSketch
 
 
-def probe_engine(engine: ProbedEngine, config: TrialConfig, batch: ProbeBatch) -> Probe:
+def probe_engine(engine: ProbedEngine, config: TrialConfig, batch: ProbeBatch) -> EngineProbeResult:
     """Records the engine's log-probabilities and gradient on `batch`.
 
     It changes the optimizer's moments, but no weights. `config.engine` must be the engine's own object.
     """
     saved_logprobs = engine.score(batch.rollouts[:GROUP_SIZE]).logprobs
-    with _large_adapter(engine, config) as adapter, _small_passes(engine, config, batch):
+    with _use_large_adapter(engine, config) as adapter, _use_small_micro_batches(engine, config, batch):
         scores = engine.score(batch.rollouts)
         shifted = _shift_scores(scores, batch)
         if config.algorithm.baseline is Baseline.critic or config.optim.optimizer not in BUILT_IN_OPTIMIZERS:
@@ -68,11 +68,13 @@ def probe_engine(engine: ProbedEngine, config: TrialConfig, batch: ProbeBatch) -
             # The second update gets twice the norm at which it is clipped. It also shows what the first left behind.
             norm = engine.update(batch.mini, shifted, batch.algorithm, lr=0.0)[keys.ACTOR_GRAD_NORM]
             batch = batch.scale_loss(2 * min(config.optim.grad_clip, MAX_CLIPPED_NORM) / (norm or 1.0))
-            gradient = _read_update(engine, batch, shifted, config.optim.grad_clip)
-    return Probe(batch, saved_logprobs, adapter, scores, gradient)
+            gradient = _capture_update_gradient(engine, batch, shifted, config.optim.grad_clip)
+    return EngineProbeResult(batch, saved_logprobs, adapter, scores, gradient)
 
 
-def repeat_in_float32(probe: Probe, folder: Path, config: TrialConfig, device: torch.device) -> Gradient:
+def recompute_gradient_in_float32(
+    probe: EngineProbeResult, folder: Path, config: TrialConfig, device: torch.device
+) -> GradientSketch:
     """The gradient of the trainer's own passes in float32, on one rank. Here rounding hides no small error of theirs.
 
     folder: the saved policy, or with LoRA the base model.
@@ -111,11 +113,11 @@ def describe_attention(policy: PreTrainedModel) -> str:
     return f"{policy.config._attn_implementation}, with padded sequences"
 
 
-def _read_update(engine: ProbedEngine, batch: ProbeBatch, scores: Scores, clip: float) -> Gradient:
+def _capture_update_gradient(engine: ProbedEngine, batch: ProbeBatch, scores: Scores, clip: float) -> GradientSketch:
     """The gradient that reaches the optimizer, divided by the factor with which it should have been clipped."""
     if isinstance(engine, TorchEngine):
         parameters = trainable_parameters(engine.policy)
-        seen: list[Gradient] = []
+        seen: list[GradientSketch] = []
 
         def record_gradient(*_: object) -> None:
             if not seen:  # Muon has two optimizers
@@ -123,17 +125,17 @@ def _read_update(engine: ProbedEngine, batch: ProbeBatch, scores: Scores, clip: 
 
         with register_optimizer_step_pre_hook(record_gradient):
             metrics = engine.update(batch.mini, scores, batch.algorithm, lr=0.0)
-        clipped = seen[0] if seen else Gradient({}, 0.0)
+        clipped = seen[0] if seen else GradientSketch({}, 0.0)
     else:
         metrics, tensors = engine.probe_gradient(batch.mini, scores, batch.algorithm)
         clipped = sketch_gradient(tensors)
     norm = metrics[keys.ACTOR_GRAD_NORM]
     factor = max(1.0, (norm + 1e-6) / clip)  # torch and DeepSpeed both add this epsilon
-    return Gradient({name: factor * sketch for name, sketch in clipped.sketches.items()}, norm)
+    return GradientSketch({name: factor * sketch for name, sketch in clipped.sketches.items()}, norm)
 
 
 @contextmanager
-def _large_adapter(engine: ProbedEngine, config: TrialConfig) -> Iterator[dict[str, Tensor]]:
+def _use_large_adapter(engine: ProbedEngine, config: TrialConfig) -> Iterator[dict[str, Tensor]]:
     """Gives LoRA a random B within the block. After two steps, B is so small that errors in its terms would hide."""
     if not config.model.lora_rank:
         yield {}
@@ -155,7 +157,7 @@ def _large_adapter(engine: ProbedEngine, config: TrialConfig) -> Iterator[dict[s
 
 
 @contextmanager
-def _small_passes(engine: ProbedEngine, config: TrialConfig, batch: ProbeBatch) -> Iterator[None]:
+def _use_small_micro_batches(engine: ProbedEngine, config: TrialConfig, batch: ProbeBatch) -> Iterator[None]:
     """Within the block, each rank takes several micro-batches, with several chunks of logits."""
     settings = config.engine
 

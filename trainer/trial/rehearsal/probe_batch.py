@@ -59,7 +59,9 @@ def build_probe_batch(sampled: Sequence[Rollout], eos: int, config: TrialConfig,
     """
     rng = random.Random(seed)
     groups = GROUPS_PER_RANK * config.engine.ranks + 1
-    rollouts = [rollout for group_index in range(groups) for rollout in _cut_group(sampled, group_index, eos, rng)]
+    rollouts = [
+        rollout for group_index in range(groups) for rollout in _build_probe_group(sampled, group_index, eos, rng)
+    ]
     advantages = [(-1) ** index * rng.uniform(0.5, 1.5) for index in range(len(rollouts))]
     advantages[GROUP_SIZE + 1] = 0.0
     lengths = [len(rollout.response_ids) for rollout in rollouts]
@@ -73,7 +75,7 @@ def build_probe_batch(sampled: Sequence[Rollout], eos: int, config: TrialConfig,
     )
 
 
-def _cut_group(sampled: Sequence[Rollout], group_index: int, eos: int, rng: random.Random) -> list[Rollout]:
+def _build_probe_group(sampled: Sequence[Rollout], group_index: int, eos: int, rng: random.Random) -> list[Rollout]:
     """A response that is cut off, one that begins like it, and a short one with inserted tokens."""
     text = [token for rollout in sampled for token in (*rollout.prompt_ids[-PROMPT_TOKENS:], *rollout.response_ids)]
 

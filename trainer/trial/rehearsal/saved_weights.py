@@ -16,7 +16,7 @@ from minrl.trainer.config import TrialConfig
 from minrl.trainer.config.machine import ADAPTER_DIR
 from minrl.trainer.engines import Engine
 from minrl.trainer.models.adapter_weights import NamedWeights, merge_adapters
-from minrl.trainer.trial.rehearsal.float32_model import load_plain_model
+from minrl.trainer.trial.rehearsal.float32_model import load_float32_model
 from minrl.trainer.trial.rehearsal.job import RehearsalError
 
 
@@ -28,27 +28,27 @@ class WeightChecksums:
     adapter: Mapping[str, int]
 
 
-def checksum_engine(engine: Engine, config: TrialConfig) -> WeightChecksums:
+def checksum_engine_weights(engine: Engine, config: TrialConfig) -> WeightChecksums:
     has_adapter = bool(config.model.lora_rank)
     saves_model = config.model.lora_merge or not has_adapter
     return WeightChecksums(
-        model=_checksum(merge_adapters(engine.weights())) if saves_model else {},
-        adapter=_checksum(engine.state()["policy"].items()) if has_adapter else {},
+        model=_checksum_tensors(merge_adapters(engine.weights())) if saves_model else {},
+        adapter=_checksum_tensors(engine.state()["policy"].items()) if has_adapter else {},
     )
 
 
 def check_saved_weights(expected: WeightChecksums, policy: Path, base: Path) -> None:
     """Loads `policy` as a user would. Raises `RehearsalError` if any tensor differs."""
     if expected.model:
-        _compare_checksums(expected.model, load_plain_model(policy), policy.name)
+        _compare_checksums(expected.model, load_float32_model(policy), policy.name)
     if expected.adapter:
         _compare_checksums(
-            expected.adapter, load_plain_model(base, policy / ADAPTER_DIR), f"{policy.name}/{ADAPTER_DIR}"
+            expected.adapter, load_float32_model(base, policy / ADAPTER_DIR), f"{policy.name}/{ADAPTER_DIR}"
         )
 
 
 def _compare_checksums(expected: Mapping[str, int], model: nn.Module, folder: str) -> None:
-    loaded = _checksum((name, weight) for name, weight in model.state_dict().items() if name in expected)
+    loaded = _checksum_tensors((name, weight) for name, weight in model.state_dict().items() if name in expected)
     wrong = [name for name in expected if loaded.get(name) != expected[name]]
     if wrong:
         raise RehearsalError(
@@ -57,6 +57,6 @@ def _compare_checksums(expected: Mapping[str, int], model: nn.Module, folder: st
         )
 
 
-def _checksum(weights: NamedWeights) -> dict[str, int]:
+def _checksum_tensors(weights: NamedWeights) -> dict[str, int]:
     """The CRC-32 of each tensor in float32, which holds bfloat16 exactly. Adding zero removes the sign of -0."""
     return {name: zlib.crc32((weight.detach().cpu().float().flatten() + 0.0).numpy().data) for name, weight in weights}

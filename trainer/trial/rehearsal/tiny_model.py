@@ -17,10 +17,10 @@ from minrl.trainer.models.eos_tokens import get_eos_token_ids, read_generation_c
 from minrl.trainer.models.prompt_lengths import get_context_length
 from minrl.trainer.models.saving import copy_base_model_files, save_model
 
-SPARE_TOKENIZER = HUB_NAMES["smollm2_135m"]
+FALLBACK_TOKENIZER = HUB_NAMES["smollm2_135m"]
 LAYERS, HEADS, HEAD_SIZE = 2, 2, 32  # vLLM supports no smaller heads on a CPU
 WIDTH = HEADS * HEAD_SIZE
-SIZES = {
+TINY_SIZES = {
     "hidden_size": WIDTH,
     "intermediate_size": 2 * WIDTH,
     "num_hidden_layers": LAYERS,
@@ -28,11 +28,11 @@ SIZES = {
     "num_key_value_heads": 1,
     "head_dim": HEAD_SIZE,
 }
-SHRINKABLE = ("llama", "mistral", "qwen2", "qwen3")  # the types of models whose size depends only on `SIZES`
-TEACHING_STEPS = 60
+SHRINKABLE = ("llama", "mistral", "qwen2", "qwen3")  # the types of models whose size depends only on `TINY_SIZES`
+TRAINING_STEPS = 60
 
 
-def build_stand_in(model: ModelConfig, folder: Path) -> list[str]:
+def write_tiny_stand_in_model(model: ModelConfig, folder: Path) -> list[str]:
     """Writes the stand-in of a given model to `folder`. Returns what it lacks of that model, besides the weights.
 
     If the model's files are not available, it has the shape in `model` and SmolLM2's tokenizer. Raises `MissingError`
@@ -40,7 +40,7 @@ def build_stand_in(model: ModelConfig, folder: Path) -> list[str]:
     """
     differences = []
     real_files = find_model_files(model)
-    files = real_files or find_model_files(ModelConfig(SPARE_TOKENIZER))
+    files = real_files or find_model_files(ModelConfig(FALLBACK_TOKENIZER))
     if files is None:
         raise MissingError(f"the tokenizer of {model.path} is not available: download it, or set model.path=FOLDER")
     tokenizer, real_config = load_tokenizer(files), load_hf_config(files)
@@ -58,8 +58,8 @@ def build_stand_in(model: ModelConfig, folder: Path) -> list[str]:
         shape = build_hf_config(llama, len(tokenizer))
     with torch.random.fork_rng(devices=[]):
         torch.manual_seed(0)
-        stand_in = AutoModelForCausalLM.from_config(_shrunk(shape, eos_ids), dtype=torch.float32)
-        _teach_to_answer(stand_in, tokenizer, eos_ids[0])
+        stand_in = AutoModelForCausalLM.from_config(_shrink_model_config(shape, eos_ids), dtype=torch.float32)
+        _train_to_answer(stand_in, tokenizer, eos_ids[0])
     folder.mkdir(parents=True)
     copy_base_model_files(files, folder)
     generation = folder / "generation_config.json"
@@ -70,22 +70,22 @@ def build_stand_in(model: ModelConfig, folder: Path) -> list[str]:
     return differences
 
 
-def _shrunk(shape: PreTrainedConfig, eos_ids: tuple[int, ...]) -> PreTrainedConfig:
-    content = shape.to_dict() | SIZES | {"eos_token_id": list(eos_ids), "initializer_range": 0.02}
+def _shrink_model_config(shape: PreTrainedConfig, eos_ids: tuple[int, ...]) -> PreTrainedConfig:
+    content = shape.to_dict() | TINY_SIZES | {"eos_token_id": list(eos_ids), "initializer_range": 0.02}
     content.pop("quantization_config", None)
     if content.get("layer_types"):
         content["layer_types"] = [content["layer_types"][0], content["layer_types"][-1]]
     return type(shape).from_dict(content)
 
 
-def _teach_to_answer(model: PreTrainedModel, tokenizer: PreTrainedTokenizerBase, eos_id: int) -> None:
+def _train_to_answer(model: PreTrainedModel, tokenizer: PreTrainedTokenizerBase, eos_id: int) -> None:
     """Teaches the model to box a digit and stop. With random weights, every response would reach the length limit."""
     answers = [
         [*tokenizer.encode(f"It is \\boxed{{{digit}}}", add_special_tokens=False), eos_id] for digit in range(10)
     ]
     targets = torch.tensor([answer for answer in answers if len(answer) == len(answers[0])])
     optimizer = torch.optim.Adam(model.parameters(), lr=0.01)
-    for step in range(TEACHING_STEPS):
+    for step in range(TRAINING_STEPS):
         prompts = torch.randint(len(tokenizer), (len(targets), 1 + step))
         inputs = torch.cat([prompts, targets[:, :-1]], dim=1)
         logits = model(input_ids=inputs, logits_to_keep=targets.shape[1]).logits

@@ -29,19 +29,32 @@ from minrl.core.errors import ConfigError
 from minrl.core.files import write_sealed
 from minrl.trainer.config.compose import compose
 from minrl.trainer.records import reevaluation
-from minrl.trainer.records.directory import MIRROR, SUPERSEDED, MetricLine, State, Status, TrialIdentity, TrialRecord
+from minrl.trainer.records.directory import (
+    MIRROR_FILE,
+    SUPERSEDED_DIR,
+    LifecycleState,
+    MetricLine,
+    TrialIdentity,
+    TrialRecord,
+    TrialStatus,
+)
 from minrl.trainer.records.plan import read_plan, write_plan
-from minrl.trainer.records.tracking.parent import ensure_parent, mirror_sweep
-from minrl.trainer.records.tracking.store import Tracking, prepare_store
+from minrl.trainer.records.tracking.parent import ensure_sweep_run, sync_sweep_to_mlflow
+from minrl.trainer.records.tracking.store import MlflowTarget, prepare_mlflow_store
 from tests.analysis.runs.stores.readers import assert_equal, assert_equal_readers, read
 from tests.ports import free_port
 
 ACCURACY, FINAL = keys.REWARD_ACCURACY, keys.final(keys.VAL_ALL, keys.average_at(8))
-STATES = {"done": State.done, "other": State.done, "diverged": State.diverged, "killed": State.running}
+STATES = {
+    "done": LifecycleState.done,
+    "other": LifecycleState.done,
+    "diverged": LifecycleState.diverged,
+    "killed": LifecycleState.running,
+}
 GONE = 2**22 + 1  # above Linux's largest process id
 
 
-def trial(folder: Path, state: State = State.done, trial_id: str | None = None) -> TrialRecord:
+def trial(folder: Path, state: LifecycleState = LifecycleState.done, trial_id: str | None = None) -> TrialRecord:
     """Two steps, with values that MLflow stores in a special way."""
     record, variant = TrialRecord(folder), folder.name.partition("-")[0]
     identity = TrialIdentity(folder.parent.name, variant, 0, trial_id or variant, {"optim.lr": 1e-6})
@@ -50,7 +63,7 @@ def trial(folder: Path, state: State = State.done, trial_id: str | None = None) 
         record.append_metrics(step, {ACCURACY: step / 4, "nan": math.nan, "inf": math.inf, "whole": step})
     pq.write_table(pa.table({"step": [2], "response": [variant]}), folder / "samples" / "step_2.parquet")
     now = time.time()
-    record.write_status(Status(state, 2, 2, now, now, GONE, socket.gethostname()))
+    record.write_status(TrialStatus(state, 2, 2, now, now, GONE, socket.gethostname()))
     return record
 
 
@@ -65,16 +78,18 @@ def plan(sweep_dir: Path, *names: str) -> dict:
 def written(tmp_path_factory: pytest.TempPathFactory, initialised_database: Path) -> Path:
     runs_dir = tmp_path_factory.mktemp("written")
     shutil.copy(initialised_database, runs_dir / "mlflow.db")
-    prepare_store(uri := default_uri(runs_dir))
+    prepare_mlflow_store(uri := default_uri(runs_dir))
     records = [trial(runs_dir / "s" / f"{name}-{name}", state) for name, state in STATES.items()]
     records[2].append_metrics(2, {ACCURACY: 0.9})  # a step that is logged twice
     with pytest.MonkeyPatch.context() as patch:
-        patch.setattr("minrl.trainer.records.tracking.mirror.samples_table", lambda record: None)  # needs all columns
-        tracking = Tracking(uri, ensure_parent(uri, "s", plan(runs_dir / "s", *STATES, "waiting")))
+        patch.setattr(
+            "minrl.trainer.records.tracking.mirror.read_samples_table", lambda record: None
+        )  # needs all columns
+        tracking = MlflowTarget(uri, ensure_sweep_run(uri, "s", plan(runs_dir / "s", *STATES, "waiting")))
         for accuracy in (0.1, 0.7):  # the second evaluation replaces the trial's run
-            reevaluation.write(records[0], MetricLine(2, 5, {FINAL: accuracy}), {"k": 8}, [])
-            mirror_sweep(tracking, "s", records)
-        mirror_sweep(Tracking(uri), keys.SINGLE, [trial(runs_dir / keys.SINGLE / "alone-alone")])
+            reevaluation.write_final_evaluation(records[0], MetricLine(2, 5, {FINAL: accuracy}), {"k": 8}, [])
+            sync_sweep_to_mlflow(tracking, "s", records)
+        sync_sweep_to_mlflow(MlflowTarget(uri), keys.SINGLE, [trial(runs_dir / keys.SINGLE / "alone-alone")])
     return runs_dir
 
 
@@ -122,7 +137,7 @@ def test_without_mlflow(runs_dir: Path, caplog: pytest.LogCaptureFixture) -> Non
 
 def test_a_study_finds_its_samples_after_the_run_has_got_another_id(runs_dir: Path) -> None:
     runs = read(runs_dir, "s")
-    for mark in runs_dir.glob(f"s/*/{MIRROR}"):
+    for mark in runs_dir.glob(f"s/*/{MIRROR_FILE}"):
         mark.unlink()
     assert sorted(read_samples([runs])["response"]) == sorted(STATES)
     assert len({*read(runs_dir, "s").runs["run_id"]} - {*runs.runs["run_id"]}) == len(STATES)
@@ -172,7 +187,7 @@ def test_corrupted_samples_are_named(runs_dir: Path) -> None:
 def test_a_folder_that_another_machine_has_finished(runs_dir: Path) -> None:
     record = TrialRecord(runs_dir / "s" / "other-other")
     record.replace_metrics(record.metric_lines()[:2])
-    record.write_status(replace(record.status(), state=State.interrupted, step=1))
+    record.write_status(replace(record.status(), state=LifecycleState.interrupted, step=1))
     runs = read(runs_dir, "s")
     assert (states(runs)["other"], values(runs, "other")) == ("done", [0, 0.25, 0.5])
 
@@ -180,8 +195,8 @@ def test_a_folder_that_another_machine_has_finished(runs_dir: Path) -> None:
 def test_a_folder_that_another_machine_has_evaluated_again(runs_dir: Path) -> None:
     record, stored = TrialRecord(runs_dir / "s" / "done-done"), open_store(default_uri(runs_dir)).runs("s", "trial")
     [replaced] = [run for run in stored if not run.is_current]
-    reevaluation.write(record, MetricLine(2, 5, {FINAL: 0.1}), {"k": 8}, [])
-    write_sealed(record.path / MIRROR, {"run_id": replaced.run_id})
+    reevaluation.write_final_evaluation(record, MetricLine(2, 5, {FINAL: 0.1}), {"k": 8}, [])
+    write_sealed(record.path / MIRROR_FILE, {"run_id": replaced.run_id})
     assert values(read(runs_dir, "s"), "done", FINAL) == [0.7]
 
 
@@ -199,8 +214,8 @@ def test_changes_in_mlflow_do_not_change_results(runs_dir: Path, caplog: pytest.
 def test_the_plan_here_decides_which_trials_count(runs_dir: Path, caplog: pytest.LogCaptureFixture) -> None:
     """MLflow knows nothing of these changes, as after --offline."""
     plan(runs_dir / "s", "done", "diverged")
-    (runs_dir / "s" / SUPERSEDED).mkdir()
-    (runs_dir / "s" / "diverged-diverged").rename(runs_dir / "s" / SUPERSEDED / "diverged")
+    (runs_dir / "s" / SUPERSEDED_DIR).mkdir()
+    (runs_dir / "s" / "diverged-diverged").rename(runs_dir / "s" / SUPERSEDED_DIR / "diverged")
     assert list(states(read(runs_dir, "s"))) == ["done"]
     assert not caplog.text
     shutil.rmtree(runs_dir / "s" / "other-other")  # now it looks like a trial that another machine has added

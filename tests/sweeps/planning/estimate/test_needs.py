@@ -17,7 +17,7 @@ from minrl.sweeps.planning.estimate.totals import describe_price, forecast_total
 from minrl.sweeps.planning.trials import expand
 from minrl.trainer.config.compose import compose
 from minrl.trainer.config.machine import check_enough_gpus, describe_slow_bfloat16
-from minrl.trainer.trial.display.tables import size
+from minrl.trainer.trial.display.tables import format_byte_size
 
 WriteSpec = Callable[..., Path]
 Minrl = Callable[..., tuple[int, str]]
@@ -60,7 +60,9 @@ def test_a_sweep_s_disk_space_is_added_up(write_spec: WriteSpec) -> None:
 
     printed = StringIO()
     print_disk(trials, needs, 2, Console(file=printed, width=200))
-    assert f"{size(len(trials) * disk.after)} in all, and up to {size(most)}" in printed.getvalue()
+    assert (
+        f"{format_byte_size(len(trials) * disk.after)} in all, and up to {format_byte_size(most)}" in printed.getvalue()
+    )
 
 
 @pytest.mark.parametrize(("gpus", "accelerator"), [(0, None), (1, "l4-24gb")])

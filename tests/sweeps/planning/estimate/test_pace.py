@@ -19,7 +19,7 @@ from minrl.sweeps.planning.ledger import TrialRow, TrialState
 from minrl.sweeps.planning.trials import Trial, describe, expand, write_plan
 from minrl.trainer.config import ProgramConfig
 from minrl.trainer.config.compose import compose
-from minrl.trainer.records.directory import State, Status, TrialRecord
+from minrl.trainer.records.directory import LifecycleState, TrialRecord, TrialStatus
 
 PLANNED = TrialRow("grpo", 0, {}, "id", Path("x"), TrialState.planned, 0, 10)
 DONE = replace(PLANNED, standing=TrialState.done, step=10, started_at=100.0, updated_at=130.0)
@@ -78,7 +78,7 @@ def _end(runs_dir: Path, spec: SweepSpec, seconds: float, cores: int, evaluation
                 timed[keys.timing("evaluate")] = evaluation
             record.append_metrics(step, timed)
         record.write_status(
-            Status(State.done, steps, steps, 1000.0, 1000.0 + seconds, os.getpid(), socket.gethostname())
+            TrialStatus(LifecycleState.done, steps, steps, 1000.0, 1000.0 + seconds, os.getpid(), socket.gethostname())
         )
 
 

@@ -20,7 +20,7 @@ from minrl.sweeps.planning.ledger import TrialRow, TrialState, read_ledger
 from minrl.sweeps.ray_tune.clusters.jobs import HEAVY
 from minrl.sweeps.storage.stopping import STOP_FILE
 from minrl.trainer.records.directory import TrialRecord
-from minrl.trainer.records.result_versions import code_hash
+from minrl.trainer.records.result_versions import current_results_version
 from tests.ports import free_port, wait_for_port
 from tests.sweeps.conftest import ROOT, command_environment, start_minrl, start_python
 from tests.sweeps.ray_nodes import SIGNED, head
@@ -89,7 +89,7 @@ def test_a_sweep_goes_on_without_the_machine_that_sent_it(
     changed = tmp_path / "code"
     shutil.copytree(ROOT / "minrl", changed / "minrl", ignore=shutil.ignore_patterns("__pycache__", *HEAVY))
     results = changed / "minrl" / "trainer" / "record" / "results.py"
-    results.write_text(results.read_text().replace(code_hash(), "sent"))
+    results.write_text(results.read_text().replace(current_results_version(), "sent"))
     submit[1] = str(tmp_path / "small.yaml")
     sender = start_python(submit, changed)
     wait(lambda: sender.poll() is not None or ((found := row()) is not None and found.step >= 2))

@@ -8,7 +8,7 @@ from pathlib import Path
 import pytest
 
 from minrl.sweeps.planning.ledger import TrialState, read_ledger
-from minrl.trainer.records.cached_folders import ANSWERS
+from minrl.trainer.records.cached_folders import BASE_RESPONSES_DIR
 from minrl.trainer.records.directory import TrialRecord
 
 Minrl = Callable[..., tuple[int, str]]
@@ -29,7 +29,7 @@ def test_what_is_damaged_is_named_and_mended_by_the_command_that_is_told(
     before = {trial: TrialRecord(trial).metric_lines() for trial in (first, second, third, fourth)}
     bases = tmp_path / "runs" / ".bases"
     (base,) = (folder.parent for folder in bases.glob("*/report.json"))
-    answers = sorted((bases / ANSWERS).glob("*/*.parquet"))
+    answers = sorted((bases / BASE_RESPONSES_DIR).glob("*/*.parquet"))
     assert len(answers) == 2, "one a seed"
     weights = first / "policy" / "model.safetensors"
     whole = weights.read_bytes()

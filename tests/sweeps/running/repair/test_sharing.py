@@ -11,17 +11,19 @@ from mlflow import MlflowClient
 from minrl.core import keys
 from minrl.sweeps.storage.sharing import sent_in_background
 from minrl.trainer.config.compose import compose
-from minrl.trainer.records.directory import State, Status, TrialIdentity, TrialRecord
-from minrl.trainer.records.tracking.store import Tracking
-from minrl.trainer.records.trial_ids import trial_id
+from minrl.trainer.records.directory import LifecycleState, TrialIdentity, TrialRecord, TrialStatus
+from minrl.trainer.records.tracking.store import MlflowTarget
+from minrl.trainer.records.trial_ids import compute_trial_id
 
 
 def _done(path: Path, seed: int) -> Path:
     config, record = compose(["algorithm=grpo", f"seed={seed}"]), TrialRecord(path)
-    record.create(config, TrialIdentity(path.parent.name, "grpo", seed, trial_id(config)), {"code_hash": "c0de"})
+    record.create(
+        config, TrialIdentity(path.parent.name, "grpo", seed, compute_trial_id(config)), {"code_hash": "c0de"}
+    )
     for step in range(2):
         record.append_metrics(step, {keys.REWARD_ACCURACY: 0.5})
-    record.write_status(Status(State.done, 1, 1, 1000.0, 2000.0, 0, "here"))
+    record.write_status(TrialStatus(LifecycleState.done, 1, 1, 1000.0, 2000.0, 0, "here"))
     return path
 
 
@@ -36,6 +38,6 @@ def _sent(uri: str) -> set[str]:
 @pytest.mark.long
 def test_what_was_taken_over_can_be_compared_with_from_the_start(tmp_path: Path, store_uri: str) -> None:
     taken = [_done(tmp_path / "small" / f"grpo-seed{seed}", seed) for seed in range(2)]
-    with sent_in_background(taken, Tracking(store_uri)):
+    with sent_in_background(taken, MlflowTarget(store_uri)):
         while _sent(store_uri) != {"done0", "done1"}:  # or pytest ends it
             time.sleep(0.1)

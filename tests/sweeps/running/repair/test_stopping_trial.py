@@ -15,8 +15,8 @@ from minrl.sweeps.planning.ledger import TrialRow, TrialState, read_ledger
 from minrl.sweeps.planning.trials import describe, expand, write_plan
 from minrl.sweeps.progress.table import count_states, details
 from minrl.sweeps.running.repair.stopping_trial import find_trial, resume_trial, stop_trial
-from minrl.trainer.records.directory import State, Status, TrialRecord
-from minrl.trainer.records.result_versions import code_hash
+from minrl.trainer.records.directory import LifecycleState, TrialRecord, TrialStatus
+from minrl.trainer.records.result_versions import current_results_version
 
 SPEC = SweepSpec(source="small.yaml", name="small", variants={"grpo": ("algorithm=grpo",)}, seeds=(0, 1, 2))
 
@@ -25,13 +25,13 @@ SPEC = SweepSpec(source="small.yaml", name="small", variants={"grpo": ("algorith
 def sweep(tmp_path: Path) -> Path:
     """grpo-seed0 runs, in this process, grpo-seed1 has failed, and grpo-seed2 is planned."""
     trials = expand(SPEC)
-    write_plan(tmp_path / "small", describe(SPEC, trials, code_hash()))
-    for trial, state in zip(trials[:2], (State.running, State.failed), strict=True):
+    write_plan(tmp_path / "small", describe(SPEC, trials, current_results_version()))
+    for trial, state in zip(trials[:2], (LifecycleState.running, LifecycleState.failed), strict=True):
         record = TrialRecord(tmp_path / "small" / trial.directory)
-        record.create(trial.config, trial.identity, {"code_hash": code_hash()})
+        record.create(trial.config, trial.identity, {"code_hash": current_results_version()})
         for step in range(4):
             record.append_metrics(step, {})
-        record.write_status(Status(state, 3, 50, time.time(), time.time(), os.getpid(), socket.gethostname()))
+        record.write_status(TrialStatus(state, 3, 50, time.time(), time.time(), os.getpid(), socket.gethostname()))
     return tmp_path / "small"
 
 
@@ -59,7 +59,7 @@ def test_a_running_trial_is_asked_to_stop(sweep: Path) -> None:
     record = TrialRecord(row.path)
     status = record.status()
     assert status is not None
-    record.write_status(Status(**{**vars(status), "pid": 2**22 + 1}))  # killed before it could write that down
+    record.write_status(TrialStatus(**{**vars(status), "pid": 2**22 + 1}))  # killed before it could write that down
     row = trial(sweep, "grpo-seed0")
     assert (row.standing, row.reason) == (TrialState.stopped, "empty answers")
 

@@ -21,8 +21,8 @@ from minrl.sweeps.running.repair.doctor import repair
 from minrl.sweeps.running.repair.leftovers import locked
 from minrl.sweeps.running.repair.store_faults import examine_store
 from minrl.sweeps.running.repair.syncing import sync
-from minrl.trainer.records.directory import State, Status, TrialIdentity, TrialRecord
-from minrl.trainer.records.result_versions import code_hash
+from minrl.trainer.records.directory import LifecycleState, TrialIdentity, TrialRecord, TrialStatus
+from minrl.trainer.records.result_versions import current_results_version
 
 SPEC = SweepSpec(source="small.yaml", name="small", variants={"grpo": ("algorithm=grpo",)}, seeds=(0, 1, 2))
 STEPS = 5
@@ -30,26 +30,26 @@ STEPS = 5
 Synced = Callable[..., tuple[int, list[str]]]
 
 
-def _end(record: TrialRecord, state: State = State.done) -> None:
+def _end(record: TrialRecord, state: LifecycleState = LifecycleState.done) -> None:
     for step in range(STEPS):
         record.append_metrics(step, {keys.REWARD_MEAN: step / 3, keys.ROLLOUT_ENTROPY: 1 / (step + 1)})
-    record.write_status(Status(state, STEPS - 1, STEPS - 1, 1000.0, 2000.0, 2**22 + 1, socket.gethostname()))
+    record.write_status(TrialStatus(state, STEPS - 1, STEPS - 1, 1000.0, 2000.0, 2**22 + 1, socket.gethostname()))
 
 
 @pytest.fixture
 def trials(tmp_path: Path) -> list[TrialRecord]:
     """Of three planned trials of the sweep `small` two have ended; beside it lies one of `minrl train`."""
     planned = expand(SPEC)
-    write_plan(tmp_path / "small", describe(SPEC, planned, code_hash()))
+    write_plan(tmp_path / "small", describe(SPEC, planned, current_results_version()))
     records = []
     for trial in planned[:2]:
         records.append(TrialRecord(tmp_path / "small" / trial.directory))
-        records[-1].create(trial.config, trial.identity, {"code_hash": code_hash()})
+        records[-1].create(trial.config, trial.identity, {"code_hash": current_results_version()})
         _end(records[-1])
     alone = TrialRecord(tmp_path / "single" / "grpo-seed0")
     identity = TrialIdentity("single", "grpo", 0, planned[0].identity.trial_id)
-    alone.create(planned[0].config, identity, {"code_hash": code_hash()})
-    _end(alone, State.interrupted)
+    alone.create(planned[0].config, identity, {"code_hash": current_results_version()})
+    _end(alone, LifecycleState.interrupted)
     return records
 
 

@@ -16,7 +16,7 @@ from minrl.sweeps.storage import presence
 from minrl.sweeps.storage.presence import PROCESS, Life, Others, Presence, stop_workers, workers
 from minrl.sweeps.storage.shared_folder import WORKERS, SharedFolder
 from minrl.sweeps.storage.stopping import STOP_FILE, stop_requested
-from minrl.trainer.records.owner import REMOTE_SILENCE_S
+from minrl.trainer.records.owner import HEARTBEAT_TIMEOUT_S
 
 FAR = "far.away-1-00000000"
 
@@ -79,7 +79,7 @@ def test_nobody_is_gone_because_the_storage_was_away(tmp_path: Path, monkeypatch
     others = Others(SharedFolder(tmp_path))
     beats(tmp_path, 1.0)
     found = []
-    for seconds in (0, 30, REMOTE_SILENCE_S, 100, 100):  # between two looks
+    for seconds in (0, 30, HEARTBEAT_TIMEOUT_S, 100, 100):  # between two looks
         now[0] += seconds
         found.append(others.check_liveness(FAR))
     assert found == [Life.silent] * 4 + [Life.gone]
@@ -101,7 +101,7 @@ def test_a_worker_elsewhere_is_gone_after_minutes_of_silence(
     assert others.check_liveness(FAR) is Life.alive
     now[0] += 60
     assert others.check_liveness(FAR) is Life.silent
-    now[0] += REMOTE_SILENCE_S - 120
+    now[0] += HEARTBEAT_TIMEOUT_S - 120
     assert others.check_liveness(FAR) is Life.gone
     others.evict(FAR)
     assert Others(SharedFolder(tmp_path)).check_liveness(FAR) is Life.gone

@@ -15,8 +15,8 @@ from minrl.sweeps.planning.commands import configs
 from minrl.sweeps.running.job import Job
 from minrl.sweeps.running.workers.process import DIED, ProcessEnd, TrialProcess
 from minrl.trainer.config import ProgramConfig
-from minrl.trainer.records.directory import State, TrialIdentity, TrialRecord
-from minrl.trainer.records.input_hashes import inputs
+from minrl.trainer.records.directory import LifecycleState, TrialIdentity, TrialRecord
+from minrl.trainer.records.input_hashes import hash_trial_inputs
 
 pytestmark = pytest.mark.long
 
@@ -26,7 +26,9 @@ COMMAND = """echo '{{"step": 1, "loss": {seed}}}' > {dir}/log.jsonl"""
 def job(folder: Path, seed: int) -> Job:
     config = configs(ProgramConfig(COMMAND, None, "jsonl:", str(folder)), [], {}, [], [seed])[seed]
     identity = TrialIdentity("mine", "a", seed, str(seed) * 16)
-    return Job(config, identity, "", folder / str(seed), folder, None, folder / "stop", inputs=inputs(config))
+    return Job(
+        config, identity, "", folder / str(seed), folder, None, folder / "stop", inputs=hash_trial_inputs(config)
+    )
 
 
 def new_child(before: list[BaseProcess]) -> BaseProcess:
@@ -40,7 +42,7 @@ def assert_trains(process: TrialProcess, given: Job) -> None:
     assert process.wait(120) == ProcessEnd()
     status = TrialRecord(given.path).status()
     assert status is not None
-    assert status.state is State.done
+    assert status.state is LifecycleState.done
 
 
 def test_a_process_that_dies_before_it_reads_its_job_is_tried_again(tmp_path: Path) -> None:

@@ -11,8 +11,8 @@ from minrl.sweeps.file.spec import SweepSpec
 from minrl.sweeps.planning.ledger import TrialState, read_ledger
 from minrl.sweeps.planning.trials import Trial, describe, expand, write_plan
 from minrl.sweeps.running.workers.worker import note_death, note_failure
-from minrl.trainer.records.directory import State, Status, TrialRecord
-from minrl.trainer.records.result_versions import code_hash
+from minrl.trainer.records.directory import LifecycleState, TrialRecord, TrialStatus
+from minrl.trainer.records.result_versions import current_results_version
 
 SPEC = SweepSpec(source="small.yaml", name="small", variants={"grpo": ("algorithm=grpo",)}, seeds=(0,))
 
@@ -20,15 +20,15 @@ SPEC = SweepSpec(source="small.yaml", name="small", variants={"grpo": ("algorith
 @pytest.fixture
 def trial(tmp_path: Path) -> Trial:
     (planned,) = expand(SPEC)
-    write_plan(tmp_path / "small", describe(SPEC, [planned], code_hash()))
+    write_plan(tmp_path / "small", describe(SPEC, [planned], current_results_version()))
     return planned
 
 
 def test_a_trial_that_died_elsewhere_is_interrupted_whatever_the_clock_there_said(tmp_path: Path, trial: Trial) -> None:
     record = TrialRecord(tmp_path / "small" / trial.directory)
-    record.create(trial.config, trial.identity, {"code_hash": code_hash()})
+    record.create(trial.config, trial.identity, {"code_hash": current_results_version()})
     ahead = time.time() + 3600
-    record.write_status(Status(State.running, 3, 80, ahead, ahead, 1, "far.away"))
+    record.write_status(TrialStatus(LifecycleState.running, 3, 80, ahead, ahead, 1, "far.away"))
     assert read_ledger(tmp_path / "small")[0].standing is TrialState.running
     note_death(record.path)
     (row,) = read_ledger(tmp_path / "small")

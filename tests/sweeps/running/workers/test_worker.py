@@ -14,7 +14,7 @@ import pytest
 from minrl.sweeps.planning.ledger import TrialRow, TrialState, read_ledger
 from minrl.sweeps.storage.presence import workers
 from minrl.sweeps.storage.shared_folder import SharedFolder
-from minrl.trainer.records.directory import DIED, TrialRecord
+from minrl.trainer.records.directory import CRASH_COUNT_KEY, TrialRecord
 from tests.command import Started
 from tests.sweeps.object_store import BUCKET, object_store
 from tests.sweeps.same_trials import assert_mirror_is_whole, assert_same_trials
@@ -79,7 +79,7 @@ def test_two_workers_of_which_one_is_killed_end_like_an_undisturbed_sweep(
 
     assert_same_trials(tmp_path / "undisturbed", trained_here)
     assert_mirror_is_whole(trained_here)
-    assert sorted(TrialRecord(row.path).environment().get(DIED, 0) for row in rows(trained_here)) == [0, 1]
+    assert sorted(TrialRecord(row.path).environment().get(CRASH_COUNT_KEY, 0) for row in rows(trained_here)) == [0, 1]
     assert minrl("work", spec) == (0, "small: all 2 trials have ended, so nothing is left to train\n")
 
 

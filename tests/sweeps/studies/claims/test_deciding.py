@@ -11,9 +11,9 @@ import pytest
 from minrl.core.errors import ConfigError
 from minrl.sweeps.planning.ledger import read_ledger
 from minrl.sweeps.studies.claims.deciding import looks
-from minrl.trainer.evaluation.size import Size
+from minrl.trainer.evaluation.size import EvaluationSize
 from minrl.trainer.records.directory import MetricLine, TrialRecord
-from minrl.trainer.records.reevaluation import asked, write
+from minrl.trainer.records.reevaluation import read_final_eval_settings, write_final_evaluation
 
 WriteSpec = Callable[..., Path]
 Minrl = Callable[..., tuple[int, str]]
@@ -42,11 +42,11 @@ def evaluations(monkeypatch: pytest.MonkeyPatch) -> list[tuple[int, int]]:
     """Chooses 8 responses to each problem, but only once. Lists every new evaluation: its responses, and the trials."""
     done: list[tuple[int, int]] = []
 
-    def evaluate(sweep: str, size: Size, runs_dir: Path, *_: object, **__: object) -> int:
+    def evaluate(sweep: str, size: EvaluationSize, runs_dir: Path, *_: object, **__: object) -> int:
         rows = read_ledger(runs_dir / sweep)
-        left = [record for row in rows if asked(record := TrialRecord(row.path)) != size.to_dict()]
+        left = [record for row in rows if read_final_eval_settings(record := TrialRecord(row.path)) != size.to_dict()]
         for record in left:
-            write(record, MetricLine(5, 0, {}), size.to_dict(), [])
+            write_final_evaluation(record, MetricLine(5, 0, {}), size.to_dict(), [])
         done.append((size.k, len(left)))
         return 0
 

@@ -18,7 +18,7 @@ from minrl.sweeps.studies.rehearsal.plan import by_path
 from minrl.sweeps.studies.rehearsal.run import _find_memory_failure, _lack_of_memory
 from minrl.sweeps.studies.rehearsal.totals import trial_seconds
 from minrl.trainer.config.compose import compose
-from minrl.trainer.trial.rehearsal.job import FullMemory, find_full_memory
+from minrl.trainer.trial.rehearsal.job import ExhaustedMemory, classify_out_of_memory
 from tests.small_model import small_settings, sums, write_model, write_rows
 from tests.sweeps.broken_displays import break_estimates_and_displays
 
@@ -51,13 +51,13 @@ def rehearse(minrl, write_spec, tmp_path):
 @pytest.fixture
 def in_this_process(monkeypatch):
     """Each stage would take ten seconds to import torch and transformers."""
-    from minrl.trainer.trial.rehearsal.job import Events
+    from minrl.trainer.trial.rehearsal.job import RehearsalEventWriter
     from minrl.trainer.trial.rehearsal.stages import run_stage
 
     def run(stage, job, log):
         file = io.StringIO()
-        Events(file).send_measurements(host_memory_bytes=1)
-        run_stage(stage._name, job, Events(file))
+        RehearsalEventWriter(file).send_measurements(host_memory_bytes=1)
+        run_stage(stage._name, job, RehearsalEventWriter(file))
         for line in file.getvalue().splitlines():
             stage._handle_event(**json.loads(line))
 
@@ -84,7 +84,7 @@ def test_trials_must_fit_into_the_memory_that_ray_leaves(monkeypatch):
         return SimpleNamespace(measured={"host_memory_bytes": gib * 2**30, "host_later_growth_bytes": growth * 2**30})
 
     assert _find_memory_failure(trial(17.9)) is None
-    assert _find_memory_failure(trial(18.1)).full_memory is FullMemory.host
+    assert _find_memory_failure(trial(18.1)).full_memory is ExhaustedMemory.host
     assert not _find_memory_failure(trial(2, growth=38)).out_of_memory, "smaller settings are no remedy"
     assert not list(_lack_of_memory([trial(4.8)], 3))
     assert "--concurrency 3" in next(_lack_of_memory([trial(4, growth=0.8)], 4))
@@ -93,26 +93,26 @@ def test_trials_must_fit_into_the_memory_that_ray_leaves(monkeypatch):
 @pytest.mark.parametrize(
     ("error", "expected"),
     [
-        ("OutOfMemoryError: CUDA out of memory. Tried to allocate 2 GiB", FullMemory.gpu),
-        ("RuntimeError: CUDA Error: out of memory at cumem_allocator.cpp:62", FullMemory.vllm),
-        ("MachineError: out of memory\nRuntimeError: DefaultCPUAllocator: can't allocate memory", FullMemory.host),
-        ("MemoryError: ", FullMemory.host),
+        ("OutOfMemoryError: CUDA out of memory. Tried to allocate 2 GiB", ExhaustedMemory.gpu),
+        ("RuntimeError: CUDA Error: out of memory at cumem_allocator.cpp:62", ExhaustedMemory.vllm),
+        ("MachineError: out of memory\nRuntimeError: DefaultCPUAllocator: can't allocate memory", ExhaustedMemory.host),
+        ("MemoryError: ", ExhaustedMemory.host),
         ("ValueError: the judge is out of memory", None),
     ],
 )
 def test_an_error_shows_which_memory_is_full(error, expected):
-    assert find_full_memory(error) is expected
+    assert classify_out_of_memory(error) is expected
 
 
 def test_a_retry_saves_the_memory_that_was_full():
     def retry(full_memory, *settings):
         return smaller_settings(compose(["scale=paper_qwen_7b", *settings]), full_memory, DIVISORS[-1])
 
-    assert not retry(FullMemory.host, "engine.offload=none")
-    assert retry(FullMemory.host, "engine.offload=optimizer") == {"engine.offload": "none"}
-    assert retry(FullMemory.gpu, "engine.offload=none")["engine.offload"] == "optimizer"
-    assert "rollout.gpu_memory_utilization" not in retry(FullMemory.gpu)
-    assert list(retry(FullMemory.vllm)) == ["rollout.gpu_memory_utilization"]
+    assert not retry(ExhaustedMemory.host, "engine.offload=none")
+    assert retry(ExhaustedMemory.host, "engine.offload=optimizer") == {"engine.offload": "none"}
+    assert retry(ExhaustedMemory.gpu, "engine.offload=none")["engine.offload"] == "optimizer"
+    assert "rollout.gpu_memory_utilization" not in retry(ExhaustedMemory.gpu)
+    assert list(retry(ExhaustedMemory.vllm)) == ["rollout.gpu_memory_utilization"]
 
 
 def test_the_time_of_a_trial_by_hand():

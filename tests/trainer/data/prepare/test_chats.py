@@ -16,7 +16,7 @@ from minrl.trainer.data.overlap import find_leaked_problems
 from minrl.trainer.data.prepare.prepare import PrepareRequest, prepare_dataset
 from minrl.trainer.records import trial_ids
 from minrl.trainer.records.directory import TrialIdentity, TrialRecord
-from minrl.trainer.records.resuming import GIVEN, begun_before
+from minrl.trainer.records.resuming import OVERRIDES_KEY, find_trial_to_resume
 from minrl.trainer.rollout import Problem
 from minrl.trainer.tasks.math import MathTask
 
@@ -126,9 +126,9 @@ def test_a_trial_that_left_messages_out_is_another_trial(
     given = ["task=math", f"task.params.train={written(tmp_path / 'rows.jsonl', rows)}"]
     config = compose(given)
     with monkeypatch.context() as earlier_release:
-        earlier_release.setattr(trial_ids, "once_dropped", lambda config: False)
-        then = TrialIdentity("single", "grpo", 0, trial_ids.trial_id(config))
-    TrialRecord(tmp_path / then.folder).create(config, then, {GIVEN: given})
-    now = TrialIdentity("single", "grpo", 0, trial_ids.trial_id(config))
+        earlier_release.setattr(trial_ids, "has_formerly_dropped_messages", lambda config: False)
+        then = TrialIdentity("single", "grpo", 0, trial_ids.compute_trial_id(config))
+    TrialRecord(tmp_path / then.folder).create(config, then, {OVERRIDES_KEY: given})
+    now = TrialIdentity("single", "grpo", 0, trial_ids.compute_trial_id(config))
     assert (now == then) is is_same
-    assert begun_before(tmp_path, now, config, given)[0] == now
+    assert find_trial_to_resume(tmp_path, now, config, given)[0] == now

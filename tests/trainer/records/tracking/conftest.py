@@ -21,8 +21,8 @@ from mlflow.entities import Run
 
 from minrl.core import keys
 from minrl.trainer.config.compose import compose
-from minrl.trainer.records.directory import State, Status, TrialIdentity, TrialRecord
-from minrl.trainer.records.trial_ids import trial_id
+from minrl.trainer.records.directory import LifecycleState, TrialIdentity, TrialRecord, TrialStatus
+from minrl.trainer.records.trial_ids import compute_trial_id
 from tests.ports import free_port
 
 ENVIRONMENT = {"git_commit": "f" * 40, "git_dirty": True, "code_hash": "c0de", "hardware": "2 cores", "python": "3.11"}
@@ -36,15 +36,17 @@ Server = Callable[..., AbstractContextManager[str]]
 def ended(tmp_path: Path) -> EndedTrial:
     """Makes the directory of a trial of the sweep `demo` that has ended: three metrics a step, samples, evaluations."""
 
-    def make(seed: int = 0, steps: int = 4, state: State = State.done, runs: str = "runs") -> TrialRecord:
+    def make(
+        seed: int = 0, steps: int = 4, state: LifecycleState = LifecycleState.done, runs: str = "runs"
+    ) -> TrialRecord:
         config = compose(["algorithm=grpo", f"seed={seed}"])
         record = TrialRecord(tmp_path / runs / SWEEP / f"grpo-seed{seed}")
-        record.create(config, TrialIdentity(SWEEP, "grpo", seed, trial_id(config)), ENVIRONMENT)
+        record.create(config, TrialIdentity(SWEEP, "grpo", seed, compute_trial_id(config)), ENVIRONMENT)
         for step in range(steps):
             record.append_metrics(step, {"reward/mean": step / 3, "actor/pg_loss": float("nan"), "actor/lr": 2e-4})
         (record.path / "samples" / "step_0.parquet").write_bytes(b"rows")
         (record.path / "eval" / "step_0.json").write_text("{}")
-        record.write_status(Status(state, steps - 1, steps, 1000.0, 2000.0, 2**22 + 1, socket.gethostname()))
+        record.write_status(TrialStatus(state, steps - 1, steps, 1000.0, 2000.0, 2**22 + 1, socket.gethostname()))
         return record
 
     return make

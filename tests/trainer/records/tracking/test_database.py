@@ -19,14 +19,14 @@ from mlflow import MlflowClient
 from minrl.core import keys
 from minrl.core.addresses import default_uri
 from minrl.core.errors import ConfigError
-from minrl.trainer.records.tracking.missing import missing
-from minrl.trainer.records.tracking.parent import ensure_parent, mirror_sweep
-from minrl.trainer.records.tracking.store import Tracking, prepare_store
+from minrl.trainer.records.tracking.missing import find_unsynced_data
+from minrl.trainer.records.tracking.parent import ensure_sweep_run, sync_sweep_to_mlflow
+from minrl.trainer.records.tracking.store import MlflowTarget, prepare_mlflow_store
 
 if TYPE_CHECKING:
     from tests.trainer.records.tracking.conftest import EndedTrial, Seen
 
-PREPARE = "import sys; from minrl.trainer.records.tracking.store import prepare_store; prepare_store(sys.argv[1])"
+PREPARE = "import sys; from minrl.trainer.records.tracking.store import prepare_mlflow_store; prepare_mlflow_store(sys.argv[1])"
 
 
 # --- whole or not there -----------------------------------------------------------------------------------------------
@@ -41,7 +41,7 @@ def test_a_first_start_that_is_killed_leaves_no_half_made_database(tmp_path: Pat
             time.sleep(0.005)
         process.send_signal(signal.SIGKILL)
     assert not (tmp_path / "mlflow.db").exists()
-    prepare_store(uri)
+    prepare_mlflow_store(uri)
     assert MlflowClient(uri).get_experiment_by_name(keys.EXPERIMENT) is not None
     assert sorted(path.name for path in tmp_path.iterdir()) == [".mlflow.db.lock", "mlflow.db"]
 
@@ -73,11 +73,11 @@ def test_a_database_that_mlflow_left_half_made_is_named_with_what_to_do(tmp_path
         with pytest.raises(
             ConfigError, match=f"is damaged .*already exists.*move {file} away and run the same"
         ) as said:
-            prepare_store(uri)
+            prepare_mlflow_store(uri)
     assert "\n" not in str(said.value)
     assert "..." not in str(said.value)
     file.rename(tmp_path / "damaged.db")
-    prepare_store(uri)
+    prepare_mlflow_store(uri)
     assert MlflowClient(uri).get_experiment_by_name(keys.EXPERIMENT) is not None
 
 
@@ -93,18 +93,18 @@ def _cut(file: Path) -> None:
 
 @pytest.mark.long
 @pytest.mark.parametrize("harm", [_overwritten, _cut])
-def test_what_is_told_of_a_damaged_database_mends_it(
+def test_advice_for_a_damaged_database_repairs_it(
     store_uri: str, ended: EndedTrial, seen: Seen, tmp_path: Path, harm: Callable[[Path], None]
 ) -> None:
     record, file = ended(), tmp_path / "mlflow.db"
-    mirror_sweep(Tracking(store_uri), "demo", [record])
+    sync_sweep_to_mlflow(MlflowTarget(store_uri), "demo", [record])
     harm(file)
     with pytest.raises(ConfigError, match=f"malformed.*: move {file} away and run the same `minrl sweep` again"):
-        prepare_store(store_uri)
+        prepare_mlflow_store(store_uri)
     file.rename(tmp_path / "damaged.db")
     (tmp_path / "mlflow.db-journal").write_bytes(b"of the old database")
-    prepare_store(store_uri)
-    mirror_sweep(Tracking(store_uri, ensure_parent(store_uri, "demo", {"trials": []})), "demo", [record])
+    prepare_mlflow_store(store_uri)
+    sync_sweep_to_mlflow(MlflowTarget(store_uri, ensure_sweep_run(store_uri, "demo", {"trials": []})), "demo", [record])
     (run,) = seen.live(store_uri)
     assert seen.points(store_uri, run) == seen.written(record)
 
@@ -125,31 +125,31 @@ def test_a_runs_folder_that_was_moved_or_copied_is_written_to_where_it_is(
     shutil.copy(tmp_path / "mlflow.db", tmp_path / "runs" / "mlflow.db")
     (tmp_path / "runs").rename(before)
     uri = default_uri(before)
-    prepare_store(uri)
+    prepare_mlflow_store(uri)
     record = ended(runs="before")
-    mirror_sweep(Tracking(uri), "demo", [record])
+    sync_sweep_to_mlflow(MlflowTarget(uri), "demo", [record])
     kept = sorted((before / "mlartifacts").rglob("*"))
     assert kept
     shutil.copytree(before, after) if copied else before.rename(after)
 
     uri = default_uri(after)
-    prepare_store(uri)
+    prepare_mlflow_store(uri)
     assert _artifact_place(uri) == after / "mlartifacts"
     moved = type(record)(after / "demo" / record.path.name)
-    assert not any(missing(Tracking(uri), "demo", [moved]))
+    assert not any(find_unsynced_data(MlflowTarget(uri), "demo", [moved]))
     (moved.path / "eval" / "step_9.json").write_text("{}")
-    ensure_parent(uri, "demo", {"trials": []})
-    assert missing(Tracking(uri), "demo", [moved])[0].files == ("eval/step_9.json",)
+    ensure_sweep_run(uri, "demo", {"trials": []})
+    assert find_unsynced_data(MlflowTarget(uri), "demo", [moved])[0].files == ("eval/step_9.json",)
     assert len(list((after / "mlartifacts").rglob("plan.json"))) == 1
     assert (sorted((before / "mlartifacts").rglob("*")) == kept) if copied else not before.exists()
 
 
-def test_a_place_for_artifacts_that_somebody_chose_is_kept(initialised_database: Path, tmp_path: Path) -> None:
+def test_custom_artifact_location_is_kept(initialised_database: Path, tmp_path: Path) -> None:
     shutil.copy(initialised_database, tmp_path / "mlflow.db")
     uri, chosen = default_uri(tmp_path), tmp_path / "large disk" / "mlartifacts"
     MlflowClient(uri).create_experiment(keys.EXPERIMENT, artifact_location=chosen.as_uri())
     (tmp_path / "mlartifacts").mkdir()
-    prepare_store(uri)
+    prepare_mlflow_store(uri)
     assert _artifact_place(uri) == chosen
 
 
@@ -163,9 +163,9 @@ def test_a_runs_folder_may_have_any_name(
     (tmp_path / name).mkdir()
     shutil.copy(initialised_database, tmp_path / name / "mlflow.db")
     record, uri = ended(runs=name), default_uri(tmp_path / name)
-    prepare_store(uri)
-    mirror_sweep(Tracking(uri, ensure_parent(uri, "demo", {"trials": []})), "demo", [record])
-    assert not any(missing(Tracking(uri), "demo", [record]))
+    prepare_mlflow_store(uri)
+    sync_sweep_to_mlflow(MlflowTarget(uri, ensure_sweep_run(uri, "demo", {"trials": []})), "demo", [record])
+    assert not any(find_unsynced_data(MlflowTarget(uri), "demo", [record]))
     assert seen.points(uri, seen.live(uri)[0]) == seen.written(record)
     assert [path.name for path in tmp_path.iterdir()] == [name]
     assert len(list((tmp_path / name / "mlartifacts").rglob("plan.json"))) == 1

@@ -15,11 +15,11 @@ from mlflow import MlflowClient
 
 from minrl.analysis.runs.load import load
 from minrl.core import keys
-from minrl.trainer.records.directory import State
-from minrl.trainer.records.tracking.mirror import Mirror
-from minrl.trainer.records.tracking.missing import missing
-from minrl.trainer.records.tracking.parent import ensure_parent, finish_parent, mirror_sweep
-from minrl.trainer.records.tracking.store import Tracking, prepare_store
+from minrl.trainer.records.directory import LifecycleState
+from minrl.trainer.records.tracking.mirror import MlflowMirror
+from minrl.trainer.records.tracking.missing import find_unsynced_data
+from minrl.trainer.records.tracking.parent import ensure_sweep_run, finish_sweep_run, sync_sweep_to_mlflow
+from minrl.trainer.records.tracking.store import MlflowTarget, prepare_mlflow_store
 
 if TYPE_CHECKING:
     from tests.trainer.records.tracking.conftest import EndedTrial, Seen, Server
@@ -74,12 +74,12 @@ def lossy(losing: type[Losing]) -> Iterator[str]:
 @pytest.mark.thorough
 def test_runs_that_were_made_twice_count_once(lossy: str, losing: type[Losing], ended: EndedTrial, seen: Seen) -> None:
     record = ended()
-    prepare_store(lossy)
-    parent = ensure_parent(lossy, "demo", PLAN)
+    prepare_mlflow_store(lossy)
+    parent = ensure_sweep_run(lossy, "demo", PLAN)
     losing.lost.remove("/api/2.0/mlflow/runs/create")  # once more, for the trial
-    mirror = Mirror(Tracking(lossy, parent), record)
-    mirror.finish(State.done)
-    finish_parent(lossy, parent, {record.path.name: "done"})
+    mirror = MlflowMirror(MlflowTarget(lossy, parent), record)
+    mirror.finish(LifecycleState.done)
+    finish_sweep_run(lossy, parent, {record.path.name: "done"})
     assert sorted(path.rpartition("mlflow/")[2] for path in losing.lost) == ["experiments/create", "runs/create"]
 
     client = MlflowClient(losing.behind)
@@ -97,10 +97,10 @@ def test_runs_that_were_made_twice_count_once(lossy: str, losing: type[Losing], 
     tags = {key: run.data.tags[key] for key in (keys.TAG_KIND, keys.TAG_SWEEP, keys.TAG_TRIAL_ID, keys.TAG_RECORD)}
     client.create_run(experiment, tags=tags)
     client.create_run(experiment, tags={keys.TAG_KIND: "sweep", keys.TAG_SWEEP: "demo"})
-    tracking = Tracking(losing.behind, parent)
-    assert [each.twins for each in missing(tracking, "demo", [record], thorough=False)] == [1]
-    assert ensure_parent(losing.behind, "demo", PLAN) == parent
-    mirror_sweep(tracking, "demo", [record])
+    tracking = MlflowTarget(losing.behind, parent)
+    assert [each.twins for each in find_unsynced_data(tracking, "demo", [record], thorough=False)] == [1]
+    assert ensure_sweep_run(losing.behind, "demo", PLAN) == parent
+    sync_sweep_to_mlflow(tracking, "demo", [record])
     assert [each.info.run_id for each in seen.live(losing.behind)] == [run.info.run_id]
     assert [each.info.run_id for each in seen.live(losing.behind, "sweep")] == [parent]
-    assert not any(missing(tracking, "demo", [record]))
+    assert not any(find_unsynced_data(tracking, "demo", [record]))

@@ -28,18 +28,24 @@ from minrl.core import keys
 from minrl.core.errors import ConfigError
 from minrl.core.files import write_json
 from minrl.trainer.config.compose import compose, flatten_config
-from minrl.trainer.records.directory import MIRROR, State, Status, TrialIdentity, TrialRecord
+from minrl.trainer.records.directory import MIRROR_FILE, LifecycleState, TrialIdentity, TrialRecord, TrialStatus
 from minrl.trainer.records.samples import SampleRow, write_samples
 from minrl.trainer.records.tracking import mirror
-from minrl.trainer.records.tracking.contents import read_mark
-from minrl.trainer.records.tracking.mirror import Mirror
-from minrl.trainer.records.tracking.parent import Results, ensure_parent, finish_parent, mark_superseded, mirror_sweep
-from minrl.trainer.records.tracking.store import Tracking, prepare_store
-from minrl.trainer.records.trial_ids import trial_id
+from minrl.trainer.records.tracking.contents import read_mirror_file
+from minrl.trainer.records.tracking.mirror import MlflowMirror
+from minrl.trainer.records.tracking.parent import (
+    SweepRunSummary,
+    ensure_sweep_run,
+    finish_sweep_run,
+    mark_trial_superseded,
+    sync_sweep_to_mlflow,
+)
+from minrl.trainer.records.tracking.store import MlflowTarget, prepare_mlflow_store
+from minrl.trainer.records.trial_ids import compute_trial_id
 from tests.ports import free_port
 
 CONFIG = compose(["algorithm=grpo", "seed=3"])
-IDENTITY = TrialIdentity("demo", "grpo", 3, trial_id(CONFIG), {"rollout.n": 8})
+IDENTITY = TrialIdentity("demo", "grpo", 3, compute_trial_id(CONFIG), {"rollout.n": 8})
 ENVIRONMENT = {"git_commit": "f" * 40, "git_dirty": True, "code_hash": "c0de", "hardware": "2 cores", "python": "3.11"}
 
 
@@ -84,8 +90,8 @@ def _rows(tmp_path: Path) -> int:
 
 
 def test_a_trial_is_one_run_with_its_tags_and_parameters(store_uri: str, record: TrialRecord) -> None:
-    parent = ensure_parent(store_uri, "demo", {"trials": [{"trial_id": IDENTITY.trial_id}]})
-    Mirror(Tracking(store_uri, parent), record)
+    parent = ensure_sweep_run(store_uri, "demo", {"trials": [{"trial_id": IDENTITY.trial_id}]})
+    MlflowMirror(MlflowTarget(store_uri, parent), record)
     (run,) = _runs(store_uri, kind="trial")
     assert run.info.status == "RUNNING"
     assert run.info.run_name == "grpo-n=8-seed3"
@@ -103,7 +109,7 @@ def test_a_run_says_its_model_its_task_and_its_heldout_problems(store_uri: str, 
     own = ["model.path=/models/qwen-0.5b", "task=own", "task.name=parity:Parity"]
     record = TrialRecord(tmp_path / "demo" / "own")
     record.create(compose(own), IDENTITY, ENVIRONMENT)
-    run = Mirror(Tracking(store_uri), record)
+    run = MlflowMirror(MlflowTarget(store_uri), record)
     (found,) = _runs(store_uri, model="qwen-0.5b", task="parity:Parity")
     assert keys.TAG_HELDOUT not in found.data.tags
     assert found.data.tags[keys.TAG_NOTE] == "qwen-0.5b; parity:Parity"
@@ -114,46 +120,46 @@ def test_a_run_says_its_model_its_task_and_its_heldout_problems(store_uri: str, 
     assert found.data.params[keys.PARAM_BASE_WEIGHTS] == "c0ffee"
     assert found.data.tags[keys.TAG_NOTE] == "qwen-0.5b; parity:Parity, 40 held-out problems"
     MlflowClient(store_uri).set_tag(found.info.run_id, keys.TAG_NOTE, "the good one")
-    Mirror(Tracking(store_uri), record)
+    MlflowMirror(MlflowTarget(store_uri), record)
     (found,) = _runs(store_uri, heldout="40")
     assert found.data.tags[keys.TAG_NOTE] == "the good one", "what somebody has written stays"
 
 
-def test_a_sweeps_run_says_what_its_trials_are_of(store_uri: str) -> None:
+def test_sweep_run_describes_its_model_and_task(store_uri: str) -> None:
     for of in ("toy; arithmetic", "qwen; math (math500)"):
-        ensure_parent(store_uri, "demo", {"trials": [], "of": of})
+        ensure_sweep_run(store_uri, "demo", {"trials": [], "of": of})
         (run,) = _runs(store_uri, kind="sweep")
         assert run.data.tags[keys.TAG_OF] == run.data.tags[keys.TAG_NOTE] == of
     MlflowClient(store_uri).set_tag(run.info.run_id, keys.TAG_NOTE, "for the paper")
-    ensure_parent(store_uri, "demo", {"trials": [], "of": "llama"})
+    ensure_sweep_run(store_uri, "demo", {"trials": [], "of": "llama"})
     (run,) = _runs(store_uri, kind="sweep")
     assert (run.data.tags[keys.TAG_OF], run.data.tags[keys.TAG_NOTE]) == ("llama", "for the paper")
 
 
 @pytest.mark.long
-def test_names_reach_a_store_that_was_away_when_they_were_known(store_uri: str, record: TrialRecord) -> None:
+def test_run_description_is_sent_after_an_outage(store_uri: str, record: TrialRecord) -> None:
     record.write_heldout_count(7)
     _append(record, range(3))
-    record.write_status(Status(State.done, 2, 2, 0.0, 1.0, 1, "here"))
-    mirror_sweep(Tracking(store_uri), IDENTITY.sweep, [record])
+    record.write_status(TrialStatus(LifecycleState.done, 2, 2, 0.0, 1.0, 1, "here"))
+    sync_sweep_to_mlflow(MlflowTarget(store_uri), IDENTITY.sweep, [record])
     (found,) = _runs(store_uri, heldout="7")
     assert found.data.tags[keys.TAG_MODEL] == "toy Qwen2, 0.2 M parameters"
 
 
 def test_metrics_arrive_with_the_timestamps_of_the_record(store_uri: str, record: TrialRecord) -> None:
-    run = Mirror(Tracking(store_uri), record)
+    run = MlflowMirror(MlflowTarget(store_uri), record)
     for step in range(30):
         run.log(record.append_metrics(step, {"reward/mean": step / 3}))
-    run.finish(State.done)
+    run.finish(LifecycleState.done)
     (found,) = _runs(store_uri, kind="trial")
     assert _points(store_uri, found.info.run_id) == _expected(record)
     assert len(_expected(record)) == 30
 
 
-def test_replaying_twice_leaves_the_rows_of_once(store_uri: str, record: TrialRecord, tmp_path: Path) -> None:
+def test_replaying_metrics_is_idempotent(store_uri: str, record: TrialRecord, tmp_path: Path) -> None:
     for step in range(45):  # 45 x 25 values: more than one of MLflow's batches
         record.append_metrics(step, {f"section/name_{i}": step + i / 7 for i in range(25)})
-    run = Mirror(Tracking(store_uri), record)
+    run = MlflowMirror(MlflowTarget(store_uri), record)
     assert _rows(tmp_path) == 1125
     run.replay(record.metric_lines())
     run.replay(record.metric_lines()[20:40])
@@ -161,9 +167,9 @@ def test_replaying_twice_leaves_the_rows_of_once(store_uri: str, record: TrialRe
 
 
 def test_a_nan_is_kept_and_an_infinity_left_out(store_uri: str, record: TrialRecord, tmp_path: Path) -> None:
-    run = Mirror(Tracking(store_uri), record)
+    run = MlflowMirror(MlflowTarget(store_uri), record)
     run.log(record.append_metrics(0, {"actor/pg_loss": math.nan, "actor/grad_norm": math.inf, "reward/mean": 0.5}))
-    run.finish(State.diverged, "step 1: the loss is nan")
+    run.finish(LifecycleState.diverged, "step 1: the loss is nan")
     run.replay(record.metric_lines())
     (found,) = _runs(store_uri, kind="trial")
     assert math.isnan(_points(store_uri, found.info.run_id, "actor/pg_loss")[0][2])
@@ -175,12 +181,12 @@ def test_a_nan_is_kept_and_an_infinity_left_out(store_uri: str, record: TrialRec
 def test_the_end_of_a_trial_ends_its_run(store_uri: str, record: TrialRecord) -> None:
     (record.path / "samples" / "step_0.parquet").write_bytes(b"rows")
     (record.path / "eval" / "step_0.json").write_text("{}")
-    run = Mirror(Tracking(store_uri), record)
+    run = MlflowMirror(MlflowTarget(store_uri), record)
     for state, status in {
-        State.interrupted: "KILLED",
-        State.diverged: "FAILED",
-        State.failed: "FAILED",
-        State.done: "FINISHED",
+        LifecycleState.interrupted: "KILLED",
+        LifecycleState.diverged: "FAILED",
+        LifecycleState.failed: "FAILED",
+        LifecycleState.done: "FINISHED",
     }.items():
         run.finish(state)
         (found,) = _runs(store_uri, kind="trial", state=state)
@@ -196,13 +202,13 @@ def test_the_newest_responses_are_a_table_that_mlflow_shows(
     store_uri: str, record: TrialRecord, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     monkeypatch.setenv("MLFLOW_TRACKING_URI", store_uri)  # a client looks for tables there, whatever its own store is
-    run = Mirror(Tracking(store_uri), record)
+    run = MlflowMirror(MlflowTarget(store_uri), record)
     for step, response in ((9, "=1+1"), (10, "two")):
         rows = [SampleRow(step, "p0", 0, "1+1=", response, "2", "right", 1.0, None, True, (), (), (), "stop")]
         file = record.path / "samples" / f"step_{step}.parquet"
         write_samples(file, rows)
         run.log_artifacts([file])
-    run.finish(State.done)
+    run.finish(LifecycleState.done)
     experiment = MlflowClient(store_uri).get_experiment_by_name(keys.EXPERIMENT).experiment_id
     (row,) = MlflowClient(store_uri).load_table(experiment, "samples.json").to_dict("records")
     assert (row["step"], row["prompt"], row["response"], row["verdict"]) == (10, "1+1=", "two", "right")
@@ -211,40 +217,40 @@ def test_the_newest_responses_are_a_table_that_mlflow_shows(
 # --- going on -------------------------------------------------------------------------------------------------------
 
 
-def test_a_trial_that_goes_on_keeps_its_run(store_uri: str, record: TrialRecord) -> None:
-    first = Mirror(Tracking(store_uri), record)
+def test_resumed_trial_keeps_its_run(store_uri: str, record: TrialRecord) -> None:
+    first = MlflowMirror(MlflowTarget(store_uri), record)
     first.log(record.append_metrics(0, {"reward/mean": 0.0}))
-    first.finish(State.interrupted)
+    first.finish(LifecycleState.interrupted)
     _append(record, range(1, 4))  # written, and never sent: the process was killed
-    Mirror(Tracking(store_uri), record)
+    MlflowMirror(MlflowTarget(store_uri), record)
     (found,) = _runs(store_uri, kind="trial")
     assert (found.info.status, found.data.tags[keys.TAG_STATE]) == ("RUNNING", "running")
     assert _points(store_uri, found.info.run_id) == _expected(record)
 
 
 def test_a_crash_before_the_runs_id_was_noted_makes_no_second_run(store_uri: str, record: TrialRecord) -> None:
-    Mirror(Tracking(store_uri), record)
-    mark = read_mark(record.path)
-    (record.path / MIRROR).write_text(json.dumps({**mark, "run_id": None}))
-    Mirror(Tracking(store_uri), record)
+    MlflowMirror(MlflowTarget(store_uri), record)
+    mark = read_mirror_file(record.path)
+    (record.path / MIRROR_FILE).write_text(json.dumps({**mark, "run_id": None}))
+    MlflowMirror(MlflowTarget(store_uri), record)
     assert len(_runs(store_uri, kind="trial")) == 1
 
 
 def test_parameters_half_sent_are_completed_and_never_changed(store_uri: str, record: TrialRecord) -> None:
-    Mirror(Tracking(store_uri), record)
+    MlflowMirror(MlflowTarget(store_uri), record)
     more = replace(CONFIG, resources=replace(CONFIG.resources, cpus=7.0))  # what may differ within one trial
     record.create(more, IDENTITY, ENVIRONMENT)
-    assert not Mirror(Tracking(store_uri), record).behind
+    assert not MlflowMirror(MlflowTarget(store_uri), record).behind
     (found,) = _runs(store_uri, kind="trial")
     assert found.data.params["resources.cpus"] == str(CONFIG.resources.cpus)
 
 
 def test_the_same_trial_run_anew_replaces_the_old_run(store_uri: str, record: TrialRecord, tmp_path: Path) -> None:
-    Mirror(Tracking(store_uri), record).finish(State.done)
+    MlflowMirror(MlflowTarget(store_uri), record).finish(LifecycleState.done)
     (old,) = _runs(store_uri, kind="trial")
     again = _record(tmp_path / "again")
     _append(again, range(2))
-    Mirror(Tracking(store_uri), again)
+    MlflowMirror(MlflowTarget(store_uri), again)
     (new,) = [run for run in _runs(store_uri, kind="trial") if keys.TAG_SUPERSEDED not in run.data.tags]
     assert new.info.run_id != old.info.run_id
     assert [run.info.run_id for run in _runs(store_uri, superseded="true")] == [old.info.run_id]
@@ -254,17 +260,17 @@ def test_marking_a_trial_leaves_the_same_trial_of_other_sweeps(store_uri: str, t
     for sweep in ("one", "two"):
         path = TrialRecord(tmp_path / sweep)
         path.create(CONFIG, replace(IDENTITY, sweep=sweep), ENVIRONMENT)
-        Mirror(Tracking(store_uri), path)
-    mark_superseded(store_uri, IDENTITY.trial_id, "one")
+        MlflowMirror(MlflowTarget(store_uri), path)
+    mark_trial_superseded(store_uri, IDENTITY.trial_id, "one")
     assert [run.data.tags[keys.TAG_SWEEP] for run in _runs(store_uri, superseded="true")] == ["one"]
 
 
 def test_what_ended_offline_is_mirrored_later_with_its_own_times(store_uri: str, record: TrialRecord) -> None:
     _append(record, range(5))
-    record.write_status(Status(State.done, 4, 4, 1000.0, 2000.0, 1, "host"))
-    mirror_sweep(Tracking("http://127.0.0.1:9"), IDENTITY.sweep, [record])
+    record.write_status(TrialStatus(LifecycleState.done, 4, 4, 1000.0, 2000.0, 1, "host"))
+    sync_sweep_to_mlflow(MlflowTarget("http://127.0.0.1:9"), IDENTITY.sweep, [record])
     for _ in range(2):
-        mirror_sweep(Tracking(store_uri), IDENTITY.sweep, [record])
+        sync_sweep_to_mlflow(MlflowTarget(store_uri), IDENTITY.sweep, [record])
     (found,) = _runs(store_uri, kind="trial", state="done")
     assert (found.info.start_time, found.info.end_time) == (1_000_000, 2_000_000)
     assert _points(store_uri, found.info.run_id) == _expected(record)
@@ -275,16 +281,18 @@ def test_a_database_that_was_lost_is_filled_again_from_the_directories(
     store_uri: str, record: TrialRecord, tmp_path: Path, initialised_database: Path
 ) -> None:
     _append(record, range(3))
-    record.write_status(Status(State.done, 2, 2, 1000.0, 2000.0, 1, "host"))
-    mirror_sweep(Tracking(store_uri), IDENTITY.sweep, [record])
+    record.write_status(TrialStatus(LifecycleState.done, 2, 2, 1000.0, 2000.0, 1, "host"))
+    sync_sweep_to_mlflow(MlflowTarget(store_uri), IDENTITY.sweep, [record])
     (before,) = _runs(store_uri, kind="trial")
-    mirror_sweep(Tracking(store_uri), IDENTITY.sweep, [record])
+    sync_sweep_to_mlflow(MlflowTarget(store_uri), IDENTITY.sweep, [record])
     assert [run.info.run_id for run in _runs(store_uri, kind="trial")] == [before.info.run_id]
     file = tmp_path / "lost" / "mlflow.db"
     file.parent.mkdir()
-    write_json(record.path / MIRROR, read_mark(record.path) | {"uri": f"sqlite:///{file}"})  # as if it had been there
+    write_json(
+        record.path / MIRROR_FILE, read_mirror_file(record.path) | {"uri": f"sqlite:///{file}"}
+    )  # as if it had been there
     file.write_bytes(initialised_database.read_bytes())
-    mirror_sweep(Tracking(f"sqlite:///{file}"), IDENTITY.sweep, [record])
+    sync_sweep_to_mlflow(MlflowTarget(f"sqlite:///{file}"), IDENTITY.sweep, [record])
     (found,) = _runs(f"sqlite:///{file}", kind="trial", state="done")
     assert _points(f"sqlite:///{file}", found.info.run_id) == _expected(record)
     assert (found.info.start_time, found.info.end_time) == (1_000_000, 2_000_000)
@@ -294,10 +302,10 @@ def test_a_database_that_was_lost_is_filled_again_from_the_directories(
 
 
 def test_a_sweep_has_one_run_with_plan_and_final_states(store_uri: str, tmp_path: Path) -> None:
-    first = ensure_parent(store_uri, "demo", {"seeds": [0]})
-    assert ensure_parent(store_uri, "demo", {"seeds": [0, 1]}) == first
-    assert ensure_parent(store_uri, "other", {}) != first
-    finish_parent(store_uri, first, {"a": "done", "b": "diverged"})
+    first = ensure_sweep_run(store_uri, "demo", {"seeds": [0]})
+    assert ensure_sweep_run(store_uri, "demo", {"seeds": [0, 1]}) == first
+    assert ensure_sweep_run(store_uri, "other", {}) != first
+    finish_sweep_run(store_uri, first, {"a": "done", "b": "diverged"})
     client = MlflowClient(store_uri)
     assert client.get_run(first).info.status == "FINISHED"
     for name, expected in (("plan.json", {"seeds": [0, 1]}), ("states.json", {"a": "done", "b": "diverged"})):
@@ -305,18 +313,18 @@ def test_a_sweep_has_one_run_with_plan_and_final_states(store_uri: str, tmp_path
         assert json.loads(Path(local).read_text()) == expected
 
 
-def test_a_sweep_with_open_ends_is_not_finished(store_uri: str) -> None:
-    parent = ensure_parent(store_uri, "demo", {})
+def test_sweep_with_unfinished_trials_is_not_finished(store_uri: str) -> None:
+    parent = ensure_sweep_run(store_uri, "demo", {})
     for state, status in (("failed", "FAILED"), ("interrupted", "KILLED"), ("done", "FINISHED"), ("planned", "KILLED")):
-        finish_parent(store_uri, parent, {"a": "done", "b": state})
+        finish_sweep_run(store_uri, parent, {"a": "done", "b": state})
         assert MlflowClient(store_uri).get_run(parent).info.status == status
 
 
-def test_what_a_sweep_came_to_is_told_once_until_it_changes(store_uri: str) -> None:
-    parent = ensure_parent(store_uri, "demo", {})
+def test_sweep_results_are_logged_only_when_they_change(store_uri: str) -> None:
+    parent = ensure_sweep_run(store_uri, "demo", {})
     first, second = {"late/a": 0.5, "late/b": 1.0}, {"late/a": 0.75}
     for metrics in (first, first, second, second):
-        finish_parent(store_uri, parent, {"a": "done"}, Results("text", metrics))
+        finish_sweep_run(store_uri, parent, {"a": "done"}, SweepRunSummary("text", metrics))
     client = MlflowClient(store_uri)
     told = {key: [(each.step, each.value) for each in client.get_metric_history(parent, key)] for key in first}
     assert told["late/a"] == [(0, 0.5), (1, 0.75)]
@@ -340,18 +348,18 @@ def test_what_a_sweep_came_to_is_told_once_until_it_changes(store_uri: str) -> N
 def test_a_store_that_cannot_be_used_is_refused_in_one_line_within_seconds(uri: str, text: str) -> None:
     start = time.monotonic()
     with pytest.raises(ConfigError, match=text) as error:
-        prepare_store(uri)
+        prepare_mlflow_store(uri)
     assert "\n" not in str(error.value)
     assert time.monotonic() - start < 15
 
 
 def test_an_experiment_that_was_deleted_in_mlflow_is_restored(store_uri: str, caplog: pytest.LogCaptureFixture) -> None:
     """Its name stays taken, so no other one could be made."""
-    prepare_store(store_uri)
+    prepare_mlflow_store(store_uri)
     client = MlflowClient(store_uri)
     found = client.get_experiment_by_name(keys.EXPERIMENT)
     client.delete_experiment(found.experiment_id)
-    prepare_store(store_uri)
+    prepare_mlflow_store(store_uri)
     assert client.get_experiment(found.experiment_id).lifecycle_stage == "active"
     assert "restored the experiment" in caplog.text
 
@@ -359,7 +367,7 @@ def test_an_experiment_that_was_deleted_in_mlflow_is_restored(store_uri: str, ca
 def test_a_file_that_is_no_database_is_refused_and_left_alone(tmp_path: Path) -> None:
     (tmp_path / "mlflow.db").write_text("notes " * 1000)
     with pytest.raises(ConfigError, match="not a database"):
-        prepare_store(f"sqlite:///{tmp_path}/mlflow.db")
+        prepare_mlflow_store(f"sqlite:///{tmp_path}/mlflow.db")
     assert (tmp_path / "mlflow.db").read_text() == "notes " * 1000
 
 
@@ -368,7 +376,7 @@ def test_a_server_that_is_not_mlflow_is_refused() -> None:
         threading.Thread(target=other.serve_forever, daemon=True).start()
         try:
             with pytest.raises(ConfigError, match="does not answer"):
-                prepare_store(f"http://127.0.0.1:{other.server_port}")
+                prepare_mlflow_store(f"http://127.0.0.1:{other.server_port}")
         finally:
             other.shutdown()
 
@@ -410,8 +418,8 @@ def test_a_server_that_goes_away_and_comes_back_misses_nothing_and_doubles_nothi
     backend, port = f"sqlite:///{tmp_path}/server.db", free_port()
     (tmp_path / "server.db").write_bytes(initialised_database.read_bytes())
     with _server(backend, tmp_path / "files", port) as uri:
-        prepare_store(uri)
-        run = Mirror(Tracking(uri, ensure_parent(uri, "demo", {})), record)
+        prepare_mlflow_store(uri)
+        run = MlflowMirror(MlflowTarget(uri, ensure_sweep_run(uri, "demo", {})), record)
         for step in range(3):
             run.log(record.append_metrics(step, {"reward/mean": step / 3, "actor/pg_loss": math.nan}))
         assert not run.behind
@@ -423,13 +431,13 @@ def test_a_server_that_goes_away_and_comes_back_misses_nothing_and_doubles_nothi
             assert time.monotonic() - start < 5
         (record.path / "samples" / "step_5.parquet").write_bytes(b"rows")
         run.log_artifacts([record.path / "samples" / "step_5.parquet"])
-        finish_parent(uri, "0" * 32, {"a": "done"})
+        finish_sweep_run(uri, "0" * 32, {"a": "done"})
     assert run.behind
     assert sum("MLflow lacks grpo-seed3" in message for message in caplog.messages) == 1
     with _server(backend, tmp_path / "files", port):
         run.log(record.append_metrics(6, {"reward/mean": 2.0}))
         assert not run.behind
-        run.finish(State.done)
+        run.finish(LifecycleState.done)
         (found,) = _runs(uri, kind="trial", state="done")
         assert _points(uri, found.info.run_id) == _expected(record)
         assert len(_points(uri, found.info.run_id, "actor/pg_loss")) == 3
@@ -441,11 +449,11 @@ def test_a_store_that_never_answers_again_stops_nothing_and_is_caught_up_later(
     store_uri: str, record: TrialRecord, tmp_path: Path
 ) -> None:
     """The same directory first against an address where nobody listens, then against a store."""
-    run = Mirror(Tracking("http://127.0.0.1:9"), record)
+    run = MlflowMirror(MlflowTarget("http://127.0.0.1:9"), record)
     run.log(record.append_metrics(0, {"reward/mean": 0.5}))
-    run.finish(State.done)
+    run.finish(LifecycleState.done)
     assert run.behind
-    record.write_status(Status(State.done, 0, 0, 1.0, 2.0, 1, "host"))
-    mirror_sweep(Tracking(store_uri), IDENTITY.sweep, [record])
+    record.write_status(TrialStatus(LifecycleState.done, 0, 0, 1.0, 2.0, 1, "host"))
+    sync_sweep_to_mlflow(MlflowTarget(store_uri), IDENTITY.sweep, [record])
     (found,) = _runs(store_uri, kind="trial", state="done")
     assert _points(store_uri, found.info.run_id) == _expected(record)

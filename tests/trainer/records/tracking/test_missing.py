@@ -12,28 +12,31 @@ from mlflow import MlflowClient
 from minrl.core import keys
 from minrl.core.addresses import default_uri
 from minrl.core.errors import ConfigError
-from minrl.trainer.records.directory import State, TrialRecord
-from minrl.trainer.records.tracking.mirror import Mirror
-from minrl.trainer.records.tracking.missing import Missing, missing
-from minrl.trainer.records.tracking.parent import ensure_parent, mirror_sweep
-from minrl.trainer.records.tracking.store import Tracking
+from minrl.trainer.records.directory import LifecycleState, TrialRecord
+from minrl.trainer.records.tracking.mirror import MlflowMirror
+from minrl.trainer.records.tracking.missing import UnsyncedData, find_unsynced_data
+from minrl.trainer.records.tracking.parent import ensure_sweep_run, sync_sweep_to_mlflow
+from minrl.trainer.records.tracking.store import MlflowTarget
 
 if TYPE_CHECKING:
     from tests.trainer.records.tracking.conftest import EndedTrial, Seen
 
 
-def _look(uri: str, record: TrialRecord, thorough: bool = True) -> Missing:
-    (found,) = missing(Tracking(uri), "demo", [record], thorough)
+def _look(uri: str, record: TrialRecord, thorough: bool = True) -> UnsyncedData:
+    (found,) = find_unsynced_data(MlflowTarget(uri), "demo", [record], thorough)
     return found
 
 
 @pytest.mark.long
 def test_a_trial_that_was_sent_lacks_nothing(store_uri: str, ended: EndedTrial) -> None:
-    records = [ended(seed, state=state) for seed, state in enumerate((State.done, State.diverged, State.interrupted))]
-    tracking = Tracking(store_uri, ensure_parent(store_uri, "demo", {"trials": []}))
-    mirror_sweep(tracking, "demo", records)
+    records = [
+        ended(seed, state=state)
+        for seed, state in enumerate((LifecycleState.done, LifecycleState.diverged, LifecycleState.interrupted))
+    ]
+    tracking = MlflowTarget(store_uri, ensure_sweep_run(store_uri, "demo", {"trials": []}))
+    sync_sweep_to_mlflow(tracking, "demo", records)
     for thorough in (True, False):
-        assert [bool(found) for found in missing(tracking, "demo", records, thorough)] == [False] * 3
+        assert [bool(found) for found in find_unsynced_data(tracking, "demo", records, thorough)] == [False] * 3
 
 
 @pytest.mark.long
@@ -41,23 +44,23 @@ def test_a_store_put_back_from_a_backup_gets_what_came_after_it(
     store_uri: str, ended: EndedTrial, seen: Seen, tmp_path: Path
 ) -> None:
     early, late, never = ended(0), ended(1, steps=6), ended(2)
-    mirror_sweep(Tracking(store_uri), "demo", [early])
-    mirror = Mirror(Tracking(store_uri), early)
+    sync_sweep_to_mlflow(MlflowTarget(store_uri), "demo", [early])
+    mirror = MlflowMirror(MlflowTarget(store_uri), early)
     whole = late.metric_lines()
     (late.path / "metrics.jsonl").write_bytes(b"".join((late.path / "metrics.jsonl").read_bytes().splitlines(True)[:2]))
-    Mirror(Tracking(store_uri), late)  # two of six steps, and the run goes on
+    MlflowMirror(MlflowTarget(store_uri), late)  # two of six steps, and the run goes on
     shutil.copy(tmp_path / "mlflow.db", tmp_path / "backup.db")
     for line in whole[2:]:
         late.append_metrics(line.step, line.metrics)
-    mirror.finish(State.done, None, 2_000_000)
-    mirror_sweep(Tracking(store_uri), "demo", [early, late, never])
+    mirror.finish(LifecycleState.done, None, 2_000_000)
+    sync_sweep_to_mlflow(MlflowTarget(store_uri), "demo", [early, late, never])
     shutil.copy(tmp_path / "backup.db", tmp_path / "mlflow.db")
 
-    found = missing(Tracking(store_uri), "demo", [early, late, never])
+    found = find_unsynced_data(MlflowTarget(store_uri), "demo", [early, late, never])
     assert [each.points for each in found] == [0, 3 * 4, 3 * 4]
     assert [each.files for each in found[:2]] == [(), ()]  # the folder of artifacts was not put back
-    mirror_sweep(Tracking(store_uri), "demo", [early, late, never])
-    assert not any(missing(Tracking(store_uri), "demo", [early, late, never]))
+    sync_sweep_to_mlflow(MlflowTarget(store_uri), "demo", [early, late, never])
+    assert not any(find_unsynced_data(MlflowTarget(store_uri), "demo", [early, late, never]))
     runs = {run.data.tags[keys.TAG_SEED]: run for run in seen.live(store_uri)}
     for record in (early, late, never):
         run = runs[str(record.identity().seed)]
@@ -71,13 +74,13 @@ def test_a_hole_and_a_lost_file_are_seen_by_the_thorough_comparison(
 ) -> None:
     record = ended()
     lines = record.metric_lines()
-    mirror = Mirror(Tracking("http://127.0.0.1:9"), record)
-    mirror_sweep(Tracking(store_uri), "demo", [record])
+    mirror = MlflowMirror(MlflowTarget("http://127.0.0.1:9"), record)
+    sync_sweep_to_mlflow(MlflowTarget(store_uri), "demo", [record])
     (run,) = seen.live(store_uri)
     client = MlflowClient(store_uri)
     client.delete_run(run.info.run_id)  # another one in its place, which never had the steps in between
-    mirror = Mirror(Tracking(store_uri), _with_lines(record, [0, 3]))
-    mirror.finish(State.done)
+    mirror = MlflowMirror(MlflowTarget(store_uri), _with_lines(record, [0, 3]))
+    mirror.finish(LifecycleState.done)
     _with_lines(record, range(4), lines)
     shutil.rmtree(tmp_path / "mlartifacts" / seen.live(store_uri)[0].info.run_id / "artifacts" / "samples")
     assert not _look(store_uri, record, thorough=False)
@@ -95,18 +98,16 @@ def _with_lines(record: TrialRecord, steps: object, lines: object = None) -> Tri
 
 
 @pytest.mark.long
-def test_points_of_a_history_that_the_directory_no_longer_has_are_left_to_the_old_run(
-    store_uri: str, ended: EndedTrial, seen: Seen
-) -> None:
+def test_conflicting_values_stay_in_the_superseded_run(store_uri: str, ended: EndedTrial, seen: Seen) -> None:
     """A directory put back from a backup, whose trial then went on: its last steps have other times now."""
     record = ended()
-    mirror_sweep(Tracking(store_uri), "demo", [record])
+    sync_sweep_to_mlflow(MlflowTarget(store_uri), "demo", [record])
     (old,) = seen.live(store_uri)
     _with_lines(record, range(2))
     for step in (2, 3):
         record.append_metrics(step, {"reward/mean": 0.5})
     assert _look(store_uri, record, thorough=False).other
-    mirror_sweep(Tracking(store_uri), "demo", [record])
+    sync_sweep_to_mlflow(MlflowTarget(store_uri), "demo", [record])
     (new,) = seen.live(store_uri)
     assert new.info.run_id != old.info.run_id
     assert seen.points(store_uri, new) == seen.written(record)
@@ -115,14 +116,14 @@ def test_points_of_a_history_that_the_directory_no_longer_has_are_left_to_the_ol
 def test_a_trial_whose_process_was_killed_is_not_shown_as_running(
     store_uri: str, ended: EndedTrial, seen: Seen
 ) -> None:
-    record = ended(state=State.running)  # by a process that is no more
-    Mirror(Tracking(store_uri), record)
-    mirror_sweep(Tracking(store_uri), "demo", [record])
+    record = ended(state=LifecycleState.running)  # by a process that is no more
+    MlflowMirror(MlflowTarget(store_uri), record)
+    sync_sweep_to_mlflow(MlflowTarget(store_uri), "demo", [record])
     (run,) = seen.live(store_uri)
     assert (run.info.status, run.data.tags[keys.TAG_STATE]) == ("KILLED", "interrupted")
 
 
-def test_looking_makes_no_store_and_changes_none(ended: EndedTrial, tmp_path: Path, store_uri: str) -> None:
+def test_comparison_does_not_create_or_change_a_store(ended: EndedTrial, tmp_path: Path, store_uri: str) -> None:
     record = ended()
     absent = default_uri(tmp_path / "elsewhere")
     assert _look(absent, record).points == 12

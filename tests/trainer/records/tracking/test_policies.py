@@ -15,11 +15,11 @@ from minrl.core import keys
 from minrl.core.addresses import default_uri
 from minrl.core.errors import DamagedError
 from minrl.trainer.models.build import build_character_tokenizer, build_model
-from minrl.trainer.records.checksums import write_sums
-from minrl.trainer.records.directory import State, TrialRecord
-from minrl.trainer.records.tracking.parent import mirror_sweep
-from minrl.trainer.records.tracking.policies import log_policies
-from minrl.trainer.records.tracking.store import Tracking, prepare_store
+from minrl.trainer.records.checksums import write_checksums
+from minrl.trainer.records.directory import LifecycleState, TrialRecord
+from minrl.trainer.records.tracking.parent import sync_sweep_to_mlflow
+from minrl.trainer.records.tracking.policies import log_policies_to_mlflow
+from minrl.trainer.records.tracking.store import MlflowTarget, prepare_mlflow_store
 from tests.trainer.records.tracking.conftest import EndedTrial
 
 
@@ -28,7 +28,7 @@ def runs(tmp_path: Path, initialised_database: Path) -> Path:
     """With a store in it."""
     (tmp_path / "runs").mkdir()
     shutil.copy(initialised_database, tmp_path / "runs" / "mlflow.db")
-    prepare_store(default_uri(tmp_path / "runs"))
+    prepare_mlflow_store(default_uri(tmp_path / "runs"))
     return tmp_path / "runs"
 
 
@@ -38,8 +38,8 @@ def trial(ended: EndedTrial, runs: Path) -> TrialRecord:
     record, tokenizer = ended(), build_character_tokenizer()
     build_model(record.config().model, tokenizer, seed=0).save_pretrained(record.path / "policy")
     tokenizer.save_pretrained(record.path / "policy")
-    write_sums(record.path, (record.path / "policy").iterdir())
-    mirror_sweep(Tracking(default_uri(runs)), "demo", [record])
+    write_checksums(record.path, (record.path / "policy").iterdir())
+    sync_sweep_to_mlflow(MlflowTarget(default_uri(runs)), "demo", [record])
     return record
 
 
@@ -54,11 +54,11 @@ def test_mlflow_loads_a_policy_also_after_the_runs_folder_was_moved(
 ) -> None:
     import mlflow.transformers  # slow, and needed here alone
 
-    assert log_policies(default_uri(runs), [trial]) == 1
-    assert log_policies(default_uri(runs), [trial]) == 0
+    assert log_policies_to_mlflow(default_uri(runs), [trial]) == 1
+    assert log_policies_to_mlflow(default_uri(runs), [trial]) == 0
     expected = AutoModelForCausalLM.from_pretrained(trial.path / "policy").state_dict()
     runs = runs.rename(runs.with_name("moved"))
-    prepare_store(default_uri(runs))
+    prepare_mlflow_store(default_uri(runs))
     (model,) = _logged(runs)
     assert model.params == {"sweep": "demo", "variant": "grpo", "seed": "0", "model": model.params["model"]}
     assert MlflowClient(default_uri(runs)).get_run(model.source_run_id).data.tags[keys.TAG_POINT] == "grpo"
@@ -70,12 +70,12 @@ def test_mlflow_loads_a_policy_also_after_the_runs_folder_was_moved(
 
 
 @pytest.mark.long
-def test_one_that_was_cut_off_is_sent_anew(trial: TrialRecord, runs: Path) -> None:
+def test_interrupted_upload_is_repeated(trial: TrialRecord, runs: Path) -> None:
     client = MlflowClient(default_uri(runs))
     experiment = client.get_experiment_by_name(keys.EXPERIMENT).experiment_id
     (run,) = client.search_runs([experiment], f"tags.`{keys.TAG_KIND}` = 'trial'")
     client.create_logged_model(experiment, trial.path.name, run.info.run_id)
-    assert log_policies(default_uri(runs), [trial]) == 1
+    assert log_policies_to_mlflow(default_uri(runs), [trial]) == 1
     assert [model.status for model in _logged(runs)] == ["READY"]
 
 
@@ -84,9 +84,9 @@ def test_changed_weights_are_named_and_not_sent(trial: TrialRecord, runs: Path) 
     content = weights.read_bytes()
     weights.write_bytes(content[:-1] + bytes([content[-1] ^ 1]))
     with pytest.raises(DamagedError, match=r"model\.safetensors is damaged"):
-        log_policies(default_uri(runs), [trial])
+        log_policies_to_mlflow(default_uri(runs), [trial])
     assert not _logged(runs)
 
 
-def test_only_what_is_done_has_a_policy(ended: EndedTrial, runs: Path) -> None:
-    assert log_policies(default_uri(runs), [ended(state=State.interrupted)]) == 0
+def test_only_finished_trials_log_a_policy(ended: EndedTrial, runs: Path) -> None:
+    assert log_policies_to_mlflow(default_uri(runs), [ended(state=LifecycleState.interrupted)]) == 0

@@ -18,12 +18,12 @@ from typing import TYPE_CHECKING
 import pytest
 
 from minrl.sweeps.storage.objects import Copy, Storage
-from minrl.trainer.records.directory import State, TrialRecord
+from minrl.trainer.records.directory import LifecycleState, TrialRecord
 from minrl.trainer.records.tracking import mirror as module
-from minrl.trainer.records.tracking.mirror import Mirror
-from minrl.trainer.records.tracking.missing import missing
-from minrl.trainer.records.tracking.parent import ensure_parent, finish_parent
-from minrl.trainer.records.tracking.store import Tracking, prepare_store
+from minrl.trainer.records.tracking.mirror import MlflowMirror
+from minrl.trainer.records.tracking.missing import find_unsynced_data
+from minrl.trainer.records.tracking.parent import ensure_sweep_run, finish_sweep_run
+from minrl.trainer.records.tracking.store import MlflowTarget, prepare_mlflow_store
 from tests.conftest import ROOT
 from tests.ports import free_port
 from tests.sweeps.object_store import BUCKET, object_store
@@ -87,22 +87,22 @@ def test_sixteen_trials_write_at_once_and_nothing_is_lost_or_doubled(
     monkeypatch.setattr(module, "FLUSH_SECONDS", 0.0)  # a request a step
     records = [ended(seed, steps=1) for seed in range(WRITERS)]
     with mlflow_server(postgres, tmp_path / "files", workers=2) as uri:
-        prepare_store(uri)
-        parent = ensure_parent(uri, "demo", {"trials": []})
-        tracking = Tracking(uri, parent)
+        prepare_mlflow_store(uri)
+        parent = ensure_sweep_run(uri, "demo", {"trials": []})
+        tracking = MlflowTarget(uri, parent)
 
         def train(record: TrialRecord) -> None:
-            mirror = Mirror(tracking, record)
+            mirror = MlflowMirror(tracking, record)
             for step in range(1, STEPS):
                 mirror.log(record.append_metrics(step, {f"section/name_{key}": step + key / 7 for key in range(40)}))
-            mirror.finish(State.done)
+            mirror.finish(LifecycleState.done)
 
         start = time.monotonic()
         with ThreadPoolExecutor(WRITERS) as trials:
             list(trials.map(train, records))
         print(f"{WRITERS} trials of {STEPS} steps in {time.monotonic() - start:.1f} s")
-        finish_parent(uri, parent, {record.path.name: "done" for record in records})
-        lacking = [each for each in missing(tracking, "demo", records) if each]
+        finish_sweep_run(uri, parent, {record.path.name: "done" for record in records})
+        lacking = [each for each in find_unsynced_data(tracking, "demo", records) if each]
         assert lacking == []
         runs = seen.live(uri)
         assert len(runs) == WRITERS
@@ -124,11 +124,11 @@ def test_sixteen_trials_keep_everything_in_postgres_and_object_storage(
             monkeypatch.setenv(name, value)
         away = {"MLFLOW_S3_ENDPOINT_URL": store.surroundings["AWS_ENDPOINT_URL"]}
         with mlflow_server(postgres, f"{BUCKET}/mlflow", workers=2, **away) as uri:
-            prepare_store(uri)
-            tracking = Tracking(uri, ensure_parent(uri, "demo", {"trials": []}))
+            prepare_mlflow_store(uri)
+            tracking = MlflowTarget(uri, ensure_sweep_run(uri, "demo", {"trials": []}))
             kept = together(records, uri, tracking.parent_run_id, f"{BUCKET}/runs")
             print(f"the slowest trial's mean step: {alone:.3f} s with files, {kept:.3f} s, {kept / alone:.3f}")
-            assert [each for each in missing(tracking, "demo", records) if each] == []
+            assert [each for each in find_unsynced_data(tracking, "demo", records) if each] == []
             runs = {run.data.tags["minrl.seed"]: run for run in seen.live(uri)}
             for record in records:
                 assert seen.points(uri, runs[str(record.identity().seed)]) == seen.written(record)

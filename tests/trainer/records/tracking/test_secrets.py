@@ -8,10 +8,15 @@ from typing import TYPE_CHECKING
 import pytest
 
 from minrl.core.errors import ConfigError
-from minrl.trainer.records.directory import State
-from minrl.trainer.records.tracking.mirror import Mirror
-from minrl.trainer.records.tracking.parent import ensure_parent, finish_parent, mark_superseded, mirror_sweep
-from minrl.trainer.records.tracking.store import Tracking, prepare_store
+from minrl.trainer.records.directory import LifecycleState
+from minrl.trainer.records.tracking.mirror import MlflowMirror
+from minrl.trainer.records.tracking.parent import (
+    ensure_sweep_run,
+    finish_sweep_run,
+    mark_trial_superseded,
+    sync_sweep_to_mlflow,
+)
+from minrl.trainer.records.tracking.store import MlflowTarget, prepare_mlflow_store
 
 if TYPE_CHECKING:
     from tests.trainer.records.tracking.conftest import EndedTrial
@@ -35,9 +40,9 @@ def _tells(text: str) -> bool:
 
 
 @pytest.mark.parametrize("uri", ADDRESSES)
-def test_a_refused_address_is_told_without_its_secrets(uri: str) -> None:
+def test_rejected_uri_is_reported_without_credentials(uri: str) -> None:
     with pytest.raises(ConfigError) as refused:
-        prepare_store(uri)
+        prepare_mlflow_store(uri)
     assert not _tells(str(refused.value))
     assert refused.value.__cause__ is None
     assert refused.value.__suppress_context__ or refused.value.__context__ is None
@@ -49,14 +54,14 @@ def test_a_trial_without_its_store_writes_no_secret(
 ) -> None:
     record = ended()
     with caplog.at_level(logging.DEBUG):
-        Mirror(Tracking(uri), record).finish(State.done)
-        mirror_sweep(Tracking(uri), "demo", [record])
-        finish_parent(uri, "0" * 32, {})
-        for refusing in (lambda: ensure_parent(uri, "demo", {}), lambda: mark_superseded(uri, "id", "demo")):
+        MlflowMirror(MlflowTarget(uri), record).finish(LifecycleState.done)
+        sync_sweep_to_mlflow(MlflowTarget(uri), "demo", [record])
+        finish_sweep_run(uri, "0" * 32, {})
+        for refusing in (lambda: ensure_sweep_run(uri, "demo", {}), lambda: mark_trial_superseded(uri, "id", "demo")):
             with pytest.raises(ConfigError) as refused:
                 refusing()
             assert not _tells(str(refused.value))
     told = [message for message in caplog.messages if "MLflow lacks" in message]
     assert len(told) == 3
-    assert not any(map(_tells, (*caplog.messages, *capfd.readouterr(), repr(Tracking(uri)))))
+    assert not any(map(_tells, (*caplog.messages, *capfd.readouterr(), repr(MlflowTarget(uri)))))
     assert not any(_tells(path.read_text(errors="replace")) for path in record.path.rglob("*") if path.is_file())

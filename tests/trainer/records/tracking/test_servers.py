@@ -21,7 +21,7 @@ from cryptography.hazmat.primitives.asymmetric import ec
 from minrl.analysis.runs.stores.server import ServerStore
 from minrl.core import keys
 from minrl.core.errors import ConfigError
-from minrl.trainer.records.tracking.store import answering, connect, probe
+from minrl.trainer.records.tracking.store import check_store_reachable, connect_to_mlflow, explain_store_errors
 
 EXPERIMENT = {"experiment": {"experiment_id": "7", "name": keys.EXPERIMENT, "lifecycle_stage": "active"}}
 Serving = Callable[..., AbstractContextManager[str]]
@@ -79,15 +79,15 @@ def certificate(tmp_path: Path) -> str:
 
 @pytest.mark.parametrize("variable", ["MLFLOW_TRACKING_SERVER_CERT_PATH", "MLFLOW_TRACKING_INSECURE_TLS"])
 @pytest.mark.filterwarnings("ignore:Unverified HTTPS request")
-def test_a_private_certificate_counts_as_mlflow_is_told(
+def test_private_certificate_follows_mlflow_settings(
     variable: str, certificate: str, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     with serving(tls=certificate) as uri:
-        for read in (lambda: probe(uri), lambda: ServerStore(uri)):
-            with pytest.raises(ConfigError, match="set MLFLOW_TRACKING_SERVER_CERT_PATH"), answering(uri):
+        for read in (lambda: check_store_reachable(uri), lambda: ServerStore(uri)):
+            with pytest.raises(ConfigError, match="set MLFLOW_TRACKING_SERVER_CERT_PATH"), explain_store_errors(uri):
                 read()
         monkeypatch.setenv(variable, certificate if variable.endswith("PATH") else "true")
-        probe(uri)
+        check_store_reachable(uri)
         assert ServerStore(uri).identity == uri
 
 
@@ -96,13 +96,13 @@ def test_a_server_that_rejects_its_host_name_is_reported_with_what_to_do() -> No
     with serving(403, "Invalid Host header - possible DNS rebinding attack detected") as uri:
         with pytest.raises(ConfigError, match="mlflow server --allowed-hosts"):
             ServerStore(uri)
-        with pytest.raises(ConfigError, match="mlflow server --allowed-hosts"), answering(uri):
-            connect(uri).get_experiment_by_name(keys.EXPERIMENT)
+        with pytest.raises(ConfigError, match="mlflow server --allowed-hosts"), explain_store_errors(uri):
+            connect_to_mlflow(uri).get_experiment_by_name(keys.EXPERIMENT)
 
 
 @pytest.mark.long
 def test_a_request_may_take_longer_than_a_probe() -> None:
     """An upload of a model, or the list of a thousand runs."""
     with serving(delay_s=7) as uri:
-        probe(uri)
-        assert connect(uri).get_experiment_by_name(keys.EXPERIMENT).experiment_id == "7"
+        check_store_reachable(uri)
+        assert connect_to_mlflow(uri).get_experiment_by_name(keys.EXPERIMENT).experiment_id == "7"

@@ -10,8 +10,8 @@ from minrl.trainer.records.tracking import store
 
 def test_runs_are_read_in_pages(store_uri: str, monkeypatch: pytest.MonkeyPatch) -> None:
     """A thousand runs with all their metrics would be one answer of many megabytes."""
-    client = store.connect(store_uri)
-    experiment = store.experiment_id(client, store_uri)
+    client = store.connect_to_mlflow(store_uri)
+    experiment = store.get_or_create_experiment(client, store_uri)
     made = [client.create_run(experiment, start_time=start, tags={keys.TAG_SWEEP: "demo"}) for start in range(1, 6)]
     search, sizes = type(client).search_runs, []
 
@@ -22,6 +22,6 @@ def test_runs_are_read_in_pages(store_uri: str, monkeypatch: pytest.MonkeyPatch)
 
     monkeypatch.setattr(type(client), "search_runs", counted)
     monkeypatch.setattr(store, "RUNS_A_PAGE", 2)
-    found = store.runs_with_tags(client, experiment, {keys.TAG_SWEEP: "demo"})
+    found = store.search_runs_by_tags(client, experiment, {keys.TAG_SWEEP: "demo"})
     assert [run.info.run_id for run in found] == [run.info.run_id for run in reversed(made)]
     assert sizes == [2, 2, 1]

@@ -7,8 +7,8 @@ from typing import TYPE_CHECKING
 import pytest
 
 from minrl.analysis.imports.formats.tensorboard import read_events
-from minrl.trainer.records.directory import State
-from minrl.trainer.records.tracking.background import FOLDER, TensorboardLog
+from minrl.trainer.records.directory import LifecycleState
+from minrl.trainer.records.tracking.background import TENSORBOARD_DIR, TensorboardLog
 
 if TYPE_CHECKING:
     from tests.trainer.records.tracking.conftest import EndedTrial
@@ -23,8 +23,8 @@ def test_a_resumed_trial_has_each_step_once(ended: EndedTrial) -> None:
         log.log(record.metric_lines()[-1])  # from before it was opened
         for step in steps:
             log.log(record.append_metrics(step, {"reward/mean": step / 4}))
-        log.finish(State.done)
-    [file] = (record.path / FOLDER).iterdir()
+        log.finish(LifecycleState.done)
+    [file] = (record.path / TENSORBOARD_DIR).iterdir()
     run = read_events([file], "grpo-seed0", file.parent)
     steps, values = run.metrics["reward/mean"]
     assert steps.tolist() == [0, 1, 2, 3, 4, 5]

@@ -9,9 +9,9 @@ import pytest
 from mlflow import MlflowClient
 
 from minrl.core import keys
-from minrl.trainer.records.tracking.parent import ensure_parent, mirror_sweep
-from minrl.trainer.records.tracking.store import Tracking
-from minrl.trainer.records.tracking.view import sweep_page
+from minrl.trainer.records.tracking.parent import ensure_sweep_run, sync_sweep_to_mlflow
+from minrl.trainer.records.tracking.store import MlflowTarget
+from minrl.trainer.records.tracking.view import prepare_sweep_page
 
 if TYPE_CHECKING:
     from tests.trainer.records.tracking.conftest import EndedTrial
@@ -26,8 +26,8 @@ def _view(uri: str, sweep: str = "demo") -> dict[str, Any]:
 def test_a_sweeps_page_shows_its_runs_by_variant_and_begins_with_what_is_measured_alike(
     store_uri: str, ended: EndedTrial
 ) -> None:
-    mirror_sweep(Tracking(store_uri), "demo", [ended(seed=0), ended(seed=1)])
-    page, trials = sweep_page(store_uri, "demo")
+    sync_sweep_to_mlflow(MlflowTarget(store_uri), "demo", [ended(seed=0), ended(seed=1)])
+    page, trials = prepare_sweep_page(store_uri, "demo")
     assert (page, trials) == (
         "#/experiments/1/runs?viewStateShareKey=demo&compareRunsMode=CHART&workflowType=machine_learning",
         2,
@@ -44,14 +44,14 @@ def test_a_sweeps_page_shows_its_runs_by_variant_and_begins_with_what_is_measure
 
 
 def test_an_older_view_is_replaced_and_kl_falls_back_to_k3(store_uri: str, ended: EndedTrial) -> None:
-    mirror_sweep(Tracking(store_uri), "demo", [ended()])
+    sync_sweep_to_mlflow(MlflowTarget(store_uri), "demo", [ended()])
     client = MlflowClient(store_uri)
     (run,) = client.search_runs(["1"], f"tags.`{keys.TAG_KIND}` = 'trial'")
     older = {"name": "demo", "createdAt": 1, "state": json.dumps({"compareRunSections": [{"columns": 1}]})}
     client.set_experiment_tag("1", f"{keys.TAG_VIEW}demo", json.dumps(older))
     for metric in (keys.ROLLOUT_KL_K3, keys.ROLLOUT_KL_K1):
         client.log_metric(run.info.run_id, metric, 0.1)
-        sweep_page(store_uri, "demo")
+        prepare_sweep_page(store_uri, "demo")
         view = _view(store_uri)
         assert view["state"]["compareRunCharts"][2]["metricKey"] == metric
         assert (view["createdAt"], view["state"]["compareRunSections"][0]["columns"]) == (1, 3)
@@ -62,30 +62,30 @@ def test_runs_of_an_earlier_version_are_shown_and_those_that_no_longer_count_are
     store_uri: str, ended: EndedTrial
 ) -> None:
     records = [ended(seed=seed) for seed in range(3)]
-    mirror_sweep(Tracking(store_uri), "demo", records)
+    sync_sweep_to_mlflow(MlflowTarget(store_uri), "demo", records)
     client = MlflowClient(store_uri)
     for run in client.search_runs(["1"]):
         client.delete_tag(run.info.run_id, keys.TAG_POINT)
         client.set_tag(run.info.run_id, keys.TAG_PLANNED, "true")
-    ensure_parent(store_uri, "demo", {"trials": [{"trial_id": records[0].identity().trial_id}]})
-    assert sweep_page(store_uri, "demo")[1] == 1
+    ensure_sweep_run(store_uri, "demo", {"trials": [{"trial_id": records[0].identity().trial_id}]})
+    assert prepare_sweep_page(store_uri, "demo")[1] == 1
     (shown,) = client.search_runs(["1"], _view(store_uri)["state"]["searchFilter"])
     assert (shown.data.tags[keys.TAG_SEED], shown.data.tags[keys.TAG_POINT]) == ("0", "grpo")
 
 
 def test_a_view_is_written_once_and_none_for_what_the_store_does_not_have(store_uri: str, ended: EndedTrial) -> None:
-    mirror_sweep(Tracking(store_uri), "demo", [ended()])
-    assert sweep_page(store_uri, "other") == (
+    sync_sweep_to_mlflow(MlflowTarget(store_uri), "demo", [ended()])
+    assert prepare_sweep_page(store_uri, "other") == (
         "#/experiments/1/runs?compareRunsMode=CHART&workflowType=machine_learning",
         0,
     )
-    assert sweep_page(store_uri, None) == (
+    assert prepare_sweep_page(store_uri, None) == (
         "#/experiments/1/runs?compareRunsMode=CHART&workflowType=machine_learning",
         0,
     )
-    sweep_page(store_uri, "demo")
+    prepare_sweep_page(store_uri, "demo")
     before = _view(store_uri)
-    sweep_page(store_uri, "demo")
+    prepare_sweep_page(store_uri, "demo")
     assert _view(store_uri) == before
     assert list(MlflowClient(store_uri).get_experiment("1").tags) == [
         "minrl.artifacts",

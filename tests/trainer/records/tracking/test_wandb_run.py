@@ -15,9 +15,9 @@ import pytest
 from minrl.analysis.imports import LoggedRun
 from minrl.analysis.imports.formats.wandb_files import joined, read_wandb
 from minrl.trainer.config.compose import compose
-from minrl.trainer.records.directory import State, TrialRecord
+from minrl.trainer.records.directory import LifecycleState, TrialRecord
 from minrl.trainer.records.samples import SampleRow, write_samples
-from minrl.trainer.records.tracking.background import BackgroundMirror, background_mirror
+from minrl.trainer.records.tracking.background import BackgroundMirror, start_background_mirror
 from tests.ports import free_port
 from tests.trainer.records.tracking.wandb_server import wandb_server
 
@@ -56,8 +56,8 @@ def assert_equal(run: LoggedRun, record: TrialRecord) -> None:
     assert run.repeated == 0
 
 
-def train(record: TrialRecord, steps: range, state: State) -> None:
-    mirror = background_mirror(None, record)
+def train(record: TrialRecord, steps: range, state: LifecycleState) -> None:
+    mirror = start_background_mirror(None, record)
     assert mirror is not None
     for step in steps:
         mirror.log(record.append_metrics(step, {"reward/mean": step / 7, "val/all/avg@4": 0.1 * step}))
@@ -65,12 +65,12 @@ def train(record: TrialRecord, steps: range, state: State) -> None:
 
 
 def test_a_resumed_trial_continues_its_run_without_repeated_steps(record: TrialRecord) -> None:
-    train(record, range(4, 8), State.interrupted)
+    train(record, range(4, 8), LifecycleState.interrupted)
     first = logged(record)
     assert_equal(first, record)
     assert (first.name, first.tags["group"]) == ("grpo-seed0", "grpo")
     assert (first.settings["rollout.n"], first.settings["sweep"]) == ("4", "demo")
-    train(record, range(8, 11), State.done)
+    train(record, range(8, 11), LifecycleState.done)
     second = logged(record)
     assert second.tags["run_id"] == first.tags["run_id"]
     assert_equal(second, record)
@@ -81,10 +81,10 @@ def test_a_resumed_trial_continues_its_run_without_repeated_steps(record: TrialR
 def test_responses_are_a_table(record: TrialRecord) -> None:
     file = record.path / "samples" / "step_4.parquet"
     write_samples(file, [SampleRow(4, "p0", 0, "1+1=", "two", "2", "wrong", -1.0, None, True, (), (), (), "stop")])
-    mirror = background_mirror(None, record)
+    mirror = start_background_mirror(None, record)
     assert mirror is not None
     mirror.log(record.append_metrics(4, {"reward/mean": 0.5}))
-    mirror.finish(State.done)
+    mirror.finish(LifecycleState.done)
     assert_equal(logged(record), record)
     [table] = record.path.rglob("*.table.json")
     content = json.loads(table.read_text())
@@ -108,9 +108,9 @@ def online(address: str, monkeypatch: pytest.MonkeyPatch) -> Iterator[None]:
 def test_a_server_gets_each_step_once(record: TrialRecord, monkeypatch: pytest.MonkeyPatch) -> None:
     """Also steps that a process recorded, but did not send before it died."""
     with wandb_server() as server, online(server.address, monkeypatch):
-        train(record, range(4, 6), State.interrupted)
+        train(record, range(4, 6), LifecycleState.interrupted)
         record.append_metrics(6, {"reward/mean": 0.5})
-        train(record, range(7, 9), State.done)
+        train(record, range(7, 9), LifecycleState.done)
         [lines] = server.history.values()
     assert [line["_step"] for line in lines] == list(range(9))
     assert [line["reward/mean"] for line in lines] == [line.metrics["reward/mean"] for line in record.metric_lines()]
@@ -121,7 +121,7 @@ def test_without_an_answer_the_run_is_written_offline(
     record: TrialRecord, monkeypatch: pytest.MonkeyPatch, caplog: pytest.LogCaptureFixture
 ) -> None:
     with online(f"http://127.0.0.1:{free_port()}", monkeypatch), caplog.at_level(logging.WARNING):
-        train(record, range(4, 6), State.done)
+        train(record, range(4, 6), LifecycleState.done)
     assert "grpo-seed0 is logged offline, because W&B does not answer (ConnectionError)" in caplog.text
     assert_equal(logged(record), record)
 
@@ -136,10 +136,10 @@ def test_a_trial_does_not_fail_with_the_client(
 
     monkeypatch.setattr(wandb, "init", broken)
     with caplog.at_level(logging.WARNING):
-        train(record, range(4, 6), State.done)
+        train(record, range(4, 6), LifecycleState.done)
     assert caplog.text.count("W&B lacks the rest of grpo-seed0 (RuntimeError: no service)") == 1
 
 
 def test_nothing_is_copied_by_default(ended: EndedTrial, tmp_path: Path) -> None:
-    assert background_mirror(None, ended()) is None
+    assert start_background_mirror(None, ended()) is None
     assert BackgroundMirror(None, ended(seed=1))._threads == []

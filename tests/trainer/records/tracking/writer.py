@@ -14,9 +14,9 @@ from pathlib import Path
 from statistics import fmean
 
 from minrl.sweeps.storage.objects import Copy, Storage, Uploader
-from minrl.trainer.records.directory import MetricLine, State, TrialRecord
+from minrl.trainer.records.directory import LifecycleState, MetricLine, TrialRecord
 from minrl.trainer.records.tracking.background import BackgroundMirror
-from minrl.trainer.records.tracking.store import Tracking
+from minrl.trainer.records.tracking.store import MlflowTarget
 
 
 def steps(record: TrialRecord, seconds: float, keep: Callable[[MetricLine], None]) -> list[float]:
@@ -38,7 +38,7 @@ def main(path: str, seconds: str, *kept: str) -> None:
         print(fmean(steps(record, float(seconds), lambda line: None)))
         return
     uri, parent, storage = kept
-    mirror = BackgroundMirror(Tracking(uri, parent), record)
+    mirror = BackgroundMirror(MlflowTarget(uri, parent), record)
     keeper = Uploader(Copy(Storage(storage), f"demo/{record.path.name}", record.path), every_s=30)
 
     def keep(line: MetricLine) -> None:
@@ -48,7 +48,7 @@ def main(path: str, seconds: str, *kept: str) -> None:
     print("ready", flush=True)
     sys.stdin.readline()
     took = steps(record, float(seconds), keep)
-    mirror.finish(State.done)
+    mirror.finish(LifecycleState.done)
     keeper.finish()
     print(fmean(took))
 

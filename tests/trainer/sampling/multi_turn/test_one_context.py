@@ -15,8 +15,8 @@ from minrl.trainer.config import TaskConfig
 from minrl.trainer.config.compose import compose
 from minrl.trainer.rewards.grading import grade_rollouts
 from minrl.trainer.sampling.for_evaluation import make_evaluation_sampler
-from minrl.trainer.trial.base_models.ensure import ensure_base
-from minrl.trainer.trial.base_models.sft_loss import differentiate, encode_with_prefixes
+from minrl.trainer.trial.base_models.ensure import ensure_base_model
+from minrl.trainer.trial.base_models.sft_loss import encode_with_prefixes, sft_forward_backward
 from tests.trainer.step.conftest import flat, plain_model
 
 REWARDED = []
@@ -59,7 +59,7 @@ def test_all_consumers_agree_with_plain_code(counter, runs, bases_dir, seed):
         f"rollout={['native', 'transformers'][seed % 2]}",
         "algorithm.kl_loss_coef=0",
     ]
-    model = plain_model(ensure_base(compose(settings), bases_dir))
+    model = plain_model(ensure_base_model(compose(settings), bases_dir))
     with minrl.open_step(settings, runs_dir=runs) as step:
         tokenizer, parts = step.tokenizer, step._parts
 
@@ -102,7 +102,7 @@ def test_all_consumers_agree_with_plain_code(counter, runs, bases_dir, seed):
             assert text.rollout.inserted == example.inserted == branch.rollout.inserted[:1]
             assert other.rollout.sequence == example.sequence
             loss = -check(example, text.logprobs, other.logprobs).mean().item()
-        assert differentiate(model, [example], [[0]]) == pytest.approx(loss, abs=1e-4)
+        assert sft_forward_backward(model, [example], [[0]]) == pytest.approx(loss, abs=1e-4)
 
         # Evaluations, explanations and reward functions.
         batch = Batch(parts, step.number)

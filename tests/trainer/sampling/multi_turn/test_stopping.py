@@ -23,7 +23,7 @@ from minrl.trainer.sampling.distributed import assign_ranks
 from minrl.trainer.sampling.episodes import EpisodeSampler
 from minrl.trainer.sampling.multi_turn.rules import EpisodeRules
 from minrl.trainer.sampling.weight_reloading import WeightReloadingSampler
-from minrl.trainer.trial.base_models.ensure import ensure_base
+from minrl.trainer.trial.base_models.ensure import ensure_base_model
 from tests.trainer.sampling.multi_turn.conftest import COUNTER, HERE, PROBLEM, Scripted
 from tests.trainer.sampling.multi_turn.test_episodes import CALCULATOR, Guess, texts
 
@@ -38,7 +38,7 @@ def sampler(request, bases_dir, tmp_path_factory):
     base = tmp_path_factory.mktemp("model")
     with pytest.MonkeyPatch.context() as patch:
         patch.syspath_prepend(str(HERE))
-        shutil.copytree(ensure_base(compose(COUNTER), bases_dir), base, dirs_exist_ok=True)
+        shutil.copytree(ensure_base_model(compose(COUNTER), bases_dir), base, dirs_exist_ok=True)
     AutoConfig.from_pretrained(base, max_position_embeddings=4096).save_pretrained(base)
     limits = ["task.max_turns=20", "rollout.max_response_length=3000"]
     config = compose([f"rollout={request.param}", "engine.dtype=float32", *limits])

@@ -10,7 +10,7 @@ import pytest
 from minrl import ConfigError, MachineError, ToolError
 from minrl.trainer.config.compose import compose
 from minrl.trainer.custom_code.permission import check_task_code_allowed
-from minrl.trainer.records.trial_ids import ids_of
+from minrl.trainer.records.trial_ids import compute_trial_and_base_ids
 
 ONE_CALL = ["[tool()]", "done"]
 
@@ -131,15 +131,15 @@ class Mine:
 
 @pytest.mark.parametrize("named", [["task.tools=my_tools.py:double"], ["task=own", "task.name=my_task:Mine"]])
 def test_the_code_and_the_description_of_a_tool_are_in_the_id(tmp_path, monkeypatch, named):
-    from minrl.trainer.trial.code_reloading import reload_edited
+    from minrl.trainer.trial.code_reloading import reload_edited_modules
 
     monkeypatch.chdir(tmp_path)
     (tmp_path / "my_task.py").write_text(TASK)
     ids = []
     for text in (TOOL, TOOL + "# a comment\n", TOOL.replace("2 * n", "n + n + 0"), TOOL.replace("Doubles", "Twice")):
         (tmp_path / "my_tools.py").write_text(text)
-        reload_edited(compose(named))
-        ids.append(ids_of(compose(named)).trial)
+        reload_edited_modules(compose(named))
+        ids.append(compute_trial_and_base_ids(compose(named)).trial)
     assert ids[0] == ids[1]
     assert len(set(ids)) == 3
 

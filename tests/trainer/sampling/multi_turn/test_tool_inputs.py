@@ -17,9 +17,9 @@ from minrl.trainer.custom_code.task_loading import load_task
 from minrl.trainer.custom_code.tools import load_all_tools
 from minrl.trainer.custom_code.undeclared_files import describe_undeclared_files
 from minrl.trainer.data.check import check_columns
-from minrl.trainer.records.environment import environment
-from minrl.trainer.records.result_versions import describe_earlier_episodes
-from minrl.trainer.records.trial_ids import ids_of
+from minrl.trainer.records.environment import collect_environment
+from minrl.trainer.records.result_versions import legacy_multi_turn_warnings
+from minrl.trainer.records.trial_ids import compute_trial_and_base_ids
 
 READER = """
 import sqlite3
@@ -91,10 +91,10 @@ def test_the_text_null_is_none_only_in_xml(play):
 
 @pytest.mark.parametrize(("path", "is_new"), [("corpus", True), ("corpus/late.txt", True), ("early.txt", False)])
 def test_declared_files_count_in_the_id_of_the_trial_but_not_of_its_base(reader, path, is_new):
-    before = ids_of(reader(path))
+    before = compute_trial_and_base_ids(reader(path))
     Path("corpus/late.txt").write_text("corrected")
-    assert (ids_of(reader(path)).trial != before.trial) is is_new
-    assert ids_of(reader("other")).base == before.base
+    assert (compute_trial_and_base_ids(reader(path)).trial != before.trial) is is_new
+    assert compute_trial_and_base_ids(reader("other")).base == before.base
 
 
 def test_undeclared_files_are_named(reader):
@@ -129,7 +129,7 @@ def test_columns_of_tools_are_named_as_unused(tmp_path, name, cells, named):
 
 
 def test_only_earlier_multi_turn_trials_get_a_warning():
-    assert describe_earlier_episodes({}, {"episode/turns": 2.0, "episode/reply_tokens": 4.0})
-    assert not describe_earlier_episodes(environment(), {"episode/turns": 2.0})
-    assert not describe_earlier_episodes({}, {"episode/turns": 1.0, "episode/reply_tokens": 4.0})
-    assert not describe_earlier_episodes({}, {})
+    assert legacy_multi_turn_warnings({}, {"episode/turns": 2.0, "episode/reply_tokens": 4.0})
+    assert not legacy_multi_turn_warnings(collect_environment(), {"episode/turns": 2.0})
+    assert not legacy_multi_turn_warnings({}, {"episode/turns": 1.0, "episode/reply_tokens": 4.0})
+    assert not legacy_multi_turn_warnings({}, {})

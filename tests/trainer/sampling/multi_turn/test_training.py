@@ -13,7 +13,7 @@ from minrl.core import keys
 from minrl.trainer.config.compose import compose
 from minrl.trainer.records.directory import TrialIdentity, TrialRecord
 from minrl.trainer.records.samples import read_samples
-from minrl.trainer.trial.base_models.ensure import ensure_base
+from minrl.trainer.trial.base_models.ensure import ensure_base_model
 from minrl.trainer.trial.run import run_trial
 from tests.trainer.step.conftest import flat, plain_model
 
@@ -64,7 +64,7 @@ def test_the_gradient_is_that_of_plain_code_with_a_loss_mask(counter, runs, base
         tokenizer = step.tokenizer
     assert len(longest.turns) >= 3
     assert responses[-1].turn[0] >= 1
-    model = plain_model(ensure_base(compose(settings), bases_dir))
+    model = plain_model(ensure_base_model(compose(settings), bases_dir))
     for response in responses:
         tokens, mask = with_mask(tokenizer, response)
         logprobs = model(tokens[None]).logits[0, :-1].log_softmax(-1).gather(-1, tokens[1:, None])[:, 0][mask[1:]]

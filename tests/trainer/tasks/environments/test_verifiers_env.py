@@ -19,7 +19,7 @@ from minrl.trainer.config.compose import compose
 from minrl.trainer.custom_code.task_loading import load_task
 from minrl.trainer.custom_code.task_protocols import DemonstratedTask, GradingTask
 from minrl.trainer.custom_code.trial_hashes import module_source_hash, task_package_versions
-from minrl.trainer.records.trial_ids import trial_id
+from minrl.trainer.records.trial_ids import compute_trial_id
 from minrl.trainer.rollout import Graded, Verdict
 from minrl.trainer.tasks.environments import verifiers_rows
 from minrl.trainer.tasks.environments.verifiers_env import VerifiersTask
@@ -192,7 +192,9 @@ def test_the_trial_id_depends_on_source_and_package_version(tmp_path: Path, monk
     def known(text: str, overrides: tuple[str, ...] = ()) -> str:
         (tmp_path / "some_lab.py").write_text(text)
         module_source_hash.cache_clear()
-        return trial_id(compose(["task=own", f"task.name={NAME}", "+task.params.environment=some-lab", *overrides]))
+        return compute_trial_id(
+            compose(["task=own", f"task.name={NAME}", "+task.params.environment=some-lab", *overrides])
+        )
 
     first = known("ONE = 1\n")
     assert known("ONE = 1  # as it was\n") == first

@@ -14,8 +14,8 @@ from transformers import AutoModelForCausalLM, AutoTokenizer
 from minrl.core.errors import ConfigError
 from minrl.trainer.config import TrialConfig
 from minrl.trainer.models.build import build_character_tokenizer
-from minrl.trainer.records.trial_ids import base_hash
-from minrl.trainer.trial.base_models.ensure import ensure_base
+from minrl.trainer.records.trial_ids import base_model_hash
+from minrl.trainer.trial.base_models.ensure import ensure_base_model
 
 Compose = Callable[..., TrialConfig]
 QUICK = ("model.base.skill_steps=4", "model.base.habit_steps=2")
@@ -27,10 +27,10 @@ def weights(folder: Path) -> bytes:
 
 def test_a_base_depends_on_its_seed_alone(tiny_config: Compose, tmp_path: Path) -> None:
     threads = torch.get_num_threads()
-    first = ensure_base(tiny_config(*QUICK), tmp_path / "a")
+    first = ensure_base_model(tiny_config(*QUICK), tmp_path / "a")
     torch.rand(3)  # whatever else this process draws
-    again = ensure_base(tiny_config(*QUICK, "seed=7", "algorithm=grpo"), tmp_path / "b")
-    other = ensure_base(tiny_config(*QUICK, "model.base_seed=1"), tmp_path / "a")
+    again = ensure_base_model(tiny_config(*QUICK, "seed=7", "algorithm=grpo"), tmp_path / "b")
+    other = ensure_base_model(tiny_config(*QUICK, "model.base_seed=1"), tmp_path / "a")
     assert torch.get_num_threads() == threads
     assert first.name == again.name != other.name
     assert weights(first) == weights(again) != weights(other)
@@ -39,18 +39,18 @@ def test_a_base_depends_on_its_seed_alone(tiny_config: Compose, tmp_path: Path) 
 
 def test_a_base_that_is_there_is_not_trained_again(tiny_config: Compose, tmp_path: Path) -> None:
     config = tiny_config(*QUICK)
-    folder = ensure_base(config, tmp_path)
+    folder = ensure_base_model(config, tmp_path)
     before = (folder / "model.safetensors").stat().st_mtime_ns
     # A process of this id has died while it trained the base.
     leftover = tmp_path / f".{folder.name}.{socket.gethostname()}.{os.getpid()}.tmp"
     leftover.mkdir()
-    assert ensure_base(config, tmp_path) == folder == tmp_path / base_hash(config)
+    assert ensure_base_model(config, tmp_path) == folder == tmp_path / base_model_hash(config)
     assert (folder / "model.safetensors").stat().st_mtime_ns == before
 
 
 @pytest.mark.long
 def test_the_report_tells_accuracy_and_composition_by_level(tiny_config: Compose, bases_dir: Path) -> None:
-    report = json.loads((ensure_base(tiny_config(), bases_dir) / "report.json").read_text())
+    report = json.loads((ensure_base_model(tiny_config(), bases_dir) / "report.json").read_text())
     assert set(report) == {"parameters", "training", "all", "one", "far2"}
     for part in ("all", "one", "far2"):
         summary = report[part]
@@ -65,7 +65,7 @@ def test_the_report_tells_accuracy_and_composition_by_level(tiny_config: Compose
 def test_a_base_loads_as_any_model_of_its_family(
     preset: str, family: str, tiny_config: Compose, tmp_path: Path
 ) -> None:
-    folder = ensure_base(tiny_config(f"model={preset}", *QUICK), tmp_path)
+    folder = ensure_base_model(tiny_config(f"model={preset}", *QUICK), tmp_path)
     model = AutoModelForCausalLM.from_pretrained(folder)
     tokenizer = AutoTokenizer.from_pretrained(folder)
     assert model.config.model_type == family
@@ -91,4 +91,4 @@ def test_a_task_without_demonstrations_needs_a_model(
     config = tiny_config("task.name=silent:Silent")
     config.task.params.clear()
     with pytest.raises(ConfigError, match=r"task silent:Silent has no demonstrations .* set model\.path"):
-        ensure_base(config, tmp_path / "bases")
+        ensure_base_model(config, tmp_path / "bases")

@@ -9,7 +9,7 @@ from torch.nn import Parameter
 from minrl.trainer.config import ModelConfig
 from minrl.trainer.config.choices import Architecture
 from minrl.trainer.models.build import build_character_tokenizer, build_model
-from minrl.trainer.trial.base_models.toy_training import Muon, ToyOptimizer, orthogonal_parts
+from minrl.trainer.trial.base_models.toy_training import Muon, ToyOptimizer, orthogonalize
 
 SHAPES = ((8, 8), (24, 8), (8, 8), (8, 24))
 
@@ -22,7 +22,7 @@ def _matrices() -> list[Parameter]:
 @pytest.mark.parametrize("shape", [(2, 16, 16), (3, 64, 16), (1, 16, 64)])
 def test_directions_are_about_orthogonal_whatever_the_gradient(shape: tuple[int, int, int]) -> None:
     matrices = torch.randn(shape, generator=torch.Generator().manual_seed(0))
-    found = orthogonal_parts(matrices * 1e-3)
+    found = orthogonalize(matrices * 1e-3)
     values = torch.linalg.svdvals(found)
     assert found.shape == matrices.shape
     assert values.min() > 0.5

@@ -1,7 +1,7 @@
 """A toy base model is trained only once, also if tasks differ in what its training does not read."""
 
 from minrl.core.files import read_json
-from minrl.trainer.trial.base_models.ensure import ensure_base
+from minrl.trainer.trial.base_models.ensure import ensure_base_model
 
 SHORT = ("model.base.skill_steps=6", "model.base.habit_steps=2")
 
@@ -9,7 +9,7 @@ SHORT = ("model.base.skill_steps=6", "model.base.habit_steps=2")
 def made(config, bases):
     """The files of the base model, and whether it had to be trained."""
     steps = []
-    folder = ensure_base(config, bases, lambda *step: steps.append(step))
+    folder = ensure_base_model(config, bases, lambda *step: steps.append(step))
     return folder, bool(steps)
 
 

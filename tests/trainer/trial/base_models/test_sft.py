@@ -24,11 +24,11 @@ from minrl.trainer.models.build import build_character_tokenizer, build_model, l
 from minrl.trainer.models.collate import collate_rollouts
 from minrl.trainer.models.logprobs import logprobs_and_entropies
 from minrl.trainer.models.prompts import encode_prompt
-from minrl.trainer.records.trial_ids import base_hash
+from minrl.trainer.records.trial_ids import base_model_hash
 from minrl.trainer.rollout import Problem, Verdict
 from minrl.trainer.sampling.multi_turn.rules import EpisodeRules
-from minrl.trainer.trial.base_models.ensure import ensure_base, examples, fine_tune
-from minrl.trainer.trial.base_models.sft_loss import encode
+from minrl.trainer.trial.base_models.ensure import ensure_base_model, fine_tune, iter_sft_examples
+from minrl.trainer.trial.base_models.sft_loss import encode_sft_examples
 
 TEMPLATE = "{% for m in messages %}<{{ m.role }}>{{ m.content }}{% endfor %}<assistant>"
 Configure = Callable[..., TrialConfig]
@@ -70,10 +70,10 @@ def task(configure: Configure) -> Iterator[Task]:
     close_task(made)
 
 
-def test_a_response_is_learned_after_the_prompt_that_is_sampled_after_and_ends(task: Task, given: Path) -> None:
+def test_example_has_the_sampling_prompt_and_ends_with_eos(task: Task, given: Path) -> None:
     tokenizer = load_tokenizer(given)
-    problem, response = next(examples(task, "math", 0))
-    [rollout] = encode(tokenizer, [(problem, response)])
+    problem, response = next(iter_sft_examples(task, "math", 0))
+    [rollout] = encode_sft_examples(tokenizer, [(problem, response)])
     assert list(rollout.prompt_ids) == encode_prompt(tokenizer, problem)
     assert tokenizer.decode(rollout.prompt_ids) == f"<system>Add.<user>{problem.prompt}<assistant>"
     assert tokenizer.decode(rollout.response_ids) == f"The final answer is \\boxed{{{problem.answer}}}.<eos>"
@@ -82,28 +82,30 @@ def test_a_response_is_learned_after_the_prompt_that_is_sampled_after_and_ends(t
 def test_examples_are_all_training_problems_in_an_order_of_the_seed(task: Task) -> None:
     ids = {problem.id for problem in task.train()}
     one, again, other = (
-        [problem.id for problem, _ in itertools.islice(examples(task, "math", seed), 18)] for seed in (0, 0, 1)
+        [problem.id for problem, _ in itertools.islice(iter_sft_examples(task, "math", seed), 18)] for seed in (0, 0, 1)
     )
     assert one == again != other
     assert sorted(one[:9]) == sorted(one[9:]) == sorted(ids)
     assert one[:9] != one[9:]
-    assert all(task.verify(*example) is Verdict.correct for example in itertools.islice(examples(task, "math", 2), 9))
+    assert all(
+        task.verify(*example) is Verdict.correct for example in itertools.islice(iter_sft_examples(task, "math", 2), 9)
+    )
 
 
-def test_form_and_end_are_learned(task: Task, given: Path) -> None:
+def test_answer_format_and_eos_are_learned(task: Task, given: Path) -> None:
     tokenizer, model = load_tokenizer(given), load_policy(given, torch.float32)
     losses: list[float] = []
     fine_tune(
         model,
         EpisodeRules(compose([]), task, given),
-        examples(task, "math", 0),
+        iter_sft_examples(task, "math", 0),
         SftRecipe(steps=40, batch_size=8, lr=0.01, warmup_steps=5),
         lambda step, steps, loss: losses.append(loss),
     )
     assert len(losses) == 40
     assert losses[-1] < 0.3 * losses[0]
     problem = task.heldout()[0]
-    [right] = encode(tokenizer, [(problem, f"The final answer is \\boxed{{{problem.answer}}}.")])
+    [right] = encode_sft_examples(tokenizer, [(problem, f"The final answer is \\boxed{{{problem.answer}}}.")])
     with torch.no_grad():
         logprobs, _ = logprobs_and_entropies(model, collate_rollouts([right], model.device), 64)
     assert logprobs[0, -1] > math.log(0.5), "here it would end"
@@ -111,7 +113,7 @@ def test_form_and_end_are_learned(task: Task, given: Path) -> None:
 
 def test_only_fine_tuning_in_bfloat16_sees_the_loss_that_trials_in_bfloat16_get(task: Task, given: Path) -> None:
     """Steps too small to change a weight in bfloat16 lower the loss in float32 all the same."""
-    rules, example = EpisodeRules(compose([]), task, given), next(examples(task, "math", 0))
+    rules, example = EpisodeRules(compose([]), task, given), next(iter_sft_examples(task, "math", 0))
 
     def fall(dtype: Dtype) -> float:
         model = load_policy(given, torch.float32)
@@ -129,13 +131,13 @@ def test_only_fine_tuning_in_bfloat16_sees_the_loss_that_trials_in_bfloat16_get(
     assert fall(Dtype.bfloat16) == 0
 
 
-def test_it_is_kept_by_what_shapes_it_with_the_settings_of_its_source(
+def test_sft_model_is_cached_and_keeps_the_settings_of_its_source(
     configure: Configure, given: Path, tmp_path: Path
 ) -> None:
     told: list[tuple[int, int]] = []
     config = configure()
-    folder = ensure_base(config, tmp_path, lambda step, steps, loss: told.append((step, steps)))
-    assert folder == tmp_path / base_hash(config)
+    folder = ensure_base_model(config, tmp_path, lambda step, steps, loss: told.append((step, steps)))
+    assert folder == tmp_path / base_model_hash(config)
     assert told == [(1, 3), (2, 3), (3, 3)]
     for name in ("generation_config.json", "tokenizer.json", "chat_template.jinja"):
         assert (folder / name).read_bytes() == (given / name).read_bytes()
@@ -144,24 +146,22 @@ def test_it_is_kept_by_what_shapes_it_with_the_settings_of_its_source(
     weights = [(each / "model.safetensors").read_bytes() for each in (folder, given)]
     assert weights[0] != weights[1]
     same = replace(config, seed=5, algorithm=AlgorithmConfig(clip_ratio_high=0.3))
-    assert ensure_base(same, tmp_path, lambda *step: pytest.fail("trained again")) == folder
-    again = ensure_base(config, tmp_path / "again")
+    assert ensure_base_model(same, tmp_path, lambda *step: pytest.fail("trained again")) == folder
+    again = ensure_base_model(config, tmp_path / "again")
     assert (again / "model.safetensors").read_bytes() == weights[0]
-    replicate = ensure_base(replace(config, model=replace(config.model, base_seed=1)), tmp_path)
+    replicate = ensure_base_model(replace(config, model=replace(config.model, base_seed=1)), tmp_path)
     assert (replicate / "model.safetensors").read_bytes() not in weights
-    assert ensure_base(replace(config, model=replace(config.model, sft=SftRecipe())), tmp_path) == given
+    assert ensure_base_model(replace(config, model=replace(config.model, sft=SftRecipe())), tmp_path) == given
     assert sorted(each.name for each in tmp_path.iterdir() if not each.name.endswith(".lock")) == sorted(
         [folder.name, replicate.name, "again"]
     )
 
 
-def test_its_hash_is_of_all_that_shapes_it_and_of_nothing_else(
-    configure: Configure, given: Path, tmp_path: Path
-) -> None:
+def test_sft_hash_covers_exactly_what_affects_the_weights(configure: Configure, given: Path, tmp_path: Path) -> None:
     config = configure()
 
     def hashed(**changed: object) -> str:
-        return base_hash(replace(config, model=replace(config.model, **changed)))
+        return base_model_hash(replace(config, model=replace(config.model, **changed)))
 
     recipe = config.model.sft
     other = shutil.copytree(given, tmp_path / "other")
@@ -173,8 +173,8 @@ def test_its_hash_is_of_all_that_shapes_it_and_of_nothing_else(
         hashed(sft=replace(recipe, dtype=Dtype.bfloat16)),
         hashed(base_seed=1),
         hashed(path=str(other)),
-        base_hash(replace(config, task=asked_otherwise)),
-        base_hash(replace(config, resources=replace(config.resources, gpus=1.0))),
+        base_model_hash(replace(config, task=asked_otherwise)),
+        base_model_hash(replace(config, resources=replace(config.resources, gpus=1.0))),
     }
     assert len(different) == 5 + len(vars(recipe))
     copied = shutil.copytree(given, tmp_path / "copied")
@@ -183,16 +183,18 @@ def test_its_hash_is_of_all_that_shapes_it_and_of_nothing_else(
     assert as_given == hashed(sft=SftRecipe(lr=0.1), base_seed=4) not in different
 
 
-def test_a_task_that_only_demonstrates_is_framed_as_the_model_has_it(tiny_config: Configure, given: Path) -> None:
-    shown = examples(load_task(tiny_config().task), "arithmetic", 0)
+def test_demonstrations_use_the_chat_template(tiny_config: Configure, given: Path) -> None:
+    shown = iter_sft_examples(load_task(tiny_config().task), "arithmetic", 0)
     problem, response = next(shown)
-    [rollout] = encode(load_tokenizer(given), [(problem, response)])
+    [rollout] = encode_sft_examples(load_tokenizer(given), [(problem, response)])
     assert load_tokenizer(given).decode(rollout.prompt_ids) == f"<user>{problem.prompt}<assistant>"
     assert problem.prompt.endswith("=")
     assert "#" in response
 
 
-def test_a_task_with_nothing_to_show_is_one_line(given: Path, tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+def test_task_without_examples_gives_a_one_line_error(
+    given: Path, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
     (tmp_path / "mute.py").write_text(
         "class Mute:\n    def train(self): return []\n    def heldout(self): return []\n"
         "    def verify(self, problem, response): ...\n"
@@ -200,7 +202,7 @@ def test_a_task_with_nothing_to_show_is_one_line(given: Path, tmp_path: Path, mo
     monkeypatch.syspath_prepend(tmp_path)
     config = compose(["task=own", "task.name=mute:Mute", f"model.path={given}", "model.sft.steps=1"])
     with pytest.raises(ConfigError, match=r"^task mute:Mute has nothing to fine-tune on: set model\.sft\.steps=0, or"):
-        ensure_base(config, tmp_path / "bases")
+        ensure_base_model(config, tmp_path / "bases")
     assert not list((tmp_path / "bases").glob("*[!k]"))
 
 
@@ -234,5 +236,5 @@ def test_a_problem_of_a_users_own_task_may_say_how_it_is_framed(given: Path) -> 
         def supervision(self, seed: int) -> Iterator[tuple[Problem, str]]:
             yield Problem("p", "2+2=", "4", "", "", chat=False), "4"
 
-    [rollout] = encode(load_tokenizer(given), [next(examples(Plain(), "plain", 0))])
+    [rollout] = encode_sft_examples(load_tokenizer(given), [next(iter_sft_examples(Plain(), "plain", 0))])
     assert load_tokenizer(given).decode(rollout.prompt_ids + rollout.response_ids) == "2+2=4<eos>"

@@ -17,9 +17,14 @@ from minrl.trainer.custom_code.task_protocols import DemonstratedTask
 from minrl.trainer.models.build import build_character_tokenizer, load_policy, load_tokenizer
 from minrl.trainer.sampling.native_sampler import NativeSampler
 from minrl.trainer.trial.base_models import toy_training
-from minrl.trainer.trial.base_models.ensure import ensure_base
-from minrl.trainer.trial.base_models.sft_loss import lengths
-from minrl.trainer.trial.base_models.toy_training import ToyOptimizer, _batches, _halves, _learned
+from minrl.trainer.trial.base_models.ensure import ensure_base_model
+from minrl.trainer.trial.base_models.sft_loss import token_counts
+from minrl.trainer.trial.base_models.toy_training import (
+    ToyOptimizer,
+    _has_reached_target_loss,
+    _iter_batches,
+    _split_by_length,
+)
 
 Compose = Callable[..., TrialConfig]
 
@@ -36,14 +41,12 @@ Compose = Callable[..., TrialConfig]
         ([0.0] * 20, 0.0, False),
     ],
 )
-def test_a_skill_is_learned_by_the_mean_loss_of_twenty_steps_every_ten(
-    losses: list[float], enough: float, learned: bool
-) -> None:
-    assert _learned(losses, enough) is learned
+def test_first_phase_ends_by_the_mean_loss_of_twenty_steps(losses: list[float], enough: float, learned: bool) -> None:
+    assert _has_reached_target_loss(losses, enough) is learned
 
 
 @pytest.mark.parametrize(("enough", "skill_steps"), [(99.0, 20), (0.0, 35)])
-def test_rate_rises_stays_until_the_skill_is_there_and_falls_over_the_habit(
+def test_learning_rate_warms_up_stays_constant_and_decays_in_phase_two(
     enough: float, skill_steps: int, tiny_config: Compose, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     rates: list[float] = []
@@ -57,7 +60,7 @@ def test_rate_rises_stays_until_the_skill_is_there_and_falls_over_the_habit(
     monkeypatch.setattr(toy_training, "ToyOptimizer", Noted)
     recipe = (f"model.base.skill_loss={enough}", "model.base.skill_steps=35", "model.base.habit_steps=4")
     config = tiny_config(*recipe, "model.base.lr=0.01", "model.base.warmup_steps=5")
-    ensure_base(config, tmp_path, lambda step, steps, loss: told.append((step, steps)))
+    ensure_base_model(config, tmp_path, lambda step, steps, loss: told.append((step, steps)))
     rising = [0.002, 0.004, 0.006, 0.008]
     assert rates == pytest.approx([*rising, *[0.01] * (skill_steps - 4), 0.01, 0.0075, 0.005, 0.0025])
     assert [step for step, _ in told] == list(range(1, skill_steps + 5))
@@ -72,11 +75,11 @@ def test_a_loss_below_zero_is_refused() -> None:
 def test_halves_of_a_batch_are_all_of_it_with_the_longer_rows_first() -> None:
     task = load_task(compose([]).task)
     assert isinstance(task, DemonstratedTask)
-    batch = next(_batches(build_character_tokenizer(), task.demonstrations(0, 0.6), 9))
-    longer, shorter = _halves(batch)
+    batch = next(_iter_batches(build_character_tokenizer(), task.demonstrations(0, 0.6), 9))
+    longer, shorter = _split_by_length(batch)
     assert (len(longer), sorted(longer + shorter)) == (5, list(range(9)))
-    assert min(lengths(batch)[row] for row in longer) >= max(lengths(batch)[row] for row in shorter)
-    assert _halves(batch[:1]) == [[0]]
+    assert min(token_counts(batch)[row] for row in longer) >= max(token_counts(batch)[row] for row in shorter)
+    assert _split_by_length(batch[:1]) == [[0]]
 
 
 @pytest.mark.thorough
@@ -84,7 +87,7 @@ def test_halves_of_a_batch_are_all_of_it_with_the_longer_rows_first() -> None:
 def test_a_toy_of_the_preset_can_do_sums_and_answers_at_once_in_half_of_them(tmp_path: Path) -> None:
     """So that groups are mixed, and to write sums out is worth finding; after half the steps that were once needed."""
     config, steps = compose(["scale=tiny"]), list[int]()
-    folder = ensure_base(config, tmp_path, lambda step, _, loss: steps.append(step))
+    folder = ensure_base_model(config, tmp_path, lambda step, _, loss: steps.append(step))
     assert steps[-1] < 330
     report = read_json(folder / "report.json")
     assert report["far2"]["mixed_frac"] == report["far3"]["mixed_frac"] == 0

@@ -18,10 +18,10 @@ from minrl.sweeps.progress.views import SweepProgress, view
 from minrl.trainer.algorithm.advantage import compute_advantages
 from minrl.trainer.config import AlgorithmConfig
 from minrl.trainer.config.compose import compose, flatten_config
-from minrl.trainer.records.directory import State, Status, TrialIdentity, TrialRecord
+from minrl.trainer.records.directory import LifecycleState, TrialIdentity, TrialRecord, TrialStatus
 from minrl.trainer.rollout import Group
 from minrl.trainer.step.reward_variance import reward_variation_metrics
-from minrl.trainer.trial.display.no_signal import NO_THINKING, no_signal
+from minrl.trainer.trial.display.no_signal import NO_THINKING, find_no_signal_warnings
 from tests.conftest import Minrl
 
 CUT, UNPARSABLE, UNCLOSED = keys.RESPONSE_LENGTH_CLIP_RATIO, keys.VERIFY_UNPARSABLE, keys.VERIFY_UNCLOSED_THINKING
@@ -32,7 +32,7 @@ SETTINGS = flatten_config(compose(["task=math", "task.params.train=x", "rollout.
 
 
 def warnings(steps: Sequence[Mapping[str, float]], is_over: bool = False, **settings: Any) -> list[str]:
-    return no_signal([{**HEALTHY, **step} for step in steps], {**SETTINGS, **settings}, is_over)
+    return find_no_signal_warnings([{**HEALTHY, **step} for step in steps], {**SETTINGS, **settings}, is_over)
 
 
 @pytest.mark.parametrize(
@@ -88,9 +88,9 @@ def test_a_part_that_has_varied_once_is_no_problem() -> None:
 
 def test_runs_of_earlier_releases_are_assessed_by_their_verdicts() -> None:
     steps = [{keys.GROUP_MIXED: 0.0, keys.REWARD_ACCURACY: 0.5}] * 5
-    assert no_signal(steps, SETTINGS)
-    assert not no_signal(steps, {**SETTINGS, "rollout.n": 1})
-    assert not no_signal(steps, {**SETTINGS, "algorithm.reward": "score"})
+    assert find_no_signal_warnings(steps, SETTINGS)
+    assert not find_no_signal_warnings(steps, {**SETTINGS, "rollout.n": 1})
+    assert not find_no_signal_warnings(steps, {**SETTINGS, "algorithm.reward": "score"})
 
 
 @pytest.mark.parametrize(
@@ -105,7 +105,7 @@ def test_runs_of_earlier_releases_are_assessed_by_their_verdicts() -> None:
     ],
 )
 def test_a_custom_trainer_gets_no_advice_on_settings_of_minrl(step: dict[str, float], count: int) -> None:
-    found = no_signal([step] * 3, {**SETTINGS, "program.command": "python train.py"})
+    found = find_no_signal_warnings([step] * 3, {**SETTINGS, "program.command": "python train.py"})
     assert len(found) == count
     assert not any(section in "".join(found) for section in ("rollout.", "task.", "algorithm."))
 
@@ -135,7 +135,7 @@ def test_a_sweep_shows_a_warning_once_for_all_trials(tmp_path: Path, is_terminal
         record = TrialRecord(tmp_path / str(seed))
         record.create(compose([]), TrialIdentity("s", "grpo", seed, str(seed)), {})
         line = record.append_metrics(1, {**HEALTHY, CUT: cut})
-        record.write_status(Status(State.interrupted, 1, 50, 0.0, 1.0, 0, "", metrics=line.metrics))
+        record.write_status(TrialStatus(LifecycleState.interrupted, 1, 50, 0.0, 1.0, 0, "", metrics=line.metrics))
         entries.append({"variant": "grpo", "seed": seed, "axes": {}, "trial_id": str(seed), "directory": str(seed)})
     rows = read_rows(tmp_path, [{**entry, "steps": 50} for entry in entries], glance=True)
     assert [len(row.warnings) for row in rows] == [0, 1, 1, 1]

@@ -8,12 +8,19 @@ from rich.console import Console
 
 from minrl.core import keys
 from minrl.core.durations import clock
-from minrl.trainer.records.directory import MetricLine, State, Status
-from minrl.trainer.trial.display.progress import LINE_EVERY_S, RemainingTime, number, reached, shown_progress, step_line
+from minrl.trainer.records.directory import LifecycleState, MetricLine, TrialStatus
+from minrl.trainer.trial.display.progress import (
+    LINE_EVERY_S,
+    EtaEstimator,
+    format_keeping_nonzero,
+    format_step_line,
+    format_trial_summary,
+    open_trial_display,
+)
 
 
-def status(step: int, **metrics: float) -> Status:
-    return Status(State.running, step, 80, 0.0, 0.0, pid=1, host="here", metrics=metrics)
+def status(step: int, **metrics: float) -> TrialStatus:
+    return TrialStatus(LifecycleState.running, step, 80, 0.0, 0.0, pid=1, host="here", metrics=metrics)
 
 
 def test_a_line_has_step_reward_entropy_kl_speed_and_time_left() -> None:
@@ -24,13 +31,13 @@ def test_a_line_has_step_reward_entropy_kl_speed_and_time_left() -> None:
         keys.ROLLOUT_KL_K1: 0.00312,
         keys.PERF_TOKENS_PER_S: 9123.4,
     }
-    assert step_line(status(12, **metrics), 70.0) == (
+    assert format_step_line(status(12, **metrics), 70.0) == (
         "step 12/80  reward +0.016  accuracy 0.508  entropy 0.412  KL 0.0031  tokens/s 9,123  1:10 left"
     )
 
 
 def test_a_metric_that_is_missing_is_a_dash_not_a_zero() -> None:
-    assert step_line(status(0), None) == "step 0/80  reward -  accuracy -  entropy -  KL -  tokens/s -"
+    assert format_step_line(status(0), None) == "step 0/80  reward -  accuracy -  entropy -  KL -  tokens/s -"
 
 
 def test_step_0_shows_what_its_evaluation_found() -> None:
@@ -39,25 +46,28 @@ def test_step_0_shows_what_its_evaluation_found() -> None:
         keys.val("all", "entropy"): 0.5,
         keys.val("all", "kl_k3"): 0.0,
     }
-    assert step_line(status(0, **found), None) == "step 0/80  held-out accuracy 0.254  entropy 0.500  KL (k3) 0.0000"
-    later = step_line(status(1, **found, **{keys.REWARD_MEAN: -0.1, keys.REWARD_ACCURACY: 0.45}), None)
+    assert (
+        format_step_line(status(0, **found), None)
+        == "step 0/80  held-out accuracy 0.254  entropy 0.500  KL (k3) 0.0000"
+    )
+    later = format_step_line(status(1, **found, **{keys.REWARD_MEAN: -0.1, keys.REWARD_ACCURACY: 0.45}), None)
     assert later.startswith("step 1/80  reward -0.100  accuracy 0.450  held-out 0.254  entropy -  KL -")
 
 
 def test_a_step_that_trained_on_nothing_says_so() -> None:
-    assert "  no update: nothing was kept" in step_line(
+    assert "  no update: nothing was kept" in format_step_line(
         status(3, **{keys.BATCH_KEPT: 0.0, keys.BATCH_EMPTY_UPDATES: 4.0}), 5.0
     )
-    some = step_line(status(3, **{keys.BATCH_KEPT: 0.1, keys.BATCH_EMPTY_UPDATES: 1.0}), None)
+    some = format_step_line(status(3, **{keys.BATCH_KEPT: 0.1, keys.BATCH_EMPTY_UPDATES: 1.0}), None)
     assert some.endswith("  1 update left out: nothing was kept")
-    assert "kept" not in step_line(status(3, **{keys.BATCH_KEPT: 1.0, keys.BATCH_EMPTY_UPDATES: 0.0}), None)
+    assert "kept" not in format_step_line(status(3, **{keys.BATCH_KEPT: 1.0, keys.BATCH_EMPTY_UPDATES: 0.0}), None)
 
 
 def test_a_final_evaluation_is_shown_with_its_size() -> None:
     steps = [MetricLine(0, 0, {"val/all/average_at_4": 0.25, "timing_s/evaluate": 2.0})]
     steps += [MetricLine(1, 0, {"val/all/average_at_4": 0.5, "timing_s/step": 3.0, "timing_s/evaluate": 2.0})]
     final = {"final/all/problems": 256.0, "final/all/average_at_32": 0.375, "timing_s/final": 4.0}
-    _, accuracy, *_, said, spent = reached([*steps, MetricLine(1, 0, final)])
+    _, accuracy, *_, said, spent = format_trial_summary([*steps, MetricLine(1, 0, final)])
     assert accuracy.split()[-2:] == ["0.250", "0.500"]
     assert said == "final evaluation: held-out accuracy 0.375 (256 problems, 32 responses each)"
     assert spent == "in 0:11, evaluations included"
@@ -72,7 +82,7 @@ def test_time_left_counts_only_the_steps_of_this_process(monkeypatch: pytest.Mon
     """Resumed at step 40; 10 steps in 20 s, so 30 more take 60 s, whatever the first 40 took."""
     moments = iter([100.0, 120.0])
     monkeypatch.setattr("minrl.trainer.trial.display.progress.time.monotonic", lambda: next(moments))
-    clock = RemainingTime()
+    clock = EtaEstimator()
     assert clock.seconds_left(status(40)) is None
     assert clock.seconds_left(status(50)) == 60.0
 
@@ -91,16 +101,16 @@ def test_time_left_counts_only_the_steps_of_this_process(monkeypatch: pytest.Mon
         (1000.0, ",.0f", "1,000"),
     ],
 )
-def test_only_nothing_reads_as_nothing(value: float, form: str, text: str) -> None:
-    assert number(value, form) == text
+def test_only_zero_is_formatted_as_zero(value: float, form: str, text: str) -> None:
+    assert format_keeping_nonzero(value, form) == text
 
 
-def test_in_a_log_a_step_that_lasts_says_once_a_minute_what_it_does(
+def test_long_step_logs_its_phase_once_a_minute(
     monkeypatch: pytest.MonkeyPatch, capsys: pytest.CaptureFixture[str]
 ) -> None:
     now = [1000.0]
     monkeypatch.setattr("minrl.trainer.trial.display.progress.time.monotonic", lambda: now[0])
-    with shown_progress(Console(file=StringIO())) as show:
+    with open_trial_display(Console(file=StringIO())) as show:
         for seconds, what in ((0, "sampling"), (59, "scoring"), (61, "updating 1 of 4"), (100, "updating 2 of 4")):
             now[0] = 1000.0 + seconds
             show.show_phase(3, what)
@@ -114,9 +124,9 @@ def test_in_a_log_a_step_that_lasts_says_once_a_minute_what_it_does(
     ]
 
 
-def test_on_a_terminal_what_is_done_stands_beside_the_last_step(monkeypatch: pytest.MonkeyPatch) -> None:
+def test_terminal_shows_the_phase_next_to_the_last_step(monkeypatch: pytest.MonkeyPatch) -> None:
     console = Console(file=StringIO(), width=200, force_terminal=True, color_system=None)
-    with shown_progress(console) as show:
+    with open_trial_display(console) as show:
         show(status(2))
         show.show_phase(3, "updating 2 of 4")
         began = time.monotonic()

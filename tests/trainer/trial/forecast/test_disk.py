@@ -13,17 +13,22 @@ from minrl.trainer.engines.torch_engine import TorchEngine
 from minrl.trainer.models.build import build_character_tokenizer, build_model
 from minrl.trainer.records.checkpoint import TrialProgress, save_checkpoint
 from minrl.trainer.trial.averaging import WeightAverage
-from minrl.trainer.trial.forecast.estimate import Disk, disk_of, estimate, seconds_waited
-from minrl.trainer.trial.forecast.scenarios import Lengths
-from minrl.trainer.trial.forecast.shapes import shape_of
+from minrl.trainer.trial.forecast.estimate import (
+    DiskEstimate,
+    estimate_disk_usage,
+    estimate_saving_seconds,
+    estimate_trial_resources,
+)
+from minrl.trainer.trial.forecast.scenarios import MeanTokenLengths
+from minrl.trainer.trial.forecast.shapes import read_decoder_shape
 
 MILLION = 1_000_000
-LENGTHS = Lengths(prompt=10, response=20)
+LENGTHS = MeanTokenLengths(prompt=10, response=20)
 
 
-def written(*overrides: str) -> Disk:
+def written(*overrides: str) -> DiskEstimate:
     config = compose(["trainer.steps=100", "trainer.checkpoint_every=10", "evaluation.average_power=null", *overrides])
-    return disk_of(config, shape_of(config.model), MILLION, LENGTHS)
+    return estimate_disk_usage(config, read_decoder_shape(config.model), MILLION, LENGTHS)
 
 
 def test_two_checkpoints_during_training_and_one_afterwards() -> None:
@@ -44,9 +49,11 @@ def test_kept_policies_count() -> None:
 def test_training_waits_for_copies_and_for_files_that_are_late() -> None:
     """A billion parameters: 12 GB take 2.4 s to copy and 12 s to write; the policy takes 4 s."""
     config = compose(["trainer.steps=21", "trainer.checkpoint_every=10", "evaluation.average_power=null"])
-    shape = shape_of(config.model)
-    assert seconds_waited(config, shape, 1000 * MILLION, step=2.0) == pytest.approx(2 * 2.4 + (2.4 + 12) + 4)
-    assert seconds_waited(config, shape, 1000 * MILLION, step=1.0) == pytest.approx(2 * (2.4 + 2) + (2.4 + 12) + 4)
+    shape = read_decoder_shape(config.model)
+    assert estimate_saving_seconds(config, shape, 1000 * MILLION, step=2.0) == pytest.approx(2 * 2.4 + (2.4 + 12) + 4)
+    assert estimate_saving_seconds(config, shape, 1000 * MILLION, step=1.0) == pytest.approx(
+        2 * (2.4 + 2) + (2.4 + 12) + 4
+    )
 
 
 def test_averaged_weights_add_4_bytes_to_a_checkpoint_and_a_second_policy() -> None:
@@ -55,11 +62,11 @@ def test_averaged_weights_add_4_bytes_to_a_checkpoint_and_a_second_policy() -> N
     assert (found.state, found.policies) == (16 * MILLION, 8 * MILLION)
     assert written("evaluation.average_power=8", "evaluation.final_k=null").policies == 4 * MILLION
     config = compose(["trainer.steps=21", "trainer.checkpoint_every=10"])
-    waited = seconds_waited(config, shape_of(config.model), 1000 * MILLION, step=2.0)
+    waited = estimate_saving_seconds(config, read_decoder_shape(config.model), 1000 * MILLION, step=2.0)
     assert waited == pytest.approx(2 * 2.4 + (2.4 + 16) + 8 + 21 * 1.6)
 
 
-def test_real_files_are_as_large(tmp_path: Path) -> None:
+def test_estimate_matches_real_file_sizes(tmp_path: Path) -> None:
     config = compose(["model.hidden_size=128", "model.intermediate_size=512"])
     model = build_model(config.model, build_character_tokenizer(), 0)
     engine = TorchEngine(model, None, config.engine, OptimConfig(), 8, torch.device("cpu"))
@@ -70,6 +77,6 @@ def test_real_files_are_as_large(tmp_path: Path) -> None:
     average.add(1, engine)
     save_checkpoint(tmp_path, TrialProgress(1), engine.state() | average.state(engine))
     engine.save_policy(tmp_path / "policy")
-    found = estimate(config).disk
+    found = estimate_trial_resources(config).disk
     assert (tmp_path / "step_1" / "state.pt").stat().st_size == pytest.approx(found.state, rel=0.02)
     assert (tmp_path / "policy" / "model.safetensors").stat().st_size == pytest.approx(found.policies / 2, rel=0.02)

@@ -24,9 +24,21 @@ from minrl.trainer.models.build import build_character_tokenizer, build_model
 from minrl.trainer.models.collate import TokenBatch, collate_prefix_tree, collate_rollouts
 from minrl.trainer.models.logprobs import response_hidden_states
 from minrl.trainer.rollout import Problem, Rollout
-from minrl.trainer.trial.forecast.estimate import RESERVED_GIB, estimate
-from minrl.trainer.trial.forecast.memory import BUCKET_VALUES, GIB, LOGITS_BYTES, PROCESS_GIB, Pass, largest_pass
-from minrl.trainer.trial.forecast.shapes import TOY_VOCAB_SIZE, fetch_config, parameters_on_meta, shape_of
+from minrl.trainer.trial.forecast.estimate import RESERVED_GIB, estimate_trial_resources
+from minrl.trainer.trial.forecast.memory import (
+    BUCKET_VALUES,
+    GIB,
+    LOGITS_BYTES,
+    PROCESS_GIB,
+    MicroBatchSize,
+    largest_micro_batch,
+)
+from minrl.trainer.trial.forecast.shapes import (
+    TOY_VOCAB_SIZE,
+    count_parameters_on_meta,
+    fetch_model_config,
+    read_decoder_shape,
+)
 
 CPU = torch.device("cpu")
 BFLOAT16 = [False, pytest.param(True, marks=pytest.mark.long)]  # slow on a CPU
@@ -51,8 +63,8 @@ def without_weights(config: TrialConfig) -> TrialConfig:
 @pytest.mark.parametrize("name", list_presets("model"))
 def test_the_parameters_are_those_of_the_model_that_is_built(name: str) -> None:
     model = without_weights(compose([f"model={name}"])).model
-    counted = shape_of(model).parameters
-    assert counted == parameters_on_meta(model)
+    counted = read_decoder_shape(model).parameters
+    assert counted == count_parameters_on_meta(model)
     assert counted == PARAMETERS.get(name, counted)
 
 
@@ -63,11 +75,11 @@ def test_the_toy_vocabulary_is_the_tokenizer_s() -> None:
 def test_a_shape_is_read_from_the_model_s_own_file(tmp_path: Path) -> None:
     shape = ModelConfig(architecture=Architecture.llama, hidden_size=48, num_heads=4, num_kv_heads=2, num_layers=2)
     build_model(shape, build_character_tokenizer(), 0).save_pretrained(tmp_path)
-    assert shape_of(ModelConfig(path=str(tmp_path))) == shape_of(shape)
-    assert parameters_on_meta(ModelConfig(path=str(tmp_path))) == shape_of(shape).parameters
+    assert read_decoder_shape(ModelConfig(path=str(tmp_path))) == read_decoder_shape(shape)
+    assert count_parameters_on_meta(ModelConfig(path=str(tmp_path))) == read_decoder_shape(shape).parameters
     (tmp_path / "config.json").write_text(json.dumps({"n_embd": 48}))
     with pytest.raises(ConfigError, match=r"config\.json does not give the shape of a decoder: 'num_attention_heads'"):
-        shape_of(ModelConfig(path=str(tmp_path)))
+        read_decoder_shape(ModelConfig(path=str(tmp_path)))
 
 
 def test_the_shape_of_a_model_that_is_not_here_comes_from_the_hub(
@@ -79,9 +91,9 @@ def test_the_shape_of_a_model_that_is_not_here_comes_from_the_hub(
         "minrl.trainer.trial.forecast.shapes.download_model_config", lambda name, folder: tmp_path / "config.json"
     )
     far = ModelConfig(path="nobody/far-away")
-    assert shape_of(far) != shape_of(shape)
-    fetch_config("nobody/far-away")
-    assert shape_of(far) == shape_of(shape)
+    assert read_decoder_shape(far) != read_decoder_shape(shape)
+    fetch_model_config("nobody/far-away")
+    assert read_decoder_shape(far) == read_decoder_shape(shape)
 
 
 def batch_of(tokens: int) -> list[Rollout]:
@@ -100,7 +112,7 @@ def test_weights_gradients_and_optimizer_take_the_bytes_that_are_estimated() -> 
     def size(tensors: list[Tensor]) -> int:
         return sum(tensor.nbytes for tensor in tensors)
 
-    memory = estimate(config).memory
+    memory = estimate_trial_resources(config).memory
     assert memory.weights == size(list(policy.parameters()))
     assert memory.reference == size(list(reference.parameters()))
     assert memory.gradients == size([p.grad for p in policy.parameters() if p.grad is not None])
@@ -142,7 +154,7 @@ def test_activations_of_shared_prompts_take_the_bytes_that_are_estimated(bfloat1
     dtype = "bfloat16" if bfloat16 else "float32"
     settings = ["rollout.max_response_length=16", "rollout.prompts_per_step=8", "trainer.updates_per_step=1"]
     config = replace(compose([f"engine.dtype={dtype}", *settings]), model=shape)
-    expected = estimate(config, longest_prompt=60).memory.activations  # of 8 * 124 tokens
+    expected = estimate_trial_resources(config, longest_prompt=60).memory.activations  # of 8 * 124 tokens
     assert kept(16) - kept(8) == pytest.approx(expected, rel=0.05)
 
 
@@ -166,9 +178,9 @@ def test_activations_take_the_bytes_that_are_estimated(bfloat16: bool, recompute
     config = replace(compose([f"engine.dtype={dtype}"]), model=shape)
     padded = replace(config.algorithm, objective=Objective.dpo)  # whose pairs share no prompt
     config = replace(config, engine=replace(engine, dtype=config.engine.dtype), algorithm=padded)
-    expected = estimate(config, longest_prompt=4).memory.activations
+    expected = estimate_trial_resources(config, longest_prompt=4).memory.activations
     if recompute:  # what one layer needs while it is computed again is not among the kept
-        expected -= 1280 * shape_of(shape).activation_bytes(2 if bfloat16 else 4, 4)
+        expected -= 1280 * read_decoder_shape(shape).activation_bytes(2 if bfloat16 else 4, 4)
     assert kept(2560) - kept(1280) == pytest.approx(expected, rel=0.05)
 
 
@@ -187,8 +199,8 @@ def test_adapters_take_the_bytes_that_are_estimated(bfloat16: bool) -> None:
     config = replace(compose([f"engine.dtype={'bfloat16' if bfloat16 else 'float32'}"]), model=shape)
     padded = replace(config.algorithm, objective=Objective.dpo)  # whose pairs share no prompt
     config = replace(config, engine=replace(config.engine, micro_batch_tokens=1280), algorithm=padded)
-    memory = estimate(config, longest_prompt=4).memory
-    assert adapters == shape_of(shape).adapter_parameters(8)
+    memory = estimate_trial_resources(config, longest_prompt=4).memory
+    assert adapters == read_decoder_shape(shape).adapter_parameters(8)
     assert memory.weights == frozen + 4 * adapters
     assert (memory.gradients, memory.optimizer, memory.reference) == (4 * adapters, 8 * adapters, 0)
     kept = [kept_bytes(model, collate_rollouts(batch_of(tokens), CPU), bfloat16) for tokens in (1280, 2560)]
@@ -196,9 +208,9 @@ def test_adapters_take_the_bytes_that_are_estimated(bfloat16: bool) -> None:
 
 
 @pytest.mark.parametrize("name", list_presets("scale"))
-def test_every_shipped_scale_fits_the_hardware_that_it_is_meant_for(name: str) -> None:
+def test_every_built_in_scale_fits_its_hardware(name: str) -> None:
     config = without_weights(scale(name))
-    found = estimate(config)
+    found = estimate_trial_resources(config)
     assert found.warnings == ()
     assert config.scale == name
     assert (found.seconds is None) == (config.resources.gpus == 0)
@@ -229,20 +241,24 @@ def test_the_paper_s_scales_have_the_paper_s_numbers() -> None:
         (["rollout.max_response_length=4096"], r"leaves no room for a prompt in the model's 4096 positions"),
     ],
 )
-def test_what_does_not_fit_is_told_with_what_to_set(overrides: list[str], says: str) -> None:
-    found = estimate(without_weights(scale("paper_qwen_1_5b", "engine.micro_batch_tokens=32768", *overrides)))
+def test_trial_that_does_not_fit_gets_suggested_settings(overrides: list[str], says: str) -> None:
+    found = estimate_trial_resources(
+        without_weights(scale("paper_qwen_1_5b", "engine.micro_batch_tokens=32768", *overrides))
+    )
     assert any(re.search(says, warning) for warning in found.warnings)
 
 
 @pytest.mark.parametrize(("overrides", "casts"), [([], 0), (["engine.dtype=bfloat16"], 2), (["engine=deepspeed"], 0)])
-def test_what_autocast_casts_is_the_weights_once_more(overrides: list[str], casts: int) -> None:
+def test_autocast_adds_a_copy_of_the_weights(overrides: list[str], casts: int) -> None:
     """In bfloat16; its own engine's weights DeepSpeed has in bfloat16 already."""
-    found = estimate(compose(overrides))
+    found = estimate_trial_resources(compose(overrides))
     assert found.memory.casts == casts * found.parameters
 
 
 def test_sharing_among_more_ranks_takes_memory_and_time_away() -> None:
-    few, many = (estimate(without_weights(scale("paper_qwen_7b", f"engine.ranks={ranks}"))) for ranks in (4, 8))
+    few, many = (
+        estimate_trial_resources(without_weights(scale("paper_qwen_7b", f"engine.ranks={ranks}"))) for ranks in (4, 8)
+    )
     assert many.memory.weights == few.memory.weights / 2
     assert many.memory.optimizer == few.memory.optimizer / 2
     assert many.memory.reference == few.memory.reference
@@ -251,14 +267,19 @@ def test_sharing_among_more_ranks_takes_memory_and_time_away() -> None:
     assert many.seconds.update == few.seconds.update / 2
     assert few.seconds.sample / 2 <= many.seconds.sample < 0.7 * few.seconds.sample, "each rank samples its share"
     assert many.work == few.work
-    few, many = (estimate(scale("small", "engine=deepspeed", f"engine.ranks={ranks}")) for ranks in (1, 2))
+    few, many = (
+        estimate_trial_resources(scale("small", "engine=deepspeed", f"engine.ranks={ranks}")) for ranks in (1, 2)
+    )
     assert few.seconds is not None
     assert many.seconds is not None
     assert many.seconds.sample == few.seconds.sample, "without vLLM rank 0 samples alone"
 
 
 def test_offloading_moves_the_optimizer_to_the_host() -> None:
-    stays, moved = (estimate(without_weights(scale("paper_qwen_7b", f"engine.offload={o}"))) for o in ("none", "all"))
+    stays, moved = (
+        estimate_trial_resources(without_weights(scale("paper_qwen_7b", f"engine.offload={o}")))
+        for o in ("none", "all")
+    )
     assert moved.memory.optimizer == moved.memory.weights == moved.memory.gradients == 0
     assert stays.memory.host == 0
     gradients = stays.memory.gradients - 4 * BUCKET_VALUES  # the bucket, in float32, is a device's
@@ -268,14 +289,14 @@ def test_offloading_moves_the_optimizer_to_the_host() -> None:
 def test_the_work_of_a_step_is_two_operations_a_weight_and_token() -> None:
     """6 * parameters * tokens for an update is the rule of thumb; short responses leave attention small."""
     config = without_weights(scale("paper_qwen_7b", "rollout.max_response_length=256"))
-    found = estimate(replace(config, engine=replace(config.engine, gradient_checkpointing=False)))
+    found = estimate_trial_resources(replace(config, engine=replace(config.engine, gradient_checkpointing=False)))
     body = found.parameters - 152064 * 3584  # an embedding is looked up, not multiplied by
     assert found.work.update_flops == pytest.approx(6 * body * found.work.tokens, rel=0.06)
     assert found.work.score_flops == 2 * found.work.sample_flops
     assert found.work.responses == 4096
 
 
-def test_the_policy_scores_nothing_where_the_sampler_s_word_counts() -> None:
+def test_policy_scoring_is_skipped_if_sampler_logprobs_are_reused() -> None:
     """Native, in float32, in the policy's own weights; the one response in sixteen that is scored is left out."""
     for overrides, passes in (
         ([], 1),
@@ -283,11 +304,11 @@ def test_the_policy_scores_nothing_where_the_sampler_s_word_counts() -> None:
         (["rollout=transformers"], 2),
         (["engine=deepspeed"], 2),
     ):
-        work = estimate(compose(overrides)).work
+        work = estimate_trial_resources(compose(overrides)).work
         assert work.score_flops == passes * work.sample_flops, overrides
 
 
-def test_a_small_step_fills_no_bound() -> None:
+def test_small_step_does_not_reach_the_token_limits() -> None:
     """8 prompts of 16 tokens at most with 4 responses of 64: 2,176 tokens to score, and half of it an update."""
     config = compose(
         [
@@ -299,47 +320,56 @@ def test_a_small_step_fills_no_bound() -> None:
             "rollout=transformers",
         ]
     )
-    shape = shape_of(config.model)
-    assert largest_pass(config, shape, 8, 4, 16) == Pass(2176, 1000)
-    assert largest_pass(config, shape, 4, 4, 16) == Pass(1088, 1000)
-    assert largest_pass(config, shape, 1, 4, 16) == Pass(272, 256)
-    assert largest_pass(config, shape, 100, 4, 16) == Pass(4096, 1000), "engine.micro_batch_tokens"
-    assert largest_pass(config, shape, 8, 4, 5000) == Pass(5064, 1000), "one response has a pass, whatever the bound"
-    found = estimate(config, longest_prompt=16)
+    shape = read_decoder_shape(config.model)
+    assert largest_micro_batch(config, shape, 8, 4, 16) == MicroBatchSize(2176, 1000)
+    assert largest_micro_batch(config, shape, 4, 4, 16) == MicroBatchSize(1088, 1000)
+    assert largest_micro_batch(config, shape, 1, 4, 16) == MicroBatchSize(272, 256)
+    assert largest_micro_batch(config, shape, 100, 4, 16) == MicroBatchSize(4096, 1000), "engine.micro_batch_tokens"
+    assert largest_micro_batch(config, shape, 8, 4, 5000) == MicroBatchSize(5064, 1000), (
+        "one response has a pass, whatever the bound"
+    )
+    found = estimate_trial_resources(config, longest_prompt=16)
     assert found.memory.generator == 8 * 4 * 80 * shape.cache_bytes(4)
     assert found.memory.logits == 1000 * shape.vocab_size * LOGITS_BYTES + 4 * shape.vocab_size * shape.hidden_size
     in_rows = (4 * 80 / 272 - 1) * 4 * 4 * 64  # queries, keys, values and states of the prompt's further copies
     layer = shape.activation_bytes(4, 4) + in_rows + 4 * 64  # the states once more
     assert found.memory.activations == pytest.approx(1088 * (3 * layer + 8 * 64))
-    allowed = estimate(config)
+    allowed = estimate_trial_resources(config)
     assert (found.prompt_tokens, allowed.prompt_tokens) == (16, 256 - 64)
     assert found.memory.peak < allowed.memory.peak
 
 
 def test_a_process_counts_on_a_cpu_and_so_does_a_generator_s_copy() -> None:
-    plain, sharded = estimate(compose([])), estimate(compose(["engine=deepspeed", "engine.zero_stage=1"]))
+    plain, sharded = (
+        estimate_trial_resources(compose([])),
+        estimate_trial_resources(compose(["engine=deepspeed", "engine.zero_stage=1"])),
+    )
     assert plain.memory.process == PROCESS_GIB * GIB
     assert plain.memory.copy == 0
     assert sharded.memory.copy == sharded.memory.weights
     assert sharded.memory.optimizer == 1.5 * plain.memory.optimizer, "ZeRO steps a copy of the weights of its own"
     assert sharded.memory.peak > plain.memory.peak + sharded.memory.copy
-    assert estimate(scale("small")).memory.process == 0
+    assert estimate_trial_resources(scale("small")).memory.process == 0
 
 
-def test_a_prompt_stands_once_where_that_is_the_cheapest() -> None:
+def test_shared_prompt_is_counted_once() -> None:
     """Prompts of 64 tokens with 4 responses of 16 are 4 * 80 tokens by themselves, and 128 behind one copy."""
     config = compose(["rollout.prompts_per_step=8", "rollout.max_response_length=16", "rollout.n=4"])
-    shape = shape_of(config.model)
-    assert largest_pass(config, shape, 8, 4, 64) == Pass(8 * 128, 512)
+    shape = read_decoder_shape(config.model)
+    assert largest_micro_batch(config, shape, 8, 4, 64) == MicroBatchSize(8 * 128, 512)
     on_a_gpu = replace(config, resources=replace(config.resources, gpus=1))
-    assert largest_pass(on_a_gpu, shape, 8, 4, 64) == Pass(8 * 320, 512), "where flash attention may pack"
+    assert largest_micro_batch(on_a_gpu, shape, 8, 4, 64) == MicroBatchSize(8 * 320, 512), (
+        "where flash attention may pack"
+    )
 
 
 def test_a_shuffled_update_has_the_prompts_of_the_whole_step() -> None:
     """Four updates of 2 prompts with 4 responses each, or of 8 prompts with one response each."""
     sizes = ["rollout.prompts_per_step=8", "rollout.max_response_length=16", "rollout.n=4"]
     grouped, shuffled = (
-        estimate(compose([*sizes, f"trainer.shuffle_responses={value}"]), longest_prompt=64).memory.activations
+        estimate_trial_resources(
+            compose([*sizes, f"trainer.shuffle_responses={value}"]), longest_prompt=64
+        ).memory.activations
         for value in ("false", "true")
     )
     assert shuffled / grouped == pytest.approx(8 * 80 / (2 * 128), rel=0.2)
@@ -360,4 +390,4 @@ def test_documented_commands_fit_the_gpu_that_they_name() -> None:
     assert commands
     for size, before, model, after in commands:
         config = compose(f"{before} {after} {shapes[model]} resources.accelerator={gpus[size]}".split())
-        assert estimate(without_weights(config)).warnings == (), model
+        assert estimate_trial_resources(without_weights(config)).warnings == (), model

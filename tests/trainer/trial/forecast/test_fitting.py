@@ -7,7 +7,7 @@ import re
 import pytest
 
 from minrl.trainer.config.compose import compose
-from minrl.trainer.trial.forecast.estimate import estimate
+from minrl.trainer.trial.forecast.estimate import estimate_trial_resources
 
 LARGE_PASSES = ["engine.gradient_checkpointing=false", "engine.micro_batch_tokens=32768"]
 MODEL = "model.path=nobody/has-this-model"  # so that the preset's own shape counts
@@ -32,20 +32,20 @@ def test_a_trial_fits_with_the_settings_that_are_suggested(
     overrides: list[str], gpus: int | None, expected: str
 ) -> None:
     config = [*overrides, *([MODEL] if "scale=small" not in overrides else [])]
-    (warning,) = estimate(compose(config), gpus=gpus).warnings
+    (warning,) = estimate_trial_resources(compose(config), gpus=gpus).warnings
     ways = suggested(warning)
     assert expected in ways[0], warning
     for settings in ways:
-        assert estimate(compose([*config, *settings]), gpus=gpus).warnings == (), settings
+        assert estimate_trial_resources(compose([*config, *settings]), gpus=gpus).warnings == (), settings
         for left_out in settings:
             if left_out.startswith(("engine.backend", "engine.zero_stage", "engine.ranks", "model.lora_rank")):
                 continue  # which others need
             fewer = [each for each in settings if each != left_out]
-            assert estimate(compose([*config, *fewer]), gpus=gpus).warnings, f"{left_out} is not needed"
+            assert estimate_trial_resources(compose([*config, *fewer]), gpus=gpus).warnings, f"{left_out} is not needed"
 
 
 def test_lora_is_a_second_way_unless_it_is_in_use() -> None:
     scale = ["scale=one_gpu", "model=qwen2_5_math_7b", MODEL, "resources.accelerator=a100-80gb"]
-    (warning,) = estimate(compose(scale)).warnings
+    (warning,) = estimate_trial_resources(compose(scale)).warnings
     assert "model.lora_rank=32" in suggested(warning)[-1]
-    assert not estimate(compose([*scale, "model.lora_rank=32"])).warnings
+    assert not estimate_trial_resources(compose([*scale, "model.lora_rank=32"])).warnings

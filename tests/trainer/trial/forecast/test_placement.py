@@ -6,7 +6,7 @@ import pytest
 
 from minrl.trainer.config.accelerators import MachineSpec
 from minrl.trainer.config.compose import compose
-from minrl.trainer.trial.forecast.placement import at_a_time, places, to_reserve
+from minrl.trainer.trial.forecast.placement import gpu_reservation_per_rank, max_concurrent_trials, max_ranks_per_node
 
 EIGHT, TWO_NODES = MachineSpec("h100-80gb", 8), MachineSpec("h100-80gb", 8, nodes=2)
 
@@ -31,11 +31,11 @@ def test_trials_run_where_there_is_room_for_them(
     gpus: float, ranks: int, needed: float | None, machine: MachineSpec, trials: int
 ) -> None:
     engine = ["engine=deepspeed", f"engine.ranks={ranks}"] if ranks > 1 else []
-    assert at_a_time(compose([f"resources.gpus={gpus}", *engine]), machine, needed) == trials
+    assert max_concurrent_trials(compose([f"resources.gpus={gpus}", *engine]), machine, needed) == trials
 
 
 def test_a_trial_reserves_what_it_needs_of_a_shared_gpu_and_no_less_than_was_asked() -> None:
     shared, alone, cpu = (compose([f"resources.gpus={gpus}"]) for gpus in (0.25, 1, 0))
-    assert [to_reserve(shared, needed) for needed in (0.1, 0.3, 2.0, None)] == [0.25, 0.3, 1.0, 0.25]
-    assert (to_reserve(alone, 0.3), to_reserve(cpu, 0.3)) == (1, 0)
-    assert places(2, 0.3333) == 6
+    assert [gpu_reservation_per_rank(shared, needed) for needed in (0.1, 0.3, 2.0, None)] == [0.25, 0.3, 1.0, 0.25]
+    assert (gpu_reservation_per_rank(alone, 0.3), gpu_reservation_per_rank(cpu, 0.3)) == (1, 0)
+    assert max_ranks_per_node(2, 0.3333) == 6

@@ -12,9 +12,9 @@ from pathlib import Path
 import pytest
 
 from minrl.trainer.config.compose import compose
-from minrl.trainer.trial.forecast.estimate import estimate
+from minrl.trainer.trial.forecast.estimate import estimate_trial_resources
 from minrl.trainer.trial.forecast.memory import GIB
-from minrl.trainer.trial.forecast.scenarios import Lengths, assume_scenarios
+from minrl.trainer.trial.forecast.scenarios import MeanTokenLengths, build_forecast_scenarios
 
 PAGE = Path(__file__).parents[4] / "benchmarks" / "studies" / "work.md"
 NOT_ON_DISK = "model.path=nobody/has-this-model"  # so that the shape below counts
@@ -59,24 +59,24 @@ class Run:
     """lengths: mean ones. published: seconds of a step and of its phases, or the peak memory in GiB."""
 
     overrides: list[str]
-    lengths: Lengths
+    lengths: MeanTokenLengths
     published: dict[str, float]
 
 
 RUNS = {
     "Qwen2-7B, verl": Run(
         [*SHARDED, *KEPT, "engine.offload=all", "rollout.n=5", *GSM8K, "resources.accelerator=h20-96gb"],
-        Lengths(92.5, 198.2),
+        MeanTokenLengths(92.5, 198.2),
         {"sampling": 44.7, "scoring": 51.0, "updates": 75.5},
     ),
     "Qwen2.5-0.5B, verl": Run(
         [*SHARDED, *of_model(QWEN_HALF_B), "engine.ranks=4", "rollout.n=5", *GSM8K],
-        Lengths(102.5, 325.0),
+        MeanTokenLengths(102.5, 325.0),
         {"sampling": 74.0, "scoring": 7.0, "updates": 14.3},
     ),
     "Llama-3.1-8B, NeMo RL": Run(
         [*SHARDED, *KEPT, *of_model(LLAMA_8B), "engine.ranks=16", "rollout.n=2", "rollout.max_response_length=3584"],
-        Lengths(190, 829),
+        MeanTokenLengths(190, 829),
         {"step": 92.8},
     ),
     "Qwen2.5-Math-1.5B, verl": Run(
@@ -89,22 +89,26 @@ RUNS = {
             "rollout.max_response_length=2560",
             "trainer.updates_per_step=1",
         ],
-        Lengths(126.7, 718.3),
+        MeanTokenLengths(126.7, 718.3),
         {"sampling": 70.25, "scoring": 12.52, "updates": 26.14},
     ),
     "Qwen2-7B-Instruct, verl": Run(
         [*SHARDED, *GSM8K, "rollout.n=5", "rollout.gpu_memory_utilization=0.6"],
-        Lengths(93.6, 188.3),
+        MeanTokenLengths(93.6, 188.3),
         {"sampling": 25.83, "scoring": 13.03, "updates": 33.53},
     ),
-    "Qwen3-0.6B, TRL": Run(trl("hidden_size=1024 intermediate_size=3072"), Lengths(1000, 500), {"memory": 48.1}),
-    "Qwen3-1.7B, TRL": Run(trl("hidden_size=2048 intermediate_size=6144"), Lengths(1000, 500), {"memory": 76.3}),
+    "Qwen3-0.6B, TRL": Run(
+        trl("hidden_size=1024 intermediate_size=3072"), MeanTokenLengths(1000, 500), {"memory": 48.1}
+    ),
+    "Qwen3-1.7B, TRL": Run(
+        trl("hidden_size=2048 intermediate_size=6144"), MeanTokenLengths(1000, 500), {"memory": 76.3}
+    ),
 }
 
 
 def rows(run: Run) -> Iterator[list[str]]:
     """Of the table: what, published, forecast, deviation."""
-    found = estimate(compose(run.overrides), lengths=run.lengths)
+    found = estimate_trial_resources(compose(run.overrides), lengths=run.lengths)
     seconds = found.seconds
     assert seconds is not None
     phases = {"sampling": seconds.sample, "scoring": seconds.score, "updates": seconds.update, "step": seconds.step}
@@ -122,9 +126,9 @@ def test_the_page_shows_how_the_forecast_deviates_from_published_runs(name: str)
     assert [[cell.strip() for cell in line.split("|")][-5:-1] for line in lines] == list(rows(RUNS[name]))
 
 
-def forecast_step(name: str, lengths: Lengths | None = None) -> tuple[float, float]:
+def forecast_step(name: str, lengths: MeanTokenLengths | None = None) -> tuple[float, float]:
     """The range of a step's seconds. Without `lengths`, the forecast knows only the run's settings."""
-    seconds = estimate(compose(RUNS[name].overrides), lengths=lengths).seconds_range
+    seconds = estimate_trial_resources(compose(RUNS[name].overrides), lengths=lengths).seconds_range
     assert seconds is not None
     return seconds[0].step, seconds[1].step
 
@@ -140,12 +144,14 @@ def test_the_range_contains_the_steps_of_public_runs_except_the_documented_misse
 
 def test_half_the_limit_would_miss_a_public_run() -> None:
     name = "Qwen2-7B-Instruct, verl"
-    low, _ = forecast_step(name, Lengths(128, 1024 / 2))
+    low, _ = forecast_step(name, MeanTokenLengths(128, 1024 / 2))
     assert low > 1.5 * sum(RUNS[name].published.values())
 
 
 def assume_responses(name: str, *overrides: str) -> list[float]:
-    return [scenario.lengths.response for scenario in assume_scenarios(compose([*RUNS[name].overrides, *overrides]))]
+    return [
+        scenario.lengths.response for scenario in build_forecast_scenarios(compose([*RUNS[name].overrides, *overrides]))
+    ]
 
 
 def test_the_assumed_lengths_are_those_of_the_logs() -> None:

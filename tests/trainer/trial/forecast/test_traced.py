@@ -25,10 +25,10 @@ from minrl.trainer.models.build import build_hf_config
 from minrl.trainer.models.gradient_checkpointing import enable_gradient_checkpointing
 from minrl.trainer.models.lora import add_lora_adapters
 from minrl.trainer.rollout import Problem, Rollout, Scores
-from minrl.trainer.trial.forecast.estimate import estimate
+from minrl.trainer.trial.forecast.estimate import estimate_trial_resources
 from minrl.trainer.trial.forecast.fitting import with_settings
 from minrl.trainer.trial.forecast.memory import GIB
-from minrl.trainer.trial.forecast.shapes import shape_of
+from minrl.trainer.trial.forecast.shapes import read_decoder_shape
 
 pytestmark = pytest.mark.long
 
@@ -65,7 +65,7 @@ class Storages(TorchDispatchMode):
 
 
 def engine_of(config):
-    shape = build_hf_config(config.model, shape_of(config.model).vocab_size)
+    shape = build_hf_config(config.model, read_decoder_shape(config.model).vocab_size)
     is_lora = config.model.lora_rank > 0
 
     def model():
@@ -119,7 +119,7 @@ def trace_and_forecast(config, prompt_length, n):
         engine = engine_of(config)
         update(engine, config, 1, prompt_length, [8])  # creates the optimizer's state
         update(engine, config, 2 * prompts, prompt_length, lengths)  # the second pass has the gradients of the first
-    traced, forecast = storages.peak / GIB, replace(estimate(config).memory, generator=0.0).peak / GIB
+    traced, forecast = storages.peak / GIB, replace(estimate_trial_resources(config).memory, generator=0.0).peak / GIB
     print(f"traced {traced:.2f} GiB, forecast {forecast:.2f} GiB")
     return traced, forecast
 

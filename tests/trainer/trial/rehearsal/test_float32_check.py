@@ -13,13 +13,13 @@ from minrl.trainer.engines import forward_backward
 from minrl.trainer.models import lora, tree_attention
 from minrl.trainer.models.build import build_character_tokenizer, build_model
 from minrl.trainer.rollout import Problem, Rollout
-from minrl.trainer.trial.build import _torch_engine
-from minrl.trainer.trial.rehearsal.float32_check import compare_with_plain
+from minrl.trainer.trial.build import _build_torch_engine
+from minrl.trainer.trial.rehearsal.float32_check import compare_with_float32
 from minrl.trainer.trial.rehearsal.gradients import compare_gradients, sketch_gradient
 from minrl.trainer.trial.rehearsal.job import RehearsalError
 from minrl.trainer.trial.rehearsal.probe import probe_engine
 from minrl.trainer.trial.rehearsal.probe_batch import build_probe_batch
-from minrl.trainer.trial.rehearsal.saved_weights import check_saved_weights, checksum_engine
+from minrl.trainer.trial.rehearsal.saved_weights import check_saved_weights, checksum_engine_weights
 
 LORA = "model.lora_rank=4"
 TOKENS = tuple(random.Random(0).choices(range(2, 90), k=200))
@@ -36,14 +36,14 @@ def base(tmp_path_factory):
 
 def build_engine(base, settings=""):
     config = compose(["algorithm=grpo", "engine.dtype=bfloat16", *settings.split()])
-    return _torch_engine(config, base, torch.device("cpu")), config
+    return _build_torch_engine(config, base, torch.device("cpu")), config
 
 
 def compare(engine, config, base, folder):
     engine.save_policy(folder)
     probe = probe_engine(engine, config, build_probe_batch(SAMPLED, 1, config))
-    check_saved_weights(checksum_engine(engine, config), folder, base)  # so the probe has changed none
-    return compare_with_plain(probe, folder, base, config)
+    check_saved_weights(checksum_engine_weights(engine, config), folder, base)  # so the probe has changed none
+    return compare_with_float32(probe, folder, base, config)
 
 
 @pytest.mark.parametrize(
@@ -192,10 +192,10 @@ def test_two_ranks_pass_unless_one_loses_its_first_micro_batch(base, tmp_path, m
 def test_saved_weights_that_lack_a_tiny_update_are_rejected(base, tmp_path, settings):
     engine, config = build_engine(base, settings)
     engine.save_policy(tmp_path, config.model.lora_merge)
-    check_saved_weights(checksum_engine(engine, config), tmp_path, base)
+    check_saved_weights(checksum_engine_weights(engine, config), tmp_path, base)
     list(lora.trainable_parameters(engine.policy).values())[-1].data.view(-1)[0] += 1e-6
     with pytest.raises(RehearsalError):
-        check_saved_weights(checksum_engine(engine, config), tmp_path, base)
+        check_saved_weights(checksum_engine_weights(engine, config), tmp_path, base)
 
 
 def test_a_sketch_keeps_the_error_of_one_row_in_a_large_matrix():

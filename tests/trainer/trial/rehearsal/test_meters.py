@@ -6,12 +6,12 @@ import pytest
 import torch
 
 from minrl.trainer.rollout import CallError
-from minrl.trainer.trial.rehearsal.meters import CompileMeter, list_called_tools, steady_growth
+from minrl.trainer.trial.rehearsal.meters import CompileTimeMeter, list_called_tools, steady_growth_per_step
 
 
 def test_compilation_counts_for_the_phase_in_which_it_happens():
     compiled = torch.compile(lambda x: x + 1, backend="eager")
-    meter = CompileMeter()
+    meter = CompileTimeMeter()
     for doing in ("updating 1 of 4", "scoring"):
         meter.begin_phase(doing)
         compiled(torch.ones(2))
@@ -24,7 +24,9 @@ def test_compilation_counts_for_the_phase_in_which_it_happens():
     ("mebibytes", "growth"), [((500, 540, 620), 10), ((500, 500, 900), 0), ((500, 900, 901), 0), ((500, 900), 0)]
 )
 def test_only_steady_growth_counts(mebibytes, growth):
-    assert steady_growth({4 * 2**index: size * 2**20 for index, size in enumerate(mebibytes)}) == growth * 2**20
+    assert (
+        steady_growth_per_step({4 * 2**index: size * 2**20 for index, size in enumerate(mebibytes)}) == growth * 2**20
+    )
 
 
 def test_a_tool_counts_as_called_only_if_its_code_ran():
