@@ -14,10 +14,10 @@ from pathlib import Path
 
 from benchmarks.audited.releases import NEWEST, Settings, installed, recorded
 from benchmarks.audited.replay import largest_error
-from minrl.sweeps.studies.audit.expectation import Expected
-from minrl.sweeps.studies.audit.experiment import formula_of
+from minrl.sweeps.studies.audit.expectation import ExpectedFormula
+from minrl.sweeps.studies.audit.experiment import derive_formula
 from minrl.sweeps.studies.audit.result import Audit
-from minrl.sweeps.studies.audit.run import examine, run_audit
+from minrl.sweeps.studies.audit.run import audit_recording, run_audit
 from minrl.trainer.config.compose import compose
 
 DEFAULT = "algorithm=grpo algorithm.reward=zero_one algorithm.loss_agg_mode=token_mean algorithm.kl_loss_coef=0"
@@ -56,11 +56,11 @@ CASES: list[tuple[Settings, str]] = [
 ON_TWO_PROCESSES: list[tuple[Settings, str]] = [(TWICE, ""), ({"lora": True, **GRPO}, EACH_RESPONSE)]
 
 
-def expected(changes: str) -> Expected:
+def expected(changes: str) -> ExpectedFormula:
     overrides = [*DEFAULT.split(), *(f"algorithm.{change}" for change in changes.split())]
-    formula = formula_of(compose(overrides).algorithm)
+    formula = derive_formula(compose(overrides).algorithm)
     assert formula is not None
-    return Expected("its documentation", formula, is_preset=False)
+    return ExpectedFormula("its documentation", formula, is_preset=False)
 
 
 def on_two_processes(settings: Settings, changes: str) -> Audit:
@@ -88,7 +88,7 @@ def main() -> None:
     print("| Settings | Processes | Outcome | Error of minrl's gradient |\n|---|---|---|---|")
     recordings = recorded(NEWEST, [settings for settings, _ in CASES])
     for (settings, changes), recording in zip(CASES, recordings, strict=True):
-        audit = examine(recording, expected(changes))
+        audit = audit_recording(recording, expected(changes))
         can_replay = audit.settings and not settings.get("lora")
         show(settings, audit, f"{largest_error(recording, audit.settings):.1e}" if can_replay else "")
     for settings, changes in ON_TWO_PROCESSES:

@@ -18,8 +18,8 @@ import yaml
 from minrl.analysis.runs.archive import BUILT_IN, read_archive
 from minrl.core import keys
 from minrl.sweeps.file.spec import load_spec
-from minrl.sweeps.planning.recorded import settings_of
-from minrl.sweeps.planning.trials import Trial, describe, expand, of_what, write_plan
+from minrl.sweeps.planning.recorded import build_plan_settings
+from minrl.sweeps.planning.trials import PlannedTrial, build_plan, describe_setup, expand_to_trials, write_plan
 from minrl.trainer.records.checksums import write_checksums
 from minrl.trainer.records.directory import HELDOUT_COUNT_KEY, LifecycleState, MetricLine, TrialRecord, TrialStatus
 from minrl.trainer.records.reevaluation import write_final_evaluation
@@ -53,17 +53,17 @@ def write_sweep(folder: Path, runs: int, steps: int) -> Path:
     content = {"name": file.stem, "variants": variants, "seeds": seeds, "overrides": overrides}
     file.write_text(yaml.safe_dump(content, sort_keys=False))
     spec = load_spec(file)
-    trials = expand(spec)
+    trials = expand_to_trials(spec)
     sweep_dir = folder / "runs" / spec.name
     sweep_dir.mkdir(parents=True)
-    plan = describe(spec, trials, current_results_version())
-    write_plan(sweep_dir, {**plan, "settings": settings_of(trials), "of": of_what(trials), "looks": []})
+    plan = build_plan(spec, trials, current_results_version())
+    write_plan(sweep_dir, {**plan, "settings": build_plan_settings(trials), "of": describe_setup(trials), "looks": []})
     for trial in trials:
         _write_trial(TrialRecord(sweep_dir / trial.directory), trial, steps)
     return file
 
 
-def _write_trial(record: TrialRecord, trial: Trial, steps: int) -> None:
+def _write_trial(record: TrialRecord, trial: PlannedTrial, steps: int) -> None:
     noise = random.Random(trial.identity.trial_id)
     record.create(
         trial.config,

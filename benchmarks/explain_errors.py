@@ -14,8 +14,8 @@ import numpy as np
 
 from minrl.core.text_table import aligned
 from minrl.sweeps.studies.explain import estimates
-from minrl.sweeps.studies.explain.run import Laboratory, explanation_of
-from minrl.sweeps.studies.explain.source import baseline_of, find_source, spec_of
+from minrl.sweeps.studies.explain.run import GradientLab, build_explanation
+from minrl.sweeps.studies.explain.source import choose_baseline_variant, find_source_checkpoint, load_spec_to_explain
 
 POOL, BATCHES, TRIES = 64, 8, 200
 EVERY_WEIGHT, FEW_WEIGHTS = 10**9, 2**14
@@ -26,22 +26,24 @@ def main() -> None:
     parser.add_argument("sweep")
     parser.add_argument("--runs-dir", type=Path, default=Path("runs"))
     options = parser.parse_args()
-    spec = spec_of(options.sweep, options.runs_dir, ())
-    baseline = baseline_of(spec, None)
-    source = find_source(spec, baseline, None, None, options.runs_dir)
-    lab = Laboratory(source, options.runs_dir, EVERY_WEIGHT)
+    spec = load_spec_to_explain(options.sweep, options.runs_dir, ())
+    baseline = choose_baseline_variant(spec, None)
+    source = find_source_checkpoint(spec, baseline, None, None, options.runs_dir)
+    lab = GradientLab(source, options.runs_dir, EVERY_WEIGHT)
     pool = [lab.measure_gradients(lab.make_batch(number)) for number in range(POOL)]
     rng = random.Random(0)
     lines = [["variant", f"different from itself in {TRIES} tries"]]
     for name in pool[0].variants:
         tries = (rng.sample(pool, 2 * BATCHES) for _ in range(TRIES))
-        sides = ([estimates.Updates(half, name, 1) for half in (it[:BATCHES], it[BATCHES:])] for it in tries)
-        lines.append([name, f"{np.mean([estimates.p_of_difference(*each) <= estimates.LEVEL for each in sides]):.1%}"])
+        sides = ([estimates.AdamUpdates(half, name, 1) for half in (it[:BATCHES], it[BATCHES:])] for it in tries)
+        lines.append(
+            [name, f"{np.mean([estimates.compute_sign_flip_p_value(*each) <= estimates.ALPHA for each in sides]):.1%}"]
+        )
     print("\n".join(aligned(lines, "lr")))
 
     small = replace(lab, weights=FEW_WEIGHTS)
-    exact = explanation_of(spec.name, baseline, lab, pool[:BATCHES]).table
-    sampled = explanation_of(
+    exact = build_explanation(spec.name, baseline, lab, pool[:BATCHES]).table
+    sampled = build_explanation(
         spec.name, baseline, small, [small.measure_gradients(small.make_batch(it)) for it in range(BATCHES)]
     ).table
     errors = ((sampled["value"] - exact["value"]).abs() / exact["half_width"])[exact["half_width"] > 1e-6]

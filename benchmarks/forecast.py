@@ -34,12 +34,12 @@ from minrl.analysis.runs import Runs
 from minrl.analysis.runs.archive import read_archive
 from minrl.analysis.runs.explanation import ENTROPY, LENGTH
 from minrl.core.text_table import aligned
-from minrl.sweeps.planning.trials import as_override
+from minrl.sweeps.planning.trials import format_override
 from minrl.sweeps.studies.explain import estimates
-from minrl.sweeps.studies.explain.batches import BatchGradients, score_function
-from minrl.sweeps.studies.explain.run import Laboratory, batches_for, weights_for
-from minrl.sweeps.studies.explain.source import Source
-from minrl.sweeps.studies.explain.variants import Batch, unseen, why_not
+from minrl.sweeps.studies.explain.batches import BatchGradients, compute_score_function_slopes
+from minrl.sweeps.studies.explain.run import GradientLab, choose_num_batches, choose_sketch_size
+from minrl.sweeps.studies.explain.source import SourceCheckpoint
+from minrl.sweeps.studies.explain.variants import SharedBatch, find_unsupported_reason, list_unobservable_differences
 from minrl.trainer.config import TrialConfig
 from minrl.trainer.config.compose import compose, flatten_config
 from minrl.trainer.config.machine import cpu_supports_bfloat16
@@ -108,7 +108,7 @@ def _of_sweep(source: str, runs: Runs) -> Iterator[Archived]:
                 it = study.compare(name, "grpo", endpoint, at=at)
                 one_run = float(np.mean(np.sign(it.units["difference"]) == np.sign(it.effect)))
                 place = "".join(f", {key}={value}" for key, value in at.items())
-                difference = it.effect if it.p < estimates.LEVEL else 0.0
+                difference = it.effect if it.p < estimates.ALPHA else 0.0
                 yield Archived(
                     runs.sweep + place, name, quantity, difference, it.n, one_run, configs["grpo"], configs[name]
                 )
@@ -116,7 +116,7 @@ def _of_sweep(source: str, runs: Runs) -> Iterator[Archived]:
 
 def _config(plan: Mapping[str, Any], own: Sequence[str], at: Mapping[str, Any]) -> TrialConfig:
     overrides = [f"scale={plan['scale']}", *plan["overrides"], *own]
-    overrides += [as_override(key, value) for key, value in at.items()]
+    overrides += [format_override(key, value) for key, value in at.items()]
     overrides += [*OWN, f"model.base_seed={SEED}"]
     if plan["scale"] != "tiny" and not cpu_supports_bfloat16():
         overrides += ["engine.dtype=float32", "model.sft.dtype=float32"]
@@ -126,7 +126,7 @@ def _config(plan: Mapping[str, Any], own: Sequence[str], at: Mapping[str, Any]) 
 def _differs_in_update(config: TrialConfig, baseline: TrialConfig) -> bool:
     own, other = flatten_config(config), flatten_config(baseline)
     differing = [key for key in own | other if own.get(key) != other.get(key)]
-    if why_not(config) or "dynamic sampling" in unseen(config, baseline, False):
+    if find_unsupported_reason(config) or "dynamic sampling" in list_unobservable_differences(config, baseline, False):
         return False
     is_shown = any(
         not key.startswith(("algorithm.ratio", "algorithm.clip", "algorithm.loss_params")) for key in differing
@@ -134,12 +134,14 @@ def _differs_in_update(config: TrialConfig, baseline: TrialConfig) -> bool:
     return is_shown and all(key.startswith("algorithm.") for key in differing)
 
 
-def with_accuracy(lab: Laboratory, batch: Batch) -> BatchGradients:
+def with_accuracy(lab: GradientLab, batch: SharedBatch) -> BatchGradients:
     """Adds the gradient of held-out accuracy to the probes."""
     config, heldout = batch.parts.config, list(batch.parts.task.heldout())
     problems = random.Random(config.seed).sample(heldout, min(len(heldout), config.rollout.prompts_per_step))
     groups = batch.draw(problems, HELD_OUT_RESPONSES, config.seed)
-    slopes = score_function(groups, [float(it is Verdict.correct) for group in groups for it in group.verdicts])
+    slopes = compute_score_function_slopes(
+        groups, [float(it is Verdict.correct) for group in groups for it in group.verdicts]
+    )
     rollouts = [it for group in groups for it in group.rollouts]
     used = [at for at, it in slopes.items() if it.any()]
     gradient = torch.zeros(lab.sketch.size)
@@ -160,21 +162,21 @@ def forecasts(differences: list[Archived], runs_dir: Path) -> Iterator[dict[str,
         pass
     variants = {"grpo": config} | {compute_trial_id(each.config): each.config for each in differences}
     step = trial.checkpoint_step()
-    count = batches_for(config, None)
+    count = choose_num_batches(config, None)
     start = time.process_time()
-    source = Source("grpo", config, variants, trial.path / "checkpoints" / f"step_{step}", trial, step)
-    lab = Laboratory(source, runs_dir, weights_for(count, len(variants)))
+    source = SourceCheckpoint("grpo", config, variants, trial.path / "checkpoints" / f"step_{step}", trial, step)
+    lab = GradientLab(source, runs_dir, choose_sketch_size(count, len(variants)))
     batches = [with_accuracy(lab, lab.make_batch(number)) for number in range(count)]
     lab.close()
-    probes = estimates.probes_of(batches, lab.sketch.scale)
-    theirs = estimates.Updates(batches, "grpo", config.optim.lr)
+    probes = estimates.stack_probe_gradients(batches, lab.sketch.scale)
+    theirs = estimates.AdamUpdates(batches, "grpo", config.optim.lr)
     seconds = {
         "forecast_s": time.process_time() - start,
         "trial_s": trial.metric_lines()[-1].metrics["perf/wall_time_s"],
     }
     for each in differences:
-        own = estimates.Updates(batches, compute_trial_id(each.config), config.optim.lr)
-        push = estimates.push(probes[each.quantity], own.whole - theirs.whole)
+        own = estimates.AdamUpdates(batches, compute_trial_id(each.config), config.optim.lr)
+        push = estimates.estimate_first_order_change(probes[each.quantity], own.whole - theirs.whole)
         row = {name: value for name, value in vars(each).items() if name not in ("baseline", "config")}
         yield {
             "scale": config.scale,

@@ -25,7 +25,7 @@ from minrl.analysis.claims.claims_file import find_claims, load_claims
 from minrl.analysis.claims.judge import judge
 from minrl.analysis.figures.paper import LLAMA
 from minrl.core.text_table import aligned
-from minrl.sweeps.planning.power.statements import STATEMENTS, nearest_paper_model
+from minrl.sweeps.planning.power.statements import PAPER_STATEMENTS, choose_nearest_paper_model
 
 Curves = Mapping[str, TrueCurves]
 # Effects near the margin need the second number. A control only checks the claim, so it may look twice.
@@ -36,7 +36,7 @@ WITHOUT_NUMBERS = (5, 8, 9)  # figure 2 is not digitised, and the paper has no p
 
 def published_curves(claim: Claim, scale: str) -> Curves:
     """The paper's curves for this claim, of the model that is nearest to the scale's."""
-    model = nearest_paper_model(config_from_init(scale))
+    model = choose_nearest_paper_model(config_from_init(scale))
     return figure_4_curves() if model == LLAMA and "figure 4" in claim.where else paper_curves(model)
 
 
@@ -84,7 +84,7 @@ def run_control(curves: Curves, catalogue: Catalogue, claim: Claim, scale: str) 
 
 def main() -> None:
     rows = [["claims", "id", "runs", *SCALES]]
-    for name in (STATEMENTS, "paper"):
+    for name in (PAPER_STATEMENTS, "paper"):
         catalogue = load_claims(find_claims(name))
         for claim in catalogue.claims:
             cells: dict[str, list[str]] = {}

@@ -24,10 +24,10 @@ from minrl.analysis.measures.histories import Ints
 from minrl.analysis.runs import Runs
 from minrl.analysis.statistics.means import Array
 from minrl.core import keys
-from minrl.sweeps.file.changes import Changes, changed
-from minrl.sweeps.file.spec import find_spec, load_spec
-from minrl.sweeps.planning.economy import economical
-from minrl.sweeps.planning.power.statements import paper_endpoints
+from minrl.sweeps.file.changes import SweepChanges, apply_sweep_changes
+from minrl.sweeps.file.spec import find_sweep_file, load_spec
+from minrl.sweeps.planning.economy import add_recommended_gpu_settings
+from minrl.sweeps.planning.power.statements import load_paper_endpoints
 from minrl.trainer.config import TrialConfig
 from minrl.trainer.config.compose import compose
 
@@ -69,7 +69,9 @@ class TrueCurves:
 @cache
 def config_from_init(scale: str) -> TrialConfig:
     """The settings that `minrl init paper_small --scale` writes."""
-    spec = economical(changed(load_spec(find_spec("paper_small")), Changes(scale, variants=("grpo",)))[0])
+    spec = add_recommended_gpu_settings(
+        apply_sweep_changes(load_spec(find_sweep_file("paper_small")), SweepChanges(scale, variants=("grpo",)))[0]
+    )
     return compose([f"scale={scale}", *spec.overrides])
 
 
@@ -78,7 +80,7 @@ def paper_curves(model: str) -> Mapping[str, TrueCurves]:
     """The curves of each variant, if the paper is right."""
     table = table_1()
     base = table[(table["model"] == model) & table["variant"].isna()]["average"].item()
-    finals = paper_endpoints(model)["steady_score"]
+    finals = load_paper_endpoints(model)["steady_score"]
     first_entropy = _points(3, model, "grpo", "entropy").iloc[0]
     starts = {"accuracy": base, "entropy": first_entropy, "kl_loss": 0.0}
     curves = {}

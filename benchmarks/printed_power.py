@@ -18,9 +18,13 @@ from minrl.analysis.runs import Runs
 from minrl.analysis.runs.archive import built_in_runs
 from minrl.analysis.statistics.means import Array
 from minrl.core.text_table import aligned
-from minrl.sweeps.planning.power.noise import RATIO_SD, TRAINING_SD, assume_noise, measure_noise
-from minrl.sweeps.planning.power.statements import chance_to_confirm, load_statements, nearest_paper_model
-from minrl.sweeps.planning.power.summary import smallest_difference
+from minrl.sweeps.planning.power.noise import RATIO_SD, TRAINING_SD, assume_seed_noise, measure_seed_noise
+from minrl.sweeps.planning.power.statements import (
+    choose_nearest_paper_model,
+    load_paper_statements,
+    simulate_claim_power,
+)
+from minrl.sweeps.planning.power.summary import estimate_detectable_effect
 
 STUDIES, SPLITS = 200, 40
 LOW, HIGH = 0, 1  # the ends of the assumed noise
@@ -31,14 +35,16 @@ SWEEPS = ("paper_ablation", "positive_only", "group_size", "word_problems_tuned"
 
 def printed_chances(scale: str, seeds: int, size: float, end: int) -> Array:
     config = config_from_init(scale)
-    model, noise = nearest_paper_model(config), assume_noise(config)[end]
-    return np.array([chance_to_confirm(claim, model, seeds, noise, size) for claim in load_statements().claims])
+    model, noise = choose_nearest_paper_model(config), assume_seed_noise(config)[end]
+    return np.array(
+        [simulate_claim_power(claim, model, seeds, noise, size) for claim in load_paper_statements().claims]
+    )
 
 
 def simulated_rates(scale: str, seeds: int, size: float, end: int, studies: int = STUDIES) -> Array:
     """How often each statement is supported in whole simulated studies."""
-    config, catalogue = config_from_init(scale), load_statements()
-    curves = scale_effects(paper_curves(nearest_paper_model(config)), size)
+    config, catalogue = config_from_init(scale), load_paper_statements()
+    curves = scale_effects(paper_curves(choose_nearest_paper_model(config)), size)
     needed = {variant: curves[variant] for variant in catalogue.roles.values()}
     rng = np.random.default_rng(1)
     supported = []
@@ -62,9 +68,9 @@ def detection_rate(runs: Runs, splits: int = SPLITS) -> tuple[float, float]:
     for _ in range(splits):
         pilot, others = np.array_split(rng.permutation(scores.index), 2)
         subset = replace(runs, runs=runs.runs[runs.runs["seed"].isin(pilot)], plan=None)
-        noise = measure_noise(replace(subset, metrics=metrics[metrics["seed"].isin(pilot)]))
+        noise = measure_seed_noise(replace(subset, metrics=metrics[metrics["seed"].isin(pilot)]))
         assert noise is not None
-        printed.append(smallest_difference(noise, len(others), len(scores.columns)))
+        printed.append(estimate_detectable_effect(noise, len(others), len(scores.columns)))
         for of, against in product(scores, repeat=2):
             if of != against:
                 errors = (residuals[of] - residuals[against])[others] * rng.choice([-1, 1], len(others))

@@ -14,9 +14,9 @@ from dataclasses import dataclass
 from packaging.version import Version
 
 from benchmarks.audited.releases import PACKAGES, Settings, recorded
-from minrl.sweeps.studies.audit.checks import SOUND
+from minrl.sweeps.studies.audit.checks import SOUND_DESCRIPTIONS
 from minrl.sweeps.studies.audit.result import Audit
-from minrl.sweeps.studies.audit.run import examine
+from minrl.sweeps.studies.audit.run import audit_recording
 
 REPORTS = "https://github.com/huggingface/trl/issues"
 
@@ -55,7 +55,7 @@ def finding(case: Case, audit: Audit) -> str | None:
         "average": "counting" not in words,
         "KL loss": "response's ratio" not in words,
     }
-    if is_sound.get(case.part, words == SOUND.get(case.part)):
+    if is_sound.get(case.part, words == SOUND_DESCRIPTIONS.get(case.part)):
         return None
     return f'{case.name}: {case.part} "{words}" ([report]({REPORTS}/{case.report}))'
 
@@ -63,7 +63,7 @@ def finding(case: Case, audit: Audit) -> str | None:
 def row(release: str) -> list[str]:
     cases = [case for case in (DEFAULT, WITH_KL, TWICE, *REPORTED) if Version(release) >= Version(case.since)]
     recordings = recorded(release, [case.settings for case in cases])
-    audits = {case.name: examine(recording, None) for case, recording in zip(cases, recordings, strict=True)}
+    audits = {case.name: audit_recording(recording, None) for case, recording in zip(cases, recordings, strict=True)}
     default, fullest = audits[DEFAULT.name].parts, audits.get(TWICE.name, audits[WITH_KL.name]).parts
     findings = [finding(case, audits[case.name]) for case in cases if case.report]
     return [

@@ -25,10 +25,10 @@ import torch
 from torch.utils.flop_counter import FlopCounterMode
 from transformers import AutoModelForCausalLM
 
-from minrl.sweeps.file.changes import Changes, changed
-from minrl.sweeps.file.spec import find_spec, load_spec
-from minrl.sweeps.planning.economy import BY_SCALE, economical
-from minrl.sweeps.planning.trials import expand
+from minrl.sweeps.file.changes import SweepChanges, apply_sweep_changes
+from minrl.sweeps.file.spec import find_sweep_file, load_spec
+from minrl.sweeps.planning.economy import SAVINGS_BY_SCALE, add_recommended_gpu_settings
+from minrl.sweeps.planning.trials import expand_to_trials
 from minrl.trainer.algorithm.mini_batches import MiniBatch
 from minrl.trainer.config import TrialConfig
 from minrl.trainer.config.choices import Dtype, EngineBackend, Ratio, Rejected
@@ -282,8 +282,8 @@ class _RandomSampler(_WithoutModels):
 
 def config_from_init(scale: str, variant: str, *settings: str) -> TrialConfig:
     """The first trial of `minrl init paper` with these arguments."""
-    spec, _ = changed(load_spec(find_spec("paper")), Changes(scale, "0", (variant,), settings))
-    return expand(economical(spec), missing=[])[0].config
+    spec, _ = apply_sweep_changes(load_spec(find_sweep_file("paper")), SweepChanges(scale, "0", (variant,), settings))
+    return expand_to_trials(add_recommended_gpu_settings(spec), missing=[])[0].config
 
 
 def shrink_config(config: TrialConfig) -> TrialConfig:
@@ -355,7 +355,7 @@ def host_seconds(*settings: str) -> float:
 def main() -> None:
     parser = argparse.ArgumentParser(description=__doc__, formatter_class=argparse.RawDescriptionHelpFormatter)
     parser.add_argument("--setups", nargs="*", choices=list(SETUPS), default=list(SETUPS))
-    parser.add_argument("--scales", nargs="*", choices=list(BY_SCALE), default=list(BY_SCALE))
+    parser.add_argument("--scales", nargs="*", choices=list(SAVINGS_BY_SCALE), default=list(SAVINGS_BY_SCALE))
     parser.add_argument("--set", nargs="*", default=[], help="settings for `minrl init`")
     arguments = parser.parse_args()
     print_scales(arguments.scales, arguments.set)

@@ -13,8 +13,8 @@ from collections.abc import Mapping, Sequence
 from pathlib import Path
 
 from benchmarks.peer.environment import cache_dir
-from minrl.sweeps.studies.audit.recording import Recording, read_events, recording_of
-from minrl.sweeps.studies.audit.running import VARIABLES, write_probe
+from minrl.sweeps.studies.audit.recording import ProbeRecording, build_probe_recording, read_events
+from minrl.sweeps.studies.audit.running import PROBE_ENV_VARS, write_probe_files
 
 _EARLY = ("transformers==4.49.0", "accelerate==1.4.0", "peft==0.14.0", "datasets==3.3.2")
 _MIDDLE = ("transformers==4.56.2", "accelerate==1.10.1", "peft==0.17.1", "datasets==4.1.1")
@@ -45,17 +45,17 @@ def installed(release: str) -> tuple[Path, Path]:
     return python, trl
 
 
-def recorded(release: str, cases: Sequence[Settings]) -> list[Recording]:
+def recorded(release: str, cases: Sequence[Settings]) -> list[ProbeRecording]:
     python, trl = installed(release)
     with tempfile.TemporaryDirectory() as parent:
         folders = [Path(parent, str(number)) for number in range(len(cases))]
         command = [str(python), str(Path(__file__).with_name("forking.py"))]
         for folder, settings in zip(folders, cases, strict=True):
             folder.mkdir()
-            write_probe(folder)
+            write_probe_files(folder)
             command += [str(folder), json.dumps(settings)]
-        variables = {**os.environ, **VARIABLES, "PYTHONPATH": str(trl), "OMP_NUM_THREADS": "1"}
+        variables = {**os.environ, **PROBE_ENV_VARS, "PYTHONPATH": str(trl), "OMP_NUM_THREADS": "1"}
         done = subprocess.run(command, env=variables, cwd=parent, capture_output=True, text=True, check=False)
         if done.returncode:
             raise RuntimeError(f"TRL {release}: {done.stderr[-3000:]}")
-        return [recording_of(read_events(folder)) for folder in folders]
+        return [build_probe_recording(read_events(folder)) for folder in folders]

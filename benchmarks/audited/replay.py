@@ -8,8 +8,8 @@ from pathlib import Path
 
 import torch
 
-from minrl.sweeps.studies.audit.model import first_weights, write_model
-from minrl.sweeps.studies.audit.recording import Recording, Sampled
+from minrl.sweeps.studies.audit.model import get_initial_weights, write_probe_model
+from minrl.sweeps.studies.audit.recording import ProbeRecording, RecordedResponse
 from minrl.trainer.algorithm.advantage import compute_advantages
 from minrl.trainer.algorithm.mini_batches import MiniBatch, TrainingSample
 from minrl.trainer.config import TrialConfig
@@ -21,7 +21,7 @@ from minrl.trainer.rollout import Group, Problem, Rollout, Verdict
 PROBLEM = Problem("", "", "", "", "")
 
 
-def largest_error(recording: Recording, settings: Sequence[str]) -> float:
+def largest_error(recording: ProbeRecording, settings: Sequence[str]) -> float:
     """The largest distance between both gradients of an update, as a share of the recorded one's norm.
 
     The trainer must train all weights, without adapters, and each update must take its responses from one batch.
@@ -53,18 +53,18 @@ def largest_error(recording: Recording, settings: Sequence[str]) -> float:
 
 def _engine(config: TrialConfig) -> TorchEngine:
     with tempfile.TemporaryDirectory() as parent:
-        write_model(folder := Path(parent, "model"))
+        write_probe_model(folder := Path(parent, "model"))
         policy, reference = (load_policy(folder, torch.float32) for _ in range(2))
     length, temperature = config.rollout.max_response_length, config.rollout.temperature
     return TorchEngine(policy, reference, config.engine, config.optim, length, torch.device("cpu"), None, temperature)
 
 
-def _set_version(engine: TorchEngine, recording: Recording, version: int) -> None:
+def _set_version(engine: TorchEngine, recording: ProbeRecording, version: int) -> None:
     weights = {f"model.{name}": weight for name, weight in recording.weights[version].items()}
-    engine.set_trained_weights({**weights, "lm_head.weight": first_weights()["head"]})
+    engine.set_trained_weights({**weights, "lm_head.weight": get_initial_weights()["head"]})
 
 
-def _groups(recording: Recording, members: Sequence[Sampled]) -> list[Group]:
+def _groups(recording: ProbeRecording, members: Sequence[RecordedResponse]) -> list[Group]:
     """A response that was never trained on has no recorded prompt, and needs none."""
     prompts = {use.sampled: tuple(use.prompt) for use in recording.uses}
     groups = []

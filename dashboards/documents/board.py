@@ -17,10 +17,10 @@ from minrl.analysis.runs.completeness import completeness
 from minrl.core import keys
 from minrl.core.errors import ConfigError, DamagedError
 from minrl.dashboards.documents.session import Session
-from minrl.sweeps.planning.ledger import TrialRow, TrialState, read_ledger, sweep_names
+from minrl.sweeps.planning.ledger import TrialRow, TrialState, list_sweep_names, read_ledger
 from minrl.sweeps.planning.trials import read_plan
-from minrl.sweeps.progress.history import dated
-from minrl.sweeps.progress.logged_warnings import logged_warnings
+from minrl.sweeps.progress.history import format_utc_time
+from minrl.sweeps.progress.logged_warnings import find_run_warnings
 
 Cell = dict[str, Any]
 GONE = "its process has ended: run the sweep again to resume from the last checkpoint"
@@ -38,7 +38,7 @@ def board(session: Session) -> dict[str, Any]:
         sources = {runs.sweep: runs for runs in session.get_snapshot().sources}
     except ConfigError as error:
         problem = str(error)
-    names = sweep_names(session.runs_dir)
+    names = list_sweep_names(session.runs_dir)
     boards = [_from_directories(session, name, sources.get(name)) for name in session.live_sweep_names if name in names]
     boards += [_from_runs(runs) for name, runs in sources.items() if name not in {sweep["name"] for sweep in boards}]
     if not boards and problem is not None:
@@ -50,7 +50,7 @@ def _from_directories(session: Session, name: str, runs: Runs | None) -> dict[st
     rows = read_ledger(session.runs_dir / name)
     alarms_by_trial = alarms(runs) if runs is not None else {}
     cells = [(row.label, row.seed, _cell(row, session, alarms_by_trial.get(row.trial_id, []))) for row in rows]
-    return {"name": name, "submitted": dated(_submitted(session, name)), **_grid(cells)}
+    return {"name": name, "submitted": format_utc_time(_submitted(session, name)), **_grid(cells)}
 
 
 def _cell(row: TrialRow, session: Session, trial_alarms: Sequence[str]) -> Cell:
@@ -97,7 +97,11 @@ def _from_runs(runs: Runs) -> dict[str, Any]:
         }
         cells.append((str(row["point"]), int(row["seed"]), cell))
     started = runs.runs["started"].min()
-    return {"name": runs.sweep, "submitted": dated(started.timestamp() if pd.notna(started) else 0), **_grid(cells)}
+    return {
+        "name": runs.sweep,
+        "submitted": format_utc_time(started.timestamp() if pd.notna(started) else 0),
+        **_grid(cells),
+    }
 
 
 def _grid(cells: Sequence[tuple[str, int, Cell]]) -> dict[str, Any]:
@@ -138,7 +142,7 @@ _FINITE = (keys.ACTOR_PG_LOSS, keys.ACTOR_GRAD_NORM, keys.TRAINED_ENTROPY)
 
 def alarms(runs: Runs) -> dict[str, list[str]]:
     """A short description of each problem, by trial id. Trials without problems are left out."""
-    metric_keys, warnings = (*_JUMPING, *_FINITE), logged_warnings(runs)
+    metric_keys, warnings = (*_JUMPING, *_FINITE), find_run_warnings(runs)
     curves = runs.metrics[runs.metrics["key"].isin(metric_keys)].groupby(["run_id", "key"], observed=True)["value"]
     values: dict[str, dict[str, pd.Series[float]]] = {}
     for (run_id, key), curve in curves:

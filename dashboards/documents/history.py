@@ -7,8 +7,7 @@ from statistics import fmean
 from typing import Any
 
 from minrl.dashboards.documents.session import Session
-from minrl.sweeps.progress.history import Past
-from minrl.sweeps.progress.history import history as past_sweeps
+from minrl.sweeps.progress.history import SubmittedSweep, list_submitted_sweeps
 
 
 def history(session: Session) -> dict[str, Any]:
@@ -19,12 +18,13 @@ def history(session: Session) -> dict[str, Any]:
     """
     return {
         "sweeps": [
-            _told(sweep, sweep.name in session.live_sweep_names) for sweep in past_sweeps(session.runs_dir, glance=True)
+            _told(sweep, sweep.name in session.live_sweep_names)
+            for sweep in list_submitted_sweeps(session.runs_dir, glance=True)
         ]
     }
 
 
-def _told(sweep: Past, is_shown: bool) -> dict[str, Any]:
+def _told(sweep: SubmittedSweep, is_shown: bool) -> dict[str, Any]:
     accuracies: dict[str, list[float]] = {}
     for row in sweep.rows:
         if (accuracy := row.accuracy) is not None:

@@ -34,9 +34,9 @@ from minrl.core.commands import command
 from minrl.core.installation import program
 from minrl.dashboards.documents.points import Notation
 from minrl.dashboards.documents.session import Session, Snapshot
-from minrl.sweeps.file.spec import shipped_specs
+from minrl.sweeps.file.spec import list_built_in_sweeps
 from minrl.sweeps.planning.ledger import TrialState
-from minrl.sweeps.progress.conclusion import more_seeds
+from minrl.sweeps.progress.conclusion import suggest_add_seeds_command
 from minrl.trainer.config.base_evaluation import NO_BASE_EVALUATION
 
 NOTE = (
@@ -223,7 +223,7 @@ def _of_sweep(snapshot: Snapshot, session: Session, ranked: Sequence[Ranked]) ->
             f"trains the {'trial that is' if num_left == 1 else f'{num_left} trials that are'} left",
         )
     if ranked and not any(entry.difference.is_tested for entry in ranked):
-        arguments = more_seeds(source.runs["seed"].astype(int).tolist(), file)
+        arguments = suggest_add_seeds_command(source.runs["seed"].astype(int).tolist(), file)
         return (
             None if arguments is None else (arguments, f"adds seeds: {LEAST} or more for each variant give an interval")
         )
@@ -242,7 +242,7 @@ def _file(snapshot: Snapshot, session: Session) -> str | None:
     if "confirms" in (snapshot.sources[0].plan or {}):  # its file is that of the first sweep
         return None
     recorded_file = str((snapshot.sources[0].plan or {}).get("file", ""))
-    if recorded_file in shipped_specs():
+    if recorded_file in list_built_in_sweeps():
         return recorded_file
     return next((name for name in (session.given[0], recorded_file) if name and Path(name).is_file()), None)
 

@@ -29,7 +29,7 @@ from minrl.analysis.runs.source import split_archive, sweep_name
 from minrl.analysis.runs.stores.cache import Memory
 from minrl.core.addresses import default_uri
 from minrl.core.errors import ConfigError
-from minrl.sweeps.planning.ledger import named_sweep, sweep_names
+from minrl.sweeps.planning.ledger import list_sweep_names, require_sweep
 
 REST_S = 1.0  # seconds between two readings, which is the maximum delay of a new step
 OLD_S = 5.0  # seconds after that time; older data are not shown, because nobody has requested them for a while
@@ -143,12 +143,12 @@ class Session:
         try:
             self.get_snapshot()
         except ConfigError:
-            if not set(self.live_sweep_names) or not set(self.live_sweep_names) <= set(sweep_names(self.runs_dir)):
+            if not set(self.live_sweep_names) or not set(self.live_sweep_names) <= set(list_sweep_names(self.runs_dir)):
                 raise
 
     def open_other_sweep(self, name: str) -> Session:
         """Another sweep of the same runs folder. Raises `ConfigError` if there is none with this name."""
-        return Session([named_sweep(name, self.runs_dir)], self.runs_dir, self.tracking_uri)
+        return Session([require_sweep(name, self.runs_dir)], self.runs_dir, self.tracking_uri)
 
     @property
     def live_sweep_names(self) -> list[str]:

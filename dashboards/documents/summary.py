@@ -34,8 +34,8 @@ from minrl.dashboards.documents.points import Notation, collapses_in_points, pan
 from minrl.dashboards.documents.result import next_step, stated_statuses, states
 from minrl.dashboards.documents.result import rows as answer_rows
 from minrl.dashboards.documents.session import Session, Snapshot
-from minrl.sweeps.progress.logged_warnings import logged_warnings
-from minrl.sweeps.progress.table import with_trials
+from minrl.sweeps.progress.logged_warnings import find_run_warnings
+from minrl.sweeps.progress.table import group_trials_by_warning
 
 TESTED = ("supported", "contradicted", "no relevant difference", "does not fully hold", "undecided")
 
@@ -230,9 +230,9 @@ def _column(column: Column, against: str) -> tuple[str, dict[str, str]]:
 
 def _warnings(snapshot: Snapshot) -> Iterator[str]:
     yield from drafts.heading(snapshot.sources)
-    warnings_by_run = logged_warnings(snapshot.runs)
+    warnings_by_run = find_run_warnings(snapshot.runs)
     trials = snapshot.runs.runs[["run_id", "point", "seed"]].itertuples(index=False)
-    trials_by_warning = with_trials(
+    trials_by_warning = group_trials_by_warning(
         (f"{grid_cell}, seed {seed}", warnings_by_run.get(run_id, ())) for run_id, grid_cell, seed in trials
     )
     yield from (f"{names}: {warning}." for warning, names in trials_by_warning.items())

@@ -53,10 +53,14 @@ def audit(
         argv = shlex.split(command) if isinstance(command, str) else [os.fspath(word) for word in command]
     except ValueError as error:
         raise ConfigError(f"the command {command!r} cannot be split into words ({error}): give it as a list") from error
-    expected = None if expect is None else run.find_expected(os.fspath(expect))
+    expected = None if expect is None else run.load_expected_formula(os.fspath(expect))
     file = None if sweep is None else _new_file(sweep, has_expectation=expected is not None)
     result = run.run_audit(argv, expected, timeout)
-    if file is not None and expected is not None and (reason := run.write_sweep(result, expected, file)) is not None:
+    if (
+        file is not None
+        and expected is not None
+        and (reason := run.write_audit_sweep(result, expected, file)) is not None
+    ):
         hint(f"{file} is not written, because {reason}")
     return result
 

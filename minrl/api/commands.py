@@ -237,9 +237,9 @@ def check_claims(file: str, request: ClaimsRequest) -> None:
         raise ConfigError("--json needs verdicts, and --check makes none: leave one of them out")
     if request.runs.reading != ReadOptions():
         raise ConfigError("--check reads no runs: leave out the options for reading runs")
-    from minrl.sweeps.studies.claims.claimed import print_asked  # only here, because it takes a second
+    from minrl.sweeps.studies.claims.claimed import print_required_trials  # only here, because it takes a second
 
-    print_asked(file, request.runs.names, request.runs.runs_dir, open_console())
+    print_required_trials(file, request.runs.names, request.runs.runs_dir, open_console())
 
 
 def run_claims(request: ClaimsRequest, notes: Notes) -> tuple[ClaimResults, list[str]]:

@@ -91,4 +91,4 @@ def explained(sweep: str, runs_dir: Path, *options: Any) -> Explanation:
                 )
                 print(f"{done} of {total} batches{eta}", file=sys.stderr)
 
-        return run.explain(run.Request(sweep, runs_dir, *options), on_batch)
+        return run.explain_sweep(run.ExplainRequest(sweep, runs_dir, *options), on_batch)

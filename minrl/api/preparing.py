@@ -54,12 +54,12 @@ def init(
     if sweep in FOLDERS:
         return write_starter_folder(sweep, optional_path(out), [*settings, scale, seeds, *several(variants), gpu_hours])
     require_full("minrl.init")
-    from minrl.sweeps.file.changes import Changes  # only here, because these take a second
-    from minrl.sweeps.planning.starting import start_sweep
+    from minrl.sweeps.file.changes import SweepChanges  # only here, because these take a second
+    from minrl.sweeps.planning.starting import init_sweep_file
 
     chosen_seeds = None if seeds is None else as_text(seeds)
-    changes = Changes(scale, chosen_seeds, tuple(several(variants)), tuple(as_overrides(settings)))
-    return start_sweep(sweep, changes, optional_path(out), open_console(), gpu_hours)
+    changes = SweepChanges(scale, chosen_seeds, tuple(several(variants)), tuple(as_overrides(settings)))
+    return init_sweep_file(sweep, changes, optional_path(out), open_console(), gpu_hours)
 
 
 def prepare_data(
@@ -95,8 +95,8 @@ def prepare_data(
         ['gsm8k_test', 'gsm8k_train']
     """
     require_full("minrl.prepare_data")
-    from minrl.sweeps.file.spec import find_spec, load_spec
-    from minrl.sweeps.planning.data import DataOptions, prepare_for  # as above
+    from minrl.sweeps.file.spec import find_sweep_file, load_spec
+    from minrl.sweeps.planning.data import DataOptions, prepare_sweep_datasets  # as above
 
     if processes < 1:
         raise ConfigError(f"processes={processes} must be at least 1")
@@ -106,7 +106,7 @@ def prepare_data(
     elif source is not None:
         sources = [os.fspath(source)]
     options = DataOptions(sources, replace, processes, test_all, allow_loss)
-    return prepare_for(load_spec(find_spec(os.fspath(spec))), options, open_console())
+    return prepare_sweep_datasets(load_spec(find_sweep_file(os.fspath(spec))), options, open_console())
 
 
 def rehearse(

@@ -12,12 +12,12 @@ from minrl.core.errors import ConfigError
 from minrl.core.former import hint
 from minrl.core.seeds import parse_seeds
 from minrl.core.terminal import open_console
-from minrl.sweeps.file.changes import NO_CHANGES, Changes, changed
-from minrl.sweeps.file.spec import Scalar, SweepSpec, built_in_modules, find_spec, load_spec
-from minrl.sweeps.file.writing import write_from_command
-from minrl.sweeps.other_trainers.consent import check_consent
+from minrl.sweeps.file.changes import NO_CHANGES, SweepChanges, apply_sweep_changes
+from minrl.sweeps.file.spec import Scalar, SweepSpec, find_sweep_file, list_built_in_modules, load_spec
+from minrl.sweeps.file.writing import write_changed_sweep_file
+from minrl.sweeps.other_trainers.consent import require_command_consent
 from minrl.sweeps.running.preparation import Submission, check_machine
-from minrl.sweeps.storage.objects import Storage
+from minrl.sweeps.storage.objects import ObjectStorage
 from minrl.sweeps.studies.rehearsal.results import Rehearsal
 
 
@@ -43,14 +43,14 @@ class SweepRequest:
     allow_code: Sequence[str] = ()
     allow_command: bool = False
     reuse: Sequence[str] = ()
-    changes: Changes = NO_CHANGES
+    changes: SweepChanges = NO_CHANGES
 
     def build_submission(self) -> Submission:
         """Reads the sweep file. Raises `ConfigError` for a mistake in it or in the options."""
         runs_dir = self.runs_dir.resolve()
         spec = self._load_sweep_spec(runs_dir)
         if self.changes != NO_CHANGES:
-            spec, notes = changed(spec, self.changes)
+            spec, notes = apply_sweep_changes(spec, self.changes)
             for note in notes:
                 hint(note)
         allowed = [*self.allow_code, *spec.allowed_code]
@@ -63,28 +63,28 @@ class SweepRequest:
             concurrency=self.concurrency,
             rerun_changed=self.rerun_changed,
             notify=self.notify or spec.notify,
-            storage=Storage(self.storage) if self.storage else None,
+            storage=ObjectStorage(self.storage) if self.storage else None,
             reuse=tuple(self.reuse),
         )
         if self.confirm is None:
             return submission
-        from minrl.sweeps.studies.claims.confirming import confirmation  # only here, because it needs pandas
+        from minrl.sweeps.studies.claims.confirming import plan_confirmation_sweep  # only here, because it needs pandas
 
         if self.until_decided is not None:
             raise ConfigError("--confirm tests new seeds once: leave out --until-decided")
-        return confirmation(submission, self.confirm, self.claims)
+        return plan_confirmation_sweep(submission, self.confirm, self.claims)
 
     def check_consent(self, spec: SweepSpec) -> None:
         """Raises `ConfigError` unless the command of a custom trainer may run."""
         if spec.program is not None:
-            check_consent(spec, self.runs_dir.resolve(), self.allow_command)
+            require_command_consent(spec, self.runs_dir.resolve(), self.allow_command)
 
     def _load_sweep_spec(self, runs_dir: Path) -> SweepSpec:
         if self.confirm is not None and (self.file.endswith(".zip") or ".zip:" in self.file):
-            from minrl.sweeps.studies.claims.confirming import spec_in_archive  # as above
+            from minrl.sweeps.studies.claims.confirming import read_spec_from_archive  # as above
 
-            return spec_in_archive(self.file, runs_dir)
-        spec = load_spec(find_spec(self.file))
+            return read_spec_from_archive(self.file, runs_dir)
+        spec = load_spec(find_sweep_file(self.file))
         if spec.is_built_in and Path(f"{self.file}.yaml").is_file():
             hint(f"{self.file} is the built-in sweep: for your file, write {self.file}.yaml")
         return spec
@@ -92,7 +92,7 @@ class SweepRequest:
 
 def run_sweep(request: SweepRequest) -> tuple[str, int]:
     """Trains the unfinished trials. Returns the sweep's name and the exit code."""
-    from minrl.sweeps.ray_tune.submission import submit  # only here, because a dry run does not need it
+    from minrl.sweeps.ray_tune.submission import submit_sweep  # only here, because a dry run does not need it
 
     if request.machine is not None:
         raise ConfigError("--machine needs --dry-run: it plans a sweep for another machine")
@@ -109,7 +109,7 @@ def run_sweep(request: SweepRequest) -> tuple[str, int]:
     if request.max_seeds is not None or (request.claims is not None and request.confirm is None):
         option = "--claims" if request.max_seeds is None else "--max-seeds"
         raise ConfigError(f"{option} needs --until-decided: name the claims that are to be decided")
-    return submission.spec.name, submit(submission, open_console())
+    return submission.spec.name, submit_sweep(submission, open_console())
 
 
 def _from_own_file(request: SweepRequest, submission: Submission) -> Submission:
@@ -117,43 +117,43 @@ def _from_own_file(request: SweepRequest, submission: Submission) -> Submission:
     missing: list[str] = []
     trials = submission.plan_trials(missing)
     check_machine(submission, trials, missing=missing)  # a mistake must leave no file
-    file = write_from_command(load_spec(find_spec(request.file)), submission.spec)
+    file = write_changed_sweep_file(load_spec(find_sweep_file(request.file)), submission.spec)
     hint(f"the sweep with these changes is in {file}")
     return replace(submission, spec=replace(submission.spec, source=str(file), allowed_code=_own_code(submission.spec)))
 
 
 def _own_code(spec: SweepSpec) -> tuple[str, ...]:
     """The allowed modules, and the built-in ones that this process has already imported from their own folder."""
-    return (*spec.allowed_code, *(module.stem for module in built_in_modules(spec)))
+    return (*spec.allowed_code, *(module.stem for module in list_built_in_modules(spec)))
 
 
 def run_rehearsal(request: SweepRequest) -> Rehearsal:
     """Rehearses the sweep on this machine, and prints what it finds."""
-    from minrl.sweeps.studies.rehearsal.run import rehearse  # only here, because other commands do not need it
+    from minrl.sweeps.studies.rehearsal.run import rehearse_sweep  # only here, because other commands do not need it
 
     for option in ("machine", "address"):
         if getattr(request, option) is not None:
             raise ConfigError(f"--rehearse runs on this machine: leave out --{option}")
-    return rehearse(request.build_submission(), open_console())
+    return rehearse_sweep(request.build_submission(), open_console())
 
 
 def first_tuning(request: SweepRequest, over: Mapping[str, Sequence[Scalar]] | None, seeds: str) -> Submission:
     """The sweep with which a tuning starts or resumes. over: by default three learning rates."""
-    from minrl.sweeps.studies.tuning.search import LEARNING_RATE, first_grid, tuning_sweep  # as above
+    from minrl.sweeps.studies.tuning.search import DEFAULT_LR_GRID, build_initial_grid, build_tuning_sweep  # as above
 
     submission = request.build_submission()
-    grid = first_grid(submission, over or LEARNING_RATE)
-    return replace(submission, spec=tuning_sweep(submission.spec, grid, parse_seeds(seeds)))
+    grid = build_initial_grid(submission, over or DEFAULT_LR_GRID)
+    return replace(submission, spec=build_tuning_sweep(submission.spec, grid, parse_seeds(seeds)))
 
 
 def run_tuning(request: SweepRequest, over: Mapping[str, Sequence[Scalar]] | None, seeds: str) -> tuple[str, Path, int]:
     """Searches the best settings. Returns the name of the search's sweep, the tuned sweep file, and the exit code."""
-    from minrl.sweeps.studies.tuning.file import place  # as above
-    from minrl.sweeps.studies.tuning.search import LEARNING_RATE, first_grid, tune, tuning_sweep
+    from minrl.sweeps.studies.tuning.file import choose_tuned_file_path  # as above
+    from minrl.sweeps.studies.tuning.search import DEFAULT_LR_GRID, build_initial_grid, build_tuning_sweep, tune_sweep
 
     submission, tuning_seeds = request.build_submission(), parse_seeds(seeds)
-    grid = first_grid(submission, over or LEARNING_RATE)
-    search = tuning_sweep(submission.spec, grid, tuning_seeds)
-    file = place(submission.spec)
+    grid = build_initial_grid(submission, over or DEFAULT_LR_GRID)
+    search = build_tuning_sweep(submission.spec, grid, tuning_seeds)
+    file = choose_tuned_file_path(submission.spec)
     request.check_consent(search)
-    return search.name, file, tune(submission, grid, tuning_seeds, file, open_console())
+    return search.name, file, tune_sweep(submission, grid, tuning_seeds, file, open_console())

@@ -25,8 +25,8 @@ from minrl.core.files import is_module_name, local_path, output_path, write_atom
 from minrl.core.installation import require_full
 from minrl.core.moved import own_module
 from minrl.core.values import read_yaml, scalar
-from minrl.sweeps.file.spec import LABEL, NAME_CODE
-from minrl.sweeps.planning.trials import as_override
+from minrl.sweeps.file.spec import CUSTOM_CODE_KEYS, LABEL_PATTERN
+from minrl.sweeps.planning.trials import format_override
 from minrl.trainer.config import TrialConfig
 from minrl.trainer.custom_code.loading import find_module_file, find_package_spec, is_python_file_name
 from minrl.trainer.evaluation.output_folder import check_output_folder
@@ -234,13 +234,15 @@ def tune(
     """
     require_full("minrl.tune")
     from minrl.api.sweeping import SweepRequest  # only here, because they take a second
-    from minrl.sweeps.studies.tuning.grid import read_over
+    from minrl.sweeps.studies.tuning.grid import parse_tuning_values
 
     folder, uri = runs_folder(runs_dir), tracking_address(tracking_uri)
     grid = {
         key: choices if isinstance(choices, list) else [choices] for key, choices in _plain(over or {}, "over").items()
     }
-    values = read_over([f"{key}={','.join(map(str, choices))}" for key, choices in grid.items()]) if over else None
+    values = (
+        parse_tuning_values([f"{key}={','.join(map(str, choices))}" for key, choices in grid.items()]) if over else None
+    )
     with as_file(spec) as (file, path):
         request = SweepRequest(
             file=file,
@@ -395,7 +397,7 @@ def as_file(spec: PathLike | Mapping[str, Any]) -> Iterator[tuple[str, list[Path
         return
     content = _plain(spec, "the sweep")
     name = str(content.get("name"))
-    file = local_path(f"{name[:80] if LABEL.fullmatch(name) else 'sweep'}{FROM_PYTHON}", "name")
+    file = local_path(f"{name[:80] if LABEL_PATTERN.fullmatch(name) else 'sweep'}{FROM_PYTHON}", "name")
     text = yaml.safe_dump(_with_lists(content), sort_keys=False, allow_unicode=True, width=10_000)
     path = _folders(text.splitlines())
     previous_content = file.read_bytes() if file.is_file() else None
@@ -468,7 +470,7 @@ def _value(value: Any) -> str:
         return f"[{', '.join(map(_value, value))}]"
     if isinstance(value, str) and re.fullmatch(r"[A-Za-z_/][\w./:-]*", value) and scalar(value) == value:
         return value
-    return as_override("", value).removeprefix("=")
+    return format_override("", value).removeprefix("=")
 
 
 def _plain(value: Any, label: str) -> Any:
@@ -489,7 +491,7 @@ def _plain(value: Any, label: str) -> Any:
 
 def _folders(lines: Iterable[str]) -> list[Path]:
     """The folders of custom code that these settings name and the caller can import, such as that of its script."""
-    keys = "|".join(map(re.escape, NAME_CODE))
+    keys = "|".join(map(re.escape, CUSTOM_CODE_KEYS))
     folders = []
     values = re.findall(rf"(?:{keys})\b((?:\W+[\w./~-]+:\w+)+)", "\n".join(lines))
     for module in re.findall(r"([\w./~-]+):\w", " ".join(values)):

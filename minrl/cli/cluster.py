@@ -54,22 +54,22 @@ def submit_command(
     """
     from minrl.core.errors import ConfigError
     from minrl.core.terminal import open_console
-    from minrl.sweeps.file.spec import SPECS_DIR, find_spec, load_spec
-    from minrl.sweeps.other_trainers.consent import ALLOW_COMMAND, ask
-    from minrl.sweeps.ray_tune.clusters.jobs import connect, follow, submit_job
+    from minrl.sweeps.file.spec import SPECS_DIR, find_sweep_file, load_spec
+    from minrl.sweeps.other_trainers.consent import ALLOW_COMMAND, confirm_command
+    from minrl.sweeps.ray_tune.clusters.jobs import connect_to_job_server, stream_job_logs, submit_job
 
     if not PurePosixPath(runs_dir).is_absolute():
         raise ConfigError(f"--runs-dir {runs_dir} is a path on the cluster's nodes: write it from /, as /shared/runs")
-    path = find_spec(file)
+    path = find_sweep_file(file)
     spec, built_in = load_spec(path), path.parent == SPECS_DIR
     options = context.args
     if spec.program is not None and not built_in and ALLOW_COMMAND not in options:
-        ask(spec)  # here, because the cluster has no terminal
+        confirm_command(spec)  # here, because the cluster has no terminal
         options = [*options, ALLOW_COMMAND]
-    console, client = open_console(), connect(address)
+    console, client = open_console(), connect_to_job_server(address)
     job = submit_job(client, spec, None if built_in else path, runs_dir, options, requirements)
     console.print(f"{spec.name} runs at {address} as {job}", soft_wrap=True)
-    exit_code = follow(client, job, console) if wait else None
+    exit_code = stream_job_logs(client, job, console) if wait else None
     if exit_code is None:
         message = f"it continues there: `minrl logs {spec.name} --address {address}` follows it, `minrl stop` ends it"
         console.print(message, soft_wrap=True)
@@ -83,9 +83,9 @@ def logs_command(sweep: Sweep, address: Address) -> None:
     [bold]minrl logs my_ablation --address http://head:8265[/]
     """
     from minrl.core.terminal import open_console
-    from minrl.sweeps.ray_tune.clusters.jobs import connect, follow, job_of
+    from minrl.sweeps.ray_tune.clusters.jobs import connect_to_job_server, get_newest_job, stream_job_logs
 
-    client = connect(address)
-    exit_code = follow(client, job_of(client, sweep).submission_id, open_console())
+    client = connect_to_job_server(address)
+    exit_code = stream_job_logs(client, get_newest_job(client, sweep).submission_id, open_console())
     if exit_code:
         raise typer.Exit(exit_code)

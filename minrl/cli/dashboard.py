@@ -71,6 +71,6 @@ def dashboard_command(
 def _newest(runs_dir: Path) -> str:
     """The newest sweep, or the trials of `minrl train` if there is no sweep."""
     from minrl.core.keys import SINGLE
-    from minrl.sweeps.planning.ledger import newest_sweep, sweep_names
+    from minrl.sweeps.planning.ledger import find_newest_sweep, list_sweep_names
 
-    return SINGLE if not sweep_names(runs_dir) and (runs_dir / SINGLE).is_dir() else newest_sweep(runs_dir)
+    return SINGLE if not list_sweep_names(runs_dir) and (runs_dir / SINGLE).is_dir() else find_newest_sweep(runs_dir)

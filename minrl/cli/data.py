@@ -117,7 +117,7 @@ def prepare_command(
     """
     from minrl.core.files import local_path
     from minrl.core.terminal import open_console
-    from minrl.sweeps.file.spec import find_spec, load_spec, shipped_specs
+    from minrl.sweeps.file.spec import find_sweep_file, list_built_in_sweeps, load_spec
     from minrl.trainer.data.cleaning.counts import MAX_LOST_SHARE
     from minrl.trainer.data.columns import parse_column_options
     from minrl.trainer.data.prepare.display import prepare_with_progress
@@ -126,8 +126,8 @@ def prepare_command(
 
     settings = parse_column_options(question, answer, choices, answer_format).with_question_file(question_file)
     custom_columns = CustomColumns(tuple(question_column or ()), answer_column, answer_pattern, expects, settings)
-    if name.endswith((".yaml", ".yml")) or name in shipped_specs():
-        from minrl.sweeps.planning.data import DataOptions, prepare_for
+    if name.endswith((".yaml", ".yml")) or name in list_built_in_sweeps():
+        from minrl.sweeps.planning.data import DataOptions, prepare_sweep_datasets
 
         if out or split or exclude or custom_columns != NO_CUSTOM_COLUMNS:
             raise ConfigError(
@@ -135,7 +135,7 @@ def prepare_command(
                 "and the options for columns, or prepare one set by its name"
             )
         options = DataOptions(source or (), replace, processes, test_all, allow_loss, tokenizer, max_prompt_tokens)
-        prepare_for(load_spec(find_spec(name)), options, open_console())
+        prepare_sweep_datasets(load_spec(find_sweep_file(name)), options, open_console())
         return
     dataset = get_dataset_spec(name, custom_columns)
     if not source or out is None:

@@ -48,9 +48,9 @@ def describe_command(
         raise ConfigError("name files or a folder, as in `minrl describe results/`, or give only --schema")
     if schema is not None:
         from minrl.analysis.imports.study_file.description import schema as of_studies
-        from minrl.sweeps.file.schema import schema as of_sweeps
+        from minrl.sweeps.file.schema import build_sweep_schema
 
-        typer.echo(json.dumps(of_studies() if schema is Kind.study else of_sweeps(), indent=1))
+        typer.echo(json.dumps(of_studies() if schema is Kind.study else build_sweep_schema(), indent=1))
         return
     from minrl.analysis.imports.read_files import describe
 

@@ -9,17 +9,22 @@ from rich.console import Console
 from minrl.core.nonfatal import warn_on_error
 from minrl.core.terminal import escape_all
 from minrl.core.values import plural
-from minrl.sweeps.planning.commands import command_of
+from minrl.sweeps.planning.commands import format_training_command
 from minrl.sweeps.planning.estimate.machine_plan import print_machine_plan
-from minrl.sweeps.planning.estimate.needs import print_disk, print_estimates, print_needs, warn
-from minrl.sweeps.planning.estimate.pace import at_once
-from minrl.sweeps.planning.estimate.totals import Needs, describe_price
-from minrl.sweeps.planning.trials import Trial, bases_of, differences, of_what
-from minrl.sweeps.progress.matrix import matrix
-from minrl.sweeps.progress.table import count_states, print_differences
-from minrl.sweeps.running.preparation import Submission, check_all_data, find_machine_problems
-from minrl.sweeps.storage.bases import describe_bases
-from minrl.sweeps.storage.sharing import finished
+from minrl.sweeps.planning.estimate.needs import print_disk_needs, print_estimates, print_memory_needs, print_warning
+from minrl.sweeps.planning.estimate.pace import compute_local_concurrency
+from minrl.sweeps.planning.estimate.totals import VariantsByEstimate, describe_gpu_cost
+from minrl.sweeps.planning.trials import (
+    PlannedTrial,
+    collect_base_model_configs,
+    describe_setup,
+    find_differing_settings,
+)
+from minrl.sweeps.progress.matrix import render_status_matrix
+from minrl.sweeps.progress.table import format_state_counts, print_differing_settings
+from minrl.sweeps.running.preparation import Submission, check_sweep_data, find_machine_problems
+from minrl.sweeps.storage.bases import describe_base_models
+from minrl.sweeps.storage.sharing import find_reusable_trials
 from minrl.trainer.config.accelerators import MachineSpec, parse_machine
 from minrl.trainer.trial.forecast.estimate import TrialEstimate
 from minrl.trainer.trial.preflight import first_problem_and_prompt
@@ -33,21 +38,21 @@ def print_plan(submission: Submission, console: Console, machine: str | None = N
     target_machine = parse_machine(machine) if machine is not None else None
     missing: list[str] = []
     trials = submission.plan_trials(missing)
-    check_all_data(submission, trials, console)
+    check_sweep_data(submission, trials, console)
     rows = submission.read_rows(trials)
     has_custom_trainer = submission.spec.program is not None
     with warn_on_error("the description of the sweep"):
-        title = f"{submission.spec.name}: {plural(len(rows), 'trial')}, {count_states(rows)}"
+        title = f"{submission.spec.name}: {plural(len(rows), 'trial')}, {format_state_counts(rows)}"
         console.print(title, style="bold")
         description = "; ".join(
-            filter(None, (of_what(trials), "" if has_custom_trainer else f"scale {submission.spec.scale}"))
+            filter(None, (describe_setup(trials), "" if has_custom_trainer else f"scale {submission.spec.scale}"))
         )
-        bases = describe_bases(bases_of(trials), submission.bases_dir)
+        bases = describe_base_models(collect_base_model_configs(trials), submission.bases_dir)
         for line in filter(None, (description, bases)):
             console.print(line, soft_wrap=True)
     unfinished = [trial for trial, row in zip(trials, rows, strict=True) if submission.has_to_run(row)]
     reusable_ids = {
-        *finished(unfinished, submission.runs_dir, but=submission.spec.name),
+        *find_reusable_trials(unfinished, submission.runs_dir, but=submission.spec.name),
         *submission.find_archived(unfinished),
     }
     to_run = [trial for trial in unfinished if trial.identity.trial_id not in reusable_ids]
@@ -58,7 +63,7 @@ def print_plan(submission: Submission, console: Console, machine: str | None = N
     submission.report_not_reused(to_run, console)
     if target_machine is None:
         for finding in find_machine_problems(submission, trials):
-            warn(f"not on this machine: {finding.text}" if finding.is_fatal else finding.text, console)
+            print_warning(f"not on this machine: {finding.text}" if finding.is_fatal else finding.text, console)
     needs: Mapping[TrialEstimate, Sequence[str]] = {}
     with warn_on_error("the estimate of memory and disk space"):
         needs = _print_needs(trials, to_run, submission, missing, target_machine, console)
@@ -66,8 +71,8 @@ def print_plan(submission: Submission, console: Console, machine: str | None = N
         with warn_on_error("the power estimate"):
             _print_power(trials, submission, console)
     with warn_on_error("the table of trials"):
-        console.print(matrix(rows, console.width))
-        print_differences(differences(trials), console)
+        console.print(render_status_matrix(rows, console.width))
+        print_differing_settings(find_differing_settings(trials), console)
     with warn_on_error("the table of estimates"):
         print_estimates(needs, console)
     with warn_on_error("the example of a trial"):
@@ -77,7 +82,7 @@ def print_plan(submission: Submission, console: Console, machine: str | None = N
             _print_prompt(next(iter(to_run), trials[0]), console)
 
 
-def _print_prompt(trial: Trial, console: Console) -> None:
+def _print_prompt(trial: PlannedTrial, console: Console) -> None:
     """Prints one whole prompt as the model will see it, and its reference. Control characters are escaped."""
     example = first_problem_and_prompt(trial.config)
     if example is None:
@@ -93,17 +98,17 @@ def _print_prompt(trial: Trial, console: Console) -> None:
         console.out(escape_all(f"its reference answer: {problem.answer}"), highlight=False)
 
 
-def _print_command(trial: Trial, submission: Submission, console: Console) -> None:
+def _print_command(trial: PlannedTrial, submission: Submission, console: Console) -> None:
     """Prints the command of one trial as the shell gets it, without line breaks that would spoil a copy."""
     identity = trial.identity
     path = (submission.sweep_dir / trial.directory).resolve()
     console.out(f"{identity.run_name} runs in {trial.config.program.folder}:", style="italic")
-    console.out(command_of(trial.config, identity.variant, path))
+    console.out(format_training_command(trial.config, identity.variant, path))
 
 
 def _print_needs(
-    trials: Sequence[Trial],
-    to_run: Sequence[Trial],
+    trials: Sequence[PlannedTrial],
+    to_run: Sequence[PlannedTrial],
     submission: Submission,
     missing: Sequence[str],
     machine: MachineSpec | None,
@@ -116,20 +121,22 @@ def _print_needs(
     concurrency = submission.concurrency or submission.spec.concurrency
     if machine is not None:
         return print_machine_plan(trials, to_run, machine, concurrency, submission.spec.price, console)
-    needs = print_needs(trials, missing, console)
+    needs = print_memory_needs(trials, missing, console)
     if to_run:
-        num_concurrent = at_once(to_run[0].config, concurrency)
-        print_disk(to_run, needs, min(num_concurrent, len(to_run)), console)
+        num_concurrent = compute_local_concurrency(to_run[0].config, concurrency)
+        print_disk_needs(to_run, needs, min(num_concurrent, len(to_run)), console)
         with warn_on_error("the time estimate"):
             _print_time_here(to_run, needs, submission, console)
     return needs
 
 
-def _print_time_here(to_run: Sequence[Trial], needs: Needs, submission: Submission, console: Console) -> None:
+def _print_time_here(
+    to_run: Sequence[PlannedTrial], needs: VariantsByEstimate, submission: Submission, console: Console
+) -> None:
     """Prints how long the trials take on this machine, and what their GPUs cost."""
     seconds = submission.estimate_seconds(to_run)
     price = submission.spec.price
-    cost = describe_price(to_run, needs, submission.runs_dir, price)
+    cost = describe_gpu_cost(to_run, needs, submission.runs_dir, price)
     if seconds is not None:
         console.print(submission.describe_time(to_run, seconds))
     elif cost is None:
@@ -140,13 +147,13 @@ def _print_time_here(to_run: Sequence[Trial], needs: Needs, submission: Submissi
         console.print("no estimate of the cost: no trial reserves a GPU of known speed")
 
 
-def _print_power(trials: Sequence[Trial], submission: Submission, console: Console) -> None:
+def _print_power(trials: Sequence[PlannedTrial], submission: Submission, console: Console) -> None:
     """Prints what the seeds can show. With similar runs, it adds how many seeds would decide the sweep's claims."""
     from minrl.sweeps.planning.power.noise import find_similar_runs  # only here, because pandas is slow to import
-    from minrl.sweeps.planning.power.summary import print_power
+    from minrl.sweeps.planning.power.summary import print_power_analysis
     from minrl.sweeps.studies.claims.power import describe_seeds_needed
 
     spec = submission.spec
-    source = print_power(spec, trials, find_similar_runs(spec, submission.runs_dir, submission.uri), console)
+    source = print_power_analysis(spec, trials, find_similar_runs(spec, submission.runs_dir, submission.uri), console)
     if source is not None and (text := describe_seeds_needed(spec.name, trials[0].config.evaluation.final_k, source)):
         console.print(text, soft_wrap=True)

@@ -52,26 +52,26 @@ def init_command(
         )
         return
     require_full("minrl init")
-    from minrl.sweeps.file.changes import Changes
-    from minrl.sweeps.planning.starting import start_sweep
+    from minrl.sweeps.file.changes import SweepChanges
+    from minrl.sweeps.planning.starting import init_sweep_file
 
     if sweep is None:
         _print_choices()
         return
-    changes = Changes.from_options(settings, changing.scale, changing.seeds, changing.variants)
-    start_sweep(sweep, changes, out, open_console(), gpu_hours=gpu_hours)
+    changes = SweepChanges.from_options(settings, changing.scale, changing.seeds, changing.variants)
+    init_sweep_file(sweep, changes, out, open_console(), gpu_hours=gpu_hours)
 
 
 def _print_choices() -> None:
     from rich.text import Text
 
-    from minrl.sweeps.planning.starting import scales
+    from minrl.sweeps.planning.starting import read_scale_descriptions
 
     console = open_console()
     console.print("Sweeps:")
     print_built_in_sweeps()
     console.print("\nScales:")
-    for name, description in scales().items():
+    for name, description in read_scale_descriptions().items():
         console.print(Text.assemble((f"{name:18}", "bold"), " ", description), soft_wrap=True)
     console.print(f"\nFolders: {', '.join(FOLDERS)}")
     console.print("\nFor example: minrl init paper_small")

@@ -47,22 +47,22 @@ def reevaluate_command(
     from minrl.core.addresses import default_uri
     from minrl.core.errors import ConfigError
     from minrl.core.terminal import open_console
-    from minrl.sweeps.planning.ledger import named_sweep, read_ledger
-    from minrl.sweeps.running.repair.syncing import sync
-    from minrl.sweeps.storage.objects import Storage
-    from minrl.sweeps.studies.reevaluation import reevaluate
+    from minrl.sweeps.planning.ledger import read_ledger, require_sweep
+    from minrl.sweeps.running.repair.syncing import sync_to_mlflow
+    from minrl.sweeps.storage.objects import ObjectStorage
+    from minrl.sweeps.studies.reevaluation import reevaluate_sweep
     from minrl.trainer.evaluation.size import EvaluationSize
     from minrl.trainer.records.directory import TrialRecord
 
     console = open_console()
-    records = [TrialRecord(row.path) for row in read_ledger(runs_dir / named_sweep(sweep, runs_dir))]
+    records = [TrialRecord(row.path) for row in read_ledger(runs_dir / require_sweep(sweep, runs_dir))]
     allowed_code = allow_recorded(allow_code or [], records, runs_dir)
     size = EvaluationSize(k, problems, tuple(overrides or ()))
     if storage and address:
         raise ConfigError("--storage evaluates on this machine: leave out --address")
-    object_storage = Storage(storage) if storage else None
-    exit_code = reevaluate(sweep, size, runs_dir, console, concurrency, address, allowed_code, object_storage)
+    object_storage = ObjectStorage(storage) if storage else None
+    exit_code = reevaluate_sweep(sweep, size, runs_dir, console, concurrency, address, allowed_code, object_storage)
     if exit_code < 2 and not offline:
-        exit_code = max(exit_code, sync([sweep], runs_dir, tracking_uri or default_uri(runs_dir), console))
+        exit_code = max(exit_code, sync_to_mlflow([sweep], runs_dir, tracking_uri or default_uri(runs_dir), console))
     if exit_code:
         raise typer.Exit(exit_code)

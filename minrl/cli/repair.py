@@ -35,17 +35,17 @@ def doctor_command(
 
     from minrl.core.errors import ConfigError
     from minrl.core.terminal import open_console
-    from minrl.sweeps.running.repair.doctor import examine, repair
-    from minrl.sweeps.running.repair.store_faults import examine_store
+    from minrl.sweeps.running.repair.doctor import find_file_faults, repair_fault
+    from minrl.sweeps.running.repair.store_faults import find_mlflow_faults
 
     folder = runs or runs_dir
     if not folder.is_dir():
         raise ConfigError(f"there is no folder {folder}: name the runs folder, as in `minrl doctor runs`")
     console = open_console()
     num_unrepaired = num_faults = 0
-    for fault in chain(examine(folder), examine_store(folder, tracking_uri)):
+    for fault in chain(find_file_faults(folder), find_mlflow_faults(folder, tracking_uri)):
         num_faults += 1
-        failure = repair(fault) if fix else None
+        failure = repair_fault(fault) if fix else None
         if failure is not None or not fix:
             num_unrepaired += 1
         console.print(f"{fault.path} {fault.what}: {failure or fault.remedy}", soft_wrap=True)
@@ -83,8 +83,10 @@ def sync_command(
     """
     from minrl.core.addresses import default_uri
     from minrl.core.terminal import open_console
-    from minrl.sweeps.running.repair.syncing import sync
+    from minrl.sweeps.running.repair.syncing import sync_to_mlflow
 
-    exit_code = sync(sweeps or (), runs_dir, tracking_uri or default_uri(runs_dir), open_console(), policy or ())
+    exit_code = sync_to_mlflow(
+        sweeps or (), runs_dir, tracking_uri or default_uri(runs_dir), open_console(), policy or ()
+    )
     if exit_code:
         raise typer.Exit(exit_code)

@@ -40,30 +40,30 @@ def status_command(
     from minrl.cli.status_tables import print_archive, print_sweep, print_sweeps, watch_sweep
     from minrl.core.errors import ConfigError
     from minrl.core.terminal import open_console
-    from minrl.sweeps.planning.ledger import no_sweep, read_ledger, sweep_names
-    from minrl.sweeps.storage.shared_folder import find_shared
+    from minrl.sweeps.planning.ledger import list_sweep_names, make_no_sweep_error, read_ledger
+    from minrl.sweeps.storage.shared_folder import open_shared_sweep_folder
 
     console = open_console()
     if address is not None:
         require_full("minrl status --address")
-        from minrl.sweeps.ray_tune.clusters.jobs import connect, status_there
+        from minrl.sweeps.ray_tune.clusters.jobs import connect_to_job_server, run_status_on_cluster
 
         if sweep is None or watch:
             raise ConfigError("--address needs a sweep's name" if sweep is None else "--watch: `minrl logs` follows it")
         flags = [name for name, is_set in {"--trials": trials, "--json": as_json}.items() if is_set]
-        raise typer.Exit(status_there(connect(address), sweep, flags, console))
+        raise typer.Exit(run_status_on_cluster(connect_to_job_server(address), sweep, flags, console))
     if sweep is not None and split_archive(sweep, runs_dir)[0] is not None:
         print_archive(sweep, runs_dir, trials, as_json, console)
         return
     if sweep is None and storage is not None:
         raise ConfigError("--storage needs a sweep's name")
-    shared_folder = None if sweep is None else find_shared(sweep, runs_dir, storage)
-    names = sweep_names(runs_dir) if shared_folder is None else [shared_folder.path.name]
+    shared_folder = None if sweep is None else open_shared_sweep_folder(sweep, runs_dir, storage)
+    names = list_sweep_names(runs_dir) if shared_folder is None else [shared_folder.path.name]
     imported = sorted(file.stem for file in (runs_dir / IMPORTED).glob("*.zip")) if sweep is None else []
     if imported and not as_json:
         console.print(f"imported: {', '.join(imported)}")
     if not names and not imported:
-        raise no_sweep(runs_dir)
+        raise make_no_sweep_error(runs_dir)
     if sweep is None and (trials or watch):
         raise ConfigError(f"{'--watch' if watch else '--trials'} needs a sweep's name: {', '.join(names)}")
     if as_json:
@@ -88,10 +88,10 @@ def note_command(
     `minrl status` and the dashboard show notes. They are in notes.md in the
     sweep's folder, which you can edit.
     """
-    from minrl.sweeps.planning.ledger import named_sweep
+    from minrl.sweeps.planning.ledger import require_sweep
     from minrl.sweeps.progress.history import add_note, read_notes
 
-    folder = runs_dir / named_sweep(sweep, runs_dir)
+    folder = runs_dir / require_sweep(sweep, runs_dir)
     if text is not None:
         add_note(folder, text)
     for note in read_notes(folder):

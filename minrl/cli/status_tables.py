@@ -12,19 +12,20 @@ from rich.console import Console
 from minrl.core.text_table import Cell, Styled, TextTable
 from minrl.sweeps.planning.ledger import CachedLedger, TrialRow, read_ledger
 from minrl.sweeps.planning.trials import read_plan
-from minrl.sweeps.progress.history import history
-from minrl.sweeps.progress.matrix import matrix
-from minrl.sweeps.progress.table import count_states, print_details, trial_table
-from minrl.sweeps.progress.views import SweepProgress, noted, watch
-from minrl.sweeps.running.repair.leftovers import is_run
+from minrl.sweeps.progress.history import list_submitted_sweeps
+from minrl.sweeps.progress.matrix import render_status_matrix
+from minrl.sweeps.progress.table import build_trial_table, format_state_counts, print_trial_details
+from minrl.sweeps.progress.views import SweepProgress, load_progress_timing
+from minrl.sweeps.progress.views import watch_sweep as watch
+from minrl.sweeps.running.repair.leftovers import is_sweep_running
 from minrl.sweeps.storage.shared_folder import SharedFolder
 
 
 def print_sweeps(runs_dir: Path, console: Console) -> None:
     """Prints all sweeps, newest first, with their purpose and notes."""
     rows: list[list[Cell]] = []
-    for sweep in history(runs_dir):
-        trials = Styled(sweep.problem, "red") if sweep.problem else count_states(sweep.rows)
+    for sweep in list_submitted_sweeps(runs_dir):
+        trials = Styled(sweep.problem, "red") if sweep.problem else format_state_counts(sweep.rows)
         rows.append([sweep.date, sweep.name, trials, "\n".join(filter(None, [sweep.about, *sweep.notes]))])
     console.print(TextTable(["submitted", "sweep", "trials", "notes"], rows))
 
@@ -39,25 +40,25 @@ def print_archive(source: str, runs_dir: Path, trials: bool, as_json: bool, cons
     """Prints the sweeps of an archive, or an imported study, like `print_sweep` or as JSON."""
     from minrl.analysis.runs.names import described  # only here, because pandas takes a second to import
     from minrl.analysis.runs.source import imported_study, open_sources
-    from minrl.sweeps.progress.imported import archived_rows
+    from minrl.sweeps.progress.imported import build_archive_trial_rows
 
     sweeps = open_sources([source], runs_dir)
     if as_json:
-        records = [{"sweep": runs.sweep, **row.to_dict()} for runs in sweeps for row in archived_rows(runs)]
+        records = [{"sweep": runs.sweep, **row.to_dict()} for runs in sweeps for row in build_archive_trial_rows(runs)]
         print(json.dumps(records, indent=1))
         return
     for runs in sweeps:
         description = "imported" if imported_study(runs_dir, source) else described(runs.runs)
-        print_rows(runs.sweep, description, archived_rows(runs), trials, console)
+        print_rows(runs.sweep, description, build_archive_trial_rows(runs), trials, console)
 
 
 def print_rows(name: str, description: str, rows: Sequence[TrialRow], trials: bool, console: Console) -> None:
     """Prints the trials of a sweep, or the runs of an imported study. `description` names their models and tasks."""
-    console.print(f"{name}: {count_states(rows)}", style="bold")
+    console.print(f"{name}: {format_state_counts(rows)}", style="bold")
     if description:
         console.print(description, style="dim", soft_wrap=True)
-    console.print(trial_table(rows) if trials else matrix(rows, console.width))
-    print_details(rows, console)
+    console.print(build_trial_table(rows) if trials else render_status_matrix(rows, console.width))
+    print_trial_details(rows, console)
 
 
 def watch_sweep(shared: SharedFolder, console: Console) -> bool:
@@ -65,7 +66,7 @@ def watch_sweep(shared: SharedFolder, console: Console) -> bool:
     sweep_dir = shared.path
     plan = read_plan(sweep_dir)
     assert plan is not None, "who names a sweep has found its plan"
-    progress_options = {"since": plan["submitted_at"], **noted(sweep_dir)}
+    progress_options = {"since": plan["submitted_at"], **load_progress_timing(sweep_dir)}
     progress = SweepProgress(
         CachedLedger(sweep_dir, plan["trials"]), sweep_dir.name, plan.get("of", ""), **progress_options
     )
@@ -73,7 +74,7 @@ def watch_sweep(shared: SharedFolder, console: Console) -> bool:
         console.print(progress.description, soft_wrap=True)
     try:
         with shared.keep_refreshed():
-            watch(console, progress, partial(is_run, shared))
+            watch(console, progress, partial(is_sweep_running, shared))
     except KeyboardInterrupt:
         return False
     return True

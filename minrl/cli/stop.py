@@ -39,10 +39,10 @@ def stop_command(
     """
     from minrl.core.errors import ConfigError
     from minrl.core.terminal import open_console
-    from minrl.sweeps.planning.ledger import read_ledger, sweep_names
-    from minrl.sweeps.running.repair.stopping_trial import find_trial, resume_trial, stop_trial
+    from minrl.sweeps.planning.ledger import list_sweep_names, read_ledger
+    from minrl.sweeps.running.repair.stopping_trial import find_trial, stop_trial, undo_trial_stop
     from minrl.sweeps.storage.presence import stop_workers
-    from minrl.sweeps.storage.shared_folder import find_shared
+    from minrl.sweeps.storage.shared_folder import open_shared_sweep_folder
 
     console = open_console()
     if trial is None and undo:
@@ -50,7 +50,7 @@ def stop_command(
     if storage is not None:
         address = None
     if trial is None and address is None:
-        num_workers = stop_workers(find_shared(sweep, runs_dir, storage))
+        num_workers = stop_workers(open_shared_sweep_folder(sweep, runs_dir, storage))
         if not num_workers:
             raise ConfigError(
                 f"{sweep} has no workers. Add --trial NAME to stop one trial, or --address to stop a submitted sweep. "
@@ -59,21 +59,26 @@ def stop_command(
         subject = "1 worker ends after its" if num_workers == 1 else f"{num_workers} workers end after their"
         console.print(f"{subject} current step: run `minrl work` again to resume")
         return
-    if address is not None and (trial is None or sweep not in sweep_names(runs_dir)):
-        from minrl.sweeps.ray_tune.clusters.jobs import connect, job_of, run_there, stop_job
+    if address is not None and (trial is None or sweep not in list_sweep_names(runs_dir)):
+        from minrl.sweeps.ray_tune.clusters.jobs import (
+            connect_to_job_server,
+            get_newest_job,
+            run_command_on_cluster,
+            stop_job,
+        )
 
-        client = connect(address)
+        client = connect_to_job_server(address)
         if trial is not None:
             options = ["--trial", trial, "--reason", reason]
             if undo:
                 options.append("--undo")
-            raise typer.Exit(run_there(client, "stop", sweep, options, console))
-        stop_job(client, job_of(client, sweep).submission_id, console)
+            raise typer.Exit(run_command_on_cluster(client, "stop", sweep, options, console))
+        stop_job(client, get_newest_job(client, sweep).submission_id, console)
         console.print(f"{sweep} is stopped: the same `minrl submit` continues it")
         return
     assert trial is not None
-    shared_folder = find_shared(sweep, runs_dir, storage)
+    shared_folder = open_shared_sweep_folder(sweep, runs_dir, storage)
     row = find_trial(read_ledger(shared_folder.path), trial)
     with shared_folder.edit_trial_folder(row.path):
-        message = resume_trial(row) if undo else stop_trial(row, reason)
+        message = undo_trial_stop(row) if undo else stop_trial(row, reason)
     console.print(message, soft_wrap=True)

@@ -112,12 +112,12 @@ def sweep_command(
     130 after Ctrl-C, 143 after SIGTERM.
     """
     from minrl.api.sweeping import SweepRequest, run_rehearsal, run_sweep
-    from minrl.sweeps.file.changes import Changes
+    from minrl.sweeps.file.changes import SweepChanges
 
     if file is None:
         print_built_in_sweeps()
         return
-    changes = Changes.from_options(settings, changing.scale, changing.seeds, changing.variants)
+    changes = SweepChanges.from_options(settings, changing.scale, changing.seeds, changing.variants)
     values = values_of(options, more_seeds, scheduling, location, reporting, consent)
     request = SweepRequest(file=file, changes=changes, **values)
     if rehearse and dry_run:
@@ -137,8 +137,10 @@ def sweep_command(
 def print_built_in_sweeps() -> None:
     from rich.text import Text
 
-    from minrl.sweeps.file.spec import find_spec, shipped_specs, what_for
+    from minrl.sweeps.file.spec import find_sweep_file, list_built_in_sweeps, read_sweep_description
 
     console = open_console()
-    for name in shipped_specs():
-        console.print(Text.assemble((f"{name:18}", "bold"), " ", what_for(find_spec(name))), soft_wrap=True)
+    for name in list_built_in_sweeps():
+        console.print(
+            Text.assemble((f"{name:18}", "bold"), " ", read_sweep_description(find_sweep_file(name))), soft_wrap=True
+        )

@@ -45,10 +45,10 @@ def tune_command(
     from minrl.api.sweeping import SweepRequest, first_tuning, run_tuning
     from minrl.cli.dry_run import print_plan
     from minrl.core.terminal import open_console
-    from minrl.sweeps.studies.tuning.grid import read_over
+    from minrl.sweeps.studies.tuning.grid import parse_tuning_values
 
     request = SweepRequest(file=file, **values_of(scheduling, location, consent))
-    values = read_over(over) if over else None
+    values = parse_tuning_values(over) if over else None
     if dry_run:
         print_plan(first_tuning(request, values, seeds), open_console())
         return

@@ -23,7 +23,7 @@ from minrl.core.addresses import default_uri, public, sqlite_file
 from minrl.core.errors import ConfigError
 from minrl.core.terminal import open_console
 from minrl.dashboards.ports import HOST, free_port
-from minrl.sweeps.planning.ledger import newest_sweep, reject_archive, sweep_names
+from minrl.sweeps.planning.ledger import find_newest_sweep, list_sweep_names, reject_archive
 
 DEFAULT_PORT = 5000
 START_TIMEOUT_S = 120.0
@@ -86,7 +86,7 @@ def _page(uri: str, sweep: str | None, runs_dir: Path, console: Console) -> str:
     )
     from minrl.trainer.records.tracking.view import RUNS_PER_PAGE, prepare_sweep_page
 
-    sweep_name = sweep or (newest_sweep(runs_dir) if sweep_names(runs_dir) else None)
+    sweep_name = sweep or (find_newest_sweep(runs_dir) if list_sweep_names(runs_dir) else None)
     try:
         page, num_trials = prepare_sweep_page(uri, sweep_name)
     except store_error_types() as error:

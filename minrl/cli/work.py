@@ -42,11 +42,11 @@ def work_command(
     """
     from minrl.api.sweeping import SweepRequest
     from minrl.core.terminal import open_console
-    from minrl.sweeps.running.workers.worker import work
+    from minrl.sweeps.running.workers.worker import run_worker
 
     request = SweepRequest(file=file, **values_of(location, reporting, consent))
     submission = request.build_submission()
     request.check_consent(submission.spec)
-    exit_code = work(submission, open_console())
+    exit_code = run_worker(submission, open_console())
     if exit_code:
         raise typer.Exit(exit_code)

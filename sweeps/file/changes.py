@@ -10,16 +10,16 @@ from minrl.core.seeds import parse_seeds
 from minrl.sweeps.file.spec import SweepSpec
 from minrl.trainer.config.compose import compose, override_key
 
-GPU_SEEDS = 3
+MAX_GPU_SEEDS = 3
 MEAN_OF_SETS = "evaluation.mean_of_sets=true"
-OWN_BASES = "model.base_seed=null"
+BASE_MODEL_PER_SEED = "model.base_seed=null"
 # A built-in sweep has chosen these settings for its own model and task. At another scale, that scale's values apply.
-OF_THE_SCALE = ("task", "model", "engine", "optim", "rollout", "trainer", "evaluation")
-AT_ANY_SCALE = ("model.base_seed", "evaluation.mean_of_sets", "evaluation.k", "rollout.n")
+SCALE_SECTIONS = ("task", "model", "engine", "optim", "rollout", "trainer", "evaluation")
+SCALE_INDEPENDENT_KEYS = ("model.base_seed", "evaluation.mean_of_sets", "evaluation.k", "rollout.n")
 
 
 @dataclass(frozen=True)
-class Changes:
+class SweepChanges:
     """The changes that a command line makes to a sweep file.
 
     Attributes:
@@ -36,28 +36,28 @@ class Changes:
     @classmethod
     def from_options(
         cls, settings: Sequence[str] | None, scale: str | None, seeds: str | None, variants: str | None
-    ) -> Changes:
+    ) -> SweepChanges:
         """Builds the changes from command-line options. Commas separate the variants."""
         labels = () if variants is None else tuple(label.strip() for label in variants.split(","))
         return cls(scale, seeds, labels, tuple(settings or ()))
 
 
-NO_CHANGES = Changes()
+NO_CHANGES = SweepChanges()
 
 
-def changed(spec: SweepSpec, changes: Changes) -> tuple[SweepSpec, list[str]]:
+def apply_sweep_changes(spec: SweepSpec, changes: SweepChanges) -> tuple[SweepSpec, list[str]]:
     """The changed sweep, and a note for everything else that had to change. Raises `ConfigError` for a mistake."""
     if spec.program is not None and replace(changes, seeds=None) != NO_CHANGES:
         raise ConfigError(f"{spec.name} runs a custom trainer, so only --seeds applies: edit its file for the rest")
-    scale, settings = _scale_and_settings(changes)
+    scale, settings = _split_scale_from_settings(changes)
     notes: list[str] = []
     if changes.variants:
-        spec = _with_variants(spec, changes.variants)
+        spec = _select_variants(spec, changes.variants)
     original_scale = spec.scale
     is_rescaled = scale not in (None, original_scale) and spec.is_built_in
     spec = replace(spec, scale=scale or spec.scale)
     if is_rescaled:
-        spec = _fitted_to_scale(spec, original_scale, settings, notes)
+        spec = _adapt_to_scale(spec, original_scale, settings, notes)
     replaced_keys = {
         override_key(setting) for setting in settings if not setting.endswith("}")
     }  # dictionaries are merged
@@ -68,15 +68,15 @@ def changed(spec: SweepSpec, changes: Changes) -> tuple[SweepSpec, list[str]]:
         overrides=(*file_overrides, *settings),
         allowed_code=tuple(name.partition(":")[0] for name in trusted_code),
     )
-    notes += _shadowed(spec, settings)
+    notes += _describe_shadowed_settings(spec, settings)
     if is_rescaled:
-        spec = _without_impossible_variants(spec, notes)
+        spec = _drop_unsupported_variants(spec, notes)
     if changes.seeds is not None:
         spec = replace(spec, seeds=parse_seeds(changes.seeds))
     return spec, notes
 
 
-def _scale_and_settings(changes: Changes) -> tuple[str | None, list[str]]:
+def _split_scale_from_settings(changes: SweepChanges) -> tuple[str | None, list[str]]:
     scale, settings = changes.scale, []
     for setting in changes.settings:
         key, value = override_key(setting), setting.partition("=")[2]
@@ -92,7 +92,7 @@ def _scale_and_settings(changes: Changes) -> tuple[str | None, list[str]]:
     return scale, settings
 
 
-def _with_variants(spec: SweepSpec, labels: Sequence[str]) -> SweepSpec:
+def _select_variants(spec: SweepSpec, labels: Sequence[str]) -> SweepSpec:
     """Keeps these variants, and those that they continue or use."""
     for label in labels:
         if label not in spec.variants:
@@ -103,18 +103,18 @@ def _with_variants(spec: SweepSpec, labels: Sequence[str]) -> SweepSpec:
     return replace(spec, variants=variants, priority=tuple(label for label in spec.priority if label in needed_labels))
 
 
-def _fitted_to_scale(spec: SweepSpec, original_scale: str, settings: Sequence[str], notes: list[str]) -> SweepSpec:
+def _adapt_to_scale(spec: SweepSpec, original_scale: str, settings: Sequence[str], notes: list[str]) -> SweepSpec:
     """A built-in sweep without the settings of its own scale, and with data and seeds for the new one."""
     config = compose([f"scale={spec.scale}"])
-    scale_overrides = [override for override in spec.overrides if override.lstrip("+~").startswith(OF_THE_SCALE)]
-    scale_overrides = [override for override in scale_overrides if override_key(override) not in AT_ANY_SCALE]
+    scale_overrides = [override for override in spec.overrides if override.lstrip("+~").startswith(SCALE_SECTIONS)]
+    scale_overrides = [override for override in scale_overrides if override_key(override) not in SCALE_INDEPENDENT_KEYS]
     if scale_overrides:
         notes.append(
             f"left out settings that were chosen for another scale: {', '.join(map(override_key, scale_overrides))}"
         )
     overrides = [override for override in spec.overrides if override not in scale_overrides]
-    if config.model.path is not None and OWN_BASES in overrides:
-        overrides.remove(OWN_BASES)
+    if config.model.path is not None and BASE_MODEL_PER_SEED in overrides:
+        overrides.remove(BASE_MODEL_PER_SEED)
     names_data = any(override_key(override) in ("task", "task.name", "task.params.train") for override in settings)
     if config.task.name == "math" and config.task.params["train"] is None and not names_data:
         overrides.append("task=paper_math")
@@ -122,14 +122,14 @@ def _fitted_to_scale(spec: SweepSpec, original_scale: str, settings: Sequence[st
     if spec.scale.startswith("paper_") and MEAN_OF_SETS not in overrides:
         overrides.append(MEAN_OF_SETS)
     is_new_to_gpus = config.resources.gpus and not compose([f"scale={original_scale}"]).resources.gpus
-    seeds = spec.seeds[:GPU_SEEDS] if is_new_to_gpus else spec.seeds
+    seeds = spec.seeds[:MAX_GPU_SEEDS] if is_new_to_gpus else spec.seeds
     for label, variant_overrides in spec.variants.items():
         if any(override_key(override) == "optim.lr" for override in variant_overrides):
             notes.append(f"variant {label} sets optim.lr, which was chosen for another scale: check it")
     return replace(spec, overrides=tuple(overrides), seeds=seeds, resources={}, concurrency=None, tuned=None)
 
 
-def _shadowed(spec: SweepSpec, settings: Sequence[str]) -> list[str]:
+def _describe_shadowed_settings(spec: SweepSpec, settings: Sequence[str]) -> list[str]:
     """Notes on settings of the command line that variants or axes replace."""
     varied_keys = {override_key(setting) for overrides in spec.variants.values() for setting in overrides} | set(
         spec.axes
@@ -141,7 +141,7 @@ def _shadowed(spec: SweepSpec, settings: Sequence[str]) -> list[str]:
     ]
 
 
-def _without_impossible_variants(spec: SweepSpec, notes: list[str]) -> SweepSpec:
+def _drop_unsupported_variants(spec: SweepSpec, notes: list[str]) -> SweepSpec:
     """Drops variants that the scale cannot train, such as PPO with DeepSpeed. Raises an error if none is left."""
     errors = {}
     for label, overrides in spec.variants.items():
@@ -153,4 +153,4 @@ def _without_impossible_variants(spec: SweepSpec, notes: list[str]) -> SweepSpec
     if not possible:
         raise next(iter(errors.values()))
     notes += [f"left out the variant {label}: {error}" for label, error in errors.items()]
-    return _with_variants(spec, possible)
+    return _select_variants(spec, possible)

@@ -10,7 +10,7 @@ from typing import Any
 
 from minrl.core.errors import ConfigError, nearest
 from minrl.core.values import Unquoted, only_spelling, scalar, written
-from minrl.sweeps.file.values import duration
+from minrl.sweeps.file.values import parse_duration
 from minrl.trainer.config.external_trainer import (
     BUILT_IN_PLACEHOLDERS,
     RESULTS,
@@ -20,20 +20,20 @@ from minrl.trainer.config.external_trainer import (
     list_placeholder_names,
 )
 
-LOGS = ("trl", "verl", "mlflow", "tensorboard", "wandb", "jsonl", "table")
-OF_A_COMMAND = ("resume", "evaluate", "metrics", "time_limit", "silence")
-OF_MINRL = ("scale",)  # keys that only apply to minrl's trainer
+LOG_FORMATS = ("trl", "verl", "mlflow", "tensorboard", "wandb", "jsonl", "table")
+CUSTOM_TRAINER_KEYS = ("resume", "evaluate", "metrics", "time_limit", "silence")
+BUILT_IN_TRAINER_KEYS = ("scale",)  # keys that only apply to minrl's trainer
 EXAMPLE = "e.g. variants: {grpo: {loss_type: grpo}}"
 
 
-def program_of(content: Mapping[str, Any], folder: Path) -> ProgramConfig | None:
+def parse_program_config(content: Mapping[str, Any], folder: Path) -> ProgramConfig | None:
     """Parses the custom trainer's keys of a sweep file in `folder`. Returns None if minrl's trainer runs."""
     if "command" not in content:
-        for key in OF_A_COMMAND:
+        for key in CUSTOM_TRAINER_KEYS:
             if key in content:
                 raise ConfigError(f"{key} needs the key command, which names your trainer")
         return None
-    for key in OF_MINRL:
+    for key in BUILT_IN_TRAINER_KEYS:
         if key in content:
             raise ConfigError(f"{key} is for minrl's trainer: leave it out, as command names another")
     for key in ("command", "resume", "evaluate"):
@@ -49,44 +49,44 @@ def program_of(content: Mapping[str, Any], folder: Path) -> ProgramConfig | None
     return ProgramConfig(
         command=content["command"].strip(),
         resume=content.get("resume"),
-        metrics=_logs(content.get("metrics")),
+        metrics=_parse_log_source(content.get("metrics")),
         folder=str(folder.resolve()),
         evaluate=content.get("evaluate"),
-        grace=duration(content.get("grace"), "grace"),
-        time_limit=duration(content.get("time_limit"), "time_limit"),
-        silence=duration(content.get("silence"), "silence"),
+        grace=parse_duration(content.get("grace"), "grace"),
+        time_limit=parse_duration(content.get("time_limit"), "time_limit"),
+        silence=parse_duration(content.get("silence"), "silence"),
         hides_gpus=isinstance(content.get("resources"), dict) and content["resources"].get("gpus") == 0,
     )
 
 
-def with_settings(content: Mapping[str, Any]) -> dict[str, Any]:
+def parse_command_settings(content: Mapping[str, Any]) -> dict[str, Any]:
     """Parses `variants`, `overrides` and `axes` of a sweep file that was read as text (`read_yaml`).
 
     The variants' settings become overrides: ``[loss_type=grpo]``. All values keep their spelling.
     """
-    variants, axes = content["variants"], _or_none(content.get("axes"))
+    variants, axes = content["variants"], _null_to_none(content.get("axes"))
     if isinstance(variants, dict):
-        variants = {label: _settings(settings, f"variants.{label}") for label, settings in variants.items()}
+        variants = {label: _parse_settings(settings, f"variants.{label}") for label, settings in variants.items()}
     if isinstance(axes, dict):
         axes = {
-            key: [_value(value, f"axes.{key}") for value in values] if isinstance(values, list) else values
+            key: [_encode_argument(value, f"axes.{key}") for value in values] if isinstance(values, list) else values
             for key, values in axes.items()
         }
-    return {"variants": variants, "overrides": _settings(content.get("overrides"), "overrides"), "axes": axes}
+    return {"variants": variants, "overrides": _parse_settings(content.get("overrides"), "overrides"), "axes": axes}
 
 
 class NumberSetting(str):
     """A setting such as ``lr=1e-6`` whose value is a number, a boolean or null. Its spelling is not part of an id."""
 
 
-def setting(name: str, value: object) -> str:
+def format_command_setting(name: str, value: object) -> str:
     """Returns ``name=value``, and keeps the value's spelling."""
     is_number = isinstance(value, Unquoted) and written(value) != value and only_spelling(value)
     setting = f"{name}={value if isinstance(value, str) else written(value)}"
     return NumberSetting(setting) if is_number else setting
 
 
-def with_values(program: ProgramConfig, settings: Mapping[str, str]) -> ProgramConfig:
+def bind_command_values(program: ProgramConfig, settings: Mapping[str, str]) -> ProgramConfig:
     """The command of one variant. Raises `ConfigError` for settings that it does not use, or that have no value."""
     used_fields = {
         name
@@ -107,44 +107,46 @@ def with_values(program: ProgramConfig, settings: Mapping[str, str]) -> ProgramC
     return replace(program, values=dict(settings))
 
 
-def _or_none(value: Any) -> Any:
+def _null_to_none(value: Any) -> Any:
     return None if isinstance(value, Unquoted) and scalar(value) is None else value
 
 
-def _settings(settings: Any, key_path: str) -> list[Any]:
-    if _or_none(settings) is None:
+def _parse_settings(settings: Any, key_path: str) -> list[Any]:
+    if _null_to_none(settings) is None:
         return []
     if isinstance(settings, list):  # a number in it is no setting
         return [scalar(entry) if isinstance(entry, Unquoted) else entry for entry in settings]
     if not isinstance(settings, dict):
         raise ConfigError(f"{key_path} must map the command's settings to values, {EXAMPLE}, not {settings!r}")
-    return [setting(name, _value(value, f"{key_path}.{name}")) for name, value in settings.items()]
+    return [
+        format_command_setting(name, _encode_argument(value, f"{key_path}.{name}")) for name, value in settings.items()
+    ]
 
 
-def _value(value: Any, key_path: str) -> Any:
+def _encode_argument(value: Any, key_path: str) -> Any:
     """Encodes a value for the command: a list as several arguments, and a mapping as one JSON argument."""
     if isinstance(value, dict):
-        return json.dumps(_typed(value), ensure_ascii=False, default=str)
+        return json.dumps(_parse_nested_scalars(value), ensure_ascii=False, default=str)
     if not isinstance(value, list):
         return value
     if any(isinstance(element, list) for element in value):
         raise ConfigError(f"{key_path} has a list inside a list: write the inner one in quotes")
-    return encode_argument_list(str(_value(element, key_path)) for element in value)
+    return encode_argument_list(str(_encode_argument(element, key_path)) for element in value)
 
 
-def _typed(node: Any) -> Any:
+def _parse_nested_scalars(node: Any) -> Any:
     if isinstance(node, dict):
-        return {str(key): _typed(value) for key, value in node.items()}
+        return {str(key): _parse_nested_scalars(value) for key, value in node.items()}
     if isinstance(node, list):
-        return list(map(_typed, node))
+        return list(map(_parse_nested_scalars, node))
     return scalar(node) if isinstance(node, Unquoted) else node
 
 
-def _logs(value: Any) -> str | None:
+def _parse_log_source(value: Any) -> str | None:
     """Converts ``jsonl: PATH`` to one text; None if minrl should search for logs of any kind."""
     if value is None:
         return None
     kind, path = next(iter(value.items())) if isinstance(value, dict) and len(value) == 1 else (value, "")
-    if kind not in LOGS or not isinstance(path, str):
-        raise ConfigError(f"metrics must be one of {', '.join(LOGS)}, or {{jsonl: PATH}}, not {value!r}")
+    if kind not in LOG_FORMATS or not isinstance(path, str):
+        raise ConfigError(f"metrics must be one of {', '.join(LOG_FORMATS)}, or {{jsonl: PATH}}, not {value!r}")
     return f"{kind}:{path}"

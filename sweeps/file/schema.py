@@ -4,27 +4,28 @@ from __future__ import annotations
 
 from typing import Any
 
-from minrl.sweeps.file.spec import KEYS, REQUIRED
+from minrl.sweeps.file.spec import REQUIRED_KEYS, SWEEP_KEYS
 
-_FORMS = {
+_KEYS_BY_JSON_TYPE = {
     "object": ("variants", "axes", "resources", "stop", "tuned"),
     "array": ("overrides", "priority"),
     "integer": ("concurrency", "retries"),
     "string": ("scale", "notify"),
 }
-_TYPES = {key: [json_type, "null"] for json_type, keys in _FORMS.items() for key in keys}
+_JSON_TYPES_BY_KEY = {key: [json_type, "null"] for json_type, keys in _KEYS_BY_JSON_TYPE.items() for key in keys}
 
 
-def schema() -> dict[str, Any]:
+def build_sweep_schema() -> dict[str, Any]:
     keys = {
-        name: {"description": f"{description} Example: {example}"} | ({"type": _TYPES[name]} if name in _TYPES else {})
-        for name, (example, description) in KEYS.items()
+        name: {"description": f"{description} Example: {example}"}
+        | ({"type": _JSON_TYPES_BY_KEY[name]} if name in _JSON_TYPES_BY_KEY else {})
+        for name, (example, description) in SWEEP_KEYS.items()
     }
     return {
         "$schema": "http://json-schema.org/draft-07/schema#",
         "title": "A sweep file of minrl",
         "type": "object",
         "properties": keys,
-        "required": list(REQUIRED),
+        "required": list(REQUIRED_KEYS),
         "additionalProperties": False,
     }

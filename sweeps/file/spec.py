@@ -1,6 +1,6 @@
 """Reads and checks sweep files. Writes nothing.
 
-The table of keys in docs/reference/sweeps.md is generated from `KEYS`.
+The table of keys in docs/reference/sweeps.md is generated from `SWEEP_KEYS`.
 """
 
 from __future__ import annotations
@@ -18,31 +18,31 @@ from minrl.core.files import local_path
 from minrl.core.seeds import LARGEST_SEED
 from minrl.core.seeds import parse_seeds as parse_seeds  # scripts import it from here
 from minrl.core.values import read_yaml
-from minrl.sweeps.file.command import program_of, with_settings
+from minrl.sweeps.file.command import parse_command_settings, parse_program_config
 from minrl.sweeps.file.values import (
-    MOST_RETRIES,
-    MOST_TRIALS,
-    RETRIES,
-    Price,
+    DEFAULT_RETRIES,
+    MAX_RETRIES,
+    MAX_TRIALS,
+    GpuPrice,
     StopRules,
-    Tuned,
-    duration,
-    expect,
-    notify,
-    numbers,
-    price,
-    stop,
-    tuned,
-    whole,
+    TuningRecord,
+    parse_duration,
+    parse_int_in_range,
+    parse_number_mapping,
+    parse_price,
+    parse_stop_rules,
+    parse_tuning_record,
+    parse_webhook_url,
+    require_valid_value,
 )
 from minrl.trainer.config.external_trainer import ProgramConfig
 from minrl.trainer.config.model import parse_variant_at_step
 from minrl.trainer.custom_code.loading import find_module_file, split_function_names
 
 SPECS_DIR = Path(__file__).parents[1] / "specs"
-LABEL = re.compile(r"[A-Za-z0-9_.+-]+")
-LONGEST_LABEL = 80  # labels are part of folder names, which can have 255 characters
-KEYS = {  # key: example and description
+LABEL_PATTERN = re.compile(r"[A-Za-z0-9_.+-]+")
+MAX_LABEL_LENGTH = 80  # labels are part of folder names, which can have 255 characters
+SWEEP_KEYS = {  # key: example and description
     "name": ("my_ablation", "Name of the sweep and of its folder."),
     "variants": ("{grpo: [algorithm=grpo]}", "Label and settings of each variant."),
     "seeds": ("[0, 1, 2]", "Each variant runs once with each seed."),
@@ -82,13 +82,13 @@ KEYS = {  # key: example and description
         "Written by `minrl tune`: the values and seeds that it tried, and their cost.",
     ),
 }
-REQUIRED = ("name", "variants", "seeds")
-OPTIONAL = tuple(key for key in KEYS if key not in REQUIRED)
+REQUIRED_KEYS = ("name", "variants", "seeds")
+OPTIONAL_KEYS = tuple(key for key in SWEEP_KEYS if key not in REQUIRED_KEYS)
 # Other names in a runs folder: runs of `minrl train`, downloaded models, MLflow's store, and results of the analysis.
-RESERVED = ("single", "models", "mlflow.db", "mlartifacts", "claims", "compare", "reports")
-ENDINGS = (".zip", ".yaml", ".yml")  # commands recognise archives and sweep files by these endings
+RESERVED_NAMES = ("single", "models", "mlflow.db", "mlartifacts", "claims", "compare", "reports")
+RESERVED_SUFFIXES = (".zip", ".yaml", ".yml")  # commands recognise archives and sweep files by these endings
 # Settings that may name custom code.
-NAME_CODE = (
+CUSTOM_CODE_KEYS = (
     "task.name",
     "task.reward",
     "task.correct_by",
@@ -128,15 +128,15 @@ class SweepSpec:
     stop: StopRules = field(default_factory=StopRules)
     budget_s: float | None = None
     grace_s: float | None = None
-    retries: int = RETRIES
+    retries: int = DEFAULT_RETRIES
     priority: tuple[str, ...] = ()
-    price: Price | None = None
+    price: GpuPrice | None = None
     notify: str | None = None
     allowed_code: tuple[str, ...] = ()
     about: str = ""
     program: ProgramConfig | None = None
     is_tuning: bool = field(default=False, kw_only=True)  # `minrl tune` runs a custom trainer
-    tuned: Tuned | None = None
+    tuned: TuningRecord | None = None
     # Set by `minrl tune`: the values of the axes at which a variant is the trunk or teacher of others.
     held: Mapping[str, Mapping[str, Scalar]] = field(default_factory=dict, kw_only=True)
 
@@ -169,18 +169,18 @@ class SweepSpec:
         """All values in the file of settings that may name custom code."""
         overrides = [*self.overrides, *itertools.chain.from_iterable(self.variants.values())]
         override_values = [
-            value for key, _, value in (override.partition("=") for override in overrides) if key in NAME_CODE
+            value for key, _, value in (override.partition("=") for override in overrides) if key in CUSTOM_CODE_KEYS
         ]
-        axis_values = [value for key in NAME_CODE for value in self.axes.get(key, ())]
+        axis_values = [value for key in CUSTOM_CODE_KEYS for value in self.axes.get(key, ())]
         return [name for value in (*override_values, *axis_values) for name in split_function_names(str(value))]
 
 
-def shipped_specs() -> list[str]:
+def list_built_in_sweeps() -> list[str]:
     """The names of the built-in sweeps."""
     return sorted(path.stem for path in SPECS_DIR.glob("*.yaml"))
 
 
-def built_in_modules(spec: SweepSpec) -> list[Path]:
+def list_built_in_modules(spec: SweepSpec) -> list[Path]:
     """The code next to a built-in sweep that it names. A copy of the sweep in another folder needs copies of it."""
     if not spec.is_built_in:
         return []
@@ -192,7 +192,7 @@ def built_in_modules(spec: SweepSpec) -> list[Path]:
     return sorted(file for file in modules if file is not None)
 
 
-def what_for(file: Path) -> str:
+def read_sweep_description(file: Path) -> str:
     """The first sentence of the comment at the beginning of a sweep file; "" without a comment."""
     lines = itertools.takewhile(lambda line: line.startswith("#"), decoded(file.read_bytes()).splitlines())
     comment = " ".join(line.removeprefix("#").strip() for line in lines)
@@ -200,145 +200,150 @@ def what_for(file: Path) -> str:
     return re.split(r"(?<=[A-Za-z@1)]{3}\.|.{3}\?) (?=[A-Z\"])", comment)[0]
 
 
-def find_spec(name: str) -> Path:
+def find_sweep_file(name: str) -> Path:
     """The file for `name`: a path, or the name of a built-in sweep. Raises `ConfigError` if there is none."""
     path = local_path(name, "FILE")
     if path.is_file():
         return path
-    if name in shipped_specs():
+    if name in list_built_in_sweeps():
         return SPECS_DIR / f"{name}.yaml"
     sibling_files = [str(file) for file in path.parent.glob("*.y*ml")] if path.parent.is_dir() else []
-    hint = nearest(str(path), sibling_files) or nearest(name, shipped_specs())
-    raise ConfigError(f"no sweep file {name!r}{hint}: give a path, or one of {', '.join(shipped_specs())}")
+    hint = nearest(str(path), sibling_files) or nearest(name, list_built_in_sweeps())
+    raise ConfigError(f"no sweep file {name!r}{hint}: give a path, or one of {', '.join(list_built_in_sweeps())}")
 
 
 def load_spec(path: Path) -> SweepSpec:
     """The checked content of a sweep file. Raises `ConfigError` with one line that names the file and the key."""
-    return replace(parse_spec(read_yaml(path), str(path)), about=what_for(path))
+    return replace(parse_spec(read_yaml(path), str(path)), about=read_sweep_description(path))
 
 
 def parse_spec(content: Any, source: str) -> SweepSpec:
     """Parses and checks the content of a sweep. Errors name `source`, which need not be a sweep file."""
     try:
-        return _parse(content, source)
+        return _build_spec(content, source)
     except ConfigError as error:
         raise ConfigError(f"{source}: {error}") from error
 
 
-def _parse(content: Any, source: str) -> SweepSpec:
-    known = (*REQUIRED, *OPTIONAL)
+def _build_spec(content: Any, source: str) -> SweepSpec:
+    known = (*REQUIRED_KEYS, *OPTIONAL_KEYS)
     if not isinstance(content, dict):
         raise ConfigError(f"a sweep file is a mapping with the keys {', '.join(known)}")
     for key in content:
         if key not in known:
             raise ConfigError(f"unknown key {key!r}{nearest(key, known)}; known: {', '.join(known)}")
-    for key in REQUIRED:
+    for key in REQUIRED_KEYS:
         if key not in content:
-            raise ConfigError(f"{key} is missing: a sweep needs {', '.join(REQUIRED)}")
-    program = program_of(content, Path(source).parent)
+            raise ConfigError(f"{key} is missing: a sweep needs {', '.join(REQUIRED_KEYS)}")
+    program = parse_program_config(content, Path(source).parent)
     if program is not None:
-        content = {**content, **with_settings(read_yaml(Path(source), as_text=True))}
+        content = {**content, **parse_command_settings(read_yaml(Path(source), as_text=True))}
     return SweepSpec(
         source=source,
-        name=sweep_name(content["name"]),
-        variants=_variants(content["variants"]),
-        seeds=_seeds(content["seeds"]),
-        scale=_scale(content.get("scale", "tiny")),
-        overrides=_overrides(content.get("overrides"), "overrides"),
-        axes=_axes(content.get("axes")),
-        resources=numbers(content.get("resources"), "resources", ("cpus", "gpus")),
-        concurrency=_concurrency(content.get("concurrency")),
-        stop=stop(content.get("stop")),
-        budget_s=duration(content.get("budget"), "budget"),
-        grace_s=duration(content.get("grace"), "grace"),
-        retries=whole(content.get("retries", RETRIES), "retries", 0, MOST_RETRIES),
-        priority=_priority(content.get("priority"), content["variants"]),
-        price=price(content.get("price")),
-        notify=notify(content.get("notify")),
+        name=parse_sweep_name(content["name"]),
+        variants=_parse_variants(content["variants"]),
+        seeds=_parse_seed_list(content["seeds"]),
+        scale=_parse_scale(content.get("scale", "tiny")),
+        overrides=_parse_overrides(content.get("overrides"), "overrides"),
+        axes=_parse_axes(content.get("axes")),
+        resources=parse_number_mapping(content.get("resources"), "resources", ("cpus", "gpus")),
+        concurrency=_parse_concurrency(content.get("concurrency")),
+        stop=parse_stop_rules(content.get("stop")),
+        budget_s=parse_duration(content.get("budget"), "budget"),
+        grace_s=parse_duration(content.get("grace"), "grace"),
+        retries=parse_int_in_range(content.get("retries", DEFAULT_RETRIES), "retries", 0, MAX_RETRIES),
+        priority=_parse_priority(content.get("priority"), content["variants"]),
+        price=parse_price(content.get("price")),
+        notify=parse_webhook_url(content.get("notify")),
         program=program,
-        tuned=tuned(content.get("tuned")),
+        tuned=parse_tuning_record(content.get("tuned")),
     )
 
 
-def _label(value: Any, key_path: str) -> str:
+def _parse_label(value: Any, key_path: str) -> str:
     text = str(value) if isinstance(value, int | float) and not isinstance(value, bool) else value  # name: 2024
-    if not isinstance(text, str) or not LABEL.fullmatch(text) or text.startswith("."):
+    if not isinstance(text, str) or not LABEL_PATTERN.fullmatch(text) or text.startswith("."):
         raise ConfigError(
             f"{key_path} {text!r} is not a valid label: use ASCII letters, digits and _ . + -, e.g. raftpp_clip-0.1"
         )
-    if len(text) > LONGEST_LABEL:
-        raise ConfigError(f"{key_path} {text[:20]}... has {len(text)} characters: use at most {LONGEST_LABEL}")
+    if len(text) > MAX_LABEL_LENGTH:
+        raise ConfigError(f"{key_path} {text[:20]}... has {len(text)} characters: use at most {MAX_LABEL_LENGTH}")
     return text
 
 
-def sweep_name(value: Any) -> str:
+def parse_sweep_name(value: Any) -> str:
     """Raises `ConfigError` unless the value can name a sweep and its folder."""
-    name = _label(value, "name")
+    name = _parse_label(value, "name")
     if name.startswith("-"):
         raise ConfigError(f"name {name!r} reads like an option of a command: begin with a letter or a digit")
-    if name in RESERVED:
+    if name in RESERVED_NAMES:
         raise ConfigError(f"name {name!r} is reserved for a folder of minrl: choose another")
-    if name.endswith(ENDINGS):
+    if name.endswith(RESERVED_SUFFIXES):
         raise ConfigError(f"name {name!r} looks like a file name: leave out the extension")
     return name
 
 
-def _concurrency(value: Any) -> int | None:
-    return None if value is None else whole(value, "concurrency", 1, MOST_TRIALS)
+def _parse_concurrency(value: Any) -> int | None:
+    return None if value is None else parse_int_in_range(value, "concurrency", 1, MAX_TRIALS)
 
 
-def _scale(value: Any) -> str:
-    expect(isinstance(value, str), "scale", value)
+def _parse_scale(value: Any) -> str:
+    require_valid_value(isinstance(value, str), "scale", value)
     return str(value)
 
 
-def _variants(value: Any) -> dict[str, tuple[str, ...]]:
-    expect(isinstance(value, dict) and bool(value), "variants", value)
-    return {_label(label, "variant"): _overrides(overrides, f"variants.{label}") for label, overrides in value.items()}
+def _parse_variants(value: Any) -> dict[str, tuple[str, ...]]:
+    require_valid_value(isinstance(value, dict) and bool(value), "variants", value)
+    return {
+        _parse_label(label, "variant"): _parse_overrides(overrides, f"variants.{label}")
+        for label, overrides in value.items()
+    }
 
 
-def _overrides(value: Any, key_path: str) -> tuple[str, ...]:
+def _parse_overrides(value: Any, key_path: str) -> tuple[str, ...]:
     if value is None:
         return ()
-    expect(
+    require_valid_value(
         isinstance(value, list) and all(isinstance(override, str) for override in value), "overrides", value, key_path
     )
     for override in value:
         key = override.split("=", 1)[0].lstrip("+~")
         if key in ("seed", "scale"):
-            raise ConfigError(f"{key_path}: {override!r} does not belong here: use the sweep's own key {_own_key(key)}")
+            raise ConfigError(
+                f"{key_path}: {override!r} does not belong here: use the sweep's own key {_describe_top_level_key(key)}"
+            )
     return tuple(value)
 
 
-def _own_key(key: str) -> str:
+def _describe_top_level_key(key: str) -> str:
     return "seeds, e.g. seeds: [0, 1]" if key == "seed" else "scale, e.g. scale: tiny"
 
 
-def _seeds(value: Any) -> tuple[int, ...]:
+def _parse_seed_list(value: Any) -> tuple[int, ...]:
     is_valid = isinstance(value, list) and all(type(seed) is int and 0 <= seed <= LARGEST_SEED for seed in value)
-    expect(is_valid, "seeds", value)
+    require_valid_value(is_valid, "seeds", value)
     if not value:
         raise ConfigError("seeds is empty: write at least one, e.g. seeds: [0, 1, 2]")
-    if len(value) > MOST_TRIALS:
-        raise ConfigError(f"seeds has {len(value):,}: a sweep has {MOST_TRIALS:,} trials at most")
+    if len(value) > MAX_TRIALS:
+        raise ConfigError(f"seeds has {len(value):,}: a sweep has {MAX_TRIALS:,} trials at most")
     repeated = sorted({seed for seed in value if value.count(seed) > 1})
     if repeated:
         raise ConfigError(f"seeds has {repeated[0]} more than once: write each seed once")
     return tuple(value)
 
 
-def _axes(value: Any) -> dict[str, tuple[Scalar, ...]]:
-    expect(value is None or isinstance(value, dict), "axes", value)
+def _parse_axes(value: Any) -> dict[str, tuple[Scalar, ...]]:
+    require_valid_value(value is None or isinstance(value, dict), "axes", value)
     for key, values in (value or {}).items():
         if key in ("seed", "scale"):
-            raise ConfigError(f"axes.{key}: use the sweep's own key {_own_key(key)}")
+            raise ConfigError(f"axes.{key}: use the sweep's own key {_describe_top_level_key(key)}")
         if not isinstance(values, list) or not values or not all(isinstance(element, Scalar) for element in values):
             raise ConfigError(f"axes.{key} must be a list of values, e.g. axes: {{{key}: [4, 8]}}, not {values!r}")
     return {key: tuple(values) for key, values in (value or {}).items()}
 
 
-def _priority(value: Any, variants: Mapping[str, Any]) -> tuple[str, ...]:
-    expect(value is None or isinstance(value, list), "priority", value)
+def _parse_priority(value: Any, variants: Mapping[str, Any]) -> tuple[str, ...]:
+    require_valid_value(value is None or isinstance(value, list), "priority", value)
     for label in value or ():
         if str(label) not in variants:
             raise ConfigError(f"priority: there is no variant {label!r}{nearest(str(label), list(variants))}")

@@ -10,24 +10,24 @@ from typing import Any
 from minrl.core.errors import ConfigError, nearest
 from minrl.core.values import scalar
 
-LARGEST = 1e12
-RETRIES = 3
-MOST_RETRIES = 100
-MOST_TRIALS = 10_000
-SECONDS = {"hours": 3600.0, "minutes": 60.0, "seconds": 1.0}
-UNITS = {"h": "hours", "min": "minutes", "s": "seconds"}
-VALUES = {  # key: description of valid values, with an example
+MAX_MAGNITUDE = 1e12
+DEFAULT_RETRIES = 3
+MAX_RETRIES = 100
+MAX_TRIALS = 10_000
+SECONDS_PER_UNIT = {"hours": 3600.0, "minutes": 60.0, "seconds": 1.0}
+TIME_UNITS = {"h": "hours", "min": "minutes", "s": "seconds"}
+VALID_VALUE_HINTS = {  # key: description of valid values, with an example
     "scale": "the name of a preset, e.g. scale: tiny",
     "variants": "a mapping of labels to overrides, e.g. variants: {grpo: [algorithm=grpo]}",
     "overrides": "a list of overrides, e.g. [algorithm=grpo, optim.lr=1e-4]",
     "seeds": "a list of whole numbers from 0 on, e.g. seeds: [0, 1, 2]",
     "axes": "a mapping of settings to lists of values, e.g. axes: {rollout.n: [4, 8]}",
     "resources": "a mapping, e.g. resources: {cpus: 2}",
-    "concurrency": f"a whole number from 1 on, {MOST_TRIALS:,} at most",
+    "concurrency": f"a whole number from 1 on, {MAX_TRIALS:,} at most",
     "stop": "a mapping of metrics to limits, e.g. stop: {reward/accuracy: 0.95, rollout/entropy: < 0.01}",
     "budget": "a time, e.g. budget: 2 h",
     "grace": "a time, e.g. grace: 90 s",
-    "retries": f"a whole number from 0 to {MOST_RETRIES}, e.g. {RETRIES}",
+    "retries": f"a whole number from 0 to {MAX_RETRIES}, e.g. {DEFAULT_RETRIES}",
     "priority": "a list of variants, e.g. priority: [grpo]",
     "price": "an amount for a GPU and an hour, e.g. price: 2.50 EUR",
     "notify": "the address of a webhook, https://... (commands are for `minrl sweep --notify`)",
@@ -35,14 +35,14 @@ VALUES = {  # key: description of valid values, with an example
 }
 
 
-def expect(is_valid: bool, key: str, value: Any, label: str | None = None) -> None:
+def require_valid_value(is_valid: bool, key: str, value: Any, label: str | None = None) -> None:
     """Raises `ConfigError` unless the value of `key` is valid. `label` is a more precise name for the error message."""
     if not is_valid:
-        raise ConfigError(f"{label or key} must be {VALUES[key]}, not {value!r}")
+        raise ConfigError(f"{label or key} must be {VALID_VALUE_HINTS[key]}, not {value!r}")
 
 
 @dataclass(frozen=True)
-class Price:
+class GpuPrice:
     """The price of a GPU hour."""
 
     amount: float
@@ -54,38 +54,40 @@ class Price:
         return f"{cost:,.{0 if cost >= 100 else 2}f} {self.currency}"
 
 
-def numbers(value: Any, key: str, known: tuple[str, ...]) -> dict[str, float]:
-    expect(value is None or isinstance(value, dict), key, value)
+def parse_number_mapping(value: Any, key: str, known: tuple[str, ...]) -> dict[str, float]:
+    require_valid_value(value is None or isinstance(value, dict), key, value)
     for name, number in (value or {}).items():
         if name not in known:
             raise ConfigError(f"{key}: unknown key {name!r}{nearest(name, known)}; known: {', '.join(known)}")
-        if not is_number(number) or number < 0:
+        if not is_bounded_number(number) or number < 0:
             raise ConfigError(f"{key}.{name} must be a number from 0 on, e.g. 1.5, not {number!r}")
     return {name: float(number) for name, number in (value or {}).items()}
 
 
-def is_number(value: Any) -> bool:
+def is_bounded_number(value: Any) -> bool:
     """Whether it is a number of reasonable size. Whole numbers can be too large for a float."""
-    return isinstance(value, int | float) and not isinstance(value, bool) and abs(value) <= LARGEST
+    return isinstance(value, int | float) and not isinstance(value, bool) and abs(value) <= MAX_MAGNITUDE
 
 
-def whole(value: Any, key: str, minimum: int, maximum: int) -> int:
-    expect(type(value) is int and minimum <= value <= maximum, key, value)
+def parse_int_in_range(value: Any, key: str, minimum: int, maximum: int) -> int:
+    require_valid_value(type(value) is int and minimum <= value <= maximum, key, value)
     return int(value)
 
 
-def price(value: Any) -> Price | None:
+def parse_price(value: Any) -> GpuPrice | None:
     if value is None:
         return None
     match = re.fullmatch(r"(\d{1,9}(?:\.\d{1,9})?) ([^\W\d_]{1,9}|[$€£¥])", value) if isinstance(value, str) else None
-    expect(match is not None, "price", value)
+    require_valid_value(match is not None, "price", value)
     assert match is not None
-    return Price(float(match[1]), match[2])
+    return GpuPrice(float(match[1]), match[2])
 
 
-def notify(value: Any) -> str | None:
+def parse_webhook_url(value: Any) -> str | None:
     """The address of a webhook. Commands are rejected, because a sweep file may come from someone else."""
-    expect(value is None or (isinstance(value, str) and bool(re.match(r"https?://[^/\s]", value))), "notify", value)
+    require_valid_value(
+        value is None or (isinstance(value, str) and bool(re.match(r"https?://[^/\s]", value))), "notify", value
+    )
     return None if value is None else str(value)
 
 
@@ -105,15 +107,15 @@ class StopRules:
         ]
 
 
-def stop(value: Any) -> StopRules:
+def parse_stop_rules(value: Any) -> StopRules:
     """Reads limits of metrics: ``0.95`` is a value to reach, ``< 0.01`` is one to fall below."""
-    expect(value is None or isinstance(value, dict), "stop", value)
+    require_valid_value(value is None or isinstance(value, dict), "stop", value)
     at_least: dict[str, float] = {}
     below: dict[str, float] = {}
     for metric, bound in (value or {}).items():
         is_lower_limit = isinstance(bound, str) and bound.startswith("<")
         number: Any = scalar(bound[1:].strip()) if is_lower_limit else bound
-        if not is_number(number):
+        if not is_bounded_number(number):
             raise ConfigError(
                 f"stop: {metric} must be a number to reach, e.g. 0.95, or to fall below, e.g. < 0.01, not {bound!r}"
             )
@@ -124,21 +126,24 @@ def stop(value: Any) -> StopRules:
     return StopRules(at_least, below)
 
 
-def duration(value: Any, key: str) -> float | None:
+def parse_duration(value: Any, key: str) -> float | None:
     """Converts ``90 s``, ``30 min``, ``2 h``, or a mapping such as {hours: 1, minutes: 30}, to seconds."""
     if value is None:
         return None
     if isinstance(value, str) and (match := re.fullmatch(r"(\S+) (h|min|s)", value)):
-        value = {UNITS[match[2]]: scalar(match[1])}
-    expect(isinstance(value, dict), key, value)
-    seconds = sum(SECONDS[unit] * number for unit, number in numbers(value, key, tuple(SECONDS)).items())
+        value = {TIME_UNITS[match[2]]: scalar(match[1])}
+    require_valid_value(isinstance(value, dict), key, value)
+    seconds = sum(
+        SECONDS_PER_UNIT[unit] * number
+        for unit, number in parse_number_mapping(value, key, tuple(SECONDS_PER_UNIT)).items()
+    )
     if seconds <= 0:
         raise ConfigError(f"{key} must be above 0")
     return seconds
 
 
 @dataclass(frozen=True)
-class Tuned:
+class TuningRecord:
     """How `minrl tune` chose the settings of a sweep.
 
     Attributes:
@@ -157,11 +162,11 @@ class Tuned:
         return {"over": over, "seeds": list(self.seeds), "cost": dict(self.cost)}
 
 
-def tuned(value: Any) -> Tuned | None:
+def parse_tuning_record(value: Any) -> TuningRecord | None:
     if value is None:
         return None
     has_valid_keys = isinstance(value, dict) and {"over", "seeds"} <= value.keys() <= {"over", "seeds", "cost"}
-    expect(
+    require_valid_value(
         has_valid_keys
         and isinstance(value["over"], dict)
         and all(isinstance(values, list) for values in (*value["over"].values(), value["seeds"]))
@@ -170,4 +175,4 @@ def tuned(value: Any) -> Tuned | None:
         "tuned",
         value,
     )
-    return Tuned(**value)
+    return TuningRecord(**value)

@@ -13,11 +13,11 @@ import yaml
 from minrl.core.errors import ConfigError
 from minrl.core.files import write_atomically
 from minrl.core.values import read_yaml
-from minrl.sweeps.file.spec import SweepSpec, built_in_modules
+from minrl.sweeps.file.spec import SweepSpec, list_built_in_modules
 
-FROM_COMMAND = "_from_command.yaml"
-FROM_COMMAND_MARK = "# `minrl sweep` wrote this file from its command line, and writes it again each time.\n"
-COMMENTS = {
+GENERATED_FILE_SUFFIX = "_from_command.yaml"
+GENERATED_FILE_MARKER = "# `minrl sweep` wrote this file from its command line, and writes it again each time.\n"
+KEY_COMMENTS = {
     "name": "The runs go to runs/NAME. Commands on results take this name.",
     "scale": "A preset of model, data and machine. `minrl init` without arguments lists the scales.",
     "overrides": "Settings for all trials, e.g. trainer.steps=100. See docs/reference/settings.md (`minrl init docs`).",
@@ -26,51 +26,51 @@ COMMENTS = {
     "seeds": "Each variant runs once with each seed. You can add seeds later: finished trials are kept.",
     "command": "The command of one trial. See docs/reference/custom_trainers.md (`minrl init docs`).",
 }
-_KEY = re.compile(r"([a-z_]+):")
+_TOP_LEVEL_KEY = re.compile(r"([a-z_]+):")
 
 
-def commented_text(original: SweepSpec, spec: SweepSpec, notes: Sequence[str]) -> str:
+def format_commented_sweep(original: SweepSpec, spec: SweepSpec, notes: Sequence[str]) -> str:
     """The file of a built-in sweep, with the values of `spec`. Parts that are unchanged keep their own comments."""
-    heading, blocks = _blocks(Path(original.source).read_text())
+    heading, blocks = _split_yaml_blocks(Path(original.source).read_text())
     if spec.scale != original.scale:  # the rest of the comment describes the runs at that scale
-        heading = _comment(original.about)
-    for key, value in _differences(original, spec).items():
-        blocks[key] = "" if value is None else _block(key, value)
+        heading = _format_comment(original.about)
+    for key, value in _find_changed_keys(original, spec).items():
+        blocks[key] = "" if value is None else _format_yaml_block(key, value)
     if spec.program is None and not spec.overrides:
         blocks["overrides"] = "overrides: []\n"
     leading_keys = [key for key in ("name", "scale", "overrides") if key in blocks]
-    parts = [heading + "".join(_comment(f"Note: {note}.") for note in notes)]
+    parts = [heading + "".join(_format_comment(f"Note: {note}.") for note in notes)]
     for key in dict.fromkeys([*leading_keys, *blocks]):
         if blocks[key]:
-            parts.append(_comment(COMMENTS.get(key, "")) + blocks[key])
+            parts.append(_format_comment(KEY_COMMENTS.get(key, "")) + blocks[key])
     return "\n".join(parts)
 
 
-def write_new(file: Path, text: str, original: SweepSpec) -> list[Path]:
+def write_new_sweep_file(file: Path, text: str, original: SweepSpec) -> list[Path]:
     """Writes the file, and next to it the code that it needs. Returns what was written.
 
     Raises `ConfigError` before it writes anything if that would replace a file.
     """
     if file.exists() or file.is_symlink():
         raise ConfigError(f"{file} exists already: remove it, or choose another file with --out")
-    return _write(file, text, original)
+    return _write_file_and_modules(file, text, original)
 
 
-def write_from_command(original: SweepSpec, spec: SweepSpec) -> Path:
+def write_changed_sweep_file(original: SweepSpec, spec: SweepSpec) -> Path:
     """Writes the sweep that a command line has changed, so that later commands can name it. Returns the file."""
     folder = Path() if original.is_built_in else original.folder
-    file = folder / f"{spec.name}{FROM_COMMAND}"
-    if file.exists() and FROM_COMMAND_MARK.encode() not in file.read_bytes():
+    file = folder / f"{spec.name}{GENERATED_FILE_SUFFIX}"
+    if file.exists() and GENERATED_FILE_MARKER.encode() not in file.read_bytes():
         raise ConfigError(f"{file} was not written by `minrl sweep`, which would overwrite it: rename it")
-    content = read_yaml(Path(original.source)) | _differences(original, spec)
-    blocks = [_block(key, value) for key, value in content.items() if value is not None]
-    _write(file, f"{_comment(spec.about)}\n{FROM_COMMAND_MARK}{''.join(blocks)}", original)
+    content = read_yaml(Path(original.source)) | _find_changed_keys(original, spec)
+    blocks = [_format_yaml_block(key, value) for key, value in content.items() if value is not None]
+    _write_file_and_modules(file, f"{_format_comment(spec.about)}\n{GENERATED_FILE_MARKER}{''.join(blocks)}", original)
     return file
 
 
-def _write(file: Path, text: str, original: SweepSpec) -> list[Path]:
+def _write_file_and_modules(file: Path, text: str, original: SweepSpec) -> list[Path]:
     contents = {}
-    for module in built_in_modules(original):
+    for module in list_built_in_modules(original):
         copy = file.with_name(module.name)
         if not copy.exists():
             contents[copy] = module.read_bytes()
@@ -85,20 +85,20 @@ def _write(file: Path, text: str, original: SweepSpec) -> list[Path]:
     return list(reversed(contents))
 
 
-def _differences(original: SweepSpec, spec: SweepSpec) -> dict[str, Any]:
+def _find_changed_keys(original: SweepSpec, spec: SweepSpec) -> dict[str, Any]:
     """The new value of each key that has changed; None for one that is gone."""
     keys = ("name", "scale", "overrides", "variants", "seeds", "priority", "resources", "concurrency", "tuned")
     return {key: getattr(spec, key) or None for key in keys if getattr(spec, key) != getattr(original, key)}
 
 
-def _blocks(text: str) -> tuple[str, dict[str, str]]:
+def _split_yaml_blocks(text: str) -> tuple[str, dict[str, str]]:
     """The comment at the top, and the lines of each key, with the comments right above it."""
     heading = ""
     pending_comments = ""
     key = None
     blocks: dict[str, str] = {}
     for line in text.splitlines(keepends=True):
-        if match := _KEY.match(line):
+        if match := _TOP_LEVEL_KEY.match(line):
             key = match[1]
             blocks[key] = pending_comments + line
             pending_comments = ""
@@ -111,23 +111,23 @@ def _blocks(text: str) -> tuple[str, dict[str, str]]:
     return heading, blocks
 
 
-def _block(key: str, value: Any) -> str:
+def _format_yaml_block(key: str, value: Any) -> str:
     if key == "overrides":
-        return "overrides:\n" + "".join(f"  - {_on_one_line(override)}\n" for override in value)
+        return "overrides:\n" + "".join(f"  - {_format_inline_yaml(override)}\n" for override in value)
     if isinstance(value, Mapping):
         return f"{key}:\n" + "".join(
-            f"  {_on_one_line(name)}: {_on_one_line(entry)}\n" for name, entry in value.items()
+            f"  {_format_inline_yaml(name)}: {_format_inline_yaml(entry)}\n" for name, entry in value.items()
         )
-    return f"{key}: {_on_one_line(value)}\n"
+    return f"{key}: {_format_inline_yaml(value)}\n"
 
 
-def _on_one_line(value: Any) -> str:
+def _format_inline_yaml(value: Any) -> str:
     if isinstance(value, list | tuple):
-        return f"[{', '.join(map(_on_one_line, value))}]"
+        return f"[{', '.join(map(_format_inline_yaml, value))}]"
     quotes = '"' if isinstance(value, str) and not value.isprintable() else None
     in_a_list = yaml.safe_dump([value], default_flow_style=True, default_style=quotes, allow_unicode=True, width=10**9)
     return in_a_list.strip()[1:-1]
 
 
-def _comment(text: str) -> str:
+def _format_comment(text: str) -> str:
     return "".join(f"# {line}\n" for line in textwrap.wrap(text, 118))

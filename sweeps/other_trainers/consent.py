@@ -11,7 +11,7 @@ import typer
 from minrl.core.errors import ConfigError
 from minrl.core.files import write_atomically
 from minrl.core.terminal import escape_all
-from minrl.sweeps.file.command import setting
+from minrl.sweeps.file.command import format_command_setting
 from minrl.sweeps.file.spec import SPECS_DIR, SweepSpec
 from minrl.trainer.config.external_trainer import list_command_placeholders
 from minrl.trainer.custom_code.approved_hashes import ALLOWED_CODE_FILE, read_json_or_empty
@@ -20,14 +20,14 @@ from minrl.trainer.records.trial_ids import command_fingerprint, hash_json
 ALLOW_COMMAND = "--allow-command"
 
 
-def check_consent(spec: SweepSpec, runs_dir: Path, allowed: bool) -> None:
+def require_command_consent(spec: SweepSpec, runs_dir: Path, allowed: bool) -> None:
     """Shows the command and asks the user, if there is a terminal. Raises `ConfigError` without consent.
 
     The runs folder stores the answer for this command with the same files, and the same values where they choose code.
     """
     program = spec.program
     assert program is not None
-    code = _values_that_run(spec)
+    code = _list_executable_settings(spec)
     agreed_to: list[object] = [command_fingerprint(program), program.resume, *code]
     if program.evaluate:
         agreed_to.append(program.evaluate)
@@ -35,7 +35,7 @@ def check_consent(spec: SweepSpec, runs_dir: Path, allowed: bool) -> None:
     if Path(spec.source).parent == SPECS_DIR or consent_key in read_json_or_empty(runs_dir / ALLOWED_CODE_FILE):
         return
     if not allowed:
-        ask(spec)
+        confirm_command(spec)
     runs_dir.mkdir(parents=True, exist_ok=True)
     write_atomically(
         runs_dir / ALLOWED_CODE_FILE,
@@ -43,12 +43,12 @@ def check_consent(spec: SweepSpec, runs_dir: Path, allowed: bool) -> None:
     )
 
 
-def ask(spec: SweepSpec) -> None:
+def confirm_command(spec: SweepSpec) -> None:
     """Shows the command and asks. Raises `ConfigError` unless the answer is yes."""
     source, program = spec.source, spec.program
     assert program is not None
     commands = [escape_all(command) for command in (program.command, program.resume, program.evaluate) if command]
-    code = [escape_all(value) for value in _values_that_run(spec)]
+    code = [escape_all(value) for value in _list_executable_settings(spec)]
     if not (sys.stdin.isatty() and sys.stderr.isatty()):
         values = f" with {', '.join(code)}" if code else ""
         raise ConfigError(f"{source} runs the command `{commands[0]}`{values}: add {ALLOW_COMMAND} if you trust it")
@@ -59,12 +59,12 @@ def ask(spec: SweepSpec) -> None:
         raise ConfigError("the command was not run")
 
 
-def _values_that_run(spec: SweepSpec) -> list[str]:
+def _list_executable_settings(spec: SweepSpec) -> list[str]:
     """The settings that name a program or script, or that a second shell reads, such as ``launcher=torchrun``."""
     assert spec.program is not None
     commands = spec.program.command or "", spec.program.resume or "", spec.program.evaluate or ""
     names = {field.name for command in commands for field in list_command_placeholders(command) if field.place.runs}
     settings = [*spec.overrides, *(override for overrides in spec.variants.values() for override in overrides)]
-    settings += [setting(name, value) for name, values in spec.axes.items() for value in values]
-    settings += [setting("variant", label) for label in spec.variants]
+    settings += [format_command_setting(name, value) for name, values in spec.axes.items() for value in values]
+    settings += [format_command_setting("variant", label) for label in spec.variants]
     return sorted({str(override) for override in settings if override.partition("=")[0] in names})

@@ -3,7 +3,7 @@
     python guard.py COMMAND [LOCK [TEMPORARY_FOLDER]]
 
 Standard input controls it. A line sends SIGTERM to all processes, which may then take any time. If it closes after
-that, they are killed at once. If it closes without a line, the parent is gone: they get SIGTERM and `PATIENCE_S`.
+that, they are killed at once. If it closes without a line, the parent is gone: they get SIGTERM and `ORPHAN_GRACE_S`.
 
 A signal to the inner process counts like a line, because Slurm and systemd send theirs to all processes. The exit
 code is then that of SIGTERM, also if the trainer has saved and ended with 0.
@@ -28,16 +28,16 @@ import time
 from contextlib import suppress
 from pathlib import Path
 
-PATIENCE_S = 30.0  # time to write a checkpoint if the parent is gone
-LEFTOVERS_S = 5.0  # time for processes that are left when the command has ended
+ORPHAN_GRACE_S = 30.0  # time to write a checkpoint if the parent is gone
+LEFTOVER_GRACE_S = 5.0  # time for processes that are left when the command has ended
 POLL_S = 0.05
 _SET_CHILD_SUBREAPER = 36
-_REQUESTS = (signal.SIGINT, signal.SIGTERM, signal.SIGHUP, signal.SIGUSR1, signal.SIGUSR2)
+_STOP_SIGNALS = (signal.SIGINT, signal.SIGTERM, signal.SIGHUP, signal.SIGUSR1, signal.SIGUSR2)
 # These end when their input does. Without them, a trainer would die of a broken pipe while it saves its checkpoint.
-_FILTERS = {"tee", "cat", "ts", "grep", "sed", "awk", "mawk", "gawk", "tr", "cut"}
+_PIPE_FILTERS = {"tee", "cat", "ts", "grep", "sed", "awk", "mawk", "gawk", "tr", "cut"}
 
 
-def shell(command: str) -> list[str]:
+def build_shell_argv(command: str) -> list[str]:
     """The arguments of a shell in which a failure anywhere fails the command.
 
     It is bash if there is one, because dash has no `source`, and often no pipefail. Braces are expanded only if /bin/sh
@@ -51,24 +51,24 @@ def shell(command: str) -> list[str]:
 
 
 def main(command: str, lock: str | None = None, temporary: str | None = None) -> int:
-    for stop_signal in _REQUESTS:  # they are for minrl, which passes them on through standard input
+    for stop_signal in _STOP_SIGNALS:  # they are for minrl, which passes them on through standard input
         signal.signal(stop_signal, signal.SIG_IGN)
-    if lock is not None and not _has_locked(lock):
+    if lock is not None and not _acquire_lock(lock):
         return 128 + signal.SIGTERM
     _adopt_orphans()
     if inner_pid := os.fork():
-        code = _exit_code(os.waitpid(inner_pid, 0)[1])
+        code = _to_shell_exit_code(os.waitpid(inner_pid, 0)[1])
     else:
         os.setsid()
         _adopt_orphans()
-        code = _watch(command)
-    _kill_all()
+        code = _supervise_command(command)
+    _kill_descendants()
     if temporary is not None:
         shutil.rmtree(temporary, ignore_errors=True)
     return code
 
 
-def _has_locked(file: str) -> bool:
+def _acquire_lock(file: str) -> bool:
     """Waits for the lock, which stays until both processes of the guard have ended. False after a request to stop."""
     descriptor = os.open(file, os.O_CREAT | os.O_WRONLY, 0o666)
     while True:
@@ -87,12 +87,12 @@ def _adopt_orphans() -> None:
     ctypes.CDLL(None).prctl(_SET_CHILD_SUBREAPER, 1, 0, 0, 0)
 
 
-def _watch(command: str) -> int:
+def _supervise_command(command: str) -> int:
     """Runs the command until all of its processes have ended, or their time is over. Returns the shell's exit code."""
-    arguments = shell(command)
+    arguments = build_shell_argv(command)
     null_stdin = [(os.POSIX_SPAWN_OPEN, 0, os.devnull, os.O_RDONLY, 0)]
     # Blocked and ignored signals are inherited, and Ray's workers have both.
-    default_signals = (*_REQUESTS, signal.SIGQUIT, signal.SIGPIPE, signal.SIGXFSZ)
+    default_signals = (*_STOP_SIGNALS, signal.SIGQUIT, signal.SIGPIPE, signal.SIGXFSZ)
     shell_pid = os.posix_spawn(
         arguments[0],
         arguments,
@@ -103,7 +103,7 @@ def _watch(command: str) -> int:
         setsid=True,
     )
     signals: list[int] = []
-    for stop_signal in _REQUESTS:
+    for stop_signal in _STOP_SIGNALS:
         signal.signal(stop_signal, lambda number, _: signals.append(number))
     signal.pthread_sigmask(signal.SIG_SETMASK, ())
     code = None
@@ -115,8 +115,8 @@ def _watch(command: str) -> int:
         try:
             while (ended := os.waitpid(-1, os.WNOHANG))[0]:
                 if ended[0] == shell_pid:
-                    code = _exit_code(ended[1])
-                    leftover_deadline = time.monotonic() + LEFTOVERS_S
+                    code = _to_shell_exit_code(ended[1])
+                    leftover_deadline = time.monotonic() + LEFTOVER_GRACE_S
         except ChildProcessError:  # no process is left
             break
         if select.select(inputs, [], [], POLL_S)[0]:
@@ -124,10 +124,10 @@ def _watch(command: str) -> int:
                 has_line = True
             else:
                 inputs = []
-                orphan_deadline = time.monotonic() + (0 if has_line else PATIENCE_S)
+                orphan_deadline = time.monotonic() + (0 if has_line else ORPHAN_GRACE_S)
         if not is_signalled and (signals or has_line or not inputs or code is not None):
             is_signalled = True
-            _terminate()
+            _terminate_descendants()
     if signals:
         return 128 + signal.SIGTERM
     if code is None:
@@ -135,37 +135,39 @@ def _watch(command: str) -> int:
     return code
 
 
-def _terminate() -> None:
+def _terminate_descendants() -> None:
     """Sends SIGTERM once to each process. They are paused meanwhile, so that none starts another that is missed."""
     paused: set[int] = set()
-    while new := _descendants() - paused:
-        _send(new, signal.SIGSTOP)
+    while new := _list_descendant_pids() - paused:
+        _send_signal(new, signal.SIGSTOP)
         paused |= new
-    _send({pid for pid in paused if not _is_filter(pid)}, signal.SIGTERM)
-    _send(paused, signal.SIGCONT)
+    _send_signal({pid for pid in paused if not _is_pipe_filter(pid)}, signal.SIGTERM)
+    _send_signal(paused, signal.SIGCONT)
 
 
-def _is_filter(pid: int) -> bool:
+def _is_pipe_filter(pid: int) -> bool:
     with suppress(OSError):
         is_piped = os.readlink(f"/proc/{pid}/fd/0").startswith("pipe:")
-        return is_piped and Path(f"/proc/{pid}/comm").read_text(errors="replace").strip() in _FILTERS
+        return is_piped and Path(f"/proc/{pid}/comm").read_text(errors="replace").strip() in _PIPE_FILTERS
     return False
 
 
-def _kill_all() -> None:
-    """Returns when no process is left, or after `PATIENCE_S`: one may be stuck in a driver, or have another user."""
-    deadline = time.monotonic() + PATIENCE_S
+def _kill_descendants() -> None:
+    """Returns when no process is left, or after `ORPHAN_GRACE_S`: one may be stuck in a driver, or have another
+    user.
+    """
+    deadline = time.monotonic() + ORPHAN_GRACE_S
     while time.monotonic() < deadline:
         try:
             while os.waitpid(-1, os.WNOHANG)[0]:
                 pass
         except ChildProcessError:
             return
-        _send(_descendants(), signal.SIGKILL)
+        _send_signal(_list_descendant_pids(), signal.SIGKILL)
         time.sleep(POLL_S / 5)
 
 
-def _descendants() -> set[int]:
+def _list_descendant_pids() -> set[int]:
     children: dict[int, list[int]] = {}
     for name in filter(str.isdigit, os.listdir("/proc")):
         with suppress(OSError, IndexError):  # it has ended meanwhile
@@ -177,13 +179,13 @@ def _descendants() -> set[int]:
     return set(pids)
 
 
-def _send(pids: set[int], number: signal.Signals) -> None:
+def _send_signal(pids: set[int], number: signal.Signals) -> None:
     for pid in pids:
         with suppress(ProcessLookupError, PermissionError):
             os.kill(pid, number)
 
 
-def _exit_code(status: int) -> int:
+def _to_shell_exit_code(status: int) -> int:
     code = os.waitstatus_to_exitcode(status)
     return code if code >= 0 else 128 - code
 

@@ -16,12 +16,12 @@ from minrl.analysis.imports.metric_names import our_names, with_token_entropy
 from minrl.analysis.imports.options import ReadOptions
 from minrl.core.errors import ConfigError
 
-KINDS = {"trl": "trainer_state", "verl": "jsonl"}  # other kinds have the same names in `minrl import`
+IMPORT_FORMAT_NAMES = {"trl": "trainer_state", "verl": "jsonl"}  # other kinds have the same names in `minrl import`
 
-Steps = dict[int, dict[str, float]]
+MetricsByStep = dict[int, dict[str, float]]
 
 
-class Logs:
+class TrainerLogReader:
     """Reads the metrics that a command has logged to `folder`, or printed to `stdout_file`.
 
     Args:
@@ -39,7 +39,7 @@ class Logs:
         arguments: Sequence[str] = (),
     ) -> None:
         kind, _, path = (log_source or "").partition(":")
-        self._log_format = KINDS.get(kind, kind) or None
+        self._log_format = IMPORT_FORMAT_NAMES.get(kind, kind) or None
         self._source = folder / path.removeprefix("{dir}/")
         self._stdout_file = stdout_file if kind in ("verl", "") else None
         self._names: dict[str, str] = {}
@@ -47,13 +47,13 @@ class Logs:
         self.not_finite: str | None = None  # which metric has turned NaN for good, and when
         self.steps = 0  # planned steps, if the logs contain them
 
-    def read(self) -> Steps:
+    def read(self) -> MetricsByStep:
         """Returns all metrics logged so far. Raises `ConfigError` if there are no readable logs."""
         runs = [with_token_entropy(run, self._arguments) for run in self._read_attempts()]
         self.steps = int(runs[-1].settings.get("max_steps", 0))
         self._names = {**our_names(runs), **self._names}  # a metric keeps its first name
-        self.not_finite = _not_finite(runs[-1])
-        return reduce(continued, map(self._group_by_step, runs))
+        self.not_finite = _describe_non_finite_metric(runs[-1])
+        return reduce(merge_resumed_metrics, map(self._group_by_step, runs))
 
     def add_original_names(self, metrics: Mapping[str, float]) -> dict[str, float]:
         """The metrics under minrl's names, and also under those of the trainer."""
@@ -62,8 +62,8 @@ class Logs:
             **metrics,
         }
 
-    def _group_by_step(self, run: LoggedRun) -> Steps:
-        by_step: Steps = defaultdict(dict)
+    def _group_by_step(self, run: LoggedRun) -> MetricsByStep:
+        by_step: MetricsByStep = defaultdict(dict)
         for key, (steps, values) in run.metrics.items():
             for step, value in zip(steps.tolist(), values.tolist(), strict=True):
                 if math.isfinite(value):
@@ -77,16 +77,16 @@ class Logs:
         except ConfigError:
             if self._stdout_file is None:
                 raise
-            return [_printed(self._stdout_file)]
+            return [_read_console_log(self._stdout_file)]
         if len(runs) > 1 and not self._resumes:
             names = ", ".join(run.name for run in runs[:5])
             raise ConfigError(
                 f"{self._source} has the logs of {len(runs)} runs ({names}): name one, as in metrics: {{jsonl: PATH}}"
             )
-        return sorted(runs, key=_changed_at)
+        return sorted(runs, key=_get_attempt_sort_key)
 
 
-def continued(earlier: Steps, later: Steps) -> Steps:
+def merge_resumed_metrics(earlier: MetricsByStep, later: MetricsByStep) -> MetricsByStep:
     """The steps of an attempt, followed by those of the next one, which replace all that it has trained again.
 
     Step 0 does not show where an attempt began, because trainers log settings and first evaluations there.
@@ -101,12 +101,12 @@ def continued(earlier: Steps, later: Steps) -> Steps:
     return retained | {step: retained.get(step, {}) | metrics for step, metrics in later.items()}
 
 
-def _changed_at(run: LoggedRun) -> tuple[float, int]:
+def _get_attempt_sort_key(run: LoggedRun) -> tuple[float, int]:
     source = Path(run.source)
     return source.stat().st_mtime if source.exists() else 0.0, run.first_step
 
 
-def _not_finite(run: LoggedRun) -> str | None:
+def _describe_non_finite_metric(run: LoggedRun) -> str | None:
     """Names the first vital metric that ends with NaN or infinity, if there is one.
 
     A gradient at the last step does not count. With mixed precision, a single step can overflow without any harm.
@@ -121,7 +121,7 @@ def _not_finite(run: LoggedRun) -> str | None:
     return None if key is None else f"{key} is not finite from step {bad_steps[key]} on"
 
 
-def _printed(file: Path) -> LoggedRun:
+def _read_console_log(file: Path) -> LoggedRun:
     """The steps that a trainer has printed. Raises `ConfigError` if there are none."""
     sheets, _ = console.FORMAT.read([file])
     if not sheets or sheets[0].is_counted:

@@ -14,15 +14,15 @@ from pathlib import Path
 from typing import IO
 
 from minrl.core.errors import MachineError
-from minrl.sweeps.planning.commands import OUTPUT, text_of
+from minrl.sweeps.planning.commands import OUTPUT_DIR, format_shell_command
 from minrl.trainer.config import TrialConfig
 
-GUARD = Path(__file__).with_name("guard.py")
-LOCK = ".command.lock"  # in the trial's folder
+GUARD_SCRIPT = Path(__file__).with_name("guard.py")
+COMMAND_LOCK_FILE = ".command.lock"  # in the trial's folder
 PORTS = range(20_000, 29_400)  # below those that Linux hands out, and below the usual ports of launchers
 
 
-class Command:
+class RunningCommand:
     """A running command. text: what the shell runs."""
 
     def __init__(self, process: subprocess.Popen[bytes], text: str) -> None:
@@ -46,25 +46,27 @@ class Command:
 
 
 @contextmanager
-def started(config: TrialConfig, variant: str, path: Path, command: str | None) -> Iterator[Command]:
+def start_trial_command(config: TrialConfig, variant: str, path: Path, command: str | None) -> Iterator[RunningCommand]:
     """Runs a command of the trial in the folder `path`. After the block, none of its processes is left."""
-    with _own_port() as port:
-        text = text_of(command, config, variant, path, port)
-        variables = _variables(config, path / OUTPUT, port)
-        with guarded(text, path.absolute() / LOCK, config.program.folder, variables) as running:
+    with _reserve_free_port() as port:
+        text = format_shell_command(command, config, variant, path, port)
+        variables = _build_env_vars(config, path / OUTPUT_DIR, port)
+        with start_guarded_command(
+            text, path.absolute() / COMMAND_LOCK_FILE, config.program.folder, variables
+        ) as running:
             yield running
 
 
 @contextmanager
-def guarded(
+def start_guarded_command(
     text: str, lock: Path, folder: Path | str | None, variables: Mapping[str, str], output: IO[bytes] | None = None
-) -> Iterator[Command]:
+) -> Iterator[RunningCommand]:
     """Runs a shell command in `folder`. After the block, none of its processes is left.
 
     output: a file for all that it prints; by default it prints like this process.
     """
     temp_dir = tempfile.mkdtemp(prefix="t")
-    arguments = [sys.executable, "-I", "-S", str(GUARD), text, str(lock), temp_dir]
+    arguments = [sys.executable, "-I", "-S", str(GUARD_SCRIPT), text, str(lock), temp_dir]
     process = subprocess.Popen(
         arguments,
         bufsize=0,
@@ -75,23 +77,23 @@ def guarded(
         stderr=output,
     )
     try:
-        yield Command(process, text)
+        yield RunningCommand(process, text)
     finally:
         assert process.stdin is not None
         process.stdin.close()
         process.wait()
 
 
-def wait_for_earlier(path: Path) -> None:
+def wait_for_previous_attempt(path: Path) -> None:
     """Returns when no process of an earlier attempt is left, as after minrl was killed."""
-    if (path / LOCK).exists():
+    if (path / COMMAND_LOCK_FILE).exists():
         with subprocess.Popen(
-            [sys.executable, "-I", "-S", str(GUARD), ":", str(path / LOCK)], stdin=subprocess.PIPE
+            [sys.executable, "-I", "-S", str(GUARD_SCRIPT), ":", str(path / COMMAND_LOCK_FILE)], stdin=subprocess.PIPE
         ) as guard:
             guard.wait()
 
 
-def _variables(config: TrialConfig, output: Path, port: int) -> dict[str, str]:
+def _build_env_vars(config: TrialConfig, output: Path, port: int) -> dict[str, str]:
     """Builds the command's environment variables. If no other environment is active, `python` is minrl's.
 
     A trainer that uses Ray starts its own: on the sweep's Ray it would wait for the GPUs that its trial has reserved.
@@ -109,7 +111,7 @@ def _variables(config: TrialConfig, output: Path, port: int) -> dict[str, str]:
 
 
 @contextmanager
-def _own_port() -> Iterator[int]:
+def _reserve_free_port() -> Iterator[int]:
     """A free port. No other trial on this machine gets it during the block, even before the command opens it."""
     for port in random.SystemRandom().sample(PORTS, 200):
         with socket.socket(socket.AF_UNIX) as reservation:

@@ -22,13 +22,13 @@ from minrl.trainer.records.directory import FINAL_DIR, MetricLine, TrialRecord
 from minrl.trainer.records.reevaluation import write_final_metrics
 from minrl.trainer.records.solve_counts import SCHEMA, write_solve_count_table
 
-_ACCURACY = re.compile(rf"val/(?P<set>[^/]+)/{keys.AVERAGE_AT}(?P<k>\d+)")
-_MOST_RESPONSES = 256
+_ACCURACY_KEY = re.compile(rf"val/(?P<set>[^/]+)/{keys.AVERAGE_AT}(?P<k>\d+)")
+_MAX_RESPONSES = 256
 
 log = logging.getLogger(__name__)
 
 
-def record_results(record: TrialRecord, folder: Path, step: int, request: Mapping[str, str]) -> None:
+def record_evaluation_results(record: TrialRecord, folder: Path, step: int, request: Mapping[str, str]) -> None:
     """Records the metrics in `folder` under final/. Raises `ConfigError` unless they are those of one model.
 
     If the results have no overall accuracy, it is the mean over all problems, or without these over the benchmarks.
@@ -46,10 +46,10 @@ def record_results(record: TrialRecord, folder: Path, step: int, request: Mappin
         log.warning("left out of the final evaluation, because they are not finite: %s", ", ".join(non_finite))
     values = {key: value for key, value in values.items() if key not in non_finite}
     metrics = {f"final/{key.removeprefix('val/')}": value for key, value in values.items()}
-    sets = {match["set"]: match for key in values if (match := _ACCURACY.fullmatch(key))}
+    sets = {match["set"]: match for key in values if (match := _ACCURACY_KEY.fullmatch(key))}
     benchmarks = {name: match for name, match in sets.items() if name != keys.VAL_ALL} or sets
     problems = study.problems()
-    solved = _solved(problems, {name: match[0] for name, match in benchmarks.items()})
+    solved = _build_solve_counts(problems, {name: match[0] for name, match in benchmarks.items()})
     if solved is None and problems is not None:
         log.warning("the results for each problem are not kept: each benchmark needs an accuracy for every problem")
     if sets and keys.VAL_ALL not in sets:
@@ -65,7 +65,7 @@ def record_results(record: TrialRecord, folder: Path, step: int, request: Mappin
     write_final_metrics(record, MetricLine(step, time.time_ns() // 1_000_000, metrics), request)
 
 
-def _solved(problems: pa.Table | None, keys_by_set: Mapping[str, str]) -> pd.DataFrame | None:
+def _build_solve_counts(problems: pa.Table | None, keys_by_set: Mapping[str, str]) -> pd.DataFrame | None:
     """The rows of `trainer.records.solve_counts`.
 
     None unless each set has results, and these are shares of few responses.
@@ -78,7 +78,7 @@ def _solved(problems: pa.Table | None, keys_by_set: Mapping[str, str]) -> pd.Dat
         return None
     rows = pd.concat(part[part["step"] == part["step"].max()] for part in parts)
     shares = rows["value"].to_numpy()
-    responses = next((k for k in range(1, _MOST_RESPONSES + 1) if np.allclose(shares * k, np.round(shares * k))), None)
+    responses = next((k for k in range(1, _MAX_RESPONSES + 1) if np.allclose(shares * k, np.round(shares * k))), None)
     if responses is None:
         return None
     ids = rows["problem_id"] if len(parts) == 1 else rows["split_set"] + "/" + rows["problem_id"]

@@ -14,11 +14,16 @@ from pathlib import Path
 
 from minrl.core.errors import ConfigError, RankDiedError
 from minrl.core.signals import REQUESTS
-from minrl.sweeps.other_trainers.logs import Logs, Steps, continued
-from minrl.sweeps.other_trainers.process import Command, started, wait_for_earlier
-from minrl.sweeps.other_trainers.results import record_results
-from minrl.sweeps.planning.commands import OUTPUT, command_of, evaluation_id
-from minrl.sweeps.planning.named_files import NAMED, named_files, note_read, note_written
+from minrl.sweeps.other_trainers.logs import MetricsByStep, TrainerLogReader, merge_resumed_metrics
+from minrl.sweeps.other_trainers.process import RunningCommand, start_trial_command, wait_for_previous_attempt
+from minrl.sweeps.other_trainers.results import record_evaluation_results
+from minrl.sweeps.planning.commands import OUTPUT_DIR, format_training_command, hash_evaluate_command
+from minrl.sweeps.planning.named_files import (
+    NAMED_FILES_KEY,
+    hash_command_files,
+    record_input_files,
+    record_written_files,
+)
 from minrl.trainer.config import TrialConfig
 from minrl.trainer.config.external_trainer import RESULTS, split_command_without_outputs
 from minrl.trainer.records.checksums import CHECKSUMS_FILE, write_checksums
@@ -42,13 +47,13 @@ from minrl.trainer.trial.early_stopping import EarlyStop, find_early_stop
 
 POLL_S = 0.5
 READ_EVERY_S = 2.0  # if reading the logs is slow, wait twenty times as long as it takes
-PATIENCE_S = 30.0  # for a command that must end for good, if the sweep has no `grace`
+DEFAULT_GRACE_S = 30.0  # for a command that must end for good, if the sweep has no `grace`
 # The exit codes of a command that a signal from outside has ended, or of its guard.
-SIGNALLED = {code for number in (signal.SIGKILL, *REQUESTS) for code in (128 + number, -number)}
-RESUMES = 2  # tries, because the first may fail for a passing reason, such as a GPU that is not free yet
-ABANDONED = "abandoned"  # keeps the files of an attempt that could not be resumed
-TRAINED = "trained"  # in environment.json
-_OF_AN_ATTEMPT = (OUTPUT, "metrics.jsonl")
+SIGNAL_EXIT_CODES = {code for number in (signal.SIGKILL, *REQUESTS) for code in (128 + number, -number)}
+MAX_RESUME_ATTEMPTS = 2  # tries, because the first may fail for a passing reason, such as a GPU that is not free yet
+ABANDONED_DIR = "abandoned"  # keeps the files of an attempt that could not be resumed
+TRAINED_KEY = "trained"  # in environment.json
+_ATTEMPT_FILES = (OUTPUT_DIR, "metrics.jsonl")
 
 log = logging.getLogger(__name__)
 
@@ -61,7 +66,7 @@ class CommandError(RuntimeError):
         self.has_trained = has_trained
 
 
-def run_external(
+def run_custom_trainer(
     config: TrialConfig, identity: TrialIdentity, path: Path, stdout_file: Path, tracking: MlflowTarget | None
 ) -> Generator[TrialStatus, None, None]:
     """Runs a trial's command until it ends, and yields the trial's status repeatedly.
@@ -76,53 +81,58 @@ def run_external(
         if (
             status is not None
             and status.state.final
-            and not (status.state is LifecycleState.done and _is_due(config, record))
+            and not (status.state is LifecycleState.done and _needs_evaluation(config, record))
         ):
             yield status
             return
         if not record.exists:
-            program = {**command_fingerprint(config.program), NAMED: named_files(config, identity.variant)}
+            program = {
+                **command_fingerprint(config.program),
+                NAMED_FILES_KEY: hash_command_files(config, identity.variant),
+            }
             record.create(config, identity, {**collect_environment(), PROGRAM_KEY: program})
         with run_heartbeat(path) as report_phase:
-            wait_for_earlier(path)
-            if status is not None and (status.state is LifecycleState.done or record.environment().get(TRAINED)):
+            wait_for_previous_attempt(path)
+            if status is not None and (status.state is LifecycleState.done or record.environment().get(TRAINED_KEY)):
                 reason = (
-                    status.reason if status.state is LifecycleState.done else record.environment()[TRAINED]["reason"]
+                    status.reason
+                    if status.state is LifecycleState.done
+                    else record.environment()[TRAINED_KEY]["reason"]
                 )
-                attempt = _Attempt(config, record, stdout_file, tracking, resumes=True, reads=False)
+                attempt = _TrainerAttempt(config, record, stdout_file, tracking, resumes=True, reads=False)
                 yield from attempt.run(report_phase, EarlyStop(LifecycleState.done, reason or ""))
                 return
-            _note_trained(record, None)
-            if config.program.resume is None or status is None or not any((path / OUTPUT).glob("*")):
-                for name in (*_OF_AN_ATTEMPT, MIRROR_FILE, "status.json"):
-                    _remove(path / name)
-                yield from _Attempt(config, record, stdout_file, tracking, resumes=False).run(report_phase)
+            _record_training_end(record, None)
+            if config.program.resume is None or status is None or not any((path / OUTPUT_DIR).glob("*")):
+                for name in (*_ATTEMPT_FILES, MIRROR_FILE, "status.json"):
+                    _remove_path(path / name)
+                yield from _TrainerAttempt(config, record, stdout_file, tracking, resumes=False).run(report_phase)
                 return
-            for _ in range(RESUMES):
+            for _ in range(MAX_RESUME_ATTEMPTS):
                 try:
-                    yield from _Attempt(config, record, stdout_file, tracking, resumes=True).run(report_phase)
+                    yield from _TrainerAttempt(config, record, stdout_file, tracking, resumes=True).run(report_phase)
                     return
                 except CommandError as error:
                     if error.has_trained:
                         raise
                     log.warning("could not resume: %s", error)
-            log.warning("starts again, and keeps the earlier files in %s", ABANDONED)
-            yield from _again(config, record, stdout_file, tracking, report_phase)
+            log.warning("starts again, and keeps the earlier files in %s", ABANDONED_DIR)
+            yield from _restart_from_scratch(config, record, stdout_file, tracking, report_phase)
 
 
-def _is_due(config: TrialConfig, record: TrialRecord) -> bool:
+def _needs_evaluation(config: TrialConfig, record: TrialRecord) -> bool:
     """Whether the trial lacks the results of its command `evaluate`."""
-    command_id = evaluation_id(config, record.identity().variant)
+    command_id = hash_evaluate_command(config, record.identity().variant)
     return command_id is not None and command_id != (read_final_eval_settings(record) or {}).get("evaluate")
 
 
-def _note_trained(record: TrialRecord, end: EarlyStop | None) -> None:
+def _record_training_end(record: TrialRecord, end: EarlyStop | None) -> None:
     """Records how training has ended, for attempts that only evaluate."""
-    others = {key: value for key, value in record.environment().items() if key != TRAINED}
-    record.write_environment(others | ({} if end is None else {TRAINED: {"reason": end.reason}}))
+    others = {key: value for key, value in record.environment().items() if key != TRAINED_KEY}
+    record.write_environment(others | ({} if end is None else {TRAINED_KEY: {"reason": end.reason}}))
 
 
-def _again(
+def _restart_from_scratch(
     config: TrialConfig,
     record: TrialRecord,
     stdout_file: Path,
@@ -131,20 +141,20 @@ def _again(
 ) -> Generator[TrialStatus, None, None]:
     """Starts from the beginning. If this fails at once too, the checkpoints were not the cause, and are put back."""
     path = record.path
-    backup_dir = record.path / ABANDONED / time.strftime("%Y%m%d-%H%M%S")
+    backup_dir = record.path / ABANDONED_DIR / time.strftime("%Y%m%d-%H%M%S")
     backup_dir.mkdir(parents=True, exist_ok=True)
-    _move(path, backup_dir)
-    _remove(path / MIRROR_FILE)
+    _move_attempt_files(path, backup_dir)
+    _remove_path(path / MIRROR_FILE)
     try:
-        yield from _Attempt(config, record, stdout_file, tracking, resumes=False).run(report_phase)
+        yield from _TrainerAttempt(config, record, stdout_file, tracking, resumes=False).run(report_phase)
     except CommandError as error:
         if not error.has_trained:
-            _move(backup_dir, path)
+            _move_attempt_files(backup_dir, path)
             backup_dir.rmdir()
         raise
 
 
-class _Attempt:
+class _TrainerAttempt:
     """One start of the trainer, and of the command `evaluate` after it."""
 
     def __init__(
@@ -165,10 +175,10 @@ class _Attempt:
         self._tracking = tracking
         self._resumes = resumes
         self._variant = record.identity().variant
-        (record.path / OUTPUT).mkdir(exist_ok=True)
-        arguments = split_command_without_outputs(command_of(config, self._variant, record.path))
-        self._logs = Logs(config.program.metrics, record.path / OUTPUT, stdout_file, resumes, arguments)
-        self._metrics_writer = Recording(record)
+        (record.path / OUTPUT_DIR).mkdir(exist_ok=True)
+        arguments = split_command_without_outputs(format_training_command(config, self._variant, record.path))
+        self._logs = TrainerLogReader(config.program.metrics, record.path / OUTPUT_DIR, stdout_file, resumes, arguments)
+        self._metrics_writer = LoggedMetricsWriter(record)
         self._mirror = BackgroundMirror(tracking, record) if tracking else None
         self._started_at = time.time()
         self._has_trained = False
@@ -183,13 +193,13 @@ class _Attempt:
     ) -> Generator[TrialStatus, None, None]:
         """Yields until the commands have ended. Raises an error if one failed. end: of the training, if it is over."""
         if end is not None:
-            _note_trained(self._record, end)
+            _record_training_end(self._record, end)
         yield self._update_status(LifecycleState.running)
         try:
             if end is None:
                 report_phase("running its command")
                 end = yield from self._train()
-            if end.state is LifecycleState.done and _is_due(self._config, self._record):
+            if end.state is LifecycleState.done and _needs_evaluation(self._config, self._record):
                 report_phase("evaluating")
                 end = yield from self._evaluate(end)
         except GeneratorExit:
@@ -202,13 +212,13 @@ class _Attempt:
         yield self._finish(end)
 
     def _train(self) -> Generator[TrialStatus, None, EarlyStop]:
-        files = named_files(self._config, self._variant)
+        files = hash_command_files(self._config, self._variant)
         if not self._resumes:
-            note_read(self._record, files)
+            record_input_files(self._record, files)
         try:
             result = yield from self._run_command(self._program.resume if self._resumes else self._program.command)
         finally:
-            note_written(self._record, files, named_files(self._config, self._variant))
+            record_written_files(self._record, files, hash_command_files(self._config, self._variant))
         if isinstance(result, EarlyStop):
             return result
         self._record_new_logs(include_last=True, required=not result)
@@ -224,22 +234,22 @@ class _Attempt:
         """Replaces an earlier evaluation. A failure does not lose the training."""
         record = self._record
         folder = record.path / RESULTS
-        command_id = evaluation_id(self._config, self._variant)
-        _note_trained(record, end)
+        command_id = hash_evaluate_command(self._config, self._variant)
+        _record_training_end(record, end)
         self._reads_logs = False
         self._early_stop = None
         self._has_trained = True
         if record.config().program != self._program:
             record.write_config(self._config)
-        _remove(record.path / CHECKSUMS_FILE)
+        _remove_path(record.path / CHECKSUMS_FILE)
         delete_final_evaluation(record)
-        _remove(folder)
+        _remove_path(folder)
         folder.mkdir()
         result = yield from self._run_command(self._program.evaluate)
         if isinstance(result, EarlyStop):
             return result
         self._check_exit_code("evaluate", result)
-        record_results(record, folder, self._metrics_writer.step, {"evaluate": str(command_id)})
+        record_evaluation_results(record, folder, self._metrics_writer.step, {"evaluate": str(command_id)})
         if self._mirror is not None:
             self._mirror.log(read_all_metric_lines(record)[-1])
             self._mirror.log_artifacts(record.artifacts())
@@ -247,7 +257,7 @@ class _Attempt:
 
     def _run_command(self, text: str | None) -> Generator[TrialStatus, None, EarlyStop | int]:
         """The command's exit code, or the end that a rule or the user has asked for."""
-        with started(self._config, self._variant, self._record.path, text) as command:
+        with start_trial_command(self._config, self._variant, self._record.path, text) as command:
             log.info("runs in %s: %s", self._program.folder, command.text)
             try:
                 return (yield from self._monitor_command(command))
@@ -255,7 +265,7 @@ class _Attempt:
                 command.stop(self._program.grace)
                 raise
 
-    def _monitor_command(self, command: Command) -> Generator[TrialStatus, None, EarlyStop | int]:
+    def _monitor_command(self, command: RunningCommand) -> Generator[TrialStatus, None, EarlyStop | int]:
         next_read_at = 0.0
         started_at = time.monotonic()
         self._last_output = 0, started_at
@@ -266,14 +276,14 @@ class _Attempt:
                 next_read_at = time.monotonic() + max(READ_EVERY_S, 20 * (time.monotonic() - read_start))
             end = self._early_stop or find_early_stop({}, self._config.trainer, self._record.path)
             if (error := self._find_timeout_error(started_at, is_new)) or end:
-                command.stop(self._program.grace or PATIENCE_S)
+                command.stop(self._program.grace or DEFAULT_GRACE_S)
                 self._record_new_logs(include_last=True)
                 if end is not None:
                     return end
                 assert error is not None
                 raise error
             yield self._update_status(LifecycleState.running, save=is_new)
-        if code in SIGNALLED:  # if minrl has got the signal too, the trial is interrupted here
+        if code in SIGNAL_EXIT_CODES:  # if minrl has got the signal too, the trial is interrupted here
             time.sleep(POLL_S)
             yield self._update_status(LifecycleState.running, save=False)
         return code
@@ -295,7 +305,7 @@ class _Attempt:
         return None
 
     def _check_exit_code(self, command_name: str, code: int) -> None:
-        if code in SIGNALLED:  # for example because of too little memory; another attempt may have more
+        if code in SIGNAL_EXIT_CODES:  # for example because of too little memory; another attempt may have more
             raise RankDiedError(f"{command_name} was killed")
         if code:
             raise CommandError(
@@ -339,7 +349,7 @@ class _Attempt:
         if self._mirror is not None:
             self._mirror.finish(state, reason)
         if self._resumes and state.final:  # MLflow cannot remove the points of abandoned steps: a new run has none
-            _remove(self._record.path / MIRROR_FILE)
+            _remove_path(self._record.path / MIRROR_FILE)
             if self._tracking is not None:
                 MlflowMirror(self._tracking, self._record).finish(state, reason)
         return self._update_status(state, reason)
@@ -357,14 +367,14 @@ class _Attempt:
         return status
 
 
-def _move(source: Path, target: Path) -> None:
-    for name in _OF_AN_ATTEMPT:
-        _remove(target / name)
+def _move_attempt_files(source: Path, target: Path) -> None:
+    for name in _ATTEMPT_FILES:
+        _remove_path(target / name)
         if (source / name).exists():
             (source / name).rename(target / name)
 
 
-def _remove(path: Path) -> None:
+def _remove_path(path: Path) -> None:
     if path.is_dir():
         shutil.rmtree(path)
     else:
@@ -375,25 +385,25 @@ def _remove(path: Path) -> None:
 # Keeps the metrics of a trial equal to those in its trainer's logs, over all attempts.
 
 
-_APPENDED = 20  # more new lines are written at once, because each append waits for the disk
+_MAX_APPENDED_LINES = 20  # more new lines are written at once, because each append waits for the disk
 
 
-class Recording:
+class LoggedMetricsWriter:
     """The trial's metrics.jsonl, with a line for each logged step. step, newest: its last step, and the last values."""
 
     def __init__(self, record: TrialRecord) -> None:
         self._record = record
         self._lines = {line.step: line for line in record.repair_metrics()}
-        self._earlier: Steps = {step: dict(line.metrics) for step, line in self._lines.items() if line.metrics}
+        self._earlier: MetricsByStep = {step: dict(line.metrics) for step, line in self._lines.items() if line.metrics}
         self._update_newest()
 
     def _update_newest(self) -> None:
         self.step = max(self._lines, default=0)
         self.newest = {key: value for step in sorted(self._lines) for key, value in self._lines[step].metrics.items()}
 
-    def merge(self, logged: Steps) -> list[MetricLine]:
+    def merge(self, logged: MetricsByStep) -> list[MetricLine]:
         """Records what the logs have now, after the earlier steps that they no longer have. Returns changed lines."""
-        merged = continued(self._earlier, logged)
+        merged = merge_resumed_metrics(self._earlier, logged)
         now = time.time_ns() // 1_000_000
         new_lines = [
             MetricLine(step, now, metrics)
@@ -402,11 +412,11 @@ class Recording:
         ]
         are_later = not new_lines or new_lines[0].step > max(self._lines, default=-1)
         is_append_only = self._lines.keys() <= merged.keys() and are_later
-        if is_append_only and len(new_lines) <= _APPENDED:
+        if is_append_only and len(new_lines) <= _MAX_APPENDED_LINES:
             new_lines = [self._record.append_metrics(line.step, line.metrics) for line in new_lines]
         retained = {step: line for step, line in self._lines.items() if step in merged}
         self._lines = retained | {line.step: line for line in new_lines}
-        if not is_append_only or len(new_lines) > _APPENDED:
+        if not is_append_only or len(new_lines) > _MAX_APPENDED_LINES:
             self._record.replace_metrics(self._lines[step] for step in sorted(self._lines))
         self._update_newest()
         return new_lines

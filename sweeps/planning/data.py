@@ -12,7 +12,7 @@ from rich.console import Console
 from minrl.core.errors import ConfigError, nearest
 from minrl.core.files import local_path
 from minrl.sweeps.file.spec import SweepSpec
-from minrl.sweeps.planning.trials import tasks_of
+from minrl.sweeps.planning.trials import list_task_configs
 from minrl.trainer.custom_code.task_loading import data_path_parameters, data_paths
 from minrl.trainer.data.prepare.display import describe_split, prepare_with_progress
 from minrl.trainer.data.prepare.prepare import PrepareRequest, find_columns
@@ -48,14 +48,14 @@ class DataOptions:
     max_prompt_tokens: int | None = None
 
 
-def prepare_for(spec: SweepSpec, options: DataOptions, console: Console) -> list[Path]:
+def prepare_sweep_datasets(spec: SweepSpec, options: DataOptions, console: Console) -> list[Path]:
     """Prepares the missing datasets, held-out ones first. Returns the folders of all datasets.
 
     Raises `ConfigError` before anything is written for a source that cannot be opened, and for a set that is there but
     does not fit the task. Replacing it would give other ids to the trials that have used it.
     """
-    declared = _sets_of(spec)
-    sources = _find_given_sources(declared, options.sources)
+    declared = _list_sweep_datasets(spec)
+    sources = _resolve_source_options(declared, options.sources)
     datasets = [replace(dataset, source=sources.get(dataset.folder, dataset.source)) for dataset in declared]
     if not datasets:
         console.print(f"{spec.name} has no dataset to prepare")
@@ -66,9 +66,9 @@ def prepare_for(spec: SweepSpec, options: DataOptions, console: Console) -> list
         mismatch = None
         if is_prepared:
             mismatch = (
-                _fault(dataset, [other.folder for other in to_prepare])
-                or _compare_source(dataset, is_given=dataset.folder in sources)
-                or _compare_options(_request(dataset, options))
+                _describe_task_mismatch(dataset, [other.folder for other in to_prepare])
+                or _describe_source_mismatch(dataset, is_given=dataset.folder in sources)
+                or _describe_option_mismatch(_build_prepare_request(dataset, options))
             )
         if mismatch is not None and not options.replace:
             raise ConfigError(
@@ -76,23 +76,23 @@ def prepare_for(spec: SweepSpec, options: DataOptions, console: Console) -> list
                 "then train anew; to avoid that, work in another folder"
             )
         if mismatch is not None or not is_prepared:
-            _open_checked(dataset)
+            _open_and_check_source(dataset)
             to_prepare.append(dataset)
     for dataset in to_prepare:
         console.print(f"preparing {dataset.folder}", style="bold", soft_wrap=True)
-        prepare_with_progress(_request(dataset, options), console)
+        prepare_with_progress(_build_prepare_request(dataset, options), console)
         console.print()
     for dataset in datasets:
-        console.print(_summary(dataset, is_new=dataset in to_prepare), soft_wrap=True)
+        console.print(_describe_dataset(dataset, is_new=dataset in to_prepare), soft_wrap=True)
     return [dataset.folder for dataset in datasets]
 
 
-def _sets_of(spec: SweepSpec) -> list[RequiredDataset]:
+def _list_sweep_datasets(spec: SweepSpec) -> list[RequiredDataset]:
     """The sets of all tasks. A training set that several share excludes the held-out sets of all."""
     if spec.program is not None:
         return []
     datasets: dict[Path, RequiredDataset] = {}
-    for task in tasks_of(spec):
+    for task in list_task_configs(spec):
         for dataset in list_required_datasets(task):
             first = datasets.setdefault(dataset.folder, dataset)
             if (first.source, first.split) != (dataset.source, dataset.split):
@@ -112,7 +112,7 @@ def _sets_of(spec: SweepSpec) -> list[RequiredDataset]:
     return sorted(datasets.values(), key=lambda dataset: dataset.is_training)
 
 
-def _find_given_sources(datasets: Sequence[RequiredDataset], sources: Sequence[str]) -> dict[Path, str]:
+def _resolve_source_options(datasets: Sequence[RequiredDataset], sources: Sequence[str]) -> dict[Path, str]:
     """The sources that --source gives, by the folder of their set. A set also has the name of its repository."""
     names = [dataset.folder.name for dataset in datasets]
     repositories = [Path(dataset.source).name for dataset in datasets]
@@ -133,17 +133,20 @@ def _find_given_sources(datasets: Sequence[RequiredDataset], sources: Sequence[s
         else:
             paths_by_name[name] = path
     by_folder = {
-        dataset.folder: paths_by_name.get(dataset.folder.name) or _copy_in(folders, dataset) for dataset in datasets
+        dataset.folder: paths_by_name.get(dataset.folder.name) or _find_local_copy(folders, dataset)
+        for dataset in datasets
     }
     return {folder: source for folder, source in by_folder.items() if source}
 
 
-def _copy_in(folders: Sequence[Path], dataset: RequiredDataset) -> str | None:
+def _find_local_copy(folders: Sequence[Path], dataset: RequiredDataset) -> str | None:
     """The file or folder that is named like the set or its repository, perhaps with the split: gsm8k_test.jsonl."""
-    names = {_letters(name) for name in (dataset.folder.name, dataset.kind, Path(dataset.source).name, dataset.source)}
-    names |= {name + _letters(dataset.split) for name in names}
+    names = {
+        _normalize_name(name) for name in (dataset.folder.name, dataset.kind, Path(dataset.source).name, dataset.source)
+    }
+    names |= {name + _normalize_name(dataset.split) for name in names}
     entries = [entry for folder in folders for entry in sorted(folder.iterdir()) if read_manifest(entry) is None]
-    matches = [entry for entry in entries if _letters(entry.name.partition(".")[0]) in names]
+    matches = [entry for entry in entries if _normalize_name(entry.name.partition(".")[0]) in names]
     other_sets = set(PUBLISHED_DATASETS) - {
         dataset.kind,
         dataset.folder.name,
@@ -155,11 +158,11 @@ def _copy_in(folders: Sequence[Path], dataset: RequiredDataset) -> str | None:
     return str(matches[0]) if matches else None
 
 
-def _letters(name: str) -> str:
+def _normalize_name(name: str) -> str:
     return re.sub(r"[\W_]", "", name).casefold()
 
 
-def _fault(dataset: RequiredDataset, changing: Sequence[Path]) -> str | None:
+def _describe_task_mismatch(dataset: RequiredDataset, changing: Sequence[Path]) -> str | None:
     """Why a set that is already prepared does not fit the task. `changing` are the folders that will be written."""
     split = read_prepared_split(dataset.folder)
     if split not in (None, dataset.split):
@@ -170,7 +173,7 @@ def _fault(dataset: RequiredDataset, changing: Sequence[Path]) -> str | None:
     return None
 
 
-def _compare_source(dataset: RequiredDataset, is_given: bool) -> str | None:
+def _describe_source_mismatch(dataset: RequiredDataset, is_given: bool) -> str | None:
     """How the source of a prepared set differs from the wanted one. `is_given`: whether --source names that one."""
     manifest = read_manifest(dataset.folder) or {}
     recorded_source = manifest.get("source", "an unknown source")
@@ -181,7 +184,7 @@ def _compare_source(dataset: RequiredDataset, is_given: bool) -> str | None:
     has_same_name = path.resolve() == Path(recorded_source).resolve()
     is_same = has_same_name
     if path.exists():
-        source = _open_checked(dataset)
+        source = _open_and_check_source(dataset)
         if "source_sha256" in manifest:
             is_same = source.hash_files() == manifest["source_sha256"]
         elif has_same_name:  # earlier releases recorded no hashes
@@ -193,7 +196,7 @@ def _compare_source(dataset: RequiredDataset, is_given: bool) -> str | None:
     return f"was prepared from {recorded_source}, not from {dataset.source}"
 
 
-def _compare_options(request: PrepareRequest) -> str | None:
+def _describe_option_mismatch(request: PrepareRequest) -> str | None:
     """Names an option of the command line with which the set was not prepared."""
     manifest = read_manifest(request.out) or {}
     for key, value in (("max_prompt_tokens", request.max_prompt_tokens), ("tokenizer", request.tokenizer)):
@@ -208,7 +211,7 @@ def _compare_options(request: PrepareRequest) -> str | None:
     return None
 
 
-def _open_checked(dataset: RequiredDataset) -> DatasetSource:
+def _open_and_check_source(dataset: RequiredDataset) -> DatasetSource:
     """Opens the source. Raises `ConfigError` if it cannot be read, or lacks the columns of the set."""
     definition = get_dataset_spec(dataset.kind, NO_CUSTOM_COLUMNS)
     try:
@@ -223,7 +226,7 @@ def _open_checked(dataset: RequiredDataset) -> DatasetSource:
     return source
 
 
-def _request(dataset: RequiredDataset, options: DataOptions) -> PrepareRequest:
+def _build_prepare_request(dataset: RequiredDataset, options: DataOptions) -> PrepareRequest:
     request = PrepareRequest(
         name=dataset.kind,
         source=dataset.source,
@@ -242,7 +245,7 @@ def _request(dataset: RequiredDataset, options: DataOptions) -> PrepareRequest:
     return replace(request, keep_all=True)
 
 
-def _summary(dataset: RequiredDataset, is_new: bool) -> str:
+def _describe_dataset(dataset: RequiredDataset, is_new: bool) -> str:
     manifest = read_manifest(dataset.folder) or {}
     use = "training" if dataset.is_training else "held-out"
     parts = [f"{manifest.get('problems', 0):,} {use} problems", describe_split(manifest)]

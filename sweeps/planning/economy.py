@@ -11,17 +11,17 @@ from dataclasses import replace
 from minrl.core.nonfatal import warn_on_error
 from minrl.core.values import written
 from minrl.sweeps.file.spec import SweepSpec
-from minrl.sweeps.planning.trials import expand
+from minrl.sweeps.planning.trials import expand_to_trials
 from minrl.trainer.config import TrialConfig
 from minrl.trainer.config.choices import Rejected
 from minrl.trainer.config.compose import compose, override_key
 from minrl.trainer.trial.forecast.recomputation import RECOMPUTATION_KEYS, choose_recomputation
 
 # Curves get cheap evaluations. At the paper's sizes, the end gets at least its 16 responses to each problem.
-_ON_BENCHMARKS = ("rollout.score_problems=64", "evaluation.every=10", "evaluation.k=4", "evaluation.final_k=32")
-BY_SCALE = {
-    "paper_qwen_7b": _ON_BENCHMARKS,
-    "paper_llama_3b": _ON_BENCHMARKS,
+_BENCHMARK_SAVINGS = ("rollout.score_problems=64", "evaluation.every=10", "evaluation.k=4", "evaluation.final_k=32")
+SAVINGS_BY_SCALE = {
+    "paper_qwen_7b": _BENCHMARK_SAVINGS,
+    "paper_llama_3b": _BENCHMARK_SAVINGS,
     "paper_qwen_1_5b": (
         "rollout.score_problems=64",
         "evaluation.every=10",
@@ -41,23 +41,23 @@ AUTHORS_TASKS = {
 }
 
 
-def economical(spec: SweepSpec) -> SweepSpec:
+def add_recommended_gpu_settings(spec: SweepSpec) -> SweepSpec:
     """Adds the recommended settings for the sweep's scale, except those that the sweep already sets."""
-    if spec.program is not None or spec.scale not in BY_SCALE:
+    if spec.program is not None or spec.scale not in SAVINGS_BY_SCALE:
         return spec
-    savings = list(BY_SCALE[spec.scale])
+    savings = list(SAVINGS_BY_SCALE[spec.scale])
     configs = [compose([f"scale={spec.scale}", *spec.overrides, *overrides]) for overrides in spec.variants.values()]
     if any(config.algorithm.rejected is Rejected.resample for config in configs):
         savings.append(RESAMPLE_AHEAD)
     variant_settings = [setting for overrides in spec.variants.values() for setting in overrides]
     user_keys = {override_key(setting) for setting in (*spec.overrides, *variant_settings)} | set(spec.axes)
-    savings = [*_choose_task(spec, configs, user_keys), *savings, *_choose_disk_savings(configs)]
+    savings = [*_choose_task_overrides(spec, configs, user_keys), *savings, *_choose_disk_savings(configs)]
     savings += _choose_less_recomputation(spec, user_keys)
     added = [setting for setting in savings if override_key(setting) not in user_keys]
     return replace(spec, overrides=(*added, *spec.overrides))
 
 
-def _choose_task(spec: SweepSpec, configs: Sequence[TrialConfig], user_keys: Collection[str]) -> list[str]:
+def _choose_task_overrides(spec: SweepSpec, configs: Sequence[TrialConfig], user_keys: Collection[str]) -> list[str]:
     """The authors' data and prompt. With training data of the user's choice, only their instruction."""
     scale = spec.scale
     if scale not in AUTHORS_TASKS or "task" in user_keys or any(config.task.name != "math" for config in configs):
@@ -79,7 +79,7 @@ def _choose_less_recomputation(spec: SweepSpec, user_keys: Collection[str]) -> l
     """Chooses settings that recompute less. They fit only together, so a sweep that has one of them gets none."""
     if any(key in user_keys for key in ("engine", *RECOMPUTATION_KEYS)):
         return []
-    trials = expand(replace(spec, seeds=spec.seeds[:1]), missing=[])
+    trials = expand_to_trials(replace(spec, seeds=spec.seeds[:1]), missing=[])
     with warn_on_error("the estimate of GPU memory"):
         settings = choose_recomputation([trial.config for trial in trials])
         return [f"{key}={written(value)}" for key, value in settings.items()]

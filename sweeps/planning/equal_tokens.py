@@ -5,14 +5,14 @@ from __future__ import annotations
 from collections.abc import Iterator, Sequence
 
 from minrl.core.values import few
-from minrl.sweeps.planning.trials import Trial
+from minrl.sweeps.planning.trials import PlannedTrial
 from minrl.trainer.config import TrialConfig
 from minrl.trainer.config.choices import Rejected
 
 RESAMPLING_FACTOR = 4  # assumed for dynamic sampling: one group in four has both correct and wrong responses
 
 
-def warn_of_sparse_evaluations(trials: Sequence[Trial]) -> Iterator[str]:
+def describe_sparse_evaluations(trials: Sequence[PlannedTrial]) -> Iterator[str]:
     """One line if a variant reaches the tokens of the cheapest one between evaluations that are too far apart."""
     built_in_trials = [
         trial for trial in trials if trial.config.program.command is None and not trial.config.evaluation.tuning

@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Iterator, Sequence
 
 from minrl.core.values import few, written
-from minrl.sweeps.planning.trials import Trial
+from minrl.sweeps.planning.trials import PlannedTrial
 from minrl.trainer.config.compose import flatten_config
 from minrl.trainer.config.measurement import (
     NOT_SET,
@@ -15,10 +15,10 @@ from minrl.trainer.config.measurement import (
     effective_sampling_values,
 )
 
-_OF_SCORE = ("evaluation.mean_of_sets", "task.correct_by", "task.correct_from")
+_SCORING_KEYS = ("evaluation.mean_of_sets", "task.correct_by", "task.correct_from")
 
 
-def evaluation_warnings(trials: Sequence[Trial]) -> Iterator[str]:
+def describe_evaluation_mismatches(trials: Sequence[PlannedTrial]) -> Iterator[str]:
     """A line for each difference, with the setting that removes it. A custom trainer has its own settings."""
     first_seed_trials = [trial for trial in trials if trial.config.seed == trials[0].config.seed]
     built_in_trials = [trial for trial in first_seed_trials if trial.config.program.command is None]
@@ -30,13 +30,13 @@ def evaluation_warnings(trials: Sequence[Trial]) -> Iterator[str]:
         values = [effective_sampling_values(flat_config)[quantity] for flat_config in settings]
         if len(set(values)) > 1:
             yield (
-                f"the evaluations would differ in their {quantity.words} ({_listed(_by_variant(variants, values))}), "
+                f"the evaluations would differ in their {quantity.words} ({_format_examples(_group_by_variant(variants, values))}), "
                 f"so a trial could win without learning: add {quantity.suggest_override(values)} for all variants"
             )
     differing = []
     for name in dict.fromkeys(name for flat_config in settings for name in flat_config):
-        if classify_setting(name) in (SettingRole.grading, SettingRole.problems) or name in _OF_SCORE:
-            by_variant = _by_variant(variants, [flat_config.get(name, NOT_SET) for flat_config in settings])
+        if classify_setting(name) in (SettingRole.grading, SettingRole.problems) or name in _SCORING_KEYS:
+            by_variant = _group_by_variant(variants, [flat_config.get(name, NOT_SET) for flat_config in settings])
             if len(set(by_variant.values())) > 1:
                 differing.append(name)
     if differing:
@@ -46,7 +46,7 @@ def evaluation_warnings(trials: Sequence[Trial]) -> Iterator[str]:
         )
 
 
-def _by_variant(variants: Sequence[str], values: Sequence[str]) -> dict[str, str]:
+def _group_by_variant(variants: Sequence[str], values: Sequence[str]) -> dict[str, str]:
     """The values of each variant, which has several if they are an axis."""
     sets: dict[str, set[str]] = {}
     for variant, value in zip(variants, values, strict=True):
@@ -54,7 +54,7 @@ def _by_variant(variants: Sequence[str], values: Sequence[str]) -> dict[str, str
     return {variant: " or ".join(sorted(variant_values)) for variant, variant_values in sets.items()}
 
 
-def _listed(by_variant: dict[str, str]) -> str:
+def _format_examples(by_variant: dict[str, str]) -> str:
     """One variant for each value."""
     examples: dict[str, str] = {}
     for variant, value in by_variant.items():

@@ -46,8 +46,8 @@ class TrialState(StrEnum):
     failed = "failed"
 
 
-FINISHED = tuple(map(TrialState, keys.ENDED))
-ENDED = (*FINISHED, TrialState.failed)
+FINISHED_STATES = tuple(map(TrialState, keys.ENDED))
+FINISHED_OR_FAILED = (*FINISHED_STATES, TrialState.failed)
 
 
 @dataclass(frozen=True)
@@ -115,20 +115,20 @@ class TrialRow:
         return elapsed_s / self.step * (self.steps - self.step)
 
 
-def sweep_names(runs_dir: Path) -> list[str]:
+def list_sweep_names(runs_dir: Path) -> list[str]:
     """All sweeps that were submitted to a runs folder."""
     return sorted(plan.parent.name for plan in runs_dir.glob(f"*/{PLAN_FILE}"))
 
 
-def newest_sweep(runs_dir: Path) -> str:
+def find_newest_sweep(runs_dir: Path) -> str:
     """The sweep that was submitted last. Raises `ConfigError` if there is none."""
     plans = sorted(runs_dir.glob(f"*/{PLAN_FILE}"), key=lambda plan: plan.stat().st_mtime)
     if not plans:
-        raise no_sweep(runs_dir)
+        raise make_no_sweep_error(runs_dir)
     return plans[-1].parent.name
 
 
-def no_sweep(runs_dir: Path) -> ConfigError:
+def make_no_sweep_error(runs_dir: Path) -> ConfigError:
     """The error for a runs folder without sweeps."""
     return ConfigError(f"no sweep in {runs_dir}: run `minrl sweep demo`, or give another --runs-dir")
 
@@ -142,12 +142,12 @@ def reject_archive(name: str) -> None:
         )
 
 
-def named_sweep(name: str, runs_dir: Path) -> str:
+def require_sweep(name: str, runs_dir: Path) -> str:
     """`name`, if there is such a sweep. Otherwise raises `ConfigError`."""
     reject_archive(name)
-    names = sweep_names(runs_dir)
+    names = list_sweep_names(runs_dir)
     if not names:
-        raise no_sweep(runs_dir)
+        raise make_no_sweep_error(runs_dir)
     if name not in names:
         raise ConfigError(f"no sweep {name!r} in {runs_dir}{nearest(name, names)}; there: {', '.join(names)}")
     return name
@@ -156,16 +156,16 @@ def named_sweep(name: str, runs_dir: Path) -> str:
 def read_ledger(sweep_dir: Path) -> list[TrialRow]:
     """All trials of the newest plan, in its order; empty if the sweep was never submitted."""
     plan = read_plan(sweep_dir)
-    return [] if plan is None else read_rows(sweep_dir, plan["trials"])
+    return [] if plan is None else read_trial_rows(sweep_dir, plan["trials"])
 
 
-def read_rows(sweep_dir: Path, planned: Sequence[Mapping[str, Any]], glance: bool = False) -> list[TrialRow]:
+def read_trial_rows(sweep_dir: Path, planned: Sequence[Mapping[str, Any]], glance: bool = False) -> list[TrialRow]:
     """The rows for a plan's entries. The plan need not be written yet.
 
     A trial with a corrupted record counts as failed, whatever its status says. It runs again, from its intact files.
     With `glance`, only the trials' statuses are read, for displays that update every second.
     """
-    return [_row(sweep_dir, entry, glance) for entry in planned]
+    return [_read_trial_row(sweep_dir, entry, glance) for entry in planned]
 
 
 class CachedLedger:
@@ -188,13 +188,13 @@ class CachedLedger:
             mtime_ns = None
         cached_mtime_ns, row = self._idle_rows.get(status_file, (-1, None))
         if row is None or cached_mtime_ns != mtime_ns:
-            row = _row(self._sweep_dir, entry, glance=True)
-            if row.standing in ENDED or row.standing is TrialState.planned:
+            row = _read_trial_row(self._sweep_dir, entry, glance=True)
+            if row.standing in FINISHED_OR_FAILED or row.standing is TrialState.planned:
                 self._idle_rows[status_file] = mtime_ns, row
         return row
 
 
-def _row(sweep_dir: Path, entry: Mapping[str, Any], glance: bool) -> TrialRow:
+def _read_trial_row(sweep_dir: Path, entry: Mapping[str, Any], glance: bool) -> TrialRow:
     record = TrialRecord(sweep_dir / entry["directory"])
     fault: DamagedError | None = None
     status = None
@@ -205,11 +205,11 @@ def _row(sweep_dir: Path, entry: Mapping[str, Any], glance: bool) -> TrialRow:
             fault = next(find_record_damage(record), None)
     except DamagedError as error:
         fault = error
-    environment = _environment(record)
+    environment = _read_environment(record)
     # If this is corrupted, the version of the code is unknown.
-    other_code = None if environment is None else _other_code(record, environment)
-    state = TrialState.failed if fault else _standing(record, status, entry["steps"])
-    if state is TrialState.done and entry.get("evaluate") not in (None, _evaluated(record)):
+    other_code = None if environment is None else _is_from_other_version(record, environment)
+    state = TrialState.failed if fault else _determine_state(record, status, entry["steps"])
+    if state is TrialState.done and entry.get("evaluate") not in (None, _read_evaluate_command_id(record)):
         state = TrialState.interrupted  # only its evaluation is left
     signal_warnings: Sequence[str] = ()
     with warn_on_error("the search for warnings"):
@@ -225,8 +225,11 @@ def _row(sweep_dir: Path, entry: Mapping[str, Any], glance: bool) -> TrialRow:
         step=status.step if status else 0,
         # A custom trainer reports its steps only while it runs.
         steps=entry["steps"] or (status.steps if status else 0),
-        metrics={**(status.metrics if status else {}), **(_final(record) if state in FINISHED else {})},
-        reason=str(fault) if fault else _reason(record, status, state),
+        metrics={
+            **(status.metrics if status else {}),
+            **(_read_final_metrics_or_empty(record) if state in FINISHED_STATES else {}),
+        },
+        reason=str(fault) if fault else _find_state_reason(record, status, state),
         started_at=status.started_at if status else None,
         updated_at=status.updated_at if status else None,
         other_code=other_code,
@@ -237,14 +240,14 @@ def _row(sweep_dir: Path, entry: Mapping[str, Any], glance: bool) -> TrialRow:
     )
 
 
-def _final(record: TrialRecord) -> Mapping[str, float]:
+def _read_final_metrics_or_empty(record: TrialRecord) -> Mapping[str, float]:
     try:
         return read_final_metrics(record)
     except DamagedError:  # reported as a fault, except with `glance`
         return {}
 
 
-def _evaluated(record: TrialRecord) -> str | None:
+def _read_evaluate_command_id(record: TrialRecord) -> str | None:
     """The id of the command `evaluate` whose results the trial has."""
     try:
         return (read_final_eval_settings(record) or {}).get("evaluate")
@@ -252,11 +255,11 @@ def _evaluated(record: TrialRecord) -> str | None:
         return None
 
 
-def _other_code(record: TrialRecord, environment: Mapping[str, Any]) -> bool:
+def _is_from_other_version(record: TrialRecord, environment: Mapping[str, Any]) -> bool:
     return PROGRAM_KEY not in environment and (not environment or why_results_outdated(record) is not None)
 
 
-def _environment(record: TrialRecord) -> dict[str, Any] | None:
+def _read_environment(record: TrialRecord) -> dict[str, Any] | None:
     """None if the trial has not started; empty if the file is corrupted."""
     try:
         return record.environment()
@@ -266,14 +269,14 @@ def _environment(record: TrialRecord) -> dict[str, Any] | None:
         return {}
 
 
-def _standing(record: TrialRecord, status: TrialStatus | None, steps: int) -> TrialState:
-    state = _standing_of(record, status, steps)
+def _determine_state(record: TrialRecord, status: TrialStatus | None, steps: int) -> TrialState:
+    state = _derive_state_from_status(record, status, steps)
     # A trial that a user has stopped does not start again, even if its process could not write this state.
     resumes = state in (TrialState.planned, TrialState.interrupted, TrialState.failed)
     return TrialState.stopped if resumes and read_stop_request(record.path) is not None else state
 
 
-def _standing_of(record: TrialRecord, status: TrialStatus | None, steps: int) -> TrialState:
+def _derive_state_from_status(record: TrialRecord, status: TrialStatus | None, steps: int) -> TrialState:
     if status is None:  # also if the process was killed after creating the folder, before it wrote a status
         return TrialState.failed if _is_on_full_disk(record) else TrialState.planned
     if status.state is LifecycleState.running:
@@ -283,7 +286,7 @@ def _standing_of(record: TrialRecord, status: TrialStatus | None, steps: int) ->
     return TrialState(status.state.value)
 
 
-def _reason(record: TrialRecord, status: TrialStatus | None, state: TrialState) -> str | None:
+def _find_state_reason(record: TrialRecord, status: TrialStatus | None, state: TrialState) -> str | None:
     if state is TrialState.stopped and (status is None or status.state is not LifecycleState.stopped):
         return read_stop_request(record.path)
     if status is None:

@@ -22,11 +22,11 @@ from minrl.trainer.config.external_trainer import (
 from minrl.trainer.custom_code.file_hashes import hash_files
 from minrl.trainer.records.directory import PROGRAM_KEY, TrialRecord
 
-NAMED, WROTE = "named", "wrote"  # in the entry `PROGRAM_KEY` of environment.json
+NAMED_FILES_KEY, WRITTEN_FILES_KEY = "named", "wrote"  # in the entry `PROGRAM_KEY` of environment.json
 _PLACEHOLDER = re.compile(r"{{|}}|{(\w+)(?::([^{}]*))?}")
 
 
-def named_files(config: TrialConfig, variant: str) -> dict[str, str]:
+def hash_command_files(config: TrialConfig, variant: str) -> dict[str, str]:
     """Hashes each file that the command names. Programs with an absolute path, such as Python, are left out."""
     values = {**config.program.values, "seed": str(config.seed), "variant": variant}
 
@@ -44,31 +44,37 @@ def named_files(config: TrialConfig, variant: str) -> dict[str, str]:
     paths = {
         name: Path(config.program.folder, name) for name in sorted(names - set(find_command_files(config.program)))
     }
-    return hash_files({name: path for name, path in paths.items() if _is_input(name, path)})
+    return hash_files({name: path for name, path in paths.items() if _is_input_file(name, path)})
 
 
-def _is_input(name: str, path: Path) -> bool:
+def _is_input_file(name: str, path: Path) -> bool:
     is_program = Path(name).is_absolute() and "\0" not in name and os.access(path, os.X_OK)
     is_system = name.startswith(("/dev/", "/proc/", "/sys/"))
     return not is_program and not is_system and os.path.isfile(path) and os.access(path, os.R_OK)
 
 
-def note_read(record: TrialRecord, files: Mapping[str, str]) -> None:
+def record_input_files(record: TrialRecord, files: Mapping[str, str]) -> None:
     """Records the named files with which a trial starts from the beginning."""
     environment = record.environment()
-    record.write_environment({**environment, PROGRAM_KEY: {**environment.get(PROGRAM_KEY, {}), NAMED: dict(files)}})
+    record.write_environment(
+        {**environment, PROGRAM_KEY: {**environment.get(PROGRAM_KEY, {}), NAMED_FILES_KEY: dict(files)}}
+    )
 
 
-def note_written(record: TrialRecord, before: Mapping[str, str], after: Mapping[str, str]) -> None:
+def record_written_files(record: TrialRecord, before: Mapping[str, str], after: Mapping[str, str]) -> None:
     """Records the named files that have changed while the command ran."""
     environment = record.environment()
     program = environment.get(PROGRAM_KEY) or {}
-    written_names = {*program.get(WROTE, ()), *(name for name in before if after.get(name) != before[name])}
+    written_names = {*program.get(WRITTEN_FILES_KEY, ()), *(name for name in before if after.get(name) != before[name])}
     if written_names:
-        record.write_environment({**environment, PROGRAM_KEY: {**program, WROTE: sorted(written_names)}})
+        record.write_environment({**environment, PROGRAM_KEY: {**program, WRITTEN_FILES_KEY: sorted(written_names)}})
 
 
-def has_read(program: Mapping[str, Any], current_hashes: Mapping[str, str]) -> bool:
+def has_unchanged_inputs(program: Mapping[str, Any], current_hashes: Mapping[str, str]) -> bool:
     """Whether the files that a trial has read still have the same hashes. `program` is from its environment.json."""
-    inputs = {name: digest for name, digest in program.get(NAMED, {}).items() if name not in program.get(WROTE, ())}
+    inputs = {
+        name: digest
+        for name, digest in program.get(NAMED_FILES_KEY, {}).items()
+        if name not in program.get(WRITTEN_FILES_KEY, ())
+    }
     return all(current_hashes.get(name) == digest for name, digest in inputs.items())

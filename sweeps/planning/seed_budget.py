@@ -7,8 +7,8 @@ from dataclasses import replace
 
 from minrl.core.errors import ConfigError
 from minrl.sweeps.file.spec import SweepSpec
-from minrl.sweeps.planning.estimate.totals import forecast_totals
-from minrl.sweeps.planning.trials import expand
+from minrl.sweeps.planning.estimate.totals import forecast_sweep_totals
+from minrl.sweeps.planning.trials import expand_to_trials
 
 MAX_SEEDS = 100
 
@@ -22,7 +22,9 @@ def fit_seeds_to_budget(spec: SweepSpec, gpu_hours: float) -> SweepSpec:
         raise ConfigError(f"--gpu-hours must be a number above 0, not {gpu_hours:g}")
     if spec.program is not None:
         raise ConfigError(f"--gpu-hours: {spec.name} runs a custom trainer, whose time is unknown. Use --seeds")
-    one_seed, two_seeds = (forecast_totals(expand(_with_seeds(spec, num_seeds), missing=[])) for num_seeds in (1, 2))
+    one_seed, two_seeds = (
+        forecast_sweep_totals(expand_to_trials(_with_seed_count(spec, num_seeds), missing=[])) for num_seeds in (1, 2)
+    )
     if one_seed.seconds is None:
         raise ConfigError(
             f"--gpu-hours: scale {spec.scale} has no GPU of known speed. Add --scale paper_small, or use --seeds"
@@ -38,9 +40,9 @@ def fit_seeds_to_budget(spec: SweepSpec, gpu_hours: float) -> SweepSpec:
         raise ConfigError(
             f"--gpu-hours {gpu_hours:g} gives more than {MAX_SEEDS} seeds. Raise trainer.steps, or use --seeds"
         )
-    return _with_seeds(spec, num_seeds)
+    return _with_seed_count(spec, num_seeds)
 
 
-def _with_seeds(spec: SweepSpec, num_seeds: int) -> SweepSpec:
+def _with_seed_count(spec: SweepSpec, num_seeds: int) -> SweepSpec:
     first = min(spec.seeds)
     return replace(spec, seeds=tuple(range(first, first + num_seeds)))

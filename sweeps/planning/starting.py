@@ -14,29 +14,29 @@ from minrl.core.errors import ConfigError, nearest
 from minrl.core.files import default_runs_directory
 from minrl.core.nonfatal import warn_on_error
 from minrl.core.values import plural
-from minrl.sweeps.file.changes import Changes, changed
-from minrl.sweeps.file.spec import SPECS_DIR, SweepSpec, load_spec, shipped_specs, sweep_name
-from minrl.sweeps.file.writing import commented_text, write_new
-from minrl.sweeps.planning.economy import economical
-from minrl.sweeps.planning.estimate.needs import warn
-from minrl.sweeps.planning.estimate.totals import FORECAST_NOTE, forecast_totals
+from minrl.sweeps.file.changes import SweepChanges, apply_sweep_changes
+from minrl.sweeps.file.spec import SPECS_DIR, SweepSpec, list_built_in_sweeps, load_spec, parse_sweep_name
+from minrl.sweeps.file.writing import format_commented_sweep, write_new_sweep_file
+from minrl.sweeps.planning.economy import add_recommended_gpu_settings
+from minrl.sweeps.planning.estimate.needs import print_warning
+from minrl.sweeps.planning.estimate.totals import FORECAST_NOTE, forecast_sweep_totals
 from minrl.sweeps.planning.seed_budget import fit_seeds_to_budget
-from minrl.sweeps.planning.trials import Trial, expand
+from minrl.sweeps.planning.trials import PlannedTrial, expand_to_trials
 from minrl.trainer.config.preset_files import PRESETS_DIR, list_presets
 from minrl.trainer.data.prepare.required_datasets import list_required_datasets
 from minrl.trainer.trial.display.tables import format_byte_size
 
-LONG_S = 7 * 24 * 3600  # from here on, the output names the cost of a seed
+LONG_SWEEP_S = 7 * 24 * 3600  # from here on, the output names the cost of a seed
 
 
-def scales() -> dict[str, str]:
+def read_scale_descriptions() -> dict[str, str]:
     """The description of each scale: the first comment of its file, below Hydra's own."""
     files = {name: PRESETS_DIR / "scale" / f"{name}.yaml" for name in list_presets("scale")}
     return {name: file.read_text().splitlines()[1].removeprefix("# ") for name, file in files.items()}
 
 
-def start_sweep(
-    name: str, changes: Changes, out: Path | None, console: Console, gpu_hours: float | None = None
+def init_sweep_file(
+    name: str, changes: SweepChanges, out: Path | None, console: Console, gpu_hours: float | None = None
 ) -> Path:
     """Writes the built-in sweep `name` with `changes` to `out`, by default NAME.yaml. Returns the file.
 
@@ -44,62 +44,62 @@ def start_sweep(
 
     Raises `ConfigError` before it writes anything if the sweep would be invalid, or if a file would be replaced.
     """
-    if name not in shipped_specs():
-        raise ConfigError(f"no built-in sweep {name!r}{nearest(name, shipped_specs())}: `minrl init` lists them")
+    if name not in list_built_in_sweeps():
+        raise ConfigError(f"no built-in sweep {name!r}{nearest(name, list_built_in_sweeps())}: `minrl init` lists them")
     file = out or Path(f"{name}.yaml")
     if file.suffix not in (".yaml", ".yml"):
         raise ConfigError(f"--out {file} must be a file that ends with .yaml")
     if gpu_hours is not None and changes.seeds is not None:
         raise ConfigError("--gpu-hours chooses the seeds: leave out either it or --seeds")
     original = load_spec(SPECS_DIR / f"{name}.yaml")
-    spec, notes = changed(original, changes)
-    spec = replace(spec, name=sweep_name(file.stem))
+    spec, notes = apply_sweep_changes(original, changes)
+    spec = replace(spec, name=parse_sweep_name(file.stem))
     try:
-        spec = economical(spec)
+        spec = add_recommended_gpu_settings(spec)
         if gpu_hours is not None:
             spec = fit_seeds_to_budget(spec, gpu_hours)
-        trials = expand(spec, missing=[])
+        trials = expand_to_trials(spec, missing=[])
     except ConfigError as error:
         raise ConfigError(str(error).replace(spec.source, f"{name} at scale {spec.scale}")) from error
-    written_files = write_new(file, commented_text(original, spec, notes), original)
+    written_files = write_new_sweep_file(file, format_commented_sweep(original, spec, notes), original)
     counts = (
         f"{plural(len(spec.variants), 'variant')}, {plural(len(spec.seeds), 'seed')}, {plural(len(trials), 'trial')}"
     )
     console.print(f"wrote {', '.join(map(str, written_files))}: {counts}", soft_wrap=True)
     for note in notes:
-        warn(note, console)
+        print_warning(note, console)
     with warn_on_error("the cost estimate"):
         _print_cost(spec, trials, console)
     with warn_on_error("the power estimate"):
-        _print_power(spec, trials, console)
+        _print_statistical_power(spec, trials, console)
     with warn_on_error("the list of next commands"):
-        _print_next(spec, trials, file, console)
-        _print_claims(spec.name, name, console)
+        _print_next_commands(spec, trials, file, console)
+        _print_claims_command(spec.name, name, console)
     return file
 
 
-def _print_power(spec: SweepSpec, trials: Sequence[Trial], console: Console) -> None:
+def _print_statistical_power(spec: SweepSpec, trials: Sequence[PlannedTrial], console: Console) -> None:
     from minrl.sweeps.planning.power.noise import find_similar_runs  # only here, because pandas is slow to import
-    from minrl.sweeps.planning.power.summary import print_power
+    from minrl.sweeps.planning.power.summary import print_power_analysis
 
     console.print()
     runs_dir = Path(default_runs_directory()).expanduser()
-    print_power(spec, trials, find_similar_runs(spec, runs_dir), console)
+    print_power_analysis(spec, trials, find_similar_runs(spec, runs_dir), console)
 
 
-def _print_claims(sweep: str, built_in: str, console: Console) -> None:
+def _print_claims_command(sweep: str, built_in: str, console: Console) -> None:
     """Prints the `minrl claims` command. A renamed sweep needs an option to find the built-in sweep's claims."""
-    from minrl.analysis.claims.claims_file import claims_option, of_sweeps  # as in `_print_power`
+    from minrl.analysis.claims.claims_file import claims_option, of_sweeps  # as in `_print_statistical_power`
 
     if built_in in of_sweeps():
         console.print(f"  minrl claims {sweep}{claims_option(of_sweeps()[built_in], [sweep])}", soft_wrap=True)
 
 
-def _print_cost(spec: SweepSpec, trials: Sequence[Trial], console: Console) -> None:
+def _print_cost(spec: SweepSpec, trials: Sequence[PlannedTrial], console: Console) -> None:
     if spec.program is not None:
         console.print("the memory and time of a custom trainer are not known")
         return
-    totals = forecast_totals(trials)
+    totals = forecast_sweep_totals(trials)
     if totals.seconds is None:
         lines = [
             f"estimate: {format_byte_size(totals.disk_bytes)} of disk space, and no GPU. The rehearsal measures the time"
@@ -110,7 +110,7 @@ def _print_cost(spec: SweepSpec, trials: Sequence[Trial], console: Console) -> N
             f"{format_byte_size(totals.disk_bytes)} of disk space",
             FORECAST_NOTE,
         ]
-        if totals.seconds > LONG_S:
+        if totals.seconds > LONG_SWEEP_S:
             lines.append(
                 f"Each seed takes {totals.gpu_hours / len(spec.seeds):,.0f} GPU-hours. "
                 "--gpu-hours N chooses the seeds for a budget."
@@ -118,7 +118,7 @@ def _print_cost(spec: SweepSpec, trials: Sequence[Trial], console: Console) -> N
     console.print("\n".join(lines), soft_wrap=True)
 
 
-def _print_next(spec: SweepSpec, trials: Sequence[Trial], file: Path, console: Console) -> None:
+def _print_next_commands(spec: SweepSpec, trials: Sequence[PlannedTrial], file: Path, console: Console) -> None:
     quoted = shlex.quote(str(file))
     commands = []
     if spec.program is None:

@@ -19,11 +19,11 @@ from typing import Any
 from minrl.core.errors import ConfigError, MissingError, nearest
 from minrl.core.files import FORMAT
 from minrl.core.values import written
-from minrl.sweeps.file.command import setting
+from minrl.sweeps.file.command import format_command_setting
 from minrl.sweeps.file.spec import SPECS_DIR, Scalar, SweepSpec
-from minrl.sweeps.file.values import MOST_TRIALS
+from minrl.sweeps.file.values import MAX_TRIALS
 from minrl.sweeps.planning import commands as external
-from minrl.sweeps.planning.named_files import named_files
+from minrl.sweeps.planning.named_files import hash_command_files
 from minrl.trainer.config import ProgramConfig, TaskConfig, TrialConfig, needs_base_training
 from minrl.trainer.config.compose import compose, compose_for_seeds, flatten_config
 from minrl.trainer.config.preset_files import PRESET_GROUPS, precompose_algorithms
@@ -42,7 +42,7 @@ from minrl.trainer.trial.preflight import describe_planned_run, make_preflight_c
 
 
 @dataclass(frozen=True)
-class Trial:
+class PlannedTrial:
     """A trial of a sweep: its identity, its complete configuration, and the id of the model that it starts from.
 
     former_id: of a custom trainer's trial in releases whose ids did not cover its label and named files.
@@ -62,7 +62,7 @@ class Trial:
 
 
 @dataclass(frozen=True)
-class _Point:
+class _GridCellConfigs:
     """A variant at one value of each axis, with the configuration of each seed. settings: those of a custom trainer."""
 
     variant: str
@@ -72,12 +72,12 @@ class _Point:
     forks: ForkPlan = NO_FORKS
 
 
-def expand(
+def expand_to_trials(
     spec: SweepSpec,
     seeds: Iterable[int] | None = None,
     missing: list[str] | None = None,
     runs_dir: Path | None = None,
-) -> list[Trial]:
+) -> list[PlannedTrial]:
     """All trials of a sweep, for the seeds of its file or for `seeds`.
 
     missing: if given, missing models and datasets are added to this list instead of raising an error.
@@ -91,31 +91,33 @@ def expand(
             f"{spec.source}: seed {min(tuning_seeds)} has chosen the settings of this sweep: use other seeds"
         )
     num_trials = len(trial_seeds) * len(spec.variants) * math.prod(map(len, spec.axes.values()))
-    if num_trials > MOST_TRIALS:
+    if num_trials > MAX_TRIALS:
         raise ConfigError(
-            f"{spec.source}: these are {num_trials:,} trials, and a sweep has {MOST_TRIALS:,} at most: split it"
+            f"{spec.source}: these are {num_trials:,} trials, and a sweep has {MAX_TRIALS:,} at most: split it"
         )
-    cells = _with_trunks(spec, _collect_distinct(spec, _points(spec, trial_seeds, missing, runs_dir)))
-    trials = [_trial(spec, cell, seed) for seed in trial_seeds for cell in cells]
+    cells = _resolve_variant_references(
+        spec, _collect_distinct_cells(spec, _build_grid_cells(spec, trial_seeds, missing, runs_dir))
+    )
+    trials = [_build_trial(spec, cell, seed) for seed in trial_seeds for cell in cells]
     _reject_equal_trials(spec, trials)
     return trials
 
 
-def _collect_distinct(spec: SweepSpec, cells: Iterable[_Point]) -> list[_Point]:
+def _collect_distinct_cells(spec: SweepSpec, cells: Iterable[_GridCellConfigs]) -> list[_GridCellConfigs]:
     """Rejects repeated settings at once, because composing and hashing all other variants can take many seconds."""
     collected = []
-    by_settings: dict[str, _Point] = {}
+    by_settings: dict[str, _GridCellConfigs] = {}
     for cell in cells:
         seed, config = next(iter(cell.configs.items()))
         first = by_settings.setdefault(repr(config), cell)
         if first is not cell and not find_trunk_references(config):  # with a trunk or teacher, it has no id yet
-            _reject_equal_trials(spec, [_trial(spec, first, seed), _trial(spec, cell, seed)])
+            _reject_equal_trials(spec, [_build_trial(spec, first, seed), _build_trial(spec, cell, seed)])
         collected.append(cell)
     return collected
 
 
-def _reject_equal_trials(spec: SweepSpec, trials: Iterable[Trial]) -> None:
-    seen: dict[str, Trial] = {}
+def _reject_equal_trials(spec: SweepSpec, trials: Iterable[PlannedTrial]) -> None:
+    seen: dict[str, PlannedTrial] = {}
     for trial in trials:
         first = seen.setdefault(trial.identity.trial_id, trial)
         if first is not trial:
@@ -127,15 +129,21 @@ def _reject_equal_trials(spec: SweepSpec, trials: Iterable[Trial]) -> None:
             )
 
 
-def tasks_of(spec: SweepSpec) -> list[TaskConfig]:
-    """The different tasks of a sweep. Unlike `expand`, this needs neither their data nor the model."""
+def list_task_configs(spec: SweepSpec) -> list[TaskConfig]:
+    """The different tasks of a sweep. Unlike `expand_to_trials`, this needs neither their data nor the model."""
     tasks: list[TaskConfig] = []
     for variant, overrides in spec.variants.items():
         for values in itertools.product(*spec.axes.values()):
-            axis_overrides = [as_override(key, value) for key, value in zip(spec.axes, values, strict=True)]
+            axis_overrides = [format_override(key, value) for key, value in zip(spec.axes, values, strict=True)]
             try:
                 task = compose(
-                    [f"scale={spec.scale}", *spec.overrides, *overrides, *axis_overrides, *_resource_settings(spec)]
+                    [
+                        f"scale={spec.scale}",
+                        *spec.overrides,
+                        *overrides,
+                        *axis_overrides,
+                        *_list_resource_overrides(spec),
+                    ]
                 ).task
                 check_task_code_allowed(task, spec.allowed_code, spec.folder)
             except ConfigError as error:
@@ -145,26 +153,26 @@ def tasks_of(spec: SweepSpec) -> list[TaskConfig]:
     return tasks
 
 
-def _resource_settings(spec: SweepSpec) -> list[str]:
+def _list_resource_overrides(spec: SweepSpec) -> list[str]:
     return [f"resources.{name}={number}" for name, number in spec.resources.items()]
 
 
-def first_wanted(spec: SweepSpec, trials: Iterable[Trial]) -> list[Trial]:
+def sort_by_priority(spec: SweepSpec, trials: Iterable[PlannedTrial]) -> list[PlannedTrial]:
     """Sorts trials of the variants in `priority` first, in this order. The order of the others does not change."""
     priorities = {variant: index for index, variant in enumerate(spec.priority)}
     return sorted(trials, key=lambda trial: priorities.get(trial.identity.variant, len(priorities)))
 
 
-def _points(
+def _build_grid_cells(
     spec: SweepSpec, seeds: Sequence[int], missing: list[str] | None, runs_dir: Path | None
-) -> Iterator[_Point]:
+) -> Iterator[_GridCellConfigs]:
     """For each variant and combination of axis values, the configuration of each seed."""
     common = [f"scale={spec.scale}", *spec.overrides]
-    settings = _resource_settings(spec)
+    settings = _list_resource_overrides(spec)
     if spec.program is not None:
         if spec.is_tuning:
             settings.append("evaluation.tuning=true")
-        yield from _external_points(spec, spec.program, settings, seeds, runs_dir)
+        yield from _build_custom_trainer_cells(spec, spec.program, settings, seeds, runs_dir)
         return
     settings += spec.stop.settings
     trial_checks = make_preflight_checks(runs_dir)  # of models, packages and tasks
@@ -175,22 +183,24 @@ def _points(
         for values in itertools.product(*spec.axes.values()):
             axes = dict(zip(spec.axes, values, strict=True))
             try:
-                axis_overrides = [as_override(key, value) for key, value in axes.items()]
+                axis_overrides = [format_override(key, value) for key, value in axes.items()]
                 configs = compose_for_seeds([*common, *overrides, *axis_overrides, *settings], seeds)
                 config = configs[seeds[0]]  # seeds differ in nothing that is checked
                 reject_unused_overrides(
                     list(spec.axes), find_unused_settings(config)
                 )  # an axis that nothing reads would change nothing
-                _tell_missing(partial(check_task_code_allowed, config.task, spec.allowed_code, spec.folder), missing)
+                _check_or_collect_missing(
+                    partial(check_task_code_allowed, config.task, spec.allowed_code, spec.folder), missing
+                )
                 check_algorithm_code_allowed(config, spec.allowed_code, spec.folder)
                 for check in trial_checks:
-                    _tell_missing(partial(check, config), missing)
+                    _check_or_collect_missing(partial(check, config), missing)
             except ConfigError as error:
                 raise ConfigError(f"{spec.source}: variant {variant}: {error}") from error
-            yield _Point(variant, axes, configs)
+            yield _GridCellConfigs(variant, axes, configs)
 
 
-def _with_trunks(spec: SweepSpec, cells: list[_Point]) -> list[_Point]:
+def _resolve_variant_references(spec: SweepSpec, cells: list[_GridCellConfigs]) -> list[_GridCellConfigs]:
     """Resolves ``VARIANT@STEP`` to that variant at the same seed and the same values of the axes.
 
     While a sweep is tuned, it means that variant at its `held` values.
@@ -200,14 +210,14 @@ def _with_trunks(spec: SweepSpec, cells: list[_Point]) -> list[_Point]:
     cells_by_key = {(cell.variant, repr(cell.axes)): cell for cell in cells}
     fork_steps: dict[tuple[str, str], set[int]] = defaultdict(set)
 
-    def find_trunk_key(label: str, cell: _Point) -> tuple[str, str]:
+    def find_trunk_key(label: str, cell: _GridCellConfigs) -> tuple[str, str]:
         config = next(iter(cell.configs.values()))
         held = spec.held.get(label, {})
-        inherited = inherited_axes(config, label, cell.axes)
+        inherited = list_inherited_axes(config, label, cell.axes)
         fixed = {key: value for key, value in held.items() if key not in inherited and value in spec.axes.get(key, ())}
         return label, repr({**cell.axes, **fixed})
 
-    def resolve_config(cell: _Point, seed: int, dependents: tuple[str, ...] = ()) -> TrialConfig:
+    def resolve_config(cell: _GridCellConfigs, seed: int, dependents: tuple[str, ...] = ()) -> TrialConfig:
         def resolve_trunk(label: str) -> TrialConfig:
             if label not in spec.variants:
                 raise ConfigError(f"there is no variant {label!r}{nearest(label, list(spec.variants))} to start from")
@@ -219,13 +229,13 @@ def _with_trunks(spec: SweepSpec, cells: list[_Point]) -> list[_Point]:
             fork_steps[find_trunk_key(label, cell)].add(step)
         return embed_trunk_configs(cell.configs[seed], resolve_trunk)
 
-    def resolve_cell(cell: _Point) -> _Point:
+    def resolve_cell(cell: _GridCellConfigs) -> _GridCellConfigs:
         try:
             return replace(cell, configs={seed: resolve_config(cell, seed) for seed in cell.configs})
         except ConfigError as error:
             raise ConfigError(f"{spec.source}: variant {cell.variant}: {error}") from error
 
-    def with_forks(cell: _Point) -> _Point:
+    def with_forks(cell: _GridCellConfigs) -> _GridCellConfigs:
         by_label = {
             key[0]: tuple(sorted(stops)) for key, stops in fork_steps.items() if key == find_trunk_key(key[0], cell)
         }
@@ -236,7 +246,7 @@ def _with_trunks(spec: SweepSpec, cells: list[_Point]) -> list[_Point]:
     return [with_forks(cell) for cell in resolved]
 
 
-def inherited_axes(config: TrialConfig, label: str, axes: Iterable[str]) -> list[str]:
+def list_inherited_axes(config: TrialConfig, label: str, axes: Iterable[str]) -> list[str]:
     """The axes in which a trial must equal the variant `label`, because it continues that variant."""
     start = find_trunk_references(config).get(START_FROM_KEY)
     if start is None or start[0] != label:
@@ -244,29 +254,33 @@ def inherited_axes(config: TrialConfig, label: str, axes: Iterable[str]) -> list
     return [key for key in axes if is_inherited_from_trunk(config, key)]
 
 
-def _external_points(
+def _build_custom_trainer_cells(
     spec: SweepSpec, program: ProgramConfig, resources: Sequence[str], seeds: Sequence[int], runs_dir: Path | None
-) -> Iterator[_Point]:
-    """`_points` for a sweep with a custom trainer."""
+) -> Iterator[_GridCellConfigs]:
+    """`_build_grid_cells` for a sweep with a custom trainer."""
     folder = runs_dir.resolve() if runs_dir else Path("runs")
     for variant, overrides in spec.variants.items():
-        for values in itertools.product(*map(external.axis, spec.axes.values())):
+        for values in itertools.product(*map(external.label_axis_values, spec.axes.values())):
             axis_values = dict(zip(spec.axes, values, strict=True))
             settings = [
                 *spec.overrides,
                 *overrides,
-                *(setting(key, passed) for key, (passed, _) in axis_values.items()),
+                *(format_command_setting(key, passed) for key, (passed, _) in axis_values.items()),
             ]
             try:
-                configs = external.configs(program, settings, {}, resources, seeds, spec.stop)
+                configs = external.build_configs_by_seed(program, settings, {}, resources, seeds, spec.stop)
                 for command in (program.command, program.resume, program.evaluate):
-                    external.text_of(command, configs[seeds[0]], variant, folder)  # rejects what cannot be passed
+                    external.format_shell_command(
+                        command, configs[seeds[0]], variant, folder
+                    )  # rejects what cannot be passed
             except ConfigError as error:
                 raise ConfigError(f"{spec.source}: variant {variant}: {error}") from error
-            yield _Point(variant, {key: recorded for key, (_, recorded) in axis_values.items()}, configs, settings)
+            yield _GridCellConfigs(
+                variant, {key: recorded for key, (_, recorded) in axis_values.items()}, configs, settings
+            )
 
 
-def _tell_missing(check: Callable[[], None], missing: list[str] | None) -> None:
+def _check_or_collect_missing(check: Callable[[], None], missing: list[str] | None) -> None:
     try:
         check()
     except MissingError as error:
@@ -276,7 +290,7 @@ def _tell_missing(check: Callable[[], None], missing: list[str] | None) -> None:
             missing.append(str(error))
 
 
-def _trial(spec: SweepSpec, cell: _Point, seed: int) -> Trial:
+def _build_trial(spec: SweepSpec, cell: _GridCellConfigs, seed: int) -> PlannedTrial:
     """A trial, with the axes' values taken from its configuration, where they have the types of the schema."""
     config = cell.configs[seed]
     settings = flatten_config(config)
@@ -285,22 +299,22 @@ def _trial(spec: SweepSpec, cell: _Point, seed: int) -> Trial:
         ids = compute_trial_and_base_ids(config)
         former_id = None
     else:
-        id_config = external.identified(config, cell.settings)
+        id_config = external.normalize_config_for_id(config, cell.settings)
         ids = compute_trial_and_base_ids(
-            external.with_inputs(id_config, cell.variant, named_files(config, cell.variant))
+            external.add_inputs_for_id(id_config, cell.variant, hash_command_files(config, cell.variant))
         )
         former_id = compute_trial_and_base_ids(id_config).trial
-    return Trial(
+    return PlannedTrial(
         TrialIdentity(spec.name, cell.variant, config.seed, ids.trial, axes), config, ids.base, former_id, cell.forks
     )
 
 
-def bases_of(trials: Iterable[Trial]) -> dict[str, TrialConfig]:
+def collect_base_model_configs(trials: Iterable[PlannedTrial]) -> dict[str, TrialConfig]:
     """The base models that must be trained for these trials, by id, each with a configuration that describes it."""
     return {trial.base: trial.config for trial in trials if needs_base_training(trial.config.model)}
 
 
-def as_override(key: str, value: Scalar) -> str:
+def format_override(key: str, value: Scalar) -> str:
     """An axis value as an override. Text is quoted, so that "4" does not become a number, except names of presets."""
     if not isinstance(value, str) or key in PRESET_GROUPS:
         return f"{key}={written(value)}"
@@ -308,7 +322,7 @@ def as_override(key: str, value: Scalar) -> str:
     return f"{key}='{escaped}'"
 
 
-def differences(trials: Sequence[Trial]) -> dict[str, dict[str, str]]:
+def find_differing_settings(trials: Sequence[PlannedTrial]) -> dict[str, dict[str, str]]:
     """The settings that differ between trials, for each variant and combination of axis values. Seeds are ignored."""
     first_seed = trials[0].identity.seed
     rows = {
@@ -323,7 +337,7 @@ def differences(trials: Sequence[Trial]) -> dict[str, dict[str, str]]:
     return {label: {key: format_setting(row.get(key)) for key in differing} for label, row in rows.items()}
 
 
-def of_what(trials: Sequence[Trial]) -> str:
+def describe_setup(trials: Sequence[PlannedTrial]) -> str:
     """Describes the models, tasks and held-out problems of the trials. Slow: it creates or reads the problems."""
     first_seed = trials[0].identity.seed
     names_by_setup: dict[str, RunDescription] = {}
@@ -337,16 +351,17 @@ def of_what(trials: Sequence[Trial]) -> str:
 # --- plan.json ------------------------------------------------------------------------------------------------------
 
 
-def describe(spec: SweepSpec, trials: Sequence[Trial], code_hash: str) -> dict[str, Any]:
+def build_plan(spec: SweepSpec, trials: Sequence[PlannedTrial], code_hash: str) -> dict[str, Any]:
     """The content of plan.json and the sweep's MLflow run: the sweep, its trials, and the version of their results."""
     return {
         "name": spec.name,
-        "file": Path(argument(spec)).name,  # without folders, as plans are copied to other machines
+        "file": Path(get_sweep_cli_argument(spec)).name,  # without folders, as plans are copied to other machines
         "about": spec.about,
         "scale": spec.scale,
         "overrides": list(spec.overrides),
         "variants": {
-            label: external.keys_in_config(spec.program, overrides) for label, overrides in spec.variants.items()
+            label: external.prefix_program_settings(spec.program, overrides)
+            for label, overrides in spec.variants.items()
         },
         "axes": {key: list(values) for key, values in spec.axes.items()},
         "seeds": list(dict.fromkeys(trial.identity.seed for trial in trials)),
@@ -354,23 +369,23 @@ def describe(spec: SweepSpec, trials: Sequence[Trial], code_hash: str) -> dict[s
         "submitted_at": time.time(),
         "code_hash": code_hash,
         "format": FORMAT,
-        "trials": entries(trials),
+        "trials": build_plan_entries(trials),
         **({"tuned": spec.tuned.to_dict()} if spec.tuned else {}),
     }
 
 
-def argument(spec: SweepSpec) -> str:
+def get_sweep_cli_argument(spec: SweepSpec) -> str:
     """The argument with which `minrl sweep` runs this sweep: its file, or the name of a built-in one."""
     file = Path(spec.source)
     return file.stem if file.parent == SPECS_DIR else str(file)
 
 
-def entries(trials: Iterable[Trial]) -> list[dict[str, Any]]:
+def build_plan_entries(trials: Iterable[PlannedTrial]) -> list[dict[str, Any]]:
     """The plan's entries for these trials."""
-    return [_entry(trial) for trial in trials]
+    return [_build_plan_entry(trial) for trial in trials]
 
 
-def _entry(trial: Trial) -> dict[str, Any]:
+def _build_plan_entry(trial: PlannedTrial) -> dict[str, Any]:
     identity = trial.identity
     entry: dict[str, Any] = {
         "variant": identity.variant,
@@ -381,11 +396,11 @@ def _entry(trial: Trial) -> dict[str, Any]:
         "steps": trial.config.trainer.steps,
     }
     if trial.config.program.evaluate:
-        entry["evaluate"] = external.evaluation_id(trial.config, identity.variant)
+        entry["evaluate"] = external.hash_evaluate_command(trial.config, identity.variant)
     return entry
 
 
-def all_seeds(spec: SweepSpec, sweep_dir: Path, added: Sequence[int]) -> tuple[int, ...]:
+def list_all_seeds(spec: SweepSpec, sweep_dir: Path, added: Sequence[int]) -> tuple[int, ...]:
     """The seeds of the file, those added by earlier submissions, and those added now, each once."""
     earlier = (read_plan(sweep_dir) or {}).get("added_seeds", [])
     return tuple(dict.fromkeys([*spec.seeds, *earlier, *added]))

@@ -17,20 +17,29 @@ from minrl.core import keys
 from minrl.core.commands import command
 from minrl.core.nonfatal import warn_on_error
 from minrl.core.text_table import Cell, Styled, TextTable
-from minrl.sweeps.planning.ledger import FINISHED, TrialRow, TrialState
-from minrl.sweeps.planning.trials import Trial, differences
-from minrl.sweeps.progress.late import HELD_OUT, Late, late_means
-from minrl.sweeps.progress.table import Outcome, common_and_own, count_states, not_done, print_details, summary_table
+from minrl.sweeps.planning.ledger import FINISHED_STATES, TrialRow, TrialState
+from minrl.sweeps.planning.trials import PlannedTrial, find_differing_settings
+from minrl.sweeps.progress.late import HELD_OUT_PREFIX, LateMeansByLabel, compute_late_means
+from minrl.sweeps.progress.table import (
+    SweepComparison,
+    build_sweep_summary_table,
+    describe_trials_not_done,
+    format_settings_by_variant,
+    format_state_counts,
+    print_trial_details,
+)
 from minrl.sweeps.storage.stopping import StopRequest
 from minrl.trainer.config.run_names import append_final_problem_count
 from minrl.trainer.records.directory import LifecycleState, TrialRecord
 from minrl.trainer.records.tracking.parent import SweepRunSummary, finish_sweep_run, sync_sweep_to_mlflow
 from minrl.trainer.records.tracking.store import MlflowTarget
 
-SEEDS = 5  # enough to show a large difference
+RECOMMENDED_SEEDS = 5  # enough to show a large difference
 
 
-def end_run(rows: Sequence[TrialRow], trials: Sequence[Trial], description: str, tracking: MlflowTarget | None) -> None:
+def finish_mlflow_sweep_run(
+    rows: Sequence[TrialRow], trials: Sequence[PlannedTrial], description: str, tracking: MlflowTarget | None
+) -> None:
     """Sends missing results to MLflow, and ends the sweep's run there with a summary."""
     if tracking is None or tracking.parent_run_id is None:
         return
@@ -38,11 +47,13 @@ def end_run(rows: Sequence[TrialRow], trials: Sequence[Trial], description: str,
     sync_sweep_to_mlflow(tracking, sweep, (TrialRecord(row.path) for row in rows))
     summary = None
     with warn_on_error("the summary for MLflow"):
-        summary = results(rows, sweep, description, differences(trials))
-    finish_sweep_run(tracking.uri, tracking.parent_run_id, {row.path.name: final_state(row) for row in rows}, summary)
+        summary = build_mlflow_summary(rows, sweep, description, find_differing_settings(trials))
+    finish_sweep_run(
+        tracking.uri, tracking.parent_run_id, {row.path.name: get_final_mlflow_state(row) for row in rows}, summary
+    )
 
 
-def print_end(
+def print_sweep_summary(
     rows: Sequence[TrialRow],
     description: str,
     stop: StopRequest,
@@ -50,7 +61,7 @@ def print_end(
     uri: str | None,
     console: Console,
     sweep_argument: str,
-    outcome: Outcome | None,
+    outcome: SweepComparison | None,
     test: str | None = None,
 ) -> None:
     """Prints the summary, failed trials with their logs, and how to continue.
@@ -58,16 +69,16 @@ def print_end(
     test: the arguments of minrl that test the claims, if the sweep is a confirmation.
     """
     sweep = rows[0].path.parent.name
-    console.print(f"{sweep}: {count_states(rows)}", style="bold")
+    console.print(f"{sweep}: {format_state_counts(rows)}", style="bold")
     with warn_on_error("the table of results"):
         final = (row.metrics.get(keys.final(keys.VAL_ALL, keys.PROBLEMS)) for row in rows)
         console.print(append_final_problem_count(description, final), style="dim", soft_wrap=True)
-        console.print(summary_table(rows, outcome))
-    print_details(rows, console)
+        console.print(build_sweep_summary_table(rows, outcome))
+    print_trial_details(rows, console)
     if outcome is not None:
-        print_finding(outcome, console)
+        print_sweep_finding(outcome, console)
     has_failed = any(row.standing is TrialState.failed for row in rows)
-    num_left = sum(row.standing not in FINISHED for row in rows)
+    num_left = sum(row.standing not in FINISHED_STATES for row in rows)
     if stop.exit_code is not None:
         console.print(f"stopped with {num_left} of {len(rows)} trials left: run the same command again to resume")
     elif stop.over_budget and num_left:
@@ -79,45 +90,47 @@ def print_end(
     elif num_left:
         console.print(f"{num_left} of {len(rows)} trials left: run the same command again to resume")
     elif test is not None:
-        print_next([(test, "the verdicts")], runs_dir, uri, console)
+        print_next_commands([(test, "the verdicts")], runs_dir, uri, console)
     elif not TrialRecord(rows[0].path).config().evaluation.tuning:  # `minrl tune` prints its own next step
-        print_next(next_steps(rows, sweep_argument, uri is not None, outcome), runs_dir, uri, console)
+        print_next_commands(
+            suggest_next_commands(rows, sweep_argument, uri is not None, outcome), runs_dir, uri, console
+        )
 
 
-def print_finding(outcome: Outcome, console: Console) -> None:
+def print_sweep_finding(outcome: SweepComparison, console: Console) -> None:
     """Prints the answer and its table, as `minrl compare` does."""
     console.print(f"\n{outcome.finding}", style="bold", soft_wrap=True)
     console.print("\n".join(["", *outcome.lines]).rstrip() + "\n", soft_wrap=True)
 
 
-def with_error(row: TrialRow, error: str | None) -> TrialRow:
+def mark_failed_if_error(row: TrialRow, error: str | None) -> TrialRow:
     """Adds an error that Tune reported, because a process that died (out of memory, a crash) wrote no status."""
-    if error is None or row.standing in FINISHED or row.standing is TrialState.failed:
+    if error is None or row.standing in FINISHED_STATES or row.standing is TrialState.failed:
         return row
     return replace(row, standing=TrialState.failed, reason=error)
 
 
-def final_state(row: TrialRow) -> LifecycleState:
+def get_final_mlflow_state(row: TrialRow) -> LifecycleState:
     """The final state for MLflow. Trials that have not started or not ended are interrupted."""
     return (
         LifecycleState(row.standing.value)
-        if row.standing in (*FINISHED, TrialState.failed)
+        if row.standing in (*FINISHED_STATES, TrialState.failed)
         else LifecycleState.interrupted
     )
 
 
-def more_seeds(seeds: Collection[int], sweep_argument: str) -> str | None:
+def suggest_add_seeds_command(seeds: Collection[int], sweep_argument: str) -> str | None:
     """The arguments of minrl that add seeds up to `RECOMMENDED_SEEDS`. None if the sweep has enough."""
     existing = set(seeds)
     first = max(existing) + 1
-    last = max(existing) + SEEDS - len(existing)
+    last = max(existing) + RECOMMENDED_SEEDS - len(existing)
     if last < first:
         return None
     return f"sweep {shlex.quote(sweep_argument)} --add-seeds {first if first == last else f'{first}-{last}'}"
 
 
-def next_steps(
-    rows: Sequence[TrialRow], sweep_argument: str, tracked: bool, outcome: Outcome | None
+def suggest_next_commands(
+    rows: Sequence[TrialRow], sweep_argument: str, tracked: bool, outcome: SweepComparison | None
 ) -> Iterator[tuple[str, str]]:
     """Arguments of minrl, with a description of each. tracked: whether MLflow has the results."""
     from minrl.analysis.claims.claims_file import of_sweeps  # only here, because pandas is slow to import
@@ -126,7 +139,7 @@ def next_steps(
     if (
         outcome is not None
         and not outcome.is_tested
-        and (add_seeds := more_seeds([row.seed for row in rows], sweep_argument))
+        and (add_seeds := suggest_add_seeds_command([row.seed for row in rows], sweep_argument))
     ):
         yield add_seeds, "to test the difference"
     if sweep in of_sweeps():
@@ -140,7 +153,7 @@ def next_steps(
         yield f"sync {sweep}", "only to browse the results in MLflow"
 
 
-def print_next(steps: Iterable[tuple[str, str]], runs_dir: Path, uri: str | None, console: Console) -> None:
+def print_next_commands(steps: Iterable[tuple[str, str]], runs_dir: Path, uri: str | None, console: Console) -> None:
     """Prints each command on one line, so that it can be copied."""
     commands = {command(arguments, runs_dir, uri): purpose for arguments, purpose in steps}
     width = max(map(len, commands))
@@ -160,67 +173,79 @@ HEADINGS = {
     keys.ROLLOUT_ENTROPY: "entropy (nats)",
     keys.ROLLOUT_KL_K1: "KL to the base model (nats)",
 }
-_ROOM = 3000  # characters for each of two lists, because MLflow cuts descriptions at 8000
+_MAX_LIST_CHARS = 3000  # characters for each of two lists, because MLflow cuts descriptions at 8000
 _MARKUP = re.compile(r"([\\`*_{}\[\]()#+.!~=|:-])")
 
 
-def results(
+def build_mlflow_summary(
     rows: Sequence[TrialRow], sweep: str, description: str, differing: Mapping[str, Mapping[str, str]]
 ) -> SweepRunSummary:
     """The results of trials that have ended.
 
-    differing: from `sweeps.planning.trials.differences`.
+    differing: from `sweeps.planning.trials.find_differing_settings`.
     description: names the trials' models and tasks.
     """
-    late = late_means(rows)
+    late = compute_late_means(rows)
     means = {
         keys.late(key, label): statistics.fmean(values)
         for label, metrics in late.items()
         for key, values in metrics.items()
     }
-    num_finished = sum(row.standing in FINISHED for row in rows)
+    num_finished = sum(row.standing in FINISHED_STATES for row in rows)
     resume_hint = "" if num_finished == len(rows) else " Run the same `minrl sweep` again to continue the others."
     parts = [
-        plain(description),
-        f"{num_finished} of {len(rows)} trials have ended ({count_states(rows)}).{resume_hint}",
+        escape_markup(description),
+        f"{num_finished} of {len(rows)} trials have ended ({format_state_counts(rows)}).{resume_hint}",
     ]
     if means:
-        parts += ["Means over the last quarter of the steps:", "\n".join(_table(late, not_done(rows)))]
+        parts += [
+            "Means over the last quarter of the steps:",
+            "\n".join(_format_means_table(late, describe_trials_not_done(rows))),
+        ]
     parts += [
         "What differs:",
-        "\n".join(_fitting([f"- {line}" for line in _differences(differing)])),
+        "\n".join(_truncate_lines([f"- {line}" for line in _format_differing_settings(differing)])),
         f"Next: `minrl report {sweep}` writes the result, the curves and the models' responses to one HTML file.",
     ]
     return SweepRunSummary("\n\n".join(parts), means)
 
 
-def plain(text: str) -> str:
+def escape_markup(text: str) -> str:
     """Escapes text for Markdown and HTML."""
     return _MARKUP.sub(r"\\\1", html.escape(text, quote=False)).replace("@", "&#64;")
 
 
-def _table(late: Late, marks: Mapping[str, str]) -> list[str]:
+def _format_means_table(late: LateMeansByLabel, marks: Mapping[str, str]) -> list[str]:
     logged = {key: None for metrics in late.values() for key in metrics}
-    headings = [HEADINGS.get(key, f"held-out accuracy, average@{key.removeprefix(HELD_OUT)}") for key in logged]
-    rows = [_row(label, metrics, list(logged), marks.get(label)) for label, metrics in late.items()]
+    headings = [HEADINGS.get(key, f"held-out accuracy, average@{key.removeprefix(HELD_OUT_PREFIX)}") for key in logged]
+    rows = [_build_means_row(label, metrics, list(logged), marks.get(label)) for label, metrics in late.items()]
     head, rule, *lines = TextTable(["variant", "seeds", *headings], rows, "lr").markdown().split("\n")
-    return [head, rule, *_fitting(lines)]
+    return [head, rule, *_truncate_lines(lines)]
 
 
-def _row(label: str, metrics: Mapping[str, Sequence[float]], logged: Sequence[str], mark: str | None) -> list[Cell]:
+def _build_means_row(
+    label: str, metrics: Mapping[str, Sequence[float]], logged: Sequence[str], mark: str | None
+) -> list[Cell]:
     seeds = str(max(map(len, metrics.values()), default=0)) + (f" ({mark})" if mark else "")
     cells = [f"{statistics.fmean(metrics[key]):.3f}" if key in metrics else "-" for key in logged]
-    return [Styled(plain(label), "markdown"), seeds, *cells]  # `plain` also prevents mentions and bare links
+    return [
+        Styled(escape_markup(label), "markdown"),
+        seeds,
+        *cells,
+    ]  # `escape_markup` also prevents mentions and bare links
 
 
-def _differences(differing: Mapping[str, Mapping[str, str]]) -> list[str]:
-    return [f"**{plain(label)}**: {plain(settings) or '-'}" for label, settings in common_and_own(differing).items()]
+def _format_differing_settings(differing: Mapping[str, Mapping[str, str]]) -> list[str]:
+    return [
+        f"**{escape_markup(label)}**: {escape_markup(settings) or '-'}"
+        for label, settings in format_settings_by_variant(differing).items()
+    ]
 
 
-def _fitting(lines: Sequence[str]) -> list[str]:
+def _truncate_lines(lines: Sequence[str]) -> list[str]:
     """As many complete lines as fit."""
     fitting_lines: list[str] = []
-    chars_left = _ROOM
+    chars_left = _MAX_LIST_CHARS
     for line in lines:
         chars_left -= len(line) + 1
         if chars_left < 0:

@@ -9,14 +9,14 @@ from pathlib import Path
 
 from minrl.core.encodings import encodable
 from minrl.core.errors import ConfigError, DamagedError
-from minrl.sweeps.planning.ledger import TrialRow, read_rows, sweep_names
+from minrl.sweeps.planning.ledger import TrialRow, list_sweep_names, read_trial_rows
 from minrl.sweeps.planning.trials import read_plan
 
-NOTES = "notes.md"  # one line per note; users may edit this file
+NOTES_FILE = "notes.md"  # one line per note; users may edit this file
 
 
 @dataclass(frozen=True)
-class Past:
+class SubmittedSweep:
     """A sweep in a runs folder, with its notes and the states of its trials.
 
     Attributes:
@@ -36,35 +36,35 @@ class Past:
     @property
     def date(self) -> str:
         """The date of the last submission."""
-        return dated(self.submitted_at)
+        return format_utc_time(self.submitted_at)
 
 
-def dated(seconds: float) -> str:
+def format_utc_time(seconds: float) -> str:
     """``2026-03-01 14:30 UTC`` for seconds since the epoch; "" for 0, which means unknown."""
     return datetime.fromtimestamp(seconds, UTC).strftime("%Y-%m-%d %H:%M UTC") if seconds else ""
 
 
-def history(runs_dir: Path, glance: bool = False) -> list[Past]:
-    """All sweeps that were submitted to the folder. `glance` is as in `sweeps.planning.ledger.read_rows`."""
-    sweeps = (_past(runs_dir / name, glance) for name in sweep_names(runs_dir))
+def list_submitted_sweeps(runs_dir: Path, glance: bool = False) -> list[SubmittedSweep]:
+    """All sweeps that were submitted to the folder. `glance` is as in `sweeps.planning.ledger.read_trial_rows`."""
+    sweeps = (_read_submitted_sweep(runs_dir / name, glance) for name in list_sweep_names(runs_dir))
     return sorted(sweeps, key=lambda sweep: -sweep.submitted_at)
 
 
-def _past(folder: Path, glance: bool) -> Past:
+def _read_submitted_sweep(folder: Path, glance: bool) -> SubmittedSweep:
     notes = read_notes(folder)
     try:
         plan = read_plan(folder)
     except DamagedError as error:
-        return Past(folder.name, notes=notes, problem=str(error))
+        return SubmittedSweep(folder.name, notes=notes, problem=str(error))
     assert plan is not None, "a sweep is known by its plan"
-    rows = read_rows(folder, plan["trials"], glance)
-    return Past(folder.name, plan["submitted_at"], plan.get("about", ""), notes, rows)
+    rows = read_trial_rows(folder, plan["trials"], glance)
+    return SubmittedSweep(folder.name, plan["submitted_at"], plan.get("about", ""), notes, rows)
 
 
 def read_notes(folder: Path) -> list[str]:
     """The notes on the sweep in `folder`, oldest first."""
     try:
-        text = (folder / NOTES).read_text(encoding="utf-8", errors="replace")
+        text = (folder / NOTES_FILE).read_text(encoding="utf-8", errors="replace")
     except FileNotFoundError:
         return []
     return [line for line in text.splitlines() if line.strip()]
@@ -75,7 +75,9 @@ def add_note(folder: Path, text: str) -> None:
     note = " ".join(encodable(text).split())
     if not note:
         raise ConfigError('the note is empty: write for example "no gain from longer responses"')
-    existing = (folder / NOTES).read_text(encoding="utf-8", errors="replace") if (folder / NOTES).exists() else ""
+    existing = (
+        (folder / NOTES_FILE).read_text(encoding="utf-8", errors="replace") if (folder / NOTES_FILE).exists() else ""
+    )
     separator = "" if existing.endswith("\n") or not existing else "\n"  # an editor may not end the last line
-    with (folder / NOTES).open("a", encoding="utf-8") as file:
+    with (folder / NOTES_FILE).open("a", encoding="utf-8") as file:
         file.write(f"{separator}{datetime.now(UTC):%Y-%m-%d} {note}\n")

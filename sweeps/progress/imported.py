@@ -9,15 +9,15 @@ from minrl.analysis.runs import Runs
 from minrl.analysis.runs.archive import read_archive
 from minrl.analysis.runs.completeness import completeness
 from minrl.sweeps.planning.ledger import TrialRow, TrialState
-from minrl.sweeps.progress.logged_warnings import logged_warnings
+from minrl.sweeps.progress.logged_warnings import find_run_warnings
 
 
-def rows_of(study: Path) -> list[TrialRow]:
+def read_archive_trial_rows(study: Path) -> list[TrialRow]:
     """One row for each trial of all sweeps in this file. Kept for programs that call it."""
-    return [row for runs in read_archive(study) for row in archived_rows(runs)]
+    return [row for runs in read_archive(study) for row in build_archive_trial_rows(runs)]
 
 
-def archived_rows(runs: Runs) -> list[TrialRow]:
+def build_archive_trial_rows(runs: Runs) -> list[TrialRow]:
     """One row for each trial of a sweep from an archive, also for planned trials that have no run."""
     table = runs.runs.assign(trial_id=runs.runs["trial_id"].fillna(runs.runs["run_id"]))  # imported runs have none
     trial_ids = dict(zip(table["run_id"], table["trial_id"], strict=True))
@@ -27,7 +27,7 @@ def archived_rows(runs: Runs) -> list[TrialRow]:
         metrics.setdefault(trial_ids[run_id], {})[str(key)] = float(value)
     trials = completeness(replace(runs, runs=table)).fillna({"steps": 0, "reason": ""})
     max_step = int(trials["step"].max())  # stands in for the planned steps of other trainers
-    warnings = {trial_ids[run_id]: tuple(lines) for run_id, lines in logged_warnings(runs).items()}
+    warnings = {trial_ids[run_id]: tuple(lines) for run_id, lines in find_run_warnings(runs).items()}
     return [
         TrialRow(
             variant=str(trial["variant"]),

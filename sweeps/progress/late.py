@@ -9,36 +9,36 @@ from collections.abc import Mapping, Sequence
 from typing import TYPE_CHECKING
 
 from minrl.core import keys
-from minrl.sweeps.planning.ledger import FINISHED, TrialRow
+from minrl.sweeps.planning.ledger import FINISHED_STATES, TrialRow
 
 if TYPE_CHECKING:
     import pandas as pd
 
     from minrl.analysis.runs import Runs
 
-HELD_OUT = keys.val(keys.VAL_ALL, keys.AVERAGE_AT)
-SHOWN = (keys.REWARD_ACCURACY, keys.ROLLOUT_ENTROPY, keys.ROLLOUT_KL_K1)
+HELD_OUT_PREFIX = keys.val(keys.VAL_ALL, keys.AVERAGE_AT)
+SUMMARY_METRICS = (keys.REWARD_ACCURACY, keys.ROLLOUT_ENTROPY, keys.ROLLOUT_KL_K1)
 
-Late = dict[str, dict[str, list[float]]]  # grid cell -> metric -> one mean per trial
+LateMeansByLabel = dict[str, dict[str, list[float]]]  # grid cell -> metric -> one mean per trial
 
 
-def late_means(rows: Sequence[TrialRow]) -> Late:
+def compute_late_means(rows: Sequence[TrialRow]) -> LateMeansByLabel:
     """The mean of each finished trial over the last quarter of its steps (`late_by_run`), if it has one."""
-    runs = _finished(rows)
+    runs = _load_finished_runs(rows)
     if runs is None:
-        return _by_point(rows, None, {})
+        return _group_by_label(rows, None, {})
     from minrl.analysis.measures.outcomes import late_by_run
 
-    metric_keys = (*(key for key in runs.logged if key.startswith(HELD_OUT)), *SHOWN)
-    return _by_point(rows, runs, {key: late_by_run(runs, key) for key in metric_keys})
+    metric_keys = (*(key for key in runs.logged if key.startswith(HELD_OUT_PREFIX)), *SUMMARY_METRICS)
+    return _group_by_label(rows, runs, {key: late_by_run(runs, key) for key in metric_keys})
 
 
-def levels(rows: Sequence[TrialRow]) -> tuple[dict[str, list[list[float]]], bool]:
+def measure_summary_endpoints(rows: Sequence[TrialRow]) -> tuple[dict[str, list[list[float]]], bool]:
     """The held-out accuracy at the end, the late entropy and the late KL of each grid cell's finished trials.
 
     Also returns whether the accuracy is from the final evaluation.
     """
-    runs = _finished(rows)
+    runs = _load_finished_runs(rows)
     if runs is None:
         return {}, False
     from minrl.analysis.measures.endpoints import endpoint_of
@@ -47,26 +47,28 @@ def levels(rows: Sequence[TrialRow]) -> tuple[dict[str, list[list[float]]], bool
 
     histories = Histories(runs)
     names = (Ends(histories).resolve(STEADY, list(runs.runs["run_id"])), "entropy_late", "kl_late")
-    by_label = _by_point(rows, runs, {name: histories.measure(endpoint_of(name)) for name in names})
+    by_label = _group_by_label(rows, runs, {name: histories.measure(endpoint_of(name)) for name in names})
     columns = {label: [values.get(name, []) for name in names] for label, values in by_label.items()}
     is_final = names[0] in EVALUATED_AFTER
     return columns, is_final
 
 
-def _finished(rows: Sequence[TrialRow]) -> Runs | None:
-    folders = [row.path for row in rows if row.standing in FINISHED]
+def _load_finished_runs(rows: Sequence[TrialRow]) -> Runs | None:
+    folders = [row.path for row in rows if row.standing in FINISHED_STATES]
     if not folders:
         return None
     from minrl.analysis.measures.endpoints import KEY_PATTERNS
     from minrl.analysis.runs.load import load_trials
 
-    return load_trials(folders, (*KEY_PATTERNS, *SHOWN))
+    return load_trials(folders, (*KEY_PATTERNS, *SUMMARY_METRICS))
 
 
-def _by_point(rows: Sequence[TrialRow], runs: Runs | None, measured: Mapping[str, pd.Series[float]]) -> Late:
+def _group_by_label(
+    rows: Sequence[TrialRow], runs: Runs | None, measured: Mapping[str, pd.Series[float]]
+) -> LateMeansByLabel:
     """Groups values by run id under the labels of the finished `rows`, without missing values."""
-    labels = {row.trial_id: row.label for row in rows if row.standing in FINISHED}
-    by_label: Late = {label: {} for label in labels.values()}
+    labels = {row.trial_id: row.label for row in rows if row.standing in FINISHED_STATES}
+    by_label: LateMeansByLabel = {label: {} for label in labels.values()}
     trial_ids = {} if runs is None else dict(zip(runs.runs["run_id"], runs.runs["trial_id"], strict=True))
     for name, values in measured.items():
         for run_id, value in values.dropna().items():

@@ -16,10 +16,10 @@ from rich.table import Table
 from rich.text import Text
 
 from minrl.core import keys
-from minrl.sweeps.planning.ledger import FINISHED, TrialRow, TrialState
+from minrl.sweeps.planning.ledger import FINISHED_STATES, TrialRow, TrialState
 from minrl.trainer.trial.display.progress import format_keeping_nonzero, held_out_accuracy
 
-COLOURS = {
+STATE_COLOURS = {
     TrialState.running: "cyan",
     TrialState.done: "green",
     TrialState.diverged: "magenta",
@@ -27,7 +27,7 @@ COLOURS = {
     TrialState.failed: "red",
     TrialState.interrupted: "yellow",
 }
-MARKS = {  # running trials show their percentage instead
+STATE_MARKS = {  # running trials show their percentage instead
     TrialState.planned: "\N{MIDDLE DOT}",
     TrialState.done: "\N{CHECK MARK}",
     TrialState.diverged: "~",
@@ -35,55 +35,55 @@ MARKS = {  # running trials show their percentage instead
     TrialState.failed: "\N{BALLOT X}",
     TrialState.interrupted: "\N{DOUBLE VERTICAL LINE}",
 }
-MARK, WORD = 2, 11  # width of a cell: "45", "interrupted"
-GAP = 2
-NUMBER, SHARE = 8, 5  # width of "held-out" or "(0.398)", and of "steps"
+MARK_WIDTH, WORD_WIDTH = 2, 11  # width of a cell: "45", "interrupted"
+COLUMN_GAP = 2
+NUMBER_WIDTH, PERCENT_WIDTH = 8, 5  # width of "held-out" or "(0.398)", and of "steps"
 NO_BREAK = "\N{NO-BREAK SPACE}"
-SHORTEST = 16  # minimum length of shortened names; if this is not enough, seeds continue on a second line
-FURTHER = {"last entropy": keys.ROLLOUT_ENTROPY, "last KL": keys.ROLLOUT_KL_K1}  # at the newest step
+MIN_NAME_WIDTH = 16  # minimum length of shortened names; if this is not enough, seeds continue on a second line
+OPTIONAL_COLUMNS = {"last entropy": keys.ROLLOUT_ENTROPY, "last KL": keys.ROLLOUT_KL_K1}  # at the newest step
 
 
-def matrix(rows: Sequence[TrialRow], width: int, max_lines: int | None = None) -> Group:
+def render_status_matrix(rows: Sequence[TrialRow], width: int, max_lines: int | None = None) -> Group:
     """Renders the table and its legend. If not all variants fit, it prefers those with running trials."""
     by_label: dict[str, list[TrialRow]] = {}
     for row in rows:
         by_label.setdefault(row.label, []).append(row)
     seeds = list(dict.fromkeys(row.seed for row in rows))
-    free_width = width - NUMBER - SHARE - 2 * GAP  # these two columns are always shown
+    free_width = width - NUMBER_WIDTH - PERCENT_WIDTH - 2 * COLUMN_GAP  # these two columns are always shown
     max_name_width = max(len("variant"), *map(len, by_label))
-    spare_width = free_width - max_name_width - len(seeds) * (WORD + GAP)
+    spare_width = free_width - max_name_width - len(seeds) * (WORD_WIDTH + COLUMN_GAP)
     if spare_width >= 0:
-        visible = _first(by_label, max_lines)
-        table = _in_words(visible, seeds, _fitting(spare_width))
+        visible = _select_visible_variants(by_label, max_lines)
+        table = _build_wide_table(visible, seeds, _select_fitting_columns(spare_width))
         legend = []
     else:
-        cell_width = max(MARK, *(len(str(seed)) for seed in seeds)) + 1
-        name_width = min(max_name_width, max(SHORTEST, free_width - GAP - len(seeds) * cell_width))
-        per_line = max(1, (free_width - GAP - name_width) // cell_width)
+        cell_width = max(MARK_WIDTH, *(len(str(seed)) for seed in seeds)) + 1
+        name_width = min(max_name_width, max(MIN_NAME_WIDTH, free_width - COLUMN_GAP - len(seeds) * cell_width))
+        per_line = max(1, (free_width - COLUMN_GAP - name_width) // cell_width)
         seed_lines = [seeds[start : start + per_line] for start in range(0, len(seeds), per_line)]
-        visible = _first(by_label, max_lines and max_lines // len(seed_lines))
-        table = _in_marks(visible, seed_lines, cell_width, name_width)
-        legend = _legend(rows)
-    if any(_held_out(variant_rows)[1] for variant_rows in visible.values()):
+        visible = _select_visible_variants(by_label, max_lines and max_lines // len(seed_lines))
+        table = _build_compact_table(visible, seed_lines, cell_width, name_width)
+        legend = _build_legend(rows)
+    if any(_format_held_out_accuracy(variant_rows)[1] for variant_rows in visible.values()):
         legend.append("(0.123) no seed has ended yet")
     if len(visible) < len(by_label):
         legend.append(f"and {len(by_label) - len(visible)} more variants")
     if not legend:
         return Group(table)
-    return Group(table, Text(_wrapped(legend, width), "dim"))
+    return Group(table, Text(_wrap_between_items(legend, width), "dim"))
 
 
-def _fitting(free_width: int) -> list[str]:
-    """As many columns of `FURTHER` as fit."""
+def _select_fitting_columns(free_width: int) -> list[str]:
+    """As many columns of `OPTIONAL_COLUMNS` as fit."""
     columns = []
-    for name in FURTHER:
-        free_width -= max(NUMBER, len(name)) + GAP
+    for name in OPTIONAL_COLUMNS:
+        free_width -= max(NUMBER_WIDTH, len(name)) + COLUMN_GAP
         if free_width >= 0:
             columns.append(name)
     return columns
 
 
-def told_apart(names: Sequence[str], width: int) -> list[str]:
+def shorten_names_uniquely(names: Sequence[str], width: int) -> list[str]:
     """Shortens names to `width` in the middle. If they would not all stay different, returns them unchanged."""
     for head in sorted(range(1, width - 1), key=lambda head: abs(head - width // 2)):
         tail = width - 1 - head
@@ -95,21 +95,23 @@ def told_apart(names: Sequence[str], width: int) -> list[str]:
     return list(names)
 
 
-def share_done(rows: Sequence[TrialRow]) -> float:
+def compute_fraction_done(rows: Sequence[TrialRow]) -> float:
     """The share of completed steps. A trial that has ended has no steps left, even if it ended early."""
     steps = sum(row.steps for row in rows)
     if not steps:
         return 0.0
-    return sum(row.steps if row.standing in FINISHED else row.step for row in rows) / steps
+    return sum(row.steps if row.standing in FINISHED_STATES else row.step for row in rows) / steps
 
 
-def mean(values: Iterable[float | None]) -> float | None:
+def mean_or_none(values: Iterable[float | None]) -> float | None:
     """The mean of the known values; None if there are none."""
     known = [value for value in values if value is not None]
     return statistics.mean(known) if known else None
 
 
-def _first(by_label: Mapping[str, list[TrialRow]], max_lines: int | None) -> dict[str, list[TrialRow]]:
+def _select_visible_variants(
+    by_label: Mapping[str, list[TrialRow]], max_lines: int | None
+) -> dict[str, list[TrialRow]]:
     """The variants that fit on the terminal: those with running trials first, then those with unfinished ones."""
     if max_lines is None or len(by_label) <= max_lines:
         return dict(by_label)
@@ -118,7 +120,7 @@ def _first(by_label: Mapping[str, list[TrialRow]], max_lines: int | None) -> dic
         states = {row.standing for row in by_label[label]}
         if TrialState.running in states:
             return 0
-        if states - set(FINISHED):
+        if states - set(FINISHED_STATES):
             return 1
         return 2
 
@@ -126,98 +128,106 @@ def _first(by_label: Mapping[str, list[TrialRow]], max_lines: int | None) -> dic
     return {label: rows for label, rows in by_label.items() if label in visible}
 
 
-def _in_words(by_label: Mapping[str, list[TrialRow]], seeds: Sequence[int], extra_columns: Sequence[str]) -> Table:
-    table = _table()
+def _build_wide_table(
+    by_label: Mapping[str, list[TrialRow]], seeds: Sequence[int], extra_columns: Sequence[str]
+) -> Table:
+    table = _make_borderless_table()
     for seed in seeds:
-        table.add_column(f"seed {seed}", min_width=WORD)
+        table.add_column(f"seed {seed}", min_width=WORD_WIDTH)
     for heading in ("held-out", *extra_columns):
-        table.add_column(heading, justify="right", min_width=NUMBER)
-    table.add_column("steps", justify="right", min_width=SHARE)
+        table.add_column(heading, justify="right", min_width=NUMBER_WIDTH)
+    table.add_column("steps", justify="right", min_width=PERCENT_WIDTH)
     for label, rows in by_label.items():
         by_seed = {row.seed: row for row in rows}
-        cells = [Text(_word(by_seed[seed]), _colour(by_seed[seed])) if seed in by_seed else "" for seed in seeds]
-        counted = [row for row in rows if row.standing in FINISHED] or rows
-        extra_cells = [metric(mean(row.metrics.get(FURTHER[name]) for row in counted)) for name in extra_columns]
-        table.add_row(Text(label), *cells, _held_out(rows)[0], *extra_cells, _share(rows))
+        cells = [
+            Text(_format_state(by_seed[seed]), _get_state_colour(by_seed[seed])) if seed in by_seed else ""
+            for seed in seeds
+        ]
+        counted = [row for row in rows if row.standing in FINISHED_STATES] or rows
+        extra_cells = [
+            format_metric(mean_or_none(row.metrics.get(OPTIONAL_COLUMNS[name]) for row in counted))
+            for name in extra_columns
+        ]
+        table.add_row(Text(label), *cells, _format_held_out_accuracy(rows)[0], *extra_cells, _format_percent_done(rows))
     return table
 
 
-def _in_marks(
+def _build_compact_table(
     by_label: Mapping[str, list[TrialRow]], seed_lines: Sequence[Sequence[int]], cell_width: int, name_width: int
 ) -> Table:
     """Builds a table with a short mark for each seed. Each entry of `seed_lines` gets its own line."""
-    table = _table(name_width)
+    table = _make_borderless_table(name_width)
     table.add_column("\n".join("".join(f"{seed:>{cell_width}}" for seed in line) for line in seed_lines), no_wrap=True)
-    table.add_column("held-out", justify="right", min_width=NUMBER)
-    table.add_column("steps", justify="right", min_width=SHARE)
-    for rows, name in zip(by_label.values(), told_apart(list(by_label), name_width), strict=True):
+    table.add_column("held-out", justify="right", min_width=NUMBER_WIDTH)
+    table.add_column("steps", justify="right", min_width=PERCENT_WIDTH)
+    for rows, name in zip(by_label.values(), shorten_names_uniquely(list(by_label), name_width), strict=True):
         by_seed = {row.seed: row for row in rows}
         marks = Text("\n").join(
-            Text.assemble(*(_mark(by_seed.get(seed), cell_width) for seed in line)) for line in seed_lines
+            Text.assemble(*(_format_state_mark(by_seed.get(seed), cell_width) for seed in line)) for line in seed_lines
         )
-        table.add_row(Text(name), marks, _held_out(rows)[0], _share(rows))
+        table.add_row(Text(name), marks, _format_held_out_accuracy(rows)[0], _format_percent_done(rows))
     return table
 
 
-def _table(name_width: int | None = None) -> Table:
+def _make_borderless_table(name_width: int | None = None) -> Table:
     """A table without borders, which would take the space of seeds."""
-    table = Table(box=None, pad_edge=False, padding=(0, GAP, 0, 0), header_style="bold")
+    table = Table(box=None, pad_edge=False, padding=(0, COLUMN_GAP, 0, 0), header_style="bold")
     table.add_column("variant", overflow="fold", max_width=name_width)
     return table
 
 
-def _legend(rows: Sequence[TrialRow]) -> list[str]:
+def _build_legend(rows: Sequence[TrialRow]) -> list[str]:
     """Explains the marks that are shown."""
     states = {row.standing for row in rows}
     running = ["45 running, percent of its steps"] if TrialState.running in states else []
-    return [*(f"{mark} {state}" for state, mark in MARKS.items() if state in states), *running]
+    return [*(f"{mark} {state}" for state, mark in STATE_MARKS.items() if state in states), *running]
 
 
-def _wrapped(items: Sequence[str], width: int) -> str:
+def _wrap_between_items(items: Sequence[str], width: int) -> str:
     """Wraps lines between items only."""
     text = "   ".join(item.replace(" ", NO_BREAK) for item in items)
     return textwrap.fill(text, width).replace(NO_BREAK, " ")
 
 
-def _share(rows: Sequence[TrialRow]) -> str:
+def _format_percent_done(rows: Sequence[TrialRow]) -> str:
     """The completed share of all seeds. 100% only if all have ended."""
-    ended = all(row.standing in FINISHED for row in rows)
-    return f"{share_done(rows) if ended else min(share_done(rows), 0.99):.0%}"
+    ended = all(row.standing in FINISHED_STATES for row in rows)
+    return f"{compute_fraction_done(rows) if ended else min(compute_fraction_done(rows), 0.99):.0%}"
 
 
-def _percent(row: TrialRow) -> int:
+def _compute_percent_done(row: TrialRow) -> int:
     """The percentage of completed steps. It is at most 99, because evaluation and saving follow the last step."""
     return min(99, 100 * row.step // row.steps) if row.steps else 0
 
 
-def _mark(row: TrialRow | None, width: int) -> tuple[str, str]:
+def _format_state_mark(row: TrialRow | None, width: int) -> tuple[str, str]:
     """The mark with its colour; empty if the variant does not have this seed."""
     if row is None:
         return " " * width, ""
-    mark = str(_percent(row)) if row.standing is TrialState.running else MARKS[row.standing]
-    return mark.rjust(width), _colour(row)
+    mark = str(_compute_percent_done(row)) if row.standing is TrialState.running else STATE_MARKS[row.standing]
+    return mark.rjust(width), _get_state_colour(row)
 
 
-def _colour(row: TrialRow) -> str:
-    return COLOURS.get(row.standing, "dim")
+def _get_state_colour(row: TrialRow) -> str:
+    return STATE_COLOURS.get(row.standing, "dim")
 
 
-def _word(row: TrialRow) -> str:
-    return f"running {_percent(row)}%" if row.standing is TrialState.running else str(row.standing)
+def _format_state(row: TrialRow) -> str:
+    return f"running {_compute_percent_done(row)}%" if row.standing is TrialState.running else str(row.standing)
 
 
-def _held_out(rows: Sequence[TrialRow]) -> tuple[str, bool]:
+def _format_held_out_accuracy(rows: Sequence[TrialRow]) -> tuple[str, bool]:
     """The mean held-out accuracy of the seeds that have ended, and False.
 
     If no seed has ended, the mean of all seeds in brackets, and True.
     """
-    ended = mean(held_out_accuracy(row.metrics) for row in rows if row.standing in FINISHED)
+    ended = mean_or_none(held_out_accuracy(row.metrics) for row in rows if row.standing in FINISHED_STATES)
     if ended is not None:
-        return metric(ended), False
-    newest = mean(held_out_accuracy(row.metrics) for row in rows)
-    return (f"({metric(newest)})", True) if newest is not None else ("", False)
+        return format_metric(ended), False
+    newest = mean_or_none(held_out_accuracy(row.metrics) for row in rows)
+    return (f"({format_metric(newest)})", True) if newest is not None else ("", False)
 
 
-def metric(value: float | None) -> str:
+def format_metric(value: float | None) -> str:
     """Formats a metric with three decimals. Returns an empty string if it was not measured."""
     return "" if value is None or math.isnan(value) else format_keeping_nonzero(value, ".3f")

@@ -16,23 +16,23 @@ from minrl.core.addresses import public
 from minrl.core.escapes import for_chat
 from minrl.core.nonfatal import warn_on_error
 from minrl.sweeps.planning.ledger import TrialRow, TrialState
-from minrl.sweeps.progress.table import count_states
+from minrl.sweeps.progress.table import format_state_counts
 
-PATIENCE_S = 10.0  # the sweep waits for this time at most
-MOST_NAMED = 3  # failures that are named
-WEB = ("https://", "http://")
+NOTIFY_TIMEOUT_S = 10.0  # the sweep waits for this time at most
+MAX_LISTED_FAILURES = 3  # failures that are named
+WEBHOOK_SCHEMES = ("https://", "http://")
 
 log = logging.getLogger(__name__)
 
 
-def news(sweep: str, rows: Sequence[TrialRow]) -> str:
+def format_notification(sweep: str, rows: Sequence[TrialRow]) -> str:
     """Sums up a sweep, as in ``my_ablation: 9 done, 1 failed. grpo, seed 1: out of memory``."""
     failed = [f"{row.name}: {row.reason}" for row in rows if row.standing is TrialState.failed]
-    more = [f"and {len(failed) - MOST_NAMED} more"] if len(failed) > MOST_NAMED else []
-    return ". ".join([f"{sweep}: {count_states(rows)}", *failed[:MOST_NAMED], *more])
+    more = [f"and {len(failed) - MAX_LISTED_FAILURES} more"] if len(failed) > MAX_LISTED_FAILURES else []
+    return ". ".join([f"{sweep}: {format_state_counts(rows)}", *failed[:MAX_LISTED_FAILURES], *more])
 
 
-def tell(target: str | None, sweep: str, text: str) -> None:
+def send_notification(target: str | None, sweep: str, text: str) -> None:
     """Posts ``{"text": text}`` to a web address, the format of chat services, or runs a command.
 
     The command gets the text as input and in MINRL_TEXT, and the sweep's name in MINRL_SWEEP. Errors only cause a
@@ -41,23 +41,27 @@ def tell(target: str | None, sweep: str, text: str) -> None:
     if target is None:
         return
     with warn_on_error("--notify"):
-        problem = _post(target, text) if target.startswith(WEB) else _run(target, sweep, text)
+        problem = (
+            _post_to_webhook(target, text)
+            if target.startswith(WEBHOOK_SCHEMES)
+            else _run_notify_command(target, sweep, text)
+        )
         if problem is not None:
             log.warning("--notify could not report %s: %s", sweep, problem)
 
 
-def _post(address: str, text: str) -> str | None:
+def _post_to_webhook(address: str, text: str) -> str | None:
     """Returns an error message, or None."""
     content = json.dumps({"text": for_chat(text)}).encode()
     request = urllib.request.Request(address, content, {"Content-Type": "application/json"})
     try:
-        with urllib.request.urlopen(request, timeout=PATIENCE_S):
+        with urllib.request.urlopen(request, timeout=NOTIFY_TIMEOUT_S):
             return None
     except (OSError, ValueError, HTTPException) as error:  # includes the errors of urllib
         return f"{public(address)} does not take it ({error})"
 
 
-def _run(command: str, sweep: str, text: str) -> str | None:
+def _run_notify_command(command: str, sweep: str, text: str) -> str | None:
     """Returns an error message, or None. After a timeout, all processes of the command are killed."""
     with subprocess.Popen(
         command,
@@ -70,11 +74,11 @@ def _run(command: str, sweep: str, text: str) -> str | None:
         stderr=subprocess.STDOUT,
     ) as process:
         try:
-            output, _ = process.communicate(text, PATIENCE_S)
+            output, _ = process.communicate(text, NOTIFY_TIMEOUT_S)
         except subprocess.TimeoutExpired:
             with suppress(ProcessLookupError):
                 os.killpg(process.pid, signal.SIGKILL)
-            return f"the command did not end within {PATIENCE_S:g} s"
+            return f"the command did not end within {NOTIFY_TIMEOUT_S:g} s"
     if not process.returncode:
         return None
     lines = output.strip().splitlines()

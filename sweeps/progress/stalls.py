@@ -14,7 +14,7 @@ FIRST_STEP_STALL_S = 1800.0  # the time of a step is not known yet
 STALL_STEPS, EVALUATION_STALL_STEPS = 5, 50  # in multiples of the trial's mean step
 
 
-class StallWatch:
+class StallDetector:
     """Remembers since when each trial has been in its phase."""
 
     def __init__(self) -> None:
@@ -28,13 +28,13 @@ class StallWatch:
         lines = []
         for phase, row in phases.items():
             waited_s = now - self._phase_started_at[phase]
-            if waited_s > _stall_limit_s(row):
+            if waited_s > _compute_stall_timeout_s(row):
                 self._phase_started_at[phase] = math.inf
                 lines.append(f"{row.name} may hang: it has reported nothing for {duration(waited_s)} ({row.doing})")
         return lines
 
 
-def _stall_limit_s(row: TrialRow) -> float:
+def _compute_stall_timeout_s(row: TrialRow) -> float:
     if not row.step or keys.PERF_WALL_TIME not in row.metrics:
         return FIRST_STEP_STALL_S
     steps = EVALUATION_STALL_STEPS if "evaluating" in (row.doing or "") else STALL_STEPS

@@ -14,18 +14,18 @@ from minrl.core import keys
 from minrl.core.durations import duration
 from minrl.core.text_table import Cell, Styled, TextTable
 from minrl.core.values import few
-from minrl.sweeps.planning.ledger import FINISHED, TrialRow, TrialState
-from minrl.sweeps.progress.late import SHOWN, levels
-from minrl.sweeps.progress.matrix import COLOURS, mean, metric, share_done
+from minrl.sweeps.planning.ledger import FINISHED_STATES, TrialRow, TrialState
+from minrl.sweeps.progress.late import SUMMARY_METRICS, measure_summary_endpoints
+from minrl.sweeps.progress.matrix import STATE_COLOURS, compute_fraction_done, format_metric, mean_or_none
 from minrl.trainer.config.base_evaluation import NO_BASE_EVALUATION
 from minrl.trainer.records.directory import TrialRecord
 from minrl.trainer.trial.display.progress import held_out_accuracy
 
 LONG_STEP_S = 10.0  # after this time in a step, a running trial is shown with its current activity
-NAMED = 4  # maximum number of trials that are described individually
+MAX_LISTED_TRIALS = 4  # maximum number of trials that are described individually
 
 
-def trial_table(rows: Sequence[TrialRow]) -> TextTable:
+def build_trial_table(rows: Sequence[TrialRow]) -> TextTable:
     """One row per trial: state, step, the newest accuracy, entropy and KL, and the time left."""
     headings = ["\nvariant", "\nseed", "\nstate", "\nstep", "training\naccuracy", "last\nentropy", "last\nKL"]
     if any(row.standing is TrialState.running for row in rows):
@@ -35,9 +35,9 @@ def trial_table(rows: Sequence[TrialRow]) -> TextTable:
         cells: list[Cell] = [
             row.label,
             row.seed,
-            Styled(_state(row), COLOURS.get(row.standing, "dim")),
+            Styled(_describe_state(row), STATE_COLOURS.get(row.standing, "dim")),
             row.progress,
-            *(metric(row.metrics.get(key)) for key in SHOWN),
+            *(format_metric(row.metrics.get(key)) for key in SUMMARY_METRICS),
         ]
         if row.standing is TrialState.running:
             cells.append(duration(row.seconds_left))
@@ -45,14 +45,14 @@ def trial_table(rows: Sequence[TrialRow]) -> TextTable:
     return TextTable(headings, lines, "lrlr")
 
 
-def _state(row: TrialRow) -> str:
+def _describe_state(row: TrialRow) -> str:
     """The current activity if a step takes long. Otherwise nothing in the table would change for minutes."""
     silent_s = time.time() - (row.updated_at or 0.0)
     return row.doing if row.doing and silent_s > LONG_STEP_S else str(row.standing)
 
 
 @dataclass(frozen=True)
-class Outcome:
+class SweepComparison:
     """The results of `minrl compare` for a sweep.
 
     levels: accuracy, entropy and KL of each variant, as means over runs. finding: the answer.
@@ -69,64 +69,67 @@ class Outcome:
     final_variants: Collection[str] = ()
 
 
-def summary_table(rows: Sequence[TrialRow], outcome: Outcome | None) -> Group:
+def build_sweep_summary_table(rows: Sequence[TrialRow], outcome: SweepComparison | None) -> Group:
     """One row per variant: means over finished seeds of held-out accuracy before and after, entropy and KL.
 
     A note follows if before and after are from different evaluations.
     """
     number_headings = ["\nseeds", "held-out\nbefore", "accuracy\nafter", "\nentropy", "\nKL"]
-    marks = {**not_done(rows), **(outcome.marks if outcome else {})}
+    marks = {**describe_trials_not_done(rows), **(outcome.marks if outcome else {})}
     by_label: dict[str, list[TrialRow]] = {row.label: [] for row in rows}
     for row in rows:
-        if row.standing in FINISHED:
+        if row.standing in FINISHED_STATES:
             by_label[row.label].append(row)
-    trial_levels, is_final = levels(rows) if outcome is None else ({}, False)
+    trial_levels, is_final = measure_summary_endpoints(rows) if outcome is None else ({}, False)
     notes = []
     lines = []
     for label, ended in by_label.items():
         if outcome is None:
-            values = [metric(mean(trial_values)) for trial_values in trial_levels.get(label, [[]] * len(SHOWN))]
+            values = [
+                format_metric(mean_or_none(trial_values))
+                for trial_values in trial_levels.get(label, [[]] * len(SUMMARY_METRICS))
+            ]
         else:
-            values = list(map(metric, outcome.levels.get(label, [None] * len(SHOWN))))
+            values = list(map(format_metric, outcome.levels.get(label, [None] * len(SUMMARY_METRICS))))
             is_final = label in outcome.final_variants
-        initial_accuracy = _base_accuracy(ended) if is_final else None
+        initial_accuracy = _compute_base_model_accuracy(ended) if is_final else None
         if initial_accuracy is None:
-            initial_accuracy = mean(map(_first_accuracy, ended))
+            initial_accuracy = mean_or_none(map(_read_initial_accuracy, ended))
             if is_final and initial_accuracy is not None:
                 notes = [Text(NO_BASE_EVALUATION, "dim")]
         mark = [marks.get(label, "")] if marks else []
-        lines.append([label, str(len(ended)), metric(initial_accuracy), *values, *mark])
+        lines.append([label, str(len(ended)), format_metric(initial_accuracy), *values, *mark])
     headings = ["\nvariant", *number_headings]
     if marks:
         headings.append("\nruns")
     return Group(TextTable(headings, lines, f"l{'r' * len(number_headings)}l"), *notes)
 
 
-def not_done(rows: Sequence[TrialRow]) -> dict[str, str]:
+def describe_trials_not_done(rows: Sequence[TrialRow]) -> dict[str, str]:
     """``1 interrupted, 2 diverged``, for each variant that has trials which are not done."""
     by_label: dict[str, list[TrialRow]] = {}
     for row in rows:
         if row.standing is not TrialState.done:
             by_label.setdefault(row.label, []).append(row)
-    return {label: count_states(variant_rows) for label, variant_rows in by_label.items()}
+    return {label: format_state_counts(variant_rows) for label, variant_rows in by_label.items()}
 
 
-def _base_accuracy(rows: Sequence[TrialRow]) -> float | None:
+def _compute_base_model_accuracy(rows: Sequence[TrialRow]) -> float | None:
     """The mean accuracy of the trials' base models in the final evaluation; None unless all trials have it."""
     prefix = keys.base_final(keys.VAL_ALL, keys.AVERAGE_AT)
     values = [value for row in rows for key, value in row.metrics.items() if key.startswith(prefix)]
-    return mean(values) if len(values) == len(rows) else None
+    return mean_or_none(values) if len(values) == len(rows) else None
 
 
-def _first_accuracy(row: TrialRow) -> float | None:
+def _read_initial_accuracy(row: TrialRow) -> float | None:
     """The held-out accuracy at step 0."""
     first = TrialRecord(row.path).first_metrics()
     return held_out_accuracy(first.metrics) if first and first.step == 0 else None
 
 
-def print_differences(by_variant: Mapping[str, Mapping[str, str]], console: Console) -> None:
+def print_differing_settings(by_variant: Mapping[str, Mapping[str, str]], console: Console) -> None:
     """Prints one line per variant with the settings that differ."""
-    settings_by_label = common_and_own(by_variant)
+    settings_by_label = format_settings_by_variant(by_variant)
     if not settings_by_label:
         return
     console.print("settings that differ", style="italic")
@@ -140,7 +143,7 @@ def print_differences(by_variant: Mapping[str, Mapping[str, str]], console: Cons
         console.print(f"  {label:{width}}  {settings or '-'}", soft_wrap=True)
 
 
-def common_and_own(by_variant: Mapping[str, Mapping[str, str]]) -> dict[str, str]:
+def format_settings_by_variant(by_variant: Mapping[str, Mapping[str, str]]) -> dict[str, str]:
     """For each variant, the settings that differ from most others, and the most frequent values under "most have".
 
     With two variants, both get all settings. `by_variant` contains the values of settings that are not the same for
@@ -161,72 +164,80 @@ def common_and_own(by_variant: Mapping[str, Mapping[str, str]]) -> dict[str, str
     }
 
 
-def count_states(rows: Sequence[TrialRow]) -> str:
+def format_state_counts(rows: Sequence[TrialRow]) -> str:
     """``3 done, 2 running, 7 planned``, in the order of `TrialState`."""
     counts = {state: sum(row.standing is state for row in rows) for state in TrialState}
     return ", ".join(f"{count} {state}" for state, count in counts.items() if count) or "no trials"
 
 
-def headline(rows: Sequence[TrialRow], sweep: str, rest: str) -> str:
+def format_progress_headline(rows: Sequence[TrialRow], sweep: str, rest: str) -> str:
     """``quickstart: 2 done, 2 running, 4 planned · 130 of 400 steps · about 3 min left``. `rest` is the last part."""
     steps_done = sum(row.step for row in rows)
     steps = sum(row.steps for row in rows)
     total = f" of {steps:,}" if all(row.steps for row in rows) else ""
-    done = f"{steps_done:,}{total} steps" if steps_done and share_done(rows) < 1 else ""
-    return " · ".join(filter(None, (f"{sweep}: {count_states(rows)}", done, rest)))
+    done = f"{steps_done:,}{total} steps" if steps_done and compute_fraction_done(rows) < 1 else ""
+    return " · ".join(filter(None, (f"{sweep}: {format_state_counts(rows)}", done, rest)))
 
 
-def details(rows: Sequence[TrialRow]) -> list[Text]:
+def format_trial_details(rows: Sequence[TrialRow]) -> list[Text]:
     """What does not fit into the matrix: the progress of running and interrupted trials, and why others ended early.
 
     Failed trials are shown with their log.
     """
-    lines = _few(rows, TrialState.running, _at) + _few(rows, TrialState.interrupted, _why)
+    lines = _describe_trials_in_state(rows, TrialState.running, _describe_progress) + _describe_trials_in_state(
+        rows, TrialState.interrupted, _describe_step_and_reason
+    )
     early = (TrialState.diverged, TrialState.stopped)
-    lines += [Text(f"{row.standing}: {row.name}: {_why(row)}") for row in rows if row.standing in early]
-    lines += _went_on([row for row in rows if row.died and row.standing is not TrialState.failed])
+    lines += [
+        Text(f"{row.standing}: {row.name}: {_describe_step_and_reason(row)}") for row in rows if row.standing in early
+    ]
+    lines += _describe_restarts([row for row in rows if row.died and row.standing is not TrialState.failed])
     num_outdated = sum(bool(row.other_code) for row in rows)
     if num_outdated:
         lines.append(Text(f"{num_outdated} computed by an earlier version of the trainer, whose numbers may differ"))
     for row in rows:
         if row.standing is TrialState.failed:
             log = "" if row.path.is_file() else f"\n  log: {row.path / 'log.txt'}"  # an archive has no logs
-            lines.append(Text(f"failed: {row.name}: {row.reason or _why(row)}{log}", "red"))
+            lines.append(Text(f"failed: {row.name}: {row.reason or _describe_step_and_reason(row)}{log}", "red"))
     return lines
 
 
-def _few(rows: Sequence[TrialRow], state: TrialState, describe_row: Callable[[TrialRow], str]) -> list[Text]:
+def _describe_trials_in_state(
+    rows: Sequence[TrialRow], state: TrialState, describe_row: Callable[[TrialRow], str]
+) -> list[Text]:
     """Lines for the first trials with this state, and the number of the others."""
     matching = [row for row in rows if row.standing is state]
-    lines = [Text(f"{state}: {row.name}: {describe_row(row)}") for row in matching[:NAMED]]
-    return lines + ([Text(f"{state}: {len(matching) - NAMED} more")] if len(matching) > NAMED else [])
+    lines = [Text(f"{state}: {row.name}: {describe_row(row)}") for row in matching[:MAX_LISTED_TRIALS]]
+    return lines + (
+        [Text(f"{state}: {len(matching) - MAX_LISTED_TRIALS} more")] if len(matching) > MAX_LISTED_TRIALS else []
+    )
 
 
-def _at(row: TrialRow) -> str:
+def _describe_progress(row: TrialRow) -> str:
     """``step 12/50, 1 min left``, or the trial's current activity before its first step and in long steps."""
-    if not row.step or _state(row) == row.doing:
+    if not row.step or _describe_state(row) == row.doing:
         return row.doing or "starting"
     left = duration(row.seconds_left)
     return f"step {row.progress}" + (f", {left} left" if left else "")
 
 
-def _went_on(rows: Sequence[TrialRow]) -> list[Text]:
+def _describe_restarts(rows: Sequence[TrialRow]) -> list[Text]:
     """A single line for all, because a machine that fails can affect many trials."""
     names = [row.name + (f", {row.died} times" if row.died > 1 else "") for row in rows]
-    return [Text(f"resumed after a process had died: {few(names, NAMED, '; ')}")] if rows else []
+    return [Text(f"resumed after a process had died: {few(names, MAX_LISTED_TRIALS, '; ')}")] if rows else []
 
 
-def _why(row: TrialRow) -> str:
+def _describe_step_and_reason(row: TrialRow) -> str:
     return f"step {row.progress}" + (f", {row.reason}" if row.reason else "")
 
 
-def warning_lines(rows: Sequence[TrialRow]) -> dict[str, Text]:
+def format_trial_warnings(rows: Sequence[TrialRow]) -> dict[str, Text]:
     """One line for each distinct warning, with the trials that have it."""
-    trials_by_warning = with_trials((row.name, row.warnings) for row in rows)
+    trials_by_warning = group_trials_by_warning((row.name, row.warnings) for row in rows)
     return {warning: Text(f"warning: {names}: {warning}", "yellow") for warning, names in trials_by_warning.items()}
 
 
-def with_trials(warnings: Iterable[tuple[str, Sequence[str]]]) -> dict[str, str]:
+def group_trials_by_warning(warnings: Iterable[tuple[str, Sequence[str]]]) -> dict[str, str]:
     """From the name and the warnings of each trial: each warning, with ``grpo, seed 0; grpo, seed 1 and 4 more``."""
     names: dict[str, list[str]] = {}
     for name, lines in warnings:
@@ -235,6 +246,6 @@ def with_trials(warnings: Iterable[tuple[str, Sequence[str]]]) -> dict[str, str]
     return {line: few(trial_names, 2, "; ") for line, trial_names in names.items()}
 
 
-def print_details(rows: Sequence[TrialRow], console: Console) -> None:
-    for line in (*details(rows), *warning_lines(rows).values()):
+def print_trial_details(rows: Sequence[TrialRow], console: Console) -> None:
+    for line in (*format_trial_details(rows), *format_trial_warnings(rows).values()):
         console.print(line, soft_wrap=True)

@@ -17,18 +17,18 @@ from minrl.core.durations import duration
 from minrl.core.errors import DamagedError
 from minrl.core.files import read_sealed, write_sealed
 from minrl.core.nonfatal import open_display, warn_on_error
-from minrl.sweeps.planning.estimate.pace import time_left
-from minrl.sweeps.planning.ledger import ENDED, TrialRow, TrialState
-from minrl.sweeps.progress.late import SHOWN
-from minrl.sweeps.progress.matrix import matrix, metric, share_done
-from minrl.sweeps.progress.stalls import StallWatch
-from minrl.sweeps.progress.table import details, headline, warning_lines
+from minrl.sweeps.planning.estimate.pace import estimate_seconds_left
+from minrl.sweeps.planning.ledger import FINISHED_OR_FAILED, TrialRow, TrialState
+from minrl.sweeps.progress.late import SUMMARY_METRICS
+from minrl.sweeps.progress.matrix import compute_fraction_done, format_metric, render_status_matrix
+from minrl.sweeps.progress.stalls import StallDetector
+from minrl.sweeps.progress.table import format_progress_headline, format_trial_details, format_trial_warnings
 from minrl.trainer.trial.display.progress import PROGRESS_DISPLAY, held_out_accuracy
 
 SUMMARY_EVERY_S = 30.0
-DETAILS = 5  # maximum number of details in a live display
-AROUND = 4  # its other lines: the heading of the table, two for the legend, one for the cursor
-NOTED = ".progress.json"
+MAX_DETAIL_LINES = 5  # maximum number of details in a live display
+RESERVED_LINES = 4  # its other lines: the heading of the table, two for the legend, one for the cursor
+PROGRESS_FILE = ".progress.json"
 ReadRows = Callable[[], list[TrialRow]]
 
 
@@ -61,13 +61,13 @@ class SweepProgress:
         self._rows: list[TrialRow] = []
         self._read_at = -1.0
         self._warned: set[str] = set()
-        self._stalls = StallWatch()
+        self._stalls = StallDetector()
 
     def save_timing(self, sweep_dir: Path) -> None:
         """Saves the inputs of the time estimate, so that other processes show the same remaining time."""
-        self._done_before = share_done(self.rows())
+        self._done_before = compute_fraction_done(self.rows())
         timing = {"at_a_time": self._concurrency, "since": self._since, "expected": self._expected}
-        write_sealed(sweep_dir / NOTED, {**timing, "done_before": self._done_before})
+        write_sealed(sweep_dir / PROGRESS_FILE, {**timing, "done_before": self._done_before})
 
     def rows(self, now: bool = False) -> list[TrialRow]:
         if now or self._read_at < 0 or time.monotonic() - self._read_at >= 1.0:
@@ -81,7 +81,7 @@ class SweepProgress:
 
     def take_new_warnings(self) -> list[Text]:
         """The warnings that no earlier call has returned."""
-        lines = warning_lines(self.rows())
+        lines = format_trial_warnings(self.rows())
         new = [line for warning, line in lines.items() if warning not in self._warned]
         self._warned.update(lines)
         stalls = self._stalls.report_new_stalls(self.rows(), time.monotonic())
@@ -93,26 +93,30 @@ class SweepProgress:
         seconds_left = None
         with warn_on_error("the estimate of the remaining time"):
             seconds_left = self._estimate_seconds_left(rows)
-        return headline(rows, self._sweep, f"about {duration(seconds_left)} left" if seconds_left else "")
+        return format_progress_headline(
+            rows, self._sweep, f"about {duration(seconds_left)} left" if seconds_left else ""
+        )
 
     def _estimate_seconds_left(self, rows: Sequence[TrialRow]) -> float | None:
         """Uses the expected time until a trial has ended, because first steps do not include loading and evaluation."""
-        if self._expected is not None and not any(row.standing in ENDED for row in self._select_started(rows)):
-            done = share_done(rows)
+        if self._expected is not None and not any(
+            row.standing in FINISHED_OR_FAILED for row in self._select_started(rows)
+        ):
+            done = compute_fraction_done(rows)
             self._done_before = done if self._done_before is None else self._done_before
             return self._expected * (1 - done) / max(1 - self._done_before, 1e-9)
         running = sum(row.standing is TrialState.running for row in rows)
-        return time_left(rows, self._concurrency or max(running, 1), self._since)
+        return estimate_seconds_left(rows, self._concurrency or max(running, 1), self._since)
 
     def _select_started(self, rows: Sequence[TrialRow]) -> list[TrialRow]:
         """The trials that have reported progress since this submission started."""
         return [row for row in rows if (row.updated_at or 0.0) > self._since]
 
 
-def noted(sweep_dir: Path) -> dict[str, Any]:
+def load_progress_timing(sweep_dir: Path) -> dict[str, Any]:
     """The arguments of `SweepProgress` in the process that runs the sweep; empty if it has not stored any."""
     try:
-        return read_sealed(sweep_dir / NOTED)
+        return read_sealed(sweep_dir / PROGRESS_FILE)
     except (FileNotFoundError, DamagedError):
         return {}
 
@@ -136,13 +140,13 @@ class LiveView:
     def __exit__(self, kind: type[BaseException] | None, error: BaseException | None, tb: TracebackType | None) -> None:
         self._live.stop()
         self._progress.rows(now=True)
-        _warn(self._console, self._progress)
+        _print_new_warnings(self._console, self._progress)
 
     def refresh(self, activity: str = "") -> None:
-        if _kind(activity) != _kind(self._activity):
+        if _strip_progress(activity) != _strip_progress(self._activity):
             self._since = time.monotonic()
         self._activity = activity
-        _warn(self._console, self._progress)
+        _print_new_warnings(self._console, self._progress)
 
     def print_line(self, text: str) -> None:
         self._console.print(text)
@@ -155,16 +159,18 @@ class LiveView:
     def _build_table(self) -> RenderableType:
         rows = self._progress.rows()
         waited = f"{self._activity}, for {duration(time.monotonic() - self._since)}" if self._activity else ""
-        detail_lines = details(rows)
-        below = detail_lines[:DETAILS]
-        if len(detail_lines) > DETAILS:
-            below.append(Text(f"and {len(detail_lines) - DETAILS} more"))
+        detail_lines = format_trial_details(rows)
+        below = detail_lines[:MAX_DETAIL_LINES]
+        if len(detail_lines) > MAX_DETAIL_LINES:
+            below.append(Text(f"and {len(detail_lines) - MAX_DETAIL_LINES} more"))
         heading = [Text(self._progress.format_headline(), "bold"), Text(self._progress.description, "dim")]
         if waited:
             heading.append(Text(waited, "cyan"))
         size = self._console.size
         used_lines = sum(len(text.wrap(self._console, size.width)) for text in (*heading, *below))
-        return Group(*heading, matrix(rows, size.width, max(3, size.height - used_lines - AROUND)), *below)
+        return Group(
+            *heading, render_status_matrix(rows, size.width, max(3, size.height - used_lines - RESERVED_LINES)), *below
+        )
 
 
 class PlainView:
@@ -177,25 +183,25 @@ class PlainView:
         self._printed_ids: set[str] = set()
 
     def __enter__(self) -> Self:
-        self._printed_ids = {row.trial_id for row in self._progress.rows() if row.standing in ENDED}
+        self._printed_ids = {row.trial_id for row in self._progress.rows() if row.standing in FINISHED_OR_FAILED}
         if self._activity:
-            self.print_line(_kind(self._activity))
+            self.print_line(_strip_progress(self._activity))
         return self
 
     def __exit__(self, kind: type[BaseException] | None, error: BaseException | None, tb: TracebackType | None) -> None:
         self._print_ended_trials(self._progress.rows(now=True))
-        _warn(self._console, self._progress)
+        _print_new_warnings(self._console, self._progress)
 
     def refresh(self, activity: str = "") -> None:
         """Prints immediately what all trials are waiting for. Its progress is part of the next summary."""
-        if activity and _kind(activity) != _kind(self._activity):
-            self.print_line(_kind(activity))
+        if activity and _strip_progress(activity) != _strip_progress(self._activity):
+            self.print_line(_strip_progress(activity))
         self._activity = activity
         self._print_ended_trials(self._progress.rows())
-        _warn(self._console, self._progress)
+        _print_new_warnings(self._console, self._progress)
         if time.monotonic() - self._last_summary_at >= SUMMARY_EVERY_S:
             self._last_summary_at = time.monotonic()
-            phase = activity or _phases(self._progress.rows())
+            phase = activity or _describe_running_phases(self._progress.rows())
             self.print_line(" · ".join(filter(None, (self._progress.format_headline(), phase))))
 
     def print_line(self, text: str) -> None:
@@ -204,14 +210,16 @@ class PlainView:
     def _print_ended_trials(self, rows: Sequence[TrialRow]) -> None:
         """Prints trials that have ended. One that failed earlier is printed again after this submission has run it."""
         for row in rows:
-            if row.standing not in ENDED:
+            if row.standing not in FINISHED_OR_FAILED:
                 self._printed_ids.discard(row.trial_id)
             elif row.trial_id not in self._printed_ids:
                 self._printed_ids.add(row.trial_id)
-                self.print_line(_ended_line(row))
+                self.print_line(_describe_ended_trial(row))
 
 
-def view(console: Console, progress: SweepProgress, activity: str = "") -> AbstractContextManager[LiveView | PlainView]:
+def make_progress_view(
+    console: Console, progress: SweepProgress, activity: str = ""
+) -> AbstractContextManager[LiveView | PlainView]:
     """The view for this kind of output."""
     if console.is_terminal:
         return LiveView(console, progress, activity)
@@ -237,37 +245,37 @@ class NonfatalView:
 
 @contextmanager
 def open_nonfatal_view(console: Console, progress: SweepProgress, activity: str = "") -> Iterator[NonfatalView]:
-    with open_display(PROGRESS_DISPLAY, lambda: view(console, progress, activity)) as opened:
+    with open_display(PROGRESS_DISPLAY, lambda: make_progress_view(console, progress, activity)) as opened:
         yield NonfatalView(opened)
 
 
-def watch(console: Console, progress: SweepProgress, is_running: Callable[[], bool]) -> None:
+def watch_sweep(console: Console, progress: SweepProgress, is_running: Callable[[], bool]) -> None:
     """Shows a sweep that another process runs, until it has ended or the user presses Ctrl-C."""
-    with view(console, progress) as display:
+    with make_progress_view(console, progress) as display:
         while is_running():
             display.refresh()
             time.sleep(1.0)
 
 
-def _warn(console: Console, progress: SweepProgress) -> None:
+def _print_new_warnings(console: Console, progress: SweepProgress) -> None:
     for line in progress.take_new_warnings():
         console.print(line, soft_wrap=True)
 
 
-def _phases(rows: Sequence[TrialRow]) -> str:
+def _describe_running_phases(rows: Sequence[TrialRow]) -> str:
     """What the first running trials are doing, such as loading the model."""
     running = [row for row in rows if row.standing is TrialState.running and row.doing]
     return "; ".join(f"{row.name}: {row.doing}" for row in running[:2])
 
 
-def _kind(activity: str) -> str:
+def _strip_progress(activity: str) -> str:
     """The activity without its progress."""
     return activity.partition(":")[0]
 
 
-def _ended_line(row: TrialRow) -> str:
-    train_accuracy, entropy, kl = (metric(row.metrics.get(key)) for key in SHOWN)
-    held_out = metric(held_out_accuracy(row.metrics))
+def _describe_ended_trial(row: TrialRow) -> str:
+    train_accuracy, entropy, kl = (format_metric(row.metrics.get(key)) for key in SUMMARY_METRICS)
+    held_out = format_metric(held_out_accuracy(row.metrics))
     accuracy = f"held-out accuracy {held_out}" if held_out else f"training accuracy {train_accuracy}"
     optional_metrics = {"last entropy": entropy, "last KL": kl}  # other trainers may not log them
     numbers = [accuracy, *(f"{name} {value}" for name, value in optional_metrics.items() if value)]

@@ -30,7 +30,7 @@ from minrl.sweeps.storage.stopping import StopRequest
 from minrl.trainer.config import TrialConfig
 from minrl.trainer.records.owner import is_process_alive
 
-ENVIRONMENT = {
+RAY_ENV_VARS = {
     "RAY_AIR_NEW_OUTPUT": "0",
     "RAY_CHDIR_TO_TRIAL_DIR": "0",
     "RAY_USAGE_STATS_ENABLED": "0",
@@ -39,11 +39,11 @@ ENVIRONMENT = {
     "TUNE_GLOBAL_CHECKPOINT_S": "inf",  # trials have their own checkpoints, so Tune's are never used
     "TUNE_PRINT_ALL_TRIAL_ERRORS": "0",
 }
-START_PATIENCE_S = 60  # for Ray's server, which takes longer than Ray's own 20 seconds if all cores are busy
+START_TIMEOUT_S = 60  # for Ray's server, which takes longer than Ray's own 20 seconds if all cores are busy
 START_ATTEMPTS = 3  # Ray gives its agents a fixed 15 s to load, too little on a busy machine or a cold network disk
-END_PATIENCE_S = 5.0  # for workers, which check every second whether their daemon still runs
+SHUTDOWN_TIMEOUT_S = 5.0  # for workers, which check every second whether their daemon still runs
 OBJECT_STORE_BYTES = 128 * 2**20  # only the jobs' configurations are stored there
-CONSTANTS = "ray._private.ray_constants"
+RAY_CONSTANTS_MODULE = "ray._private.ray_constants"
 TESTED_RAY = "ray==2.60.0"
 
 _daemons: list[psutil.Process] = []  # Ray's server and its daemon, if this process started them
@@ -54,84 +54,84 @@ class _SlowStartError(MachineError):
 
 
 @contextmanager
-def connected(
+def connect_to_ray(
     address: str | None, stop: StopRequest, trials: Sequence[TrialConfig], concurrency: int | None
 ) -> Iterator[None]:
     """Starts Ray, or connects to the cluster at `address`. After the block, all processes started here have ended.
 
     `trials` will run, `concurrency` at a time. A nested block uses the same Ray, and ends it.
     """
-    os.environ.update(ENVIRONMENT)
+    os.environ.update(RAY_ENV_VARS)
     try:
         if not ray.is_initialized():
-            _begin_patiently(address, stop, trials, concurrency)
+            _init_ray_with_retries(address, stop, trials, concurrency)
             if address is None:
                 _check_loopback()
         yield
     finally:
-        _end()
+        _shut_down_ray()
 
 
-def _begin_patiently(
+def _init_ray_with_retries(
     address: str | None, stop: StopRequest, trials: Sequence[TrialConfig], concurrency: int | None
 ) -> None:
     for attempt in range(1, START_ATTEMPTS + 1):
         try:
-            _begin(address, stop, trials, concurrency)
+            _init_ray(address, stop, trials, concurrency)
             return
         except _SlowStartError:
             if attempt == START_ATTEMPTS or stop.is_requested():
                 raise
-            _end()
+            _shut_down_ray()
 
 
-def _begin(address: str | None, stop: StopRequest, trials: Sequence[TrialConfig], concurrency: int | None) -> None:
+def _init_ray(address: str | None, stop: StopRequest, trials: Sequence[TrialConfig], concurrency: int | None) -> None:
     earlier_children = psutil.Process().children()
     # After a signal, trials still finish their step. This needs Ray's daemons, so they must not receive SIGTERM. Ray
     # also replaces this process's handler of SIGTERM, so signals are delayed until `stop.install`. SIGINT is delayed
     # too, because a process whose `ray.init` was interrupted crashes when it exits.
     with stop.defer_signals(), signals_blocked():
-        _forget_token()
+        _reset_auth_token_cache()
         try:
             if address is None:
-                _start(trials, concurrency)
+                _start_local_ray(trials, concurrency)
             else:
-                _join(address)
+                _join_cluster(address)
         finally:
             _daemons.extend(child for child in psutil.Process().children() if child not in earlier_children)
             stop.install()
 
 
-def _end() -> None:
+def _shut_down_ray() -> None:
     """Ends Ray with all of its processes.
 
     `ray.shutdown` waits only for the daemons, and workers may run for some seconds longer on a busy machine.
     """
-    started = {child for daemon in _daemons for child in _family(daemon)}
+    started = {child for daemon in _daemons for child in _list_process_tree(daemon)}
     _daemons.clear()
-    threading.Thread(target=_end_with_raylet, args=(started,), daemon=True).start()
+    threading.Thread(target=_kill_daemons_after_raylet, args=(started,), daemon=True).start()
     ray.shutdown()
-    alive = _wait_for(started, END_PATIENCE_S)
+    alive = _wait_for_exit(started, SHUTDOWN_TIMEOUT_S)
     for process in alive:
         with suppress(psutil.NoSuchProcess):
             process.kill()
-    _wait_for(alive, END_PATIENCE_S)
+    _wait_for_exit(alive, SHUTDOWN_TIMEOUT_S)
 
 
-def _family(process: psutil.Process) -> list[psutil.Process]:
+def _list_process_tree(process: psutil.Process) -> list[psutil.Process]:
     try:
         return [process, *process.children(recursive=True)]
     except psutil.NoSuchProcess:
         return []
 
 
-def _end_with_raylet(started: Collection[psutil.Process]) -> None:
+def _kill_daemons_after_raylet(started: Collection[psutil.Process]) -> None:
     """Kills Ray's other daemons as soon as the raylet has ended, because nothing needs them then.
 
     Ray would send each of them a signal that they block, and wait a second for it.
     """
-    raylets = {process for process in started if _name(process) == "raylet"}
-    _wait_for(raylets, math.inf)
+    raylets = {process for process in started if _get_process_name(process) == "raylet"}
+    _wait_for_exit(raylets, math.inf)
     if not raylets:
         return
     for process in set(started) - raylets:
@@ -139,7 +139,7 @@ def _end_with_raylet(started: Collection[psutil.Process]) -> None:
             process.kill()
 
 
-def _wait_for(processes: Collection[psutil.Process], seconds: float) -> list[psutil.Process]:
+def _wait_for_exit(processes: Collection[psutil.Process], seconds: float) -> list[psutil.Process]:
     """Returns the processes that still run after this time. psutil's own function would also wait for zombies."""
     deadline = time.monotonic() + seconds
     while (
@@ -149,7 +149,7 @@ def _wait_for(processes: Collection[psutil.Process], seconds: float) -> list[psu
     return alive
 
 
-def _name(process: psutil.Process) -> str | None:
+def _get_process_name(process: psutil.Process) -> str | None:
     try:
         return str(process.name())
     except psutil.NoSuchProcess:
@@ -159,12 +159,12 @@ def _name(process: psutil.Process) -> str | None:
 # --- the start --------------------------------------------------------------------------------------------------------
 
 
-def _start(trials: Sequence[TrialConfig], concurrency: int | None) -> None:
+def _start_local_ray(trials: Sequence[TrialConfig], concurrency: int | None) -> None:
     """Starts Ray with the number of CPUs that the trials reserve at the same time."""
     # Otherwise Ray writes a key into the user's home, which may be read-only in a container.
     # Needed until tests/upstream/test_ray.py::test_local_token fails.
     os.environ.setdefault("RAY_AUTH_TOKEN", secrets.token_hex(32))
-    os.environ.setdefault("RAY_gcs_server_port_wait_time_s", str(START_PATIENCE_S))
+    os.environ.setdefault("RAY_gcs_server_port_wait_time_s", str(START_TIMEOUT_S))
     os.environ.update(RAY_prestart_worker_first_driver="0")  # Tune starts new processes for its trials in any case
     # Ray lowers the priority of its workers. On a busy machine, trials would then take several times as long.
     os.environ.setdefault("RAY_worker_niceness", "0")
@@ -173,13 +173,13 @@ def _start(trials: Sequence[TrialConfig], concurrency: int | None) -> None:
         # With the first, anyone in the network could read Ray's metrics. With the second, `uv run` would make Ray pack
         # the current folder for workers that can already read it.
         # Needed until tests/upstream/test_ray.py::test_loopback fails.
-        with _switched_off("ENABLE_RAY_CLUSTER"), _switched_off("RAY_ENABLE_UV_RUN_RUNTIME_ENV"):
+        with _disable_ray_constant("ENABLE_RAY_CLUSTER"), _disable_ray_constant("RAY_ENABLE_UV_RUN_RUNTIME_ENV"):
             ray.init(
                 address="local",
-                num_cpus=_cpus(trials, concurrency),
+                num_cpus=_count_needed_cpus(trials, concurrency),
                 include_dashboard=False,
                 object_store_memory=OBJECT_STORE_BYTES,
-                **_options(),
+                **_prepare_init_options(),
             )
     except Exception as error:  # Ray raises this if its daemons do not start in time
         reason = str(error).splitlines()[0] if str(error) else type(error).__name__
@@ -196,8 +196,8 @@ def _check_loopback() -> None:
 
     Only a private constant keeps Ray on loopback, and another version of Ray could ignore it without an error.
     """
-    processes = [process for daemon in _daemons for process in _family(daemon)]
-    exposed = exposed_addresses(processes)
+    processes = [process for daemon in _daemons for process in _list_process_tree(daemon)]
+    exposed = list_exposed_addresses(processes)
     if exposed:
         raise MachineError(
             f"Ray {ray.__version__} listens on {exposed[0]}, where other machines could run code in it, so minrl has "
@@ -205,7 +205,7 @@ def _check_loopback() -> None:
         )
 
 
-def exposed_addresses(processes: Iterable[psutil.Process]) -> list[str]:
+def list_exposed_addresses(processes: Iterable[psutil.Process]) -> list[str]:
     """The addresses other than loopback on which these processes listen, such as ``0.0.0.0:6379``."""
     exposed = []
     for process in processes:
@@ -221,9 +221,9 @@ def exposed_addresses(processes: Iterable[psutil.Process]) -> list[str]:
 
 
 @contextmanager
-def _switched_off(name: str) -> Iterator[None]:
+def _disable_ray_constant(name: str) -> Iterator[None]:
     """Sets one of Ray's constants to False in the block. Its variable counts only before Ray is imported."""
-    constants = vars(sys.modules[CONSTANTS]) if CONSTANTS in sys.modules else {}
+    constants = vars(sys.modules[RAY_CONSTANTS_MODULE]) if RAY_CONSTANTS_MODULE in sys.modules else {}
     previous = constants.get(name)
     constants[name] = False
     try:
@@ -232,42 +232,42 @@ def _switched_off(name: str) -> Iterator[None]:
         constants[name] = previous
 
 
-def _forget_token() -> None:
+def _reset_auth_token_cache() -> None:
     """Clears Ray's cached token, because an earlier Ray of this process may have had another one."""
     with suppress(ImportError, AttributeError):  # private names, which only a process's second Ray needs
         import_module("ray._raylet").AuthenticationTokenLoader.instance().reset_cache()
 
 
-def _cpus(trials: Sequence[TrialConfig], concurrency: int | None) -> int:
+def _count_needed_cpus(trials: Sequence[TrialConfig], concurrency: int | None) -> int:
     cpus_per_trial = [trial.resources.cpus * trial.engine.ranks for trial in trials]
     peak_cpus = sum(sorted(cpus_per_trial, reverse=True)[:concurrency])
     return max(1, min(math.ceil(peak_cpus), available_cores()))
 
 
-def _join(address: str) -> None:
+def _join_cluster(address: str) -> None:
     """Connects to a running cluster."""
     try:
-        ray.init(address=address, **_options())
+        ray.init(address=address, **_prepare_init_options())
     except (ConnectionError, ValueError) as error:
         reason = str(error).splitlines()[0]
         raise ConfigError(f"no Ray cluster at --address {address} ({reason}): start one with `ray start`") from None
 
 
-def _options() -> dict[str, Any]:
+def _prepare_init_options() -> dict[str, Any]:
     for name in ("ray", "ray.tune", "ray.train", "ray.data"):
         logging.getLogger(name).setLevel(logging.CRITICAL)
-    return {"log_to_driver": False, "logging_level": logging.CRITICAL, "job_config": job_config()}
+    return {"log_to_driver": False, "logging_level": logging.CRITICAL, "job_config": make_job_config()}
 
 
-def job_config() -> JobConfig:
+def make_job_config() -> JobConfig:
     """Keeps the current directory off the path of Ray's workers, if Ray still has the private argument for it."""
     try:
-        return JobConfig(_py_driver_sys_path=WorkerPath())
+        return JobConfig(_py_driver_sys_path=WorkerSysPath())
     except TypeError:
         return JobConfig()
 
 
-class WorkerPath(list[str]):
+class WorkerSysPath(list[str]):
     """The folders that Ray puts first on the path of its workers. Only checkouts of minrl are kept.
 
     Ray adds the current directory, where a user's module such as `profile.py` would hide Python's own.

@@ -22,17 +22,17 @@ from minrl.trainer.config import ResourcesConfig, TrialConfig
 from minrl.trainer.custom_code.loading import move_cwd_last_in_sys_path
 from minrl.trainer.records.log import redirect_output_to_log
 
-if TYPE_CHECKING:  # the driver of a sweep uses `placement` and needs no torch
+if TYPE_CHECKING:  # the driver of a sweep uses `make_placement_group` and needs no torch
     from minrl.trainer.engines.distributed.launch import RankConfig
 
 
-def placement(config: TrialConfig, gpus: float | None = None) -> tune.PlacementGroupFactory:
+def make_placement_group(config: TrialConfig, gpus: float | None = None) -> tune.PlacementGroupFactory:
     """The resources that Tune reserves for a trial: one bundle per rank, on as few nodes as possible.
 
     The first bundle is for the trial's own process. gpus: GPUs for each rank; default: `resources.gpus`.
     """
     reserved = config.resources if gpus is None else replace(config.resources, gpus=gpus)
-    return tune.PlacementGroupFactory([_bundle(reserved)] * config.engine.ranks, strategy="PACK")
+    return tune.PlacementGroupFactory([_make_resource_bundle(reserved)] * config.engine.ranks, strategy="PACK")
 
 
 class RayLauncher:
@@ -52,7 +52,7 @@ class RayLauncher:
         group = get_current_placement_group()
         for rank_config in seats:
             strategy = PlacementGroupSchedulingStrategy(group, placement_group_bundle_index=rank_config.rank)
-            actor = ray.remote(_Follower).options(
+            actor = ray.remote(_RankActor).options(
                 num_cpus=self._resources.cpus, num_gpus=self._resources.gpus, scheduling_strategy=strategy
             )
             self._actors[rank_config.rank] = actor.remote()
@@ -73,7 +73,7 @@ class RayLauncher:
         self._futures.clear()
 
 
-class _Follower:
+class _RankActor:
     """The process of one rank."""
 
     def follow(self, rank_config: RankConfig, log: Path) -> None:
@@ -85,5 +85,5 @@ class _Follower:
         run_worker_rank(rank_config)
 
 
-def _bundle(resources: ResourcesConfig) -> dict[str, float]:
+def _make_resource_bundle(resources: ResourcesConfig) -> dict[str, float]:
     return {kind: number for kind, number in (("CPU", resources.cpus), ("GPU", resources.gpus)) if number}

@@ -8,11 +8,11 @@ from typing import Any
 from ray.tune import Trainable
 
 from minrl.sweeps.ray_tune.ranks import RayLauncher
-from minrl.sweeps.running.job import Job, Steps
+from minrl.sweeps.running.job import TrialJob, TrialRunner
 from minrl.trainer.custom_code.loading import move_cwd_last_in_sys_path
 
 
-class SweepTrial(Trainable):  # type: ignore[misc]  # Ray ships no types
+class SweepTrainable(Trainable):  # type: ignore[misc]  # Ray ships no types
     """Lets Tune step a `TrialRunner`. The only parameter in Tune's config is an index into the jobs.
 
     Trials are stopped through a file, not by Tune. Tune kills a process ten seconds after a stop request, which is too
@@ -21,9 +21,9 @@ class SweepTrial(Trainable):  # type: ignore[misc]  # Ray ships no types
     If `step` raises an error, Tune restarts the trial.
     """
 
-    _runner: Steps
+    _runner: TrialRunner
 
-    def setup(self, config: dict[str, Any], jobs: Sequence[Job]) -> None:
+    def setup(self, config: dict[str, Any], jobs: Sequence[TrialJob]) -> None:
         move_cwd_last_in_sys_path()
         self._jobs = jobs
         self._start_job(config["index"])
@@ -41,4 +41,4 @@ class SweepTrial(Trainable):  # type: ignore[misc]  # Ray ships no types
         self._runner.close()
 
     def _start_job(self, index: int) -> None:
-        self._runner = Steps(self._jobs[index], RayLauncher, gives_way=True)
+        self._runner = TrialRunner(self._jobs[index], RayLauncher, gives_way=True)

@@ -18,15 +18,15 @@ from ray.air.execution._internal.actor_manager import RayActorManager
 from ray.exceptions import OutOfMemoryError, RayActorError
 from ray.tune import Callback, Stopper
 
-from minrl.sweeps.ray_tune.connection import connected
-from minrl.sweeps.ray_tune.ranks import placement
-from minrl.sweeps.ray_tune.trial import SweepTrial
-from minrl.sweeps.running.job import FAILED, LATER, Job
+from minrl.sweeps.ray_tune.connection import connect_to_ray
+from minrl.sweeps.ray_tune.ranks import make_placement_group
+from minrl.sweeps.ray_tune.trial import SweepTrainable
+from minrl.sweeps.running.job import ERROR_KEY, REQUEUE_KEY, TrialJob
 from minrl.sweeps.storage.stopping import StopRequest
 
 
 def run_jobs(
-    jobs: Sequence[Job],
+    jobs: Sequence[TrialJob],
     concurrency: int | None,
     retries: int,
     address: str | None,
@@ -42,15 +42,15 @@ def run_jobs(
     on_tick: called several times per second.
     on_failure: called for the first failed job, with its index and error.
     """
-    with connected(address, stop, [job.config for job in jobs], concurrency), _memory_kills_as_deaths():
+    with connect_to_ray(address, stop, [job.config for job in jobs], concurrency), _treat_oom_as_actor_death():
         try:
-            watcher = _Watcher(stop, on_tick, on_failure)
+            watcher = _TrialWatcher(stop, on_tick, on_failure)
             stop.trials_run = True
             waiting = list(range(len(jobs)))
             while waiting:
                 watcher.later.clear()
                 with tempfile.TemporaryDirectory(prefix="minrl-tune-", ignore_cleanup_errors=True) as scratch:
-                    _tuner(jobs, waiting, concurrency, retries, watcher, scratch).fit()
+                    _build_tuner(jobs, waiting, concurrency, retries, watcher, scratch).fit()
                 waiting = [] if stop.is_requested() else sorted(watcher.later)
             return watcher.errors
         finally:
@@ -58,7 +58,7 @@ def run_jobs(
 
 
 @contextmanager
-def _memory_kills_as_deaths() -> Iterator[None]:
+def _treat_oom_as_actor_death() -> Iterator[None]:
     """Makes Tune handle a process that Ray has killed for lack of memory like any other that has died.
 
     Tune does not expect Ray's error for this, and would end the whole sweep with a traceback.
@@ -78,15 +78,20 @@ def _memory_kills_as_deaths() -> Iterator[None]:
         RayActorManager._actor_task_failed = task_failed
 
 
-def _tuner(
-    jobs: Sequence[Job], job_indices: list[int], concurrency: int | None, retries: int, watcher: _Watcher, scratch: str
+def _build_tuner(
+    jobs: Sequence[TrialJob],
+    job_indices: list[int],
+    concurrency: int | None,
+    retries: int,
+    watcher: _TrialWatcher,
+    scratch: str,
 ) -> tune.Tuner:
     def get_resources(config: Mapping[str, Any]) -> tune.PlacementGroupFactory:
         job = jobs[config["index"]]
-        return placement(job.config, job.gpus)
+        return make_placement_group(job.config, job.gpus)
 
     reuse_actors = not any(job.needs_new_process for job in jobs)
-    trainable = tune.with_resources(tune.with_parameters(SweepTrial, jobs=list(jobs)), get_resources)
+    trainable = tune.with_resources(tune.with_parameters(SweepTrainable, jobs=list(jobs)), get_resources)
     return tune.Tuner(
         trainable,
         param_space={"index": tune.grid_search(job_indices)},
@@ -103,7 +108,7 @@ def _tuner(
     )
 
 
-class _Watcher(Callback):  # type: ignore[misc]  # Ray ships no types
+class _TrialWatcher(Callback):  # type: ignore[misc]  # Ray ships no types
     """Tracks running trials and their errors, and calls `on_tick` regularly."""
 
     def __init__(self, stop: StopRequest, on_tick: Callable[[], None], on_failure: Callable[[int, str], None]) -> None:
@@ -136,15 +141,15 @@ class _Watcher(Callback):  # type: ignore[misc]  # Ray ships no types
 
     def on_trial_complete(self, iteration: int, trials: list[Any], trial: Any, **info: Any) -> None:
         self.running.discard(trial.config["index"])
-        if LATER in trial.last_result:
+        if REQUEUE_KEY in trial.last_result:
             self.later.add(trial.config["index"])
-        if FAILED in trial.last_result:
-            self._record_failure(trial.config["index"], trial.last_result[FAILED])
+        if ERROR_KEY in trial.last_result:
+            self._record_failure(trial.config["index"], trial.last_result[ERROR_KEY])
 
     def on_trial_error(self, iteration: int, trials: list[Any], trial: Any, **info: Any) -> None:
         index = trial.config["index"]
         self.running.discard(index)
-        self._record_failure(index, _told(trial))
+        self._record_failure(index, _describe_trial_error(trial))
 
     def _record_failure(self, index: int, error: str) -> None:
         if not self.errors:
@@ -152,7 +157,7 @@ class _Watcher(Callback):  # type: ignore[misc]  # Ray ships no types
         self.errors[index] = error
 
 
-def _told(trial: Any) -> str:
+def _describe_trial_error(trial: Any) -> str:
     """Why a trial failed, in one line. Reads the driver's files, because Tune copies them to its storage later."""
     exception_file = trial.pickled_error_file
     if exception_file and isinstance(pickle.loads(Path(exception_file).read_bytes()), RayActorError | OutOfMemoryError):
@@ -165,7 +170,7 @@ def _told(trial: Any) -> str:
 class _StopWhenIdle(Stopper):  # type: ignore[misc]
     """After a stop request, keeps Tune from starting more trials. Running ones end because of the stop file."""
 
-    def __init__(self, watcher: _Watcher) -> None:
+    def __init__(self, watcher: _TrialWatcher) -> None:
         self._watcher = watcher
 
     def __call__(self, trial_id: str, result: dict[str, Any]) -> bool:

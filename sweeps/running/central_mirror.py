@@ -18,11 +18,11 @@ from minrl.trainer.records.directory import MIRROR_FILE, TrialRecord
 from minrl.trainer.records.tracking.mirror import MlflowMirror
 from minrl.trainer.records.tracking.store import MlflowTarget
 
-EVERY_S = 5.0
+MIRROR_INTERVAL_S = 5.0
 
 
 @contextmanager
-def turn(uri: str | None) -> Iterator[None]:
+def lock_sqlite_store(uri: str | None) -> Iterator[None]:
     """Holds a lock, so that only one worker writes to MLflow's SQLite file. A server needs no lock."""
     file = sqlite_file(uri) if uri else None
     if file is None:
@@ -41,7 +41,7 @@ def turn(uri: str | None) -> Iterator[None]:
 
 
 @contextmanager
-def sent_from_here(
+def mirror_trials_to_mlflow(
     trials: Sequence[Path],
     tracking: MlflowTarget | None,
     store_lock: Callable[[], AbstractContextManager[None]] = nullcontext,
@@ -53,7 +53,7 @@ def sent_from_here(
     if tracking is None:
         yield
         return
-    mirrors = [_Copy(path, tracking) for path in trials]
+    mirrors = [_IncrementalMirror(path, tracking) for path in trials]
 
     def send_all_trials() -> None:
         for mirror in mirrors:
@@ -61,12 +61,12 @@ def sent_from_here(
                 with store_lock():
                     mirror.send_new_records()
 
-    repeater = Repeater(send_all_trials, EVERY_S, "sends trials to MLflow")
+    repeater = Repeater(send_all_trials, MIRROR_INTERVAL_S, "sends trials to MLflow")
     with repeater:
         yield
 
 
-class _Copy:
+class _IncrementalMirror:
     """A trial's run in MLflow, with what was already sent."""
 
     def __init__(self, path: Path, tracking: MlflowTarget) -> None:

@@ -9,19 +9,19 @@ from rich.console import Console
 
 from minrl.core.errors import ConfigError, MachineError
 from minrl.core.nonfatal import warn_on_error
-from minrl.sweeps.planning.ledger import FINISHED, TrialRow, TrialState
-from minrl.sweeps.planning.trials import Trial, argument
-from minrl.sweeps.progress.conclusion import end_run, print_end
-from minrl.sweeps.progress.notice import news, tell
-from minrl.sweeps.progress.table import Outcome
+from minrl.sweeps.planning.ledger import FINISHED_STATES, TrialRow, TrialState
+from minrl.sweeps.planning.trials import PlannedTrial, get_sweep_cli_argument
+from minrl.sweeps.progress.conclusion import finish_mlflow_sweep_run, print_sweep_summary
+from minrl.sweeps.progress.notice import format_notification, send_notification
+from minrl.sweeps.progress.table import SweepComparison
 from minrl.sweeps.running.preparation import Submission
 from minrl.sweeps.storage.stopping import StopRequest
 from minrl.trainer.records.tracking.store import MlflowTarget
 
 
-def conclude(
+def finish_sweep(
     submission: Submission,
-    trials: Sequence[Trial],
+    trials: Sequence[PlannedTrial],
     rows: Sequence[TrialRow],
     description: str,
     tracking: MlflowTarget | None,
@@ -29,23 +29,25 @@ def conclude(
     console: Console,
 ) -> int:
     """Stores and prints the results. `rows` are the final states of the trials. Returns the exit code."""
-    end_run(rows, trials, description, tracking)
+    finish_mlflow_sweep_run(rows, trials, description, tracking)
     with warn_on_error("--notify"):
-        tell(submission.notify, submission.spec.name, news(submission.spec.name, rows))
-    is_finished = all(row.standing in FINISHED for row in rows)
+        send_notification(submission.notify, submission.spec.name, format_notification(submission.spec.name, rows))
+    is_finished = all(row.standing in FINISHED_STATES for row in rows)
     comparison = None
     with warn_on_error("the comparison of the variants"):
-        comparison = outcome(submission.spec.name, submission.runs_dir, submission.uri) if is_finished else None
+        comparison = (
+            compare_sweep_variants(submission.spec.name, submission.runs_dir, submission.uri) if is_finished else None
+        )
     with warn_on_error("the summary"):
-        sweep_argument = argument(submission.spec)
+        sweep_argument = get_sweep_cli_argument(submission.spec)
         test = None if submission.confirms is None else submission.confirms.test
-        print_end(
+        print_sweep_summary(
             rows, description, stop, submission.runs_dir, submission.uri, console, sweep_argument, comparison, test
         )
     return stop.exit_code or int(any(row.standing is TrialState.failed for row in rows))
 
 
-def outcome(sweep: str, runs_dir: Path, uri: str | None) -> Outcome | None:
+def compare_sweep_variants(sweep: str, runs_dir: Path, uri: str | None) -> SweepComparison | None:
     """The results of a sweep. None if nothing varies, if both variants and axes do, or without held-out accuracy."""
     # Imported here, because this takes a second, and trials should not wait for it.
     from minrl.analysis.compare.beside import Column, beside, marks
@@ -76,7 +78,7 @@ def outcome(sweep: str, runs_dir: Path, uri: str | None) -> Outcome | None:
     except (ConfigError, MachineError):  # `minrl compare` reports these errors
         return None
     endpoints = (STEADY, "entropy_late", "kl_late")
-    return Outcome(
+    return SweepComparison(
         baseline,
         {variant: [comparisons.variant_mean(variant, endpoint) for endpoint in endpoints] for variant in variants},
         summary.answer,

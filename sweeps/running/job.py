@@ -11,7 +11,7 @@ from pathlib import Path
 from typing import TYPE_CHECKING, Any
 
 from minrl.core.errors import NewProcessError, RankDiedError, ServiceError
-from minrl.sweeps.storage.objects import Storage
+from minrl.sweeps.storage.objects import ObjectStorage
 from minrl.sweeps.storage.trial import SyncedTrialStorage, TrialStorage
 from minrl.trainer.config import ResourcesConfig, TrialConfig, needs_base_training
 from minrl.trainer.config.choices import EngineBackend, GeneratorBackend
@@ -29,12 +29,12 @@ if TYPE_CHECKING:  # it brings torch
 
 log = logging.getLogger(__name__)
 
-FAILED = "failed"  # key of a trial's last result, with its error in one line
-LATER = "later"  # key of the last result of a trial that must continue in a new process
+ERROR_KEY = "failed"  # key of a trial's last result, with its error in one line
+REQUEUE_KEY = "later"  # key of the last result of a trial that must continue in a new process
 
 
 @dataclass(frozen=True)
-class Job:
+class TrialJob:
     """What a worker process needs to run a trial.
 
     The trial stops before its next step once `stop_file` has content. With `storage`, the paths are those of the
@@ -52,7 +52,7 @@ class Job:
     stop_file: Path
     beside: Path | None = None
     inputs: Mapping[str, str] = field(default_factory=dict)
-    storage: Storage | None = None
+    storage: ObjectStorage | None = None
     gpus: float | None = None
     forks: ForkPlan = NO_FORKS
 
@@ -68,7 +68,7 @@ class Job:
         trunks = [trunk.config for trunk in list_trunks_recursively(self.config)]
         if self.forks.own:
             trunks.append(self.config)
-        return any(map(_keeps_models, trunks))
+        return any(map(_keeps_models_in_memory, trunks))
 
     @property
     def trained_base(self) -> str | None:
@@ -81,13 +81,13 @@ class Job:
         return SyncedTrialStorage(self.storage, f"{self.path.parent.name}/{self.path.name}", self.stop_file)
 
 
-def _keeps_models(config: TrialConfig) -> bool:
+def _keeps_models_in_memory(config: TrialConfig) -> bool:
     uses_vllm = config.rollout.backend is GeneratorBackend.vllm
     return uses_vllm or config.engine.backend is EngineBackend.deepspeed or config.resources.gpus > 0
 
 
 @cache
-def load_trainer() -> Callable[..., Generator[TrialStatus, None, None]]:
+def import_trainer() -> Callable[..., Generator[TrialStatus, None, None]]:
     """Returns `trainer.trial.run.run_trial`. The first call takes seconds, mostly for PyTorch and transformers."""
     gc.disable()  # garbage collection would take a tenth of the time and free nothing
     try:
@@ -98,7 +98,7 @@ def load_trainer() -> Callable[..., Generator[TrialStatus, None, None]]:
     return run_trial
 
 
-class Steps:
+class TrialRunner:
     """Runs one job step by step, with `trainer.trial.run.run_trial` or with a custom trainer.
 
     launcher: makes what starts the other ranks, from the trial's resources and its log; default: processes on this
@@ -107,7 +107,10 @@ class Steps:
     """
 
     def __init__(
-        self, job: Job, launcher: Callable[[ResourcesConfig, Path], RankLauncher] | None = None, gives_way: bool = False
+        self,
+        job: TrialJob,
+        launcher: Callable[[ResourcesConfig, Path], RankLauncher] | None = None,
+        gives_way: bool = False,
     ) -> None:
         self._job = job
         self._is_ready = self._has_started = False
@@ -116,13 +119,13 @@ class Steps:
         redirect_output_to_log(path / LOG_FILE)
         self._statuses: Generator[TrialStatus, None, None]
         if job.config.program.command is not None:
-            from minrl.sweeps.other_trainers.run import run_external  # only here, because it needs pandas
+            from minrl.sweeps.other_trainers.run import run_custom_trainer  # only here, because it needs pandas
 
-            self._statuses = run_external(job.config, job.identity, path, path / LOG_FILE, job.tracking)
+            self._statuses = run_custom_trainer(job.config, job.identity, path, path / LOG_FILE, job.tracking)
             return
         if job.beside is not None:
             set_code_search_folder(job.beside)
-        run_trial = load_trainer()  # load it now, while the base model may still be training
+        run_trial = import_trainer()  # load it now, while the base model may still be training
         rank_launcher = launcher and launcher(job.config.resources, path / LOG_FILE)
         arguments = (job.config, job.identity, path, self._storage.bases_dir, job.tracking, rank_launcher)
         leaves = job.leaves_after_trunk
@@ -130,7 +133,7 @@ class Steps:
         self._statuses = run_trial(*arguments, base=job.base, forks=forks)
 
     def step(self) -> dict[str, Any]:
-        """Takes the next step. The result has ``done`` after the last one, and perhaps `FAILED` or `LATER`.
+        """Takes the next step. The result has ``done`` after the last one, and perhaps `ERROR_KEY` or `REQUEUE_KEY`.
 
         Raises an error if another attempt may succeed: a rank died, a service that the reward needs has failed, or the
         storage does not answer. Other errors would occur again.
@@ -158,14 +161,14 @@ class Steps:
         except NewProcessError as reason:
             log.info("%s", reason)
             self._storage.close()
-            return {"done": True, LATER: True}
+            return {"done": True, REQUEUE_KEY: True}
         except (RankDiedError, ServiceError) as error:
             log.exception("a rank of the trial is gone" if isinstance(error, RankDiedError) else "a service is gone")
             raise
         except Exception as error:
             log.exception("the trial failed")
             self._storage.close()
-            return {"done": True, FAILED: f"{type(error).__name__}: {error}".splitlines()[0]}
+            return {"done": True, ERROR_KEY: f"{type(error).__name__}: {error}".splitlines()[0]}
         # Problems with storage are not the trial's fault, so this may raise, and the trial restarts elsewhere.
         self._storage.save_progress()
         return {}  # the driver reads the trial's own status; Tune would store every metric

@@ -17,19 +17,28 @@ from minrl.core.machine_check import Finding, raise_if_fatal
 from minrl.core.nonfatal import warn_on_error
 from minrl.core.terminal import escape_all
 from minrl.sweeps.file.spec import SweepSpec
-from minrl.sweeps.planning.equal_tokens import warn_of_sparse_evaluations
-from minrl.sweeps.planning.estimate.needs import duration_here, warn
-from minrl.sweeps.planning.estimate.pace import at_once
-from minrl.sweeps.planning.evaluated_alike import evaluation_warnings
-from minrl.sweeps.planning.ledger import FINISHED, TrialRow, read_rows
-from minrl.sweeps.planning.recorded import settings_of, with_kept_bases, with_recorded
-from minrl.sweeps.planning.trials import Trial, all_seeds, bases_of, describe, entries, expand, read_plan, write_plan
-from minrl.sweeps.running.job import Job
-from minrl.sweeps.running.repair.leftovers import SUPERSEDED_DIR, can_continue, set_aside
-from minrl.sweeps.storage.bases import missing_bases
-from minrl.sweeps.storage.objects import Storage
-from minrl.sweeps.storage.other_cleaning import describe_unshared, sets_cleaning
-from minrl.sweeps.storage.sharing import finished
+from minrl.sweeps.planning.equal_tokens import describe_sparse_evaluations
+from minrl.sweeps.planning.estimate.needs import estimate_local_seconds, print_warning
+from minrl.sweeps.planning.estimate.pace import compute_local_concurrency
+from minrl.sweeps.planning.evaluated_alike import describe_evaluation_mismatches
+from minrl.sweeps.planning.ledger import FINISHED_STATES, TrialRow, read_trial_rows
+from minrl.sweeps.planning.recorded import apply_recorded_settings, build_plan_settings, pin_recorded_base_models
+from minrl.sweeps.planning.trials import (
+    PlannedTrial,
+    build_plan,
+    build_plan_entries,
+    collect_base_model_configs,
+    expand_to_trials,
+    list_all_seeds,
+    read_plan,
+    write_plan,
+)
+from minrl.sweeps.running.job import TrialJob
+from minrl.sweeps.running.repair.leftovers import SUPERSEDED_DIR, has_checkpoint, supersede_trials
+from minrl.sweeps.storage.bases import find_missing_base_models
+from minrl.sweeps.storage.objects import ObjectStorage
+from minrl.sweeps.storage.other_cleaning import describe_cleaning_mismatches, has_cleaning_override
+from minrl.sweeps.storage.sharing import find_reusable_trials
 from minrl.trainer.custom_code.loading import get_code_search_folder
 from minrl.trainer.custom_code.task_loading import data_path_parameters
 from minrl.trainer.custom_code.undeclared_files import describe_undeclared_files
@@ -43,11 +52,11 @@ from minrl.trainer.trial.machine_needs import Workload, find_disk_and_memory_pro
 from minrl.trainer.trial.preflight import data_cache_key, summarize_data
 
 if TYPE_CHECKING:
-    from minrl.sweeps.storage.archives import Archived
+    from minrl.sweeps.storage.archives import ArchivedTrial
 
 
 @dataclass(frozen=True)
-class Confirmation:
+class ClaimConfirmation:
     """The claims that a sweep with new seeds is meant to confirm.
 
     Attributes:
@@ -82,9 +91,9 @@ class Submission:
     rerun_changed: bool = False
     looks: tuple[int, ...] = ()
     notify: str | None = None
-    storage: Storage | None = None
+    storage: ObjectStorage | None = None
     reuse: tuple[str, ...] = ()
-    confirms: Confirmation | None = None
+    confirms: ClaimConfirmation | None = None
 
     @property
     def sweep_dir(self) -> Path:
@@ -94,61 +103,65 @@ class Submission:
     def bases_dir(self) -> Path:
         return self.runs_dir / ".bases"
 
-    def plan_trials(self, missing: list[str] | None = None) -> list[Trial]:
+    def plan_trials(self, missing: list[str] | None = None) -> list[PlannedTrial]:
         """All trials. Missing models and datasets are added to `missing`; without it, they raise an error."""
-        trials = expand(self.spec, all_seeds(self.spec, self.sweep_dir, self.added_seeds), missing, self.runs_dir)
+        trials = expand_to_trials(
+            self.spec, list_all_seeds(self.spec, self.sweep_dir, self.added_seeds), missing, self.runs_dir
+        )
         recorded_dir = self.sweep_dir
         if (
             self.confirms is not None and read_plan(recorded_dir) is None
         ):  # it starts with the settings of the first sweep
             recorded_dir = self.runs_dir / self.confirms.sweep
-        trials = with_recorded(self.spec, trials, recorded_dir)
-        if self.reuse and read_plan(recorded_dir) is None and not sets_cleaning(self.spec):
-            from minrl.sweeps.storage.archives import with_archived_cleaning  # as in `find_archived`
+        trials = apply_recorded_settings(self.spec, trials, recorded_dir)
+        if self.reuse and read_plan(recorded_dir) is None and not has_cleaning_override(self.spec):
+            from minrl.sweeps.storage.archives import adopt_archived_cleaning  # as in `find_archived`
 
-            trials = with_archived_cleaning(self.reuse, trials)
-        return with_kept_bases(trials, self.sweep_dir, self.bases_dir, self.rerun_changed)
+            trials = adopt_archived_cleaning(self.reuse, trials)
+        return pin_recorded_base_models(trials, self.sweep_dir, self.bases_dir, self.rerun_changed)
 
-    def read_rows(self, trials: Sequence[Trial]) -> list[TrialRow]:
+    def read_rows(self, trials: Sequence[PlannedTrial]) -> list[TrialRow]:
         """The current state of the trials (`read_rows`)."""
-        return read_rows(self.sweep_dir, entries(trials))
+        return read_trial_rows(self.sweep_dir, build_plan_entries(trials))
 
-    def find_archived(self, trials: Sequence[Trial]) -> Mapping[str, Archived]:
+    def find_archived(self, trials: Sequence[PlannedTrial]) -> Mapping[str, ArchivedTrial]:
         """Which of the trials are finished in the archives of `reuse`, by trial id."""
         if not self.reuse:
             return {}
-        from minrl.sweeps.storage.archives import archived_trials  # only here, because pandas takes a second to import
+        from minrl.sweeps.storage.archives import (
+            find_archived_trials,  # only here, because pandas takes a second to import
+        )
 
-        return archived_trials(self.reuse, trials)
+        return find_archived_trials(self.reuse, trials)
 
-    def report_not_reused(self, trials: Sequence[Trial], console: Console) -> None:
+    def report_not_reused(self, trials: Sequence[PlannedTrial], console: Console) -> None:
         """Prints why archives and other sweeps cannot replace these trials, which have to be trained."""
         with warn_on_error("the explanation of what is not reused"):
-            lines = list(describe_unshared(trials, self.sweep_dir))
+            lines = list(describe_cleaning_mismatches(trials, self.sweep_dir))
             if self.reuse:
-                from minrl.sweeps.storage.archives import describe_unused  # as in `find_archived`
+                from minrl.sweeps.storage.archives import explain_archive_misses  # as in `find_archived`
 
-                lines += describe_unused(self.reuse, trials)
+                lines += explain_archive_misses(self.reuse, trials)
             for line in lines:
                 console.out(escape_all(line), highlight=False)
 
-    def estimate_seconds(self, trials: Sequence[Trial]) -> float | None:
+    def estimate_seconds(self, trials: Sequence[PlannedTrial]) -> float | None:
         """How long these trials will take on this machine, from earlier trials; None if unknown, as on a cluster."""
         concurrency = self.concurrency or self.spec.concurrency
-        return None if self.address else duration_here(trials, self.runs_dir, concurrency)
+        return None if self.address else estimate_local_seconds(trials, self.runs_dir, concurrency)
 
-    def describe_time(self, trials: Sequence[Trial], seconds: float) -> str:
+    def describe_time(self, trials: Sequence[PlannedTrial], seconds: float) -> str:
         """``it takes about 5 min here``, for `plan_trials` that take this many `estimate_seconds`."""
-        missing = missing_bases(bases_of(trials), self.bases_dir)
+        missing = find_missing_base_models(collect_base_model_configs(trials), self.bases_dir)
         condition = ", once its base models are trained" if missing else ""
         return f"it takes about {duration(seconds)} here{condition}"
 
     def has_to_run(self, row: TrialRow) -> bool:
-        return row.standing not in FINISHED or (self.rerun_changed and bool(row.other_code))
+        return row.standing not in FINISHED_STATES or (self.rerun_changed and bool(row.other_code))
 
 
 def check_machine(
-    submission: Submission, trials: Sequence[Trial], console: Console | None = None, missing: Sequence[str] = ()
+    submission: Submission, trials: Sequence[PlannedTrial], console: Console | None = None, missing: Sequence[str] = ()
 ) -> None:
     """Raises `ConfigError` with all problems of this machine, and all that is `missing`. Otherwise prints warnings."""
     for trial in trials:
@@ -162,10 +175,10 @@ def check_machine(
     warnings = raise_if_fatal(findings)
     if console is not None:
         for text in warnings:
-            warn(text, console)
+            print_warning(text, console)
 
 
-def find_machine_problems(submission: Submission, trials: Sequence[Trial]) -> Iterator[Finding]:
+def find_machine_problems(submission: Submission, trials: Sequence[PlannedTrial]) -> Iterator[Finding]:
     """What this machine lacks for the trials that have to run. A cluster's nodes are checked separately."""
     rows = submission.read_rows(trials)
     remaining = [trial for trial, row in zip(trials, rows, strict=True) if submission.has_to_run(row)]
@@ -177,23 +190,23 @@ def find_machine_problems(submission: Submission, trials: Sequence[Trial]) -> It
         yield from _find_too_few_cores(submission, remaining)
     if not (on_cluster and submission.storage):
         reused = {
-            *finished(remaining, submission.runs_dir, but=submission.spec.name),
+            *find_reusable_trials(remaining, submission.runs_dir, but=submission.spec.name),
             *submission.find_archived(remaining),
         }
         if to_train := [trial for trial in remaining if trial.identity.trial_id not in reused]:
             yield from find_disk_and_memory_problems(plan_workload(submission, to_train), on_cluster)
 
 
-def count_concurrent_trials(submission: Submission, trials: Sequence[Trial]) -> int:
+def count_concurrent_trials(submission: Submission, trials: Sequence[PlannedTrial]) -> int:
     """How many of these trials will run at the same time. If that is unknown, the user's limit, or else one."""
     concurrency = submission.concurrency or submission.spec.concurrency
     if not submission.address:
         with warn_on_error("the estimate of concurrent trials"):
-            concurrency = at_once(trials[0].config, concurrency)
+            concurrency = compute_local_concurrency(trials[0].config, concurrency)
     return min(len(trials), concurrency or 1)
 
 
-def plan_workload(submission: Submission, trials: Sequence[Trial]) -> Workload:
+def plan_workload(submission: Submission, trials: Sequence[PlannedTrial]) -> Workload:
     """What this machine has to hold. Only a new sweep that will run here to its end must fit on the disk."""
     concurrency = count_concurrent_trials(submission, trials)
     if submission.storage is not None:  # other machines may train the rest
@@ -208,7 +221,7 @@ def plan_workload(submission: Submission, trials: Sequence[Trial]) -> Workload:
     )
 
 
-def _find_too_few_cores(submission: Submission, trials: Sequence[Trial]) -> Iterator[Finding]:
+def _find_too_few_cores(submission: Submission, trials: Sequence[PlannedTrial]) -> Iterator[Finding]:
     cores = available_cores()
     largest = max(trials, key=lambda trial: trial.config.resources.cpus * trial.config.engine.ranks)
     cpus, ranks = largest.config.resources.cpus, largest.config.engine.ranks
@@ -222,7 +235,7 @@ def _find_too_few_cores(submission: Submission, trials: Sequence[Trial]) -> Iter
         )
 
 
-def check_all_data(submission: Submission, trials: Sequence[Trial], console: Console) -> None:
+def check_sweep_data(submission: Submission, trials: Sequence[PlannedTrial], console: Console) -> None:
     """Checks the data of each kind of trial (`trainer.data.check`), and that all are evaluated alike. Prints notes.
 
     Raises `ConfigError` if a trial that has to run could not use its data. Data that are not on this machine are
@@ -230,7 +243,7 @@ def check_all_data(submission: Submission, trials: Sequence[Trial], console: Con
     """
     if submission.spec.program is not None:
         return
-    trials_by_data: dict[str, Trial] = {}
+    trials_by_data: dict[str, PlannedTrial] = {}
     to_run = set()
     for trial, row in zip(trials, submission.read_rows(trials), strict=True):
         data_key = data_cache_key(trial.config)
@@ -240,9 +253,9 @@ def check_all_data(submission: Submission, trials: Sequence[Trial], console: Con
             trial.config.task.name
         ):  # files of finished trials may have a leak
             trials_by_data.setdefault(data_key, trial)
-    notes = list(evaluation_warnings(trials))
+    notes = list(describe_evaluation_mismatches(trials))
     if to_run:
-        notes += warn_of_sparse_evaluations(trials)
+        notes += describe_sparse_evaluations(trials)
     for data_key, trial in trials_by_data.items():
         try:
             with console.status("checking the data"):
@@ -256,13 +269,13 @@ def check_all_data(submission: Submission, trials: Sequence[Trial], console: Con
     for config in {repr(trial.config.task): trial.config for trial in trials}.values():
         notes += describe_undeclared_files(config)
     for note in dict.fromkeys(notes):
-        warn(escape_all(note), console)
+        print_warning(escape_all(note), console)
 
 
-def settle_changed(to_run: Sequence[TrialRow], submission: Submission, console: Console) -> None:
+def handle_outdated_trials(to_run: Sequence[TrialRow], submission: Submission, console: Console) -> None:
     """Reports trials that an earlier version of the trainer started, and moves away those that are trained again."""
     outdated = [row for row in to_run if row.other_code]
-    to_restart = [row for row in outdated if submission.rerun_changed or not can_continue(row)]
+    to_restart = [row for row in outdated if submission.rerun_changed or not has_checkpoint(row)]
     if not outdated:
         return
     reasons = filter(None, {why_results_outdated(TrialRecord(row.path)) for row in outdated})
@@ -276,37 +289,39 @@ def settle_changed(to_run: Sequence[TrialRow], submission: Submission, console: 
             soft_wrap=True,
         )
     if to_restart:
-        set_aside(to_restart, submission.spec.name, submission.uri)
+        supersede_trials(to_restart, submission.spec.name, submission.uri)
         old_dir = submission.sweep_dir / SUPERSEDED_DIR
         console.print(f"{len(to_restart)} start again from step 0: their records are kept in {old_dir}", soft_wrap=True)
 
 
-def announce(submission: Submission, trials: Sequence[Trial], description: str) -> MlflowTarget | None:
+def register_sweep(submission: Submission, trials: Sequence[PlannedTrial], description: str) -> MlflowTarget | None:
     """Writes the plan, and creates the sweep's run in MLflow. `description` names the models and tasks."""
-    plan = plan_of(submission, trials, description)
+    plan = build_submission_plan(submission, trials, description)
     write_plan(submission.sweep_dir, plan)
-    return tracked(submission, plan)
+    return ensure_mlflow_parent_run(submission, plan)
 
 
-def plan_of(submission: Submission, trials: Sequence[Trial], description: str) -> dict[str, Any]:
+def build_submission_plan(submission: Submission, trials: Sequence[PlannedTrial], description: str) -> dict[str, Any]:
     """The content of plan.json."""
     looks = submission.looks or (read_plan(submission.sweep_dir) or {}).get("looks", ())
-    plan = describe(submission.spec, trials, current_results_version())
+    plan = build_plan(submission.spec, trials, current_results_version())
     if submission.confirms is not None:
         plan["confirms"] = dict(submission.confirms.claims)
-    return {**plan, "settings": settings_of(trials), "of": description, "looks": list(looks)}
+    return {**plan, "settings": build_plan_settings(trials), "of": description, "looks": list(looks)}
 
 
-def tracked(submission: Submission, plan: Mapping[str, Any]) -> MlflowTarget | None:
+def ensure_mlflow_parent_run(submission: Submission, plan: Mapping[str, Any]) -> MlflowTarget | None:
     """Creates the sweep's run in MLflow if it is missing; None for a sweep without MLflow."""
     if submission.uri is None:
         return None
     return MlflowTarget(submission.uri, ensure_sweep_run(submission.uri, submission.spec.name, plan))
 
 
-def job_of(submission: Submission, trial: Trial, tracking: MlflowTarget | None, stop_file: Path, gpus: float) -> Job:
+def build_trial_job(
+    submission: Submission, trial: PlannedTrial, tracking: MlflowTarget | None, stop_file: Path, gpus: float
+) -> TrialJob:
     """What the trial's process needs. `gpus` is what each rank reserves."""
-    return Job(
+    return TrialJob(
         config=trial.config,
         identity=trial.identity,
         base=trial.base,

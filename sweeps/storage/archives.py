@@ -28,9 +28,13 @@ from minrl.core.errors import ConfigError
 from minrl.core.files import FORMAT
 from minrl.core.former import hint
 from minrl.core.values import few, plural
-from minrl.sweeps.planning.trials import Trial
-from minrl.sweeps.storage.other_cleaning import advise_cleaning, name_cleaning, with_other_cleanings
-from minrl.sweeps.storage.sharing import HALF_COPIED
+from minrl.sweeps.planning.trials import PlannedTrial
+from minrl.sweeps.storage.other_cleaning import (
+    format_cleaning_advice,
+    format_cleaning_overrides,
+    replan_for_each_cleaning,
+)
+from minrl.sweeps.storage.sharing import STAGING_PREFIX
 from minrl.trainer.config.compose import config_to_dict, flatten_config
 from minrl.trainer.config.schema import default_settings
 from minrl.trainer.evaluation.size import EvaluationSize
@@ -53,32 +57,40 @@ from minrl.trainer.records.trial_ids import command_fingerprint, reads_raw_data_
 # A trial's id does not depend on these, but its results do.
 LENGTH_AND_EVALUATION = ("trainer.steps", "evaluation.every", "evaluation.final_k", "evaluation.final_problems")
 # Settings whose values do not show why two trials differ.
-_NO_REASON = ("scale", "resources.cpus", "task.clean*", "task.data.*", "tracking.*", "trainer.trunks", "program.folder")
+_UNINFORMATIVE_SETTINGS = (
+    "scale",
+    "resources.cpus",
+    "task.clean*",
+    "task.data.*",
+    "tracking.*",
+    "trainer.trunks",
+    "program.folder",
+)
 # Entries of environment.json. An archive has them once for each combination of `_CODE_AND_HARDWARE`.
-_MACHINE = ("python", "versions", "platform", "cpu", "cores", "gpus")
+_MACHINE_KEYS = ("python", "versions", "platform", "cpu", "cores", "gpus")
 _CODE_AND_HARDWARE = ("git_commit", "code_hash", "hardware")
 
 
 @dataclass(frozen=True)
-class Archived:
+class ArchivedTrial:
     """A trial in an archive. `row` is its row of the run table."""
 
     runs: Runs
     row: Mapping[Any, Any]
 
 
-def archived_trials(archives: Sequence[str], trials: Sequence[Trial]) -> dict[str, Archived]:
+def find_archived_trials(archives: Sequence[str], trials: Sequence[PlannedTrial]) -> dict[str, ArchivedTrial]:
     """The finished trials of these archives that have the results of `trials`, by trial id.
 
     Raises `ConfigError` if an archive cannot be read.
     """
-    return _match_trials(_read_trials(archives), trials)
+    return _match_trials(_read_archived_trials(archives), trials)
 
 
-def with_archived_cleaning(archives: Sequence[str], trials: list[Trial]) -> list[Trial]:
+def adopt_archived_cleaning(archives: Sequence[str], trials: list[PlannedTrial]) -> list[PlannedTrial]:
     """Gives all trials of a new sweep the cleaning with which the archives have most of them, and reports a change."""
-    stored = _read_trials(archives)
-    choices = [("", trials), *with_other_cleanings(trials, _list_cleanings(stored))]
+    stored = _read_archived_trials(archives)
+    choices = [("", trials), *replan_for_each_cleaning(trials, _list_cleanings(stored))]
     cleaning, chosen = max(choices, key=lambda choice: len(_match_trials(stored, choice[1])))
     if cleaning:
         hint(
@@ -88,17 +100,17 @@ def with_archived_cleaning(archives: Sequence[str], trials: list[Trial]) -> list
     return chosen
 
 
-def describe_unused(archives: Sequence[str], trials: Sequence[Trial]) -> list[str]:
+def explain_archive_misses(archives: Sequence[str], trials: Sequence[PlannedTrial]) -> list[str]:
     """Why the archives do not have some of `trials`, in a line for each reason."""
-    stored = _read_trials(archives)
+    stored = _read_archived_trials(archives)
     matched = _match_trials(stored, trials)
     unmatched = [trial for trial in trials if trial.identity.trial_id not in matched]
     reasons: dict[str, str] = {}
-    for cleaning, others in with_other_cleanings(unmatched, _list_cleanings(stored)):
+    for cleaning, others in replan_for_each_cleaning(unmatched, _list_cleanings(stored)):
         matched = _match_trials(stored, others)
         for trial, other in zip(unmatched, others, strict=True):
             if other.identity.trial_id in matched:
-                reasons.setdefault(trial.identity.trial_id, advise_cleaning(cleaning))
+                reasons.setdefault(trial.identity.trial_id, format_cleaning_advice(cleaning))
     names: dict[str, list[str]] = {}
     for trial in unmatched:
         reason = reasons.get(trial.identity.trial_id) or _explain_absence(stored, trial)
@@ -109,7 +121,7 @@ def describe_unused(archives: Sequence[str], trials: Sequence[Trial]) -> list[st
     ]
 
 
-def _read_trials(archives: Sequence[str]) -> list[Archived]:
+def _read_archived_trials(archives: Sequence[str]) -> list[ArchivedTrial]:
     stored = []
     for archive in archives:
         path, sweep = split_archive(archive)
@@ -117,25 +129,29 @@ def _read_trials(archives: Sequence[str]) -> list[Archived]:
             raise ConfigError(
                 f"--reuse {archive!r} must be an archive that `minrl export` wrote, such as {archive}.zip"
             )
-        stored += [Archived(runs, row) for runs in read_archive(path, sweep) for row in runs.runs.to_dict("records")]
+        stored += [
+            ArchivedTrial(runs, row) for runs in read_archive(path, sweep) for row in runs.runs.to_dict("records")
+        ]
     return stored
 
 
-def _list_cleanings(stored: Sequence[Archived]) -> set[str]:
-    return {name_cleaning(trial.row.get("task.clean"), trial.row.get("task.clean_version")) for trial in stored}
+def _list_cleanings(stored: Sequence[ArchivedTrial]) -> set[str]:
+    return {
+        format_cleaning_overrides(trial.row.get("task.clean"), trial.row.get("task.clean_version")) for trial in stored
+    }
 
 
-def _match_trials(stored: Sequence[Archived], trials: Sequence[Trial]) -> dict[str, Archived]:
+def _match_trials(stored: Sequence[ArchivedTrial], trials: Sequence[PlannedTrial]) -> dict[str, ArchivedTrial]:
     trials_by_id = {trial.identity.trial_id: trial for trial in trials}
-    matched: dict[str, Archived] = {}
+    matched: dict[str, ArchivedTrial] = {}
     for archived in stored:
         trial_id = archived.row["trial_id"]
-        if trial_id in trials_by_id and _explain_other_results(archived.row, trials_by_id[trial_id]) is None:
+        if trial_id in trials_by_id and _explain_not_reusable(archived.row, trials_by_id[trial_id]) is None:
             matched.setdefault(trial_id, archived)
     return matched
 
 
-def _explain_other_results(row: Mapping[Any, Any], trial: Trial) -> str | None:
+def _explain_not_reusable(row: Mapping[Any, Any], trial: PlannedTrial) -> str | None:
     """Why an archived trial with the id of `trial` cannot replace it; None if it can."""
     if row["state"] not in keys.ENDED:
         return f"the state in the archive is {row['state']}"
@@ -149,23 +165,23 @@ def _explain_other_results(row: Mapping[Any, Any], trial: Trial) -> str | None:
     return change and f"the archive is from another version of the trainer ({change})"
 
 
-def _explain_absence(stored: Sequence[Archived], trial: Trial) -> str:
+def _explain_absence(stored: Sequence[ArchivedTrial], trial: PlannedTrial) -> str:
     """Compares the trial with the archive's most similar one."""
     rows = [archived.row for archived in stored if archived.row["seed"] == trial.identity.seed]
     if not rows:
         return "the archive has only other seeds"
     for row in rows:
-        if row["trial_id"] == trial.identity.trial_id and (reason := _explain_other_results(row, trial)):
+        if row["trial_id"] == trial.identity.trial_id and (reason := _explain_not_reusable(row, trial)):
             return reason
     settings = flatten_config(trial.config)
-    names = [name for name in settings if not matches(name, _NO_REASON)]
+    names = [name for name in settings if not matches(name, _UNINFORMATIVE_SETTINGS)]
     candidates = [row for row in rows if row["variant"] == trial.identity.variant] or rows
     differences = min(
         (_compare_settings({**default_settings(), **row}, settings, names) for row in candidates), key=len
     )
     if differences:
         return f"the most similar trial in the archive has {few(differences, 3)}"
-    if trial.config.program.command is None and (reason := _explain_other_results(candidates[0], trial)):
+    if trial.config.program.command is None and (reason := _explain_not_reusable(candidates[0], trial)):
         return reason
     reason = "the settings are equal, so the data, the model's files or the custom code differ"
     task = trial.config.task
@@ -182,7 +198,9 @@ def _compare_settings(row: Mapping[Any, Any], settings: Mapping[str, Any], names
     return [f"{name}={archived} instead of {planned}" for name, archived, planned in values if archived != planned]
 
 
-def restore(matches_by_id: Mapping[str, Archived], trials: Sequence[Trial], sweep_dir: Path) -> dict[str, str]:
+def restore_archived_trials(
+    matches_by_id: Mapping[str, ArchivedTrial], trials: Sequence[PlannedTrial], sweep_dir: Path
+) -> dict[str, str]:
     """Writes the folders of the trials that an archive has. Returns the archive's name for each trial id.
 
     Trials that the sweep has already started are not replaced. They resume.
@@ -197,18 +215,20 @@ def restore(matches_by_id: Mapping[str, Archived], trials: Sequence[Trial], swee
         origin = archived.runs.source, archived.runs.sweep
         if origin not in tables:
             tables[origin] = {kind: read_extra_table(*origin, kind) for kind in (SOLVED, FINAL, AVERAGED, SAMPLES)}
-        staging_dir = sweep_dir / f"{HALF_COPIED}.{target.name}"
+        staging_dir = sweep_dir / f"{STAGING_PREFIX}.{target.name}"
         shutil.rmtree(staging_dir, ignore_errors=True)
-        _write(TrialRecord(staging_dir), trial, archived, tables[origin])
+        _write_trial_record(TrialRecord(staging_dir), trial, archived, tables[origin])
         shutil.rmtree(target, ignore_errors=True)  # at most the log of a process that was waiting for its base model
         staging_dir.rename(target)
         restored[trial.identity.trial_id] = Path(archived.runs.source).name
     return restored
 
 
-def _write(record: TrialRecord, trial: Trial, archived: Archived, tables: Mapping[str, pa.Table | None]) -> None:
-    by_step = {kind: _by_step(table, archived.row["run_id"]) for kind, table in tables.items()}
-    record.create(trial.config, trial.identity, _environment(archived, trial, by_step[SOLVED]))
+def _write_trial_record(
+    record: TrialRecord, trial: PlannedTrial, archived: ArchivedTrial, tables: Mapping[str, pa.Table | None]
+) -> None:
+    by_step = {kind: _split_run_by_step(table, archived.row["run_id"]) for kind, table in tables.items()}
+    record.create(trial.config, trial.identity, _build_environment(archived, trial, by_step[SOLVED]))
     for kind, steps in by_step.items():
         for step, table in steps.items():
             (record.path / kind).mkdir(exist_ok=True)
@@ -217,16 +237,16 @@ def _write(record: TrialRecord, trial: Trial, archived: Archived, tables: Mappin
     metrics = archived.runs.metrics
     metric_rows = metrics[metrics["run_id"] == archived.row["run_id"]]
     is_final = metric_rows["key"].astype(str).str.startswith(keys.AFTER_TRAINING) & bool(by_step[FINAL])
-    lines = _lines(metric_rows[~is_final])
-    record.replace_metrics(_without_gaps(lines))
-    for line in _lines(metric_rows[is_final]):
+    lines = _build_metric_lines(metric_rows[~is_final])
+    record.replace_metrics(_fill_step_gaps(lines))
+    for line in _build_metric_lines(metric_rows[is_final]):
         responses = by_step[FINAL][line.step]["responses"][0].as_py()
         write_final_metrics(record, line, EvaluationSize(responses, trial.config.evaluation.final_problems).to_dict())
     write_checksums(record.path, record.permanent_files())
-    record.write_status(_status(archived.row, trial, lines))
+    record.write_status(_build_status(archived.row, trial, lines))
 
 
-def _by_step(table: pa.Table | None, run_id: str) -> dict[int, pa.Table]:
+def _split_run_by_step(table: pa.Table | None, run_id: str) -> dict[int, pa.Table]:
     """The rows of one run, without the parts of scores that only other runs have."""
     if table is None:
         return {}
@@ -238,7 +258,7 @@ def _by_step(table: pa.Table | None, run_id: str) -> dict[int, pa.Table]:
     return {step: rows.filter(pc.field("step") == step) for step in rows["step"].unique().to_pylist()}
 
 
-def _lines(metric_rows: pd.DataFrame) -> list[MetricLine]:
+def _build_metric_lines(metric_rows: pd.DataFrame) -> list[MetricLine]:
     return [
         MetricLine(
             int(step_rows["step"].iloc[0]),
@@ -249,7 +269,7 @@ def _lines(metric_rows: pd.DataFrame) -> list[MetricLine]:
     ]
 
 
-def _without_gaps(lines: Sequence[MetricLine]) -> list[MetricLine]:
+def _fill_step_gaps(lines: Sequence[MetricLine]) -> list[MetricLine]:
     """Adds empty lines for steps without metrics, because a finished trial must have a line for every step."""
     filled: list[MetricLine] = []
     for line in lines:
@@ -258,7 +278,7 @@ def _without_gaps(lines: Sequence[MetricLine]) -> list[MetricLine]:
     return filled
 
 
-def _environment(archived: Archived, trial: Trial, solved: Mapping[int, pa.Table]) -> dict[str, Any]:
+def _build_environment(archived: ArchivedTrial, trial: PlannedTrial, solved: Mapping[int, pa.Table]) -> dict[str, Any]:
     """The content of environment.json: where the trial was trained, not where it is restored."""
     row = {name: value for name, value in archived.row.items() if not pd.isna(value)}
     machine: Mapping[str, Any] = next(
@@ -271,7 +291,7 @@ def _environment(archived: Archived, trial: Trial, solved: Mapping[int, pa.Table
     )
     program = trial.config.program
     content = {
-        **{name: machine.get(name) for name in _MACHINE},
+        **{name: machine.get(name) for name in _MACHINE_KEYS},
         **{name: row.get(name) for name in (*_CODE_AND_HARDWARE, "git_dirty", SYSTEM_TEXT)},
         MODEL_HASH_KEY: row.get(keys.PARAM_CONTENTS),
         BASE_WEIGHTS_KEY: row.get(keys.PARAM_BASE_WEIGHTS),
@@ -283,7 +303,7 @@ def _environment(archived: Archived, trial: Trial, solved: Mapping[int, pa.Table
     return {name: value for name, value in content.items() if value is not None}
 
 
-def _status(row: Mapping[Any, Any], trial: Trial, lines: Sequence[MetricLine]) -> TrialStatus:
+def _build_status(row: Mapping[Any, Any], trial: PlannedTrial, lines: Sequence[MetricLine]) -> TrialStatus:
     started_at = row["started"].timestamp()
     step = lines[-1].step if lines else 0
     reason = row["finish_reason"]

@@ -23,7 +23,7 @@ from minrl.trainer.config import TrialConfig, is_pretrained
 POLL_S = 0.2
 
 
-class BaseTraining:
+class BaseModelTraining:
     """Trains missing base models while the block runs, each in its own process. Leaving the block ends them.
 
     They start in the order of the trials, as many at once as there are cores (one at a time on a GPU), so that the
@@ -32,9 +32,9 @@ class BaseTraining:
     """
 
     def __init__(self, bases: Mapping[str, TrialConfig], bases_dir: Path) -> None:
-        missing = missing_bases(bases, bases_dir)
+        missing = find_missing_base_models(bases, bases_dir)
         self._waiting = deque(missing.items())
-        self._concurrency = max(1, min(map(_at_a_time, missing.values()), default=1))
+        self._concurrency = max(1, min(map(_compute_max_concurrency, missing.values()), default=1))
         self._bases_dir = bases_dir
         self._running: dict[str, tuple[BaseProcess, Connection]] = {}
         self._progress_by_model = dict.fromkeys(missing, 0.0)
@@ -56,7 +56,7 @@ class BaseTraining:
         """
         for name, (process, receiver) in list(self._running.items()):
             while receiver.poll():
-                message = _receive(receiver)
+                message = _receive_progress(receiver)
                 if isinstance(message, float):
                     self._progress_by_model[name] = message
                     continue
@@ -74,32 +74,32 @@ class BaseTraining:
             name, config = self._waiting.popleft()
             receiver, sender = multiprocessing.Pipe(duplex=False)
             process = multiprocessing.get_context("spawn").Process(
-                target=_train_base, args=(name, config, self._bases_dir, sender)
+                target=_train_base_model, args=(name, config, self._bases_dir, sender)
             )
             process.start()
             sender.close()
             self._running[name] = (process, receiver)
 
 
-def _at_a_time(config: TrialConfig) -> int:
+def _compute_max_concurrency(config: TrialConfig) -> int:
     recipe = config.model.sft if is_pretrained(config.model) else config.model.base
     return 1 if config.resources.gpus > 0 else available_cores() // recipe.threads
 
 
-def missing_bases(bases: Mapping[str, TrialConfig], bases_dir: Path) -> dict[str, TrialConfig]:
+def find_missing_base_models(bases: Mapping[str, TrialConfig], bases_dir: Path) -> dict[str, TrialConfig]:
     """The base models that are not in `bases_dir` yet, by id."""
     return {name: config for name, config in bases.items() if not (bases_dir / name).is_dir()}
 
 
-def describe_bases(bases: Mapping[str, TrialConfig], bases_dir: Path) -> str | None:
+def describe_base_models(bases: Mapping[str, TrialConfig], bases_dir: Path) -> str | None:
     """``5 base models, 3 of them to train``; None if there are none, because trials start from given models."""
     if not bases:
         return None
-    missing = len(missing_bases(bases, bases_dir))
+    missing = len(find_missing_base_models(bases, bases_dir))
     return f"{plural(len(bases), 'base model')}, {missing or 'none'} of them to train"
 
 
-def wait_for_base(folder: Path, should_stop: Callable[[], bool]) -> bool:
+def wait_for_base_model(folder: Path, should_stop: Callable[[], bool]) -> bool:
     """Waits in a trial's process until its base model exists. Returns False if `should_stop` returns True first."""
     while not folder.is_dir():
         if should_stop():
@@ -108,7 +108,7 @@ def wait_for_base(folder: Path, should_stop: Callable[[], bool]) -> bool:
     return True
 
 
-def _receive(receiver: Connection) -> float | str | None:
+def _receive_progress(receiver: Connection) -> float | str | None:
     try:
         message: float | str | None = receiver.recv()
     except EOFError:
@@ -117,7 +117,7 @@ def _receive(receiver: Connection) -> float | str | None:
 
 
 @protect_output()
-def _train_base(name: str, config: TrialConfig, bases_dir: Path, sender: Connection) -> None:
+def _train_base_model(name: str, config: TrialConfig, bases_dir: Path, sender: Connection) -> None:
     """Trains a base model. Sends the share of completed steps repeatedly, then None, or an error message."""
     for signal_number in REQUESTS:  # the driver receives them too, and then ends this process
         signal.signal(signal_number, signal.SIG_IGN)

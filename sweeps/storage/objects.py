@@ -27,18 +27,18 @@ from minrl.core.errors import ConfigError, MachineError
 from minrl.core.installation import install_command
 from minrl.core.repeater import Repeater
 
-PATIENCE_S = 300.0  # how long to wait for a server that does not answer
-FIRST_WAIT_S, LONGEST_WAIT_S = 0.2, 15.0
+RETRY_TIMEOUT_S = 300.0  # how long to wait for a server that does not answer
+MIN_BACKOFF_S, MAX_BACKOFF_S = 0.2, 15.0
 # Metrics are sent before the checkpoint that follows them. The trial's state and its identity come last.
-ORDER = {"metrics.jsonl": 0, "status.json": 2, "trial.json": 3}
-MARKS = ("size", "ETag", "etag", "mtime", "LastModified", "last_modified", "updated")
+UPLOAD_ORDER = {"metrics.jsonl": 0, "status.json": 2, "trial.json": 3}
+VERSION_FIELDS = ("size", "ETag", "etag", "mtime", "LastModified", "last_modified", "updated")
 
 log = logging.getLogger(__name__)
 T = TypeVar("T")
 
 
 @dataclass(frozen=True)
-class Storage:
+class ObjectStorage:
     """The objects under `uri`. Names are relative to it, with slashes. Objects appear only when they are complete."""
 
     uri: str
@@ -65,7 +65,7 @@ class Storage:
             package = getattr(error.__cause__, "name", None) or str(error)
             raise ConfigError(f"--storage {self.uri} needs {package}: {install_command(package)}") from None
         except Exception as error:  # each service has its own errors
-            raise ConfigError(f"--storage {self.uri} cannot be written to ({_reason(error)})") from None
+            raise ConfigError(f"--storage {self.uri} cannot be written to ({_format_error(error)})") from None
         try:
             yield f"{self.uri.rstrip('/')}/{name}"
         finally:
@@ -98,19 +98,19 @@ class Storage:
             # s3fs returns the folder itself if its first object was written during the request.
             return {path.removeprefix(prefix): info for path, info in objects.items() if path.startswith(prefix)}
 
-        return dict(_patiently(list_once))
+        return dict(_call_with_retries(list_once))
 
     def exists(self, name: str) -> bool:
         fs, root = self._filesystem_and_root
-        return bool(_patiently(lambda: fs.exists(f"{root}/{name}")))
+        return bool(_call_with_retries(lambda: fs.exists(f"{root}/{name}")))
 
     def upload(self, file: Path, name: str) -> None:
         fs, root = self._filesystem_and_root
-        _patiently(lambda: fs.put_file(str(file), f"{root}/{name}"))
+        _call_with_retries(lambda: fs.put_file(str(file), f"{root}/{name}"))
 
     def write(self, name: str, content: bytes) -> None:
         fs, root = self._filesystem_and_root
-        _patiently(lambda: fs.pipe_file(f"{root}/{name}", content))
+        _call_with_retries(lambda: fs.pipe_file(f"{root}/{name}", content))
 
     def create(self, name: str, content: bytes) -> bool:
         """Writes an object unless it exists. If several machines try this at the same time, only one gets True."""
@@ -125,11 +125,11 @@ class Storage:
                 return False
             return True
 
-        return _patiently(create_once)
+        return _call_with_retries(create_once)
 
     def read(self, name: str) -> bytes:
         fs, root = self._filesystem_and_root
-        content: bytes = _patiently(lambda: fs.cat_file(f"{root}/{name}"))
+        content: bytes = _call_with_retries(lambda: fs.cat_file(f"{root}/{name}"))
         return content
 
     def download(self, name: str, file: Path) -> None:
@@ -138,7 +138,7 @@ class Storage:
         file.parent.mkdir(parents=True, exist_ok=True)
         partial_file = file.with_name(f".{file.name}.fetched-{os.getpid()}")
         try:
-            _patiently(lambda: fs.get_file(f"{root}/{name}", str(partial_file)))
+            _call_with_retries(lambda: fs.get_file(f"{root}/{name}", str(partial_file)))
             partial_file.rename(file)
         finally:
             partial_file.unlink(missing_ok=True)
@@ -147,15 +147,15 @@ class Storage:
         """Removes an object if it exists."""
         fs, root = self._filesystem_and_root
         try:
-            _patiently(lambda: fs.rm_file(f"{root}/{name}"))
+            _call_with_retries(lambda: fs.rm_file(f"{root}/{name}"))
         except FileNotFoundError:
             return
 
 
-class Copy:
+class SyncedFolder:
     """A local folder and its copy in storage under `name`. It skips files and subfolders named in `exclude`."""
 
-    def __init__(self, storage: Storage, name: str, folder: Path, exclude: Collection[str] = ()) -> None:
+    def __init__(self, storage: ObjectStorage, name: str, folder: Path, exclude: Collection[str] = ()) -> None:
         self._storage = storage
         self._name = name
         self._folder = folder
@@ -168,7 +168,7 @@ class Copy:
         local_stats = self._stat_local_files()
         changed = [name for name, stat in local_stats.items() if self._local_stats.get(name) != stat]
         deleted = {name: stat for name, stat in self._local_stats.items() if name not in local_stats}
-        for name in sorted(changed, key=lambda name: (ORDER.get(name.rpartition("/")[2], 1), name)):
+        for name in sorted(changed, key=lambda name: (UPLOAD_ORDER.get(name.rpartition("/")[2], 1), name)):
             try:
                 self._storage.upload(self._folder / name, f"{self._name}/{name}")
             except FileNotFoundError:
@@ -191,12 +191,14 @@ class Copy:
         objects = {
             name: info for name, info in self._storage.list_objects(self._name).items() if not self._is_excluded(name)
         }
-        versions = {name: tuple(info.get(field) for field in MARKS) for name, info in objects.items() if wanted(name)}
+        versions = {
+            name: tuple(info.get(field) for field in VERSION_FIELDS) for name, info in objects.items() if wanted(name)
+        }
         for name, version in versions.items():
             if self._remote_versions.get(name) == version:
                 continue
             file = self._folder / name
-            mtime = changed_at(objects[name])
+            mtime = get_object_mtime(objects[name])
             if not over_newer and file.exists() and file.stat().st_mtime > mtime:
                 continue
             try:
@@ -217,7 +219,9 @@ class Copy:
         """Records that the folder and the storage are equal. Call this after a push."""
         objects = self._storage.list_objects(self._name)
         self._remote_versions = {
-            name: tuple(objects[name].get(field) for field in MARKS) for name in self._local_stats if name in objects
+            name: tuple(objects[name].get(field) for field in VERSION_FIELDS)
+            for name in self._local_stats
+            if name in objects
         }
 
     def _stat_local_files(self) -> dict[str, tuple[int, int]]:
@@ -233,14 +237,14 @@ class Copy:
         return any(part in self._excluded or part.startswith(".") for part in name.split("/"))
 
 
-class Uploader:
+class BackgroundUploader:
     """Pushes a copy in a separate thread while its folder changes, so that training does not wait.
 
     What arrives in storage is always a record from which a trial can resume. Files are replaced as a whole, an
     incomplete last line is ignored, and a checkpoint is sent after the metrics of earlier steps.
     """
 
-    def __init__(self, copy: Copy, every_s: float) -> None:
+    def __init__(self, copy: SyncedFolder, every_s: float) -> None:
         """Starts the thread. It pushes at least every `every_s` seconds, so that others see the trial's heartbeat."""
         self._synced_folder = copy
         self._push_error: Exception | None = None
@@ -266,7 +270,7 @@ class Uploader:
             self._repeater.stop()
 
 
-def changed_at(info: Mapping[str, Any]) -> float:
+def get_object_mtime(info: Mapping[str, Any]) -> float:
     """An object's modification time in seconds since the epoch; the current time if the service gives none."""
     for moment in map(info.get, ("LastModified", "last_modified", "mtime")):
         if isinstance(moment, datetime):
@@ -276,15 +280,18 @@ def changed_at(info: Mapping[str, Any]) -> float:
     return time.time()
 
 
-def _reason(error: Exception) -> str:
+def _format_error(error: Exception) -> str:
     """The service's message in one line."""
     return " ".join(str(error).split()) or type(error).__name__
 
 
-def _patiently(request: Callable[[], T]) -> T:
-    """Repeats a request until the service answers. Raises `MachineError` after `PATIENCE_S`, or if access is denied."""
-    deadline = time.monotonic() + PATIENCE_S
-    wait_s = FIRST_WAIT_S
+def _call_with_retries(request: Callable[[], T]) -> T:
+    """Repeats a request until the service answers.
+
+    Raises `MachineError` after `RETRY_TIMEOUT_S`, or if access is denied.
+    """
+    deadline = time.monotonic() + RETRY_TIMEOUT_S
+    wait_s = MIN_BACKOFF_S
     while True:
         try:
             return request()
@@ -294,11 +301,13 @@ def _patiently(request: Callable[[], T]) -> T:
             if error.filename:  # a local file
                 raise
             raise MachineError(
-                f"the storage denied access ({_reason(error)}): renew its credentials, and run the same command again"
+                f"the storage denied access ({_format_error(error)}): renew its credentials, and run the same command again"
             ) from error
         except Exception as error:  # each service has its own errors
             if time.monotonic() > deadline:
-                raise MachineError(f"the storage has not answered for {PATIENCE_S:g} s ({_reason(error)})") from error
+                raise MachineError(
+                    f"the storage has not answered for {RETRY_TIMEOUT_S:g} s ({_format_error(error)})"
+                ) from error
             log.warning("the storage does not answer (%s): asking again", type(error).__name__)
         time.sleep(wait_s)
-        wait_s = min(2 * wait_s, LONGEST_WAIT_S)
+        wait_s = min(2 * wait_s, MAX_BACKOFF_S)

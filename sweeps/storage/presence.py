@@ -14,15 +14,15 @@ from uuid import uuid4
 from minrl.core.errors import MachineError
 from minrl.core.files import write_json
 from minrl.core.repeater import Repeater
-from minrl.sweeps.storage.shared_folder import WORKERS, SharedFolder
+from minrl.sweeps.storage.shared_folder import WORKERS_DIR, SharedFolder
 from minrl.trainer.records.owner import HEARTBEAT_S, HEARTBEAT_TIMEOUT_S, is_process_alive
 
-PROCESS = "process.json"  # its time is the worker's newest heartbeat
-LATE_S = 3 * HEARTBEAT_S  # a network file system may show a heartbeat a minute late
-UNHEARD_S = HEARTBEAT_TIMEOUT_S - 2 * HEARTBEAT_S  # without an answer of the storage
+PROCESS_FILE = "process.json"  # its time is the worker's newest heartbeat
+MAX_HEARTBEAT_DELAY_S = 3 * HEARTBEAT_S  # a network file system may show a heartbeat a minute late
+DISCONNECT_TIMEOUT_S = HEARTBEAT_TIMEOUT_S - 2 * HEARTBEAT_S  # without an answer of the storage
 
 
-class Life(StrEnum):
+class WorkerLiveness(StrEnum):
     """Whether a worker is there. silent: on another machine, from which no heartbeat was seen lately."""
 
     alive = "alive"
@@ -30,50 +30,50 @@ class Life(StrEnum):
     gone = "gone"
 
 
-class Presence:
+class WorkerPresence:
     """Registers this process as a worker, and sends heartbeats while the block runs. `folder` is local."""
 
     def __init__(self, shared: SharedFolder) -> None:
         self.name = f"{socket.gethostname()}-{os.getpid()}-{uuid4().hex[:8]}"
-        self.folder = shared.path / WORKERS / self.name
+        self.folder = shared.path / WORKERS_DIR / self.name
         self._shared = shared
         self._disconnected_since: float | None = None
         self._heartbeat = Repeater(self._send_heartbeat, HEARTBEAT_S, "heartbeat of the worker")
 
     def __enter__(self) -> Self:
         process = {"host": socket.gethostname(), "pid": os.getpid(), "since": time.time()}
-        self._shared.create(f"{_place(self.name)}/{PROCESS}", process)
+        self._shared.create(f"{_get_worker_folder(self.name)}/{PROCESS_FILE}", process)
         self.folder.mkdir(parents=True, exist_ok=True)
-        write_json(self.folder / PROCESS, process)  # also for commands that see only this machine's copy
+        write_json(self.folder / PROCESS_FILE, process)  # also for commands that see only this machine's copy
         self._heartbeat.start()
         return self
 
     def __exit__(self, kind: type[BaseException] | None, error: BaseException | None, tb: TracebackType | None) -> None:
         self._heartbeat.stop()
-        self._shared.remove(_place(self.name))
+        self._shared.remove(_get_worker_folder(self.name))
 
     def is_evicted(self) -> bool:
         """Whether other workers have counted this one as gone."""
-        return not (self.folder / PROCESS).exists()
+        return not (self.folder / PROCESS_FILE).exists()
 
     def is_disconnected(self) -> bool:
         """Whether other workers may soon count this one as gone, because its heartbeats do not reach them."""
         since = self._disconnected_since
-        return since is not None and time.monotonic() - since > UNHEARD_S
+        return since is not None and time.monotonic() - since > DISCONNECT_TIMEOUT_S
 
     def _send_heartbeat(self) -> None:
         self._disconnected_since = self._disconnected_since or time.monotonic()
         with suppress(MachineError, OSError):  # the next heartbeat may succeed
             try:
-                self._shared.touch(f"{_place(self.name)}/{PROCESS}")
+                self._shared.touch(f"{_get_worker_folder(self.name)}/{PROCESS_FILE}")
             except FileNotFoundError:
-                self._shared.remove(_place(self.name))
+                self._shared.remove(_get_worker_folder(self.name))
                 self._heartbeat.stop()
                 return
             self._disconnected_since = None
 
 
-class Others:
+class WorkerMonitor:
     """Observes the workers of a sweep.
 
     A worker on another machine counts as gone after `HEARTBEAT_TIMEOUT_S` without a new heartbeat. The time is measured
@@ -88,37 +88,37 @@ class Others:
         self._heartbeats: dict[str, tuple[float, float, bool]] = {}
         self._checked_at: dict[str, float] = {}
 
-    def check_liveness(self, worker: str) -> Life:
+    def check_liveness(self, worker: str) -> WorkerLiveness:
         try:
-            process, heartbeat_at = _seen(self._shared, worker)
+            process, heartbeat_at = _read_process_and_heartbeat(self._shared, worker)
         except FileNotFoundError:
-            return Life.gone
+            return WorkerLiveness.gone
         if process["host"] == socket.gethostname():
-            return Life.alive if is_process_alive(process["pid"], process["since"]) else Life.gone
+            return WorkerLiveness.alive if is_process_alive(process["pid"], process["since"]) else WorkerLiveness.gone
         now = time.monotonic()
         if worker not in self._heartbeats or heartbeat_at != self._heartbeats[worker][0]:
             self._heartbeats[worker] = heartbeat_at, now, worker in self._heartbeats
-        elif now - self._checked_at[worker] > UNHEARD_S:
+        elif now - self._checked_at[worker] > DISCONNECT_TIMEOUT_S:
             self._heartbeats[worker] = heartbeat_at, now, False
         self._checked_at[worker] = now
         _, seen_at, has_advanced = self._heartbeats[worker]
         if now - seen_at >= HEARTBEAT_TIMEOUT_S:
-            return Life.gone
-        return Life.alive if has_advanced and now - seen_at < LATE_S else Life.silent
+            return WorkerLiveness.gone
+        return WorkerLiveness.alive if has_advanced and now - seen_at < MAX_HEARTBEAT_DELAY_S else WorkerLiveness.silent
 
     def evict(self, worker: str) -> None:
         """Removes a worker that is gone. If it is still there after all, it notices this, and ends."""
-        self._shared.remove(_place(worker))
+        self._shared.remove(_get_worker_folder(worker))
 
 
-def workers(shared: SharedFolder) -> list[str]:
+def list_live_workers(shared: SharedFolder) -> list[str]:
     """The workers that seem alive by their newest heartbeat. `WorkerMonitor` observes them over time."""
-    return [worker for worker in shared.list_subfolders(WORKERS) if _seems_alive(shared, worker)]
+    return [worker for worker in shared.list_subfolders(WORKERS_DIR) if _seems_alive(shared, worker)]
 
 
 def _seems_alive(shared: SharedFolder, worker: str) -> bool:
     try:
-        process, heartbeat_at = _seen(shared, worker)
+        process, heartbeat_at = _read_process_and_heartbeat(shared, worker)
     except FileNotFoundError:
         return False
     if process["host"] == socket.gethostname():
@@ -126,19 +126,19 @@ def _seems_alive(shared: SharedFolder, worker: str) -> bool:
     return time.time() - heartbeat_at < HEARTBEAT_TIMEOUT_S
 
 
-def _seen(shared: SharedFolder, worker: str) -> tuple[dict[str, Any], float]:
+def _read_process_and_heartbeat(shared: SharedFolder, worker: str) -> tuple[dict[str, Any], float]:
     """A worker's process, and the time of its newest heartbeat. Raises FileNotFoundError if the worker has ended."""
-    file = f"{_place(worker)}/{PROCESS}"
+    file = f"{_get_worker_folder(worker)}/{PROCESS_FILE}"
     return shared.read(file), shared.read_mtime(file)
 
 
 def stop_workers(shared: SharedFolder) -> int:
     """Asks all workers to end after their current step. Returns their number."""
-    live_workers = workers(shared)
+    live_workers = list_live_workers(shared)
     for worker in live_workers:
         shared.stop(worker)
     return len(live_workers)
 
 
-def _place(worker: str) -> str:
-    return f"{WORKERS}/{worker}"
+def _get_worker_folder(worker: str) -> str:
+    return f"{WORKERS_DIR}/{worker}"

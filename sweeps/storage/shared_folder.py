@@ -20,14 +20,14 @@ from uuid import uuid4
 from minrl.core.errors import ConfigError, MachineError
 from minrl.core.files import read_json, write_json
 from minrl.core.repeater import Repeater
-from minrl.sweeps.planning.ledger import named_sweep
+from minrl.sweeps.planning.ledger import require_sweep
 from minrl.sweeps.planning.trials import PLAN_FILE
-from minrl.sweeps.storage.objects import Copy, Storage, changed_at
+from minrl.sweeps.storage.objects import ObjectStorage, SyncedFolder, get_object_mtime
 from minrl.sweeps.storage.stopping import STOP_FILE
-from minrl.sweeps.storage.sync import EVERY_S, OWN, is_light
+from minrl.sweeps.storage.sync import LOCAL_ONLY_FOLDERS, SYNC_INTERVAL_S, is_record_file
 
-WORKERS = ".workers"  # has a folder for each worker
-ROUNDING_S = 1.0  # of times in object storage
+WORKERS_DIR = ".workers"  # has a folder for each worker
+MTIME_TOLERANCE_S = 1.0  # of times in object storage
 
 log = logging.getLogger(__name__)
 
@@ -78,7 +78,7 @@ class SharedFolder:
 
     def stop(self, worker: str) -> None:
         """Asks a worker to end after its current step."""
-        (self.path / WORKERS / worker / STOP_FILE).write_text("stop\n")  # in place, see `is_sweep_stop_requested`
+        (self.path / WORKERS_DIR / worker / STOP_FILE).write_text("stop\n")  # in place, see `is_sweep_stop_requested`
 
     # --- the records of trials ----------------------------------------------------------------------------------------
 
@@ -107,13 +107,13 @@ class SharedFolder:
         """Shares a file in `path` that this process has written."""
 
 
-class StoredFolder(SharedFolder):
+class ObjectStorageFolder(SharedFolder):
     """A sweep's folder in object storage. `path` is a copy on this machine, without checkpoints and models."""
 
-    def __init__(self, path: Path, storage: Storage) -> None:
+    def __init__(self, path: Path, storage: ObjectStorage) -> None:
         super().__init__(path)
         self._storage = storage
-        self._synced_folder = Copy(storage, path.name, path, exclude=OWN)
+        self._synced_folder = SyncedFolder(storage, path.name, path, exclude=LOCAL_ONLY_FOLDERS)
         self._transfer_lock = threading.RLock()  # one transfer at a time
 
     def list_subfolders(self, folder: str) -> list[str]:
@@ -128,7 +128,7 @@ class StoredFolder(SharedFolder):
         objects = self._storage.list_objects(folder)
         if file not in objects:
             raise FileNotFoundError(name)
-        return changed_at(objects[file])
+        return get_object_mtime(objects[file])
 
     def write(self, name: str, content: Mapping[str, Any]) -> None:
         self._storage.write(self._get_object_name(name), json.dumps(content).encode())
@@ -146,7 +146,7 @@ class StoredFolder(SharedFolder):
         super().remove(folder)
 
     def stop(self, worker: str) -> None:
-        self._storage.write(self._get_object_name(f"{WORKERS}/{worker}/{STOP_FILE}"), b"stop\n")
+        self._storage.write(self._get_object_name(f"{WORKERS_DIR}/{worker}/{STOP_FILE}"), b"stop\n")
 
     def download_records(self) -> None:
         """Fetches the records of all trials, before the first `refresh`.
@@ -156,15 +156,15 @@ class StoredFolder(SharedFolder):
         objects = self._storage.list_objects(self.path.name)
         for file in self.path.glob("*/status.json"):
             info = objects.get(f"{file.parent.name}/{file.name}")
-            if info is None or file.stat().st_mtime > changed_at(info) + ROUNDING_S:
+            if info is None or file.stat().st_mtime > get_object_mtime(info) + MTIME_TOLERANCE_S:
                 raise ConfigError(f"{file.parent} is newer than in {self._storage.uri}: choose another --runs-dir")
         self.refresh()
 
     def refresh(self) -> None:
         with self._transfer_lock:
-            self._synced_folder.pull(is_light)
-        for worker in super().list_subfolders(WORKERS):  # of this machine
-            stop_file = f"{WORKERS}/{worker}/{STOP_FILE}"
+            self._synced_folder.pull(is_record_file)
+        for worker in super().list_subfolders(WORKERS_DIR):  # of this machine
+            stop_file = f"{WORKERS_DIR}/{worker}/{STOP_FILE}"
             with suppress(FileNotFoundError):
                 self._storage.download(self._get_object_name(stop_file), self.path / stop_file)
 
@@ -176,7 +176,7 @@ class StoredFolder(SharedFolder):
             except (MachineError, OSError) as error:  # the disk may be full for a moment
                 log.warning("%s", error)
 
-        repeater = Repeater(refresh_or_warn, EVERY_S, "fetches records of trials")
+        repeater = Repeater(refresh_or_warn, SYNC_INTERVAL_S, "fetches records of trials")
         repeater.start()
         try:
             yield
@@ -187,8 +187,8 @@ class StoredFolder(SharedFolder):
     @contextmanager
     def edit_trial_folder(self, trial: Path, with_models: bool = False) -> Iterator[None]:
         with self._transfer_lock:
-            trial_folder = Copy(self._storage, self._get_object_name(trial.name), trial)
-            trial_folder.pull(lambda name: with_models or is_light(name))
+            trial_folder = SyncedFolder(self._storage, self._get_object_name(trial.name), trial)
+            trial_folder.pull(lambda name: with_models or is_record_file(name))
             yield
             trial_folder.push()
             self.refresh()
@@ -200,14 +200,14 @@ class StoredFolder(SharedFolder):
         return f"{self.path.name}/{name}"
 
 
-def find_shared(sweep: str, runs_dir: Path, uri: str | None) -> SharedFolder:
+def open_shared_sweep_folder(sweep: str, runs_dir: Path, uri: str | None) -> SharedFolder:
     """The folder of an existing sweep; with `uri`, of one in object storage, whose records are then in `runs_dir`."""
     if uri is None:
-        return SharedFolder(runs_dir / named_sweep(sweep, runs_dir))
-    storage = Storage(uri)
+        return SharedFolder(runs_dir / require_sweep(sweep, runs_dir))
+    storage = ObjectStorage(uri)
     with storage.temporary_marker():
         if not storage.exists(f"{sweep}/{PLAN_FILE}"):
             raise ConfigError(f"no sweep {sweep!r} in {uri}")
-    shared = StoredFolder(runs_dir / sweep, storage)
+    shared = ObjectStorageFolder(runs_dir / sweep, storage)
     shared.download_records()
     return shared

@@ -14,39 +14,41 @@ from threading import Event, Thread
 
 from minrl.core.errors import DamagedError
 from minrl.core.files import link_or_copy, write_sealed
-from minrl.sweeps.planning.ledger import FINISHED, TrialRow, read_rows, sweep_names
-from minrl.sweeps.planning.trials import Trial, read_plan
+from minrl.sweeps.planning.ledger import FINISHED_STATES, TrialRow, list_sweep_names, read_trial_rows
+from minrl.sweeps.planning.trials import PlannedTrial, read_plan
 from minrl.trainer.records.base_model import find_recorded_base_id
 from minrl.trainer.records.directory import MIRROR_FILE, TrialRecord
 from minrl.trainer.records.owner import HEARTBEAT_FILE
 from minrl.trainer.records.tracking.parent import sync_sweep_to_mlflow
 from minrl.trainer.records.tracking.store import MlflowTarget
 
-HALF_COPIED = ".taking"
+STAGING_PREFIX = ".taking"
 
 
-def finished(trials: Sequence[Trial], runs_dir: Path, but: str | None = None) -> dict[str, TrialRow]:
+def find_reusable_trials(trials: Sequence[PlannedTrial], runs_dir: Path, but: str | None = None) -> dict[str, TrialRow]:
     """Which of `trials` another sweep in `runs_dir` has finished with the current code, by trial id.
 
     but: the name of a sweep to skip.
     """
     trials_by_id = {trial.identity.trial_id: trial for trial in trials}
     reusable: dict[str, TrialRow] = {}
-    for name in sweep_names(runs_dir):
+    for name in list_sweep_names(runs_dir):
         try:
             plan = read_plan(runs_dir / name) if name != but else None
         except DamagedError:  # `minrl doctor` reports this
             continue
         if plan is None:
             continue
-        rows = read_rows(runs_dir / name, [entry for entry in plan["trials"] if entry["trial_id"] in trials_by_id])
-        reusable |= {row.trial_id: row for row in rows if _has_results_of(row, trials_by_id[row.trial_id])}
+        rows = read_trial_rows(
+            runs_dir / name, [entry for entry in plan["trials"] if entry["trial_id"] in trials_by_id]
+        )
+        reusable |= {row.trial_id: row for row in rows if _is_reusable_for(row, trials_by_id[row.trial_id])}
     return reusable
 
 
-def _has_results_of(row: TrialRow, trial: Trial) -> bool:
+def _is_reusable_for(row: TrialRow, trial: PlannedTrial) -> bool:
     """Whether `row` has the results of `trial`. With equal ids, it may still have an earlier release's base model."""
-    if row.standing not in FINISHED or row.other_code:
+    if row.standing not in FINISHED_STATES or row.other_code:
         return False
     return find_recorded_base_id(TrialRecord(row.path), trial.config, row.path.parents[1] / ".bases") in (
         None,
@@ -54,20 +56,20 @@ def _has_results_of(row: TrialRow, trial: Trial) -> bool:
     )
 
 
-def take_over(trials: Sequence[Trial], sweep_dir: Path) -> dict[str, str]:
+def copy_reusable_trials(trials: Sequence[PlannedTrial], sweep_dir: Path) -> dict[str, str]:
     """Copies finished trials of other sweeps into this one. Returns the name of the other sweep for each trial id.
 
     Trials that this sweep has already started are not replaced. They resume.
     """
     unstarted = {trial.identity.trial_id: trial for trial in trials if not (sweep_dir / trial.directory).exists()}
-    reusable = finished(list(unstarted.values()), sweep_dir.parent, but=sweep_dir.name)
+    reusable = find_reusable_trials(list(unstarted.values()), sweep_dir.parent, but=sweep_dir.name)
     for trial_id, row in reusable.items():
-        _copy(row.path, sweep_dir / unstarted[trial_id].directory, unstarted[trial_id])
+        _copy_trial_folder(row.path, sweep_dir / unstarted[trial_id].directory, unstarted[trial_id])
     return {trial_id: row.path.parent.name for trial_id, row in reusable.items()}
 
 
 @contextmanager
-def sent_in_background(trials: Sequence[Path], tracking: MlflowTarget | None) -> Iterator[None]:
+def mirror_reused_in_background(trials: Sequence[Path], tracking: MlflowTarget | None) -> Iterator[None]:
     """Sends reused trials to MLflow while the block runs, so that they can be compared with the running ones.
 
     The end of the sweep sends the rest.
@@ -91,9 +93,9 @@ def sent_in_background(trials: Sequence[Path], tracking: MlflowTarget | None) ->
         thread.join()
 
 
-def _copy(source: Path, target: Path, trial: Trial) -> None:
+def _copy_trial_folder(source: Path, target: Path, trial: PlannedTrial) -> None:
     """Copies a trial's folder so that it appears only when it is complete."""
-    staging_dir = target.parent / f"{HALF_COPIED}.{target.name}"  # workers copy several at the same time
+    staging_dir = target.parent / f"{STAGING_PREFIX}.{target.name}"  # workers copy several at the same time
     shutil.rmtree(staging_dir, ignore_errors=True)
     shutil.copytree(
         source, staging_dir, copy_function=link_or_copy, ignore=shutil.ignore_patterns(MIRROR_FILE, HEARTBEAT_FILE)

@@ -13,7 +13,7 @@ from minrl.core.signals import StopSignals
 STOP_FILE = ".stop"
 
 
-def stop_requested(file: Path) -> bool:
+def is_sweep_stop_requested(file: Path) -> bool:
     """Whether a `StopRequest` has asked the trials of this sweep to stop.
 
     The file exists from the start of the sweep and is empty. Other hosts see new content at once, but on NFS a new file
@@ -70,7 +70,7 @@ class StopRequest:
                 self.file.write_bytes(b"")
 
     def _write_stop_file(self) -> None:
-        if not stop_requested(self.file):
+        if not is_sweep_stop_requested(self.file):
             self.file.write_text("stop\n")
 
     @property

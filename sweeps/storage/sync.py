@@ -10,29 +10,38 @@ from typing import Self
 
 from minrl.core.errors import MachineError
 from minrl.core.repeater import Repeater
-from minrl.sweeps.storage.objects import Copy, Storage
-from minrl.sweeps.storage.stopping import STOP_FILE, stop_requested
-from minrl.sweeps.storage.trial import BASES, STOP_OBJECT, fetch_base, has_base, send_base
+from minrl.sweeps.storage.objects import ObjectStorage, SyncedFolder
+from minrl.sweeps.storage.stopping import STOP_FILE, is_sweep_stop_requested
+from minrl.sweeps.storage.trial import BASES_DIR, STOP_OBJECT, download_base_model, has_base_model, upload_base_model
 from minrl.trainer.records.directory import POLICIES_DIR
 from minrl.trainer.records.stop_request import STOP_FILE as STOP
 
 log = logging.getLogger(__name__)
 
-EVERY_S = 2.0
-HEAVY = ("checkpoints", "policy", POLICIES_DIR, "output", "abandoned")  # folders that are fetched only at the end
-OWN = ("figures", "explain")  # subfolders that are not synchronised, because only the driver's machine uses them
+SYNC_INTERVAL_S = 2.0
+LARGE_FOLDERS = (
+    "checkpoints",
+    "policy",
+    POLICIES_DIR,
+    "output",
+    "abandoned",
+)  # folders that are fetched only at the end
+LOCAL_ONLY_FOLDERS = (
+    "figures",
+    "explain",
+)  # subfolders that are not synchronised, because only the driver's machine uses them
 
 
 class StorageSync:
     """Synchronises a sweep's folder with storage while the block runs. Call `download` first for earlier results."""
 
-    def __init__(self, storage: Storage, sweep_dir: Path) -> None:
+    def __init__(self, storage: ObjectStorage, sweep_dir: Path) -> None:
         self._storage, self._sweep_dir = storage, sweep_dir
-        self._synced_folder = Copy(storage, sweep_dir.name, sweep_dir, exclude=OWN)
+        self._synced_folder = SyncedFolder(storage, sweep_dir.name, sweep_dir, exclude=LOCAL_ONLY_FOLDERS)
         self._bases_to_upload: set[str] = set()
         self._stopped: set[str] = set()  # trials whose stop request is already in the storage
         self._is_stop_sent = False  # the same for the whole sweep
-        self._repeater = Repeater(self._sync_once, EVERY_S, "synchronises the sweep with its storage")
+        self._repeater = Repeater(self._sync_once, SYNC_INTERVAL_S, "synchronises the sweep with its storage")
 
     def download(self) -> None:
         """Fetches results of earlier submissions, for example from another machine or after the driver was killed.
@@ -58,17 +67,17 @@ class StorageSync:
         self._synced_folder.pull()
 
     def _download_base_model(self, name: str) -> bool:
-        bases_dir = self._sweep_dir.parent / BASES
-        return fetch_base(self._storage, name, bases_dir) and has_base(self._storage, name)
+        bases_dir = self._sweep_dir.parent / BASES_DIR
+        return download_base_model(self._storage, name, bases_dir) and has_base_model(self._storage, name)
 
     def _sync_once(self) -> None:
         try:
-            if not self._is_stop_sent and stop_requested(self._sweep_dir / STOP_FILE):
+            if not self._is_stop_sent and is_sweep_stop_requested(self._sweep_dir / STOP_FILE):
                 self._storage.write(f"{self._sweep_dir.name}/{STOP_OBJECT}", b"")
                 self._is_stop_sent = True
             self._upload_stop_requests()
             self._upload_base_models()
-            self._synced_folder.pull(is_light)
+            self._synced_folder.pull(is_record_file)
         except (MachineError, OSError) as error:  # also for a full disk, because a stop request must still be sent
             log.warning("%s", error)
 
@@ -80,11 +89,11 @@ class StorageSync:
                 self._stopped.add(trial)
 
     def _upload_base_models(self) -> None:
-        for name in [name for name in self._bases_to_upload if (self._sweep_dir.parent / BASES / name).is_dir()]:
-            send_base(self._storage, name, self._sweep_dir.parent / BASES)
+        for name in [name for name in self._bases_to_upload if (self._sweep_dir.parent / BASES_DIR / name).is_dir()]:
+            upload_base_model(self._storage, name, self._sweep_dir.parent / BASES_DIR)
             self._bases_to_upload.remove(name)
 
 
-def is_light(name: str) -> bool:
+def is_record_file(name: str) -> bool:
     """Whether a file is a record of a trial, not a checkpoint or a model."""
-    return not set(HEAVY) & set(name.split("/"))
+    return not set(LARGE_FOLDERS) & set(name.split("/"))

@@ -13,18 +13,18 @@ from contextlib import suppress
 from pathlib import Path
 
 from minrl.core.files import atomic_folder
-from minrl.sweeps.storage.bases import wait_for_base
-from minrl.sweeps.storage.objects import Copy, Storage, Uploader
-from minrl.sweeps.storage.stopping import stop_requested
+from minrl.sweeps.storage.bases import wait_for_base_model
+from minrl.sweeps.storage.objects import BackgroundUploader, ObjectStorage, SyncedFolder
+from minrl.sweeps.storage.stopping import is_sweep_stop_requested
 from minrl.trainer.records.log import LOG_FILE
 from minrl.trainer.records.owner import HEARTBEAT_S, is_process_alive, wait_for_remote_owner
 from minrl.trainer.records.stop_request import STOP_FILE
 
-SCRATCH = "MINRL_SCRATCH"  # sets a folder on a node's fast disk; by default the system's temporary folder
-BASES = ".bases"
-READY = ".ready"  # appended to a base model's name when all of its files are in storage
+SCRATCH_VARIABLE = "MINRL_SCRATCH"  # sets a folder on a node's fast disk; by default the system's temporary folder
+BASES_DIR = ".bases"
+READY_SUFFIX = ".ready"  # appended to a base model's name when all of its files are in storage
 STOP_OBJECT = "stop"  # within the sweep's folder
-ASKED_S = 1.0  # interval for checking whether to stop, and whether a base model is ready
+POLL_INTERVAL_S = 1.0  # interval for checking whether to stop, and whether a base model is ready
 
 
 class TrialStorage:
@@ -36,11 +36,11 @@ class TrialStorage:
         self._stop_file = stop_file
 
     def should_stop(self) -> bool:
-        return stop_requested(self._stop_file)
+        return is_sweep_stop_requested(self._stop_file)
 
     def wait_until_ready(self, base: str | None) -> bool:
         """Waits until the trial can start here; False if it has to stop first. `base` is a base model to wait for."""
-        if base is not None and not wait_for_base(self.bases_dir / base, self.should_stop):
+        if base is not None and not wait_for_base_model(self.bases_dir / base, self.should_stop):
             return False
         return wait_for_remote_owner(self.path, self.should_stop)
 
@@ -54,24 +54,26 @@ class TrialStorage:
 class SyncedTrialStorage(TrialStorage):
     """Both folders on the node's own disk, synchronised with `storage`. There the trial's folder is called `name`."""
 
-    def __init__(self, storage: Storage, name: str, stop_file: Path) -> None:
-        scratch_dir = Path(os.environ.get(SCRATCH, tempfile.gettempdir()), f"minrl-{os.getuid()}")
+    def __init__(self, storage: ObjectStorage, name: str, stop_file: Path) -> None:
+        scratch_dir = Path(os.environ.get(SCRATCH_VARIABLE, tempfile.gettempdir()), f"minrl-{os.getuid()}")
         scratch_dir /= hashlib.sha256(storage.uri.encode()).hexdigest()[:12]
-        _clear(scratch_dir)
-        super().__init__(scratch_dir / f"{socket.gethostname()}:{os.getpid()}" / name, scratch_dir / BASES, stop_file)
+        _remove_orphaned_folders(scratch_dir)
+        super().__init__(
+            scratch_dir / f"{socket.gethostname()}:{os.getpid()}" / name, scratch_dir / BASES_DIR, stop_file
+        )
         self._storage, self._name = storage, name
         self._stop_name = f"{name.partition('/')[0]}/{STOP_OBJECT}"
-        self._synced_folder = Copy(storage, name, self.path)
+        self._synced_folder = SyncedFolder(storage, name, self.path)
         self._stopped = False
-        self._polled_at = -ASKED_S
-        self._uploader: Uploader | None = None
+        self._polled_at = -POLL_INTERVAL_S
+        self._uploader: BackgroundUploader | None = None
         with suppress(FileNotFoundError):
             storage.download(f"{name}/{LOG_FILE}", self.path / LOG_FILE)  # new lines are appended to it
 
     def should_stop(self) -> bool:
         if super().should_stop():  # by a process on this machine
             return True
-        if not self._stopped and time.monotonic() >= self._polled_at + ASKED_S:
+        if not self._stopped and time.monotonic() >= self._polled_at + POLL_INTERVAL_S:
             self._stopped = self._storage.exists(self._stop_name)
             self._polled_at = time.monotonic()
             if self._uploader is not None and not (self.path / STOP_FILE).exists():
@@ -80,16 +82,16 @@ class SyncedTrialStorage(TrialStorage):
         return self._stopped
 
     def wait_until_ready(self, base: str | None) -> bool:
-        while base is not None and not fetch_base(self._storage, base, self.bases_dir):
+        while base is not None and not download_base_model(self._storage, base, self.bases_dir):
             if self.should_stop():
                 return False
-            time.sleep(ASKED_S)
-        self._synced_folder.pull(_but_the_log)  # includes the last heartbeat of the trial's previous owner
+            time.sleep(POLL_INTERVAL_S)
+        self._synced_folder.pull(_is_not_log_file)  # includes the last heartbeat of the trial's previous owner
         if not wait_for_remote_owner(self.path, self.should_stop):
             return False
-        self._synced_folder.pull(_but_the_log)  # what the previous owner may have written since
+        self._synced_folder.pull(_is_not_log_file)  # what the previous owner may have written since
         # A step may take longer than the time after which an owner counts as dead.
-        self._uploader = Uploader(self._synced_folder, HEARTBEAT_S)
+        self._uploader = BackgroundUploader(self._synced_folder, HEARTBEAT_S)
         return True
 
     def save_progress(self) -> None:
@@ -104,40 +106,40 @@ class SyncedTrialStorage(TrialStorage):
             shutil.rmtree(self.path, ignore_errors=True)
 
 
-def _clear(scratch_dir: Path) -> None:
+def _remove_orphaned_folders(scratch_dir: Path) -> None:
     """Removes folders of killed processes on this machine."""
     for folder in scratch_dir.glob(f"{glob.escape(socket.gethostname())}:*"):
         if not is_process_alive(int(folder.name.rpartition(":")[2])):
             shutil.rmtree(folder, ignore_errors=True)
 
 
-def _but_the_log(name: str) -> bool:
+def _is_not_log_file(name: str) -> bool:
     return name != LOG_FILE
 
 
-def has_base(storage: Storage, name: str) -> bool:
+def has_base_model(storage: ObjectStorage, name: str) -> bool:
     """Whether all files of a base model are in storage."""
-    return storage.exists(f"{BASES}/{name}{READY}")
+    return storage.exists(f"{BASES_DIR}/{name}{READY_SUFFIX}")
 
 
-def fetch_base(storage: Storage, name: str, bases_dir: Path) -> bool:
+def download_base_model(storage: ObjectStorage, name: str, bases_dir: Path) -> bool:
     """Downloads a base model unless `bases_dir` has it. Returns False if the storage does not have it either."""
     folder = bases_dir / name
     if folder.is_dir():
         return True
-    if not has_base(storage, name):
+    if not has_base_model(storage, name):
         return False
     try:
         with atomic_folder(folder) as staging_dir:
-            Copy(storage, f"{BASES}/{name}", staging_dir).pull()
+            SyncedFolder(storage, f"{BASES_DIR}/{name}", staging_dir).pull()
     except OSError:
         if not folder.is_dir():  # another trial on this node was faster
             raise
     return True
 
 
-def send_base(storage: Storage, name: str, bases_dir: Path) -> None:
+def upload_base_model(storage: ObjectStorage, name: str, bases_dir: Path) -> None:
     """Sends a base model to storage if it is not there yet."""
-    if not has_base(storage, name):
-        Copy(storage, f"{BASES}/{name}", bases_dir / name).push()
-        storage.write(f"{BASES}/{name}{READY}", b"")
+    if not has_base_model(storage, name):
+        SyncedFolder(storage, f"{BASES_DIR}/{name}", bases_dir / name).push()
+        storage.write(f"{BASES_DIR}/{name}{READY_SUFFIX}", b"")

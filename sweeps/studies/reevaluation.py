@@ -14,9 +14,9 @@ from rich.console import Console
 
 from minrl.core.durations import duration
 from minrl.core.errors import ConfigError
-from minrl.sweeps.planning.ledger import TrialRow, TrialState, named_sweep, read_ledger
-from minrl.sweeps.running.repair.leftovers import locked
-from minrl.sweeps.storage.objects import Copy, Storage
+from minrl.sweeps.planning.ledger import TrialRow, TrialState, read_ledger, require_sweep
+from minrl.sweeps.running.repair.leftovers import lock_sweep
+from minrl.sweeps.storage.objects import ObjectStorage, SyncedFolder
 from minrl.sweeps.storage.stopping import StopRequest
 from minrl.trainer.config import TrialConfig
 from minrl.trainer.custom_code.approved_hashes import TASK_CODE_KEY
@@ -32,11 +32,11 @@ from minrl.trainer.records.directory import AVERAGED_POLICY_DIR, RESTORED_FROM_K
 from minrl.trainer.records.input_hashes import INPUTS_KEY, find_changed_eval_inputs, is_dataset_input
 from minrl.trainer.records.reevaluation import FINAL_EVAL_FILE, read_final_eval_settings
 
-WAIT_S = 0.5
+POLL_S = 0.5
 
 
 @dataclass(frozen=True)
-class Job:
+class ReevaluationJob:
     """What a process needs to evaluate one trial.
 
     beside: the folder of the sweep file. storage: where the trained model is, if not on this machine.
@@ -47,10 +47,10 @@ class Job:
     runs_dir: Path
     allowed_code: tuple[str, ...]
     beside: Path | None
-    storage: Storage | None
+    storage: ObjectStorage | None
 
 
-def reevaluate(
+def reevaluate_sweep(
     sweep: str,
     size: EvaluationSize,
     runs_dir: Path,
@@ -58,7 +58,7 @@ def reevaluate(
     concurrency: int | None = None,
     address: str | None = None,
     allowed_code: Sequence[str] = (),
-    storage: Storage | None = None,
+    storage: ObjectStorage | None = None,
 ) -> int:
     """Evaluates the trials that were not evaluated with this `size` yet. Returns the exit code.
 
@@ -67,13 +67,13 @@ def reevaluate(
     The exit code is 0, 1 if a trial could not be evaluated, or 130 or 143 if stopped. The same command then resumes.
     Raises `ConfigError` if no trial of the sweep has finished.
     """
-    sweep_dir = runs_dir / named_sweep(sweep, runs_dir)
+    sweep_dir = runs_dir / require_sweep(sweep, runs_dir)
     stop = StopRequest(sweep_dir, None)
     stop.install()
     try:
-        with locked(sweep_dir):
+        with lock_sweep(sweep_dir):
             rows = read_ledger(sweep_dir)
-            ended = [row for row in rows if row.standing is TrialState.done or _stopped_with_policy(row)]
+            ended = [row for row in rows if row.standing is TrialState.done or _is_stopped_with_policy(row)]
             if not ended:
                 raise ConfigError(f"no trial of {sweep} is done: run `minrl sweep {sweep}` first")
             first = TrialRecord(ended[0].path)
@@ -86,16 +86,16 @@ def reevaluate(
                 raise ConfigError(
                     f"no trial of {sweep} has a saved model: train them in another folder without --reuse"
                 )
-            _check(size, first, allowed_code)
+            _check_evaluation_settings(size, first, allowed_code)
             to_evaluate = [row for row in ended if read_final_eval_settings(TrialRecord(row.path)) != size.to_dict()]
             for row in to_evaluate:
-                _refuse_changed(size, row, allowed_code)
+                _reject_changed_inputs(size, row, allowed_code)
             others = f", {len(rows) - len(ended)} others have no final policy" if len(ended) < len(rows) else ""
             counts = f"{len(ended)} trials are done, {len(to_evaluate)} to evaluate{others}"
             console.print(f"{sweep}: {counts}", soft_wrap=True)
             common = (size, runs_dir.resolve(), tuple(allowed_code), get_code_search_folder(), storage)
-            jobs = [Job(row.path.resolve(), *common) for row in to_evaluate]
-            num_errors = _run(jobs, to_evaluate, concurrency, address, stop, console) if jobs else 0
+            jobs = [ReevaluationJob(row.path.resolve(), *common) for row in to_evaluate]
+            num_errors = _run_evaluation_jobs(jobs, to_evaluate, concurrency, address, stop, console) if jobs else 0
     except KeyboardInterrupt:
         if stop.exit_code is None:
             raise
@@ -104,7 +104,7 @@ def reevaluate(
     return 1 if num_errors else 0
 
 
-def _stopped_with_policy(row: TrialRow) -> bool:
+def _is_stopped_with_policy(row: TrialRow) -> bool:
     return row.standing is TrialState.stopped and (row.path / "policy").is_dir()
 
 
@@ -113,13 +113,13 @@ def _is_from_archive(row: TrialRow) -> bool:
     return bool(TrialRecord(row.path).environment().get(RESTORED_FROM_KEY))
 
 
-def _check(size: EvaluationSize, record: TrialRecord, allowed_code: Sequence[str]) -> None:
+def _check_evaluation_settings(size: EvaluationSize, record: TrialRecord, allowed_code: Sequence[str]) -> None:
     """Raises `ConfigError` before Ray starts, if the trials' task does not accept the settings."""
     config = with_evaluation_sampling(build_evaluation_config(size.overrides, record, (), allowed_code), size.k)
     close_task(load_task(config.task))
 
 
-def _refuse_changed(size: EvaluationSize, row: TrialRow, allowed_code: Sequence[str]) -> None:
+def _reject_changed_inputs(size: EvaluationSize, row: TrialRow, allowed_code: Sequence[str]) -> None:
     """Raises `ConfigError` if the held-out problems have changed, or code that the user does not name again."""
     record = TrialRecord(row.path)
     if not record.environment().keys() & {INPUTS_KEY, TASK_CODE_KEY}:
@@ -138,8 +138,8 @@ def _refuse_changed(size: EvaluationSize, row: TrialRow, allowed_code: Sequence[
     raise ConfigError(f"{' and '.join(changed)} changed after {row.name} was trained: restore the old version{remedy}")
 
 
-def _run(
-    jobs: Sequence[Job],
+def _run_evaluation_jobs(
+    jobs: Sequence[ReevaluationJob],
     rows: Sequence[TrialRow],
     concurrency: int | None,
     address: str | None,
@@ -149,25 +149,25 @@ def _run(
     """Evaluates the trials, and returns how many failed. Each failure is printed with its reason."""
     import ray  # only here, because an evaluated sweep should not wait for Ray
 
-    from minrl.sweeps.ray_tune.connection import connected  # as above
+    from minrl.sweeps.ray_tune.connection import connect_to_ray  # as above
 
     configs = [TrialRecord(job.path).config() for job in jobs]
     num_errors = 0
     started_at = time.monotonic()
-    with connected(address, stop, configs, concurrency), console.status("starting Ray") as status:
-        evaluate = ray.remote(max_retries=1)(evaluate_job)
+    with connect_to_ray(address, stop, configs, concurrency), console.status("starting Ray") as status:
+        evaluate = ray.remote(max_retries=1)(run_evaluation_job)
         waiting = list(zip(jobs, rows, configs, strict=True))
         running: dict[ray.ObjectRef, TrialRow] = {}
         num_done = 0
         while waiting or running:
             while waiting and len(running) < (concurrency or len(jobs)):
                 job, row, config = waiting.pop(0)
-                running[evaluate.options(**_resources(config)).remote(job)] = row
-            ready, _ = ray.wait(list(running), timeout=WAIT_S)
+                running[evaluate.options(**_get_ray_resources(config)).remote(job)] = row
+            ready, _ = ray.wait(list(running), timeout=POLL_S)
             for future in ready:
                 row = running.pop(future)
                 num_done += 1
-                num_errors += _report(row, future, console)
+                num_errors += _report_job_result(row, future, console)
             seconds_left = (time.monotonic() - started_at) / num_done * (len(jobs) - num_done) if num_done else None
             eta = "" if seconds_left is None else f", about {duration(seconds_left)} left"
             status.update(f"{num_done} of {len(jobs)} trials evaluated{eta}")
@@ -177,7 +177,7 @@ def _run(
     return num_errors
 
 
-def _report(row: TrialRow, result: object, console: Console) -> int:
+def _report_job_result(row: TrialRow, result: object, console: Console) -> int:
     """Prints the warnings or the error of a trial's process. Returns 1 for an error."""
     import ray  # as above
 
@@ -193,12 +193,12 @@ def _report(row: TrialRow, result: object, console: Console) -> int:
     return 0
 
 
-def _resources(config: TrialConfig) -> dict[str, float]:
+def _get_ray_resources(config: TrialConfig) -> dict[str, float]:
     """The resources of one process, because an evaluation uses a single one, even if the trial had several ranks."""
     return {"num_cpus": config.resources.cpus, "num_gpus": config.resources.gpus}
 
 
-def evaluate_job(job: Job) -> list[str]:
+def run_evaluation_job(job: ReevaluationJob) -> list[str]:
     """Evaluates one trial in a Ray process, stores the result in its folder, and returns warnings."""
     from minrl.trainer.custom_code.loading import move_cwd_last_in_sys_path, set_code_search_folder
     from minrl.trainer.trial.reevaluate import reevaluate_trial  # only here, because the driver needs no PyTorch
@@ -206,18 +206,18 @@ def evaluate_job(job: Job) -> list[str]:
     move_cwd_last_in_sys_path()
     if job.beside is not None:
         set_code_search_folder(job.beside)
-    with nullcontext() if job.storage is None else policy_of(job.path, job.storage):
+    with nullcontext() if job.storage is None else sync_for_evaluation(job.path, job.storage):
         return reevaluate_trial(job.path, job.size, job.runs_dir, job.allowed_code)
 
 
 @contextmanager
-def policy_of(trial: Path, storage: Storage) -> Iterator[None]:
+def sync_for_evaluation(trial: Path, storage: ObjectStorage) -> Iterator[None]:
     """Fetches the trial's models while the block runs, and then sends the evaluation to `storage`."""
     name = f"{trial.parent.name}/{trial.name}"
     absent = [folder for folder in ("policy", AVERAGED_POLICY_DIR) if not (trial / folder).exists()]
     try:
         for folder in absent:
-            Copy(storage, f"{name}/{folder}", trial / folder).pull()
+            SyncedFolder(storage, f"{name}/{folder}", trial / folder).pull()
         yield
         for file in (trial / FINAL_EVAL_FILE, *TrialRecord(trial).final_files()):
             storage.upload(file, f"{name}/{file.relative_to(trial).as_posix()}")

@@ -7,7 +7,7 @@ from pathlib import Path
 from benchmarks.copies import write_sweep
 from benchmarks.many_runs import Cost, costs_table
 from minrl.sweeps.planning.ledger import TrialState, read_ledger
-from minrl.sweeps.running.repair.doctor import examine
+from minrl.sweeps.running.repair.doctor import find_file_faults
 
 
 def test_a_copied_sweep_is_finished_and_intact(tmp_path: Path) -> None:
@@ -18,7 +18,7 @@ def test_a_copied_sweep_is_finished_and_intact(tmp_path: Path) -> None:
         ("clip_1", 0, TrialState.done, 5),
     ]
     assert rows[0].accuracy != rows[1].accuracy
-    assert [*examine(tmp_path / "runs")] == []
+    assert [*find_file_faults(tmp_path / "runs")] == []
 
 
 def test_growth_is_the_time_compared_with_the_size_before() -> None:

@@ -18,9 +18,9 @@ from minrl.analysis.runs.archive import read_archive
 from minrl.analysis.runs.comparability import warn_of_cleaning
 from minrl.sweeps.file.spec import load_spec
 from minrl.sweeps.planning.ledger import TrialState
-from minrl.sweeps.running.preparation import Submission, announce
-from minrl.sweeps.storage.archives import restore
-from minrl.sweeps.storage.sharing import finished
+from minrl.sweeps.running.preparation import Submission, register_sweep
+from minrl.sweeps.storage.archives import restore_archived_trials
+from minrl.sweeps.storage.sharing import find_reusable_trials
 from minrl.trainer.custom_code.task_loading import load_task
 
 SETTINGS = {"four": "task.clean=false", "five": "task.clean_version=1"}
@@ -75,8 +75,8 @@ def test_an_archive_gives_its_data_to_the_whole_sweep(sweep, capsys):
     trials = submission.plan_trials()
     assert SETTINGS[sweep] in capsys.readouterr().err
     assert all(has_data_of(sweep, trial) for trial in trials)
-    announce(submission, trials, "")
-    assert len(restore(submission.find_archived(trials), trials, submission.sweep_dir)) == 1
+    register_sweep(submission, trials, "")
+    assert len(restore_archived_trials(submission.find_archived(trials), trials, submission.sweep_dir)) == 1
     assert submit("new", runs="other").plan_trials() == trials
 
 
@@ -84,9 +84,9 @@ def test_an_archive_gives_its_data_to_the_whole_sweep(sweep, capsys):
 def test_a_new_sweep_names_the_setting_that_shares_earlier_trials(sweep):
     trials = submit("new").plan_trials()
     assert not has_data_of(sweep, trials[0])
-    assert not finished(trials, Path("runs"))
+    assert not find_reusable_trials(trials, Path("runs"))
     assert SETTINGS[sweep] in explain(submit("new"))
-    [row] = finished(submit("new", SETTINGS[sweep]).plan_trials(), Path("runs")).values()
+    [row] = find_reusable_trials(submit("new", SETTINGS[sweep]).plan_trials(), Path("runs")).values()
     assert row.path.parent.name == sweep
 
 

@@ -13,7 +13,7 @@ from minrl.analysis.runs.archive import read_archive
 from minrl.core.errors import ConfigError
 from minrl.dashboards.documents.session import Session
 from minrl.sweeps.file.spec import load_spec
-from minrl.sweeps.planning.trials import expand
+from minrl.sweeps.planning.trials import expand_to_trials
 from minrl.trainer.config.compose import compose
 from tests.compatibility.conftest import Stored
 
@@ -65,7 +65,9 @@ def test_verdicts_on_runs_that_differ_in_more_than_a_claim_asks(stored: Stored, 
 def test_a_sweep_file_that_stops_at_a_renamed_metric(tmp_path: Path, capsys: pytest.CaptureFixture[str]) -> None:
     file = tmp_path / "old.yaml"
     file.write_text("name: old\nvariants: {grpo: [algorithm=grpo]}\nseeds: [0, 1]\nstop: {actor/entropy: 0.5}\n")
-    assert [trial.config.trainer.stop_at for trial in expand(load_spec(file))] == [{"trained/entropy": 0.5}] * 2
+    assert [trial.config.trainer.stop_at for trial in expand_to_trials(load_spec(file))] == [
+        {"trained/entropy": 0.5}
+    ] * 2
     assert capsys.readouterr().err == HINT
 
 

@@ -8,8 +8,8 @@ from pathlib import Path
 
 import pytest
 
-from minrl.sweeps.file.spec import find_spec, load_spec
-from minrl.sweeps.planning.trials import expand
+from minrl.sweeps.file.spec import find_sweep_file, load_spec
+from minrl.sweeps.planning.trials import expand_to_trials
 from minrl.trainer.config.compose import compose
 from minrl.trainer.records.trial_ids import compute_trial_and_base_ids, hash_json
 from tests.in_process import own_modules
@@ -32,7 +32,7 @@ def of_settings(settings: str) -> str:
 
 
 def of_sweep(name: str) -> str:
-    identities = [trial.identity for trial in expand(load_spec(find_spec(name)), [0])]
+    identities = [trial.identity for trial in expand_to_trials(load_spec(find_sweep_file(name)), [0])]
     return hash_json([identity.trial_id for identity in identities if (name, identity.variant) not in ADDED_LATER])
 
 

@@ -15,9 +15,8 @@ import pytest
 from minrl.core import locks
 from minrl.core.errors import ConfigError
 from minrl.core.locks import local_lock_option, lock, locked
-from minrl.sweeps.running.central_mirror import turn
-from minrl.sweeps.running.repair.leftovers import SweepRunningError, joined
-from minrl.sweeps.running.repair.leftovers import locked as sweep_locked
+from minrl.sweeps.running.central_mirror import lock_sqlite_store
+from minrl.sweeps.running.repair.leftovers import SweepRunningError, lock_sweep, lock_sweep_shared
 from minrl.trainer.records.cached_folders import ensure_cached_folder
 from minrl.trainer.records.owner import lock_trial_dir
 
@@ -58,19 +57,19 @@ def test_a_file_system_without_locks_is_reported(shared: Path, request: pytest.F
 
 
 def test_a_sweep_is_submitted_once_at_a_time(shared: Path) -> None:
-    with sweep_locked(shared / "sweep"):
+    with lock_sweep(shared / "sweep"):
         assert (shared / "sweep" / ".lock").read_text().split()[0] == str(os.getpid())
-        with pytest.raises(SweepRunningError), sweep_locked(shared / "sweep"):
+        with pytest.raises(SweepRunningError), lock_sweep(shared / "sweep"):
             pass
-    with sweep_locked(shared / "sweep"):
+    with lock_sweep(shared / "sweep"):
         pass
 
 
 def test_workers_share_a_sweep_but_not_with_a_driver(shared: Path) -> None:
     sweep, cannot_join = shared / "sweep", pytest.raises(SweepRunningError, match="which workers cannot join")
-    with joined(sweep), joined(sweep), pytest.raises(SweepRunningError), sweep_locked(sweep):
+    with lock_sweep_shared(sweep), lock_sweep_shared(sweep), pytest.raises(SweepRunningError), lock_sweep(sweep):
         pass
-    with sweep_locked(sweep), cannot_join, joined(sweep):
+    with lock_sweep(sweep), cannot_join, lock_sweep_shared(sweep):
         pass
 
 
@@ -106,6 +105,6 @@ def test_workers_do_not_share_sqlite_where_locks_hold_on_one_machine_only(
     assert local_lock_option(tmp_path) == option
     with (
         pytest.raises(ConfigError, match=option) if option else nullcontext(),
-        turn(f"sqlite:///{tmp_path}/mlflow.db"),
+        lock_sqlite_store(f"sqlite:///{tmp_path}/mlflow.db"),
     ):
         pass

@@ -21,8 +21,8 @@ from minrl.dashboards.documents.board import _from_runs, alarms
 from minrl.dashboards.documents.session import Session
 from minrl.dashboards.documents.settings import packages
 from minrl.sweeps.file.spec import SweepSpec
-from minrl.sweeps.planning.trials import describe, expand, write_plan
-from minrl.sweeps.progress.imported import archived_rows
+from minrl.sweeps.planning.trials import build_plan, expand_to_trials, write_plan
+from minrl.sweeps.progress.imported import build_archive_trial_rows
 from minrl.trainer.trial.display.no_signal import find_no_signal_warnings
 
 
@@ -220,7 +220,7 @@ def test_only_the_run_whose_responses_never_end_has_a_warning(tmp_path: Path) ->
     """In its last ten steps, nearly all are cut off. Other runs recover from more than 80%."""
     shown = Session([str(SHIPPED.with_name("real_model.zip"))], tmp_path)
     [runs] = shown.get_snapshot().sources
-    [row] = [row for row in archived_rows(runs) if row.warnings]
+    [row] = [row for row in build_archive_trial_rows(runs) if row.warnings]
     assert row.name == "reinforce_remove_all_wrong, seed 0"
     assert f"{row.name}: {row.warnings[0]}." in answer(shown, "summary", {})["mind"]
     imported = replace(
@@ -240,8 +240,8 @@ def test_what_an_archive_lacks_is_said_without_its_folder(shown: Session) -> Non
 
 def test_a_damaged_file_is_named_within_the_runs_folder_alone(tmp_path: Path) -> None:
     spec = SweepSpec(source="", name="small", variants={"grpo": ("algorithm=grpo",)}, seeds=(0,))
-    (trial,) = planned = expand(spec)
-    write_plan(tmp_path / "small", describe(spec, planned, "code"))
+    (trial,) = planned = expand_to_trials(spec)
+    write_plan(tmp_path / "small", build_plan(spec, planned, "code"))
     folder = tmp_path / "small" / trial.directory
     folder.mkdir()
     (folder / "status.json").write_text("{")

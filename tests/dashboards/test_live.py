@@ -17,7 +17,7 @@ from minrl.dashboards.documents import session
 from minrl.dashboards.documents.session import Session
 from minrl.sweeps.file.spec import SweepSpec
 from minrl.sweeps.planning.ledger import TrialState, read_ledger
-from minrl.sweeps.planning.trials import describe, expand, write_plan
+from minrl.sweeps.planning.trials import build_plan, expand_to_trials, write_plan
 from minrl.sweeps.progress.history import add_note
 from minrl.trainer.records.directory import TrialRecord
 from minrl.trainer.records.result_versions import current_results_version
@@ -48,8 +48,8 @@ class Sweep:
         overrides = (*SECOND_LONG, "trainer.steps=5000", "evaluation.every=5")
         variants = {"grpo": ("algorithm=grpo",), "raft": ("algorithm=raft",)}
         spec = SweepSpec(source="", name=folder.name, variants=variants, seeds=(0,), overrides=overrides)
-        trials, uri = expand(spec), default_uri(folder.parent)
-        plan = describe(spec, trials, current_results_version())
+        trials, uri = expand_to_trials(spec), default_uri(folder.parent)
+        plan = build_plan(spec, trials, current_results_version())
         write_plan(folder, plan)
         tracking = MlflowTarget(uri, ensure_sweep_run(uri, spec.name, plan))
         bases = folder.parent / ".bases"

@@ -14,7 +14,7 @@ from axe_playwright_python.sync_playwright import Axe
 from minrl.api.opening import SHIPPED
 from minrl.dashboards.documents.session import Session
 from minrl.sweeps.file.spec import SweepSpec
-from minrl.sweeps.planning.trials import describe, expand, write_plan
+from minrl.sweeps.planning.trials import build_plan, expand_to_trials, write_plan
 from minrl.sweeps.progress.history import add_note
 from tests.dashboards.browsing import follow, look_at, opened, until
 from tests.in_process import run_minrl
@@ -44,7 +44,7 @@ def shown(tmp_path_factory: pytest.TempPathFactory) -> Session:
     """An archive beside a runs folder, in which a sweep was planned and noted."""
     runs = tmp_path_factory.mktemp("runs")
     spec = SweepSpec(source="", name="earlier", variants={"grpo": ("algorithm=grpo",)}, seeds=(0,), about="Is it so?")
-    write_plan(runs / "earlier", describe(spec, expand(spec), "code"))
+    write_plan(runs / "earlier", build_plan(spec, expand_to_trials(spec), "code"))
     add_note(
         runs / "earlier", "A note that is long enough to need several lines where a page is as narrow as a telephone."
     )

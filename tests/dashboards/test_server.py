@@ -15,7 +15,7 @@ from minrl.dashboards.documents.session import Session
 from minrl.dashboards.ports import HOST
 from minrl.dashboards.server import application
 from minrl.sweeps.file.spec import SweepSpec
-from minrl.sweeps.planning.trials import describe, expand, write_plan
+from minrl.sweeps.planning.trials import build_plan, expand_to_trials, write_plan
 from tests.ports import free_port, wait_for_port
 from tests.sweeps.conftest import start_minrl
 
@@ -60,7 +60,7 @@ def test_no_file_beside_the_page_is_given(client: TestClient, path: str) -> None
 
 def test_another_sweep_of_the_folder_lies_beside(client: TestClient, tmp_path: Path) -> None:
     spec = SweepSpec(source="", name="other", variants={"grpo": ("algorithm=grpo",)}, seeds=(0,), about="Is it so?")
-    write_plan(tmp_path / "other", describe(spec, expand(spec), "code"))
+    write_plan(tmp_path / "other", build_plan(spec, expand_to_trials(spec), "code"))
     shown = Session([str(SHIPPED.with_name("real_model.zip"))], tmp_path)
     client = TestClient(application(shown), HERE, raise_server_exceptions=False)
     (past,) = client.get("/documents/history").json()["sweeps"]

@@ -25,8 +25,8 @@ from hypothesis import strategies as st
 
 import minrl
 from minrl.core.errors import ConfigError
-from minrl.sweeps.file.spec import OPTIONAL, REQUIRED, load_spec
-from minrl.sweeps.planning.trials import Trial, entries, expand
+from minrl.sweeps.file.spec import OPTIONAL_KEYS, REQUIRED_KEYS, load_spec
+from minrl.sweeps.planning.trials import PlannedTrial, build_plan_entries, expand_to_trials
 from minrl.trainer.config import default_settings
 from minrl.trainer.config.compose import config_from_dict, config_to_dict
 from minrl.trainer.config.preset_files import PRESET_GROUPS, list_presets
@@ -131,7 +131,7 @@ good = st.fixed_dictionaries({}, optional={name: usual for name, (usual, _) in F
 )
 changed = st.sampled_from([*FIELDS]).flatmap(lambda name: st.tuples(st.just(name), FIELDS[name][1] | odder))
 content = good | st.tuples(good, changed).map(lambda pair: pair[0] | dict([pair[1]]))
-line = st.tuples(st.sampled_from([*REQUIRED, *OPTIONAL]), st.sampled_from(TRAPS)).map(": ".join)
+line = st.tuples(st.sampled_from([*REQUIRED_KEYS, *OPTIONAL_KEYS]), st.sampled_from(TRAPS)).map(": ".join)
 text = st.one_of(
     *[content.map(lambda given: yaml.dump(given, allow_unicode=True))] * 5,
     st.lists(line, min_size=1, max_size=3).map(lambda lines: "\n".join([yaml.safe_dump(GOOD), *lines])),
@@ -241,17 +241,17 @@ def check(folder: Path, text: str, *options: str) -> str:
 def check_trials(file: Path) -> None:
     """The trials are the same when read again, have places of their own, and record what they were told."""
     spec = load_spec(file)
-    trials, again = (expand(spec, missing=[]) for _ in range(2))
+    trials, again = (expand_to_trials(spec, missing=[]) for _ in range(2))
     assert trials == again
     assert trials
-    planned = entries(trials)
+    planned = build_plan_entries(trials)
     assert json.loads(json.dumps(planned, allow_nan=False)) == planned
     assert len({trial.directory for trial in trials}) == len(trials)
     for trial in trials[:2]:
         check_recorded(trial)
 
 
-def check_recorded(trial: Trial) -> None:
+def check_recorded(trial: PlannedTrial) -> None:
     assert trial.directory == Path(trial.directory).name
     assert trial.directory.isprintable()
     assert len(trial.directory.encode()) <= 255
@@ -270,7 +270,7 @@ def check_recorded(trial: Trial) -> None:
 )
 @given(text=text, options=options)
 @pytest.mark.timeout(0 if CASES > USUAL else 300)
-def test_a_sweep_file_is_planned_or_refused_in_one_line(folder: Path, text: str, options: list[str]) -> None:
+def test_a_sweep_file_is_planned_or_rejected_in_one_line(folder: Path, text: str, options: list[str]) -> None:
     event(check(folder, text, *options))
 
 

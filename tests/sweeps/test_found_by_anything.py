@@ -10,7 +10,7 @@ import pytest
 import minrl
 from minrl.core.errors import ConfigError
 from minrl.sweeps.file.spec import load_spec, parse_seeds
-from minrl.sweeps.planning.trials import expand
+from minrl.sweeps.planning.trials import expand_to_trials
 
 GOOD = "name: s\nvariants: {grpo: [algorithm=grpo]}\nseeds: [0, 1]\n"
 HUGE = "1" + "0" * 400  # more than a float holds
@@ -43,11 +43,11 @@ OVERRIDES = {
 
 def plan(folder: Path, text: str) -> None:
     (folder / "s.yaml").write_text(text)
-    expand(load_spec(folder / "s.yaml"), missing=[])
+    expand_to_trials(load_spec(folder / "s.yaml"), missing=[])
 
 
 @pytest.mark.parametrize("name", FOUND)
-def test_a_file_is_refused(name: str, tmp_path: Path) -> None:
+def test_a_file_is_rejected(name: str, tmp_path: Path) -> None:
     text, said = FOUND[name]
     plan(tmp_path, GOOD)
     with pytest.raises(ConfigError, match=said):
@@ -55,7 +55,7 @@ def test_a_file_is_refused(name: str, tmp_path: Path) -> None:
 
 
 @pytest.mark.parametrize("override", OVERRIDES)
-def test_an_override_is_refused(override: str, tmp_path: Path) -> None:
+def test_an_override_is_rejected(override: str, tmp_path: Path) -> None:
     with pytest.raises(ConfigError, match=OVERRIDES[override]):
         plan(tmp_path, f"{GOOD}overrides: ['{override}']")
 
@@ -66,7 +66,7 @@ def test_seeds_on_the_command_line_are_few_and_can_be_drawn(seeds: str) -> None:
         parse_seeds(seeds)
 
 
-def test_a_value_as_long_as_a_page_does_not_hide_what_is_said_of_it(
+def test_a_very_long_value_does_not_hide_the_error_message(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch, capsys: pytest.CaptureFixture[str]
 ) -> None:
     monkeypatch.chdir(tmp_path)

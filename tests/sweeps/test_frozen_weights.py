@@ -11,8 +11,8 @@ import yaml
 from minrl import ConfigError, open_study
 from minrl.analysis.compare.notes import NoteKind
 from minrl.sweeps.file.spec import load_spec
-from minrl.sweeps.planning.evaluated_alike import evaluation_warnings
-from minrl.sweeps.planning.trials import describe, expand, write_plan
+from minrl.sweeps.planning.evaluated_alike import describe_evaluation_mismatches
+from minrl.sweeps.planning.trials import build_plan, expand_to_trials, write_plan
 from minrl.trainer.config.compose import compose, flatten_config
 from minrl.trainer.records.result_versions import current_results_version
 from minrl.trainer.trial.run import run_trial
@@ -104,7 +104,7 @@ def plan(tmp_path, monkeypatch):
         content = {"name": name, "seeds": [*seeds], "overrides": [*FROZEN, *overrides], "variants": variants}
         (tmp_path / f"{name}.yaml").write_text(yaml.safe_dump(content))
         spec = load_spec(tmp_path / f"{name}.yaml")
-        return spec, expand(spec)
+        return spec, expand_to_trials(spec)
 
     yield planned
     sys.modules.pop("frozen_code", None)  # the next test has it in another folder
@@ -112,7 +112,7 @@ def plan(tmp_path, monkeypatch):
 
 def trained(spec, trials, runs):
     (runs / spec.name).mkdir(parents=True)
-    write_plan(runs / spec.name, describe(spec, trials, current_results_version()))
+    write_plan(runs / spec.name, build_plan(spec, trials, current_results_version()))
     for trial in trials:
         *_, status = run_trial(trial.config, trial.identity, runs / spec.name / trial.directory, runs / ".bases", None)
         assert status.state == "done", trial.directory
@@ -157,10 +157,10 @@ def test_no_setting_wins_without_learning(plan, tmp_path):
     ],
 )
 def test_a_sweep_names_the_setting_that_evaluates_all_alike(plan, tmp_path, change, remedy):
-    [warning] = evaluation_warnings(plan("unlike", {"new": [change]})[1])
+    [warning] = describe_evaluation_mismatches(plan("unlike", {"new": [change]})[1])
     assert remedy in warning
     spec, trials = plan("alike", {"new": [change]}, overrides=[remedy])
-    assert [*evaluation_warnings(trials)] == []
+    assert [*describe_evaluation_mismatches(trials)] == []
     difference = trained(spec, trials, tmp_path / "runs").compare("new", "usual")
     assert (difference.effect, difference.failure) == (0, None)
 

@@ -43,7 +43,7 @@ def test_kuberay_takes_the_job(job: dict[str, Any]) -> None:
         ("spec.rayClusterSpec.workerGroupSpecs.0", "replicas", -1),
     ],
 )
-def test_and_would_refuse_others(job: dict[str, Any], where: str, name: str, value: Any) -> None:
+def test_the_kuberay_schema_rejects_invalid_jobs(job: dict[str, Any], where: str, name: str, value: Any) -> None:
     found: Any = job
     for part in where.split("."):
         found = found[int(part) if part.isdigit() else part]
@@ -57,7 +57,7 @@ def test_its_cluster_has_a_token(job: dict[str, Any]) -> None:
     assert job["spec"]["rayClusterSpec"]["authOptions"] == {"mode": "token"}
 
 
-def test_its_pods_are_kubernetes_own(job: dict[str, Any]) -> None:
+def test_the_pods_are_valid_kubernetes_pods(job: dict[str, Any]) -> None:
     cluster = job["spec"]["rayClusterSpec"]
     groups = [cluster["headGroupSpec"], *cluster["workerGroupSpecs"]]
     for group in groups:
@@ -71,7 +71,7 @@ def test_its_pods_are_kubernetes_own(job: dict[str, Any]) -> None:
     assert len({group["template"]["spec"]["containers"][0]["image"] for group in groups}) == 1, "one environment on all"
 
 
-def test_its_command_is_one_of_ours(
+def test_the_entrypoint_is_a_valid_minrl_command(
     job: dict[str, Any], minrl: Callable[..., tuple[int, str]], write_spec: Callable[..., Path]
 ) -> None:
     """As far as it goes without a cluster: a dry run takes all of its options."""

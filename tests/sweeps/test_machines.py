@@ -30,7 +30,7 @@ def may_make_machines() -> bool:
 @pytest.mark.skipif(not may_make_machines(), reason="only root may make network namespaces, with iproute2")
 @pytest.mark.timeout(1200)
 @pytest.mark.parametrize("stored", [False, True], ids=["a shared folder", "object storage"])
-def test_a_trial_goes_on_elsewhere_when_its_machine_dies(
+def test_a_trial_resumes_elsewhere_when_its_machine_dies(
     stored: bool, tmp_path: Path, runs_dir: Path, write_spec: Callable[..., Path], monkeypatch: pytest.MonkeyPatch
 ) -> None:
     (tmp_path / "own_task.py").write_text(SLOW_TASK.format(go=runs_dir / "go"))

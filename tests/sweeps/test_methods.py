@@ -8,7 +8,7 @@ from minrl import ConfigError, open_study
 from minrl.analysis.measures.spent import spending
 from minrl.analysis.measures.x_axis import XAxis
 from minrl.sweeps.file.spec import load_spec
-from minrl.sweeps.planning.trials import expand
+from minrl.sweeps.planning.trials import expand_to_trials
 from minrl.trainer.config.compose import compose
 from minrl.trainer.records.directory import TrialRecord
 from minrl.trainer.trial.forecast.estimate import estimate_trial_resources
@@ -91,7 +91,7 @@ def test_comparisons_report_other_samples_updates_problems_and_forks(tmp_path, t
 def test_a_fork_must_name_another_variant(start, named, write_spec):
     spec = write_spec(variants={"grpo": ["algorithm=grpo"], "fork": [f"trainer.start_from={start}"]})
     with pytest.raises(ConfigError, match=named):
-        expand(load_spec(spec))
+        expand_to_trials(load_spec(spec))
 
 
 def test_a_part_of_a_sweep_keeps_the_variants_that_it_continues(write_spec):

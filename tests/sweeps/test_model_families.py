@@ -20,7 +20,7 @@ REWARD = "def reward(response, answer):\n    return sum(map(ord, response)) % 2 
 @pytest.mark.usefixtures("in_this_process", "store_of_runs")
 @pytest.mark.parametrize("rank", [0, 4])
 @pytest.mark.parametrize("name", NAMES)
-def test_a_family_goes_the_whole_way(name, rank, minrl, write_spec, trained_here, tmp_path, monkeypatch):
+def test_a_model_family_works_end_to_end(name, rank, minrl, write_spec, trained_here, tmp_path, monkeypatch):
     family = FAMILIES[name]
     base = write_family(family, tmp_path / "model")
     (tmp_path / "parity.py").write_text(REWARD)

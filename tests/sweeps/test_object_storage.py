@@ -16,7 +16,7 @@ import pytest
 
 from minrl.core import keys
 from minrl.sweeps.planning.ledger import TrialRow, TrialState, read_ledger
-from minrl.sweeps.storage.trial import ASKED_S, STOP_OBJECT
+from minrl.sweeps.storage.trial import POLL_INTERVAL_S, STOP_OBJECT
 from minrl.trainer.records.directory import TrialRecord
 from tests.sweeps.conftest import start_minrl
 from tests.sweeps.object_store import BUCKET, object_store
@@ -61,7 +61,7 @@ def wait(until: Callable[[], bool], sweep: subprocess.Popen[str]) -> None:
 @pytest.mark.thorough
 @pytest.mark.long
 @pytest.mark.usefixtures("store_of_runs")
-def test_a_stopped_sweep_goes_on_from_a_folder_that_has_never_seen_it(
+def test_a_stopped_sweep_resumes_in_an_empty_runs_folder(
     tmp_path: Path,
     trained_here: Path,
     write_spec: Callable[..., Path],
@@ -85,7 +85,7 @@ def test_a_stopped_sweep_goes_on_from_a_folder_that_has_never_seen_it(
         first.send_signal(signal.SIGINT)
         while first.poll() is None and f"of/mine/small/{STOP_OBJECT}" not in store.names():
             time.sleep(0.2)
-        time.sleep(ASKED_S)  # for so long the trial relies on its last look at the storage
+        time.sleep(POLL_INTERVAL_S)  # for so long the trial relies on its last look at the storage
         stopping.touch()
         said, _ = first.communicate()
         assert first.returncode == 130, said

@@ -15,10 +15,10 @@ from minrl import open_study
 from minrl.core import keys
 from minrl.sweeps.file.spec import load_spec
 from minrl.sweeps.planning.ledger import read_ledger
-from minrl.sweeps.progress.late import late_means
-from minrl.sweeps.running.job import Job
+from minrl.sweeps.progress.late import compute_late_means
+from minrl.sweeps.running.job import TrialJob
 from minrl.sweeps.running.preparation import Submission
-from minrl.sweeps.studies.tuning.search import LEARNING_RATE, first_grid, tune
+from minrl.sweeps.studies.tuning.search import DEFAULT_LR_GRID, build_initial_grid, tune_sweep
 from minrl.trainer.records.directory import TrialRecord
 from tests.analysis.runs.stores.readers import assert_equal_readers
 from tests.sweeps.without_ray import recorded, run_jobs
@@ -29,7 +29,7 @@ Minrl = Callable[..., tuple[int, str]]
 WriteSpec = Callable[..., Path]
 
 
-def evaluated(job: Job) -> None:
+def evaluated(job: TrialJob) -> None:
     """RAFT reaches 0.5 and GRPO 0.25. Both are 0.125 worse with another learning rate."""
     recorded(job)
     accuracy = (0.5 if job.identity.variant == "raft" else 0.25) - 0.125 * (job.config.optim.lr_scale != 1)
@@ -48,7 +48,7 @@ def test_results_after_an_offline_sweep(runs_dir: Path, minrl: Minrl, write_spec
     code, printed = minrl("sweep", str(write_spec(seeds=[0, 1])), "--offline")
     assert (code, "raft  +25.0" in printed) == (0, True), printed
     assert open_study("small", runs_dir).compare("raft", "grpo").effect == 0.25
-    found = late_means(read_ledger(runs_dir / "small"))  # for the description in MLflow
+    found = compute_late_means(read_ledger(runs_dir / "small"))  # for the description in MLflow
     assert {variant: means[SCORE] for variant, means in found.items()} == {"grpo": [0.25] * 2, "raft": [0.5] * 2}
     assert minrl("export", "small", "small.zip")[0] == 0
     assert open_study(runs_dir.parent / "small.zip").compare("raft", "grpo").effect == 0.25
@@ -57,8 +57,8 @@ def test_results_after_an_offline_sweep(runs_dir: Path, minrl: Minrl, write_spec
 
 def test_tuning_without_mlflow(runs_dir: Path, write_spec: WriteSpec, tmp_path: Path) -> None:
     submission = Submission(load_spec(write_spec(variants={"grpo": ["algorithm=grpo"]})), runs_dir, None)
-    grid, file = first_grid(submission, LEARNING_RATE), tmp_path / "small_tuned.yaml"
-    assert tune(submission, grid, [1000], file, Console(file=StringIO())) == 0
+    grid, file = build_initial_grid(submission, DEFAULT_LR_GRID), tmp_path / "small_tuned.yaml"
+    assert tune_sweep(submission, grid, [1000], file, Console(file=StringIO())) == 0
     tuned = load_spec(file)
     assert (tuned.tuned.cost["trials"], tuned.variants["grpo"][-1]) == (3, "optim.lr_scale=1")
     assert not (runs_dir / "mlflow.db").exists()

@@ -8,8 +8,8 @@ import pytest
 import yaml
 
 from minrl.analysis.figures.paper import table_1
-from minrl.sweeps.file.spec import SPECS_DIR, load_spec, shipped_specs
-from minrl.sweeps.planning.trials import expand
+from minrl.sweeps.file.spec import SPECS_DIR, list_built_in_sweeps, load_spec
+from minrl.sweeps.planning.trials import expand_to_trials
 from minrl.trainer.config.preset_files import list_presets
 
 TRIALS = {  # variants x axis values x seeds
@@ -58,23 +58,23 @@ FOR_ONE_SCALE = ("demo", "quickstart", "group_size", "lora", "gallery", *STUDIES
 AT_ANY_SCALE = {"evaluation.k=16", "model.base_seed=null", "evaluation.mean_of_sets=true"}
 
 
-def test_all_shipped_files_are_counted_here() -> None:
-    assert shipped_specs() == sorted(TRIALS)
+def test_all_built_in_files_are_counted_here() -> None:
+    assert list_built_in_sweeps() == sorted(TRIALS)
 
 
 @pytest.mark.parametrize("name", TRIALS)
-def test_a_shipped_file_expands_to_its_trials(name: str) -> None:
+def test_a_built_in_file_expands_to_its_trials(name: str) -> None:
     if name in ("real_model", "lora"):
         pytest.importorskip("reasoning_gym")
     spec = load_spec(SPECS_DIR / f"{name}.yaml")
-    trials = expand(spec, missing=[] if name == "paper_small" else None)  # its data must be prepared first
+    trials = expand_to_trials(spec, missing=[] if name == "paper_small" else None)  # its data must be prepared first
     assert spec.name == name
     assert len(trials) == TRIALS[name]
     assert len({trial.identity.trial_id for trial in trials}) == len(trials)
 
 
 @pytest.mark.parametrize("name", TRIALS)
-def test_a_shipped_file_is_bound_to_no_scale(name: str) -> None:
+def test_a_built_in_file_is_bound_to_no_scale(name: str) -> None:
     """Changing `scale` must be enough: no sizes, rates or steps but in the files that are made for one scale."""
     spec = load_spec(SPECS_DIR / f"{name}.yaml")
     assert (SPECS_DIR / f"{name}.yaml").read_text().startswith("# ")
@@ -93,7 +93,7 @@ def test_table_1_has_the_rows_of_the_papers_table_1_in_its_order() -> None:
 
 
 def test_the_two_families_differ_in_their_architecture_and_share_their_shape() -> None:
-    trials = expand(load_spec(SPECS_DIR / "families.yaml"), seeds=[0])
+    trials = expand_to_trials(load_spec(SPECS_DIR / "families.yaml"), seeds=[0])
     models = [trial.config.model for trial in trials if trial.identity.variant == "raft"]
     assert [model.architecture for model in models] == ["qwen2", "llama"]
     assert replace(models[0], architecture=models[1].architecture) == models[1]
@@ -102,7 +102,7 @@ def test_the_two_families_differ_in_their_architecture_and_share_their_shape() -
 def test_groups_of_several_sizes_are_compared_at_equal_problems_and_at_equal_samples() -> None:
     sizes = {
         trial.identity.variant: (trial.config.rollout.prompts_per_step, trial.config.rollout.n)
-        for trial in expand(load_spec(SPECS_DIR / "group_size.yaml"), seeds=[0])
+        for trial in expand_to_trials(load_spec(SPECS_DIR / "group_size.yaml"), seeds=[0])
     }
     assert {problems for variant, (problems, _) in sizes.items() if "_p" not in variant} == {48}
     assert {problems * n for variant, (problems, n) in sizes.items() if "_p" in variant} == {192}

@@ -4,8 +4,8 @@ import json
 
 import pytest
 
-from minrl.sweeps.file.spec import find_spec, load_spec
-from minrl.sweeps.planning.trials import expand
+from minrl.sweeps.file.spec import find_sweep_file, load_spec
+from minrl.sweeps.planning.trials import expand_to_trials
 from minrl.trainer.config.compose import compose
 from minrl.trainer.models.build import build_character_tokenizer, build_model
 
@@ -15,7 +15,11 @@ from minrl.sweeps.specs.trl_parity import Trial, settings
 
 
 def test_the_settings_of_the_study_under_trls_names(tmp_path):
-    [config] = [each.config for each in expand(load_spec(find_spec("word_problems")), [3]) if "grpo" in each.directory]
+    [config] = [
+        each.config
+        for each in expand_to_trials(load_spec(find_sweep_file("word_problems")), [3])
+        if "grpo" in each.directory
+    ]
     found = settings(config, tmp_path)
     assert (found.generation_batch_size, found.num_generations, found.steps_per_generation) == (64, 4, 2)
     assert (found.max_steps, found.seed, found.bf16) == (2 * config.trainer.steps, 3, True)

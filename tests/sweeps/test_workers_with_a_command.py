@@ -10,7 +10,7 @@ from pathlib import Path
 import pytest
 
 from minrl.sweeps.planning.ledger import TrialState, read_ledger
-from minrl.sweeps.running.workers.leases import LEASES
+from minrl.sweeps.running.workers.leases import LEASES_DIR
 from minrl.trainer.records.directory import TrialRecord
 from tests.command import Started
 from tests.sweeps.conftest import ROOT
@@ -84,7 +84,7 @@ def test_three_nodes_share_a_folder_without_locks(
     rows = read_ledger(shared / "small")
     assert [row.standing for row in rows] == [TrialState.done] * 8
     assert {status.host for row in rows if (status := TrialRecord(row.path).status())} == {"a", "b", "c"}
-    leases = sorted(folder.name for folder in (shared / "small" / LEASES).iterdir())
+    leases = sorted(folder.name for folder in (shared / "small" / LEASES_DIR).iterdir())
     assert leases == sorted(f"{row.path.name}.1" for row in rows), "a trial was taken twice"
 
 

@@ -19,13 +19,13 @@ from minrl.trainer.records.directory import LifecycleState, TrialRecord, TrialSt
 from minrl.trainer.records.result_versions import current_results_version
 
 if TYPE_CHECKING:  # it brings Ray, which most tests need not import
-    from minrl.sweeps.running.job import Job
+    from minrl.sweeps.running.job import TrialJob
     from minrl.sweeps.storage.stopping import StopRequest
 
 
 def run_jobs(
-    work: Callable[[Job], str | None],
-    jobs: Sequence[Job],
+    work: Callable[[TrialJob], str | None],
+    jobs: Sequence[TrialJob],
     concurrency: int | None,
     retries: int,
     address: str | None,
@@ -47,31 +47,31 @@ def run_jobs(
     return errors
 
 
-def trained(job: Job) -> str | None:
+def trained(job: TrialJob) -> str | None:
     """Steps the trial as Tune does in a worker."""
-    from minrl.sweeps.ray_tune.trial import SweepTrial  # here, for it brings Ray
-    from minrl.sweeps.running.job import FAILED  # here, for it brings what a trial needs
+    from minrl.sweeps.ray_tune.trial import SweepTrainable  # here, for it brings Ray
+    from minrl.sweeps.running.job import ERROR_KEY  # here, for it brings what a trial needs
 
-    trial = SweepTrial.__new__(SweepTrial)  # its constructor needs a cluster
+    trial = SweepTrainable.__new__(SweepTrainable)  # its constructor needs a cluster
     trial.setup({"index": 0}, jobs=[job])
     while not (result := trial.step()):
         pass
-    error: str | None = result.get(FAILED)
+    error: str | None = result.get(ERROR_KEY)
     return error
 
 
 def train_here(monkeypatch: pytest.MonkeyPatch) -> None:
     """Has `minrl` train a sweep's trials in this process."""
-    monkeypatch.setattr("minrl.sweeps.ray_tune.submission._ray_ahead", lambda *_: nullcontext())
+    monkeypatch.setattr("minrl.sweeps.ray_tune.submission._start_ray_early", lambda *_: nullcontext())
     monkeypatch.setattr("minrl.sweeps.ray_tune.tuner.run_jobs", partial(run_jobs, trained))
-    monkeypatch.setattr("minrl.sweeps.ray_tune.submission.BaseTraining", BasesHere)
+    monkeypatch.setattr("minrl.sweeps.ray_tune.submission.BaseModelTraining", BasesHere)
     monkeypatch.setattr(
         "minrl.sweeps.running.job.redirect_output_to_log", lambda path: None
     )  # it would take what pytest prints, too
     monkeypatch.setattr("minrl.sweeps.ray_tune.trial.RayLauncher", lambda resources, log: None)
 
 
-def recorded(job: Job) -> None:
+def recorded(job: TrialJob) -> None:
     """Writes the record of a trial that is done and has learned nothing."""
     record, steps = TrialRecord(job.path), job.config.trainer.steps
     record.create(job.config, job.identity, {"code_hash": current_results_version()})
@@ -82,7 +82,7 @@ def recorded(job: Job) -> None:
 
 
 class NoBases:
-    """`sweeps.storage.bases.BaseTraining` for trials that start from nothing."""
+    """`sweeps.storage.bases.BaseModelTraining` for trials that start from nothing."""
 
     def __init__(self, bases: Mapping[str, TrialConfig], bases_dir: Path) -> None: ...
 

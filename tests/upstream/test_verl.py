@@ -17,7 +17,7 @@ import pytest
 from hydra import compose, initialize_config_dir
 
 from minrl.sweeps.file.spec import SPECS_DIR, load_spec
-from minrl.sweeps.planning.trials import expand
+from minrl.sweeps.planning.trials import expand_to_trials
 from minrl.trainer.config.external_trainer import fill_placeholders
 
 pytestmark = pytest.mark.upstream
@@ -35,7 +35,7 @@ def package(sweep: str) -> Path:
 
 @pytest.mark.parametrize("sweep", ["verl_advantages", "minimal_rl"])
 def test_every_setting_of_a_sweep_exists_in_verl(sweep: str) -> None:
-    trials = expand(load_spec(SPECS_DIR / f"{sweep}.yaml"), seeds=[3])
+    trials = expand_to_trials(load_spec(SPECS_DIR / f"{sweep}.yaml"), seeds=[3])
     with initialize_config_dir(str(package(sweep) / "trainer" / "config"), version_base=None):
         for trial in trials:
             program = trial.config.program

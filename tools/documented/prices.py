@@ -2,11 +2,11 @@
 
 from __future__ import annotations
 
-from minrl.sweeps.file.changes import Changes, changed
-from minrl.sweeps.file.spec import find_spec, load_spec
-from minrl.sweeps.planning.economy import economical
-from minrl.sweeps.planning.estimate.totals import forecast_totals
-from minrl.sweeps.planning.trials import expand
+from minrl.sweeps.file.changes import SweepChanges, apply_sweep_changes
+from minrl.sweeps.file.spec import find_sweep_file, load_spec
+from minrl.sweeps.planning.economy import add_recommended_gpu_settings
+from minrl.sweeps.planning.estimate.totals import forecast_sweep_totals
+from minrl.sweeps.planning.trials import expand_to_trials
 from tools.documented.texts import table
 
 STUDIES = (
@@ -21,8 +21,10 @@ STUDIES = (
 def price_table() -> str:
     rows = []
     for sweep, scale, model in STUDIES:
-        spec = economical(changed(load_spec(find_spec(sweep)), Changes(scale))[0])
-        totals = forecast_totals(expand(spec, missing=[]))
+        spec = add_recommended_gpu_settings(
+            apply_sweep_changes(load_spec(find_sweep_file(sweep)), SweepChanges(scale))[0]
+        )
+        totals = forecast_sweep_totals(expand_to_trials(spec, missing=[]))
         low, high = totals.gpu_hours_range
         needs = (totals.machine, f"{low:,.0f} to {high:,.0f}", f"{totals.disk_bytes / 2**30:,.0f}")
         rows.append((f"`{sweep}`", f"`{scale}`", model, str(len(spec.seeds)), *needs))

@@ -3,14 +3,14 @@
 from __future__ import annotations
 
 from minrl.analysis.imports.study_file import description
-from minrl.sweeps.file.spec import KEYS, REQUIRED
+from minrl.sweeps.file.spec import REQUIRED_KEYS, SWEEP_KEYS
 from tools.documented.texts import table
 
 
 def keys() -> str:
     rows = [
-        (f"`{key}`", f"`{example}`", text + (" Required." if key in REQUIRED else ""))
-        for key, (example, text) in KEYS.items()
+        (f"`{key}`", f"`{example}`", text + (" Required." if key in REQUIRED_KEYS else ""))
+        for key, (example, text) in SWEEP_KEYS.items()
     ]
     return table(("Key", "Example", "Meaning"), rows)
 

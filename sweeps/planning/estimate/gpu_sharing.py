@@ -7,35 +7,37 @@ from typing import TYPE_CHECKING
 
 from minrl.core.machine_check import read_gpu_memory_gib
 from minrl.core.nonfatal import warn_on_error
-from minrl.sweeps.planning.estimate.needs import gpu_shares
-from minrl.sweeps.planning.trials import Trial
+from minrl.sweeps.planning.estimate.needs import estimate_gpu_shares
+from minrl.sweeps.planning.trials import PlannedTrial
 from minrl.trainer.config.accelerators import ACCELERATORS
 from minrl.trainer.trial.forecast.placement import gpu_reservation_per_rank, max_trials_per_gpu
 
 if TYPE_CHECKING:
     from rich.console import Console
 
-PATIENCE_S = 30.0  # the driver may have to start first
+GPU_QUERY_TIMEOUT_S = 30.0  # the driver may have to start first
 
 
-def gpus_to_reserve(trials: Sequence[Trial], on_cluster: bool, console: Console) -> dict[str, float]:
+def choose_gpu_reservations(trials: Sequence[PlannedTrial], on_cluster: bool, console: Console) -> dict[str, float]:
     """The number of GPUs that each rank reserves, by trial id. Prints a line if fewer trials than planned fit on a GPU.
 
     If the GPUs' memory is unknown, or the estimate fails, this is `resources.gpus`.
     """
     reserved = {trial.identity.trial_id: trial.config.resources.gpus for trial in trials}
     with warn_on_error("the estimate of GPU memory"):
-        reserved |= _estimate_shares(trials, on_cluster, console)
+        reserved |= _estimate_shared_reservations(trials, on_cluster, console)
     return reserved
 
 
-def _estimate_shares(trials: Sequence[Trial], on_cluster: bool, console: Console) -> dict[str, float]:
+def _estimate_shared_reservations(
+    trials: Sequence[PlannedTrial], on_cluster: bool, console: Console
+) -> dict[str, float]:
     """What the trials that share a GPU have to reserve."""
     sharing = [trial for trial in trials if 0 < trial.config.resources.gpus < 1 and not trial.config.program.command]
-    memory_gib = _memory(sharing[0], on_cluster) if sharing else None
+    memory_gib = _find_gpu_memory_gib(sharing[0], on_cluster) if sharing else None
     if memory_gib is None:
         return {}
-    shares = gpu_shares(sharing, memory_gib)
+    shares = estimate_gpu_shares(sharing, memory_gib)
     reserved = {
         trial.identity.trial_id: gpu_reservation_per_rank(trial.config, shares[trial.identity.trial_id])
         for trial in sharing
@@ -52,8 +54,8 @@ def _estimate_shares(trials: Sequence[Trial], on_cluster: bool, console: Console
     return reserved
 
 
-def _memory(trial: Trial, on_cluster: bool) -> float | None:
+def _find_gpu_memory_gib(trial: PlannedTrial, on_cluster: bool) -> float | None:
     """GiB of the smallest GPU of this machine, or of the GPU type in the configuration. None if unknown."""
-    local_gib = None if on_cluster else read_gpu_memory_gib(PATIENCE_S)
+    local_gib = None if on_cluster else read_gpu_memory_gib(GPU_QUERY_TIMEOUT_S)
     name = trial.config.resources.accelerator
     return local_gib or (ACCELERATORS[name].memory_gib if name is not None else None)

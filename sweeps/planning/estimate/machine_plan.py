@@ -10,11 +10,16 @@ from typing import TYPE_CHECKING
 
 from minrl.core.durations import duration
 from minrl.core.values import plural
-from minrl.sweeps.file.values import Price
-from minrl.sweeps.planning.estimate.needs import print_disk, print_needs, variant_of, warn
-from minrl.sweeps.planning.estimate.pace import in_turn
-from minrl.sweeps.planning.estimate.totals import FORECAST_NOTE, Needs, forecast_totals, gpus_of
-from minrl.sweeps.planning.trials import Trial
+from minrl.sweeps.file.values import GpuPrice
+from minrl.sweeps.planning.estimate.needs import get_grid_cell_name, print_disk_needs, print_memory_needs, print_warning
+from minrl.sweeps.planning.estimate.pace import compute_makespan
+from minrl.sweeps.planning.estimate.totals import (
+    FORECAST_NOTE,
+    VariantsByEstimate,
+    count_trial_gpus,
+    forecast_sweep_totals,
+)
+from minrl.sweeps.planning.trials import PlannedTrial
 from minrl.trainer.config import MissingError, is_pretrained
 from minrl.trainer.config.accelerators import MachineSpec
 from minrl.trainer.config.machine import check_models_available
@@ -27,74 +32,91 @@ if TYPE_CHECKING:
     from rich.console import Console
 
 
-def paper_scales() -> list[str]:
+def list_paper_scales() -> list[str]:
     """The scales with the paper's data."""
     return [name for name in list_presets("scale") if name.startswith("paper_")]
 
 
 def print_machine_plan(
-    trials: Sequence[Trial],
-    remaining: Sequence[Trial],
+    trials: Sequence[PlannedTrial],
+    remaining: Sequence[PlannedTrial],
     machine: MachineSpec,
     concurrency: int | None,
-    price: Price | None,
+    price: GpuPrice | None,
     console: Console,
 ) -> dict[TrialEstimate, list[str]]:
     """Prints what the trials need on `machine`, how many run at a time, and how long the `remaining` ones take.
 
     Returns the estimates (`group_variants_by_estimate`).
     """
-    placed = [_on(machine, trial) for trial in trials]
-    if any(gpus_of(trial.config) > machine.gpus * machine.nodes for trial in placed):
-        warn(f"{_too_few(placed, machine)}. The memory below is for that many", console)
-        return print_needs([_with_ranks_of(machine, trial) for trial in placed], _not_checked(trials), console, machine)
-    grouped = print_needs(placed, _not_checked(trials), console, machine)
+    placed = [_with_machine_accelerator(machine, trial) for trial in trials]
+    if any(count_trial_gpus(trial.config) > machine.gpus * machine.nodes for trial in placed):
+        print_warning(f"{_describe_gpu_shortage(placed, machine)}. The memory below is for that many", console)
+        return print_memory_needs(
+            [_limit_ranks_to_machine(machine, trial) for trial in placed],
+            _list_missing_inputs(trials),
+            console,
+            machine,
+        )
+    grouped = print_memory_needs(placed, _list_missing_inputs(trials), console, machine)
     needs = {name: estimate for estimate, names in grouped.items() for name in names}
     if not any(trial.config.resources.gpus for trial in placed):
         advice = "set resources: {gpus: 1} in the sweep file"
         if not any(is_pretrained(trial.config.model) for trial in placed):
-            advice = f"they train toy models. For a real model, add --scale with one of {', '.join(paper_scales())}"
-        warn(f"the trials do not use the GPUs of {machine}: {advice}", console)
+            advice = (
+                f"they train toy models. For a real model, add --scale with one of {', '.join(list_paper_scales())}"
+            )
+        print_warning(f"the trials do not use the GPUs of {machine}: {advice}", console)
         return grouped
     if not needs:
         return grouped
     capacities = {
         name: max_concurrent_trials(trial.config, machine, needs[name].gpu_share)
-        for name, trial in _kinds(placed).items()
+        for name, trial in _pick_trial_per_cell(placed).items()
     }
     if not min(capacities.values()):
-        warn(_too_few(placed, machine), console)
+        print_warning(_describe_gpu_shortage(placed, machine), console)
         return grouped
     num_parallel = min(*capacities.values(), concurrency or len(trials), len(trials))
-    shares = [gpu_reservation_per_rank(trial.config, needs[name].gpu_share) for name, trial in _kinds(placed).items()]
+    shares = [
+        gpu_reservation_per_rank(trial.config, needs[name].gpu_share)
+        for name, trial in _pick_trial_per_cell(placed).items()
+    ]
     trials_per_gpu = max(map(max_trials_per_gpu, filter(None, shares)))
     per_gpu_text = (
         f", up to {min(trials_per_gpu, num_parallel)} on each GPU" if min(trials_per_gpu, num_parallel) > 1 else ""
     )
     console.print(f"{machine}: {num_parallel} of {len(trials)} trials run at a time{per_gpu_text}")
     if remaining:
-        print_disk(remaining, grouped, min(num_parallel, len(remaining)), console)
-        _print_time([_on(machine, trial) for trial in remaining], grouped, num_parallel, trials_per_gpu, price, console)
+        print_disk_needs(remaining, grouped, min(num_parallel, len(remaining)), console)
+        _print_time_and_cost(
+            [_with_machine_accelerator(machine, trial) for trial in remaining],
+            grouped,
+            num_parallel,
+            trials_per_gpu,
+            price,
+            console,
+        )
     return grouped
 
 
-def _print_time(
-    remaining: Sequence[Trial],
-    needs: Needs,
+def _print_time_and_cost(
+    remaining: Sequence[PlannedTrial],
+    needs: VariantsByEstimate,
     num_parallel: int,
     trials_per_gpu: int,
-    price: Price | None,
+    price: GpuPrice | None,
     console: Console,
 ) -> None:
     """Prints the time, GPU-hours and price. The time is a range if trials share a GPU and slow each other."""
-    totals = forecast_totals([_with_whole_gpus(trial) for trial in remaining], needs)
+    totals = forecast_sweep_totals([_round_up_gpus(trial) for trial in remaining], needs)
     if totals.seconds is None:
         console.print("no estimate of the time: some trials do not use a GPU")
         return
-    time_text = duration(in_turn(totals.trial_seconds, num_parallel))
+    time_text = duration(compute_makespan(totals.trial_seconds, num_parallel))
     cost_text = totals.describe_gpu_hours(price)
     if min(trials_per_gpu, num_parallel) > 1:
-        unshared_time = duration(in_turn(totals.trial_seconds, max(1, num_parallel // trials_per_gpu)))
+        unshared_time = duration(compute_makespan(totals.trial_seconds, max(1, num_parallel // trials_per_gpu)))
         time_text = f"{time_text} to {unshared_time}, because trials that share a GPU slow each other"
         cost_text = f"at most {cost_text}"
     to_run = f"{plural(len(remaining), 'trial')} to run {'takes' if len(remaining) == 1 else 'take'}"
@@ -102,39 +124,39 @@ def _print_time(
     console.print(FORECAST_NOTE, soft_wrap=True)
 
 
-def _with_whole_gpus(trial: Trial) -> Trial:
+def _round_up_gpus(trial: PlannedTrial) -> PlannedTrial:
     resources = replace(trial.config.resources, gpus=math.ceil(trial.config.resources.gpus))
     return replace(trial, config=replace(trial.config, resources=resources))
 
 
-def _on(machine: MachineSpec, trial: Trial) -> Trial:
+def _with_machine_accelerator(machine: MachineSpec, trial: PlannedTrial) -> PlannedTrial:
     if not trial.config.resources.gpus:
         return trial
     resources = replace(trial.config.resources, accelerator=machine.accelerator)
     return replace(trial, config=replace(trial.config, resources=resources))
 
 
-def _with_ranks_of(machine: MachineSpec, trial: Trial) -> Trial:
+def _limit_ranks_to_machine(machine: MachineSpec, trial: PlannedTrial) -> PlannedTrial:
     engine = replace(trial.config.engine, ranks=min(trial.config.engine.ranks, machine.gpus * machine.nodes))
     return replace(trial, config=replace(trial.config, engine=engine))
 
 
-def _kinds(trials: Sequence[Trial]) -> dict[str, Trial]:
+def _pick_trial_per_cell(trials: Sequence[PlannedTrial]) -> dict[str, PlannedTrial]:
     """One trial for each variant and value of the axes."""
-    return {variant_of(trial): trial for trial in trials}
+    return {get_grid_cell_name(trial): trial for trial in trials}
 
 
-def _too_few(trials: Sequence[Trial], machine: MachineSpec) -> str:
-    config = max((trial.config for trial in trials), key=gpus_of)
+def _describe_gpu_shortage(trials: Sequence[PlannedTrial], machine: MachineSpec) -> str:
+    config = max((trial.config for trial in trials), key=count_trial_gpus)
     num_gpus = machine.gpus * machine.nodes
-    return f"a trial needs {gpus_of(config):g} GPUs, and {machine} has {num_gpus}: set engine.ranks={num_gpus}"
+    return f"a trial needs {count_trial_gpus(config):g} GPUs, and {machine} has {num_gpus}: set engine.ranks={num_gpus}"
 
 
-def _not_checked(trials: Sequence[Trial]) -> list[str]:
+def _list_missing_inputs(trials: Sequence[PlannedTrial]) -> list[str]:
     """Error messages for models and data that are not here. Without them, the plan rests on assumptions."""
     messages: dict[str, None] = {}
     passed: set[str] = set()
-    for trial in _kinds(trials).values():
+    for trial in _pick_trial_per_cell(trials).values():
         for check in (check_models_available, partial(check_task, passed=passed)):
             try:
                 check(trial.config)

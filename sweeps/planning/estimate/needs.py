@@ -10,8 +10,8 @@ from rich.text import Text
 
 from minrl.core.durations import duration
 from minrl.core.nonfatal import warn_on_error
-from minrl.sweeps.planning.estimate.pace import at_once, in_turn, measured
-from minrl.sweeps.planning.trials import Trial
+from minrl.sweeps.planning.estimate.pace import compute_local_concurrency, compute_makespan, find_measured_speed
+from minrl.sweeps.planning.trials import PlannedTrial
 from minrl.trainer.config import ModelConfig, TrialConfig
 from minrl.trainer.config.accelerators import MachineSpec
 from minrl.trainer.config.model import parse_variant_at_step
@@ -26,29 +26,29 @@ if TYPE_CHECKING:
     from rich.console import Console
 
 
-def print_needs(
-    trials: Sequence[Trial], missing: Sequence[str], console: Console, machine: MachineSpec | None = None
+def print_memory_needs(
+    trials: Sequence[PlannedTrial], missing: Sequence[str], console: Console, machine: MachineSpec | None = None
 ) -> dict[TrialEstimate, list[str]]:
     """Prints warnings about what does not fit and what is `missing` here, and the memory of a trial.
 
-    Returns the estimates (`group_by_need`).
+    Returns the estimates (`group_variants_by_estimate`).
     """
     needs = {}
     with warn_on_error("the estimate of memory and disk space"):
-        needs = group_by_need(trials, machine)
+        needs = group_variants_by_estimate(trials, machine)
     models = [trial.config.model for trial in trials]
-    for path in dict.fromkeys(path for model in models for path in (model.path, *_others(model))):
+    for path in dict.fromkeys(path for model in models for path in (model.path, *_list_other_model_paths(model))):
         if path is not None and not has_known_shape(path):
-            warn(
+            print_warning(
                 f"the size of {path} is unknown, because its config.json cannot be read here. The estimates are for "
                 "the size in model.hidden_size, model.num_layers and so on",
                 console,
             )
     for warning in dict.fromkeys(warning for need in needs for warning in need.warnings):
-        warn(warning, console)
+        print_warning(warning, console)
     for text in missing:
-        warn(f"not on this machine: {text}", console)
-    print_cautions(trials, console)
+        print_warning(f"not on this machine: {text}", console)
+    print_setting_warnings(trials, console)
     if needs:
         largest = max(needs, key=lambda need: need.memory.peak)
         up_to = "up to " if len(needs) > 1 else ""
@@ -66,12 +66,12 @@ def print_estimates(needs: Mapping[TrialEstimate, Sequence[str]], console: Conso
             console.print(f"a trial takes about {duration(need.estimate_seconds.trial)}, with its evaluations")
 
 
-def print_disk(
-    trials: Sequence[Trial], needs: dict[TrialEstimate, list[str]], concurrency: int, console: Console
+def print_disk_needs(
+    trials: Sequence[PlannedTrial], needs: dict[TrialEstimate, list[str]], concurrency: int, console: Console
 ) -> None:
     """Prints the final and the peak disk usage of the trials, if `concurrency` of them run at a time."""
     by_variant = {name: need.disk for need, names in needs.items() for name in names}
-    disks = [by_variant[variant_of(trial)] for trial in trials if variant_of(trial) in by_variant]
+    disks = [by_variant[get_grid_cell_name(trial)] for trial in trials if get_grid_cell_name(trial) in by_variant]
     if not disks:
         return
     final_bytes = sum(disk.after for disk in disks)
@@ -81,19 +81,24 @@ def print_disk(
     )
 
 
-def duration_here(trials: Sequence[Trial], runs_dir: Path, concurrency: int | None = None) -> float | None:
+def estimate_local_seconds(
+    trials: Sequence[PlannedTrial], runs_dir: Path, concurrency: int | None = None
+) -> float | None:
     """How long these trials take on this machine in seconds, estimated from earlier trials of their scale.
 
     None if none has finished yet, and for custom trainers.
     """
     is_built_in = trials and trials[0].config.program.command is None
-    speed = measured(trials[0].config.scale, runs_dir) if is_built_in else None
+    speed = find_measured_speed(trials[0].config.scale, runs_dir) if is_built_in else None
     if speed is None:
         return None
-    return in_turn((speed.estimate_seconds(trial.config) for trial in trials), at_once(trials[0].config, concurrency))
+    return compute_makespan(
+        (speed.estimate_seconds(trial.config) for trial in trials),
+        compute_local_concurrency(trials[0].config, concurrency),
+    )
 
 
-def count_heldout(config: TrialConfig) -> int | None:
+def count_expected_heldout(config: TrialConfig) -> int | None:
     """The number of held-out problems. Before the data are prepared, it is the published size of their sets."""
     from minrl.trainer.data.prepare.required_datasets import (
         count_published_heldout,  # only here, because it brings pyarrow
@@ -102,35 +107,37 @@ def count_heldout(config: TrialConfig) -> int | None:
     return count_task_heldout_problems(config) or count_published_heldout(config.task)
 
 
-def print_cautions(trials: Sequence[Trial], console: Console) -> None:
+def print_setting_warnings(trials: Sequence[PlannedTrial], console: Console) -> None:
     """Prints warnings about the trials' settings, each once."""
     for line in dict.fromkeys(line for trial in trials for line in list_setting_warnings(trial.config)):
-        warn(line, console)
+        print_warning(line, console)
     temperatures = {trial.config.rollout.temperature for trial in trials if trial.config.evaluation.temperature is None}
     if len(temperatures) > 1:
-        warn(
+        print_warning(
             "variants are evaluated at their own rollout.temperature, which changes accuracy even without training: "
             "set evaluation.temperature to compare what they have learned",
             console,
         )
 
 
-def group_by_need(trials: Sequence[Trial], machine: MachineSpec | None = None) -> dict[TrialEstimate, list[str]]:
+def group_variants_by_estimate(
+    trials: Sequence[PlannedTrial], machine: MachineSpec | None = None
+) -> dict[TrialEstimate, list[str]]:
     """Groups the variants (with their axes) by their estimate, which is the same for all seeds.
 
     machine: where they will run; default: the accelerator in their configuration. Raises `ConfigError` like
     `estimate_trial_resources`.
     """
     gpus = machine.gpus * machine.nodes if machine else None
-    first_trials: dict[str, Trial] = {}
+    first_trials: dict[str, PlannedTrial] = {}
     for trial in trials:
-        first_trials.setdefault(variant_of(trial), trial)
+        first_trials.setdefault(get_grid_cell_name(trial), trial)
     parameter_cache: dict[str, int] = {}
     size_cache: dict[str, tuple[int | None, int | None]] = {}
     needs: dict[TrialEstimate, list[str]] = {}
     for name, trial in first_trials.items():
-        prompt_tokens, heldout = _problems(trial.config, size_cache)
-        parameters = _parameters(trial.config.model, parameter_cache)
+        prompt_tokens, heldout = _measure_problem_sizes(trial.config, size_cache)
+        parameters = _count_parameters(trial.config.model, parameter_cache)
         need = estimate_trial_resources(
             drop_unused_accelerator(trial.config), parameters, prompt_tokens, heldout=heldout, gpus=gpus
         )
@@ -138,28 +145,28 @@ def group_by_need(trials: Sequence[Trial], machine: MachineSpec | None = None) -
     return needs
 
 
-def gpu_shares(trials: Sequence[Trial], memory_gib: float) -> dict[str, float]:
+def estimate_gpu_shares(trials: Sequence[PlannedTrial], memory_gib: float) -> dict[str, float]:
     """The share of a GPU with this much memory that each rank needs, by trial id."""
     parameter_cache: dict[str, int] = {}
     size_cache: dict[str, tuple[int | None, int | None]] = {}
     shares: dict[str, float] = {}
     for trial in trials:
-        if (name := variant_of(trial)) not in shares:
-            prompt_tokens, _ = _problems(trial.config, size_cache)
+        if (name := get_grid_cell_name(trial)) not in shares:
+            prompt_tokens, _ = _measure_problem_sizes(trial.config, size_cache)
             shares[name] = estimate_gpu_memory_share(
-                trial.config, memory_gib, _parameters(trial.config.model, parameter_cache), prompt_tokens
+                trial.config, memory_gib, _count_parameters(trial.config.model, parameter_cache), prompt_tokens
             )
-    return {trial.identity.trial_id: shares[variant_of(trial)] for trial in trials}
+    return {trial.identity.trial_id: shares[get_grid_cell_name(trial)] for trial in trials}
 
 
-def variant_of(trial: Trial) -> str:
+def get_grid_cell_name(trial: PlannedTrial) -> str:
     """The name of the trial's variant, with the values of its axes."""
     return trial.identity.run_name.removesuffix(f"-seed{trial.identity.seed}")
 
 
-def _parameters(model: ModelConfig, parameter_cache: dict[str, int]) -> int | None:
+def _count_parameters(model: ModelConfig, parameter_cache: dict[str, int]) -> int | None:
     """The number of parameters of a given model, which is built without weights. None for a toy base model."""
-    for other in _others(model):
+    for other in _list_other_model_paths(model):
         fetch_model_config(other)
     if model.path is None:
         return None
@@ -169,20 +176,22 @@ def _parameters(model: ModelConfig, parameter_cache: dict[str, int]) -> int | No
     return parameter_cache[model.path]
 
 
-def _others(model: ModelConfig) -> list[str]:
+def _list_other_model_paths(model: ModelConfig) -> list[str]:
     return [path for path in model.others.values() if parse_variant_at_step(path) is None]
 
 
-def _problems(config: TrialConfig, cache: dict[str, tuple[int | None, int | None]]) -> tuple[int | None, int | None]:
+def _measure_problem_sizes(
+    config: TrialConfig, cache: dict[str, tuple[int | None, int | None]]
+) -> tuple[int | None, int | None]:
     """The tokens of the longest prompt, and the number of held-out problems.
 
     Cached for each task and model, because reading the problems is the slowest part of the estimate.
     """
     key = repr((config.task, config.model.path, config.model.fetched, config.evaluation.problems))
     if key not in cache:
-        cache[key] = longest_prompt_tokens(config), count_heldout(config)
+        cache[key] = longest_prompt_tokens(config), count_expected_heldout(config)
     return cache[key]
 
 
-def warn(text: str, console: Console) -> None:
+def print_warning(text: str, console: Console) -> None:
     console.print(Text.assemble(("warning:", "yellow"), " ", text), soft_wrap=True)

@@ -15,7 +15,7 @@ from typing import Any
 from minrl.core import keys
 from minrl.core.errors import DamagedError
 from minrl.core.host import available_cores
-from minrl.sweeps.planning.ledger import ENDED, TrialRow, TrialState, read_rows, sweep_names
+from minrl.sweeps.planning.ledger import FINISHED_OR_FAILED, TrialRow, TrialState, list_sweep_names, read_trial_rows
 from minrl.sweeps.planning.trials import read_plan
 from minrl.trainer.config import TrialConfig
 from minrl.trainer.records.directory import TrialRecord
@@ -27,12 +27,12 @@ from minrl.trainer.trial.preflight import count_task_heldout_problems
 
 # Read at most this many trials of an earlier sweep, because reading configurations takes time; the first ones are one
 # of each variant.
-ASKED = 12
-PHASES = (("step",), ("evaluate", "final"))  # the measured times of training, and of evaluations
-_heldout: dict[str, int | None] = {}  # by task, because reading problems takes time
+MAX_TRIALS_READ = 12
+TIMED_PHASES = (("step",), ("evaluate", "final"))  # the measured times of training, and of evaluations
+_heldout_counts: dict[str, int | None] = {}  # by task, because reading problems takes time
 
 
-def at_once(config: TrialConfig, concurrency: int | None, gpus: float | None = None) -> int:
+def compute_local_concurrency(config: TrialConfig, concurrency: int | None, gpus: float | None = None) -> int:
     """How many trials like this one run at the same time on this machine.
 
     gpus: what each rank reserves; default: `resources.gpus`.
@@ -46,21 +46,23 @@ def at_once(config: TrialConfig, concurrency: int | None, gpus: float | None = N
     return max(1, min(int(capacity), concurrency or int(capacity)))
 
 
-def time_left(rows: Sequence[TrialRow], concurrency: int, since: float = 0.0) -> float | None:
+def estimate_seconds_left(rows: Sequence[TrialRow], concurrency: int, since: float = 0.0) -> float | None:
     """Seconds until the sweep ends, at the speed of its trials so far; None before the first step.
 
     since: when this submission started. Resumed trials were interrupted before for an unknown time.
     """
-    step_s = _pace(rows, since)
-    remaining = sorted((row for row in rows if row.standing not in ENDED), key=lambda row: -row.step)
+    step_s = _estimate_seconds_per_step(rows, since)
+    remaining = sorted((row for row in rows if row.standing not in FINISHED_OR_FAILED), key=lambda row: -row.step)
     # A custom trainer may not tell its number of steps in advance.
     default_steps = max((row.step for row in rows if row.standing is TrialState.done), default=0)
     if step_s is None or not all(row.steps or default_steps for row in remaining):
         return None
-    return in_turn((step_s * max(0, (row.steps or default_steps) - row.step) for row in remaining), concurrency)
+    return compute_makespan(
+        (step_s * max(0, (row.steps or default_steps) - row.step) for row in remaining), concurrency
+    )
 
 
-def in_turn(seconds: Iterable[float], concurrency: int) -> float:
+def compute_makespan(seconds: Iterable[float], concurrency: int) -> float:
     """Seconds until all trials have ended, if `concurrency` run at a time and each takes the first free slot."""
     finish_times = [0.0] * max(1, concurrency)
     for trial_seconds in seconds:
@@ -68,17 +70,17 @@ def in_turn(seconds: Iterable[float], concurrency: int) -> float:
     return max(finish_times)
 
 
-def _pace(rows: Iterable[TrialRow], since: float) -> float | None:
+def _estimate_seconds_per_step(rows: Iterable[TrialRow], since: float) -> float | None:
     """Seconds per step, including evaluations, of trials that have ended. Before that, of training steps only."""
     started = [row for row in rows if row.step]
-    ended = [seconds / row.step for row in started if (seconds := _spent(row, since)) is not None]
+    ended = [seconds / row.step for row in started if (seconds := _get_uninterrupted_seconds(row, since)) is not None]
     steps = [row.metrics[keys.PERF_WALL_TIME] / row.step for row in started if keys.PERF_WALL_TIME in row.metrics]
     return statistics.median(ended or steps) if ended or steps else None
 
 
-def _spent(row: TrialRow, since: float = 0.0) -> float | None:
+def _get_uninterrupted_seconds(row: TrialRow, since: float = 0.0) -> float | None:
     """Seconds from start to end of a trial that ended without an interruption; otherwise None."""
-    if row.standing not in ENDED or row.started_at is None or row.updated_at is None:
+    if row.standing not in FINISHED_OR_FAILED or row.started_at is None or row.updated_at is None:
         return None
     return None if row.started_at < since < row.updated_at else row.updated_at - row.started_at
 
@@ -87,7 +89,7 @@ def _spent(row: TrialRow, since: float = 0.0) -> float | None:
 
 
 @dataclass(frozen=True)
-class MeasuredPace:
+class MeasuredSpeed:
     """How long trials of a scale took on this machine.
 
     - training, evaluating: seconds per floating-point operation (`estimate_trial_flops`)
@@ -101,44 +103,46 @@ class MeasuredPace:
 
     def estimate_seconds(self, config: TrialConfig) -> float:
         """The time of a complete trial."""
-        training, evaluating = _flops(config)
+        training, evaluating = _estimate_train_eval_flops(config)
         return self.training * training + self.evaluating * evaluating + self.rest
 
 
-def measured(scale: str, runs_dir: Path) -> MeasuredPace | None:
+def find_measured_speed(scale: str, runs_dir: Path) -> MeasuredSpeed | None:
     """The speed of finished trials from the newest sweep of this scale that ran on equally many cores."""
-    plans = {name: _plan_of(runs_dir / name) for name in sweep_names(runs_dir)}
+    plans = {name: _read_plan_or_empty(runs_dir / name) for name in list_sweep_names(runs_dir)}
     for name, plan in sorted(plans.items(), key=lambda name_and_plan: -name_and_plan[1].get("submitted_at", 0.0)):
         if plan.get("scale") != scale:
             continue
-        rows = read_rows(runs_dir / name, plan["trials"], glance=True)
+        rows = read_trial_rows(runs_dir / name, plan["trials"], glance=True)
         done = [row for row in rows if row.standing is TrialState.done]
-        speeds = [speed for row in done[:ASKED] if (speed := _parts(row)) is not None]
+        speeds = [speed for row in done[:MAX_TRIALS_READ] if (speed := _measure_trial_speed(row)) is not None]
         if speeds:
             training, evaluating, rest = map(statistics.median, zip(*speeds, strict=True))
-            return MeasuredPace(training, evaluating, rest, name)
+            return MeasuredSpeed(training, evaluating, rest, name)
     return None
 
 
-def _plan_of(sweep_dir: Path) -> dict[str, Any]:
+def _read_plan_or_empty(sweep_dir: Path) -> dict[str, Any]:
     try:
         return read_plan(sweep_dir) or {}
     except DamagedError:  # `minrl doctor` reports this
         return {}
 
 
-def _parts(row: TrialRow) -> tuple[float, float, float] | None:
+def _measure_trial_speed(row: TrialRow) -> tuple[float, float, float] | None:
     """The first three fields of `MeasuredSpeed` for one trial; None if its records do not give them."""
     record = TrialRecord(row.path)
-    seconds = _spent(row)
+    seconds = _get_uninterrupted_seconds(row)
     try:
         if seconds is None or record.environment().get("cores") != available_cores():
             return None
-        training_flops, evaluation_flops = _flops(record.config())  # 0 for a custom trainer, whose work is unknown
+        training_flops, evaluation_flops = _estimate_train_eval_flops(
+            record.config()
+        )  # 0 for a custom trainer, whose work is unknown
         if not training_flops:
             return None
         training_flops *= max(row.step, 1) / row.steps  # it may have ended early
-        phase_seconds = [_sum(record, name) for name in PHASES]
+        phase_seconds = [_sum_timings(record, name) for name in TIMED_PHASES]
     except (DamagedError, FileNotFoundError):
         return None
     if not all(phase_seconds):  # from before there were these metrics
@@ -151,15 +155,15 @@ def _parts(row: TrialRow) -> tuple[float, float, float] | None:
     )
 
 
-def _sum(record: TrialRecord, names: Sequence[str]) -> float:
+def _sum_timings(record: TrialRecord, names: Sequence[str]) -> float:
     return math.fsum(
         line.metrics.get(keys.timing(name), 0.0) for line in read_all_metric_lines(record) for name in names
     )
 
 
-def _flops(config: TrialConfig) -> tuple[float, float]:
+def _estimate_train_eval_flops(config: TrialConfig) -> tuple[float, float]:
     """`estimate_trial_flops`, with the number of held-out problems, because a final evaluation may use all of them."""
     task = repr(config.task)
-    if task not in _heldout:
-        _heldout[task] = count_task_heldout_problems(config)
-    return estimate_trial_flops(config, read_decoder_shape(config.model), heldout=_heldout[task])
+    if task not in _heldout_counts:
+        _heldout_counts[task] = count_task_heldout_problems(config)
+    return estimate_trial_flops(config, read_decoder_shape(config.model), heldout=_heldout_counts[task])

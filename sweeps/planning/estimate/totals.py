@@ -7,10 +7,15 @@ from dataclasses import dataclass
 from pathlib import Path
 
 from minrl.core.durations import duration
-from minrl.sweeps.file.values import Price
-from minrl.sweeps.planning.estimate.needs import count_heldout, duration_here, group_by_need, variant_of
-from minrl.sweeps.planning.estimate.pace import measured
-from minrl.sweeps.planning.trials import Trial
+from minrl.sweeps.file.values import GpuPrice
+from minrl.sweeps.planning.estimate.needs import (
+    count_expected_heldout,
+    estimate_local_seconds,
+    get_grid_cell_name,
+    group_variants_by_estimate,
+)
+from minrl.sweeps.planning.estimate.pace import find_measured_speed
+from minrl.sweeps.planning.trials import PlannedTrial
 from minrl.trainer.config import TrialConfig
 from minrl.trainer.config.base_evaluation import base_evaluation_settings
 from minrl.trainer.trial.display.tables import format_with_si_prefix
@@ -22,11 +27,11 @@ FORECAST_NOTE = (
     "The range is an estimate from the response lengths and sampling times of public runs. minrl has not been tested "
     "on a GPU. A rehearsal on the GPU measures the time."
 )
-Needs = Mapping[TrialEstimate, Sequence[str]]  # as `group_by_need` returns them
+VariantsByEstimate = Mapping[TrialEstimate, Sequence[str]]  # as `group_variants_by_estimate` returns them
 
 
 @dataclass(frozen=True)
-class Totals:
+class SweepTotals:
     """What a sweep takes on `machine`. `disk_bytes` is the peak.
 
     - seconds, gpu_hours: the expected values. `seconds` is None if the time is unknown
@@ -41,7 +46,7 @@ class Totals:
     gpu_hours_range: tuple[float, float] = (0.0, 0.0)
     trial_seconds: tuple[float, ...] = ()
 
-    def describe_gpu_hours(self, price: Price | None = None) -> str:
+    def describe_gpu_hours(self, price: GpuPrice | None = None) -> str:
         """Describes the cost, as in ``60 to 110 GPU-hours (84 expected), 24.00 EUR to 44.00 EUR``."""
         low, high = self.gpu_hours_range
         if _format_hours(low) == _format_hours(high):
@@ -50,35 +55,35 @@ class Totals:
         return f"{hours}, {price.format_cost(low)} to {price.format_cost(high)}" if price else hours
 
 
-def forecast_totals(trials: Sequence[Trial], needs: Needs | None = None) -> Totals:
+def forecast_sweep_totals(trials: Sequence[PlannedTrial], needs: VariantsByEstimate | None = None) -> SweepTotals:
     """The totals if the trials run one after the other, on the GPUs that their settings name.
 
     needs: the estimates of their variants, if the caller has them. The data need not be prepared.
     """
     by_variant = _index_by_variant(needs) if needs else _estimate_variants(trials)
-    disk = peak_disk_bytes([by_variant[variant_of(trial)].disk for trial in trials], together=1)
+    disk = peak_disk_bytes([by_variant[get_grid_cell_name(trial)].disk for trial in trials], together=1)
     if not any(trial.config.resources.gpus for trial in trials):
-        return Totals(None, 0.0, disk, "")
+        return SweepTotals(None, 0.0, disk, "")
     times = []
     for trial, evaluates_base in zip(trials, mark_base_evaluations(trials), strict=True):
-        need = by_variant[variant_of(trial)]
+        need = by_variant[get_grid_cell_name(trial)]
         if need.seconds is None or need.seconds_range is None:
-            return Totals(None, 0.0, disk, "")
+            return SweepTotals(None, 0.0, disk, "")
         scenarios = (need.seconds, *need.seconds_range)
         times.append([seconds.trial + (seconds.base if evaluates_base else 0.0) for seconds in scenarios])
     expected, fast, slow = zip(*times, strict=True)
-    largest = max((trial.config for trial in trials), key=gpus_of)
-    return Totals(
+    largest = max((trial.config for trial in trials), key=count_trial_gpus)
+    return SweepTotals(
         seconds=sum(expected),
         gpu_hours=sum_gpu_hours(trials, expected),
         disk_bytes=disk,
-        machine=f"{gpus_of(largest):g} x {largest.resources.accelerator}",
+        machine=f"{count_trial_gpus(largest):g} x {largest.resources.accelerator}",
         gpu_hours_range=(sum_gpu_hours(trials, fast), sum_gpu_hours(trials, slow)),
         trial_seconds=expected,
     )
 
 
-def mark_base_evaluations(trials: Sequence[Trial]) -> list[bool]:
+def mark_base_evaluations(trials: Sequence[PlannedTrial]) -> list[bool]:
     """For each trial, whether it is the first that needs a certain final evaluation of its base model."""
     seen = set()
     marks = []
@@ -89,65 +94,67 @@ def mark_base_evaluations(trials: Sequence[Trial]) -> list[bool]:
     return marks
 
 
-def sum_gpu_hours(trials: Sequence[Trial], seconds: Sequence[float]) -> float:
+def sum_gpu_hours(trials: Sequence[PlannedTrial], seconds: Sequence[float]) -> float:
     """The GPU-hours that the trials reserve, if they take so many `seconds`."""
-    return sum(time * gpus_of(trial.config) for trial, time in zip(trials, seconds, strict=True)) / 3600
+    return sum(time * count_trial_gpus(trial.config) for trial, time in zip(trials, seconds, strict=True)) / 3600
 
 
-def gpus_of(config: TrialConfig) -> float:
+def count_trial_gpus(config: TrialConfig) -> float:
     return config.resources.gpus * config.engine.ranks
 
 
-def describe_price(trials: Sequence[Trial], needs: Needs, runs_dir: Path, price: Price | None = None) -> str | None:
+def describe_gpu_cost(
+    trials: Sequence[PlannedTrial], needs: VariantsByEstimate, runs_dir: Path, price: GpuPrice | None = None
+) -> str | None:
     """The trials' GPU-hours and their cost: from finished trials on this machine, or else the forecast.
 
     None if the trials reserve no GPUs, or if their time is unknown.
     """
     if not needs or not any(trial.config.resources.gpus for trial in trials):
         return None
-    pace = measured(trials[0].config.scale, runs_dir)
+    pace = find_measured_speed(trials[0].config.scale, runs_dir)
     if pace is not None:
         hours = sum_gpu_hours(trials, [pace.estimate_seconds(trial.config) for trial in trials])
         return f"about {_describe_hours(hours, price)}, at the speed of the sweep {pace.sweep}"
-    totals = forecast_totals(trials, needs)
+    totals = forecast_sweep_totals(trials, needs)
     if totals.seconds is None:
         return None
     return f"estimate: {totals.describe_gpu_hours(price)}\n{FORECAST_NOTE}"
 
 
-def describe_cost(trials: Sequence[Trial], runs_dir: Path) -> str:
+def describe_cost(trials: Sequence[PlannedTrial], runs_dir: Path) -> str:
     """A short description of the cost. It is ``5 min here`` if trials of the same scale have finished on this machine.
 
     Otherwise it is the forecast of GPU-hours if the trials name an accelerator, and ``3.2 PFLOP`` if not.
     """
-    seconds = duration_here(trials, runs_dir)
+    seconds = estimate_local_seconds(trials, runs_dir)
     if seconds is not None:
         return f"{duration(seconds)} here"
-    needs = group_by_need(trials)
-    totals = forecast_totals(trials, needs)
+    needs = group_variants_by_estimate(trials)
+    totals = forecast_sweep_totals(trials, needs)
     if totals.seconds is not None:
         return f"{totals.describe_gpu_hours()} on {totals.machine}"
     by_variant = _index_by_variant(needs)
-    return f"{format_with_si_prefix(sum(by_variant[variant_of(trial)].flops for trial in trials))}FLOP"
+    return f"{format_with_si_prefix(sum(by_variant[get_grid_cell_name(trial)].flops for trial in trials))}FLOP"
 
 
-def _index_by_variant(needs: Needs) -> dict[str, TrialEstimate]:
+def _index_by_variant(needs: VariantsByEstimate) -> dict[str, TrialEstimate]:
     return {name: need for need, names in needs.items() for name in names}
 
 
-def _estimate_variants(trials: Sequence[Trial]) -> dict[str, TrialEstimate]:
-    configs = {variant_of(trial): drop_unused_accelerator(trial.config) for trial in trials}
+def _estimate_variants(trials: Sequence[PlannedTrial]) -> dict[str, TrialEstimate]:
+    configs = {get_grid_cell_name(trial): drop_unused_accelerator(trial.config) for trial in trials}
     for path in {config.model.path for config in configs.values()}:
         if path is not None:
             fetch_model_config(path)
     tasks = {repr(config.task): config for config in configs.values()}
-    heldout = {task: count_heldout(config) for task, config in tasks.items()}
+    heldout = {task: count_expected_heldout(config) for task, config in tasks.items()}
     return {
         name: estimate_trial_resources(config, heldout=heldout[repr(config.task)]) for name, config in configs.items()
     }
 
 
-def _describe_hours(hours: float, price: Price | None) -> str:
+def _describe_hours(hours: float, price: GpuPrice | None) -> str:
     cost = f", {price.format_cost(hours)}" if price else ""
     return f"{_format_hours(hours)} GPU-hours{cost}"
 

@@ -23,7 +23,7 @@ from minrl.core import keys
 from minrl.core.addresses import default_uri
 from minrl.core.errors import ConfigError, MachineError
 from minrl.sweeps.file.spec import SweepSpec
-from minrl.sweeps.planning.estimate.needs import count_heldout
+from minrl.sweeps.planning.estimate.needs import count_expected_heldout
 from minrl.sweeps.planning.trials import read_plan
 from minrl.trainer.config import TrialConfig
 from minrl.trainer.records.plan import PLAN_FILE
@@ -32,7 +32,7 @@ from minrl.trainer.trial.forecast.compute_time import count_eval_problems
 log = logging.getLogger(__name__)
 
 METRICS = (*KEY_PATTERNS, keys.PERF_WALL_TIME, keys.timing("*"))
-RATIOS = ("entropy_ratio", "kl_ratio")
+RATIO_ENDPOINTS = ("entropy_ratio", "kl_ratio")
 MIN_DF = 2  # of a measured standard deviation
 
 # Each pair is the low and the high end of the assumed range.
@@ -58,16 +58,16 @@ class SeedNoise:
         return self.sd[STEADY]
 
 
-def assume_noise(config: TrialConfig) -> list[SeedNoise]:
+def assume_seed_noise(config: TrialConfig) -> list[SeedNoise]:
     """The low and the high end of the noise for trials with these batches and evaluations."""
-    accuracy_sds = CUSTOM_TRAINER_SD if config.program.command else _accuracy_sds(config)
+    accuracy_sds = CUSTOM_TRAINER_SD if config.program.command else _assume_accuracy_sds(config)
     return [
-        SeedNoise({STEADY: accuracy_sd, **dict.fromkeys(RATIOS, ratio_sd)})
+        SeedNoise({STEADY: accuracy_sd, **dict.fromkeys(RATIO_ENDPOINTS, ratio_sd)})
         for accuracy_sd, ratio_sd in zip(accuracy_sds, RATIO_SD, strict=True)
     ]
 
 
-def _accuracy_sds(config: TrialConfig) -> list[float]:
+def _assume_accuracy_sds(config: TrialConfig) -> list[float]:
     batch = min(FULL_BATCH, config.rollout.prompts_per_step * config.rollout.n)
     responses = _count_final_responses(config)
     variances = [max(RESPONSE_VARIANCE)] * 2 if config.task.name == "math" else RESPONSE_VARIANCE
@@ -80,27 +80,29 @@ def _accuracy_sds(config: TrialConfig) -> list[float]:
 def _count_final_responses(config: TrialConfig) -> int:
     """The responses behind a run's final accuracy: of its final evaluation, or else of its late evaluations."""
     evaluation = config.evaluation
-    problems, final_problems = count_eval_problems(config, count_heldout(config))
+    problems, final_problems = count_eval_problems(config, count_expected_heldout(config))
     if evaluation.final_k:
         return evaluation.final_k * final_problems
     late_evaluations = max(1, math.ceil(keys.LATE_SHARE * config.trainer.steps / evaluation.every))
     return evaluation.k * problems * late_evaluations
 
 
-def measure_noise(runs: Runs) -> SeedNoise | None:
+def measure_seed_noise(runs: Runs) -> SeedNoise | None:
     """The noise of finished runs, pooled over their variants. None if they are too few, or all alike.
 
     Entropy and KL get the high end of the assumed range if the runs have no ratios of them.
     """
     comparisons = Comparisons([runs], checks=False, warns=True)
-    accuracy_sd, df = _pool_sd(comparisons, STEADY)
+    accuracy_sd, df = _compute_pooled_sd(comparisons, STEADY)
     if df < MIN_DF or not accuracy_sd:
         return None
-    ratio_sds = {endpoint: _pool_sd(comparisons, endpoint)[0] or max(RATIO_SD) for endpoint in RATIOS}
+    ratio_sds = {
+        endpoint: _compute_pooled_sd(comparisons, endpoint)[0] or max(RATIO_SD) for endpoint in RATIO_ENDPOINTS
+    }
     return SeedNoise({STEADY: accuracy_sd, **ratio_sds}, df)
 
 
-def _pool_sd(comparisons: Comparisons, endpoint: str) -> tuple[float, float]:
+def _compute_pooled_sd(comparisons: Comparisons, endpoint: str) -> tuple[float, float]:
     """The standard deviation over each variant minus the one before it, and its degrees of freedom; 0 without any."""
     variants = list(comparisons.runs.variants)
     if len(variants) < 2:

@@ -20,22 +20,22 @@ from minrl.core import keys
 from minrl.sweeps.planning.power.noise import SeedNoise
 from minrl.trainer.config import TrialConfig
 
-STATEMENTS = "paper_small"  # the built-in claims file
-STUDIES = 4000  # the standard error of a chance is below one point
+PAPER_STATEMENTS = "paper_small"  # the built-in claims file
+NUM_SIMULATIONS = 4000  # the standard error of a chance is below one point
 
 
 @cache
-def load_statements() -> Catalogue:
-    return load_claims(of_sweeps()[STATEMENTS])
+def load_paper_statements() -> Catalogue:
+    return load_claims(of_sweeps()[PAPER_STATEMENTS])
 
 
-def nearest_paper_model(config: TrialConfig) -> str:
+def choose_nearest_paper_model(config: TrialConfig) -> str:
     """The paper's model whose effects are assumed: its Llama for a Llama, and its Qwen for all others."""
     return LLAMA if "llama" in str(config.model.fetched or config.model.path).lower() else QWEN
 
 
 @cache
-def paper_endpoints(model: str) -> pd.DataFrame:
+def load_paper_endpoints(model: str) -> pd.DataFrame:
     """The paper's results, with a row for each variant and a column for each endpoint. Ratios are logs, over GRPO.
 
     Figure 4 shows only Llama, and only training accuracy. A variant that table 1 lacks gets the accuracy of
@@ -43,10 +43,10 @@ def paper_endpoints(model: str) -> pd.DataFrame:
     """
     table = table_1().dropna(subset=["variant"])
     accuracy = table[table["model"] == model].set_index("variant")["average"]
-    training = _late_points(4, LLAMA, "train_accuracy")
+    training = _load_late_curve_values(4, LLAMA, "train_accuracy")
     from_figure = accuracy["reinforce_rej"] + training.sub(training["reinforce_rej"], axis=0).mean()
-    entropy = _late_points(3, model, "entropy").mean()
-    kl = _late_points(4, LLAMA, "kl_loss").mean()
+    entropy = _load_late_curve_values(3, model, "entropy").mean()
+    kl = _load_late_curve_values(4, LLAMA, "kl_loss").mean()
     return pd.DataFrame(
         {
             STEADY: accuracy.combine_first(from_figure),
@@ -56,7 +56,7 @@ def paper_endpoints(model: str) -> pd.DataFrame:
     )
 
 
-def _late_points(figure: int, model: str, metric: str) -> pd.DataFrame:
+def _load_late_curve_values(figure: int, model: str, metric: str) -> pd.DataFrame:
     """The digitised points in the last quarter of a figure: [steps, variants]."""
     points = digitised_curves(figure)
     points = points[(points["model"] == model) & (points["metric"] == metric)]
@@ -64,16 +64,18 @@ def _late_points(figure: int, model: str, metric: str) -> pd.DataFrame:
     return late.pivot(index="step", columns="variant", values="value")
 
 
-def chance_to_confirm(claim: Claim, model: str, seeds: int, noise: SeedNoise, effect_size: float = 1.0) -> float:
+def simulate_claim_power(claim: Claim, model: str, seeds: int, noise: SeedNoise, effect_size: float = 1.0) -> float:
     """The chance that one of the statements gets a "yes". effect_size: a factor on all of the paper's effects."""
-    catalogue = load_statements()
+    catalogue = load_paper_statements()
     rng = np.random.default_rng(0)
     # A measured noise is uncertain, so each study draws its true one.
-    noise_factor = 1.0 if noise.df is None else np.sqrt(noise.df / rng.chisquare(noise.df, (STUDIES, 1)))
+    noise_factor = 1.0 if noise.df is None else np.sqrt(noise.df / rng.chisquare(noise.df, (NUM_SIMULATIONS, 1)))
     values = {}  # [studies, seeds], by endpoint and role
     for endpoint, role in dict.fromkeys((test.endpoint, role) for test in claim.tests for role in test.roles):
-        mean = effect_size * paper_endpoints(model)[endpoint][catalogue.roles[role]]
-        values[endpoint, role] = mean + noise_factor * rng.normal(0, noise.sd[endpoint] / np.sqrt(2), (STUDIES, seeds))
+        mean = effect_size * load_paper_endpoints(model)[endpoint][catalogue.roles[role]]
+        values[endpoint, role] = mean + noise_factor * rng.normal(
+            0, noise.sd[endpoint] / np.sqrt(2), (NUM_SIMULATIONS, seeds)
+        )
     estimates = [
         (test, estimate(values[test.endpoint, test.of[0]] - values[test.endpoint, test.against[0]]))
         for test in claim.tests

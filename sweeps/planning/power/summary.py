@@ -16,17 +16,22 @@ from minrl.core import keys
 from minrl.core.text_table import aligned
 from minrl.core.values import plural
 from minrl.sweeps.file.spec import SweepSpec
-from minrl.sweeps.planning.estimate.needs import warn
-from minrl.sweeps.planning.power.noise import SeedNoise, assume_noise, has_same_settings, measure_noise
-from minrl.sweeps.planning.power.statements import STATEMENTS, chance_to_confirm, load_statements, nearest_paper_model
-from minrl.sweeps.planning.trials import Trial
+from minrl.sweeps.planning.estimate.needs import print_warning
+from minrl.sweeps.planning.power.noise import SeedNoise, assume_seed_noise, has_same_settings, measure_seed_noise
+from minrl.sweeps.planning.power.statements import (
+    PAPER_STATEMENTS,
+    choose_nearest_paper_model,
+    load_paper_statements,
+    simulate_claim_power,
+)
+from minrl.sweeps.planning.trials import PlannedTrial
 
-PAPER_SWEEPS = ("paper", STATEMENTS)
+PAPER_SWEEPS = ("paper", PAPER_STATEMENTS)
 EFFECT_SIZES = {"its effects": 1.0, "half of them": 0.5}
 
 
-def print_power(
-    spec: SweepSpec, trials: Sequence[Trial], similar_runs: Iterable[Runs], console: Console
+def print_power_analysis(
+    spec: SweepSpec, trials: Sequence[PlannedTrial], similar_runs: Iterable[Runs], console: Console
 ) -> Runs | None:
     """Prints the smallest difference that the trials can show, and for the paper the chance of each statement.
 
@@ -36,46 +41,48 @@ def print_power(
     num_seeds = count_independent_seeds(trials)
     if num_seeds < LEAST:
         if len(spec.variants) > 1 or spec.axes:
-            warn(f"{plural(num_seeds, 'seed')} cannot show any difference: a verdict needs at least {LEAST}", console)
+            print_warning(
+                f"{plural(num_seeds, 'seed')} cannot show any difference: a verdict needs at least {LEAST}", console
+            )
         return None
     noises, source = _choose_noise(trials, similar_runs)
-    differences = [smallest_difference(noise, num_seeds, len(spec.variants)) for noise in noises]
-    lines = [_describe_difference(num_seeds, differences), _describe_noise(spec, noises, source)]
-    if _tests_the_paper(spec):
-        lines += _describe_chances(spec, nearest_paper_model(trials[0].config), num_seeds, noises)
+    differences = [estimate_detectable_effect(noise, num_seeds, len(spec.variants)) for noise in noises]
+    lines = [_describe_detectable_effect(num_seeds, differences), _describe_noise(spec, noises, source)]
+    if _is_paper_replication(spec):
+        lines += _describe_statement_power(spec, choose_nearest_paper_model(trials[0].config), num_seeds, noises)
     console.print("\n".join(lines), soft_wrap=True, markup=False)
     return source
 
 
-def count_independent_seeds(trials: Sequence[Trial]) -> int:
+def count_independent_seeds(trials: Sequence[PlannedTrial]) -> int:
     """The independent units of a comparison: the seeds on all base models, or the base models if there are many."""
     units = {(str(trial.identity.axes.get("model.base_seed")), trial.identity.seed) for trial in trials}
     bases = [base for base, _ in units]
     return estimate(np.zeros(len(bases)), bases, subject(bases)).n
 
 
-def smallest_difference(noise: SeedNoise, num_seeds: int, variants: int) -> float:
+def estimate_detectable_effect(noise: SeedNoise, num_seeds: int, variants: int) -> float:
     """The difference in accuracy that `minrl compare` finds with `POWER`, if only one variant differs."""
     comparisons = max(1, variants - 1)
     return detectable_difference(noise.accuracy_sd, num_seeds, ALPHA / 2 / comparisons, noise.df)
 
 
-def _choose_noise(trials: Sequence[Trial], similar_runs: Iterable[Runs]) -> tuple[list[SeedNoise], Runs | None]:
+def _choose_noise(trials: Sequence[PlannedTrial], similar_runs: Iterable[Runs]) -> tuple[list[SeedNoise], Runs | None]:
     for runs in similar_runs:
-        if (noise := measure_noise(runs)) is not None:
+        if (noise := measure_seed_noise(runs)) is not None:
             return [noise], runs
-    return assume_noise(trials[0].config), None
+    return assume_seed_noise(trials[0].config), None
 
 
-def _describe_difference(num_seeds: int, differences: Sequence[float]) -> str:
+def _describe_detectable_effect(num_seeds: int, differences: Sequence[float]) -> str:
     if min(differences) >= 1:
         return f"{num_seeds} seeds can show no difference in final accuracy: add seeds, or evaluate on more problems."
-    points = _format_points([min(difference, 1.0) for difference in differences])
+    points = _format_point_range([min(difference, 1.0) for difference in differences])
     return f"{num_seeds} seeds can show a difference of {points} in final accuracy ({POWER:.0%} power)."
 
 
 def _describe_noise(spec: SweepSpec, noises: Sequence[SeedNoise], source: Runs | None) -> str:
-    text = f"Noise: a difference varies by {_format_points([noise.accuracy_sd for noise in noises])} between seeds"
+    text = f"Noise: a difference varies by {_format_point_range([noise.accuracy_sd for noise in noises])} between seeds"
     if source is None:
         return f"{text}. This range is assumed, until finished runs measure it."
     finished = plural(int(source.runs["state"].isin(keys.ENDED).sum()), "finished run")
@@ -83,28 +90,28 @@ def _describe_noise(spec: SweepSpec, noises: Sequence[SeedNoise], source: Runs |
     return f"{text}, measured in {finished} of {source.sweep}{settings}."
 
 
-def _tests_the_paper(spec: SweepSpec) -> bool:
+def _is_paper_replication(spec: SweepSpec) -> bool:
     """Whether the sweep has the variants of all statements, or those of one and the paper's name or scale."""
-    is_testable = [not _missing_variants(spec, claim) for claim in load_statements().claims]
+    is_testable = [not _list_missing_variants(spec, claim) for claim in load_paper_statements().claims]
     is_named = spec.name in PAPER_SWEEPS or spec.scale.startswith("paper_")
     return all(is_testable) or (is_named and any(is_testable))
 
 
-def _missing_variants(spec: SweepSpec, claim: Claim) -> list[str]:
-    variants = [load_statements().roles[role] for role in claim.roles]
+def _list_missing_variants(spec: SweepSpec, claim: Claim) -> list[str]:
+    variants = [load_paper_statements().roles[role] for role in claim.roles]
     return [variant for variant in variants if variant not in spec.variants]
 
 
-def _describe_chances(spec: SweepSpec, model: str, num_seeds: int, noises: Sequence[SeedNoise]) -> list[str]:
-    catalogue = load_statements()
+def _describe_statement_power(spec: SweepSpec, model: str, num_seeds: int, noises: Sequence[SeedNoise]) -> list[str]:
+    catalogue = load_paper_statements()
     rows = [[*EFFECT_SIZES, "", "statement"]]
     for claim in catalogue.claims:
         statement = claim.statement.partition(":")[0].rstrip(".")
-        if missing := _missing_variants(spec, claim):
+        if missing := _list_missing_variants(spec, claim):
             rows.append(["-", "-", str(claim.id), f"{statement} (needs {', '.join(missing)})"])
             continue
         cells = [
-            _format_chances([chance_to_confirm(claim, model, num_seeds, noise, size) for noise in noises])
+            _format_percent_range([simulate_claim_power(claim, model, num_seeds, noise, size) for noise in noises])
             for size in EFFECT_SIZES.values()
         ]
         rows.append([*cells, str(claim.id), statement])
@@ -116,9 +123,9 @@ def _describe_chances(spec: SweepSpec, model: str, num_seeds: int, noises: Seque
     ]
 
 
-def _format_points(shares: Sequence[float]) -> str:
+def _format_point_range(shares: Sequence[float]) -> str:
     return " to ".join(dict.fromkeys(f"{100 * share:.1f}" for share in sorted(shares))) + " points"
 
 
-def _format_chances(chances: Sequence[float]) -> str:
+def _format_percent_range(chances: Sequence[float]) -> str:
     return " to ".join(dict.fromkeys(f"{chance:.0%}" for chance in sorted(chances)))

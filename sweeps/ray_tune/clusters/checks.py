@@ -16,41 +16,45 @@ from pathlib import Path
 from typing import Any
 
 from minrl.core.errors import ConfigError
-from minrl.sweeps.planning.trials import Trial
-from minrl.sweeps.ray_tune.clusters.nodes import CONNECTED, PATIENCE_S
-from minrl.sweeps.storage.objects import Storage
+from minrl.sweeps.planning.trials import PlannedTrial
+from minrl.sweeps.ray_tune.clusters.nodes import CONNECTED, NODE_TIMEOUT_S
+from minrl.sweeps.storage.objects import ObjectStorage
 from minrl.trainer.records.environment import collect_environment
 
-CONNECT_S = 60.0  # a head node that is busy or has just started may need many seconds
-REACH_S = 3.0  # for connecting to the port
-REFUSED = "InvalidAuthToken"  # Ray's error for a token that is wrong, or missing on one side
-NOT_RAY = "Failed to connect to GCS"  # Ray's first message, after five seconds, if the port belongs to another program
+CONNECT_TIMEOUT_S = 60.0  # a head node that is busy or has just started may need many seconds
+SOCKET_TIMEOUT_S = 3.0  # for connecting to the port
+AUTH_ERROR_TEXT = "InvalidAuthToken"  # Ray's error for a token that is wrong, or missing on one side
+NOT_RAY_ERROR_TEXT = (
+    "Failed to connect to GCS"  # Ray's first message, after five seconds, if the port belongs to another program
+)
 # With other versions, a trial would give other results or not start.
-ALIKE = ("torch", "transformers", "numpy", "hydra-core")
+PACKAGES_TO_MATCH = ("torch", "transformers", "numpy", "hydra-core")
 
 
 @dataclass(frozen=True)
-class Node:
+class NodeResources:
     address: str
     cpus: float
     gpus: float
 
 
-def check_cluster(address: str, runs_dir: Path, trials: Sequence[Trial], storage: Storage | None = None) -> None:
+def check_cluster(
+    address: str, runs_dir: Path, trials: Sequence[PlannedTrial], storage: ObjectStorage | None = None
+) -> None:
     """Raises `ConfigError` if the cluster at `address` cannot run `trials`. The message names the node.
 
     Trials are written to `runs_dir`, or to `storage` if given.
     """
     check_reachable(address)
     path = str(runs_dir.resolve()) if storage is None else storage.uri
-    with _marker_in(runs_dir) if storage is None else storage.temporary_marker() as marker:
-        nodes = _ask(address, marker)
+    with _temporary_marker_file(runs_dir) if storage is None else storage.temporary_marker() as marker:
+        nodes = _inspect_nodes(address, marker)
     local = collect_environment()
     for node in nodes:
-        problem = _fault(node["seen"], local, path, storage is not None)
+        problem = _find_node_problem(node["seen"], local, path, storage is not None)
         if problem:
             raise ConfigError(f"node {node['address']} of the cluster at {address} {problem}")
-    _check_room([Node(node["address"], node["cpus"], node["gpus"]) for node in nodes], trials)
+    _check_cluster_capacity([NodeResources(node["address"], node["cpus"], node["gpus"]) for node in nodes], trials)
 
 
 def check_reachable(address: str) -> None:
@@ -59,7 +63,7 @@ def check_reachable(address: str) -> None:
     if not host or not port.isdigit():
         return  # names such as `auto`, which Ray resolves
     try:
-        socket.create_connection((host.strip("[]"), int(port)), timeout=REACH_S).close()
+        socket.create_connection((host.strip("[]"), int(port)), timeout=SOCKET_TIMEOUT_S).close()
     except (OSError, OverflowError) as error:
         reason = getattr(error, "strerror", None) or str(error)
         raise ConfigError(
@@ -68,7 +72,7 @@ def check_reachable(address: str) -> None:
 
 
 @contextmanager
-def _marker_in(runs_dir: Path) -> Iterator[str]:
+def _temporary_marker_file(runs_dir: Path) -> Iterator[str]:
     """A file that a node can see if it shares the runs folder. It exists while the block runs.
 
     If the runs folder does not exist yet, the file is in the nearest existing parent.
@@ -78,7 +82,7 @@ def _marker_in(runs_dir: Path) -> Iterator[str]:
         yield marker.name
 
 
-def _ask(address: str, marker: str) -> list[dict[str, Any]]:
+def _inspect_nodes(address: str, marker: str) -> list[dict[str, Any]]:
     """What `sweeps.ray_tune.clusters.nodes` reports about each node."""
     command = [sys.executable, "-P", "-m", "minrl.sweeps.ray_tune.clusters.nodes", address, marker]
     variables = {**os.environ, "PYTHONPATH": os.pathsep.join(filter(None, sys.path))}
@@ -88,7 +92,7 @@ def _ask(address: str, marker: str) -> list[dict[str, Any]]:
         with stdout_file.open("wb") as out, stderr_file.open("wb") as err:
             process = subprocess.Popen(command, stdin=subprocess.DEVNULL, stdout=out, stderr=err, env=variables)
         try:
-            _wait(process, stdout_file, stderr_file, address)
+            _wait_for_inspection(process, stdout_file, stderr_file, address)
         finally:
             process.kill()
             process.wait()
@@ -99,30 +103,32 @@ def _ask(address: str, marker: str) -> list[dict[str, Any]]:
         return nodes
 
 
-def _wait(process: subprocess.Popen[bytes], stdout_file: Path, stderr_file: Path, address: str) -> None:
+def _wait_for_inspection(process: subprocess.Popen[bytes], stdout_file: Path, stderr_file: Path, address: str) -> None:
     started_at = time.monotonic()
     while process.poll() is None:
         stderr = stderr_file.read_text(errors="replace")
-        if REFUSED in stderr:
+        if AUTH_ERROR_TEXT in stderr:
             raise ConfigError(
                 f"the Ray cluster at --address {address} rejects this machine's token: set RAY_AUTH_MODE=token, and "
                 "RAY_AUTH_TOKEN to what `ray get-auth-token` prints on the cluster, or both as they are there"
             )
         waited = time.monotonic() - started_at
         connected = CONNECTED in stdout_file.read_text()
-        if not connected and (NOT_RAY in stderr or waited > CONNECT_S):
+        if not connected and (NOT_RAY_ERROR_TEXT in stderr or waited > CONNECT_TIMEOUT_S):
             raise ConfigError(f"no Ray cluster answers at --address {address}, though something listens there")
-        if waited > CONNECT_S + 2 * PATIENCE_S:
+        if waited > CONNECT_TIMEOUT_S + 2 * NODE_TIMEOUT_S:
             raise ConfigError(
                 f"the Ray cluster at --address {address} answers, and runs nothing: see `ray status` there"
             )
         time.sleep(0.1)
 
 
-def _fault(remote: Mapping[str, Any] | None, local: Mapping[str, Any], path: str, uses_storage: bool) -> str | None:
+def _find_node_problem(
+    remote: Mapping[str, Any] | None, local: Mapping[str, Any], path: str, uses_storage: bool
+) -> str | None:
     """Why a node cannot run a trial, and how to fix it; None if it can."""
     if remote is None:
-        return f"starts no process within {PATIENCE_S:g} s: see `ray status`"
+        return f"starts no process within {NODE_TIMEOUT_S:g} s: see `ray status`"
     if remote["python"] != local["python"]:
         return f"runs Python {remote['python']}, this machine {local['python']}: use one environment on all"
     if "lacks" in remote:
@@ -132,8 +138,10 @@ def _fault(remote: Mapping[str, Any] | None, local: Mapping[str, Any], path: str
             why = remote.get("why") or "it does not see this machine's files"
             return f"cannot read --storage {path} ({why}): it needs the address and the keys that this machine has"
         return f"does not see the runs folder {path}: --runs-dir names one that all nodes share, or take --storage"
-    for package in ALIKE:
-        node_version, local_version = (_release(versions["versions"].get(package)) for versions in (remote, local))
+    for package in PACKAGES_TO_MATCH:
+        node_version, local_version = (
+            _strip_build_suffix(versions["versions"].get(package)) for versions in (remote, local)
+        )
         if node_version != local_version:
             return f"has {package} {node_version}, this machine {local_version}: use one environment on all"
     if remote["code_hash"] != local["code_hash"]:
@@ -141,19 +149,19 @@ def _fault(remote: Mapping[str, Any] | None, local: Mapping[str, Any], path: str
     return None
 
 
-def _release(version: str | None) -> str:
+def _strip_build_suffix(version: str | None) -> str:
     """The version without its build suffix, because a head node without a GPU may have PyTorch's CPU build."""
     return "none" if version is None else version.partition("+")[0]
 
 
-def _check_room(nodes: Sequence[Node], trials: Sequence[Trial]) -> None:
+def _check_cluster_capacity(nodes: Sequence[NodeResources], trials: Sequence[PlannedTrial]) -> None:
     """Raises `ConfigError` if the cluster is too small. Tune would wait forever without a message.
 
     All resources of a rank must be on one node.
     """
     for trial in trials:
         reserved, ranks = trial.config.resources, trial.config.engine.ranks
-        if sum(_ranks_on(node, reserved.cpus, reserved.gpus) for node in nodes) < ranks:
+        if sum(_count_fitting_ranks(node, reserved.cpus, reserved.gpus) for node in nodes) < ranks:
             per_rank = f" for each of {ranks} ranks" if ranks > 1 else ""
             node_list = ", ".join(f"{node.address} (cpus: {node.cpus:g}, gpus: {node.gpus:g})" for node in nodes)
             raise ConfigError(
@@ -162,7 +170,7 @@ def _check_room(nodes: Sequence[Node], trials: Sequence[Trial]) -> None:
             )
 
 
-def _ranks_on(node: Node, cpus: float, gpus: float) -> float:
+def _count_fitting_ranks(node: NodeResources, cpus: float, gpus: float) -> float:
     return min(
         (available // required for available, required in ((node.cpus, cpus), (node.gpus, gpus)) if required),
         default=float("inf"),

@@ -28,18 +28,18 @@ from minrl.trainer.config.external_trainer import find_command_files
 from minrl.trainer.custom_code.loading import find_module_file, is_python_file_name
 from minrl.trainer.records.environment import COMMIT_ENV_VAR, read_git_state
 
-FORMER_NAME = "from minrl.core.moved import keep_former_names\n\nkeep_former_names(__name__)\n"
-HEAVY = ("shipped", "notebooks")  # not needed by sweeps
-SWEEP, RUNS_DIR = "minrl.sweep", "minrl.runs_dir"  # metadata of a job
-GRACE_S = 600.0  # used if the sweep sets none; Ray's own limit of three seconds is too short for a checkpoint
-TIME_TO_END_S = 60.0  # in addition to the steps: for Ray Tune, and for sending results to MLflow
-START_S = 60.0  # from a cluster's first answer until it accepts jobs
-NOBODY = "No available agent"  # Ray's message if no node accepts jobs, now or at all
-PIP_SAYS = "ERROR: "  # prefix of pip's error messages
-NOT_FOUND = 127  # a shell's exit code for an unknown command
+ALIAS_MODULE_SOURCE = "from minrl.core.moved import keep_former_names\n\nkeep_former_names(__name__)\n"
+EXCLUDED_FOLDERS = ("shipped", "notebooks")  # not needed by sweeps
+SWEEP_KEY, RUNS_DIR_KEY = "minrl.sweep", "minrl.runs_dir"  # metadata of a job
+DEFAULT_GRACE_S = 600.0  # used if the sweep sets none; Ray's own limit of three seconds is too short for a checkpoint
+SHUTDOWN_S = 60.0  # in addition to the steps: for Ray Tune, and for sending results to MLflow
+START_TIMEOUT_S = 60.0  # from a cluster's first answer until it accepts jobs
+NO_AGENT_ERROR_TEXT = "No available agent"  # Ray's message if no node accepts jobs, now or at all
+PIP_ERROR_PREFIX = "ERROR: "  # prefix of pip's error messages
+COMMAND_NOT_FOUND = 127  # a shell's exit code for an unknown command
 
 
-def connect(address: str) -> JobSubmissionClient:
+def connect_to_job_server(address: str) -> JobSubmissionClient:
     """A client for the cluster's job server, such as http://HEAD:8265. Raises `ConfigError` if none answers."""
     check_reachable(address)
     for module in ("dashboard_sdk", "job.sdk"):  # they log every package and connection
@@ -67,18 +67,18 @@ def submit_job(
     file: None for a built-in sweep.
     requirements: a file with packages that Ray installs on the nodes for this job.
     """
-    running = jobs_of(client).get(spec.name)
+    running = list_newest_jobs(client).get(spec.name)
     if running is not None and not running.status.is_terminal():
         raise ConfigError(f"{spec.name} runs there already, as {running.submission_id}: `minrl logs` follows it")
     sweep = spec.name if file is None else file.name
     command = ["minrl", "sweep", sweep, "--address", "auto", "--runs-dir", runs_dir, *options]
-    grace_s = (GRACE_S if spec.grace_s is None else spec.grace_s) + TIME_TO_END_S
+    grace_s = (DEFAULT_GRACE_S if spec.grace_s is None else spec.grace_s) + SHUTDOWN_S
     commit, dirty = read_git_state()
     variables = {"RAY_JOB_STOP_WAIT_TIME_S": str(round(grace_s)), "COLUMNS": "120"}
     if commit:
         variables[COMMIT_ENV_VAR] = f"{commit} dirty" if dirty else commit
-    with _job_package(spec, file) as folder:
-        return _submitted(
+    with _build_job_folder(spec, file) as folder:
+        return _submit_with_retries(
             client,
             entrypoint=shlex.join(command),
             submission_id=f"{spec.name}-{time.strftime('%Y%m%d-%H%M%S', time.gmtime())}",
@@ -87,23 +87,23 @@ def submit_job(
                 "env_vars": variables,
                 **({"pip": str(requirements)} if requirements else {}),
             },
-            metadata={SWEEP: spec.name, RUNS_DIR: runs_dir},
+            metadata={SWEEP_KEY: spec.name, RUNS_DIR_KEY: runs_dir},
         )
 
 
-def _submitted(client: JobSubmissionClient, **job: Any) -> str:
+def _submit_with_retries(client: JobSubmissionClient, **job: Any) -> str:
     """Submits a job and returns its id. Waits for a cluster that has just started and does not accept jobs yet.
 
     If a node's machine also runs another Ray, such as that of a local sweep, the node never accepts jobs unless it uses
     another port.
     """
-    deadline = time.monotonic() + START_S
+    deadline = time.monotonic() + START_TIMEOUT_S
     while True:
         try:
             return str(client.submit_job(**job))
         except RuntimeError as error:  # raised for every answer except success
             reason = " ".join(str(error).split())
-            if NOBODY not in reason:
+            if NO_AGENT_ERROR_TEXT not in reason:
                 raise MachineError(f"the cluster did not accept the job ({reason})") from error
             if time.monotonic() > deadline:
                 # Needed until tests/upstream/test_ray.py::test_job_port fails.
@@ -115,7 +115,7 @@ def _submitted(client: JobSubmissionClient, **job: Any) -> str:
 
 
 @contextmanager
-def _job_package(spec: SweepSpec, file: Path | None) -> Iterator[str]:
+def _build_job_folder(spec: SweepSpec, file: Path | None) -> Iterator[str]:
     """A folder with everything that the job needs.
 
     It contains this machine's version of minrl, which the nodes use instead of an installed one, and the sweep file. It
@@ -123,9 +123,9 @@ def _job_package(spec: SweepSpec, file: Path | None) -> Iterator[str]:
     of a custom trainer.
     """
     with tempfile.TemporaryDirectory(prefix="minrl-job-") as folder:
-        shutil.copytree(OWN, Path(folder, "minrl"), ignore=shutil.ignore_patterns("__pycache__", *HEAVY))
+        shutil.copytree(OWN, Path(folder, "minrl"), ignore=shutil.ignore_patterns("__pycache__", *EXCLUDED_FOLDERS))
         for name in PACKAGES:  # custom code may import these, and a node's own ones may be of an earlier release
-            Path(folder, f"{name}.py").write_text(FORMER_NAME)
+            Path(folder, f"{name}.py").write_text(ALIAS_MODULE_SOURCE)
         if file is not None:
             _copy_sweep_file(file, folder)
             _copy_named_code(spec, folder)
@@ -166,22 +166,22 @@ def _copy_scripts(program: ProgramConfig, folder: str) -> None:
             shutil.copy2(script, copy)
 
 
-def jobs_of(client: JobSubmissionClient) -> dict[str, JobDetails]:
+def list_newest_jobs(client: JobSubmissionClient) -> dict[str, JobDetails]:
     """The newest job of each sweep, by the sweep's name."""
     jobs = sorted(client.list_jobs(), key=lambda job: job.start_time or 0)
-    return {job.metadata[SWEEP]: job for job in jobs if SWEEP in (job.metadata or {})}
+    return {job.metadata[SWEEP_KEY]: job for job in jobs if SWEEP_KEY in (job.metadata or {})}
 
 
-def job_of(client: JobSubmissionClient, sweep: str) -> JobDetails:
+def get_newest_job(client: JobSubmissionClient, sweep: str) -> JobDetails:
     """The newest job of a sweep. Raises `ConfigError` with the known sweeps if there is none."""
-    jobs = jobs_of(client)
+    jobs = list_newest_jobs(client)
     if sweep not in jobs:
         known = ", ".join(jobs) or "none"
         raise ConfigError(f"no sweep {sweep!r} was submitted there{nearest(sweep, list(jobs))}; there: {known}")
     return jobs[sweep]
 
 
-def follow(client: JobSubmissionClient, job: str, console: Console) -> int | None:
+def stream_job_logs(client: JobSubmissionClient, job: str, console: Console) -> int | None:
     """Prints the job's output until it ends. Returns its exit code, or None after Ctrl-C, which only stops printing."""
 
     async def print_logs() -> None:
@@ -197,55 +197,57 @@ def follow(client: JobSubmissionClient, job: str, console: Console) -> int | Non
         raise MachineError(
             f"the connection to the cluster was lost ({reason}): run `minrl logs` to reconnect"
         ) from error
-    _wait(client, job)  # the last output arrives shortly before the job's end
-    return _exit_code(client, job)
+    _wait_for_job(client, job)  # the last output arrives shortly before the job's end
+    return _get_job_exit_code(client, job)
 
 
-def status_there(client: JobSubmissionClient, sweep: str, options: Sequence[str], console: Console) -> int:
-    """Runs ``minrl status`` on the cluster (`run_there`)."""
-    return run_there(client, "status", sweep, options, console)
+def run_status_on_cluster(client: JobSubmissionClient, sweep: str, options: Sequence[str], console: Console) -> int:
+    """Runs ``minrl status`` on the cluster (`run_command_on_cluster`)."""
+    return run_command_on_cluster(client, "status", sweep, options, console)
 
 
-def run_there(client: JobSubmissionClient, name: str, sweep: str, options: Sequence[str], console: Console) -> int:
+def run_command_on_cluster(
+    client: JobSubmissionClient, name: str, sweep: str, options: Sequence[str], console: Console
+) -> int:
     """Runs ``minrl NAME SWEEP`` on the cluster, prints its output, and returns its exit code.
 
     Only the cluster needs access to the runs folder.
     """
-    job = job_of(client, sweep)
-    command = ["minrl", name, sweep, "--runs-dir", job.metadata[RUNS_DIR], *options]
+    job = get_newest_job(client, sweep)
+    command = ["minrl", name, sweep, "--runs-dir", job.metadata[RUNS_DIR_KEY], *options]
     runtime_env = {"env_vars": {"COLUMNS": str(console.width)}}
-    job_id = _submitted(client, entrypoint=shlex.join(command), runtime_env=runtime_env)
+    job_id = _submit_with_retries(client, entrypoint=shlex.join(command), runtime_env=runtime_env)
     with console.status("asking the cluster"):
-        _wait(client, job_id)
+        _wait_for_job(client, job_id)
     _, _, output = client.get_job_logs(job_id).partition(shlex.join(command) + "\n")  # Ray prints the command first
     console.print(output, end="", soft_wrap=True)
-    return _exit_code(client, job_id)
+    return _get_job_exit_code(client, job_id)
 
 
 def stop_job(client: JobSubmissionClient, job: str, console: Console) -> None:
     """Asks the sweep to stop, like Ctrl-C, and waits until it has stopped."""
     client.stop_job(job)
     with console.status("running trials finish their step and write a checkpoint"):
-        _wait(client, job)
+        _wait_for_job(client, job)
 
 
-def _wait(client: JobSubmissionClient, job: str) -> None:
+def _wait_for_job(client: JobSubmissionClient, job: str) -> None:
     while not client.get_job_status(job).is_terminal():
         time.sleep(0.5)
 
 
-def _exit_code(client: JobSubmissionClient, job: str) -> int:
+def _get_job_exit_code(client: JobSubmissionClient, job: str) -> int:
     info = client.get_job_info(job)
     if info.status is JobStatus.STOPPED:
         return 143
-    if info.driver_exit_code == NOT_FOUND:
+    if info.driver_exit_code == COMMAND_NOT_FOUND:
         raise ConfigError("the cluster's head has no `minrl` on its PATH: start Ray there in minrl's environment")
     if info.driver_exit_code is None:
-        raise MachineError(f"the job {job} has ended without its sweep: {_reason(str(info.message))}")
+        raise MachineError(f"the job {job} has ended without its sweep: {_extract_failure_reason(str(info.message))}")
     return int(info.driver_exit_code)
 
 
-def _reason(message: str) -> str:
+def _extract_failure_reason(message: str) -> str:
     """Why a job did not start: the last line of Ray's message, or of pip's errors."""
     lines = [line.strip() for line in message.splitlines() if line.strip()] or ["Ray does not say why"]
-    return next((line for line in reversed(lines) if line.startswith(PIP_SAYS)), lines[-1])
+    return next((line for line in reversed(lines) if line.startswith(PIP_ERROR_PREFIX)), lines[-1])

@@ -15,10 +15,10 @@ import sys
 from typing import Any
 
 CONNECTED = "connected"
-PATIENCE_S = 60.0  # for a node to start a process that imports Ray
+NODE_TIMEOUT_S = 60.0  # for a node to start a process that imports Ray
 
 
-def seen_there(file: str) -> dict[str, Any]:
+def inspect_this_node(file: str) -> dict[str, Any]:
     """Describes the node on which it runs, and checks whether `file`, a path or an fsspec address, is visible there."""
     import os
     import platform
@@ -44,20 +44,20 @@ def main(address: str, file: str) -> None:
     import ray  # only here, because `sweeps.ray_tune.clusters.checks` uses this module's names without Ray
     from ray.util.scheduling_strategies import NodeAffinitySchedulingStrategy
 
-    from minrl.sweeps.ray_tune.connection import job_config
+    from minrl.sweeps.ray_tune.connection import make_job_config
 
     try:
-        ray.init(address=address, log_to_driver=False, logging_level=logging.CRITICAL, job_config=job_config())
+        ray.init(address=address, log_to_driver=False, logging_level=logging.CRITICAL, job_config=make_job_config())
     except Exception as error:  # raised in many kinds, with many lines; only the last printed line is read
         sys.exit(" ".join(str(error).split()))
     print(CONNECTED, flush=True)
     nodes = [node for node in ray.nodes() if node["Alive"]]
-    task = ray.remote(num_cpus=0, max_retries=0)(seen_there)
+    task = ray.remote(num_cpus=0, max_retries=0)(inspect_this_node)
     futures = [
         task.options(scheduling_strategy=NodeAffinitySchedulingStrategy(node["NodeID"], soft=False)).remote(file)
         for node in nodes
     ]
-    ready, _ = ray.wait(futures, num_returns=len(futures), timeout=PATIENCE_S)
+    ready, _ = ray.wait(futures, num_returns=len(futures), timeout=NODE_TIMEOUT_S)
     reports = [
         {
             "address": node["NodeManagerAddress"],

@@ -21,13 +21,13 @@ from minrl.core.signals import BY_SCHEDULERS, signals_blocked
 def main() -> int:
     for number in BY_SCHEDULERS:
         signal.signal(number, lambda *_: None)  # not SIG_IGN, which the command would inherit
-    signal.signal(signal.SIGUSR2, lambda *_: _end())
+    signal.signal(signal.SIGUSR2, lambda *_: _kill_child_processes())
     with signals_blocked():
         process = subprocess.Popen(sys.argv[1:])
     return process.wait()
 
 
-def _end() -> None:
+def _kill_child_processes() -> None:
     """Kills all child processes. The command then ends, too."""
     for process in psutil.Process().children(recursive=True):
         with suppress(psutil.NoSuchProcess):

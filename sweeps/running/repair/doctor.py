@@ -17,23 +17,23 @@ from minrl.core.errors import ConfigError, DamagedError
 from minrl.core.files import read_sealed
 from minrl.core.terminal import followed
 from minrl.sweeps.planning.trials import PLAN_COPY, PLAN_FILE
-from minrl.sweeps.running.repair.leftovers import SUPERSEDED_DIR, aside_from
-from minrl.sweeps.storage.sharing import HALF_COPIED
+from minrl.sweeps.running.repair.leftovers import SUPERSEDED_DIR, make_superseded_path
+from minrl.sweeps.storage.sharing import STAGING_PREFIX
 from minrl.trainer.records.cached_folders import BASE_RESPONSES_DIR
 from minrl.trainer.records.checksums import find_checksum_mismatches
 from minrl.trainer.records.directory import LifecycleState, TrialRecord
 from minrl.trainer.records.owner import is_owner_alive, is_process_alive, lock_trial_dir
 from minrl.trainer.records.repair import find_record_damage, reopen_trial
 
-BASES = ".bases"
-PLANNED = ("trial.json", "config.yaml")  # files of a trial whose content is also in the plan
+BASES_DIR = ".bases"
+FILES_IN_PLAN = ("trial.json", "config.yaml")  # files of a trial whose content is also in the plan
 DAMAGED = "is damaged"
-AGAIN = "it is set aside; run the trial again to restore it with the same numbers"
-_TEMPORARY = re.compile(r"\..+\.(\d+)\.tmp")  # names from `core.files.atomic_path`, which contain the process id
+RERUN_REMEDY = "it is set aside; run the trial again to restore it with the same numbers"
+_TEMPORARY_NAME = re.compile(r"\..+\.(\d+)\.tmp")  # names from `core.files.atomic_path`, which contain the process id
 
 
 @dataclass(frozen=True)
-class Fault:
+class FileFault:
     """A problem with the file or folder `path`, and its repair.
 
     Attributes:
@@ -48,36 +48,38 @@ class Fault:
     repair: Callable[[], object] | None
 
 
-def examine(runs_dir: Path) -> Iterator[Fault]:
+def find_file_faults(runs_dir: Path) -> Iterator[FileFault]:
     """Finds the faults of all files in `runs_dir`, sweep by sweep. Changes nothing."""
     for sweep_dir in sorted(path for path in runs_dir.iterdir() if path.is_dir() and not path.name.startswith(".")):
-        yield from _plan(sweep_dir)
+        yield from _find_plan_faults(sweep_dir)
         trials = followed(sorted(sweep_dir.iterdir()), f"reading {sweep_dir.name}")
-        records = (TrialRecord(path) for path in trials if _is_trial(path))
-        yield from [fault for record in records for fault in _trial(record)]  # a list, to end the progress bar first
-    yield from _bases(runs_dir / BASES)
-    yield from _leftovers(runs_dir)
+        records = (TrialRecord(path) for path in trials if _is_trial_folder(path))
+        yield from [
+            fault for record in records for fault in _find_trial_faults(record)
+        ]  # a list, to end the progress bar first
+    yield from _find_base_model_faults(runs_dir / BASES_DIR)
+    yield from _find_unfinished_files(runs_dir)
 
 
-def _is_trial(path: Path) -> bool:
+def _is_trial_folder(path: Path) -> bool:
     return (path / "environment.json").exists() or (path / "status.json").exists()
 
 
-def _plan(sweep_dir: Path) -> Iterator[Fault]:
+def _find_plan_faults(sweep_dir: Path) -> Iterator[FileFault]:
     """Checks the plan and its copy. If one is corrupted, it is restored from the other."""
     intact_by_name: dict[str, bool] = {}
     for name in (PLAN_FILE, PLAN_COPY):
         with suppress(FileNotFoundError):
-            intact_by_name[name] = _is_whole(sweep_dir / name)
+            intact_by_name[name] = _is_intact(sweep_dir / name)
     for name, is_intact in intact_by_name.items():
         if is_intact:
             continue
         other = PLAN_COPY if name == PLAN_FILE else PLAN_FILE
         file = sweep_dir / name
         if intact_by_name.get(other):
-            yield Fault(file, DAMAGED, "its copy takes its place", partial(shutil.copy2, sweep_dir / other, file))
+            yield FileFault(file, DAMAGED, "its copy takes its place", partial(shutil.copy2, sweep_dir / other, file))
         else:
-            yield Fault(
+            yield FileFault(
                 file,
                 "is damaged, and has no copy",
                 "it is removed; the sweep's command writes it again (with --add-seeds, where seeds were added)",
@@ -85,7 +87,7 @@ def _plan(sweep_dir: Path) -> Iterator[Fault]:
             )
 
 
-def _is_whole(file: Path) -> bool:
+def _is_intact(file: Path) -> bool:
     try:
         read_sealed(file)
     except DamagedError:
@@ -93,7 +95,7 @@ def _is_whole(file: Path) -> bool:
     return True
 
 
-def _trial(record: TrialRecord) -> Iterator[Fault]:
+def _find_trial_faults(record: TrialRecord) -> Iterator[FileFault]:
     """Finds files of a trial that cannot be read or have changed since they were written. Skips running trials."""
     with suppress(DamagedError):
         status = record.status()
@@ -103,12 +105,14 @@ def _trial(record: TrialRecord) -> Iterator[Fault]:
     for fault in record_faults:
         if fault.path.name == "environment.json":
             remedy = f"its code is unknown: the trial moves to {SUPERSEDED_DIR}, and starts again"
-            yield Fault(fault.path, DAMAGED, remedy, partial(_move_aside, record))
+            yield FileFault(fault.path, DAMAGED, remedy, partial(_move_to_superseded, record))
             return
-        if fault.path.name in PLANNED:
-            yield Fault(fault.path, DAMAGED, "run the trial again to restore it", None)
+        if fault.path.name in FILES_IN_PLAN:
+            yield FileFault(fault.path, DAMAGED, "run the trial again to restore it", None)
         else:
-            yield Fault(fault.path, "is damaged, or lacks steps", AGAIN, partial(_reopen, record))
+            yield FileFault(
+                fault.path, "is damaged, or lacks steps", RERUN_REMEDY, partial(_set_aside_corrupted_files, record)
+            )
     if record_faults:
         return
     try:
@@ -116,10 +120,12 @@ def _trial(record: TrialRecord) -> Iterator[Fault]:
     except DamagedError as error:
         corrupted = [error.path]
     for file in corrupted:
-        yield Fault(file, DAMAGED if file.exists() else "is gone", AGAIN, partial(_reopen, record))
+        yield FileFault(
+            file, DAMAGED if file.exists() else "is gone", RERUN_REMEDY, partial(_set_aside_corrupted_files, record)
+        )
 
 
-def _reopen(record: TrialRecord) -> None:
+def _set_aside_corrupted_files(record: TrialRecord) -> None:
     """Sets aside all corrupted files of a trial at once, because the trial runs again only once."""
     with lock_trial_dir(record.path):
         try:
@@ -129,12 +135,12 @@ def _reopen(record: TrialRecord) -> None:
         reopen_trial(record, corrupted)
 
 
-def _move_aside(record: TrialRecord) -> None:
+def _move_to_superseded(record: TrialRecord) -> None:
     with lock_trial_dir(record.path):
-        shutil.move(record.path, aside_from(record.path))
+        shutil.move(record.path, make_superseded_path(record.path))
 
 
-def _bases(folder: Path) -> Iterator[Fault]:
+def _find_base_model_faults(folder: Path) -> Iterator[FileFault]:
     remedies = {
         folder: "the base model is removed, and trained again by the next trial that needs it",
         folder / BASE_RESPONSES_DIR: "it is removed; the next trial that needs it asks the base model again",
@@ -146,25 +152,25 @@ def _bases(folder: Path) -> Iterator[Fault]:
             except DamagedError as error:
                 corrupted = [error.path]
             if corrupted:
-                yield Fault(corrupted[0], DAMAGED, remedy, partial(shutil.rmtree, cached_dir))
+                yield FileFault(corrupted[0], DAMAGED, remedy, partial(shutil.rmtree, cached_dir))
 
 
-def _leftovers(runs_dir: Path) -> Iterator[Fault]:
+def _find_unfinished_files(runs_dir: Path) -> Iterator[FileFault]:
     """Finds files that were never finished because their process ended."""
     for path in sorted(runs_dir.rglob(".*")):
-        match = _TEMPORARY.fullmatch(path.name)
-        if path.name.startswith(HALF_COPIED) or (match and not is_process_alive(int(match[1]))):
-            yield Fault(path, "was never finished", "it is removed", partial(_remove, path))
+        match = _TEMPORARY_NAME.fullmatch(path.name)
+        if path.name.startswith(STAGING_PREFIX) or (match and not is_process_alive(int(match[1]))):
+            yield FileFault(path, "was never finished", "it is removed", partial(_remove_path, path))
 
 
-def _remove(path: Path) -> None:
+def _remove_path(path: Path) -> None:
     if path.is_dir():
         shutil.rmtree(path)
     else:
         path.unlink(missing_ok=True)
 
 
-def repair(fault: Fault) -> str | None:
+def repair_fault(fault: FileFault) -> str | None:
     """Repairs the fault. If a process has started the trial in the meantime, returns an error message instead."""
     try:
         if fault.repair is not None:

@@ -17,15 +17,15 @@ from minrl.core.locks import locked as locked_file
 from minrl.core.values import few
 from minrl.sweeps.planning.ledger import TrialRow, TrialState
 from minrl.sweeps.progress.views import ReadRows
-from minrl.sweeps.storage.presence import workers
+from minrl.sweeps.storage.presence import list_live_workers
 from minrl.sweeps.storage.shared_folder import SharedFolder
 from minrl.trainer.records.directory import SUPERSEDED_DIR as SUPERSEDED_DIR
 from minrl.trainer.records.directory import TrialRecord
 from minrl.trainer.records.owner import describe_owner, is_process_alive
 from minrl.trainer.records.tracking.parent import mark_trial_superseded
 
-LOCK = ".lock"  # in the sweep's folder; contains the process that holds it
-NAMED = 4  # trials named in one line
+SWEEP_LOCK_FILE = ".lock"  # in the sweep's folder; contains the process that holds it
+MAX_LISTED_TRIALS = 4  # trials named in one line
 ORPHANS_WAIT_S = 30.0  # Ray ends the trials of a killed driver within a few seconds
 
 
@@ -34,13 +34,13 @@ class SweepRunningError(ConfigError):
 
 
 @contextmanager
-def locked(sweep_dir: Path) -> Iterator[None]:
+def lock_sweep(sweep_dir: Path) -> Iterator[None]:
     """Allows one submission of a sweep at a time. The operating system releases the lock when the process ends."""
     with ExitStack() as stack:
         try:
-            file = stack.enter_context(locked_file(sweep_dir / LOCK, wait=False))
+            file = stack.enter_context(locked_file(sweep_dir / SWEEP_LOCK_FILE, wait=False))
         except BlockingIOError:
-            holder = "`minrl work`" if workers(SharedFolder(sweep_dir)) else "another `minrl sweep`"
+            holder = "`minrl work`" if list_live_workers(SharedFolder(sweep_dir)) else "another `minrl sweep`"
             raise SweepRunningError(f"{sweep_dir} is being run by {holder}: wait for it, or stop it first") from None
         file.truncate(0)
         file.write(f"{os.getpid()} {socket.gethostname()}")
@@ -52,11 +52,11 @@ def locked(sweep_dir: Path) -> Iterator[None]:
 
 
 @contextmanager
-def joined(sweep_dir: Path) -> Iterator[None]:
+def lock_sweep_shared(sweep_dir: Path) -> Iterator[None]:
     """Keeps `minrl sweep` from running the sweep within the block, but not other workers."""
     with ExitStack() as stack:
         try:
-            file = stack.enter_context(locked_file(sweep_dir / LOCK, wait=False, shared=True))
+            file = stack.enter_context(locked_file(sweep_dir / SWEEP_LOCK_FILE, wait=False, shared=True))
         except BlockingIOError:
             raise SweepRunningError(
                 f"{sweep_dir} is being run by `minrl sweep`, which workers cannot join: wait for it, or stop it first"
@@ -65,21 +65,21 @@ def joined(sweep_dir: Path) -> Iterator[None]:
         yield
 
 
-def is_run(shared: SharedFolder) -> bool:
+def is_sweep_running(shared: SharedFolder) -> bool:
     """Whether a process is running the sweep. This does not try to take the lock, which could block another submission.
 
     Drivers on other hosts cannot be checked. They count as running until they clear the lock's file.
     """
-    if workers(shared):
+    if list_live_workers(shared):
         return True
     try:
-        pid, host = (shared.path / LOCK).read_text().split()
+        pid, host = (shared.path / SWEEP_LOCK_FILE).read_text().split()
     except (FileNotFoundError, ValueError):
         return False
     return host != socket.gethostname() or is_process_alive(int(pid))
 
 
-def without_orphans(read_rows: ReadRows, console: Console) -> list[TrialRow]:
+def wait_for_orphaned_trials(read_rows: ReadRows, console: Console) -> list[TrialRow]:
     """The state of all trials, after waiting until processes of a killed driver have ended."""
     deadline = time.monotonic() + ORPHANS_WAIT_S
     has_printed = False
@@ -98,18 +98,18 @@ def without_orphans(read_rows: ReadRows, console: Console) -> list[TrialRow]:
         time.sleep(0.5)
 
 
-def _resumes_at(row: TrialRow) -> int | None:
+def _find_resume_step(row: TrialRow) -> int | None:
     record = TrialRecord(row.path)
     return row.step if record.config().program.resume else record.checkpoint_step()
 
 
-def what_was_left(to_run: Sequence[TrialRow]) -> list[str]:
+def describe_resumed_trials(to_run: Sequence[TrialRow]) -> list[str]:
     """Lines that say which trials resume, and from which step, and which start again. Empty if none had started."""
     started = [row for row in to_run if row.standing is not TrialState.planned]
     resuming = []
     restarting = []
     for row in started:
-        step = _resumes_at(row)
+        step = _find_resume_step(row)
         total = f" of {row.steps}" if row.steps else ""
         failed = f" after it failed ({row.reason})" if row.standing is TrialState.failed else ""
         if step is not None:
@@ -119,25 +119,25 @@ def what_was_left(to_run: Sequence[TrialRow]) -> list[str]:
         else:
             restarting.append(f"{row.name}{failed or ', which was stopped'} before its first checkpoint")
     waiting = f"{len(to_run) - len(started)} not begun yet" if started and len(started) < len(to_run) else ""
-    fresh = "; ".join(filter(None, (few(restarting, NAMED, "; "), waiting)))
-    lines = {"resuming": few(resuming, NAMED, "; "), "from the start": fresh}
+    fresh = "; ".join(filter(None, (few(restarting, MAX_LISTED_TRIALS, "; "), waiting)))
+    lines = {"resuming": few(resuming, MAX_LISTED_TRIALS, "; "), "from the start": fresh}
     return [f"{heading}: {names}" for heading, names in lines.items() if names]
 
 
-def can_continue(row: TrialRow) -> bool:
+def has_checkpoint(row: TrialRow) -> bool:
     """Whether a started trial has a checkpoint to resume from."""
     return TrialRecord(row.path).checkpoint_step() is not None
 
 
-def set_aside(rows: Sequence[TrialRow], sweep: str, uri: str | None) -> None:
+def supersede_trials(rows: Sequence[TrialRow], sweep: str, uri: str | None) -> None:
     """Moves trials of other code to another folder, because results of different code cannot form one trial."""
     for row in rows:
         if uri is not None:
             mark_trial_superseded(uri, row.trial_id, sweep)
-        shutil.move(row.path, aside_from(row.path))
+        shutil.move(row.path, make_superseded_path(row.path))
 
 
-def aside_from(trial: Path) -> Path:
+def make_superseded_path(trial: Path) -> Path:
     """A free path for a trial in the folder of superseded trials, which is created."""
     try:
         code = str(TrialRecord(trial).environment().get("code_hash", "unknown"))[:8]

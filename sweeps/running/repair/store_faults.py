@@ -14,9 +14,9 @@ from minrl.core.addresses import default_uri, sqlite_file
 from minrl.core.errors import DamagedError
 from minrl.core.keys import SINGLE
 from minrl.core.terminal import followed, open_console
-from minrl.sweeps.running.repair.doctor import Fault
-from minrl.sweeps.running.repair.leftovers import locked
-from minrl.sweeps.running.repair.syncing import all_names, records_of, sync
+from minrl.sweeps.running.repair.doctor import FileFault
+from minrl.sweeps.running.repair.leftovers import lock_sweep
+from minrl.sweeps.running.repair.syncing import list_syncable_sweeps, list_trial_records, sync_to_mlflow
 from minrl.trainer.records.directory import TrialRecord
 from minrl.trainer.records.repair import DAMAGED_SUFFIX
 from minrl.trainer.records.tracking.contents import read_mirror_file
@@ -29,7 +29,7 @@ from minrl.trainer.records.tracking.parent import (
 from minrl.trainer.records.tracking.store import DamagedStoreError, MlflowTarget, explain_store_errors
 
 
-def examine_store(runs_dir: Path, tracking_uri: str | None) -> Iterator[Fault]:
+def find_mlflow_faults(runs_dir: Path, tracking_uri: str | None) -> Iterator[FileFault]:
     """Finds faults of the store, or what it lacks of each finished trial. Changes nothing.
 
     Without `tracking_uri`, the store is the file in `runs_dir`, if there is or was one. Raises `ConfigError` if the
@@ -38,30 +38,41 @@ def examine_store(runs_dir: Path, tracking_uri: str | None) -> Iterator[Fault]:
     uri = tracking_uri or default_uri(runs_dir)
     file = sqlite_file(uri)
     if tracking_uri is None and file is not None and not file.is_file():
-        if any(_was_sent_to(file, record) for sweep in all_names(runs_dir) for record in _records(runs_dir / sweep)):
+        if any(
+            _was_sent_to(file, record)
+            for sweep in list_syncable_sweeps(runs_dir)
+            for record in _list_records_or_empty(runs_dir / sweep)
+        ):
             remedy = "it is filled again from the trials' folders"
-            yield Fault(file, "is gone, though trials were sent to it", remedy, partial(_renew, uri, file, runs_dir))
+            yield FileFault(
+                file, "is gone, though trials were sent to it", remedy, partial(_rebuild_store, uri, file, runs_dir)
+            )
         return
     try:
         with explain_store_errors(uri):
-            for sweep in all_names(runs_dir) or [SINGLE]:  # a store can be corrupted before any trial is recorded
-                yield from _sweep(runs_dir / sweep, uri)
+            for sweep in list_syncable_sweeps(runs_dir) or [
+                SINGLE
+            ]:  # a store can be corrupted before any trial is recorded
+                yield from _find_unsynced_trials(runs_dir / sweep, uri)
     except DamagedStoreError:
         assert file is not None
         remedy = "it is brought up to date, or moved aside and filled again from the trials' folders"
-        yield Fault(
-            file, "is damaged, incomplete, or from an earlier MLflow", remedy, partial(_renew, uri, file, runs_dir)
+        yield FileFault(
+            file,
+            "is damaged, incomplete, or from an earlier MLflow",
+            remedy,
+            partial(_rebuild_store, uri, file, runs_dir),
         )
 
 
-def _renew(uri: str, file: Path, runs_dir: Path) -> None:
+def _rebuild_store(uri: str, file: Path, runs_dir: Path) -> None:
     try:
         prepare_mlflow_store(uri)
     except DamagedStoreError:
         os.replace(file, file.with_name(file.name + DAMAGED_SUFFIX))
         prepare_mlflow_store(uri)
-    if all_names(runs_dir):
-        sync((), runs_dir, uri, open_console(quiet=True))
+    if list_syncable_sweeps(runs_dir):
+        sync_to_mlflow((), runs_dir, uri, open_console(quiet=True))
 
 
 def _was_sent_to(file: Path, record: TrialRecord) -> bool:
@@ -73,22 +84,24 @@ def _was_sent_to(file: Path, record: TrialRecord) -> bool:
     return sent_to.resolve() == file.resolve() or not sent_to.parent.is_dir()
 
 
-def _records(sweep_dir: Path) -> list[TrialRecord]:
+def _list_records_or_empty(sweep_dir: Path) -> list[TrialRecord]:
     try:
-        return records_of(sweep_dir)
+        return list_trial_records(sweep_dir)
     except DamagedError:  # the corrupted plan is reported separately
         return []
 
 
-def _sweep(sweep_dir: Path, uri: str) -> Iterator[Fault]:
+def _find_unsynced_trials(sweep_dir: Path, uri: str) -> Iterator[FileFault]:
     tracking = MlflowTarget(uri, None)
-    records = followed(_records(sweep_dir), f"comparing {sweep_dir.name} with MLflow")
+    records = followed(_list_records_or_empty(sweep_dir), f"comparing {sweep_dir.name} with MLflow")
     for gap in find_unsynced_data(tracking, sweep_dir.name, records):
         if gap and not gap.only_newer:
-            yield Fault(gap.record.path, _told(gap), "it is sent again", partial(_send, tracking, gap))
+            yield FileFault(
+                gap.record.path, _describe_missing_data(gap), "it is sent again", partial(_resend_trial, tracking, gap)
+            )
 
 
-def _told(gap: UnsyncedData) -> str:
+def _describe_missing_data(gap: UnsyncedData) -> str:
     parts = (
         (gap.points, f"{gap.points} points"),
         (gap.files, f"{len(gap.files)} files"),
@@ -103,6 +116,6 @@ def _told(gap: UnsyncedData) -> str:
     return "; ".join(problems)
 
 
-def _send(tracking: MlflowTarget, gap: UnsyncedData) -> None:
-    with locked(gap.record.path.parent), explain_store_errors(tracking.uri):
+def _resend_trial(tracking: MlflowTarget, gap: UnsyncedData) -> None:
+    with lock_sweep(gap.record.path.parent), explain_store_errors(tracking.uri):
         resend_trial_to_mlflow(tracking, gap)

@@ -10,10 +10,10 @@ from rich.console import Console
 from minrl.core.errors import ConfigError, nearest
 from minrl.core.keys import SINGLE
 from minrl.core.terminal import followed
-from minrl.sweeps.planning.ledger import read_ledger, reject_archive, sweep_names
+from minrl.sweeps.planning.ledger import list_sweep_names, read_ledger, reject_archive
 from minrl.sweeps.planning.trials import read_plan
-from minrl.sweeps.progress.conclusion import final_state
-from minrl.sweeps.running.repair.leftovers import SweepRunningError, locked
+from minrl.sweeps.progress.conclusion import get_final_mlflow_state
+from minrl.sweeps.running.repair.leftovers import SweepRunningError, lock_sweep
 from minrl.trainer.records.directory import TrialRecord
 from minrl.trainer.records.repair import find_record_damage
 from minrl.trainer.records.tracking.parent import (
@@ -28,7 +28,9 @@ from minrl.trainer.records.tracking.policies import log_policies_to_mlflow
 from minrl.trainer.records.tracking.store import MlflowTarget, explain_store_errors
 
 
-def sync(names: Sequence[str], runs_dir: Path, uri: str, console: Console, policies: Collection[str] = ()) -> int:
+def sync_to_mlflow(
+    names: Sequence[str], runs_dir: Path, uri: str, console: Console, policies: Collection[str] = ()
+) -> int:
     """Updates the store from the folders of these sweeps, or of all sweeps without names. Prints one line per sweep.
 
     policies: variants whose trained models are logged to MLflow.
@@ -38,7 +40,7 @@ def sync(names: Sequence[str], runs_dir: Path, uri: str, console: Console, polic
     """
     for name in names:
         reject_archive(name)
-    known = all_names(runs_dir)
+    known = list_syncable_sweeps(runs_dir)
     if not known:
         raise ConfigError(f"no sweep in {runs_dir}: run `minrl sweep demo`, or give another --runs-dir")
     for name in names:
@@ -50,11 +52,15 @@ def sync(names: Sequence[str], runs_dir: Path, uri: str, console: Console, polic
     is_complete = True
     for name in sweeps:
         try:
-            with locked(runs_dir / name), explain_store_errors(uri):
-                line, num_incomplete = _sync_one(name, runs_dir / name, uri, console)
+            with lock_sweep(runs_dir / name), explain_store_errors(uri):
+                line, num_incomplete = _sync_sweep(name, runs_dir / name, uri, console)
                 if policies:
-                    records = [record for record in _whole(runs_dir / name) if record.identity().variant in policies]
-                    line += f"; {_count(log_policies_to_mlflow(uri, records), 'new model')}"
+                    records = [
+                        record
+                        for record in _list_intact_records(runs_dir / name)
+                        if record.identity().variant in policies
+                    ]
+                    line += f"; {_format_count(log_policies_to_mlflow(uri, records), 'new model')}"
         except SweepRunningError as error:
             line, num_incomplete = f"{name}: {error}", 1
         console.print(line, soft_wrap=True)
@@ -62,31 +68,37 @@ def sync(names: Sequence[str], runs_dir: Path, uri: str, console: Console, polic
     return 0 if is_complete else 1
 
 
-def all_names(runs_dir: Path) -> list[str]:
+def list_syncable_sweeps(runs_dir: Path) -> list[str]:
     """The names of all sweeps, and the one that is used for trials of `minrl train`, if there are any."""
-    names = list(sweep_names(runs_dir))
-    if records_of(runs_dir / SINGLE):
+    names = list(list_sweep_names(runs_dir))
+    if list_trial_records(runs_dir / SINGLE):
         names.append(SINGLE)
     return names
 
 
 def _check_variants(variants: Collection[str], folders: Sequence[Path]) -> None:
-    known = {record.identity().variant for folder in folders for record in _whole(folder)} if variants else set()
+    known = (
+        {record.identity().variant for folder in folders for record in _list_intact_records(folder)}
+        if variants
+        else set()
+    )
     for variant in variants:
         if variant not in known:
             raise ConfigError(f"no trial is of a variant {variant!r}{nearest(variant, sorted(known))}")
 
 
-def _whole(sweep_dir: Path) -> list[TrialRecord]:
+def _list_intact_records(sweep_dir: Path) -> list[TrialRecord]:
     """The trials that have started and can be read."""
     return [
-        record for record in records_of(sweep_dir) if record.exists and next(find_record_damage(record), None) is None
+        record
+        for record in list_trial_records(sweep_dir)
+        if record.exists and next(find_record_damage(record), None) is None
     ]
 
 
-def _sync_one(sweep: str, sweep_dir: Path, uri: str, console: Console) -> tuple[str, int]:
+def _sync_sweep(sweep: str, sweep_dir: Path, uri: str, console: Console) -> tuple[str, int]:
     """The line to print, and the number of trials that are still incomplete."""
-    plan, records = read_plan(sweep_dir), records_of(sweep_dir)
+    plan, records = read_plan(sweep_dir), list_trial_records(sweep_dir)
     num_corrupted = sum(next(find_record_damage(record), None) is not None for record in records)
     tracking = MlflowTarget(uri, ensure_sweep_run(uri, sweep, plan) if plan is not None else None)
     compared = find_unsynced_data(tracking, sweep, followed(records, f"comparing {sweep} with MLflow"))
@@ -96,31 +108,35 @@ def _sync_one(sweep: str, sweep_dir: Path, uri: str, console: Console) -> tuple[
             break
     unsent = [gap for gap in find_unsynced_data(tracking, sweep, [gap.record for gap in gaps]) if gap] if gaps else []
     if tracking.parent_run_id is not None:
-        states = {row.path.name: final_state(row) for row in read_ledger(sweep_dir)}
+        states = {row.path.name: get_final_mlflow_state(row) for row in read_ledger(sweep_dir)}
         finish_sweep_run(uri, tracking.parent_run_id, states)
-    suffix = f"; {_count(num_corrupted, 'damaged trial')} left out: see `minrl doctor`" if num_corrupted else ""
-    return f"{sweep}: {_told(compared, gaps, unsent)}{suffix}", len(unsent) + num_corrupted
+    suffix = f"; {_format_count(num_corrupted, 'damaged trial')} left out: see `minrl doctor`" if num_corrupted else ""
+    return f"{sweep}: {_describe_sync_result(compared, gaps, unsent)}{suffix}", len(unsent) + num_corrupted
 
 
-def records_of(sweep_dir: Path) -> list[TrialRecord]:
+def list_trial_records(sweep_dir: Path) -> list[TrialRecord]:
     """The trials of the newest plan. Without a plan, as for `minrl train`, all trials in the folder."""
     if (plan := read_plan(sweep_dir)) is not None:
         return [TrialRecord(sweep_dir / entry["directory"]) for entry in plan["trials"]]
     return [TrialRecord(path.parent) for path in sorted(sweep_dir.glob("[!.]*/trial.json"))]
 
 
-def _told(compared: Sequence[UnsyncedData], gaps: Sequence[UnsyncedData], unsent: Sequence[UnsyncedData]) -> str:
+def _describe_sync_result(
+    compared: Sequence[UnsyncedData], gaps: Sequence[UnsyncedData], unsent: Sequence[UnsyncedData]
+) -> str:
     num_complete = len(compared) - len(gaps)
     if not gaps:
         return (
-            f"{_count(num_complete, 'trial')} compared, nothing was missing" if compared else "no trial has ended yet"
+            f"{_format_count(num_complete, 'trial')} compared, nothing was missing"
+            if compared
+            else "no trial has ended yet"
         )
     points = sum(gap.points for gap in gaps)
     files = sum(len(gap.files) for gap in gaps)
-    sent = [_count(number, name) for number, name in ((points, "point"), (files, "file")) if number]
-    line = f"{' and '.join(sent) or 'settings'} of {_count(len(gaps), 'trial')} sent; {num_complete} were whole"
+    sent = [_format_count(number, name) for number, name in ((points, "point"), (files, "file")) if number]
+    line = f"{' and '.join(sent) or 'settings'} of {_format_count(len(gaps), 'trial')} sent; {num_complete} were whole"
     return f"{line}; {len(unsent)} are incomplete: run the same command again" if unsent else line
 
 
-def _count(number: int, name: str) -> str:
+def _format_count(number: int, name: str) -> str:
     return f"{number} {name}" + ("" if number == 1 else "s")

@@ -12,18 +12,18 @@ from collections.abc import Sequence
 from dataclasses import asdict, dataclass, replace
 from enum import StrEnum
 
-from minrl.sweeps.planning.ledger import FINISHED, TrialRow, TrialState
-from minrl.sweeps.storage.presence import Life, Others
+from minrl.sweeps.planning.ledger import FINISHED_STATES, TrialRow, TrialState
+from minrl.sweeps.storage.presence import WorkerLiveness, WorkerMonitor
 from minrl.sweeps.storage.shared_folder import SharedFolder
 from minrl.trainer.records.directory import TrialRecord
 from minrl.trainer.records.owner import is_process_alive
 
-LEASES = ".leases"  # in the sweep's folder
-CONTENT = "lease.json"
+LEASES_DIR = ".leases"  # in the sweep's folder
+LEASE_FILE = "lease.json"
 
 
 @dataclass(frozen=True)
-class Lease:
+class TrialLease:
     """A trial that a worker has, or had.
 
     worker: None after the worker has returned the trial.
@@ -38,7 +38,7 @@ class Lease:
     died: int = 0
 
 
-class Claim(StrEnum):
+class TrialAvailability(StrEnum):
     """What a worker may do with a trial. over: nothing is left to train. unclear: its worker may be gone."""
 
     free = "free"
@@ -47,7 +47,7 @@ class Claim(StrEnum):
     over = "over"
 
 
-class Leases:
+class LeaseManager:
     """Acquires and releases leases for one worker. `rows` are the trials' states when the worker starts.
 
     Workers that start after a trial has failed train it once more, like a sweep that is submitted again.
@@ -55,71 +55,77 @@ class Leases:
 
     def __init__(self, shared: SharedFolder, worker_name: str, rows: Sequence[TrialRow]) -> None:
         self._shared, self._worker_name = shared, worker_name
-        self._monitor = Others(shared)
-        self._released: dict[str, Lease] = {}  # which no longer change
+        self._monitor = WorkerMonitor(shared)
+        self._released: dict[str, TrialLease] = {}  # which no longer change
         newest = self.read_newest()
         self._failed_before = {
-            row.path.name: _number(newest.get(row.path.name)) for row in rows if row.standing is TrialState.failed
+            row.path.name: _get_lease_number(newest.get(row.path.name))
+            for row in rows
+            if row.standing is TrialState.failed
         }
 
-    def read_newest(self) -> dict[str, Lease]:
+    def read_newest(self) -> dict[str, TrialLease]:
         """The lease that counts, for each trial that has had one."""
         numbers: dict[str, int] = {}
-        for name in self._shared.list_subfolders(LEASES):
+        for name in self._shared.list_subfolders(LEASES_DIR):
             trial, _, number = name.rpartition(".")
             numbers[trial] = max(int(number), numbers.get(trial, 0))
         return {trial: self._read_lease(trial, number) for trial, number in numbers.items()}
 
-    def check_availability(self, row: TrialRow, lease: Lease | None) -> Claim:
+    def check_availability(self, row: TrialRow, lease: TrialLease | None) -> TrialAvailability:
         """Whether this worker can take the trial. `lease` is the newest one."""
-        if row.standing in FINISHED:
-            return Claim.over
+        if row.standing in FINISHED_STATES:
+            return TrialAvailability.over
         if lease is None or lease.worker is None:
             if row.standing is TrialState.failed:
-                return Claim.free if self._failed_before.get(row.path.name) == _number(lease) else Claim.over
-            return Claim.unclear if row.standing is TrialState.running else Claim.free
+                return (
+                    TrialAvailability.free
+                    if self._failed_before.get(row.path.name) == _get_lease_number(lease)
+                    else TrialAvailability.over
+                )
+            return TrialAvailability.unclear if row.standing is TrialState.running else TrialAvailability.free
         if lease.worker != self._worker_name:  # this worker asks only while it trains nothing
             liveness = self._monitor.check_liveness(lease.worker)
-            if liveness is not Life.gone:
-                return Claim.taken if liveness is Life.alive else Claim.unclear
-        return Claim.unclear if _ends_now(row) else Claim.free
+            if liveness is not WorkerLiveness.gone:
+                return TrialAvailability.taken if liveness is WorkerLiveness.alive else TrialAvailability.unclear
+        return TrialAvailability.unclear if _is_still_running_locally(row) else TrialAvailability.free
 
-    def acquire(self, row: TrialRow, previous: Lease | None) -> Lease | None:
+    def acquire(self, row: TrialRow, previous: TrialLease | None) -> TrialLease | None:
         """The lease of a free trial; None if another worker was faster. `previous` is the newest one.
 
         Afterwards, this machine sees all files of the trial's earlier workers.
         """
         was_abandoned = previous is not None and previous.worker is not None
         num_deaths = previous.died + 1 if previous and was_abandoned and row.step <= previous.step else 0
-        lease = Lease(row.path.name, _number(previous) + 1, self._worker_name, row.step, num_deaths)
-        if not self._shared.create(_place(lease.trial, lease.number), asdict(lease)):
+        lease = TrialLease(row.path.name, _get_lease_number(previous) + 1, self._worker_name, row.step, num_deaths)
+        if not self._shared.create(_get_lease_path(lease.trial, lease.number), asdict(lease)):
             return None
         if previous is not None and previous.worker not in (None, self._worker_name):
             self._monitor.evict(str(previous.worker))
         self._shared.refresh()
         return lease
 
-    def release(self, lease: Lease) -> None:
+    def release(self, lease: TrialLease) -> None:
         """Releases the lease of a trial that has ended."""
-        self._shared.write(_place(lease.trial, lease.number), asdict(replace(lease, worker=None)))
+        self._shared.write(_get_lease_path(lease.trial, lease.number), asdict(replace(lease, worker=None)))
 
-    def _read_lease(self, trial: str, number: int) -> Lease:
-        path = _place(trial, number)
-        lease = self._released.get(path) or Lease(**self._shared.read(path))
+    def _read_lease(self, trial: str, number: int) -> TrialLease:
+        path = _get_lease_path(trial, number)
+        lease = self._released.get(path) or TrialLease(**self._shared.read(path))
         if lease.worker is None:
             self._released[path] = lease
         return lease
 
 
-def _place(trial: str, number: int) -> str:
-    return f"{LEASES}/{trial}.{number}/{CONTENT}"
+def _get_lease_path(trial: str, number: int) -> str:
+    return f"{LEASES_DIR}/{trial}.{number}/{LEASE_FILE}"
 
 
-def _number(lease: Lease | None) -> int:
+def _get_lease_number(lease: TrialLease | None) -> int:
     return 0 if lease is None else lease.number
 
 
-def _ends_now(row: TrialRow) -> bool:
+def _is_still_running_locally(row: TrialRow) -> bool:
     """Whether the trial's process still runs on this machine. It ends soon after its worker."""
     if row.standing is not TrialState.running:
         return False

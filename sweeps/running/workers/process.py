@@ -14,13 +14,13 @@ from types import TracebackType
 from typing import Self
 
 from minrl.core.signals import REQUESTS
-from minrl.sweeps.running.job import FAILED, Job, Steps
+from minrl.sweeps.running.job import ERROR_KEY, TrialJob, TrialRunner
 
-DIED = "its process died: it crashed or was killed, perhaps out of memory"
+PROCESS_DIED_MESSAGE = "its process died: it crashed or was killed, perhaps out of memory"
 
 
 @dataclass(frozen=True)
-class ProcessEnd:
+class TrialProcessResult:
     """The end of a trial's process. error: in one line. again: whether another attempt may succeed."""
 
     error: str | None = None
@@ -42,7 +42,7 @@ class TrialProcess:
     def __exit__(self, kind: type[BaseException] | None, error: BaseException | None, tb: TracebackType | None) -> None:
         self.kill()
 
-    def start_job(self, job: Job) -> None:
+    def start_job(self, job: TrialJob) -> None:
         """Sends the job to the process. If a new process dies before it has the job, `wait` reports that."""
         self._is_reusable = not job.needs_new_process
         if self._running is not None and not self._send_job(
@@ -51,7 +51,7 @@ class TrialProcess:
             self.kill()
         if self._running is None:
             parent_pipe, child_pipe = multiprocessing.Pipe()
-            process = multiprocessing.get_context("spawn").Process(target=_serve, args=(child_pipe,))
+            process = multiprocessing.get_context("spawn").Process(target=_serve_jobs, args=(child_pipe,))
             resource_tracker.ensure_running()  # its start would unblock signals
             previous_mask = signal.pthread_sigmask(signal.SIG_BLOCK, REQUESTS)  # until the process has its handlers
             try:
@@ -62,7 +62,7 @@ class TrialProcess:
             self._running = process, parent_pipe
             self._send_job(job)
 
-    def _send_job(self, job: Job) -> bool:
+    def _send_job(self, job: TrialJob) -> bool:
         """Returns False if the process is dead."""
         assert self._running is not None
         try:
@@ -71,16 +71,16 @@ class TrialProcess:
             return False
         return True
 
-    def wait(self, seconds: float) -> ProcessEnd | None:
+    def wait(self, seconds: float) -> TrialProcessResult | None:
         """The trial's end; None if it still runs after so many `seconds`."""
         assert self._running is not None
         _, pipe = self._running
         if not pipe.poll(seconds):
             return None
         try:
-            result: ProcessEnd = pipe.recv()
+            result: TrialProcessResult = pipe.recv()
         except (EOFError, OSError):  # OSError if it died before it had read the job, or within its answer
-            result = ProcessEnd(DIED, again=True)
+            result = TrialProcessResult(PROCESS_DIED_MESSAGE, again=True)
         if result.again or not self._is_reusable:
             self.kill()
         return result
@@ -95,30 +95,30 @@ class TrialProcess:
             self._running = None
 
 
-def _serve(pipe: Connection) -> None:
+def _serve_jobs(pipe: Connection) -> None:
     """Trains what the worker sends. Signals to stop are for the worker, which then writes to its stop file."""
     os.setsid()  # away from the terminal's Ctrl-C, which would also end the processes that are started here
     for signal_number in REQUESTS:
         signal.signal(signal_number, lambda *_: None)  # not SIG_IGN, which a custom trainer would inherit
     signal.pthread_sigmask(signal.SIG_UNBLOCK, REQUESTS)
-    threading.Thread(target=_end_with_worker, daemon=True).start()
+    threading.Thread(target=_exit_when_worker_dies, daemon=True).start()
     while True:
-        pipe.send(_train(pipe.recv()))
+        pipe.send(_run_job(pipe.recv()))
 
 
-def _end_with_worker() -> None:
+def _exit_when_worker_dies() -> None:
     worker = multiprocessing.parent_process()
     assert worker is not None
     connection.wait([worker.sentinel])
     os._exit(1)
 
 
-def _train(job: Job) -> ProcessEnd:
-    runner = Steps(job)
+def _run_job(job: TrialJob) -> TrialProcessResult:
+    runner = TrialRunner(job)
     while True:
         try:
             result = runner.step()
         except Exception as error:
-            return ProcessEnd(f"{type(error).__name__}: {error}".splitlines()[0], again=True)
+            return TrialProcessResult(f"{type(error).__name__}: {error}".splitlines()[0], again=True)
         if result:
-            return ProcessEnd(result.get(FAILED))
+            return TrialProcessResult(result.get(ERROR_KEY))

@@ -12,24 +12,24 @@ from torch import Tensor
 
 from minrl.sweeps.studies.audit.formula import Fields
 from minrl.sweeps.studies.audit.minrl_probe import FINGERPRINT
-from minrl.sweeps.studies.audit.model import PAD, WIDTH, compute_response_states, first_weights
-from minrl.sweeps.studies.audit.recording import Recording, Sampled, Use
+from minrl.sweeps.studies.audit.model import HIDDEN_SIZE, PAD_ID, compute_response_states, get_initial_weights
+from minrl.sweeps.studies.audit.recording import ProbeRecording, RecordedResponse, ResponseUse
 
-SAME_STATE = 3e-4  # rounding moves a dimension of a hidden state by about 1e-6, and an update by about 0.07
+STATE_TOLERANCE = 3e-4  # rounding moves a dimension of a hidden state by about 1e-6, and an update by about 0.07
 MIN_LETTERS = 2  # a forward pass for scoring can also end with the state that predicts a single letter
-SAME_GRADIENT = 1e-3  # as a share of the gradient's norm
-LAYERS = (*(name.split(".")[-2] for name in first_weights() if name != "head"), "lm_head")
+GRADIENT_TOLERANCE = 1e-3  # as a share of the gradient's norm
+LAYERS = (*(name.split(".")[-2] for name in get_initial_weights() if name != "head"), "lm_head")
 
 
 @dataclass(frozen=True)
-class Origin:
+class ResponseOrigin:
     """The version of the weights that generated a response, and the version that the policy had at that time."""
 
     sampler_version: int
     policy_version: int
 
 
-def trace_responses(recording: Recording) -> dict[Sampled, Origin | None]:
+def trace_response_origins(recording: ProbeRecording) -> dict[RecordedResponse, ResponseOrigin | None]:
     """Finds the origin of each trained response; None if no version of the policy was seen to generate it.
 
     A sampler computes a hidden state for each token that it draws, and the probe records them all. This function
@@ -37,28 +37,31 @@ def trace_responses(recording: Recording) -> dict[Sampled, Origin | None]:
     its weights, or when it calls the reward.
     """
     uses = {use.sampled: use for use in recording.uses}
-    origins: dict[Sampled, Origin | None] = dict.fromkeys(uses)
+    origins: dict[RecordedResponse, ResponseOrigin | None] = dict.fromkeys(uses)
     recorded = {version: KDTree(torch.cat(states).nan_to_num()) for version, states in recording.fingerprints.items()}
     for sampler_version in reversed(range(len(recording.weights))):
         pending = [
             use for sampled, use in uses.items() if origins[sampled] is None and sampled.version >= sampler_version
         ]
-        for use, states in zip(pending, _compute_states(recording, pending, sampler_version), strict=True):
+        for use, states in zip(pending, _compute_hidden_states(recording, pending, sampler_version), strict=True):
             fingerprints = states[: len(use.sampled.letters), FINGERPRINT].numpy()
             for policy_version in range(use.sampled.version, sampler_version - 1, -1):
-                if policy_version in recorded and recorded[policy_version].query(fingerprints)[0].max() < SAME_STATE:
-                    origins[use.sampled] = Origin(sampler_version, policy_version)
+                if (
+                    policy_version in recorded
+                    and recorded[policy_version].query(fingerprints)[0].max() < STATE_TOLERANCE
+                ):
+                    origins[use.sampled] = ResponseOrigin(sampler_version, policy_version)
                     break
     return origins
 
 
-def _compute_states(recording: Recording, uses: Sequence[Use], version: int) -> list[Tensor]:
+def _compute_hidden_states(recording: ProbeRecording, uses: Sequence[ResponseUse], version: int) -> list[Tensor]:
     return compute_response_states(recording.weights[version], [(use.prompt, use.sampled.tokens) for use in uses])
 
 
-def check_sampler(origins: dict[Sampled, Origin | None]) -> Fields | None:
+def check_sampler(origins: dict[RecordedResponse, ResponseOrigin | None]) -> Fields | None:
     """Whether the sampler had the current weights. None if the run does not show that for all trained responses."""
-    by_version = defaultdict[int, list[Origin | None]](list)
+    by_version = defaultdict[int, list[ResponseOrigin | None]](list)
     for sampled, origin in origins.items():
         if len(sampled.letters) >= MIN_LETTERS:
             by_version[sampled.version].append(origin)
@@ -73,50 +76,50 @@ def check_sampler(origins: dict[Sampled, Origin | None]) -> Fields | None:
     return {"finding": "sound"} if all(later) and any(origin and origin.policy_version for origin in later) else None
 
 
-def is_training_delayed(recording: Recording) -> bool:
+def is_training_delayed(recording: ProbeRecording) -> bool:
     """Whether the policy is updated between sampling and the first training on those samples."""
     sampling_versions = {use.sampled.version for use in recording.uses}
     trained_at_once = {use.sampled.version for use in recording.uses if use.sampled.version == use.row.backward.version}
     return sampling_versions != trained_at_once
 
 
-def check_frozen_layers(recording: Recording) -> Fields:
+def check_frozen_layers(recording: ProbeRecording) -> Fields:
     """Names the layers that have no trainable parameter or adapter."""
-    trainable = _name_layers(set(recording.parameters).union(*recording.optimized))
+    trainable = _list_layer_names(set(recording.parameters).union(*recording.optimized))
     frozen = [layer for layer in LAYERS if layer not in trainable]
     return {"finding": "frozen", "layers": frozen} if frozen else {"finding": "sound"}
 
 
-def check_layers(recording: Recording, can_recompute: bool) -> Fields:
+def check_layer_gradients(recording: ProbeRecording, can_recompute: bool) -> Fields:
     """Whether each trainable layer gets its gradient in each update.
 
     can_recompute: the audit's own model can repeat the backward passes. Otherwise any gradient but zero passes.
     """
-    optimized = _name_layers(set[str]().union(*recording.optimized))
-    if left_out := [layer for layer in _name_layers(recording.parameters) if layer not in optimized]:
+    optimized = _list_layer_names(set[str]().union(*recording.optimized))
+    if left_out := [layer for layer in _list_layer_names(recording.parameters) if layer not in optimized]:
         return {"finding": "not_optimized", "layers": left_out}
     missing = set[str]()
     for has_gradient in recording.optimized:
-        if reached := _name_layers(name for name in has_gradient if has_gradient[name]):
+        if reached := _list_layer_names(name for name in has_gradient if has_gradient[name]):
             missing |= set(optimized) - set(reached)
     if missing:
-        return {"finding": "no_gradient", "layers": _name_layers(missing)}
+        return {"finding": "no_gradient", "layers": _list_layer_names(missing)}
     if can_recompute and (wrong := _find_wrong_gradients(recording)):
-        return {"finding": "wrong_gradient", "layers": _name_layers(wrong)}
+        return {"finding": "wrong_gradient", "layers": _list_layer_names(wrong)}
     return {"finding": "sound"}
 
 
-def has_adapters(recording: Recording) -> bool:
-    return not set(recording.parameters) <= set(first_weights())
+def has_adapters(recording: ProbeRecording) -> bool:
+    return not set(recording.parameters) <= set(get_initial_weights())
 
 
-def _name_layers(parameters: Iterable[str]) -> list[str]:
+def _list_layer_names(parameters: Iterable[str]) -> list[str]:
     """The layers of these parameters. An adapter belongs to the layer that it changes."""
     words = {word for name in parameters for word in name.split(".")}
     return [layer for layer in LAYERS if layer in words]
 
 
-def _find_wrong_gradients(recording: Recording) -> list[str]:
+def _find_wrong_gradients(recording: ProbeRecording) -> list[str]:
     """The parameters whose gradient does not follow from the recorded gradient of the last hidden states."""
     errors = dict.fromkeys(recording.parameters, 0.0)
     norms = dict.fromkeys(recording.parameters, 0.0)
@@ -134,7 +137,7 @@ def _find_wrong_gradients(recording: Recording) -> list[str]:
         for name, expected, actual in zip(recording.parameters, computed, recorded, strict=True):
             error = expected.flatten() - actual
             if name == "embed_tokens.weight":  # transformers gives the pad token's embedding no gradient
-                error.view(-1, WIDTH)[PAD] = 0
+                error.view(-1, HIDDEN_SIZE)[PAD_ID] = 0
             errors[name] += error.norm().item()
             norms[name] += expected.norm().item()
-    return [name for name in errors if errors[name] > SAME_GRADIENT * norms[name]]
+    return [name for name in errors if errors[name] > GRADIENT_TOLERANCE * norms[name]]

@@ -26,23 +26,32 @@ from minrl.sweeps.studies.audit.arrays import (
     UseIndices,
     UseInts,
 )
-from minrl.sweeps.studies.audit.evidence import Evidence
-from minrl.sweeps.studies.audit.formula import BASELINES, COUNTS, FILTERS, SIGNS, Advantage, Average, Ratio, Selection
+from minrl.sweeps.studies.audit.evidence import GradientEvidence
+from minrl.sweeps.studies.audit.formula import (
+    BASELINES,
+    COUNTED_TOKENS,
+    FILTERS,
+    SIGNS,
+    AdvantageForm,
+    AggregationForm,
+    RatioForm,
+    ResponseSelection,
+)
 from minrl.trainer.algorithm.advantage import STD_EPSILON, compute_advantages, normalization_divisors
 from minrl.trainer.algorithm.loss import estimate_token_kl, loss_aggregation_weights
 from minrl.trainer.config import AlgorithmConfig
 from minrl.trainer.config.choices import Baseline, Denominator, KlLossType, LossAggMode, Normalize, Sign
 from minrl.trainer.rollout import Group, Problem, Rollout, Verdict
 
-_PROBLEM = Problem("", "", "", "", "")
-_MODES = (LossAggMode.seq_mean_token_mean, LossAggMode.token_mean, LossAggMode.seq_mean_token_sum)
+_DUMMY_PROBLEM = Problem("", "", "", "", "")
+_AGGREGATION_MODES = (LossAggMode.seq_mean_token_mean, LossAggMode.token_mean, LossAggMode.seq_mean_token_sum)
 
 
 @dataclass(frozen=True)
-class Advantages:
+class AdvantageCandidate:
     """The advantage of each use is centred / (spread + epsilon), or `centred` alone."""
 
-    advantage: Advantage
+    advantage: AdvantageForm
     centred: UseFloats
     spread: UseFloats | None = None
 
@@ -61,7 +70,7 @@ class KlReward:
 NO_KL_REWARD = KlReward(0.0, is_mean=False)
 
 
-def selecting(selection: Selection) -> AlgorithmConfig:
+def build_selection_config(selection: ResponseSelection) -> AlgorithmConfig:
     return AlgorithmConfig(
         keep_all_wrong=selection.filter not in ("all_wrong", "both"),
         keep_all_correct=selection.filter not in ("all_correct", "both"),
@@ -69,10 +78,10 @@ def selecting(selection: Selection) -> AlgorithmConfig:
     )
 
 
-class Candidates:
+class FormulaCandidates:
     """The candidates for each part, with their weights in one run."""
 
-    def __init__(self, evidence: Evidence) -> None:
+    def __init__(self, evidence: GradientEvidence) -> None:
         self._evidence = evidence
         self._sampled = evidence.recording.sampled
         self._uses = evidence.recording.uses
@@ -86,12 +95,14 @@ class Candidates:
 
     # --- responses and tokens -----------------------------------------------------------------------------------------
 
-    def list_selections(self) -> list[Selection]:
-        return [Selection(name, sign) for sign, name in product(SIGNS, FILTERS)]
+    def list_selections(self) -> list[ResponseSelection]:
+        return [ResponseSelection(name, sign) for sign, name in product(SIGNS, FILTERS)]
 
-    def _compute_kept_mask(self, selection: Selection) -> ResponseMask:
+    def _compute_kept_mask(self, selection: ResponseSelection) -> ResponseMask:
         """For each sampled response, whether it is trained on."""
-        return self._assign_advantages(selecting(selection), self._evidence.get_response_column("reward"))[1]
+        return self._assign_advantages(build_selection_config(selection), self._evidence.get_response_column("reward"))[
+            1
+        ]
 
     @cached_property
     def is_left_out(self) -> ResponseMask:
@@ -102,7 +113,7 @@ class Candidates:
     @cached_property
     def has_zero_variance(self) -> ResponseMask:
         """For each sampled response, whether all rewards of its group are equal."""
-        return ~self.get_kept_mask(Selection("both"))
+        return ~self.get_kept_mask(ResponseSelection("both"))
 
     @cached_property
     def masks(self) -> dict[str, TokenMask]:
@@ -150,23 +161,25 @@ class Candidates:
         for batch in self._batches.values():
             for name, indices in batch.items():
                 members = [self._sampled[index] for index in indices]
-                rollouts = tuple(Rollout(_PROBLEM, 0, (), tuple(response.tokens), "", "stop") for response in members)
+                rollouts = tuple(
+                    Rollout(_DUMMY_PROBLEM, 0, (), tuple(response.tokens), "", "stop") for response in members
+                )
                 verdicts = tuple(Verdict.correct if response.is_correct else Verdict.wrong for response in members)
-                groups[name] = Group(_PROBLEM, rollouts, verdicts)
+                groups[name] = Group(_DUMMY_PROBLEM, rollouts, verdicts)
         return groups
 
     @cached_property
-    def given_rewards(self) -> Advantage:
+    def given_rewards(self) -> AdvantageForm:
         """The plain advantage form, with the two reward values that the script has requested from the probe."""
         values = {response.is_correct: response.reward for response in self._sampled}
-        return Advantage(right=values.get(True, 1.0), wrong=values.get(False, 0.0))
+        return AdvantageForm(right=values.get(True, 1.0), wrong=values.get(False, 0.0))
 
     def compute_kl_penalties(self, is_mean: bool) -> ResponseFloats:
         """For each sampled response, the log-ratio of its sampler to the reference."""
         sums = self._evidence.log_ratios
         return sums / np.array([len(response.tokens) for response in self._sampled]) if is_mean else sums
 
-    def _compute_advantages(self, selection: Selection, kl_reward: KlReward) -> list[Advantages]:
+    def _compute_advantages(self, selection: ResponseSelection, kl_reward: KlReward) -> list[AdvantageCandidate]:
         template = replace(self.given_rewards, kl_reward=kl_reward.coefficient, kl_reward_is_mean=kl_reward.is_mean)
         forms = [replace(template, baseline=baseline) for baseline in BASELINES]
         if (template.right, template.wrong) == (1, 0):  # the trainer may turn these into 1 and -1
@@ -175,31 +188,35 @@ class Candidates:
             forms = [candidate for candidate in forms if candidate.baseline != "leave_one_out"]
         return [candidate for form in forms for candidate in self._apply_each_normalization(form, selection)]
 
-    def _apply_each_normalization(self, form: Advantage, selection: Selection) -> Iterator[Advantages]:
+    def _apply_each_normalization(
+        self, form: AdvantageForm, selection: ResponseSelection
+    ) -> Iterator[AdvantageCandidate]:
         evidence = self._evidence
         rewards = np.where(evidence.get_response_column("is_correct"), form.right, form.wrong)
         rewards = rewards - form.kl_reward * self.compute_kl_penalties(form.kl_reward_is_mean)
-        algorithm = replace(selecting(selection), baseline=Baseline(form.baseline))
+        algorithm = replace(build_selection_config(selection), baseline=Baseline(form.baseline))
         for normalize in Normalize:
             centred, _, spread = self._assign_advantages(replace(algorithm, normalize=normalize), rewards)
             centred = centred[evidence.source]
             spread = spread[evidence.source]
             normalized_form = replace(form, normalize=str(normalize))
             if normalize in (Normalize.none, Normalize.whiten):
-                yield Advantages(normalized_form, centred)
+                yield AdvantageCandidate(normalized_form, centred)
             else:
-                yield Advantages(normalized_form, centred, spread)
+                yield AdvantageCandidate(normalized_form, centred, spread)
             if normalize in (Normalize.group_std, Normalize.reward_std):
                 members = evidence.get_response_column("group" if normalize is Normalize.group_std else "batch")
                 size = np.bincount(members)[members][evidence.source]
-                yield Advantages(
+                yield AdvantageCandidate(
                     replace(form, normalize=f"{normalize}_biased"), centred, spread * np.sqrt(1 - 1 / size)
                 )
             if normalize is Normalize.group_std:
-                yield Advantages(replace(form, normalize="group_variance"), centred, spread**2)
+                yield AdvantageCandidate(replace(form, normalize="group_variance"), centred, spread**2)
             if normalize is Normalize.none:
                 for scope in ("update", "micro"):
-                    yield Advantages(replace(form, normalize=scope), *self._centre_and_compute_std(centred, scope))
+                    yield AdvantageCandidate(
+                        replace(form, normalize=scope), *self._centre_and_compute_std(centred, scope)
+                    )
 
     def _centre_and_compute_std(self, values: UseFloats, scope: str) -> tuple[UseFloats, UseFloats]:
         centred, spread = np.zeros_like(values), np.zeros_like(values)
@@ -227,7 +244,7 @@ class Candidates:
             units[backward.version, names[scope]].append(index)
         return [np.array(indices) for indices in units.values()]
 
-    def _compute_aggregations(self, selection: Selection, mask: str) -> dict[Average, UseFloats]:
+    def _compute_aggregations(self, selection: ResponseSelection, mask: str) -> dict[AggregationForm, UseFloats]:
         """The weight of each use's tokens under each loss aggregation. It is zero for a rejected response."""
         kept = self.get_kept_mask(selection)
         scopes = ["update", "micro", "batch", "group"]
@@ -239,17 +256,17 @@ class Candidates:
         has_rejected["update"] |= not kept[np.concatenate(self._skipped_responses)].all()
         has_rejected["batch"] = not kept.all()
         weights = {}
-        for counts in COUNTS:
+        for counts in COUNTED_TOKENS:
             if counts == "masked" and mask == "none":
                 continue
             lengths = self._compute_counted_lengths(counts, mask)
-            for mode, scope, counts_rejected in product(_MODES, scopes, (False, True)):
+            for mode, scope, counts_rejected in product(_AGGREGATION_MODES, scopes, (False, True)):
                 needs_no_lengths = mode is LossAggMode.seq_mean_token_sum and counts != "trained"
                 needs_token_mean = scope in ("group", "micro_by_rows") and mode is not LossAggMode.token_mean
                 if not (needs_no_lengths or needs_token_mean or (counts_rejected and not has_rejected[scope])):
-                    aggregation = Average(str(mode), scope, counts_rejected, counts)
+                    aggregation = AggregationForm(str(mode), scope, counts_rejected, counts)
                     weights[aggregation] = self._compute_aggregation_weights(aggregation, kept, *lengths)
-        weights[Average("sum")] = kept[self._evidence.source].astype(float)
+        weights[AggregationForm("sum")] = kept[self._evidence.source].astype(float)
         return weights
 
     def _compute_counted_lengths(self, counts: str, mask: str) -> tuple[UseInts, ResponseInts]:
@@ -279,10 +296,10 @@ class Candidates:
         return use_lengths, response_lengths
 
     def _compute_aggregation_weights(
-        self, aggregation: Average, kept: ResponseMask, use_lengths: UseInts, response_lengths: ResponseInts
+        self, aggregation: AggregationForm, kept: ResponseMask, use_lengths: UseInts, response_lengths: ResponseInts
     ) -> UseFloats:
         source, version = self._evidence.source, self._evidence.version
-        algorithm = _averaging(aggregation.mode)
+        algorithm = _build_aggregation_config(aggregation.mode)
         is_counted = kept | aggregation.counts_rejected
         units = [
             uses
@@ -343,7 +360,7 @@ class Candidates:
     # --- ratios and KL terms ------------------------------------------------------------------------------------------
 
     @cached_property
-    def ratios(self) -> dict[Ratio, TokenFloats]:
+    def ratios(self) -> dict[RatioForm, TokenFloats]:
         """For each token, the factor that each ratio gives its weight where no clip acts."""
         evidence = self._evidence
         log_ratios = {
@@ -354,12 +371,12 @@ class Candidates:
         to_sampler = log_ratios["sampler"]
         sums = evidence.sum_per_use(to_sampler)
         by_form = {
-            Ratio("token"): to_sampler,
-            Ratio("none"): np.zeros_like(to_sampler),
-            Ratio("sequence"): (sums / evidence.lengths)[evidence.use],
-            Ratio("product"): sums[evidence.use],
-            Ratio("inverse"): -to_sampler,
-            **{Ratio("token", old): log_ratio for old, log_ratio in log_ratios.items()},
+            RatioForm("token"): to_sampler,
+            RatioForm("none"): np.zeros_like(to_sampler),
+            RatioForm("sequence"): (sums / evidence.lengths)[evidence.use],
+            RatioForm("product"): sums[evidence.use],
+            RatioForm("inverse"): -to_sampler,
+            **{RatioForm("token", old): log_ratio for old, log_ratio in log_ratios.items()},
         }
         return {ratio: np.exp(log_ratio) for ratio, log_ratio in by_form.items()}
 
@@ -368,7 +385,7 @@ class Candidates:
         """For each token, the slope of minus each KL term in log p, by the term's form and its reference."""
         evidence = self._evidence
         all_slopes: dict[tuple[str, str], TokenFloats] = {}
-        ratio, sequence_ratio = self.ratios[Ratio("token")], self.ratios[Ratio("sequence")]
+        ratio, sequence_ratio = self.ratios[RatioForm("token")], self.ratios[RatioForm("sequence")]
         for name, logprobs in evidence.logprobs.items():
             if name in ("current", "previous sampler"):
                 continue
@@ -393,5 +410,5 @@ class Candidates:
 
 
 @cache
-def _averaging(mode: str) -> AlgorithmConfig:
+def _build_aggregation_config(mode: str) -> AlgorithmConfig:
     return AlgorithmConfig(loss_agg_mode=LossAggMode(mode), denominator=Denominator.all)

@@ -8,7 +8,7 @@ from __future__ import annotations
 
 from collections.abc import Mapping
 
-from minrl.sweeps.studies.audit.formula import Fields, PartFields, Parts
+from minrl.sweeps.studies.audit.formula import Fields, PartDescriptions, PartFields
 
 FINDINGS = {
     "temperature": {"sound": "the sampler's", "unequal": "samples at {sampling:g}, but trains at {training:g}"},
@@ -51,7 +51,9 @@ FINDINGS = {
 EXTRA_TOKENS = {"padding": "padding", "after_end": "text after the EOS token", "prompt": "the prompt"}
 # What a preset expects. It allows any frozen layers.
 SOUND_CHECKS: PartFields = {part: {"finding": "sound"} for part in FINDINGS if part != "frozen layers"}
-SOUND: Parts = {part: findings["sound"] for part, findings in FINDINGS.items() if findings["sound"]}
+SOUND_DESCRIPTIONS: PartDescriptions = {
+    part: findings["sound"] for part, findings in FINDINGS.items() if findings["sound"]
+}
 
 # Format 1 stored only descriptions. These phrases identify its findings, so they must not follow a new wording.
 _FORMAT_1_PHRASES = {
@@ -73,16 +75,16 @@ def has_finding(check: Fields | None) -> bool:
     return check is not None and check.get("finding", "sound") != "sound"
 
 
-def describe_checks(checks: PartFields) -> Parts:
+def describe_checks(checks: PartFields) -> PartDescriptions:
     """The description of each check; None for one that could not run."""
-    parts: Parts = {}
+    parts: PartDescriptions = {}
     for part, check in checks.items():
         if check is not None and has_finding(check):
             kinds = " and ".join(EXTRA_TOKENS[kind] for kind in check.get("kinds", ()))
             values = check | {"kinds": kinds, "layers": ", ".join(check.get("layers", ()))}
             parts[part] = FINDINGS[part][check["finding"]].format_map(values)
-        elif part in SOUND:
-            parts[part] = SOUND[part] if check is not None and "finding" in check else None
+        elif part in SOUND_DESCRIPTIONS:
+            parts[part] = SOUND_DESCRIPTIONS[part] if check is not None and "finding" in check else None
     return parts
 
 

@@ -13,29 +13,31 @@ from minrl.sweeps.studies.audit.arrays import (
     UseMask,
 )
 from minrl.sweeps.studies.audit.assumptions import has_adapters
-from minrl.sweeps.studies.audit.evidence import EXACT, Evidence
-from minrl.sweeps.studies.audit.expectation import Expected
-from minrl.sweeps.studies.audit.fit import Fit, Search, is_bounded
-from minrl.sweeps.studies.audit.formula import PartFields, Selection, find_differences, label_part
+from minrl.sweeps.studies.audit.evidence import RELATIVE_TOLERANCE, GradientEvidence
+from minrl.sweeps.studies.audit.expectation import ExpectedFormula
+from minrl.sweeps.studies.audit.fit import FormulaFit, FormulaSearch, is_bounded
+from minrl.sweeps.studies.audit.formula import PartFields, ResponseSelection, find_differing_parts, get_part_label
 
-CLEAR = 0.05  # a weight below this share of the usual one may be the rest of a KL term
-NEVER_SEEN = (
+MIN_CLEAR_WEIGHT = 0.05  # a weight below this share of the usual one may be the rest of a KL term
+PERMANENT_BLIND_SPOTS = (
     "your tokenizer and generation config: the probe pads on the left, not with the EOS token, and sets do_sample",
     "dropout, gradient clipping, the optimizer, GPU kernels, and the sampler apart from its weights and temperature",
     "rewards of more than two values, and small changes of a fitted number",
 )
 
 
-def clues(evidence: Evidence, search: Search, fit: Fit | None, expected: Expected | None) -> list[str]:
+def describe_unexplained_parts(
+    evidence: GradientEvidence, search: FormulaSearch, fit: FormulaFit | None, expected: ExpectedFormula | None
+) -> list[str]:
     """Describes what the weights show about the parts without a known form. `fit` has the known parts, if any."""
-    if evidence.remainder > EXACT:
-        return [_of_remainder(evidence.remainder)]
+    if evidence.remainder > RELATIVE_TOLERANCE:
+        return [_describe_residual(evidence.remainder)]
     if not evidence.weight.any():
         return ["The gradient is zero in all updates."]
     unknown = ("tokens", "advantage") if fit is None else fit.unknown
     lines: list[str] = []
     if "tokens" in unknown:
-        lines += _of_tokens(evidence)
+        lines += _describe_token_weights(evidence)
     if fit is None and expected is not None and _matches_first_update(search, expected):
         lines.append(
             f"The first update is that of {expected.name}. The later ones differ, once the policy has left its "
@@ -44,9 +46,9 @@ def clues(evidence: Evidence, search: Search, fit: Fit | None, expected: Expecte
     if "ratio" in unknown:
         lines.append("Updates on new samples fit. Those on older samples fit no known ratio and clip.")
     if "advantage" in unknown and fit is not None and fit.weight is not None:
-        lines += _of_advantages(evidence, search, fit, fit.weight, expected)
+        lines += _describe_odd_advantages(evidence, search, fit, fit.weight, expected)
     if fit is not None and fit.length_power is not None:
-        lines.append(_of_lengths(fit.length_power))
+        lines.append(_describe_length_power(fit.length_power))
     if "filter" in unknown:
         count = search.candidates.is_left_out.sum()
         lines.append(f"{count} sampled responses are in no backward pass, and no known filter selects them.")
@@ -57,19 +59,19 @@ def clues(evidence: Evidence, search: Search, fit: Fit | None, expected: Expecte
     return lines
 
 
-def _matches_first_update(search: Search, expected: Expected) -> bool:
+def _matches_first_update(search: FormulaSearch, expected: ExpectedFormula) -> bool:
     return any(
         set(expected.list_differing_parts(fit.formula, fit.edges)) <= {"KL loss"} for fit in search.fit_first_update()
     )
 
 
-def _of_remainder(share: float) -> str:
+def _describe_residual(share: float) -> str:
     text = f"{100 * share:.2g}% of the gradient is not that of the responses' log-probabilities or entropies."
     text += " A second softmax, a value head, or a KL term over the whole vocabulary can cause that."
     return f"{text} So can a step that is not in float32." if share < 0.02 else text
 
 
-def _of_tokens(evidence: Evidence) -> Iterator[str]:
+def _describe_token_weights(evidence: GradientEvidence) -> Iterator[str]:
     """How the weights vary within the responses of the first update, where no ratio or KL term can cause it."""
     has_weight = abs(evidence.weight) > evidence.floor
     is_first = (evidence.version == 0) & (evidence.sum_per_use(has_weight) > 0)
@@ -82,7 +84,7 @@ def _of_tokens(evidence: Evidence) -> Iterator[str]:
             yield f"{text}: all after the first {evidence.place[weighted].max() + 1} of a response."
         elif evidence.place[unweighted].max() < evidence.place[weighted].min():
             yield f"{text}: the first {evidence.place[weighted].min()} of each response."
-        elif (kind := _kind_of(evidence, weighted, unweighted)) is not None:
+        elif (kind := _describe_unweighted_tokens(evidence, weighted, unweighted)) is not None:
             yield f"{text}: {kind}."
         else:
             yield f"{text}."
@@ -101,7 +103,7 @@ def _of_tokens(evidence: Evidence) -> Iterator[str]:
     yield "The tokens of one response have different weights, even in the first update."
 
 
-def _kind_of(evidence: Evidence, weighted: TokenMask, unweighted: TokenMask) -> str | None:
+def _describe_unweighted_tokens(evidence: GradientEvidence, weighted: TokenMask, unweighted: TokenMask) -> str | None:
     """What sets the tokens without a weight apart within each response."""
     for name, values in (("entropy", evidence.entropy), ("probability", evidence.logprobs["current"])):
         is_lower = values[unweighted][:, None] < values[weighted]
@@ -111,11 +113,15 @@ def _kind_of(evidence: Evidence, weighted: TokenMask, unweighted: TokenMask) -> 
     return None
 
 
-def _of_advantages(
-    evidence: Evidence, search: Search, fit: Fit, weight: UseFloats, expected: Expected | None
+def _describe_odd_advantages(
+    evidence: GradientEvidence,
+    search: FormulaSearch,
+    fit: FormulaFit,
+    weight: UseFloats,
+    expected: ExpectedFormula | None,
 ) -> Iterator[str]:
     is_correct = evidence.get_response_column("is_correct")[evidence.source]
-    is_clear = abs(weight) > CLEAR * np.median(abs(weight[weight != 0]))
+    is_clear = abs(weight) > MIN_CLEAR_WEIGHT * np.median(abs(weight[weight != 0]))
     has_wrong_sign = is_clear & ((weight > 0) != is_correct)
     is_odd = has_wrong_sign
     expected_advantage = None if expected is None else expected.formula.advantage
@@ -138,13 +144,13 @@ def _of_advantages(
             "responses to one prompt?"
         )
     if fit.formula.average is not None and fit.formula.mask is not None:
-        averages = search.candidates.get_aggregations(Selection(), fit.formula.mask)[fit.formula.average]
-        yield from _table(evidence, weight / np.where(averages > 0, averages, np.nan), is_correct)
+        averages = search.candidates.get_aggregations(ResponseSelection(), fit.formula.mask)[fit.formula.average]
+        yield from _describe_group_advantages(evidence, weight / np.where(averages > 0, averages, np.nan), is_correct)
     else:
         yield "Each response has one weight. The run cannot tell whether advantage or loss aggregation is unusual."
 
 
-def _table(evidence: Evidence, advantages: UseFloats, is_correct: UseMask) -> Iterator[str]:
+def _describe_group_advantages(evidence: GradientEvidence, advantages: UseFloats, is_correct: UseMask) -> Iterator[str]:
     """The advantages in each kind of group, as the new samples of the first batch that has it show them."""
     groups = evidence.get_response_column("group")
     counts = evidence.correct_in_group[evidence.source]
@@ -154,16 +160,16 @@ def _table(evidence: Evidence, advantages: UseFloats, is_correct: UseMask) -> It
         kind = "correct" if is_correct[use] else "wrong"
         values[counts[use], sizes[use]].setdefault(kind, []).append(advantages[use])
     for (count, size), by_kind in sorted(values.items()):
-        words = [f"{_range(by_kind[kind])} if {kind}" for kind in sorted(by_kind)]
+        words = [f"{_format_range(by_kind[kind])} if {kind}" for kind in sorted(by_kind)]
         yield f"In groups with {count} of {size} correct, the advantage is {', and '.join(words)}."
 
 
-def _range(values: Sequence[float]) -> str:
+def _format_range(values: Sequence[float]) -> str:
     low, high = (f"{value + 0.0:.3g}" for value in (min(values), max(values)))
     return low if low == high else f"{low} to {high}"
 
 
-def _of_lengths(power: float) -> str:
+def _describe_length_power(power: float) -> str:
     if power == 0:
         return "All tokens of a micro-batch count alike, but its divisor is not a known one."
     if power == 1:
@@ -174,7 +180,7 @@ def _of_lengths(power: float) -> str:
 # --- what the run could not see ---------------------------------------------------------------------------------------
 
 
-def list_unseen(evidence: Evidence, search: Search, checks: PartFields) -> Iterator[str]:
+def list_blind_spots(evidence: GradientEvidence, search: FormulaSearch, checks: PartFields) -> Iterator[str]:
     """What this run has no data on."""
     if evidence.version.any() and not evidence.has_policy_changed:
         yield "the ratio, its clip and the KL term, because no matrix of the attention or the MLP is trained"
@@ -182,7 +188,7 @@ def list_unseen(evidence: Evidence, search: Search, checks: PartFields) -> Itera
         yield "the ratio and its clip, because each update used new samples"
     if not evidence.version.any():
         yield "the KL term, because there was only one update"
-    if evidence.recording.limit is None and evidence.remainder <= EXACT:
+    if evidence.recording.limit is None and evidence.remainder <= RELATIVE_TOLERANCE:
         yield "cut-off responses, because none was cut off; allow about 10 new tokens to see them"
     if not search.candidates.has_zero_variance.any():
         yield "zero-variance groups, because none was sampled"
@@ -196,12 +202,12 @@ def list_unseen(evidence: Evidence, search: Search, checks: PartFields) -> Itera
         yield "whether each layer's gradient is complete; the audit checked only that it is not zero"
 
 
-def can_recompute_gradients(evidence: Evidence) -> bool:
+def can_recompute_gradients(evidence: GradientEvidence) -> bool:
     """Whether the audit's own model can repeat the backward passes. It reads each response after its prompt alone."""
     return not has_adapters(evidence.recording) and not {"context", "tokens"} & set(evidence.faults)
 
 
-def list_ambiguities(fits: Sequence[Fit], simplest: Fit) -> Iterator[str]:
+def list_ambiguities(fits: Sequence[FormulaFit], simplest: FormulaFit) -> Iterator[str]:
     """What the data leave open about the first fit. simplest: the fit that is reported without an expectation."""
     if not fits or fits[0].unknown:
         yield "the parts that are not named above"
@@ -213,7 +219,7 @@ def list_ambiguities(fits: Sequence[Fit], simplest: Fit) -> Iterator[str]:
         yield from _describe_alternatives(fits, simplest)
 
 
-def _describe_clip_ranges(fit: Fit) -> Iterator[str]:
+def _describe_clip_ranges(fit: FormulaFit) -> Iterator[str]:
     ratio = fit.formula.ratio
     is_truncated = ratio is not None and ratio.kind == "truncated"
     labels = {
@@ -237,18 +243,18 @@ def _describe_clip_ranges(fit: Fit) -> Iterator[str]:
         yield f"any {' or '.join(unreached)}, because no ratio went that far"
 
 
-def _describe_alternatives(fits: Sequence[Fit], simplest: Fit) -> Iterator[str]:
+def _describe_alternatives(fits: Sequence[FormulaFit], simplest: FormulaFit) -> Iterator[str]:
     """Formulas with the same gradient in this run: those that change one part of the first fit, and `simplest`."""
     best = fits[0].formula
     best_fields = best.fields()
     others = defaultdict[str, dict[str, None]](dict)
     for fit in fits[1:]:
         parts = fit.formula.parts()
-        changed = find_differences(fit.formula.fields(), best_fields)
+        changed = find_differing_parts(fit.formula.fields(), best_fields)
         if len(changed) == 1 and (fit is simplest or fit.formula.has_several_averages <= best.has_several_averages):
             others[changed[0]][f'"{parts[changed[0]]}"'] = None
         elif changed and fit is simplest:
-            instead = " and ".join(f'{label_part(part)} "{parts[part]}"' for part in changed)
+            instead = " and ".join(f'{get_part_label(part)} "{parts[part]}"' for part in changed)
             yield f"whether it has {instead} instead; the gradient is the same"
     for part, descriptions in others.items():
-        yield f'which of these it has as its {label_part(part)}: "{best.parts()[part]}" or {" or ".join(descriptions)}'
+        yield f'which of these it has as its {get_part_label(part)}: "{best.parts()[part]}" or {" or ".join(descriptions)}'

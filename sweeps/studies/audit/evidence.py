@@ -31,16 +31,16 @@ from minrl.sweeps.studies.audit.arrays import (
 )
 from minrl.sweeps.studies.audit.checks import EXTRA_TOKENS
 from minrl.sweeps.studies.audit.formula import Fields
-from minrl.sweeps.studies.audit.model import END, FIRST_LETTER, PAD, compute_response_states, head
-from minrl.sweeps.studies.audit.recording import Pass, Recording, Sampled, Use
+from minrl.sweeps.studies.audit.model import EOS_ID, FIRST_LETTER_ID, PAD_ID, compute_response_states, get_lm_head
+from minrl.sweeps.studies.audit.recording import BackwardPass, ProbeRecording, RecordedResponse, ResponseUse
 
-EXACT = 2e-5  # share of a value by which float32 may differ from a formula
-FLOOR = 1e-6  # the same as a share of the largest weight, for values near zero
-TEMPERATURES = np.geomspace(0.1, 4.0, 40)
+RELATIVE_TOLERANCE = 2e-5  # share of a value by which float32 may differ from a formula
+ZERO_TOLERANCE = 1e-6  # the same as a share of the largest weight, for values near zero
+TEMPERATURE_GRID = np.geomspace(0.1, 4.0, 40)
 
 
 @dataclass
-class Evidence:
+class GradientEvidence:
     """What a run has measured. `arrays` explains the axes.
 
     - use, place: the token's use, and its position in the response
@@ -53,7 +53,7 @@ class Evidence:
     - notes: what the user should know about the run
     """
 
-    recording: Recording
+    recording: ProbeRecording
     use: TokenInts
     place: TokenInts
     weight: TokenFloats
@@ -93,7 +93,7 @@ class Evidence:
     @cached_property
     def floor(self) -> float:
         """Weights below it count as zero."""
-        return FLOOR * float(max(abs(self.weight).max(), abs(self.entropy_weight).max()))
+        return ZERO_TOLERANCE * float(max(abs(self.weight).max(), abs(self.entropy_weight).max()))
 
     @cached_property
     def is_off_policy(self) -> UseMask:
@@ -128,11 +128,11 @@ class Evidence:
         return np.maximum.reduceat(abs(values), np.flatnonzero(self.place == 0))
 
 
-def evidence_of(recording: Recording) -> Evidence:
+def extract_gradient_evidence(recording: ProbeRecording) -> GradientEvidence:
     uses = recording.uses
     faults: dict[str, Fields] = {}
     notes: list[str] = []
-    factors = _factors(recording, faults, notes)
+    factors = _fit_backward_pass_factors(recording, faults, notes)
     states = torch.cat([use.select_response(use.row.states) for use in uses])  # [tokens, hidden]
     gradients = torch.cat([use.select_response(use.row.gradient) for use in uses])
     lengths = [len(use.sampled.tokens) for use in uses]
@@ -140,11 +140,14 @@ def evidence_of(recording: Recording) -> Evidence:
     use_factors = torch.tensor([factors[use.row.backward] for use in uses])
     token_factors = use_factors.repeat_interleave(torch.tensor(lengths))
     objective = -gradients * token_factors[:, None]
-    decomposition = _best_split(states, objective, targets)
+    decomposition = _find_best_decomposition(states, objective, targets)
     extra_tokens = list[str]()
-    if decomposition.remainder > EXACT and (shift := _shift(uses, states, objective)) is not None:
+    if (
+        decomposition.remainder > RELATIVE_TOLERANCE
+        and (shift := _detect_label_shift(uses, states, objective)) is not None
+    ):
         faults["tokens"] = {"finding": "shifted", "direction": shift}
-    elif extra_tokens := _other_tokens(recording):
+    elif extra_tokens := _find_extra_trained_tokens(recording):
         faults["tokens"] = {"finding": "extra", "kinds": extra_tokens}
     if any(use.problem != use.sampled.problem for use in uses):
         faults["prompts"] = {"finding": "mixed_up"}
@@ -163,8 +166,8 @@ def evidence_of(recording: Recording) -> Evidence:
         notes.append(
             f"The probe has switched off a dropout of {recording.dropout:g}, which would make the gradient random."
         )
-    scorer = _Scorer(recording, states, targets, decomposition.temperature, faults)
-    return Evidence(
+    scorer = _PolicyVersionScorer(recording, states, targets, decomposition.temperature, faults)
+    return GradientEvidence(
         recording,
         use=np.repeat(np.arange(len(uses)), lengths),
         place=np.concatenate([np.arange(length) for length in lengths]),
@@ -174,10 +177,10 @@ def evidence_of(recording: Recording) -> Evidence:
         logprobs=scorer.compute_logprobs(),
         log_ratios=scorer.compute_log_ratios(),
         temperature=decomposition.temperature,
-        sampling_temperature=_sampling_temperature(uses, notes),
+        sampling_temperature=_infer_sampling_temperature(uses, notes),
         remainder=decomposition.remainder,
         faults=faults,
-        also_trained=_as_counted(extra_tokens),
+        also_trained=_classify_extra_tokens(extra_tokens),
         notes=notes,
     )
 
@@ -185,21 +188,23 @@ def evidence_of(recording: Recording) -> Evidence:
 # --- from backward passes to updates ----------------------------------------------------------------------------------
 
 
-def _factors(recording: Recording, faults: dict[str, Fields], notes: list[str]) -> dict[Pass, float]:
+def _fit_backward_pass_factors(
+    recording: ProbeRecording, faults: dict[str, Fields], notes: list[str]
+) -> dict[BackwardPass, float]:
     """The factor with which each backward pass enters its update. Several processes usually give their mean."""
-    factors: dict[Pass, float] = {}
+    factors: dict[BackwardPass, float] = {}
     fitted = []
     for version, gradient in enumerate(recording.updates):
         passes = [backward for backward in recording.passes if backward.version == version]
         total = torch.stack([backward.gradient for backward in passes]).sum(0)
         factor = 1 / recording.ranks
         if total.any() or gradient.any():
-            [coefficient], is_exact = _combination([total], gradient)
+            [coefficient], is_exact = _fit_linear_combination([total], gradient)
             if is_exact:
                 factor = coefficient
                 fitted.append(coefficient)
             else:
-                faults.setdefault("accumulation", {"finding": _accumulation(recording, version)})
+                faults.setdefault("accumulation", {"finding": _diagnose_accumulation(recording, version)})
         factors |= dict.fromkeys(passes, factor)
     if "accumulation" not in faults and fitted and np.ptp(fitted) > 1e-3 * max(map(abs, fitted)):
         notes.append(
@@ -208,19 +213,19 @@ def _factors(recording: Recording, faults: dict[str, Fields], notes: list[str]) 
     return factors
 
 
-def _combination(parts: Sequence[Tensor], target: Tensor) -> tuple[list[float], bool]:
+def _fit_linear_combination(parts: Sequence[Tensor], target: Tensor) -> tuple[list[float], bool]:
     """The factors with which `parts` come nearest to `target`, and whether they reach it."""
     matrix = torch.stack(list(parts), 1)
     factors = torch.linalg.lstsq(matrix, target[:, None], driver="gelsd").solution[:, 0]
-    return factors.tolist(), bool((matrix @ factors - target).norm() <= EXACT * target.norm())
+    return factors.tolist(), bool((matrix @ factors - target).norm() <= RELATIVE_TOLERANCE * target.norm())
 
 
-def _accumulation(recording: Recording, version: int) -> str:
+def _diagnose_accumulation(recording: ProbeRecording, version: int) -> str:
     """How the gradient of an update differs from the sum of its backward passes, as a key of `FINDINGS`."""
     passes = [backward for backward in recording.passes if backward.version <= version and backward.gradient.any()]
     if not passes:
         return "changed"
-    factors, is_exact = _combination([backward.gradient for backward in passes], recording.updates[version])
+    factors, is_exact = _fit_linear_combination([backward.gradient for backward in passes], recording.updates[version])
     if not is_exact:
         return "changed"
     threshold = 1e-3 * max(map(abs, factors))
@@ -239,7 +244,7 @@ def _accumulation(recording: Recording, version: int) -> str:
 
 
 @dataclass(frozen=True)
-class _Split:
+class _GradientDecomposition:
     temperature: float
     weight: Tensor
     entropy_weight: Tensor
@@ -247,9 +252,9 @@ class _Split:
     remainder: float
 
 
-def _split(
+def _decompose_gradient(
     states: Tensor, gradient: Tensor, targets: Tensor, temperature: float, entropy_temperature: float | None
-) -> _Split:
+) -> _GradientDecomposition:
     """Fits each token's gradient as a weighted sum of the gradients of its log p and of the entropy.
 
     Args:
@@ -258,92 +263,94 @@ def _split(
         targets: The ids of the predicted tokens, [tokens].
         entropy_temperature: The temperature of the entropy; None for a fit without an entropy term.
     """
-    logits = states @ head().T
-    directions = [(head()[targets] - (logits / temperature).softmax(-1) @ head()) / temperature]
+    logits = states @ get_lm_head().T
+    directions = [(get_lm_head()[targets] - (logits / temperature).softmax(-1) @ get_lm_head()) / temperature]
     logprobs = (logits / (entropy_temperature or temperature)).log_softmax(-1)
     entropy = -(logprobs.exp() * logprobs).sum(-1)
     if entropy_temperature is not None:
-        directions.append(-(logprobs.exp() * (logprobs + entropy[:, None])) @ head() / entropy_temperature)
+        directions.append(-(logprobs.exp() * (logprobs + entropy[:, None])) @ get_lm_head() / entropy_temperature)
     basis = torch.stack(directions, -1)
     products = basis.mT @ basis + 1e-14 * torch.eye(len(directions))
     weights = torch.linalg.solve(products, basis.mT @ gradient[..., None])
     remainder = ((basis @ weights)[..., 0] - gradient).norm() / gradient.norm().clamp(min=1e-300)
     entropy_weight = torch.zeros_like(entropy) if entropy_temperature is None else weights[:, 1, 0]
-    return _Split(temperature, weights[:, 0, 0], entropy_weight, entropy, remainder.item())
+    return _GradientDecomposition(temperature, weights[:, 0, 0], entropy_weight, entropy, remainder.item())
 
 
-def _best_split(states: Tensor, gradient: Tensor, targets: Tensor) -> _Split:
+def _find_best_decomposition(states: Tensor, gradient: Tensor, targets: Tensor) -> _GradientDecomposition:
     """Returns the first exact decomposition: without an entropy bonus, with one, or with one at temperature 1."""
     sample_rows = gradient.any(-1).nonzero()[:400, 0]
 
-    def fit_temperature(has_entropy: bool, fixed: float | None) -> _Split:
-        def decompose(temperature: float, rows: Any) -> _Split:
+    def fit_temperature(has_entropy: bool, fixed: float | None) -> _GradientDecomposition:
+        def decompose(temperature: float, rows: Any) -> _GradientDecomposition:
             entropy_temperature = (fixed or temperature) if has_entropy else None
-            return _split(states[rows], gradient[rows], targets[rows], temperature, entropy_temperature)
+            return _decompose_gradient(states[rows], gradient[rows], targets[rows], temperature, entropy_temperature)
 
         def compute_residual(temperature: float) -> float:
             return decompose(temperature, sample_rows).remainder
 
-        coarse = min([1.0, *TEMPERATURES], key=compute_residual)
+        coarse = min([1.0, *TEMPERATURE_GRID], key=compute_residual)
         best = minimize_scalar(
             compute_residual, bounds=(coarse / 1.1, coarse * 1.1), method="bounded", options={"xatol": 1e-8}
         ).x
         # An entropy term also absorbs a small error in the temperature, so the roundest one that fits is taken.
         rounded = [float(round(best, digits)) for digits in (1, 2, 3, 6)]
-        return decompose(min(rounded, key=lambda candidate: max(compute_residual(candidate), FLOOR)), slice(None))
+        return decompose(
+            min(rounded, key=lambda candidate: max(compute_residual(candidate), ZERO_TOLERANCE)), slice(None)
+        )
 
     if not len(sample_rows):
-        return _split(states, gradient, targets, 1.0, None)
+        return _decompose_gradient(states, gradient, targets, 1.0, None)
     without_entropy = fit_temperature(False, None)
-    if without_entropy.remainder <= FLOOR:
+    if without_entropy.remainder <= ZERO_TOLERANCE:
         return without_entropy
     for fixed in (None, 1.0):
         with_entropy = fit_temperature(True, fixed)
-        if with_entropy.remainder <= min(EXACT, without_entropy.remainder / 3):
+        if with_entropy.remainder <= min(RELATIVE_TOLERANCE, without_entropy.remainder / 3):
             return with_entropy
     return without_entropy
 
 
-def _shift(uses: Sequence[Use], states: Tensor, gradient: Tensor) -> str | None:
+def _detect_label_shift(uses: Sequence[ResponseUse], states: Tensor, gradient: Tensor) -> str | None:
     """Whether the trainer pairs logits with the tokens "before" or "after" their own; None if neither fits."""
     for name, offset in (("before", -1), ("after", 1)):
         targets = []
         for use in uses:
-            ids = [*use.row.ids, *[PAD] * (len(use.sampled.tokens) + 1)]
+            ids = [*use.row.ids, *[PAD_ID] * (len(use.sampled.tokens) + 1)]
             targets += ids[max(0, use.start + offset) :][: len(use.sampled.tokens)]
-        if _best_split(states, gradient, torch.tensor(targets)).remainder <= EXACT:
+        if _find_best_decomposition(states, gradient, torch.tensor(targets)).remainder <= RELATIVE_TOLERANCE:
             return name
     return None
 
 
-def _other_tokens(recording: Recording) -> list[str]:
+def _find_extra_trained_tokens(recording: ProbeRecording) -> list[str]:
     """What gets a gradient apart from the responses."""
-    threshold = FLOOR * max(row.gradient.norm(dim=-1).max().item() for row in recording.rows)
+    threshold = ZERO_TOLERANCE * max(row.gradient.norm(dim=-1).max().item() for row in recording.rows)
     outside = {row: row.gradient.norm(dim=-1) > threshold for row in recording.rows}
     for use in recording.uses:
         outside[use.row][max(0, use.start - 1) : use.start - 1 + len(use.sampled.tokens)] = False
     kinds = set()
     for row, is_trained in outside.items():
         for position in is_trained.nonzero()[:, 0].tolist():
-            target = row.ids[position + 1] if position + 1 < len(row.ids) else PAD
-            if target >= FIRST_LETTER:
+            target = row.ids[position + 1] if position + 1 < len(row.ids) else PAD_ID
+            if target >= FIRST_LETTER_ID:
                 kinds.add("after_end")
             else:
-                kinds.add("padding" if target in (PAD, END) else "prompt")
+                kinds.add("padding" if target in (PAD_ID, EOS_ID) else "prompt")
     return [kind for kind in EXTRA_TOKENS if kind in kinds]
 
 
-def _as_counted(extra_tokens: Sequence[str]) -> str | None:
+def _classify_extra_tokens(extra_tokens: Sequence[str]) -> str | None:
     if "prompt" in extra_tokens:
         return "prompt" if len(extra_tokens) == 1 else "row"
     return "padding" if extra_tokens else None
 
 
-class _Scorer:
+class _PolicyVersionScorer:
     """Log-probabilities of the responses under each version of the policy, from what the trainer's model has read."""
 
     def __init__(
-        self, recording: Recording, states: Tensor, targets: Tensor, temperature: float, faults: dict[str, Fields]
+        self, recording: ProbeRecording, states: Tensor, targets: Tensor, temperature: float, faults: dict[str, Fields]
     ) -> None:
         self._recording = recording
         self._states = states
@@ -386,7 +393,7 @@ class _Scorer:
         return by_policy
 
     def _score_targets(self, states: Tensor, temperature: float) -> TokenFloats:
-        return _logprobs(states, self._targets, temperature)
+        return _compute_token_logprobs(states, self._targets, temperature)
 
     def compute_log_ratios(self) -> ResponseFloats:
         """Each response's log-ratio of its sampler to the reference. An untrained one gets its group's prompt."""
@@ -395,7 +402,9 @@ class _Scorer:
         contexts = [group_contexts.get(response.group, []) for response in sampled]
         targets = torch.tensor([token for response in sampled for token in response.tokens])
         sampler, reference = (
-            _logprobs(self._compute_hidden_states(sampled, contexts, versions), targets, self._temperature)
+            _compute_token_logprobs(
+                self._compute_hidden_states(sampled, contexts, versions), targets, self._temperature
+            )
             for versions in ([response.version for response in sampled], [0] * len(sampled))
         )
         owners = np.repeat(np.arange(len(sampled)), [len(response.tokens) for response in sampled])
@@ -406,7 +415,7 @@ class _Scorer:
         return self._compute_hidden_states([use.sampled for use in self._recording.uses], self._contexts, versions)
 
     def _compute_hidden_states(
-        self, sampled: Sequence[Sampled], contexts: Sequence[list[int]], versions: Sequence[int]
+        self, sampled: Sequence[RecordedResponse], contexts: Sequence[list[int]], versions: Sequence[int]
     ) -> Tensor:
         states = dict[int, Tensor]()
         for version in set(versions):
@@ -416,23 +425,23 @@ class _Scorer:
         return torch.cat([states[index] for index in range(len(sampled))])
 
 
-def _logprobs(states: Tensor, targets: Tensor, temperature: float) -> Floats:
-    return (states @ head().T / temperature).log_softmax(-1).gather(-1, targets[:, None])[:, 0].numpy()
+def _compute_token_logprobs(states: Tensor, targets: Tensor, temperature: float) -> Floats:
+    return (states @ get_lm_head().T / temperature).log_softmax(-1).gather(-1, targets[:, None])[:, 0].numpy()
 
 
-def _sampling_temperature(uses: Sequence[Use], notes: list[str]) -> float | None:
+def _infer_sampling_temperature(uses: Sequence[ResponseUse], notes: list[str]) -> float | None:
     """Infers the temperature from what the sampler passed to `torch.multinomial`; None if it did not call that."""
     draws = {id(use.sampled.draw): use.sampled.draw for use in uses if use.sampled.draw is not None}
     temperatures = []
     is_truncated = False
     for draw in draws.values():
         probabilities = draw["probabilities"].double()
-        if len(probabilities) != len(head()):
+        if len(probabilities) != len(get_lm_head()):
             continue
-        is_truncated |= not probabilities[FIRST_LETTER:].all()
+        is_truncated |= not probabilities[FIRST_LETTER_ID:].all()
         likely = probabilities > 1e-6
         if likely.sum() >= 3:
-            logits = (head() @ draw["state"].double())[likely].numpy()
+            logits = (get_lm_head() @ draw["state"].double())[likely].numpy()
             logprobs = probabilities[likely].log().numpy()
             slope, offset = np.polyfit(logits, logprobs, 1)
             temperatures.append(

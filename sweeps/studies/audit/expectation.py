@@ -7,28 +7,28 @@ from dataclasses import dataclass, field, replace
 
 from minrl.sweeps.studies.audit.checks import SOUND_CHECKS, describe_checks
 from minrl.sweeps.studies.audit.formula import (
-    Edges,
-    Formula,
+    ClipBoundRanges,
+    GradientFormula,
+    PartDescriptions,
     PartFields,
-    Parts,
     find_changed_fields,
-    find_differences,
+    find_differing_parts,
     is_same_value,
 )
 
 
 @dataclass(frozen=True)
-class Expected:
+class ExpectedFormula:
     """A preset or an earlier audit. edges: where the bounds of its clip can be, if they were fitted."""
 
     name: str
-    formula: Formula
+    formula: GradientFormula
     is_preset: bool
     checks: PartFields = field(default_factory=SOUND_CHECKS.copy)
-    edges: Edges = field(default_factory=dict)
+    edges: ClipBoundRanges = field(default_factory=dict)
 
     @property
-    def parts(self) -> Parts:
+    def parts(self) -> PartDescriptions:
         return self.formula.parts() | describe_checks(self.checks)
 
     @property
@@ -38,22 +38,22 @@ class Expected:
             fields["rewards"] = {}  # with a baseline, a preset allows 1 and 0 as well as 1 and -1
         return fields
 
-    def list_differing_parts(self, formula: Formula, edges: Edges) -> list[str]:
+    def list_differing_parts(self, formula: GradientFormula, edges: ClipBoundRanges) -> list[str]:
         """The parts in which `formula` is shown to differ."""
-        return find_differences(formula.fields(edges), self.fields)
+        return find_differing_parts(formula.fields(edges), self.fields)
 
-    def count_changed_fields(self, formula: Formula, edges: Edges) -> int:
+    def count_changed_fields(self, formula: GradientFormula, edges: ClipBoundRanges) -> int:
         expected = self.fields
         return sum(len(find_changed_fields(fields, expected[part])) for part, fields in formula.fields(edges).items())
 
-    def with_length_limit(self, limit: int | None) -> Expected:
+    def with_length_limit(self, limit: int | None) -> ExpectedFormula:
         """Sets the divisor of a preset's constant loss aggregation to the maximum response length."""
         average = self.formula.average
         if average is None or average.mode != "constant" or average.length is not None:
             return self
         return replace(self, formula=replace(self.formula, average=replace(average, length=limit)))
 
-    def adopt_clip_bounds(self, formula: Formula, edges: Edges) -> Formula:
+    def adopt_clip_bounds(self, formula: GradientFormula, edges: ClipBoundRanges) -> GradientFormula:
         """`formula` with each expected bound of the clip that the run allows. Only minrl's settings use this."""
         measured_ranges = formula.fields(edges)["clip"]
         expected_ranges = self.fields["clip"]
@@ -69,7 +69,7 @@ class Expected:
             bounds |= {"positive low": bounds["negative low"], "negative high": bounds["positive high"]}
         return replace(formula, ratio=formula.ratio.with_bounds(bounds))
 
-    def list_uncompared(self, formula: Formula, edges: Edges) -> Iterator[str]:
+    def list_uncompared(self, formula: GradientFormula, edges: ClipBoundRanges) -> Iterator[str]:
         """What the comparison leaves open, as items of "This run could not see"."""
         adopted = self.adopt_clip_bounds(formula, edges)
         if adopted.ratio is not None and adopted != formula:
@@ -82,14 +82,14 @@ class Expected:
             if getattr(formula, name) is not None and getattr(self.formula, name) is None:
                 yield f"whether the {part} has changed, because {self.name} did not see it"
 
-    def list_tolerated(self, formula: Formula) -> Iterator[str]:
+    def list_tolerated(self, formula: GradientFormula) -> Iterator[str]:
         """Notes on measured values that are not the expected ones, and do not count as a difference."""
         measured = formula.advantage
         expected = self.formula.advantage
         if measured is None or expected is None:
             return
         differences = self.list_differing_parts(formula, {})
-        if "rewards" in find_differences(formula.fields(), self.formula.fields()) and "rewards" not in differences:
+        if "rewards" in find_differing_parts(formula.fields(), self.formula.fields()) and "rewards" not in differences:
             yield (
                 f"Your rewards are {measured.right:g} and {measured.wrong:g}, and those of {self.name} are "
                 f"{expected.right:g} and {expected.wrong:g}. This scales the advantages, and does not count as a "

@@ -10,13 +10,21 @@ import yaml
 
 from minrl.core.errors import ConfigError
 from minrl.core.values import written
-from minrl.sweeps.studies.audit.candidates import selecting
-from minrl.sweeps.studies.audit.formula import Advantage, Average, Formula, Ratio, Selection, Term, find_differences
+from minrl.sweeps.studies.audit.candidates import build_selection_config
+from minrl.sweeps.studies.audit.formula import (
+    AdvantageForm,
+    AggregationForm,
+    GradientFormula,
+    RatioForm,
+    RegularizerTerm,
+    ResponseSelection,
+    find_differing_parts,
+)
 from minrl.trainer.config import AlgorithmConfig
 from minrl.trainer.config import choices as chosen
 from minrl.trainer.config.compose import compose
 
-CISPO = "trainer.algorithm.methods.cispo:loss"
+CISPO_LOSS = "trainer.algorithm.methods.cispo:loss"
 Settings = dict[str, object]  # of `algorithm`
 SEEDS = list(range(8))
 # Settings of methods for which the audit has no formula.
@@ -24,7 +32,7 @@ _OTHER_METHODS = ("dpo_beta", "advantage", "step", "zero_variance_weight", "rand
 _FILTERS = {(True, True): "none", (False, True): "all_wrong", (True, False): "all_correct", (False, False): "both"}
 
 
-def preset(name: str) -> AlgorithmConfig:
+def load_algorithm_preset(name: str) -> AlgorithmConfig:
     return _compose_algorithm(f"algorithm={name}")
 
 
@@ -33,14 +41,14 @@ def _compose_algorithm(*settings: str) -> AlgorithmConfig:
     return compose(list(settings)).algorithm
 
 
-def formula_of(algorithm: AlgorithmConfig) -> Formula | None:
+def derive_formula(algorithm: AlgorithmConfig) -> GradientFormula | None:
     """Derives the gradient's formula from the settings. None for a method that an audit cannot recognise."""
     is_unsupported = any(getattr(algorithm, name) is not None for name in _OTHER_METHODS)
-    if is_unsupported or algorithm.random_removal or algorithm.loss not in (None, CISPO):
+    if is_unsupported or algorithm.random_removal or algorithm.loss not in (None, CISPO_LOSS):
         return None
-    selection = Selection(_FILTERS[algorithm.keep_all_wrong, algorithm.keep_all_correct], str(algorithm.sign))
-    rejects = selection != Selection()
-    advantage = Advantage(
+    selection = ResponseSelection(_FILTERS[algorithm.keep_all_wrong, algorithm.keep_all_correct], str(algorithm.sign))
+    rejects = selection != ResponseSelection()
+    advantage = AdvantageForm(
         right=algorithm.positive_weight or 1.0,
         wrong=0.0 if algorithm.reward is chosen.Reward.zero_one else -1.0,
         baseline=str(algorithm.baseline),
@@ -48,35 +56,46 @@ def formula_of(algorithm: AlgorithmConfig) -> Formula | None:
         epsilon=algorithm.std_epsilon,
         kl_reward=algorithm.kl_reward_coef,
     )
-    average = Average(
+    average = AggregationForm(
         str(algorithm.loss_agg_mode), counts_rejected=rejects and algorithm.denominator is chosen.Denominator.all
     )
     low = None if algorithm.clip_ratio_low is None else round(1 - algorithm.clip_ratio_low, 9)
     high = None if algorithm.clip_ratio_high is None else round(1 + algorithm.clip_ratio_high, 9)
-    ratio = Ratio(str(algorithm.ratio), positive=(None, high), negative=(low, algorithm.clip_ratio_c))
-    if algorithm.loss == CISPO:
-        ratio = Ratio("truncated", positive=(low, high), negative=(low, high))
+    ratio = RatioForm(str(algorithm.ratio), positive=(None, high), negative=(low, algorithm.clip_ratio_c))
+    if algorithm.loss == CISPO_LOSS:
+        ratio = RatioForm("truncated", positive=(low, high), negative=(low, high))
     covers_rejected = rejects and algorithm.rejected is chosen.Rejected.zero_advantage
     form = str(algorithm.kl_loss_type).removesuffix("_bounded")  # the probe's policy never gets as far as that bound
-    kl = Term(algorithm.kl_loss_coef, form, covers_rejected=covers_rejected)
-    return Formula(
-        selection, advantage, "none", average, ratio, kl, Term(algorithm.entropy_coeff, covers_rejected=covers_rejected)
+    kl = RegularizerTerm(algorithm.kl_loss_coef, form, covers_rejected=covers_rejected)
+    return GradientFormula(
+        selection,
+        advantage,
+        "none",
+        average,
+        ratio,
+        kl,
+        RegularizerTerm(algorithm.entropy_coeff, covers_rejected=covers_rejected),
     )
 
 
 @dataclass(frozen=True)
-class Translation:
+class SettingsTranslation:
     """The minrl `settings` with the same or the nearest gradient. `lacking` lists the parts without a setting."""
 
     settings: Sequence[str]
     lacking: Sequence[str]
 
 
-def translate(formula: Formula, start: str, temperature: float) -> Translation:
+def translate_to_settings(formula: GradientFormula, start: str, temperature: float) -> SettingsTranslation:
     """The settings that turn the preset `start` into this formula. Parts that are not known stay the preset's."""
-    original = preset(start)
-    formula = _with_both_bounds(formula)
-    changes = [_of_advantage(formula, original), _of_average(formula), _of_ratio(formula), _of_terms(formula)]
+    original = load_algorithm_preset(start)
+    formula = _with_both_clip_bounds(formula)
+    changes = [
+        _translate_advantage(formula, original),
+        _translate_aggregation(formula),
+        _translate_ratio(formula),
+        _translate_kl_and_entropy(formula),
+    ]
     settings = [f"algorithm={start}"]
     algorithm = original
     accepted: Settings = {}
@@ -95,12 +114,12 @@ def translate(formula: Formula, start: str, temperature: float) -> Translation:
         settings.append(f"rollout.temperature={temperature:g}")
     if formula.average is not None and formula.average.length is not None:
         settings.append(f"rollout.max_response_length={formula.average.length}")
-    reached = formula_of(algorithm)
+    reached = derive_formula(algorithm)
     assert reached is not None
-    return Translation(settings, find_differences(formula.fields(), reached.fields()))
+    return SettingsTranslation(settings, find_differing_parts(formula.fields(), reached.fields()))
 
 
-def _with_both_bounds(formula: Formula) -> Formula:
+def _with_both_clip_bounds(formula: GradientFormula) -> GradientFormula:
     """minrl's clip has two bounds. A missing one becomes one that never acts."""
     ratio = formula.ratio
     if ratio is None or ratio.kind == "truncated" or (ratio.negative[0] is None) == (ratio.positive[1] is None):
@@ -112,7 +131,7 @@ def _with_both_bounds(formula: Formula) -> Formula:
     return replace(formula, ratio=replace(ratio, positive=positive, negative=negative))
 
 
-def _of_advantage(formula: Formula, original: AlgorithmConfig) -> Settings:
+def _translate_advantage(formula: GradientFormula, original: AlgorithmConfig) -> Settings:
     advantage = formula.advantage
     settings: Settings = {}
     if advantage is not None:
@@ -126,7 +145,7 @@ def _of_advantage(formula: Formula, original: AlgorithmConfig) -> Settings:
         settings |= {"baseline": advantage.baseline, "normalize": normalize, "std_epsilon": epsilon}
         settings["kl_reward_coef"] = max(0.0, advantage.kl_reward)
     if formula.selection is not None:
-        selected = selecting(formula.selection)
+        selected = build_selection_config(formula.selection)
         settings |= {name: getattr(selected, name) for name in ("keep_all_correct", "keep_all_wrong", "sign")}
         is_counted = formula.average is not None and formula.average.counts_rejected
         if formula.selection.filter == "none" or is_counted:
@@ -134,18 +153,18 @@ def _of_advantage(formula: Formula, original: AlgorithmConfig) -> Settings:
     return settings
 
 
-def _of_average(formula: Formula) -> Settings:
+def _translate_aggregation(formula: GradientFormula) -> Settings:
     if formula.average is None:
         return {}
     settings: Settings = {"loss_agg_mode": formula.average.mode}
-    if formula.selection != Selection():
+    if formula.selection != ResponseSelection():
         settings["denominator"] = "all" if formula.average.counts_rejected else "kept"
     if any(term is not None and term.covers_rejected for term in (formula.kl, formula.entropy)):
         settings["rejected"] = "zero_advantage"
     return settings
 
 
-def _of_ratio(formula: Formula) -> Settings:
+def _translate_ratio(formula: GradientFormula) -> Settings:
     ratio = formula.ratio
     if ratio is None:
         return {}
@@ -158,11 +177,11 @@ def _of_ratio(formula: Formula) -> Settings:
         "clip_ratio_c": ratio.negative[1],
     }
     if ratio.kind == "truncated":
-        settings |= {"ratio": "token", "loss": CISPO, "clip_ratio_c": None}
+        settings |= {"ratio": "token", "loss": CISPO_LOSS, "clip_ratio_c": None}
     return settings
 
 
-def _of_terms(formula: Formula) -> Settings:
+def _translate_kl_and_entropy(formula: GradientFormula) -> Settings:
     settings = Settings()
     if formula.kl is not None:
         settings["kl_loss_coef"] = max(0.0, formula.kl.coefficient)
@@ -173,7 +192,9 @@ def _of_terms(formula: Formula) -> Settings:
     return settings
 
 
-def sweep_text(name: str, variants: Mapping[str, Sequence[str]], is_on_policy: bool, left_out: Sequence[str]) -> str:
+def format_sweep_yaml(
+    name: str, variants: Mapping[str, Sequence[str]], is_on_policy: bool, left_out: Sequence[str]
+) -> str:
     """A sweep file with these variants on the toy task. left_out: the differences that it cannot include."""
     overrides = ["model.base_seed=null"]
     if is_on_policy:

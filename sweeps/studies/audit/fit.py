@@ -24,13 +24,22 @@ from minrl.sweeps.studies.audit.arrays import (
     UseFloats,
     UseMask,
 )
-from minrl.sweeps.studies.audit.candidates import NO_KL_REWARD, Candidates, KlReward
-from minrl.sweeps.studies.audit.evidence import EXACT, Evidence
-from minrl.sweeps.studies.audit.formula import Advantage, Average, Edges, Formula, Interval, Ratio, Selection, Term
+from minrl.sweeps.studies.audit.candidates import NO_KL_REWARD, FormulaCandidates, KlReward
+from minrl.sweeps.studies.audit.evidence import RELATIVE_TOLERANCE, GradientEvidence
+from minrl.sweeps.studies.audit.formula import (
+    AdvantageForm,
+    AggregationForm,
+    BoundRange,
+    ClipBoundRanges,
+    GradientFormula,
+    RatioForm,
+    RegularizerTerm,
+    ResponseSelection,
+)
 from minrl.sweeps.studies.audit.stages import (
     PolicyTerm,
     PolicyWeights,
-    Stages,
+    SearchStages,
     TermFit,
     round_to_fewest_digits,
     subtract_means,
@@ -39,11 +48,11 @@ from minrl.sweeps.studies.audit.stages import (
 MIN_SPARE_USES = 10  # beyond the number of free values, for a test with free parts
 SMALL_WEIGHT = 1e-3  # as a share of the largest
 MAX_DISTINCT_ADVANTAGES = 8  # a wrong aggregation leaves more values than this, because lengths and updates differ
-UNKNOWN = Formula(None, None, None, None, None, None, None, None)
+UNKNOWN_FORMULA = GradientFormula(None, None, None, None, None, None, None, None)
 
 
 @dataclass(frozen=True)
-class Fit:
+class FormulaFit:
     """A formula that agrees with the run.
 
     - unknown: the parts that no candidate explains
@@ -52,16 +61,16 @@ class Fit:
     - length_power: p, if an unknown aggregation divides each response by length ** p
     """
 
-    formula: Formula
+    formula: GradientFormula
     unknown: tuple[str, ...] = ()
-    edges: Edges = field(default_factory=dict)
+    edges: ClipBoundRanges = field(default_factory=dict)
     weight: UseFloats | None = None
     length_power: float | None = None
 
-    def with_parts(self, **parts: Any) -> Fit:
+    def with_parts(self, **parts: Any) -> FormulaFit:
         return replace(self, formula=replace(self.formula, **parts))
 
-    def with_unknown(self, *names: str) -> Fit:
+    def with_unknown(self, *names: str) -> FormulaFit:
         return replace(self, unknown=(*self.unknown, *names))
 
 
@@ -72,26 +81,26 @@ class TokenFit:
     What remains to explain is one `weight` for each use, within its `noise`.
     """
 
-    stages: Stages
+    stages: SearchStages
     policy: PolicyWeights
-    ratio: Ratio
+    ratio: RatioForm
     factor: TokenFloats
     weight: UseFloats
     noise: UseFloats
     included: UseMask
 
 
-class Search:
+class FormulaSearch:
     """Finds the formulas of one run."""
 
-    def __init__(self, evidence: Evidence) -> None:
+    def __init__(self, evidence: GradientEvidence) -> None:
         self._evidence = evidence
-        self.candidates = Candidates(evidence)
-        self._stages = [Stages(evidence, self.candidates, mask) for mask in self.candidates.masks]
+        self.candidates = FormulaCandidates(evidence)
+        self._stages = [SearchStages(evidence, self.candidates, mask) for mask in self.candidates.masks]
         self._policy_weights = {stages: stages.subtract_kl_terms() for stages in self._stages}
         self._entropy_fits = {stages: stages.fit_entropy_bonus() for stages in self._stages}
 
-    def find_fits(self) -> list[Fit]:
+    def find_fits(self) -> list[FormulaFit]:
         """The fits with the fewest unknown parts, the simplest first. Empty if no part is shown."""
         is_off_policy = self._evidence.is_off_policy
         all_use_fits = self._fit_ratio_and_kl(np.ones_like(is_off_policy))
@@ -106,7 +115,7 @@ class Search:
             [fit for token_fit in all_use_fits or on_policy_fits for fit in self._fit_partly(token_fit)]
         )
 
-    def fit_first_update(self) -> list[Fit]:
+    def fit_first_update(self) -> list[FormulaFit]:
         """The formulas that give the first update, in which the policy is its own sampler and reference."""
         fits = self._complete_without_kl_reward(self._fit_ratio_and_kl(self._evidence.version == 0))
         return [fit for fit in fits if "tokens" not in fit.unknown]
@@ -127,7 +136,7 @@ class Search:
                 token_fits += self._fit_ratio(stages, policy, included)
         return token_fits
 
-    def _fit_ratio(self, stages: Stages, policy: PolicyWeights, included: UseMask) -> Iterator[TokenFit]:
+    def _fit_ratio(self, stages: SearchStages, policy: PolicyWeights, included: UseMask) -> Iterator[TokenFit]:
         for fitted in stages.fit_ratios(policy, included):
             if fitted.weight.any():
                 noise = self._evidence.max_abs_per_use(np.where(policy.has_gradient, policy.noise / fitted.factor, 0.0))
@@ -135,19 +144,19 @@ class Search:
 
     # --- stages 3 and 4: whole formulas -------------------------------------------------------------------------------
 
-    def _complete_without_kl_reward(self, token_fits: Sequence[TokenFit]) -> list[Fit]:
+    def _complete_without_kl_reward(self, token_fits: Sequence[TokenFit]) -> list[FormulaFit]:
         return [fit for token_fit in token_fits for fit in self._complete_formula(token_fit, NO_KL_REWARD)]
 
-    def _complete_with_kl_reward(self, token_fits: Sequence[TokenFit]) -> list[Fit]:
-        fits: list[Fit] = []
+    def _complete_with_kl_reward(self, token_fits: Sequence[TokenFit]) -> list[FormulaFit]:
+        fits: list[FormulaFit] = []
         for token_fit in token_fits:
             # The rounding of a sum of log-ratios does not shrink with the advantage.
-            noisier = replace(token_fit, noise=token_fit.noise + EXACT * abs(token_fit.weight).max())
+            noisier = replace(token_fit, noise=token_fit.noise + RELATIVE_TOLERANCE * abs(token_fit.weight).max())
             for kl_reward in token_fit.stages.propose_kl_rewards(token_fit.weight):
                 fits += self._complete_formula(noisier, kl_reward)
         return fits
 
-    def _complete_formula(self, token_fit: TokenFit, kl_reward: KlReward) -> Iterator[Fit]:
+    def _complete_formula(self, token_fit: TokenFit, kl_reward: KlReward) -> Iterator[FormulaFit]:
         """Adds each advantage and aggregation that fit, and then the clip, the KL loss and the entropy bonus."""
         for term in token_fit.stages.fit_policy_terms(token_fit.weight, token_fit.noise, kl_reward):
             if self._predicts_missing_gradients(token_fit, term.weight):
@@ -178,7 +187,7 @@ class Search:
         lacks_some: UseMask = needs_gradient & ~lacks_all & (tokens_with_gradient < lengths)
         return bool(lacks_all.any() and not lacks_some.any()) and token_fit.ratio.old == "sampler"
 
-    def _list_equivalent_aggregations(self, term: PolicyTerm) -> Iterator[tuple[Average, float]]:
+    def _list_equivalent_aggregations(self, term: PolicyTerm) -> Iterator[tuple[AggregationForm, float]]:
         """The ways to write the term's aggregation and scale. A sum with the scale 1/20 divides by a length of 20."""
         if term.average.counts == self._evidence.also_trained:
             yield replace(term.average, counts="trained"), term.scale
@@ -188,13 +197,13 @@ class Search:
             yield replace(term.average, mode="constant", length=round(length)), 1.0
         yield term.average, term.scale
 
-    def _fit_clip(self, token_fit: TokenFit, weight: UseFloats, is_negated: bool = False) -> Fit:
+    def _fit_clip(self, token_fit: TokenFit, weight: UseFloats, is_negated: bool = False) -> FormulaFit:
         """A fit with only the mask, the ratio and its clip. weight: what a use's tokens would have without a clip."""
         ratio = token_fit.ratio
         edges = token_fit.stages.locate_clip(token_fit.factor, weight, token_fit.policy)
         if edges is None or (ratio.kind == "truncated" and any(map(is_bounded, edges.values()))):
-            return Fit(UNKNOWN, ("tokens",), weight=weight)
-        fit = Fit(replace(UNKNOWN, mask=token_fit.stages.mask), weight=weight)
+            return FormulaFit(UNKNOWN_FORMULA, ("tokens",), weight=weight)
+        fit = FormulaFit(replace(UNKNOWN_FORMULA, mask=token_fit.stages.mask), weight=weight)
         if token_fit.policy.has_free_kl:
             return fit
         if not token_fit.included.all():
@@ -206,13 +215,13 @@ class Search:
         if ratio.kind == "truncated":  # a bound that has acted is known exactly
             open_edges = {name: edges[name] for name, bound in ratio.bounds.items() if bound is None}
             return replace(fit, edges=open_edges).with_parts(ratio=ratio)
-        if is_negated and not _round_bounds(ratio, edges).is_usual:  # the loss may be negated after its clip
+        if is_negated and not _round_clip_bounds(ratio, edges).is_usual:  # the loss may be negated after its clip
             mirrored = token_fit.stages.locate_clip(token_fit.factor, -weight, token_fit.policy)
-            if mirrored is not None and _round_bounds(ratio, mirrored).is_usual:
+            if mirrored is not None and _round_clip_bounds(ratio, mirrored).is_usual:
                 edges = mirrored
-        return replace(fit, edges=edges).with_parts(ratio=_round_bounds(ratio, edges))
+        return replace(fit, edges=edges).with_parts(ratio=_round_clip_bounds(ratio, edges))
 
-    def _add_kl_and_entropy(self, fit: Fit, token_fit: TokenFit, term: PolicyTerm) -> Iterator[Fit]:
+    def _add_kl_and_entropy(self, fit: FormulaFit, token_fit: TokenFit, term: PolicyTerm) -> Iterator[FormulaFit]:
         """Completes a fit of the policy term. A scale other than 1 may or may not include the two other terms."""
         scale = fit.formula.scale
         assert scale is not None
@@ -224,8 +233,8 @@ class Search:
         length_factor = term.scale / scale
         for scales_all in (True, False) if has_terms and scale != 1 else (True,):
             term_scale = scale if scales_all else 1.0
-            [entropy] = _build_terms(entropy_fits or (), term, length_factor, term_scale)
-            for kl in _build_terms(token_fit.policy.kl_fits, term, length_factor, term_scale):
+            [entropy] = _build_regularizer_terms(entropy_fits or (), term, length_factor, term_scale)
+            for kl in _build_regularizer_terms(token_fit.policy.kl_fits, term, length_factor, term_scale):
                 is_seen = kl.coefficient or self._evidence.has_policy_changed
                 with_kl = fit.with_parts(kl=kl if is_seen else None, scales_all=scales_all)
                 yield (
@@ -234,7 +243,7 @@ class Search:
                     else with_kl.with_parts(entropy=entropy)
                 )
 
-    def _has_unknown_filter(self, formula: Formula) -> bool:
+    def _has_unknown_filter(self, formula: GradientFormula) -> bool:
         """Whether the trainer has left out responses that this formula would train on."""
         assert formula.selection is not None
         evidence = self._evidence
@@ -254,7 +263,7 @@ class Search:
         is_evaluation = is_group_unused & (batches == batches.min()) & ~has_zero_variance
         return bool((is_missing & ~is_evaluation).any())
 
-    def _find_skippable_responses(self, formula: Formula) -> ResponseMask:
+    def _find_skippable_responses(self, formula: GradientFormula) -> ResponseMask:
         """The responses that need no backward pass: they have no gradient, and the aggregation counts them anyway."""
         assert formula.advantage is not None
         assert formula.average is not None
@@ -271,7 +280,7 @@ class Search:
 
     # --- formulas with an unknown advantage or aggregation ------------------------------------------------------------
 
-    def _fit_partly(self, token_fit: TokenFit) -> Iterator[Fit]:
+    def _fit_partly(self, token_fit: TokenFit) -> Iterator[FormulaFit]:
         """Fits the aggregation with a free advantage, and the reverse. It names a part if just one of the two fits."""
         fit = self._fit_clip(token_fit, token_fit.weight)
         if token_fit.policy.kl_fits:  # a KL term with a slightly wrong aggregation leaves small weights
@@ -279,9 +288,9 @@ class Search:
             token_fit = replace(token_fit, weight=np.where(is_small, 0.0, token_fit.weight))
             fit = replace(fit, weight=token_fit.weight)
         elif self._evidence.has_policy_changed and not token_fit.policy.has_free_kl:
-            fit = fit.with_parts(kl=Term())
+            fit = fit.with_parts(kl=RegularizerTerm())
         if self._entropy_fits[token_fit.stages] == []:
-            fit = fit.with_parts(entropy=Term())
+            fit = fit.with_parts(entropy=RegularizerTerm())
         aggregations = self._fit_aggregation_alone(token_fit)
         advantages = self._fit_advantage_alone(token_fit)
         if not aggregations and not advantages:
@@ -297,7 +306,7 @@ class Search:
                 fit = replace(fit, edges={}).with_parts(ratio=None)
             yield fit.with_unknown("advantage", "average")
 
-    def _fit_aggregation_alone(self, token_fit: TokenFit) -> list[Average]:
+    def _fit_aggregation_alone(self, token_fit: TokenFit) -> list[AggregationForm]:
         """The aggregations under which equal rewards, in equally good groups of one batch, get equal advantages."""
         evidence = self._evidence
         is_nonzero: UseMask = token_fit.weight != 0
@@ -310,28 +319,28 @@ class Search:
         if is_nonzero.sum() - labels.max() < MIN_SPARE_USES:
             return []
         aggregations = []
-        for aggregation, shares in token_fit.stages.find_aggregations(Selection(), is_nonzero).items():
+        for aggregation, shares in token_fit.stages.find_aggregations(ResponseSelection(), is_nonzero).items():
             advantages = token_fit.weight[is_nonzero] / shares[is_nonzero]
-            if np.allclose(subtract_means(advantages, labels) / advantages, 0, atol=5 * EXACT):
+            if np.allclose(subtract_means(advantages, labels) / advantages, 0, atol=5 * RELATIVE_TOLERANCE):
                 aggregations.append(aggregation)
         return aggregations
 
-    def _fit_aggregation_by_value_count(self, token_fit: TokenFit) -> list[Average]:
+    def _fit_aggregation_by_value_count(self, token_fit: TokenFit) -> list[AggregationForm]:
         """The aggregations that leave only a few distinct advantages.
 
         Binary rewards give few advantages. This still holds if a trainer assigns them to the wrong responses.
         """
         is_nonzero: UseMask = token_fit.weight != 0
         counts = {}
-        for aggregation, shares in token_fit.stages.find_aggregations(Selection(), is_nonzero).items():
+        for aggregation, shares in token_fit.stages.find_aggregations(ResponseSelection(), is_nonzero).items():
             log_advantages = np.sort(np.log(abs(token_fit.weight[is_nonzero] / shares[is_nonzero])))
-            counts[aggregation] = 1 + np.count_nonzero(np.diff(log_advantages) > 5 * EXACT)
+            counts[aggregation] = 1 + np.count_nonzero(np.diff(log_advantages) > 5 * RELATIVE_TOLERANCE)
         fewest = min(counts.values())
         if fewest > MAX_DISTINCT_ADVANTAGES or is_nonzero.sum() < MIN_SPARE_USES * fewest:
             return []
         return [aggregation for aggregation, count in counts.items() if count == fewest]
 
-    def _fit_advantage_alone(self, token_fit: TokenFit) -> list[tuple[Advantage, float]]:
+    def _fit_advantage_alone(self, token_fit: TokenFit) -> list[tuple[AdvantageForm, float]]:
         """Each advantage and p for which the weight is advantage / length ** p, times any factor per micro-batch."""
         evidence = self._evidence
         is_nonzero: UseMask = token_fit.weight != 0
@@ -342,35 +351,35 @@ class Search:
             labels = evidence.version[is_nonzero]
         log_lengths = subtract_means(np.log(evidence.sum_per_use(token_fit.stages.is_trained)[is_nonzero]), labels)
         fitting = []
-        for advantages in self.candidates.get_advantages(Selection(), NO_KL_REWARD):
+        for advantages in self.candidates.get_advantages(ResponseSelection(), NO_KL_REWARD):
             values = advantages.compute_values()
             if self._predicts_missing_gradients(token_fit, values):
                 continue
             if (values[is_nonzero] * weight > 0).all() and log_lengths.any():
                 log_shares = subtract_means(np.log(weight / values[is_nonzero]), labels)
                 power = -float(log_shares @ log_lengths / (log_lengths @ log_lengths))
-                if abs(log_shares + power * log_lengths).max() < 5 * EXACT:
+                if abs(log_shares + power * log_lengths).max() < 5 * RELATIVE_TOLERANCE:
                     fitting.append((advantages.advantage, round(power, 2)))
         return fitting
 
 
-def _sort_simplest_first(fits: Sequence[Fit]) -> list[Fit]:
+def _sort_simplest_first(fits: Sequence[FormulaFit]) -> list[FormulaFit]:
     """Prefers what minrl can express. Among equals, the order of the candidates decides: common forms come first."""
     fewest = min((len(fit.unknown) for fit in fits), default=0)
     distinct = {fit.formula: fit for fit in fits if len(fit.unknown) == fewest}
 
-    def rank(fit: Fit) -> tuple[bool, int, bool]:
+    def rank(fit: FormulaFit) -> tuple[bool, int, bool]:
         return fit.formula.has_several_averages, fit.formula.count_unsupported_forms(), fit.formula.scale != 1
 
     return sorted(distinct.values(), key=rank)
 
 
-def is_bounded(interval: Interval) -> bool:
+def is_bounded(interval: BoundRange) -> bool:
     """Whether a bound with this range has clipped a token."""
     return interval[0] > 0 and math.isfinite(interval[1])
 
 
-def _round_bounds(ratio: Ratio, edges: Edges) -> Ratio:
+def _round_clip_bounds(ratio: RatioForm, edges: ClipBoundRanges) -> RatioForm:
     """The ratio with the roundest number in the range of each bound, and without the bounds that never acted."""
     bounds: dict[str, float | None] = dict.fromkeys(edges)
     for name, (low, high) in edges.items():
@@ -380,25 +389,29 @@ def _round_bounds(ratio: Ratio, edges: Edges) -> Ratio:
     return ratio.with_bounds(bounds)
 
 
-def _build_terms(term_fits: Sequence[TermFit], policy: PolicyTerm, length_factor: float, scale: float) -> list[Term]:
+def _build_regularizer_terms(
+    term_fits: Sequence[TermFit], policy: PolicyTerm, length_factor: float, scale: float
+) -> list[RegularizerTerm]:
     """One term for each form and reference. It shares the policy term's aggregation if that fits.
 
     The coefficients of `term_fits` include the `scale`. With a shared aggregation, they also include `length_factor`,
     which is 1 / its constant length.
     """
     if not term_fits:
-        return [Term()]
+        return [RegularizerTerm()]
     terms = []
-    over_all_responses = (Selection(), replace(policy.average, counts_rejected=False))
+    over_all_responses = (ResponseSelection(), replace(policy.average, counts_rejected=False))
     for form, reference in dict.fromkeys((fit.form, fit.reference) for fit in term_fits):
         form_fits = [fit for fit in term_fits if (fit.form, fit.reference) == (form, reference)]
         shared = [fit for fit in form_fits if (fit.selection, fit.average) == (policy.selection, policy.average)]
         unfiltered = [fit for fit in form_fits if (fit.selection, fit.average) == over_all_responses]
         if shared or (unfiltered and policy.average.counts_rejected):
             coefficient = (shared or unfiltered)[0].coefficient / length_factor / scale
-            terms.append(Term(round_to_fewest_digits(coefficient), form, reference, covers_rejected=not shared))
+            terms.append(
+                RegularizerTerm(round_to_fewest_digits(coefficient), form, reference, covers_rejected=not shared)
+            )
         else:
             roundest = min(form_fits, key=lambda fit: len(repr(round_to_fewest_digits(fit.coefficient / scale))))
             coefficient = round_to_fewest_digits(roundest.coefficient / scale)
-            terms.append(Term(coefficient, form, reference, roundest.average, selection=roundest.selection))
+            terms.append(RegularizerTerm(coefficient, form, reference, roundest.average, selection=roundest.selection))
     return terms

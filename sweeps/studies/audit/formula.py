@@ -17,14 +17,18 @@ from typing import Any, Self
 from minrl.trainer.algorithm.advantage import STD_EPSILON
 from minrl.trainer.config.choices import KlLossType, Normalize
 
-Parts = dict[str, str | None]  # the words for each part; None for one that cannot be seen, or has no meaning here
-Fields = dict[str, Any]  # the values of one part; a missing key allows any value, and a tuple is an `Interval`
-PartFields = dict[str, Fields | None]  # None as in `Parts`
-Interval = tuple[float, float]
-Edges = Mapping[str, Interval]  # for each of `BOUNDS`, the values that the data allow; 0 or infinity stand for none
-BOUNDS = ("positive low", "positive high", "negative low", "negative high")
-SAME_NUMBER = 1e-4  # the relative difference that two fits of one number can have
-SAME_RATIO = 2e-5  # the rounding of a ratio in float32
+PartDescriptions = dict[
+    str, str | None
+]  # the words for each part; None for one that cannot be seen, or has no meaning here
+Fields = dict[str, Any]  # the values of one part; a missing key allows any value, and a tuple is an `BoundRange`
+PartFields = dict[str, Fields | None]  # None as in `PartDescriptions`
+BoundRange = tuple[float, float]
+ClipBoundRanges = Mapping[
+    str, BoundRange
+]  # for each of `CLIP_BOUND_NAMES`, the values that the data allow; 0 or infinity stand for none
+CLIP_BOUND_NAMES = ("positive low", "positive high", "negative low", "negative high")
+FIT_TOLERANCE = 1e-4  # the relative difference that two fits of one number can have
+RATIO_TOLERANCE = 2e-5  # the rounding of a ratio in float32
 SMALL_EPSILON = 1e-3  # a larger one changes the gradient by more than 0.2%, and counts as a difference
 
 BASELINES = {
@@ -68,7 +72,7 @@ SCOPES = {
     "process": "each process",
     "group": "each group",
 }
-COUNTS = {
+COUNTED_TOKENS = {
     "trained": "",
     "masked": "masked tokens",
     "padding": "padding",
@@ -98,7 +102,7 @@ RATIOS = {
 
 
 @dataclass(frozen=True)
-class Selection:
+class ResponseSelection:
     """Which responses are trained on."""
 
     filter: str = "none"
@@ -106,7 +110,7 @@ class Selection:
 
 
 @dataclass(frozen=True)
-class Advantage:
+class AdvantageForm:
     """How a trainer turns rewards into advantages.
 
     Attributes:
@@ -135,7 +139,7 @@ class Advantage:
 
 
 @dataclass(frozen=True)
-class Average:
+class AggregationForm:
     """How a trainer aggregates the losses of tokens.
 
     Attributes:
@@ -165,12 +169,12 @@ class Average:
         }[self.mode]
         if scope and self.mode != "token_mean":
             words += f", over {scope}"
-        counted = [COUNTS[self.counts], "rejected responses" if self.counts_rejected else ""]
+        counted = [COUNTED_TOKENS[self.counts], "rejected responses" if self.counts_rejected else ""]
         return f"{words}, counting {' and '.join(filter(None, counted))}" if any(counted) else words
 
 
 @dataclass(frozen=True)
-class Ratio:
+class RatioForm:
     """A trainer's importance ratio and its clip.
 
     Attributes:
@@ -187,13 +191,13 @@ class Ratio:
 
     @property
     def bounds(self) -> dict[str, float | None]:
-        return dict(zip(BOUNDS, (*self.positive, *self.negative), strict=True))
+        return dict(zip(CLIP_BOUND_NAMES, (*self.positive, *self.negative), strict=True))
 
-    def with_bounds(self, bounds: Mapping[str, float | None]) -> Ratio:
+    def with_bounds(self, bounds: Mapping[str, float | None]) -> RatioForm:
         positive = bounds["positive low"], bounds["positive high"]
         return replace(self, positive=positive, negative=(bounds["negative low"], bounds["negative high"]))
 
-    def clip_fields(self, edges: Edges) -> Fields:
+    def clip_fields(self, edges: ClipBoundRanges) -> Fields:
         """The range of each bound. A bound that is not in `edges` is exact."""
         ranges = {}
         for name, bound in self.bounds.items():
@@ -212,26 +216,26 @@ class Ratio:
     @property
     def clip(self) -> str:
         if self.positive == self.negative:
-            bounds = _between(*self.positive)
+            bounds = _describe_bounds(*self.positive)
             return (
                 bounds
                 if self.kind == "truncated" or bounds == "none"
                 else f"{bounds}, for either sign of the advantage"
             )
         if not self.is_usual:
-            return f"{_between(*self.positive)} for positive advantages, {_between(*self.negative)} for negative ones"
+            return f"{_describe_bounds(*self.positive)} for positive advantages, {_describe_bounds(*self.negative)} for negative ones"
         dual = "" if self.negative[1] is None else f", dual clip at {self.negative[1]:g}"
-        return _between(self.negative[0], self.positive[1]) + dual
+        return _describe_bounds(self.negative[0], self.positive[1]) + dual
 
 
-def _between(low: float | None, high: float | None) -> str:
+def _describe_bounds(low: float | None, high: float | None) -> str:
     if low is None:
         return "none" if high is None else f"at most {high:g}"
     return f"at least {low:g}" if high is None else f"{low:g} to {high:g}"
 
 
 @dataclass(frozen=True)
-class Term:
+class RegularizerTerm:
     """A KL loss or an entropy bonus. average: None if it is that of the policy term.
 
     selection: the responses that a term with its own average covers, if they are known.
@@ -240,9 +244,9 @@ class Term:
     coefficient: float = 0.0
     form: str = ""
     reference: str = "reference"
-    average: Average | None = None
+    average: AggregationForm | None = None
     covers_rejected: bool = False
-    selection: Selection | None = None
+    selection: ResponseSelection | None = None
 
     def fields(self) -> Fields:
         if not self.coefficient:
@@ -270,19 +274,19 @@ class Term:
 
 
 @dataclass(frozen=True)
-class Formula:
+class GradientFormula:
     """The parts of a policy gradient. A part that is None is not known.
 
     With `scales_all`, the scale also multiplies the KL loss and the entropy bonus.
     """
 
-    selection: Selection | None = Selection()
-    advantage: Advantage | None = Advantage()
+    selection: ResponseSelection | None = ResponseSelection()
+    advantage: AdvantageForm | None = AdvantageForm()
     mask: str | None = "none"
-    average: Average | None = Average()
-    ratio: Ratio | None = Ratio()
-    kl: Term | None = Term()
-    entropy: Term | None = Term()
+    average: AggregationForm | None = AggregationForm()
+    ratio: RatioForm | None = RatioForm()
+    kl: RegularizerTerm | None = RegularizerTerm()
+    entropy: RegularizerTerm | None = RegularizerTerm()
     scale: float | None = 1.0
     scales_all: bool = True
 
@@ -292,10 +296,10 @@ class Formula:
 
     def count_unsupported_forms(self) -> int:
         """A quick count of the forms that minrl has no setting for, to rank equivalent formulas."""
-        advantage = self.advantage or Advantage()
-        average = self.average or Average()
-        ratio = self.ratio or Ratio()
-        kl = self.kl or Term()
+        advantage = self.advantage or AdvantageForm()
+        average = self.average or AggregationForm()
+        ratio = self.ratio or RatioForm()
+        kl = self.kl or RegularizerTerm()
         is_supported = [
             advantage.normalize in list(Normalize),
             not advantage.kl_reward_is_mean,
@@ -308,7 +312,7 @@ class Formula:
         ]
         return is_supported.count(False)
 
-    def fields(self, edges: Edges | None = None) -> PartFields:
+    def fields(self, edges: ClipBoundRanges | None = None) -> PartFields:
         """The values by which each part is compared. edges: where the bounds of the clip can be, if they are fitted."""
         fields: PartFields = dict.fromkeys(self.parts())
         if (advantage := self.advantage) is not None:
@@ -334,9 +338,11 @@ class Formula:
             fields["scale"] = {"scale": self.scale, "scales_all": self.scales_all}
         return fields
 
-    def parts(self) -> Parts:
+    def parts(self) -> PartDescriptions:
         """The description of each part."""
-        parts: Parts = dict.fromkeys(("rewards", "baseline", "normalization", "filter", "sign", "KL in the reward"))
+        parts: PartDescriptions = dict.fromkeys(
+            ("rewards", "baseline", "normalization", "filter", "sign", "KL in the reward")
+        )
         if (advantage := self.advantage) is not None:
             parts["baseline"] = BASELINES[advantage.baseline]
             parts["normalization"] = NORMALIZATIONS[advantage.normalize]
@@ -375,30 +381,30 @@ class Formula:
             if stored is None:
                 return None
             fields = {key: tuple(value) if isinstance(value, list) else value for key, value in dict(stored).items()}
-            if kind is Term:
-                fields["average"] = parse_part(Average, "average", stored)
+            if kind is RegularizerTerm:
+                fields["average"] = parse_part(AggregationForm, "average", stored)
                 fields["selection"] = parse_part(
-                    Selection, "selection", {"selection": None, **stored}
+                    ResponseSelection, "selection", {"selection": None, **stored}
                 )  # not in format 1
             return kind(**fields)
 
         kinds = {
-            "selection": Selection,
-            "advantage": Advantage,
-            "average": Average,
-            "ratio": Ratio,
-            "kl": Term,
-            "entropy": Term,
+            "selection": ResponseSelection,
+            "advantage": AdvantageForm,
+            "average": AggregationForm,
+            "ratio": RatioForm,
+            "kl": RegularizerTerm,
+            "entropy": RegularizerTerm,
         }
         return cls(**{**plain, **{name: parse_part(kind, name) for name, kind in kinds.items()}})
 
 
-def label_part(part: str) -> str:
+def get_part_label(part: str) -> str:
     """The name of a part in printed text. Its key in JSON never changes."""
     return "loss aggregation" if part == "average" else part
 
 
-def find_differences(first: PartFields, second: PartFields) -> list[str]:
+def find_differing_parts(first: PartFields, second: PartFields) -> list[str]:
     """The parts that both know, and in which a field differs."""
     return [part for part, fields in first.items() if find_changed_fields(fields, second.get(part))]
 
@@ -413,9 +419,9 @@ def is_same_value(first: object, second: object) -> bool:
     """Whether two values of a field can be the same. Intervals must overlap."""
     if isinstance(first, tuple) and isinstance(second, tuple):
         # Two ranges that only touch disagree: one run has clipped a token at that ratio, and the other has not.
-        has_point = any(high <= low + 2 * SAME_RATIO for low, high in (first, second))
-        margin = SAME_RATIO if has_point else -SAME_RATIO
+        has_point = any(high <= low + 2 * RATIO_TOLERANCE for low, high in (first, second))
+        margin = RATIO_TOLERANCE if has_point else -RATIO_TOLERANCE
         return bool(first[0] <= second[1] + margin and second[0] <= first[1] + margin)
     if isinstance(first, float) and isinstance(second, float):
-        return math.isclose(first, second, rel_tol=SAME_NUMBER)
+        return math.isclose(first, second, rel_tol=FIT_TOLERANCE)
     return first == second

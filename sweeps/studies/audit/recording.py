@@ -19,16 +19,18 @@ from torch import Tensor
 
 from minrl.core.errors import ConfigError
 from minrl.sweeps.studies.audit.minrl_probe import DIGITS, LETTERS, problem_number
-from minrl.sweeps.studies.audit.model import END, FIRST_LETTER, PAD, VOCABULARY, Weights, first_weights
+from minrl.sweeps.studies.audit.model import EOS_ID, FIRST_LETTER_ID, PAD_ID, VOCABULARY, Weights, get_initial_weights
 
-Event = dict[str, Any]
-_RESPONSE = re.compile(f"[{LETTERS}]+")
-_PROBLEM = re.compile(f"[{DIGITS}]{{3}}")
-_AS_TEXT = "pe?" + "".join(VOCABULARY[3:])  # one character for each token: padding, end, unknown, and the others
+ProbeEvent = dict[str, Any]
+_RESPONSE_PATTERN = re.compile(f"[{LETTERS}]+")
+_PROBLEM_PATTERN = re.compile(f"[{DIGITS}]{{3}}")
+_TOKEN_CHARACTERS = "pe?" + "".join(
+    VOCABULARY[3:]
+)  # one character for each token: padding, end, unknown, and the others
 
 
 @dataclass(eq=False)
-class Sampled:
+class RecordedResponse:
     """A response that got a reward. draw: the sampler's last hidden state and probabilities before that, if known."""
 
     problem: int
@@ -44,12 +46,12 @@ class Sampled:
 
     @property
     def tokens(self) -> list[int]:
-        letters = [FIRST_LETTER + LETTERS.index(letter) for letter in self.letters]
-        return letters if self.is_cut_off else [*letters, END]
+        letters = [FIRST_LETTER_ID + LETTERS.index(letter) for letter in self.letters]
+        return letters if self.is_cut_off else [*letters, EOS_ID]
 
 
 @dataclass(eq=False)
-class Pass:
+class BackwardPass:
     """One backward pass of one process. gradient: what it adds to the policy's parameters."""
 
     rank: int
@@ -58,28 +60,28 @@ class Pass:
 
 
 @dataclass(eq=False)
-class Row:
+class ForwardRow:
     """One row of a forward pass: its tokens [L], and its last hidden states and their gradient [L, hidden]."""
 
-    backward: Pass
+    backward: BackwardPass
     ids: list[int]
     states: Tensor
     gradient: Tensor
 
     @property
     def text(self) -> str:
-        return "".join(_AS_TEXT[token] for token in self.ids)
+        return "".join(_TOKEN_CHARACTERS[token] for token in self.ids)
 
 
 @dataclass(frozen=True, eq=False)
-class Use:
+class ResponseUse:
     """One appearance of a response in a backward pass.
 
     The response begins at `start` in its row. `prompt` has no padding, and contains the number `problem`.
     """
 
-    sampled: Sampled
-    row: Row
+    sampled: RecordedResponse
+    row: ForwardRow
     start: int
     prompt: list[int]
     problem: int | None
@@ -92,7 +94,7 @@ class Use:
 
 
 @dataclass
-class Recording:
+class ProbeRecording:
     """Everything that the probe has recorded in one run of a trainer.
 
     - updates: the gradient that each update gave its optimizer, before clipping
@@ -103,10 +105,10 @@ class Recording:
     - limit: on the length of responses, if it was hit
     """
 
-    sampled: list[Sampled]
-    passes: list[Pass]
-    rows: list[Row]
-    uses: list[Use]
+    sampled: list[RecordedResponse]
+    passes: list[BackwardPass]
+    rows: list[ForwardRow]
+    uses: list[ResponseUse]
     updates: list[Tensor]
     weights: list[Weights]
     parameters: dict[str, int]
@@ -122,20 +124,20 @@ class Recording:
         return len({backward.rank for backward in self.passes})
 
 
-def read_events(folder: Path) -> dict[int, list[Event]]:
+def read_events(folder: Path) -> dict[int, list[ProbeEvent]]:
     """The events of each rank, in their order."""
-    events = defaultdict[int, list[Event]](list)
+    events = defaultdict[int, list[ProbeEvent]](list)
     for file in sorted(folder.glob("*.events")):
         saved = torch.load(file, weights_only=True)
         events[saved["rank"]] += saved["events"]
     return dict(sorted(events.items()))
 
 
-def of_kind(events: Mapping[int, Sequence[Event]], kind: str) -> list[Event]:
+def select_events(events: Mapping[int, Sequence[ProbeEvent]], kind: str) -> list[ProbeEvent]:
     return [event for rank_events in events.values() for event in rank_events if event["kind"] == kind]
 
 
-def recording_of(events: Mapping[int, Sequence[Event]]) -> Recording:
+def build_probe_recording(events: Mapping[int, Sequence[ProbeEvent]]) -> ProbeRecording:
     """Builds the recording from the events of all ranks, which must include a reward and an update.
 
     Raises `ConfigError` for a trainer that cannot be audited.
@@ -143,7 +145,7 @@ def recording_of(events: Mapping[int, Sequence[Event]]) -> Recording:
     updates = {
         rank: rank_updates
         for rank, rank_events in events.items()
-        if (rank_updates := of_kind({rank: rank_events}, "update"))
+        if (rank_updates := select_events({rank: rank_events}, "update"))
     }
     if any(
         len({number for update in rank_events for number in update["models"]}) > 1 for rank_events in updates.values()
@@ -151,47 +153,51 @@ def recording_of(events: Mapping[int, Sequence[Event]]) -> Recording:
         raise ConfigError("the command trains several copies of the probe's model, and an audit needs a single one")
     num_updates = min(map(len, updates.values()))
     first_rank = min(updates)
-    weights = {event["version"]: event["weights"] for event in of_kind({first_rank: events[first_rank]}, "weights")}
-    recording = Recording(
-        sampled=_sampled([event for event in of_kind(events, "reward") if event["version"] < num_updates]),
+    weights = {
+        event["version"]: event["weights"] for event in select_events({first_rank: events[first_rank]}, "weights")
+    }
+    recording = ProbeRecording(
+        sampled=_collect_responses(
+            [event for event in select_events(events, "reward") if event["version"] < num_updates]
+        ),
         passes=[],
         rows=[],
         uses=[],
         updates=[update["gradient"].double() for update in updates[first_rank][:num_updates]],
-        weights=[first_weights(), *(weights[version] for version in range(1, num_updates))],
+        weights=[get_initial_weights(), *(weights[version] for version in range(1, num_updates))],
         parameters=updates[first_rank][0]["sizes"],
         optimized=[{} for _ in range(num_updates)],
-        dropout=max((event["share"] for event in of_kind(events, "dropout")), default=0.0),
+        dropout=max((event["share"] for event in select_events(events, "dropout")), default=0.0),
         packages={
             name: package_version
-            for event in of_kind(events, "end")
+            for event in select_events(events, "end")
             for name, package_version in event["packages"].items()
         },
     )
-    for event in of_kind({first_rank: events[first_rank]}, "optimized"):
+    for event in select_events({first_rank: events[first_rank]}, "optimized"):
         if 0 <= event["update"] < num_updates:
             recording.optimized[event["update"]] = event["has_gradient"] | recording.optimized[event["update"]]
-    for event in of_kind(events, "fingerprints"):
+    for event in select_events(events, "fingerprints"):
         recording.fingerprints.setdefault(event["version"], []).append(event["states"])
     for rank, rank_events in updates.items():
-        for event in of_kind({rank: events[rank]}, "pass"):
+        for event in select_events({rank: events[rank]}, "pass"):
             if event["version"] < num_updates:
-                _add_pass(recording, event, rank, rank_events[0]["models"][0])
-    recording.uses = list(_uses(recording))
+                _add_backward_pass(recording, event, rank, rank_events[0]["models"][0])
+    recording.uses = list(_locate_responses_in_rows(recording))
     if not recording.uses:
         raise ConfigError("the command trains on none of the probe's responses: give it the prompts of the probe")
-    _find_cut_off(recording)
-    _leave_out_evaluations(recording)
+    _mark_truncated_responses(recording)
+    _drop_evaluation_responses(recording)
     return recording
 
 
-def _add_pass(recording: Recording, event: Event, rank: int, policy: int) -> None:
+def _add_backward_pass(recording: ProbeRecording, event: ProbeEvent, rank: int, policy: int) -> None:
     """Adds a backward pass and its rows. It skips a reference's forward passes, and merges repeated rows."""
     if policy not in event["gradients"]:
         return
-    backward = Pass(rank, event["version"], event["gradients"][policy].double())
+    backward = BackwardPass(rank, event["version"], event["gradients"][policy].double())
     recording.passes.append(backward)
-    forwards: dict[object, Event] = {}
+    forwards: dict[object, ProbeEvent] = {}
     for forward in event["forwards"]:
         if forward["model"] != policy:
             continue
@@ -204,21 +210,21 @@ def _add_pass(recording: Recording, event: Event, rank: int, policy: int) -> Non
             forwards[key] = forward
     for forward in forwards.values():
         for ids, states, gradient in zip(forward["ids"], forward["states"], forward["gradient"], strict=True):
-            recording.rows.append(Row(backward, ids.tolist(), states.double(), gradient.double()))
+            recording.rows.append(ForwardRow(backward, ids.tolist(), states.double(), gradient.double()))
 
 
-def _sampled(rewards: Sequence[Event]) -> list[Sampled]:
+def _collect_responses(rewards: Sequence[ProbeEvent]) -> list[RecordedResponse]:
     """The responses with their groups. One that a script has rewarded several times counts once."""
     names = ("problem", "letters", "is_correct", "reward", "batch", "version", "draw")
     reward_counts = Counter((event["batch"], event["problem"], event["letters"]) for event in rewards)
     repeats = math.gcd(*reward_counts.values())
     seen = Counter[object]()
-    groups = defaultdict[object, list[Sampled]](list)
+    groups = defaultdict[object, list[RecordedResponse]](list)
     for event in sorted(rewards, key=lambda event: event["batch"]):
         key = event["batch"], event["problem"], event["letters"]
         seen[key] += 1
         if seen[key] <= reward_counts[key] // repeats:
-            groups[key[:2]].append(Sampled(*(event[name] for name in names)))
+            groups[key[:2]].append(RecordedResponse(*(event[name] for name in names)))
     if not groups:
         raise ConfigError(
             "the command calls probe.reward only after its last update: call it for each training response"
@@ -233,29 +239,31 @@ def _sampled(rewards: Sequence[Event]) -> list[Sampled]:
     return [response for members in groups.values() for response in members]
 
 
-def _uses(recording: Recording) -> Iterator[Use]:
-    by_start = defaultdict[str, list[Sampled]](list)
+def _locate_responses_in_rows(recording: ProbeRecording) -> Iterator[ResponseUse]:
+    by_start = defaultdict[str, list[RecordedResponse]](list)
     for response in recording.sampled:
         by_start[response.letters[:1]].append(response)
     for row in recording.rows:
         text = row.text
         previous_end = 0
-        for match in _RESPONSE.finditer(text):
+        for match in _RESPONSE_PATTERN.finditer(text):
             before = text[previous_end : match.start()]
-            problem = _PROBLEM.findall(before)
+            problem = _PROBLEM_PATTERN.findall(before)
             if not problem and previous_end:  # the sampler continued after the EOS token
                 continue
             prompt_start = previous_end + len(before) - len(before.lstrip("pe"))  # after padding and EOS tokens
             prompt_end = previous_end + len(before.rstrip("pe"))
             prompt = row.ids[prompt_start:prompt_end]
             number = problem_number(problem[-1]) if problem else None
-            sampled = _source(by_start[match[0][0]], match[0], number, row.backward.version)
+            sampled = _match_sampled_response(by_start[match[0][0]], match[0], number, row.backward.version)
             sampled.uses += 1
-            yield Use(sampled, row, match.start(), prompt, number)
+            yield ResponseUse(sampled, row, match.start(), prompt, number)
             previous_end = match.end()
 
 
-def _source(candidates: Sequence[Sampled], letters: str, problem: int | None, version: int) -> Sampled:
+def _match_sampled_response(
+    candidates: Sequence[RecordedResponse], letters: str, problem: int | None, version: int
+) -> RecordedResponse:
     """The response that a row has. The row may lack its last tokens, and a faulty one may have another prompt."""
     fitting = [
         response for response in candidates if response.version <= version and response.letters.startswith(letters)
@@ -271,16 +279,18 @@ def _source(candidates: Sequence[Sampled], letters: str, problem: int | None, ve
     )
 
 
-def _find_cut_off(recording: Recording) -> None:
+def _mark_truncated_responses(recording: ProbeRecording) -> None:
     """Marks the longest responses as cut off, unless all their rows have an EOS token. Rewards never see that token."""
     max_length = max(len(response.letters) for response in recording.sampled)
-    drops_last_token = any(row.gradient[-1].any() and row.ids[-1] != PAD for row in recording.rows)
+    drops_last_token = any(row.gradient[-1].any() and row.ids[-1] != PAD_ID for row in recording.rows)
 
-    def ends_with_eos(use: Use) -> bool:
+    def ends_with_eos(use: ResponseUse) -> bool:
         after = use.start + len(use.sampled.letters)
         if use.row.text[use.start : after] != use.sampled.letters:
             return False
-        return use.row.ids[after : after + 1] == [END] or (drops_last_token and use.row.ids[after:][:1] in ([], [PAD]))
+        return use.row.ids[after : after + 1] == [EOS_ID] or (
+            drops_last_token and use.row.ids[after:][:1] in ([], [PAD_ID])
+        )
 
     longest_uses = [use for use in recording.uses if len(use.sampled.letters) == max_length]
     longest_responses = [response for response in recording.sampled if len(response.letters) == max_length]
@@ -292,7 +302,7 @@ def _find_cut_off(recording: Recording) -> None:
             response.is_cut_off = True
 
 
-def _leave_out_evaluations(recording: Recording) -> None:
+def _drop_evaluation_responses(recording: ProbeRecording) -> None:
     """A group that was never trained on, and has another size than all trained ones, is from an evaluation."""
     sizes = Counter(response.group for response in recording.sampled)
     trained = {sizes[response.group] for response in recording.sampled if response.uses}

@@ -13,14 +13,20 @@ from typing import Any
 from minrl.core.encodings import decoded
 from minrl.core.errors import ConfigError
 from minrl.core.text_table import aligned
-from minrl.sweeps.studies.audit.checks import SOUND, SOUND_CHECKS, describe_checks, read_format_1_checks
-from minrl.sweeps.studies.audit.expectation import Expected, merge_fields
-from minrl.sweeps.studies.audit.formula import Edges, Formula, PartFields, Parts, label_part
+from minrl.sweeps.studies.audit.checks import SOUND_CHECKS, SOUND_DESCRIPTIONS, describe_checks, read_format_1_checks
+from minrl.sweeps.studies.audit.expectation import ExpectedFormula, merge_fields
+from minrl.sweeps.studies.audit.formula import (
+    ClipBoundRanges,
+    GradientFormula,
+    PartDescriptions,
+    PartFields,
+    get_part_label,
+)
 
 KIND, FORMAT = "minrl audit", 2
 MATCHES, DIFFERS, IDENTIFIED, NOT_EXPLAINED = "matches", "differs", "identified", "not explained"
 EXIT_CODES = {MATCHES: 0, IDENTIFIED: 0, DIFFERS: 3, NOT_EXPLAINED: 4}  # as those of the gate
-_NUMBERS = ("no", "one", "two", "three", "four", "five", "six")
+_NUMBER_WORDS = ("no", "one", "two", "three", "four", "five", "six")
 
 
 @dataclass(frozen=True)
@@ -45,9 +51,9 @@ class Audit:
         checks: Further values that a later audit compares. Their form may change.
     """
 
-    parts: Parts
+    parts: PartDescriptions
     expected: str | None
-    expected_parts: Parts
+    expected_parts: PartDescriptions
     unexplained: Sequence[str]
     clues: Sequence[str]
     equivalent: Sequence[str]
@@ -56,11 +62,11 @@ class Audit:
     settings: Sequence[str]
     lacking: Sequence[str]
     run: Mapping[str, Any]
-    formula: Formula
-    edges: Edges
+    formula: GradientFormula
+    edges: ClipBoundRanges
     differences: list[str] = field(default_factory=list, kw_only=True)
     checks: PartFields = field(default_factory=dict, kw_only=True)
-    _trainable: Formula | None = field(default=None, kw_only=True)  # the formula that `settings` describe
+    _trainable: GradientFormula | None = field(default=None, kw_only=True)  # the formula that `settings` describe
 
     @property
     def outcome(self) -> str:
@@ -103,10 +109,10 @@ class Audit:
 
     def _format_headline(self) -> str:
         count = len(self.differences)
-        parts = f"{_NUMBERS[count] if count < len(_NUMBERS) else count} part{'' if count == 1 else 's'}"
+        parts = f"{_NUMBER_WORDS[count] if count < len(_NUMBER_WORDS) else count} part{'' if count == 1 else 's'}"
         differs = f"differs from {self.expected} in {parts}"
         if self.unexplained:
-            unknown = " and ".join(map(label_part, self.unexplained))
+            unknown = " and ".join(map(get_part_label, self.unexplained))
             text = f"Your trainer's gradient is not explained: no known form fits its {unknown}."
             return f"{text} It also {differs}." if count else text
         if self.expected is None:
@@ -116,12 +122,12 @@ class Audit:
     def _format_table(self) -> list[str]:
         if self.differences:
             rows = [
-                (label_part(name), self._describe_part(name), str(self.expected_parts[name]))
+                (get_part_label(name), self._describe_part(name), str(self.expected_parts[name]))
                 for name in self.differences
             ]
             return aligned([("part", "your trainer", str(self.expected)), *rows], "lll")
-        names = [name for name, words in self.parts.items() if words not in (None, SOUND.get(name))]
-        known = [(label_part(name), self._describe_part(name)) for name in names]
+        names = [name for name, words in self.parts.items() if words not in (None, SOUND_DESCRIPTIONS.get(name))]
+        known = [(get_part_label(name), self._describe_part(name)) for name in names]
         return aligned([("part", "your trainer"), *known], "ll") if known else []
 
     def _describe_part(self, name: str) -> str:
@@ -138,11 +144,11 @@ class Audit:
         settings = f"  {shlex.join(self.settings)}"
         if not self.lacking:
             return ["The same gradient in minrl:", settings]
-        lacking = ", ".join(map(label_part, self.lacking))
+        lacking = ", ".join(map(get_part_label, self.lacking))
         return [f"minrl has no setting for these parts: {lacking}. The settings for the others are:", settings]
 
 
-def read_expected(file: Path) -> Expected:
+def read_stored_audit(file: Path) -> ExpectedFormula:
     """An earlier audit, from the output of `--json`. Raises `ConfigError` for any other file."""
     try:
         content = json.loads(decoded(file.read_bytes()))
@@ -150,7 +156,7 @@ def read_expected(file: Path) -> Expected:
             raise ValueError(content["kind"])
         is_newer = content["format"] > FORMAT
         if not is_newer:
-            formula = Formula.from_plain(content["formula"])
+            formula = GradientFormula.from_plain(content["formula"])
             if content["format"] == 1:
                 checks = read_format_1_checks(content["parts"], content["run"]["temperature"])
             else:
@@ -168,4 +174,4 @@ def read_expected(file: Path) -> Expected:
         raise ConfigError(f"--expect {file} was written by a newer release of minrl: upgrade")
     if unexplained:
         raise ConfigError(f"--expect {file} is an audit that was not explained, so it has no formula: expect a preset")
-    return Expected(file.name, formula, is_preset=False, checks=checks, edges=edges)
+    return ExpectedFormula(file.name, formula, is_preset=False, checks=checks, edges=edges)

@@ -12,56 +12,67 @@ from minrl.core.errors import ConfigError, nearest
 from minrl.core.files import local_path, write_atomically
 from minrl.sweeps.studies.audit import assumptions
 from minrl.sweeps.studies.audit.checks import SOUND_CHECKS, describe_checks, has_finding
-from minrl.sweeps.studies.audit.clues import NEVER_SEEN, can_recompute_gradients, clues, list_ambiguities, list_unseen
-from minrl.sweeps.studies.audit.evidence import EXACT, Evidence, evidence_of
-from minrl.sweeps.studies.audit.expectation import Expected, merge_fields
-from minrl.sweeps.studies.audit.experiment import formula_of, preset, sweep_text, translate
-from minrl.sweeps.studies.audit.fit import UNKNOWN, Fit, Search
+from minrl.sweeps.studies.audit.clues import (
+    PERMANENT_BLIND_SPOTS,
+    can_recompute_gradients,
+    describe_unexplained_parts,
+    list_ambiguities,
+    list_blind_spots,
+)
+from minrl.sweeps.studies.audit.evidence import RELATIVE_TOLERANCE, GradientEvidence, extract_gradient_evidence
+from minrl.sweeps.studies.audit.expectation import ExpectedFormula, merge_fields
+from minrl.sweeps.studies.audit.experiment import (
+    derive_formula,
+    format_sweep_yaml,
+    load_algorithm_preset,
+    translate_to_settings,
+)
+from minrl.sweeps.studies.audit.fit import UNKNOWN_FORMULA, FormulaFit, FormulaSearch
 from minrl.sweeps.studies.audit.formula import (
     Fields,
-    Formula,
+    GradientFormula,
     PartFields,
     find_changed_fields,
-    find_differences,
-    label_part,
+    find_differing_parts,
+    get_part_label,
 )
-from minrl.sweeps.studies.audit.recording import Recording, recording_of
-from minrl.sweeps.studies.audit.result import Audit, read_expected
-from minrl.sweeps.studies.audit.running import record
+from minrl.sweeps.studies.audit.recording import ProbeRecording, build_probe_recording
+from minrl.sweeps.studies.audit.result import Audit, read_stored_audit
+from minrl.sweeps.studies.audit.running import run_command_with_probe
 from minrl.trainer.config.preset_files import list_presets
 
 
-def run_audit(command: Sequence[str], expected: Expected | None, timeout_s: float) -> Audit:
+def run_audit(command: Sequence[str], expected: ExpectedFormula | None, timeout_s: float) -> Audit:
     """Runs the command with the probe, and audits it. Raises `ConfigError` if it fails or cannot be audited."""
     if not command:
         raise ConfigError("give your training command after --, as in: minrl audit -- python train.py")
     if not timeout_s > 0:
         raise ConfigError(f"--timeout {timeout_s} must be above 0")
     with tempfile.TemporaryDirectory(prefix="minrl-audit-") as folder:
-        events = record(command, Path(folder), timeout_s)
-    return examine(recording_of(events), expected)
+        events = run_command_with_probe(command, Path(folder), timeout_s)
+    return audit_recording(build_probe_recording(events), expected)
 
 
-def find_expected(name: str) -> Expected:
+def load_expected_formula(name: str) -> ExpectedFormula:
     """Loads a preset of `algorithm`, or the file of an earlier audit. Raises `ConfigError` for any other name."""
     known = list_presets("algorithm")
     if name not in known:
         if (file := local_path(name, "--expect")).is_file():
-            return read_expected(file)
+            return read_stored_audit(file)
         raise ConfigError(f"--expect {name} is neither a preset nor a file{nearest(name, known)}")
-    formula = formula_of(preset(name))
+    formula = derive_formula(load_algorithm_preset(name))
     if formula is None:
         raise ConfigError(f"an audit has no formula for the preset {name}: expect another, or leave out --expect")
-    return Expected(name, formula, is_preset=True)
+    return ExpectedFormula(name, formula, is_preset=True)
 
 
-def examine(recording: Recording, expected: Expected | None) -> Audit:
+def audit_recording(recording: ProbeRecording, expected: ExpectedFormula | None) -> Audit:
     """Measures the formula of a recorded run, and then compares it with the expected one."""
     sampler_check = _trace_sampler(recording)
-    evidence = evidence_of(recording)
-    search = Search(evidence)
-    fits = search.find_fits() if evidence.remainder <= EXACT else []
-    simplest = fits[0] if fits else Fit(UNKNOWN, () if evidence.is_shifted else ("token weights",))
+    evidence = extract_gradient_evidence(recording)
+    search = FormulaSearch(evidence)
+    fits = search.find_fits() if evidence.remainder <= RELATIVE_TOLERANCE else []
+    simplest = fits[0] if fits else FormulaFit(UNKNOWN_FORMULA, () if evidence.is_shifted else ("token weights",))
     if expected is not None:
         shows_limit = any(use.sampled.is_cut_off for use in recording.uses)
         expected = expected.with_length_limit(recording.limit if shows_limit else None)
@@ -73,10 +84,10 @@ def examine(recording: Recording, expected: Expected | None) -> Audit:
         expected=None,
         expected_parts={},
         unexplained=fit.unknown,
-        clues=clues(evidence, search, fits[0] if fits else None, expected) if fit.unknown else [],
+        clues=describe_unexplained_parts(evidence, search, fits[0] if fits else None, expected) if fit.unknown else [],
         equivalent=[],
-        notes=[*evidence.notes, *_notes(fit.formula)],
-        not_seen=[*list_unseen(evidence, search, checks), *list_ambiguities(fits, simplest)],
+        notes=[*evidence.notes, *_list_formula_notes(fit.formula)],
+        not_seen=[*list_blind_spots(evidence, search, checks), *list_ambiguities(fits, simplest)],
         settings=[],
         lacking=[],
         run=_describe_run(evidence),
@@ -92,12 +103,12 @@ def examine(recording: Recording, expected: Expected | None) -> Audit:
         audit = _add_settings(audit, fits, expected)
     if expected is not None:
         audit = _add_comparison(audit, fits, expected)
-    return replace(audit, not_seen=[*audit.not_seen, *NEVER_SEEN])
+    return replace(audit, not_seen=[*audit.not_seen, *PERMANENT_BLIND_SPOTS])
 
 
-def _trace_sampler(recording: Recording) -> Fields | None:
+def _trace_sampler(recording: ProbeRecording) -> Fields | None:
     """Checks the sampler, and dates each response by its sampling. A script may call the reward some updates later."""
-    origins = assumptions.trace_responses(recording)
+    origins = assumptions.trace_response_origins(recording)
     sampler_check = assumptions.check_sampler(origins)
     versions = {
         sampled.group: origin.policy_version
@@ -110,7 +121,7 @@ def _trace_sampler(recording: Recording) -> Fields | None:
     return sampler_check
 
 
-def _sort_nearest_first(fits: Sequence[Fit], expected: Expected) -> list[Fit]:
+def _sort_nearest_first(fits: Sequence[FormulaFit], expected: ExpectedFormula) -> list[FormulaFit]:
     """Sorts equivalent fits by their differing parts. The simplest stays first unless fewer fields differ, too.
 
     Otherwise a contrived formula could hide one difference in a part that differs anyway.
@@ -120,14 +131,14 @@ def _sort_nearest_first(fits: Sequence[Fit], expected: Expected) -> list[Fit]:
     return nearest if counts[0] < counts[1] else list(fits)
 
 
-def _run_checks(evidence: Evidence, fit: Fit, sampler_check: Fields | None) -> PartFields:
+def _run_checks(evidence: GradientEvidence, fit: FormulaFit, sampler_check: Fields | None) -> PartFields:
     """The parts that the recording shows directly."""
     recording = evidence.recording
     checks: PartFields = {**SOUND_CHECKS, **evidence.faults}
     if fit.formula.mask is None and not has_finding(checks["tokens"]):
         checks["tokens"] = None
     sampling = evidence.sampling_temperature
-    if evidence.remainder > EXACT or not evidence.weight.any():
+    if evidence.remainder > RELATIVE_TOLERANCE or not evidence.weight.any():
         checks["temperature"] = None
     elif sampling is None:
         checks["temperature"] = {"training": evidence.temperature}
@@ -139,36 +150,36 @@ def _run_checks(evidence: Evidence, fit: Fit, sampler_check: Fields | None) -> P
     ignores_sampler = "ratio" in fit.unknown if ratio is None else ratio.kind == "none" or ratio.old != "sampler"
     if ignores_sampler and assumptions.is_training_delayed(recording) and not has_finding(sampler_check):
         checks["sampler"] = {"finding": "delayed"}
-    checks["layers"] = assumptions.check_layers(recording, can_recompute_gradients(evidence))
+    checks["layers"] = assumptions.check_layer_gradients(recording, can_recompute_gradients(evidence))
     checks["frozen layers"] = assumptions.check_frozen_layers(recording)
     return checks
 
 
-def _describe_run(evidence: Evidence) -> dict[str, object]:
+def _describe_run(evidence: GradientEvidence) -> dict[str, object]:
     recording = evidence.recording
     return {
         "updates": len(recording.updates),
         "off_policy_updates": len(set(evidence.version[evidence.is_off_policy])),
         "responses": len(recording.sampled),
         "processes": recording.ranks,
-        "temperature": evidence.temperature if evidence.remainder <= EXACT else None,
+        "temperature": evidence.temperature if evidence.remainder <= RELATIVE_TOLERANCE else None,
         "packages": dict(recording.packages),
     }
 
 
-def _add_settings(audit: Audit, fits: Sequence[Fit], expected: Expected | None) -> Audit:
+def _add_settings(audit: Audit, fits: Sequence[FormulaFit], expected: ExpectedFormula | None) -> Audit:
     """Adds minrl's settings, for the equivalent formula that minrl can express best."""
     fit = min(fits, key=lambda fit: fit.formula.count_unsupported_forms())
     formula = fit.formula if expected is None else expected.adopt_clip_bounds(fit.formula, fit.edges)
-    translation = translate(formula, _start(formula, expected), audit.run["temperature"])
+    translation = translate_to_settings(formula, _choose_start_preset(formula, expected), audit.run["temperature"])
     faults = [part for part in SOUND_CHECKS if has_finding(audit.checks[part])]
     lacking = list(dict.fromkeys([*translation.lacking, *faults]))
     return replace(audit, settings=translation.settings, lacking=lacking, _trainable=formula)
 
 
-def _add_comparison(audit: Audit, fits: Sequence[Fit], expected: Expected) -> Audit:
+def _add_comparison(audit: Audit, fits: Sequence[FormulaFit], expected: ExpectedFormula) -> Audit:
     fields = merge_fields(audit.formula.fields(audit.edges), audit.checks)
-    differences = find_differences(fields, expected.fields)
+    differences = find_differing_parts(fields, expected.fields)
     parts = dict(audit.parts)
     expected_parts = expected.parts
     for part in differences:
@@ -182,7 +193,7 @@ def _add_comparison(audit: Audit, fits: Sequence[Fit], expected: Expected) -> Au
         expected=expected.name,
         expected_parts=expected_parts,
         differences=differences,
-        equivalent=_equivalent(expected, fits),
+        equivalent=_describe_equivalent_formulas(expected, fits),
         notes=[*audit.notes, *expected.list_tolerated(audit.formula)],
         not_seen=[*audit.not_seen, *expected.list_uncompared(audit.formula, audit.edges)],
     )
@@ -194,14 +205,14 @@ def _append_fields(description: str | None, fields: Fields, names: Sequence[str]
     return values if description is None else f"{description} ({values})"
 
 
-def _start(formula: Formula, expected: Expected | None) -> str:
+def _choose_start_preset(formula: GradientFormula, expected: ExpectedFormula | None) -> str:
     """The preset from which the settings start."""
     if expected is not None and expected.is_preset:
         return expected.name
     return "reinforce" if formula.advantage is not None and formula.advantage.baseline == "none" else "grpo"
 
 
-def _equivalent(expected: Expected, fits: Sequence[Fit]) -> list[str]:
+def _describe_equivalent_formulas(expected: ExpectedFormula, fits: Sequence[FormulaFit]) -> list[str]:
     """Lines for formulas that are as near to the expected one as the best, but differ from it in other parts."""
     if not fits or fits[0].unknown:
         return []
@@ -212,13 +223,13 @@ def _equivalent(expected: Expected, fits: Sequence[Fit]) -> list[str]:
         parts = fit.formula.parts()
         is_as_simple = fit.formula.has_several_averages <= fits[0].formula.has_several_averages
         if len(differing) == len(best) and differing != best and is_as_simple:
-            instead = " and ".join(f'{label_part(name)} "{parts[name]}"' for name in differing if name not in best)
-            replaced = " and ".join(label_part(name) for name in best if name not in differing)
+            instead = " and ".join(f'{get_part_label(name)} "{parts[name]}"' for name in differing if name not in best)
+            replaced = " and ".join(get_part_label(name) for name in best if name not in differing)
             lines.setdefault(tuple(differing), f"In place of that {replaced}, {instead} gives the same gradient.")
     return list(lines.values())
 
 
-def _notes(formula: Formula) -> list[str]:
+def _list_formula_notes(formula: GradientFormula) -> list[str]:
     notes = []
     if formula.ratio is not None and formula.ratio.kind == "none":
         notes.append(
@@ -240,27 +251,27 @@ def _notes(formula: Formula) -> list[str]:
     return notes
 
 
-def write_sweep(audit: Audit, expected: Expected, file: Path) -> str | None:
+def write_audit_sweep(audit: Audit, expected: ExpectedFormula, file: Path) -> str | None:
     """Writes a sweep file that trains the expected formula and the audited one, or returns why there is none."""
     if not audit.differences or audit.unexplained:
         return "the audit has no explained difference to test"
-    start = _start(expected.formula, expected)
+    start = _choose_start_preset(expected.formula, expected)
     temperature = audit.run["temperature"]
     variants = {}
     audited = audit._trainable or audit.formula
-    for name, formula in (("expected", _with_rewards_of(expected, audited)), ("audited", audited)):
-        settings = translate(formula, start, temperature).settings
+    for name, formula in (("expected", _adopt_audited_rewards(expected, audited)), ("audited", audited)):
+        settings = translate_to_settings(formula, start, temperature).settings
         # The toy task keeps its own length limit.
         variants[name] = [setting for setting in settings if not setting.startswith("rollout.max_response_length")]
     if variants["expected"] == variants["audited"]:
         return "minrl has no setting for any of the differences"
     left_out = [part for part in audit.differences if part in audit.lacking]
     name = re.sub(r"\W+", "_", file.stem, flags=re.ASCII).strip("_") or "audit"
-    write_atomically(file, sweep_text(name, variants, not audit.run["off_policy_updates"], left_out))
+    write_atomically(file, format_sweep_yaml(name, variants, not audit.run["off_policy_updates"], left_out))
     return None
 
 
-def _with_rewards_of(expected: Expected, audited: Formula) -> Formula:
+def _adopt_audited_rewards(expected: ExpectedFormula, audited: GradientFormula) -> GradientFormula:
     """The expected formula with the audited rewards and epsilon, where these do not count as a difference."""
     formula = expected.formula
     advantage, measured = formula.advantage, audited.advantage

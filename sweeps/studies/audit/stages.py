@@ -37,9 +37,15 @@ from minrl.sweeps.studies.audit.arrays import (
     UseInts,
     UseMask,
 )
-from minrl.sweeps.studies.audit.candidates import Advantages, Candidates, KlReward
-from minrl.sweeps.studies.audit.evidence import EXACT, Evidence
-from minrl.sweeps.studies.audit.formula import Advantage, Average, Edges, Ratio, Selection
+from minrl.sweeps.studies.audit.candidates import AdvantageCandidate, FormulaCandidates, KlReward
+from minrl.sweeps.studies.audit.evidence import RELATIVE_TOLERANCE, GradientEvidence
+from minrl.sweeps.studies.audit.formula import (
+    AdvantageForm,
+    AggregationForm,
+    ClipBoundRanges,
+    RatioForm,
+    ResponseSelection,
+)
 from minrl.trainer.algorithm.advantage import STD_EPSILON
 
 MAX_LOG_DISTANCE = 0.05  # a candidate gets an exact test if its weights are about this near
@@ -72,8 +78,8 @@ class TermFit:
     """A KL term or an entropy bonus that gives the measured sizes. Several can give the same ones."""
 
     coefficient: float
-    selection: Selection
-    average: Average
+    selection: ResponseSelection
+    average: AggregationForm
     form: str = ""
     reference: str = "reference"
 
@@ -101,7 +107,7 @@ class PolicyWeights:
 class RatioFit:
     """The result of stage 2: each token with a gradient has its use's `weight` times its own `factor`."""
 
-    ratio: Ratio
+    ratio: RatioForm
     factor: TokenFloats
     weight: UseFloats
 
@@ -110,23 +116,23 @@ class RatioFit:
 class PolicyTerm:
     """The result of stage 3. weight: scale * aggregation * advantage, also for uses whose tokens are all clipped."""
 
-    selection: Selection
-    advantage: Advantage
-    average: Average
+    selection: ResponseSelection
+    advantage: AdvantageForm
+    average: AggregationForm
     scale: float
     weight: UseFloats
 
 
-class Stages:
+class SearchStages:
     """The stages, under the assumption that the trainer has the token mask `mask`."""
 
-    def __init__(self, evidence: Evidence, candidates: Candidates, mask: str) -> None:
+    def __init__(self, evidence: GradientEvidence, candidates: FormulaCandidates, mask: str) -> None:
         self._evidence = evidence
         self._candidates = candidates
         self.mask = mask
         self.is_trained: TokenMask = candidates.masks[mask]
 
-    def _find_selections(self, must_keep: UseMask) -> list[Selection]:
+    def _find_selections(self, must_keep: UseMask) -> list[ResponseSelection]:
         """The filters and signs that keep all of these uses."""
         responses = self._evidence.source[must_keep]
         return [
@@ -140,7 +146,7 @@ class Stages:
     def subtract_kl_terms(self) -> list[PolicyWeights]:
         """The weights that each fitting KL term leaves. The first result assumes that there is no KL term."""
         evidence = self._evidence
-        by_pattern = {b"": PolicyWeights(evidence.weight, EXACT * abs(evidence.weight) + evidence.floor)}
+        by_pattern = {b"": PolicyWeights(evidence.weight, RELATIVE_TOLERANCE * abs(evidence.weight) + evidence.floor)}
         for (form, reference), unmasked_slope in self._candidates.kl_slopes.items():
             slope = unmasked_slope * self.is_trained
             for measured in self._measure_kl_sizes(slope):
@@ -168,7 +174,7 @@ class Stages:
     def _subtract_term(self, sizes: UseFloats, slope: TokenFloats) -> PolicyWeights:
         evidence = self._evidence
         token_sizes: TokenFloats = sizes[evidence.use]
-        noise = EXACT * (abs(evidence.weight) + abs(token_sizes)) + evidence.floor
+        noise = RELATIVE_TOLERANCE * (abs(evidence.weight) + abs(token_sizes)) + evidence.floor
         return PolicyWeights(evidence.weight - token_sizes * slope, noise)
 
     def _measure_kl_sizes(self, slope: TokenFloats) -> Iterator[TermSizes]:
@@ -180,7 +186,7 @@ class Stages:
         yield TermSizes(alone.sizes, np.where(is_all_wrong, alone.errors, np.inf))
         # In any use that is not clipped, the policy term is constant or follows the ratio.
         constant = self._regress_on_slope(slope, self.is_trained.astype(float))
-        by_ratio = self._regress_on_slope(slope, self.is_trained * self._candidates.ratios[Ratio()])
+        by_ratio = self._regress_on_slope(slope, self.is_trained * self._candidates.ratios[RatioForm()])
         fits_ratio: UseMask = np.isfinite(by_ratio.errors)
         yield TermSizes(
             np.where(fits_ratio, by_ratio.sizes, constant.sizes), np.where(fits_ratio, by_ratio.errors, constant.errors)
@@ -197,7 +203,7 @@ class Stages:
         slope_residual = slope - regress(slope, policy_pattern)[evidence.use] * policy_pattern
         weight_residual = evidence.weight - regress(evidence.weight, policy_pattern)[evidence.use] * policy_pattern
         sizes = regress(weight_residual, slope_residual)
-        noise: UseFloats = EXACT * evidence.max_abs_per_use(evidence.weight) + evidence.floor
+        noise: UseFloats = RELATIVE_TOLERANCE * evidence.max_abs_per_use(evidence.weight) + evidence.floor
         spread = evidence.max_abs_per_use(slope_residual)
         is_exact = evidence.max_abs_per_use(weight_residual - sizes[evidence.use] * slope_residual) <= noise
         has_spare_token = evidence.sum_per_use(self.is_trained) >= 3  # any two tokens fit two unknowns
@@ -220,7 +226,7 @@ class Stages:
                     refined = float(weighted_shares @ sizes[agrees] / (weighted_shares @ shares[agrees]))
                     yield TermFit(refined, selection, aggregation), refined * shares
 
-    def find_aggregations(self, selection: Selection, must_count: UseMask) -> dict[Average, UseFloats]:
+    def find_aggregations(self, selection: ResponseSelection, must_count: UseMask) -> dict[AggregationForm, UseFloats]:
         """The aggregations that count all of these uses, each with the share of the loss that it gives a token."""
         aggregations = self._candidates.get_aggregations(selection, self.mask)
         return {aggregation: shares for aggregation, shares in aggregations.items() if shares[must_count].all()}
@@ -232,7 +238,9 @@ class Stages:
             return []
         lengths = evidence.sum_per_use(self.is_trained)
         sizes: UseFloats = evidence.sum_per_use(evidence.entropy_weight) / np.maximum(lengths, 1)
-        errors = 10 * (EXACT * evidence.max_abs_per_use(evidence.weight) + evidence.floor) + 1e-3 * abs(sizes)
+        errors = 10 * (RELATIVE_TOLERANCE * evidence.max_abs_per_use(evidence.weight) + evidence.floor) + 1e-3 * abs(
+            sizes
+        )
         if (evidence.max_abs_per_use(evidence.entropy_weight - sizes[evidence.use] * self.is_trained) > errors).any():
             return None
         measured = TermSizes(sizes, np.where(lengths > 0, errors, np.inf))
@@ -252,10 +260,10 @@ class Stages:
             if (abs(policy.weight - weight[evidence.use] * factor) <= 2 * policy.noise)[is_tested].all():
                 yield RatioFit(ratio, factor, weight)
 
-    def _propose_truncated_ratio(self, policy: PolicyWeights, is_tested: TokenMask) -> dict[Ratio, TokenFloats]:
+    def _propose_truncated_ratio(self, policy: PolicyWeights, is_tested: TokenMask) -> dict[RatioForm, TokenFloats]:
         """At most one candidate: a ratio that is clipped as a weight, as in CISPO, with bounds from the data."""
         evidence = self._evidence
-        ratio = self._candidates.ratios[Ratio()]
+        ratio = self._candidates.ratios[RatioForm()]
         is_near_one = is_tested & (abs(np.log(ratio)) < 0.03)  # no bound acts here, so these show their use's weight
         sums = evidence.sum_per_use(np.where(is_near_one, policy.weight / ratio, 0.0))
         use_weight: TokenFloats = (sums / np.maximum(evidence.sum_per_use(is_near_one), 1))[evidence.use]
@@ -271,7 +279,7 @@ class Stages:
         if low is None and high is None:
             return {}
         return {
-            Ratio("truncated", positive=(low, high), negative=(low, high)): ratio.clip(low or 0.0, high or math.inf)
+            RatioForm("truncated", positive=(low, high), negative=(low, high)): ratio.clip(low or 0.0, high or math.inf)
         }
 
     # --- stage 3: advantage and aggregation ---------------------------------------------------------------------------
@@ -340,13 +348,13 @@ class Stages:
             has_spare_row = len(np.unique(abs(rows), axis=0)) > len(predictors)
             if has_spare_row and np.linalg.matrix_rank(rows, 1e-4) == len(predictors):
                 factors = np.linalg.lstsq(rows, targets, rcond=None)[0]
-                if abs(rows @ factors - targets).max() <= EXACT * abs(targets).max() and factors[0]:
+                if abs(rows @ factors - targets).max() <= RELATIVE_TOLERANCE * abs(targets).max() and factors[0]:
                     estimates.append(float(-factors[1] / factors[0]))
         return estimates
 
     # --- stage 4: clip ------------------------------------------------------------------------------------------------
 
-    def locate_clip(self, factor: TokenFloats, weight: UseFloats, policy: PolicyWeights) -> Edges | None:
+    def locate_clip(self, factor: TokenFloats, weight: UseFloats, policy: PolicyWeights) -> ClipBoundRanges | None:
         """The range of each bound: between the last ratio with a gradient and the first without. None if no clip fits.
 
         factor: the ratio. weight: what a use's tokens would have at a ratio of 1.
@@ -357,7 +365,9 @@ class Stages:
         for sign, has_sign in (("positive", token_weight > 0), ("negative", token_weight < 0)):
             unclipped = np.append(factor[has_sign & policy.has_gradient], 1.0)
             clipped = factor[has_sign & is_clipped]
-            if ((clipped > unclipped.min() - EXACT) & (clipped < unclipped.max() + EXACT)).any():
+            if (
+                (clipped > unclipped.min() - RELATIVE_TOLERANCE) & (clipped < unclipped.max() + RELATIVE_TOLERANCE)
+            ).any():
                 return None
             edges[f"{sign} low"] = float(clipped[clipped < 1].max(initial=0.0)), float(unclipped.min())
             edges[f"{sign} high"] = float(unclipped.max()), float(clipped[clipped > 1].min(initial=math.inf))
@@ -376,7 +386,7 @@ def _centre_rows(values: Floats) -> Floats:
 
 
 def _fit_scale_and_epsilon(
-    advantages: Advantages, shares: UseFloats, weight: UseFloats, noise: UseFloats
+    advantages: AdvantageCandidate, shares: UseFloats, weight: UseFloats, noise: UseFloats
 ) -> tuple[float, float] | None:
     """The roundest scale and epsilon for which scale * shares * advantages is `weight`; None if there are none."""
     is_nonzero: UseMask = weight != 0

@@ -22,10 +22,10 @@ from minrl.analysis.runs.pool import pool
 from minrl.analysis.runs.untrained import with_untrained
 from minrl.core.errors import ConfigError, nearest
 from minrl.core.text_table import TextTable
-from minrl.sweeps.file.spec import SweepSpec, find_spec, load_spec
+from minrl.sweeps.file.spec import SweepSpec, find_sweep_file, load_spec
 from minrl.sweeps.planning.estimate.totals import describe_cost
-from minrl.sweeps.planning.trials import Trial, describe, expand
-from minrl.sweeps.storage.sharing import finished
+from minrl.sweeps.planning.trials import PlannedTrial, build_plan, expand_to_trials
+from minrl.sweeps.storage.sharing import find_reusable_trials
 
 
 @dataclass(frozen=True)
@@ -37,7 +37,7 @@ class ClaimTrials:
     units: int
 
 
-def print_asked(claims_file: str, sweeps: Sequence[str], runs_dir: Path, console: Console) -> None:
+def print_required_trials(claims_file: str, sweeps: Sequence[str], runs_dir: Path, console: Console) -> None:
     """Prints the claims in `claims_file` with the trials that each needs, and the cost of unfinished trials.
 
     sweeps: names of sweep files; by default those that the claims name.
@@ -49,15 +49,17 @@ def print_asked(claims_file: str, sweeps: Sequence[str], runs_dir: Path, console
     sweep_names = sweeps or tuple(dict.fromkeys(sweep for claim in catalogue.claims for sweep in claim.sweeps))
     if not sweep_names:
         raise ConfigError(f"{path}: no claim names its sweeps: add `sweeps: [...]`, or name sweep files before --check")
-    plans = {spec.name: (spec, expand(spec, missing=[], runs_dir=runs_dir)) for spec in _specs(sweep_names)}
-    requirements = asked(catalogue, [_planned(*plan) for plan in plans.values()], str(path))
+    plans = {
+        spec.name: (spec, expand_to_trials(spec, missing=[], runs_dir=runs_dir)) for spec in _load_specs(sweep_names)
+    }
+    requirements = list_required_trials(catalogue, [_build_runs_from_plan(*plan) for plan in plans.values()], str(path))
     rows = [
         (required.claim.id, required.claim.statement, len(required.trials), required.units) for required in requirements
     ]
     console.print(TextTable(["claim", "", "trials", "units"], rows, title=catalogue.title, framed=True))
     trials = {trial.identity.trial_id: trial for _, plan in plans.values() for trial in plan}
     needed = {name: trials[name] for required in requirements for name in sorted(required.trials)}
-    done = finished(list(needed.values()), runs_dir)
+    done = find_reusable_trials(list(needed.values()), runs_dir)
     remaining = [trial for name, trial in needed.items() if name not in done]
     summary = f"{len(needed)} different trials, {len(done)} done"
     if remaining:
@@ -66,14 +68,16 @@ def print_asked(claims_file: str, sweeps: Sequence[str], runs_dir: Path, console
     console.print(summary, soft_wrap=True)
 
 
-def asked(catalogue: Catalogue, sources: Sequence[Runs], error_prefix: str) -> list[ClaimTrials]:
+def list_required_trials(catalogue: Catalogue, sources: Sequence[Runs], error_prefix: str) -> list[ClaimTrials]:
     """What each claim needs from planned runs, including its secondary tests."""
     catalogue = catalogue.with_allowed_differences(studied(sources))
     runs = with_untrained(pool(sources), catalogue.roles.values())
-    return [_asked(claim, runs, catalogue, f"{error_prefix}: claim {claim.id}") for claim in catalogue.claims]
+    return [
+        _find_claim_trials(claim, runs, catalogue, f"{error_prefix}: claim {claim.id}") for claim in catalogue.claims
+    ]
 
 
-def _asked(claim: Claim, runs: Runs, catalogue: Catalogue, error_prefix: str) -> ClaimTrials:
+def _find_claim_trials(claim: Claim, runs: Runs, catalogue: Catalogue, error_prefix: str) -> ClaimTrials:
     trials: set[str] = set()
     units: list[int] = []
     for test in (*claim.tests, *claim.beside):
@@ -89,13 +93,13 @@ def _asked(claim: Claim, runs: Runs, catalogue: Catalogue, error_prefix: str) ->
     return ClaimTrials(claim, frozenset(trials), min(units))
 
 
-def _specs(names: Iterable[str]) -> list[SweepSpec]:
-    return [load_spec(find_spec(name)) for name in names]
+def _load_specs(names: Iterable[str]) -> list[SweepSpec]:
+    return [load_spec(find_sweep_file(name)) for name in names]
 
 
-def _planned(spec: SweepSpec, trials: Sequence[Trial]) -> Runs:
+def _build_runs_from_plan(spec: SweepSpec, trials: Sequence[PlannedTrial]) -> Runs:
     planned = [
         Planned(trial.identity.trial_id, trial.identity.variant, trial.identity.seed, trial.identity.axes, trial.config)
         for trial in trials
     ]
-    return planned_runs(spec.name, describe(spec, trials, ""), planned)
+    return planned_runs(spec.name, build_plan(spec, trials, ""), planned)

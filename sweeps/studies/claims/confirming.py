@@ -17,13 +17,13 @@ from minrl.analysis.runs.source import open_source
 from minrl.analysis.statistics.means import LEAST
 from minrl.core import keys
 from minrl.core.errors import ConfigError
-from minrl.sweeps.file.spec import LONGEST_LABEL, SweepSpec, parse_spec
-from minrl.sweeps.planning.trials import all_seeds, read_plan
-from minrl.sweeps.running.preparation import Confirmation, Submission
-from minrl.sweeps.studies.claims.deciding import compared_variants
+from minrl.sweeps.file.spec import MAX_LABEL_LENGTH, SweepSpec, parse_spec
+from minrl.sweeps.planning.trials import list_all_seeds, read_plan
+from minrl.sweeps.running.preparation import ClaimConfirmation, Submission
+from minrl.sweeps.studies.claims.deciding import list_compared_variants
 
 
-def confirmation(submission: Submission, claim_list: str, file: str | None) -> Submission:
+def plan_confirmation_sweep(submission: Submission, claim_list: str, file: str | None) -> Submission:
     """Builds the submission that trains the added seeds to confirm the claims in `claim_list`.
 
     Raises `ConfigError` if the sweep lacks a variant of the claims, or if results of these seeds may be known.
@@ -32,19 +32,21 @@ def confirmation(submission: Submission, claim_list: str, file: str | None) -> S
     seeds = submission.added_seeds
     claims = claim_ids(claim_list, "--confirm")
     if len(seeds) < LEAST:
-        raise ConfigError(f"--confirm needs at least {LEAST} new seeds: add --add-seeds {_free(submission)}")
+        raise ConfigError(
+            f"--confirm needs at least {LEAST} new seeds: add --add-seeds {_suggest_unused_seeds(submission)}"
+        )
     catalogue = load_claims(find_claims(file, [spec.name]))
     declared = declaration(catalogue, claims)
     name = confirmation_name(spec.name, seeds)
-    if len(name) > LONGEST_LABEL:
-        raise ConfigError(f"the name {name} has more than {LONGEST_LABEL} characters: shorten the sweep's name")
-    needed = spec.list_needed_variants(compared_variants(claims, catalogue, spec))
+    if len(name) > MAX_LABEL_LENGTH:
+        raise ConfigError(f"the name {name} has more than {MAX_LABEL_LENGTH} characters: shorten the sweep's name")
+    needed = spec.list_needed_variants(list_compared_variants(claims, catalogue, spec))
     plan = read_plan(submission.runs_dir / name)
     resumes = plan is not None and (declared_in(plan), set(plan["seeds"])) == (declared, set(seeds))
-    if not resumes and (used := _used(submission) & set(seeds)):
+    if not resumes and (used := _list_used_seeds(submission) & set(seeds)):
         raise ConfigError(
             f"results of seed {seed_range(used)} may be known, so they cannot confirm these claims: "
-            f"use --add-seeds {_free(submission)}"
+            f"use --add-seeds {_suggest_unused_seeds(submission)}"
         )
     confirmation_spec = replace(
         spec,
@@ -52,11 +54,11 @@ def confirmation(submission: Submission, claim_list: str, file: str | None) -> S
         seeds=seeds,
         variants={label: settings for label, settings in spec.variants.items() if label in needed},
     )
-    confirms = Confirmation(spec.name, declared, f"claims {name}{claims_option(catalogue.file, [name])}")
+    confirms = ClaimConfirmation(spec.name, declared, f"claims {name}{claims_option(catalogue.file, [name])}")
     return replace(submission, spec=confirmation_spec, added_seeds=(), confirms=confirms)
 
 
-def spec_in_archive(archive: str, runs_dir: Path) -> SweepSpec:
+def read_spec_from_archive(archive: str, runs_dir: Path) -> SweepSpec:
     """The sweep of an archive, so that its claims can be confirmed without its file.
 
     Raises `ConfigError` for runs of another trainer, and if the archive has several sweeps.
@@ -69,14 +71,14 @@ def spec_in_archive(archive: str, runs_dir: Path) -> SweepSpec:
     return parse_spec({"name": first_sweep(runs.sweep), **content}, archive)
 
 
-def _used(submission: Submission) -> set[int]:
+def _list_used_seeds(submission: Submission) -> set[int]:
     """The seeds of the sweep and of its earlier confirmations."""
     spec = submission.spec
     others = [folder for folder in submission.runs_dir.glob(f"{spec.name}_*") if first_sweep(folder.name) == spec.name]
     earlier = (seed for folder in others for seed in (read_plan(folder) or {}).get("seeds", ()))
-    return {*all_seeds(spec, submission.sweep_dir, ()), *earlier}
+    return {*list_all_seeds(spec, submission.sweep_dir, ()), *earlier}
 
 
-def _free(submission: Submission) -> str:
-    first = max(_used(submission)) + 1
+def _suggest_unused_seeds(submission: Submission) -> str:
+    first = max(_list_used_seeds(submission)) + 1
     return f"{first}-{first + max(LEAST, len(submission.added_seeds)) - 1}"

@@ -33,17 +33,17 @@ from minrl.core.commands import with_commands
 from minrl.core.errors import ConfigError
 from minrl.core.nonfatal import warn_on_error
 from minrl.sweeps.file.spec import SweepSpec
-from minrl.sweeps.planning.ledger import FINISHED, read_ledger
-from minrl.sweeps.planning.trials import all_seeds, read_plan
-from minrl.sweeps.ray_tune.submission import submit
+from minrl.sweeps.planning.ledger import FINISHED_STATES, read_ledger
+from minrl.sweeps.planning.trials import list_all_seeds, read_plan
+from minrl.sweeps.ray_tune.submission import submit_sweep
 from minrl.sweeps.running.preparation import Submission
-from minrl.sweeps.running.repair.syncing import sync
-from minrl.sweeps.studies.reevaluation import reevaluate
+from minrl.sweeps.running.repair.syncing import sync_to_mlflow
+from minrl.sweeps.studies.reevaluation import reevaluate_sweep
 from minrl.trainer.evaluation.size import EvaluationSize, final_evaluation_size
 from minrl.trainer.records.directory import TrialRecord
 from minrl.trainer.records.reevaluation import read_final_eval_settings
 
-EVERY = 2  # seeds that are added between two tests
+SEEDS_PER_LOOK = 2  # seeds that are added between two tests
 
 
 def submit_until_decided(
@@ -63,24 +63,24 @@ def submit_until_decided(
         raise ConfigError("--until-decided adds the seeds itself: leave out --add-seeds")
     if max_seeds is None:
         raise ConfigError("--until-decided needs --max-seeds: the looks are planned before the first")
-    _check(claims, catalogue, spec)
-    seed_counts = looks(len(spec.seeds), max_seeds)
-    _check_plan(submission, seed_counts)
-    num_existing = len(all_seeds(spec, submission.sweep_dir, ()))
-    evaluation, can_choose = _chosen(submission)
+    _check_claims_testable(claims, catalogue, spec)
+    seed_counts = plan_interim_seed_counts(len(spec.seeds), max_seeds)
+    _check_looks_match_plan(submission, seed_counts)
+    num_existing = len(list_all_seeds(spec, submission.sweep_dir, ()))
+    evaluation, can_choose = _read_chosen_evaluation(submission)
     for num_seeds in seed_counts:
         if num_seeds < num_existing:  # already tested and undecided, so the sweep resumes here
             continue
         added_seeds = islice(count(max(spec.seeds) + 1), num_seeds - len(spec.seeds))
-        exit_code = submit(replace(submission, added_seeds=tuple(added_seeds), looks=seed_counts), console)
+        exit_code = submit_sweep(replace(submission, added_seeds=tuple(added_seeds), looks=seed_counts), console)
         if exit_code:
             return exit_code
         if can_choose:
-            evaluation = _choose(*_judged(submission, claims, catalogue), console)
+            evaluation = _choose_evaluation_size(*_test_claims(submission, claims, catalogue), console)
             can_choose = False
-        if evaluation is not None and (exit_code := _evaluate(submission, evaluation, console)):
+        if evaluation is not None and (exit_code := _reevaluate_and_sync(submission, evaluation, console)):
             return exit_code
-        source, verdicts = _judged(submission, claims, catalogue)
+        source, verdicts = _test_claims(submission, claims, catalogue)
         with warn_on_error("the display of the verdicts"):
             for verdict in with_outlooks(verdicts, Advice([source], catalogue)):
                 result = sentence(
@@ -95,21 +95,21 @@ def submit_until_decided(
     return 0
 
 
-def looks(planned: int, max_seeds: int) -> tuple[int, ...]:
+def plan_interim_seed_counts(planned: int, max_seeds: int) -> tuple[int, ...]:
     """The numbers of seeds at which claims are tested: ``(5, 7, 9, 10)`` from 5 to 10."""
     if max_seeds <= planned:
         raise ConfigError(f"--max-seeds {max_seeds} leaves nothing to add to the {planned} seeds of the sweep file")
-    return (*range(planned, max_seeds, EVERY), max_seeds)
+    return (*range(planned, max_seeds, SEEDS_PER_LOOK), max_seeds)
 
 
-def _chosen(submission: Submission) -> tuple[EvaluationSize | None, bool]:
+def _read_chosen_evaluation(submission: Submission) -> tuple[EvaluationSize | None, bool]:
     """The evaluation that an earlier command has chosen, and whether it can still be chosen.
 
     If the first seeds are done, or seeds were added, the claims may have been tested, so it is too late.
     """
     rows = read_ledger(submission.sweep_dir)
     initial_rows = [row for row in rows if row.seed in submission.spec.seeds]
-    done = [TrialRecord(row.path) for row in initial_rows if row.standing in FINISHED]
+    done = [TrialRecord(row.path) for row in initial_rows if row.standing in FINISHED_STATES]
     for record in done:
         size = read_final_eval_settings(record)
         configured = final_evaluation_size(record.config())
@@ -118,7 +118,7 @@ def _chosen(submission: Submission) -> tuple[EvaluationSize | None, bool]:
     return None, not rows or len(done) < len(initial_rows) == len(rows)
 
 
-def _choose(source: Runs, verdicts: Sequence[ClaimVerdict], console: Console) -> EvaluationSize | None:
+def _choose_evaluation_size(source: Runs, verdicts: Sequence[ClaimVerdict], console: Console) -> EvaluationSize | None:
     """The evaluation that saves time compared with more seeds; None if that of the trials is precise enough."""
     responses = None
     with warn_on_error("the estimate of the evaluation's size"):
@@ -130,12 +130,12 @@ def _choose(source: Runs, verdicts: Sequence[ClaimVerdict], console: Console) ->
     return EvaluationSize(responses, problems_to_ask(source))
 
 
-def _evaluate(submission: Submission, size: EvaluationSize, console: Console) -> int:
+def _reevaluate_and_sync(submission: Submission, size: EvaluationSize, console: Console) -> int:
     """Evaluates all trials that have no evaluation of this size yet, and updates MLflow. Returns the exit code."""
     spec = submission.spec
     storage = submission.storage
     address = submission.address if storage is None else None  # with storage, this machine evaluates
-    exit_code = reevaluate(
+    exit_code = reevaluate_sweep(
         spec.name,
         size,
         submission.runs_dir,
@@ -147,24 +147,26 @@ def _evaluate(submission: Submission, size: EvaluationSize, console: Console) ->
     )
     if exit_code or submission.uri is None:
         return exit_code
-    return sync([spec.name], submission.runs_dir, submission.uri, console)
+    return sync_to_mlflow([spec.name], submission.runs_dir, submission.uri, console)
 
 
-def _judged(submission: Submission, claims: Collection[int], catalogue: Catalogue) -> tuple[Runs, list[ClaimVerdict]]:
+def _test_claims(
+    submission: Submission, claims: Collection[int], catalogue: Catalogue
+) -> tuple[Runs, list[ClaimVerdict]]:
     """The sweep's runs, and the verdicts on `claims`."""
     [source] = open_sources([submission.spec.name], submission.runs_dir, submission.uri)
     return source, judge([source], catalogue, only=claims)
 
 
-def _check(claims: Collection[int], catalogue: Catalogue, spec: SweepSpec) -> None:
+def _check_claims_testable(claims: Collection[int], catalogue: Catalogue, spec: SweepSpec) -> None:
     known = [claim.id for claim in catalogue.claims]
     for number in claims:
         if number not in known:
             raise ConfigError(f"--until-decided {number}: the claims are {', '.join(map(str, known))}")
-    compared_variants(claims, catalogue, spec)
+    list_compared_variants(claims, catalogue, spec)
 
 
-def compared_variants(claims: Collection[int], catalogue: Catalogue, spec: SweepSpec) -> set[str]:
+def list_compared_variants(claims: Collection[int], catalogue: Catalogue, spec: SweepSpec) -> set[str]:
     """The variants that these claims compare. Raises `ConfigError` if the sweep lacks one."""
     variants: set[str] = set()
     for claim in catalogue.claims:
@@ -179,7 +181,7 @@ def compared_variants(claims: Collection[int], catalogue: Catalogue, spec: Sweep
     return variants
 
 
-def _check_plan(submission: Submission, seed_counts: tuple[int, ...]) -> None:
+def _check_looks_match_plan(submission: Submission, seed_counts: tuple[int, ...]) -> None:
     plan = read_plan(submission.sweep_dir)
     if plan is None or tuple(plan.get("looks", ())) == seed_counts:
         return

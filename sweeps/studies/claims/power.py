@@ -18,7 +18,7 @@ from minrl.analysis.statistics.power import POWER
 from minrl.core.durations import duration
 from minrl.core.errors import ConfigError
 
-AFFORDABLE = 30  # seeds; a larger study is not suggested
+MAX_SUGGESTED_SEEDS = 30  # seeds; a larger study is not suggested
 
 
 def describe_seeds_needed(sweep: str, final_k: int | None, source: Runs) -> str | None:
@@ -26,19 +26,19 @@ def describe_seeds_needed(sweep: str, final_k: int | None, source: Runs) -> str 
 
     source: similar runs, which show how much results vary.
 
-    None if there are no claims about their variants, or if the claims need more than `AFFORDABLE` seeds.
+    None if there are no claims about their variants, or if the claims need more than `MAX_SUGGESTED_SEEDS` seeds.
     """
     offered = sorted({*OFFERED, final_k}) if final_k else OFFERED
     try:
-        plans = plans_for_new_study(source, load_claims(find_claims(None, [sweep])), offered)
+        plans = plan_seeds_for_new_study(source, load_claims(find_claims(None, [sweep])), offered)
     except ConfigError:  # the variants have the names of the claims' roles, but other settings
         return None
-    if not plans or max(plan.units for plan in plans) > AFFORDABLE:
+    if not plans or max(plan.units for plan in plans) > MAX_SUGGESTED_SEEDS:
         return None
-    return _told(plans)
+    return _describe_seed_plans(plans)
 
 
-def plans_for_new_study(source: Runs, catalogue: Catalogue, offered: Iterable[int]) -> list[SeedPlan]:
+def plan_seeds_for_new_study(source: Runs, catalogue: Catalogue, offered: Iterable[int]) -> list[SeedPlan]:
     """A plan with 80% power for each claim on final accuracy, all with the same precision of the final evaluation.
 
     It is the precision with which they take the least time together, if results vary as in `source`.
@@ -48,14 +48,14 @@ def plans_for_new_study(source: Runs, catalogue: Catalogue, offered: Iterable[in
     Empty if `source` has too few seeds, or does not show how much responses vary.
     """
     cost = cost_of(source)
-    verdicts = _on_final_accuracy(source, catalogue) if cost.response else []
+    verdicts = _test_final_accuracy_claims(source, catalogue) if cost.response else []
     options = [[plan_with(responses, verdict, source, cost) for verdict in verdicts] for responses in offered]
     # With fewer responses, a claim may need too many seeds for any plan.
     plans = [[plan for plan in option if plan is not None] for option in options]
     return min(plans, key=lambda option: (-len(option), sum(plan.seconds for plan in option)), default=[])
 
 
-def _on_final_accuracy(source: Runs, catalogue: Catalogue) -> list[ClaimVerdict]:
+def _test_final_accuracy_claims(source: Runs, catalogue: Catalogue) -> list[ClaimVerdict]:
     """The verdicts on claims on final accuracy, if it is known how much their responses vary."""
     widths = Widths([source])
     ids = [claim.id for claim in catalogue.claims if any(test.endpoint in ENDS for test in claim.tests)]
@@ -67,16 +67,16 @@ def _on_final_accuracy(source: Runs, catalogue: Catalogue) -> list[ClaimVerdict]
     ]
 
 
-def _told(plans: Sequence[SeedPlan]) -> str:
+def _describe_seed_plans(plans: Sequence[SeedPlan]) -> str:
     seeds = sorted(plan.units for plan in plans)
     seconds = sorted(plan.seconds for plan in plans)
     qualifier = " (depending on the claim)" if seeds[0] < seeds[-1] else ""
     return (
         f"{POWER:.0%} power for the smallest relevant difference in final accuracy needs "
-        f"{_range(str(seeds[0]), str(seeds[-1]))} seeds{qualifier} with evaluation.final_k={plans[0].responses}: "
-        f"about {_range(duration(seconds[0]), duration(seconds[-1]))} at the speed of earlier runs"
+        f"{_format_range(str(seeds[0]), str(seeds[-1]))} seeds{qualifier} with evaluation.final_k={plans[0].responses}: "
+        f"about {_format_range(duration(seconds[0]), duration(seconds[-1]))} at the speed of earlier runs"
     )
 
 
-def _range(low: str, high: str) -> str:
+def _format_range(low: str, high: str) -> str:
     return low if low == high else f"{low} to {high}"

@@ -11,15 +11,15 @@ import torch
 from torch import Tensor
 
 from minrl.analysis.runs.explanation import ENTROPY, GRADED_KINDS, KINDS, LENGTH
-from minrl.sweeps.studies.explain.sketch import Sketch
-from minrl.sweeps.studies.explain.variants import Batch, Loss, Variant
+from minrl.sweeps.studies.explain.sketch import GradientProjector
+from minrl.sweeps.studies.explain.variants import ExplainedVariant, LossSlopes, SharedBatch
 from minrl.trainer.config import TrialConfig
 from minrl.trainer.config.choices import Reward
 from minrl.trainer.rollout import Group, Verdict
 
 
 @dataclass(frozen=True)
-class Gradients:
+class VariantGradients:
     """One variant on one batch, on the sampled weights. All are of clipped gradients.
 
     by_kind [kinds, weights]: the sum over its updates. squares [weights]: the sum of their squares.
@@ -36,19 +36,19 @@ class Gradients:
 class BatchGradients:
     """One batch. probes: the gradient [weights] of each quantity. levels: their values. counts: responses by kind."""
 
-    variants: Mapping[str, Gradients]
+    variants: Mapping[str, VariantGradients]
     probes: Mapping[str, Tensor]
     levels: Mapping[str, float]
     counts: Sequence[int]
 
 
-def kind_names(config: TrialConfig) -> tuple[str, ...]:
+def get_response_kind_names(config: TrialConfig) -> tuple[str, ...]:
     return GRADED_KINDS if config.algorithm.reward is Reward.score else KINDS
 
 
-def kinds_of(groups: Sequence[Group], config: TrialConfig) -> list[int]:
+def classify_responses(groups: Sequence[Group], config: TrialConfig) -> list[int]:
     """Returns each response's kind, as an index into `get_response_kind_names`."""
-    is_graded = kind_names(config) == GRADED_KINDS
+    is_graded = get_response_kind_names(config) == GRADED_KINDS
     values = [
         (is_graded and group.scores) or [verdict is Verdict.correct for verdict in group.verdicts] for group in groups
     ]
@@ -62,7 +62,7 @@ def kinds_of(groups: Sequence[Group], config: TrialConfig) -> list[int]:
     return kinds
 
 
-def score_function(groups: Sequence[Group], values: Sequence[float]) -> Loss:
+def compute_score_function_slopes(groups: Sequence[Group], values: Sequence[float]) -> LossSlopes:
     """Slopes that give the gradient of the mean of `values`, with the others of each group as the baseline."""
     slopes: dict[int, Tensor] = {}
     mean = fmean(values)
@@ -75,7 +75,9 @@ def score_function(groups: Sequence[Group], values: Sequence[float]) -> Loss:
     return slopes
 
 
-def probes_of(groups: Sequence[Group], entropies: Sequence[Tensor]) -> tuple[dict[str, Loss], dict[str, float]]:
+def build_length_entropy_probes(
+    groups: Sequence[Group], entropies: Sequence[Tensor]
+) -> tuple[dict[str, LossSlopes], dict[str, float]]:
     """The slopes and values of the mean length, and of the mean entropy of a token, as `rollout/entropy` has it.
 
     An update changes the entropy in two ways: at the same prefixes, and by making other responses likely.
@@ -85,21 +87,29 @@ def probes_of(groups: Sequence[Group], entropies: Sequence[Tensor]) -> tuple[dic
     entropy = torch.cat(list(entropies)).mean().item()
     excess_entropy = [(per_token.sum().item() - entropy * len(per_token)) / length for per_token in entropies]
     direct = torch.tensor([[0.0], [1 / sum(lengths)]])
-    entropy_slopes = {index: slopes + direct for index, slopes in score_function(groups, excess_entropy).items()}
-    return {LENGTH: score_function(groups, lengths), ENTROPY: entropy_slopes}, {LENGTH: length, ENTROPY: entropy}
+    entropy_slopes = {
+        index: slopes + direct for index, slopes in compute_score_function_slopes(groups, excess_entropy).items()
+    }
+    return {LENGTH: compute_score_function_slopes(groups, lengths), ENTROPY: entropy_slopes}, {
+        LENGTH: length,
+        ENTROPY: entropy,
+    }
 
 
-def measure(
-    batch: Batch, losses: Mapping[str, Sequence[Loss]], variants: Mapping[str, Variant], sketch: Sketch
+def compute_batch_gradients(
+    batch: SharedBatch,
+    losses: Mapping[str, Sequence[LossSlopes]],
+    variants: Mapping[str, ExplainedVariant],
+    sketch: GradientProjector,
 ) -> BatchGradients:
     """Computes the sketched gradients of all variants and probes. `losses` has each variant's loss for each update."""
     groups, config = batch.groups, batch.parts.config
     rollouts = [rollout for group in groups for rollout in group.rollouts]
-    kinds = kinds_of(groups, config)
-    probes, levels = probes_of(groups, batch.score(rollouts).entropies)
+    kinds = classify_responses(groups, config)
+    probes, levels = build_length_entropy_probes(groups, batch.score(rollouts).entropies)
     rows = [*probes.values(), *(loss for variant_losses in losses.values() for loss in variant_losses)]
     gradients = torch.zeros(len(rows), len(KINDS), sketch.width)
-    for (kind, _), indices in _blocks(groups, kinds, config.trainer.updates_per_step).items():
+    for (kind, _), indices in _group_by_kind_and_mini_batch(groups, kinds, config.trainer.updates_per_step).items():
         used_rows = [number for number, row in enumerate(rows) if not row.keys().isdisjoint(indices)]
         zeros = {index: torch.zeros(2, len(rollouts[index].response_ids)) for index in indices}
         slopes = torch.stack(
@@ -109,7 +119,7 @@ def measure(
     probe_gradients, *variant_gradients = gradients.split([len(probes), *map(len, losses.values())])
     return BatchGradients(
         {
-            name: _clipped(by_update, variants[name], sketch)
+            name: _clip_and_sum_gradients(by_update, variants[name], sketch)
             for name, by_update in zip(losses, variant_gradients, strict=True)
         },
         dict(zip(probes, probe_gradients[..., : sketch.size].sum(1), strict=True)),
@@ -118,7 +128,9 @@ def measure(
     )
 
 
-def _blocks(groups: Sequence[Group], kinds: Sequence[int], updates: int) -> dict[tuple[int, int], list[int]]:
+def _group_by_kind_and_mini_batch(
+    groups: Sequence[Group], kinds: Sequence[int], updates: int
+) -> dict[tuple[int, int], list[int]]:
     """The responses of one kind in one usual mini-batch. The slopes of all variants have a small basis on them."""
     mini_batch_ids = [number * updates // len(groups) for number, group in enumerate(groups) for _ in group.rollouts]
     blocks = defaultdict(list)
@@ -127,9 +139,13 @@ def _blocks(groups: Sequence[Group], kinds: Sequence[int], updates: int) -> dict
     return blocks
 
 
-def _clipped(by_update: Tensor, variant: Variant, sketch: Sketch) -> Gradients:
+def _clip_and_sum_gradients(
+    by_update: Tensor, variant: ExplainedVariant, sketch: GradientProjector
+) -> VariantGradients:
     """Clips each update in `by_update` [updates, kinds, width] like `torch.nn.utils.clip_grad_norm_`, and sums them."""
     factors = (variant.config.optim.grad_clip / (sketch.estimate_norms(by_update.sum(1)) + 1e-6)).clamp(max=1)
     clipped = by_update[..., : sketch.size] * factors[:, None, None]
     scaled = clipped * clipped.new_tensor(variant.lr_scales)[:, None, None]
-    return Gradients(scaled.sum(0), clipped.sum(1).square().sum(0), len(by_update), fmean(variant.lr_scales or [1.0]))
+    return VariantGradients(
+        scaled.sum(0), clipped.sum(1).square().sum(0), len(by_update), fmean(variant.lr_scales or [1.0])
+    )

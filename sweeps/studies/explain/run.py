@@ -16,17 +16,24 @@ from minrl.core.durations import duration
 from minrl.core.errors import ConfigError
 from minrl.core.seeds import derive
 from minrl.sweeps.studies.explain import estimates
-from minrl.sweeps.studies.explain.batches import BatchGradients, kind_names, measure
-from minrl.sweeps.studies.explain.sketch import Sketch
-from minrl.sweeps.studies.explain.source import Source, baseline_of, find_source, load, sampling_seconds, spec_of
+from minrl.sweeps.studies.explain.batches import BatchGradients, compute_batch_gradients, get_response_kind_names
+from minrl.sweeps.studies.explain.sketch import GradientProjector
+from minrl.sweeps.studies.explain.source import (
+    SourceCheckpoint,
+    choose_baseline_variant,
+    estimate_sampling_seconds,
+    find_source_checkpoint,
+    load_source_policy,
+    load_spec_to_explain,
+)
 from minrl.sweeps.studies.explain.variants import (
-    Batch,
-    Loss,
+    ExplainedVariant,
+    LossSlopes,
     NotExplainedError,
-    Variant,
-    find_other_rules,
-    unseen,
-    why_not,
+    SharedBatch,
+    find_differing_episode_rules,
+    find_unsupported_reason,
+    list_unobservable_differences,
 )
 from minrl.trainer.algorithm.smoke_test import warn_once
 from minrl.trainer.config import TrialConfig
@@ -41,14 +48,14 @@ from minrl.trainer.trial.build import close_components
 
 log = logging.getLogger(__name__)
 
-LEAST_BATCHES, MOST_BATCHES = 6, 200  # with fewer, no test of signs can reach 5%
-USUAL_RESPONSES = 16_384  # at most, unless the least number of batches has more
-LONG_S = 600
-VALUES, LEAST_WEIGHTS = 2**27, 2**14  # all stored gradients together have 0.5 GB
+MIN_BATCHES, MAX_BATCHES = 6, 200  # with fewer, no test of signs can reach 5%
+DEFAULT_MAX_RESPONSES = 16_384  # at most, unless the least number of batches has more
+SLOW_SAMPLING_S = 600
+MAX_STORED_VALUES, MIN_SKETCH_SIZE = 2**27, 2**14  # all stored gradients together have 0.5 GB
 
 
 @dataclass(frozen=True)
-class Request:
+class ExplainRequest:
     """The arguments of `minrl explain`."""
 
     sweep: str
@@ -62,41 +69,43 @@ class Request:
 
 
 @dataclass
-class Laboratory:
+class GradientLab:
     """A loaded checkpoint, and the variants that can be explained there. left_out: why each of the others cannot."""
 
-    source: Source
+    source: SourceCheckpoint
     runs_dir: Path
     weights: int
     left_out: dict[str, str] = field(default_factory=dict)
 
     def __post_init__(self) -> None:
-        self.parts, base = load(self.source, self.runs_dir)
+        self.parts, base = load_source_policy(self.source, self.runs_dir)
         config, device = self.parts.config, pick_device(self.parts.config)
         rollout = config.rollout
         self._passes = MicroBatchRunner(
             config.engine, rollout.max_response_length, device, temperature=rollout.temperature
         )
         assert isinstance(self.parts.engine, TorchEngine)
-        self.sketch = Sketch(self.parts.engine.policy, self._passes, self.weights, derive(config.seed, "sketch"))
-        self._variants: dict[str, Variant] = {}
+        self.sketch = GradientProjector(
+            self.parts.engine.policy, self._passes, self.weights, derive(config.seed, "sketch")
+        )
+        self._variants: dict[str, ExplainedVariant] = {}
         for name, variant in self.source.variants.items():
-            if reason := why_not(variant):
+            if reason := find_unsupported_reason(variant):
                 self.left_out[name] = reason
                 continue
             others = {other: resolve_frozen_model_path(other, path) for other, path in variant.model.others.items()}
-            self._variants[name] = Variant(
+            self._variants[name] = ExplainedVariant(
                 variant, FrozenModels(replace(config, model=variant.model), base, others, device)
             )
 
-    def make_batch(self, number: int) -> Batch:
+    def make_batch(self, number: int) -> SharedBatch:
         """Makes a batch with its own problems and seed. It has the checkpoint's step, for methods with a schedule."""
         config = replace(self.parts.config, seed=derive(self.parts.config.seed, "explain", number))
         order = ProblemOrder(self.parts.order.problems, config.rollout.prompts_per_step, config.seed)
-        return Batch(replace(self.parts, config=config, order=order), self.source.step or 1)
+        return SharedBatch(replace(self.parts, config=config, order=order), self.source.step or 1)
 
-    def measure_gradients(self, batch: Batch) -> BatchGradients:
-        losses: dict[str, list[Loss]] = {}
+    def measure_gradients(self, batch: SharedBatch) -> BatchGradients:
+        losses: dict[str, list[LossSlopes]] = {}
         for name, variant in self._variants.items():
             try:
                 if name not in self.left_out:
@@ -106,7 +115,7 @@ class Laboratory:
                 self.left_out[name] = str(error)
             except ConfigError as error:
                 raise ConfigError(f"variant {name}: {error}") from error
-        return measure(batch, losses, self._variants, self.sketch)
+        return compute_batch_gradients(batch, losses, self._variants, self.sketch)
 
     def warn_about_ineffective_code(self) -> None:
         """Reports the lines of step functions that have had no effect."""
@@ -119,7 +128,7 @@ class Laboratory:
         close_components(self.parts)
 
 
-def batches_for(config: TrialConfig, responses: int | None) -> int:
+def choose_num_batches(config: TrialConfig, responses: int | None) -> int:
     """Chooses the number of batches: by default a quarter of the trial's steps, from 8 to 16, and fewer if large.
 
     Raises `ConfigError` for too few or too many.
@@ -127,39 +136,41 @@ def batches_for(config: TrialConfig, responses: int | None) -> int:
     size = config.rollout.prompts_per_step * config.rollout.n
     if responses is None:
         default = min(16, max(8, config.trainer.steps // 4))
-        return max(LEAST_BATCHES, min(default, USUAL_RESPONSES // size))
-    if not LEAST_BATCHES <= responses // size <= MOST_BATCHES:
+        return max(MIN_BATCHES, min(default, DEFAULT_MAX_RESPONSES // size))
+    if not MIN_BATCHES <= responses // size <= MAX_BATCHES:
         raise ConfigError(
-            f"--responses {responses} must be from {LEAST_BATCHES * size} to {MOST_BATCHES * size}: intervals need "
-            f"{LEAST_BATCHES} batches of {size} responses (rollout.prompts_per_step times rollout.n)"
+            f"--responses {responses} must be from {MIN_BATCHES * size} to {MAX_BATCHES * size}: intervals need "
+            f"{MIN_BATCHES} batches of {size} responses (rollout.prompts_per_step times rollout.n)"
         )
     return responses // size
 
 
-def weights_for(batches: int, variants: int) -> int:
+def choose_sketch_size(batches: int, variants: int) -> int:
     """How many weights are sampled. Each batch keeps five vectors for each variant, and one for each probe."""
-    return max(LEAST_WEIGHTS, VALUES // (batches * (5 * variants + 2)))
+    return max(MIN_SKETCH_SIZE, MAX_STORED_VALUES // (batches * (5 * variants + 2)))
 
 
-def explain(request: Request, on_batch: Callable[[int, int], None] = lambda done, total: None) -> Explanation:
+def explain_sweep(
+    request: ExplainRequest, on_batch: Callable[[int, int], None] = lambda done, total: None
+) -> Explanation:
     """Compares the updates, and saves the result. on_batch: gets the batches done and planned. Raises `ConfigError`."""
-    spec = spec_of(request.sweep, request.runs_dir, request.allow_code)
-    baseline = baseline_of(spec, request.against)
-    source = find_source(spec, baseline, request.model, request.seed, request.runs_dir)
+    spec = load_spec_to_explain(request.sweep, request.runs_dir, request.allow_code)
+    baseline = choose_baseline_variant(spec, request.against)
+    source = find_source_checkpoint(spec, baseline, request.model, request.seed, request.runs_dir)
     for name, config in source.variants.items():
-        if differing_rules := find_other_rules(config, source.config):
+        if differing_rules := find_differing_episode_rules(config, source.config):
             log.warning(
                 "warning: %s gets the episodes of %s, which has another %s",
                 name,
                 source.name,
                 ", ".join(differing_rules),
             )
-    num_batches = batches_for(source.config, request.responses)
-    seconds = sampling_seconds(source, num_batches)
-    if seconds is not None and seconds > LONG_S:
+    num_batches = choose_num_batches(source.config, request.responses)
+    seconds = estimate_sampling_seconds(source, num_batches)
+    if seconds is not None and seconds > SLOW_SAMPLING_S:
         log.warning("sampling %d batches takes an estimated %s on one GPU", num_batches, duration(seconds))
     batches = list[BatchGradients]()
-    lab = Laboratory(source, request.runs_dir, weights_for(num_batches, len(source.variants)))
+    lab = GradientLab(source, request.runs_dir, choose_sketch_size(num_batches, len(source.variants)))
     try:
         while len(batches) < num_batches and baseline not in lab.left_out:
             on_batch(len(batches), num_batches)
@@ -170,32 +181,32 @@ def explain(request: Request, on_batch: Callable[[int, int], None] = lambda done
         raise ConfigError(f"{baseline} cannot be the baseline, because {lab.left_out[baseline]}: use --against")
     on_batch(num_batches, num_batches)
     lab.warn_about_ineffective_code()
-    return _saved(
-        explanation_of(spec.name, baseline, lab, batches), request.out or request.runs_dir / spec.name / FOLDER
+    return _save_explanation(
+        build_explanation(spec.name, baseline, lab, batches), request.out or request.runs_dir / spec.name / FOLDER
     )
 
 
-def explanation_of(sweep: str, baseline: str, lab: Laboratory, batches: Sequence[BatchGradients]) -> Explanation:
+def build_explanation(sweep: str, baseline: str, lab: GradientLab, batches: Sequence[BatchGradients]) -> Explanation:
     source = lab.source
-    kinds = kind_names(lab.parts.config)
-    probes = estimates.probes_of(batches, lab.sketch.scale)
+    kinds = get_response_kind_names(lab.parts.config)
+    probes = estimates.stack_probe_gradients(batches, lab.sketch.scale)
     optim = source.variants[baseline].optim
     lr = optim.lr * optim.lr_scale
-    baseline_updates = estimates.Updates(batches, baseline, lr)
+    baseline_updates = estimates.AdamUpdates(batches, baseline, lr)
     rows = []
     verdicts = {}
     for name in dict.fromkeys([baseline, *source.variants]):
         if name in lab.left_out:
             continue
-        updates = estimates.Updates(batches, name, lr)
-        unobservable = _unseen(source, name, baseline)
-        results = list(estimates.described(updates, baseline_updates, probes, kinds))
+        updates = estimates.AdamUpdates(batches, name, lr)
+        unobservable = _list_unobservable(source, name, baseline)
+        results = list(estimates.compare_updates(updates, baseline_updates, probes, kinds))
         rows += [(name, kind, quantity, estimate.value, estimate.half_width) for kind, quantity, estimate in results]
         overall = {quantity: estimate for kind, quantity, estimate in results if kind == ALL}
-        p = estimates.p_of_difference(updates, baseline_updates)
+        p = estimates.compute_sign_flip_p_value(updates, baseline_updates)
         likeness = Likeness.baseline
         if name != baseline:
-            likeness = estimates.likeness(
+            likeness = estimates.classify_similarity(
                 overall, list(probes), p, bool(unobservable), updates.lr_scale != baseline_updates.lr_scale
             )
         verdicts[name] = {"likeness": str(likeness), "p": p, "not_shown": unobservable}
@@ -214,10 +225,10 @@ def explanation_of(sweep: str, baseline: str, lab: Laboratory, batches: Sequence
     )
 
 
-def _unseen(source: Source, name: str, baseline: str) -> list[str]:
-    return unseen(source.variants[name], source.variants[baseline], source.is_own_reference)
+def _list_unobservable(source: SourceCheckpoint, name: str, baseline: str) -> list[str]:
+    return list_unobservable_differences(source.variants[name], source.variants[baseline], source.is_own_reference)
 
 
-def _saved(explanation: Explanation, folder: Path) -> Explanation:
+def _save_explanation(explanation: Explanation, folder: Path) -> Explanation:
     figure_files = write_drawings([updates_drawing(explanation)], folder, pictures=("png",) if browser() else ())
     return replace(explanation, files=(explanation.save(folder), *figure_files))

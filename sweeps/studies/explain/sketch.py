@@ -14,11 +14,11 @@ from minrl.trainer.engines.forward_backward import MicroBatchRunner
 from minrl.trainer.models.lora import trainable_parameters
 from minrl.trainer.rollout import Rollout
 
-FOLD = 16_381  # a prime, so that the pieces of a matrix do not line up with its rows
-_ROUNDING = 1e-6  # of a unit vector of float32 slopes
+NUM_NORM_BUCKETS = 16_381  # a prime, so that the pieces of a matrix do not line up with its rows
+_RANK_TOLERANCE = 1e-6  # of a unit vector of float32 slopes
 
 
-class Sketch:
+class GradientProjector:
     """A linear map from a gradient to a vector: `size` of its entries, followed by sums that keep its norm.
 
     A few rows of the embeddings can have most of a gradient's norm, so a sample would not show it. For the sums, the
@@ -43,10 +43,10 @@ class Sketch:
             for first, last, start in zip(self._offsets, self._offsets[1:], starts, strict=False)
         ]
         self._signs = [
-            torch.from_numpy(rng.choice(np.array([-1, 1], np.float32), count // FOLD + 1)).to(device)
+            torch.from_numpy(rng.choice(np.array([-1, 1], np.float32), count // NUM_NORM_BUCKETS + 1)).to(device)
             for count in counts
         ]
-        self.width = self.size + FOLD if self.scale > 1 else self.size
+        self.width = self.size + NUM_NORM_BUCKETS if self.scale > 1 else self.size
         self._target = torch.zeros(0, device=device)
 
     def estimate_norms(self, vectors: Tensor) -> Tensor:
@@ -59,7 +59,7 @@ class Sketch:
 
         Most methods weigh the responses in similar ways. So only a basis of the rows needs backward passes.
         """
-        factors, basis = _factorised(slopes.flatten(1))
+        factors, basis = _factorize_low_rank(slopes.flatten(1))
         lengths = [len(rollout.response_ids) for rollout in rollouts]
         weights = [row.view(2, -1).split(lengths, dim=1) for row in basis]
         vectors = torch.zeros(len(basis), self.width, device=self._target.device)
@@ -86,15 +86,15 @@ class Sketch:
         if self.scale > 1:
             signs = self._signs[index]
             sums = self._target[self.size :]
-            tail_start = len(flat) // FOLD * FOLD
-            sums += signs[:-1] @ flat[:tail_start].view(-1, FOLD)
+            tail_start = len(flat) // NUM_NORM_BUCKETS * NUM_NORM_BUCKETS
+            sums += signs[:-1] @ flat[:tail_start].view(-1, NUM_NORM_BUCKETS)
             sums[: len(flat) - tail_start] += signs[-1] * flat[tail_start:]
 
 
-def _factorised(rows: Tensor) -> tuple[Tensor, Tensor]:
+def _factorize_low_rank(rows: Tensor) -> tuple[Tensor, Tensor]:
     """Factors and a basis whose product is `rows`, up to the rounding of each row."""
     exact = rows.double()
     units = exact / exact.norm(dim=1, keepdim=True).clamp(min=torch.finfo(torch.float64).tiny)
     _, singular_values, directions = torch.linalg.svd(units, full_matrices=False)
-    basis = directions[singular_values > _ROUNDING]
+    basis = directions[singular_values > _RANK_TOLERANCE]
     return (exact @ basis.T).float(), basis.float()

@@ -11,9 +11,9 @@ import psutil
 import torch
 
 from minrl.core.errors import ConfigError, nearest
-from minrl.sweeps.file.spec import SweepSpec, find_spec, load_spec, shipped_specs
+from minrl.sweeps.file.spec import SweepSpec, find_sweep_file, list_built_in_sweeps, load_spec
 from minrl.sweeps.planning.ledger import read_ledger, reject_archive
-from minrl.sweeps.planning.trials import expand, read_plan
+from minrl.sweeps.planning.trials import expand_to_trials, read_plan
 from minrl.trainer.config import ModelConfig, TrialConfig
 from minrl.trainer.config.choices import EngineBackend, GeneratorBackend
 from minrl.trainer.config.device import pick_device
@@ -36,7 +36,7 @@ from minrl.trainer.trial.forecast.shapes import count_parameters_on_meta
 
 
 @dataclass(frozen=True)
-class Source:
+class SourceCheckpoint:
     """A checkpoint with the settings of its model, task and sampling, and the variants to compare there.
 
     trial: None for another model, which is then its own reference. step: None if it is not known.
@@ -54,15 +54,15 @@ class Source:
         return self.trial is None or (bool(self.config.model.lora_rank) and self.place.name == "policy")
 
 
-def spec_of(sweep: str, runs_dir: Path, allow_code: Sequence[str]) -> SweepSpec:
+def load_spec_to_explain(sweep: str, runs_dir: Path, allow_code: Sequence[str]) -> SweepSpec:
     """Loads a sweep file, a built-in sweep, or a sweep of the runs folder whose file is in the current folder."""
     reject_archive(sweep)
     if not Path(sweep).is_file() and (plan := read_plan(runs_dir / sweep)) is not None:
         file = str(plan.get("file", sweep))
-        if not Path(file).is_file() and file not in shipped_specs():
+        if not Path(file).is_file() and file not in list_built_in_sweeps():
             raise ConfigError(f"the variants of {sweep} are in its sweep file: give the path of {file}")
         sweep = file
-    spec = replace(load_spec(find_spec(sweep)), allowed_code=tuple(allow_code))
+    spec = replace(load_spec(find_sweep_file(sweep)), allowed_code=tuple(allow_code))
     if spec.program is not None:
         raise ConfigError(
             f"{spec.source} runs a custom trainer, whose updates minrl cannot calculate. Write its variants with "
@@ -71,30 +71,34 @@ def spec_of(sweep: str, runs_dir: Path, allow_code: Sequence[str]) -> SweepSpec:
     return spec
 
 
-def baseline_of(spec: SweepSpec, against: str | None) -> str:
+def choose_baseline_variant(spec: SweepSpec, against: str | None) -> str:
     if against is not None and against not in spec.variants:
         raise ConfigError(f"--against: {spec.source} has no variant {against!r}{nearest(against, list(spec.variants))}")
     return against or ("grpo" if "grpo" in spec.variants else next(iter(spec.variants)))
 
 
-def find_source(spec: SweepSpec, baseline: str, model: str | None, seed: int | None, runs_dir: Path) -> Source:
+def find_source_checkpoint(
+    spec: SweepSpec, baseline: str, model: str | None, seed: int | None, runs_dir: Path
+) -> SourceCheckpoint:
     """Finds the checkpoint at which the variants are compared. Raises `ConfigError` if there is none.
 
     `model` is a trial's folder, or any model. The default is the baseline's trial with the most steps.
     """
-    trial = _furthest(spec, baseline, seed, runs_dir) if model is None else TrialRecord(Path(model).expanduser())
+    trial = (
+        _find_furthest_trial(spec, baseline, seed, runs_dir) if model is None else TrialRecord(Path(model).expanduser())
+    )
     if model is not None and (not trial.exists or trial.config().program.command is not None):
         path = resolve_evaluated_model(model, runs_dir).place
-        variants = _variants(spec, spec.seeds[0] if seed is None else seed, {}, runs_dir)
-        return Source(model, variants[baseline], variants, Path(path))
+        variants = _build_variant_configs(spec, spec.seeds[0] if seed is None else seed, {}, runs_dir)
+        return SourceCheckpoint(model, variants[baseline], variants, Path(path))
     identity, config = trial.identity(), trial.config()
     check_task_code_allowed(config.task, spec.allowed_code, spec.folder)
-    variants = _variants(spec, identity.seed, identity.axes, runs_dir)
+    variants = _build_variant_configs(spec, identity.seed, identity.axes, runs_dir)
     name = f"{identity.point} seed {identity.seed}"
     if (step := trial.checkpoint_step()) is not None:
-        return Source(name, config, variants, trial.path / "checkpoints" / f"step_{step}", trial, step)
+        return SourceCheckpoint(name, config, variants, trial.path / "checkpoints" / f"step_{step}", trial, step)
     status = trial.status()
-    return Source(
+    return SourceCheckpoint(
         name,
         config,
         variants,
@@ -104,7 +108,7 @@ def find_source(spec: SweepSpec, baseline: str, model: str | None, seed: int | N
     )
 
 
-def _furthest(spec: SweepSpec, baseline: str, seed: int | None, runs_dir: Path) -> TrialRecord:
+def _find_furthest_trial(spec: SweepSpec, baseline: str, seed: int | None, runs_dir: Path) -> TrialRecord:
     rows = [row for row in read_ledger(runs_dir / spec.name) if row.variant == baseline and seed in (None, row.seed)]
     for row in sorted(rows, key=lambda row: -row.step):
         trial = TrialRecord(row.path)
@@ -118,13 +122,15 @@ def _furthest(spec: SweepSpec, baseline: str, seed: int | None, runs_dir: Path) 
     )
 
 
-def _variants(spec: SweepSpec, seed: int, axes: Mapping[str, object], runs_dir: Path) -> dict[str, TrialConfig]:
+def _build_variant_configs(
+    spec: SweepSpec, seed: int, axes: Mapping[str, object], runs_dir: Path
+) -> dict[str, TrialConfig]:
     """Builds each variant's configuration at these values of the axes, or else at their first values."""
     fixed_axes = {
         key: tuple(value for value in values if value == axes.get(key)) or values[:1]
         for key, values in spec.axes.items()
     }
-    trials = expand(replace(spec, axes=fixed_axes, tuned=None), [seed], runs_dir=runs_dir)
+    trials = expand_to_trials(replace(spec, axes=fixed_axes, tuned=None), [seed], runs_dir=runs_dir)
     return {trial.identity.variant: _with_all_scores(trial.config) for trial in trials}
 
 
@@ -133,9 +139,9 @@ def _with_all_scores(config: TrialConfig) -> TrialConfig:
     return replace(config, rollout=replace(config.rollout, score_problems=None))
 
 
-def load(source: Source, runs_dir: Path) -> tuple[TrialComponents, Path]:
+def load_source_policy(source: SourceCheckpoint, runs_dir: Path) -> tuple[TrialComponents, Path]:
     """The checkpoint's policy in this process, with its reference, and the reference's folder."""
-    config = _in_one_process(source.config)
+    config = _make_single_process_config(source.config)
     bases = runs_dir / ".bases"
     if source.is_own_reference:
         base = source.place
@@ -150,12 +156,12 @@ def load(source: Source, runs_dir: Path) -> tuple[TrialComponents, Path]:
     parts = build_components(config, base, LocalLauncher())
     assert isinstance(parts.engine, TorchEngine)
     if not source.is_own_reference:
-        load_checkpoint_state_dict(parts.engine.policy, _weights(source.place, parts.engine.policy))
+        load_checkpoint_state_dict(parts.engine.policy, _load_policy_weights(source.place, parts.engine.policy))
     parts.generator.load_weights(parts.engine.weights())
     return parts, base
 
 
-def _weights(path: Path, policy: torch.nn.Module) -> Mapping[str, torch.Tensor]:
+def _load_policy_weights(path: Path, policy: torch.nn.Module) -> Mapping[str, torch.Tensor]:
     if path.name == "policy":
         return dict(load_policy(path, torch.float32).state_dict())
     if isinstance(checkpoint := read_checkpoint(path, mmap=True), str):
@@ -163,7 +169,7 @@ def _weights(path: Path, policy: torch.nn.Module) -> Mapping[str, torch.Tensor]:
     return dict(drop_frozen_parameters(checkpoint[1], policy)["policy"])
 
 
-def _in_one_process(config: TrialConfig) -> TrialConfig:
+def _make_single_process_config(config: TrialConfig) -> TrialConfig:
     """Removes what only training needs. The type of reward stays, because it decides the kinds of response."""
     rollout = _with_all_scores(config).rollout
     if rollout.backend is GeneratorBackend.vllm and find_module("vllm") is None:
@@ -197,8 +203,8 @@ def _check_memory(config: TrialConfig, base: Path) -> None:
         )
 
 
-def sampling_seconds(source: Source, batches: int) -> float | None:
+def estimate_sampling_seconds(source: SourceCheckpoint, batches: int) -> float | None:
     """The forecast for sampling so many batches on one GPU; None on a CPU, or if the type of GPU is unknown."""
-    config = _in_one_process(source.config)
+    config = _make_single_process_config(source.config)
     seconds = estimate_trial_resources(config).seconds if config.resources.gpus else None
     return None if seconds is None else batches * seconds.sample

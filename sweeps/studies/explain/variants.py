@@ -32,10 +32,10 @@ from minrl.trainer.step.interface import Step
 from minrl.trainer.step.step_metrics import StepTracker
 from minrl.trainer.step.timer import PhaseTimer
 
-Loss = dict[int, Tensor]  # the slopes [2, T] of one mini-batch, by the index of each response in the batch
+LossSlopes = dict[int, Tensor]  # the slopes [2, T] of one mini-batch, by the index of each response in the batch
 
 # Settings whose whole effect shows in the first update of a step, and settings without an effect on training.
-_SHOWN = (
+_OBSERVABLE_SETTINGS = (
     *(f"algorithm.{name}" for name in ("objective", "reward", "positive_weight", "keep_", "random_", "baseline")),
     *(f"algorithm.{name}" for name in ("normalize", "sign", "loss_agg_mode", "denominator", "kl_", "entropy_coeff")),
     "algorithm.std_epsilon",
@@ -47,8 +47,8 @@ _SHOWN = (
     "resources.",
     "scale",
 )
-_NO_SAMPLER = "it needs the sampler's log-probabilities, which explain has only with rollout=native"
-_WORDS = {
+_NO_SAMPLER_MESSAGE = "it needs the sampler's log-probabilities, which explain has only with rollout=native"
+_SETTINGS_BY_DESCRIPTION = {
     "the ratio and its clip": ("algorithm.ratio", "algorithm.clip_ratio"),
     "the custom loss at other ratios than 1": ("algorithm.loss",),
     "dynamic sampling": ("algorithm.resample_rounds",),
@@ -63,14 +63,16 @@ class NotExplainedError(Exception):
     """A variant needs more than the shared responses."""
 
 
-def unseen(config: TrialConfig, baseline: TrialConfig, is_own_reference: bool) -> list[str]:
+def list_unobservable_differences(config: TrialConfig, baseline: TrialConfig, is_own_reference: bool) -> list[str]:
     """The differences between two variants that one batch cannot show, in words or as settings."""
     settings = flatten_config(config)
     baseline_settings = flatten_config(baseline)
-    ignored = (*_SHOWN, *operational_settings())
+    ignored = (*_OBSERVABLE_SETTINGS, *operational_settings())
     differing = [key for key in settings | baseline_settings if settings.get(key) != baseline_settings.get(key)]
     descriptions = [
-        next((description for description, prefixes in _WORDS.items() if key.startswith(prefixes)), key)
+        next(
+            (description for description, prefixes in _SETTINGS_BY_DESCRIPTION.items() if key.startswith(prefixes)), key
+        )
         for key in differing
         if not key.startswith(ignored)
     ]
@@ -79,12 +81,12 @@ def unseen(config: TrialConfig, baseline: TrialConfig, is_own_reference: bool) -
     return list(dict.fromkeys(descriptions))
 
 
-def find_other_rules(config: TrialConfig, sampled: TrialConfig) -> list[str]:
+def find_differing_episode_rules(config: TrialConfig, sampled: TrialConfig) -> list[str]:
     """The settings of episodes in which a variant differs from the configuration that samples the batches."""
     return [f"task.{name}" for name in EPISODE_RULES if getattr(config.task, name) != getattr(sampled.task, name)]
 
 
-def why_not(config: TrialConfig) -> str | None:
+def find_unsupported_reason(config: TrialConfig) -> str | None:
     """Why a variant's update cannot be calculated at another variant's checkpoint; None if it can."""
     if config.algorithm.baseline is Baseline.critic:
         return "it needs its own trained critic"
@@ -94,7 +96,7 @@ def why_not(config: TrialConfig) -> str | None:
 
 
 @dataclass
-class Batch:
+class SharedBatch:
     """One batch of the checkpoint's policy. Each sampling, checking and scoring is done once for all variants."""
 
     parts: TrialComponents
@@ -124,7 +126,7 @@ class Batch:
 
 
 @dataclass
-class Variant:
+class ExplainedVariant:
     """A variant whose step runs on the shared batches.
 
     `config` has its settings from the sweep file. `frozen`, `state` and `effects` belong to its step function.
@@ -137,18 +139,18 @@ class Variant:
     effects: EffectTracker = field(default_factory=EffectTracker)
     lr_scales: list[float] = field(default_factory=list)
 
-    def record_losses(self, batch: Batch, passes: MicroBatchRunner) -> list[Loss]:
+    def record_losses(self, batch: SharedBatch, passes: MicroBatchRunner) -> list[LossSlopes]:
         """The loss of each update of its step. Raises `NotExplainedError`, and `ConfigError` for a mistake."""
         shared, algorithm = batch.parts.config, self.config.algorithm
         if algorithm.rejected is Rejected.resample:
             algorithm = replace(algorithm, rejected=Rejected.drop, resample_rounds=None)
         config = replace(shared, algorithm=algorithm, trainer=self.config.trainer)
         if batch.groups[0].rollouts[0].logprobs is None and self._needs_sampler_logprobs():
-            raise NotExplainedError(_NO_SAMPLER)
-        recorder = _Recorder(batch, passes)
+            raise NotExplainedError(_NO_SAMPLER_MESSAGE)
+        recorder = _LossRecordingEngine(batch, passes)
         parts = replace(batch.parts, config=config, engine=cast(Engine, recorder), frozen=self.frozen)
         parts = replace(parts, state=self.state, effects=self.effects)
-        step_metrics = StepTracker(parts, _SharedSamples(batch, parts))
+        step_metrics = StepTracker(parts, _SharedBatchCollector(batch, parts))
         step = _RecordedStep(parts, step_metrics, recorder)
         if algorithm.step is None:
             default_step(step)
@@ -172,14 +174,14 @@ class Variant:
 
 
 class _RecordedStep(Step):
-    def __init__(self, parts: TrialComponents, step_metrics: StepTracker, recorder: _Recorder) -> None:
+    def __init__(self, parts: TrialComponents, step_metrics: StepTracker, recorder: _LossRecordingEngine) -> None:
         super().__init__(parts, step_metrics)
         self._recorder = recorder
 
     def update(self, groups: Any, updates: int | None = None, lr_scale: float = 1.0, **settings: Any) -> Any:
         recorder = self._recorder
         if settings.get("tis_clip") is not None and recorder.rollouts[0].logprobs is None:
-            recorder.give_up(_NO_SAMPLER)
+            recorder.give_up(_NO_SAMPLER_MESSAGE)
         super().update(groups, updates, lr_scale, **settings)
         recorder.lr_scales += [float(lr_scale)] * (len(recorder.losses) - len(recorder.lr_scales))
         return _UnknownMetrics(recorder)
@@ -188,7 +190,7 @@ class _RecordedStep(Step):
 class _UnknownMetrics(Mapping[str, float]):
     """What `update` returns. Only real updates have metrics."""
 
-    def __init__(self, recorder: _Recorder) -> None:
+    def __init__(self, recorder: _LossRecordingEngine) -> None:
         self._recorder = recorder
 
     def _reject_access(self, *key: str) -> NoReturn:
@@ -197,8 +199,8 @@ class _UnknownMetrics(Mapping[str, float]):
     __getitem__ = __iter__ = __len__ = _reject_access
 
 
-class _SharedSamples(RolloutCollector):
-    def __init__(self, batch: Batch, parts: TrialComponents) -> None:
+class _SharedBatchCollector(RolloutCollector):
+    def __init__(self, batch: SharedBatch, parts: TrialComponents) -> None:
         super().__init__(batch.number, parts, TrialProgress(), PhaseTimer(lambda doing: None))
         self._batch, self._has_shared = batch, False
 
@@ -215,11 +217,11 @@ class _SharedSamples(RolloutCollector):
         return groups
 
 
-class _Recorder:
+class _LossRecordingEngine:
     """The engine of a variant's step. lacking: why it cannot imitate this step."""
 
-    def __init__(self, batch: Batch, passes: MicroBatchRunner) -> None:
-        self.losses: list[Loss] = []
+    def __init__(self, batch: SharedBatch, passes: MicroBatchRunner) -> None:
+        self.losses: list[LossSlopes] = []
         self.lr_scales: list[float] = []
         self.lacking: str | None = None
         self.rollouts = [rollout for group in batch.groups for rollout in group.rollouts]
@@ -247,7 +249,7 @@ class _Recorder:
             self.give_up("its step function uses the updated policy between two updates")
         indices = [self._find_rollout_index(sample.rollout) for sample in mini.samples]
         current = self._batch.score(self.rollouts).of_rows(indices)
-        loss: Loss = {}
+        loss: LossSlopes = {}
         for index, slopes in zip(
             indices, self._passes.compute_output_gradients(mini, scores, algorithm, current), strict=True
         ):

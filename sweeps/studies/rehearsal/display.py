@@ -9,9 +9,9 @@ from rich.console import Console
 
 from minrl.core.durations import duration
 from minrl.core.values import plural
-from minrl.sweeps.file.values import Price
-from minrl.sweeps.planning.estimate.needs import warn
-from minrl.sweeps.planning.estimate.totals import FORECAST_NOTE, Totals
+from minrl.sweeps.file.values import GpuPrice
+from minrl.sweeps.planning.estimate.needs import print_warning
+from minrl.sweeps.planning.estimate.totals import FORECAST_NOTE, SweepTotals
 from minrl.sweeps.studies.rehearsal.results import Rehearsal, RehearsedTrial
 from minrl.trainer.trial.display.tables import format_byte_size
 
@@ -21,11 +21,11 @@ def print_first_step(trial: RehearsedTrial, console: Console) -> None:
     if trial.attention is not None:
         _print_rows([("attention", trial.attention)], console)
     if not trial.is_shrunk:
-        _print_rows(_first_step(trial.measured), console)
+        _print_rows(_format_first_step_rows(trial.measured), console)
 
 
-def print_measured(trial: RehearsedTrial, console: Console) -> None:
-    _print_rows(_rows(trial), console)
+def print_measurements(trial: RehearsedTrial, console: Console) -> None:
+    _print_rows(_format_measurement_rows(trial), console)
 
 
 def _print_rows(rows: Iterable[tuple[str, str]], console: Console) -> None:
@@ -33,7 +33,7 @@ def _print_rows(rows: Iterable[tuple[str, str]], console: Console) -> None:
         console.print(f"  {name + ':':19}{text}", soft_wrap=True)
 
 
-def _first_step(measured: Mapping[str, float]) -> Iterator[tuple[str, str]]:
+def _format_first_step_rows(measured: Mapping[str, float]) -> Iterator[tuple[str, str]]:
     if "response_tokens" in measured:
         yield "response length", f"{measured['response_tokens']:,.0f} tokens, {measured['cut_off_share']:.0%} cut off"
     if "all_wrong_share" in measured:
@@ -43,7 +43,7 @@ def _first_step(measured: Mapping[str, float]) -> Iterator[tuple[str, str]]:
         yield "compilation", f"{measured['compile_s']:,.1f} s more, once in each trial"
 
 
-def _rows(trial: RehearsedTrial) -> Iterator[tuple[str, str]]:
+def _format_measurement_rows(trial: RehearsedTrial) -> Iterator[tuple[str, str]]:
     measured = trial.measured
     memory = f"{format_byte_size(measured['host_memory_bytes'])} on the host"
     if "gpu_memory_bytes" in measured:
@@ -70,7 +70,7 @@ def _rows(trial: RehearsedTrial) -> Iterator[tuple[str, str]]:
     )
 
 
-def print_totals(totals: Totals, trials: int, is_measured: bool, price: Price | None, console: Console) -> None:
+def print_totals(totals: SweepTotals, trials: int, is_measured: bool, price: GpuPrice | None, console: Console) -> None:
     needs = []
     if totals.seconds is not None:
         needs.append(f"about {duration(totals.seconds)} on {totals.machine}")
@@ -88,7 +88,7 @@ def print_totals(totals: Totals, trials: int, is_measured: bool, price: Price | 
 
 def print_conclusion(rehearsal: Rehearsal, log: Path, seconds: float, console: Console) -> None:
     for warning in rehearsal.warnings:
-        warn(warning, console)
+        print_warning(warning, console)
     console.print("not checked:")
     for line in rehearsal.not_checked:
         console.print(f"  - {line}", soft_wrap=True)

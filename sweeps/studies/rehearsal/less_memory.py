@@ -10,53 +10,53 @@ from minrl.trainer.config.schema import uses_vllm_sleep
 from minrl.trainer.trial.forecast.fitting import Settings, with_settings
 from minrl.trainer.trial.rehearsal.job import ExhaustedMemory
 
-MOST_TOKENS = 16384  # of a micro-batch. A far larger limit may never be reached, so halving it would change nothing
-DIVISORS = (2, 4)  # of each further attempt: the first costs little time, and the last saves as much as possible
-VLLM_SHARE = 0.8  # of its previous share
+MAX_TOKENS = 16384  # of a micro-batch. A far larger limit may never be reached, so halving it would change nothing
+RETRY_DIVISORS = (2, 4)  # of each further attempt: the first costs little time, and the last saves as much as possible
+VLLM_SHRINK_FACTOR = 0.8  # of its previous share
 
 
-def smaller_settings(config: TrialConfig, full_memory: ExhaustedMemory, divisor: int) -> Settings:
+def suggest_memory_savings(config: TrialConfig, full_memory: ExhaustedMemory, divisor: int) -> Settings:
     """Changes that save the memory which has run out with `config`. Empty if there are none."""
     settings: dict[str, object]
     if config.resources.gpus == 0:
-        settings = _smaller_passes(config, divisor) | _fewer_tokens_in_flight(config, divisor)
+        settings = _shrink_micro_batches(config, divisor) | _reduce_tokens_in_flight(config, divisor)
     elif full_memory is ExhaustedMemory.host:  # passes and sampling use the GPU's memory
         settings = {"engine.offload": Offload.none}
     elif full_memory is ExhaustedMemory.vllm:
-        settings = _smaller_vllm_share(config)
+        settings = _reduce_vllm_memory_share(config)
     else:
-        settings = _less_gpu_memory(config, divisor)
+        settings = _suggest_gpu_memory_savings(config, divisor)
     return {key: value for key, value in settings.items() if value != attrgetter(key)(config)}
 
 
-def _less_gpu_memory(config: TrialConfig, divisor: int) -> dict[str, object]:
-    settings = _smaller_passes(config, divisor)
+def _suggest_gpu_memory_savings(config: TrialConfig, divisor: int) -> dict[str, object]:
+    settings = _shrink_micro_batches(config, divisor)
     if config.rollout.backend is not GeneratorBackend.vllm:
-        settings |= _fewer_tokens_in_flight(config, divisor)
+        settings |= _reduce_tokens_in_flight(config, divisor)
     elif uses_vllm_sleep(with_settings(config, {"rollout.sleep": True})):  # then its share does not matter in an update
         settings["rollout.sleep"] = True
     else:
-        settings |= _smaller_vllm_share(config)
+        settings |= _reduce_vllm_memory_share(config)
     engine = config.engine
-    if divisor == DIVISORS[-1] and engine.backend is EngineBackend.deepspeed and engine.offload is Offload.none:
+    if divisor == RETRY_DIVISORS[-1] and engine.backend is EngineBackend.deepspeed and engine.offload is Offload.none:
         settings |= {"engine.zero_stage": 3, "engine.offload": Offload.optimizer}
     return settings
 
 
-def _smaller_passes(config: TrialConfig, divisor: int) -> dict[str, object]:
+def _shrink_micro_batches(config: TrialConfig, divisor: int) -> dict[str, object]:
     engine = config.engine
     return {
-        "engine.micro_batch_tokens": max(1, min(engine.micro_batch_tokens, MOST_TOKENS) // divisor),
+        "engine.micro_batch_tokens": max(1, min(engine.micro_batch_tokens, MAX_TOKENS) // divisor),
         "engine.logit_chunk_tokens": max(1, min(engine.logit_chunk_tokens, EngineConfig.logit_chunk_tokens) // divisor),
         "engine.gradient_checkpointing": True,
         "engine.stored_layers": 0,
     }
 
 
-def _fewer_tokens_in_flight(config: TrialConfig, divisor: int) -> dict[str, object]:
+def _reduce_tokens_in_flight(config: TrialConfig, divisor: int) -> dict[str, object]:
     in_flight = min(config.rollout.max_tokens_in_flight, RolloutConfig.max_tokens_in_flight)
     return {"rollout.max_tokens_in_flight": max(1, in_flight // divisor)}
 
 
-def _smaller_vllm_share(config: TrialConfig) -> dict[str, object]:
-    return {"rollout.gpu_memory_utilization": round(config.rollout.gpu_memory_utilization * VLLM_SHARE, 2)}
+def _reduce_vllm_memory_share(config: TrialConfig) -> dict[str, object]:
+    return {"rollout.gpu_memory_utilization": round(config.rollout.gpu_memory_utilization * VLLM_SHRINK_FACTOR, 2)}

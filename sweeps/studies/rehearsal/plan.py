@@ -9,8 +9,8 @@ from importlib.util import find_spec
 from pathlib import Path
 
 from minrl.core.errors import MissingError
-from minrl.sweeps.planning.estimate.needs import variant_of
-from minrl.sweeps.planning.trials import Trial
+from minrl.sweeps.planning.estimate.needs import get_grid_cell_name
+from minrl.sweeps.planning.trials import PlannedTrial
 from minrl.trainer.config import AlgorithmConfig, ModelConfig, TrialConfig, is_pretrained
 from minrl.trainer.config.choices import Attention, Baseline, Dtype, GeneratorBackend, Offload, Rejected, Sign
 from minrl.trainer.config.machine import check_enough_gpus, check_models_available
@@ -19,29 +19,29 @@ from minrl.trainer.config.schema import START_FROM_KEY, find_trunk_references
 from minrl.trainer.config.trunks import embed_trunk_configs, trunks_by_setting
 from minrl.trainer.trial.forecast.shapes import has_known_shape
 
-MOST_RANKS = 2  # of a shrunk trial
+MAX_RANKS = 2  # of a shrunk trial
 CPU_CHUNK_TOKENS = 1024  # a stand-in has the real vocabulary, so a GPU's chunk of logits could take 5 GiB
 FINE_TUNING_STEPS, TOY_STEPS = 2, 10
 
 
-def by_path(trials: Sequence[Trial]) -> list[dict[str, TrialConfig]]:
+def group_variants_by_code_path(trials: Sequence[PlannedTrial]) -> list[dict[str, TrialConfig]]:
     """The variants with their settings, grouped by the path that they take through the trainer.
 
     In each group, the first variant trains on the most responses.
     """
     groups: dict[str, dict[str, TrialConfig]] = {}
     first_seed = [trial for trial in trials if trial.identity.seed == trials[0].identity.seed]
-    for trial in sorted(first_seed, key=lambda trial: _filters(trial.config.algorithm)):
-        groups.setdefault(_path_of(trial.config), {})[variant_of(trial)] = trial.config
+    for trial in sorted(first_seed, key=lambda trial: _has_response_filter(trial.config.algorithm)):
+        groups.setdefault(_make_code_path_key(trial.config), {})[get_grid_cell_name(trial)] = trial.config
     return list(groups.values())
 
 
-def _filters(algorithm: AlgorithmConfig) -> bool:
+def _has_response_filter(algorithm: AlgorithmConfig) -> bool:
     keeps_groups = algorithm.keep_all_correct and algorithm.keep_all_wrong and not algorithm.random_removal
     return not keeps_groups or algorithm.sign is not Sign.both
 
 
-def _path_of(config: TrialConfig) -> str:
+def _make_code_path_key(config: TrialConfig) -> str:
     """A key that ignores the learning rate, and the arithmetic of advantages and loss."""
     original = config.algorithm
     functions = (original.step, original.advantage, original.loss)
@@ -60,13 +60,13 @@ def lacks_gpus(config: TrialConfig) -> bool:
     return False
 
 
-def pause_of(config: TrialConfig) -> int:
+def compute_checkpoint_step(config: TrialConfig) -> int:
     """The step after which a short trial writes its checkpoint."""
     _, start_step = find_trunk_references(config).get(START_FROM_KEY, ("", 0))
     return start_step + (config.rollout.refresh_every or 1)
 
 
-class Shortener:
+class TrialShortener:
     """Makes the settings of short trials. Stand-ins for models go to `folder`, each once."""
 
     def __init__(self, folder: Path) -> None:
@@ -93,7 +93,7 @@ class Shortener:
         trainer = replace(config.trainer, start_from=refer_to_last_step(config.trainer.start_from), trunks=None)
         model = replace(model, others={name: refer_to_last_step(path) for name, path in model.others.items()})
         config = replace(config, model=model, rollout=rollout, trainer=trainer)
-        steps = pause_of(config) + (rollout.refresh_every or 1)
+        steps = compute_checkpoint_step(config) + (rollout.refresh_every or 1)
         trainer = replace(
             trainer, steps=steps, stop_at={}, stop_below={}, keep_policy_every=min(trainer.keep_policy_every, 1)
         )
@@ -103,7 +103,7 @@ class Shortener:
         import torch  # only here, because it takes seconds
 
         gpus = torch.cuda.device_count()
-        ranks = min(config.engine.ranks, MOST_RANKS, gpus or MOST_RANKS)
+        ranks = min(config.engine.ranks, MAX_RANKS, gpus or MAX_RANKS)
         self.not_checked.append("the real model at its real batch size: its memory, speed and responses")
         if ranks < config.engine.ranks:
             self.not_checked.append(f"{config.engine.ranks} ranks (it used {ranks})")

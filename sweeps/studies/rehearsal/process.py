@@ -33,7 +33,7 @@ STAGES = ("start", "resume", "reload")
 POLL_S, REMINDER_S = 0.25, 60.0
 # Available memory includes the code of running programs. Once the system drops that, the machine stalls, and this
 # process with it. So a stage is stopped well before memory is used up.
-LEAST_FREE_BYTES, LEAST_FREE_SHARE = 2**30, 0.05
+MIN_FREE_BYTES, MIN_FREE_SHARE = 2**30, 0.05
 
 
 def rehearse_trial(job: RehearsalJob, log: Path, console: Console) -> RehearsedTrial:
@@ -41,7 +41,7 @@ def rehearse_trial(job: RehearsalJob, log: Path, console: Console) -> RehearsedT
     result = RehearsedTrial(list(job.variants), job.is_shrunk)
     job.folder.mkdir()
     for stage in STAGES:
-        _Stage(stage, result, console).run(job, log)
+        _StageProcess(stage, result, console).run(job, log)
         if result.failure is None:
             if stage == "start":
                 with warn_on_error("the display of the measurements"):
@@ -54,7 +54,7 @@ def rehearse_trial(job: RehearsalJob, log: Path, console: Console) -> RehearsedT
     return result
 
 
-class _Stage:
+class _StageProcess:
     """One process, whose events fill in `result`."""
 
     def __init__(self, name: str, result: RehearsedTrial, console: Console) -> None:
@@ -104,7 +104,7 @@ class _Stage:
             *lines, unfinished = (unfinished + events.read()).split("\n")
             for line in lines:
                 self._handle_event(**json.loads(line))
-            if has_exited or _is_memory_short():
+            if has_exited or _is_host_memory_low():
                 return
             if not self._has_ended and time.monotonic() > self._deadline:
                 message = (
@@ -163,6 +163,6 @@ class _Stage:
         self._console.print(line, soft_wrap=True)
 
 
-def _is_memory_short() -> bool:
+def _is_host_memory_low() -> bool:
     memory = read_host_memory()
-    return memory.available < min(LEAST_FREE_BYTES, LEAST_FREE_SHARE * memory.limit)
+    return memory.available < min(MIN_FREE_BYTES, MIN_FREE_SHARE * memory.limit)

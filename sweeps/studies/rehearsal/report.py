@@ -20,7 +20,7 @@ from minrl.trainer.config import TrialConfig
 from minrl.trainer.config.compose import flatten_config, is_free_form
 from minrl.trainer.records.environment import collect_environment
 
-HIDDEN = "***"
+REDACTED = "***"
 IN_THE_LOG = "the text is in the log"
 SWEEP_FIELDS = ("passed", "is_measured", "seconds", "gpu_hours", "disk_bytes")
 TRIAL_FIELDS = ("variants", "is_shrunk", "checks", "measured", "fits_with", "fails_with", "attention", "not_checked")
@@ -53,7 +53,7 @@ NAME_SETTINGS = (
 )
 
 
-def write_report(rehearsal: Rehearsal, configs: Sequence[TrialConfig]) -> None:
+def write_rehearsal_report(rehearsal: Rehearsal, configs: Sequence[TrialConfig]) -> None:
     """Writes the results, the machine, the versions, and the real settings of each rehearsed trial."""
     trials = [replace(trial, failure=_without_error_text(trial.failure)) for trial in rehearsal.trials]
     # If no trial has failed, the failures are minrl's own sentences on disk space and memory.
@@ -83,19 +83,19 @@ def _describe_trial(trial: RehearsedTrial, config: TrialConfig) -> dict[str, Any
         **_select_fields(trial, TRIAL_FIELDS),
         "failure": None if trial.failure is None else _select_fields(trial.failure, FAILURE_FIELDS),
         "warnings": [IN_THE_LOG for _ in trial.warnings],
-        "settings": {key: _allowed_value(config, key, value) for key, value in flatten_config(config).items()},
+        "settings": {key: _redact_unless_allowed(config, key, value) for key, value in flatten_config(config).items()},
     }
 
 
-def _allowed_value(config: TrialConfig, key: str, value: object) -> object:
+def _redact_unless_allowed(config: TrialConfig, key: str, value: object) -> object:
     if value is None or isinstance(value, bool):
         return value
     if is_free_form(key):  # parameters of tasks and of custom code, where even a number may be a secret
-        return HIDDEN
+        return REDACTED
     if key in NAME_SETTINGS:
         return _abbreviate_home(str(value))
     is_allowed = isinstance(value, int | float) or isinstance(attrgetter(key)(config), Enum)
-    return value if is_allowed else HIDDEN
+    return value if is_allowed else REDACTED
 
 
 def _select_fields(record: object, names: Sequence[str]) -> dict[str, Any]:

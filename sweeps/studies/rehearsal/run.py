@@ -17,24 +17,29 @@ from minrl.core.host import read_host_memory
 from minrl.core.locks import locked
 from minrl.core.nonfatal import warn_on_error
 from minrl.core.values import plural, written
-from minrl.sweeps.planning.estimate.needs import print_cautions
-from minrl.sweeps.planning.estimate.totals import Totals, forecast_totals
-from minrl.sweeps.planning.trials import Trial
+from minrl.sweeps.planning.estimate.needs import print_setting_warnings
+from minrl.sweeps.planning.estimate.totals import SweepTotals, forecast_sweep_totals
+from minrl.sweeps.planning.trials import PlannedTrial
 from minrl.sweeps.running.preparation import (
     Submission,
-    check_all_data,
     check_machine,
+    check_sweep_data,
     count_concurrent_trials,
     plan_workload,
 )
-from minrl.sweeps.studies.rehearsal.display import print_conclusion, print_measured, print_totals
-from minrl.sweeps.studies.rehearsal.less_memory import DIVISORS, smaller_settings
-from minrl.sweeps.studies.rehearsal.plan import Shortener, by_path, lacks_gpus, pause_of
+from minrl.sweeps.studies.rehearsal.display import print_conclusion, print_measurements, print_totals
+from minrl.sweeps.studies.rehearsal.less_memory import RETRY_DIVISORS, suggest_memory_savings
+from minrl.sweeps.studies.rehearsal.plan import (
+    TrialShortener,
+    compute_checkpoint_step,
+    group_variants_by_code_path,
+    lacks_gpus,
+)
 from minrl.sweeps.studies.rehearsal.process import rehearse_trial
-from minrl.sweeps.studies.rehearsal.report import write_report
+from minrl.sweeps.studies.rehearsal.report import write_rehearsal_report
 from minrl.sweeps.studies.rehearsal.results import Failure, Rehearsal, RehearsedTrial
-from minrl.sweeps.studies.rehearsal.totals import measured_totals
-from minrl.sweeps.studies.rehearsal.tracking import delete_run, mlflow_warning
+from minrl.sweeps.studies.rehearsal.totals import extrapolate_sweep_totals
+from minrl.sweeps.studies.rehearsal.tracking import delete_mlflow_run, describe_missing_mlflow_data
 from minrl.trainer.config import TrialConfig
 from minrl.trainer.records.directory import REHEARSALS_DIR, TrialIdentity
 from minrl.trainer.records.tracking.store import MlflowTarget, prepare_mlflow_store
@@ -46,12 +51,12 @@ from minrl.trainer.trial.preflight import check_task, make_preflight_checks
 from minrl.trainer.trial.rehearsal.job import ExhaustedMemory, RehearsalJob
 
 NEVER_CHECKED = "Ray, other machines, evaluations at their full size, and whether the model learns"
-RAY_KILLS_AT = 0.95  # share of the host's memory
-SWEEP_BYTES = 2**30  # of Ray's processes and the sweep's own
+RAY_OOM_THRESHOLD = 0.95  # share of the host's memory
+SWEEP_OVERHEAD_BYTES = 2**30  # of Ray's processes and the sweep's own
 MOSTLY_CUT_OFF, MOSTLY_WRONG = 0.5, 0.95  # shares from which the first step gets a warning
 
 
-def rehearse(submission: Submission, console: Console) -> Rehearsal:
+def rehearse_sweep(submission: Submission, console: Console) -> Rehearsal:
     """Rehearses the sweep, prints the findings, and writes a report and a log. It removes its short trials.
 
     Raises `ConfigError` for what would keep the sweep from starting, except for missing GPUs.
@@ -61,7 +66,7 @@ def rehearse(submission: Submission, console: Console) -> Rehearsal:
     if spec.program is not None:
         raise ConfigError(f"{spec.source} runs a custom trainer, which minrl cannot shorten: try it with --seeds 0")
     trials = submission.plan_trials(missing=[])
-    groups = by_path(trials)
+    groups = group_variants_by_code_path(trials)
     configs = [next(iter(group.values())) for group in groups]
     check_machine(submission, [trial for trial in trials if not lacks_gpus(trial.config)], console)
     for config in configs:
@@ -72,20 +77,22 @@ def rehearse(submission: Submission, console: Console) -> Rehearsal:
             "this machine lacks the GPUs, so it uses a small stand-in for the model, and small batches", soft_wrap=True
         )
     with warn_on_error("the search for warnings"):
-        print_cautions(trials, console)
+        print_setting_warnings(trials, console)
     log = submission.runs_dir / "reports" / f"{spec.name}-rehearsal.log"
     with _scratch_folder(submission) as folder:
-        shortener = Shortener(folder)
-        jobs = [_job(submission, group, shortener, folder) for group in groups]
-        check_all_data(submission, [Trial(job.identity, job.config, base="") for job in jobs], console)
+        shortener = TrialShortener(folder)
+        jobs = [_build_rehearsal_job(submission, group, shortener, folder) for group in groups]
+        check_sweep_data(submission, [PlannedTrial(job.identity, job.config, base="") for job in jobs], console)
         if submission.uri is not None:
             prepare_mlflow_store(submission.uri)
         log.parent.mkdir(exist_ok=True)
         log.write_text("")
-        rehearsed = [_rehearse_path(job, log, console) for job in jobs]
+        rehearsed = [_rehearse_with_oom_retries(job, log, console) for job in jobs]
     console.print()
-    rehearsal = _concluded(submission, trials, rehearsed, shortener.not_checked, log.with_suffix(".json"), console)
-    write_report(rehearsal, configs)
+    rehearsal = _summarize_rehearsal(
+        submission, trials, rehearsed, shortener.not_checked, log.with_suffix(".json"), console
+    )
+    write_rehearsal_report(rehearsal, configs)
     with log.open("a", errors="backslashreplace") as file:
         file.writelines(f"warning: {line}\n" for line in rehearsal.warnings)
         file.writelines(f"failed: {line}\n" for line in rehearsal.failures)
@@ -107,8 +114,8 @@ def _scratch_folder(submission: Submission) -> Iterator[Path]:
             shutil.rmtree(folder, ignore_errors=True)
 
 
-def _job(
-    submission: Submission, variants: Mapping[str, TrialConfig], shortener: Shortener, folder: Path
+def _build_rehearsal_job(
+    submission: Submission, variants: Mapping[str, TrialConfig], shortener: TrialShortener, folder: Path
 ) -> RehearsalJob:
     label, real_config = next(iter(variants.items()))
     config = shortener.shorten(real_config)
@@ -118,7 +125,7 @@ def _job(
     return RehearsalJob(
         config=config,
         identity=TrialIdentity(REHEARSALS_DIR, label, real_config.seed, uuid.uuid4().hex[:16]),
-        pause=pause_of(config),
+        pause=compute_checkpoint_step(config),
         real_steps=max(real_config.trainer.steps, config.trainer.steps),
         variants=variants,
         is_shrunk=lacks_gpus(real_config),
@@ -128,55 +135,55 @@ def _job(
     )
 
 
-def _rehearse_path(job: RehearsalJob, log: Path, console: Console) -> RehearsedTrial:
+def _rehearse_with_oom_retries(job: RehearsalJob, log: Path, console: Console) -> RehearsedTrial:
     """Rehearses one job. If memory runs out, it retries with smaller settings, so that its advice is tested."""
     console.print(f"\n{', '.join(job.variants)}", style="bold", soft_wrap=True)
-    result = _attempt(job, log, console)
+    result = _rehearse_once(job, log, console)
     if job.is_shrunk:  # the forecast is all that is known about the real model's memory
         with warn_on_error("the memory estimate"):
             result.warnings += estimate_trial_resources(next(iter(job.variants.values()))).warnings
         return result
     attempt = result
     settings: dict[str, object] = {}
-    for divisor in DIVISORS:
+    for divisor in RETRY_DIVISORS:
         if attempt.failure is None or attempt.failure.full_memory is None:
             break
-        changes = smaller_settings(with_settings(job.config, settings), attempt.failure.full_memory, divisor)
+        changes = suggest_memory_savings(with_settings(job.config, settings), attempt.failure.full_memory, divisor)
         if not changes:
             break
         settings.update(changes)
         text = " ".join(f"{key}={written(value)}" for key, value in settings.items())
         console.print(f"trying again with {text}", soft_wrap=True)
-        attempt = _attempt(replace(job, config=with_settings(job.config, settings)), log, console)
+        attempt = _rehearse_once(replace(job, config=with_settings(job.config, settings)), log, console)
         result.fits_with, result.fails_with = (text, None) if attempt.failure is None else (None, text)
     return result
 
 
-def _attempt(job: RehearsalJob, log: Path, console: Console) -> RehearsedTrial:
+def _rehearse_once(job: RehearsalJob, log: Path, console: Console) -> RehearsedTrial:
     warnings: list[str | None] = []
     try:
         result = rehearse_trial(job, log, console)
         if result.failure is None and not job.is_shrunk:
             result.failure = _find_memory_failure(result)
         if result.failure is None and job.tracking is not None:
-            warnings.append(mlflow_warning(job, job.tracking))
+            warnings.append(describe_missing_mlflow_data(job, job.tracking))
             console.print(f"  warning {warnings[0]}" if warnings[0] else "  ok      MLflow has all metrics and files")
     finally:
         if job.tracking is not None:
-            warnings.append(delete_run(job, job.tracking))
+            warnings.append(delete_mlflow_run(job, job.tracking))
         shutil.rmtree(job.folder, ignore_errors=True)
     result.warnings += [warning for warning in warnings if warning is not None]
     if result.failure is None:
         with warn_on_error("the display of the measurements"):
-            print_measured(result, console)
+            print_measurements(result, console)
     else:
         console.print(f"  FAILED  {result.failure}", style="red", soft_wrap=True)
     return result
 
 
-def _concluded(
+def _summarize_rehearsal(
     submission: Submission,
-    trials: Sequence[Trial],
+    trials: Sequence[PlannedTrial],
     rehearsed: list[RehearsedTrial],
     not_checked: Sequence[str],
     report: Path,
@@ -184,7 +191,7 @@ def _concluded(
 ) -> Rehearsal:
     """Adds up the sweep's needs, prints them, and compares them with this machine."""
     failures = [trial.describe_failure() for trial in rehearsed if trial.failure is not None]
-    warnings = [line for trial in rehearsed for line in (*trial.warnings, *_weak_signal(trial))]
+    warnings = [line for trial in rehearsed for line in (*trial.warnings, *_describe_weak_signal(trial))]
     unchecked = [*not_checked, *(line for trial in rehearsed for line in trial.not_checked), NEVER_CHECKED]
     if submission.uri is None:
         unchecked.append("MLflow, because of --offline")
@@ -201,8 +208,12 @@ def _concluded(
         concurrency = count_concurrent_trials(submission, to_run) if is_measured else 1
         disk_problems = None
         with warn_on_error("the estimate of time and disk space"):
-            totals = measured_totals(to_run, rehearsed, concurrency) if is_measured else forecast_totals(to_run)
-            disk_problems = _lack_of_disk(totals, submission, to_run)
+            totals = (
+                extrapolate_sweep_totals(to_run, rehearsed, concurrency)
+                if is_measured
+                else forecast_sweep_totals(to_run)
+            )
+            disk_problems = _describe_disk_shortage(totals, submission, to_run)
             print_totals(totals, len(to_run), is_measured, submission.spec.price, console)
         if disk_problems is None:
             unchecked.append("the disk space, because its estimate failed")
@@ -211,7 +222,7 @@ def _concluded(
         else:
             warnings += disk_problems
         if is_measured:
-            failures += _lack_of_memory(rehearsed, concurrency)
+            failures += _describe_memory_shortage(rehearsed, concurrency)
     return Rehearsal(
         trials=rehearsed,
         failures=failures,
@@ -225,7 +236,7 @@ def _concluded(
     )
 
 
-def _weak_signal(trial: RehearsedTrial) -> Iterator[str]:
+def _describe_weak_signal(trial: RehearsedTrial) -> Iterator[str]:
     cut_off = trial.measured.get("cut_off_share")
     all_wrong = trial.measured.get("all_wrong_share")
     if cut_off is not None and cut_off >= MOSTLY_CUT_OFF:
@@ -234,13 +245,13 @@ def _weak_signal(trial: RehearsedTrial) -> Iterator[str]:
         yield f"{all_wrong:.0%} of the groups are all wrong, so most methods have little to learn from"
 
 
-def _lack_of_disk(totals: Totals, submission: Submission, to_run: Sequence[Trial]) -> list[str]:
+def _describe_disk_shortage(totals: SweepTotals, submission: Submission, to_run: Sequence[PlannedTrial]) -> list[str]:
     return [finding.text for finding in find_disk_shortage(plan_workload(submission, to_run), totals.disk_bytes)]
 
 
 def _find_memory_failure(trial: RehearsedTrial) -> Failure | None:
     """A trial that has passed alone must also fit next to Ray, and up to its last step."""
-    needed, usable = _host_bytes_at_end(trial), _usable_host_bytes()
+    needed, usable = _estimate_final_host_bytes(trial), _compute_usable_host_bytes()
     if needed <= usable:
         return None
     message = f"a trial needs {format_byte_size(needed)} of host memory, and Ray leaves {format_byte_size(usable)} on this machine"
@@ -249,10 +260,10 @@ def _find_memory_failure(trial: RehearsedTrial) -> Failure | None:
     return Failure("memory next to Ray", "", message, full_memory=ExhaustedMemory.host)
 
 
-def _lack_of_memory(rehearsed: Sequence[RehearsedTrial], concurrency: int) -> Iterator[str]:
+def _describe_memory_shortage(rehearsed: Sequence[RehearsedTrial], concurrency: int) -> Iterator[str]:
     """Yields a message if trials that each fit in the host's memory do not fit at this concurrency."""
-    trial_bytes = max(map(_host_bytes_at_end, rehearsed))
-    usable = _usable_host_bytes()
+    trial_bytes = max(map(_estimate_final_host_bytes, rehearsed))
+    usable = _compute_usable_host_bytes()
     needed = concurrency * trial_bytes
     if needed > usable:
         yield (
@@ -261,9 +272,9 @@ def _lack_of_memory(rehearsed: Sequence[RehearsedTrial], concurrency: int) -> It
         )
 
 
-def _host_bytes_at_end(trial: RehearsedTrial) -> float:
+def _estimate_final_host_bytes(trial: RehearsedTrial) -> float:
     return trial.measured["host_memory_bytes"] + trial.measured.get("host_later_growth_bytes", 0.0)
 
 
-def _usable_host_bytes() -> float:
-    return RAY_KILLS_AT * read_host_memory().limit - SWEEP_BYTES
+def _compute_usable_host_bytes() -> float:
+    return RAY_OOM_THRESHOLD * read_host_memory().limit - SWEEP_OVERHEAD_BYTES

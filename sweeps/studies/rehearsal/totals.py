@@ -5,10 +5,10 @@ from __future__ import annotations
 from collections.abc import Mapping, Sequence
 from dataclasses import replace
 
-from minrl.sweeps.planning.estimate.needs import variant_of
-from minrl.sweeps.planning.estimate.pace import in_turn
-from minrl.sweeps.planning.estimate.totals import Totals, mark_base_evaluations, sum_gpu_hours
-from minrl.sweeps.planning.trials import Trial
+from minrl.sweeps.planning.estimate.needs import get_grid_cell_name
+from minrl.sweeps.planning.estimate.pace import compute_makespan
+from minrl.sweeps.planning.estimate.totals import SweepTotals, mark_base_evaluations, sum_gpu_hours
+from minrl.sweeps.planning.trials import PlannedTrial
 from minrl.sweeps.studies.rehearsal.results import RehearsedTrial
 from minrl.trainer.config import TrialConfig
 from minrl.trainer.trial.forecast.compute_time import (
@@ -26,21 +26,25 @@ from minrl.trainer.trial.machine_needs import peak_disk_bytes
 from minrl.trainer.trial.preflight import count_task_heldout_problems
 
 
-def measured_totals(trials: Sequence[Trial], rehearsed: Sequence[RehearsedTrial], concurrency: int) -> Totals:
+def extrapolate_sweep_totals(
+    trials: Sequence[PlannedTrial], rehearsed: Sequence[RehearsedTrial], concurrency: int
+) -> SweepTotals:
     """The totals on this machine, if `concurrency` trials run at a time, and all steps are like the first."""
     measured = {variant: result.measured for result in rehearsed for variant in result.variants}
-    configs = {variant_of(trial): trial.config for trial in trials}
+    configs = {get_grid_cell_name(trial): trial.config for trial in trials}
     tasks = {repr(config.task): config for config in configs.values()}
     heldout = {task: count_task_heldout_problems(config) for task, config in tasks.items()}
     seconds = [
-        trial_seconds(trial.config, measured[variant_of(trial)], heldout[repr(trial.config.task)], evaluates_base)
+        extrapolate_trial_seconds(
+            trial.config, measured[get_grid_cell_name(trial)], heldout[repr(trial.config.task)], evaluates_base
+        )
         for trial, evaluates_base in zip(trials, mark_base_evaluations(trials), strict=True)
     ]
     hours = sum_gpu_hours(trials, seconds)
-    disks = {name: _disk(config, measured[name]) for name, config in configs.items()}
-    names = [variant_of(trial) for trial in trials]
-    return Totals(
-        seconds=in_turn(seconds, concurrency),
+    disks = {name: _estimate_disk_usage(config, measured[name]) for name, config in configs.items()}
+    names = [get_grid_cell_name(trial) for trial in trials]
+    return SweepTotals(
+        seconds=compute_makespan(seconds, concurrency),
         gpu_hours=hours,
         gpu_hours_range=(hours, hours),
         trial_seconds=tuple(seconds),
@@ -49,7 +53,7 @@ def measured_totals(trials: Sequence[Trial], rehearsed: Sequence[RehearsedTrial]
     )
 
 
-def trial_seconds(
+def extrapolate_trial_seconds(
     config: TrialConfig, measured: Mapping[str, float], heldout: int | None, evaluates_base: bool = False
 ) -> float:
     """Estimates a trial's time. It assumes that a response in an evaluation costs as much as one in the first step."""
@@ -71,7 +75,7 @@ def trial_seconds(
     )
 
 
-def _disk(config: TrialConfig, measured: Mapping[str, float]) -> DiskEstimate:
+def _estimate_disk_usage(config: TrialConfig, measured: Mapping[str, float]) -> DiskEstimate:
     """The forecast, with the measured sizes of a checkpoint and a policy."""
     checkpoint = measured["checkpoint_bytes"]
     return replace(

@@ -15,7 +15,7 @@ from minrl.trainer.records.tracking.store import (
 from minrl.trainer.trial.rehearsal.job import RehearsalJob
 
 
-def mlflow_warning(job: RehearsalJob, tracking: MlflowTarget) -> str | None:
+def describe_missing_mlflow_data(job: RehearsalJob, tracking: MlflowTarget) -> str | None:
     """What MLflow lacks of the finished trial; None if it has every metric and file."""
     try:
         gaps = find_unsynced_data(tracking, REHEARSALS_DIR, [TrialRecord(job.trial_path)])
@@ -30,7 +30,7 @@ def mlflow_warning(job: RehearsalJob, tracking: MlflowTarget) -> str | None:
     return None
 
 
-def delete_run(job: RehearsalJob, tracking: MlflowTarget) -> str | None:
+def delete_mlflow_run(job: RehearsalJob, tracking: MlflowTarget) -> str | None:
     """Returns a warning if the run stays. Even then no comparison reads it, because it is not tagged as a trial."""
     run_id = read_mirror_file(job.trial_path).get("run_id")
     try:

@@ -11,12 +11,12 @@ from minrl.analysis.runs.tuning import TUNED
 from minrl.core.errors import ConfigError
 from minrl.core.files import write_atomically
 from minrl.core.values import read_yaml
-from minrl.sweeps.file.spec import SweepSpec, built_in_modules
-from minrl.sweeps.file.values import Tuned
+from minrl.sweeps.file.spec import SweepSpec, list_built_in_modules
+from minrl.sweeps.file.values import TuningRecord
 from minrl.trainer.config.compose import override_key
 
 
-def place(spec: SweepSpec) -> Path:
+def choose_tuned_file_path(spec: SweepSpec) -> Path:
     """NAME_tuned.yaml next to the sweep file, because it may use modules there, or here for a built-in sweep.
 
     Raises `ConfigError` if it, or a module that it needs, would replace a file that `minrl tune` has not written.
@@ -25,7 +25,7 @@ def place(spec: SweepSpec) -> Path:
     file = folder / f"{Path(spec.source).stem}{TUNED}.yaml"
     if file.exists() and "tuned" not in (read_yaml(file) or {}):
         raise ConfigError(f"{file} was not written by `minrl tune`, which would overwrite it: rename it")
-    for module in built_in_modules(spec):
+    for module in list_built_in_modules(spec):
         if (copy := folder / module.name).exists() and copy.read_bytes() != module.read_bytes():
             raise ConfigError(
                 f"{copy} differs from the module of the built-in sweep {spec.name}, and {file} would run it: "
@@ -34,25 +34,29 @@ def place(spec: SweepSpec) -> Path:
     return file
 
 
-def write_tuned(spec: SweepSpec, file: Path, chosen: Mapping[str, Sequence[str]], tuned: Tuned) -> None:
+def write_tuned_sweep_file(
+    spec: SweepSpec, file: Path, chosen: Mapping[str, Sequence[str]], tuned: TuningRecord
+) -> None:
     """Writes the sweep of `spec` with the `chosen` overrides of each variant, and the record of the search."""
     content = read_yaml(Path(spec.source))
     content["name"] = f"{spec.name}{TUNED}"
-    content["variants"] = {label: _with(spec.variants[label], overrides) for label, overrides in chosen.items()}
+    content["variants"] = {
+        label: _merge_overrides(spec.variants[label], overrides) for label, overrides in chosen.items()
+    }
     if spec.program is not None and spec.overrides:  # as text, so that they keep their spelling
         content["overrides"] = list(map(str, spec.overrides))
     content.pop("axes", None)
     content["tuned"] = tuned.to_dict()
     comment = f"# {spec.about}\n" if spec.about else ""
     text = yaml.safe_dump(content, sort_keys=False, allow_unicode=True, width=120, default_flow_style=None)
-    for module in built_in_modules(spec):
+    for module in list_built_in_modules(spec):
         write_atomically(file.with_name(module.name), module.read_bytes())
     write_atomically(
         file, f"{comment}# Each variant has its best {' and '.join(tuned.over)}, chosen by `minrl tune`.\n{text}"
     )
 
 
-def _with(overrides: Sequence[str], chosen: Sequence[str]) -> list[str]:
+def _merge_overrides(overrides: Sequence[str], chosen: Sequence[str]) -> list[str]:
     """The variant's overrides with the chosen ones in place of earlier values."""
     keys = {override_key(override) for override in chosen}
     return list(map(str, [*(override for override in overrides if override_key(override) not in keys), *chosen]))

@@ -29,29 +29,33 @@ from minrl.core.errors import ConfigError
 from minrl.core.nonfatal import warn_on_error
 from minrl.core.text_table import TextTable
 from minrl.core.values import plural, written
-from minrl.sweeps.file.command import setting
+from minrl.sweeps.file.command import format_command_setting
 from minrl.sweeps.file.spec import SPECS_DIR, Scalar, SweepSpec
-from minrl.sweeps.file.values import Tuned
-from minrl.sweeps.planning.ledger import FINISHED
-from minrl.sweeps.planning.trials import as_override, expand, read_plan
-from minrl.sweeps.ray_tune.submission import submit
+from minrl.sweeps.file.values import TuningRecord
+from minrl.sweeps.planning.ledger import FINISHED_STATES
+from minrl.sweeps.planning.trials import expand_to_trials, format_override, read_plan
+from minrl.sweeps.ray_tune.submission import submit_sweep
 from minrl.sweeps.running.preparation import Submission
-from minrl.sweeps.studies.tuning.file import write_tuned
-from minrl.sweeps.studies.tuning.grid import Grid, Point, grid_of, widened
-from minrl.sweeps.studies.tuning.stages import best_with, next_stage, parents_of
+from minrl.sweeps.studies.tuning.file import write_tuned_sweep_file
+from minrl.sweeps.studies.tuning.grid import TuningCell, TuningGrid, build_tuning_grid, widen_grid
+from minrl.sweeps.studies.tuning.stages import (
+    build_next_tuning_stage,
+    find_best_cell_given_parents,
+    find_parent_variants,
+)
 
-LEARNING_RATE: Mapping[str, tuple[Scalar, ...]] = {"optim.lr_scale": (0.333, 1.0, 3.0)}  # factors of the file's value
-SEEDS = (1000, 1001)
+DEFAULT_LR_GRID: Mapping[str, tuple[Scalar, ...]] = {"optim.lr_scale": (0.333, 1.0, 3.0)}  # factors of the file's value
+DEFAULT_TUNING_SEEDS = (1000, 1001)
 
 
-def tuning_sweep(spec: SweepSpec, grid: Grid, seeds: Sequence[int]) -> SweepSpec:
+def build_tuning_sweep(spec: SweepSpec, grid: TuningGrid, seeds: Sequence[int]) -> SweepSpec:
     """The sweep that trains each variant at each point of the grid. Trunks and teachers are at its middle.
 
     Raises `ConfigError` for a sweep that cannot be tuned over these settings with these seeds.
     """
     if spec.program is not None and spec.folder == SPECS_DIR:
         raise ConfigError(f"{spec.source} is built in: copy it and its script into a folder, and tune the copy")
-    if spec.program is not None and grid.keys() == LEARNING_RATE.keys():
+    if spec.program is not None and grid.keys() == DEFAULT_LR_GRID.keys():
         raise ConfigError(
             f"{spec.source} runs a custom trainer: name a value of its command, as in --over lr=1e-6,3e-6"
         )
@@ -78,35 +82,40 @@ def tuning_sweep(spec: SweepSpec, grid: Grid, seeds: Sequence[int]) -> SweepSpec
     )
 
 
-def first_grid(submission: Submission, over: Mapping[str, Sequence[Scalar]]) -> Grid:
+def build_initial_grid(submission: Submission, over: Mapping[str, Sequence[Scalar]]) -> TuningGrid:
     """The values `over` each setting, and those that an interrupted search has added."""
     plan = read_plan(submission.runs_dir / f"{submission.spec.name}_tuning")
-    return grid_of(over, (plan or {}).get("axes", {}))
+    return build_tuning_grid(over, (plan or {}).get("axes", {}))
 
 
-def tune(submission: Submission, grid: Grid, seeds: Sequence[int], file: Path, console: Console) -> int:
+def tune_sweep(submission: Submission, grid: TuningGrid, seeds: Sequence[int], file: Path, console: Console) -> int:
     """Searches the best settings of each variant, and writes the tuned sweep to `file`. Returns the exit code.
 
     Run it again after an interrupt: finished trials are not repeated.
     """
     spec = submission.spec
-    parents = parents_of(tuning_sweep(spec, grid, seeds), submission.runs_dir)
-    chosen: dict[str, Point] = {}
+    parents = find_parent_variants(build_tuning_sweep(spec, grid, seeds), submission.runs_dir)
+    chosen: dict[str, TuningCell] = {}
     while len(chosen) < len(spec.variants):
-        tuning = replace(submission, spec=next_stage(tuning_sweep(spec, grid, seeds), parents, chosen))
+        tuning = replace(
+            submission, spec=build_next_tuning_stage(build_tuning_sweep(spec, grid, seeds), parents, chosen)
+        )
         if chosen:
             later = ", ".join(variant for variant in tuning.spec.variants if variant not in chosen)
             console.print(f"\ntuning {later}, with trunks and teachers at their best values", soft_wrap=True)
-        exit_code = submit(tuning, console)
-        if exit_code or any(row.standing not in FINISHED for row in tuning.read_rows(tuning.plan_trials())):
+        exit_code = submit_sweep(tuning, console)
+        if exit_code or any(row.standing not in FINISHED_STATES for row in tuning.read_rows(tuning.plan_trials())):
             return exit_code
         runs = open_source(
             tuning.spec.name, submission.runs_dir, submission.uri, METRICS if spec.program is None else ALL_KEYS
         )
-        means = mean_accuracies(runs, grid)
-        chosen = {label: best_with(parents[label], chosen, means[label], grid) for label in tuning.spec.variants}
-        wider = widened(grid, list(chosen.values()))
-        if wider == grid or not _is_valid(tuning_sweep(spec, wider, seeds)):
+        means = compute_mean_accuracies(runs, grid)
+        chosen = {
+            label: find_best_cell_given_parents(parents[label], chosen, means[label], grid)
+            for label in tuning.spec.variants
+        }
+        wider = widen_grid(grid, list(chosen.values()))
+        if wider == grid or not _has_valid_trials(build_tuning_sweep(spec, wider, seeds)):
             continue
         for key, values in wider.items():
             if added := [written(value) for value in values.tried if value not in grid[key].tried]:
@@ -114,34 +123,37 @@ def tune(submission: Submission, grid: Grid, seeds: Sequence[int], file: Path, c
                 console.print(message + ", ".join(added), soft_wrap=True)
         grid, chosen = wider, {}  # a trunk or teacher may have another best value now
     settings = {variant: dict(zip(grid, cell, strict=True)) for variant, cell in chosen.items()}
-    format_setting = as_override if spec.program is None else setting
+    format_setting = format_override if spec.program is None else format_command_setting
     overrides = {
         label: [format_setting(key, value) for key, value in best_values.items()]
         for label, best_values in settings.items()
     }
     spent = {"trials": len(runs.runs)}
     with warn_on_error("the sum of the costs"):
-        spent = cost(runs)
-    tuned = Tuned({key: values.tried for key, values in grid.items()}, tuple(seeds), spent)
-    write_tuned(spec, file, overrides, tuned)
+        spent = sum_tuning_cost(runs)
+    tuned = TuningRecord({key: values.tried for key, values in grid.items()}, tuple(seeds), spent)
+    write_tuned_sweep_file(spec, file, overrides, tuned)
     with warn_on_error("the table of best settings"):
-        _print_chosen(grid, chosen, means, console)
+        _print_best_settings(grid, chosen, means, console)
     with warn_on_error("the summary of the tuning"):
         _print_cost(tuned, command(f"sweep {shlex.quote(str(file))}", submission.runs_dir, submission.uri), console)
     return 0
 
 
-def _is_valid(spec: SweepSpec) -> bool:
+def _has_valid_trials(spec: SweepSpec) -> bool:
     """Whether all trials have valid settings: a clip range of 0.9 has no next value."""
     try:
-        expand(spec)
+        expand_to_trials(spec)
     except ConfigError:
         return False
     return True
 
 
-def _print_chosen(
-    grid: Grid, chosen: Mapping[str, Point], means: Mapping[str, Mapping[Point, float]], console: Console
+def _print_best_settings(
+    grid: TuningGrid,
+    chosen: Mapping[str, TuningCell],
+    means: Mapping[str, Mapping[TuningCell, float]],
+    console: Console,
 ) -> None:
     rows = [(variant, *map(written, cell), f"{means[variant][cell]:.3f}") for variant, cell in chosen.items()]
     console.print()
@@ -152,7 +164,7 @@ def _print_chosen(
             console.print(message, soft_wrap=True)
 
 
-def _print_cost(tuned: Tuned, next_command: str, console: Console) -> None:
+def _print_cost(tuned: TuningRecord, next_command: str, console: Console) -> None:
     tokens = tuned.cost.get("generated_tokens")
     seconds = tuned.cost.get("training_seconds")
     spent = [plural(int(tuned.cost["trials"]), "trial")]
@@ -169,25 +181,27 @@ def _print_cost(tuned: Tuned, next_command: str, console: Console) -> None:
 # Reads the results of a tuning sweep: the mean accuracy at each point of the grid, and the cost of all trials.
 
 
-COSTS = {"generated_tokens": keys.PERF_GENERATED_TOKENS, "training_seconds": keys.PERF_WALL_TIME}
-METRICS = (*KEY_PATTERNS, *COSTS.values())
+COST_METRICS = {"generated_tokens": keys.PERF_GENERATED_TOKENS, "training_seconds": keys.PERF_WALL_TIME}
+METRICS = (*KEY_PATTERNS, *COST_METRICS.values())
 
 
-def mean_accuracies(runs: Runs, grid: Grid) -> dict[str, dict[Point, float]]:
+def compute_mean_accuracies(runs: Runs, grid: TuningGrid) -> dict[str, dict[TuningCell, float]]:
     """The mean held-out accuracy at the end, over seeds, for each variant and point. After it diverged, a run has 0.
 
     Raises `ConfigError` if a run was not evaluated.
     """
     histories = Histories(runs, after_stop="zero")
     table = runs.runs
-    measured = histories.measure(endpoint_of(Ends(histories).resolve(_main(runs), list(table["run_id"]))))
+    measured = histories.measure(
+        endpoint_of(Ends(histories).resolve(_choose_tuning_endpoint(runs), list(table["run_id"])))
+    )
     has_failed = measured.isna() & histories.ended_early & is_custom(runs)
     values = measured.mask(has_failed, min(0.0, measured.min())).to_numpy()
     if (missing := table[values != values]).size:
         first = missing.iloc[0]
         raise ConfigError(f"{first['point']} with seed {first['seed']} was not evaluated at its end")
     tried = {key: {written(value): value for value in values.tried} for key, values in grid.items()}
-    accuracies: dict[str, dict[Point, list[float]]] = {}
+    accuracies: dict[str, dict[TuningCell, list[float]]] = {}
     for row, value in zip(table.to_dict("records"), values, strict=True):
         cell = tuple(by_text[written(row[key])] for key, by_text in tried.items())
         accuracies.setdefault(str(row["variant"]), {}).setdefault(cell, []).append(float(value))
@@ -197,7 +211,7 @@ def mean_accuracies(runs: Runs, grid: Grid) -> dict[str, dict[Point, float]]:
     }
 
 
-def _main(runs: Runs) -> str:
+def _choose_tuning_endpoint(runs: Runs) -> str:
     """Chooses the endpoint to maximise. Raises `ConfigError` if a custom trainer has no single accuracy or reward."""
     candidates = headlines(runs) if is_custom(runs) else [STEADY]
     if len(candidates) != 1 or candidates == [MEAN] or not more_is_better(endpoint_of(candidates[0])):
@@ -205,7 +219,7 @@ def _main(runs: Runs) -> str:
     return candidates[0]
 
 
-def cost(runs: Runs) -> dict[str, int]:
+def sum_tuning_cost(runs: Runs) -> dict[str, int]:
     """The number of trials, and what they have spent together, as far as it was logged."""
-    spent = {name: by_step(runs, key).max().sum() for name, key in COSTS.items() if key in runs.logged}
+    spent = {name: by_step(runs, key).max().sum() for name, key in COST_METRICS.items() if key in runs.logged}
     return {"trials": len(runs.runs), **{name: round(float(total)) for name, total in spent.items()}}

@@ -7,23 +7,27 @@ from dataclasses import replace
 from pathlib import Path
 
 from minrl.sweeps.file.spec import SweepSpec
-from minrl.sweeps.planning.trials import expand, inherited_axes
-from minrl.sweeps.studies.tuning.grid import Grid, Point, best
+from minrl.sweeps.planning.trials import expand_to_trials, list_inherited_axes
+from minrl.sweeps.studies.tuning.grid import TuningCell, TuningGrid, find_best_cell
 from minrl.trainer.config.schema import find_trunk_references
 
 Parents = Mapping[str, list[str]]  # the variants that one names, each with the tuned settings that both must share
 
 
-def parents_of(search: SweepSpec, runs_dir: Path) -> dict[str, Parents]:
+def find_parent_variants(search: SweepSpec, runs_dir: Path) -> dict[str, Parents]:
     """Finds the trunks and teachers of each variant of a tuning sweep. Raises `ConfigError` for invalid trials."""
     parents: dict[str, Parents] = {}
-    for trial in expand(search, search.seeds[:1], missing=[], runs_dir=runs_dir):
+    for trial in expand_to_trials(search, search.seeds[:1], missing=[], runs_dir=runs_dir):
         labels = [label for label, _ in find_trunk_references(trial.config).values()]
-        parents[trial.identity.variant] = {label: inherited_axes(trial.config, label, search.axes) for label in labels}
+        parents[trial.identity.variant] = {
+            label: list_inherited_axes(trial.config, label, search.axes) for label in labels
+        }
     return parents
 
 
-def next_stage(search: SweepSpec, parents: Mapping[str, Parents], chosen: Mapping[str, Point]) -> SweepSpec:
+def build_next_tuning_stage(
+    search: SweepSpec, parents: Mapping[str, Parents], chosen: Mapping[str, TuningCell]
+) -> SweepSpec:
     """The tuning sweep with only those variants whose parents have `chosen` values."""
     variants = {
         label: overrides for label, overrides in search.variants.items() if parents[label].keys() <= chosen.keys()
@@ -32,9 +36,11 @@ def next_stage(search: SweepSpec, parents: Mapping[str, Parents], chosen: Mappin
     return replace(search, variants=variants, held=held)
 
 
-def best_with(parents: Parents, chosen: Mapping[str, Point], means: Mapping[Point, float], grid: Grid) -> Point:
+def find_best_cell_given_parents(
+    parents: Parents, chosen: Mapping[str, TuningCell], means: Mapping[TuningCell, float], grid: TuningGrid
+) -> TuningCell:
     """A variant's best grid cell among those that agree with the `chosen` cells of its parents."""
     for label, shared in parents.items():
         for index in map(list(grid).index, shared):
             means = {cell: mean for cell, mean in means.items() if cell[index] == chosen[label][index]}
-    return best(means, grid)
+    return find_best_cell(means, grid)

@@ -26,7 +26,7 @@ from minrl.analysis.statistics.means import About, estimate
 from minrl.analysis.statistics.power import power_t, power_tost
 from minrl.core import keys
 from minrl.core.errors import ConfigError
-from minrl.sweeps.file.spec import SPECS_DIR, load_spec, shipped_specs
+from minrl.sweeps.file.spec import SPECS_DIR, list_built_in_sweeps, load_spec
 
 if TYPE_CHECKING:
     from tests.analysis.conftest import Planted
@@ -159,7 +159,7 @@ def test_missing_runs_are_named_with_the_sweep_file_that_brings_them(planted: Pl
 @pytest.mark.parametrize("claim", load_claims().claims, ids=lambda claim: str(claim.id))
 def test_the_sweep_files_that_a_claim_names_bring_its_runs(claim: Claim) -> None:
     catalogue = load_claims()
-    if not set(claim.sweeps) <= set(shipped_specs()):
+    if not set(claim.sweeps) <= set(list_built_in_sweeps()):
         assert claim.id in (1, 17)
         return
     brought = {label for sweep in claim.sweeps for label in load_spec(SPECS_DIR / f"{sweep}.yaml").variants}

@@ -14,7 +14,7 @@ from minrl.analysis.measures.cost import Cost
 from minrl.analysis.runs import Runs
 from minrl.analysis.statistics.components import Components
 from minrl.analysis.statistics.power import units_expected
-from minrl.sweeps.studies.claims.power import plans_for_new_study
+from minrl.sweeps.studies.claims.power import plan_seeds_for_new_study
 from tests.analysis.conftest import SCORE
 
 if TYPE_CHECKING:
@@ -47,7 +47,7 @@ def runs(planted: Planted, monkeypatch: pytest.MonkeyPatch) -> Runs:
 
 def test_the_fastest_study_has_enough_seeds_for_each_claim_on_final_accuracy(runs: Runs) -> None:
     """Two claims of a question share the error rate, even if only one is on final accuracy."""
-    [plan] = plans_for_new_study(runs, claims("end_score", "entropy_late"), [4, 16, 64])
+    [plan] = plan_seeds_for_new_study(runs, claims("end_score", "entropy_late"), [4, 16, 64])
     values = runs.metrics[(runs.metrics["key"] == SCORE) & (runs.metrics["step"] == 20)]
     table = values.pivot(index="seed", columns="variant", values="value")
     sd = float((table["mine"] - table["grpo"]).std())
@@ -58,4 +58,4 @@ def test_the_fastest_study_has_enough_seeds_for_each_claim_on_final_accuracy(run
 
 
 def test_other_claims_do_not_need_a_precise_evaluation(runs: Runs) -> None:
-    assert plans_for_new_study(runs, claims("entropy_late"), [4, 16]) == []
+    assert plan_seeds_for_new_study(runs, claims("entropy_late"), [4, 16]) == []

@@ -13,7 +13,7 @@ import yaml
 import minrl
 from minrl.core.errors import ConfigError
 from minrl.sweeps.file.spec import load_spec, parse_seeds
-from minrl.sweeps.planning.trials import as_override, differences, entries, expand
+from minrl.sweeps.planning.trials import build_plan_entries, expand_to_trials, find_differing_settings, format_override
 from minrl.trainer.config.compose import compose
 
 GOOD = """\
@@ -117,7 +117,7 @@ def test_a_store_that_does_not_answer_is_one_line_and_nothing_is_written(
     assert [path.name for path in tmp_path.iterdir()] == ["spec.yaml"]
 
 
-def test_a_missing_file_names_the_nearest_shipped_one(
+def test_a_missing_file_suggests_the_nearest_built_in_sweep(
     monkeypatch: pytest.MonkeyPatch, capsys: pytest.CaptureFixture[str]
 ) -> None:
     monkeypatch.setattr(sys, "argv", ["minrl", "sweep", "quikstart"])
@@ -142,7 +142,7 @@ def test_the_file_without_a_fault_is_accepted(
     assert [path.name for path in tmp_path.iterdir()] == ["spec.yaml"]
 
 
-def test_every_fault_is_the_only_one_of_its_file(tmp_path: Path) -> None:
+def test_each_invalid_file_has_exactly_one_fault(tmp_path: Path) -> None:
     """The same file with a right value in the fault's place is accepted: the fault is what was refused."""
     mended = {
         "clip bounds": GOOD.replace(
@@ -158,10 +158,10 @@ def test_every_fault_is_the_only_one_of_its_file(tmp_path: Path) -> None:
     for text in mended.values():
         path = tmp_path / "spec.yaml"
         path.write_text(text)
-        assert len(expand(load_spec(path))) == 4
+        assert len(expand_to_trials(load_spec(path))) == 4
 
 
-def test_words_mean_what_they_say(tmp_path: Path) -> None:
+def test_labels_and_seeds_are_not_read_as_yaml_1_1(tmp_path: Path) -> None:
     """In YAML 1.1 two of the labels are true, two false, two are one number, and the seed is 8."""
     path = tmp_path / "spec.yaml"
     presets = ("grpo", "raft", "raftpp", "rloo", "dpo", "reinforce")
@@ -170,7 +170,7 @@ def test_words_mean_what_they_say(tmp_path: Path) -> None:
     path.write_text(f"name: small\nvariants:\n{variants}seeds: [010]\n")
     spec = load_spec(path)
     assert (tuple(spec.variants), spec.seeds) == (labels, (10,))
-    assert len({trial.directory for trial in expand(spec)}) == 6
+    assert len({trial.directory for trial in expand_to_trials(spec)}) == 6
 
 
 def test_an_axis_has_the_values_of_the_configuration_however_they_are_written(tmp_path: Path) -> None:
@@ -179,7 +179,7 @@ def test_an_axis_has_the_values_of_the_configuration_however_they_are_written(tm
     found = []
     for value in written:
         path.write_text(GOOD + f"axes: {{optim.lr_scale: [{value}, 3], algorithm.clip_ratio_c: [null]}}\n")
-        found.append([trial.identity for trial in expand(load_spec(path))])
+        found.append([trial.identity for trial in expand_to_trials(load_spec(path))])
     assert found[0] == found[1] == found[2]
     assert found[0][0].axes == {"optim.lr_scale": 1e-6, "algorithm.clip_ratio_c": None}
     assert found[0][0].run_name == "grpo-lr_scale=1e-06-clip_ratio_c=null-seed0"
@@ -190,7 +190,7 @@ def test_a_text_on_an_axis_stays_a_text(tmp_path: Path) -> None:
     odd = ["4", "a, b", "it's", "null", "back\\slash\\", "{x: 1}"]
     path.write_text(GOOD + yaml.safe_dump({"axes": {"task.params.note": odd}}))
     spec = load_spec(path)
-    assert [compose([as_override("task.params.note", text)]).task.params["note"] for text in odd] == odd
+    assert [compose([format_override("task.params.note", text)]).task.params["note"] for text in odd] == odd
     assert spec.axes == {"task.params.note": tuple(odd)}
 
 
@@ -206,14 +206,14 @@ PLACES = (
 
 
 @pytest.mark.parametrize("place", PLACES)
-def test_whatever_stands_in_a_file_is_planned_or_refused_in_one_line(place: str, tmp_path: Path) -> None:
+def test_any_file_content_is_planned_or_rejected_in_one_line(place: str, tmp_path: Path) -> None:
     path = tmp_path / "spec.yaml"
     refused = []
     for value in ODD:
         lines = {"name": "name: s", "variants": "variants: {grpo: [algorithm=grpo]}", "seeds": "seeds: [0]"}
         path.write_text("\n".join((lines | {place.partition(":")[0]: place % value}).values()))
         try:
-            planned = entries(expand(load_spec(path)))
+            planned = build_plan_entries(expand_to_trials(load_spec(path)))
         except ConfigError as error:
             refused.append(str(error))
         else:
@@ -227,7 +227,7 @@ def test_trials_come_seed_by_seed_and_axes_are_crossed(tmp_path: Path) -> None:
         GOOD
         + "axes: {rollout.n: [4, 8]}\nstop: {reward/accuracy: 0.9, rollout/entropy: < 0.01}\nresources: {cpus: 2}\n"
     )
-    trials = expand(load_spec(path))
+    trials = expand_to_trials(load_spec(path))
     assert [trial.identity.run_name for trial in trials[:5]] == [
         "grpo-n=4-seed0",
         "grpo-n=8-seed0",
@@ -244,10 +244,10 @@ def test_trials_come_seed_by_seed_and_axes_are_crossed(tmp_path: Path) -> None:
     assert trials[0].directory == f"grpo-n=4-seed0-{trials[0].identity.trial_id[:8]}"
 
 
-def test_what_differs_between_trials_is_told_without_seeds(tmp_path: Path) -> None:
+def test_differing_settings_ignore_seeds(tmp_path: Path) -> None:
     path = tmp_path / "spec.yaml"
     path.write_text(GOOD)
-    told = differences(expand(load_spec(path)))
+    told = find_differing_settings(expand_to_trials(load_spec(path)))
     assert set(told) == {"grpo", "raftpp"}
     assert told["grpo"] == {
         "algorithm.baseline": "group_mean",
@@ -262,6 +262,6 @@ def test_seeds_are_read_as_on_a_command_line(text: str, seeds: tuple[int, ...]) 
 
 
 @pytest.mark.parametrize("text", ["", "a", "9-5", "-1", "1;2"])
-def test_what_is_no_list_of_seeds_is_refused(text: str) -> None:
+def test_an_invalid_seed_list_is_rejected(text: str) -> None:
     with pytest.raises(ConfigError, match="not a list of seeds"):
         parse_seeds(text)

@@ -17,11 +17,11 @@ from minrl.analysis.runs.load import load
 from minrl.core.errors import ConfigError, RankDiedError
 from minrl.sweeps.file.spec import load_spec
 from minrl.sweeps.other_trainers import guard, run
-from minrl.sweeps.other_trainers.run import run_external
-from minrl.sweeps.planning.commands import command_of
-from minrl.sweeps.planning.ledger import read_rows
-from minrl.sweeps.planning.recorded import with_recorded
-from minrl.sweeps.planning.trials import entries, expand
+from minrl.sweeps.other_trainers.run import run_custom_trainer
+from minrl.sweeps.planning.commands import format_training_command
+from minrl.sweeps.planning.ledger import read_trial_rows
+from minrl.sweeps.planning.recorded import apply_recorded_settings
+from minrl.sweeps.planning.trials import build_plan_entries, expand_to_trials
 from minrl.trainer.records.directory import PROGRAM_KEY, LifecycleState, TrialRecord
 from minrl.trainer.records.reevaluation import read_final_metrics
 from minrl.trainer.records.repair import find_record_damage
@@ -57,7 +57,7 @@ class Sweep:
     @property
     def trials(self):
         spec = load_spec(self.folder / "s.yaml")
-        return with_recorded(spec, expand(spec), self.folder / "runs")
+        return apply_recorded_settings(spec, expand_to_trials(spec), self.folder / "runs")
 
     @property
     def record(self):
@@ -68,7 +68,7 @@ class Sweep:
         path = self.folder / "runs" / trial.directory
         path.mkdir(parents=True, exist_ok=True)
         (path / "log.txt").touch()
-        return run_external(trial.config, trial.identity, path, path / "log.txt", tracking)
+        return run_custom_trainer(trial.config, trial.identity, path, path / "log.txt", tracking)
 
     def run(self, tracking=None):
         return [*self.start(tracking=tracking)][-1]
@@ -100,7 +100,9 @@ def test_a_failure_anywhere_fails_the_trial(tmp_path, command):
 
 def test_without_bash_a_failed_line_fails_too(monkeypatch):
     monkeypatch.setenv("PATH", "")
-    assert [subprocess.run(guard.shell(each), check=False).returncode for each in ("false\ntrue", "true")] == [1, 0]
+    assert [
+        subprocess.run(guard.build_shell_argv(each), check=False).returncode for each in ("false\ntrue", "true")
+    ] == [1, 0]
 
 
 def test_folder_environment_port_and_temporary_folder(tmp_path, monkeypatch):
@@ -265,7 +267,7 @@ def test_a_trial_of_an_earlier_release_stays_done(tmp_path, monkeypatch):
     (tmp_path / "a.json").write_text("1")
     sweep = Sweep(tmp_path, command=TRAIN + " {variant}.json")
     with monkeypatch.context() as earlier:
-        earlier.setattr("minrl.sweeps.planning.commands.with_inputs", lambda config, *_: config)
+        earlier.setattr("minrl.sweeps.planning.commands.add_inputs_for_id", lambda config, *_: config)
         sweep.run()
         record = sweep.record
     environment = record.environment()
@@ -292,7 +294,7 @@ def test_metrics_that_turn_nan_for_good_are_a_divergence(tmp_path, code):
     assert (status.state, "step 3" in status.reason, sweep.scores) == (LifecycleState.diverged, True, {1: 0.5, 2: 0.5})
 
 
-def test_one_step_with_nan_is_none(tmp_path):
+def test_one_step_with_nan_is_not_a_divergence(tmp_path):
     assert (
         Sweep(tmp_path, "log([1], loss=1); log([2], loss=float('nan')); log([3], loss=1)").run().state
         is LifecycleState.done
@@ -383,7 +385,10 @@ def test_lists_mappings_and_formats(tmp_path, value, place, arguments, way):
     keys = {"variants": {"a": {"x": value}}} if way == "variants" else {"axes": {"x": [value]}}
     [trial] = Sweep(tmp_path, command=f": {{seed}}; printf '%s\\0' {place}", **keys).trials
     printed = subprocess.run(
-        guard.shell(command_of(trial.config, "a", tmp_path)), capture_output=True, text=True, check=True
+        guard.build_shell_argv(format_training_command(trial.config, "a", tmp_path)),
+        capture_output=True,
+        text=True,
+        check=True,
     )
     assert printed.stdout.split("\0")[:-1] == arguments
 
@@ -412,7 +417,7 @@ def test_evaluate_gives_the_final_evaluation_and_never_trains_again(tmp_path):
         return Sweep(tmp_path, EVALUATING, evaluate="python train.py {seed} {results} {n}", overrides={"n": solved})
 
     def standing(each):
-        return read_rows(tmp_path / "runs", entries(each.trials))[0].standing
+        return read_trial_rows(tmp_path / "runs", build_plan_entries(each.trials))[0].standing
 
     Sweep(tmp_path, EVALUATING).run()
     (tmp_path / "broken").touch()
@@ -453,7 +458,7 @@ def test_tune_chooses_a_value_of_the_command_for_each_variant(tmp_path, minrl_pr
         "tune", "s.yaml", "--over", "lr=0.1,0.2,0.3,0.4", "--seeds", "1000", "--allow-command"
     )
     assert code == 0, printed
-    values = [trial.config.program.values for trial in expand(load_spec(tmp_path / "s_tuned.yaml"))]
+    values = [trial.config.program.values for trial in expand_to_trials(load_spec(tmp_path / "s_tuned.yaml"))]
     assert [(each["lr"], each["note"]) for each in values] == [("0.2", "1.10"), ("0.3", "1.10")]
     assert minrl_process("compare", "s_tuning", "--against", "a")[1].count("have chosen settings")
 

@@ -11,9 +11,9 @@ import pytest
 import minrl
 from minrl.core import keys
 from minrl.sweeps.file.spec import SPECS_DIR, load_spec
-from minrl.sweeps.other_trainers.run import run_external
-from minrl.sweeps.planning.commands import command_of
-from minrl.sweeps.planning.trials import expand
+from minrl.sweeps.other_trainers.run import run_custom_trainer
+from minrl.sweeps.planning.commands import format_training_command
+from minrl.sweeps.planning.trials import expand_to_trials
 from minrl.trainer.config.setting_warnings import list_setting_warnings
 from minrl.trainer.records.directory import LifecycleState, TrialRecord
 
@@ -54,11 +54,13 @@ def installed(tmp_path, monkeypatch):
 
 
 def trial_of(recipe, variant):
-    return next(it for it in expand(load_spec(SPECS_DIR / f"{recipe}.yaml"), [3]) if it.identity.variant == variant)
+    return next(
+        it for it in expand_to_trials(load_spec(SPECS_DIR / f"{recipe}.yaml"), [3]) if it.identity.variant == variant
+    )
 
 
 def started(recipe, path):
-    command = command_of(trial_of(recipe, "grpo").config, "grpo", path)
+    command = format_training_command(trial_of(recipe, "grpo").config, "grpo", path)
     return subprocess.run(["sh", "-ec", command], cwd=SPECS_DIR, capture_output=True, text=True)
 
 
@@ -106,7 +108,9 @@ def test_equal_models_have_equal_entropy_in_all_variants_of_verl(installed, tmp_
     trial, path = trial_of("verl_advantages", variant), tmp_path / "trial"
     path.mkdir()
     (path / "log.txt").touch()
-    assert [*run_external(trial.config, trial.identity, path, path / "log.txt", None)][-1].state is LifecycleState.done
+    assert [*run_custom_trainer(trial.config, trial.identity, path, path / "log.txt", None)][
+        -1
+    ].state is LifecycleState.done
     lines = [line.metrics for line in TrialRecord(path).metric_lines()]
     assert [(each[keys.ROLLOUT_ENTROPY], each.get("actor/entropy")) for each in lines] == [(0.5, logged)] * 2
 
@@ -126,8 +130,8 @@ def test_a_copy_of_minimal_rl_trains_with_rewards_of_one_and_minus_one(installed
     checker = "def _default_compute_score(solution_str, ground_truth):\n    return float(solution_str == ground_truth)"
     (installed / "verl/utils/reward_score.py").write_text(checker)
     file = minrl.init("minimal_rl", out=tmp_path / "my study" / "copy.yaml")
-    configs = {trial.identity.variant: trial.config for trial in expand(load_spec(file), [0])}
-    command = command_of(configs["reinforce_rej_pm1"], "reinforce_rej_pm1", tmp_path)
+    configs = {trial.identity.variant: trial.config for trial in expand_to_trials(load_spec(file), [0])}
+    command = format_training_command(configs["reinforce_rej_pm1"], "reinforce_rej_pm1", tmp_path)
     printed = subprocess.check_output(["sh", "-ec", command], cwd=file.parent)
     assert json.loads(printed) == [{"score": 1, "acc": 1}, {"score": -1, "acc": 0}]
     assert [variant for variant, config in configs.items() if list_setting_warnings(config)] == ["reinforce_rej"]

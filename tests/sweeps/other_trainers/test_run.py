@@ -12,8 +12,8 @@ import psutil
 import pytest
 
 from minrl.sweeps.other_trainers import guard
-from minrl.sweeps.other_trainers.run import run_external
-from minrl.sweeps.planning.commands import configs
+from minrl.sweeps.other_trainers.run import run_custom_trainer
+from minrl.sweeps.planning.commands import build_configs_by_seed
 from minrl.trainer.config import TrialConfig
 from minrl.trainer.config.external_trainer import ProgramConfig
 from minrl.trainer.records.directory import LifecycleState, TrialIdentity, TrialRecord
@@ -27,7 +27,7 @@ COMMAND = "python trainer.py --seed {seed} --out {dir} --bonus {bonus} --end {en
 def trial(folder: Path, end: str, resume: str | None = None) -> TrialConfig:
     shutil.copy(Path(__file__).with_name("trainer.py"), folder)
     program = ProgramConfig(COMMAND, resume, "jsonl:", str(folder))
-    return configs(program, ["bonus=0.25", f"end={end}"], {}, [], [3])[3]
+    return build_configs_by_seed(program, ["bonus=0.25", f"end={end}"], {}, [], [3])[3]
 
 
 def run(config: TrialConfig, path: Path, until: int | None = None) -> LifecycleState:
@@ -35,7 +35,7 @@ def run(config: TrialConfig, path: Path, until: int | None = None) -> LifecycleS
     path.mkdir(exist_ok=True)
     printed = path / "log.txt"
     printed.touch()
-    running = run_external(config, TrialIdentity("mine", "a", 3, "1" * 16), path, printed, None)
+    running = run_custom_trainer(config, TrialIdentity("mine", "a", 3, "1" * 16), path, printed, None)
     for status in running:
         if until is not None and status.step >= until:
             running.close()
@@ -44,7 +44,7 @@ def run(config: TrialConfig, path: Path, until: int | None = None) -> LifecycleS
     return status.state
 
 
-def test_what_it_logs_is_recorded_under_our_names(tmp_path: Path) -> None:
+def test_logged_metrics_are_recorded_under_minrl_names(tmp_path: Path) -> None:
     assert run(trial(tmp_path, "''"), tmp_path / "trial") is LifecycleState.done
     lines = TrialRecord(tmp_path / "trial").metric_lines()
     assert [line.step for line in lines] == [0, 1, 2, 3, 4]
@@ -54,11 +54,11 @@ def test_what_it_logs_is_recorded_under_our_names(tmp_path: Path) -> None:
 def test_a_trainer_that_uses_ray_does_not_join_the_sweeps(tmp_path: Path) -> None:
     program = ProgramConfig('test "$RAY_ADDRESS" = local && ' + COMMAND, None, "jsonl:", str(tmp_path))
     shutil.copy(Path(__file__).with_name("trainer.py"), tmp_path)
-    (config,) = configs(program, ["bonus=0", "end=''"], {}, [], [3]).values()
+    (config,) = build_configs_by_seed(program, ["bonus=0", "end=''"], {}, [], [3]).values()
     assert run(config, tmp_path / "trial") is LifecycleState.done
 
 
-def test_an_interrupted_trial_continues_by_its_other_command(tmp_path: Path) -> None:
+def test_an_interrupted_trial_uses_the_resume_command(tmp_path: Path) -> None:
     config = trial(tmp_path, "wait", resume="python trainer.py --seed {seed} --out {dir} --resume")
     assert run(config, tmp_path / "trial", until=1) is LifecycleState.interrupted
     assert run(config, tmp_path / "trial") is LifecycleState.done
@@ -85,7 +85,7 @@ def test_a_command_that_fails_is_named_with_its_last_line(tmp_path: Path) -> Non
     assert status.state is LifecycleState.failed
 
 
-def test_nothing_is_left_where_the_process_of_a_trial_is_killed() -> None:
+def test_killing_the_trial_process_leaves_no_child_process() -> None:
     """Its end closes the standard input of the guard, which ends the command."""
     process = subprocess.Popen([sys.executable, guard.__file__, "sleep 500 & sleep 501"], stdin=subprocess.PIPE)
     deadline = time.monotonic() + 30

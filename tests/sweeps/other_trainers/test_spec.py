@@ -11,7 +11,7 @@ import yaml
 
 from minrl.core.errors import ConfigError
 from minrl.sweeps.file.spec import load_spec
-from minrl.sweeps.planning.trials import differences, expand
+from minrl.sweeps.planning.trials import expand_to_trials, find_differing_settings
 from minrl.trainer.config.compose import compose
 from minrl.trainer.records.input_hashes import check_inputs_unchanged, hash_trial_inputs
 
@@ -31,16 +31,16 @@ def written(folder: Path, **changed: Any) -> Path:
 
 
 def test_each_variant_has_its_settings_and_an_id_of_its_own(tmp_path: Path) -> None:
-    trials = expand(load_spec(written(tmp_path)))
+    trials = expand_to_trials(load_spec(written(tmp_path)))
     assert [trial.identity.run_name for trial in trials] == ["a-seed0", "b-seed0", "a-seed1", "b-seed1"]
     assert len({trial.identity.trial_id for trial in trials}) == 4
-    assert differences(trials) == {"a": {"loss": "grpo"}, "b": {"loss": "x y"}}
+    assert find_differing_settings(trials) == {"a": {"loss": "grpo"}, "b": {"loss": "x y"}}
     assert trials[0].config.program.folder == str(tmp_path)
 
 
 def test_a_changed_script_gives_new_trials(tmp_path: Path) -> None:
     def first_id() -> str:
-        return expand(load_spec(written(tmp_path)))[0].identity.trial_id
+        return expand_to_trials(load_spec(written(tmp_path)))[0].identity.trial_id
 
     (tmp_path / "train.py").write_text("1")
     before = first_id()
@@ -51,7 +51,10 @@ def test_a_changed_script_gives_new_trials(tmp_path: Path) -> None:
 
 def test_axes_are_settings_of_the_command(tmp_path: Path) -> None:
     file = written(tmp_path, variants={"a": None}, axes={"loss": ["grpo", "bnpo"]}, seeds=[0])
-    assert [trial.config.program.values for trial in expand(load_spec(file))] == [{"loss": "grpo"}, {"loss": "bnpo"}]
+    assert [trial.config.program.values for trial in expand_to_trials(load_spec(file))] == [
+        {"loss": "grpo"},
+        {"loss": "bnpo"},
+    ]
 
 
 @pytest.mark.parametrize(
@@ -70,7 +73,7 @@ def test_axes_are_settings_of_the_command(tmp_path: Path) -> None:
 )
 def test_a_mistake_is_named(tmp_path: Path, changed: Mapping[str, Any], told: str) -> None:
     with pytest.raises(ConfigError) as error:
-        expand(load_spec(written(tmp_path, **changed)))
+        expand_to_trials(load_spec(written(tmp_path, **changed)))
     assert told in str(error.value)
     assert "\n" not in str(error.value)
 
@@ -85,7 +88,7 @@ def test_no_other_setting_can_name_a_command() -> None:
 def test_a_script_that_changes_during_the_sweep_stops_later_trials(tmp_path: Path) -> None:
     """They would run other code under the id of the old one."""
     (tmp_path / "train.py").write_text("1")
-    config = expand(load_spec(written(tmp_path)))[0].config
+    config = expand_to_trials(load_spec(written(tmp_path)))[0].config
     noted = hash_trial_inputs(config)
     check_inputs_unchanged(config, noted)
     (tmp_path / "train.py").write_text("22")

@@ -16,8 +16,8 @@ from minrl.analysis.runs.slices import at, read_values
 from minrl.analysis.runs.source import open_source
 from minrl.core.errors import ConfigError
 from minrl.sweeps.file.spec import SPECS_DIR, SweepSpec, load_spec
-from minrl.sweeps.other_trainers.consent import check_consent
-from minrl.sweeps.planning.trials import Trial, differences, expand
+from minrl.sweeps.other_trainers.consent import require_command_consent
+from minrl.sweeps.planning.trials import PlannedTrial, expand_to_trials, find_differing_settings
 from minrl.trainer.custom_code.file_hashes import hash_files
 from minrl.trainer.records.directory import TrialRecord
 from minrl.trainer.records.trial_ids import hash_json
@@ -39,8 +39,8 @@ def spec(folder: Path, settings: str, command: str = COMMAND) -> SweepSpec:
     return load_spec(file)
 
 
-def only_trial(folder: Path, value: str, way: str = WAYS[0], command: str = COMMAND) -> Trial:
-    (trial,) = expand(spec(folder, way.replace("VALUE", value), command))
+def only_trial(folder: Path, value: str, way: str = WAYS[0], command: str = COMMAND) -> PlannedTrial:
+    (trial,) = expand_to_trials(spec(folder, way.replace("VALUE", value), command))
     return trial
 
 
@@ -85,7 +85,7 @@ def test_an_id_changes_only_if_the_earlier_quoting_changed_the_value(tmp_path: P
 
 
 def test_built_in_sweeps_pass_what_they_passed_before() -> None:
-    trials = expand(load_spec(SPECS_DIR / "verl_advantages.yaml"))
+    trials = expand_to_trials(load_spec(SPECS_DIR / "verl_advantages.yaml"))
     values = {"estimator": "grpo", "normalize": "true", "average": "token-mean", "divisor": "null"}
     assert trials[0].config.program.values == values
     command, files = trials[0].config.program.command, hash_files({"verl_main.py": SPECS_DIR / "verl_main.py"})
@@ -95,11 +95,11 @@ def test_built_in_sweeps_pass_what_they_passed_before() -> None:
 @pytest.mark.parametrize(
     "values", ["'1.10', '1.1'", "1.10, 1.1", "1.0, 1", "'True', true", "0042, 42", "'1.10', \"'1.10'\""]
 )
-def test_values_that_differ_as_written_are_different_points(tmp_path: Path, values: str) -> None:
-    trials = expand(spec(tmp_path, f"variants: {{a: }}\naxes: {{x: [{values}]}}"))
+def test_differently_spelled_values_are_different_grid_cells(tmp_path: Path, values: str) -> None:
+    trials = expand_to_trials(spec(tmp_path, f"variants: {{a: }}\naxes: {{x: [{values}]}}"))
     planned = [Planned(t.identity.trial_id, "a", 0, t.identity.axes, t.config) for t in trials]
     runs = planned_runs("s", {}, planned)
-    assert len(runs.points) == len(differences(trials)) == 2
+    assert len(runs.points) == len(find_differing_settings(trials)) == 2
     first = trials[0]
     chosen = at(runs, read_values([f"x={first.config.program.values['x']}"]))
     assert list(chosen.runs["trial_id"]) == [first.identity.trial_id]
@@ -107,14 +107,14 @@ def test_values_that_differ_as_written_are_different_points(tmp_path: Path, valu
 
 def test_variants_that_differ_in_spelling_alone_are_rejected(tmp_path: Path) -> None:
     with pytest.raises(ConfigError, match="same trial"):
-        expand(spec(tmp_path, "variants: {a: {x: 1.0}, b: {x: 1}}"))
+        expand_to_trials(spec(tmp_path, "variants: {a: {x: 1.0}, b: {x: 1}}"))
 
 
 def test_a_folder_that_a_second_shell_would_split_is_rejected_before_any_trial(tmp_path: Path) -> None:
     remote = spec(tmp_path, "variants: {a: }", "ssh node train {seed} {dir}")
-    assert expand(remote, runs_dir=Path("/runs"))
+    assert expand_to_trials(remote, runs_dir=Path("/runs"))
     with pytest.raises(ConfigError, match="dir="):
-        expand(remote, runs_dir=Path("/my runs"))
+        expand_to_trials(remote, runs_dir=Path("/my runs"))
 
 
 @pytest.mark.parametrize(
@@ -122,14 +122,14 @@ def test_a_folder_that_a_second_shell_would_split_is_rejected_before_any_trial(t
     [(COMMAND, False), ("{x} {seed}", True), ("python {x} {seed}", True), ("eval {x} {seed}", True)],
 )
 def test_a_value_that_chooses_code_needs_consent(tmp_path: Path, command: str, asks: bool) -> None:
-    check_consent(spec(tmp_path, "variants: {a: {x: train}}", command), tmp_path, allowed=True)
-    check_consent(spec(tmp_path, "variants: {a: {x: train}}", command), tmp_path, allowed=False)
+    require_command_consent(spec(tmp_path, "variants: {a: {x: train}}", command), tmp_path, allowed=True)
+    require_command_consent(spec(tmp_path, "variants: {a: {x: train}}", command), tmp_path, allowed=False)
     other = spec(tmp_path, "variants: {a: {x: other}}", command)
     if asks:
         with pytest.raises(ConfigError, match="x=other"):
-            check_consent(other, tmp_path, allowed=False)
+            require_command_consent(other, tmp_path, allowed=False)
     else:
-        check_consent(other, tmp_path, allowed=False)
+        require_command_consent(other, tmp_path, allowed=False)
 
 
 @pytest.mark.long

@@ -5,9 +5,9 @@ from dataclasses import replace
 import pytest
 
 import minrl as library
-from minrl.sweeps.file.changes import Changes, changed
-from minrl.sweeps.file.spec import find_spec, load_spec, shipped_specs
-from minrl.sweeps.file.writing import commented_text, write_new
+from minrl.sweeps.file.changes import SweepChanges, apply_sweep_changes
+from minrl.sweeps.file.spec import find_sweep_file, list_built_in_sweeps, load_spec
+from minrl.sweeps.file.writing import format_commented_sweep, write_new_sweep_file
 from minrl.sweeps.planning.trials import read_plan
 
 
@@ -16,11 +16,11 @@ def without_the_hub(monkeypatch):
     monkeypatch.setattr("huggingface_hub.constants.HF_HUB_OFFLINE", True)
 
 
-@pytest.mark.parametrize("name", shipped_specs())
+@pytest.mark.parametrize("name", list_built_in_sweeps())
 def test_each_built_in_sweep_is_written_as_it_is(name, tmp_path):
-    original = load_spec(find_spec(name))
-    spec, notes = changed(original, Changes(seeds="3-4"))
-    write_new(tmp_path / "copy.yaml", commented_text(original, spec, notes), original)
+    original = load_spec(find_sweep_file(name))
+    spec, notes = apply_sweep_changes(original, SweepChanges(seeds="3-4"))
+    write_new_sweep_file(tmp_path / "copy.yaml", format_commented_sweep(original, spec, notes), original)
     copy = load_spec(tmp_path / "copy.yaml")
     assert replace(copy, source="", program=None) == replace(original, seeds=(3, 4), source="", program=None)
     if original.program is not None:
@@ -35,7 +35,7 @@ def test_the_paper_on_gpus_has_three_seeds_a_cost_and_overwrites_nothing(minrl, 
     assert "minrl data prepare paper.yaml" in printed
     spec = load_spec(tmp_path / "paper.yaml")
     assert (spec.scale, spec.seeds) == ("paper_24gb", (0, 1, 2))
-    ablations = [load_spec(find_spec(name)) for name in ("paper_ablation", "positive_only", "normalization")]
+    ablations = [load_spec(find_sweep_file(name)) for name in ("paper_ablation", "positive_only", "normalization")]
     assert spec.variants == {label: own for each in ablations for label, own in each.variants.items()}
     assert minrl("init", "paper", "--seeds", "0")[0] == 2
     assert load_spec(tmp_path / "paper.yaml") == spec
@@ -47,11 +47,11 @@ def test_the_sweep_paper_has_the_runs_for_all_of_its_claims(minrl):
     assert "110 different trials" in printed
 
 
-def test_what_does_not_fit_another_scale_is_left_out_and_named():
-    spec, notes = changed(load_spec(find_spec("table1")), Changes(scale="paper_qwen_7b"))
+def test_rescaling_drops_and_reports_what_does_not_fit():
+    spec, notes = apply_sweep_changes(load_spec(find_sweep_file("table1")), SweepChanges(scale="paper_qwen_7b"))
     assert {"ppo", "dpo"}.isdisjoint(spec.variants)
     assert len(notes) == 2
-    spec, notes = changed(load_spec(find_spec("demo")), Changes(settings=("scale=one_gpu",)))
+    spec, notes = apply_sweep_changes(load_spec(find_sweep_file("demo")), SweepChanges(settings=("scale=one_gpu",)))
     assert spec.overrides == ("task=paper_math",)
     assert "optim.lr" in notes[0]
 

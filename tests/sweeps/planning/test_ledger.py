@@ -17,10 +17,17 @@ import pytest
 
 from minrl.core import keys
 from minrl.sweeps.file.spec import SweepSpec
-from minrl.sweeps.planning.ledger import CachedLedger, TrialRow, TrialState, read_ledger, sweep_names
-from minrl.sweeps.planning.trials import Trial, all_seeds, describe, expand, read_plan, write_plan
-from minrl.sweeps.progress.table import count_states
-from minrl.sweeps.running.repair.leftovers import what_was_left
+from minrl.sweeps.planning.ledger import CachedLedger, TrialRow, TrialState, list_sweep_names, read_ledger
+from minrl.sweeps.planning.trials import (
+    PlannedTrial,
+    build_plan,
+    expand_to_trials,
+    list_all_seeds,
+    read_plan,
+    write_plan,
+)
+from minrl.sweeps.progress.table import format_state_counts
+from minrl.sweeps.running.repair.leftovers import describe_resumed_trials
 from minrl.trainer.records.directory import LifecycleState, TrialRecord, TrialStatus
 from minrl.trainer.records.owner import HEARTBEAT_FILE, read_current_phase, run_heartbeat
 from minrl.trainer.records.result_versions import current_results_version
@@ -29,15 +36,15 @@ SPEC = SweepSpec(source="small.yaml", name="small", variants={"grpo": ("algorith
 
 
 @pytest.fixture
-def trials(tmp_path: Path) -> list[Trial]:
+def trials(tmp_path: Path) -> list[PlannedTrial]:
     """Two planned trials of the sweep in tmp_path/small."""
-    planned = expand(SPEC)
-    write_plan(tmp_path / "small", describe(SPEC, planned, current_results_version()))
+    planned = expand_to_trials(SPEC)
+    write_plan(tmp_path / "small", build_plan(SPEC, planned, current_results_version()))
     return planned
 
 
 @pytest.fixture
-def begin(tmp_path: Path, trials: list[Trial]) -> Callable[..., TrialRow]:
+def begin(tmp_path: Path, trials: list[PlannedTrial]) -> Callable[..., TrialRow]:
     """Gives the first trial a record with the given status, and reads the ledger's row of it."""
 
     def write(state: LifecycleState, code: str | None = None, **changed: Any) -> TrialRow:
@@ -53,16 +60,18 @@ def begin(tmp_path: Path, trials: list[Trial]) -> Callable[..., TrialRow]:
     return write
 
 
-def test_a_trial_without_a_folder_is_planned(trials: list[Trial], tmp_path: Path) -> None:
+def test_a_trial_without_a_folder_is_planned(trials: list[PlannedTrial], tmp_path: Path) -> None:
     rows = read_ledger(tmp_path / "small")
     assert [row.standing for row in rows] == [TrialState.planned, TrialState.planned]
     assert [row.name for row in rows] == ["grpo, seed 0", "grpo, seed 1"]
     assert rows[0].steps == trials[0].config.trainer.steps
-    assert count_states(rows) == "2 planned"
-    assert sweep_names(tmp_path) == ["small"]
+    assert format_state_counts(rows) == "2 planned"
+    assert list_sweep_names(tmp_path) == ["small"]
 
 
-def test_a_trial_without_room_for_its_status_has_failed(trials: list[Trial], tmp_path: Path, monkeypatch) -> None:
+def test_a_trial_without_room_for_its_status_has_failed(
+    trials: list[PlannedTrial], tmp_path: Path, monkeypatch
+) -> None:
     read_ledger(tmp_path / "small")[0].path.mkdir()
     usage = shutil.disk_usage
     monkeypatch.setattr(shutil, "disk_usage", lambda path: usage(path)._replace(free=0))
@@ -78,7 +87,7 @@ def test_a_sweep_that_was_never_submitted_has_no_rows(tmp_path: Path) -> None:
 @pytest.mark.parametrize(
     "state", [LifecycleState.interrupted, LifecycleState.done, LifecycleState.diverged, LifecycleState.failed]
 )
-def test_a_state_that_was_written_is_told(state: LifecycleState, begin: Callable[..., TrialRow]) -> None:
+def test_the_ledger_reports_the_written_state(state: LifecycleState, begin: Callable[..., TrialRow]) -> None:
     row = begin(state, reason="because")
     assert row.standing.value == state.value
     assert (row.step, row.reason, row.other_code) == (3, "because", False)
@@ -101,12 +110,12 @@ def test_a_zombie_does_not_run(begin: Callable[..., TrialRow]) -> None:
     zombie.wait()
 
 
-def test_a_process_id_that_went_to_another_program_does_not_run(begin: Callable[..., TrialRow]) -> None:
+def test_a_reused_process_id_does_not_count_as_running(begin: Callable[..., TrialRow]) -> None:
     """The status is older than the process that has its number now."""
     assert begin(LifecycleState.running, updated_at=time.time() - 86400 * 365).standing is TrialState.interrupted
 
 
-def test_an_owner_on_another_host_is_believed_for_three_minutes(begin: Callable[..., TrialRow]) -> None:
+def test_a_remote_owner_counts_as_alive_for_three_minutes(begin: Callable[..., TrialRow]) -> None:
     assert begin(LifecycleState.running, host="elsewhere").standing is TrialState.running
     silent = begin(LifecycleState.running, host="elsewhere", updated_at=time.time() - 200)
     assert silent.standing is TrialState.interrupted
@@ -117,7 +126,7 @@ def test_an_owner_on_another_host_is_believed_for_three_minutes(begin: Callable[
     assert row.standing is TrialState.running, "a long step, in which no status was written"
 
 
-def test_what_an_earlier_version_has_finished_is_done(begin: Callable[..., TrialRow]) -> None:
+def test_a_trial_finished_by_an_earlier_version_is_done(begin: Callable[..., TrialRow]) -> None:
     row = begin(LifecycleState.done, step=50, code="0123456789abcdef")
     assert row.standing is TrialState.done
     assert row.other_code is True
@@ -126,13 +135,15 @@ def test_what_an_earlier_version_has_finished_is_done(begin: Callable[..., Trial
 def test_a_trial_that_is_done_has_steps_left_when_the_plan_has_more(begin: Callable[..., TrialRow]) -> None:
     row = begin(LifecycleState.done, step=40)
     assert (row.standing, row.ended_at, row.steps) == (TrialState.interrupted, 40, 50)
-    assert what_was_left([row]) == ["from the start: grpo, seed 0, which did not keep its state after step 40"]
+    assert describe_resumed_trials([row]) == [
+        "from the start: grpo, seed 0, which did not keep its state after step 40"
+    ]
     assert (
         begin(LifecycleState.done, step=40, reason="stop_at: reward/accuracy reached 0.9").standing is TrialState.done
     )
 
 
-def test_what_other_code_has_begun_is_marked(begin: Callable[..., TrialRow]) -> None:
+def test_a_trial_started_by_another_version_is_marked(begin: Callable[..., TrialRow]) -> None:
     row = begin(LifecycleState.interrupted, code="0123456789abcdef")
     assert row.standing is TrialState.interrupted
     assert row.other_code is True
@@ -145,10 +156,10 @@ def test_a_trials_time_left_follows_its_pace_so_far(begin: Callable[..., TrialRo
 
 def test_added_seeds_stay_in_the_plan(tmp_path: Path) -> None:
     sweep_dir = tmp_path / "small"
-    seeds = all_seeds(SPEC, sweep_dir, added=(7, 5))
+    seeds = list_all_seeds(SPEC, sweep_dir, added=(7, 5))
     assert seeds == (0, 1, 7, 5)
-    write_plan(sweep_dir, describe(SPEC, expand(SPEC, seeds), current_results_version()))
-    assert all_seeds(SPEC, sweep_dir, added=()) == (0, 1, 5, 7)
+    write_plan(sweep_dir, build_plan(SPEC, expand_to_trials(SPEC, seeds), current_results_version()))
+    assert list_all_seeds(SPEC, sweep_dir, added=()) == (0, 1, 5, 7)
     assert len(read_ledger(sweep_dir)) == 4
 
 
@@ -193,7 +204,7 @@ def test_added_seeds_stay_in_the_plan(tmp_path: Path) -> None:
         ),
     ],
 )
-def test_what_was_left_is_told_with_the_step_that_it_goes_on_from(
+def test_resumed_trials_are_listed_with_their_step(
     begin: Callable[..., TrialRow],
     tmp_path: Path,
     state: LifecycleState,
@@ -205,10 +216,10 @@ def test_what_was_left_is_told_with_the_step_that_it_goes_on_from(
     if checkpoint is not None:
         for step in (checkpoint, 1):
             (row.path / "checkpoints" / f"step_{step}").mkdir(parents=True)
-    assert what_was_left(read_ledger(tmp_path / "small")) == told
+    assert describe_resumed_trials(read_ledger(tmp_path / "small")) == told
 
 
-def test_a_running_trial_tells_what_it_is_doing(begin: Callable[..., TrialRow], tmp_path: Path) -> None:
+def test_a_running_trial_reports_its_activity(begin: Callable[..., TrialRow], tmp_path: Path) -> None:
     row = begin(LifecycleState.running)
     with run_heartbeat(row.path, every_s=0.01) as note:
         note("step 4: sampling")
@@ -221,7 +232,7 @@ def test_a_running_trial_tells_what_it_is_doing(begin: Callable[..., TrialRow], 
     assert read_ledger(tmp_path / "small")[0].doing is None
 
 
-def test_glances_see_what_changes(begin: Callable[..., TrialRow], tmp_path: Path) -> None:
+def test_the_cached_ledger_sees_changes(begin: Callable[..., TrialRow], tmp_path: Path) -> None:
     ended = begin(LifecycleState.failed, reason="because")
     plan = read_plan(tmp_path / "small")
     assert plan is not None
@@ -235,12 +246,12 @@ def test_glances_see_what_changes(begin: Callable[..., TrialRow], tmp_path: Path
     assert [(row.standing, row.step) for row in look()] == [(TrialState.running, 4), (TrialState.planned, 0)]
 
 
-def test_a_sweep_that_was_never_begun_has_left_nothing(trials: list[Trial], tmp_path: Path) -> None:
-    assert what_was_left(read_ledger(tmp_path / "small")) == []
+def test_an_unstarted_sweep_has_no_trials_to_resume(trials: list[PlannedTrial], tmp_path: Path) -> None:
+    assert describe_resumed_trials(read_ledger(tmp_path / "small")) == []
 
 
-def test_of_many_trials_some_are_named(begin: Callable[..., TrialRow]) -> None:
+def test_a_long_list_of_resumed_trials_is_shortened(begin: Callable[..., TrialRow]) -> None:
     row = begin(LifecycleState.interrupted)
     (row.path / "checkpoints" / "step_2").mkdir(parents=True)
-    [line] = what_was_left([row] * 9)
+    [line] = describe_resumed_trials([row] * 9)
     assert line == f"resuming: {'; '.join(['grpo, seed 0 from step 2 of 50'] * 4)} and 5 more"

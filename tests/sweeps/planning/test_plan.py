@@ -7,8 +7,8 @@ from pathlib import Path
 
 import pytest
 
-from minrl.sweeps.file.spec import find_spec, load_spec
-from minrl.sweeps.planning.trials import describe, expand, first_wanted, of_what
+from minrl.sweeps.file.spec import find_sweep_file, load_spec
+from minrl.sweeps.planning.trials import build_plan, describe_setup, expand_to_trials, sort_by_priority
 
 # Fewer problems than evaluation.problems would allow, which no setting tells: the task has to be asked.
 FEW = """
@@ -22,7 +22,7 @@ NONE = FEW.replace("Few(", "Few2(").replace("super().heldout()[:5]", "open('/now
 
 
 def of(write_spec: Callable[..., Path], **changed: object) -> str:
-    return of_what(expand(load_spec(write_spec(**changed))))
+    return describe_setup(expand_to_trials(load_spec(write_spec(**changed))))
 
 
 def test_the_task_is_asked_for_its_number_of_problems(
@@ -44,11 +44,11 @@ def test_the_task_is_asked_for_its_number_of_problems(
 def test_variants_with_priority_come_first_with_all_their_seeds(write_spec: Callable[..., Path]) -> None:
     variants = {name: [f"algorithm={name}"] for name in ("grpo", "raft", "raftpp")}
     spec = load_spec(write_spec(variants=variants, seeds=[0, 1], priority=["raftpp", "grpo"]))
-    order = [(trial.identity.variant, trial.identity.seed) for trial in first_wanted(spec, expand(spec))]
+    order = [(trial.identity.variant, trial.identity.seed) for trial in sort_by_priority(spec, expand_to_trials(spec))]
     assert order == [("raftpp", 0), ("raftpp", 1), ("grpo", 0), ("grpo", 1), ("raft", 0), ("raft", 1)]
 
 
 def test_a_plan_names_its_file_as_the_command_takes_it(write_spec: Callable[..., Path]) -> None:
-    own, shipped = load_spec(write_spec()), load_spec(find_spec("quickstart"))
-    assert describe(own, expand(own), "c0de")["file"] == "small.yaml"
-    assert describe(shipped, expand(shipped), "c0de")["file"] == "quickstart"
+    own, shipped = load_spec(write_spec()), load_spec(find_sweep_file("quickstart"))
+    assert build_plan(own, expand_to_trials(own), "c0de")["file"] == "small.yaml"
+    assert build_plan(shipped, expand_to_trials(shipped), "c0de")["file"] == "quickstart"

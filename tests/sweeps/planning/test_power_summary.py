@@ -13,11 +13,11 @@ from minrl import ConfigError, init
 from minrl.analysis.figures.paper import LLAMA, QWEN
 from minrl.analysis.runs.archive import built_in_runs
 from minrl.sweeps.file.spec import load_spec
-from minrl.sweeps.planning.estimate.totals import forecast_totals
-from minrl.sweeps.planning.power.noise import SeedNoise, assume_noise, measure_noise
-from minrl.sweeps.planning.power.statements import load_statements, paper_endpoints
-from minrl.sweeps.planning.power.summary import smallest_difference
-from minrl.sweeps.planning.trials import expand
+from minrl.sweeps.planning.estimate.totals import forecast_sweep_totals
+from minrl.sweeps.planning.power.noise import SeedNoise, assume_seed_noise, measure_seed_noise
+from minrl.sweeps.planning.power.statements import load_paper_endpoints, load_paper_statements
+from minrl.sweeps.planning.power.summary import estimate_detectable_effect
+from minrl.sweeps.planning.trials import expand_to_trials
 
 
 @pytest.fixture(autouse=True)
@@ -27,7 +27,7 @@ def _in_empty_folder(tmp_path, monkeypatch):
 
 @pytest.mark.parametrize(("seeds", "variants"), [(3, 11), (10, 2)])
 def test_the_smallest_difference_is_found_in_four_of_five_studies(seeds, variants):
-    difference = smallest_difference(SeedNoise({"steady_score": 0.02}), seeds, variants)
+    difference = estimate_detectable_effect(SeedNoise({"steady_score": 0.02}), seeds, variants)
     studies = np.random.default_rng(0).normal(difference, 0.02, (seeds, 20_000))
     assert (ttest_1samp(studies, 0).pvalue < 0.05 / (variants - 1)).mean() == pytest.approx(0.8, abs=0.01)
 
@@ -36,22 +36,22 @@ def test_measured_noise_agrees_with_the_assumed_noise_of_simulated_runs():
     config = config_from_init("paper_small")
     curves = {name: paper_curves(QWEN)[name] for name in ("grpo", "raftpp", "reinforce_rej")}
     rng = np.random.default_rng(0)
-    measured = measure_noise(simulate_runs(curves, config, 100, rng, training_sd=0.015, ratio_sd=0.4))
-    assert measured.sd == pytest.approx(assume_noise(config)[1].sd, rel=0.15)
-    assert measure_noise(simulate_runs(curves, config, 1, rng)) is None
-    assert measure_noise(simulate_runs(curves, config, 2, rng).select(["grpo"])) is None
+    measured = measure_seed_noise(simulate_runs(curves, config, 100, rng, training_sd=0.015, ratio_sd=0.4))
+    assert measured.sd == pytest.approx(assume_seed_noise(config)[1].sd, rel=0.15)
+    assert measure_seed_noise(simulate_runs(curves, config, 1, rng)) is None
+    assert measure_seed_noise(simulate_runs(curves, config, 2, rng).select(["grpo"])) is None
 
 
 def test_runs_without_ratios_or_without_accuracy_do_not_stop_the_estimate():
     curves = {name: paper_curves(QWEN)[name] for name in ("grpo", "raftpp")}
     runs = simulate_runs(curves, config_from_init("paper_small"), 5, np.random.default_rng(0))
     is_ratio = runs.metrics["key"].str.startswith("rollout")
-    assert measure_noise(replace(runs, metrics=runs.metrics[~is_ratio])).sd["kl_ratio"] == 0.4
-    assert measure_noise(replace(runs, metrics=runs.metrics[is_ratio])) is None
+    assert measure_seed_noise(replace(runs, metrics=runs.metrics[~is_ratio])).sd["kl_ratio"] == 0.4
+    assert measure_seed_noise(replace(runs, metrics=runs.metrics[is_ratio])) is None
 
 
 def test_the_effects_are_those_of_the_papers_table_and_figures():
-    qwen, llama = paper_endpoints(QWEN), paper_endpoints(LLAMA)
+    qwen, llama = load_paper_endpoints(QWEN), load_paper_endpoints(LLAMA)
     assert llama["steady_score"]["raftpp"] == 0.276
     assert qwen["steady_score"]["reinforce_remove_all_wrong"] == pytest.approx(0.564 - (0.003 + 0.011) / 2)
     assert np.exp(qwen["entropy_ratio"]["raftpp"]) == pytest.approx(0.053 / 0.373)
@@ -73,8 +73,8 @@ def test_the_printed_difference_is_found_on_other_seeds_of_real_runs():
 
 def test_the_small_study_has_the_variants_of_its_statements_and_fits_its_budget(capsys):
     spec = load_spec(init("paper_small"))
-    assert set(spec.variants) == set(load_statements().roles.values())
-    assert forecast_totals(expand(spec, missing=[])).gpu_hours == pytest.approx(225, rel=0.05)
+    assert set(spec.variants) == set(load_paper_statements().roles.values())
+    assert forecast_sweep_totals(expand_to_trials(spec, missing=[])).gpu_hours == pytest.approx(225, rel=0.05)
     printed = capsys.readouterr().out
     assert "assumed" in printed
     assert len(re.findall(r"%  [1-4]  ", printed)) == 4
@@ -103,7 +103,9 @@ def test_a_difference_above_100_points_is_not_promised(capsys):
 def test_a_budget_gets_the_most_seeds_that_fit():
     spec = load_spec(init("clipping", scale="paper_24gb", variants=["raftpp"], gpu_hours=50))
     more = replace(spec, seeds=(*spec.seeds, 1000))
-    hours, with_one_more = (forecast_totals(expand(sweep, missing=[])).gpu_hours for sweep in (spec, more))
+    hours, with_one_more = (
+        forecast_sweep_totals(expand_to_trials(sweep, missing=[])).gpu_hours for sweep in (spec, more)
+    )
     assert hours <= 50 < with_one_more
 
 

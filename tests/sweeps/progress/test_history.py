@@ -12,8 +12,8 @@ import yaml
 from minrl.core.errors import ConfigError
 from minrl.sweeps.file.spec import load_spec
 from minrl.sweeps.planning.ledger import TrialState
-from minrl.sweeps.planning.trials import PLAN_COPY, PLAN_FILE, describe, expand, write_plan
-from minrl.sweeps.progress.history import NOTES, add_note, history, read_notes
+from minrl.sweeps.planning.trials import PLAN_COPY, PLAN_FILE, build_plan, expand_to_trials, write_plan
+from minrl.sweeps.progress.history import NOTES_FILE, add_note, list_submitted_sweeps, read_notes
 from minrl.trainer.records.directory import LifecycleState, TrialRecord, TrialStatus
 from minrl.trainer.records.result_versions import current_results_version
 
@@ -26,18 +26,18 @@ def runs(tmp_path: Path) -> Path:
         content = {"name": name, "variants": {"grpo": ["algorithm=grpo"]}, "seeds": [0, 1]}
         file.write_text(comment + yaml.safe_dump(content))
         spec = load_spec(file)
-        write_plan(tmp_path / "runs" / name, describe(spec, expand(spec), "code"))
+        write_plan(tmp_path / "runs" / name, build_plan(spec, expand_to_trials(spec), "code"))
     return tmp_path / "runs"
 
 
-def test_the_newest_comes_first_and_says_what_it_was_for(runs: Path) -> None:
-    second, first = history(runs)
+def test_sweeps_are_listed_newest_first_with_their_description(runs: Path) -> None:
+    second, first = list_submitted_sweeps(runs)
     assert (second.name, second.about, len(second.rows)) == ("second", "Is the KL term worth it?", 2)
     assert (first.name, first.about, first.notes) == ("first", "", [])
 
 
-def test_notes_are_kept_beside_those_of_an_editor(runs: Path) -> None:
-    (runs / "first" / NOTES).write_text("# By hand\n\nan open line")
+def test_adding_a_note_keeps_manual_edits(runs: Path) -> None:
+    (runs / "first" / NOTES_FILE).write_text("# By hand\n\nan open line")
     add_note(runs / "first", "no\n gain ")
     by_hand, left_open, dated = read_notes(runs / "first")
     assert (by_hand, left_open) == ("# By hand", "an open line")
@@ -48,11 +48,11 @@ def test_notes_are_kept_beside_those_of_an_editor(runs: Path) -> None:
         add_note(runs / "first", " ")
 
 
-def test_a_damaged_plan_is_told_and_keeps_its_notes(runs: Path) -> None:
+def test_a_corrupted_plan_is_reported_and_keeps_its_notes(runs: Path) -> None:
     add_note(runs / "first", "kept")
     for name in (PLAN_FILE, PLAN_COPY):
         (runs / "first" / name).write_text("{")
-    _, first = history(runs)
+    _, first = list_submitted_sweeps(runs)
     assert first.problem is not None
     assert PLAN_FILE in first.problem
     assert first.notes[0].endswith("kept")
@@ -72,12 +72,12 @@ def test_the_commands_show_what_was_written(runs: Path, minrl: Callable[..., tup
 def test_the_terminal_reads_records_whole(runs: Path, minrl: Callable[..., tuple[int, str]]) -> None:
     """A glance, as the dashboard takes it every second, sees no damage but in a status."""
     spec = load_spec(runs.parent / "first.yaml")
-    trial = expand(spec)[0]
+    trial = expand_to_trials(spec)[0]
     record = TrialRecord(runs / "first" / trial.directory)
     record.create(trial.config, trial.identity, {"code_hash": current_results_version()})
     record.append_metrics(0, {})
     record.write_status(TrialStatus(LifecycleState.done, 50, 50, 1.0, 2.0, os.getpid(), "host"))
     (record.path / "config.yaml").write_text("")
-    glanced = next(past for past in history(runs, glance=True) if past.name == "first")
+    glanced = next(past for past in list_submitted_sweeps(runs, glance=True) if past.name == "first")
     assert glanced.rows[0].standing is TrialState.done
     assert "1 failed" in minrl("status")[1]

@@ -10,9 +10,9 @@ import pytest
 from rich.console import Console
 
 from minrl.core import keys
-from minrl.sweeps.file.spec import find_spec, load_spec, shipped_specs
+from minrl.sweeps.file.spec import find_sweep_file, list_built_in_sweeps, load_spec
 from minrl.sweeps.planning.ledger import TrialRow, TrialState
-from minrl.sweeps.progress.matrix import matrix, told_apart
+from minrl.sweeps.progress.matrix import render_status_matrix, shorten_names_uniquely
 
 HELD_OUT = keys.val(keys.VAL_ALL, keys.average_at(4))
 
@@ -26,14 +26,14 @@ def _row(
 
 def _shown(rows: list[TrialRow], width: int, lines: int | None = None) -> list[str]:
     console = Console(file=StringIO(), width=width, color_system=None)
-    console.print(matrix(rows, width, lines))
+    console.print(render_status_matrix(rows, width, lines))
     return [line.rstrip() for line in console.file.getvalue().splitlines()]  # type: ignore[attr-defined]
 
 
 @pytest.mark.parametrize("width", [80, 120])
-@pytest.mark.parametrize("name", shipped_specs())
-def test_every_shipped_sweep_fits_with_a_line_a_variant_and_its_names_are_told_apart(name: str, width: int) -> None:
-    spec = load_spec(find_spec(name))
+@pytest.mark.parametrize("name", list_built_in_sweeps())
+def test_every_built_in_sweep_fits_with_one_line_and_a_distinct_name_per_variant(name: str, width: int) -> None:
+    spec = load_spec(find_sweep_file(name))
     points = [dict(zip(spec.axes, values, strict=True)) for values in product(*spec.axes.values())]
     rows = [
         TrialRow(variant, seed, axes, "id", Path("x"), TrialState.running, 49, 50)
@@ -47,7 +47,7 @@ def test_every_shipped_sweep_fits_with_a_line_a_variant_and_its_names_are_told_a
     assert all(line.endswith("98%") for line in lines)
 
 
-def test_few_seeds_are_told_in_words() -> None:
+def test_few_seeds_are_shown_as_words() -> None:
     rows = [_row("grpo", 0, TrialState.done, 50), _row("grpo", 1, TrialState.running, 20, 0.75), _row("raft", 0)]
     heading, grpo, raft = _shown(rows, 80)
     assert heading.split() == [
@@ -67,7 +67,7 @@ def test_few_seeds_are_told_in_words() -> None:
     assert raft.split() == ["raft", "planned", "0%"]
 
 
-def test_many_seeds_are_told_in_marks_that_differ_without_colour() -> None:
+def test_many_seeds_are_shown_as_marks_that_differ_without_colour() -> None:
     standings = [standing for standing in TrialState if standing is not TrialState.running]
     rows = [_row("grpo", seed, standing) for seed, standing in enumerate(standings)]
     rows += [_row("grpo", seed, TrialState.running, 20) for seed in range(len(standings), 10)]
@@ -87,7 +87,7 @@ def test_accuracy_is_of_the_seeds_that_have_ended_and_in_brackets_before() -> No
     assert "0.250" in _shown(ended, 80)[1]
 
 
-def test_seeds_that_do_not_fit_go_on_in_a_second_line() -> None:
+def test_seeds_that_do_not_fit_wrap_to_a_second_line() -> None:
     rows = [_row("reinforce_remove_all_correct", seed, TrialState.done, 50) for seed in range(30)]
     shown = _shown(rows, 80)
     assert " ".join(shown[:2]).split() == [
@@ -100,7 +100,7 @@ def test_seeds_that_do_not_fit_go_on_in_a_second_line() -> None:
     assert " ".join(shown).count("\N{CHECK MARK}") == 31  # one in the legend
 
 
-def test_a_low_terminal_shows_first_where_something_runs() -> None:
+def test_a_short_terminal_prefers_running_variants() -> None:
     rows = [_row("done", 0, TrialState.done, 50), _row("planned", 0), _row("running", 0, TrialState.running, 9)]
     _, *shown, legend = _shown(rows, 80, lines=1)
     assert [line.split()[0] for line in shown] == ["running"]
@@ -110,13 +110,13 @@ def test_a_low_terminal_shows_first_where_something_runs() -> None:
 @pytest.mark.parametrize("width", [8, 12, 16, 20])
 def test_long_names_are_cut_where_they_stay_different(width: int) -> None:
     names = ["reinforce", "reinforce_remove_all_correct", "reinforce_remove_all_wrong", "reinforce_rej_std"]
-    cut = told_apart(names, width)
+    cut = shorten_names_uniquely(names, width)
     assert len(set(cut)) == len(names)
     assert max(map(len, cut)) <= width
 
 
-def test_names_that_no_cut_tells_apart_stay_whole() -> None:
+def test_names_are_not_shortened_if_they_would_collide() -> None:
     names = [f"{'a' * 20}{middle}{'b' * 20}" for middle in "xyz"]
-    assert told_apart(names, 16) == names
+    assert shorten_names_uniquely(names, 16) == names
     shown = _shown([_row(name, seed) for seed in range(16) for name in names], 80)
     assert "".join(line.split("  ")[0] for line in shown[2:5]) == names[0]

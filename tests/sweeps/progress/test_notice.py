@@ -12,7 +12,7 @@ import pytest
 
 from minrl.sweeps.planning.ledger import TrialRow, TrialState
 from minrl.sweeps.progress import notice
-from minrl.sweeps.progress.notice import news, tell
+from minrl.sweeps.progress.notice import format_notification, send_notification
 
 FAILED = TrialRow("grpo", 1, {}, "id", Path("x"), TrialState.failed, 2, 4, reason="out of memory")
 
@@ -41,19 +41,19 @@ def hook() -> Iterator[str]:
         server.shutdown()
 
 
-def test_news_are_counts_and_the_first_failures() -> None:
+def test_a_notification_has_counts_and_the_first_failures() -> None:
     done = TrialRow("grpo", 0, {}, "id", Path("x"), TrialState.done, 4, 4)
-    assert news("s", [done, FAILED]) == "s: 1 done, 1 failed. grpo, seed 1: out of memory"
-    assert news("s", [FAILED] * 5).endswith("out of memory. and 2 more")
+    assert format_notification("s", [done, FAILED]) == "s: 1 done, 1 failed. grpo, seed 1: out of memory"
+    assert format_notification("s", [FAILED] * 5).endswith("out of memory. and 2 more")
 
 
 @pytest.mark.long
-def test_a_webhook_gets_the_text_as_chats_take_it(hook: str, caplog: pytest.LogCaptureFixture) -> None:
-    tell(f"{hook}/yes", "s", "all is well")
+def test_a_webhook_gets_the_text_in_chat_format(hook: str, caplog: pytest.LogCaptureFixture) -> None:
+    send_notification(f"{hook}/yes", "s", "all is well")
     assert _Hook.got == [{"text": "all is well"}]
     assert not caplog.messages
-    tell(f"{hook}/no?secret=1", "s", "x")
-    tell("http://127.0.0.1:9/", "s", "x")
+    send_notification(f"{hook}/no?secret=1", "s", "x")
+    send_notification("http://127.0.0.1:9/", "s", "x")
     refused, away = caplog.messages
     assert "500" in refused
     assert "secret" not in refused
@@ -61,23 +61,21 @@ def test_a_webhook_gets_the_text_as_chats_take_it(hook: str, caplog: pytest.LogC
 
 
 @pytest.mark.long
-def test_a_command_reads_the_text_and_what_it_is_about(tmp_path: Path, caplog: pytest.LogCaptureFixture) -> None:
-    tell(f'(cat; printf " %s" "$MINRL_SWEEP: $MINRL_TEXT") > {tmp_path}/told', "s", "it is \\n $HOME")
+def test_a_notify_command_gets_the_text_and_the_sweep_name(tmp_path: Path, caplog: pytest.LogCaptureFixture) -> None:
+    send_notification(f'(cat; printf " %s" "$MINRL_SWEEP: $MINRL_TEXT") > {tmp_path}/told', "s", "it is \\n $HOME")
     assert (tmp_path / "told").read_text() == r"it is \n $HOME s: it is \n $HOME"
-    tell("echo no post office >&2; exit 3", "s", "x")
+    send_notification("echo no post office >&2; exit 3", "s", "x")
     (problem,) = caplog.messages
     assert "exit code 3: no post office" in problem
 
 
 @pytest.mark.long
-def test_a_command_that_does_not_end_holds_nobody_up(
-    monkeypatch: pytest.MonkeyPatch, caplog: pytest.LogCaptureFixture
-) -> None:
-    monkeypatch.setattr(notice, "PATIENCE_S", 0.2)
-    tell("sleep inf | cat", "s", "x")  # or pytest ends it
+def test_a_hanging_notify_command_times_out(monkeypatch: pytest.MonkeyPatch, caplog: pytest.LogCaptureFixture) -> None:
+    monkeypatch.setattr(notice, "NOTIFY_TIMEOUT_S", 0.2)
+    send_notification("sleep inf | cat", "s", "x")  # or pytest ends it
     assert "did not end within 0.2 s" in caplog.text
 
 
-def test_nobody_who_did_not_ask_is_told(caplog: pytest.LogCaptureFixture) -> None:
-    tell(None, "s", "x")
+def test_nothing_is_sent_without_a_target(caplog: pytest.LogCaptureFixture) -> None:
+    send_notification(None, "s", "x")
     assert not caplog.messages

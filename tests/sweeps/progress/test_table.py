@@ -12,8 +12,15 @@ from rich.console import Console
 
 from minrl.core import keys
 from minrl.sweeps.planning.ledger import TrialRow, TrialState
-from minrl.sweeps.progress.table import Outcome, details, headline, print_differences, summary_table, trial_table
-from minrl.sweeps.progress.views import SweepProgress, noted, view
+from minrl.sweeps.progress.table import (
+    SweepComparison,
+    build_sweep_summary_table,
+    build_trial_table,
+    format_progress_headline,
+    format_trial_details,
+    print_differing_settings,
+)
+from minrl.sweeps.progress.views import SweepProgress, load_progress_timing, make_progress_view
 from minrl.trainer.config.compose import compose
 from minrl.trainer.records.directory import LifecycleState, TrialIdentity, TrialRecord, TrialStatus
 
@@ -22,21 +29,21 @@ ROW = TrialRow("grpo", 0, {}, "id", Path("runs/mine/grpo"), TrialState.running, 
 
 def _told(by_variant: dict[str, dict[str, str]], **terminal: object) -> list[str]:
     console = Console(file=StringIO(), color_system=None, **{"width": 100, **terminal})  # type: ignore[arg-type]
-    print_differences(by_variant, console)
+    print_differing_settings(by_variant, console)
     return console.file.getvalue().splitlines()  # type: ignore[attr-defined, no-any-return]
 
 
-def test_of_many_variants_each_is_told_by_what_most_do_not_share() -> None:
+def test_many_variants_show_only_their_unusual_settings() -> None:
     values = {"raft": {"a": "1", "b": "2"}, "grpo": {"a": "1", "b": "3"}, "rej": {"a": "1", "b": "2"}}
     assert _told(values)[1:] == ["  most have  a=1  b=2", "  raft       -", "  grpo       b=3", "  rej        -"]
 
 
-def test_of_two_neither_is_most() -> None:
+def test_two_variants_both_show_all_differing_settings() -> None:
     values = {"raft": {"a": "1", "b": "2"}, "grpo": {"a": "0", "b": "3"}}
     assert _told(values)[1:] == ["  raft  a=1  b=2", "  grpo  a=0  b=3"]
 
 
-def test_on_a_terminal_settings_go_on_below_one_another_and_in_a_file_in_one_line() -> None:
+def test_settings_wrap_on_a_terminal_but_not_in_a_file() -> None:
     values = {label: {"algorithm.baseline": label * 4, "algorithm.normalize": label * 4} for label in ("raft", "grpo")}
     assert len(_told(values, width=50)) == 3
     wrapped = _told(values, width=50, force_terminal=True)
@@ -50,24 +57,27 @@ def test_a_step_that_takes_long_is_shown_with_what_it_does() -> None:
     row = replace(ROW, doing="step 4: updating 2 of 4")
     for silent, state, at in ((2.0, "running", "step 3/80"), (30.0, row.doing, row.doing)):
         shown = replace(row, updated_at=time.time() - silent)
-        assert [str(cell) for cell in trial_table([shown]).terminal().columns[2].cells] == [state]
-        assert [line.plain for line in details([shown])] == [f"running: grpo, seed 0: {at}"]
+        assert [str(cell) for cell in build_trial_table([shown]).terminal().columns[2].cells] == [state]
+        assert [line.plain for line in format_trial_details([shown])] == [f"running: grpo, seed 0: {at}"]
 
 
 def test_a_headline_counts_steps() -> None:
     rows = [replace(ROW, seed=seed) for seed in (0, 1)]
-    assert headline(rows, "mine", "") == "mine: 2 running · 6 of 160 steps"
-    assert headline(rows, "mine", "about 1 min left") == "mine: 2 running · 6 of 160 steps · about 1 min left"
+    assert format_progress_headline(rows, "mine", "") == "mine: 2 running · 6 of 160 steps"
+    assert (
+        format_progress_headline(rows, "mine", "about 1 min left")
+        == "mine: 2 running · 6 of 160 steps · about 1 min left"
+    )
 
 
-def test_what_ended_early_is_told_with_its_reason() -> None:
+def test_a_trial_that_ended_early_is_shown_with_its_reason() -> None:
     rows = [
         replace(ROW, standing=TrialState.failed, reason="RuntimeError: [red]no[/]"),
         replace(ROW, seed=1, standing=TrialState.diverged, reason="a weight is not finite"),
         *(replace(ROW, seed=seed, standing=TrialState.interrupted) for seed in range(2, 8)),
         replace(ROW, seed=8, standing=TrialState.done),
     ]
-    assert [line.plain for line in details(rows)] == [
+    assert [line.plain for line in format_trial_details(rows)] == [
         *(f"interrupted: grpo, seed {seed}: step 3/80" for seed in range(2, 6)),
         "interrupted: 2 more",
         "diverged: grpo, seed 1: step 3/80, a weight is not finite",
@@ -78,9 +88,9 @@ def test_what_ended_early_is_told_with_its_reason() -> None:
 def test_the_end_of_a_sweep_shows_what_compare_says(tmp_path: Path) -> None:
     rows = [replace(ROW, variant=label, path=tmp_path, standing=TrialState.done) for label in ("grpo", "raft", "lost")]
     levels = {"grpo": [0.25, 0.5, 0.125], "raft": [0.375, 0.25, nan]}
-    outcome = Outcome("grpo", levels, "raft is better than grpo", [], is_tested=True)
+    outcome = SweepComparison("grpo", levels, "raft is better than grpo", [], is_tested=True)
     console = Console(file=StringIO(), width=80)
-    console.print(summary_table(rows, outcome))
+    console.print(build_sweep_summary_table(rows, outcome))
     _, heading, *lines = console.file.getvalue().splitlines()  # type: ignore[attr-defined]
     assert heading.split() == ["variant", "seeds", "before", "after", "entropy", "KL"]
     assert [line.split() for line in lines] == [
@@ -112,7 +122,7 @@ def test_without_a_comparison_the_summary_has_the_same_estimators(tmp_path: Path
 
 def closing(rows: list[TrialRow]) -> list[list[str]]:
     console = Console(file=StringIO(), width=100)
-    console.print(summary_table(rows, None))
+    console.print(build_sweep_summary_table(rows, None))
     return [line.split() for line in console.file.getvalue().splitlines()[2:]]  # type: ignore[attr-defined]
 
 
@@ -128,25 +138,25 @@ def test_a_variant_with_fewer_steps_has_its_own_late_means_in_the_summary(tmp_pa
     assert closing([long, short]) == [["grpo", "1", "0.200", "35.500"], ["short", "1", "0.300", "18.000"]]
 
 
-def test_who_watches_a_sweep_reports_the_time_left_of_the_process_that_runs_it(tmp_path: Path) -> None:
+def test_a_watcher_shows_the_same_time_left_as_the_driver(tmp_path: Path) -> None:
     rows = [replace(ROW, step=20, updated_at=2.0), replace(ROW, seed=1, standing=TrialState.planned, step=0)]
     running = SweepProgress(lambda: rows, "mine", "a toy", at_a_time=2, since=1.0, expected=600.0)
     running.save_timing(tmp_path)
     rows[0] = replace(rows[0], step=60)
-    watching = SweepProgress(lambda: rows, "mine", "a toy", **noted(tmp_path))
+    watching = SweepProgress(lambda: rows, "mine", "a toy", **load_progress_timing(tmp_path))
     # 20 of 160 steps were taken before; 100 of the other 140 are left.
     assert watching.format_headline() == "mine: 1 planned, 1 running · 60 of 160 steps · about 7 min left"
-    assert noted(tmp_path / "another") == {}
+    assert load_progress_timing(tmp_path / "another") == {}
 
 
-def test_a_log_tells_of_an_ended_trial_what_the_summary_will() -> None:
+def test_the_log_line_of_an_ended_trial_agrees_with_the_summary() -> None:
     """A step's accuracy is that of a few problems it trains on, and is called so where nothing else is known."""
     step = {keys.REWARD_ACCURACY: 0.5, keys.ROLLOUT_ENTROPY: 0.1, keys.ROLLOUT_KL_K1: 0.02}
     ended = replace(ROW, standing=TrialState.done, step=80, metrics=step)
     evaluated = replace(ended, trial_id="other", metrics={**step, keys.val(keys.VAL_ALL, keys.average_at(4)): 0.25})
     answers = iter([[replace(ROW), replace(ROW, trial_id="other")], [ended, evaluated]])
     console = Console(file=StringIO(), width=100)
-    with view(console, SweepProgress(lambda: next(answers), "mine", "a toy")):
+    with make_progress_view(console, SweepProgress(lambda: next(answers), "mine", "a toy")):
         pass
     assert console.file.getvalue().splitlines() == [  # type: ignore[attr-defined]
         "grpo, seed 0: done at step 80/80, training accuracy 0.500, last entropy 0.100, last KL 0.020",
@@ -154,8 +164,8 @@ def test_a_log_tells_of_an_ended_trial_what_the_summary_will() -> None:
     ]
 
 
-def test_trials_that_went_on_after_a_death_are_one_line() -> None:
+def test_trials_resumed_after_a_crash_share_one_line() -> None:
     rows = [replace(ROW, seed=seed, standing=TrialState.done, died=seed) for seed in range(7)]
     told = "resumed after a process had died: grpo, seed 1; grpo, seed 2, 2 times; grpo, seed 3, 3 times; "
-    assert [line.plain for line in details(rows)] == [f"{told}grpo, seed 4, 4 times and 2 more"]
-    assert details([replace(ROW, standing=TrialState.done)]) == []
+    assert [line.plain for line in format_trial_details(rows)] == [f"{told}grpo, seed 4, 4 times and 2 more"]
+    assert format_trial_details([replace(ROW, standing=TrialState.done)]) == []

@@ -13,8 +13,8 @@ from mlflow import MlflowClient
 from minrl.core import keys
 from minrl.core.addresses import default_uri
 from minrl.sweeps.planning.ledger import TrialState, read_ledger
-from minrl.sweeps.running.job import Job
-from minrl.sweeps.storage.stopping import STOP_FILE, stop_requested
+from minrl.sweeps.running.job import TrialJob
+from minrl.sweeps.storage.stopping import STOP_FILE, is_sweep_stop_requested
 from minrl.trainer.records.directory import TrialRecord
 from tests.sweeps.without_ray import recorded, run_jobs
 
@@ -76,14 +76,12 @@ def test_a_sweep_whose_budget_is_used_up_ends_and_runs_by_the_same_command(
     printed = sweep("--offline", budget={"seconds": 0.001}, variants=MINE)
     assert "the budget is used up with 2 of 2 trials left: run the same command again to resume" in printed
     assert not (recorded_here / "mlflow.db").exists()
-    assert not stop_requested(recorded_here / "small" / STOP_FILE)
+    assert not is_sweep_stop_requested(recorded_here / "small" / STOP_FILE)
     assert "2 to run" in sweep("--offline", variants=MINE)
     assert set(standings(recorded_here).values()) == {TrialState.done}
 
 
-def test_what_an_earlier_version_finished_is_kept_unless_it_is_to_run_again(
-    sweep: Callable[..., str], recorded_here: Path
-) -> None:
+def test_outdated_trials_are_kept_without_rerun_changed(sweep: Callable[..., str], recorded_here: Path) -> None:
     sweep("--offline")
     (row,) = read_ledger(recorded_here / "small")
     with_other_code(row.path)
@@ -94,7 +92,7 @@ def test_what_an_earlier_version_finished_is_kept_unless_it_is_to_run_again(
     assert (aside / "metrics.jsonl").is_file()
 
 
-def test_a_trial_that_another_sweep_has_done_is_taken_over(sweep: Callable[..., str], recorded_here: Path) -> None:
+def test_a_trial_finished_by_another_sweep_is_reused(sweep: Callable[..., str], recorded_here: Path) -> None:
     sweep("--offline", name="first")
     (first,) = read_ledger(recorded_here / "first")
     assert "1 to run, 0 done, 1 done in other sweeps" in sweep("--dry-run", variants=MINE)
@@ -106,7 +104,7 @@ def test_a_trial_that_another_sweep_has_done_is_taken_over(sweep: Callable[..., 
     assert "taken_from" not in json.loads((first.path / "environment.json").read_text())
 
 
-def test_what_other_code_has_done_elsewhere_is_not_taken_over(sweep: Callable[..., str], recorded_here: Path) -> None:
+def test_a_trial_of_another_version_is_not_reused(sweep: Callable[..., str], recorded_here: Path) -> None:
     sweep("--offline", name="first")
     with_other_code(read_ledger(recorded_here / "first")[0].path)
     assert "1 to run, 0 done; nothing was written" in sweep("--dry-run")
@@ -137,9 +135,7 @@ def test_more_ranks_than_cores_are_rejected_before_anything_is_written(
 
 @pytest.mark.long
 @pytest.mark.usefixtures("store_of_runs")
-def test_mlflow_has_what_was_taken_over_and_marks_what_was_set_aside(
-    sweep: Callable[..., str], recorded_here: Path
-) -> None:
+def test_mlflow_has_reused_trials_and_marks_superseded_ones(sweep: Callable[..., str], recorded_here: Path) -> None:
     sweep(name="first")
     sweep(variants=MINE)
     sent = sorted((run[keys.TAG_SWEEP], run[keys.TAG_VARIANT], run[keys.TAG_STATE]) for run in tags(recorded_here))
@@ -158,7 +154,7 @@ def test_only_one_machine_writes_to_a_sqlite_store(
     """On a cluster, the store may be on a network file system, where SQLite's locks fail."""
     stores = []
 
-    def run(job: Job) -> None:
+    def run(job: TrialJob) -> None:
         stores.append(job.tracking)
         recorded(job)
 

@@ -16,7 +16,7 @@ from types import SimpleNamespace
 import psutil
 import pytest
 
-from minrl.sweeps.ray_tune.connection import _wait_for, exposed_addresses
+from minrl.sweeps.ray_tune.connection import _wait_for_exit, list_exposed_addresses
 from minrl.trainer.records.owner import is_process_alive
 
 pytestmark = pytest.mark.long
@@ -31,10 +31,10 @@ sys.exit(subprocess.run([sys.executable, "-c", sys.argv[1]]).returncode)
 RAY = """
 import ipaddress, os, psutil, ray, time
 from minrl.sweeps.storage.stopping import StopRequest
-from minrl.sweeps.ray_tune.connection import connected
+from minrl.sweeps.ray_tune.connection import connect_to_ray
 from minrl.trainer.records.owner import is_process_alive
 from pathlib import Path
-with connected(None, StopRequest(Path("stop"), None), [], None):
+with connect_to_ray(None, StopRequest(Path("stop"), None), [], None):
     started = psutil.Process().children(recursive=True)
     sockets = [each for process in (psutil.Process(), *started) for each in process.net_connections()]
     hosts = {each.laddr.ip.removeprefix("::ffff:") for each in sockets if each.status == "LISTEN"}
@@ -54,7 +54,7 @@ def zombie() -> Iterator[int]:
     process.wait()
 
 
-def test_who_has_ended_does_not_run(zombie: int) -> None:
+def test_an_exited_process_does_not_count_as_running(zombie: int) -> None:
     assert psutil.pid_exists(zombie)
     assert not is_process_alive(zombie)
     assert is_process_alive(os.getpid())
@@ -63,13 +63,13 @@ def test_who_has_ended_does_not_run(zombie: int) -> None:
     assert not is_process_alive(gone.pid)
 
 
-def test_waiting_ends_with_the_processes_or_with_the_patience(zombie: int) -> None:
+def test_waiting_ends_on_exit_or_timeout(zombie: int) -> None:
     sleeper = subprocess.Popen(["sleep", "60"])
     both = [psutil.Process(zombie), psutil.Process(sleeper.pid)]
-    assert _wait_for(both[:1], math.inf) == []  # or pytest ends it
-    assert _wait_for(both, 0.1) == both[1:]
+    assert _wait_for_exit(both[:1], math.inf) == []  # or pytest ends it
+    assert _wait_for_exit(both, 0.1) == both[1:]
     sleeper.kill()
-    assert _wait_for(both, math.inf) == []
+    assert _wait_for_exit(both, math.inf) == []
     sleeper.wait()
 
 
@@ -92,10 +92,10 @@ def test_only_addresses_that_other_machines_can_reach_count_as_exposed():
     sockets = [listening(host) for host in ("127.0.0.1", "::1", "::ffff:127.0.0.1", "0.0.0.0", "::", "10.0.0.7")]
     sockets.append(listening("10.0.0.8", psutil.CONN_ESTABLISHED))
     process = SimpleNamespace(net_connections=lambda kind: sockets)
-    assert exposed_addresses([process]) == ["0.0.0.0:6379", ":::6379", "10.0.0.7:6379"]
-    of_earlier_tests = set(exposed_addresses([psutil.Process()]))
+    assert list_exposed_addresses([process]) == ["0.0.0.0:6379", ":::6379", "10.0.0.7:6379"]
+    of_earlier_tests = set(list_exposed_addresses([psutil.Process()]))
     with socket.create_server(("127.0.0.1", 0)):
-        assert set(exposed_addresses([psutil.Process()])) - of_earlier_tests == set()
+        assert set(list_exposed_addresses([psutil.Process()])) - of_earlier_tests == set()
 
 
 def test_a_ray_that_others_can_reach_is_ended():
@@ -162,23 +162,23 @@ def test_a_trial_replaces_no_attribute_of_tune() -> None:
     """Its first attempt would fail, and the second one, which retries allow, would hide that."""
     from ray.tune import Trainable  # here, because the fast tests collect this file, too
 
-    from minrl.sweeps.ray_tune.trial import SweepTrial
+    from minrl.sweeps.ray_tune.trial import SweepTrainable
 
     of_tune = set(re.findall(r"self\.(\w+)", inspect.getsource(Trainable)))
     assert "_storage" in of_tune
-    assert SweepTrial.__annotations__.keys() & of_tune == set()
+    assert SweepTrainable.__annotations__.keys() & of_tune == set()
 
 
 def test_tune_takes_a_kill_for_lack_of_memory_as_the_death_of_one_process(monkeypatch):
     from ray.air.execution._internal.actor_manager import RayActorManager, TrackedActor, TrackedActorTask
     from ray.exceptions import OutOfMemoryError, RayActorError
 
-    from minrl.sweeps.ray_tune.tuner import _memory_kills_as_deaths
+    from minrl.sweeps.ray_tune.tuner import _treat_oom_as_actor_death
 
     errors = []
     actor = TrackedActor(0, on_error=lambda actor, error: errors.append(type(error)))
     manager = RayActorManager(resource_manager=None)  # a real one would connect to any Ray on this machine
     monkeypatch.setattr(manager, "_cleanup_actor", lambda tracked_actor: None)  # the actor was never started
-    with _memory_kills_as_deaths():
+    with _treat_oom_as_actor_death():
         manager._actor_task_failed(tracked_actor_task=TrackedActorTask(actor), exception=OutOfMemoryError("killed"))
     assert errors == [RayActorError]

@@ -12,7 +12,7 @@ from mlflow.entities import Run
 
 from minrl.core import keys
 from minrl.sweeps.running import central_mirror
-from minrl.sweeps.running.central_mirror import sent_from_here
+from minrl.sweeps.running.central_mirror import mirror_trials_to_mlflow
 from minrl.trainer.config.compose import compose
 from minrl.trainer.records.directory import MIRROR_FILE, LifecycleState, TrialIdentity, TrialRecord, TrialStatus
 from minrl.trainer.records.tracking.store import MlflowTarget, prepare_mlflow_store
@@ -34,13 +34,13 @@ def wait_for(client: MlflowClient, points: int) -> Run:
 def test_metrics_and_files_arrive_while_the_trial_runs(
     tmp_path: Path, initialised_database: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    monkeypatch.setattr(central_mirror, "EVERY_S", 0.02)
+    monkeypatch.setattr(central_mirror, "MIRROR_INTERVAL_S", 0.02)
     shutil.copy(initialised_database, tmp_path / "mlflow.db")
     uri = f"sqlite:///{tmp_path}/mlflow.db"
     prepare_mlflow_store(uri)
     client = MlflowClient(uri)
     record = TrialRecord(tmp_path / "demo" / "grpo-seed0")
-    with sent_from_here([record.path, tmp_path / "demo" / "not-begun"], MlflowTarget(uri)):
+    with mirror_trials_to_mlflow([record.path, tmp_path / "demo" / "not-begun"], MlflowTarget(uri)):
         record.create(compose(["algorithm=grpo"]), TrialIdentity("demo", "grpo", 0, "0" * 16), {})
         record.write_status(TrialStatus(LifecycleState.running, 0, 9, 1.0, 2.0, 1, "far.away"))
         record.append_metrics(0, {"reward/mean": 0.5})
@@ -56,7 +56,7 @@ def test_metrics_and_files_arrive_while_the_trial_runs(
     assert [file.path for file in client.list_artifacts(first.info.run_id, "eval")] == ["eval/step_1.json"]
 
 
-def test_places_in_the_metrics_of_a_running_trial(tmp_path: Path) -> None:
+def test_metrics_of_a_running_trial_are_read_from_an_offset(tmp_path: Path) -> None:
     record = TrialRecord(tmp_path)
     assert record.metrics_since(0) == ([], 0)
     lines = [record.append_metrics(step, {"reward/mean": step / 4}) for step in range(3)]

@@ -11,42 +11,42 @@ from pathlib import Path
 import pytest
 
 from minrl.sweeps.file.spec import load_spec
-from minrl.sweeps.planning.trials import Trial, bases_of, expand
+from minrl.sweeps.planning.trials import PlannedTrial, collect_base_model_configs, expand_to_trials
 from minrl.sweeps.storage import bases
-from minrl.sweeps.storage.bases import BaseTraining, describe_bases
+from minrl.sweeps.storage.bases import BaseModelTraining, describe_base_models
 from minrl.trainer.config import TrialConfig
 
 WriteSpec = Callable[..., Path]
 
 
 @pytest.fixture
-def own_bases(write_spec: WriteSpec, second_long: list[str]) -> list[Trial]:
+def own_bases(write_spec: WriteSpec, second_long: list[str]) -> list[PlannedTrial]:
     """Two variants with three seeds, of which each has a base of its own."""
     spec = load_spec(write_spec(overrides=[*second_long, "model.base_seed=null"], seeds=[0, 1, 5]))
-    return expand(spec)
+    return expand_to_trials(spec)
 
 
-def test_each_seed_has_a_base_that_its_variants_share(own_bases: list[Trial], tmp_path: Path) -> None:
+def test_each_seed_has_a_base_that_its_variants_share(own_bases: list[PlannedTrial], tmp_path: Path) -> None:
     configs = [trial.config for trial in own_bases]
     assert [(config.seed, config.model.base_seed) for config in configs] == [(s, s) for s in (0, 0, 1, 1, 5, 5)]
-    assert [config.seed for config in bases_of(own_bases).values()] == [0, 1, 5]
-    assert describe_bases(bases_of(own_bases), tmp_path) == "3 base models, 3 of them to train"
+    assert [config.seed for config in collect_base_model_configs(own_bases).values()] == [0, 1, 5]
+    assert describe_base_models(collect_base_model_configs(own_bases), tmp_path) == "3 base models, 3 of them to train"
     (tmp_path / own_bases[2].base).mkdir()
-    assert describe_bases(bases_of(own_bases), tmp_path) == "3 base models, 2 of them to train"
+    assert describe_base_models(collect_base_model_configs(own_bases), tmp_path) == "3 base models, 2 of them to train"
 
 
-def test_another_sweep_that_names_the_number_has_the_same_base(
-    own_bases: list[Trial], write_spec: WriteSpec, second_long: list[str]
+def test_another_sweep_with_the_same_base_seed_has_the_same_base_model(
+    own_bases: list[PlannedTrial], write_spec: WriteSpec, second_long: list[str]
 ) -> None:
     named = load_spec(write_spec(overrides=[*second_long, "model.base_seed=5"], variants={"ppo": ["algorithm=ppo"]}))
-    assert set(bases_of(expand(named))) == {own_bases[-1].base}
+    assert set(collect_base_model_configs(expand_to_trials(named))) == {own_bases[-1].base}
 
 
 def test_given_models_need_no_base(write_spec: WriteSpec, tmp_path: Path) -> None:
     given = load_spec(write_spec(overrides=["model=smollm2_135m", "model.base_seed=null"], seeds=[0, 1]))
-    trials = expand(given, missing=[])
+    trials = expand_to_trials(given, missing=[])
     assert {trial.config.model.base_seed for trial in trials} == {0}, "it is one model, whatever the seed"
-    assert describe_bases(bases_of(trials), tmp_path) is None
+    assert describe_base_models(collect_base_model_configs(trials), tmp_path) is None
 
 
 def make_when_told(name: str, config: TrialConfig, bases_dir: Path, answer: Connection) -> None:
@@ -59,13 +59,13 @@ def make_when_told(name: str, config: TrialConfig, bases_dir: Path, answer: Conn
 
 
 @pytest.mark.long
-def test_bases_are_made_in_turn_where_there_is_one_core(
-    own_bases: list[Trial], tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+def test_base_models_are_trained_sequentially_on_one_core(
+    own_bases: list[PlannedTrial], tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     monkeypatch.setattr(bases, "available_cores", lambda: 1)
-    monkeypatch.setattr(bases, "_train_base", make_when_told)
-    first, second = bases_of(own_bases[:4])
-    with BaseTraining(bases_of(own_bases[:4]), tmp_path) as training:
+    monkeypatch.setattr(bases, "_train_base_model", make_when_told)
+    first, second = collect_base_model_configs(own_bases[:4])
+    with BaseModelTraining(collect_base_model_configs(own_bases[:4]), tmp_path) as training:
         while not (tmp_path / f"{first}.begun").exists():  # or pytest ends it
             assert training.progress() == 0
             time.sleep(0.01)

@@ -15,7 +15,7 @@ from fsspec.implementations.local import LocalFileSystem
 from minrl.core.errors import ConfigError, MachineError
 from minrl.sweeps.storage import objects as module
 from minrl.sweeps.storage import trial as trial_storage
-from minrl.sweeps.storage.objects import Copy, Storage, Uploader
+from minrl.sweeps.storage.objects import BackgroundUploader, ObjectStorage, SyncedFolder
 from minrl.sweeps.storage.stopping import STOP_FILE
 from minrl.sweeps.storage.sync import StorageSync
 from minrl.trainer.records.stop_request import read_stop_request, request_stop
@@ -30,18 +30,18 @@ def store() -> Iterator[Store]:
 
 
 @pytest.fixture
-def in_store(store: Store, monkeypatch: pytest.MonkeyPatch, tmp_path: Path) -> Storage:
+def in_store(store: Store, monkeypatch: pytest.MonkeyPatch, tmp_path: Path) -> ObjectStorage:
     """A place in it that no other test has."""
     for name, value in store.surroundings.items():
         monkeypatch.setenv(name, value)
-    return Storage(f"{BUCKET}/{tmp_path.name}/mine")
+    return ObjectStorage(f"{BUCKET}/{tmp_path.name}/mine")
 
 
 @pytest.fixture(params=["a folder", pytest.param("S3", marks=pytest.mark.long)])
-def storage(request: pytest.FixtureRequest, tmp_path: Path) -> Storage:
+def storage(request: pytest.FixtureRequest, tmp_path: Path) -> ObjectStorage:
     if request.param == "a folder":
-        return Storage(f"file://{tmp_path}/storage")
-    found: Storage = request.getfixturevalue("in_store")
+        return ObjectStorage(f"file://{tmp_path}/storage")
+    found: ObjectStorage = request.getfixturevalue("in_store")
     return found
 
 
@@ -56,13 +56,13 @@ def contents(folder: Path) -> dict[str, str]:
     return {file.relative_to(folder).as_posix(): file.read_text() for file in folder.rglob("*") if file.is_file()}
 
 
-def contents_there(storage: Storage, name: str, folder: Path) -> dict[str, str]:
-    Copy(storage, name, folder).pull()
+def contents_there(storage: ObjectStorage, name: str, folder: Path) -> dict[str, str]:
+    SyncedFolder(storage, name, folder).pull()
     return contents(folder)
 
 
-def test_a_folder_goes_on_elsewhere_as_it_was_left(storage: Storage, tmp_path: Path) -> None:
-    here, there = Copy(storage, "s/t", tmp_path / "a"), Copy(storage, "s/t", tmp_path / "b")
+def test_a_pushed_folder_is_restored_on_another_machine(storage: ObjectStorage, tmp_path: Path) -> None:
+    here, there = SyncedFolder(storage, "s/t", tmp_path / "a"), SyncedFolder(storage, "s/t", tmp_path / "b")
     write(tmp_path / "a", one="1", checkpoints__step_1__x="old", checkpoints__step_2__x="new")
     here.push()
     there.pull()
@@ -74,17 +74,17 @@ def test_a_folder_goes_on_elsewhere_as_it_was_left(storage: Storage, tmp_path: P
     assert contents(tmp_path / "b") == {"one": "2", "two": "é", "checkpoints/step_2/x": "new"}
     write(tmp_path / "b", one="3")
     there.push()
-    third = Copy(storage, "s/t", tmp_path / "c")
+    third = SyncedFolder(storage, "s/t", tmp_path / "c")
     third.pull(lambda name: not name.startswith("checkpoints"))
     assert contents(tmp_path / "c") == {"one": "3", "two": "é"}
     assert storage.list_objects("s/t").keys() == {"one", "two", "checkpoints/step_2/x"}
 
 
 def test_a_request_to_stop_one_trial_reaches_its_node(
-    storage: Storage, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+    storage: ObjectStorage, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    monkeypatch.setenv(trial_storage.SCRATCH, str(tmp_path / "node"))
-    monkeypatch.setattr(trial_storage, "ASKED_S", 0.0)
+    monkeypatch.setenv(trial_storage.SCRATCH_VARIABLE, str(tmp_path / "node"))
+    monkeypatch.setattr(trial_storage, "POLL_INTERVAL_S", 0.0)
     trial = trial_storage.SyncedTrialStorage(storage, "mine/grpo-seed0", tmp_path / STOP_FILE)
     assert trial.wait_until_ready(None)
     assert (trial.should_stop(), read_stop_request(trial.path)) == (False, None)
@@ -95,18 +95,18 @@ def test_a_request_to_stop_one_trial_reaches_its_node(
 
 
 def test_only_what_has_changed_is_sent_or_fetched(
-    storage: Storage, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+    storage: ObjectStorage, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     moved: list[str] = []
     for way in ("send", "fetch"):
-        real = getattr(Storage, way)
+        real = getattr(ObjectStorage, way)
 
-        def told(self: Storage, *arguments: Path | str, real: object = real) -> None:
+        def told(self: ObjectStorage, *arguments: Path | str, real: object = real) -> None:
             moved.append(next(each for each in arguments if isinstance(each, str)))
             real(self, *arguments)  # type: ignore[operator]
 
-        monkeypatch.setattr(Storage, way, told)
-    here, there = Copy(storage, "t", tmp_path / "a"), Copy(storage, "t", tmp_path / "b")
+        monkeypatch.setattr(ObjectStorage, way, told)
+    here, there = SyncedFolder(storage, "t", tmp_path / "a"), SyncedFolder(storage, "t", tmp_path / "b")
     write(tmp_path / "a", **{"trial.json": "1", "status.json": "1", "samples__x": "1", "metrics.jsonl": "1"})
     here.push()
     assert moved == ["t/metrics.jsonl", "t/samples/x", "t/status.json", "t/trial.json"], "a part of them is a record"
@@ -123,14 +123,14 @@ def test_only_what_has_changed_is_sent_or_fetched(
     assert moved == ["t/status.json"] * 2
 
 
-def test_what_went_on_here_without_the_storage_stays(storage: Storage, tmp_path: Path) -> None:
-    here = Copy(storage, "t", tmp_path / "a")
+def test_local_progress_without_the_storage_is_kept(storage: ObjectStorage, tmp_path: Path) -> None:
+    here = SyncedFolder(storage, "t", tmp_path / "a")
     write(tmp_path / "a", one="old", two="old")
     here.push()
     write(tmp_path / "a", one="new")
     tomorrow = time.time() + 86400
     os.utime(tmp_path / "a" / "one", (tomorrow, tomorrow))
-    other = Copy(storage, "t", tmp_path / "a")  # of a later process, which has seen neither
+    other = SyncedFolder(storage, "t", tmp_path / "a")  # of a later process, which has seen neither
     other.pull(over_newer=False)
     assert contents(tmp_path / "a") == {"one": "new", "two": "old"}
     other.push()
@@ -151,14 +151,14 @@ DETAILS = {
 def test_a_file_that_changed_here_later_than_there_stays(
     service: str, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    storage = Storage(f"file://{tmp_path}/storage")
+    storage = ObjectStorage(f"file://{tmp_path}/storage")
     storage.write("t/newer", b"old")
     storage.write("t/older", b"new")
-    monkeypatch.setattr(Storage, "list_objects", lambda *_: dict.fromkeys(("newer", "older"), DETAILS[service]))
+    monkeypatch.setattr(ObjectStorage, "list_objects", lambda *_: dict.fromkeys(("newer", "older"), DETAILS[service]))
     write(tmp_path / "a", newer="new", older="old")
     for name, hours in (("newer", 1), ("older", -1)):
         os.utime(tmp_path / "a" / name, (NOON.timestamp() + 3600 * hours,) * 2)
-    Copy(storage, "t", tmp_path / "a").pull(over_newer=False)
+    SyncedFolder(storage, "t", tmp_path / "a").pull(over_newer=False)
     assert contents(tmp_path / "a") == {"newer": "new", "older": "new"}
     assert (tmp_path / "a" / "older").stat().st_mtime == NOON.timestamp()
 
@@ -169,11 +169,11 @@ def test_denied_access_shows_the_text_of_the_service(tmp_path: Path, monkeypatch
 
     monkeypatch.setattr(LocalFileSystem, "pipe_file", deny)
     with pytest.raises(MachineError, match=r"denied access \(The provided token has expired\.\)"):
-        Storage(f"file://{tmp_path}/storage").write("x", b"1")
+        ObjectStorage(f"file://{tmp_path}/storage").write("x", b"1")
 
 
-def test_a_folder_is_sent_while_it_is_written_to(storage: Storage, tmp_path: Path) -> None:
-    keeper = Uploader(Copy(storage, "t", tmp_path / "a"), every_s=30)
+def test_a_folder_is_sent_while_it_is_written_to(storage: ObjectStorage, tmp_path: Path) -> None:
+    keeper = BackgroundUploader(SyncedFolder(storage, "t", tmp_path / "a"), every_s=30)
     for step in range(20):
         write(tmp_path / "a", **{"metrics.jsonl": "x" * step, f"checkpoints/step_{step}": "x"})
         keeper.request_push()
@@ -184,17 +184,17 @@ def test_a_folder_is_sent_while_it_is_written_to(storage: Storage, tmp_path: Pat
     assert storage.list_objects("t").keys() == {"metrics.jsonl", "last"}
 
 
-def test_files_of_its_own_stay_where_they_are(storage: Storage, tmp_path: Path) -> None:
+def test_excluded_files_are_not_synchronised(storage: ObjectStorage, tmp_path: Path) -> None:
     write(tmp_path / "a", figures__x="1", _lock="1", y="1")
     (tmp_path / "a" / "_lock").rename(tmp_path / "a" / ".lock")
-    Copy(storage, "t", tmp_path / "a", exclude={"figures"}).push()
+    SyncedFolder(storage, "t", tmp_path / "a", exclude={"figures"}).push()
     assert storage.list_objects("t").keys() == {"y"}
 
 
 @pytest.mark.thorough
 @pytest.mark.long
-def test_a_server_that_comes_back_has_lost_nobody(
-    store: Store, in_store: Storage, monkeypatch: pytest.MonkeyPatch
+def test_requests_are_retried_until_the_server_returns(
+    store: Store, in_store: ObjectStorage, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     tries: list[float] = []
 
@@ -209,7 +209,7 @@ def test_a_server_that_comes_back_has_lost_nobody(
     in_store.write("x", b"1")
     assert len(tries) == 2
     assert in_store.exists("x")
-    monkeypatch.setattr(module, "PATIENCE_S", 0)
+    monkeypatch.setattr(module, "RETRY_TIMEOUT_S", 0)
     store.toggle()
     try:
         with pytest.raises(MachineError, match="the storage has not answered"):
@@ -219,7 +219,7 @@ def test_a_server_that_comes_back_has_lost_nobody(
 
 
 @pytest.mark.long
-def test_of_several_machines_one_creates_an_object(in_store: Storage) -> None:
+def test_of_several_machines_one_creates_an_object(in_store: ObjectStorage) -> None:
     in_store.require_conditional_writes()
     assert [in_store.create("x", content) for content in (b"1", b"2")] == [True, False]
     assert in_store.read("x") == b"1"
@@ -228,19 +228,19 @@ def test_of_several_machines_one_creates_an_object(in_store: Storage) -> None:
 def test_a_storage_whose_package_is_not_there_says_how_to_get_it(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setitem(sys.modules, "adlfs", None)
     with pytest.raises(ConfigError, match=r"--storage abfs://x/y needs adlfs: .*install adlfs"):
-        Storage("abfs://x/y").temporary_marker().__enter__()
+        ObjectStorage("abfs://x/y").temporary_marker().__enter__()
 
 
 @pytest.mark.long
-def test_an_address_that_cannot_be_written_to_is_refused_in_a_line(in_store: Storage, tmp_path: Path) -> None:
+def test_an_address_that_cannot_be_written_to_is_rejected_in_a_line(in_store: ObjectStorage, tmp_path: Path) -> None:
     (tmp_path / "file").touch()
     for uri in ("s3://no-such-bucket/x", "nonsense://x", f"file://{tmp_path}/file/x"):
         with (
             pytest.raises(ConfigError, match=f"--storage {uri} cannot be written to") as error,
-            Storage(uri).temporary_marker(),
+            ObjectStorage(uri).temporary_marker(),
         ):
             pass
         assert "\n" not in str(error.value)
     with in_store.temporary_marker() as address:
         assert address.startswith(f"{in_store.uri}/.minrl-seen")
-    assert not Storage(BUCKET).list_objects(tmp_path.name)
+    assert not ObjectStorage(BUCKET).list_objects(tmp_path.name)

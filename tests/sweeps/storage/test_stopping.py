@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from pathlib import Path
 
-from minrl.sweeps.storage.stopping import STOP_FILE, StopRequest, stop_requested
+from minrl.sweeps.storage.stopping import STOP_FILE, StopRequest, is_sweep_stop_requested
 
 
 def test_trials_find_the_file_from_the_start_and_the_request_in_it(tmp_path: Path) -> None:
@@ -14,13 +14,13 @@ def test_trials_find_the_file_from_the_start_and_the_request_in_it(tmp_path: Pat
     stop = StopRequest(tmp_path, budget_s=0.0)
     with stop.fresh_stop_file():
         assert file.exists()
-        assert not stop_requested(file)
+        assert not is_sweep_stop_requested(file)
         inode = file.stat().st_ino
         assert stop.is_requested()  # the budget is used up
-        assert stop_requested(file)
+        assert is_sweep_stop_requested(file)
         assert file.stat().st_ino == inode
-    assert not stop_requested(file)
+    assert not is_sweep_stop_requested(file)
 
 
 def test_trials_continue_without_the_file(tmp_path: Path) -> None:
-    assert not stop_requested(tmp_path / STOP_FILE)
+    assert not is_sweep_stop_requested(tmp_path / STOP_FILE)

@@ -8,8 +8,8 @@ from pathlib import Path
 
 import pytest
 
-from minrl.sweeps.storage.objects import Storage
-from minrl.sweeps.studies.reevaluation import policy_of
+from minrl.sweeps.storage.objects import ObjectStorage
+from minrl.sweeps.studies.reevaluation import sync_for_evaluation
 
 WriteSpec = Callable[..., Path]
 Minrl = Callable[..., tuple[int, str]]
@@ -53,7 +53,7 @@ def test_a_policy_in_object_storage_is_here_only_while_it_is_evaluated(tmp_path:
     (there / "small" / "grpo-seed0" / "policy").mkdir(parents=True)
     (there / "small" / "grpo-seed0" / "policy" / "config.json").write_text("{}")
     (trial / "final").mkdir(parents=True)
-    with policy_of(trial, Storage(there.as_uri())):
+    with sync_for_evaluation(trial, ObjectStorage(there.as_uri())):
         assert (trial / "policy" / "config.json").read_text() == "{}"
         (trial / "evaluation.json").write_text("[1]")
         (trial / "final" / "step_3.parquet").write_text("2")
@@ -67,7 +67,7 @@ def test_averaged_weights_in_object_storage_are_fetched_and_their_results_sent(t
     for folder in (there / "policies" / "averaged", trial / "policy", trial / "averaged"):
         folder.mkdir(parents=True)
     (there / "policies" / "averaged" / "config.json").write_text("{}")
-    with policy_of(trial, Storage((tmp_path / "bucket").as_uri())):
+    with sync_for_evaluation(trial, ObjectStorage((tmp_path / "bucket").as_uri())):
         assert (trial / "policies" / "averaged" / "config.json").read_text() == "{}"
         (trial / "evaluation.json").write_text("[1]")
         (trial / "averaged" / "step_3.parquet").write_text("2")

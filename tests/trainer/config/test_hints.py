@@ -7,7 +7,7 @@ from pathlib import Path
 import pytest
 
 from minrl.core.errors import ConfigError
-from minrl.sweeps.file.spec import find_spec
+from minrl.sweeps.file.spec import find_sweep_file
 from minrl.trainer.config.compose import ALIASES_BY_KEY, compose
 from minrl.trainer.config.machine import find_local_model_folder
 from minrl.trainer.config.schema import default_settings
@@ -33,7 +33,7 @@ def test_local_sweep_file_is_suggested_before_a_built_in_one(tmp_path: Path, mon
     monkeypatch.chdir(tmp_path)
     Path("my_ablation.yaml").touch()
     with pytest.raises(ConfigError, match=r"no sweep file 'my_ablaton.yaml' \(did you mean 'my_ablation.yaml'\?\)"):
-        find_spec("my_ablaton.yaml")
+        find_sweep_file("my_ablaton.yaml")
 
 
 def test_the_folder_of_a_trial_as_a_model_names_its_policy(tmp_path: Path) -> None:

@@ -15,7 +15,7 @@ from hydra.core.config_store import ConfigStore
 from omegaconf import OmegaConf
 
 from minrl.core.errors import ConfigError
-from minrl.sweeps.file.spec import SPECS_DIR, load_spec, shipped_specs
+from minrl.sweeps.file.spec import SPECS_DIR, list_built_in_sweeps, load_spec
 from minrl.trainer.config import TrialConfig, preset_files
 from minrl.trainer.config.compose import compose, config_to_dict, is_free_form, override_key
 from minrl.trainer.config.preset_files import PRESETS_DIR, _compose_with_hydra, list_presets, precompose_algorithms
@@ -47,7 +47,7 @@ def by_us(*overrides: str) -> str:
 
 @pytest.mark.thorough
 @pytest.mark.parametrize(
-    "name", [pytest.param(name, marks=[pytest.mark.long] * (name != "quickstart")) for name in shipped_specs()]
+    "name", [pytest.param(name, marks=[pytest.mark.long] * (name != "quickstart")) for name in list_built_in_sweeps()]
 )
 def test_built_in_variants_compose_as_with_hydra(name: str) -> None:
     spec = load_spec(SPECS_DIR / f"{name}.yaml")

@@ -12,7 +12,7 @@ import pytest
 
 from minrl.core.errors import ConfigError
 from minrl.sweeps.file.spec import load_spec
-from minrl.sweeps.planning.trials import expand
+from minrl.sweeps.planning.trials import expand_to_trials
 from minrl.trainer.config import TrialConfig
 from minrl.trainer.config.compose import compose
 from minrl.trainer.config.unused_settings import (
@@ -123,4 +123,4 @@ def test_an_axis_along_which_nothing_changes_is_refused(tmp_path: Path) -> None:
         "axes: {model.base_seed: [0, 1]}\n"
     )
     with pytest.raises(ConfigError, match=r"model\.base_seed has no effect here: a pretrained model has its own shape"):
-        expand(load_spec(file))
+        expand_to_trials(load_spec(file))

@@ -11,7 +11,7 @@ import pytest
 
 from minrl.core.errors import ConfigError
 from minrl.sweeps.file.spec import SweepSpec
-from minrl.sweeps.planning.trials import expand
+from minrl.sweeps.planning.trials import expand_to_trials
 from minrl.trainer.config import TaskConfig
 from minrl.trainer.config.compose import compose
 from minrl.trainer.custom_code.loading import SEARCH_FOLDER_ENV_VAR
@@ -61,7 +61,7 @@ def sweep(folder: Path, name: str, *allowed: str, **params: object) -> SweepSpec
 
 def refusal(folder: Path, name: str, *allowed: str, **params: object) -> str:
     with pytest.raises(ConfigError) as refused:
-        expand(sweep(folder, name, *allowed, **params), missing=[])
+        expand_to_trials(sweep(folder, name, *allowed, **params), missing=[])
     assert "\n" not in str(refused.value)
     return str(refused.value)
 
@@ -84,7 +84,7 @@ def test_non_task_is_rejected_before_it_is_called(tmp_path: Path) -> None:
 
 def test_a_module_beside_the_file_is_found_from_any_directory(write: Write, tmp_path: Path) -> None:
     ran = write("sweeps/beside.py")
-    (trial,) = expand(sweep(tmp_path / "sweeps", "beside:Own"))
+    (trial,) = expand_to_trials(sweep(tmp_path / "sweeps", "beside:Own"))
     assert ran.exists()
     assert trial.config.task.name == "beside:Own"
 
@@ -94,14 +94,14 @@ def test_a_module_elsewhere_is_run_where_the_command_line_allows_it(write: Write
     (tmp_path / "sweeps").mkdir()
     assert "near is not next to the file" in refusal(tmp_path / "sweeps", "near:Own")
     assert not ran.exists()
-    assert len(expand(sweep(tmp_path / "sweeps", "near:Own", "near"))) == 1
+    assert len(expand_to_trials(sweep(tmp_path / "sweeps", "near:Own", "near"))) == 1
     assert ran.exists()
 
 
 def test_a_package_that_is_allowed_allows_its_modules_and_no_namesake(write: Write, tmp_path: Path) -> None:
     write("here/lab/tasks.py")
     ran = write("here/laboratory.py")
-    assert len(expand(sweep(tmp_path, "lab.tasks:Own", "lab"))) == 1
+    assert len(expand_to_trials(sweep(tmp_path, "lab.tasks:Own", "lab"))) == 1
     assert "--allow-code laboratory" in refusal(tmp_path, "laboratory:Own", "lab")
     assert not ran.exists()
 
@@ -109,7 +109,7 @@ def test_a_package_that_is_allowed_allows_its_modules_and_no_namesake(write: Wri
 def test_module_next_to_the_file_is_not_confused_with_a_namesake(write: Write, tmp_path: Path) -> None:
     beside, here = write("sweeps/twin.py"), write("here/twin.py")
     sys.path.append(str(tmp_path / "here"))
-    assert len(expand(sweep(tmp_path / "sweeps", "twin:Own"))) == 1
+    assert len(expand_to_trials(sweep(tmp_path / "sweeps", "twin:Own"))) == 1
     assert (beside.exists(), here.exists()) == (True, False)
     write("sweeps/this.py")  # Python has one, too, which prints a poem
     assert "hidden by" in refusal(tmp_path / "sweeps", "this:Own")

@@ -16,7 +16,7 @@ from transformers import PreTrainedTokenizerFast
 
 from minrl.core.errors import ConfigError
 from minrl.sweeps.file.spec import load_spec
-from minrl.sweeps.planning.data import DataOptions, prepare_for
+from minrl.sweeps.planning.data import DataOptions, prepare_sweep_datasets
 from minrl.trainer.config.compose import compose, config_from_dict, config_to_dict
 from minrl.trainer.custom_code.task_loading import load_task
 from minrl.trainer.data.check import check_template_marks
@@ -286,7 +286,7 @@ def test_prepare_and_evaluate_build_the_same_problems() -> None:
         overrides = [*list_overrides("train=data/mine", *params), "task.data.mine.source=rows.jsonl"]
         sweep = {"name": "s", "overrides": overrides, "variants": {"a": ["algorithm=grpo"]}, "seeds": [0]}
         Path("s.yaml").write_text(json.dumps(sweep))
-        prepare_for(load_spec(Path("s.yaml")), DataOptions(processes=1), Console(quiet=True))
+        prepare_sweep_datasets(load_spec(Path("s.yaml")), DataOptions(processes=1), Console(quiet=True))
 
     prepare_with("choices=x.text")
     config = build_evaluation_config(["task.params.choices=x.text", "task.params.instruction=''"], None, ["rows.jsonl"])

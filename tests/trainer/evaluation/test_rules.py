@@ -9,7 +9,7 @@ import pytest
 
 from minrl.core import keys
 from minrl.core.errors import ConfigError
-from minrl.sweeps.studies.explain.variants import find_other_rules
+from minrl.sweeps.studies.explain.variants import find_differing_episode_rules
 from minrl.trainer.config.compose import compose
 from minrl.trainer.evaluation import sampling
 from minrl.trainer.evaluation.base_model import BaseModelEvaluation
@@ -159,5 +159,5 @@ def test_other_rules_get_their_own_evaluation_of_the_base_model(make_trial, tmp_
 
 
 def test_explain_finds_variants_with_other_rules():
-    assert find_other_rules(compose(["task.max_turns=2"]), compose([])) == ["task.max_turns"]
-    assert not find_other_rules(compose(["evaluation.max_turns=2"]), compose([]))
+    assert find_differing_episode_rules(compose(["task.max_turns=2"]), compose([])) == ["task.max_turns"]
+    assert not find_differing_episode_rules(compose(["evaluation.max_turns=2"]), compose([]))

@@ -17,7 +17,7 @@ from minrl.analysis.runs.load import load_trials
 from minrl.dashboards.documents import answer
 from minrl.dashboards.documents.session import Session
 from minrl.sweeps.planning.ledger import TrialRow, TrialState
-from minrl.sweeps.progress.table import summary_table
+from minrl.sweeps.progress.table import build_sweep_summary_table
 from minrl.trainer.config.base_evaluation import NO_BASE_EVALUATION
 from minrl.trainer.custom_code.trial_hashes import module_source_hash
 from minrl.trainer.evaluation.size import EvaluationSize
@@ -134,7 +134,7 @@ def summarise(record):
     metrics = read_final_metrics(record)
     row = TrialRow("a", 0, {}, record.identity().trial_id, record.path, TrialState.done, 2, 2, metrics=metrics)
     console = Console(file=StringIO(), width=300)
-    console.print(summary_table([row], None))
+    console.print(build_sweep_summary_table([row], None))
     return console.file.getvalue()
 
 

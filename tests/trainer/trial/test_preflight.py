@@ -11,7 +11,7 @@ import pytest
 
 from minrl.core.errors import ConfigError
 from minrl.sweeps.file.spec import load_spec
-from minrl.sweeps.planning.trials import expand
+from minrl.sweeps.planning.trials import expand_to_trials
 from minrl.trainer.config.compose import compose
 from minrl.trainer.config.hub import find_cached_model_folder
 from minrl.trainer.engines.distributed.launch import LocalLauncher
@@ -199,9 +199,9 @@ def test_vllm_limits_are_checked_before_base_training(tmp_path: Path, overrides:
     content += f"overrides: {json.dumps(['rollout=vllm', *overrides])}\n"
     sweep.write_text(content)
     with pytest.raises(ConfigError, match=f"variant grpo: .*{told}"):
-        expand(load_spec(sweep), missing=[])
+        expand_to_trials(load_spec(sweep), missing=[])
     sweep.write_text(f"{content}resources: {{gpus: 1}}\n")
-    assert len(expand(load_spec(sweep), missing=[])) == 1, "the sweep's own resources count"
+    assert len(expand_to_trials(load_spec(sweep), missing=[])) == 1, "the sweep's own resources count"
 
 
 def test_the_heads_of_a_given_model_are_read_from_its_files(model: Path) -> None:

@@ -14,7 +14,7 @@ from minrl.analysis.imports.study_file.description import KEYS, load_description
 from minrl.analysis.imports.study_file.reader import load
 from minrl.core.errors import ConfigError
 from minrl.sweeps.file import schema as spec_schema
-from minrl.sweeps.file.spec import find_spec, shipped_specs
+from minrl.sweeps.file.spec import find_sweep_file, list_built_in_sweeps
 
 DOCS = Path(__file__).parents[4] / "docs" / "reference"
 
@@ -250,8 +250,13 @@ def test_the_examples_in_the_docs_are_valid():
 def test_the_schemas_accept_examples_and_reject_typos():
     for name, key in KEYS.items():
         jsonschema.validate({"files": "a", "metrics": "x", name: yaml.safe_load(key.example)}, schema())
-    for name in shipped_specs():
-        jsonschema.validate(content := yaml.safe_load(find_spec(name).read_text()), spec_schema.schema())
-    for typo, rules in (({"files": "a", "metric": "x"}, schema()), (content | {"seed": 1}, spec_schema.schema())):
+    for name in list_built_in_sweeps():
+        jsonschema.validate(
+            content := yaml.safe_load(find_sweep_file(name).read_text()), spec_schema.build_sweep_schema()
+        )
+    for typo, rules in (
+        ({"files": "a", "metric": "x"}, schema()),
+        (content | {"seed": 1}, spec_schema.build_sweep_schema()),
+    ):
         with pytest.raises(jsonschema.ValidationError):
             jsonschema.validate(typo, rules)

@@ -12,17 +12,19 @@ from rich.console import Console
 from minrl.core.machine_check import read_gpu_memory_gib
 from minrl.sweeps.file.spec import load_spec
 from minrl.sweeps.planning.estimate import gpu_sharing
-from minrl.sweeps.planning.estimate.gpu_sharing import gpus_to_reserve
-from minrl.sweeps.planning.trials import Trial, expand
+from minrl.sweeps.planning.estimate.gpu_sharing import choose_gpu_reservations
+from minrl.sweeps.planning.trials import PlannedTrial, expand_to_trials
 
 WriteSpec = Callable[..., Path]
 
 
-def reserved(trials: list[Trial], memory: float | None, monkeypatch: pytest.MonkeyPatch) -> tuple[set[float], str]:
+def reserved(
+    trials: list[PlannedTrial], memory: float | None, monkeypatch: pytest.MonkeyPatch
+) -> tuple[set[float], str]:
     """What the trials reserve where GPUs have so much memory, and what is printed."""
     monkeypatch.setattr(gpu_sharing, "read_gpu_memory_gib", lambda timeout_s: memory)
     printed = StringIO()
-    found = gpus_to_reserve(trials, on_cluster=False, console=Console(file=printed, width=200))
+    found = choose_gpu_reservations(trials, on_cluster=False, console=Console(file=printed, width=200))
     assert found.keys() == {trial.identity.trial_id for trial in trials}
     return set(found.values()), printed.getvalue()
 
@@ -31,7 +33,7 @@ def test_fewer_trials_start_on_a_gpu_that_is_too_small_for_all(
     write_spec: WriteSpec, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     """A toy trial needs little more than the 2 GiB that each process has for itself."""
-    trials = expand(load_spec(write_spec(resources={"gpus": 0.1})), missing=[])
+    trials = expand_to_trials(load_spec(write_spec(resources={"gpus": 0.1})), missing=[])
     assert reserved(trials, 80, monkeypatch) == ({0.1}, "")
     ((share,), said) = reserved(trials, 10, monkeypatch)
     assert 0.2 < share < 0.25
@@ -46,14 +48,14 @@ def test_nothing_changes_for_trials_with_whole_gpus_or_none_and_for_unknown_gpus
     write_spec: WriteSpec, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     for gpus, memory in ((0, 1), (1, 1), (0.1, None)):
-        trials = expand(load_spec(write_spec(resources={"gpus": gpus})), missing=[])
+        trials = expand_to_trials(load_spec(write_spec(resources={"gpus": gpus})), missing=[])
         assert reserved(trials, memory, monkeypatch) == ({gpus}, "")
 
 
-def test_on_a_cluster_the_named_type_tells_the_memory(write_spec: WriteSpec) -> None:
+def test_on_a_cluster_gpu_memory_comes_from_the_accelerator_type(write_spec: WriteSpec) -> None:
     overrides = ["resources.accelerator=l4-24gb"]
-    trials = expand(load_spec(write_spec(resources={"gpus": 0.05}, overrides=overrides)), missing=[])
-    found = gpus_to_reserve(trials, on_cluster=True, console=Console(file=StringIO()))
+    trials = expand_to_trials(load_spec(write_spec(resources={"gpus": 0.05}, overrides=overrides)), missing=[])
+    found = choose_gpu_reservations(trials, on_cluster=True, console=Console(file=StringIO()))
     assert all(2 / 22.5 < share < 3 / 22.5 for share in found.values())
 
 

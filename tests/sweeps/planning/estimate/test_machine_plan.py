@@ -10,8 +10,8 @@ import pytest
 
 from minrl.core.durations import duration
 from minrl.sweeps.file.spec import load_spec
-from minrl.sweeps.planning.estimate.needs import group_by_need
-from minrl.sweeps.planning.trials import expand
+from minrl.sweeps.planning.estimate.needs import group_variants_by_estimate
+from minrl.sweeps.planning.trials import expand_to_trials
 
 WriteSpec = Callable[..., Path]
 Minrl = Callable[..., tuple[int, str]]
@@ -31,7 +31,7 @@ def test_it_shows_how_many_trials_run_at_a_time_and_how_long_all_take(minrl: Min
     before = set(spec.parent.rglob("*"))
     output = plan(minrl, spec, "2xL4")
     assert "2 x l4-24gb: 2 of 4 trials run at a time" in output
-    ((found, _),) = group_by_need(expand(load_spec(spec), missing=[])).items()
+    ((found, _),) = group_variants_by_estimate(expand_to_trials(load_spec(spec), missing=[])).items()
     assert found.seconds is not None
     parts = 9000 * found.seconds.step + 11 * found.seconds.evaluation + found.seconds.saving
     assert found.seconds.trial == pytest.approx(parts)

@@ -11,10 +11,10 @@ import torch
 from rich.console import Console
 
 from minrl.core.errors import ConfigError, MissingError
-from minrl.sweeps.file.spec import Price, load_spec
-from minrl.sweeps.planning.estimate.needs import group_by_need, print_cautions, print_disk
-from minrl.sweeps.planning.estimate.totals import describe_price, forecast_totals
-from minrl.sweeps.planning.trials import expand
+from minrl.sweeps.file.spec import GpuPrice, load_spec
+from minrl.sweeps.planning.estimate.needs import group_variants_by_estimate, print_disk_needs, print_setting_warnings
+from minrl.sweeps.planning.estimate.totals import describe_gpu_cost, forecast_sweep_totals
+from minrl.sweeps.planning.trials import expand_to_trials
 from minrl.trainer.config.compose import compose
 from minrl.trainer.config.machine import check_enough_gpus, describe_slow_bfloat16
 from minrl.trainer.trial.display.tables import format_byte_size
@@ -25,9 +25,9 @@ Minrl = Callable[..., tuple[int, str]]
 without_gpu = pytest.mark.skipif(torch.cuda.is_available(), reason="there is a GPU here")
 
 
-def test_variants_that_need_the_same_are_told_once(write_spec: WriteSpec) -> None:
-    trials = expand(load_spec(write_spec(seeds=[0, 1], axes={"rollout.n": [4, 8]})))
-    needs = group_by_need(trials)
+def test_variants_with_equal_estimates_are_printed_once(write_spec: WriteSpec) -> None:
+    trials = expand_to_trials(load_spec(write_spec(seeds=[0, 1], axes={"rollout.n": [4, 8]})))
+    needs = group_variants_by_estimate(trials)
     assert sorted(needs.values()) == [
         ["grpo-n=4", "raft-n=4"],
         ["grpo-n=8", "raft-n=8"],
@@ -39,27 +39,29 @@ def test_gpu_hours_are_those_of_all_ranks_of_all_trials(write_spec: WriteSpec, t
     """By the estimate, where no trial has ended here."""
     engine = ["engine=deepspeed", "engine.ranks=2", "resources.gpus=1", "resources.accelerator=a10g-24gb"]
     common = ["trainer.steps=100", *engine]
-    trials = expand(load_spec(write_spec(seeds=[0, 1], scale="tiny", overrides=common)), missing=[])
+    trials = expand_to_trials(load_spec(write_spec(seeds=[0, 1], scale="tiny", overrides=common)), missing=[])
     assert len(trials) == 4
-    ((found, _),) = group_by_need(trials).items()
+    ((found, _),) = group_variants_by_estimate(trials).items()
     assert found.seconds is not None
     bases = len({trial.base for trial in trials})
     seconds = 4 * found.seconds.trial + bases * found.seconds.base
-    assert forecast_totals(trials).gpu_hours == pytest.approx(2 * seconds / 3600)
-    on_cpu = expand(load_spec(write_spec()))
-    assert describe_price(on_cpu, group_by_need(on_cpu), tmp_path) is None
-    assert Price(2.5, "EUR").format_cost(3) == "7.50 EUR"
-    assert Price(2.5, "EUR").format_cost(1000) == "2,500 EUR"
+    assert forecast_sweep_totals(trials).gpu_hours == pytest.approx(2 * seconds / 3600)
+    on_cpu = expand_to_trials(load_spec(write_spec()))
+    assert describe_gpu_cost(on_cpu, group_variants_by_estimate(on_cpu), tmp_path) is None
+    assert GpuPrice(2.5, "EUR").format_cost(3) == "7.50 EUR"
+    assert GpuPrice(2.5, "EUR").format_cost(1000) == "2,500 EUR"
 
 
 def test_a_sweep_s_disk_space_is_added_up(write_spec: WriteSpec) -> None:
-    trials = expand(load_spec(write_spec(seeds=[0, 1], overrides=["trainer.steps=10", "trainer.checkpoint_every=2"])))
-    needs = group_by_need(trials)
+    trials = expand_to_trials(
+        load_spec(write_spec(seeds=[0, 1], overrides=["trainer.steps=10", "trainer.checkpoint_every=2"]))
+    )
+    needs = group_variants_by_estimate(trials)
     [disk] = {found.disk for found in needs}
     most = len(trials) * disk.after + 2 * disk.state  # two run, with a second checkpoint each
 
     printed = StringIO()
-    print_disk(trials, needs, 2, Console(file=printed, width=200))
+    print_disk_needs(trials, needs, 2, Console(file=printed, width=200))
     assert (
         f"{format_byte_size(len(trials) * disk.after)} in all, and up to {format_byte_size(most)}" in printed.getvalue()
     )
@@ -68,11 +70,11 @@ def test_a_sweep_s_disk_space_is_added_up(write_spec: WriteSpec) -> None:
 @pytest.mark.parametrize(("gpus", "accelerator"), [(0, None), (1, "l4-24gb")])
 def test_only_a_trial_that_reserves_a_gpu_is_planned_for_one(write_spec, gpus, accelerator):
     spec = write_spec(overrides=["resources.accelerator=l4-24gb", f"resources.gpus={gpus}"])
-    assert {need.accelerator for need in group_by_need(expand(load_spec(spec)))} == {accelerator}
+    assert {need.accelerator for need in group_variants_by_estimate(expand_to_trials(load_spec(spec)))} == {accelerator}
 
 
 @without_gpu
-def test_a_gpu_scale_is_refused_on_a_machine_without_one_and_nothing_is_written(
+def test_a_gpu_scale_is_rejected_on_a_machine_without_one_and_nothing_is_written(
     minrl: Minrl, write_spec: WriteSpec, tmp_path: Path
 ) -> None:
     spec = write_spec(scale="small", overrides=[])
@@ -107,30 +109,28 @@ def test_a_dry_run_of_a_gpu_scale_says_what_it_needs_and_what_this_machine_lacks
 @without_gpu
 def test_a_run_of_several_ranks_needs_a_gpu_for_each(write_spec: WriteSpec) -> None:
     overrides = ["resources.gpus=1", "engine=deepspeed", "engine.ranks=4"]
-    config = expand(load_spec(write_spec(overrides=overrides)))[0].config
+    config = expand_to_trials(load_spec(write_spec(overrides=overrides)))[0].config
     with pytest.raises(MissingError, match=r"resources\.gpus=1 on each of engine\.ranks=4, and this machine has none"):
         check_enough_gpus(config)
 
 
-def test_what_is_missing_is_refused_unless_it_is_asked_for(write_spec: WriteSpec) -> None:
+def test_missing_inputs_raise_unless_they_are_collected(write_spec: WriteSpec) -> None:
     spec = load_spec(write_spec(overrides=["model.path=nobody/has-this-model"]))
     with pytest.raises(ConfigError, match="is not a folder here, and the Hugging Face Hub"):
-        expand(spec)
+        expand_to_trials(spec)
     missing: list[str] = []
-    assert len(expand(spec, missing=missing)) == 2
+    assert len(expand_to_trials(spec, missing=missing)) == 2
     assert len(missing) == 1  # once, though two variants lack it
     with pytest.raises(ConfigError, match="unknown task"):
-        expand(load_spec(write_spec(overrides=["task.name=nowhere"])), missing=missing)
+        expand_to_trials(load_spec(write_spec(overrides=["task.name=nowhere"])), missing=missing)
 
 
-def test_bfloat16_on_a_processor_without_it_is_told_once_and_not_refused(
-    write_spec: WriteSpec, monkeypatch: pytest.MonkeyPatch
-) -> None:
-    trials = expand(load_spec(write_spec(overrides=["engine.dtype=bfloat16"], seeds=[0, 1])))
+def test_bfloat16_on_an_unsupported_cpu_warns_once(write_spec: WriteSpec, monkeypatch: pytest.MonkeyPatch) -> None:
+    trials = expand_to_trials(load_spec(write_spec(overrides=["engine.dtype=bfloat16"], seeds=[0, 1])))
     for can, count in ((False, 1), (True, 0)):
         monkeypatch.setattr("minrl.trainer.config.machine.cpu_supports_bfloat16", lambda can=can: can)
         console = Console(file=StringIO(), width=200)
-        print_cautions(trials, console)
+        print_setting_warnings(trials, console)
         assert console.file.getvalue().count("warning: engine.dtype=bfloat16 is slower than float32") == count
     monkeypatch.setattr("minrl.trainer.config.machine.cpu_supports_bfloat16", lambda: False)
     assert describe_slow_bfloat16(compose(["scale=smollm2_135m"])) is None
@@ -143,5 +143,5 @@ def test_evaluations_at_different_temperatures_get_a_warning(
 ) -> None:
     spec = load_spec(write_spec(overrides=overrides, axes={"rollout.temperature": [0.6, 1.0]}))
     printed = StringIO()
-    print_cautions(expand(spec), Console(file=printed))
+    print_setting_warnings(expand_to_trials(spec), Console(file=printed))
     assert ("set evaluation.temperature" in printed.getvalue()) == warned

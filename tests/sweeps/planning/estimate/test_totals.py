@@ -6,8 +6,8 @@ import pytest
 from rich.console import Console
 
 from minrl.sweeps.file.spec import load_spec
-from minrl.sweeps.planning.estimate.totals import forecast_totals, mark_base_evaluations
-from minrl.sweeps.planning.trials import expand
+from minrl.sweeps.planning.estimate.totals import forecast_sweep_totals, mark_base_evaluations
+from minrl.sweeps.planning.trials import expand_to_trials
 from minrl.sweeps.studies.rehearsal.display import print_totals
 
 RANGE = r"[\d,.]+ to [\d,.]+ GPU-hours \([\d,.]+ expected\)"
@@ -20,7 +20,7 @@ def without_the_hub(monkeypatch):
 
 def test_init_the_dry_run_and_the_rehearsal_print_the_same_range(minrl, tmp_path):
     _, started = minrl("init", "positive_only", "--scale", "paper_24gb", "--seeds", "0", "--out", "study.yaml")
-    totals = forecast_totals(expand(load_spec(tmp_path / "study.yaml"), missing=[]))
+    totals = forecast_sweep_totals(expand_to_trials(load_spec(tmp_path / "study.yaml"), missing=[]))
     low, high = totals.gpu_hours_range
     assert low < totals.gpu_hours < high
     console = Console(record=True)
@@ -37,4 +37,4 @@ def test_init_the_dry_run_and_the_rehearsal_print_the_same_range(minrl, tmp_path
 )
 def test_trials_with_the_same_evaluation_settings_count_their_base_once(axes, evaluations, write_spec):
     spec = load_spec(write_spec(scale="paper_24gb", overrides=[], seeds=[0, 1], axes=axes))
-    assert sum(mark_base_evaluations(expand(spec, missing=[]))) == evaluations
+    assert sum(mark_base_evaluations(expand_to_trials(spec, missing=[]))) == evaluations

@@ -15,9 +15,9 @@ import pytest
 
 from minrl.core.errors import ConfigError
 from minrl.sweeps.file.spec import load_spec
-from minrl.sweeps.planning.trials import expand
+from minrl.sweeps.planning.trials import expand_to_trials
 from minrl.sweeps.ray_tune.clusters import checks as cluster
-from minrl.sweeps.ray_tune.clusters.checks import Node, _check_room, _fault
+from minrl.sweeps.ray_tune.clusters.checks import NodeResources, _check_cluster_capacity, _find_node_problem
 from tests.sweeps.object_store import BUCKET, object_store
 from tests.sweeps.ray_nodes import SIGNED, head, node
 
@@ -48,11 +48,11 @@ def refused(minrl: Minrl, folder: Path, *arguments: str) -> str:
     return line
 
 
-def test_where_nobody_answers_ray_is_not_asked(
+def test_an_unreachable_address_fails_before_ray_connects(
     minrl: Minrl, tmp_path: Path, write_spec: Callable[..., Path], monkeypatch: pytest.MonkeyPatch
 ) -> None:
     """It would try for two minutes."""
-    monkeypatch.delattr(cluster, "_ask")
+    monkeypatch.delattr(cluster, "_inspect_nodes")
     write_spec()
     with socket.socket() as taken:  # and does not listen
         taken.bind(("127.0.0.1", 0))
@@ -65,7 +65,7 @@ def test_where_nobody_answers_ray_is_not_asked(
 def test_a_port_of_something_else_is_no_cluster(
     minrl: Minrl, tmp_path: Path, write_spec: Callable[..., Path], monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    monkeypatch.setattr(cluster, "CONNECT_S", math.inf)  # Ray's first complaint ends it, not the time
+    monkeypatch.setattr(cluster, "CONNECT_TIMEOUT_S", math.inf)  # Ray's first complaint ends it, not the time
     write_spec()
     with socket.create_server(("127.0.0.1", 0)) as other:
         address = f"127.0.0.1:{other.getsockname()[1]}"
@@ -79,7 +79,7 @@ def test_a_port_of_something_else_is_no_cluster(
 def test_another_token_is_named_as_the_cause(
     minrl: Minrl, tmp_path: Path, write_spec: Callable[..., Path], address: str, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    monkeypatch.setattr(cluster, "CONNECT_S", math.inf)
+    monkeypatch.setattr(cluster, "CONNECT_TIMEOUT_S", math.inf)
     write_spec()
     monkeypatch.setenv("RAY_AUTH_MODE", "token")
     monkeypatch.setenv("RAY_AUTH_TOKEN", SIGNED["RAY_AUTH_TOKEN"][::-1])
@@ -131,8 +131,8 @@ HERE = {"python": "3.11.7", "code_hash": "a", "versions": {"torch": "2.13.0+cpu"
         ({"sees": False}, "does not see the runs folder /shared/runs"),
     ],
 )
-def test_what_keeps_a_node_from_running_a_trial(changed: Mapping[str, Any], fault: str | None) -> None:
-    told = _fault({**HERE, "sees": True, **changed}, HERE, "/shared/runs", uses_storage=False)
+def test_node_problems_are_described(changed: Mapping[str, Any], fault: str | None) -> None:
+    told = _find_node_problem({**HERE, "sees": True, **changed}, HERE, "/shared/runs", uses_storage=False)
     assert told is None if fault is None else fault in str(told)
 
 
@@ -153,4 +153,7 @@ def test_a_rank_needs_one_node_that_has_all_of_its_resources(
     with ExitStack() as stack:
         if not fits:
             stack.enter_context(pytest.raises(ConfigError, match="its nodes are"))
-        _check_room([Node(f"10.0.0.{number}", *has) for number, has in enumerate(nodes)], expand(spec, (0,), []))
+        _check_cluster_capacity(
+            [NodeResources(f"10.0.0.{number}", *has) for number, has in enumerate(nodes)],
+            expand_to_trials(spec, (0,), []),
+        )

@@ -17,7 +17,7 @@ from pathlib import Path
 import pytest
 
 from minrl.sweeps.planning.ledger import TrialRow, TrialState, read_ledger
-from minrl.sweeps.ray_tune.clusters.jobs import HEAVY
+from minrl.sweeps.ray_tune.clusters.jobs import EXCLUDED_FOLDERS
 from minrl.sweeps.storage.stopping import STOP_FILE
 from minrl.trainer.records.directory import TrialRecord
 from minrl.trainer.records.result_versions import current_results_version
@@ -57,7 +57,7 @@ def wait(until: Callable[[], bool]) -> None:
 
 @pytest.mark.thorough
 @pytest.mark.long
-def test_a_sweep_goes_on_without_the_machine_that_sent_it(
+def test_a_sweep_continues_without_the_submitting_machine(
     tmp_path: Path,
     runs_dir: Path,
     write_spec: Callable[..., Path],
@@ -87,7 +87,7 @@ def test_a_sweep_goes_on_without_the_machine_that_sent_it(
 
     # Sent from code that no node has: the packages lie where the command is given, and so count before the others.
     changed = tmp_path / "code"
-    shutil.copytree(ROOT / "minrl", changed / "minrl", ignore=shutil.ignore_patterns("__pycache__", *HEAVY))
+    shutil.copytree(ROOT / "minrl", changed / "minrl", ignore=shutil.ignore_patterns("__pycache__", *EXCLUDED_FOLDERS))
     results = changed / "minrl" / "trainer" / "record" / "results.py"
     results.write_text(results.read_text().replace(current_results_version(), "sent"))
     submit[1] = str(tmp_path / "small.yaml")
@@ -118,7 +118,7 @@ def test_a_sweep_goes_on_without_the_machine_that_sent_it(
 
 @pytest.mark.thorough
 @pytest.mark.long
-def test_a_sweep_that_nobody_sent_is_told_with_those_there_are(
+def test_an_unknown_sweep_lists_the_submitted_ones(
     tmp_path: Path, server: str, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     for name, value in SIGNED.items():
@@ -154,7 +154,7 @@ def test_packages_that_the_nodes_lack_are_sent_along(
 
 
 @pytest.mark.machines  # as above
-def test_a_package_that_there_is_not_is_named(
+def test_a_nonexistent_package_is_named(
     tmp_path: Path, runs_dir: Path, write_spec: Callable[..., Path], server: str, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     for name, value in SIGNED.items():

@@ -16,7 +16,7 @@ Minrl = Callable[..., tuple[int, str]]
 
 @pytest.mark.long
 @pytest.mark.usefixtures("trained_here")
-def test_what_is_damaged_is_named_and_mended_by_the_command_that_is_told(
+def test_corrupted_files_are_named_and_the_suggested_command_repairs_them(
     tmp_path: Path, write_spec: Callable[..., Path], minrl: Minrl
 ) -> None:
     spec = str(write_spec(seeds=[0, 1]))

@@ -9,7 +9,7 @@ import pytest
 from mlflow import MlflowClient
 
 from minrl.core import keys
-from minrl.sweeps.storage.sharing import sent_in_background
+from minrl.sweeps.storage.sharing import mirror_reused_in_background
 from minrl.trainer.config.compose import compose
 from minrl.trainer.records.directory import LifecycleState, TrialIdentity, TrialRecord, TrialStatus
 from minrl.trainer.records.tracking.store import MlflowTarget
@@ -36,8 +36,8 @@ def _sent(uri: str) -> set[str]:
 
 
 @pytest.mark.long
-def test_what_was_taken_over_can_be_compared_with_from_the_start(tmp_path: Path, store_uri: str) -> None:
+def test_reused_trials_can_be_compared_from_the_start(tmp_path: Path, store_uri: str) -> None:
     taken = [_done(tmp_path / "small" / f"grpo-seed{seed}", seed) for seed in range(2)]
-    with sent_in_background(taken, MlflowTarget(store_uri)):
+    with mirror_reused_in_background(taken, MlflowTarget(store_uri)):
         while _sent(store_uri) != {"done0", "done1"}:  # or pytest ends it
             time.sleep(0.1)

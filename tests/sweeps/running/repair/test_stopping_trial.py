@@ -12,9 +12,9 @@ import pytest
 from minrl.core.errors import ConfigError
 from minrl.sweeps.file.spec import SweepSpec
 from minrl.sweeps.planning.ledger import TrialRow, TrialState, read_ledger
-from minrl.sweeps.planning.trials import describe, expand, write_plan
-from minrl.sweeps.progress.table import count_states, details
-from minrl.sweeps.running.repair.stopping_trial import find_trial, resume_trial, stop_trial
+from minrl.sweeps.planning.trials import build_plan, expand_to_trials, write_plan
+from minrl.sweeps.progress.table import format_state_counts, format_trial_details
+from minrl.sweeps.running.repair.stopping_trial import find_trial, stop_trial, undo_trial_stop
 from minrl.trainer.records.directory import LifecycleState, TrialRecord, TrialStatus
 from minrl.trainer.records.result_versions import current_results_version
 
@@ -24,8 +24,8 @@ SPEC = SweepSpec(source="small.yaml", name="small", variants={"grpo": ("algorith
 @pytest.fixture
 def sweep(tmp_path: Path) -> Path:
     """grpo-seed0 runs, in this process, grpo-seed1 has failed, and grpo-seed2 is planned."""
-    trials = expand(SPEC)
-    write_plan(tmp_path / "small", describe(SPEC, trials, current_results_version()))
+    trials = expand_to_trials(SPEC)
+    write_plan(tmp_path / "small", build_plan(SPEC, trials, current_results_version()))
     for trial, state in zip(trials[:2], (LifecycleState.running, LifecycleState.failed), strict=True):
         record = TrialRecord(tmp_path / "small" / trial.directory)
         record.create(trial.config, trial.identity, {"code_hash": current_results_version()})
@@ -43,8 +43,8 @@ def test_a_trial_that_does_not_run_is_stopped_at_once(sweep: Path) -> None:
     for name in ("grpo-seed1", "grpo, seed 2"):
         assert "is stopped: it will not start again" in stop_trial(trial(sweep, name), "empty answers")
     rows = read_ledger(sweep)
-    assert count_states(rows) == "1 running, 2 stopped"
-    assert [line.plain for line in details(rows)][1:] == [
+    assert format_state_counts(rows) == "1 running, 2 stopped"
+    assert [line.plain for line in format_trial_details(rows)][1:] == [
         "stopped: grpo, seed 1: step 3/50, empty answers",
         "stopped: grpo, seed 2: step 0/50, empty answers",
     ]
@@ -68,11 +68,11 @@ def test_a_stopped_trial_can_continue(sweep: Path) -> None:
     before = [row.standing for row in read_ledger(sweep)]
     for name in ("grpo-seed0", "grpo-seed1", "grpo-seed2"):
         stop_trial(trial(sweep, name), "a mistake")
-        resume_trial(trial(sweep, name))
+        undo_trial_stop(trial(sweep, name))
     assert [row.standing for row in read_ledger(sweep)] == [before[0], TrialState.interrupted, TrialState.planned]
     assert not trial(sweep, "grpo-seed2").path.exists()
     with pytest.raises(ConfigError, match="grpo, seed 2 was not stopped by `minrl stop`: it is planned"):
-        resume_trial(trial(sweep, "grpo-seed2"))
+        undo_trial_stop(trial(sweep, "grpo-seed2"))
 
 
 def test_an_unknown_trial_is_named_with_the_nearest(sweep: Path) -> None:

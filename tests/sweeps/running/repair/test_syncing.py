@@ -16,11 +16,11 @@ from minrl.core import keys
 from minrl.core.addresses import default_uri
 from minrl.core.errors import ConfigError
 from minrl.sweeps.file.spec import SweepSpec
-from minrl.sweeps.planning.trials import describe, expand, write_plan
-from minrl.sweeps.running.repair.doctor import repair
-from minrl.sweeps.running.repair.leftovers import locked
-from minrl.sweeps.running.repair.store_faults import examine_store
-from minrl.sweeps.running.repair.syncing import sync
+from minrl.sweeps.planning.trials import build_plan, expand_to_trials, write_plan
+from minrl.sweeps.running.repair.doctor import repair_fault
+from minrl.sweeps.running.repair.leftovers import lock_sweep
+from minrl.sweeps.running.repair.store_faults import find_mlflow_faults
+from minrl.sweeps.running.repair.syncing import sync_to_mlflow
 from minrl.trainer.records.directory import LifecycleState, TrialIdentity, TrialRecord, TrialStatus
 from minrl.trainer.records.result_versions import current_results_version
 
@@ -39,8 +39,8 @@ def _end(record: TrialRecord, state: LifecycleState = LifecycleState.done) -> No
 @pytest.fixture
 def trials(tmp_path: Path) -> list[TrialRecord]:
     """Of three planned trials of the sweep `small` two have ended; beside it lies one of `minrl train`."""
-    planned = expand(SPEC)
-    write_plan(tmp_path / "small", describe(SPEC, planned, current_results_version()))
+    planned = expand_to_trials(SPEC)
+    write_plan(tmp_path / "small", build_plan(SPEC, planned, current_results_version()))
     records = []
     for trial in planned[:2]:
         records.append(TrialRecord(tmp_path / "small" / trial.directory))
@@ -59,16 +59,16 @@ def synced(tmp_path: Path, store_uri: str) -> Synced:
 
     def call(*names: str) -> tuple[int, list[str]]:
         said = io.StringIO()
-        code = sync(names, tmp_path, store_uri, Console(file=said, width=200))
+        code = sync_to_mlflow(names, tmp_path, store_uri, Console(file=said, width=200))
         return code, said.getvalue().splitlines()
 
     return call
 
 
 @pytest.mark.usefixtures("trials")
-def test_policies_are_asked_for_by_a_variant_that_is_there(tmp_path: Path, store_uri: str) -> None:
+def test_logging_policies_requires_a_known_variant(tmp_path: Path, store_uri: str) -> None:
     with pytest.raises(ConfigError, match=r"no trial is of a variant 'grp' \(did you mean 'grpo'"):
-        sync((), tmp_path, store_uri, Console(quiet=True), ["grp"])
+        sync_to_mlflow((), tmp_path, store_uri, Console(quiet=True), ["grp"])
 
 
 @pytest.mark.long
@@ -95,7 +95,7 @@ def test_what_the_store_lacks_is_sent_and_counted(synced: Synced, store_uri: str
 
 @pytest.mark.usefixtures("trials")
 def test_a_sweep_that_is_being_run_is_left_to_its_process(synced: Synced, tmp_path: Path) -> None:
-    with locked(tmp_path / "small"):
+    with lock_sweep(tmp_path / "small"):
         code, lines = synced()
     assert code == 1
     assert "is being run by another `minrl sweep`" in lines[0]
@@ -103,13 +103,13 @@ def test_a_sweep_that_is_being_run_is_left_to_its_process(synced: Synced, tmp_pa
 
 
 @pytest.mark.usefixtures("trials")
-def test_a_name_that_is_none_and_a_store_that_is_away_are_refused(tmp_path: Path) -> None:
+def test_an_unknown_sweep_and_an_unreachable_store_are_rejected(tmp_path: Path) -> None:
     with pytest.raises(ConfigError, match=r"no sweep 'smal' .*did you mean 'small'"):
-        sync(["smal"], tmp_path, default_uri(tmp_path), Console())
+        sync_to_mlflow(["smal"], tmp_path, default_uri(tmp_path), Console())
     with pytest.raises(ConfigError, match="does not answer"):
-        sync([], tmp_path, "http://127.0.0.1:9", Console())
+        sync_to_mlflow([], tmp_path, "http://127.0.0.1:9", Console())
     with pytest.raises(ConfigError, match="minrl sweep demo"):
-        sync([], tmp_path / "nothing", default_uri(tmp_path), Console())
+        sync_to_mlflow([], tmp_path / "nothing", default_uri(tmp_path), Console())
     assert not (tmp_path / "mlflow.db").exists()
 
 
@@ -117,11 +117,11 @@ def test_a_name_that_is_none_and_a_store_that_is_away_are_refused(tmp_path: Path
 
 
 def _faults(runs_dir: Path) -> dict[str, str]:
-    return {fault.path.name: fault.what for fault in examine_store(runs_dir, None)}
+    return {fault.path.name: fault.what for fault in find_mlflow_faults(runs_dir, None)}
 
 
 def _mend(runs_dir: Path) -> None:
-    assert [repair(fault) for fault in examine_store(runs_dir, None)].count(None) > 0
+    assert [repair_fault(fault) for fault in find_mlflow_faults(runs_dir, None)].count(None) > 0
 
 
 def test_no_store_is_no_fault(tmp_path: Path, trials: list[TrialRecord]) -> None:
@@ -130,7 +130,7 @@ def test_no_store_is_no_fault(tmp_path: Path, trials: list[TrialRecord]) -> None
 
 @pytest.mark.long
 @pytest.mark.usefixtures("trials")
-def test_a_store_that_is_gone_is_told_and_filled_anew(tmp_path: Path, synced: Synced) -> None:
+def test_a_deleted_store_is_reported_and_rebuilt(tmp_path: Path, synced: Synced) -> None:
     assert synced()[0] == 0
     (tmp_path / "mlflow.db").unlink()
     assert _faults(tmp_path) == {"mlflow.db": "is gone, though trials were sent to it"}
@@ -140,9 +140,7 @@ def test_a_store_that_is_gone_is_told_and_filled_anew(tmp_path: Path, synced: Sy
 
 
 @pytest.mark.long
-def test_what_the_store_lacks_is_told_trial_by_trial_and_sent(
-    tmp_path: Path, trials: list[TrialRecord], synced: Synced
-) -> None:
+def test_missing_data_is_reported_per_trial_and_sent(tmp_path: Path, trials: list[TrialRecord], synced: Synced) -> None:
     assert synced("single")[0] == 0
     first, second = (record.path.name for record in trials)
     assert set(_faults(tmp_path)) == {first, second}
@@ -157,13 +155,13 @@ def test_what_the_store_lacks_is_told_trial_by_trial_and_sent(
 
 
 @pytest.mark.usefixtures("trials")
-def test_a_store_elsewhere_that_is_gone_is_not_taken_for_the_one_that_belongs_here(
+def test_a_deleted_external_store_is_not_mistaken_for_the_default_one(
     tmp_path: Path, initialised_database: Path
 ) -> None:
     elsewhere = tmp_path / "elsewhere"
     elsewhere.mkdir()
     shutil.copy(initialised_database, elsewhere / "mlflow.db")
-    assert sync((), tmp_path, default_uri(elsewhere), Console(quiet=True)) == 0
+    assert sync_to_mlflow((), tmp_path, default_uri(elsewhere), Console(quiet=True)) == 0
     (elsewhere / "mlflow.db").unlink()
     assert _faults(tmp_path) == {}
 

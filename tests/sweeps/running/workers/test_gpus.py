@@ -10,7 +10,7 @@ from pathlib import Path
 import pytest
 
 from minrl.core.files import read_json, write_json
-from minrl.sweeps.running.workers.gpus import VISIBLE, reserved
+from minrl.sweeps.running.workers.gpus import VISIBLE_DEVICES_VARIABLE, reserve_gpus
 
 
 @pytest.fixture
@@ -18,7 +18,7 @@ def uses(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Path:
     """The list of what is used, on a machine with GPUs 2 and 3 whose driver does not answer."""
     monkeypatch.setattr(tempfile, "tempdir", str(tmp_path))
     monkeypatch.setenv("PATH", str(tmp_path))
-    monkeypatch.setenv(VISIBLE, "2,3")
+    monkeypatch.setenv(VISIBLE_DEVICES_VARIABLE, "2,3")
     return tmp_path / f"minrl-gpus-{os.getuid()}.json"
 
 
@@ -44,22 +44,22 @@ def test_a_trial_sees_gpus_with_room(
     others: dict[str, float], gpus: float, ranks: int, shown: str | None, uses: Path
 ) -> None:
     use(uses, **others)
-    with reserved(gpus, ranks) as room:
+    with reserve_gpus(gpus, ranks) as room:
         assert room == (shown is not None)
-        assert os.environ[VISIBLE] == (shown or "2,3")
+        assert os.environ[VISIBLE_DEVICES_VARIABLE] == (shown or "2,3")
         mine = [each["gpu"] for each in read_json(uses)["uses"] if each["pid"] == os.getpid()]
         assert mine == (shown.split(",") if shown else [])
-    assert os.environ[VISIBLE] == "2,3"
+    assert os.environ[VISIBLE_DEVICES_VARIABLE] == "2,3"
     assert len(read_json(uses)["uses"]) == len(others)
 
 
-def test_what_a_dead_worker_used_is_free(uses: Path) -> None:
+def test_the_gpus_of_a_dead_worker_are_free(uses: Path) -> None:
     use(uses, since=1.0, _2=1.0, _3=1.0)  # a process of this id has started since
-    with reserved(1, 2) as room:
+    with reserve_gpus(1, 2) as room:
         assert room
 
 
 def test_a_trial_without_gpus_needs_no_room(uses: Path) -> None:
-    with reserved(0, 1) as room:
+    with reserve_gpus(0, 1) as room:
         assert room
     assert not uses.exists()

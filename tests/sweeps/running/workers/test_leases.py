@@ -10,11 +10,11 @@ from pathlib import Path
 import pytest
 
 from minrl.sweeps.planning.ledger import TrialRow, TrialState
-from minrl.sweeps.running.workers.leases import Claim, Leases
-from minrl.sweeps.storage.presence import Presence
+from minrl.sweeps.running.workers.leases import LeaseManager, TrialAvailability
+from minrl.sweeps.storage.presence import WorkerPresence
 from minrl.sweeps.storage.shared_folder import SharedFolder
 
-Join = Callable[..., Leases]
+Join = Callable[..., LeaseManager]
 
 
 @pytest.fixture
@@ -22,9 +22,9 @@ def join(tmp_path: Path) -> Join:
     """Adds a worker that begins while the trial is as in the given row."""
     with ExitStack() as ends:
 
-        def begin(row: TrialRow | None = None) -> Leases:
+        def begin(row: TrialRow | None = None) -> LeaseManager:
             shared = SharedFolder(tmp_path)
-            return Leases(shared, ends.enter_context(Presence(shared)).name, [row or trial(tmp_path)])
+            return LeaseManager(shared, ends.enter_context(WorkerPresence(shared)).name, [row or trial(tmp_path)])
 
         yield begin
 
@@ -41,7 +41,10 @@ def test_of_many_workers_one_gets_the_trial(tmp_path: Path, join: Join) -> None:
     newest = all_leases[0].read_newest()[row.path.name]
     assert newest in taken
     claims = [leases.check_availability(row, newest) for leases in all_leases]
-    assert sorted(claims) == [Claim.free, *[Claim.taken] * 7]  # a worker looks for trials only while it trains none
+    assert sorted(claims) == [
+        TrialAvailability.free,
+        *[TrialAvailability.taken] * 7,
+    ]  # a worker looks for trials only while it trains none
 
 
 def test_a_worker_that_has_missed_a_lease_cannot_take_the_trial(tmp_path: Path, join: Join) -> None:
@@ -51,7 +54,7 @@ def test_a_worker_that_has_missed_a_lease_cannot_take_the_trial(tmp_path: Path, 
     mine.release(lease)
     assert others.acquire(row, None) is None
     returned = others.read_newest()[row.path.name]
-    assert others.check_availability(row, returned) is Claim.free
+    assert others.check_availability(row, returned) is TrialAvailability.free
     again = others.acquire(row, returned)
     assert again is not None
     assert (again.number, again.died) == (2, 0)
@@ -61,7 +64,7 @@ def test_deaths_without_progress_are_counted(tmp_path: Path, join: Join) -> None
     mine, lease, died = join(), None, []
     for step in (0, 0, 0, 4, 4):  # the trial's step each time that it is taken
         row = trial(tmp_path, TrialState.interrupted, step)
-        assert mine.check_availability(row, lease) is Claim.free
+        assert mine.check_availability(row, lease) is TrialAvailability.free
         lease = mine.acquire(row, lease)
         assert lease is not None
         died.append(lease.died)
@@ -75,19 +78,19 @@ def test_a_failed_trial_is_free_once_for_workers_that_start_afterwards(tmp_path:
     during = join(trial(tmp_path, TrialState.running, 2))
     first.release(lease)
     newest = first.read_newest()[failed.path.name]
-    assert {leases.check_availability(failed, newest) for leases in (first, second, during)} == {Claim.over}
+    assert {leases.check_availability(failed, newest) for leases in (first, second, during)} == {TrialAvailability.over}
     later = join(failed)
-    assert later.check_availability(failed, newest) is Claim.free
+    assert later.check_availability(failed, newest) is TrialAvailability.free
     again = later.acquire(failed, newest)
     assert again is not None
     later.release(again)
-    assert later.check_availability(failed, later.read_newest()[failed.path.name]) is Claim.over
+    assert later.check_availability(failed, later.read_newest()[failed.path.name]) is TrialAvailability.over
 
 
 @pytest.mark.parametrize("standing", [TrialState.done, TrialState.diverged, TrialState.stopped])
 def test_a_finished_trial_is_over(standing: TrialState, tmp_path: Path, join: Join) -> None:
-    assert join().check_availability(trial(tmp_path, standing, 9), None) is Claim.over
+    assert join().check_availability(trial(tmp_path, standing, 9), None) is TrialAvailability.over
 
 
 def test_a_trial_that_a_vanished_driver_left_running_is_not_taken_yet(tmp_path: Path, join: Join) -> None:
-    assert join().check_availability(trial(tmp_path, TrialState.running, 9), None) is Claim.unclear
+    assert join().check_availability(trial(tmp_path, TrialState.running, 9), None) is TrialAvailability.unclear

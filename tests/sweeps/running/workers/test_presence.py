@@ -13,9 +13,16 @@ import pytest
 
 from minrl.core.files import write_json
 from minrl.sweeps.storage import presence
-from minrl.sweeps.storage.presence import PROCESS, Life, Others, Presence, stop_workers, workers
-from minrl.sweeps.storage.shared_folder import WORKERS, SharedFolder
-from minrl.sweeps.storage.stopping import STOP_FILE, stop_requested
+from minrl.sweeps.storage.presence import (
+    PROCESS_FILE,
+    WorkerLiveness,
+    WorkerMonitor,
+    WorkerPresence,
+    list_live_workers,
+    stop_workers,
+)
+from minrl.sweeps.storage.shared_folder import WORKERS_DIR, SharedFolder
+from minrl.sweeps.storage.stopping import STOP_FILE, is_sweep_stop_requested
 from minrl.trainer.records.owner import HEARTBEAT_TIMEOUT_S
 
 FAR = "far.away-1-00000000"
@@ -23,35 +30,35 @@ FAR = "far.away-1-00000000"
 
 def beats(sweep: Path, at: float) -> None:
     """A heartbeat of a worker on another machine, in seconds since the epoch."""
-    folder = sweep / WORKERS / FAR
+    folder = sweep / WORKERS_DIR / FAR
     folder.mkdir(parents=True, exist_ok=True)
-    write_json(folder / PROCESS, {"host": "far.away", "pid": 1, "since": at})
-    os.utime(folder / PROCESS, (at, at))
+    write_json(folder / PROCESS_FILE, {"host": "far.away", "pid": 1, "since": at})
+    os.utime(folder / PROCESS_FILE, (at, at))
 
 
 def test_a_worker_of_this_machine_is_there_until_it_ends(tmp_path: Path) -> None:
     shared = SharedFolder(tmp_path)
-    with Presence(shared) as me, Presence(shared) as other:
-        assert sorted(workers(shared)) == sorted([me.name, other.name])
-        assert Others(shared).check_liveness(other.name) is Life.alive
+    with WorkerPresence(shared) as me, WorkerPresence(shared) as other:
+        assert sorted(list_live_workers(shared)) == sorted([me.name, other.name])
+        assert WorkerMonitor(shared).check_liveness(other.name) is WorkerLiveness.alive
         assert stop_workers(shared) == 2
-        assert stop_requested(other.folder / STOP_FILE)
-    assert workers(shared) == []
-    assert Others(shared).check_liveness(other.name) is Life.gone
+        assert is_sweep_stop_requested(other.folder / STOP_FILE)
+    assert list_live_workers(shared) == []
+    assert WorkerMonitor(shared).check_liveness(other.name) is WorkerLiveness.gone
 
 
 def test_a_killed_worker_of_this_machine_is_gone_at_once(tmp_path: Path) -> None:
     shared = SharedFolder(tmp_path)
-    with Presence(shared) as me:
+    with WorkerPresence(shared) as me:
         process = {"host": socket.gethostname(), "pid": os.getpid(), "since": time.time() - 1e6}  # before this process
-        write_json(me.folder / PROCESS, process)
-        assert Others(shared).check_liveness(me.name) is Life.gone
-        assert workers(shared) == []
+        write_json(me.folder / PROCESS_FILE, process)
+        assert WorkerMonitor(shared).check_liveness(me.name) is WorkerLiveness.gone
+        assert list_live_workers(shared) == []
 
 
-def test_a_worker_notices_that_others_do_not_hear_it(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+def test_a_worker_notices_that_its_heartbeats_fail(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(presence, "HEARTBEAT_S", 0.005)
-    monkeypatch.setattr(presence, "UNHEARD_S", 0.01)
+    monkeypatch.setattr(presence, "DISCONNECT_TIMEOUT_S", 0.01)
     shared, answers = SharedFolder(tmp_path), Event()
 
     def touch(name: str) -> None:
@@ -59,7 +66,7 @@ def test_a_worker_notices_that_others_do_not_hear_it(tmp_path: Path, monkeypatch
             raise OSError("the storage does not answer")
 
     monkeypatch.setattr(shared, "touch", touch)
-    with Presence(shared) as me:
+    with WorkerPresence(shared) as me:
         wait_until(me.is_disconnected)
         answers.set()
         wait_until(lambda: not me.is_disconnected())
@@ -73,16 +80,16 @@ def wait_until(reached: Callable[[], bool]) -> None:
         time.sleep(0.001)
 
 
-def test_nobody_is_gone_because_the_storage_was_away(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+def test_a_storage_outage_marks_no_worker_as_gone(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     now = [1000.0]
     monkeypatch.setattr("minrl.sweeps.storage.presence.time.monotonic", lambda: now[0])
-    others = Others(SharedFolder(tmp_path))
+    others = WorkerMonitor(SharedFolder(tmp_path))
     beats(tmp_path, 1.0)
     found = []
     for seconds in (0, 30, HEARTBEAT_TIMEOUT_S, 100, 100):  # between two looks
         now[0] += seconds
         found.append(others.check_liveness(FAR))
-    assert found == [Life.silent] * 4 + [Life.gone]
+    assert found == [WorkerLiveness.silent] * 4 + [WorkerLiveness.gone]
 
 
 @pytest.mark.parametrize("ahead", [-3600.0, 0.0, 3600.0])
@@ -91,17 +98,17 @@ def test_a_worker_elsewhere_is_gone_after_minutes_of_silence(
 ) -> None:
     now = [1000.0]
     monkeypatch.setattr("minrl.sweeps.storage.presence.time.monotonic", lambda: now[0])
-    others, begun = Others(SharedFolder(tmp_path)), time.time() + ahead
+    others, begun = WorkerMonitor(SharedFolder(tmp_path)), time.time() + ahead
     beats(tmp_path, begun)
-    assert others.check_liveness(FAR) is Life.silent  # it may have died hours ago
+    assert others.check_liveness(FAR) is WorkerLiveness.silent  # it may have died hours ago
     now[0] += 30
     beats(tmp_path, begun + 30)
-    assert others.check_liveness(FAR) is Life.alive
+    assert others.check_liveness(FAR) is WorkerLiveness.alive
     now[0] += 60
-    assert others.check_liveness(FAR) is Life.alive
+    assert others.check_liveness(FAR) is WorkerLiveness.alive
     now[0] += 60
-    assert others.check_liveness(FAR) is Life.silent
+    assert others.check_liveness(FAR) is WorkerLiveness.silent
     now[0] += HEARTBEAT_TIMEOUT_S - 120
-    assert others.check_liveness(FAR) is Life.gone
+    assert others.check_liveness(FAR) is WorkerLiveness.gone
     others.evict(FAR)
-    assert Others(SharedFolder(tmp_path)).check_liveness(FAR) is Life.gone
+    assert WorkerMonitor(SharedFolder(tmp_path)).check_liveness(FAR) is WorkerLiveness.gone

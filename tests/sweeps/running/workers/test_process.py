@@ -11,9 +11,9 @@ from pathlib import Path
 
 import pytest
 
-from minrl.sweeps.planning.commands import configs
-from minrl.sweeps.running.job import Job
-from minrl.sweeps.running.workers.process import DIED, ProcessEnd, TrialProcess
+from minrl.sweeps.planning.commands import build_configs_by_seed
+from minrl.sweeps.running.job import TrialJob
+from minrl.sweeps.running.workers.process import PROCESS_DIED_MESSAGE, TrialProcess, TrialProcessResult
 from minrl.trainer.config import ProgramConfig
 from minrl.trainer.records.directory import LifecycleState, TrialIdentity, TrialRecord
 from minrl.trainer.records.input_hashes import hash_trial_inputs
@@ -23,10 +23,10 @@ pytestmark = pytest.mark.long
 COMMAND = """echo '{{"step": 1, "loss": {seed}}}' > {dir}/log.jsonl"""
 
 
-def job(folder: Path, seed: int) -> Job:
-    config = configs(ProgramConfig(COMMAND, None, "jsonl:", str(folder)), [], {}, [], [seed])[seed]
+def job(folder: Path, seed: int) -> TrialJob:
+    config = build_configs_by_seed(ProgramConfig(COMMAND, None, "jsonl:", str(folder)), [], {}, [], [seed])[seed]
     identity = TrialIdentity("mine", "a", seed, str(seed) * 16)
-    return Job(
+    return TrialJob(
         config, identity, "", folder / str(seed), folder, None, folder / "stop", inputs=hash_trial_inputs(config)
     )
 
@@ -37,9 +37,9 @@ def new_child(before: list[BaseProcess]) -> BaseProcess:
     return new[0]
 
 
-def assert_trains(process: TrialProcess, given: Job) -> None:
+def assert_trains(process: TrialProcess, given: TrialJob) -> None:
     process.start_job(given)
-    assert process.wait(120) == ProcessEnd()
+    assert process.wait(120) == TrialProcessResult()
     status = TrialRecord(given.path).status()
     assert status is not None
     assert status.state is LifecycleState.done
@@ -50,7 +50,7 @@ def test_a_process_that_dies_before_it_reads_its_job_is_tried_again(tmp_path: Pa
     with TrialProcess() as process:
         process.start_job(job(tmp_path, 0))
         new_child(before).kill()
-        assert process.wait(120) == ProcessEnd(DIED, again=True)
+        assert process.wait(120) == TrialProcessResult(PROCESS_DIED_MESSAGE, again=True)
         assert_trains(process, job(tmp_path, 0))
 
 
@@ -61,7 +61,7 @@ def test_a_process_that_dies_while_its_job_is_sent_is_tried_again(tmp_path: Path
     with TrialProcess() as process:
         killer.start()
         process.start_job(large)
-        assert process.wait(120) == ProcessEnd(DIED, again=True)
+        assert process.wait(120) == TrialProcessResult(PROCESS_DIED_MESSAGE, again=True)
 
 
 def test_an_idle_process_that_died_is_replaced(tmp_path: Path) -> None:

@@ -9,8 +9,8 @@ import pytest
 
 from minrl.sweeps.file.spec import SweepSpec
 from minrl.sweeps.planning.ledger import TrialState, read_ledger
-from minrl.sweeps.planning.trials import Trial, describe, expand, write_plan
-from minrl.sweeps.running.workers.worker import note_death, note_failure
+from minrl.sweeps.planning.trials import PlannedTrial, build_plan, expand_to_trials, write_plan
+from minrl.sweeps.running.workers.worker import record_process_death, record_trial_failure
 from minrl.trainer.records.directory import LifecycleState, TrialRecord, TrialStatus
 from minrl.trainer.records.result_versions import current_results_version
 
@@ -18,29 +18,31 @@ SPEC = SweepSpec(source="small.yaml", name="small", variants={"grpo": ("algorith
 
 
 @pytest.fixture
-def trial(tmp_path: Path) -> Trial:
-    (planned,) = expand(SPEC)
-    write_plan(tmp_path / "small", describe(SPEC, [planned], current_results_version()))
+def trial(tmp_path: Path) -> PlannedTrial:
+    (planned,) = expand_to_trials(SPEC)
+    write_plan(tmp_path / "small", build_plan(SPEC, [planned], current_results_version()))
     return planned
 
 
-def test_a_trial_that_died_elsewhere_is_interrupted_whatever_the_clock_there_said(tmp_path: Path, trial: Trial) -> None:
+def test_a_trial_that_died_elsewhere_is_interrupted_whatever_the_clock_there_said(
+    tmp_path: Path, trial: PlannedTrial
+) -> None:
     record = TrialRecord(tmp_path / "small" / trial.directory)
     record.create(trial.config, trial.identity, {"code_hash": current_results_version()})
     ahead = time.time() + 3600
     record.write_status(TrialStatus(LifecycleState.running, 3, 80, ahead, ahead, 1, "far.away"))
     assert read_ledger(tmp_path / "small")[0].standing is TrialState.running
-    note_death(record.path)
+    record_process_death(record.path)
     (row,) = read_ledger(tmp_path / "small")
     assert (row.standing, row.step, row.died) == (TrialState.interrupted, 3, 1)
-    note_death(record.path)  # it is not running any more
+    record_process_death(record.path)  # it is not running any more
     assert read_ledger(tmp_path / "small")[0].died == 1
 
 
-def test_a_failure_is_shown_also_if_the_trial_never_began(tmp_path: Path, trial: Trial) -> None:
+def test_a_failure_is_shown_also_if_the_trial_never_began(tmp_path: Path, trial: PlannedTrial) -> None:
     path = tmp_path / "small" / trial.directory
-    note_failure(path, 50, "its process died 4 times in a row")
+    record_trial_failure(path, 50, "its process died 4 times in a row")
     (row,) = read_ledger(tmp_path / "small")
     assert (row.standing, row.reason, row.progress) == (TrialState.failed, "its process died 4 times in a row", "0/50")
-    note_failure(path, 50, "something else")
+    record_trial_failure(path, 50, "something else")
     assert read_ledger(tmp_path / "small")[0].reason == "its process died 4 times in a row"

@@ -10,41 +10,43 @@ from pathlib import Path
 import pytest
 
 from minrl.core.errors import ConfigError
-from minrl.sweeps.running.workers.leases import Leases
-from minrl.sweeps.storage.objects import Copy, Storage
-from minrl.sweeps.storage.presence import Life, Others, Presence, stop_workers, workers
-from minrl.sweeps.storage.shared_folder import StoredFolder
-from minrl.sweeps.storage.stopping import STOP_FILE, stop_requested
+from minrl.sweeps.running.workers.leases import LeaseManager
+from minrl.sweeps.storage.objects import ObjectStorage, SyncedFolder
+from minrl.sweeps.storage.presence import WorkerLiveness, WorkerMonitor, WorkerPresence, list_live_workers, stop_workers
+from minrl.sweeps.storage.shared_folder import ObjectStorageFolder
+from minrl.sweeps.storage.stopping import STOP_FILE, is_sweep_stop_requested
 from tests.sweeps.running.workers.test_leases import trial
 
 Minrl = Callable[..., tuple[int, str]]
 
 
 @pytest.fixture
-def on(tmp_path: Path) -> Callable[[str], StoredFolder]:
+def on(tmp_path: Path) -> Callable[[str], ObjectStorageFolder]:
     """The sweep's folder as a machine sees it."""
-    return lambda machine: StoredFolder(tmp_path / machine / "small", Storage(f"file://{tmp_path}/storage"))
+    return lambda machine: ObjectStorageFolder(
+        tmp_path / machine / "small", ObjectStorage(f"file://{tmp_path}/storage")
+    )
 
 
-def test_workers_see_and_stop_each_other(on: Callable[[str], StoredFolder]) -> None:
+def test_workers_see_and_stop_each_other(on: Callable[[str], ObjectStorageFolder]) -> None:
     here, there = on("a"), on("b")
-    with Presence(here) as me:
-        assert workers(there) == [me.name]
-        assert Others(there).check_liveness(me.name) is Life.alive
+    with WorkerPresence(here) as me:
+        assert list_live_workers(there) == [me.name]
+        assert WorkerMonitor(there).check_liveness(me.name) is WorkerLiveness.alive
         assert stop_workers(there) == 1
-        assert not stop_requested(me.folder / STOP_FILE)
+        assert not is_sweep_stop_requested(me.folder / STOP_FILE)
         here.refresh()
-        assert stop_requested(me.folder / STOP_FILE)
+        assert is_sweep_stop_requested(me.folder / STOP_FILE)
         assert not me.is_evicted()
         there.remove(f".workers/{me.name}")
-        assert workers(here) == []
-    assert Others(there).check_liveness(me.name) is Life.gone
+        assert list_live_workers(here) == []
+    assert WorkerMonitor(there).check_liveness(me.name) is WorkerLiveness.gone
 
 
-def test_one_worker_gets_a_trial(on: Callable[[str], StoredFolder]) -> None:
+def test_one_worker_gets_a_trial(on: Callable[[str], ObjectStorageFolder]) -> None:
     here, there = on("a"), on("b")
-    with Presence(here) as me, Presence(there) as other:
-        mine, others = (Leases(shared, worker.name, []) for shared, worker in ((here, me), (there, other)))
+    with WorkerPresence(here) as me, WorkerPresence(there) as other:
+        mine, others = (LeaseManager(shared, worker.name, []) for shared, worker in ((here, me), (there, other)))
         row = trial(here.path)
         lease = mine.acquire(row, None)
         assert lease is not None
@@ -56,7 +58,9 @@ def test_one_worker_gets_a_trial(on: Callable[[str], StoredFolder]) -> None:
         assert (again.worker, again.number) == (other.name, 2)
 
 
-def test_a_change_reaches_other_machines_without_models(on: Callable[[str], StoredFolder], tmp_path: Path) -> None:
+def test_a_change_reaches_other_machines_without_models(
+    on: Callable[[str], ObjectStorageFolder], tmp_path: Path
+) -> None:
     here, there = on("a"), on("b")
     path, model = here.path / "grpo-seed0-11111111", Path("policy") / "model.safetensors"
     with here.edit_trial_folder(path):
@@ -74,7 +78,7 @@ def test_a_change_reaches_other_machines_without_models(on: Callable[[str], Stor
     assert not (path / "status.json").exists()
 
 
-def test_a_trial_that_has_continued_here_alone_is_not_overwritten(on: Callable[[str], StoredFolder]) -> None:
+def test_a_trial_that_has_continued_here_alone_is_not_overwritten(on: Callable[[str], ObjectStorageFolder]) -> None:
     here = on("a")
     path = here.path / "grpo-seed0-11111111"
     with here.edit_trial_folder(path):
@@ -94,11 +98,11 @@ def test_a_sweep_is_shown_and_stopped_from_any_machine(
     elsewhere = (*storage, "--runs-dir", "elsewhere")
     code, printed = minrl("sweep", str(write_spec()), "--offline")
     assert code == 0, printed
-    Copy(Storage(storage[1]), "small", recorded_here / "small").push()
+    SyncedFolder(ObjectStorage(storage[1]), "small", recorded_here / "small").push()
     for watch in ((), ("--watch",)):
         code, printed = minrl("status", "small", *watch, *elsewhere)
         assert (code, "small: 2 done" in printed) == (0, True), printed
-    with Presence(StoredFolder(recorded_here / "small", Storage(storage[1]))):
+    with WorkerPresence(ObjectStorageFolder(recorded_here / "small", ObjectStorage(storage[1]))):
         code, printed = minrl("sweep", str(write_spec()), "--offline", *elsewhere)
         assert (code, "small is being run by `minrl work`" in printed) == (2, True), printed
         assert minrl("stop", "small", *elsewhere) == (

@@ -12,7 +12,7 @@ import psutil
 import pytest
 
 from minrl.sweeps.planning.ledger import TrialRow, TrialState, read_ledger
-from minrl.sweeps.storage.presence import workers
+from minrl.sweeps.storage.presence import list_live_workers
 from minrl.sweeps.storage.shared_folder import SharedFolder
 from minrl.trainer.records.directory import CRASH_COUNT_KEY, TrialRecord
 from tests.command import Started
@@ -69,7 +69,7 @@ def test_two_workers_of_which_one_is_killed_end_like_an_undisturbed_sweep(
     wait_until(lambda: any(row.step >= 2 for row in rows(trained_here)), killed)
     late = start("work", spec)
     wait_until(lambda: all(row.step >= 2 for row in rows(trained_here)), killed, late)
-    assert len(workers(SharedFolder(trained_here / "small"))) == 2
+    assert len(list_live_workers(SharedFolder(trained_here / "small"))) == 2
     assert {row.standing for row in rows(trained_here)} == {TrialState.running}
     killed.kill()
     go.touch()
@@ -146,7 +146,7 @@ def test_a_worker_that_is_stopped_frees_its_trial_with_a_checkpoint(
     assert (begun.standing, planned.standing) == (TrialState.interrupted, TrialState.planned)
     assert begun.step < STEPS
     assert (begun.path / "checkpoints" / f"step_{begun.step}").is_dir()
-    assert workers(SharedFolder(small)) == []
+    assert list_live_workers(SharedFolder(small)) == []
     code, printed = minrl("sweep", spec, "--offline")  # workers and a driver may take turns
     assert code == 0, printed
     assert "resuming: grpo, seed 0" in printed

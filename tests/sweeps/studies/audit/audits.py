@@ -4,8 +4,8 @@ import json
 from functools import cache
 from pathlib import Path
 
-from minrl.sweeps.studies.audit.result import read_expected
-from minrl.sweeps.studies.audit.run import examine, find_expected
+from minrl.sweeps.studies.audit.result import read_stored_audit
+from minrl.sweeps.studies.audit.run import audit_recording, load_expected_formula
 from tests.sweeps.studies.audit.forked import recorded
 
 LOOP = Path(__file__).with_name("plain_loop.py")
@@ -23,14 +23,14 @@ def audited(options, expect="grpo"):
 
 @cache
 def _audit_once(options, expect):
-    return examine(recording_of(options), expect and find_expected(expect))
+    return audit_recording(recording_of(options), expect and load_expected_formula(expect))
 
 
 def audit_change(before, change, folder):
     """Stores the audit of a loop, changes the loop, and audits it against that file."""
     file = folder / "before.json"
     file.write_text(audited(before, None).to_json())
-    return examine(recording_of(json.dumps(before | change)), read_expected(file))
+    return audit_recording(recording_of(json.dumps(before | change)), read_stored_audit(file))
 
 
 def changes(audit):

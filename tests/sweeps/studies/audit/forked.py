@@ -7,8 +7,8 @@ import sys
 import tempfile
 from pathlib import Path
 
-from minrl.sweeps.studies.audit.recording import read_events, recording_of
-from minrl.sweeps.studies.audit.running import write_probe
+from minrl.sweeps.studies.audit.recording import build_probe_recording, read_events
+from minrl.sweeps.studies.audit.running import write_probe_files
 
 PRELOADED = [__name__, "transformers.models.llama.modeling_llama", "transformers.models.auto.tokenization_auto", "peft"]
 
@@ -17,12 +17,12 @@ def recorded(script, *arguments, preloaded=()):
     processes = multiprocessing.get_context("forkserver")
     processes.set_forkserver_preload([*PRELOADED, *preloaded])
     with tempfile.TemporaryDirectory() as folder:
-        write_probe(Path(folder))
+        write_probe_files(Path(folder))
         process = processes.Process(target=_run, args=(folder, str(script), arguments))
         process.start()
         process.join()
         assert process.exitcode == 0
-        return recording_of(read_events(Path(folder)))
+        return build_probe_recording(read_events(Path(folder)))
 
 
 def _run(folder, script, arguments):

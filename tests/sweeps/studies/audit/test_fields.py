@@ -6,7 +6,7 @@ from dataclasses import asdict
 import pytest
 
 from minrl.sweeps.studies.audit.checks import read_format_1_checks
-from minrl.sweeps.studies.audit.formula import Formula
+from minrl.sweeps.studies.audit.formula import GradientFormula
 from tests.sweeps.studies.audit.audits import REINFORCE, audit_change, audited
 
 DR_GRPO = {"std": "none", "average": "constant", "kl": 0.0}
@@ -54,7 +54,7 @@ IN_EACH_RUN = ("average.length", "advantage.wrong", "ratio.negative")
 
 def test_each_field_has_a_change():
     names = set()
-    for part, value in asdict(Formula()).items():
+    for part, value in asdict(GradientFormula()).items():
         names |= {f"{part}.{name}" for name in value} if isinstance(value, dict) else {part}
 
     assert names == set(CHANGES) | ONLY_FOR_KL

@@ -6,8 +6,8 @@ import pytest
 
 from benchmarks.audited.replay import largest_error
 from minrl.sweeps.file.spec import load_spec
-from minrl.sweeps.studies.audit.result import read_expected
-from minrl.sweeps.studies.audit.run import examine, find_expected, write_sweep
+from minrl.sweeps.studies.audit.result import read_stored_audit
+from minrl.sweeps.studies.audit.run import audit_recording, load_expected_formula, write_audit_sweep
 from tests.sweeps.studies.audit.audits import LOOP, REINFORCE, audited, changes, recording_of
 
 pytestmark = pytest.mark.long
@@ -141,7 +141,7 @@ def test_an_unknown_weight_of_responses_leaves_their_ratio_open():
     assert (audit.outcome, audit.differences) == ("not explained", []), str(audit)
 
 
-def test_an_unknown_average_raises_no_doubt_about_the_baseline():
+def test_an_unknown_aggregation_raises_no_doubt_about_the_baseline():
     audit = audited({"average": "longer"})
 
     assert (audit.outcome, audit.differences) == ("not explained", []), str(audit)
@@ -187,8 +187,8 @@ def test_an_earlier_audit_can_be_expected(tmp_path):
     file = tmp_path / "before.json"
     file.write_text(audited(options, expect=None).to_json(), encoding="utf-16")  # as PowerShell redirects it
 
-    again = examine(recording_of(json.dumps(options | {"seed": 1})), read_expected(file))
-    changed = examine(recording_of(json.dumps(options | {"kl": 0.0})), read_expected(file))
+    again = audit_recording(recording_of(json.dumps(options | {"seed": 1})), read_stored_audit(file))
+    changed = audit_recording(recording_of(json.dumps(options | {"kl": 0.0})), read_stored_audit(file))
 
     assert again.outcome == "matches", str(again)
     assert changes(changed) == {"KL loss": "none"}
@@ -229,7 +229,7 @@ def test_other_settings_give_another_gradient():
 def test_the_sweep_tests_what_minrl_can_set_and_names_the_rest(tmp_path):
     audit = audited({"average": "micro", "micro": 2, "kl": 0.0})
 
-    assert write_sweep(audit, find_expected("grpo"), tmp_path / "my audit.yaml") is None
+    assert write_audit_sweep(audit, load_expected_formula("grpo"), tmp_path / "my audit.yaml") is None
 
     assert audit.lacking == ["average"]
     assert "not tested: average" in (tmp_path / "my audit.yaml").read_text()
@@ -239,14 +239,14 @@ def test_the_sweep_tests_what_minrl_can_set_and_names_the_rest(tmp_path):
 
 
 def test_no_sweep_is_written_if_minrl_cannot_set_any_difference(tmp_path):
-    why = write_sweep(audited({"fault": "no EOS token"}), find_expected("grpo"), tmp_path / "audit.yaml")
+    why = write_audit_sweep(audited({"fault": "no EOS token"}), load_expected_formula("grpo"), tmp_path / "audit.yaml")
 
     assert "no setting" in why
     assert not list(tmp_path.iterdir())
 
 
 def test_a_stored_audit_of_the_first_format_can_be_expected():
-    expected = read_expected(LOOP.parents[3] / "compatibility" / "audit_1.json")
+    expected = read_stored_audit(LOOP.parents[3] / "compatibility" / "audit_1.json")
 
-    assert examine(recording_of(json.dumps({"high": 0.3})), expected).outcome == "matches"
-    assert changes(examine(recording_of("{}"), expected)) == {"clip": "0.8 to 1.2"}
+    assert audit_recording(recording_of(json.dumps({"high": 0.3})), expected).outcome == "matches"
+    assert changes(audit_recording(recording_of("{}"), expected)) == {"clip": "0.8 to 1.2"}

@@ -8,13 +8,19 @@ import numpy as np
 import pytest
 import torch
 
-from minrl.sweeps.studies.audit.candidates import NO_KL_REWARD, Candidates
-from minrl.sweeps.studies.audit.evidence import Evidence
-from minrl.sweeps.studies.audit.fit import Search
-from minrl.sweeps.studies.audit.formula import Advantage, Average, Formula, Ratio, Term
+from minrl.sweeps.studies.audit.candidates import NO_KL_REWARD, FormulaCandidates
+from minrl.sweeps.studies.audit.evidence import GradientEvidence
+from minrl.sweeps.studies.audit.fit import FormulaSearch
+from minrl.sweeps.studies.audit.formula import (
+    AdvantageForm,
+    AggregationForm,
+    GradientFormula,
+    RatioForm,
+    RegularizerTerm,
+)
 from minrl.sweeps.studies.audit.minrl_probe import LETTERS
-from minrl.sweeps.studies.audit.recording import Pass, Recording, Row, Sampled, Use
-from minrl.sweeps.studies.audit.stages import Stages
+from minrl.sweeps.studies.audit.recording import BackwardPass, ForwardRow, ProbeRecording, RecordedResponse, ResponseUse
+from minrl.sweeps.studies.audit.stages import SearchStages
 
 RATIOS = [1.0, 1.1, 0.9, 1.3]
 KL_SLOPES = [0.2, -0.1, 0.3, -0.4]  # for k2: the reference's log-probability minus the policy's
@@ -28,20 +34,22 @@ WEIGHTS_TIMES_16 = [  # advantage * ratio + 0.1 * slope
 
 def build_evidence(weights_times_16):
     unused = torch.zeros(1)
-    backward = Pass(rank=0, version=1, gradient=unused)
+    backward = BackwardPass(rank=0, version=1, gradient=unused)
     responses = [
-        Sampled(group, LETTERS[:3], reward == 1, reward, batch=1, version=0, draw=None, group=group, uses=1)
+        RecordedResponse(group, LETTERS[:3], reward == 1, reward, batch=1, version=0, draw=None, group=group, uses=1)
         for group, reward in [(0, 1.0), (0, 0.0), (1, 0.0), (1, 0.0)]
     ]
     prompt = [4, 4, 4]
     uses = [
-        Use(sampled, Row(backward, prompt + sampled.tokens, unused, unused), len(prompt), prompt, sampled.problem)
+        ResponseUse(
+            sampled, ForwardRow(backward, prompt + sampled.tokens, unused, unused), len(prompt), prompt, sampled.problem
+        )
         for sampled in responses
     ]
     versions = [{"weight": torch.zeros(1)}, {"weight": torch.ones(1)}]
     current = np.full(16, -2.0)
-    return Evidence(
-        Recording(responses, [backward], [use.row for use in uses], uses, [unused, unused], versions, {}),
+    return GradientEvidence(
+        ProbeRecording(responses, [backward], [use.row for use in uses], uses, [unused, unused], versions, {}),
         use=np.repeat(np.arange(4), 4),
         place=np.tile(np.arange(4), 4),
         weight=np.ravel(weights_times_16) / 16,
@@ -57,7 +65,7 @@ def build_evidence(weights_times_16):
 
 def test_each_stage_explains_one_part():
     evidence = build_evidence(WEIGHTS_TIMES_16)
-    stages = Stages(evidence, Candidates(evidence), mask="none")
+    stages = SearchStages(evidence, FormulaCandidates(evidence), mask="none")
     all_uses = np.ones(4, dtype=bool)
 
     # The clipped response does not show the KL term. So a term on wrong responses only also fits, until stage 2.
@@ -68,11 +76,11 @@ def test_each_stage_explains_one_part():
     assert not list(stages.fit_ratios(unchanged, all_uses))
     assert not list(stages.fit_ratios(wrong_only, all_uses))
     [fitted] = stages.fit_ratios(policy, all_uses)
-    assert fitted.ratio == Ratio("token")
+    assert fitted.ratio == RatioForm("token")
     assert 16 * fitted.weight == pytest.approx([0.5, -0.5, 0, 0])
 
     terms = stages.fit_policy_terms(fitted.weight, np.full(4, 1e-7), NO_KL_REWARD)
-    assert (Advantage(baseline="group_mean"), Average(), 1) in [
+    assert (AdvantageForm(baseline="group_mean"), AggregationForm(), 1) in [
         (term.advantage, term.average, term.scale) for term in terms
     ]
 
@@ -80,10 +88,12 @@ def test_each_stage_explains_one_part():
 
 
 def test_the_search_combines_the_stages():
-    best = Search(build_evidence(WEIGHTS_TIMES_16)).find_fits()[0]
+    best = FormulaSearch(build_evidence(WEIGHTS_TIMES_16)).find_fits()[0]
 
-    assert best.formula == Formula(
-        advantage=Advantage(baseline="group_mean"), ratio=Ratio(positive=(None, 1.2)), kl=Term(0.1, "k2")
+    assert best.formula == GradientFormula(
+        advantage=AdvantageForm(baseline="group_mean"),
+        ratio=RatioForm(positive=(None, 1.2)),
+        kl=RegularizerTerm(0.1, "k2"),
     )
 
 
@@ -91,4 +101,4 @@ def test_one_wrong_weight_leaves_no_formula():
     weights = np.array(WEIGHTS_TIMES_16)
     weights[0, 1] += 0.01
 
-    assert Search(build_evidence(weights)).find_fits() == []
+    assert FormulaSearch(build_evidence(weights)).find_fits() == []

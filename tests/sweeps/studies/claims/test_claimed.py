@@ -52,7 +52,7 @@ def test_it_says_which_trials_are_needed_and_what_they_cost(
         ({"sweeps": ["smal.yaml"]}, "no sweep file 'smal.yaml'"),
     ],
 )
-def test_what_the_sweeps_do_not_bring_is_refused(
+def test_a_claim_without_planned_trials_is_rejected(
     changed: dict[str, object],
     said: str,
     write_spec: Callable[..., Path],

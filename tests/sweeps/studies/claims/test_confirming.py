@@ -9,10 +9,10 @@ from pathlib import Path
 import pytest
 
 from minrl.core.errors import ConfigError
-from minrl.sweeps.file.spec import find_spec, load_spec
+from minrl.sweeps.file.spec import find_sweep_file, load_spec
 from minrl.sweeps.planning.trials import write_plan
-from minrl.sweeps.running.preparation import Submission, plan_of
-from minrl.sweeps.studies.claims.confirming import confirmation, spec_in_archive
+from minrl.sweeps.running.preparation import Submission, build_submission_plan
+from minrl.sweeps.studies.claims.confirming import plan_confirmation_sweep, read_spec_from_archive
 
 CLAIMS = """
 relevant:
@@ -26,7 +26,9 @@ claims:
 
 
 def confirming(folder: Path, seeds: range, claims: str = "3,6") -> Submission:
-    return confirmation(Submission(load_spec(find_spec("positive_only")), folder, None, tuple(seeds)), claims, None)
+    return plan_confirmation_sweep(
+        Submission(load_spec(find_sweep_file("positive_only")), folder, None, tuple(seeds)), claims, None
+    )
 
 
 def test_only_the_new_seeds_of_the_compared_variants_are_planned(tmp_path: Path) -> None:
@@ -40,7 +42,7 @@ def test_seeds_whose_results_may_be_known_are_rejected(tmp_path: Path) -> None:
     with pytest.raises(ConfigError, match=r"seed 8-9 may be known.* --add-seeds 10-13"):
         confirming(tmp_path, range(8, 12))
     first = confirming(tmp_path, range(10, 13))
-    write_plan(first.sweep_dir, plan_of(first, first.plan_trials(), ""))
+    write_plan(first.sweep_dir, build_submission_plan(first, first.plan_trials(), ""))
     assert confirming(tmp_path, range(10, 13)) == first  # it resumes
     for seeds, claims in ((range(10, 13), "3"), (range(10, 15), "3,6")):
         with pytest.raises(ConfigError, match=r"seed 10-12 may be known.* --add-seeds 13-"):
@@ -57,7 +59,7 @@ def test_bad_input_is_named(tmp_path: Path, seeds: int, claims: str, message: st
 
 
 def test_an_archive_stands_for_its_sweep_file(tmp_path: Path) -> None:
-    spec = spec_in_archive("word_problems.zip", tmp_path)
+    spec = read_spec_from_archive("word_problems.zip", tmp_path)
     assert (spec.name, spec.seeds, spec.scale) == ("word_problems_tuned", tuple(range(10)), "smollm2_135m")
     assert spec.variants["grpo"] == ("algorithm=grpo", "optim.lr_scale=1")
 

@@ -10,7 +10,7 @@ import pytest
 
 from minrl.core.errors import ConfigError
 from minrl.sweeps.planning.ledger import read_ledger
-from minrl.sweeps.studies.claims.deciding import looks
+from minrl.sweeps.studies.claims.deciding import plan_interim_seed_counts
 from minrl.trainer.evaluation.size import EvaluationSize
 from minrl.trainer.records.directory import MetricLine, TrialRecord
 from minrl.trainer.records.reevaluation import read_final_eval_settings, write_final_evaluation
@@ -30,11 +30,11 @@ claims:
 """
 
 
-def test_the_looks_are_planned_from_the_files_seeds_to_the_most() -> None:
-    assert looks(5, 10) == (5, 7, 9, 10)
-    assert looks(4, 8) == (4, 6, 8)
+def test_looks_are_planned_from_the_initial_to_the_maximum_seeds() -> None:
+    assert plan_interim_seed_counts(5, 10) == (5, 7, 9, 10)
+    assert plan_interim_seed_counts(4, 8) == (4, 6, 8)
     with pytest.raises(ConfigError, match="--max-seeds 5 leaves nothing to add to the 5 seeds"):
-        looks(5, 5)
+        plan_interim_seed_counts(5, 5)
 
 
 @pytest.fixture
@@ -52,7 +52,7 @@ def evaluations(monkeypatch: pytest.MonkeyPatch) -> list[tuple[int, int]]:
 
     choices = iter([8])
     monkeypatch.setattr("minrl.sweeps.studies.claims.deciding.responses_before_test", lambda *_: next(choices))
-    monkeypatch.setattr("minrl.sweeps.studies.claims.deciding.reevaluate", evaluate)
+    monkeypatch.setattr("minrl.sweeps.studies.claims.deciding.reevaluate_sweep", evaluate)
     return done
 
 
@@ -96,7 +96,7 @@ def test_seeds_are_added_until_the_claim_is_decided(
         (("--max-seeds", "9"), "--max-seeds needs --until-decided"),
     ],
 )
-def test_what_cannot_be_decided_is_refused_before_anything_runs(
+def test_undecidable_claims_are_rejected_before_anything_runs(
     options: tuple[str, ...], line: str, minrl: Minrl, write_spec: WriteSpec, tmp_path: Path
 ) -> None:
     code, output = minrl("sweep", str(write_spec()), *options)

@@ -8,18 +8,18 @@ from pathlib import Path
 import pytest
 
 from minrl.analysis.claims.study_size import SeedPlan
-from minrl.sweeps.studies.claims.power import _told
+from minrl.sweeps.studies.claims.power import _describe_seed_plans
 
 Minrl = Callable[..., tuple[int, str]]
 
 
 def test_the_range_covers_all_claims() -> None:
     plans = [SeedPlan(7200, 27, 32), SeedPlan(3600, 17, 32)]
-    assert _told(plans) == (
+    assert _describe_seed_plans(plans) == (
         "80% power for the smallest relevant difference in final accuracy needs 17 to 27 seeds (depending on the "
         "claim) with evaluation.final_k=32: about 1 h 00 min to 2 h 00 min at the speed of earlier runs"
     )
-    assert "needs 27 seeds with evaluation.final_k=32: about 2 h 00 min at" in _told(plans[:1])
+    assert "needs 27 seeds with evaluation.final_k=32: about 2 h 00 min at" in _describe_seed_plans(plans[:1])
 
 
 @pytest.mark.long

@@ -13,10 +13,16 @@ from minrl import ConfigError, open_study
 from minrl.analysis.runs.explanation import ALL, ENTROPY, LENGTH, Likeness, read_explanation
 from minrl.core.seeds import derive
 from minrl.sweeps.studies.explain import estimates
-from minrl.sweeps.studies.explain.batches import BatchGradients, Gradients, kinds_of
-from minrl.sweeps.studies.explain.run import Laboratory, Request, explain, explanation_of, weights_for
-from minrl.sweeps.studies.explain.source import Source
-from minrl.sweeps.studies.explain.variants import unseen
+from minrl.sweeps.studies.explain.batches import BatchGradients, VariantGradients, classify_responses
+from minrl.sweeps.studies.explain.run import (
+    ExplainRequest,
+    GradientLab,
+    build_explanation,
+    choose_sketch_size,
+    explain_sweep,
+)
+from minrl.sweeps.studies.explain.source import SourceCheckpoint
+from minrl.sweeps.studies.explain.variants import list_unobservable_differences
 from minrl.trainer.algorithm.advantage import compute_advantages
 from minrl.trainer.algorithm.mini_batches import split_into_mini_batches
 from minrl.trainer.config.choices import Reward
@@ -86,13 +92,15 @@ def laboratory(shared, tmp_path, monkeypatch):
         trial = TrialRecord(shared / "_".join(["grpo", *settings]))
         [*run_trial(config, TrialIdentity("s", "grpo", 0, "0" * 16), trial.path, shared / ".bases", None)]
         configs = {name: compose([*TINY, *settings, *own.split()]) for name, own in variants.items()}
-        return Laboratory(Source("grpo", config, configs, trial.path / "checkpoints/step_3", trial, 3), shared, weights)
+        return GradientLab(
+            SourceCheckpoint("grpo", config, configs, trial.path / "checkpoints/step_3", trial, 3), shared, weights
+        )
 
     return opened
 
 
 def explained(lab, batches):
-    return explanation_of(
+    return build_explanation(
         "s", "grpo", lab, [lab.measure_gradients(lab.make_batch(number)) for number in range(batches)]
     )
 
@@ -143,8 +151,10 @@ def test_a_sample_of_the_weights_gives_the_exact_estimates_within_their_noise(la
 def test_a_small_real_update_has_the_predicted_effect(quantity, sign, settings, laboratory):
     lab = laboratory({"grpo": settings}, "rollout.prompts_per_step=64")
     batches = [lab.measure_gradients(lab.make_batch(number)) for number in range(6)]
-    updates = estimates.Updates(batches, "grpo", lr=5e-4)
-    predicted = estimates.push(estimates.probes_of(batches, 1)[quantity], updates.whole)
+    updates = estimates.AdamUpdates(batches, "grpo", lr=5e-4)
+    predicted = estimates.estimate_first_order_change(
+        estimates.stack_probe_gradients(batches, 1)[quantity], updates.whole
+    )
 
     def level():
         rollouts = [it for group in lab.parts.generator.sample(lab.parts.order.problems, 128, 0) for it in group]
@@ -186,7 +196,7 @@ def test_only_variants_whose_differences_all_show_are_called_alike(laboratory):
     "setting", ["algorithm=dapo", "rollout.n=8", "rollout.refresh_every=2", "optim.optimizer=sgd", "model.lora_rank=4"]
 )
 def test_a_difference_beyond_the_first_update_is_named(setting):
-    assert unseen(compose(["algorithm=grpo", setting]), compose(["algorithm=grpo"]), False)
+    assert list_unobservable_differences(compose(["algorithm=grpo", setting]), compose(["algorithm=grpo"]), False)
 
 
 def test_a_step_is_imitated_or_left_out(laboratory):
@@ -208,14 +218,14 @@ def test_changed_logprobs_give_the_gradient_of_the_trainer(laboratory):
 
 def test_kl_terms_are_not_shown_at_a_model_that_is_its_own_reference():
     pair = compose(["algorithm.kl_loss_coef=0.1"]), compose([])
-    assert (len(unseen(*pair, True)), unseen(*pair, False)) == (1, [])
+    assert (len(list_unobservable_differences(*pair, True)), list_unobservable_differences(*pair, False)) == (1, [])
 
 
 def test_graded_responses_are_split_by_the_mean_of_their_group():
     scores = [(0.1, 0.1), (0.2, 0.4), (0.9, 0.9)]
     groups = [Group(None, (None, None), (Verdict.wrong,) * 2, each) for each in scores]
     config = compose([])
-    assert kinds_of(groups, replace(config, algorithm=replace(config.algorithm, reward=Reward.score))) == [
+    assert classify_responses(groups, replace(config, algorithm=replace(config.algorithm, reward=Reward.score))) == [
         0,
         0,
         1,
@@ -233,7 +243,7 @@ def simulated(rng, signals, batches=8):
         return torch.tensor(sizes * (signal + rng.lognormal(0, 0.5) * (rng.exponential(size=len(sizes)) - 1)))
 
     def gradients(signal):
-        return Gradients((drawn := noisy(signal))[None], drawn.square(), 1)
+        return VariantGradients((drawn := noisy(signal))[None], drawn.square(), 1)
 
     return [BatchGradients({name: gradients(it) for name, it in signals.items()}, {}, {}, ()) for _ in range(batches)]
 
@@ -243,25 +253,28 @@ def test_the_rate_at_which_variants_on_independent_batches_are_called_different(
     rng, signal = np.random.default_rng(0), np.full(200, strength, float)
     signals = {"one": signal, "other": np.where(np.arange(200) < turned, -signal, signal)}
     tries = (simulated(rng, signals) for _ in range(400))
-    p = [estimates.p_of_difference(*(estimates.Updates(each, name, 1) for name in signals)) for each in tries]
+    p = [
+        estimates.compute_sign_flip_p_value(*(estimates.AdamUpdates(each, name, 1) for name in signals))
+        for each in tries
+    ]
     assert least <= np.mean(np.array(p) <= 0.05) <= most
 
 
 def test_a_gradient_that_is_only_rounding_is_no_update():
     noise = 1e-11 * torch.randn(6, 1, 50, generator=torch.Generator().manual_seed(0))
-    batches = [BatchGradients({"grpo": Gradients(each, each[0].square(), 1)}, {}, {}, ()) for each in noise]
-    assert not estimates.Updates(batches, "grpo", 1).whole.any()
+    batches = [BatchGradients({"grpo": VariantGradients(each, each[0].square(), 1)}, {}, {}, ()) for each in noise]
+    assert not estimates.AdamUpdates(batches, "grpo", 1).whole.any()
 
 
-def test_the_interval_of_a_push_covers_its_true_value():
+def test_the_interval_of_a_first_order_change_covers_its_true_value():
     rng, signal = np.random.default_rng(0), np.full(300, 0.1)
     pairs = ((torch.tensor(signal + rng.normal(size=(8, 300))) for _ in range(2)) for _ in range(500))
-    found = [estimates.push(*pair) for pair in pairs]
+    found = [estimates.estimate_first_order_change(*pair) for pair in pairs]
     assert np.mean([abs(each.value - 3) <= each.half_width for each in found]) >= 0.93
 
 
 def test_memory_does_not_grow_with_the_variants():
-    assert {round(weights_for(12, count) * 12 * (5 * count + 2) / 2**27, 2) for count in (2, 8, 40)} == {1}
+    assert {round(choose_sketch_size(12, count) * 12 * (5 * count + 2) / 2**27, 2) for count in (2, 8, 40)} == {1}
 
 
 def contents(folder):
@@ -284,10 +297,12 @@ def test_the_command_explains_untrained_variants_and_changes_no_trial(trained_he
     shutil.rmtree(trial / "checkpoints")  # as with trainer.keep_state=false
     code, printed = minrl("explain", "small.yaml", "--json", "--out", "again")
     assert json.JSONDecoder().raw_decode(printed)[0] == json.loads(saved.to_json())
-    other = explain(Request(str(tmp_path / "small.yaml"), trained_here, model=str(trial / "policy"), responses=200))
+    other = explain_sweep(
+        ExplainRequest(str(tmp_path / "small.yaml"), trained_here, model=str(trial / "policy"), responses=200)
+    )
     assert (other.step, other.batches) == (None, 6)
     with pytest.raises(ConfigError, match="192"):
-        explain(Request(str(tmp_path / "small.yaml"), trained_here, responses=100))
+        explain_sweep(ExplainRequest(str(tmp_path / "small.yaml"), trained_here, responses=100))
 
 
 @pytest.mark.parametrize(

@@ -11,12 +11,12 @@ import pytest
 
 from minrl.core.host import HostMemory
 from minrl.sweeps.file.spec import load_spec
-from minrl.sweeps.planning.trials import expand
+from minrl.sweeps.planning.trials import expand_to_trials
 from minrl.sweeps.studies.rehearsal import process
-from minrl.sweeps.studies.rehearsal.less_memory import DIVISORS, smaller_settings
-from minrl.sweeps.studies.rehearsal.plan import by_path
-from minrl.sweeps.studies.rehearsal.run import _find_memory_failure, _lack_of_memory
-from minrl.sweeps.studies.rehearsal.totals import trial_seconds
+from minrl.sweeps.studies.rehearsal.less_memory import RETRY_DIVISORS, suggest_memory_savings
+from minrl.sweeps.studies.rehearsal.plan import group_variants_by_code_path
+from minrl.sweeps.studies.rehearsal.run import _describe_memory_shortage, _find_memory_failure
+from minrl.sweeps.studies.rehearsal.totals import extrapolate_trial_seconds
 from minrl.trainer.config.compose import compose
 from minrl.trainer.trial.rehearsal.job import ExhaustedMemory, classify_out_of_memory
 from tests.small_model import small_settings, sums, write_model, write_rows
@@ -61,20 +61,25 @@ def in_this_process(monkeypatch):
         for line in file.getvalue().splitlines():
             stage._handle_event(**json.loads(line))
 
-    monkeypatch.setattr(process._Stage, "run", run)
+    monkeypatch.setattr(process._StageProcess, "run", run)
 
 
 def test_variants_share_a_trial_unless_they_take_another_path(write_spec):
     variants = {name: [f"algorithm={name}"] for name in ("raft", "reinforce", "ppo", "dapo", "dpo", "cispo")}
     variants |= {"fast": ["optim.lr_scale=3"], "large": ["rollout.n=8"]}
-    groups = [list(group) for group in by_path(expand(load_spec(write_spec(variants=variants, seeds=[0, 1]))))]
+    groups = [
+        list(group)
+        for group in group_variants_by_code_path(
+            expand_to_trials(load_spec(write_spec(variants=variants, seeds=[0, 1])))
+        )
+    ]
     assert sorted(groups) == [["cispo"], ["dapo"], ["dpo"], ["fast", "reinforce", "raft"], ["large"], ["ppo"]]
 
 
 @pytest.mark.parametrize(("total", "available", "is_short"), [(24, 0.8, True), (1000, 2, False), (4, 0.8, False)])
 def test_a_stage_is_stopped_before_the_machine_stalls(monkeypatch, total, available, is_short):
     monkeypatch.setattr(process, "read_host_memory", lambda: HostMemory(total * 2**30, available * 2**30))
-    assert process._is_memory_short() is is_short
+    assert process._is_host_memory_low() is is_short
 
 
 def test_trials_must_fit_into_the_memory_that_ray_leaves(monkeypatch):
@@ -86,8 +91,8 @@ def test_trials_must_fit_into_the_memory_that_ray_leaves(monkeypatch):
     assert _find_memory_failure(trial(17.9)) is None
     assert _find_memory_failure(trial(18.1)).full_memory is ExhaustedMemory.host
     assert not _find_memory_failure(trial(2, growth=38)).out_of_memory, "smaller settings are no remedy"
-    assert not list(_lack_of_memory([trial(4.8)], 3))
-    assert "--concurrency 3" in next(_lack_of_memory([trial(4, growth=0.8)], 4))
+    assert not list(_describe_memory_shortage([trial(4.8)], 3))
+    assert "--concurrency 3" in next(_describe_memory_shortage([trial(4, growth=0.8)], 4))
 
 
 @pytest.mark.parametrize(
@@ -106,7 +111,7 @@ def test_an_error_shows_which_memory_is_full(error, expected):
 
 def test_a_retry_saves_the_memory_that_was_full():
     def retry(full_memory, *settings):
-        return smaller_settings(compose(["scale=paper_qwen_7b", *settings]), full_memory, DIVISORS[-1])
+        return suggest_memory_savings(compose(["scale=paper_qwen_7b", *settings]), full_memory, RETRY_DIVISORS[-1])
 
     assert not retry(ExhaustedMemory.host, "engine.offload=none")
     assert retry(ExhaustedMemory.host, "engine.offload=optimizer") == {"engine.offload": "none"}
@@ -115,13 +120,13 @@ def test_a_retry_saves_the_memory_that_was_full():
     assert list(retry(ExhaustedMemory.vllm)) == ["rollout.gpu_memory_utilization"]
 
 
-def test_the_time_of_a_trial_by_hand():
+def test_extrapolated_trial_time_matches_a_worked_example():
     config = compose(["rollout.prompts_per_step=100", "evaluation.problems=10", "evaluation.score_problems=5"])
     measured = {"start_s": 7, "step_s": 100, "sample_s": 36, "verify_s": 4, "score_s": 20}  # of 400 responses
     evaluations, final = 6 * (40 * 0.1 + 20 * 0.05), 2 * 30 * 32 * 0.1
-    assert trial_seconds(config, measured, heldout=30) == pytest.approx(7 + 50 * 100 + evaluations + final)
-    compiled = trial_seconds(config, measured | {"compile_s": 30}, heldout=30)
-    assert compiled == pytest.approx(trial_seconds(config, measured, heldout=30) + 30)
+    assert extrapolate_trial_seconds(config, measured, heldout=30) == pytest.approx(7 + 50 * 100 + evaluations + final)
+    compiled = extrapolate_trial_seconds(config, measured | {"compile_s": 30}, heldout=30)
+    assert compiled == pytest.approx(extrapolate_trial_seconds(config, measured, heldout=30) + 30)
 
 
 @pytest.mark.long

@@ -3,7 +3,7 @@
 import json
 from dataclasses import replace
 
-from minrl.sweeps.studies.rehearsal.report import write_report
+from minrl.sweeps.studies.rehearsal.report import write_rehearsal_report
 from minrl.sweeps.studies.rehearsal.results import Failure, Rehearsal, RehearsedTrial
 from minrl.trainer.config.compose import compose, flatten_config
 
@@ -18,7 +18,9 @@ def test_no_error_warning_or_parameter_reaches_the_report(tmp_path):
     trial = RehearsedTrial(["grpo"], False, failure=failure, warnings=[SECRET])
     file = tmp_path / "report.json"
     assert SECRET in trial.describe_failure()
-    write_report(Rehearsal([trial], [trial.describe_failure()], [SECRET], [], True, None, None, None, file), [config])
+    write_rehearsal_report(
+        Rehearsal([trial], [trial.describe_failure()], [SECRET], [], True, None, None, None, file), [config]
+    )
 
     assert SECRET not in file.read_text()
     report = json.loads(file.read_text())

@@ -12,8 +12,8 @@ from minrl.analysis.compare.comparisons import PairedDifference, compare
 from minrl.analysis.runs import Runs
 from minrl.analysis.runs.pool import pool
 from minrl.core.errors import ConfigError
-from minrl.sweeps.studies.tuning.grid import best, grid_of, widened
-from minrl.sweeps.studies.tuning.search import mean_accuracies
+from minrl.sweeps.studies.tuning.grid import build_tuning_grid, find_best_cell, widen_grid
+from minrl.sweeps.studies.tuning.search import compute_mean_accuracies
 from tests.analysis.conftest import SCORE, Planted
 
 LR = "optim.lr_scale"
@@ -43,11 +43,11 @@ def test_equal_methods_differ_at_a_shared_learning_rate_and_not_when_each_is_tun
     shared = difference_at({"bold": 1.0, "careful": 1.0})
     assert shared.high < -0.09  # the planted difference is -0.1
 
-    grid = grid_of({LR: [0.333, 1.0, 3.0]}, {})
+    grid = build_tuning_grid({LR: [0.333, 1.0, 3.0]}, {})
     while True:
-        means = mean_accuracies(tuning_runs(grid[LR].tried), grid)
-        chosen = {variant: best(means[variant], grid) for variant in BEST_AT}
-        if (wider := widened(grid, list(chosen.values()))) == grid:
+        means = compute_mean_accuracies(tuning_runs(grid[LR].tried), grid)
+        chosen = {variant: find_best_cell(means[variant], grid) for variant in BEST_AT}
+        if (wider := widen_grid(grid, list(chosen.values()))) == grid:
             break
         grid = wider
     assert grid[LR].tried == (0.333, 1.0, 3.0, 9.0, 27.0)

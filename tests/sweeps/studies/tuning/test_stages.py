@@ -6,10 +6,10 @@ import pytest
 
 from minrl.sweeps.file.spec import load_spec
 from minrl.sweeps.planning.ledger import read_ledger
-from minrl.sweeps.planning.trials import expand
+from minrl.sweeps.planning.trials import expand_to_trials
 from minrl.sweeps.studies.tuning import search
-from minrl.sweeps.studies.tuning.grid import grid_of
-from minrl.sweeps.studies.tuning.stages import best_with, parents_of
+from minrl.sweeps.studies.tuning.grid import build_tuning_grid
+from minrl.sweeps.studies.tuning.stages import find_best_cell_given_parents, find_parent_variants
 from minrl.trainer.config.trunks import list_trunks_recursively
 from minrl.trainer.records.directory import TrialRecord
 
@@ -36,18 +36,20 @@ def test_trunks_keep_their_best_values_also_if_a_wider_grid_changes_them(recorde
     def means(runs, grid):
         return {name: {(it,): accuracy(name, it) for it in grid["optim.lr_scale"].tried} for name in VARIANTS}
 
-    monkeypatch.setattr(search, "mean_accuracies", means)
+    monkeypatch.setattr(search, "compute_mean_accuracies", means)
     file = write_spec(variants=VARIANTS)
     for _ in range(2):
         code, printed = minrl("tune", str(file), "--seeds", "1000")
         assert code == 0, printed
         tried = [TrialRecord(row.path).config() for row in read_ledger(recorded_here / "small_tuning")]
-        tuned = [trial.config for trial in expand(load_spec(file.with_name("small_tuned.yaml")))]
+        tuned = [trial.config for trial in expand_to_trials(load_spec(file.with_name("small_tuned.yaml")))]
         assert rates_of_trunks(tried) == rates_of_trunks(tuned) == {("grpo", 9), ("fork", 3)}
         assert len(tried) == 3 * 5
 
 
 def test_a_fork_gets_the_value_that_it_must_share_with_its_trunk(write_spec, tmp_path):
-    grid = grid_of({"model.lora_rank": [2, 4]}, {})
-    parents = parents_of(search.tuning_sweep(load_spec(write_spec(variants=VARIANTS)), grid, [1000]), tmp_path)
-    assert best_with(parents["fork"], {"grpo": (2,)}, {(2,): 0.1, (4,): 0.9}, grid) == (2,)
+    grid = build_tuning_grid({"model.lora_rank": [2, 4]}, {})
+    parents = find_parent_variants(
+        search.build_tuning_sweep(load_spec(write_spec(variants=VARIANTS)), grid, [1000]), tmp_path
+    )
+    assert find_best_cell_given_parents(parents["fork"], {"grpo": (2,)}, {(2,): 0.1, (4,): 0.9}, grid) == (2,)

@@ -17,7 +17,7 @@ from typing import TYPE_CHECKING
 
 import pytest
 
-from minrl.sweeps.storage.objects import Copy, Storage
+from minrl.sweeps.storage.objects import ObjectStorage, SyncedFolder
 from minrl.trainer.records.directory import LifecycleState, TrialRecord
 from minrl.trainer.records.tracking import mirror as module
 from minrl.trainer.records.tracking.mirror import MlflowMirror
@@ -132,7 +132,7 @@ def test_sixteen_trials_keep_everything_in_postgres_and_object_storage(
             runs = {run.data.tags["minrl.seed"]: run for run in seen.live(uri)}
             for record in records:
                 assert seen.points(uri, runs[str(record.identity().seed)]) == seen.written(record)
-        Copy(Storage(f"{BUCKET}/runs"), "demo", tmp_path / "there").pull()
+        SyncedFolder(ObjectStorage(f"{BUCKET}/runs"), "demo", tmp_path / "there").pull()
     for record in records:
         there = tmp_path / "there" / record.path.name
         assert (there / "metrics.jsonl").read_bytes() == (record.path / "metrics.jsonl").read_bytes()

@@ -13,7 +13,7 @@ from collections.abc import Callable
 from pathlib import Path
 from statistics import fmean
 
-from minrl.sweeps.storage.objects import Copy, Storage, Uploader
+from minrl.sweeps.storage.objects import BackgroundUploader, ObjectStorage, SyncedFolder
 from minrl.trainer.records.directory import LifecycleState, MetricLine, TrialRecord
 from minrl.trainer.records.tracking.background import BackgroundMirror
 from minrl.trainer.records.tracking.store import MlflowTarget
@@ -39,7 +39,9 @@ def main(path: str, seconds: str, *kept: str) -> None:
         return
     uri, parent, storage = kept
     mirror = BackgroundMirror(MlflowTarget(uri, parent), record)
-    keeper = Uploader(Copy(Storage(storage), f"demo/{record.path.name}", record.path), every_s=30)
+    keeper = BackgroundUploader(
+        SyncedFolder(ObjectStorage(storage), f"demo/{record.path.name}", record.path), every_s=30
+    )
 
     def keep(line: MetricLine) -> None:
         mirror.log(line)

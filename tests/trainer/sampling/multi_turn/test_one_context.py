@@ -10,7 +10,7 @@ import pytest
 import torch
 
 import minrl
-from minrl.sweeps.studies.explain.variants import Batch
+from minrl.sweeps.studies.explain.variants import SharedBatch
 from minrl.trainer.config import TaskConfig
 from minrl.trainer.config.compose import compose
 from minrl.trainer.rewards.grading import grade_rollouts
@@ -105,7 +105,7 @@ def test_all_consumers_agree_with_plain_code(counter, runs, bases_dir, seed):
         assert sft_forward_backward(model, [example], [[0]]) == pytest.approx(loss, abs=1e-4)
 
         # Evaluations, explanations and reward functions.
-        batch = Batch(parts, step.number)
+        batch = SharedBatch(parts, step.number)
         explained = [rollout for group in batch.draw(step.batch, 2, seed) for rollout in group.rollouts]
         evaluated = make_evaluation_sampler(parts.generator, parts.config, tokenizer).sample(step.batch, 2, seed)
         REWARDED.clear()

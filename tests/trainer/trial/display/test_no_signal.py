@@ -12,9 +12,9 @@ import pytest
 from rich.console import Console
 
 from minrl.core import keys
-from minrl.sweeps.planning.ledger import read_rows
-from minrl.sweeps.progress.table import print_details
-from minrl.sweeps.progress.views import SweepProgress, view
+from minrl.sweeps.planning.ledger import read_trial_rows
+from minrl.sweeps.progress.table import print_trial_details
+from minrl.sweeps.progress.views import SweepProgress, make_progress_view
 from minrl.trainer.algorithm.advantage import compute_advantages
 from minrl.trainer.config import AlgorithmConfig
 from minrl.trainer.config.compose import compose, flatten_config
@@ -137,14 +137,16 @@ def test_a_sweep_shows_a_warning_once_for_all_trials(tmp_path: Path, is_terminal
         line = record.append_metrics(1, {**HEALTHY, CUT: cut})
         record.write_status(TrialStatus(LifecycleState.interrupted, 1, 50, 0.0, 1.0, 0, "", metrics=line.metrics))
         entries.append({"variant": "grpo", "seed": seed, "axes": {}, "trial_id": str(seed), "directory": str(seed)})
-    rows = read_rows(tmp_path, [{**entry, "steps": 50} for entry in entries], glance=True)
+    rows = read_trial_rows(tmp_path, [{**entry, "steps": 50} for entry in entries], glance=True)
     assert [len(row.warnings) for row in rows] == [0, 1, 1, 1]
     live, status = StringIO(), StringIO()
-    with view(Console(file=live, force_terminal=is_terminal), SweepProgress(lambda: rows, "s", "")) as shown:
+    with make_progress_view(
+        Console(file=live, force_terminal=is_terminal), SweepProgress(lambda: rows, "s", "")
+    ) as shown:
         shown.refresh()
         assert rows[1].warnings[0] in live.getvalue()
         shown.refresh()
-    print_details(rows, Console(file=status))
+    print_trial_details(rows, Console(file=status))
     for printed in (live, status):
         [text] = [line for line in printed.getvalue().splitlines() if rows[1].warnings[0] in line]
         assert "seed 1; grpo, seed 2 and 1 more" in text
