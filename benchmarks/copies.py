@@ -15,7 +15,7 @@ from pathlib import Path
 
 import yaml
 
-from minrl.analysis.runs.archive import BUILT_IN, read_archive
+from minrl.analysis.runs.archive import BUILT_IN_ARCHIVES_DIR, read_archive
 from minrl.core import keys
 from minrl.sweeps.file.spec import load_spec
 from minrl.sweeps.planning.recorded import build_plan_settings
@@ -104,7 +104,7 @@ def _lines(steps: int, noise: random.Random) -> Iterator[MetricLine]:
 @cache
 def _recorded() -> Sequence[Mapping[str, float]]:
     """The metrics of one run at each step."""
-    [runs] = read_archive(BUILT_IN / "recipe.zip", "paper_ablation")
+    [runs] = read_archive(BUILT_IN_ARCHIVES_DIR / "recipe.zip", "paper_ablation")
     run_id = runs.runs.loc[runs.runs["variant"] == "grpo", "run_id"].iloc[0]
     metrics = runs.metrics[runs.metrics["run_id"] == run_id]
     return [dict(zip(part["key"].astype(str), part["value"], strict=True)) for _, part in metrics.groupby("step")]

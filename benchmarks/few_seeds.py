@@ -29,7 +29,7 @@ from minrl.analysis.measures.endpoints import ENDPOINTS
 from minrl.analysis.measures.histories import Histories
 from minrl.analysis.measures.x_axis import XAxis
 from minrl.analysis.runs import ALL_KEYS, Runs
-from minrl.analysis.runs.archive import BUILT_IN
+from minrl.analysis.runs.archive import BUILT_IN_ARCHIVES_DIR
 from minrl.analysis.runs.source import open_sources
 from minrl.analysis.statistics.looks import ONE_LOOK
 from minrl.analysis.statistics.means import LEAST, Array, estimate
@@ -45,7 +45,7 @@ Draw = Callable[[np.random.Generator, int], Array]
 
 @cache
 def included(name: str) -> Runs:
-    return open_sources([str(BUILT_IN / name)], Path("runs"), None, ALL_KEYS)[0]
+    return open_sources([str(BUILT_IN_ARCHIVES_DIR / name)], Path("runs"), None, ALL_KEYS)[0]
 
 
 @cache
@@ -180,7 +180,7 @@ def new_seeds(studies: int, first: int, paired: bool = True) -> pd.DataFrame:
 def collapses() -> Iterator[str]:
     """How many of the included runs count as collapsed."""
     for archive in ("word_problems.zip", "recipe.zip", "papers.zip", "tuned.zip", "tuning.zip"):
-        sources = open_sources([str(BUILT_IN / archive)], Path("runs"), None, ALL_KEYS)
+        sources = open_sources([str(BUILT_IN_ARCHIVES_DIR / archive)], Path("runs"), None, ALL_KEYS)
         found = sum(len(Comparisons([runs], checks=False).collapses.by_run) for runs in sources)
         yield f"{archive}: {found} of {sum(len(runs.runs) for runs in sources)} runs"
 

@@ -15,7 +15,7 @@ from benchmarks.paper_runs import config_from_init, paper_curves, scale_effects,
 from minrl.analysis.claims.decision import ClaimStatus
 from minrl.analysis.claims.judge import judge
 from minrl.analysis.runs import Runs
-from minrl.analysis.runs.archive import built_in_runs
+from minrl.analysis.runs.archive import load_built_in_runs
 from minrl.analysis.statistics.means import Array
 from minrl.core.text_table import aligned
 from minrl.sweeps.planning.power.noise import RATIO_SD, TRAINING_SD, assume_seed_noise, measure_seed_noise
@@ -81,7 +81,7 @@ def detection_rate(runs: Runs, splits: int = SPLITS) -> tuple[float, float]:
 def main() -> None:
     rows = [["sweep", "printed difference, points", "found"]]
     for sweep in SWEEPS:
-        runs = built_in_runs(sweep)
+        runs = load_built_in_runs(sweep)
         assert runs is not None
         difference, rate = detection_rate(runs)
         rows.append([sweep, f"{100 * difference:.1f}", f"{rate:.0%}"])

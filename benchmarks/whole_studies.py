@@ -15,7 +15,7 @@ import numpy as np
 from minrl.analysis.compare.comparisons import Comparisons
 from minrl.analysis.compare.require import Answer, Requirement, judge
 from minrl.analysis.imports import LoggedRun
-from minrl.analysis.imports.study import StudyCell, as_study
+from minrl.analysis.imports.study import StudyCell, build_imported_study
 from minrl.analysis.statistics.means import ALPHA, Array
 from minrl.core.text_table import TextTable
 
@@ -145,7 +145,7 @@ def events(row: str, rng: np.random.Generator, seeds: int) -> list[bool]:
         for name, curves in study.items()
         for seed, curve in enumerate(curves)
     ]
-    runs = Comparisons([as_study("simulated", cells, (), {}, {}).runs()], checks=False)
+    runs = Comparisons([build_imported_study("simulated", cells, (), {}, {}).runs()], checks=False)
     return [event(runs, list(study)) for study in studies]
 
 

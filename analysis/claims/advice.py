@@ -22,11 +22,11 @@ from minrl.analysis.compare.width import RESPONSES
 from minrl.analysis.measures.cost import Cost, cost_of, later_evaluation
 from minrl.analysis.measures.endpoints import WINDOW_SHARE, early
 from minrl.analysis.measures.x_axis import XAxis
-from minrl.analysis.runs import Runs, is_custom, is_imported
-from minrl.analysis.runs.archive import BUILT_IN, ENDING
-from minrl.analysis.runs.completeness import RunState, completeness
-from minrl.analysis.runs.names import kinds_of
-from minrl.analysis.runs.replicates import seed_range
+from minrl.analysis.runs import Runs, has_custom_trainer, is_imported
+from minrl.analysis.runs.archive import ARCHIVE_SUFFIX, BUILT_IN_ARCHIVES_DIR
+from minrl.analysis.runs.completeness import RunState, get_trial_states
+from minrl.analysis.runs.names import list_run_setups
+from minrl.analysis.runs.replicates import format_seed_ranges
 from minrl.trainer.config.run_names import RunDescription, format_run_descriptions
 
 FEWEST_STEPS = round(1 / WINDOW_SHARE)  # in a shorter run, no step counts as early
@@ -119,7 +119,7 @@ class Advice:
             return Commands([Command(f"minrl sweep {_file(source)}")])
         if not verdict.has_few_units or declared_in(source.plan):
             return None
-        seeds = seed_range(_new_seeds(source, FIRST_SEEDS))
+        seeds = format_seed_ranges(_new_seeds(source, FIRST_SEEDS))
         return Commands(
             [Command(f"minrl sweep {_file(source)} --add-seeds {seeds}", self.cost(source).training * FIRST_SEEDS)]
         )
@@ -167,7 +167,7 @@ class Advice:
         source = self.find_extendable_sweep(verdict)
         if source is None or source.looks or "trials" not in (source.plan or {}):
             return False
-        trials = source.cached((Advice, completeness), lambda: completeness(source))  # it reads all metrics
+        trials = source.cached((Advice, get_trial_states), lambda: get_trial_states(source))  # it reads all metrics
         return bool(
             set(trials.loc[trials["standing"].isin(_UNFINISHED), "variant"]) & self._list_claim_variants(verdict.claim)
         )
@@ -188,7 +188,7 @@ class Advice:
         return source.cached((cost_of, variants), lambda: cost_of(source, variants))
 
     def _format_confirm_command(self, source: Runs, ids: Sequence[int], seeds: Iterable[int]) -> str:
-        flags = f"--add-seeds {seed_range(seeds).replace(' ', '')} --confirm {_joined(ids)}"
+        flags = f"--add-seeds {format_seed_ranges(seeds).replace(' ', '')} --confirm {_joined(ids)}"
         return f"minrl sweep {_file_or_archive(source)} {flags}{claims_option(self._file, [source.sweep])}"
 
     def _format_claims_options(self, sweeps: Sequence[str]) -> str:
@@ -232,9 +232,9 @@ def _file_or_archive(source: Runs) -> str:
     A user who has the archive may not have the sweep file.
     """
     archive = Path(source.source)
-    if archive.suffix != ENDING or is_custom(source):
+    if archive.suffix != ARCHIVE_SUFFIX or has_custom_trainer(source):
         return quote(_file(source))
-    return quote(f"{archive.name if archive.parent == BUILT_IN else archive}:{source.sweep}")
+    return quote(f"{archive.name if archive.parent == BUILT_IN_ARCHIVES_DIR else archive}:{source.sweep}")
 
 
 def _new_seeds(source: Runs, num_seeds: int) -> range:
@@ -259,5 +259,5 @@ def _command(source: Runs) -> str:
 
 
 def _model_note(source: Runs) -> str:
-    model = format_run_descriptions(RunDescription(model=kind.model) for kind in kinds_of(source))
+    model = format_run_descriptions(RunDescription(model=kind.model) for kind in list_run_setups(source))
     return f" (of {model})" if model else ""

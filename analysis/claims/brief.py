@@ -17,7 +17,7 @@ from minrl.analysis.compare.more_seeds import WORTH
 from minrl.analysis.compare.notes import ABOUT_RUNS, other_than
 from minrl.analysis.compare.request import as_factor
 from minrl.analysis.measures.endpoints import LOG_RATIO, SHARE
-from minrl.analysis.runs.replicates import seed_range
+from minrl.analysis.runs.replicates import format_seed_ranges
 from minrl.core.values import plural
 
 YES, NO, UNCLEAR = "yes", "no", "unclear"
@@ -149,10 +149,12 @@ def _without_runs(verdicts: Sequence[ClaimVerdict]) -> list[str]:
     for verdict in lacking:
         ids_by_remedy.setdefault(verdict.to_run, []).append(verdict.claim.id)
     if not tested(verdicts):
-        return [f"Not tested: {seed_range(ids)} (run {remedy})." for remedy, ids in ids_by_remedy.items()]
+        return [f"Not tested: {format_seed_ranges(ids)} (run {remedy})." for remedy, ids in ids_by_remedy.items()]
     if len(ids_by_remedy) > _FEW_REMEDIES:
-        return [f"Not tested: {seed_range(verdict.claim.id for verdict in lacking)} (--details prints what to run)."]
-    parts = [f"{seed_range(ids)} (run {remedy})" for remedy, ids in ids_by_remedy.items()]
+        return [
+            f"Not tested: {format_seed_ranges(verdict.claim.id for verdict in lacking)} (--details prints what to run)."
+        ]
+    parts = [f"{format_seed_ranges(ids)} (run {remedy})" for remedy, ids in ids_by_remedy.items()]
     return [f"Not tested: {'; '.join(parts)}."] if parts else []
 
 

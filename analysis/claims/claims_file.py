@@ -22,7 +22,7 @@ from minrl.analysis.measures.budget import is_measurable
 from minrl.analysis.measures.endpoints import ENDPOINTS, Curves, Endpoint, endpoint_of
 from minrl.analysis.measures.pair_endpoints import PAIR_ENDPOINTS
 from minrl.analysis.measures.x_axis import XAxis, budget_named
-from minrl.analysis.runs.tuning import TUNED
+from minrl.analysis.runs.tuning import TUNED_SUFFIX
 from minrl.analysis.statistics.means import Array
 from minrl.core import former
 from minrl.core.errors import ConfigError, nearest
@@ -49,7 +49,7 @@ def find_claims(name: str | Path | None, sweeps: Sequence[str] = ()) -> Path:
     """
     built_in = of_sweeps()
     if name is None:
-        sweep = first_sweep(sweeps[0]).removesuffix(TUNED) if len(sweeps) == 1 else ""
+        sweep = first_sweep(sweeps[0]).removesuffix(TUNED_SUFFIX) if len(sweeps) == 1 else ""
         return built_in.get(sweep, CLAIMS_FILE)
     path = local_path(name, "--claims")
     if path.is_file():

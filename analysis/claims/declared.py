@@ -12,7 +12,7 @@ from typing import Any
 
 from minrl.analysis.claims.catalogue import Catalogue
 from minrl.analysis.runs import Runs
-from minrl.analysis.runs.replicates import seed_range
+from minrl.analysis.runs.replicates import format_seed_ranges
 from minrl.core.errors import ConfigError
 from minrl.core.seeds import parse_seeds
 
@@ -44,7 +44,7 @@ def declaration(catalogue: Catalogue, ids: Collection[int]) -> dict[str, str]:
     """These claims as a plan records them. Raises `ConfigError` for an unknown id."""
     statements = {claim.id: claim.statement for claim in catalogue.claims}
     if unknown := sorted(set(ids) - set(statements)):
-        raise ConfigError(f"--confirm {unknown[0]}: unknown claim; the claims are {seed_range(statements)}")
+        raise ConfigError(f"--confirm {unknown[0]}: unknown claim; the claims are {format_seed_ranges(statements)}")
     return {str(claim_id): statements[claim_id] for claim_id in sorted(ids)}
 
 

@@ -34,12 +34,12 @@ from minrl.analysis.compare.width import Widths
 from minrl.analysis.measures.budget import has_logged
 from minrl.analysis.measures.x_axis import XAxis
 from minrl.analysis.runs import Runs, drafts
-from minrl.analysis.runs.comparability import check_comparable, studied
-from minrl.analysis.runs.names import kinds_of
-from minrl.analysis.runs.pool import pool
-from minrl.analysis.runs.slices import averaged_axes
-from minrl.analysis.runs.tuning import reject_tuning, tuned_settings
-from minrl.analysis.runs.untrained import with_untrained
+from minrl.analysis.runs.comparability import check_comparable, list_varied_settings
+from minrl.analysis.runs.names import list_run_setups
+from minrl.analysis.runs.pool import pool_sweeps
+from minrl.analysis.runs.slices import find_averaged_axes
+from minrl.analysis.runs.tuning import list_tuned_settings, reject_tuning_runs
+from minrl.analysis.runs.untrained import add_untrained_variant
 from minrl.analysis.statistics.means import ALPHA, LEAST, About, as_float
 from minrl.core import keys
 from minrl.core.errors import ConfigError
@@ -60,7 +60,7 @@ def verdicts_on(
 
     is_thorough: also tests at other budgets and at each value of the axes.
     """
-    sources = drafts.settled(sources, "a verdict")
+    sources = drafts.require_no_open_questions(sources, "a verdict")
     budgets = COMPARED if is_thorough else ()
     verdicts = judge(sources, catalogue, accept, about, budgets, is_thorough, confirm=confirm, unpaired=unpaired)
     options = ""
@@ -119,19 +119,19 @@ def judge(
     Raises `ConfigError` if the compared runs differ in settings that a claim does not allow. With `accept` this is only
     a warning.
     """
-    pooled = pool(sources, accept)
-    tuned = tuned_settings(sources)
-    catalogue = (catalogue or load_claims()).with_allowed_differences(studied(sources), tuned)
+    pooled = pool_sweeps(sources, accept)
+    tuned = list_tuned_settings(sources)
+    catalogue = (catalogue or load_claims()).with_allowed_differences(list_varied_settings(sources), tuned)
     if confirms := confirmed(sources, catalogue, confirm):
         catalogue = replace(catalogue, claims=tuple(claim for claim in catalogue.claims if claim.id in confirms))
     family_sizes = {question: len(claims) for question, claims in catalogue.by_question.items()}
     if only is not None:
         catalogue = replace(catalogue, claims=tuple(claim for claim in catalogue.claims if claim.id in only))
-    reject_tuning(pooled)
+    reject_tuning_runs(pooled)
     # All settings may differ here. This only warns about runs of different code.
     check_comparable(pooled, allowed=["*"])
     measure_test = partial(measure, looks=looks_of(sources), about=about)
-    runs = with_untrained(pooled, catalogue.roles.values())
+    runs = add_untrained_variant(pooled, catalogue.roles.values())
     options = Options(unpaired, accept)
     compute_verdicts = partial(
         _judge, runs, advice=Advice(sources, catalogue), measure_test=measure_test, families=family_sizes
@@ -142,7 +142,7 @@ def judge(
             others = compute_verdicts(options, catalogue.at_budget(budget), plans=False)
             verdicts = [with_budget(verdict, other, budget) for verdict, other in zip(verdicts, others, strict=True)]
     if by_value:
-        for axis, values in averaged_axes(pooled).items():
+        for axis, values in find_averaged_axes(pooled).items():
             at_values = [
                 (value, compute_verdicts(options, at_value(catalogue, axis, value), plans=False)) for value in values
             ]
@@ -229,7 +229,7 @@ def _verdict(
         diverged={role: (role_states.count("diverged"), len(role_states)) for role, role_states in states.items()},
         stopped={role: (role_states.count("stopped"), len(role_states)) for role, role_states in states.items()},
         sweeps=tuple(dict.fromkeys(ended["sweep"].astype(str))),
-        kinds=tuple(kinds_of(runs, {catalogue.roles[role] for role in claim.roles} & existing)),
+        kinds=tuple(list_run_setups(runs, {catalogue.roles[role] for role in claim.roles} & existing)),
         to_run=advice.describe_needed_runs(claim, pairs),
         more_seeds=None,
         p_opposite=p_opposite,

@@ -17,7 +17,7 @@ from minrl.analysis.claims.sentences import explanation
 from minrl.analysis.claims.shown import progress
 from minrl.analysis.claims.verdicts import ClaimVerdict
 from minrl.analysis.runs import Runs
-from minrl.analysis.runs.tuning import TUNED
+from minrl.analysis.runs.tuning import TUNED_SUFFIX
 from minrl.core.errors import ConfigError
 from minrl.core.values import read_yaml
 
@@ -145,8 +145,8 @@ def _tuned_verdicts(catalogue: Catalogue, sources: Sequence[Runs]) -> dict[int, 
     available = {source.sweep for source in sources}
 
     def choose_sweeps(claim: Claim) -> Collection[str]:
-        tuned = {sweep + TUNED for sweep in claim.sweeps}
-        return tuned if tuned <= available else {RANKING + TUNED}
+        tuned = {sweep + TUNED_SUFFIX for sweep in claim.sweeps}
+        return tuned if tuned <= available else {RANKING + TUNED_SUFFIX}
 
     by_id = _tested(catalogue, sources, choose_sweeps)
     return {claim_id: verdict for claim_id, verdict in by_id.items() if verdict.status is not ClaimStatus.not_tested}

@@ -10,7 +10,7 @@ from minrl.analysis.claims.catalogue import Catalogue, Request
 from minrl.analysis.claims.decision import ClaimStatus, label
 from minrl.analysis.claims.sentences import holds_at
 from minrl.analysis.claims.verdicts import ClaimVerdict
-from minrl.analysis.runs.frames import as_written
+from minrl.analysis.runs.frames import format_setting_value
 from minrl.core.text_table import TextTable
 
 
@@ -27,7 +27,9 @@ def at_value(catalogue: Catalogue, axis: str, value: Any) -> Catalogue:
 def with_values(verdict: ClaimVerdict, axis: str, at_values: Sequence[tuple[Any, ClaimVerdict]]) -> ClaimVerdict:
     """Adds the verdicts on the same claim at each value of `axis`, if it was tested at two or more."""
     tested = {
-        as_written(value): other.status for value, other in at_values if other.status is not ClaimStatus.not_tested
+        format_setting_value(value): other.status
+        for value, other in at_values
+        if other.status is not ClaimStatus.not_tested
     }
     names_a_value = any(axis in test.at for test in verdict.claim.tests)  # it is then not about the other values
     if len(tested) < 2 or verdict.status is ClaimStatus.not_tested or names_a_value:
@@ -47,7 +49,7 @@ def values_tables(verdicts: Sequence[ClaimVerdict], catalogue: Catalogue) -> lis
         if not varying:
             continue
         values = list(dict.fromkeys(value for _, statuses in varying for value in statuses))
-        reference_value = as_written(catalogue.reference[axis]) if axis in catalogue.reference else None
+        reference_value = format_setting_value(catalogue.reference[axis]) if axis in catalogue.reference else None
         used = reference_value if reference_value in values else "means"
         header = ["claim", *(f"{axis.rsplit('.', 1)[-1]} = {value}" for value in values), "holds at"]
         rows = []

@@ -21,7 +21,7 @@ from minrl.analysis.compare.estimator import is_interim
 from minrl.analysis.compare.width import RESPONSES, Widths
 from minrl.analysis.measures.cost import Cost, cost_of
 from minrl.analysis.measures.ends import ENDS, EVALUATED_AFTER
-from minrl.analysis.runs import Runs, is_custom
+from minrl.analysis.runs import Runs, has_custom_trainer
 from minrl.analysis.statistics.means import Estimate, as_float
 from minrl.analysis.statistics.power import MOST_UNITS, POWER, units_expected, units_to_tell, upper_sd
 from minrl.core import keys
@@ -139,7 +139,7 @@ def _plans(verdict: ClaimVerdict, source: Runs, cost: Cost) -> list[SeedPlan]:
     pairs = zip(verdict.claim.tests, verdict.findings, strict=True)
     improved = [finding.width for test, finding in pairs if test.endpoint in REEVALUATED]
     sizes = [0]
-    if any(improved) and not is_custom(source):
+    if any(improved) and not has_custom_trainer(source):
         offered = OFFERED if cost.response else (RESPONSES,)
         sizes.extend(offered)
     earlier = source.runs["seed"].nunique()  # `minrl reevaluate` evaluates the earlier seeds, too
@@ -228,7 +228,7 @@ def responses_before_test(verdicts: Sequence[ClaimVerdict], source: Runs) -> int
     would raise the error rate. It compares the time of the responses with that of the seeds that the noise would cost.
     """
     cost = cost_of(source)
-    if not cost.response or is_custom(source):
+    if not cost.response or has_custom_trainer(source):
         return 0
     widths = Widths([source])
     units = 0.0

@@ -19,7 +19,7 @@ from minrl.analysis.compare.difference import PLUS_MINUS, TIMES
 from minrl.analysis.compare.notes import NoteKind
 from minrl.analysis.compare.points import in_points, unit_of
 from minrl.analysis.compare.ranking import Ranked, corrected
-from minrl.analysis.runs.settings import Switch, switches
+from minrl.analysis.runs.settings import AblationPair, list_ablation_pairs
 from minrl.core.text_table import TextTable, aligned
 from minrl.core.values import few, settings
 
@@ -105,7 +105,7 @@ def measure_ablation(comparisons: Comparisons, main: Column) -> Ablation | None:
     baseline = main.ranked[0].difference.against
     if len(main.ranked) < 2 or baseline not in comparisons.variants:
         return None
-    steps = _order_from_baseline(switches(comparisons.runs), baseline)
+    steps = _order_from_baseline(list_ablation_pairs(comparisons.runs), baseline)
     in_steps = {variant for step in steps for variant in (step.of, step.against)}
     others = [variant for variant in comparisons.variants if variant not in in_steps]
     if len({step.key for step in steps}) < 2 or len(others) > MAX_OTHER_VARIANTS:
@@ -125,9 +125,9 @@ def measure_ablation(comparisons: Comparisons, main: Column) -> Ablation | None:
     return Ablation(effects, others, _is_systematic(steps))
 
 
-def _order_from_baseline(pairs: Sequence[Switch], baseline: str) -> list[Switch]:
+def _order_from_baseline(pairs: Sequence[AblationPair], baseline: str) -> list[AblationPair]:
     """The pairs that lead away from the baseline, and then from the unreached variant with the most pairs."""
-    steps_from: dict[str, list[Switch]] = {}
+    steps_from: dict[str, list[AblationPair]] = {}
     for pair in pairs:
         for step in (pair, pair.reverse()):
             steps_from.setdefault(step.against, []).append(step)
@@ -143,7 +143,7 @@ def _order_from_baseline(pairs: Sequence[Switch], baseline: str) -> list[Switch]
     return steps
 
 
-def _is_systematic(steps: Sequence[Switch]) -> bool:
+def _is_systematic(steps: Sequence[AblationPair]) -> bool:
     parts_by_variant: dict[str, list[str]] = {}
     for step in steps:
         for variant in (step.of, step.against):
@@ -154,9 +154,9 @@ def _is_systematic(steps: Sequence[Switch]) -> bool:
     return has_centre or is_chain
 
 
-def _group_steps(steps: Sequence[Switch], comparisons: Comparisons, endpoint: str) -> list[list[Switch]]:
+def _group_steps(steps: Sequence[AblationPair], comparisons: Comparisons, endpoint: str) -> list[list[AblationPair]]:
     """The steps of each row. A part whose effect clearly changes its sign keeps a row for each pair."""
-    by_change: dict[str, list[Switch]] = {}
+    by_change: dict[str, list[AblationPair]] = {}
     for step in steps:
         by_change.setdefault(repr(step.settings), []).append(step)
     if len(steps) <= MAX_PAIRS:

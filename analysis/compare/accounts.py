@@ -8,8 +8,8 @@ from dataclasses import dataclass
 from minrl.analysis.compare.notes import Note, NoteKind
 from minrl.analysis.measures.collapses import Collapse
 from minrl.analysis.measures.statuses import Status, counted
-from minrl.analysis.runs import MARK
-from minrl.analysis.runs.replicates import seed_range
+from minrl.analysis.runs import UNTRAINED_SUFFIX
+from minrl.analysis.runs.replicates import format_seed_ranges
 
 NO_PARTNER, NOT_MEASURED = "without a partner", "not measured"
 COLLAPSED = "collapsed"
@@ -56,7 +56,7 @@ class Account:
 
     @property
     def is_untrained(self) -> bool:
-        return str(self.run_id).endswith(MARK)
+        return str(self.run_id).endswith(UNTRAINED_SUFFIX)
 
 
 def is_single(accounts: Sequence[Account]) -> bool:
@@ -210,7 +210,7 @@ def _seeds(accounts: Sequence[Account]) -> str:
 
 
 def _of_base(base: str | None, seeds: Iterable[int]) -> str:
-    return seed_range(seeds) + ("" if base is None else f" of base {base}")
+    return format_seed_ranges(seeds) + ("" if base is None else f" of base {base}")
 
 
 def merged(by_endpoint: Mapping[str, Iterable[Note]]) -> list[Note]:

@@ -15,7 +15,7 @@ from minrl.analysis.compare.more_seeds import NewSeeds, design, forecast, is_nar
 from minrl.analysis.compare.points import per_point
 from minrl.analysis.compare.ranking import Ranked
 from minrl.analysis.measures.statuses import FAILED, Status
-from minrl.analysis.runs.untrained import UNTRAINED
+from minrl.analysis.runs.untrained import UNTRAINED_VARIANT
 from minrl.analysis.statistics.means import LEAST
 from minrl.core.values import plural
 
@@ -71,7 +71,7 @@ def next_step(ranked: Ranked, seconds: float | None = None) -> NextStep | None:
     if per_point(difference) is not None and 2 * difference.half_width <= forecasts[-1].difference:
         return NextStep(Action.stop, f"report the interval of {difference.of}: it is already narrow.", forecasts)
     if is_narrower(design(difference.estimate, forecasts[-1].seeds), difference.estimate):
-        trained = dict.fromkeys(name for name in (difference.of, difference.against) if name != UNTRAINED)
+        trained = dict.fromkeys(name for name in (difference.of, difference.against) if name != UNTRAINED_VARIANT)
         sentence = most_seeds(difference, forecasts, f"new seeds of {' and '.join(trained)}")
         return NextStep(Action.new_seeds, f"{sentence}. {ALONE}", forecasts)
     sentence = most_seeds(difference, forecasts, "new seeds")

@@ -24,8 +24,13 @@ from minrl.analysis.compare.require import find_other_benchmarks, fit_for
 from minrl.analysis.compare.reward_parts import parts_of
 from minrl.analysis.compare.same_measure import ACC_METRIC
 from minrl.analysis.compare.same_problems import MOST_UNSHARED
-from minrl.analysis.imports.baseline_file import DESCRIBED, FORMAT, VERSION, is_baseline
-from minrl.analysis.imports.words import is_result
+from minrl.analysis.imports.baseline_file import (
+    BASELINE_FORMAT,
+    BASELINE_SETUP_COLUMNS,
+    BASELINE_VERSION,
+    has_baseline_format,
+)
+from minrl.analysis.imports.words import is_result_metric
 from minrl.analysis.measures.benchmarks import MEAN, benchmarks
 from minrl.analysis.measures.evaluation_words import (
     counts_problems,
@@ -38,8 +43,8 @@ from minrl.analysis.measures.headlines import columns, is_shown_by, leading
 from minrl.analysis.measures.metric_words import imported_names
 from minrl.analysis.measures.numbers import number
 from minrl.analysis.measures.statuses import FAILED, Status, run_statuses
-from minrl.analysis.runs import Runs, imported_plan, is_custom, is_imported, without_seed
-from minrl.analysis.runs.replicates import BASE_SEED, bases
+from minrl.analysis.runs import Runs, find_seedless_run_ids, get_import_metadata, has_custom_trainer, is_imported
+from minrl.analysis.runs.replicates import BASE_SEED, list_base_seeds
 from minrl.analysis.statistics.means import LEAST
 from minrl.core import keys
 from minrl.core.errors import ConfigError
@@ -62,7 +67,7 @@ def save_baseline(comparisons: Comparisons, variant: str, path: Path, metrics: S
     Raises `ConfigError` if `path` is another kind of file, if the variant has runs at several values of an axis, or
     fewer than two, and if a run is not complete.
     """
-    if path.suffix.lower() != ".json" or (path.exists() and not is_baseline(path)):
+    if path.suffix.lower() != ".json" or (path.exists() and not has_baseline_format(path)):
         raise ConfigError(f"--save-baseline {path} must be a new file that ends in .json, or an earlier baseline")
     runs = comparisons.runs.select([variant])
     _check_runs(runs, run_statuses(comparisons.histories), variant)
@@ -74,13 +79,13 @@ def save_baseline(comparisons: Comparisons, variant: str, path: Path, metrics: S
     settings = _shared_settings(runs)
     names = imported_names([source for source in comparisons.sources if variant in source.variants])
     content = {
-        "format": FORMAT,
-        "version": VERSION,
+        "format": BASELINE_FORMAT,
+        "version": BASELINE_VERSION,
         "from": f"{variant} of {runs.sweep}",
-        **{name: next(iter(runs.runs[name].dropna()), None) for name in DESCRIBED if name in runs.runs},
+        **{name: next(iter(runs.runs[name].dropna()), None) for name in BASELINE_SETUP_COLUMNS if name in runs.runs},
         "names": {original: minrl_name for original, minrl_name in names.items() if minrl_name in saved_keys},
-        "benchmarks": imported_plan(runs).get("benchmarks", {}),
-        **{key: value for key in _STUDY_FILE_KEYS if (value := imported_plan(runs).get(key))},
+        "benchmarks": get_import_metadata(runs).get("benchmarks", {}),
+        **{key: value for key in _STUDY_FILE_KEYS if (value := get_import_metadata(runs).get(key))},
         "only_benchmark": first_run.only_benchmark,
         "had_training_logs": first_run.had_training_logs or records_training(runs),
         "settings": settings,
@@ -101,9 +106,9 @@ def _choose_metrics(comparisons: Comparisons, runs: Runs, endpoints: Sequence[st
     if not comparisons.collapses.by_run.keys().isdisjoint(runs.runs["run_id"]):  # any score may show the collapse
         shown += columns(runs)
     needed = {key for key in runs.logged if is_shown_by(key, shown)}
-    if is_imported(runs) or is_custom(runs):
+    if is_imported(runs) or has_custom_trainer(runs):
         logged_as = {original for original, minrl_name in comparisons.names.items() if minrl_name in needed}
-        needed |= set(filter(is_result, find_other_benchmarks(needed | logged_as, runs.logged)))
+        needed |= set(filter(is_result_metric, find_other_benchmarks(needed | logged_as, runs.logged)))
         needed |= {part for key in needed for part in parts_of(key, runs.logged)}
         last_steps = runs.metrics.groupby("key", observed=True)["step"].max()
         if last_steps[last_steps.index.isin(needed)].max() < last_steps.max():  # it shows the length of training
@@ -178,13 +183,13 @@ def _run_record(
             by_name.setdefault(name, []).append(step)
         if by_name:
             curve |= {"problems": by_name}
-    extra_fields: dict[str, Any] = {"base_seed": int(row[BASE_SEED])} if bases(runs) else {}
+    extra_fields: dict[str, Any] = {"base_seed": int(row[BASE_SEED])} if list_base_seeds(runs) else {}
     recorded = provenance(runs)[row["run_id"]]
     settings = {name: value for name, value in recorded.settings.items() if name not in shared_settings}
     optional = {"status": recorded.reported, "averaged": recorded.is_averaged, "settings": settings}
     extra_fields |= {name: value for name, value in optional.items() if value}
     return {
-        "seed": None if row["run_id"] in without_seed(runs) else int(row["seed"]),
+        "seed": None if row["run_id"] in find_seedless_run_ids(runs) else int(row["seed"]),
         **extra_fields,
         "metrics": curves,
     }

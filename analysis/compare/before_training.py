@@ -17,8 +17,8 @@ from minrl.analysis.compare.estimator import two_sided
 from minrl.analysis.compare.notes import Note, NoteKind
 from minrl.analysis.measures.endpoints import HELD_OUT, SET_ACCURACY
 from minrl.analysis.measures.evaluation_words import names_model, sets_sampling
-from minrl.analysis.runs import MARK
-from minrl.analysis.runs.replicates import BASE_SEED, base_copies
+from minrl.analysis.runs import UNTRAINED_SUFFIX
+from minrl.analysis.runs.replicates import BASE_SEED, get_base_weights_ids
 from minrl.analysis.statistics.means import Array, estimate
 from minrl.analysis.statistics.sampling_noise import is_above_noise, responses_of_mean
 from minrl.analysis.statistics.unpaired import welch
@@ -43,7 +43,7 @@ class Start:
 
 
 def before_training(runs: Compared) -> Start:
-    if not runs.is_held_out or any(run.endswith(MARK) for side in runs.sides for run in side):
+    if not runs.is_held_out or any(run.endswith(UNTRAINED_SUFFIX) for side in runs.sides for run in side):
         return Start()
     scores, model = _scores(runs), _other_model(runs)
     if scores is None:
@@ -127,7 +127,7 @@ def _has_one_base(runs: Compared) -> bool:
 
 def _has_other_copies(runs: Compared) -> bool:
     """Whether the sides have base models of the same recipe and seeds, but from other machines."""
-    copies = base_copies(runs.histories.runs)
+    copies = get_base_weights_ids(runs.histories.runs)
     of, against = ({copies[run] for run in side if run in copies} for side in runs.sides)
     if not of or not against or of == against:
         return False

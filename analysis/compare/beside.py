@@ -79,7 +79,7 @@ def beside(
 
     Raises `NoPairError` if no variant has a pair of runs, and `ConfigError` if two variants are not comparable.
     """
-    if not endpoints and drafts.questions(comparisons.sources):
+    if not endpoints and drafts.list_open_questions(comparisons.sources):
         comparisons = comparisons.with_options(names_metric=False)
     headline_names = set(
         map(comparisons.resolve_endpoint, endpoints[:1] if endpoints else headlines.headlines(comparisons.runs))

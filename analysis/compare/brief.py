@@ -66,7 +66,7 @@ def brief(comparisons: Comparisons, columns: Sequence[Column], are_named: bool =
     main = [column for column in columns if column.is_headline] or [columns[0]]
     ranked = [result for column in main for result in column.ranked]
     requested_columns = columns[1:] if are_named else []
-    if drafts.questions([comparisons.runs], are_named):
+    if drafts.list_open_questions([comparisons.runs], are_named):
         return _draft(comparisons, [main[0], *requested_columns])
     shown = [*main, *requested_columns]
     answer = _answer(main) if columns[0].is_headline else NO_HEADLINE
@@ -95,8 +95,11 @@ def brief(comparisons: Comparisons, columns: Sequence[Column], are_named: bool =
 def _draft(comparisons: Comparisons, columns: Sequence[Column]) -> Brief:
     """For files that allow several readings: the open questions, the assumed reading, and untested differences."""
     sources = comparisons.sources
-    table = [*drafts.descriptions(sources), *(line for column in columns for line in ("", *_draft_table(column)))]
-    return Brief("\n".join(drafts.heading(sources)), table, [], f"{drafts.advice(sources)}.")
+    table = [
+        *drafts.format_draft_study_files(sources),
+        *(line for column in columns for line in ("", *_draft_table(column))),
+    ]
+    return Brief("\n".join(drafts.format_draft_heading(sources)), table, [], f"{drafts.format_draft_advice(sources)}.")
 
 
 def _draft_table(column: Column) -> list[str]:

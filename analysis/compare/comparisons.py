@@ -40,10 +40,10 @@ from minrl.analysis.measures.outcomes import at_end
 from minrl.analysis.measures.pair_endpoints import PAIR_ENDPOINTS
 from minrl.analysis.measures.x_axis import XAxis
 from minrl.analysis.runs import Runs, is_imported, slices
-from minrl.analysis.runs.comparability import studied
-from minrl.analysis.runs.pool import pool
-from minrl.analysis.runs.tuning import is_tuning, reject_tuning
-from minrl.analysis.runs.untrained import UNTRAINED, with_untrained
+from minrl.analysis.runs.comparability import list_varied_settings
+from minrl.analysis.runs.pool import pool_sweeps
+from minrl.analysis.runs.tuning import has_tuning_runs, reject_tuning_runs
+from minrl.analysis.runs.untrained import UNTRAINED_VARIANT, add_untrained_variant
 from minrl.core.errors import ConfigError, nearest
 
 __all__ = ["Comparisons", "NoPairError", "PairedDifference", "compare"]
@@ -112,9 +112,9 @@ class Comparisons:
         warns: differing settings cause a warning instead of an error. Unlike `accept`, it accepts no failed condition.
         The other arguments are those of `compare`.
         """
-        pooled = pool(sources, accept or warns)
+        pooled = pool_sweeps(sources, accept or warns)
         planned = [str(trial["variant"]) for trial in pooled.missing]
-        runs = with_untrained(slices.at(pooled, at or {}), variants or ())
+        runs = add_untrained_variant(slices.select_by_settings(pooled, at or {}), variants or ())
         present = list(map(str, runs.runs["variant"].unique()))
         if variants is not None:
             runs.check_variants([name for name in variants if name not in {*pooled.variants, *planned}])
@@ -137,7 +137,7 @@ class Comparisons:
         self.sources = sources
         self.looks = looks_of(sources)
         self.names = imported_names(sources)
-        self._varied_settings = studied(sources)
+        self._varied_settings = list_varied_settings(sources)
         self._widths = Widths(sources)
         self._by_problem = ByProblem(sources, self.histories)
         self._seconds: dict[str, float] = {}
@@ -206,7 +206,7 @@ class Comparisons:
         """
         run_ids = self._list_ended_run_ids(variant)
         by_run = {}
-        if against is not None and self.budget is XAxis.step and not is_tuning(self.runs):
+        if against is not None and self.budget is XAxis.step and not has_tuning_runs(self.runs):
             others = [variant] if variant != against else [name for name in self.variants if name != against]
             differences = [self.try_compare(name, against, endpoint) for name in others]
             by_comparison = [difference.by_run for difference in differences if difference.n]
@@ -303,7 +303,7 @@ class Comparisons:
         if overlap := [name for name in variants_of(of) if name in variants_of(against)]:
             raise ConfigError(f"{overlap[0]} is compared with itself: name two variants")
         if self._checks:
-            reject_tuning(self.runs)
+            reject_tuning_runs(self.runs)
         key = (of, against, self.resolve_endpoint(endpoint), *(at or {}).items())
         if key not in self._differences:
             request, values = self._compute_unit_differences(of, against, endpoint, at)
@@ -365,7 +365,7 @@ class Comparisons:
             sources = [source for source in self.sources if name in source.variants]
             run_ids = select(self.runs, [name], ()).run_ids
             self._seconds[name] = training_seconds(sources[0], [name], run_ids) if sources else 0.0
-        trained = [name for name in variants if name != UNTRAINED]
+        trained = [name for name in variants if name != UNTRAINED_VARIANT]
         return sum(map(self._seconds.__getitem__, variants)) if all(map(self._seconds.get, trained)) else None
 
     def describe_evaluation_noise(self, of: Collection[str], against: str) -> str | None:

@@ -16,14 +16,14 @@ import numpy as np
 
 from minrl.analysis.compare.compared import Compared
 from minrl.analysis.compare.provenance import Provenance, guessed_axes, provenance
-from minrl.analysis.imports.words import FINAL, UNTRAINED, names_method
+from minrl.analysis.imports.words import FINAL_WORDS, UNTRAINED_WORDS, is_method_name
 from minrl.analysis.measures.evaluation_words import counts_training, names_model
 from minrl.analysis.measures.headlines import direction
 from minrl.analysis.measures.histories import CLOSE
 from minrl.analysis.measures.metric_words import words_of
-from minrl.analysis.runs import MARK, drafts
-from minrl.analysis.runs.frames import as_written
-from minrl.analysis.runs.slices import averaged_axes
+from minrl.analysis.runs import UNTRAINED_SUFFIX, drafts
+from minrl.analysis.runs.frames import format_setting_value
+from minrl.analysis.runs.slices import find_averaged_axes
 from minrl.analysis.statistics.means import LEAST
 from minrl.core.values import few
 
@@ -99,7 +99,7 @@ def mismatch(name: str, reason: str, remedy: str, mark: str) -> Condition:
 
 def no_draft(runs: Compared, names_metric: bool) -> list[Condition]:
     """A failed condition if the import is a draft, whose files are ambiguous; otherwise an empty list."""
-    if not drafts.questions([runs.histories.runs], names_metric, of_axes=False):
+    if not drafts.list_open_questions([runs.histories.runs], names_metric, of_axes=False):
         return []
     advice = "answer the draft's question, or add --accept-draft"
     return [Condition(READING, State.fails, "the reading of the files is a draft", advice, "draft")]
@@ -109,7 +109,9 @@ def same_steps(runs: Compared) -> Condition:
     """Checks that the values are from the same steps, unless a sweep file has planned different lengths."""
     if runs.are_planned and len(set(runs.histories.length)) > 1 and not runs.histories.is_custom.any():
         return Condition(STEPS)
-    steps = {run: measurement.steps for run, measurement in runs.measurements.items() if not run.endswith(MARK)}
+    steps = {
+        run: measurement.steps for run, measurement in runs.measurements.items() if not run.endswith(UNTRAINED_SUFFIX)
+    }
     for group in runs.groups:
         if len({steps[run].tobytes() for run in group if run in steps}) < 2:
             continue
@@ -146,7 +148,7 @@ def _repeated_or_odd_values(runs: Compared) -> Iterator[Condition]:
     for axis in guessed_axes(pool):
         if axis in pool.axes:
             table = pool.runs[pool.runs["run_id"].isin([*runs.sides[0], *runs.sides[1]])]
-            if values := list(map(as_written, averaged_axes(replace(pool, runs=table)).get(axis, ()))):
+            if values := list(map(format_setting_value, find_averaged_axes(replace(pool, runs=table)).get(axis, ()))):
                 reason = f"each seed has several values, for {axis} = {few(values, 4)}"
                 remedy = f"choose one with --at {axis}={values[-1]}, or ask for their mean with --axis {axis}"
                 yield Condition(ONE_VALUE, State.fails, reason, remedy, f"several of {axis}")
@@ -179,7 +181,7 @@ def _one_model_twice(runs: Compared) -> str | None:
     for name, side in zip(runs.names, runs.sides, strict=True):
         seeds_by_model: dict[str, set[int]] = {}
         for run in side:
-            if not run.endswith(MARK):
+            if not run.endswith(UNTRAINED_SUFFIX):
                 model = _checkpoint(provenance(runs.histories.runs)[run], runs.all_variants)
                 seeds_by_model.setdefault(model, set()).add(seeds[run])
         for model, model_seeds in seeds_by_model.items():
@@ -192,8 +194,8 @@ def is_start_model(setting: str, value: str, variants: Sequence[str]) -> bool:
     """Whether the setting can name the model before training, and its value is a public model and no trained one."""
     if not setting.endswith(_START_MODEL) or value.rstrip("/").rpartition("/")[2] in variants:
         return False
-    words = words_of(value) - UNTRAINED - {"sft"}
-    return bool(_PUBLIC_MODEL.search(value)) and not words & _OF_OUTPUT and not any(map(names_method, words))
+    words = words_of(value) - UNTRAINED_WORDS - {"sft"}
+    return bool(_PUBLIC_MODEL.search(value)) and not words & _OF_OUTPUT and not any(map(is_method_name, words))
 
 
 def _checkpoint(run: Provenance, variants: Sequence[str]) -> str:
@@ -201,7 +203,9 @@ def _checkpoint(run: Provenance, variants: Sequence[str]) -> str:
     model_settings = {
         name: value
         for name, value in run.settings.items()
-        if names_model(name) and value.lower() not in ("best", *FINAL) and not is_start_model(name, value, variants)
+        if names_model(name)
+        and value.lower() not in ("best", *FINAL_WORDS)
+        and not is_start_model(name, value, variants)
     }
     paths = {name: value for name, value in model_settings.items() if name.lower() != "model" or value.count("/") > 1}
     return ", ".join(f"{name} {value}" for name, value in sorted(paths.items()))
@@ -210,7 +214,11 @@ def _checkpoint(run: Provenance, variants: Sequence[str]) -> str:
 def _implausible_values(runs: Compared) -> Iterator[Condition]:
     """Fails for -1 as a placeholder of a missing result, and if all runs of each side have the same value."""
     sides = [
-        [runs.measurements[run].value for run in side if run in runs.measurements and not run.endswith(MARK)]
+        [
+            runs.measurements[run].value
+            for run in side
+            if run in runs.measurements and not run.endswith(UNTRAINED_SUFFIX)
+        ]
         for side in runs.sides
     ]
     values = [*sides[0], *sides[1]]

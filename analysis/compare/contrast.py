@@ -18,8 +18,8 @@ from minrl.analysis.measures.metric_words import is_logged
 from minrl.analysis.measures.outcomes import has_single_runs
 from minrl.analysis.measures.x_axis import XAxis
 from minrl.analysis.runs import Runs, is_imported
-from minrl.analysis.runs.comparability import Difference
-from minrl.analysis.runs.settings import Switch, no_switch, switches
+from minrl.analysis.runs.comparability import SettingDifference
+from minrl.analysis.runs.settings import AblationPair, explain_no_ablation_pair, list_ablation_pairs
 from minrl.analysis.runs.untrained import has_untrained
 from minrl.analysis.statistics.means import ALPHA
 from minrl.core.errors import ConfigError
@@ -100,15 +100,15 @@ def run_notes(by_endpoint: Mapping[str, PairedDifference]) -> list[str]:
     return [*accounts.merged(notes), *collapse_lines(list(by_endpoint.values())[:1])]
 
 
-def switched(comparisons: Comparisons) -> tuple[list[tuple[Switch, PairedDifference]], list[str]]:
+def switched(comparisons: Comparisons) -> tuple[list[tuple[AblationPair, PairedDifference]], list[str]]:
     """Compares all pairs of variants that differ in exactly one part, at the headline endpoint.
 
     Returns the differences, largest standardised effect first, and lines about the runs and variants that are not
     used. Raises `ConfigError` if no two variants differ in one part only, or if none of them has a pair of runs.
     """
-    pairs = switches(comparisons.runs)
+    pairs = list_ablation_pairs(comparisons.runs)
     if not pairs:
-        raise ConfigError(f"{no_switch(comparisons.runs)}; name any two by --of and --against")
+        raise ConfigError(f"{explain_no_ablation_pair(comparisons.runs)}; name any two by --of and --against")
     name = next(iter(headlines.headlines(comparisons.runs)), END)
     by_switch = [(pair, comparisons.try_compare(pair.of, pair.against, name)) for pair in pairs]
     if not any(difference.n for _, difference in by_switch):
@@ -162,7 +162,7 @@ def sentence(by_endpoint: Mapping[str, PairedDifference], sizes: bool = True) ->
     return f"{text}."
 
 
-def settings_table(keys: Sequence[Difference], of: str, against: str) -> TextTable:
+def settings_table(keys: Sequence[SettingDifference], of: str, against: str) -> TextTable:
     """One row for each setting in which the two variants differ, with both values."""
     return TextTable(["setting", of, against], [(setting.key, setting.first, setting.second) for setting in keys])
 
@@ -193,7 +193,7 @@ def endpoints_table(by_endpoint: Mapping[str, PairedDifference]) -> TextTable:
     )
 
 
-def switches_table(by_switch: Sequence[tuple[Switch, PairedDifference]]) -> TextTable:
+def switches_table(by_switch: Sequence[tuple[AblationPair, PairedDifference]]) -> TextTable:
     """One row for each pair of `switched`, with its effect in standard deviations of the paired differences."""
     issues_heading = _marks_heading(difference for _, difference in by_switch)
     rows = []
@@ -206,7 +206,7 @@ def switches_table(by_switch: Sequence[tuple[Switch, PairedDifference]]) -> Text
     return TextTable(["variants", *_NUMBERS, "effect / sd", "setting", *issues_heading], rows, "lrrrrrl")
 
 
-def narrow_switches_table(by_switch: Sequence[tuple[Switch, PairedDifference]]) -> TextTable:
+def narrow_switches_table(by_switch: Sequence[tuple[AblationPair, PairedDifference]]) -> TextTable:
     """`switches_table` for 80 columns: with the setting below the variants, and no standardised effect."""
     rows: list[Sequence[Cell]] = []
     for pair, difference in by_switch:

@@ -9,7 +9,7 @@ import numpy as np
 
 from minrl.analysis.compare.compared import Compared
 from minrl.analysis.compare.notes import Note, NoteKind
-from minrl.analysis.runs import MARK, Runs
+from minrl.analysis.runs import UNTRAINED_SUFFIX, Runs
 from minrl.core import keys
 
 LARGE_RATIO = 1.5
@@ -43,7 +43,9 @@ class CostRatio(NamedTuple):
 def measure_cost_ratio(runs: Compared, until: int | None) -> CostRatio | None:
     """The ratio of the complete runs, up to the step `until` or to their end. None if they have logged no cost."""
     pool = runs.histories.runs
-    of, against = ([run for run in side if run in runs.measurements and not run.endswith(MARK)] for side in runs.sides)
+    of, against = (
+        [run for run in side if run in runs.measurements and not run.endswith(UNTRAINED_SUFFIX)] for side in runs.sides
+    )
     if not of or not against:
         return None
     for key, resource in _RESOURCES.items():

@@ -20,7 +20,7 @@ from minrl.analysis.compare.selection import Selection, select
 from minrl.analysis.measures.curves import COLUMNS, run_tables
 from minrl.analysis.measures.outcomes import bases_of_runs
 from minrl.analysis.measures.x_axis import XAxis
-from minrl.analysis.runs import MARK, Runs
+from minrl.analysis.runs import UNTRAINED_SUFFIX, Runs
 from minrl.analysis.statistics.intervals import paired_intervals
 from minrl.analysis.statistics.looks import Looks
 from minrl.analysis.statistics.means import LEVEL, About, Array, estimate
@@ -61,7 +61,7 @@ def _rows(selection: Selection, unpaired: bool) -> list[tuple[object, ...]]:
     baseline_runs = [run for run in selection.runs if run.variant in selection.against]
     pairs, may_pair = selection.pairs, selection.may_pair(unpaired)
     all_paired = len(pairs) == len(variant_runs) == len(baseline_runs) and (may_pair or len(variant_runs) == 1)
-    has_untrained = any(run.endswith(MARK) for run in selection.run_ids)
+    has_untrained = any(run.endswith(UNTRAINED_SUFFIX) for run in selection.run_ids)
     if selection.is_paired(pairs, unpaired) or all_paired or has_untrained or not baseline_runs:
         return [(variant_runs[0].point, *pair_key.unit, *row) for pair_key, row in pairs.items()]
     if are_confounded(*([str(run.place.base) for run in side] for side in (variant_runs, baseline_runs))):

@@ -15,8 +15,8 @@ from minrl.analysis.measures.budget import has_budget
 from minrl.analysis.measures.ends import ENDS, EVALUATED_AFTER, STEADY
 from minrl.analysis.measures.metric_words import is_logged
 from minrl.analysis.measures.x_axis import XAxis
-from minrl.analysis.runs.frames import as_written
-from minrl.analysis.runs.slices import averaged_axes
+from minrl.analysis.runs.frames import format_setting_value
+from minrl.analysis.runs.slices import find_averaged_axes
 from minrl.core.text_table import TextTable
 from minrl.core.values import few
 
@@ -116,7 +116,7 @@ def by_value(comparisons: Comparisons, against: str, endpoint: str) -> list[Text
     variants, not for the number of values.
     """
     tables = []
-    for axis, values in averaged_axes(comparisons.runs).items():
+    for axis, values in find_averaged_axes(comparisons.runs).items():
         ranked = [ranking(comparisons, against, endpoint, {axis: value}) for value in values]
         by_variant = [
             {result.difference.of: result for result in value_results if result.difference.n}
@@ -126,7 +126,10 @@ def by_value(comparisons: Comparisons, against: str, endpoint: str) -> list[Text
         if not variants:
             continue
         words = next(result.difference.endpoint for value_results in ranked for result in value_results)
-        header = [f"minus {against}", *(f"{axis.rsplit('.', 1)[-1]} = {as_written(value)}" for value in values)]
+        header = [
+            f"minus {against}",
+            *(f"{axis.rsplit('.', 1)[-1]} = {format_setting_value(value)}" for value in values),
+        ]
         has_stars = not all(map(are_single, ranked))
         title = f"{words[:1].upper()}{words[1:]}, by {axis}"
         if has_stars:

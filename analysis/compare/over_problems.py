@@ -12,7 +12,7 @@ from minrl.analysis.measures.histories import Histories
 from minrl.analysis.measures.problems import ProblemResults
 from minrl.analysis.measures.shared_steps import Measurement, at_shared_steps
 from minrl.analysis.runs import Runs
-from minrl.analysis.runs.problems import reproduces
+from minrl.analysis.runs.problems import matches_logged_value
 from minrl.analysis.statistics.means import LEAST, Estimate, as_float, estimate
 from minrl.analysis.statistics.unpaired import mean_of
 
@@ -67,6 +67,10 @@ class ByProblem:
             return None
         for steps in ([step for step in by_step if step in measured.steps], [max(by_step)]):
             table = pd.DataFrame({step: by_step[step] for step in steps})
-            if steps and table.notna().all(axis=None) and reproduces(float(table.to_numpy().mean()), measured.value):
+            if (
+                steps
+                and table.notna().all(axis=None)
+                and matches_logged_value(float(table.to_numpy().mean()), measured.value)
+            ):
                 return table.mean(axis=1)
         return None

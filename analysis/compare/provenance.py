@@ -10,12 +10,12 @@ import pandas as pd
 
 from minrl.analysis.imports.metric_names import find_held_out_set
 from minrl.analysis.measures.evaluation_words import is_part_of_score
-from minrl.analysis.runs import Runs, imported_plan, is_custom, is_imported
-from minrl.analysis.runs.comparability import column_as_written
-from minrl.analysis.runs.frames import NOT_CONFIGURATION
-from minrl.analysis.runs.problems import PROBLEMS
-from minrl.analysis.runs.recorded import recorded_table
-from minrl.analysis.runs.stores.points import matches
+from minrl.analysis.runs import Runs, get_import_metadata, has_custom_trainer, is_imported
+from minrl.analysis.runs.comparability import format_setting_column
+from minrl.analysis.runs.frames import NON_CONFIG_COLUMNS
+from minrl.analysis.runs.problems import PROBLEMS_TABLE
+from minrl.analysis.runs.recorded import collect_step_tables
+from minrl.analysis.runs.stores.points import matches_any_glob
 from minrl.trainer.config.measurement import NOT_SET, SettingRole, classify_setting
 
 _SECTIONS = ("task.", "model.", "rollout.", "engine.", "evaluation.", "heldout")
@@ -59,15 +59,15 @@ def provenance(pool: Runs) -> Mapping[str, Provenance]:
 
 
 def _of_source(source: Runs) -> dict[str, Provenance]:
-    plan = imported_plan(source)
-    uses_minrl_trainer = not is_imported(source) and not is_custom(source)
+    plan = get_import_metadata(source)
+    uses_minrl_trainer = not is_imported(source) and not has_custom_trainer(source)
     names = [
         name
         for name in source.runs.columns
         if (_may_change_scores(name) if uses_minrl_trainer else _is_described(name))
     ]
     logged_as = {minrl_name: original for original, minrl_name in plan.get("names", {}).items()}
-    columns = [column_as_written(name, source.read_column(name)) for name in names]
+    columns = [format_setting_column(name, source.read_column(name)) for name in names]
     # Runs from before these settings existed have sampled with their defaults.
     former_defaults = (
         {"rollout.temperature": "1", "evaluation.top_p": "1"} if uses_minrl_trainer and "task.name" in names else {}
@@ -95,12 +95,18 @@ def _may_change_scores(name: str) -> bool:
 
 def _is_described(name: str) -> bool:
     """Whether another tool's setting describes the evaluation. Settings that minrl adds when pooling do not count."""
-    return name not in NOT_CONFIGURATION and not matches(name, ("evaluation.*", "program.*")) and is_part_of_score(name)
+    return (
+        name not in NON_CONFIG_COLUMNS
+        and not matches_any_glob(name, ("evaluation.*", "program.*"))
+        and is_part_of_score(name)
+    )
 
 
 def guessed_axes(pool: Runs) -> Collection[str]:
     """The axes that the import has added to tell rows apart. Nothing shows that such rows are different runs."""
-    return {axis for source in pool.pooled_from or (pool,) for axis in imported_plan(source).get("guessed_axes", ())}
+    return {
+        axis for source in pool.pooled_from or (pool,) for axis in get_import_metadata(source).get("guessed_axes", ())
+    }
 
 
 def problem_sets(pool: Runs, key: str) -> Mapping[str, Mapping[int, str]]:
@@ -110,7 +116,7 @@ def problem_sets(pool: Runs, key: str) -> Mapping[str, Mapping[int, str]]:
         by_run = {
             run: {int(step): name for name, steps in by_key[key].items() for step in steps}
             for source in pool.pooled_from or (pool,)
-            for run, by_key in imported_plan(source).get("problem_sets", {}).items()
+            for run, by_key in get_import_metadata(source).get("problem_sets", {}).items()
             if key in by_key
         }
         for (run, step), ids in _logged_ids(pool, key).items():
@@ -127,7 +133,7 @@ def problem_ids(pool: Runs, key: str) -> Mapping[tuple[str, int], frozenset[str]
 
     def read() -> dict[tuple[str, int], frozenset[str]]:
         sets = problem_sets(pool, key)
-        plans = map(imported_plan, pool.pooled_from or (pool,))
+        plans = map(get_import_metadata, pool.pooled_from or (pool,))
         by_name = {name: frozenset(ids) for plan in plans for name, ids in plan.get("problem_ids", {}).items()}
         logged = {sets[run][step]: ids for (run, step), ids in _logged_ids(pool, key).items()}
         by_name |= {name: frozenset(map(_hash_text, ids)) for name, ids in logged.items()}
@@ -142,7 +148,7 @@ def _hash_text(text: str) -> str:
 
 def _logged_ids(pool: Runs, key: str) -> Mapping[tuple[str, int], frozenset[str]]:
     def read() -> dict[tuple[str, int], frozenset[str]]:
-        rows = pool.cached(PROBLEMS, lambda: _problems(pool))
+        rows = pool.cached(PROBLEMS_TABLE, lambda: _problems(pool))
         if rows.empty:
             return {}
         distinct: dict[frozenset[str], frozenset[str]] = {}  # most evaluations can share one set in memory
@@ -156,6 +162,6 @@ def _logged_ids(pool: Runs, key: str) -> Mapping[tuple[str, int], frozenset[str]
 
 
 def _problems(pool: Runs) -> pd.DataFrame:
-    table = recorded_table(PROBLEMS, pool)
+    table = collect_step_tables(PROBLEMS_TABLE, pool)
     columns = ["key", "problem_id", "step", "run_id"]
     return pd.DataFrame(columns=columns) if table is None else table.select(columns).to_pandas()

@@ -19,7 +19,7 @@ from minrl.analysis.compare.difference import PairedDifference
 from minrl.analysis.compare.ranking import Ranked
 from minrl.analysis.compare.require import Answer, RequirementResult, overall
 from minrl.analysis.measures.collapses import Collapses, Fall
-from minrl.analysis.runs import drafts, imported_plan, without_seed
+from minrl.analysis.runs import drafts, find_seedless_run_ids, get_import_metadata
 from minrl.analysis.statistics.falls import highest_rate
 
 FORMAT, VERSION = "minrl-compare", 1
@@ -92,9 +92,9 @@ def _document(
         "next_step": _step(step),
         "warnings": list(dict.fromkeys(warnings)),
         "comparisons": list(entries),
-        "draft": drafts.questions([comparisons.runs]),
-        "choices": drafts.choices(comparisons.sources),
-        "study_files": list(imported_plan(comparisons.runs).get("study_files", ())),
+        "draft": drafts.list_open_questions([comparisons.runs]),
+        "choices": drafts.list_import_choices(comparisons.sources),
+        "study_files": list(get_import_metadata(comparisons.runs).get("study_files", ())),
     }
 
 
@@ -136,7 +136,7 @@ def _requirement(comparisons: Comparisons, result: RequirementResult) -> Record:
 def _difference(comparisons: Comparisons, difference: PairedDifference) -> Record:
     problems = difference.over_problems
     without_collapsed = difference.without_collapsed
-    seedless_ids = without_seed(comparisons.runs)
+    seedless_ids = find_seedless_run_ids(comparisons.runs)
     ids = [run.run_id for run in difference.accounts if run.run_id]
     falls = Collapses(comparisons.histories.select_runs(ids)).falls if ids else {}
     runs = [_run(run, falls.get(str(run.run_id)), run.run_id in seedless_ids) for run in difference.accounts]

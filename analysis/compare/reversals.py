@@ -21,7 +21,7 @@ from minrl.analysis.compare.notes import Note, NoteKind
 from minrl.analysis.compare.request import as_factor
 from minrl.analysis.compare.selection import Place
 from minrl.analysis.measures.endpoints import LOG_RATIO
-from minrl.analysis.runs.frames import plain_value
+from minrl.analysis.runs.frames import to_python_scalar
 from minrl.analysis.statistics.looks import ONE_LOOK
 from minrl.analysis.statistics.means import ALPHA, Estimate, as_float, estimate, subject
 from minrl.core.values import settings
@@ -99,7 +99,7 @@ def _list_slicings(axes: Sequence[str], sides: Sides) -> Iterator[dict[str, set[
     for indices in combinations:
         slices: dict[str, set[Place]] = {}
         for pair_key in pair_keys:
-            name = " and ".join(settings({axes[index]: plain_value(pair_key.axes[index]) for index in indices}))
+            name = " and ".join(settings({axes[index]: to_python_scalar(pair_key.axes[index]) for index in indices}))
             slices.setdefault(name, set()).add(pair_key)
         if len(slices) > 1:
             yield slices

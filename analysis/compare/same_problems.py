@@ -11,7 +11,7 @@ from minrl.analysis.compare.compared import Compared
 from minrl.analysis.compare.conditions import PROBLEMS, Condition, State, failing, mismatch
 from minrl.analysis.compare.notes import Note, NoteKind
 from minrl.analysis.compare.provenance import problem_ids, problem_sets
-from minrl.analysis.imports.words import BENCHMARK
+from minrl.analysis.imports.words import BENCHMARK_NAME
 from minrl.analysis.measures.benchmarks import MEAN_OF_SETS
 from minrl.analysis.measures.evaluation_words import (
     OF_PROBLEMS,
@@ -19,7 +19,7 @@ from minrl.analysis.measures.evaluation_words import (
 )
 from minrl.analysis.measures.headlines import direction
 from minrl.analysis.measures.metric_words import words_of
-from minrl.analysis.runs.stores.points import matches
+from minrl.analysis.runs.stores.points import matches_any_glob
 from minrl.core import keys
 from minrl.trainer.config.measurement import SettingRole, classify_setting
 
@@ -153,7 +153,7 @@ def _other_benchmark(runs: Compared) -> str | None:
 def _benchmark_key(name: str) -> str:
     """The same for ``openai/gsm8k`` and ``GSM8K``."""
     without_owner = name.rpartition("/")[2]
-    return (without_owner if BENCHMARK.fullmatch(without_owner) else name).casefold()
+    return (without_owner if BENCHMARK_NAME.fullmatch(without_owner) else name).casefold()
 
 
 _NO_IDS = Condition(PROBLEMS, State.unknown, "the files do not name the problems", is_unrecorded=True)
@@ -188,7 +188,7 @@ def _chooses_problems(runs: Compared, name: str) -> bool:
         return f"/{keys.VAL_ALL}/" in runs.endpoint.key
     if runs.is_held_out and runs.are_planned:
         return classify_setting(name) is SettingRole.problems
-    return matches(name, ("task.name", "task.params.*"))
+    return matches_any_glob(name, ("task.name", "task.params.*"))
 
 
 def _other_counts(runs: Compared) -> str | None:

@@ -17,11 +17,16 @@ import pandas as pd
 
 from minrl.analysis.compare.accounts import Account
 from minrl.analysis.measures.statuses import Status, planned_point
-from minrl.analysis.runs import MARK, Runs, is_imported, without_seed
-from minrl.analysis.runs.comparability import check_comparable, find_varying_columns, may_mismatch, warn_of_cleaning
-from minrl.analysis.runs.frames import means
+from minrl.analysis.runs import UNTRAINED_SUFFIX, Runs, find_seedless_run_ids, is_imported
+from minrl.analysis.runs.comparability import (
+    check_comparable,
+    find_varying_columns,
+    may_have_config_mismatch,
+    warn_of_mixed_cleaning,
+)
+from minrl.analysis.runs.frames import equals_setting_value
 from minrl.analysis.runs.replicates import BASE_SEED
-from minrl.analysis.runs.slices import would_be_at
+from minrl.analysis.runs.slices import trial_matches_settings
 from minrl.analysis.statistics.means import LEAST
 from minrl.core import keys
 
@@ -106,7 +111,7 @@ class Selection:
     def may_pair(self, unpaired: bool) -> bool:
         """Whether equal seeds are a reason to pair runs. The untrained model is the same for any seed."""
         paired = {run for row in self.pairs.values() for run in row}
-        if any(run.endswith(MARK) for run in paired):
+        if any(run.endswith(UNTRAINED_SUFFIX) for run in paired):
             return True
         return not unpaired and all(run.has_seed for run in self.runs if run.run_id in paired)
 
@@ -175,7 +180,7 @@ def _select(
     planned = tuple(
         Account(None, variant, planned_point(pool, variant, trial["axes"]), None, trial["seed"], Status.missing)
         for trial in pool.missing
-        if (variant := trial["variant"]) in (*of, *against) and would_be_at(trial, fixed, pool.runs)
+        if (variant := trial["variant"]) in (*of, *against) and trial_matches_settings(trial, fixed, pool.runs)
     )
     return Selection(of, against, tuple(selected.values()), planned)
 
@@ -192,7 +197,7 @@ def paired_axes(pool: Runs) -> list[str]:
 
 def _by_variant(pool: Runs) -> dict[str, dict[int, Run]]:
     """The runs of each variant, by their row in the run table."""
-    table, seedless_ids = pool.runs, without_seed(pool)
+    table, seedless_ids = pool.runs, find_seedless_run_ids(pool)
     bases = table[BASE_SEED].fillna(0) if BASE_SEED in table else [0] * len(table)
     columns = (table[name].tolist() for name in ("run_id", "variant", "point", "state", "seed", *paired_axes(pool)))
     by_variant: dict[str, dict[int, Run]] = {}
@@ -209,7 +214,10 @@ def _having(pool: Runs, key: str, value: Any) -> npt.NDArray[np.bool_]:
     """Which runs have this value of a setting."""
     if key not in pool.runs:
         return np.zeros(len(pool.runs), dtype=bool)
-    return pool.cached((means, key, repr(value)), lambda: means(pool.runs[key], value).to_numpy(dtype=bool))
+    return pool.cached(
+        (equals_setting_value, key, repr(value)),
+        lambda: equals_setting_value(pool.runs[key], value).to_numpy(dtype=bool),
+    )
 
 
 def check_settings(pool: Runs, selection: Selection, may_differ: Collection[str], accept: bool) -> None:
@@ -219,8 +227,8 @@ def check_settings(pool: Runs, selection: Selection, may_differ: Collection[str]
     """
     if selection.absent:
         return
-    pool.cached(warn_of_cleaning, lambda: warn_of_cleaning(pool))
-    trained = [run for run in selection.runs if run.has_ended and not run.run_id.endswith(MARK)]
+    pool.cached(warn_of_mixed_cleaning, lambda: warn_of_mixed_cleaning(pool))
+    trained = [run for run in selection.runs if run.has_ended and not run.run_id.endswith(UNTRAINED_SUFFIX)]
     variants = sorted({run.variant for run in trained})
     groups = [([variant], pool.axes) for variant in variants]
     if not is_imported(pool):  # the import has already warned about the settings of another trainer
@@ -229,7 +237,7 @@ def check_settings(pool: Runs, selection: Selection, may_differ: Collection[str]
         run_ids = [run.run_id for run in trained if run.variant in members]
 
         def check(run_ids: list[str] = run_ids, allowed: tuple[str, ...] = allowed) -> None:
-            if may_mismatch(find_varying_columns(pool, run_ids), allowed):
+            if may_have_config_mismatch(find_varying_columns(pool, run_ids), allowed):
                 table = pool.cached(_varying, lambda: _varying(pool.runs))
                 check_comparable(replace(pool, runs=table.loc[run_ids].reset_index()), allowed, accept)
 

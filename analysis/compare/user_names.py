@@ -8,11 +8,11 @@ from dataclasses import replace
 from typing import Any
 
 from minrl.analysis.compare.comparisons import Comparisons, Side
-from minrl.analysis.imports.cells import variant_named
+from minrl.analysis.imports.cells import resolve_variant_name
 from minrl.analysis.measures.metric_words import endpoint_named, imported_names, is_logged
 from minrl.analysis.runs import Runs, is_imported, slices
-from minrl.analysis.runs.axis_labels import find_label, label_by_axes, names_axis_values
-from minrl.analysis.runs.untrained import UNTRAINED
+from minrl.analysis.runs.axis_labels import any_name_has_axis_value, find_label, label_by_axes
+from minrl.analysis.runs.untrained import UNTRAINED_VARIANT
 from minrl.core import former
 from minrl.core.errors import ConfigError, nearest
 from minrl.core.seeds import parse_seeds
@@ -29,8 +29,8 @@ def find_variant(sources: Sequence[Runs], name: str) -> str:
         return find_label(name, {variant for runs in sources for variant in runs.variants})
     if not any(map(is_imported, sources)):
         return name
-    match = variant_named(name, {str(variant) for runs in sources for variant in runs.runs["variant"].unique()})
-    return name if name == UNTRAINED and any(_has_step_0(runs, but=match) for runs in sources) else match
+    match = resolve_variant_name(name, {str(variant) for runs in sources for variant in runs.runs["variant"].unique()})
+    return name if name == UNTRAINED_VARIANT and any(_has_step_0(runs, but=match) for runs in sources) else match
 
 
 def find_side(sources: Sequence[Runs], names: str | Sequence[str]) -> Side:
@@ -90,7 +90,7 @@ def narrowed(runs: Runs, variants: Sequence[str] | None, values: Mapping[str, An
         if missing := [variant for variant in variants if variant not in present]:
             log.warning("the runs have no %s, so the figure shows the other variants", ", ".join(missing))
         runs = runs.select(present)
-    return slices.at(runs, slices.varying(runs, values))
+    return slices.select_by_settings(runs, slices.select_varying_settings(runs, values))
 
 
 def of_variants(source: Runs, variants: Collection[str]) -> Runs | None:
@@ -101,7 +101,7 @@ def of_variants(source: Runs, variants: Collection[str]) -> Runs | None:
 
 def only_seeds(sources: Sequence[Runs], seeds: str) -> tuple[list[Runs], list[str]]:
     """The runs of seeds such as ``10-19``, and the variants without any. Raises `ConfigError` if there are no runs."""
-    selected = [slices.of_seeds(runs, parse_seeds(seeds)) for runs in sources]
+    selected = [slices.select_by_seeds(runs, parse_seeds(seeds)) for runs in sources]
     before, after = ({str(name) for runs in sweeps for name in runs.runs["variant"]} for sweeps in (sources, selected))
     return selected, sorted(before - after)
 
@@ -111,7 +111,7 @@ def as_chosen(sources: Sequence[Runs], against: str | None, metrics: Sequence[st
 
     Raises `ConfigError` for an unknown variant or metric.
     """
-    if against is not None and names_axis_values(sources, [against]):
+    if against is not None and any_name_has_axis_value(sources, [against]):
         sources = list(map(label_by_axes, sources))
     endpoints: tuple[str, ...] = ()
     if against is not None or metrics:

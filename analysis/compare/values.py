@@ -41,7 +41,7 @@ from minrl.analysis.measures.pair_endpoints import PairEndpoint
 from minrl.analysis.measures.shared_steps import Measurement, at_shared_steps
 from minrl.analysis.measures.statuses import Status, endings
 from minrl.analysis.measures.x_axis import XAxis
-from minrl.analysis.runs import MARK, Runs, imported_plan
+from minrl.analysis.runs import UNTRAINED_SUFFIX, Runs, get_import_metadata
 from minrl.analysis.statistics.looks import ONE_LOOK, Looks
 from minrl.analysis.statistics.means import LEAST, About, Array, Check, Estimate, estimate, subject
 from minrl.analysis.statistics.rounding import are_equal_fractions, resolution_of_ties
@@ -154,7 +154,11 @@ def with_common_endpoint(pool: Runs, selection: Selection, request: Request, opt
 
 def values_of(pool: Runs, selection: Selection, request: Request, options: Options) -> Values:
     """`of` minus `against`, in pairs or as two samples. Runs that are not selected have no influence on it."""
-    if request.custom_endpoint is None and imported_plan(pool).get("stated") and isinstance(request.measured, Endpoint):
+    if (
+        request.custom_endpoint is None
+        and get_import_metadata(pool).get("stated")
+        and isinstance(request.measured, Endpoint)
+    ):
         request = replace(request, custom_endpoint=as_stated(endpoint_of(request.endpoint), pool))
     key = Values, selection, request.measured, request.budget, repr(request.at), options
     return pool.cached(key, lambda: _values_of(pool, selection, request, options))  # claims share tests
@@ -315,7 +319,9 @@ class _Subtraction:
         """Whether the import took a result for the untrained model only by its name, and `trusts_names` is off."""
         provenances = provenance(self.histories.runs)
         copies = {
-            measurement.value for run, measurement in measured.items() if run.endswith(MARK) and run in provenances
+            measurement.value
+            for run, measurement in measured.items()
+            if run.endswith(UNTRAINED_SUFFIX) and run in provenances
         }
         return not self.options.trusts_names and len(copies) == 1 and bool(self.histories.is_imported.all())
 
@@ -699,7 +705,7 @@ def _on_common_axes(sides: Sequence[Rows]) -> list[Rows]:
 
 def _samples(levels: Sequence[Mapping[Place, float]], sides: Sequence[Rows]) -> Samples:
     of, against = map(_by_unit, levels)
-    is_untrained = [all(row[0].endswith(MARK) for row in side.values()) for side in sides]
+    is_untrained = [all(row[0].endswith(UNTRAINED_SUFFIX) for row in side.values()) for side in sides]
     of = of.average_to_one_unit(against.bases) if is_untrained[0] else of
     return Samples(of, against.average_to_one_unit(of.bases) if is_untrained[1] else against)
 

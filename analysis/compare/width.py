@@ -16,8 +16,8 @@ from minrl.analysis.measures.evaluations import (
     RecordedEvaluations,
     by_problem,
 )
-from minrl.analysis.runs import Runs, is_custom, is_imported
-from minrl.analysis.runs.archive import ENDING
+from minrl.analysis.runs import Runs, has_custom_trainer, is_imported
+from minrl.analysis.runs.archive import ARCHIVE_SUFFIX
 from minrl.analysis.statistics.components import Components, components
 from minrl.analysis.statistics.means import About, subject
 
@@ -137,6 +137,9 @@ class Widths:
     def _describe_remedy(self, variants: Collection[str]) -> str:
         """The commands, or only the number of responses if minrl does not have the trained models."""
         sources = [source for source in self._sources if set(source.runs["variant"]) & set(variants)]
-        if any(source.source.endswith(ENDING) or is_imported(source) or is_custom(source) for source in sources):
+        if any(
+            source.source.endswith(ARCHIVE_SUFFIX) or is_imported(source) or has_custom_trainer(source)
+            for source in sources
+        ):
             return f"{RESPONSES} responses to each problem"
         return " and ".join(f"`minrl reevaluate {source.sweep}`" for source in sources)

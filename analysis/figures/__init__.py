@@ -43,7 +43,7 @@ from minrl.analysis.runs import Runs, is_imported
 from minrl.core import keys
 from minrl.core.terminal import followed
 
-# Metrics that the figures need, as patterns for `analysis.runs.load.load`.
+# Metrics that the figures need, as patterns for `analysis.runs.load.load_sweep_runs`.
 METRIC_KEYS = (
     "reward/accuracy",
     "rollout/*",

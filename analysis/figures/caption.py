@@ -7,9 +7,9 @@ from minrl.analysis.measures.curves import BAND, BAND_OVER_BASES
 from minrl.analysis.measures.outcomes import has_single_runs
 from minrl.analysis.measures.statuses import marks
 from minrl.analysis.runs import Runs, is_imported
-from minrl.analysis.runs.frames import as_written
-from minrl.analysis.runs.names import describe
-from minrl.analysis.runs.replicates import BASE_SEED, bases, own_bases, seed_range
+from minrl.analysis.runs.frames import format_setting_value
+from minrl.analysis.runs.names import describe_run_setup
+from minrl.analysis.runs.replicates import BASE_SEED, format_seed_ranges, has_base_model_per_seed, list_base_seeds
 
 
 def caption(runs: Runs, *notes: str, band: bool = True, paired: bool = False, unfinished: bool = True) -> str:
@@ -27,11 +27,11 @@ def caption(runs: Runs, *notes: str, band: bool = True, paired: bool = False, un
     scales = " and ".join(sorted(set(table["scale"].dropna()))) or "not recorded"
     # minrl does not know the scale of a custom trainer.
     settings = [] if "program.command" in table or is_imported(runs) else [f"scale {scales}"]
-    settings += [f"{name} = {as_written(value)}" for name, value in runs.held.items()]
+    settings += [f"{name} = {format_setting_value(value)}" for name, value in runs.held.items()]
     sweep = _sweep(runs)
     if settings:
         sweep += f" ({', '.join(settings)})"
-    if model_and_task := describe(runs):
+    if model_and_task := describe_run_setup(runs):
         sweep += f": {model_and_task}"
     sentences = [sweep, _seeds(runs, band, paired), *notes]
     if unfinished:
@@ -54,14 +54,14 @@ def _sweep(runs: Runs) -> str:
 def _seeds(runs: Runs, band: bool, paired: bool) -> str:
     if is_single_import(runs):
         return ""
-    if len(bases(runs)) > 1:
+    if len(list_base_seeds(runs)) > 1:
         return _bases_and_seeds(runs, band, paired)
     seeds_by_cell = {tuple(sorted(group)) for _, group in runs.runs.groupby("point")["seed"]}
     common_seeds = set.intersection(*map(set, seeds_by_cell))
     all_seeds = sorted(set(runs.runs["seed"]))
     if len(all_seeds) == 1:
         return f"One seed ({all_seeds[0]})"
-    text = f"{'Seeds' if paired else 'Mean over seeds'} {seed_range(all_seeds)}" + (f", {BAND}" if band else "")
+    text = f"{'Seeds' if paired else 'Mean over seeds'} {format_seed_ranges(all_seeds)}" + (f", {BAND}" if band else "")
     if len(common_seeds) < len(all_seeds):
         text += "; not every variant has every seed"
     return text
@@ -72,18 +72,18 @@ def _bases_and_seeds(runs: Runs, band: bool, paired: bool) -> str:
     seeds_by_cell = [set(zip(group[BASE_SEED], group["seed"], strict=True)) for _, group in runs.runs.groupby("point")]
     common_seeds = set.intersection(*seeds_by_cell)
     all_seeds = set.union(*seeds_by_cell)
-    seeds = seed_range({seed for _, seed in all_seeds})
-    if own_bases(runs):
+    seeds = format_seed_ranges({seed for _, seed in all_seeds})
+    if has_base_model_per_seed(runs):
         opening = "Seeds" if paired else "Mean over seeds"
         text = f"{opening} {seeds}, each with its own base model"
         if band:
             text += f", {BAND}"
     else:
         opening = "Base models" if paired else f"Mean over {len(all_seeds)} runs, base models"
-        text = f"{opening} {seed_range(bases(runs))} and seeds {seeds}"
+        text = f"{opening} {format_seed_ranges(list_base_seeds(runs))} and seeds {seeds}"
         if band:
             text += f", {BAND_OVER_BASES}"
-    if {base for base, _ in common_seeds} != set(bases(runs)) and not paired:
+    if {base for base, _ in common_seeds} != set(list_base_seeds(runs)) and not paired:
         text += "; not every variant has runs on every base, so curves may differ by their bases alone"
     elif len(common_seeds) < len(all_seeds):
         text += "; not every variant has every run"

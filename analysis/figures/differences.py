@@ -32,8 +32,8 @@ from minrl.analysis.measures.headlines import columns, headlines, is_shown_by
 from minrl.analysis.measures.histories import Histories
 from minrl.analysis.measures.statuses import marks
 from minrl.analysis.measures.x_axis import XAxis
-from minrl.analysis.runs import Runs, imported_plan, is_imported
-from minrl.analysis.runs.replicates import bases
+from minrl.analysis.runs import Runs, get_import_metadata, is_imported
+from minrl.analysis.runs.replicates import list_base_seeds
 from minrl.analysis.statistics.means import LEAST
 from minrl.core.escapes import for_figure
 from minrl.core.values import plural
@@ -105,8 +105,8 @@ def reference(runs: Runs, requested: str | None = None) -> str:
     present = set(runs.runs["variant"])
     if runs.baseline in present:
         return str(runs.baseline)
-    declared_baseline = imported_plan(runs).get("baseline")
-    if declared_baseline in present and "study_files" in imported_plan(runs):
+    declared_baseline = get_import_metadata(runs).get("baseline")
+    if declared_baseline in present and "study_files" in get_import_metadata(runs):
         return str(declared_baseline)
     planned = [entry["variant"] for entry in (runs.plan or {}).get("trials", ()) if entry["variant"] in present]
     controls = []
@@ -171,7 +171,7 @@ def _title(runs: Runs, against: str, is_unpaired: bool) -> str:
     if is_single_import(runs) or is_unpaired:
         return f"Difference from {_name(against)}"
     name = _name(against)
-    same = "seed and base model" if len(bases(runs)) > 1 else "seed"
+    same = "seed and base model" if len(list_base_seeds(runs)) > 1 else "seed"
     return f"Difference from {name}: each run minus the {name} run of the same {same}"
 
 

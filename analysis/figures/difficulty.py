@@ -26,10 +26,10 @@ from minrl.analysis.figures.style import FAINT_INK, INK, Look, looks
 from minrl.analysis.measures.ends import STEADY
 from minrl.analysis.measures.outcomes import late_by_run
 from minrl.analysis.runs import Runs
-from minrl.analysis.runs.frames import as_written
-from minrl.analysis.runs.scoring import note_scored_sample
-from minrl.analysis.runs.slices import averaged_axes
-from minrl.analysis.runs.tuning import is_tuning
+from minrl.analysis.runs.frames import format_setting_value
+from minrl.analysis.runs.scoring import list_scored_sample_notes
+from minrl.analysis.runs.slices import find_averaged_axes
+from minrl.analysis.runs.tuning import has_tuning_runs
 from minrl.core import keys
 from minrl.core.escapes import as_plotly_text
 from minrl.core.values import few, plural
@@ -102,7 +102,9 @@ def no_difficulty(runs: Runs) -> str | None:
 def difficulty_axes(runs: Runs) -> list[str]:
     """The axes along which the late share of all-wrong groups changes, except settings of the update."""
     shares = pd.Series(late_by_run(runs, keys.GROUP_ALL_WRONG).to_numpy(), index=runs.runs.index)
-    means = {axis: shares.groupby(runs.runs[axis].map(as_written)).mean() for axis in averaged_axes(runs)}
+    means = {
+        axis: shares.groupby(runs.runs[axis].map(format_setting_value)).mean() for axis in find_averaged_axes(runs)
+    }
     relevant_axes = [axis for axis, by_value in means.items() if by_value.max() - by_value.min() >= LEAST_RANGE]
     return [axis for axis in relevant_axes if not axis.startswith(_UPDATE_SETTINGS)]
 
@@ -116,10 +118,10 @@ def _endpoints(runs: Runs) -> list[str]:
 
 def _places(runs: Runs, axes: Sequence[str]) -> dict[str, dict[str, Any]]:
     """Each combination of the axes' values, by its name."""
-    rows = runs.runs[list(axes)][~runs.runs[list(axes)].map(as_written).duplicated()].to_dict("records")
+    rows = runs.runs[list(axes)][~runs.runs[list(axes)].map(format_setting_value).duplicated()].to_dict("records")
     combinations = [{str(axis): value for axis, value in row.items()} for row in rows]
     return {
-        ", ".join(f"{axis} = {as_written(value)}" for axis, value in axis_values.items()): axis_values
+        ", ".join(f"{axis} = {format_setting_value(value)}" for axis, value in axis_values.items()): axis_values
         for axis_values in combinations
     }
 
@@ -138,10 +140,10 @@ def _marks(
         (condition, variant) for condition in combinations for variant in variants if variant in comparisons.variants
     ]
     late = late_by_run(runs, keys.GROUP_ALL_WRONG).to_numpy()
-    table = runs.runs[list(runs.axes)].map(as_written).assign(share=late)[runs.runs["variant"] == against]
+    table = runs.runs[list(runs.axes)].map(format_setting_value).assign(share=late)[runs.runs["variant"] == against]
     shares = {}
     for condition, axis_values in combinations.items():
-        matches = (table[list(axis_values)] == list(map(as_written, axis_values.values()))).all(axis=1)
+        matches = (table[list(axis_values)] == list(map(format_setting_value, axis_values.values()))).all(axis=1)
         shares[condition] = float(table.loc[matches, "share"].mean())
     marks = []
     for endpoint in endpoints:
@@ -209,7 +211,7 @@ def _trace(rows: pd.DataFrame, shift: float, variant: str, style: Look, mode: st
 
 def _notes(runs: Runs, axes: Sequence[str], marks: Sequence[_Mark], baseline: str) -> list[str]:
     notes = [f"A point for each value of {' and '.join(axes)}"]
-    if averaged := [axis for axis in averaged_axes(runs) if axis not in axes]:
+    if averaged := [axis for axis in find_averaged_axes(runs) if axis not in axes]:
         notes.append(f"Differences are means over {' and '.join(averaged)}")
     if any(mark.ranked.difference.is_tested for mark in marks):
         notes.append(
@@ -221,7 +223,7 @@ def _notes(runs: Runs, axes: Sequence[str], marks: Sequence[_Mark], baseline: st
     unpaired = [mark for mark in marks if not isnan(mark.share) and not mark.ranked.difference.n]
     if lacking := [f"{mark.ranked.difference.of} at {mark.place}" for mark in unpaired]:
         notes.append(f"Not drawn for lack of runs: {few(lacking, _MOST_NAMES, '; ')}")
-    notes += note_scored_sample(runs)
+    notes += list_scored_sample_notes(runs)
     return notes
 
 
@@ -239,7 +241,7 @@ def _other_studies(others: Mapping[str, Runs], marks: Sequence[_Mark]) -> list[s
 def _finding(runs: Runs, marks: Sequence[_Mark], names: Mapping[str, str]) -> str:
     """The significant differences in accuracy at the lowest and the highest share."""
     tested = [mark for mark in marks if mark.ranked.difference.is_tested and not isnan(mark.share)]
-    if is_tuning(runs):
+    if has_tuning_runs(runs):
         return ""
     if not tested:
         return TOO_FEW

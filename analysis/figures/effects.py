@@ -27,9 +27,14 @@ from minrl.analysis.measures.outcomes import end_key, is_averaged
 from minrl.analysis.measures.statuses import Status, counted
 from minrl.analysis.runs import Runs
 from minrl.analysis.runs.axis_labels import label_by_axes, varies_only_axes
-from minrl.analysis.runs.scoring import note_scored_sample
-from minrl.analysis.runs.settings import differing, no_switch, studied_settings, switches
-from minrl.analysis.runs.tuning import is_tuning
+from minrl.analysis.runs.scoring import list_scored_sample_notes
+from minrl.analysis.runs.settings import (
+    explain_no_ablation_pair,
+    list_ablation_pairs,
+    list_differing_settings,
+    select_studied_settings,
+)
+from minrl.analysis.runs.tuning import has_tuning_runs
 from minrl.analysis.statistics.factorial import Levels, contrasts
 from minrl.analysis.statistics.means import LEAST
 from minrl.core.values import few
@@ -119,18 +124,18 @@ def _effects_of(runs: Runs) -> list[Effect]:
 
     The weights use the labels of the runs.
     """
-    settings = studied_settings(runs)
+    settings = select_studied_settings(runs)
     labels = labels_of(runs, [preset for effect in EFFECTS for preset in effect.weights])
     present = []
     for effect in EFFECTS:
         if effect.weights.keys() <= labels.keys():
             weights = {labels[preset]: weight for preset, weight in effect.weights.items()}
             first, *others = weights
-            keys = [setting.key for other in others for setting in differing(settings, first, other)]
+            keys = [setting.key for other in others for setting in list_differing_settings(settings, first, other)]
             if all(any(fnmatchcase(key, pattern) for pattern in SWITCHED[effect.switch]) for key in keys):
                 present.append(replace(effect, weights=weights))
     covered = [set(effect.weights) for effect in present]
-    for pair in switches(runs):
+    for pair in list_ablation_pairs(runs):
         if {pair.of, pair.against} not in covered:
             present.append(Effect(pair.change, f"{pair.of} - {pair.against}", {pair.of: 1.0, pair.against: -1.0}))
     return present
@@ -179,7 +184,7 @@ def effects(runs: Runs) -> Drawing:
         "Late: mean over the last quarter of the steps; final: the evaluation after training; all over sampled "
         "responses, before any filter",
     ]
-    notes += note_scored_sample(runs)
+    notes += list_scored_sample_notes(runs)
     differences = [difference for row in measured for difference in row.differences.values()]
     if any(difference.method is Method.welch or len(set(difference.counts)) > 1 for difference in differences):
         notes.append("Without enough pairs: each run minus the mean of the other variant, with Welch's interval")
@@ -237,7 +242,7 @@ def _as_curves(estimates: pd.DataFrame) -> pd.DataFrame:
 def _finding(runs: Runs, rows: Sequence[_Row]) -> str:
     """How many effects in the first panel are significant when all are tested together, and the largest of them."""
     key = _outcomes(runs)[0].key
-    if _outcomes(runs)[0].unit != ACCURACY.unit or is_tuning(runs):
+    if _outcomes(runs)[0].unit != ACCURACY.unit or has_tuning_runs(runs):
         return ""
     ranked = zip(rows, corrected([row.differences[key] for row in rows]), strict=True)
     tested = [(row, result) for row, result in ranked if result.difference.is_tested]
@@ -315,7 +320,10 @@ def no_effect(runs: Runs) -> str | None:
     runs = _with_variants(runs)
     if _possible(runs):
         return None
-    return no_switch(runs) or "of the variants that differ in one part no two have a value of the axes in common"
+    return (
+        explain_no_ablation_pair(runs)
+        or "of the variants that differ in one part no two have a value of the axes in common"
+    )
 
 
 def _possible(runs: Runs) -> list[tuple[Effect, str, dict[str, str]]]:

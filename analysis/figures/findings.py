@@ -22,8 +22,8 @@ from minrl.analysis.measures.headlines import columns, headlines
 from minrl.analysis.measures.numbers import LARGE, TINY
 from minrl.analysis.measures.outcomes import has_single_runs, late_by_run
 from minrl.analysis.runs import Runs, is_imported
-from minrl.analysis.runs.slices import averaged_axes
-from minrl.analysis.runs.tuning import is_tuning
+from minrl.analysis.runs.slices import find_averaged_axes
+from minrl.analysis.runs.tuning import has_tuning_runs
 from minrl.analysis.statistics.means import LEAST
 
 P = ParamSpec("P")
@@ -52,7 +52,11 @@ def difference_from(runs: Runs, baseline: str, shown: Collection[str] | None = N
 
     shown: names only these variants. They are still corrected for all, as in `minrl compare`.
     """
-    return "" if is_tuning(runs) else finding_of(Comparisons([runs], checks=False, unpaired=unpaired), baseline, shown)
+    return (
+        ""
+        if has_tuning_runs(runs)
+        else finding_of(Comparisons([runs], checks=False, unpaired=unpaired), baseline, shown)
+    )
 
 
 def finding_of(comparisons: Comparisons, baseline: str, shown: Collection[str] | None = None) -> str:
@@ -76,7 +80,7 @@ def finding_of(comparisons: Comparisons, baseline: str, shown: Collection[str] |
     method = [f"{between(sizes, '{:.0f}')} {description}" for description, sizes in counts.items() if sizes]
     if PLUS_MINUS in text:
         method.append(SIGNS)
-    if axes := averaged_axes(runs):
+    if axes := find_averaged_axes(runs):
         method.append(f"means over {' and '.join(axes)}")
     if text and method:
         text += f" ({'; '.join(method)})"

@@ -28,7 +28,7 @@ from minrl.analysis.measures.metric_words import imported_names
 from minrl.analysis.measures.outcomes import base_values, late_by_run
 from minrl.analysis.measures.x_axis import XAxis
 from minrl.analysis.runs import Runs, is_imported
-from minrl.analysis.runs.scoring import note_scored_sample
+from minrl.analysis.runs.scoring import list_scored_sample_notes
 from minrl.core.errors import ConfigError, nearest
 
 # The paper's reward axis is (1 + mean of the -1/+1 reward) / 2, which equals the share correct.
@@ -91,7 +91,7 @@ def metric_panels(runs: Runs, x: XAxis, metric_keys: Sequence[str]) -> Drawing:
             raise ConfigError(f"sweep {runs.sweep!r} has logged no metric {key!r}{suggestion}; it has {sections}")
     panels = [metric_panel(runs, key) for key in metric_keys]
     heading = Heading("Logged metrics", levels(runs, {panel.key: panel.title for panel in panels}))
-    notes = note_scored_sample(runs) if any(panel.key.startswith("rollout/") for panel in panels) else []
+    notes = list_scored_sample_notes(runs) if any(panel.key.startswith("rollout/") for panel in panels) else []
     return curve_panels("metrics", runs, x, panels, min(2, len(panels)), notes, heading)
 
 

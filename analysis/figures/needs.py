@@ -11,9 +11,9 @@ from minrl.analysis.figures.style import canonical
 from minrl.analysis.measures.benchmarks import with_mean
 from minrl.analysis.measures.x_axis import XAxis
 from minrl.analysis.runs import Runs, is_imported
-from minrl.analysis.runs.frames import as_written
-from minrl.analysis.runs.pool import pool
-from minrl.analysis.runs.slices import where_most_are
+from minrl.analysis.runs.frames import format_setting_value
+from minrl.analysis.runs.pool import pool_sweeps
+from minrl.analysis.runs.slices import select_fullest_axis_values
 
 
 @dataclass(frozen=True)
@@ -36,7 +36,7 @@ class Needs:
             available = f"only {', '.join(present)}" if present else "none"
             return f"it needs {self.least} of {', '.join(self.variants)}; the runs have {available}"
         if runs.axes and not self.axes:
-            choice = f"{runs.axes[0]}={as_written(runs.runs[runs.axes[0]].iloc[0])}"
+            choice = f"{runs.axes[0]}={format_setting_value(runs.runs[runs.axes[0]].iloc[0])}"
             return f"the sweep has axes ({', '.join(runs.axes)}), and it shows one curve a variant: try --at {choice}"
         for pattern in self.metrics:
             if not any(fnmatchcase(key, pattern) for key in runs.logged):
@@ -45,7 +45,9 @@ class Needs:
 
     def restrict_axis_values(self, runs: Runs) -> Runs:
         return (
-            runs if self.axes or not runs.axes else where_most_are(runs, list(labels_of(runs, self.variants).values()))
+            runs
+            if self.axes or not runs.axes
+            else select_fullest_axis_values(runs, list(labels_of(runs, self.variants).values()))
         )
 
 
@@ -86,7 +88,7 @@ class Summary(_Drawable):
 
 def prepared(runs: Runs) -> Runs:
     """The runs with their base models pooled. Imported runs get the mean of their benchmarks."""
-    pooled = pool([runs])
+    pooled = pool_sweeps([runs])
     return with_mean(pooled) if is_imported(pooled) else pooled
 
 

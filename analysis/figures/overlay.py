@@ -25,7 +25,7 @@ from minrl.analysis.figures.ranges import axis_range, ends_of, mark_beyond
 from minrl.analysis.measures.curves import curves
 from minrl.analysis.measures.x_axis import XAxis
 from minrl.analysis.runs import Runs
-from minrl.analysis.runs.scoring import note_scored_sample
+from minrl.analysis.runs.scoring import list_scored_sample_notes
 
 MOST = 3  # series that can be distinguished if each has two lines in a panel
 PAPER_PAIR = ("raftpp", "grpo")
@@ -43,7 +43,7 @@ def overlay(runs: Runs, x: XAxis) -> Drawing:
     note = "Solid: training accuracy, left axis; dotted: entropy or KL, right axis"
     legend_names = [style.name for style in styles.values()]
     heading = Heading("Accuracy with entropy and KL", levels(runs, names_of_levels(runs)))
-    text = caption(runs, note, smoothing_note, *note_scored_sample(runs), band=False)
+    text = caption(runs, note, smoothing_note, *list_scored_sample_notes(runs), band=False)
     figure = sheet(TITLES, 2, 310, legend_names, text, heading, **TWO_AXES)
     data = overlay_panels(figure, runs, x, ACCURACY, kl_panel(runs))
     finish_x(figure, data, x.label)

@@ -47,7 +47,7 @@ from minrl.analysis.measures.curves import COLUMNS, curves
 from minrl.analysis.measures.outcomes import bases_of_runs, end_key, evaluation_of, is_averaged, late_by_run
 from minrl.analysis.measures.x_axis import XAxis
 from minrl.analysis.runs import Runs
-from minrl.analysis.runs.scoring import note_scored_sample
+from minrl.analysis.runs.scoring import list_scored_sample_notes
 from minrl.analysis.statistics.intervals import t_interval
 
 # The presets that each figure shows. Figure 3 shows `PAPER_PAIR`.
@@ -193,7 +193,7 @@ def paper_figure_3(runs: Runs, x: XAxis) -> Drawing:
     models = [QWEN, LLAMA] if x is XAxis.step else []
     titles = [f"Paper, {SHORT[model]}: accuracy and {name}" for model in models for name in ("entropy", "KL loss")]
     notes = [f"Solid: {accuracy.title.lower()}, left axis; dotted: entropy or KL, right axis"]
-    notes += note_scored_sample(runs)
+    notes += list_scored_sample_notes(runs)
     if models:
         notes.append(f"{_source(3)}; the entropies of {SHORT[LLAMA]} show the order of methods, not a level in nats")
     legend_names = [style.name for style in styles.values()]

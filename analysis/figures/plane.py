@@ -18,7 +18,7 @@ from minrl.analysis.figures.style import Look
 from minrl.analysis.measures.curves import curves
 from minrl.analysis.measures.outcomes import late_by_run
 from minrl.analysis.runs import Runs
-from minrl.analysis.runs.replicates import BASE_SEED, bases
+from minrl.analysis.runs.replicates import BASE_SEED, list_base_seeds
 
 PATH, RUN, MEAN = "mean path", "run, late", "mean of runs, late"  # values of the column `what` in a drawing's table
 PARTS = 6  # points of a path; the last one is the second half of the steps
@@ -94,7 +94,7 @@ def _paths(runs: Runs, x: Panel, y: Panel) -> pd.DataFrame:
 def _ends(runs: Runs, x: Panel, y: Panel) -> pd.DataFrame:
     """Columns point, what, base (if there are several), seed, x, mean (the y value), seeds."""
     table = runs.runs[["point", "seed"]].copy()
-    if len(bases(runs)) > 1:
+    if len(list_base_seeds(runs)) > 1:
         table["base"] = runs.runs[BASE_SEED]
     table["x"], table["mean"] = (late_by_run(runs, panel.key).to_numpy() for panel in (x, y))
     table = table.dropna(subset=["x", "mean"])

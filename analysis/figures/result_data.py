@@ -27,9 +27,9 @@ from minrl.analysis.measures.endpoints import SHARE
 from minrl.analysis.measures.headlines import columns, headlines, leading
 from minrl.analysis.measures.numbers import number
 from minrl.analysis.measures.statuses import FAILED, Status, counted, statuses
-from minrl.analysis.runs import Runs, without_seed
-from minrl.analysis.runs.replicates import BASE_SEED, bases
-from minrl.analysis.runs.tuning import is_tuning
+from minrl.analysis.runs import Runs, find_seedless_run_ids
+from minrl.analysis.runs.replicates import BASE_SEED, list_base_seeds
+from minrl.analysis.runs.tuning import has_tuning_runs
 from minrl.core import keys
 
 Kind = Literal["complete", "collapsed", "failed", "unused"]
@@ -128,7 +128,7 @@ def result_of(comparisons: Comparisons, against: str) -> Result:
     """The result at equal steps, with the variant `against` as the baseline."""
     runs = comparisons.runs
     names = variant_names(comparisons.variants)
-    is_compared = len(names) > 1 and not is_tuning(runs)
+    is_compared = len(names) > 1 and not has_tuning_runs(runs)
     by_endpoint = _rankings(comparisons, against, is_compared)
     main = set(map(comparisons.resolve_endpoint, headlines(runs)))
     panels = []
@@ -312,8 +312,8 @@ def _dots(
 def _run_names(runs: Runs) -> dict[str, tuple[int | None, str]]:
     """The seed of each run, and what distinguishes it within its variant: ``n = 8, base 1, seed 3``."""
     table = runs.runs
-    seedless = without_seed(runs)
-    has_bases = len(bases(runs)) > 1
+    seedless = find_seedless_run_ids(runs)
+    has_bases = len(list_base_seeds(runs)) > 1
     names = {}
     for index, (run, cell, seed) in enumerate(zip(table["run_id"], table["point"], table["seed"], strict=True)):
         base = f"base {table[BASE_SEED].iloc[index]}" if has_bases else ""

@@ -12,8 +12,8 @@ from minrl.analysis.figures.panels import ACCURACY, LATE, SHARE, held_out
 from minrl.analysis.figures.style import Look, looks
 from minrl.analysis.measures.outcomes import bases_of_runs, end_key, evaluation_of, late_by_run
 from minrl.analysis.runs import Runs
-from minrl.analysis.runs.frames import as_written
-from minrl.analysis.runs.slices import averaged_axes
+from minrl.analysis.runs.frames import format_setting_value
+from minrl.analysis.runs.slices import find_averaged_axes
 from minrl.analysis.statistics.intervals import t_interval
 from minrl.core import keys
 
@@ -24,7 +24,7 @@ _WIDEST = 0.25  # largest width of the intervals at one value, as a share of the
 def sensitivity(runs: Runs) -> Drawing:
     """One panel per axis. Its values are evenly spaced, so that a grid of learning rates looks as on a log scale."""
     styles = looks(tuple(dict.fromkeys(map(str, runs.runs["variant"]))))
-    axes = averaged_axes(runs)
+    axes = find_averaged_axes(runs)
     table = _table(runs)
     held_out_panel = held_out(runs)
     key = end_key(runs, held_out_panel.key) if held_out_panel else ""
@@ -40,7 +40,7 @@ def sensitivity(runs: Runs) -> Drawing:
     title = "Held-out accuracy" if held_out_panel else "Training accuracy"
     figure = sheet([title] * len(axes), columns, 300, legend_names, text, heading, shared_x=False, row_gap=TITLED_GAP)
     for (axis, values), (row, column) in zip(axes.items(), figure.cells, strict=False):
-        names = list(map(as_written, values))
+        names = list(map(format_setting_value, values))
         dodge_step = min(_APART * len(names), _WIDEST / len(styles)) if has_intervals else 0
         for index, (variant, style) in enumerate(styles.items()):
             subset = table[(table["axis"] == axis) & (table["variant"] == variant)]
@@ -76,10 +76,10 @@ def _table(runs: Runs) -> pd.DataFrame:
     final = late_by_run(runs, end_key(runs, held_out_panel.key) if held_out_panel else ACCURACY.key)
     table = runs.runs[["variant", "seed", *runs.axes]].assign(base=bases_of_runs(runs), accuracy=np.asarray(final))
     rows = []
-    for axis, values in averaged_axes(runs).items():
-        value_labels = table[axis].map(as_written)
+    for axis, values in find_averaged_axes(runs).items():
+        value_labels = table[axis].map(format_setting_value)
         for variant in dict.fromkeys(table["variant"]):
-            for value in map(as_written, values):
+            for value in map(format_setting_value, values):
                 subset = table[(table["variant"] == variant) & (value_labels == value)].dropna(subset=["accuracy"])
                 units = subset.groupby(["base", "seed"])["accuracy"].mean()
                 if len(units):
@@ -91,7 +91,7 @@ def _table(runs: Runs) -> pd.DataFrame:
 
 def no_axis(runs: Runs) -> str | None:
     """Why there is nothing to draw; None if a variant has runs at several values of an axis."""
-    if not averaged_axes(runs):
+    if not find_averaged_axes(runs):
         return "the sweep varies no setting besides its variants: add axes, such as optim.lr"
     if held_out(runs) is None and ACCURACY.key not in runs.logged:
         return f"no run has logged {ACCURACY.key}"

@@ -28,7 +28,7 @@ from minrl.analysis.measures.curves import curves, run_curves
 from minrl.analysis.measures.outcomes import late_by_run
 from minrl.analysis.measures.x_axis import XAxis
 from minrl.analysis.runs import Runs
-from minrl.analysis.runs.replicates import BASE_SEED, bases, own_bases
+from minrl.analysis.runs.replicates import BASE_SEED, has_base_model_per_seed, list_base_seeds
 
 _HEIGHT, _GAP = 104, 18  # pixels
 
@@ -37,7 +37,7 @@ def spaghetti(runs: Runs, x: XAxis) -> Drawing:
     """Draws one row per grid cell and one column per metric. With several base models, each has its own dash."""
     styles = drawn_looks(runs)
     panels = (ACCURACY, ENTROPY, kl_panel(runs))
-    shared_bases = [] if own_bases(runs) else bases(runs)
+    shared_bases = [] if has_base_model_per_seed(runs) else list_base_seeds(runs)
     dashes = {base: DASHES[index % len(DASHES)] for index, base in enumerate(shared_bases)}
     note = "Thin: single runs"
     if len(dashes) > 1:

@@ -12,12 +12,12 @@ from minrl.analysis.figures.grid import Spec, bar, scatter
 from minrl.analysis.figures.style import BLUE, INK, ORANGE, SKY, VERMILLION, Look, looks
 from minrl.analysis.runs import Runs
 from minrl.analysis.runs.explanation import (
-    ALL,
+    ALL_RESPONSES,
     ENTROPY,
     LENGTH,
     SHARE,
     Explanation,
-    explanation_file,
+    find_explanation_file,
     read_explanation,
 )
 from minrl.core.values import few
@@ -34,11 +34,11 @@ _ROW, _LETTERS = 38, 24  # pixels of a row, and letters in a line of its name
 
 def not_explained(runs: Runs) -> str | None:
     """Why there is nothing to draw; None if `minrl explain` has run."""
-    return None if explanation_file(runs) else f"it needs `minrl explain {runs.sweep}`"
+    return None if find_explanation_file(runs) else f"it needs `minrl explain {runs.sweep}`"
 
 
 def updates(runs: Runs) -> Drawing:
-    file = explanation_file(runs)
+    file = find_explanation_file(runs)
     assert file is not None
     return updates_drawing(read_explanation(file))
 
@@ -67,9 +67,9 @@ def updates_drawing(explanation: Explanation) -> Drawing:
     data = explanation.table[explanation.table["quantity"].isin(list(_PANELS))]
     for column, (quantity, (_, unit)) in enumerate(_PANELS.items(), start=1):
         for kind, rows in data[data["quantity"] == quantity].groupby("kind", sort=False):
-            if kind != ALL:
+            if kind != ALL_RESPONSES:
                 figure.add_trace(_bars(rows, str(kind), kind_styles[str(kind)]), 1, column)
-        figure.add_trace(_marks(data[(data["quantity"] == quantity) & (data["kind"] == ALL)]), 1, column)
+        figure.add_trace(_marks(data[(data["quantity"] == quantity) & (data["kind"] == ALL_RESPONSES)]), 1, column)
         figure.update_xaxes(title_text=unit, zeroline=True, zerolinecolor=INK, row=1, col=column)
     figure.update_layout(barmode="relative", bargap=0.3)
     variant_styles = looks(list(variants))
@@ -82,7 +82,7 @@ def updates_drawing(explanation: Explanation) -> Drawing:
     figure.update_yaxes(
         tickvals=list(range(len(names))), ticktext=names, range=[len(names) - 0.5, -0.5], showgrid=False
     )
-    add_legend(figure, kind_styles | {ALL: _TOTAL}, areas=True)
+    add_legend(figure, kind_styles | {ALL_RESPONSES: _TOTAL}, areas=True)
     return Drawing("updates", figure, data.reset_index(drop=True))
 
 
@@ -104,4 +104,6 @@ def _bars(rows: pd.DataFrame, kind: str, style: Look) -> Spec:
 def _marks(rows: pd.DataFrame) -> Spec:
     error = {"array": 100 * rows["half_width"], "color": INK, "thickness": 1.5, "width": 3}
     marker = {"color": INK, "size": 8, "symbol": "square", "line": {"color": "white", "width": 1}}
-    return scatter(**_places(rows), mode="markers", marker=marker, error_x=error, name=_TOTAL.name, legendgroup=ALL)
+    return scatter(
+        **_places(rows), mode="markers", marker=marker, error_x=error, name=_TOTAL.name, legendgroup=ALL_RESPONSES
+    )

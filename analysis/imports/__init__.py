@@ -24,12 +24,16 @@ import numpy.typing as npt
 
 from minrl.analysis.runs.stores.points import Floats, Ints
 
-Column = tuple[str, Ints, Ints, Floats]  # many values of a metric: its name, their positions in the log, steps, values
-Series = tuple[Ints, Floats]  # steps [n], sorted and without duplicates, and their values [n]
-Progress = Callable[[int, int], None]  # arguments: files read so far, files to read
+MetricChunk = tuple[
+    str, Ints, Ints, Floats
+]  # many values of a metric: its name, their positions in the log, steps, values
+StepSeries = tuple[Ints, Floats]  # steps [n], sorted and without duplicates, and their values [n]
+FileProgress = Callable[[int, int], None]  # arguments: files read so far, files to read
 
 # Metrics of training that turn NaN only if it has broken down.
-VITAL = re.compile(r"((train|actor|policy|optim)[/_])?((pg_|policy_)?loss|grad_norm|entropy|kl|reward)", re.IGNORECASE)
+DIVERGENCE_METRIC = re.compile(
+    r"((train|actor|policy|optim)[/_])?((pg_|policy_)?loss|grad_norm|entropy|kl|reward)", re.IGNORECASE
+)
 
 
 @dataclass(frozen=True)
@@ -49,7 +53,7 @@ class LoggedRun:
     name: str
     source: str
     settings: dict[str, str]
-    metrics: dict[str, Series]
+    metrics: dict[str, StepSeries]
     started_ms: int = 0
     repeated: int = 0
     tags: Mapping[str, str] = field(default_factory=dict)
@@ -70,7 +74,7 @@ class LoggedRun:
         return max((int(steps[-1]) for steps, _ in self.metrics.values()), default=0)
 
 
-class Log:
+class MetricCollector:
     """Collects the values of one run in the order in which they were logged.
 
     Rows with the same names are stored together and converted to numbers at once, because a thousand runs have millions
@@ -82,7 +86,7 @@ class Log:
         self._columns: dict[str, list[tuple[Ints, Ints, Floats]]] = {}
         self._count = 0
 
-    def add_columns(self, columns: Iterable[Column]) -> None:
+    def add_columns(self, columns: Iterable[MetricChunk]) -> None:
         """Adds many values at once. Their positions give the order in which they were logged."""
         offset = self._count
         for key, positions, steps, values in columns:
@@ -105,27 +109,29 @@ class Log:
         rows.append(values)
         self._count += 1
 
-    def build_metrics(self) -> tuple[dict[str, Series], int]:
+    def build_metrics(self) -> tuple[dict[str, StepSeries], int]:
         """The metrics, and the number of steps that were logged more than once."""
         by_metric = {name: list(chunks) for name, chunks in self._columns.items()}
         for names, (position_list, steps, values) in self._rows.items():
             positions, step_array = np.array(position_list), np.array(steps)
-            for name, column in zip(names, _as_columns(values), strict=True):
+            for name, column in zip(names, _rows_to_float_columns(values), strict=True):
                 by_metric.setdefault(name, []).append((positions, step_array, column))
-        return ordered({name: _in_order(chunks) for name, chunks in by_metric.items()}, is_log=True)
+        return sort_and_deduplicate(
+            {name: _merge_in_log_order(chunks) for name, chunks in by_metric.items()}, is_log=True
+        )
 
 
-def _as_columns(rows: list[list[Any]]) -> Iterable[Floats]:
+def _rows_to_float_columns(rows: list[list[Any]]) -> Iterable[Floats]:
     """Converts rows [rows, names] to one column of numbers per name, with NaN for other values."""
     if all(type(value) in (float, int) for value in rows[0]):
         try:
             return np.array(rows, np.float64).T.copy()
         except (TypeError, ValueError, OverflowError):  # another row contains text or a list
             pass
-    return np.array([[_number(value) for value in row] for row in rows], np.float64).T.copy()
+    return np.array([[_float_or_nan(value) for value in row] for row in rows], np.float64).T.copy()
 
 
-def _number(value: object) -> float:
+def _float_or_nan(value: object) -> float:
     if isinstance(value, bool) or not isinstance(value, int | float | str | Decimal):
         return np.nan
     try:
@@ -134,7 +140,7 @@ def _number(value: object) -> float:
         return np.nan
 
 
-def _in_order(parts: list[tuple[Ints, Ints, Floats]]) -> Series:
+def _merge_in_log_order(parts: list[tuple[Ints, Ints, Floats]]) -> StepSeries:
     """The steps and values of one metric in the order in which they were logged, from rows of several kinds."""
     if len(parts) == 1:
         return parts[0][1:]
@@ -143,26 +149,30 @@ def _in_order(parts: list[tuple[Ints, Ints, Floats]]) -> Series:
     return steps[order], values[order]
 
 
-def ordered(logged: Mapping[str, Series], is_log: bool = False) -> tuple[dict[str, Series], int]:
-    """Sorts every metric by step with one value for each (`one_per_step`), removes NaN, and counts repeated steps.
+def sort_and_deduplicate(logged: Mapping[str, StepSeries], is_log: bool = False) -> tuple[dict[str, StepSeries], int]:
+    """Sorts every metric by step with one value for each (`deduplicate_steps`), removes NaN, and counts repeated steps.
 
-    is_log: NaN is a logged value, not an empty cell. If a `VITAL` metric is NaN from some step to the end, its first
-    NaN stays, so that `endings.mark_diverged_runs` can mark the run as diverged.
+    is_log: NaN is a logged value, not an empty cell. If a `DIVERGENCE_METRIC` metric is NaN from some step to the end,
+    its first NaN stays, so that `endings.mark_diverged_runs` can mark the run as diverged.
     """
-    metrics: dict[str, Series] = {}
+    metrics: dict[str, StepSeries] = {}
     repeated = 0
     for key, (logged_steps, values) in logged.items():
         steps = np.asarray(logged_steps, np.int64)
         is_kept = ~np.isnan(values)
         if not is_kept.all():
-            if is_log and VITAL.fullmatch(key) and (nan_index := _turned_nan(key, steps, is_kept)) is not None:
+            if (
+                is_log
+                and DIVERGENCE_METRIC.fullmatch(key)
+                and (nan_index := _find_trailing_nan_start(key, steps, is_kept)) is not None
+            ):
                 is_kept[nan_index] = True
             steps, values = steps[is_kept], values[is_kept]
         if not len(steps):
             continue
         if (np.diff(steps) <= 0).any():
             logged_count = len(steps)
-            steps, values = one_per_step(steps, values)
+            steps, values = deduplicate_steps(steps, values)
             repeated = max(repeated, logged_count - len(steps))
         metrics[key] = steps, values
     return metrics, repeated
@@ -173,7 +183,7 @@ def has_several_per_step(steps: Ints) -> bool:
     return int((np.diff(steps) == 0).sum()) > min(2, len(steps) // 4)
 
 
-def one_per_step(steps: Ints, values: Floats) -> Series:
+def deduplicate_steps(steps: Ints, values: Floats) -> StepSeries:
     """Keeps one value per step. Consecutive values of a step give their mean; a counter that goes back is a resume.
 
     After a resume the later values count, and the run ends where its last attempt has ended. A single value for
@@ -191,7 +201,7 @@ def one_per_step(steps: Ints, values: Floats) -> Series:
     return steps[last], values[last]
 
 
-def _turned_nan(key: str, steps: Ints, has_number: npt.NDArray[np.bool_]) -> int | None:
+def _find_trailing_nan_start(key: str, steps: Ints, has_number: npt.NDArray[np.bool_]) -> int | None:
     """The position from which a metric is NaN until the end. None if it has recovered from an equally long gap."""
     with_number = np.unique(steps[has_number])
     gap_lengths = np.bincount(

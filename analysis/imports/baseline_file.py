@@ -8,21 +8,21 @@ from pathlib import Path
 from minrl.core.encodings import encoding_of
 from minrl.core.errors import ConfigError
 
-VERSION = 1
-DESCRIBED = ("model", "task")  # columns of the run table that the file stores once for all runs
+BASELINE_VERSION = 1
+BASELINE_SETUP_COLUMNS = ("model", "task")  # columns of the run table that the file stores once for all runs
 
-FORMAT = "minrl-baseline"
-_START = 4096  # bytes of a file in which the name of the format must be
+BASELINE_FORMAT = "minrl-baseline"
+_HEAD_BYTES = 4096  # bytes of a file in which the name of the format must be
 
 
-def is_baseline(path: Path) -> bool:
+def has_baseline_format(path: Path) -> bool:
     """Whether the file was written by `--save-baseline`. It may have any encoding."""
     if path.suffix.lower() != ".json" or not path.is_file():
         return False
     try:
         with path.open("rb") as file:
-            start = file.read(_START)
+            start = file.read(_HEAD_BYTES)
         text = start.decode(encoding_of(start), errors="ignore")
     except (OSError, ConfigError):
         return False  # the readers of other files report the cause
-    return re.search(rf'"format"\s*:\s*"{FORMAT}"', text) is not None
+    return re.search(rf'"format"\s*:\s*"{BASELINE_FORMAT}"', text) is not None

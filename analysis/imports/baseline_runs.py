@@ -12,8 +12,8 @@ import numpy as np
 import pandas as pd
 
 from minrl.analysis.imports import LoggedRun
-from minrl.analysis.imports.baseline_file import DESCRIBED, VERSION
-from minrl.analysis.imports.study import StudyCell, as_study
+from minrl.analysis.imports.baseline_file import BASELINE_SETUP_COLUMNS, BASELINE_VERSION
+from minrl.analysis.imports.study import StudyCell, build_imported_study
 from minrl.analysis.runs import Runs
 from minrl.analysis.runs.replicates import BASE_SEED
 from minrl.core.encodings import decoded
@@ -24,30 +24,30 @@ def read_baseline(path: Path) -> Runs:
     """The stored runs. Raises `ConfigError` if the file is corrupted, or of a newer release."""
     try:
         content = json.loads(decoded(path.read_bytes()))
-        if content["version"] > VERSION:
+        if content["version"] > BASELINE_VERSION:
             raise ConfigError(f"{path} was written by a newer release of minrl: upgrade minrl to use it")
         has_bases = len({run.get("base_seed") for run in content["runs"]}) > 1
-        cells = [_cell(path, number, run, has_bases) for number, run in enumerate(content["runs"])]
+        cells = [_parse_baseline_run(path, number, run, has_bases) for number, run in enumerate(content["runs"])]
         if not cells or len({cell.run_id for cell in cells}) < len(cells):
             raise ValueError("it has no run, or a seed twice")
         names = dict(content["names"])
-        setup = {name: content.get(name) for name in DESCRIBED}
+        setup = {name: content.get(name) for name in BASELINE_SETUP_COLUMNS}
         plan: dict[str, Any] = {"benchmarks": dict(content["benchmarks"]), "names": names}
         plan |= {"study_files": list(content.get("study_files", ())), "main": str(content.get("main", ""))}
         plan["stated"] = {
             key: {"unit": str(metric["unit"]), "better": int(metric["better"])}
             for key, metric in content.get("stated", {}).items()
         }
-        plan |= _read_evidence(content, [cell.run_id for cell in cells])
+        plan |= _read_check_metadata(content, [cell.run_id for cell in cells])
     except (ValueError, TypeError, KeyError, AttributeError, OverflowError, RecursionError) as error:
         cause = f"{error} is missing" if isinstance(error, KeyError) else str(error)
         raise ConfigError(f"the baseline {path} is corrupted ({cause}): restore it, or save it again") from error
-    runs = as_study(f"{path.stem}@baseline", cells, (), {}, plan).runs()
+    runs = build_imported_study(f"{path.stem}@baseline", cells, (), {}, plan).runs()
     table = runs.runs.assign(**{name: pd.array([text] * len(cells), dtype="string") for name, text in setup.items()})
     return replace(runs, runs=table)
 
 
-def _read_evidence(content: Mapping[str, Any], run_ids: Sequence[str]) -> dict[str, Any]:
+def _read_check_metadata(content: Mapping[str, Any], run_ids: Sequence[str]) -> dict[str, Any]:
     """The entries of the plan that the conditions of a comparison read. Files of earlier releases lack some."""
     runs = dict(zip(run_ids, content["runs"], strict=True))
     id_records = content.get("problem_ids", {})
@@ -59,7 +59,7 @@ def _read_evidence(content: Mapping[str, Any], run_ids: Sequence[str]) -> dict[s
         "averaged": [run_id for run_id, run in runs.items() if run.get("averaged")],
         "only_benchmark": str(content.get("only_benchmark", "")),
         "had_training_logs": bool(content.get("had_training_logs")),
-        "problem_sets": {run_id: _problem_sets(run) for run_id, run in runs.items()},
+        "problem_sets": {run_id: _read_problem_sets(run) for run_id, run in runs.items()},
         "problem_ids": {
             name: sorted(listed_ids[name] ^ (listed_ids[record["like"]] if "like" in record else set()))
             for name, record in id_records.items()
@@ -71,13 +71,13 @@ def _read_settings(stored: Mapping[str, Any]) -> dict[str, str]:
     return {str(name): str(value) for name, value in stored.get("settings", {}).items()}
 
 
-def _problem_sets(stored: Mapping[str, Any]) -> dict[str, dict[str, list[int]]]:
+def _read_problem_sets(stored: Mapping[str, Any]) -> dict[str, dict[str, list[int]]]:
     """The steps of each set of problems, by metric. Files of earlier releases have none."""
     curves = {key: curve["problems"] for key, curve in stored["metrics"].items() if "problems" in curve}
     return {key: {str(name): list(map(int, steps)) for name, steps in sets.items()} for key, sets in curves.items()}
 
 
-def _cell(path: Path, number: int, stored: Mapping[str, Any], has_bases: bool) -> StudyCell:
+def _parse_baseline_run(path: Path, number: int, stored: Mapping[str, Any], has_bases: bool) -> StudyCell:
     metrics = {}
     for key, curve in stored["metrics"].items():
         steps = np.array(curve["steps"], dtype=np.int64)

@@ -7,20 +7,33 @@ import unicodedata
 from collections import Counter
 from collections.abc import Callable, Collection, Iterable, Sequence
 
-from minrl.analysis.imports.groups import lists_by_key
-from minrl.analysis.imports.words import GENERIC, words_of
+from minrl.analysis.imports.groups import group_into_lists
+from minrl.analysis.imports.words import GENERIC_WORDS, split_words
 from minrl.core.tables import name_key
 from minrl.core.terminal import escape_all
 from minrl.core.values import few, kept_as_text, only_spelling, written
 
-_RESERVED = ("model", "task", "state", "scale", "seed", "step", "key", "value", "point", "sweep", "variant", "hardware")
+_RESERVED_COLUMNS = (
+    "model",
+    "task",
+    "state",
+    "scale",
+    "seed",
+    "step",
+    "key",
+    "value",
+    "point",
+    "sweep",
+    "variant",
+    "hardware",
+)
 
-RunNames = Sequence[tuple[str, int | None]]  # the variant and seed of each run
+VariantsAndSeeds = Sequence[tuple[str, int | None]]  # the variant and seed of each run
 
 
-def spellings(runs: RunNames) -> tuple[dict[str, str], list[str]]:
+def unify_variant_spellings(runs: VariantsAndSeeds) -> tuple[dict[str, str], list[str]]:
     """The most frequent spelling for each other one, such as ``grpo`` for ``GRPO``, and warnings on similar names."""
-    merged = {other: names[0] for names in _similar_names(runs, _spelling) for other in names[1:]}
+    merged = {other: names[0] for names in _group_similar_names(runs, _fold_case_and_spaces) for other in names[1:]}
     warnings = [
         f"{other!r} counts as {name!r}, because they differ only in case or spaces: rename it if it is another variant"
         for other, name in merged.items()
@@ -30,81 +43,84 @@ def spellings(runs: RunNames) -> tuple[dict[str, str], list[str]]:
     ]
     return merged, warnings + [
         f"{few(list(map(repr, names)), 4)} count as different variants: use one spelling if they are the same"
-        for names in _similar_names(respelled, lambda name: name_key(name).rstrip(".,;"))
+        for names in _group_similar_names(respelled, lambda name: name_key(name).rstrip(".,;"))
     ]
 
 
-def core_words(name: str) -> tuple[str, ...]:
+def list_non_generic_words(name: str) -> tuple[str, ...]:
     """The words of a name that can tell runs apart."""
-    return tuple(word for word in words_of(name) if word not in GENERIC)
+    return tuple(word for word in split_words(name) if word not in GENERIC_WORDS)
 
 
-def shared_words(names: Iterable[str]) -> frozenset[str]:
+def find_shared_words(names: Iterable[str]) -> frozenset[str]:
     """The words that all of several names have, such as the model."""
-    words = [set(core_words(name)) for name in set(names)]
+    words = [set(list_non_generic_words(name)) for name in set(names)]
     return frozenset(set.intersection(*words)) if len(words) > 1 else frozenset()
 
 
-def distinct_words(name: str, shared: Collection[str]) -> str:
+def strip_shared_words(name: str, shared: Collection[str]) -> str:
     """The name without shared words and separators: ``grpo`` for ``qwen_grpo_results`` if all have ``qwen``."""
-    return " ".join(word for word in core_words(name) if word not in shared)
+    return " ".join(word for word in list_non_generic_words(name) if word not in shared)
 
 
-def label_of(name: str) -> str:
+def sanitize_label(name: str) -> str:
     """The name as it is written, with accents in one form (NFC) and control characters escaped."""
     return escape_all(unicodedata.normalize("NFC", name).strip()) or "unnamed"
 
 
-def variant_named(name: str, variants: Collection[str]) -> str:
+def resolve_variant_name(name: str, variants: Collection[str]) -> str:
     """The variant that a user means by this name; `name` itself if none fits, or several do."""
     if name in variants:
         return name
-    shared = shared_words(variants)
+    shared = find_shared_words(variants)
 
     def by_words(text: str) -> object:
-        return distinct_words(text, shared) or core_words(text) or text
+        return strip_shared_words(text, shared) or list_non_generic_words(text) or text
 
-    for normalize in (label_of, _spelling, _former_label, by_words):
-        if len(matching := [variant for variant in variants if normalize(variant) == normalize(label_of(name))]) == 1:
+    for normalize in (sanitize_label, _fold_case_and_spaces, _to_legacy_label, by_words):
+        if (
+            len(matching := [variant for variant in variants if normalize(variant) == normalize(sanitize_label(name))])
+            == 1
+        ):
             return matching[0]
     folder = name.rpartition("/")[0]  # earlier releases kept the name of the file
     return folder if folder in variants else name
 
 
-def _former_label(name: str) -> str:
+def _to_legacy_label(name: str) -> str:
     """The label that earlier releases made of a name. Scripts and imported studies may still have it."""
     return re.sub(r"[^\w .,+=()%/:#-]+", "_", name).lstrip("=@. ")[:80].rstrip()
 
 
-def axis_values(texts: Iterable[str]) -> dict[str, str]:
+def normalize_axis_values(texts: Iterable[str]) -> dict[str, str]:
     """The value of an axis for each text. Equal numbers get one spelling; ``1.10`` and ``0042`` stay text."""
     first_spellings: dict[str, str] = {}
-    labels = {text: label_of(text) for text in texts}
+    labels = {text: sanitize_label(text) for text in texts}
     return {
         text: first_spellings.setdefault(written(label), label) if only_spelling(label) else kept_as_text(label)
         for text, label in labels.items()
     }
 
 
-def _spelling(name: str) -> str:
+def _fold_case_and_spaces(name: str) -> str:
     return " ".join(name.lower().split())
 
 
-def _similar_names(runs: RunNames, key: Callable[[str], str]) -> list[list[str]]:
+def _group_similar_names(runs: VariantsAndSeeds, key: Callable[[str], str]) -> list[list[str]]:
     """Groups of names with the same key, the most frequent first.
 
     A group in which two names have the same seed is left out: its names are meant to differ.
     """
-    groups = lists_by_key((key(name), (name, seed)) for name, seed in runs)
+    groups = group_into_lists((key(name), (name, seed)) for name, seed in runs)
     distinct = [group for group in groups.values() if len(set(group)) == len({seed for _, seed in group})]
     counted = [Counter(name for name, _ in group) for group in distinct]
     return [[name for name, _ in names.most_common()] for names in counted if len(names) > 1]
 
 
-def axis_name(column: str) -> str:
+def to_unreserved_axis_name(column: str) -> str:
     """Renames a column whose name the run table already uses: ``model`` becomes ``model_name``."""
     if column == "model.path":
         return "model_name"
-    if column in _RESERVED:
+    if column in _RESERVED_COLUMNS:
         return f"{column}_name"
     return column

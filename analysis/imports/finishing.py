@@ -9,14 +9,21 @@ from typing import Any
 
 import numpy as np
 
-from minrl.analysis.imports import LoggedRun, Series
-from minrl.analysis.imports.checks import run_list, warnings_of
-from minrl.analysis.imports.endings import reported_state, with_states
-from minrl.analysis.imports.groups import sets_by_key
-from minrl.analysis.imports.pieces import NO_STEP, Note
-from minrl.analysis.imports.scores import ByStep, Scores, agree, matching_scores, values_by_step, with_shared_ids
+from minrl.analysis.imports import LoggedRun, StepSeries
+from minrl.analysis.imports.checks import check_imported_runs, format_run_list
+from minrl.analysis.imports.endings import assign_run_states, find_reported_failure
+from minrl.analysis.imports.groups import group_into_sets
+from minrl.analysis.imports.pieces import PLACEHOLDER_STEP, ImportNote
+from minrl.analysis.imports.scores import (
+    LoggedProblemScores,
+    ScoresByStep,
+    align_problem_ids,
+    equal_up_to_rounding,
+    select_scores_matching_means,
+    values_by_step,
+)
 from minrl.analysis.imports.study import StudyCell
-from minrl.analysis.imports.words import is_result
+from minrl.analysis.imports.words import is_result_metric
 from minrl.analysis.measures.evaluation_words import (
     counts_problems,
     counts_training,
@@ -27,7 +34,7 @@ from minrl.analysis.measures.histories import NEARLY
 
 
 @dataclass
-class Joined:
+class JoinedRun:
     """A run after detection or a study file has collected all its values.
 
     run: the curves. finals: the values without a step.
@@ -41,7 +48,7 @@ class Joined:
     run: LoggedRun
     finals: dict[str, float] = field(default_factory=dict)
     problems: dict[str, frozenset[str]] = field(default_factory=dict)
-    scores: dict[str, ByStep] = field(default_factory=dict)
+    scores: dict[str, ScoresByStep] = field(default_factory=dict)
     is_numbered: bool = False
 
     @property
@@ -53,18 +60,18 @@ class Joined:
         return {*self.run.metrics, *self.finals}
 
 
-def cells_of(
-    runs: Sequence[Joined], reference: str | None, notes: list[Note], study_warnings: list[str]
+def finalize_runs(
+    runs: Sequence[JoinedRun], reference: str | None, notes: list[ImportNote], study_warnings: list[str]
 ) -> list[StudyCell]:
     """Gives each run its seed and state, and each value a step. Appends to `notes` and `study_warnings`.
 
     reference: the variant whose one result applies to every seed and step, such as the untrained model.
     """
-    _place_finals(runs, reference, notes)
-    return with_states(_with_seeds(runs, reference, notes, study_warnings))
+    _assign_steps_to_finals(runs, reference, notes)
+    return assign_run_states(_assign_seeds(runs, reference, notes, study_warnings))
 
 
-def evidence_of(
+def run_import_checks(
     cells: Sequence[StudyCell], is_cut: bool, is_described: bool = False
 ) -> tuple[dict[str, Any], list[str], list[str]]:
     """Runs the checks. Returns entries for the study's plan, the settings for the run table, and import warnings.
@@ -73,27 +80,30 @@ def evidence_of(
     is_described: a study file was read. It keeps numbers such as the count of problems as settings, while detection
     makes them metrics.
     """
-    study_warnings, import_warnings, settings = warnings_of(cells)
-    evidence = {"reported": _reported_failures(cells, is_cut), "evaluations": _evaluation_settings(cells, is_described)}
+    study_warnings, import_warnings, settings = check_imported_runs(cells)
+    evidence = {
+        "reported": _collect_reported_failures(cells, is_cut),
+        "evaluations": _collect_evaluation_settings(cells, is_described),
+    }
     plan = {"warnings": study_warnings, **{key: value for key, value in evidence.items() if value}}
-    return plan, settings, [*_ended_badly(cells), *import_warnings]
+    return plan, settings, [*_describe_failed_runs(cells), *import_warnings]
 
 
-def _reported_failures(cells: Sequence[StudyCell], is_cut: bool) -> dict[str, str]:
+def _collect_reported_failures(cells: Sequence[StudyCell], is_cut: bool) -> dict[str, str]:
     """By run_id, the status of runs that look complete, but are marked as failed or ended before `max_steps`."""
     by_run = {}
     for cell in cells:
         if cell.state == "done":
             planned = cell.run.settings.get("max_steps", "")
             is_short = cell.run.has_curves and planned.isdecimal() and cell.run.last_step < NEARLY * int(planned)
-            if word := reported_state(cell):
+            if word := find_reported_failure(cell):
                 by_run[cell.run_id] = word
             elif is_short and not is_cut:
                 by_run[cell.run_id] = "unfinished"
     return by_run
 
 
-def _evaluation_settings(cells: Sequence[StudyCell], with_numbers: bool) -> dict[str, dict[str, str]]:
+def _collect_evaluation_settings(cells: Sequence[StudyCell], with_numbers: bool) -> dict[str, dict[str, str]]:
     """By run_id, the settings that show whether runs are comparable, such as the number of shots.
 
     The run table cannot provide them, because it only has settings with one value in each variant.
@@ -111,28 +121,28 @@ def _evaluation_settings(cells: Sequence[StudyCell], with_numbers: bool) -> dict
     return {run: settings for run, settings in by_run.items() if settings}
 
 
-def _place_finals(runs: Sequence[Joined], reference: str | None, notes: list[Note]) -> None:
+def _assign_steps_to_finals(runs: Sequence[JoinedRun], reference: str | None, notes: list[ImportNote]) -> None:
     """Puts values without a step at the end of their run. Those of the reference apply to every step."""
     others = [entry for entry in runs if entry.variant != reference]
-    max_step = max((entry.run.last_step for entry in others), default=0) or NO_STEP
+    max_step = max((entry.run.last_step for entry in others), default=0) or PLACEHOLDER_STEP
     differing = {
         key
         for entry in others
         for key, final in entry.finals.items()
-        if key in entry.run.metrics and not agree(final, entry.run.metrics[key][1][-1])
+        if key in entry.run.metrics and not equal_up_to_rounding(final, entry.run.metrics[key][1][-1])
     }
     for entry in others:
         last, metrics = entry.run.last_step or max_step, dict(entry.run.metrics)
         for key, value in entry.finals.items():
             if key not in metrics or key in differing:  # otherwise every run repeats the end of its curve
-                metrics[key] = _with_final(metrics.get(key), value, last, notes)
+                metrics[key] = _append_final_value(metrics.get(key), value, last, notes)
         entry.run = replace(entry.run, metrics=metrics)
     for entry in runs:
         if entry.variant == reference:
             _repeat_at_all_steps(entry, [other.run for other in others], max_step)
 
 
-def _repeat_at_all_steps(reference: Joined, others: Sequence[LoggedRun], max_step: int) -> None:
+def _repeat_at_all_steps(reference: JoinedRun, others: Sequence[LoggedRun], max_step: int) -> None:
     """Gives the reference its last value of each metric at all steps at which other runs have that metric."""
     last_values = {key: float(values[-1]) for key, (_, values) in reference.run.metrics.items()} | reference.finals
     metrics = {}
@@ -145,44 +155,48 @@ def _repeat_at_all_steps(reference: Joined, others: Sequence[LoggedRun], max_ste
     reference.scores = {key: {None: by_step.get(None) or list(by_step.values())[-1]} for key, by_step in scores.items()}
 
 
-def _with_final(curve: Series | None, value: float, last: int, notes: list[Note]) -> Series:
+def _append_final_value(curve: StepSeries | None, value: float, last: int, notes: list[ImportNote]) -> StepSeries:
     if curve is None:
         return np.array([last]), np.array([value])
     steps, values = curve
     if last <= steps[-1]:
         last = int(steps[-1] + (steps[-1] - steps[-2] if len(steps) > 1 else 1))
-        notes.append(Note("a final evaluation without a step counts as the next one after the last numbered one"))
+        notes.append(ImportNote("a final evaluation without a step counts as the next one after the last numbered one"))
     return np.append(steps, last), np.append(values, value)
 
 
-def _with_seeds(
-    runs: Sequence[Joined], reference: str | None, notes: list[Note], study_warnings: list[str]
+def _assign_seeds(
+    runs: Sequence[JoinedRun], reference: str | None, notes: list[ImportNote], study_warnings: list[str]
 ) -> list[StudyCell]:
     """Gives every run a seed, because comparisons pair runs by it. The reference gets a copy for each."""
-    by_variant = sets_by_key((entry.variant, entry.seed) for entry in runs)
+    by_variant = group_into_sets((entry.variant, entry.seed) for entry in runs)
     study_seeds = sorted({entry.seed for entry in runs if entry.seed is not None and entry.variant != reference})
     are_single = all(len(seeds) == 1 for seeds in by_variant.values())
     if are_single and len(study_seeds) > 1:
-        notes.append(Note("each variant has one run, with different seeds: these runs are compared"))
+        notes.append(ImportNote("each variant has one run, with different seeds: these runs are compared"))
         study_seeds = study_seeds[:1]
     if reference is not None and len(by_variant[reference]) == 1 < len(study_seeds):
         warning = f"{reference} has one result, which counts as exact: intervals show only how the others vary"
         study_warnings.append(warning)
     cells: list[StudyCell] = []
     metrics = [entry.run.metrics for entry in runs]
-    matching = [matching_scores(entry.run.metrics, entry.scores) for entry in runs]
-    scores = with_shared_ids(_with_summaries(metrics, matching))
+    matching = [select_scores_matching_means(entry.run.metrics, entry.scores) for entry in runs]
+    scores = align_problem_ids(_add_summary_metric_scores(metrics, matching))
     for entry, by_problem in zip(runs, scores, strict=True):
         run = replace(entry.run, settings={key: value for key, value in entry.run.settings.items() if value})
         is_reference = entry.variant == reference
         cell = StudyCell(run, entry.variant, 0, entry.axes, "done", is_reference, are_single, entry.problems)
-        seeds = _seeds_of(entry.seed, by_variant[entry.variant], study_seeds, is_reference, notes)
+        seeds = _choose_seeds_for_run(entry.seed, by_variant[entry.variant], study_seeds, is_reference, notes)
         cells += [replace(cell, seed=seed, has_seed=entry.has_seed, scores=by_problem) for seed in seeds]
     return cells
 
 
-def _seeds_of(
-    seed: int | None, variant_seeds: set[int | None], study_seeds: list[int], is_reference: bool, notes: list[Note]
+def _choose_seeds_for_run(
+    seed: int | None,
+    variant_seeds: set[int | None],
+    study_seeds: list[int],
+    is_reference: bool,
+    notes: list[ImportNote],
 ) -> list[int]:
     """The seeds for which a run counts. study_seeds: those of all runs except the reference."""
     if is_reference and len(variant_seeds) == 1:
@@ -191,21 +205,21 @@ def _seeds_of(
         return study_seeds[:1] or [0]
     if seed is None:
         seed = next(number for number in count() if number not in variant_seeds)
-        notes.append(Note(f"a run without a seed next to others with one gets the number {seed}"))
+        notes.append(ImportNote(f"a run without a seed next to others with one gets the number {seed}"))
     return [seed]
 
 
-def _ended_badly(cells: Sequence[StudyCell]) -> list[str]:
+def _describe_failed_runs(cells: Sequence[StudyCell]) -> list[str]:
     groups = {
         "diverged": [cell for cell in cells if cell.state == "diverged"],
         "without any value, counted as failed": [cell for cell in cells if not cell.run.metrics],
     }
-    return [f"{outcome}: {run_list(group)}" for outcome, group in groups.items() if group]
+    return [f"{outcome}: {format_run_list(group)}" for outcome, group in groups.items() if group]
 
 
-def _with_summaries(
-    metrics: Sequence[Mapping[str, Series]], scores: Sequence[Mapping[str, Mapping[int, Scores]]]
-) -> list[dict[str, Mapping[int, Scores]]]:
+def _add_summary_metric_scores(
+    metrics: Sequence[Mapping[str, StepSeries]], scores: Sequence[Mapping[str, Mapping[int, LoggedProblemScores]]]
+) -> list[dict[str, Mapping[int, LoggedProblemScores]]]:
     """Adds the scores of summaries with another name, such as ``accuracy`` next to the column ``correct``.
 
     Both arguments have an entry for each run. A summary must be the column's mean, or this in percent, wherever a run
@@ -213,21 +227,24 @@ def _with_summaries(
     """
     extended = [dict(run) for run in scores]
     columns = list(dict.fromkeys(key for run in scores for key in run))
-    for key in dict.fromkeys(key for run in metrics for key in run if columns and is_result(key)):
+    for key in dict.fromkeys(key for run in metrics for key in run if columns and is_result_metric(key)):
         logged = [values_by_step(run[key]) if key in run else {} for run in metrics]
         candidates = ((name, unit) for name in columns for unit in (1, 100) if name != key)
-        fitting = [(name, unit) for name, unit in candidates if _is_mean_of(logged, scores, name, unit)]
+        fitting = [(name, unit) for name, unit in candidates if _is_mean_of_column(logged, scores, name, unit)]
         if not fitting:
             continue
         for index, run in enumerate(scores):
-            if added := _scores_of_summary(run, key, logged[index], fitting):
+            if added := _find_scores_for_summary(run, key, logged[index], fitting):
                 extended[index][key] = {**run.get(key, {}), **added}
     return extended
 
 
-def _scores_of_summary(
-    run: Mapping[str, Mapping[int, Scores]], key: str, logged: Mapping[int, float], fitting: Sequence[tuple[str, int]]
-) -> dict[int, Scores]:
+def _find_scores_for_summary(
+    run: Mapping[str, Mapping[int, LoggedProblemScores]],
+    key: str,
+    logged: Mapping[int, float],
+    fitting: Sequence[tuple[str, int]],
+) -> dict[int, LoggedProblemScores]:
     """The scores for each step at which `key` has none. fitting: the columns and their units."""
     added = {}
     for step in logged.keys() - run.get(key, {}).keys():
@@ -240,8 +257,11 @@ def _scores_of_summary(
     return added
 
 
-def _is_mean_of(
-    logged: Sequence[Mapping[int, float]], scores: Sequence[Mapping[str, Mapping[int, Scores]]], name: str, unit: int
+def _is_mean_of_column(
+    logged: Sequence[Mapping[int, float]],
+    scores: Sequence[Mapping[str, Mapping[int, LoggedProblemScores]]],
+    name: str,
+    unit: int,
 ) -> bool:
     """Whether the logged summary is the mean of the column `name` times `unit`, wherever a run has both.
 
@@ -254,5 +274,5 @@ def _is_mean_of(
         for step, result in run.get(name, {}).items()
         if step in values
     ]
-    has_evidence = sum(result.mean not in (0, 1) for result, _ in pairs) >= (1 if is_result(name) else 2)
+    has_evidence = sum(result.mean not in (0, 1) for result, _ in pairs) >= (1 if is_result_metric(name) else 2)
     return has_evidence and all(result.match_logged_mean(value, unit) for result, value in pairs)

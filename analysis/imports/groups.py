@@ -18,7 +18,7 @@ Value = TypeVar("Value")
 Mask = npt.NDArray[np.bool_]
 
 
-def lists_by_key(pairs: Iterable[tuple[Key, Value]]) -> defaultdict[Key, list[Value]]:
+def group_into_lists(pairs: Iterable[tuple[Key, Value]]) -> defaultdict[Key, list[Value]]:
     """Groups the values by key, in the order in which keys appear. A missing key gives an empty list."""
     groups = defaultdict(list)
     for key, value in pairs:
@@ -26,11 +26,11 @@ def lists_by_key(pairs: Iterable[tuple[Key, Value]]) -> defaultdict[Key, list[Va
     return groups
 
 
-def sets_by_key(pairs: Iterable[tuple[Key, Value]]) -> defaultdict[Key, set[Value]]:
-    return defaultdict(set, {key: set(values) for key, values in lists_by_key(pairs).items()})
+def group_into_sets(pairs: Iterable[tuple[Key, Value]]) -> defaultdict[Key, set[Value]]:
+    return defaultdict(set, {key: set(values) for key, values in group_into_lists(pairs).items()})
 
 
-def shared_length(sequences: Iterable[Sequence[object]]) -> int:
+def common_prefix_length(sequences: Iterable[Sequence[object]]) -> int:
     """The number of first items that all sequences have in common: 2 for ``abc`` and ``abd``."""
     return sum(1 for _ in takewhile(lambda items: len(set(items)) == 1, zip(*sequences, strict=False)))
 
@@ -59,7 +59,7 @@ class TextColumn(NamedTuple):
         return TextColumn.from_codes(np.where(self.codes < 0, len(self.texts), self.codes), texts) if values else self
 
 
-def group_numbers(columns: Iterable[TextColumn], start: Ints) -> Ints:
+def compute_group_ids(columns: Iterable[TextColumn], start: Ints) -> Ints:
     """A group id from 0 for each row, [num_rows]. It is equal for rows that agree in `columns` and `start`."""
     groups = start
     for codes, texts in columns:
@@ -72,13 +72,13 @@ def positions_in_group(groups: Ints) -> Ints:
     return np.asarray(pd.Series(groups).groupby(groups).cumcount(), np.int64)
 
 
-def spans(*sorted_by: Ints) -> list[tuple[int, int]]:
+def find_constant_spans(*sorted_by: Ints) -> list[tuple[int, int]]:
     """The start and end of each stretch of rows that agree in all of these columns."""
     changes = np.flatnonzero(np.any([np.diff(column) != 0 for column in sorted_by], axis=0)) + 1
     return list(pairwise([0, *changes.tolist(), len(sorted_by[0])])) if len(sorted_by[0]) else []
 
 
-def rows_by(groups: Ints) -> list[Ints]:
+def split_indices_by_group(groups: Ints) -> list[Ints]:
     """The positions of the rows of each group, sorted by group."""
     order = np.argsort(groups, kind="stable")
-    return [order[start:end] for start, end in spans(groups[order])]
+    return [order[start:end] for start, end in find_constant_spans(groups[order])]

@@ -20,7 +20,7 @@ from dataclasses import replace
 import numpy as np
 
 from minrl.analysis.imports import LoggedRun
-from minrl.analysis.imports.groups import lists_by_key, sets_by_key
+from minrl.analysis.imports.groups import group_into_lists, group_into_sets
 from minrl.analysis.measures.headlines import Meaning, meaning
 from minrl.core import keys
 from minrl.core.values import few
@@ -85,8 +85,8 @@ _VERL_REWARD = "critic/rewards/mean"  # after the KL penalty
 # Settings and metrics that show that a trainer drops groups before it logs: tinker-cookbook, OpenRLHF and verl.
 _FILTER_SETTING = re.compile(r"(remove_constant_reward_groups|dynamic_filtering(_enable)?|filter_groups[./]enable)$")
 _FILTER_METRIC = re.compile(r"dynamic_filtering_pass_rate$|/filter_groups/")
-_OF_ALL_SAMPLES = ("reward/", "group/", "rollout/", "response_length/")
-_HELD_OUT = (  # the held-out set, and the number of responses per problem
+_UNFILTERED_PREFIXES = ("reward/", "group/", "rollout/", "response_length/")
+_HELD_OUT_PATTERNS = (  # the held-out set, and the number of responses per problem
     _VERL_ACC,
     _CORE_REWARD,
     _TEST_SCORE,
@@ -96,15 +96,17 @@ _HELD_OUT = (  # the held-out set, and the number of responses per problem
     re.compile(r"eval/(?P<set>[^/]+)/(?:effective/[^/]+/)?avg(?:@|_at_)(?P<k>\d+)"),  # prime-rl
     re.compile(r"(?:(?:eval|val|test|held_?out)[/_])?acc(?:uracy)?", re.IGNORECASE),  # a table or a script
 )
-_TRAINING = re.compile(r"train(?:ing)?[/_]acc(?:uracy)?")
-_FIRST_ENTROPIES = 1.5  # equal models whose first entropies differ by this factor probably average them differently
+_TRAINING_ACCURACY = re.compile(r"train(?:ing)?[/_]acc(?:uracy)?")
+_MAX_ENTROPY_RATIO = 1.5  # equal models whose first entropies differ by this factor probably average them differently
 
 
-def our_names(runs: Sequence[LoggedRun]) -> dict[str, str]:
+def map_to_minrl_metric_names(runs: Sequence[LoggedRun]) -> dict[str, str]:
     """minrl's name for each metric that has one. No two metrics of one run get the same name."""
-    meanings = {key: next(iter(names)) for key, names in _names_by_metric(runs).items() if len(names) == 1}
+    meanings = {key: next(iter(names)) for key, names in _collect_candidate_names(runs).items() if len(names) == 1}
     translated = {key: name for key, name in meanings.items() if name != key}
-    owners = sets_by_key((key, index) for index, layout in enumerate(_runs_by_layout(runs)) for key in layout)
+    owners = group_into_sets(
+        (key, index) for index, layout in enumerate(_group_runs_by_metric_names(runs)) for key in layout
+    )
     taken = defaultdict(set, {key: set(indices) for key, indices in owners.items() if key not in translated})
     names: dict[str, str] = {}
     for key, name in translated.items():
@@ -116,11 +118,11 @@ def our_names(runs: Sequence[LoggedRun]) -> dict[str, str]:
 
 def find_held_out_set(metric: str) -> str:
     """The held-out set in another tool's name of a metric, such as ``gsm8k``; "" if it names none."""
-    match = next(filter(None, (pattern.fullmatch(metric) for pattern in _HELD_OUT)), None)
+    match = next(filter(None, (pattern.fullmatch(metric) for pattern in _HELD_OUT_PATTERNS)), None)
     return (match.groupdict().get("set") or "") if match else ""
 
 
-def with_token_entropy(run: LoggedRun, arguments: Sequence[str]) -> LoggedRun:
+def add_per_token_entropy(run: LoggedRun, arguments: Sequence[str]) -> LoggedRun:
     """A run of verl with the `loss_agg_mode` of its command line, which its file logger leaves out.
 
     If `actor/entropy` is a sum over each response, the mean over tokens is added where it can be computed.
@@ -143,24 +145,24 @@ def with_token_entropy(run: LoggedRun, arguments: Sequence[str]) -> LoggedRun:
     return replace(run, metrics={**run.metrics, **per_token})
 
 
-def name_notes(runs: Sequence[LoggedRun]) -> list[str]:
+def list_metric_name_warnings(runs: Sequence[LoggedRun]) -> list[str]:
     """Warnings about metrics that may not mean what their names suggest, or not the same in all runs."""
-    names = our_names(runs)
+    names = map_to_minrl_metric_names(runs)
     notes = [
         f"{key} has different meanings in these runs, so it keeps its name: do not compare it between their trainers"
-        for key, meanings in _names_by_metric(runs).items()
-        if len(meanings) > 1 and not any(pattern.fullmatch(key) for pattern in _HELD_OUT)
+        for key, meanings in _collect_candidate_names(runs).items()
+        if len(meanings) > 1 and not any(pattern.fullmatch(key) for pattern in _HELD_OUT_PATTERNS)
     ]
-    notes += [*_entropy_notes(runs), *_reward_notes(runs, names)]
+    notes += [*_iter_entropy_warnings(runs), *_iter_reward_warnings(runs, names)]
     k3 = [key for key, name in names.items() if name == keys.ROLLOUT_KL_K3]
     if maybe_k1 := [run.name for run in runs for key in k3 if key in run.metrics and _may_be_k1(run, key)]:
         notes.append(f"kl is read as the estimator k3, but {few(maybe_k1, 3)} may log k1, as TRL's RLOO trainer does")
     return notes
 
 
-def _entropy_notes(runs: Sequence[LoggedRun]) -> Iterator[str]:
+def _iter_entropy_warnings(runs: Sequence[LoggedRun]) -> Iterator[str]:
     advice = "compare entropy only between runs with the same mode"
-    if modes := _other_aggregations(runs):
+    if modes := _list_non_token_aggregations(runs):
         yield f"verl averages actor/entropy by loss_agg_mode, which is {' or '.join(modes)} in some runs: {advice}"
     elif _first_entropies_differ(runs):
         yield f"actor/entropy differs from the first step on. verl averages it by loss_agg_mode: {advice}"
@@ -170,89 +172,99 @@ def _entropy_notes(runs: Sequence[LoggedRun]) -> Iterator[str]:
             yield "early verl logs actor/kl_loss of the last micro-batch only, so it is noisy"
 
 
-def _reward_notes(runs: Sequence[LoggedRun], names: Mapping[str, str]) -> Iterator[str]:
+def _iter_reward_warnings(runs: Sequence[LoggedRun], names: Mapping[str, str]) -> Iterator[str]:
     if rewards := [key for key, name in names.items() if keys.AVERAGE_AT in name and _is_mean_reward(runs, key)]:
         yield f"{few(rewards, 2)} is read as accuracy. It is the mean reward: check that rewards are 0 or 1"
     if scores := [key for key, name in names.items() if _VERL_ACC.fullmatch(key) and keys.AVERAGE_AT not in name]:
         yield f"{few(scores, 2)} is no accuracy: verl has copied the reward, which gives partial credit"
-    if filtered := filtered_results(runs):
+    if filtered := list_post_filter_results(runs):
         yield (
-            f"{few([run.name or run.source for run in runs if _is_filtered(run)], 3)} logged training metrics such as "
+            f"{few([run.name or run.source for run in runs if _uses_group_filter(run)], 3)} logged training metrics such as "
             f"{filtered[0]} after a filter dropped groups: compare held-out results instead"
         )
 
 
-def filtered_results(runs: Sequence[LoggedRun]) -> list[str]:
+def list_post_filter_results(runs: Sequence[LoggedRun]) -> list[str]:
     """The accuracies and rewards of training that some run has logged without the groups that its filter dropped."""
-    return sorted(key for key in _after_filter(runs) if Meaning.held_out_reward < meaning(key) < Meaning.unknown)
+    return sorted(
+        key for key in _list_post_filter_metrics(runs) if Meaning.held_out_reward < meaning(key) < Meaning.unknown
+    )
 
 
-def _after_filter(runs: Sequence[LoggedRun]) -> set[str]:
+def _list_post_filter_metrics(runs: Sequence[LoggedRun]) -> set[str]:
     """All metrics of the runs that drop groups."""
-    return {key for run in runs if _is_filtered(run) for key in run.metrics}
+    return {key for run in runs if _uses_group_filter(run) for key in run.metrics}
 
 
-def _is_filtered(run: LoggedRun) -> bool:
+def _uses_group_filter(run: LoggedRun) -> bool:
     is_set = any(text.lower() == "true" and _FILTER_SETTING.search(key) for key, text in run.settings.items())
     return is_set or any(map(_FILTER_METRIC.search, run.metrics))
 
 
-def _runs_by_layout(runs: Sequence[LoggedRun]) -> dict[tuple[str, ...], list[LoggedRun]]:
+def _group_runs_by_metric_names(runs: Sequence[LoggedRun]) -> dict[tuple[str, ...], list[LoggedRun]]:
     """Groups runs by their layout: the names of their metrics. Most runs of a study have the same layout."""
-    return lists_by_key((tuple(run.metrics), run) for run in runs)
+    return group_into_lists((tuple(run.metrics), run) for run in runs)
 
 
-def _names_by_metric(runs: Sequence[LoggedRun]) -> dict[str, set[str]]:
+def _collect_candidate_names(runs: Sequence[LoggedRun]) -> dict[str, set[str]]:
     """For each metric, minrl's names for it in all runs. A run without a translation adds the logged name."""
-    layouts = _runs_by_layout(runs)
-    filtered = _after_filter(runs)
-    shares, rewards = _shares_and_rewards(runs, {key for layout in layouts for key in layout})
-    held_out = _held_out(layouts, shares, rewards)
+    layouts = _group_runs_by_metric_names(runs)
+    filtered = _list_post_filter_metrics(runs)
+    shares, rewards = _split_accuracies_and_rewards(runs, {key for layout in layouts for key in layout})
+    held_out = _translate_held_out_metrics(layouts, shares, rewards)
     meanings: dict[str, set[str]] = defaultdict(set)
-    for layout, members, table in _translations(runs, layouts, filtered):
+    for layout, members, table in _iter_translation_tables(runs, layouts, filtered):
         for key in layout:
             plain = next((name for name in (key, key.removeprefix("train/"), key.lower()) if name in table), "")
             name = table.get(plain) or held_out[layout].get(key, key)
-            if _TRAINING.fullmatch(key) and key in shares:
+            if _TRAINING_ACCURACY.fullmatch(key) and key in shares:
                 name = keys.REWARD_ACCURACY
             elif plain == "actor/entropy_loss" and "actor/entropy" in layout:
                 continue  # later versions log it in addition
             elif plain in _CONDITIONS and not all(map(_CONDITIONS[plain], members)):
                 name = key
-            translated = {_kl_of(run, key) for run in members} if plain == "kl" else {name}
+            translated = {_translate_kl_name(run, key) for run in members} if plain == "kl" else {name}
             for minrl_name in translated:
-                meanings[key].add(key if key in filtered and minrl_name.startswith(_OF_ALL_SAMPLES) else minrl_name)
+                meanings[key].add(
+                    key if key in filtered and minrl_name.startswith(_UNFILTERED_PREFIXES) else minrl_name
+                )
     return meanings
 
 
-def _shares_and_rewards(runs: Sequence[LoggedRun], logged: Collection[str]) -> tuple[set[str], set[str]]:
+def _split_accuracies_and_rewards(runs: Sequence[LoggedRun], logged: Collection[str]) -> tuple[set[str], set[str]]:
     """Of the metrics with the name of an accuracy, the shares of correct responses and the mean rewards."""
-    results = {key for key in logged if any(pattern.fullmatch(key) for pattern in (*_HELD_OUT, _TRAINING))}
-    shares = {key for key in results if _is_share(runs, key)}
+    results = {
+        key for key in logged if any(pattern.fullmatch(key) for pattern in (*_HELD_OUT_PATTERNS, _TRAINING_ACCURACY))
+    }
+    shares = {key for key in results if _is_in_unit_interval(runs, key)}
     rewards = {key for key in results if _is_mean_reward(runs, key)}
     if rewards and any(map(_has_partial_rewards, runs)):
         shares -= rewards
     return shares, rewards
 
 
-def _translations(
+def _iter_translation_tables(
     runs: Sequence[LoggedRun], layouts: Mapping[tuple[str, ...], list[LoggedRun]], filtered: Collection[str]
 ) -> Iterator[tuple[tuple[str, ...], list[LoggedRun], dict[str, str]]]:
-    """Each layout with its runs, and with the names of its tool. filtered: from `_after_filter`."""
+    """Each layout with its runs, and with the names of its tool. filtered: from `_list_post_filter_metrics`."""
     tools = [
         next((table for marker, table in _TOOLS if any(map(marker.fullmatch, layout))), None) for layout in layouts
     ]
     default_table = next((table for _, table in _TOOLS if table in tools), _TRL)
-    is_by_token = not _other_aggregations(runs) and "actor/entropy" not in filtered
+    is_by_token = not _list_non_token_aggregations(runs) and "actor/entropy" not in filtered
     verl_reward = _VERL_SCORE if any(map(_has_kl_penalty, runs)) else _VERL_REWARD
     for (layout, members), tool in zip(layouts.items(), tools, strict=True):
-        table = {**(tool or {**_TRL, **default_table}), **_agent_names(members), verl_reward: keys.REWARD_MEAN}
+        table = {
+            **(tool or {**_TRL, **default_table}),
+            **_translate_agent_metrics(members),
+            verl_reward: keys.REWARD_MEAN,
+        }
         if "actor/entropy" in table and not is_by_token:
             table["actor/entropy"] = keys.TRAINED_ENTROPY
         yield layout, members, table
 
 
-def _agent_names(runs: Sequence[LoggedRun]) -> dict[str, str]:
+def _translate_agent_metrics(runs: Sequence[LoggedRun]) -> dict[str, str]:
     """The names for runs of prime-rl with equal metrics, if they have one agent."""
     agents = [match[1] for match in map(_AGENT_REWARD.fullmatch, runs[0].metrics) if match]
     if len(agents) != 1:
@@ -263,11 +275,11 @@ def _agent_names(runs: Sequence[LoggedRun]) -> dict[str, str]:
     return {f"{reward}/mean": keys.REWARD_MEAN} | all_wrong
 
 
-def _held_out(
+def _translate_held_out_metrics(
     layouts: Collection[tuple[str, ...]], shares: set[str], rewards: set[str]
 ) -> dict[tuple[str, ...], dict[str, str]]:
     """The names of held-out results. A single set counts as all problems; several sets keep their names."""
-    parts = {layout: _best_matches(layout, shares | rewards) for layout in layouts}
+    parts = {layout: _match_held_out_pattern(layout, shares | rewards) for layout in layouts}
     sets = [{groups.get("set") for groups in matches.values()} for matches in parts.values()]
     is_single = all(len(layout_sets) <= 1 for layout_sets in sets) and len(set().union(*sets) - {None}) <= 1
     return {
@@ -282,16 +294,16 @@ def _held_out(
     }
 
 
-def _best_matches(layout: Sequence[str], results: Collection[str]) -> dict[str, dict[str, str | None]]:
-    """The metrics that match the first form of `_HELD_OUT` that the run has, with the parts of their names."""
+def _match_held_out_pattern(layout: Sequence[str], results: Collection[str]) -> dict[str, dict[str, str | None]]:
+    """The metrics that match the first form of `_HELD_OUT_PATTERNS` that the run has, with the parts of their names."""
     candidates = [key for key in layout if key in results]
-    for pattern in _HELD_OUT:
+    for pattern in _HELD_OUT_PATTERNS:
         if matches := {key: match.groupdict() for key in candidates if (match := pattern.fullmatch(key))}:
             return matches
     return {}
 
 
-def _other_aggregations(runs: Sequence[LoggedRun]) -> list[str]:
+def _list_non_token_aggregations(runs: Sequence[LoggedRun]) -> list[str]:
     """The values of verl's `loss_agg_mode` with which `actor/entropy` is no mean over tokens."""
     modes = {
         text
@@ -308,10 +320,10 @@ def _first_entropies_differ(runs: Sequence[LoggedRun]) -> bool:
     unknown = [run for run in runs if not any(key.endswith("loss_agg_mode") for key in run.settings)]
     series = [run.metrics["actor/entropy"] for run in unknown if "actor/entropy" in run.metrics]
     first = [float(values[0]) for steps, values in series if steps[0] <= 1]
-    return bool(first) and max(first) > _FIRST_ENTROPIES * min(first)
+    return bool(first) and max(first) > _MAX_ENTROPY_RATIO * min(first)
 
 
-def _kl_of(run: LoggedRun, key: str) -> str:
+def _translate_kl_name(run: LoggedRun, key: str) -> str:
     """minrl's name for a run's KL. TRL's RLOO logs k1; with `kl_in_reward`, ms-swift sums k1 over a response."""
     if run.settings.get("kl_in_reward", "").lower() == "true":
         return key
@@ -330,10 +342,10 @@ def _is_mean_reward(runs: Sequence[LoggedRun], key: str) -> bool:
     if not _VERL_ACC.fullmatch(key):
         return any(pattern.fullmatch(key) for pattern in (_TEST_SCORE, _CORE_REWARD, _PASS1))
     reward = key.replace("val-core/", "val-aux/", 1).replace("/acc/mean", "/reward/mean")
-    return all(_are_equal(run, key, reward) for run in runs if key in run.metrics)
+    return all(_metrics_are_equal(run, key, reward) for run in runs if key in run.metrics)
 
 
-def _are_equal(run: LoggedRun, key: str, other: str) -> bool:
+def _metrics_are_equal(run: LoggedRun, key: str, other: str) -> bool:
     """Whether the run has logged both metrics, with the same values."""
     if not {key, other} <= run.metrics.keys():
         return False
@@ -343,7 +355,9 @@ def _are_equal(run: LoggedRun, key: str, other: str) -> bool:
 
 def _has_kl_penalty(run: LoggedRun) -> bool:
     """Whether verl subtracts KL from the score. The penalty is 0 at the first step, but it is already logged."""
-    differs = {_VERL_SCORE, _VERL_REWARD} <= run.metrics.keys() and not _are_equal(run, _VERL_SCORE, _VERL_REWARD)
+    differs = {_VERL_SCORE, _VERL_REWARD} <= run.metrics.keys() and not _metrics_are_equal(
+        run, _VERL_SCORE, _VERL_REWARD
+    )
     is_set = any(key.endswith("use_kl_in_reward") and text.lower() == "true" for key, text in run.settings.items())
     return differs or is_set or "actor/reward_kl_penalty" in run.metrics or "critic/kl" in run.metrics
 
@@ -362,11 +376,11 @@ def _has_single_turns(run: LoggedRun) -> bool:
 _CONDITIONS: Mapping[str, Callable[[LoggedRun], bool]] = {
     "actor/entropy": lambda run: keys.ROLLOUT_ENTROPY not in run.metrics,
     "env/all/ac_tokens_per_turn": _has_single_turns,
-    "env/all/by_group/frac_all_bad": lambda run: _are_equal(run, "env/all/reward/total", "env/all/correct"),
+    "env/all/by_group/frac_all_bad": lambda run: _metrics_are_equal(run, "env/all/reward/total", "env/all/correct"),
 }
 
 
-def _is_share(runs: Sequence[LoggedRun], key: str) -> bool:
+def _is_in_unit_interval(runs: Sequence[LoggedRun], key: str) -> bool:
     """Whether all values are between 0 and 1, because a table may contain percentages."""
     values = [run.metrics[key][1] for run in runs if key in run.metrics]
     return all(bool(np.all((curve >= 0) & (curve <= 1) | ~np.isfinite(curve))) for curve in values)

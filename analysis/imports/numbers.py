@@ -12,13 +12,15 @@ import pyarrow as pa
 
 from minrl.analysis.runs.stores.points import Floats
 
-_MISSING = frozenset(("", "-", "--", "na", "n/a", "#n/a", "nan", "none", "null", "?", "\N{EN DASH}", "\N{EM DASH}"))
-_COMMA = re.compile(r"[-+]?\d*,\d+(?:[eE][-+]?\d+)?")
+_MISSING_WORDS = frozenset(
+    ("", "-", "--", "na", "n/a", "#n/a", "nan", "none", "null", "?", "\N{EN DASH}", "\N{EM DASH}")
+)
+_DECIMAL_COMMA = re.compile(r"[-+]?\d*,\d+(?:[eE][-+]?\d+)?")
 _THOUSANDS = re.compile(r"[-+]?[1-9]\d{0,2}(?:,\d{3})+(?:\.\d+)?")
 _GROUPED = re.compile(r"[-+]?[1-9]\d{0,2}(?:[.,]\d{3})+")
 
 
-def numbers(column: pd.Series[Any]) -> Floats | None:
+def parse_numeric_column(column: pd.Series[Any]) -> Floats | None:
     """The column as numbers, with NaN for missing cells; None if a cell is not a number.
 
     ``0,675`` and ``67.5%`` become 0.675, and true becomes 1. ``1,234`` without other such numbers is ambiguous and
@@ -38,12 +40,12 @@ def numbers(column: pd.Series[Any]) -> Floats | None:
     texts = [value.strip() for value in cells if isinstance(value, str)]
     commas = [text for text in texts if "," in text]
     has_decimal_comma = (
-        bool(commas) and all(map(_COMMA.fullmatch, commas)) and not all(map(_THOUSANDS.fullmatch, commas))
+        bool(commas) and all(map(_DECIMAL_COMMA.fullmatch, commas)) and not all(map(_THOUSANDS.fullmatch, commas))
     )
     values = np.empty(len(cells))
     for index, cell in enumerate(cells):
         try:
-            values[index] = np.nan if cell is None else _number(cell, has_decimal_comma)
+            values[index] = np.nan if cell is None else _parse_number(cell, has_decimal_comma)
         except (TypeError, ValueError):
             return None
     return values
@@ -52,13 +54,13 @@ def numbers(column: pd.Series[Any]) -> Floats | None:
 def is_number(text: str) -> bool:
     """Whether a single cell is a number, with a decimal point or comma."""
     try:
-        _number(text, _COMMA.fullmatch(text.strip()) is not None)
+        _parse_number(text, _DECIMAL_COMMA.fullmatch(text.strip()) is not None)
     except ValueError:
         return False
     return True
 
 
-def may_group_thousands(cell: object) -> bool:
+def may_have_thousands_separator(cell: object) -> bool:
     """Whether a cell is a text like ``6,000`` or ``1.200.000``."""
     return isinstance(cell, str) and _GROUPED.fullmatch(cell.strip()) is not None
 
@@ -66,11 +68,11 @@ def may_group_thousands(cell: object) -> bool:
 def is_missing(value: object) -> bool:
     """Whether a cell is empty or contains a word for a missing value."""
     if isinstance(value, str):
-        return value.strip().lower() in _MISSING
+        return value.strip().lower() in _MISSING_WORDS
     return value is None or value is pd.NA or value is pd.NaT or (isinstance(value, float) and np.isnan(value))
 
 
-def _number(cell: Any, has_decimal_comma: bool) -> float:
+def _parse_number(cell: Any, has_decimal_comma: bool) -> float:
     if not isinstance(cell, str):
         return float(cell)
     text = unicodedata.normalize("NFKC", cell).strip().replace("\N{MINUS SIGN}", "-")

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from dataclasses import dataclass
 
-ROW = "row"  # in place of a column: numbers the rows that agree in everything else
+ROW_NUMBER = "row"  # in place of a column: numbers the rows that agree in everything else
 
 
 @dataclass(frozen=True)

@@ -14,12 +14,12 @@ from pathlib import Path
 from typing import Any
 
 from minrl.analysis.imports import LoggedRun
-from minrl.analysis.imports.scores import ByStep
+from minrl.analysis.imports.scores import ScoresByStep
 
-NO_STEP = 1  # the step of values that have none, until they are placed at the end of their run
+PLACEHOLDER_STEP = 1  # the step of values that have none, until they are placed at the end of their run
 
 
-class Repair(StrEnum):
+class StepRepair(StrEnum):
     """How a table gets one value for each step. Each is also the text of its note."""
 
     COUNTED = "there are no steps, so rows are counted as steps"
@@ -29,7 +29,7 @@ class Repair(StrEnum):
 
 
 @dataclass(frozen=True)
-class ReadingDoubt:
+class ImportDoubt:
     """An open question: the files allow more than one reading. It makes the study a draft.
 
     variants: those whose results depend on it; empty for all.
@@ -46,7 +46,7 @@ class ReadingDoubt:
 
 
 @dataclass(frozen=True)
-class Piece:
+class RunPiece:
     """Values of one run, of one split and benchmark. What the file does not record is None or empty.
 
     run: the values. Its name is empty unless a column or a tracker names the run.
@@ -65,12 +65,12 @@ class Piece:
     dimensions: Mapping[str, str] = field(default_factory=dict)
     has_steps: bool = True
     problems: frozenset[str] = frozenset()
-    scores: Mapping[str, ByStep] = field(default_factory=dict)
+    scores: Mapping[str, ScoresByStep] = field(default_factory=dict)
     is_numbered: bool = False
 
 
 @dataclass
-class Edits:
+class TableEdits:
     """What detection has done to a table, in the terms of a study file.
 
     keys: study file keys with the same effect, such as ``exclude``. formulas: of the metrics that were calculated.
@@ -86,7 +86,7 @@ class Edits:
 
 
 @dataclass(frozen=True)
-class Part:
+class FilePart:
     """A table of a file, or the runs of a tracker.
 
     kind: as for `--kind`. source: the position of its source among those that the user gave.
@@ -96,7 +96,7 @@ class Part:
     """
 
     kind: str
-    pieces: Sequence[Piece]
+    pieces: Sequence[RunPiece]
     file: Path | None = None
     named_by: Path | None = None
     title: str = ""
@@ -104,14 +104,14 @@ class Part:
     counter: str | None = None
     source: int = 0
     columns: Mapping[str, str] = field(default_factory=dict)
-    doubts: Sequence[ReadingDoubt] = ()
+    doubts: Sequence[ImportDoubt] = ()
     warnings: Sequence[str] = ()
-    edits: Edits = field(default_factory=Edits)
+    edits: TableEdits = field(default_factory=TableEdits)
 
     @property
     def is_counted(self) -> bool:
         """Whether its steps are only the positions of its rows."""
-        return Repair.COUNTED in self.notes
+        return StepRepair.COUNTED in self.notes
 
     @cached_property
     def metrics(self) -> frozenset[str]:
@@ -124,14 +124,14 @@ class Part:
 
 
 @dataclass(frozen=True)
-class Placed:
+class LabelledPiece:
     """A piece with its variant, seed and axes.
 
     step: from its name, for values without one. label: its original name, for messages and to separate runs.
     is_numbered: `seed` only numbers repeated runs.
     """
 
-    piece: Piece
+    piece: RunPiece
     variant: str
     seed: int | None = None
     step: int | None = None
@@ -153,7 +153,7 @@ class Placed:
 
 
 @dataclass(frozen=True)
-class Note:
+class ImportNote:
     """A decision that the user must know.
 
     other: what the other reading does. options, sources: the arguments that choose it, if they differ from those given.
@@ -168,19 +168,19 @@ class Note:
 
 
 @dataclass
-class Family:
+class FileFamily:
     """Parts of the same form, such as the training logs of all runs.
 
     used_options: those that have had an effect. in_order: the variants whose repeats are numbered by their order.
     only_benchmark: the benchmark of its evaluations, if all have the same. The names of metrics then lack it.
     """
 
-    parts: Sequence[Part]
-    placed: list[Placed] = field(default_factory=list)
-    notes: list[Note] = field(default_factory=list)
+    parts: Sequence[FilePart]
+    placed: list[LabelledPiece] = field(default_factory=list)
+    notes: list[ImportNote] = field(default_factory=list)
     used_options: set[str] = field(default_factory=set)
     in_order: set[str] = field(default_factory=set)
-    doubts: list[ReadingDoubt] = field(default_factory=list)
+    doubts: list[ImportDoubt] = field(default_factory=list)
     only_benchmark: str = ""
 
     @property

@@ -12,28 +12,33 @@ import numpy.typing as npt
 import pandas as pd
 import pyarrow as pa
 
-from minrl.analysis.imports import Series
-from minrl.analysis.runs.problems import SCHEMA, matched_by, position_ids, reproduces
+from minrl.analysis.imports import StepSeries
+from minrl.analysis.runs.problems import (
+    PROBLEMS_SCHEMA,
+    classify_problem_ids,
+    make_positional_ids,
+    matches_logged_value,
+)
 from minrl.analysis.runs.stores.points import Floats, Ints
 
-Ids = npt.NDArray[np.object_]
-_LONGEST_ID = 100  # characters
+ProblemIds = npt.NDArray[np.object_]
+_MAX_ID_CHARS = 100  # characters
 
 
 @dataclass(frozen=True)
-class Scores:
+class LoggedProblemScores:
     """The result on each problem, for one run, metric and step. All arrays have the shape [num_problems].
 
     responses: their number for each problem. other_ids: from a column such as ``idx``, if `ids` are from texts.
     """
 
-    ids: Ids
+    ids: ProblemIds
     values: Floats
     responses: Ints | None = None
-    other_ids: Ids | None = None
+    other_ids: ProblemIds | None = None
 
     @property
-    def fallback_ids(self) -> Ids:
+    def fallback_ids(self) -> ProblemIds:
         return self.ids if self.other_ids is None else self.other_ids
 
     @cached_property
@@ -41,42 +46,46 @@ class Scores:
         return float(self.values.mean())
 
     @cached_property
-    def weighted(self) -> Scores:
+    def weighted(self) -> LoggedProblemScores:
         """The scores weighted by their responses, so that their mean is the mean over all responses."""
         if self.responses is None or self.responses.min() == self.responses.max():
             return self
         return replace(self, values=self.values * self.responses / self.responses.mean(), responses=None)
 
-    def match_logged_mean(self, logged: float, unit: int = 1) -> Scores | None:
+    def match_logged_mean(self, logged: float, unit: int = 1) -> LoggedProblemScores | None:
         """The scores times `unit`, if `logged` is their mean over problems or over responses. Otherwise None."""
-        matched = next((scores for scores in (self, self.weighted) if reproduces(unit * scores.mean, logged)), None)
+        matched = next(
+            (scores for scores in (self, self.weighted) if matches_logged_value(unit * scores.mean, logged)), None
+        )
         return matched if matched is None or unit == 1 else replace(matched, values=unit * matched.values)
 
 
-ByStep = Mapping[int | None, Scores]  # None: a final result that has no step yet
+ScoresByStep = Mapping[int | None, LoggedProblemScores]  # None: a final result that has no step yet
 
 
 def is_problem_text(name: str) -> bool:
     """Whether a cell holds the text of a problem, and not its id."""
-    return " " in name or len(name) > _LONGEST_ID
+    return " " in name or len(name) > _MAX_ID_CHARS
 
 
-def of_shards(shards: Sequence[Scores]) -> Scores:
+def merge_shard_scores(shards: Sequence[LoggedProblemScores]) -> LoggedProblemScores:
     """The scores of all shards. If each shard numbers its problems from the start, only their positions are left."""
     ids = np.concatenate([shard.ids for shard in shards])
     values = np.concatenate([shard.values for shard in shards])
-    if matched_by(ids) == "position" or (len(set(ids)) < len(ids) and all(map(str.isdigit, ids))):
-        return Scores(np.array(position_ids(len(ids)), object), values)
+    if classify_problem_ids(ids) == "position" or (len(set(ids)) < len(ids) and all(map(str.isdigit, ids))):
+        return LoggedProblemScores(np.array(make_positional_ids(len(ids)), object), values)
     indices, problems = pd.factorize(ids)
-    return Scores(problems, np.bincount(indices, values) / np.bincount(indices))
+    return LoggedProblemScores(problems, np.bincount(indices, values) / np.bincount(indices))
 
 
-def matching_scores(metrics: Mapping[str, Series], scores: Mapping[str, ByStep]) -> dict[str, dict[int, Scores]]:
+def select_scores_matching_means(
+    metrics: Mapping[str, StepSeries], scores: Mapping[str, ScoresByStep]
+) -> dict[str, dict[int, LoggedProblemScores]]:
     """By metric and step, the scores of a run whose mean equals the logged value. Other scores are dropped.
 
     Scores without a step belong to the metric's last step.
     """
-    matching: dict[str, dict[int, Scores]] = defaultdict(dict)
+    matching: dict[str, dict[int, LoggedProblemScores]] = defaultdict(dict)
     for key in scores:
         if key in metrics:
             logged = values_by_step(metrics[key])
@@ -87,18 +96,20 @@ def matching_scores(metrics: Mapping[str, Series], scores: Mapping[str, ByStep])
     return dict(matching)
 
 
-def with_shared_ids(scores: Sequence[Mapping[str, Mapping[int, Scores]]]) -> list[dict[str, Mapping[int, Scores]]]:
+def align_problem_ids(
+    scores: Sequence[Mapping[str, Mapping[int, LoggedProblemScores]]],
+) -> list[dict[str, Mapping[int, LoggedProblemScores]]]:
     """Names the problems of a metric by their `other_ids` if some runs have no texts, or if their prompts differ."""
     runs = [dict(run) for run in scores]
     for key in {key for run in runs for key in run}:
         with_key = [run for run in runs if key in run]
-        if _need_other_ids([run[key][max(run[key])] for run in with_key]):
+        if _needs_fallback_ids([run[key][max(run[key])] for run in with_key]):
             for run in with_key:
                 run[key] = {step: replace(old, ids=old.fallback_ids) for step, old in run[key].items()}
     return runs
 
 
-def _need_other_ids(last_scores: Sequence[Scores]) -> bool:
+def _needs_fallback_ids(last_scores: Sequence[LoggedProblemScores]) -> bool:
     """Whether the runs share no problem by `ids`, but do by `other_ids`.
 
     Row numbers are no evidence that two different prompts are the same problem, so they count only if a run has no
@@ -106,21 +117,21 @@ def _need_other_ids(last_scores: Sequence[Scores]) -> bool:
     """
     lacking = [last.other_ids is None for last in last_scores]
     others = [last.fallback_ids for last in last_scores]
-    if all(lacking) or _overlap([last.ids for last in last_scores]) or not _overlap(others):
+    if all(lacking) or _have_common_id([last.ids for last in last_scores]) or not _have_common_id(others):
         return False
     are_row_numbers = all(map(str.isdigit, others[0])) and max(map(int, others[0])) <= len(others[0])
     return not are_row_numbers or any(lacking)
 
 
-def _overlap(ids: Sequence[Ids]) -> bool:
+def _have_common_id(ids: Sequence[ProblemIds]) -> bool:
     return bool(set(ids[0]).intersection(*ids[1:]))
 
 
-def values_by_step(series: Series) -> dict[int, float]:
+def values_by_step(series: StepSeries) -> dict[int, float]:
     return dict(zip(series[0].tolist(), series[1].tolist(), strict=True))
 
 
-def table_of(scores: Iterable[tuple[str, str, int, Scores]]) -> pa.Table | None:
+def build_problems_table(scores: Iterable[tuple[str, str, int, LoggedProblemScores]]) -> pa.Table | None:
     """The table of `analysis.runs.problems` from run id, key, step and scores. None without any."""
     rows = list(scores)
     if not rows:
@@ -134,9 +145,9 @@ def table_of(scores: Iterable[tuple[str, str, int, Scores]]) -> pa.Table | None:
         "step": pa.array(steps).take(indices),
         "run_id": pa.array(run_ids).take(indices),
     }
-    return pa.table(columns, schema=SCHEMA)
+    return pa.table(columns, schema=PROBLEMS_SCHEMA)
 
 
-def agree(first: npt.ArrayLike, second: npt.ArrayLike) -> bool:
+def equal_up_to_rounding(first: npt.ArrayLike, second: npt.ArrayLike) -> bool:
     """Whether the values are equal, apart from rounding."""
     return bool(np.allclose(first, second, rtol=1e-3, atol=5e-5, equal_nan=True))

@@ -14,16 +14,16 @@ import pandas as pd
 import pyarrow as pa
 
 from minrl.analysis.imports import LoggedRun
-from minrl.analysis.imports.pieces import Family, ReadingDoubt
-from minrl.analysis.imports.scores import Scores, table_of
-from minrl.analysis.runs import MARK, WITHOUT_SEED, Runs
-from minrl.analysis.runs.frames import metric_table, run_table
+from minrl.analysis.imports.pieces import FileFamily, ImportDoubt
+from minrl.analysis.imports.scores import LoggedProblemScores, build_problems_table
+from minrl.analysis.runs import UNTRAINED_SUFFIX, WITHOUT_SEED, Runs
+from minrl.analysis.runs.frames import build_metric_table, build_run_table
 from minrl.analysis.runs.replicates import BASE_SEED
 from minrl.analysis.runs.stores import StoredRun
-from minrl.analysis.runs.stores.points import Points, join
+from minrl.analysis.runs.stores.points import MetricHistory, concat_histories
 from minrl.core import keys
 
-STATES = ("done", "diverged", "failed", "interrupted")
+IMPORTED_RUN_STATES = ("done", "diverged", "failed", "interrupted")
 
 
 @dataclass(frozen=True)
@@ -46,7 +46,7 @@ class StudyCell:
     is_alone: bool = False
     problems: Mapping[str, frozenset[str]] = field(default_factory=dict)
     has_seed: bool = True
-    scores: Mapping[str, Mapping[int, Scores]] = field(default_factory=dict)
+    scores: Mapping[str, Mapping[int, LoggedProblemScores]] = field(default_factory=dict)
 
     @property
     def point(self) -> str:
@@ -61,12 +61,12 @@ class StudyCell:
     @property
     def run_id(self) -> str:
         if self.is_reference:
-            return self.label + MARK
+            return self.label + UNTRAINED_SUFFIX
         return self.label
 
 
 @dataclass(frozen=True)
-class Imported:
+class ImportedStudy:
     """A study before it is written: its run table, and the logged values of each run.
 
     names: minrl's name for each metric that has one, by the tool's name.
@@ -79,39 +79,39 @@ class Imported:
     axes: tuple[str, ...]
     plan: Mapping[str, Any]
 
-    def iter_histories(self) -> Iterator[Points]:
+    def iter_histories(self) -> Iterator[MetricHistory]:
         """The logged values of each run, in the order of the table."""
         by_id = {cell.run_id: cell for cell in self.cells}
         for run_id in self.table["run_id"]:
-            yield _points(run_id, by_id[run_id].run, self.names)
+            yield _to_metric_history(run_id, by_id[run_id].run, self.names)
 
     def problems(self) -> pa.Table | None:
         """The results on each problem, as `analysis.runs.problems` describes them. None if the files have none."""
-        return _problems(self.cells, self.names)
+        return _collect_problem_scores(self.cells, self.names)
 
     def runs(self) -> Runs:
         """The study as `Runs`, in memory."""
-        history = join(list(self.iter_histories()))
+        history = concat_histories(list(self.iter_histories()))
         names = tuple(dict.fromkeys(self.table["point"]))
-        metrics = metric_table(history, self.table, self.axes)
+        metrics = build_metric_table(history, self.table, self.axes)
         # Without their metrics, so that these are not kept in memory twice.
         cells = [replace(cell, run=replace(cell.run, metrics={})) for cell in self.cells if cell.scores]
-        problems, source = partial(_problems, cells, self.names), self.cells[0].run.source
+        problems, source = partial(_collect_problem_scores, cells, self.names), self.cells[0].run.source
         return Runs(self.name, self.table, metrics, self.axes, names, self.plan, source=source, problems=problems)
 
 
-def as_study(
+def build_imported_study(
     name: str, cells: Sequence[StudyCell], settings: Sequence[str], names: Mapping[str, str], plan: Mapping[str, Any]
-) -> Imported:
+) -> ImportedStudy:
     """Builds the study. The run table keeps `settings`. plan: what else every command must know."""
-    table, axes = run_table([_stored_run(name, cell, settings) for cell in cells])
+    table, axes = build_run_table([_to_stored_run(name, cell, settings) for cell in cells])
     if numbered := sorted(cell.run_id for cell in cells if not cell.has_seed and not cell.is_reference):
         plan = {**plan, WITHOUT_SEED: numbered}
-    return Imported(name, cells, names, table, axes, {"imported": {"names": dict(names), **plan}})
+    return ImportedStudy(name, cells, names, table, axes, {"imported": {"names": dict(names), **plan}})
 
 
-def _problems(cells: Sequence[StudyCell], names: Mapping[str, str]) -> pa.Table | None:
-    return table_of(
+def _collect_problem_scores(cells: Sequence[StudyCell], names: Mapping[str, str]) -> pa.Table | None:
+    return build_problems_table(
         (cell.run_id, names.get(key, key), step, scores)
         for cell in cells
         for key, by_step in cell.scores.items()
@@ -119,7 +119,7 @@ def _problems(cells: Sequence[StudyCell], names: Mapping[str, str]) -> pa.Table 
     )
 
 
-def _stored_run(name: str, cell: StudyCell, settings: Sequence[str]) -> StoredRun:
+def _to_stored_run(name: str, cell: StudyCell, settings: Sequence[str]) -> StoredRun:
     tags = {
         keys.TAG_SWEEP: name,
         keys.TAG_VARIANT: cell.variant,
@@ -131,11 +131,11 @@ def _stored_run(name: str, cell: StudyCell, settings: Sequence[str]) -> StoredRu
     return StoredRun(cell.run_id, tags, params, cell.run.started_ms)
 
 
-def _points(run_id: str, run: LoggedRun, names: Mapping[str, str]) -> Points:
+def _to_metric_history(run_id: str, run: LoggedRun, names: Mapping[str, str]) -> MetricHistory:
     metrics = sorted((names.get(key, key), series) for key, series in run.metrics.items())
     counts = [len(steps) for _, (steps, _) in metrics]
     total = sum(counts)
-    return Points(
+    return MetricHistory(
         (run_id,),
         tuple(key for key, _ in metrics),
         np.zeros(total, np.int32),
@@ -147,7 +147,7 @@ def _points(run_id: str, run: LoggedRun, names: Mapping[str, str]) -> Points:
 
 
 @dataclass(frozen=True)
-class Reading:
+class ImportResult:
     """A study, and how it was read.
 
     lines: a few lines for the user: runs, variants, seeds, steps, the headline, skipped files and other readings.
@@ -155,9 +155,9 @@ class Reading:
     doubts, families, root: of a detected reading, its open questions, the files that it uses, and their folder.
     """
 
-    study: Imported
+    study: ImportedStudy
     lines: Sequence[str]
     warnings: Sequence[str]
-    doubts: Sequence[ReadingDoubt] = ()
-    families: Sequence[Family] = ()
+    doubts: Sequence[ImportDoubt] = ()
+    families: Sequence[FileFamily] = ()
     root: Path = Path()

@@ -8,43 +8,43 @@ from functools import lru_cache
 
 from minrl.analysis.measures.headlines import Meaning, meaning
 
-START, END = r"(?<![^\W_])", r"(?![^\W_])"  # of a word in a name, in which _ is a separator
-SEED_MARK = r"(?:seed|s)[-_=]?\d"  # how ``seed_1`` and ``s1`` begin
-REPEAT_MARK = r"(?:run|rep|repeat|trial)[-_ ]?"  # what ``run_2`` has before its number
-VARIANTS = ("variant", "algorithm", "algo", "method", "loss_type", "adv_estimator", "advantage_estimator")
-SEEDS = ("seed", "random_seed", "train_seed", "training_seed")
+WORD_START, WORD_END = r"(?<![^\W_])", r"(?![^\W_])"  # of a word in a name, in which _ is a separator
+SEED_PREFIX = r"(?:seed|s)[-_=]?\d"  # how ``seed_1`` and ``s1`` begin
+REPEAT_PREFIX = r"(?:run|rep|repeat|trial)[-_ ]?"  # what ``run_2`` has before its number
+VARIANT_COLUMNS = ("variant", "algorithm", "algo", "method", "loss_type", "adv_estimator", "advantage_estimator")
+SEED_COLUMNS = ("seed", "random_seed", "train_seed", "training_seed")
 # In order of preference. W&B's own `_step` counts calls of `log`, and a training step may have several.
-STEPS = ("step", "global_step", "train/global_step", "training/global_step", "_step", "steps", "iteration")
+STEP_COLUMNS = ("step", "global_step", "train/global_step", "training/global_step", "_step", "steps", "iteration")
 
-USUAL_SEEDS = frozenset((42, 123, 456, 789, 1234, 1337, 2023, 2024, 2025, 2026, 3407, 12345))
-TRAINING = frozenset(("train", "training"))
-HELD_OUT = frozenset(("eval", "evals", "evaluation", "val", "valid", "validation", "test", "dev", "heldout"))
-SPLITS = TRAINING | HELD_OUT
-FINAL = frozenset(("final", "last", "latest", "end"))
+COMMON_SEEDS = frozenset((42, 123, 456, 789, 1234, 1337, 2023, 2024, 2025, 2026, 3407, 12345))
+TRAINING_WORDS = frozenset(("train", "training"))
+HELD_OUT_WORDS = frozenset(("eval", "evals", "evaluation", "val", "valid", "validation", "test", "dev", "heldout"))
+SPLIT_WORDS = TRAINING_WORDS | HELD_OUT_WORDS
+FINAL_WORDS = frozenset(("final", "last", "latest", "end"))
 # Words that describe the content of a file, and do not name its run.
-GENERIC = frozenset((
-    *SPLITS, "evaluations", "metrics", "metric", "log", "logs", "logging", "result", "results", "summary",
+GENERIC_WORDS = frozenset((
+    *SPLIT_WORDS, "evaluations", "metrics", "metric", "log", "logs", "logging", "result", "results", "summary",
     "history", "stats", "scores", "data", "output", "outputs", "records", "completions", "generations", "predictions",
     "preds", "responses", "rollouts", "samples", "details", "per", "problem", "trainer", "state", "progress", "curve",
     "curves", "trajectory", "summaries", "rollout", "runs", "report", "checkpoints",
 ))  # fmt: skip
-UNTRAINED = frozenset(("base", "untrained", "pretrained", "zeroshot", "initial", "init", "before", "original"))
-BASELINES = UNTRAINED | {"baseline"}
-METHODS = frozenset((
-    *BASELINES, "vanilla", "control", "ours", "sft", "rl", "rlvr", "rlhf", "dpo", "ppo", "rloo", "raft",
+UNTRAINED_WORDS = frozenset(("base", "untrained", "pretrained", "zeroshot", "initial", "init", "before", "original"))
+BASELINE_WORDS = UNTRAINED_WORDS | {"baseline"}
+METHOD_WORDS = frozenset((
+    *BASELINE_WORDS, "vanilla", "control", "ours", "sft", "rl", "rlvr", "rlhf", "dpo", "ppo", "rloo", "raft",
     "raftpp", "reinforce", "remax", "kto", "orpo", "simpo", "trained", "finetuned", "tuned", "after",
 ))  # fmt: skip
 _POLICY_OPTIMIZATION = re.compile(r"\w*(grpo|dapo|gspo|cispo|vapo|gmpo|sapo)\w*")
 
-BENCHMARK = re.compile(
-    START + r"(gsm[-_]?8k|gsm[-_]?(?:plus|hard)|(?:hendrycks|minerva)[-_ ]?math|math(?:[-_ ]?500)?|minerva"
+BENCHMARK_NAME = re.compile(
+    WORD_START + r"(gsm[-_]?8k|gsm[-_]?(?:plus|hard)|(?:hendrycks|minerva)[-_ ]?math|math(?:[-_ ]?500)?|minerva"
     r"|olympiad(?:[-_ ]?bench)?|(?:aime|amc|hmmt)(?:[-_ ']{0,2}(?:20)?2\d)?|gpqa(?:[-_ ]?diamond)?|mmlu(?:[-_ ]?pro)?"
     r"|human[-_]?eval(?:\+|[-_]?plus)?|mbpp(?:\+|[-_]?plus)?|livecodebench|lcb|svamp|asdiv|mawps|multiarith|aqua|bbh"
     r"|arc[-_ ]?(?:challenge|easy|c|e)|hellaswag|winogrande|truthfulqa|ifeval|countdown|sudoku|hotpotqa|triviaqa"
-    r"|musique|bamboogle|2wiki|popqa|nq|strategyqa|commonsenseqa|csqa|spider|bird|mathvista|mathverse|mgsm)" + END,
+    r"|musique|bamboogle|2wiki|popqa|nq|strategyqa|commonsenseqa|csqa|spider|bird|mathvista|mathverse|mgsm)" + WORD_END,
     re.IGNORECASE,
 )
-SETTING = re.compile(
+SETTING_NAME = re.compile(
     r"(^|[./])(lr|learning_rate|beta|epsilon|temperature|top_p|num_generations|weight_decay|\w*batch_size|\w*_coef\w*"
     r"|(?<!/)max_\w+|num_\w*epochs|\w*seed|lambda|alpha|group_size|lora_\w+)$"
     r"|^(\w*config\w*|cfg|args|params|parameters|hparams|hyperparam\w*|settings|meta|metadata)[./]",
@@ -52,76 +52,79 @@ SETTING = re.compile(
 )
 # A hash or a UUID, whose letters may spell ``acc`` by chance.
 _HASH = re.compile(r"(?=.*\d[a-f])[\da-f]{7,}|[\da-f]{16,}|[\da-f]{8}(-[\da-f]{4,12}){4}", re.IGNORECASE)
-_MEASURES = frozenset((
+_METRIC_WORDS = frozenset((
     "acc", "accuracy", "reward", "rewards", "score", "scores", "loss", "losses", "kl", "entropy", "length", "len",
     "tokens", "pass", "rate", "correct", "em", "f1", "norm", "mean", "avg", "std", "value", "time", "pct", "count",
 ))  # fmt: skip
 
 
-def words_of(name: str) -> list[str]:
+def split_words(name: str) -> list[str]:
     """The words and numbers of a name in lower case. ``1e-5``, ``0.1`` and ``raft++`` stay whole."""
     text = re.sub(r"zero[-_ ]shot", "zeroshot", name.lower())
     return re.findall(r"(?:\de-(?=\d)|(?<=\d)\.(?=\d)|-(?=0\.\d)|[^\W_]|[+<>])+", text)
 
 
 def has_word(name: str, words: frozenset[str]) -> bool:
-    return not words.isdisjoint(words_of(name))
+    return not words.isdisjoint(split_words(name))
 
 
-def join_names(*parts: str | None) -> str:
+def join_with_slashes(*parts: str | None) -> str:
     """Joins the parts that are not empty with ``/``."""
     return "/".join(filter(None, parts))
 
 
 @lru_cache(10_000)
-def names_method(name: str) -> bool:
+def is_method_name(name: str) -> bool:
     """Whether a name has a word for a training method or for the untrained model."""
-    return any(word in METHODS or _POLICY_OPTIMIZATION.fullmatch(word) for word in words_of(name))
+    return any(word in METHOD_WORDS or _POLICY_OPTIMIZATION.fullmatch(word) for word in split_words(name))
 
 
-def is_status(name: str) -> bool:
+def is_status_column(name: str) -> bool:
     """Whether a column or parameter records how a run has ended."""
-    return words_of(name)[-1:] in (["state"], ["status"], ["outcome"]) or name.lower() in ("stop_reason", "exit_reason")
-
-
-def is_measure(word: str) -> bool:
-    """Whether a single word belongs to the name of a metric."""
-    return word.lower().partition("@")[0] in _MEASURES
-
-
-@lru_cache(10_000)
-def names_measure(name: str) -> bool:
-    """Whether a name is that of a metric."""
-    return not _HASH.fullmatch(name) and (any(map(is_measure, words_of(name))) or is_result(name))
-
-
-def is_result(name: str) -> bool:
-    """Whether a metric is an accuracy or a reward, or is named after a benchmark."""
-    return rank(name) < Meaning.unknown
-
-
-def is_accuracy(name: str) -> bool:
-    return rank(name) <= Meaning.held_out_accuracy
-
-
-@lru_cache(10_000)
-def rank(name: str) -> Meaning:
-    """The `meaning` of a metric; lower is a better main result. A benchmark's name alone counts as its accuracy."""
-    if name.lower() in ("overall", "average"):
-        return Meaning.held_out_reward
-    return Meaning.held_out_accuracy if BENCHMARK.fullmatch(name) else meaning(name)
-
-
-def are_splits(values: Iterable[str]) -> bool:
-    """Whether these values of a column name training and evaluation."""
-    word_sets = [set(words_of(value)) for value in values]
-    return any(words & HELD_OUT for words in word_sets) and any(
-        not words & HELD_OUT or len(words) == 1 for words in word_sets
+    return split_words(name)[-1:] in (["state"], ["status"], ["outcome"]) or name.lower() in (
+        "stop_reason",
+        "exit_reason",
     )
 
 
-def are_benchmarks(values: Iterable[str]) -> bool:
+def is_metric_word(word: str) -> bool:
+    """Whether a single word belongs to the name of a metric."""
+    return word.lower().partition("@")[0] in _METRIC_WORDS
+
+
+@lru_cache(10_000)
+def is_metric_name(name: str) -> bool:
+    """Whether a name is that of a metric."""
+    return not _HASH.fullmatch(name) and (any(map(is_metric_word, split_words(name))) or is_result_metric(name))
+
+
+def is_result_metric(name: str) -> bool:
+    """Whether a metric is an accuracy or a reward, or is named after a benchmark."""
+    return get_metric_priority(name) < Meaning.unknown
+
+
+def is_accuracy_metric(name: str) -> bool:
+    return get_metric_priority(name) <= Meaning.held_out_accuracy
+
+
+@lru_cache(10_000)
+def get_metric_priority(name: str) -> Meaning:
+    """The `meaning` of a metric; lower is a better main result. A benchmark's name alone counts as its accuracy."""
+    if name.lower() in ("overall", "average"):
+        return Meaning.held_out_reward
+    return Meaning.held_out_accuracy if BENCHMARK_NAME.fullmatch(name) else meaning(name)
+
+
+def are_split_names(values: Iterable[str]) -> bool:
+    """Whether these values of a column name training and evaluation."""
+    word_sets = [set(split_words(value)) for value in values]
+    return any(words & HELD_OUT_WORDS for words in word_sets) and any(
+        not words & HELD_OUT_WORDS or len(words) == 1 for words in word_sets
+    )
+
+
+def are_benchmark_names(values: Iterable[str]) -> bool:
     """Whether at least half of these names are known benchmarks, and none is a method."""
     names = list(values)
-    benchmarks = sum(BENCHMARK.search(name) is not None for name in names)
-    return bool(names) and 2 * benchmarks >= len(names) and not any(map(names_method, names))
+    benchmarks = sum(BENCHMARK_NAME.search(name) is not None for name in names)
+    return bool(names) and 2 * benchmarks >= len(names) and not any(map(is_method_name, names))

@@ -6,37 +6,43 @@ from pathlib import Path
 
 import numpy as np
 
-from minrl.analysis.imports.study import Imported
+from minrl.analysis.imports.study import ImportedStudy
 from minrl.analysis.runs import Runs
-from minrl.analysis.runs.archive import ENDING
-from minrl.analysis.runs.archiving import write_study
-from minrl.analysis.runs.frames import metric_table
-from minrl.analysis.runs.manifest import is_folder_name
-from minrl.analysis.runs.source import study_file
-from minrl.analysis.runs.stores.points import Points
+from minrl.analysis.runs.archive import ARCHIVE_SUFFIX
+from minrl.analysis.runs.archiving import write_streamed_archive
+from minrl.analysis.runs.frames import build_metric_table
+from minrl.analysis.runs.manifest import is_safe_folder_name
+from minrl.analysis.runs.source import imported_archive_path
+from minrl.analysis.runs.stores.points import MetricHistory
 from minrl.core.errors import ConfigError
 from minrl.core.terminal import followed
 
 
-def check_name(name: str, runs_dir: Path, replace: bool) -> Path:
+def resolve_import_target(name: str, runs_dir: Path, replace: bool) -> Path:
     """The file for the study. Raises `ConfigError` if the name is taken or not valid."""
-    if not is_folder_name(name) or name.endswith((ENDING, ".yaml", ".yml", ".csv", ".html")) or "," in name:
+    if (
+        not is_safe_folder_name(name)
+        or name.endswith((ARCHIVE_SUFFIX, ".yaml", ".yml", ".csv", ".html"))
+        or "," in name
+    ):
         raise ConfigError(f"--name {name!r} cannot be the name of a study: use letters, digits, - and _")
     if (runs_dir / name / "plan.json").exists():
         raise ConfigError(f"{runs_dir} has a sweep called {name!r}: choose another --name")
-    target = study_file(runs_dir, name)
+    target = imported_archive_path(runs_dir, name)
     if target.exists() and not replace:
         raise ConfigError(f"{target} exists: give --force to replace it, or another --name")
     return target
 
 
-def write(study: Imported, target: Path, replace: bool = True) -> None:
+def write_imported_study(study: ImportedStudy, target: Path, replace: bool = True) -> None:
     """Writes the study. If this fails, no file is left.
 
     Without `replace`, raises `ConfigError` if the file exists, also if another import has just written it.
     """
     codes, integers = np.empty(0, np.int32), np.empty(0, np.int64)
-    empty_metrics = metric_table(Points((), (), codes, codes, integers, np.empty(0), integers), study.table, study.axes)
+    empty_metrics = build_metric_table(
+        MetricHistory((), (), codes, codes, integers, np.empty(0), integers), study.table, study.axes
+    )
     grid_cells = tuple(dict.fromkeys(study.table["point"]))
     runs = Runs(
         study.name,
@@ -49,4 +55,6 @@ def write(study: Imported, target: Path, replace: bool = True) -> None:
         problems=study.problems,
     )
     target.parent.mkdir(parents=True, exist_ok=True)
-    write_study(target, runs, followed(study.iter_histories(), f"writing {study.name}", len(study.table)), replace)
+    write_streamed_archive(
+        target, runs, followed(study.iter_histories(), f"writing {study.name}", len(study.table)), replace
+    )

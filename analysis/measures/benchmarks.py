@@ -8,7 +8,7 @@ import numpy as np
 import pandas as pd
 
 from minrl.analysis.measures.outcomes import end_keys, held_out_keys
-from minrl.analysis.runs import Runs, imported_plan
+from minrl.analysis.runs import Runs, get_import_metadata
 from minrl.core import keys
 
 MEAN = "benchmark_mean"  # the metric that `with_mean` adds
@@ -22,7 +22,9 @@ def benchmarks(runs: Runs) -> dict[str, str]:
     An import may name them. Otherwise they are the held-out sets, without "all" and the levels of difficulty.
     """
     metric_by_name = {
-        str(name): str(key) for name, key in imported_plan(runs).get("benchmarks", {}).items() if key in runs.logged
+        str(name): str(key)
+        for name, key in get_import_metadata(runs).get("benchmarks", {}).items()
+        if key in runs.logged
     }
     set_names = {key.split("/")[1] for key in runs.logged if key.startswith("val/")}
     if not metric_by_name and sum(map(_is_benchmark, set_names)) > 1:
@@ -54,18 +56,18 @@ def mean_name(names: Collection[str]) -> str:
 
 def base_variant(runs: Runs) -> str | None:
     """The variant of an imported study that is the untrained model; None if these runs have none."""
-    name = imported_plan(runs).get("base")
+    name = get_import_metadata(runs).get("base")
     return str(name) if name in runs.variants else None
 
 
 def minor_metrics(runs: Runs) -> frozenset[str]:
     """The metrics of an imported study that cannot be the main result: few variants have them, or they matter less."""
-    return frozenset(map(str, imported_plan(runs).get("minor", ())))
+    return frozenset(map(str, get_import_metadata(runs).get("minor", ())))
 
 
 def filtered_metrics(runs: Runs) -> frozenset[str]:
     """The accuracies and rewards of an imported study that leave out the groups that a trainer's filter dropped."""
-    return frozenset(map(str, imported_plan(runs).get("filtered", ())))
+    return frozenset(map(str, get_import_metadata(runs).get("filtered", ())))
 
 
 def with_mean(runs: Runs) -> Runs:

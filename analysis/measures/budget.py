@@ -13,7 +13,7 @@ from minrl.analysis.measures.endpoints import ENDPOINTS, WINDOW_SHARE, Curves, E
 from minrl.analysis.measures.histories import Histories
 from minrl.analysis.measures.spent import spending
 from minrl.analysis.measures.x_axis import XAxis
-from minrl.analysis.runs import MARK, Runs
+from minrl.analysis.runs import UNTRAINED_SUFFIX, Runs
 from minrl.analysis.statistics.estimators import area_under_curve
 from minrl.analysis.statistics.means import Array
 from minrl.analysis.statistics.spline import Spline
@@ -83,7 +83,7 @@ class Budget:
             runs = [*first, *second]
             span = self._find_window_bounds(endpoint, runs, window)
             curves = [self._get_cost_curve(endpoint, run) for run in runs]
-            if span is None or any(run.endswith(MARK) or run in self._stopped for run in runs):
+            if span is None or any(run.endswith(UNTRAINED_SUFFIX) or run in self._stopped for run in runs):
                 continue  # a constant value needs no interpolation
             total_costs = [costs[-1] for costs, _ in curves]
             costliest = total_costs.index(max(total_costs))
@@ -103,7 +103,7 @@ class Budget:
         for first, second in zip(of, against, strict=True):
             runs = [*first, *second]
             start, end = self._find_window_bounds(endpoint, runs, window) or (0.0, 0.0)
-            for run in (run_id for run_id in runs if not run_id.endswith(MARK)):
+            for run in (run_id for run_id in runs if not run_id.endswith(UNTRAINED_SUFFIX)):
                 costs = self._get_cost_curve(endpoint, run)[0]
                 previous_costs = np.concatenate([[0.0], costs])[:-1]
                 if ((costs - previous_costs > WIDEST * end) & (previous_costs < end) & (costs > start)).any():
@@ -156,7 +156,7 @@ class Budget:
 
     def _max_measured_cost(self, endpoint: Endpoint, run: str, cost: Array) -> float:
         """The largest amount at which the run has a value."""
-        if run.endswith(MARK):
+        if run.endswith(UNTRAINED_SUFFIX):
             return float("inf")
         if run in self._stopped:
             return float("inf") if endpoint.is_share else float("nan")

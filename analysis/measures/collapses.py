@@ -17,7 +17,7 @@ from minrl.analysis.measures.headlines import columns, direction, headlines, is_
 from minrl.analysis.measures.histories import Histories
 from minrl.analysis.measures.numbers import number, scale_of
 from minrl.analysis.measures.statuses import Status, run_statuses
-from minrl.analysis.runs import MARK
+from minrl.analysis.runs import UNTRAINED_SUFFIX
 from minrl.analysis.statistics.falls import LEAST_VALUES, OF_SCALE, Scale, far_below, running_means, shapes
 from minrl.analysis.statistics.sampling_noise import falls_beyond_noise, is_above_noise, responses_of_mean
 from minrl.core import keys
@@ -212,7 +212,9 @@ class Collapses:
     def _find_runs_below_peers(self, endpoint: Endpoint) -> Iterator[tuple[str, Collapse]]:
         histories = self._histories
         values, run_ids = histories.values(endpoint), np.array(histories.run_ids)
-        is_counted = np.isin(histories.states, keys.ENDED) & ~np.char.endswith(run_ids, MARK) & ~np.isnan(values)
+        is_counted = (
+            np.isin(histories.states, keys.ENDED) & ~np.char.endswith(run_ids, UNTRAINED_SUFFIX) & ~np.isnan(values)
+        )
         scale, display_scale = _scales(endpoint, values[is_counted].tolist())
         for cell in dict.fromkeys(histories.points[is_counted]):
             rows = np.flatnonzero(is_counted & (histories.points == cell))

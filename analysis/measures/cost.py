@@ -13,7 +13,7 @@ import pandas as pd
 from minrl.analysis.measures.endpoints import FINAL
 from minrl.analysis.measures.evaluation_time import heldout_problems, problems_to_ask, response_seconds
 from minrl.analysis.measures.spent import by_step
-from minrl.analysis.runs import Runs, is_custom
+from minrl.analysis.runs import Runs, has_custom_trainer
 from minrl.core import keys
 from minrl.core.durations import rough_duration
 
@@ -97,7 +97,7 @@ def later_evaluation(source: Runs) -> tuple[int, int | None] | None:
     None if the runs have their own final evaluation, or none. The second value is None for all problems.
     """
     k_values = [int(name.removeprefix(FINAL)) for name in source.logged if name.startswith(FINAL)]
-    if not k_values or is_custom(source):
+    if not k_values or has_custom_trainer(source):
         return None
     num_problems = source.metrics.loc[source.metrics["key"] == keys.final(keys.VAL_ALL, keys.PROBLEMS), "value"].max()
     planned_k, planned_problems = (source.runs.iloc[0].get(f"evaluation.final_{name}") for name in ("k", "problems"))

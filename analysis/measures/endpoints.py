@@ -23,7 +23,7 @@ import numpy as np
 import numpy.typing as npt
 import pandas as pd
 
-from minrl.analysis.runs import Runs, imported_plan
+from minrl.analysis.runs import Runs, get_import_metadata
 from minrl.analysis.statistics.estimators import area_under_curve
 from minrl.analysis.statistics.means import Array
 from minrl.core import keys
@@ -285,7 +285,7 @@ def endpoint_of(name: str) -> Endpoint:
 
 def as_stated(endpoint: Endpoint, runs: Runs) -> Endpoint:
     """The endpoint with the unit and the direction that a study file declares for its metric."""
-    declared = imported_plan(runs).get("stated", {}).get(endpoint.key)
+    declared = get_import_metadata(runs).get("stated", {}).get(endpoint.key)
     if declared is None or endpoint.unit in (STEPS, LOG_RATIO):
         return endpoint
     return replace(endpoint, unit=endpoint.unit or declared["unit"], better=declared["better"])

@@ -10,13 +10,13 @@ import pandas as pd
 
 from minrl.analysis.measures.endpoints import ENDPOINTS
 from minrl.analysis.runs import Runs, is_imported
-from minrl.analysis.runs.recorded import recorded_since
-from minrl.analysis.runs.samples import AVERAGED, FINAL, SOLVED
+from minrl.analysis.runs.recorded import read_step_tables_since
+from minrl.analysis.runs.samples import AVERAGED_FOLDER, FINAL_FOLDER, SOLVED_FOLDER
 from minrl.analysis.statistics.means import Array
 from minrl.core import keys
 
 # For each endpoint, the folder in which its evaluations are recorded.
-RECORDED = {"score": SOLVED, "final_score": FINAL, "averaged_score": AVERAGED}
+RECORDED = {"score": SOLVED_FOLDER, "final_score": FINAL_FOLDER, "averaged_score": AVERAGED_FOLDER}
 
 
 @dataclass(frozen=True)
@@ -104,7 +104,7 @@ def by_problem(recorded: Sequence[RecordedEvaluations], weights: Sequence[float]
 
 def _read(source: Runs, run_ids: Collection[str], folder: str, metric: str) -> dict[str, RecordedEvaluations]:
     logged = _late_steps(source, run_ids, metric)
-    table = recorded_since(folder, source, {run: min(steps) for run, steps in logged.items()})
+    table = read_step_tables_since(folder, source, {run: min(steps) for run, steps in logged.items()})
     if table.empty:
         return {}
     by_run = {}

@@ -14,7 +14,7 @@ from minrl.analysis.measures.endpoints import ENDPOINTS, METRIC, Endpoint
 from minrl.analysis.measures.ends import END, ENDS, STEADY, main_end
 from minrl.analysis.measures.evaluation_words import counts_problems, counts_training, sets_evaluation
 from minrl.analysis.measures.metric_words import WORDS, endpoint_named, is_logged, is_time, named_like, words_of
-from minrl.analysis.runs import Runs, imported_plan, is_custom, is_imported
+from minrl.analysis.runs import Runs, get_import_metadata, has_custom_trainer, is_imported
 from minrl.core import keys
 
 # The columns for minrl's trainer. final_score is shown only if the first column does not contain it.
@@ -269,7 +269,7 @@ def leading(runs: Runs) -> list[str]:
     """
     if runs.main_metrics:
         return [runs.main_metrics[0]]
-    if (main := imported_plan(runs).get("main")) in runs.logged:
+    if (main := get_import_metadata(runs).get("main")) in runs.logged:
         if is_logged(END, [main]):
             return [main_end(runs.logged)]
         return [METRIC + main if main in ENDPOINTS else main]
@@ -318,7 +318,7 @@ def columns(runs: Runs) -> list[str]:
     if runs.main_metrics:
         return list(dict.fromkeys([*runs.main_metrics, *columns(replace(runs, main_metrics=()))]))
     built_in = _built_in_columns(runs)
-    if built_in and not (is_imported(runs) or is_custom(runs)):
+    if built_in and not (is_imported(runs) or has_custom_trainer(runs)):
         return built_in
     result_metrics, primary = _possible(runs), leading(runs)
     categories = _meanings(runs, result_metrics)

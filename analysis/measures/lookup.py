@@ -8,7 +8,7 @@ from minrl.analysis.measures.benchmarks import MEAN, MEAN_NAME, benchmarks
 from minrl.analysis.measures.endpoints import ENDPOINTS, METRIC
 from minrl.analysis.measures.headlines import candidates
 from minrl.analysis.measures.metric_words import WORDS, endpoint_named, is_logged
-from minrl.analysis.runs import Runs, is_custom, is_imported
+from minrl.analysis.runs import Runs, has_custom_trainer, is_imported
 from minrl.core import former
 from minrl.core.errors import ConfigError
 from minrl.core.values import few
@@ -24,7 +24,9 @@ def look_up(name: str, runs: Runs, names: Mapping[str, str]) -> str:
     """
     word = name.lower()
     exact = former.metric(endpoint_named(name, runs.logged, names))
-    is_common_word = word in WORDS and name not in {*runs.logged, *names} and (is_imported(runs) or is_custom(runs))
+    is_common_word = (
+        word in WORDS and name not in {*runs.logged, *names} and (is_imported(runs) or has_custom_trainer(runs))
+    )
     if not is_common_word and (exact in ENDPOINTS or is_logged(exact, runs.logged)):
         return exact
     benchmark_metrics = benchmarks(runs)

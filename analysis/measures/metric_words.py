@@ -7,7 +7,7 @@ from collections.abc import Collection, Mapping, Sequence
 
 from minrl.analysis.measures.endpoints import ENDPOINTS, METRIC
 from minrl.analysis.measures.ends import END, main_end
-from minrl.analysis.runs import Runs, imported_plan
+from minrl.analysis.runs import Runs, get_import_metadata
 from minrl.core import keys
 
 # For each word, the first endpoint or metric that the runs have logged is used.
@@ -79,7 +79,7 @@ _HEADLINES = ("score", "accuracy_late", "entropy_late")
 
 def imported_names(sources: Sequence[Runs]) -> dict[str, str]:
     """minrl's name for each metric of imported runs, by the name that their trainer used."""
-    plans = map(imported_plan, sources)
+    plans = map(get_import_metadata, sources)
     return {str(name): str(minrl_name) for plan in plans for name, minrl_name in plan.get("names", {}).items()}
 
 

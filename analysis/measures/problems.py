@@ -11,13 +11,13 @@ import pandas as pd
 from minrl.analysis.measures.benchmarks import MEAN, benchmarks, is_mean_of_sets
 from minrl.analysis.measures.endpoints import SET_ACCURACY
 from minrl.analysis.measures.histories import full_key
-from minrl.analysis.runs import MARK, Runs
-from minrl.analysis.runs.problems import PROBLEMS, MatchedBy, matched_by, reproduces
-from minrl.analysis.runs.recorded import recorded_of
-from minrl.analysis.runs.samples import AVERAGED, FINAL, SOLVED
+from minrl.analysis.runs import UNTRAINED_SUFFIX, Runs
+from minrl.analysis.runs.problems import PROBLEMS_TABLE, ProblemIdKind, classify_problem_ids, matches_logged_value
+from minrl.analysis.runs.recorded import get_step_table_readers
+from minrl.analysis.runs.samples import AVERAGED_FOLDER, FINAL_FOLDER, SOLVED_FOLDER
 from minrl.core import keys
 
-_FOLDERS = {"val": SOLVED, "final": FINAL, "averaged": AVERAGED}  # by the section of a metric
+_FOLDERS = {"val": SOLVED_FOLDER, "final": FINAL_FOLDER, "averaged": AVERAGED_FOLDER}  # by the section of a metric
 
 
 class ProblemResults:
@@ -47,7 +47,7 @@ class ProblemResults:
         Raises `ConfigError` if a record is corrupted or its store does not answer.
         """
         key = full_key(key, [name for source in self._sources for name in source.logged])
-        original = run_id.removesuffix(MARK)
+        original = run_id.removesuffix(UNTRAINED_SUFFIX)
         if (source := self._get_source_index(run_id)) is None and (source := self._get_source_index(original)) is None:
             return {}
         if key == MEAN and (parts := benchmarks(self._sources[source])):
@@ -62,13 +62,13 @@ class ProblemResults:
         steps = logged.loc[logged["run_id"] == run_id, "step"].tolist() or logged["step"].tolist()
         return dict.fromkeys(sorted(set(steps)), by_step[min(by_step)]) if by_step else {}
 
-    def matched_by(self, run_id: str, key: str) -> MatchedBy | None:
+    def matched_by(self, run_id: str, key: str) -> ProblemIdKind | None:
         """What identifies the problems in `read_by_step`: "id", "text" or "position". None if nothing is recorded.
 
         Positions match only between files with equally many rows. Nothing shows that these have the same order.
         """
         by_step = self.read_by_step(run_id, key)
-        return matched_by(name for results in by_step.values() for name in results.index) if by_step else None
+        return classify_problem_ids(name for results in by_step.values() for name in results.index) if by_step else None
 
     def _read_verified_results(
         self, source: int, run_id: str, key: str, only: int | None = None
@@ -78,12 +78,12 @@ class ProblemResults:
         by_step = {}
         for step, value in zip(logged["step"].tolist(), logged["value"].tolist(), strict=True):
             results = self._read_step_results(source, run_id, key, step)
-            if results is not None and len(results) and reproduces(float(results.mean()), value):
+            if results is not None and len(results) and matches_logged_value(float(results.mean()), value):
                 by_step[step] = results
         return dict(sorted(by_step.items()))
 
     def _read_step_results(self, source: int, run_id: str, key: str, step: int) -> pd.Series[float] | None:
-        if read_table := self._get_table_readers(source, run_id, PROBLEMS).get(step):
+        if read_table := self._get_table_readers(source, run_id, PROBLEMS_TABLE).get(step):
             rows = read_table()[read_table()["key"] == key]
             return _series(rows, rows["value"])
         match = SET_ACCURACY.fullmatch(key)
@@ -105,7 +105,9 @@ class ProblemResults:
         return metrics.loc[metrics["key"] == key, ["run_id", "step", "value"]]
 
     def _find_tables(self, source: int, run_id: str, folder: str) -> dict[int, Callable[[], pd.DataFrame]]:
-        return {step: cache(read) for step, read in recorded_of(folder, self._sources[source], run_id).items()}
+        return {
+            step: cache(read) for step, read in get_step_table_readers(folder, self._sources[source], run_id).items()
+        }
 
 
 def _in_set(rows: pd.DataFrame, name: str) -> pd.DataFrame:

@@ -15,7 +15,7 @@ import numpy as np
 
 from minrl.analysis.measures.endpoints import WINDOWS, Curves, Endpoint
 from minrl.analysis.measures.histories import Histories, Mask
-from minrl.analysis.runs import MARK
+from minrl.analysis.runs import UNTRAINED_SUFFIX
 from minrl.analysis.statistics.means import Array
 
 
@@ -57,7 +57,7 @@ def _of_metric(histories: Histories, endpoint: Endpoint, groups: Sequence[Sequen
     measured: dict[str, Measurement] = {}
     for group in groups:
         measured |= {run: separate[run] for run in group if run in separate}
-        trained = [run for run in group if run in separate and not run.endswith(MARK)]
+        trained = [run for run in group if run in separate and not run.endswith(UNTRAINED_SUFFIX)]
         if len({separate[run].steps.tobytes() for run in trained}) < 2:
             continue
         if has_planned_lengths and len({curves[run][0].horizon for run in trained}) > 1:

@@ -13,7 +13,7 @@ import numpy as np
 from minrl.analysis.measures.endpoints import WINDOWS, Curves, Endpoint, early
 from minrl.analysis.measures.histories import NEARLY, Histories, Ints, Mask
 from minrl.analysis.runs import Runs
-from minrl.analysis.runs.frames import point_name
+from minrl.analysis.runs.frames import format_grid_cell
 from minrl.analysis.runs.replicates import BASE_SEED
 from minrl.analysis.statistics.means import Array
 from minrl.core import keys
@@ -185,4 +185,4 @@ def marks(runs: Runs, endpoint: Endpoint | None = None) -> dict[str, str]:
 
 def planned_point(runs: Runs, variant: str, axes: dict[str, object]) -> str:
     """The name of the grid cell that a planned trial would have among these runs."""
-    return point_name(variant, {name: axes[name] for name in runs.axes if name in axes and name != BASE_SEED})
+    return format_grid_cell(variant, {name: axes[name] for name in runs.axes if name in axes and name != BASE_SEED})

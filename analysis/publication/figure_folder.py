@@ -19,8 +19,8 @@ from minrl.analysis.publication.tables.late import late_report
 from minrl.analysis.publication.tables.levels import final_table
 from minrl.analysis.publication.tables.spread import spread_markdown
 from minrl.analysis.runs import Runs, is_imported, slices
-from minrl.analysis.runs.comparability import check_comparable, studied
-from minrl.analysis.runs.names import name_columns
+from minrl.analysis.runs.comparability import check_comparable, list_varied_settings
+from minrl.analysis.runs.names import build_setup_columns
 from minrl.core.errors import ConfigError
 from minrl.core.files import write_atomically
 from minrl.core.text_table import to_csv
@@ -52,14 +52,14 @@ def draw(
 
     Raises `ConfigError` for an unknown variant, setting or metric, and for runs that cannot be compared.
     """
-    runs = slices.at(runs, axis_values) if axis_values else runs
+    runs = slices.select_by_settings(runs, axis_values) if axis_values else runs
     against = against and find_variant([runs], against)
     labels = find_variants([runs], variants)
     if labels is not None:
         if against is not None and against not in labels:
             raise ConfigError(f"--against {against} is not among --variants {','.join(labels)}: add it there")
         runs = runs.select(labels)
-    check_comparable(runs, studied([runs]), accept_differences)
+    check_comparable(runs, list_varied_settings([runs]), accept_differences)
     metric_drawings = [metric_panels(runs, x, [find_metric(runs, name) for name in metrics])] if metrics else []
     [runs] = as_chosen([runs], None, metrics, accept_differences)
     drawings, skip_reasons = draw_all(runs, x, against=against)
@@ -105,7 +105,7 @@ def write(drawn: DrawnFigures, folder: Path, formats: Sequence[str], width: int 
     against = drawn.against if drawn.against in set(runs.runs["variant"]) else None
     tables = {
         "late_means.md": markdown,
-        "late_means.csv": to_csv(table.assign(**name_columns(runs.runs))),
+        "late_means.csv": to_csv(table.assign(**build_setup_columns(runs.runs))),
         "final.md": final_markdown(runs, against=against),
         "final.csv": to_csv(with_names(final_table(runs), runs)),
     }

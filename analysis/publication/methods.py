@@ -15,7 +15,7 @@ from minrl.analysis.compare.beside import Column
 from minrl.analysis.compare.difference import PLUS_MINUS, PairedDifference, size
 from minrl.analysis.compare.estimator import Method
 from minrl.analysis.compare.notes import ABOUT_RUNS, Note, other_than
-from minrl.analysis.imports.opening import lasting_warnings
+from minrl.analysis.imports.opening import list_stored_import_warnings
 from minrl.analysis.measures.benchmarks import MEAN
 from minrl.analysis.measures.endpoints import EARLY, LATE
 from minrl.analysis.measures.histories import full_key
@@ -24,10 +24,10 @@ from minrl.analysis.measures.statuses import FAILED
 from minrl.analysis.measures.x_axis import XAxis
 from minrl.analysis.publication.paper_table import correction
 from minrl.analysis.publication.results import Results, sentence
-from minrl.analysis.runs import IMPORTED, Runs, without_seed
+from minrl.analysis.runs import IMPORTED, Runs, find_seedless_run_ids
 from minrl.analysis.runs.comparability import has_mixed_code
-from minrl.analysis.runs.frames import as_written
-from minrl.analysis.runs.replicates import BASE_SEED, bases, own_bases, seed_range
+from minrl.analysis.runs.frames import format_setting_value
+from minrl.analysis.runs.replicates import BASE_SEED, format_seed_ranges, has_base_model_per_seed, list_base_seeds
 from minrl.analysis.runs.scoring import describe_scored_sample
 from minrl.analysis.statistics.means import LEAST, MANY_BASES
 from minrl.core import keys
@@ -85,7 +85,7 @@ def _values(table: pd.DataFrame, key: str) -> str:
     """The distinct values of a setting: ``4``, or ``4 or 8``; "" unless every run has recorded one."""
     if key not in table or table.empty or table[key].isna().any():
         return ""
-    return listed(dict.fromkeys(map(as_written, table[key].sort_values())), "or")
+    return listed(dict.fromkeys(map(format_setting_value, table[key].sort_values())), "or")
 
 
 def _design(results: Results) -> Iterator[str]:
@@ -116,14 +116,14 @@ def _described(table: pd.DataFrame, name: str) -> str:
 def _seeds(results: Results) -> Iterator[str]:
     runs = results.comparisons.runs
     table = _trained(results)
-    seedless = without_seed(runs)
+    seedless = find_seedless_run_ids(runs)
     groups = dict[str, list[str]]()
     if seedless and table["variant"].is_unique:  # single runs have been given one seed, so that they form pairs
         seedless = set(table.index)
     for variant, rows in table.groupby("variant", sort=False):
         seeds = set(map(int, rows["seed"]))
         noun = "seeds" if len(seeds) > 1 else "seed"
-        seed_note = "" if seedless & set(rows.index) else f" ({noun} {seed_range(seeds)})"
+        seed_note = "" if seedless & set(rows.index) else f" ({noun} {format_seed_ranges(seeds)})"
         groups.setdefault(plural(len(rows), "run") + seed_note, []).append(str(variant))
     if len(groups) == 1 and len(next(iter(groups.values()))) == len(set(results.names) - {results.untrained}):
         yield f"{_each_variant(results).capitalize()} has {next(iter(groups))}."
@@ -133,11 +133,13 @@ def _seeds(results: Results) -> Iterator[str]:
             preposition = "of each of" if len(variants) > 1 else "of"
             counts.append(f"{count} {preposition} {_named(results, variants)}")
         yield f"The study has {'; '.join(counts)}."
-    if _values(_trained_by_minrl(results), BASE_SEED) and (num_bases := len(bases(runs))) != 1:
+    if _values(_trained_by_minrl(results), BASE_SEED) and (num_bases := len(list_base_seeds(runs))) != 1:
         start = (
-            "Each seed has its own base model" if own_bases(runs) else f"The runs start from {num_bases} base models"
+            "Each seed has its own base model"
+            if has_base_model_per_seed(runs)
+            else f"The runs start from {num_bases} base models"
         )
-        is_general = own_bases(runs) or num_bases >= MANY_BASES
+        is_general = has_base_model_per_seed(runs) or num_bases >= MANY_BASES
         scope = "base models that are trained the same way" if is_general else "these models"
         yield f"{start}. Paired runs share their base model, and intervals apply to {scope}."
 
@@ -278,18 +280,20 @@ def _tuning(results: Results) -> Iterator[str]:
         search_space = record["over"]
         seeds = record.get("seeds")
         is_all = set(rows["variant"]) == set(_trained(results)["variant"])
-        grid = " and ".join(f"{key} over {listed(map(as_written, values))}" for key, values in search_space.items())
+        grid = " and ".join(
+            f"{key} over {listed(map(format_setting_value, values))}" for key, values in search_space.items()
+        )
         seed_note = ""
         if seeds:
             noun = "seeds" if len(seeds) > 1 else "seed"
-            seed_note = f", on separate runs with {noun} {seed_range(seeds)}"
+            seed_note = f", on separate runs with {noun} {format_seed_ranges(seeds)}"
         variants = _each_variant(results) if is_all else _named(results, rows["variant"])
         yield f"For {variants}, we tuned {grid}{seed_note}."
         for key in search_space:
             if key in rows:
                 by_value: dict[str, list[str]] = {}
                 for variant, part in rows.groupby("variant", sort=False):
-                    by_value.setdefault(listed(dict.fromkeys(map(as_written, part[key])), "or"), []).append(
+                    by_value.setdefault(listed(dict.fromkeys(map(format_setting_value, part[key])), "or"), []).append(
                         str(variant)
                     )
                 chosen = [f"{value} for {_named(results, names)}" for value, names in by_value.items()]
@@ -355,7 +359,7 @@ def _cautions(results: Results) -> Iterator[str]:
         yield "We allowed runs to differ in further settings."
     if has_mixed_code(results.comparisons.runs):
         yield "Different versions of the training code made the runs."
-    for line in lasting_warnings(results.comparisons.sources):
+    for line in list_stored_import_warnings(results.comparisons.sources):
         yield sentence(f"The import of the runs gave a warning: {line}")
 
 
@@ -368,7 +372,7 @@ def _not_recorded(results: Results) -> Iterator[str]:
     plan = (runs.plan or {}).get(IMPORTED) or {}
     is_renumbered = plan.get("has_seeds", True) and table["variant"].is_unique  # single runs with different seeds
     missing = []
-    if without_seed(runs) and not is_renumbered:
+    if find_seedless_run_ids(runs) and not is_renumbered:
         missing.append("the seeds")
     missing += [f"the {name}" for name in ("model", "task") if len(others) or not _described(minrl_runs, name)]
     if len(others) or not _values(minrl_runs, "trainer.steps"):

@@ -22,8 +22,8 @@ from minrl.analysis.measures.numbers import LARGE, number
 from minrl.analysis.measures.outcomes import is_averaged
 from minrl.analysis.measures.x_axis import XAxis
 from minrl.analysis.publication.results import Results, sentence
-from minrl.analysis.runs import without_seed
-from minrl.analysis.runs.replicates import bases, own_bases
+from minrl.analysis.runs import find_seedless_run_ids
+from minrl.analysis.runs.replicates import has_base_model_per_seed, list_base_seeds
 from minrl.analysis.statistics.means import LEAST
 
 DASH = "\N{EN DASH}"
@@ -116,7 +116,11 @@ def table_of(results: Results) -> PaperTable:
         ]
         rows.append(TableRow(name, letter, _count(results, variant), cells))
     runs = results.comparisons.runs
-    count_heading = "Runs" if without_seed(runs) or (len(bases(runs)) > 1 and not own_bases(runs)) else "Seeds"
+    count_heading = (
+        "Runs"
+        if find_seedless_run_ids(runs) or (len(list_base_seeds(runs)) > 1 and not has_base_model_per_seed(runs))
+        else "Seeds"
+    )
     headings = [_heading(results, column, formatter) for column, formatter in zip(columns, formatters, strict=True)]
     caption = " ".join([_title(results, formatters), *_legend(results, rows), *_limits(results)])
     return PaperTable(

@@ -15,10 +15,10 @@ from minrl.analysis.compare.ranking import rankings
 from minrl.analysis.figures.style import looks
 from minrl.analysis.measures.benchmarks import MEAN, base_variant
 from minrl.analysis.measures.x_axis import XAxis
-from minrl.analysis.runs.frames import as_written
+from minrl.analysis.runs.frames import format_setting_value
 from minrl.analysis.runs.replicates import BASE_SEED
-from minrl.analysis.runs.slices import averaged_axes
-from minrl.analysis.runs.untrained import UNTRAINED, has_untrained
+from minrl.analysis.runs.slices import find_averaged_axes
+from minrl.analysis.runs.untrained import UNTRAINED_VARIANT, has_untrained
 
 
 @dataclass(frozen=True)
@@ -75,7 +75,7 @@ class Results:
         """The variant that is the model before training."""
         runs = self.comparisons.runs
         return base_variant(runs) or (
-            UNTRAINED if UNTRAINED in self.comparisons.variants and has_untrained(runs) else None
+            UNTRAINED_VARIANT if UNTRAINED_VARIANT in self.comparisons.variants and has_untrained(runs) else None
         )
 
     @cached_property
@@ -104,10 +104,13 @@ class Results:
     def selection_notes(self) -> list[str]:
         """Sentences on the runs that the user has selected, and on the settings that differences are averaged over."""
         runs = self.comparisons.runs
-        conditions = [f"{key} = {as_written(value)}" for key, value in runs.held.items()]
+        conditions = [f"{key} = {format_setting_value(value)}" for key, value in runs.held.items()]
         if self.seeds:
             conditions.append(f"seeds {self.seeds}")
-        axes = [f"{axis} = {', '.join(map(as_written, values))}" for axis, values in averaged_axes(runs).items()]
+        axes = [
+            f"{axis} = {', '.join(map(format_setting_value, values))}"
+            for axis, values in find_averaged_axes(runs).items()
+        ]
         sentences = []
         if conditions:
             sentences.append(f"Only runs with {' and '.join(conditions)} are used.")

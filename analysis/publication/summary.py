@@ -19,7 +19,7 @@ from minrl.analysis.measures.x_axis import XAxis
 from minrl.analysis.publication.markup import for_github
 from minrl.analysis.publication.paper_table import correction
 from minrl.analysis.publication.results import Results
-from minrl.analysis.runs.tuning import tuned
+from minrl.analysis.runs.tuning import describe_tuned_settings
 from minrl.core.text_table import Styled, TextTable
 
 MOST_NOTES = 5  # further ones are folded
@@ -56,7 +56,7 @@ def summary_of(results: Results) -> str:
         _table(head, rows, f"l{'r' * len(columns)}l"),
         notes,
         closing_lines(comparisons, main),
-        [f"{legend}.", *method_lines(results.differences), tuned(comparisons.runs)],
+        [f"{legend}.", *method_lines(results.differences), describe_tuned_settings(comparisons.runs)],
     )
 
 

@@ -29,7 +29,9 @@ T = TypeVar("T")
 ALL_KEYS = ("*",)
 IMPORTED = "imported"  # marks the plan of runs that another tool logged, and names their folder in the runs folder
 WITHOUT_SEED = "without_seed"  # in the plan of imported runs
-MARK = "@0"  # suffix of run ids that stand for the untrained model: in minrl's runs, "abc@0" is step 0 of run "abc"
+UNTRAINED_SUFFIX = (
+    "@0"  # suffix of run ids that stand for the untrained model: in minrl's runs, "abc@0" is step 0 of run "abc"
+)
 
 
 @dataclass(frozen=True)
@@ -270,7 +272,7 @@ class Runs:
         return [point for point in self.points if point in present]
 
 
-def is_custom(runs: Runs) -> bool:
+def has_custom_trainer(runs: Runs) -> bool:
     """Whether a custom trainer (`program.command`) trained any of the runs."""
     return "program.command" in runs.runs and bool(runs.runs["program.command"].notna().any())
 
@@ -280,16 +282,16 @@ def is_imported(runs: Runs) -> bool:
     return runs.plan is not None and IMPORTED in runs.plan
 
 
-def imported_plan(runs: Runs) -> Mapping[str, Any]:
+def get_import_metadata(runs: Runs) -> Mapping[str, Any]:
     """What the import has recorded about these runs; empty for minrl's own."""
     return (runs.plan or {}).get(IMPORTED) or {}
 
 
-def without_seed(runs: Runs) -> set[str]:
+def find_seedless_run_ids(runs: Runs) -> set[str]:
     """The ids of the runs whose seed minrl has made up. Equal made-up seeds do not make two runs a pair.
 
     Copies of the untrained model are never among them, because its one result applies to every seed.
     """
-    plan = imported_plan(runs)
-    run_ids = {run_id for run_id in map(str, runs.runs["run_id"].tolist()) if not run_id.endswith(MARK)}
+    plan = get_import_metadata(runs)
+    run_ids = {run_id for run_id in map(str, runs.runs["run_id"].tolist()) if not run_id.endswith(UNTRAINED_SUFFIX)}
     return run_ids & set(plan.get(WITHOUT_SEED, ())) if plan.get("has_seeds", True) else run_ids

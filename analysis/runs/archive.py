@@ -22,20 +22,20 @@ import pyarrow as pa
 import pyarrow.parquet as pq
 
 from minrl.analysis.runs import ALL_KEYS, Runs
-from minrl.analysis.runs.completeness import completeness
-from minrl.analysis.runs.frames import TEXT, metric_table, point_names, read_axes
-from minrl.analysis.runs.load import unknown_sweep
-from minrl.analysis.runs.manifest import UNREADABLE, read_manifest, read_member
-from minrl.analysis.runs.names import with_names
-from minrl.analysis.runs.stores.points import Points
+from minrl.analysis.runs.completeness import get_trial_states
+from minrl.analysis.runs.frames import TEXT_COLUMNS, build_metric_table, format_grid_cells, parse_axes_tag
+from minrl.analysis.runs.load import make_unknown_sweep_error
+from minrl.analysis.runs.manifest import ZIP_READ_ERRORS, read_manifest, read_member
+from minrl.analysis.runs.names import add_setup_columns
+from minrl.analysis.runs.stores.points import MetricHistory
 from minrl.core.errors import ConfigError, nearest
 from minrl.core.limits import LimitError, check_unpacked, check_values
 from minrl.core.tables.sizes import POINT, parquet_size
 
-ENDING = ".zip"
-BUILT_IN = Path(__file__).parents[1] / "shipped"  # archives that are part of minrl
-AXES = "axes"  # column of runs.parquet: a JSON object, because an axis may mix numbers and strings
-_BROKEN = (*UNREADABLE, pa.ArrowException)
+ARCHIVE_SUFFIX = ".zip"
+BUILT_IN_ARCHIVES_DIR = Path(__file__).parents[1] / "shipped"  # archives that are part of minrl
+AXES_COLUMN = "axes"  # column of runs.parquet: a JSON object, because an axis may mix numbers and strings
+_READ_ERRORS = (*ZIP_READ_ERRORS, pa.ArrowException)
 
 
 def read_archive(path: Path, sweep: str | None = None, metric_keys: Sequence[str] = ALL_KEYS) -> list[Runs]:
@@ -44,21 +44,21 @@ def read_archive(path: Path, sweep: str | None = None, metric_keys: Sequence[str
     Raises `ConfigError` if the file is not an archive or has a newer format, if its contents do not match the manifest,
     and for an unknown sweep, with similar names.
     """
-    with _opened(path) as archive:
+    with _open_archive(path) as archive:
         manifest = read_manifest(path, archive)
         names = [entry["name"] for entry in manifest["sweeps"]]
         if sweep is not None and sweep not in names:
-            raise unknown_sweep(sweep, names, str(path))
+            raise make_unknown_sweep_error(sweep, names, str(path))
         entries = [entry for entry in manifest["sweeps"] if sweep in (None, entry["name"])]
         names = [entry[table] for entry in entries for table in ("runs", "metrics")]
-        tables = _tables(path, archive, names, manifest["members"])
+        tables = _read_tables(path, archive, names, manifest["members"])
         return [_read_sweep(path, entry, next(tables), next(tables), metric_keys) for entry in entries]
 
 
-def built_in_runs(sweep: str) -> Runs | None:
+def load_built_in_runs(sweep: str) -> Runs | None:
     """The runs of a built-in sweep that are part of minrl. None if there are none."""
-    for path in sorted(BUILT_IN.glob(f"*{ENDING}")):
-        with _opened(path) as archive:
+    for path in sorted(BUILT_IN_ARCHIVES_DIR.glob(f"*{ARCHIVE_SUFFIX}")):
+        with _open_archive(path) as archive:
             names = [entry["name"] for entry in read_manifest(path, archive)["sweeps"]]
         if sweep in names:
             return read_archive(path, sweep)[0]
@@ -71,16 +71,18 @@ def read_extra_table(source: str, sweep: str, kind: str) -> pa.Table | None:
     It has the columns that the runs recorded, then step and run_id. Raises `ConfigError` like `read_archive`.
     """
     path = Path(source)
-    with _opened(path) as archive:
+    with _open_archive(path) as archive:
         manifest = read_manifest(path, archive)
         extra_tables = next((entry.get("beside") for entry in manifest["sweeps"] if entry["name"] == sweep), None)
         name = extra_tables.get(kind) if isinstance(extra_tables, dict) else None
-        return None if name is None else next(_tables(path, archive, [str(name)], manifest["members"]))
+        return None if name is None else next(_read_tables(path, archive, [str(name)], manifest["members"]))
 
 
-def _opened(path: Path) -> zipfile.ZipFile:
+def _open_archive(path: Path) -> zipfile.ZipFile:
     if not path.is_file():
-        archives = {file.name for folder in (path.parent, BUILT_IN) for file in folder.glob(f"*{ENDING}")}
+        archives = {
+            file.name for folder in (path.parent, BUILT_IN_ARCHIVES_DIR) for file in folder.glob(f"*{ARCHIVE_SUFFIX}")
+        }
         suggestion = nearest(path.name, sorted(archives), most=3)
         raise ConfigError(f"archive {path} not found{suggestion}: give one that `minrl export` wrote")
     try:
@@ -93,25 +95,25 @@ def _read_sweep(
     path: Path, entry: Mapping[str, Any], table: pa.Table, metrics: pa.Table, patterns: Sequence[str]
 ) -> Runs:
     try:
-        runs = _runs(entry, table, metrics, patterns, str(path))
-        completeness(runs)  # all commands need this first, and it checks the plan and the states of the runs
+        runs = _build_runs(entry, table, metrics, patterns, str(path))
+        get_trial_states(runs)  # all commands need this first, and it checks the plan and the states of the runs
     except Exception as error:  # corrupted or fake tables can fail in many ways
         reason = f"{type(error).__name__}: {' '.join(str(error).split())[:200]}"
         raise ConfigError(f"{path} is damaged: sweep {entry['name']!r} is inconsistent ({reason})") from error
     return runs
 
 
-def _tables(
+def _read_tables(
     path: Path, archive: zipfile.ZipFile, names: Sequence[str], hashes: Mapping[str, str]
 ) -> Iterator[pa.Table]:
     """These tables, one at a time. Raises `LimitError` before unpacking if together they exceed a size limit."""
     sizes = {member.filename: member.file_size for member in archive.infolist()}
-    with _reading(path, "it"):
+    with _translate_read_errors(path, "it"):
         check_unpacked(sum(sizes.get(name, 0) for name in names))
     num_cells = text_bytes = 0
     for name in names:
-        content = pa.py_buffer(_member(path, archive, name, hashes))
-        with _reading(path, name):
+        content = pa.py_buffer(_read_verified_member(path, archive, name, hashes))
+        with _translate_read_errors(path, name):
             size = parquet_size(pa.BufferReader(content), keeps_dictionaries=name.endswith("metrics.parquet"))
             num_cells, text_bytes = num_cells + size.cells, text_bytes + size.text_bytes
             check_values(num_cells // POINT, path.stat().st_size // POINT)
@@ -121,24 +123,26 @@ def _tables(
 
 
 @contextmanager
-def _reading(path: Path, name: str) -> Iterator[None]:
+def _translate_read_errors(path: Path, name: str) -> Iterator[None]:
     try:
         yield
     except LimitError as error:
         raise LimitError(f"{path}: {error}") from error
-    except _BROKEN as error:
+    except _READ_ERRORS as error:
         raise ConfigError(f"{path}: {name} is not a table that this version reads: {error}") from error
 
 
-def _runs(entry: Mapping[str, Any], runs: pa.Table, metrics: pa.Table, patterns: Sequence[str], source: str) -> Runs:
+def _build_runs(
+    entry: Mapping[str, Any], runs: pa.Table, metrics: pa.Table, patterns: Sequence[str], source: str
+) -> Runs:
     axes = tuple(entry["axes"])
-    table = _runs_frame(runs, axes)
-    history = Points.from_arrow(metrics).upgrade_metric_names()
+    table = _arrow_to_run_table(runs, axes)
+    history = MetricHistory.from_arrow(metrics).upgrade_metric_names()
     unread, history = history.list_unmatched_keys(patterns), history.select_metrics(patterns)
     return Runs(
         entry["name"],
         table,
-        metric_table(history, table, axes),
+        build_metric_table(history, table, axes),
         axes,
         tuple(dict.fromkeys(table["point"])),
         entry["plan"],
@@ -148,10 +152,10 @@ def _runs(entry: Mapping[str, Any], runs: pa.Table, metrics: pa.Table, patterns:
     )
 
 
-def _member(path: Path, archive: zipfile.ZipFile, name: str, hashes: Mapping[str, str]) -> bytes:
+def _read_verified_member(path: Path, archive: zipfile.ZipFile, name: str, hashes: Mapping[str, str]) -> bytes:
     try:
         content = read_member(archive, name)
-    except _BROKEN as error:
+    except _READ_ERRORS as error:
         raise ConfigError(f"{path} is damaged: {name} cannot be read ({error}); get the archive again") from error
     digest, expected = hashlib.sha256(content).hexdigest(), str(hashes.get(name))
     if digest != expected:
@@ -161,16 +165,18 @@ def _member(path: Path, archive: zipfile.ZipFile, name: str, hashes: Mapping[str
     return content
 
 
-def _runs_frame(table: pa.Table, axes: tuple[str, ...]) -> pd.DataFrame:
+def _arrow_to_run_table(table: pa.Table, axes: tuple[str, ...]) -> pd.DataFrame:
     frame: pd.DataFrame = table.to_pandas(
         types_mapper={pa.string(): pd.StringDtype(), pa.large_string(): pd.StringDtype()}.get
     )
-    for name, dtype in (dict.fromkeys(TEXT, "string") | {"seed": "int64", "started": "datetime64[ms, UTC]"}).items():
+    for name, dtype in (
+        dict.fromkeys(TEXT_COLUMNS, "string") | {"seed": "int64", "started": "datetime64[ms, UTC]"}
+    ).items():
         if frame[name].dtype != dtype:  # `DataFrame.astype` would take all columns apart
             frame[name] = frame[name].astype(pd.api.types.pandas_dtype(dtype))
-    values = pd.DataFrame([read_axes(row) for row in frame.pop(AXES)], index=frame.index)
-    position = len(TEXT) + 3  # same order as in `run_table`: before the configuration
+    values = pd.DataFrame([parse_axes_tag(row) for row in frame.pop(AXES_COLUMN)], index=frame.index)
+    position = len(TEXT_COLUMNS) + 3  # same order as in `run_table`: before the configuration
     for offset, name in enumerate(axes):
         frame.insert(position + offset, name, values[name])
-    frame["point"] = point_names(frame, axes)  # earlier versions may have used other names
-    return with_names(frame)
+    frame["point"] = format_grid_cells(frame, axes)  # earlier versions may have used other names
+    return add_setup_columns(frame)

@@ -7,28 +7,28 @@ from dataclasses import replace
 from typing import Any
 
 from minrl.analysis.runs import Runs
-from minrl.analysis.runs.frames import point_name, point_names
-from minrl.analysis.runs.pool import metrics_of
+from minrl.analysis.runs.frames import format_grid_cell, format_grid_cells
+from minrl.analysis.runs.pool import gather_metrics
 from minrl.analysis.runs.replicates import BASE_SEED
 
-_REPLICATES = ("seed", BASE_SEED)
+_REPLICATE_AXES = ("seed", BASE_SEED)
 
 
 def label_by_axes(runs: Runs) -> Runs:
     """The same runs, with the values of their axes as a part of each variant's name."""
-    axes = [axis for axis in runs.axes if axis not in _REPLICATES]
+    axes = [axis for axis in runs.axes if axis not in _REPLICATE_AXES]
     if not axes:
         return runs
-    remaining = tuple(axis for axis in runs.axes if axis in _REPLICATES)
-    table = runs.runs.assign(variant=point_names(runs.runs, axes))
-    table["point"] = point_names(table, remaining)
+    remaining = tuple(axis for axis in runs.axes if axis in _REPLICATE_AXES)
+    table = runs.runs.assign(variant=format_grid_cells(runs.runs, axes))
+    table["point"] = format_grid_cells(table, remaining)
     plan = runs.plan
     if plan is not None and "trials" in plan:
         plan = {**plan, "trials": list(map(_label_trial, plan["trials"]))}
     return replace(
         runs,
         runs=table,
-        metrics=metrics_of([runs], [table], table, remaining),
+        metrics=gather_metrics([runs], [table], table, remaining),
         axes=remaining,
         points=tuple(dict.fromkeys(table["point"])),
         plan=plan,
@@ -44,11 +44,11 @@ def varies_only_axes(sources: Sequence[Runs]) -> bool:
     planned = {trial["variant"] for runs in sources for trial in runs.missing}
     if len(planned.union(*(runs.variants for runs in sources))) > 1:
         return False
-    studied = [(runs, [axis for axis in runs.axes if axis not in _REPLICATES]) for runs in sources]
-    return len({label for runs, axes in studied for label in point_names(runs.runs, axes)}) > 1
+    studied = [(runs, [axis for axis in runs.axes if axis not in _REPLICATE_AXES]) for runs in sources]
+    return len({label for runs, axes in studied for label in format_grid_cells(runs.runs, axes)}) > 1
 
 
-def names_axis_values(sources: Sequence[Runs], names: Iterable[str]) -> bool:
+def any_name_has_axis_value(sources: Sequence[Runs], names: Iterable[str]) -> bool:
     """Whether any of these names is meant as a label with the value of an axis."""
     variants = {variant for runs in sources for variant in runs.variants}
     return any(runs.axes for runs in sources) and any("=" in name and name not in variants for name in names)
@@ -73,6 +73,6 @@ def _split_label(label: str) -> set[tuple[str, str | float]]:
 
 
 def _label_trial(trial: Mapping[str, Any]) -> dict[str, Any]:
-    studied = {axis: value for axis, value in trial["axes"].items() if axis not in _REPLICATES}
-    remaining = {axis: value for axis, value in trial["axes"].items() if axis in _REPLICATES}
-    return {**trial, "variant": point_name(trial["variant"], studied), "axes": remaining}
+    studied = {axis: value for axis, value in trial["axes"].items() if axis not in _REPLICATE_AXES}
+    remaining = {axis: value for axis, value in trial["axes"].items() if axis in _REPLICATE_AXES}
+    return {**trial, "variant": format_grid_cell(trial["variant"], studied), "axes": remaining}

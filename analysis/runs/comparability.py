@@ -19,9 +19,9 @@ import pandas as pd
 
 from minrl.analysis.runs import Runs, is_imported
 from minrl.analysis.runs.columns import read_columns
-from minrl.analysis.runs.frames import NOT_CONFIGURATION, as_written
-from minrl.analysis.runs.names import model_and_task
-from minrl.analysis.runs.stores.points import matches
+from minrl.analysis.runs.frames import NON_CONFIG_COLUMNS, format_setting_value
+from minrl.analysis.runs.names import describe_model_and_task
+from minrl.analysis.runs.stores.points import matches_any_glob
 from minrl.core import keys
 from minrl.core.errors import ConfigError
 from minrl.trainer.config.run_names import short_model_name
@@ -31,7 +31,7 @@ from minrl.trainer.records.result_versions import current_version_labels
 log = logging.getLogger(__name__)
 
 # Settings that cannot change a result, or by which runs are paired.
-IGNORED = (
+IGNORED_SETTINGS = (
     "seed",
     "scale",
     "resources.*",
@@ -40,25 +40,29 @@ IGNORED = (
     "trainer.checkpoint_every",
     "evaluation.record_problems",
     "model.lora_merge",
-    # Runs of earlier releases lack the next three, and mostly have the same data (`warn_of_cleaning`).
+    # Runs of earlier releases lack the next three, and mostly have the same data (`warn_of_mixed_cleaning`).
     "task.data.*",
     "task.clean",
     "task.clean_version",
     "trainer.trunks",  # it follows from trainer.start_from and model.others
     "evaluation.average_power",  # runs that differ in it are compared by their last policies (`analysis.measures.ends`)
 )
-FOLLOWING = {"model.lora_rank": "optim.lr"}  # the default of the second setting depends on the first
-MOST_LINES = 12
-_MODEL = "model.path"
-_COMMAND = "program.command"
+DEPENDENT_SETTINGS = {"model.lora_rank": "optim.lr"}  # the default of the second setting depends on the first
+MAX_LISTED_DIFFERENCES = 12
+_MODEL_KEY = "model.path"
+_COMMAND_KEY = "program.command"
 _HELDOUT = "heldout"
 _FINAL_K = "evaluation.final_k"
-_FINAL_SIZE = (_FINAL_K, "evaluation.final_problems")
-_OF_DATA = ("task.", "evaluation.", "*")  # a study of these settings may have several numbers of held-out problems
+_FINAL_SIZE_KEYS = (_FINAL_K, "evaluation.final_problems")
+_DATA_PREFIXES = (
+    "task.",
+    "evaluation.",
+    "*",
+)  # a study of these settings may have several numbers of held-out problems
 
 
 @dataclass(frozen=True)
-class Difference:
+class SettingDifference:
     """A setting in which two runs differ, with both values."""
 
     key: str
@@ -66,7 +70,7 @@ class Difference:
     second: str
 
 
-def check_comparable(runs: Runs, allowed: Collection[str], accept: bool = False) -> list[Difference]:
+def check_comparable(runs: Runs, allowed: Collection[str], accept: bool = False) -> list[SettingDifference]:
     """Raises `ConfigError` if configurations differ in a setting that is not `allowed`.
 
     allowed: shell patterns of the settings under study (``algorithm.*``). Seeds, resources and settings that cannot
@@ -77,8 +81,8 @@ def check_comparable(runs: Runs, allowed: Collection[str], accept: bool = False)
     settings with both values, including the number of held-out problems if every run has one. Runs of different code
     only cause a warning. Returns the differences, which are empty if there are none.
     """
-    _warn_of_code(runs)
-    mismatch = differences(runs, allowed)
+    _warn_of_mixed_code(runs)
+    mismatch = find_config_mismatch(runs, allowed)
     if mismatch is None:
         return []
     first, second, differing = mismatch
@@ -87,9 +91,12 @@ def check_comparable(runs: Runs, allowed: Collection[str], accept: bool = False)
         f"{first} and {second} differ in more than {varied}: compare runs that differ in nothing else, "
         "or accept the difference"
     ]
-    lines += [f"  {difference.key}: {difference.first} | {difference.second}" for difference in differing[:MOST_LINES]]
-    if len(differing) > MOST_LINES:
-        lines.append(f"  and {len(differing) - MOST_LINES} more keys")
+    lines += [
+        f"  {difference.key}: {difference.first} | {difference.second}"
+        for difference in differing[:MAX_LISTED_DIFFERENCES]
+    ]
+    if len(differing) > MAX_LISTED_DIFFERENCES:
+        lines.append(f"  and {len(differing) - MAX_LISTED_DIFFERENCES} more keys")
     if not accept:
         raise ConfigError("\n".join(lines))
     log.warning("\n".join(lines))
@@ -111,82 +118,96 @@ def find_varying_columns(runs: Runs, run_ids: Collection[str]) -> list[str]:
     return [name for name, column in columns.items() if varies([column[row] for row in rows])]
 
 
-def may_mismatch(varying: Iterable[str], allowed: Collection[str]) -> bool:
-    """Whether `differences` can find anything in runs that differ only in these columns. This is much faster."""
-    patterns = (*IGNORED, *allowed)
-    return any(name == _HELDOUT or (name not in NOT_CONFIGURATION and not matches(name, patterns)) for name in varying)
+def may_have_config_mismatch(varying: Iterable[str], allowed: Collection[str]) -> bool:
+    """Whether `find_config_mismatch` can find anything in runs that differ only in these columns.
+
+    This is much faster.
+    """
+    patterns = (*IGNORED_SETTINGS, *allowed)
+    return any(
+        name == _HELDOUT or (name not in NON_CONFIG_COLUMNS and not matches_any_glob(name, patterns))
+        for name in varying
+    )
 
 
-def differences(runs: Runs, allowed: Collection[str]) -> tuple[str, str, list[Difference]] | None:
+def find_config_mismatch(runs: Runs, allowed: Collection[str]) -> tuple[str, str, list[SettingDifference]] | None:
     """The names of two runs and all settings in which they differ, except `allowed` ones. None if all runs agree."""
     table = runs.runs
-    patterns = (*IGNORED, *allowed)
-    columns = [name for name in table.columns if name not in NOT_CONFIGURATION and not matches(name, patterns)]
+    patterns = (*IGNORED_SETTINGS, *allowed)
+    columns = [
+        name for name in table.columns if name not in NON_CONFIG_COLUMNS and not matches_any_glob(name, patterns)
+    ]
     if (
         _HELDOUT in table
         and table[_HELDOUT].notna().all()
-        and not any(pattern.startswith(_OF_DATA) for pattern in allowed)
+        and not any(pattern.startswith(_DATA_PREFIXES) for pattern in allowed)
     ):
         columns.append(_HELDOUT)  # with equal settings, this number differs only if the data have changed
-    if keys.PARAM_CONTENTS in columns and (table[keys.PARAM_CONTENTS].isna().any() or matches(_MODEL, patterns)):
+    if keys.PARAM_CONTENTS in columns and (
+        table[keys.PARAM_CONTENTS].isna().any() or matches_any_glob(_MODEL_KEY, patterns)
+    ):
         columns.remove(keys.PARAM_CONTENTS)  # runs of earlier versions do not have it
     if _FINAL_K in table:  # a run without a final evaluation is compared in late accuracy
         evaluated = table[table[_FINAL_K].notna()]
-        columns = [name for name in columns if name not in _FINAL_SIZE or evaluated[name].nunique(dropna=False) > 1]
-    text = settings_as_written(table[columns])
+        columns = [
+            name for name in columns if name not in _FINAL_SIZE_KEYS or evaluated[name].nunique(dropna=False) > 1
+        ]
+    text = format_settings_table(table[columns])
     cells = text.to_numpy()
     num_differences = (cells != cells[:1]).sum(axis=1)
     if not num_differences.any():
         return None
     first, most_different = text.iloc[0], num_differences.argmax()
     second = text.iloc[most_different]
-    unequal = [Difference(str(key), str(first[key]), str(second[key])) for key in columns if first[key] != second[key]]
+    unequal = [
+        SettingDifference(str(key), str(first[key]), str(second[key])) for key in columns if first[key] != second[key]
+    ]
     rows = [table.iloc[0], table.iloc[most_different]]
-    labels = [model_and_task(row) for row in rows]
+    labels = [describe_model_and_task(row) for row in rows]
     names = [
-        _name(row) + (f" ({label})" if label and labels[0] != labels[1] else "")
+        _describe_run(row) + (f" ({label})" if label and labels[0] != labels[1] else "")
         for row, label in zip(rows, labels, strict=True)
     ]
-    return names[0], names[1], known_differences(unequal)
+    return names[0], names[1], select_known_differences(unequal)
 
 
-def known_differences(unequal: list[Difference]) -> list[Difference]:
+def select_known_differences(unequal: list[SettingDifference]) -> list[SettingDifference]:
     """If only one side has a custom trainer, keeps only the command, because that trainer's settings are unknown."""
     commands = [
         difference
         for difference in unequal
-        if difference.key == _COMMAND and as_written(None) in (difference.first, difference.second)
+        if difference.key == _COMMAND_KEY and format_setting_value(None) in (difference.first, difference.second)
     ]
     return commands or unequal
 
 
-def settings_as_written(settings: pd.DataFrame) -> pd.DataFrame:
+def format_settings_table(settings: pd.DataFrame) -> pd.DataFrame:
     """The settings as text, written as in a sweep file, so that values with the same meaning are equal."""
-    columns = [column_as_written(name, values) for name, values in read_columns(settings).items()]
+    columns = [format_setting_column(name, values) for name, values in read_columns(settings).items()]
     cells = np.array(columns, dtype=object).reshape(len(columns), len(settings)).T
     return pd.DataFrame(cells, settings.index, settings.columns, dtype=object)
 
 
-def column_as_written(name: str, values: Sequence[Any]) -> list[str]:
-    """`settings_as_written` for the values of one setting."""
-    texts = map(_cached_text, values)
+def format_setting_column(name: str, values: Sequence[Any]) -> list[str]:
+    """`format_settings_table` for the values of one setting."""
+    texts = map(_format_value_cached, values)
     # A model at another path is the same model. Trained models, all in policy/, stay different.
-    return list(map(short_model_name, texts) if name == _MODEL else texts)
+    return list(map(short_model_name, texts) if name == _MODEL_KEY else texts)
 
 
-_cached_text = lru_cache(maxsize=4096, typed=True)(as_written)  # thousands of runs share most values
+_format_value_cached = lru_cache(maxsize=4096, typed=True)(format_setting_value)  # thousands of runs share most values
 
 
-def studied(sources: Sequence[Runs]) -> tuple[str, ...]:
+def list_varied_settings(sources: Sequence[Runs]) -> tuple[str, ...]:
     """The settings that the sweeps vary (overrides of variants, and axes), as patterns for `check_comparable`.
 
     ``algorithm=grpo`` selects a preset and becomes ``algorithm.*``. A scale allows everything. Without a plan, the
     algorithm may differ.
     """
-    return tuple(dict.fromkeys(name for source in sources for name in _studied(source)))
+    return tuple(dict.fromkeys(name for source in sources for name in _list_varied_in_sweep(source)))
 
 
-def _studied(source: Runs) -> Sequence[str]:
+def _list_varied_in_sweep(source: Runs) -> Sequence[str]:
     if is_imported(source):  # the import has already warned about differences
         return ("*",)
     overrides = chain.from_iterable((source.plan or {}).get("variants", {}).values())
@@ -195,7 +216,7 @@ def _studied(source: Runs) -> Sequence[str]:
         return ("*",)
     patterns = [name if "." in name else f"{name}.*" for name in names] or ["algorithm.*"]
     varied = (*patterns, *source.axes, *source.labelled_axes)
-    return (*varied, *(FOLLOWING[name] for name in varied if name in FOLLOWING))
+    return (*varied, *(DEPENDENT_SETTINGS[name] for name in varied if name in DEPENDENT_SETTINGS))
 
 
 def has_mixed_code(runs: Runs) -> bool:
@@ -210,7 +231,7 @@ def has_mixed_code(runs: Runs) -> bool:
     )
 
 
-def warn_of_cleaning(runs: Runs) -> None:
+def warn_of_mixed_cleaning(runs: Runs) -> None:
     """Warns if sweeps cleaned their data files in different ways. Runs do not record whether that changed a row."""
     table = runs.runs
     if "task.clean" not in table or table["sweep"].nunique() < 2:
@@ -218,17 +239,17 @@ def warn_of_cleaning(runs: Runs) -> None:
     paths = table.filter(regex=r"^task\.params\.(?:train$|eval)").to_numpy().ravel()
     if not any(PurePath(str(path)).suffix for path in paths):
         return
-    settings = settings_as_written(table.reindex(columns=["sweep", "task.clean", "task.clean_version"]))
+    settings = format_settings_table(table.reindex(columns=["sweep", "task.clean", "task.clean_version"]))
     sweeps = {}
     for sweep, clean, version in settings.drop_duplicates().itertuples(index=False):
-        number = LOOSE_CLEANING if version == as_written(None) else version
-        sweeps[f"task.clean_version={number}" if clean == as_written(True) else "task.clean=false"] = sweep
+        number = LOOSE_CLEANING if version == format_setting_value(None) else version
+        sweeps[f"task.clean_version={number}" if clean == format_setting_value(True) else "task.clean=false"] = sweep
     if len(sweeps) > 1:
         ways = ", ".join(f"{sweep} has {setting}" for setting, sweep in sweeps.items())
         log.warning("the runs may have used different rows of their data files: %s", ways)
 
 
-def _warn_of_code(runs: Runs) -> None:
+def _warn_of_mixed_code(runs: Runs) -> None:
     if has_mixed_code(runs):
         hashes = sorted(set(runs.runs["code_hash"].dropna()))
         counts = runs.runs["code_hash"].value_counts()
@@ -238,5 +259,5 @@ def _warn_of_code(runs: Runs) -> None:
         )
 
 
-def _name(row: pd.Series[Any]) -> str:
+def _describe_run(row: pd.Series[Any]) -> str:
     return f"{row['point']} seed {row['seed']} of {row['sweep']}"

@@ -14,8 +14,8 @@ import numpy as np
 import pandas as pd
 
 from minrl.analysis.runs import Runs
-from minrl.analysis.runs.frames import point_name
-from minrl.analysis.runs.replicates import seed_range
+from minrl.analysis.runs.frames import format_grid_cell
+from minrl.analysis.runs.replicates import format_seed_ranges
 from minrl.core.values import few
 
 COLUMNS = ["variant", "point", "seed", "trial_id", "standing", "step", "steps", "last_point", "reason"]
@@ -37,21 +37,21 @@ class RunState(StrEnum):
     done = "done"
 
 
-def completeness(runs: Runs) -> pd.DataFrame:
+def get_trial_states(runs: Runs) -> pd.DataFrame:
     """One row per planned trial in the plan's order, then trials that are not in the plan.
 
     Columns: variant, point, trial_id, standing, reason (text; NA), one column per axis after `point`, seed (int64),
     step (the last logged one; 0 if there is none), steps (planned; NA without a plan), last_point (time). Without a
     plan there is one row per run, and missing trials are unknown.
     """
-    return runs.cached(completeness, lambda: _trials(runs)).copy(deep=False)
+    return runs.cached(get_trial_states, lambda: _build_state_table(runs)).copy(deep=False)
 
 
-def _trials(runs: Runs) -> pd.DataFrame:
+def _build_state_table(runs: Runs) -> pd.DataFrame:
     plan = runs.plan or {}
-    rows = _run_rows(runs)
+    rows = _build_run_rows(runs)
     by_trial = {row["trial_id"]: row for row in rows}
-    planned = [_planned(entry, by_trial.get(entry["trial_id"])) for entry in plan.get("trials", ())]
+    planned = [_build_planned_row(entry, by_trial.get(entry["trial_id"])) for entry in plan.get("trials", ())]
     ids = {row["trial_id"] for row in planned}
     others = [row for row in rows if row["trial_id"] not in ids]
     unplanned = [{**row, "standing": RunState(row["state"]), "steps": pd.NA} for row in others]
@@ -62,7 +62,7 @@ def _trials(runs: Runs) -> pd.DataFrame:
     return table.astype(dict.fromkeys(text, "string") | {"seed": "int64", "step": "int64", "steps": "Int64"})
 
 
-def incomplete(runs: Runs) -> str | None:
+def describe_unfinished_trials(runs: Runs) -> str | None:
     """One line about trials that are not done; None if all are.
 
     Example: ``sweep s is incomplete: of 10 trials 2 missing (grpo seeds 3-4), 1 diverged (raft seed 0)``. For stopped
@@ -71,7 +71,7 @@ def incomplete(runs: Runs) -> str | None:
     planned = {entry["trial_id"] for entry in (runs.plan or {}).get("trials", ())}
     if planned <= set(runs.read_column("trial_id")) and set(runs.read_column("state")) == {RunState.done}:
         return None  # the usual case needs no table
-    table = completeness(runs)
+    table = get_trial_states(runs)
     if (table["standing"] == RunState.done).all():
         return None
     parts = []
@@ -80,20 +80,20 @@ def incomplete(runs: Runs) -> str | None:
         if state is not RunState.done and len(trials):
             reasons = sorted(set(trials["reason"].dropna())) if state is RunState.stopped else []
             reason_text = f": {few(reasons, 2, ', ')}" if reasons else ""
-            parts.append(f"{len(trials)} {state} ({_points_and_seeds(trials)}{reason_text})")
+            parts.append(f"{len(trials)} {state} ({_format_cells_and_seeds(trials)}{reason_text})")
     return f"sweep {runs.sweep} is incomplete: of {len(table)} trials {', '.join(parts)}"
 
 
-def _points_and_seeds(trials: pd.DataFrame) -> str:
+def _format_cells_and_seeds(trials: pd.DataFrame) -> str:
     """Formats at most four grid cells with their seeds: ``grpo seeds 0-2; raft seed 1``."""
     labels = []
     for cell, cell_trials in trials.groupby("point", sort=False):
         seeds = sorted(cell_trials["seed"])
-        labels.append(f"{cell} seed{'s' if len(seeds) > 1 else ''} {seed_range(seeds)}")
+        labels.append(f"{cell} seed{'s' if len(seeds) > 1 else ''} {format_seed_ranges(seeds)}")
     return few(labels, 4, "; ")
 
 
-def _run_rows(runs: Runs) -> list[dict[str, Any]]:
+def _build_run_rows(runs: Runs) -> list[dict[str, Any]]:
     last_logged = runs.metrics["timestamp"].groupby(runs.metrics["run_id"], observed=True).max().to_dict()
     columns = {name: runs.read_column(name) for name in ("trial_id", "variant", "point", "seed", "state", *runs.axes)}
     columns["reason"] = runs.read_column("finish_reason")
@@ -102,11 +102,11 @@ def _run_rows(runs: Runs) -> list[dict[str, Any]]:
     return [dict(zip(columns, row, strict=True)) for row in zip(*columns.values(), strict=True)]
 
 
-def _planned(entry: Mapping[str, Any], row: Mapping[str, Any] | None) -> dict[str, Any]:
+def _build_planned_row(entry: Mapping[str, Any], row: Mapping[str, Any] | None) -> dict[str, Any]:
     axes = entry["axes"]
     trial = {
         "variant": entry["variant"],
-        "point": point_name(entry["variant"], axes),
+        "point": format_grid_cell(entry["variant"], axes),
         "seed": entry["seed"],
         "trial_id": entry["trial_id"],
         "steps": entry["steps"],

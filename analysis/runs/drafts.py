@@ -9,37 +9,37 @@ from collections.abc import Collection, Mapping, Sequence
 from dataclasses import replace
 from typing import Any
 
-from minrl.analysis.runs import IMPORTED, Runs, imported_plan
+from minrl.analysis.runs import IMPORTED, Runs, get_import_metadata
 from minrl.core.errors import ConfigError
 
-ACCEPT = "add --accept-draft if the reading is right"
-_MOST = 3  # questions that are shown
+ACCEPT_DRAFT_HINT = "add --accept-draft if the reading is right"
+_MAX_QUESTIONS = 3  # questions that are shown
 
 
-def _plans(sources: Sequence[Runs]) -> list[Mapping[str, Any]]:
-    return [imported_plan(runs) for source in sources for runs in source.pooled_from or (source,)]
+def _list_import_metadata(sources: Sequence[Runs]) -> list[Mapping[str, Any]]:
+    return [get_import_metadata(runs) for source in sources for runs in source.pooled_from or (source,)]
 
 
-def _drafts(sources: Sequence[Runs]) -> list[Mapping[str, Any]]:
-    return [plan["draft"] for plan in _plans(sources) if "draft" in plan]
+def _list_drafts(sources: Sequence[Runs]) -> list[Mapping[str, Any]]:
+    return [plan["draft"] for plan in _list_import_metadata(sources) if "draft" in plan]
 
 
-def _doubts(sources: Sequence[Runs], variants: Collection[str] | None = None) -> list[Mapping[str, Any]]:
+def _list_doubts(sources: Sequence[Runs], variants: Collection[str] | None = None) -> list[Mapping[str, Any]]:
     """The fields of each `ReadingDoubt`. Studies of earlier releases have only question and variants."""
-    doubts = [doubt for draft in _drafts(sources) for doubt in draft["doubts"]]
+    doubts = [doubt for draft in _list_drafts(sources) for doubt in draft["doubts"]]
     if variants is None:
         return doubts
     return [doubt for doubt in doubts if not doubt["variants"] or set(variants) & set(doubt["variants"])]
 
 
-def questions(sources: Sequence[Runs], names_metric: bool = False, of_axes: bool = True) -> list[str]:
+def list_open_questions(sources: Sequence[Runs], names_metric: bool = False, of_axes: bool = True) -> list[str]:
     """The open questions of the drafts.
 
     names_metric: the user has named the metric. of_axes: also those about axes, for which a comparison has a condition.
     """
     names_metric = names_metric or any(source.main_metrics for source in sources)
     unanswered = []
-    for doubt in _doubts(sources):
+    for doubt in _list_doubts(sources):
         if axis := doubt.get("axis"):
             is_open = of_axes and any(axis in source.runs and source.runs[axis].nunique() > 1 for source in sources)
         else:
@@ -49,37 +49,45 @@ def questions(sources: Sequence[Runs], names_metric: bool = False, of_axes: bool
     return list(dict.fromkeys(unanswered))
 
 
-def choices(sources: Sequence[Runs]) -> list[dict[str, Any]]:
+def list_import_choices(sources: Sequence[Runs]) -> list[dict[str, Any]]:
     """The choices that the import made automatically, each with the arguments that select an alternative, if any."""
-    return [dict(choice) for plan in _plans(sources) for choice in plan.get("choices", ())]
+    return [dict(choice) for plan in _list_import_metadata(sources) for choice in plan.get("choices", ())]
 
 
-def heading(sources: Sequence[Runs]) -> list[str]:
+def format_draft_heading(sources: Sequence[Runs]) -> list[str]:
     """The first lines of a draft; none for other runs."""
     return [
-        f"{'Also' if index else 'Draft'}: {question}" for index, question in enumerate(_shorten(questions(sources)))
+        f"{'Also' if index else 'Draft'}: {question}"
+        for index, question in enumerate(_truncate_questions(list_open_questions(sources)))
     ]
 
 
-def _shorten(unanswered: Sequence[str]) -> Sequence[str]:
+def _truncate_questions(unanswered: Sequence[str]) -> Sequence[str]:
     """Replaces the end of a long list by a count, because each file of a folder may raise a question."""
-    if len(unanswered) <= _MOST + 1:
+    if len(unanswered) <= _MAX_QUESTIONS + 1:
         return unanswered
-    return [*unanswered[:_MOST], f"{len(unanswered) - _MOST} more questions, which `minrl describe` lists."]
+    return [
+        *unanswered[:_MAX_QUESTIONS],
+        f"{len(unanswered) - _MAX_QUESTIONS} more questions, which `minrl describe` lists.",
+    ]
 
 
-def descriptions(sources: Sequence[Runs]) -> list[str]:
+def format_draft_study_files(sources: Sequence[Runs]) -> list[str]:
     """The lines of study files that state how the drafts were interpreted, for the user to edit."""
-    lines = [f"  {line}" for draft in _drafts(sources) for line in draft["description"].splitlines()]
+    lines = [f"  {line}" for draft in _list_drafts(sources) for line in draft["description"].splitlines()]
     return ["A description to start from:", *lines] if lines else []
 
 
-def advice(sources: Sequence[Runs]) -> str:
-    commands = [draft["command"] for draft in _drafts(sources) if draft["command"]]
-    return f"save the description with `{commands[0]}` and edit it, or {ACCEPT}" if commands else ACCEPT
+def format_draft_advice(sources: Sequence[Runs]) -> str:
+    commands = [draft["command"] for draft in _list_drafts(sources) if draft["command"]]
+    return (
+        f"save the description with `{commands[0]}` and edit it, or {ACCEPT_DRAFT_HINT}"
+        if commands
+        else ACCEPT_DRAFT_HINT
+    )
 
 
-def _prevents(doubt: Mapping[str, Any], metrics: Collection[str]) -> bool:
+def _blocks_results(doubt: Mapping[str, Any], metrics: Collection[str]) -> bool:
     """Whether the doubt blocks results on these metrics. Without metrics, the main metric is meant."""
     if not doubt.get("is_of_headline"):
         return not doubt.get("axis")
@@ -87,7 +95,7 @@ def _prevents(doubt: Mapping[str, Any], metrics: Collection[str]) -> bool:
     return bool(ambiguous & set(metrics) if metrics else ambiguous)
 
 
-def settled(
+def require_no_open_questions(
     sources: Sequence[Runs],
     result_name: str,
     variants: Collection[str] | None = None,
@@ -99,15 +107,17 @@ def settled(
     metrics: those that the user has named. needs_headline: `result_name` states which metric is the main result.
     """
     if needs_headline:
-        unanswered = questions(sources, of_axes=False)
+        unanswered = list_open_questions(sources, of_axes=False)
     else:
-        unanswered = [doubt["question"] for doubt in _doubts(sources, variants) if _prevents(doubt, metrics)]
+        unanswered = [doubt["question"] for doubt in _list_doubts(sources, variants) if _blocks_results(doubt, metrics)]
     if unanswered:
-        listed = " Also: ".join(_shorten(unanswered))
-        raise ConfigError(f"{result_name} cannot rest on a draft: {listed} To settle this, {advice(sources)}")
-    return [_without_draft(runs) if _drafts([runs]) else runs for runs in sources]
+        listed = " Also: ".join(_truncate_questions(unanswered))
+        raise ConfigError(
+            f"{result_name} cannot rest on a draft: {listed} To settle this, {format_draft_advice(sources)}"
+        )
+    return [_clear_draft_status(runs) if _list_drafts([runs]) else runs for runs in sources]
 
 
-def _without_draft(runs: Runs) -> Runs:
-    plan = {key: value for key, value in imported_plan(runs).items() if key != "draft"}
+def _clear_draft_status(runs: Runs) -> Runs:
+    plan = {key: value for key, value in get_import_metadata(runs).items() if key != "draft"}
     return replace(runs, plan={**(runs.plan or {}), IMPORTED: plan})

@@ -19,15 +19,17 @@ from minrl.core.text_table import aligned
 from minrl.core.values import few
 
 FOLDER, FILE, FORMAT = "explain", "explanation.json", 1
-KINDS = ("all wrong", "wrong in a mixed group", "correct in a mixed group", "all correct")
-GRADED_KINDS = ("equal and low", "below its group's mean", "above its group's mean", "equal and high")
-ALL = "all"  # the kind of the whole update
+RESPONSE_KINDS = ("all wrong", "wrong in a mixed group", "correct in a mixed group", "all correct")
+GRADED_RESPONSE_KINDS = ("equal and low", "below its group's mean", "above its group's mean", "equal and high")
+ALL_RESPONSES = "all"  # the kind of the whole update
 COSINE, SIZE, SIGNAL, SHARE, LENGTH, ENTROPY = "cosine", "size", "signal", "share", "length", "entropy"
-GAP = " minus baseline"  # suffix of a quantity that is a difference from the baseline
-_CLEAR = 1.5  # in half widths of the interval; above 1, because the largest of several differences is reported
+MINUS_BASELINE = " minus baseline"  # suffix of a quantity that is a difference from the baseline
+_MIN_CLEAR_DIFFERENCE = (
+    1.5  # in half widths of the interval; above 1, because the largest of several differences is reported
+)
 
 
-class Likeness(StrEnum):
+class UpdateSimilarity(StrEnum):
     """How a variant's update compares with the baseline's. not_shown: alike here, but one batch cannot show all."""
 
     baseline = "baseline"
@@ -72,7 +74,7 @@ class Explanation:
     table: pd.DataFrame
     files: tuple[Path, ...] = field(default=(), compare=False)
 
-    def value(self, variant: str, quantity: str, kind: str = ALL) -> tuple[float, float]:
+    def value(self, variant: str, quantity: str, kind: str = ALL_RESPONSES) -> tuple[float, float]:
         """Looks up one estimate in `table`.
 
         Args:
@@ -126,17 +128,21 @@ class Explanation:
         if math.isnan(self.value(self.baseline, COSINE)[0]):
             kind = max(self.responses, key=self.responses.__getitem__)
             return f"{self.baseline} makes no update on these responses, most of which are {kind}."
-        alike, different = (self._select_variants(likeness) for likeness in (Likeness.alike, Likeness.different))
-        parts = [f"{_make(alike)} nearly the same update as {self.baseline}"] if alike else []
+        alike, different = (
+            self._select_variants(likeness) for likeness in (UpdateSimilarity.alike, UpdateSimilarity.different)
+        )
+        parts = [f"{_format_names_with_verb(alike)} nearly the same update as {self.baseline}"] if alike else []
         if different:
-            parts.append(f"{_make(different)} another update" + ("" if alike else f" than {self.baseline}"))
+            parts.append(
+                f"{_format_names_with_verb(different)} another update" + ("" if alike else f" than {self.baseline}")
+            )
         if self.variants.keys() <= {self.baseline}:
             return f"No variant can be compared with {self.baseline}."
         if not parts:
             return f"These responses show no clear difference from the update of {self.baseline}."
         return f"At this checkpoint, {', and '.join(parts)}."
 
-    def _select_variants(self, likeness: Likeness) -> list[str]:
+    def _select_variants(self, likeness: UpdateSimilarity) -> list[str]:
         return [name for name, variant in self.variants.items() if variant["likeness"] == likeness]
 
     def __repr__(self) -> str:
@@ -152,7 +158,7 @@ class Explanation:
         size, _ = self.value(name, SIZE)
         signal, _ = self.value(name, SIGNAL)
         numbers = [(cosine, f"{cosine:.3f}"), (size, f"{size:.2f}"), (signal, f"{min(1, max(0, signal)):.0%}")]
-        suffix = "" if name == self.baseline else GAP
+        suffix = "" if name == self.baseline else MINUS_BASELINE
         for quantity in (LENGTH, ENTROPY):
             value, half_width = self.value(name, quantity + suffix)
             numbers.append((value, f"{100 * value:+.1f} ± {100 * half_width:.1f}"))
@@ -161,16 +167,25 @@ class Explanation:
 
     def _describe_length_effect(self) -> Iterator[str]:
         """The clearest difference in the push on length, and the kind of response that it mainly comes from."""
-        gaps = {name: self.value(name, LENGTH + GAP) for name in self._select_variants(Likeness.different)}
-        if clear := {name: value / width for name, (value, width) in gaps.items() if abs(value) > _CLEAR * width > 0}:
+        gaps = {
+            name: self.value(name, LENGTH + MINUS_BASELINE)
+            for name in self._select_variants(UpdateSimilarity.different)
+        }
+        if clear := {
+            name: value / width
+            for name, (value, width) in gaps.items()
+            if abs(value) > _MIN_CLEAR_DIFFERENCE * width > 0
+        }:
             name = max(clear, key=lambda name: abs(clear[name]))
-            kind = max(self.responses, key=lambda kind: clear[name] * self.value(name, LENGTH + GAP, kind)[0])
+            kind = max(
+                self.responses, key=lambda kind: clear[name] * self.value(name, LENGTH + MINUS_BASELINE, kind)[0]
+            )
             more, less = (name, self.baseline) if clear[name] > 0 else (self.baseline, name)
             yield f"{more} pushes more towards long responses than {less}, mainly through those that are {kind}."
 
     def _format_notes(self) -> Iterator[str]:
         yield from self._describe_length_effect()
-        if alike := self._select_variants(Likeness.alike):
+        if alike := self._select_variants(UpdateSimilarity.alike):
             yield f"Seeds are better spent on other variants than {few(alike, 3)}."
         names_by_effects: dict[str, list[str]] = {}
         for name, variant in self.variants.items():
@@ -182,14 +197,14 @@ class Explanation:
             yield f"{name} is left out, because {reason}."
 
 
-def _make(names: list[str]) -> str:
+def _format_names_with_verb(names: list[str]) -> str:
     """Formats the start of a sentence: ``a makes``, ``a and b make``."""
     if len(names) == 1:
         return f"{names[0]} makes"
     return f"{few(names, 3)} make" if len(names) > 3 else f"{', '.join(names[:-1])} and {names[-1]} make"
 
 
-def explanation_file(runs: Runs) -> Path | None:
+def find_explanation_file(runs: Runs) -> Path | None:
     """The file in the sweep's folder, if the runs were read from there."""
     files = (folder.parent / FOLDER / FILE for folder in runs.folders.values())
     return next((file for file in dict.fromkeys(files) if file.is_file()), None)

@@ -12,15 +12,15 @@ import numpy as np
 import numpy.typing as npt
 import pandas as pd
 
-from minrl.analysis.runs.names import NAMES, with_names
+from minrl.analysis.runs.names import SETUP_COLUMNS, add_setup_columns
 from minrl.analysis.runs.stores import StoredRun
-from minrl.analysis.runs.stores.points import Points
+from minrl.analysis.runs.stores.points import MetricHistory
 from minrl.core import keys
 from minrl.core.values import kept_apart, kept_as_text, scalar, settings, written
 from minrl.trainer.config import default_settings
 
-_MISSING = ("", "null", "None")  # how MLflow stores a parameter that is not set
-TEXT = (
+_UNSET_TEXTS = ("", "null", "None")  # how MLflow stores a parameter that is not set
+TEXT_COLUMNS = (
     "run_id",
     "trial_id",
     "sweep",
@@ -34,67 +34,67 @@ TEXT = (
     "hardware",
 )
 SYSTEM_TEXT = "system_text"  # only in trials that recorded it
-NOT_CONFIGURATION = (*TEXT, "seed", "git_dirty", "started", *NAMES, SYSTEM_TEXT)
+NON_CONFIG_COLUMNS = (*TEXT_COLUMNS, "seed", "git_dirty", "started", *SETUP_COLUMNS, SYSTEM_TEXT)
 
 
-def run_table(runs: Sequence[StoredRun]) -> tuple[pd.DataFrame, tuple[str, ...]]:
+def build_run_table(runs: Sequence[StoredRun]) -> tuple[pd.DataFrame, tuple[str, ...]]:
     """The data frame `Runs.runs`, and the sweep's axes."""
-    axes_by_run = {run.run_id: read_axes(run.tags.get(keys.TAG_AXES)) for run in runs}
+    axes_by_run = {run.run_id: parse_axes_tag(run.tags.get(keys.TAG_AXES)) for run in runs}
     axes = tuple(dict.fromkeys(name for values in axes_by_run.values() for name in values))
-    rows = [_run_row(run, axes_by_run[run.run_id]) for run in runs]
-    columns = {name: _tag_column(rows, name) for name in dict.fromkeys(chain.from_iterable(rows))}
+    rows = [_build_run_row(run, axes_by_run[run.run_id]) for run in runs]
+    columns = {name: _build_tag_column(rows, name) for name in dict.fromkeys(chain.from_iterable(rows))}
     default = default_settings()  # for settings that were added after a run was made
     for name in sorted(set(chain.from_iterable(run.params for run in runs)) - columns.keys()):
-        columns[name] = _column(runs, name, default.get(name))
-    table = with_names(pd.DataFrame(columns))
+        columns[name] = _build_param_column(runs, name, default.get(name))
+    table = add_setup_columns(pd.DataFrame(columns))
     numeric_axes = [name for name in axes if pd.api.types.is_numeric_dtype(table[name])]
     return table.sort_values(["variant", *numeric_axes, "point", "seed", "run_id"], ignore_index=True), axes
 
 
-def _tag_column(rows: Sequence[Mapping[str, Any]], name: str) -> Any:
+def _build_tag_column(rows: Sequence[Mapping[str, Any]], name: str) -> Any:
     """Collects the entry `name` of all rows, with the dtype of its column."""
     values = [row.get(name, np.nan) for row in rows]
     if name == "started":
         return pd.to_datetime(values, unit="ms", utc=True).astype("datetime64[ms, UTC]")
-    return pd.array(values, dtype="string") if name in TEXT else values
+    return pd.array(values, dtype="string") if name in TEXT_COLUMNS else values
 
 
-def metric_table(history: Points, runs: pd.DataFrame, axes: tuple[str, ...]) -> pd.DataFrame:
+def build_metric_table(history: MetricHistory, runs: pd.DataFrame, axes: tuple[str, ...]) -> pd.DataFrame:
     """The data frame `Runs.metrics`, in the order of `runs`."""
     history = history.select_runs(runs["run_id"])
     # The points of a run are adjacent, so repeating the run's values is faster than looking them up for each point.
     counts = np.bincount(history.run, minlength=len(runs))
-    columns: dict[str, Any] = {"run_id": _categorical(history.run, list(history.run_ids))}
+    columns: dict[str, Any] = {"run_id": _codes_to_categorical(history.run, list(history.run_ids))}
     for name in ("variant", "point"):
         codes, values = pd.factorize(runs[name])
-        columns[name] = _categorical(np.repeat(_narrow(codes), counts), list(values))
+        columns[name] = _codes_to_categorical(np.repeat(_downcast_codes(codes), counts), list(values))
     for name in ("seed", *axes):
         columns[name] = runs[name].array.repeat(counts)
     columns["step"] = history.step
     names, key_ranks = sorted(history.keys), np.argsort(np.argsort(history.keys))
-    columns["key"] = _categorical(_narrow(key_ranks)[history.key], names)
+    columns["key"] = _codes_to_categorical(_downcast_codes(key_ranks)[history.key], names)
     columns["value"] = history.value
     columns["timestamp"] = pd.DatetimeIndex(history.timestamp, dtype="datetime64[ms, UTC]", copy=False)
     return pd.DataFrame(columns, copy=False)
 
 
-def _narrow(codes: npt.NDArray[np.int64]) -> npt.NDArray[np.signedinteger[Any]]:
+def _downcast_codes(codes: npt.NDArray[np.int64]) -> npt.NDArray[np.signedinteger[Any]]:
     """Uses the smallest integer type, because there may be ten million codes."""
     return codes.astype(np.min_scalar_type(-len(codes) - 1))
 
 
-def _categorical(codes: Any, names: Sequence[str]) -> pd.Categorical:
+def _codes_to_categorical(codes: Any, names: Sequence[str]) -> pd.Categorical:
     return pd.Categorical.from_codes(codes, categories=pd.Index(list(names), dtype="str"))
 
 
-def _run_row(run: StoredRun, axes: Mapping[str, Any]) -> dict[str, Any]:
+def _build_run_row(run: StoredRun, axes: Mapping[str, Any]) -> dict[str, Any]:
     tags = run.tags
     return {
         "run_id": run.run_id,
         "trial_id": tags.get(keys.TAG_TRIAL_ID),
         "sweep": tags[keys.TAG_SWEEP],
         "variant": tags[keys.TAG_VARIANT],
-        "point": point_name(tags[keys.TAG_VARIANT], axes),
+        "point": format_grid_cell(tags[keys.TAG_VARIANT], axes),
         "seed": int(tags[keys.TAG_SEED]),
         "scale": tags.get(keys.TAG_SCALE),
         "state": tags.get(keys.TAG_STATE, "running"),
@@ -110,47 +110,47 @@ def _run_row(run: StoredRun, axes: Mapping[str, Any]) -> dict[str, Any]:
     }
 
 
-def read_axes(text: str | None) -> dict[str, Any]:
+def parse_axes_tag(text: str | None) -> dict[str, Any]:
     """The values of the axes from the tag `keys.TAG_AXES`. Earlier versions stored some numbers as text ("1e-6")."""
     values = json.loads(text or "{}")
     return {name: scalar(value) if isinstance(value, str) and value else value for name, value in values.items()}
 
 
-def point_name(variant: str, axes: Mapping[str, Any]) -> str:
+def format_grid_cell(variant: str, axes: Mapping[str, Any]) -> str:
     """Names a grid cell by its variant and the value of each axis: ``grpo, n=8``."""
-    return ", ".join([variant, *settings({name: plain_value(value) for name, value in axes.items()})])
+    return ", ".join([variant, *settings({name: to_python_scalar(value) for name, value in axes.items()})])
 
 
-def as_written(value: Any) -> str:
+def format_setting_value(value: Any) -> str:
     """A value as a sweep file would contain it: ``4`` for 4.0, ``null`` for a missing one."""
-    return written(plain_value(value))
+    return written(to_python_scalar(value))
 
 
-def means(column: pd.Series[Any], value: Any) -> pd.Series[bool]:
+def equals_setting_value(column: pd.Series[Any], value: Any) -> pd.Series[bool]:
     """Which values in the column have the same meaning as `value`, even if written differently."""
-    return column.map(as_written).eq(as_written(value))
+    return column.map(format_setting_value).eq(format_setting_value(value))
 
 
-def as_recorded(column: pd.Series[Any], value: Any) -> Any:
+def resolve_setting_value(column: pd.Series[Any], value: Any) -> Any:
     """The value to look for: the text ``1.10`` means itself if the column has it as text, and otherwise 1.1."""
-    return text if isinstance(value, str) and means(column, text := kept_as_text(value)).any() else value
+    return text if isinstance(value, str) and equals_setting_value(column, text := kept_as_text(value)).any() else value
 
 
-def plain_value(value: Any) -> Any:
+def to_python_scalar(value: Any) -> Any:
     """Converts values of pandas and numpy to plain Python."""
     if pd.isna(value):
         return None
     return value.item() if isinstance(value, np.generic) else value
 
 
-def point_names(table: pd.DataFrame, axes: Sequence[str]) -> pd.Series[Any]:
-    """`point_name` for each row of a run table."""
+def format_grid_cells(table: pd.DataFrame, axes: Sequence[str]) -> pd.Series[Any]:
+    """`format_grid_cell` for each row of a run table."""
     rows = zip(*(table[name].tolist() for name in ("variant", *axes)), strict=True)
-    names = [point_name(str(variant), dict(zip(axes, values, strict=True))) for variant, *values in rows]
+    names = [format_grid_cell(str(variant), dict(zip(axes, values, strict=True))) for variant, *values in rows]
     return pd.Series(names, index=table.index, dtype="string")
 
 
-def _column(runs: Sequence[StoredRun], name: str, default: Any) -> Any:
+def _build_param_column(runs: Sequence[StoredRun], name: str, default: Any) -> Any:
     """A column of numbers if all values are numbers, of booleans if all are booleans, otherwise of text.
 
     Most parameters are equal in all runs, so only distinct values are parsed.
@@ -163,16 +163,16 @@ def _column(runs: Sequence[StoredRun], name: str, default: Any) -> Any:
     index_of = {text: index for index, text in enumerate(distinct)}
     quoted = kept_apart(list(filter(None, distinct)))
     distinct = [quoted.get(text or "", text) for text in distinct]
-    return _parse_distinct(distinct).take(np.array([index_of[text] for text in texts]))
+    return _parse_param_texts(distinct).take(np.array([index_of[text] for text in texts]))
 
 
 @lru_cache(256)  # many settings have the same value, such as null
 def _repeat_value(text: str | None, count: int) -> Any:
-    return _parse_distinct([text]).repeat(count)
+    return _parse_param_texts([text]).repeat(count)
 
 
-def _parse_distinct(raw_texts: Sequence[str | None]) -> Any:
-    texts = [None if text in _MISSING else text for text in raw_texts]
+def _parse_param_texts(raw_texts: Sequence[str | None]) -> Any:
+    texts = [None if text in _UNSET_TEXTS else text for text in raw_texts]
     numbers = pd.to_numeric(np.array(texts, dtype=object), errors="coerce")
     if any(texts) and pd.isna(numbers).sum() == texts.count(None):
         return numbers

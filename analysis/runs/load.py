@@ -8,14 +8,14 @@ from pathlib import Path
 from typing import Any
 
 from minrl.analysis.runs import ALL_KEYS, Runs
-from minrl.analysis.runs.frames import metric_table, run_table
-from minrl.analysis.runs.stores import Store, StoredRun
-from minrl.analysis.runs.stores.artifacts import json_artifact
-from minrl.analysis.runs.stores.cache import Cache, Memory
-from minrl.analysis.runs.stores.combined import CombinedStore, open_sweep
+from minrl.analysis.runs.frames import build_metric_table, build_run_table
+from minrl.analysis.runs.stores import RunStore, StoredRun
+from minrl.analysis.runs.stores.artifacts import read_json_artifact
+from minrl.analysis.runs.stores.cache import DiskHistoryCache, MemoryHistoryCache
+from minrl.analysis.runs.stores.combined import CombinedStore, open_sweep_store
 from minrl.analysis.runs.stores.folders import FolderStore, read_trials
-from minrl.analysis.runs.stores.open import open_store, readable
-from minrl.analysis.runs.stores.points import Points, join, with_former
+from minrl.analysis.runs.stores.open import open_store, translate_store_errors
+from minrl.analysis.runs.stores.points import MetricHistory, add_former_metric_names, concat_histories
 from minrl.core import keys
 from minrl.core.addresses import public, sqlite_file
 from minrl.core.commands import command
@@ -23,15 +23,15 @@ from minrl.core.errors import ConfigError, nearest
 from minrl.core.values import plural
 from minrl.trainer.records.plan import PLAN_FILE
 
-OnRead = Callable[[int, int], None]  # arguments: runs read so far, runs to read
+ReadProgress = Callable[[int, int], None]  # arguments: runs read so far, runs to read
 
 
-def load(
+def load_sweep_runs(
     uri: str,
     sweep: str,
     metric_keys: Sequence[str] = ALL_KEYS,
-    cache: Path | Memory | None = None,
-    progress: OnRead | None = None,
+    cache: Path | MemoryHistoryCache | None = None,
+    progress: ReadProgress | None = None,
     environments: bool = False,
     runs_dir: Path | None = None,
 ) -> Runs:
@@ -39,29 +39,33 @@ def load(
 
     metric_keys: shell patterns of the metrics to read (``rollout/*``).
     cache: a runs folder or memory. All metrics are then read and cached for the next call.
-    runs_dir: if it has the sweep, the trial folders are read where possible (`open_sweep`).
+    runs_dir: if it has the sweep, the trial folders are read where possible (`open_sweep_store`).
 
     Raises `ConfigError` if the store does not answer, does not have the sweep (with similar names), or has no metric of
     it yet.
     """
-    with readable(uri):
-        store = open_store(uri) if runs_dir is None else open_sweep(sweep, runs_dir, uri)
-        history_cache = Cache(cache, store.identity, sweep) if isinstance(cache, Path) else cache
+    with translate_store_errors(uri):
+        store = open_store(uri) if runs_dir is None else open_sweep_store(sweep, runs_dir, uri)
+        history_cache = DiskHistoryCache(cache, store.identity, sweep) if isinstance(cache, Path) else cache
         trials = [run for run in store.runs(sweep, "trial") if run.is_current]
         if not trials:
-            raise unknown_sweep(sweep, store.list_sweeps(), public(uri))
-        table, axes = run_table(trials)
+            raise make_unknown_sweep_error(sweep, store.list_sweeps(), public(uri))
+        table, axes = build_run_table(trials)
         by_id = {run.run_id: run for run in trials}
-        history = _points(store, [by_id[run_id] for run_id in table["run_id"]], metric_keys, history_cache, progress)
+        history = _read_metric_history(
+            store, [by_id[run_id] for run_id in table["run_id"]], metric_keys, history_cache, progress
+        )
         unread, history = history.list_unmatched_keys(metric_keys), history.select_metrics(metric_keys)
-        plans = (json_artifact(store, parent, PLAN_FILE) for parent in store.runs(sweep, "sweep") if parent.is_current)
+        plans = (
+            read_json_artifact(store, parent, PLAN_FILE) for parent in store.runs(sweep, "sweep") if parent.is_current
+        )
         plan = next((plan for plan in plans if plan is not None), None)
-        recorded = _environments(store, trials) if environments else ()
+        recorded = _read_environments(store, trials) if environments else ()
     if not len(history):
-        status = _status_hint(sweep, store.identity if isinstance(store, CombinedStore) else uri)
+        status = _format_status_command(sweep, store.identity if isinstance(store, CombinedStore) else uri)
         raise ConfigError(f"sweep {sweep!r} has {plural(len(table), 'trial')} but no metric yet: see {status}")
     names = tuple(dict.fromkeys(table["point"]))
-    metrics = metric_table(history, table, axes)
+    metrics = build_metric_table(history, table, axes)
     folders = store.local if isinstance(store, CombinedStore) else {}
     source = uri if len(folders) < len(trials) else str(Path(store.identity, sweep))
     return Runs(sweep, table, metrics, axes, names, plan, recorded, source, unread=unread, folders=folders)
@@ -70,56 +74,60 @@ def load(
 def load_trials(folders: Sequence[Path], metric_keys: Sequence[str]) -> Runs | None:
     """The trials in these folders of one sweep, without its plan. None if none of them has such a metric."""
     trials, sweep_dir = read_trials(folders), folders[0].parent
-    history = _points(FolderStore(sweep_dir.parent), trials, metric_keys, None, None)
+    history = _read_metric_history(FolderStore(sweep_dir.parent), trials, metric_keys, None, None)
     if not len(history):
         return None
-    table, axes = run_table(trials)
-    return Runs(sweep_dir.name, table, metric_table(history, table, axes), axes, tuple(dict.fromkeys(table["point"])))
+    table, axes = build_run_table(trials)
+    return Runs(
+        sweep_dir.name, table, build_metric_table(history, table, axes), axes, tuple(dict.fromkeys(table["point"]))
+    )
 
 
-def _status_hint(sweep: str, source: str) -> str:
+def _format_status_command(sweep: str, source: str) -> str:
     """The command that shows the sweep. `source` is its runs folder, or the address of a store in it."""
     folder = file.parent if (file := sqlite_file(source)) is not None else Path(source)
     has_folder = os.path.isdir(folder / sweep)
     return f"`{command(f'status {sweep}', folder) if has_folder else f'minrl status {sweep}'}`"
 
 
-def unknown_sweep(sweep: str, sweeps: Sequence[str], source: str) -> ConfigError:
+def make_unknown_sweep_error(sweep: str, sweeps: Sequence[str], source: str) -> ConfigError:
     if sweep in sweeps:  # its trials are being repeated with other code or another sweep file
-        return ConfigError(f"sweep {sweep!r} has no metric of its newest trials yet: see {_status_hint(sweep, source)}")
+        return ConfigError(
+            f"sweep {sweep!r} has no metric of its newest trials yet: see {_format_status_command(sweep, source)}"
+        )
     suggestion = nearest(sweep, sweeps, most=3)
     return ConfigError(f"no sweep {sweep!r} in {public(source)}{suggestion}; it has {', '.join(sweeps) or 'none'}")
 
 
-def _points(
-    store: Store,
+def _read_metric_history(
+    store: RunStore,
     runs: Sequence[StoredRun],
     metric_keys: Sequence[str],
-    cache: Cache | Memory | None,
-    progress: OnRead | None,
-) -> Points:
+    cache: DiskHistoryCache | MemoryHistoryCache | None,
+    progress: ReadProgress | None,
+) -> MetricHistory:
     """Reads the values of `metric_keys`. With a cache, it reads all other metrics, too."""
 
-    def read_from_store(stored_runs: Sequence[StoredRun], patterns: Sequence[str] = ALL_KEYS) -> Points:
+    def read_from_store(stored_runs: Sequence[StoredRun], patterns: Sequence[str] = ALL_KEYS) -> MetricHistory:
         parts = []
         for part in store.read_histories(stored_runs, patterns):
             parts.append(part)
             if progress is not None:
                 progress(len(parts), len(stored_runs))
-        return join(parts)
+        return concat_histories(parts)
 
     if cache is None:
-        return read_from_store(runs, with_former(metric_keys)).upgrade_metric_names()
+        return read_from_store(runs, add_former_metric_names(metric_keys)).upgrade_metric_names()
     return cache.get_history(runs, read_from_store).upgrade_metric_names()
 
 
-def _environments(store: Store, trials: Sequence[StoredRun]) -> tuple[Mapping[str, Any], ...]:
+def _read_environments(store: RunStore, trials: Sequence[StoredRun]) -> tuple[Mapping[str, Any], ...]:
     """environment.json of one run for each combination of commit, code and hardware, without the host's name."""
     distinct = {
         tuple(run.tags.get(tag) for tag in (keys.TAG_GIT_COMMIT, keys.TAG_CODE_HASH, keys.TAG_HARDWARE)): run
         for run in trials
     }
-    files = [json_artifact(store, run, "environment.json") for run in distinct.values()]
+    files = [read_json_artifact(store, run, "environment.json") for run in distinct.values()]
     return tuple(
         {name: value for name, value in environment.items() if name != "host"}
         for environment in files

@@ -15,10 +15,10 @@ from minrl.core.errors import ConfigError
 from minrl.core.limits import LimitError, parsed_json
 from minrl.core.tables.sizes import open_member
 
-FORMAT = 1
-MANIFEST = "manifest.json"
-LARGEST = 2**28  # bytes, unpacked; a thousand trials need about 300,000
-ENTRY: Mapping[str, type | tuple[type, ...]] = {  # the fields of a sweep that are read, with their types
+ARCHIVE_FORMAT = 1
+MANIFEST_FILE = "manifest.json"
+MAX_MANIFEST_BYTES = 2**28  # bytes, unpacked; a thousand trials need about 300,000
+ENTRY_FIELD_TYPES: Mapping[str, type | tuple[type, ...]] = {  # the fields of a sweep that are read, with their types
     "name": str,
     "runs": str,
     "metrics": str,
@@ -28,31 +28,35 @@ ENTRY: Mapping[str, type | tuple[type, ...]] = {  # the fields of a sweep that a
 }
 # Errors of corrupted or malicious files. Encrypted members, unknown compression and deeply nested JSON raise kinds of
 # RuntimeError.
-UNREADABLE = (zipfile.BadZipFile, zlib.error, KeyError, TypeError, ValueError, OSError, EOFError, RuntimeError)
+ZIP_READ_ERRORS = (zipfile.BadZipFile, zlib.error, KeyError, TypeError, ValueError, OSError, EOFError, RuntimeError)
 
 
 def read_manifest(path: Path, archive: zipfile.ZipFile) -> dict[str, Any]:
     """The manifest. Raises `ConfigError`, in one line, if it is missing, incomplete or of a newer format."""
     try:
-        if archive.getinfo(MANIFEST).file_size > LARGEST:
-            raise LimitError(f"it unpacks to more than the limit of {LARGEST // 2**20} MiB: export fewer sweeps")
-        manifest: dict[str, Any] = parsed_json(read_member(archive, MANIFEST))
+        if archive.getinfo(MANIFEST_FILE).file_size > MAX_MANIFEST_BYTES:
+            raise LimitError(
+                f"it unpacks to more than the limit of {MAX_MANIFEST_BYTES // 2**20} MiB: export fewer sweeps"
+            )
+        manifest: dict[str, Any] = parsed_json(read_member(archive, MANIFEST_FILE))
         version = int(manifest["format"])
     except LimitError as error:
-        raise LimitError(f"{path}: {MANIFEST}: {error}") from error
-    except UNREADABLE as error:
+        raise LimitError(f"{path}: {MANIFEST_FILE}: {error}") from error
+    except ZIP_READ_ERRORS as error:
         raise ConfigError(
-            f"{path} is not an archive of runs: it has no {MANIFEST} that can be read. "
+            f"{path} is not an archive of runs: it has no {MANIFEST_FILE} that can be read. "
             "If it has logs of another tool, unpack it and give the folder"
         ) from error
-    if version > FORMAT:
-        raise ConfigError(f"{path} has format {version}, newer than {FORMAT}: update minrl to read it")
+    if version > ARCHIVE_FORMAT:
+        raise ConfigError(f"{path} has format {version}, newer than {ARCHIVE_FORMAT}: update minrl to read it")
     sweeps = manifest.get("sweeps")
-    if not (isinstance(manifest.get("members"), dict) and isinstance(sweeps, list) and all(map(_is_complete, sweeps))):
-        raise ConfigError(f"{path} is damaged: its {MANIFEST} is incomplete; get the archive again")
+    if not (
+        isinstance(manifest.get("members"), dict) and isinstance(sweeps, list) and all(map(_is_valid_entry, sweeps))
+    ):
+        raise ConfigError(f"{path} is damaged: its {MANIFEST_FILE} is incomplete; get the archive again")
     names = [entry["name"] for entry in sweeps]
     for name in names:
-        if not is_folder_name(name) or names.count(name) > 1:
+        if not is_safe_folder_name(name) or names.count(name) > 1:
             raise ConfigError(
                 f"{path} has a sweep {name[:80]!r}, a name that no sweep can have: do not use this archive"
             )
@@ -66,15 +70,15 @@ def read_member(archive: zipfile.ZipFile, name: str) -> bytes:
         return file.read(member.file_size)
 
 
-def _is_complete(entry: object) -> bool:
+def _is_valid_entry(entry: object) -> bool:
     return (
         isinstance(entry, dict)
-        and all(name in entry and isinstance(entry[name], kind) for name, kind in ENTRY.items())
+        and all(name in entry and isinstance(entry[name], kind) for name, kind in ENTRY_FIELD_TYPES.items())
         and all(isinstance(axis, str) for axis in entry["axes"])
         and all(isinstance(environment, dict) for environment in entry["environments"])
     )
 
 
-def is_folder_name(name: str) -> bool:
+def is_safe_folder_name(name: str) -> bool:
     """Whether the name is printable and a single folder on any system."""
     return name.isprintable() and 0 < len(name.encode()) <= 200 and name[0] not in ".~-" and not set(name) & set("/\\:")

@@ -8,9 +8,9 @@ from dataclasses import dataclass
 from typing import Any
 
 from minrl.analysis.runs import Runs
-from minrl.analysis.runs.frames import metric_table, run_table
+from minrl.analysis.runs.frames import build_metric_table, build_run_table
 from minrl.analysis.runs.stores import StoredRun
-from minrl.analysis.runs.stores.points import join
+from minrl.analysis.runs.stores.points import concat_histories
 from minrl.core import keys
 from minrl.core.values import written
 from minrl.trainer.config import TrialConfig
@@ -18,7 +18,7 @@ from minrl.trainer.config.compose import flatten_config
 
 
 @dataclass(frozen=True)
-class Planned:
+class PlannedRun:
     """A trial of a sweep. `axes` are its values of the sweep's axes, by dotted name."""
 
     trial_id: str
@@ -28,14 +28,16 @@ class Planned:
     config: TrialConfig
 
 
-def planned_runs(sweep: str, plan: Mapping[str, Any], trials: Sequence[Planned]) -> Runs:
+def build_planned_runs(sweep: str, plan: Mapping[str, Any], trials: Sequence[PlannedRun]) -> Runs:
     """The runs as they will be read when all trials are done. The run ids are the trial ids."""
-    table, axes = run_table([_as_stored(sweep, trial) for trial in trials])
+    table, axes = build_run_table([_to_stored_run(sweep, trial) for trial in trials])
     grid_cells = tuple(dict.fromkeys(table["point"]))
-    return Runs(sweep, table, metric_table(join([]), table, axes), axes, grid_cells, plan, source="planned")
+    return Runs(
+        sweep, table, build_metric_table(concat_histories([]), table, axes), axes, grid_cells, plan, source="planned"
+    )
 
 
-def _as_stored(sweep: str, trial: Planned) -> StoredRun:
+def _to_stored_run(sweep: str, trial: PlannedRun) -> StoredRun:
     tags = {
         keys.TAG_TRIAL_ID: trial.trial_id,
         keys.TAG_SWEEP: sweep,

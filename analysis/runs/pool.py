@@ -18,24 +18,42 @@ import numpy.typing as npt
 import pandas as pd
 from pandas.api.types import union_categoricals
 
-from minrl.analysis.runs import IMPORTED, WITHOUT_SEED, Runs, imported_plan, is_custom, is_imported, without_seed
-from minrl.analysis.runs.frames import as_written, metric_table, point_names
+from minrl.analysis.runs import (
+    IMPORTED,
+    WITHOUT_SEED,
+    Runs,
+    find_seedless_run_ids,
+    get_import_metadata,
+    has_custom_trainer,
+    is_imported,
+)
+from minrl.analysis.runs.frames import build_metric_table, format_grid_cells, format_setting_value
 from minrl.analysis.runs.replicates import BASE_SEED, renumber_bases
-from minrl.analysis.runs.stores.points import Points
+from minrl.analysis.runs.stores.points import MetricHistory
 from minrl.core import keys
 from minrl.core.errors import ConfigError
 from minrl.trainer.config import default_settings
 
 log = logging.getLogger(__name__)
 
-_NAMING = ("run_id", "trial_id", "sweep", "state", "finish_reason", "started", "git_commit", "git_dirty", "code_hash")
+_IDENTITY_COLUMNS = (
+    "run_id",
+    "trial_id",
+    "sweep",
+    "state",
+    "finish_reason",
+    "started",
+    "git_commit",
+    "git_dirty",
+    "code_hash",
+)
 
-_MACHINE = ("hardware", keys.PARAM_BASE_WEIGHTS)  # older versions do not record the latter
-_STEPS = "trainer.steps"
-_PROGRAM = ("program.", "resources.")  # the settings of a custom trainer
+_MACHINE_COLUMNS = ("hardware", keys.PARAM_BASE_WEIGHTS)  # older versions do not record the latter
+_STEPS_KEY = "trainer.steps"
+_PROGRAM_PREFIXES = ("program.", "resources.")  # the settings of a custom trainer
 
 
-def pool(sources: Sequence[Runs], accept: bool = False) -> Runs:
+def pool_sweeps(sources: Sequence[Runs], accept: bool = False) -> Runs:
     """The runs of all `sources` as one sweep with the name ``a + b``.
 
     The seed of the base model is no longer an axis. If only some sweeps have an axis, the others get it from their
@@ -53,22 +71,22 @@ def pool(sources: Sequence[Runs], accept: bool = False) -> Runs:
     if len(sources) > 1:
         return _merge_sources(sources, accept)
     if BASE_SEED in sources[0].axes:
-        return sources[0].cached(pool, lambda: _merge_sources(sources, accept))
-    return with_one_seed(sources[0])
+        return sources[0].cached(pool_sweeps, lambda: _merge_sources(sources, accept))
+    return align_single_run_seeds(sources[0])
 
 
 def _merge_sources(sources: Sequence[Runs], accept: bool) -> Runs:
-    sources = [_bases_as_replicates(source) for source in sources]
-    _check_scales(sources)
+    sources = [_drop_base_seed_axis(source) for source in sources]
+    _check_same_scale(sources)
     axes = tuple(dict.fromkeys(axis for source in sources for axis in source.axes))
-    sources = _with_all_settings(sources, axes)
-    sources = [_on_axes(source, axes, sources) for source in sources]
-    masks = _first_of_each_trial(sources)
+    sources = _fill_missing_settings(sources, axes)
+    sources = [_extend_to_axes(source, axes, sources) for source in sources]
+    masks = _mask_first_run_per_trial(sources)
     tables = [source.runs[mask] for source, mask in zip(sources, masks, strict=True)]
     for column in ("model", "task"):
-        _check_names(column, tables, axes, accept)
-    table = _concatenate(tables)
-    _check_unique(table)
+        _check_same_setup(column, tables, axes, accept)
+    table = _concat_run_tables(tables)
+    _check_no_duplicate_runs(table)
     numeric_axes = [axis for axis in axes if pd.api.types.is_numeric_dtype(table[axis])]
     sort_columns = ["variant", *numeric_axes, "point"]
     if BASE_SEED in table:
@@ -80,14 +98,14 @@ def _merge_sources(sources: Sequence[Runs], accept: bool) -> Runs:
     pooled = Runs(
         name,
         table,
-        metrics_of(sources, tables, table, axes),
+        gather_metrics(sources, tables, table, axes),
         axes,
         tuple(map(str, grid_cells)),
-        plan=sources[0].plan if len(sources) == 1 else _merged_plan(sources),
+        plan=sources[0].plan if len(sources) == 1 else _merge_plans(sources),
         environments=tuple(environment for source in sources for environment in source.environments),
         source=" and ".join(dict.fromkeys(source.source for source in sources if source.source)),
         pooled_looks=max((source.looks for source in sources), key=len),
-        known_missing=_missing(sources, table),
+        known_missing=_list_missing_trials(sources, table),
         baseline=sources[0].baseline,
         base_origins=sources[0].base_origins,
         main_metrics=sources[0].main_metrics,
@@ -98,30 +116,30 @@ def _merge_sources(sources: Sequence[Runs], accept: bool) -> Runs:
             for source, rows in zip(sources, tables, strict=True)
         ),
     )
-    return with_one_seed(pooled)
+    return align_single_run_seeds(pooled)
 
 
-def with_one_seed(runs: Runs) -> Runs:
+def align_single_run_seeds(runs: Runs) -> Runs:
     """If an imported study has one run for each variant, gives all the lowest seed, so that they form pairs."""
     seeds = runs.runs["seed"]
     if not is_imported(runs) or seeds.nunique() < 2 or runs.runs.groupby("variant")["seed"].nunique().max() > 1:
         return runs
     table, plan = runs.runs, dict(runs.plan or {})
-    changed = without_seed(runs) | set(table.loc[seeds != seeds.min(), "run_id"])
-    plan[IMPORTED] = {**imported_plan(runs), WITHOUT_SEED: sorted(changed)}
+    changed = find_seedless_run_ids(runs) | set(table.loc[seeds != seeds.min(), "run_id"])
+    plan[IMPORTED] = {**get_import_metadata(runs), WITHOUT_SEED: sorted(changed)}
     return replace(runs, runs=table.assign(seed=seeds.min()), metrics=runs.metrics.assign(seed=seeds.min()), plan=plan)
 
 
-def _missing(sources: Sequence[Runs], table: pd.DataFrame) -> tuple[Mapping[str, Any], ...]:
+def _list_missing_trials(sources: Sequence[Runs], table: pd.DataFrame) -> tuple[Mapping[str, Any], ...]:
     """The planned trials that none of the sweeps has, each once."""
     started = set(table["trial_id"].dropna())
     planned = {trial["trial_id"]: trial for source in sources for trial in source.missing}
     return tuple(trial for trial_id, trial in planned.items() if trial_id not in started)
 
 
-def _merged_plan(sources: Sequence[Runs]) -> dict[str, Any] | None:
+def _merge_plans(sources: Sequence[Runs]) -> dict[str, Any] | None:
     """The plan of pooled sweeps. It lists no trials, and only merges what the imports have recorded."""
-    plans = [imported_plan(source) for source in sources if is_imported(source)]
+    plans = [get_import_metadata(source) for source in sources if is_imported(source)]
     names = {logged_as: our_name for plan in plans for logged_as, our_name in plan.get("names", {}).items()}
     warnings = [line for plan in plans for line in plan.get("warnings", ())]
     benchmarks = {name: key for plan in plans for name, key in plan.get("benchmarks", {}).items()}
@@ -130,26 +148,26 @@ def _merged_plan(sources: Sequence[Runs]) -> dict[str, Any] | None:
     merged |= {key: next((plan[key] for plan in plans if plan.get(key)), None) for key in ("base", "baseline", "main")}
     merged["stated"] = {key: metric for plan in plans for key, metric in plan.get("stated", {}).items()}
     merged["study_files"] = [file for plan in plans for file in plan.get("study_files", ())]
-    merged[WITHOUT_SEED] = sorted({run_id for source in sources for run_id in without_seed(source)})
+    merged[WITHOUT_SEED] = sorted({run_id for source in sources for run_id in find_seedless_run_ids(source)})
     return {IMPORTED: merged} if plans else None
 
 
-def _bases_as_replicates(source: Runs) -> Runs:
+def _drop_base_seed_axis(source: Runs) -> Runs:
     if BASE_SEED not in source.axes:
         return source
-    return _with_point_names(source, tuple(axis for axis in source.axes if axis != BASE_SEED))
+    return _relabel_grid_cells(source, tuple(axis for axis in source.axes if axis != BASE_SEED))
 
 
-def _check_scales(sources: Sequence[Runs]) -> None:
+def _check_same_scale(sources: Sequence[Runs]) -> None:
     """Raises `ConfigError` if the scales differ. Custom trainers and imported runs have no real scale."""
-    scaled = [source for source in sources if not is_custom(source) and not is_imported(source)]
+    scaled = [source for source in sources if not has_custom_trainer(source) and not is_imported(source)]
     scale_of = {source.sweep: " and ".join(sorted(set(source.runs["scale"].dropna()))) for source in scaled}
     if len(set(scale_of.values())) > 1:
         scales = ", ".join(f"{sweep} is {scale or 'of no recorded scale'}" for sweep, scale in scale_of.items())
         raise ConfigError(f"sweeps of different scales cannot be pooled ({scales}): give sweeps of one scale")
 
 
-def _check_names(column: str, tables: Sequence[pd.DataFrame], axes: tuple[str, ...], accept: bool) -> None:
+def _check_same_setup(column: str, tables: Sequence[pd.DataFrame], axes: tuple[str, ...], accept: bool) -> None:
     """Raises `ConfigError` for sweeps of different models or tasks, unless a sweep varies the model or task itself."""
     with_column = [known for table in tables if column in table and len(known := table.dropna(subset=[column]))]
     varied = any(axis.startswith(f"{column}.") for axis in axes)
@@ -174,17 +192,17 @@ def _check_names(column: str, tables: Sequence[pd.DataFrame], axes: tuple[str, .
         log.warning("sweeps of different %ss are pooled (%s)", column, both)
 
 
-def _with_all_settings(sources: Sequence[Runs], axes: tuple[str, ...]) -> list[Runs]:
+def _fill_missing_settings(sources: Sequence[Runs], axes: tuple[str, ...]) -> list[Runs]:
     """Adds the default of settings that did not exist yet when the runs were made."""
     default = default_settings()
     settings = {name for source in sources for name in source.runs.columns} & default.keys()
     filled = []
     for source in sources:
         added = {name: default[name] for name in sorted(settings - set(source.runs.columns))}
-        if is_custom(source) or is_imported(source):
+        if has_custom_trainer(source) or is_imported(source):
             added = _defaults_for_other_trainer(source, added, axes)
         if is_imported(source) and BASE_SEED in added:
-            added[BASE_SEED] = _bases_by_seed(source, sources, added[BASE_SEED])
+            added[BASE_SEED] = _infer_base_seeds(source, sources, added[BASE_SEED])
         filled.append(replace(source, runs=source.runs.assign(**added)) if added else source)
     return filled
 
@@ -194,16 +212,22 @@ def _defaults_for_other_trainer(source: Runs, default: Mapping[str, Any], axes: 
 
     Their number of steps decides which steps are early and late. It is that of the longest run, as without pooling.
     """
-    added = {name: value for name, value in default.items() if name in (BASE_SEED, *axes) or name.startswith(_PROGRAM)}
-    if _STEPS in default:
-        added[_STEPS] = source.metrics["step"].max()
+    added = {
+        name: value
+        for name, value in default.items()
+        if name in (BASE_SEED, *axes) or name.startswith(_PROGRAM_PREFIXES)
+    }
+    if _STEPS_KEY in default:
+        added[_STEPS_KEY] = source.metrics["step"].max()
     for axis in axes:
         if axis in added:
-            log.warning("sweep %s does not record its %s: %s is assumed", source.sweep, axis, as_written(added[axis]))
+            log.warning(
+                "sweep %s does not record its %s: %s is assumed", source.sweep, axis, format_setting_value(added[axis])
+            )
     return added
 
 
-def _bases_by_seed(source: Runs, sources: Sequence[Runs], default: int) -> pd.Series[Any]:
+def _infer_base_seeds(source: Runs, sources: Sequence[Runs], default: int) -> pd.Series[Any]:
     """A base model for runs that record none: the first that other runs of their seed have, so that they form pairs."""
     recorded = pd.concat([sweep.runs[["seed", BASE_SEED]] for sweep in sources if BASE_SEED in sweep.runs]).dropna()
     if recorded[BASE_SEED].nunique() > 1:
@@ -212,7 +236,7 @@ def _bases_by_seed(source: Runs, sources: Sequence[Runs], default: int) -> pd.Se
     return source.runs["seed"].map(first).fillna(first.min() if len(first) else default).astype("int64")
 
 
-def _on_axes(source: Runs, axes: tuple[str, ...], sources: Sequence[Runs]) -> Runs:
+def _extend_to_axes(source: Runs, axes: tuple[str, ...], sources: Sequence[Runs]) -> Runs:
     """Adds `axes` to the names of the grid cells. Raises `ConfigError` if the runs do not record one of them."""
     if source.axes == axes:
         return source
@@ -222,16 +246,16 @@ def _on_axes(source: Runs, axes: tuple[str, ...], sources: Sequence[Runs]) -> Ru
             raise ConfigError(
                 f"sweep {source.sweep!r} does not record its {axis}, an axis of sweep {other!r}: pool others"
             )
-    return _with_point_names(source, axes)
+    return _relabel_grid_cells(source, axes)
 
 
-def _with_point_names(source: Runs, axes: tuple[str, ...]) -> Runs:
+def _relabel_grid_cells(source: Runs, axes: tuple[str, ...]) -> Runs:
     """Names the grid cells of `source` by these axes."""
-    runs = source.runs.assign(point=point_names(source.runs, axes))
+    runs = source.runs.assign(point=format_grid_cells(source.runs, axes))
     return replace(source, runs=runs, axes=axes, points=tuple(dict.fromkeys(runs["point"])))
 
 
-def _first_of_each_trial(sources: Sequence[Runs]) -> list[npt.NDArray[np.bool_]]:
+def _mask_first_run_per_trial(sources: Sequence[Runs]) -> list[npt.NDArray[np.bool_]]:
     """For each source, a mask of the runs to keep. Runs without a trial id are always kept."""
     tables = [
         pd.DataFrame({"trial": runs["trial_id"], "base": runs.get(BASE_SEED, 0), "state": runs["state"]})
@@ -243,7 +267,7 @@ def _first_of_each_trial(sources: Sequence[Runs]) -> list[npt.NDArray[np.bool_]]
     return np.split(is_first.sort_index().to_numpy(dtype=bool), np.cumsum(list(map(len, tables)))[:-1])
 
 
-def _concatenate(tables: Sequence[pd.DataFrame]) -> pd.DataFrame:
+def _concat_run_tables(tables: Sequence[pd.DataFrame]) -> pd.DataFrame:
     """One run table. A setting that is a number in one sweep and unset in another stays a number."""
     table = pd.concat(tables, ignore_index=True)
     for name in table.select_dtypes("object").columns:
@@ -253,7 +277,7 @@ def _concatenate(tables: Sequence[pd.DataFrame]) -> pd.DataFrame:
     return table
 
 
-def _check_unique(table: pd.DataFrame) -> None:
+def _check_no_duplicate_runs(table: pd.DataFrame) -> None:
     key_columns = ["point", "seed"]
     if BASE_SEED in table:
         key_columns.append(BASE_SEED)
@@ -262,7 +286,7 @@ def _check_unique(table: pd.DataFrame) -> None:
         return
     first = duplicates.iloc[0]
     same = duplicates[(duplicates[key_columns] == first[key_columns]).all(axis=1)]
-    settings = same.drop(columns=[name for name in (*_NAMING, *_MACHINE) if name in same])
+    settings = same.drop(columns=[name for name in (*_IDENTITY_COLUMNS, *_MACHINE_COLUMNS) if name in same])
     differing = [str(name) for name in settings if settings[name].nunique(dropna=False) > 1]
     sweeps = f"sweeps {' and '.join(dict.fromkeys(same['sweep']))}"
     reason = f"they differ in {', '.join(differing[:5])}" if differing else "from different base models"
@@ -271,7 +295,7 @@ def _check_unique(table: pd.DataFrame) -> None:
     )
 
 
-def metrics_of(
+def gather_metrics(
     sources: Sequence[Runs], tables: Sequence[pd.DataFrame], table: pd.DataFrame, axes: tuple[str, ...]
 ) -> pd.DataFrame:
     """The metrics of the runs in `tables`, which has one run table for each source, in the order of `table`."""
@@ -283,10 +307,10 @@ def metrics_of(
     ]
     key = union_categoricals([pd.Categorical(part["key"].astype("category")) for part in parts], sort_categories=True)
     run_index = pd.Index(table["run_id"])
-    run = np.concatenate([_codes(part["run_id"].astype("category"), run_index) for part in parts])
+    run = np.concatenate([_run_ids_to_row_indices(part["run_id"].astype("category"), run_index) for part in parts])
     order = np.argsort(run, kind="stable")
     values = pd.concat([part[["step", "value", "timestamp"]] for part in parts], ignore_index=True).iloc[order]
-    history = Points(
+    history = MetricHistory(
         run_ids=tuple(map(str, run_index)),
         keys=tuple(map(str, key.categories)),
         run=run[order].astype(np.int32),
@@ -295,10 +319,10 @@ def metrics_of(
         value=values["value"].to_numpy(),
         timestamp=values["timestamp"].dt.tz_localize(None).to_numpy("datetime64[ms]").view("int64"),
     )
-    return metric_table(history, table, axes)
+    return build_metric_table(history, table, axes)
 
 
-def _codes(run_ids: pd.Series[Any], run_index: pd.Index[Any]) -> npt.NDArray[np.intp]:
+def _run_ids_to_row_indices(run_ids: pd.Series[Any], run_index: pd.Index[Any]) -> npt.NDArray[np.intp]:
     """The row in the run table for each value of a categorical column of run ids."""
     codes: npt.NDArray[np.intp] = run_index.get_indexer(run_ids.cat.categories)[run_ids.cat.codes]
     return codes

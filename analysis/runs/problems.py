@@ -1,7 +1,8 @@
 """Defines the table in which imported runs store their result on each problem.
 
 The table has a row for each run, metric, step and problem. Its columns are key, problem_id, value, step and run_id. A
-copy of the untrained model has one step, which applies to all. An id shows what it was made from (`matched_by`).
+copy of the untrained model has one step, which applies to all. An id shows what it was made from
+(`classify_problem_ids`).
 """
 
 from __future__ import annotations
@@ -14,8 +15,8 @@ from typing import Literal
 
 import pyarrow as pa
 
-PROBLEMS = "problems"  # the table's name in an archive
-SCHEMA = pa.schema(
+PROBLEMS_TABLE = "problems"  # the table's name in an archive
+PROBLEMS_SCHEMA = pa.schema(
     [
         ("key", pa.string()),
         ("problem_id", pa.string()),
@@ -24,33 +25,33 @@ SCHEMA = pa.schema(
         ("run_id", pa.string()),
     ]
 )
-MatchedBy = Literal["id", "text", "position"]
+ProblemIdKind = Literal["id", "text", "position"]
 
-_POSITION = re.compile(r"(.*/)?row \d+ of \d+")  # perhaps after the name of a benchmark
-_TEXT = re.compile(r"(.*/)?text:[0-9a-f]{16}")
+_POSITION_ID = re.compile(r"(.*/)?row \d+ of \d+")  # perhaps after the name of a benchmark
+_TEXT_ID = re.compile(r"(.*/)?text:[0-9a-f]{16}")
 
 
-def text_id(prompt: object) -> str:
+def hash_prompt_to_id(prompt: object) -> str:
     """A short name for a problem that has no id. It is the same in all runs."""
     return "text:" + hashlib.sha256(str(prompt).encode(errors="replace")).hexdigest()[:16]
 
 
-def position_ids(num_rows: int) -> list[str]:
+def make_positional_ids(num_rows: int) -> list[str]:
     """Names for problems without id and text. They match only those of a file with equally many rows."""
     return [f"row {row} of {num_rows}" for row in range(1, num_rows + 1)]
 
 
-def matched_by(ids: Iterable[str]) -> MatchedBy:
+def classify_problem_ids(ids: Iterable[str]) -> ProblemIdKind:
     """The least reliable source of these ids: an id in the file, the problem's text, or the position of its row."""
     ids = list(ids)
-    if any(map(_POSITION.fullmatch, ids)):
+    if any(map(_POSITION_ID.fullmatch, ids)):
         return "position"
-    if any(map(_TEXT.fullmatch, ids)):
+    if any(map(_TEXT_ID.fullmatch, ids)):
         return "text"
     return "id"
 
 
-def reproduces(mean: float, logged: float) -> bool:
+def matches_logged_value(mean: float, logged: float) -> bool:
     """Whether a logged value is this mean. It may be rounded to three decimals, or to one if it is above 1."""
     decimals = range(3 if abs(logged) <= 1 else 1, 7)
     return math.isclose(mean, logged, rel_tol=1e-6, abs_tol=1e-9) or any(

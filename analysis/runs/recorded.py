@@ -16,26 +16,30 @@ import pandas as pd
 import pyarrow as pa
 import pyarrow.parquet as pq
 
-from minrl.analysis.runs import MARK, Runs, is_imported
-from minrl.analysis.runs.archive import ENDING, read_extra_table
-from minrl.analysis.runs.problems import PROBLEMS
+from minrl.analysis.runs import UNTRAINED_SUFFIX, Runs, is_imported
+from minrl.analysis.runs.archive import ARCHIVE_SUFFIX, read_extra_table
+from minrl.analysis.runs.problems import PROBLEMS_TABLE
 from minrl.analysis.runs.replicates import BASE_SEED
-from minrl.analysis.runs.stores import Store, StoredRun
+from minrl.analysis.runs.stores import RunStore, StoredRun
 from minrl.analysis.runs.stores.folders import FolderStore
-from minrl.analysis.runs.stores.open import open_store, readable
+from minrl.analysis.runs.stores.open import open_store, translate_store_errors
 from minrl.core.errors import ConfigError, damaged
 from minrl.core.terminal import followed
 
-Step = int | Literal["last", "all"]
-Row = dict[Any, Any]  # the columns of a run table that identify a run
-Recorded = Mapping[int, Callable[[], pa.Table]]  # step: function that reads its table
-Places = Mapping[str, Mapping[int, npt.NDArray[np.intp]]]  # the positions of rows, by run_id and step
+StepSelector = int | Literal["last", "all"]
+RunColumns = dict[Any, Any]  # the columns of a run table that identify a run
+ReadersByStep = Mapping[int, Callable[[], pa.Table]]  # step: function that reads its table
+RowIndices = Mapping[str, Mapping[int, npt.NDArray[np.intp]]]  # the positions of rows, by run_id and step
 
-_STEP = re.compile(r"[^/]+/step_(\d+)\.parquet")
+_STEP_FILE = re.compile(r"[^/]+/step_(\d+)\.parquet")
 
 
-def read_recorded(
-    folder: str, description: str, sources: Sequence[Runs], seeds: Collection[int] | None = None, step: Step = "last"
+def read_step_tables(
+    folder: str,
+    description: str,
+    sources: Sequence[Runs],
+    seeds: Collection[int] | None = None,
+    step: StepSelector = "last",
 ) -> pd.DataFrame:
     """The rows of ``<folder>/step_<k>.parquet`` of every run: at this step, at each run's last one, or at all.
 
@@ -49,130 +53,146 @@ def read_recorded(
     tables: list[pd.DataFrame] = []
     recorded: set[int] = set()
     for runs in sources:
-        run_tables: list[tuple[pa.Table, Row]] = []
-        with readable(runs.source):
-            for row, readers in _recorded(folder, runs, seeds):
+        run_tables: list[tuple[pa.Table, RunColumns]] = []
+        with translate_store_errors(runs.source):
+            for row, readers in _iter_table_readers(folder, runs, seeds):
                 recorded |= readers.keys()
                 run_tables += [
-                    (_with_step(readers[selected](), selected), row)
-                    for selected in _selected_steps(list(readers), step)
+                    (_add_step_column(readers[selected](), selected), row)
+                    for selected in _select_steps(list(readers), step)
                 ]
         if run_tables:
-            tables.append(_joined(run_tables, runs.axes))
+            tables.append(_concat_with_run_columns(run_tables, runs.axes))
     if tables:
         return pd.concat(tables, ignore_index=True)
     if recorded:
         raise ConfigError(f"no run has {description} of step {step}: there are {', '.join(map(str, sorted(recorded)))}")
-    if archives := [runs.source for runs in sources if runs.source.endswith(ENDING)]:
+    if archives := [runs.source for runs in sources if runs.source.endswith(ARCHIVE_SUFFIX)]:
         name = Path(archives[0]).name  # without its folder, because the message may be on a page that is shared
         raise ConfigError(f"the archive {name} holds no {description}: `minrl export --samples` writes one that does")
     raise ConfigError(f"no run has {description}")
 
 
-def recorded_since(folder: str, runs: Runs, first_steps: Mapping[str, float]) -> pd.DataFrame:
+def read_step_tables_since(folder: str, runs: Runs, first_steps: Mapping[str, float]) -> pd.DataFrame:
     """The rows of one sweep's runs, for each run from the step in `first_steps` (by run_id), with step and run_id.
 
     Without recorded rows, the data frame has no columns.
     """
     chosen = replace(runs, runs=runs.runs[runs.runs["run_id"].isin(first_steps)])
-    with readable(runs.source):
+    with translate_store_errors(runs.source):
         tables = [
-            _with_run_id(_with_step(read(), step), row["run_id"]).to_pandas()
-            for row, readers in _recorded(folder, chosen, None)
+            _add_run_id_column(_add_step_column(read(), step), row["run_id"]).to_pandas()
+            for row, readers in _iter_table_readers(folder, chosen, None)
             for step, read in readers.items()
             if step >= first_steps[row["run_id"]]
         ]
     return pd.concat(tables, ignore_index=True) if tables else pd.DataFrame()
 
 
-def recorded_of(folder: str, runs: Runs, run_id: str) -> dict[int, Callable[[], pd.DataFrame]]:
+def get_step_table_readers(folder: str, runs: Runs, run_id: str) -> dict[int, Callable[[], pd.DataFrame]]:
     """For each step at which one run recorded such a table, a function that reads it."""
 
     def read_frame(read: Callable[[], pa.Table]) -> pd.DataFrame:
-        with readable(runs.source):
+        with translate_store_errors(runs.source):
             rows: pd.DataFrame = read().to_pandas()
         return rows
 
     chosen = replace(runs, runs=runs.runs[runs.runs["run_id"] == run_id])
-    with readable(runs.source):
-        recorded = _recorded(folder, chosen, None) if runs.source else ()
+    with translate_store_errors(runs.source):
+        recorded = _iter_table_readers(folder, chosen, None) if runs.source else ()
         return {step: partial(read_frame, read) for _, readers in recorded for step, read in readers.items()}
 
 
-def recorded_steps(folder: str, runs: Runs) -> list[int]:
+def list_recorded_steps(folder: str, runs: Runs) -> list[int]:
     """All steps at which a run of the sweep recorded such a table, in order."""
-    with readable(runs.source):
-        return sorted({step for _, readers in _recorded(folder, runs, None) for step in readers})
+    with translate_store_errors(runs.source):
+        return sorted({step for _, readers in _iter_table_readers(folder, runs, None) for step in readers})
 
 
-def recorded_table(folder: str, runs: Runs) -> pa.Table | None:
+def collect_step_tables(folder: str, runs: Runs) -> pa.Table | None:
     """Everything that the runs recorded, as an archive stores it, with step and run_id as last columns.
 
     None if there is nothing.
     """
-    with readable(runs.source):
-        recorded = followed(_recorded(folder, runs, None), f"reading {folder} of {runs.sweep}", len(runs.runs))
+    with translate_store_errors(runs.source):
+        recorded = followed(
+            _iter_table_readers(folder, runs, None), f"reading {folder} of {runs.sweep}", len(runs.runs)
+        )
         tables = [
-            _with_run_id(_with_step(read(), step), row["run_id"])
+            _add_run_id_column(_add_step_column(read(), step), row["run_id"])
             for row, readers in recorded
             for step, read in readers.items()
         ]
     return pa.concat_tables(tables, promote_options="default") if tables else None
 
 
-def _recorded(folder: str, runs: Runs, seeds: Collection[int] | None) -> Iterator[tuple[Row, Recorded]]:
+def _iter_table_readers(
+    folder: str, runs: Runs, seeds: Collection[int] | None
+) -> Iterator[tuple[RunColumns, ReadersByStep]]:
     """The identifying columns and the recorded tables of each run. seeds: only these; None for all."""
     if runs.pooled_from:
         for part in runs.pooled_from:
             part_runs = part.runs[part.runs["run_id"].isin(runs.runs["run_id"])]
-            yield from _recorded(folder, replace(part, runs=part_runs), seeds) if len(part_runs) else ()
+            yield from _iter_table_readers(folder, replace(part, runs=part_runs), seeds) if len(part_runs) else ()
         return
     chosen = runs.runs if seeds is None else runs.runs[runs.runs["seed"].isin(list(seeds))]
     id_columns = dict.fromkeys(["run_id", "sweep", "variant", "seed", *runs.axes, BASE_SEED])
     rows = chosen[[name for name in id_columns if name in chosen]].to_dict("records")
-    if runs.source.endswith(ENDING):
+    if runs.source.endswith(ARCHIVE_SUFFIX):
         file = Path(runs.source)
         modified_ns = file.stat().st_mtime_ns if file.is_file() else 0
-        yield from _by_run(*_of_archive(runs.source, modified_ns, runs.sweep, folder), rows)
+        yield from _iter_indexed_readers(*_index_archive_table(runs.source, modified_ns, runs.sweep, folder), rows)
     elif is_imported(runs):  # its source is a file or a server of another tool
-        yield from _by_run(*_of_files(runs.problems), rows) if folder == PROBLEMS and runs.problems else ()
-    elif folder != PROBLEMS:
-        yield from _stored(folder, runs, rows)
+        yield from (
+            _iter_indexed_readers(*_index_imported_table(runs.problems), rows)
+            if folder == PROBLEMS_TABLE and runs.problems
+            else ()
+        )
+    elif folder != PROBLEMS_TABLE:
+        yield from _iter_store_readers(folder, runs, rows)
 
 
-def _stored(folder: str, runs: Runs, rows: Sequence[Row]) -> Iterator[tuple[Row, Recorded]]:
-    rows = [row for row in rows if not row["run_id"].endswith(MARK)]  # the store has no copies of the untrained model
-    remote_runs: dict[str, tuple[Store, StoredRun]] = {}
+def _iter_store_readers(
+    folder: str, runs: Runs, rows: Sequence[RunColumns]
+) -> Iterator[tuple[RunColumns, ReadersByStep]]:
+    rows = [
+        row for row in rows if not row["run_id"].endswith(UNTRAINED_SUFFIX)
+    ]  # the store has no copies of the untrained model
+    remote_runs: dict[str, tuple[RunStore, StoredRun]] = {}
     if remote := [row["run_id"] for row in rows if row["run_id"] not in runs.folders]:
         store = open_store(runs.source)
-        remote_runs = {run_id: (store, run) for run_id, run in _stored_runs(store, runs.sweep, remote).items()}
+        remote_runs = {run_id: (store, run) for run_id, run in _get_stored_runs(store, runs.sweep, remote).items()}
     for row in rows:
         run_id = row["run_id"]
-        store, run = _in_folder(run_id, runs.folders[run_id]) if run_id in runs.folders else remote_runs[run_id]
-        paths = {int(match[1]): path for path in store.list_artifacts(run, folder) if (match := _STEP.fullmatch(path))}
-        yield row, {step: partial(_read, store, run, path) for step, path in sorted(paths.items())}
+        store, run = _open_folder_run(run_id, runs.folders[run_id]) if run_id in runs.folders else remote_runs[run_id]
+        paths = {
+            int(match[1]): path for path in store.list_artifacts(run, folder) if (match := _STEP_FILE.fullmatch(path))
+        }
+        yield row, {step: partial(_read_parquet_artifact, store, run, path) for step, path in sorted(paths.items())}
 
 
-def _in_folder(run_id: str, folder: Path) -> tuple[Store, StoredRun]:
+def _open_folder_run(run_id: str, folder: Path) -> tuple[RunStore, StoredRun]:
     return FolderStore(folder.parents[1]), StoredRun(run_id, {}, {}, None, str(folder))
 
 
 _STORED_RUNS: dict[tuple[str, str], dict[str, StoredRun]] = {}  # by store and sweep, oldest first
-_MOST_SWEEPS = 8  # maximum number of sweeps in `_STORED_RUNS`
+_MAX_CACHED_SWEEPS = 8  # maximum number of sweeps in `_STORED_RUNS`
 
 
-def _stored_runs(store: Store, sweep: str, run_ids: Sequence[str]) -> Mapping[str, StoredRun]:
+def _get_stored_runs(store: RunStore, sweep: str, run_ids: Sequence[str]) -> Mapping[str, StoredRun]:
     """The stored runs by id. Cached, because the dashboard requests one variant at a time."""
     by_id = _STORED_RUNS.get((store.identity, sweep), {})
     if not by_id.keys() >= set(run_ids):
         by_id = {run.run_id: replace(run, tags={}, params={}) for run in store.runs(sweep, "trial")}
-        while len(_STORED_RUNS) >= _MOST_SWEEPS:
+        while len(_STORED_RUNS) >= _MAX_CACHED_SWEEPS:
             _STORED_RUNS.pop(next(iter(_STORED_RUNS)), None)
         _STORED_RUNS[store.identity, sweep] = by_id
     return by_id
 
 
-def _by_run(columns: pa.Table | None, row_indices: Places, rows: Sequence[Row]) -> Iterator[tuple[Row, Recorded]]:
+def _iter_indexed_readers(
+    columns: pa.Table | None, row_indices: RowIndices, rows: Sequence[RunColumns]
+) -> Iterator[tuple[RunColumns, ReadersByStep]]:
     if columns is None:
         return
     for row in rows:
@@ -181,17 +201,17 @@ def _by_run(columns: pa.Table | None, row_indices: Places, rows: Sequence[Row]) 
 
 
 @lru_cache(maxsize=4)  # the dashboard requests one variant at a time
-def _of_archive(source: str, _modified_ns: int, sweep: str, folder: str) -> tuple[pa.Table | None, Places]:
+def _index_archive_table(source: str, _modified_ns: int, sweep: str, folder: str) -> tuple[pa.Table | None, RowIndices]:
     """Reads and indexes a table. `_modified_ns` is in the cache key, so that a replaced archive is read again."""
-    return _indexed(read_extra_table(source, sweep, folder))
+    return _index_by_run_and_step(read_extra_table(source, sweep, folder))
 
 
 @lru_cache(maxsize=1)
-def _of_files(build_table: Callable[[], pa.Table | None]) -> tuple[pa.Table | None, Places]:
-    return _indexed(build_table())
+def _index_imported_table(build_table: Callable[[], pa.Table | None]) -> tuple[pa.Table | None, RowIndices]:
+    return _index_by_run_and_step(build_table())
 
 
-def _indexed(table: pa.Table | None) -> tuple[pa.Table | None, Places]:
+def _index_by_run_and_step(table: pa.Table | None) -> tuple[pa.Table | None, RowIndices]:
     """A table of several runs without its column run_id, and the positions of their rows."""
     if table is None:
         return None, {}
@@ -203,7 +223,7 @@ def _indexed(table: pa.Table | None) -> tuple[pa.Table | None, Places]:
     return table.drop_columns(["run_id"]), row_indices
 
 
-def _selected_steps(steps: list[int], step: Step) -> list[int]:
+def _select_steps(steps: list[int], step: StepSelector) -> list[int]:
     if step == "all":
         return steps
     if step == "last":
@@ -211,7 +231,7 @@ def _selected_steps(steps: list[int], step: Step) -> list[int]:
     return [recorded for recorded in steps if recorded == step]
 
 
-def _read(store: Store, run: StoredRun, path: str) -> pa.Table:
+def _read_parquet_artifact(store: RunStore, run: StoredRun, path: str) -> pa.Table:
     content = store.read_artifact(run, path)
     if content is None:
         raise ConfigError(f"{path} of run {run.run_id} cannot be read from {run.artifact_uri}")
@@ -225,17 +245,17 @@ def _read(store: Store, run: StoredRun, path: str) -> pa.Table:
         ) from error
 
 
-def _with_step(table: pa.Table, step: int) -> pa.Table:
+def _add_step_column(table: pa.Table, step: int) -> pa.Table:
     if "step" in table.column_names:
         return table
     return table.append_column("step", pa.array([step] * table.num_rows, pa.int32()))
 
 
-def _with_run_id(table: pa.Table, run_id: str) -> pa.Table:
+def _add_run_id_column(table: pa.Table, run_id: str) -> pa.Table:
     return table.append_column("run_id", pa.array([run_id] * table.num_rows, pa.string()))
 
 
-def _joined(run_tables: Sequence[tuple[pa.Table, Row]], axes: Sequence[str]) -> pd.DataFrame:
+def _concat_with_run_columns(run_tables: Sequence[tuple[pa.Table, RunColumns]], axes: Sequence[str]) -> pd.DataFrame:
     """The rows of all tables, after columns that identify the run."""
     tables, rows = [table for table, _ in run_tables], [row for _, row in run_tables]
     table: pd.DataFrame = pa.concat_tables(tables, promote_options="default").to_pandas()

@@ -15,21 +15,21 @@ from minrl.analysis.runs import Runs
 from minrl.core import keys
 
 BASE_SEED = "model.base_seed"
-Identifiers = Sequence[str | None]  # of the base model of each run; None for a pretrained model
+BaseModelIds = Sequence[str | None]  # of the base model of each run; None for a pretrained model
 
 log = logging.getLogger(__name__)
 
 
-def bases(runs: Runs) -> list[int]:
+def list_base_seeds(runs: Runs) -> list[int]:
     """The seeds of the base models in order; empty if the configuration has none."""
     if BASE_SEED not in runs.runs:
         return []
     return sorted(int(base) for base in runs.runs[BASE_SEED].dropna().unique())
 
 
-def own_bases(runs: Runs) -> bool:
+def has_base_model_per_seed(runs: Runs) -> bool:
     """Whether each seed has its own base model, with the same seed (model.base_seed=null)."""
-    return len(bases(runs)) > 1 and bool((runs.runs[BASE_SEED] == runs.runs["seed"]).all())
+    return len(list_base_seeds(runs)) > 1 and bool((runs.runs[BASE_SEED] == runs.runs["seed"]).all())
 
 
 def renumber_bases(sources: Sequence[Runs]) -> list[Runs]:
@@ -39,43 +39,43 @@ def renumber_bases(sources: Sequence[Runs]) -> list[Runs]:
     models keeps its seed. The next one gets a number that is 100 higher, or more if there are as many seeds, and a
     warning is logged. If the machines have only divided the runs among them, the copies count as one base model.
     """
-    if len(sources) == 1 and sources[0].cached(renumber_bases, lambda: _has_one_base_per_seed(sources[0])):
+    if len(sources) == 1 and sources[0].cached(renumber_bases, lambda: _has_unique_base_weights(sources[0])):
         return list(sources)
-    seeds = [base for runs in sources for base in bases(runs)]
+    seeds = [base for runs in sources for base in list_base_seeds(runs)]
     offset = 10 ** max(2, len(str(max(seeds, default=0))))
     by_seed: dict[int, dict[str, int]] = {}
-    base_ids = _trained_bases(sources)
+    base_ids = _identify_base_models(sources)
     for runs, identifiers in zip(sources, base_ids, strict=True):
-        for seed, weights in _distinct_bases(runs, identifiers):
+        for seed, weights in _list_distinct_bases(runs, identifiers):
             number_by_weights = by_seed.setdefault(seed, {})
             number_by_weights.setdefault(weights, seed + offset * len(number_by_weights))
-    repeated = _with_repeated_runs(sources, base_ids)
+    repeated = _find_bases_with_repeated_runs(sources, base_ids)
     ambiguous = {seed: numbers for seed, numbers in by_seed.items() if len(numbers) > 1 and seed in repeated}
     if not ambiguous:
         return list(sources)
     _warn_of_renumbering(
-        seed_range(ambiguous),
-        _few(dict.fromkeys(weights for numbers in ambiguous.values() for weights in numbers)),
-        seed_range(number for numbers in ambiguous.values() for number in numbers.values()),
+        format_seed_ranges(ambiguous),
+        _format_first_two(dict.fromkeys(weights for numbers in ambiguous.values() for weights in numbers)),
+        format_seed_ranges(number for numbers in ambiguous.values() for number in numbers.values()),
     )
     origins = {number: seed for seed, numbers in ambiguous.items() for number in numbers.values()}
     return [
-        replace(runs, runs=_renumbered(runs.runs, identifiers, ambiguous), base_origins=origins)
+        replace(runs, runs=_replace_base_seeds(runs.runs, identifiers, ambiguous), base_origins=origins)
         for runs, identifiers in zip(sources, base_ids, strict=True)
     ]
 
 
-def base_copies(runs: Runs) -> Mapping[str, str]:
+def get_base_weights_ids(runs: Runs) -> Mapping[str, str]:
     """Maps each run id to the identifier of its base model's weights, if minrl has trained that model."""
 
     def find() -> dict[str, str]:
-        rows = zip(runs.read_column("run_id"), _trained_bases([runs])[0], strict=True)
+        rows = zip(runs.read_column("run_id"), _identify_base_models([runs])[0], strict=True)
         return {run_id: weights for run_id, weights in rows if weights is not None}
 
-    return runs.cached(base_copies, find)
+    return runs.cached(get_base_weights_ids, find)
 
 
-def _with_repeated_runs(sources: Sequence[Runs], base_ids: Sequence[Identifiers]) -> set[int]:
+def _find_bases_with_repeated_runs(sources: Sequence[Runs], base_ids: Sequence[BaseModelIds]) -> set[int]:
     """The seeds of the base models that have one variant and seed on several copies."""
     copies: dict[tuple[int, str, int], set[str]] = {}
     for runs, identifiers in zip(sources, base_ids, strict=True):
@@ -86,8 +86,8 @@ def _with_repeated_runs(sources: Sequence[Runs], base_ids: Sequence[Identifiers]
     return {base for (base, _, _), weights in copies.items() if len(weights) > 1}
 
 
-def _has_one_base_per_seed(runs: Runs) -> bool:
-    seeds = [seed for seed, _ in _distinct_bases(runs, _trained_bases([runs])[0])]
+def _has_unique_base_weights(runs: Runs) -> bool:
+    seeds = [seed for seed, _ in _list_distinct_bases(runs, _identify_base_models([runs])[0])]
     return len(seeds) == len(set(seeds))
 
 
@@ -102,25 +102,27 @@ def _warn_of_renumbering(seeds: str, weights: str, numbers: str) -> None:
     )
 
 
-def _few(names: Iterable[str]) -> str:
+def _format_first_two(names: Iterable[str]) -> str:
     first, second, *more = names
     return f"{first}, {second} and {len(more)} more" if more else f"{first} and {second}"
 
 
-def _distinct_bases(runs: Runs, base_ids: Identifiers) -> list[tuple[int, str]]:
+def _list_distinct_bases(runs: Runs, base_ids: BaseModelIds) -> list[tuple[int, str]]:
     """The seed and the weights of each trained base model."""
     distinct = dict.fromkeys(zip(runs.read_column(BASE_SEED), base_ids, strict=True))
     return [(int(seed), weights) for seed, weights in distinct if seed is not None and weights is not None]
 
 
-def _renumbered(table: pd.DataFrame, base_ids: Identifiers, numbers: Mapping[int, Mapping[str, int]]) -> pd.DataFrame:
+def _replace_base_seeds(
+    table: pd.DataFrame, base_ids: BaseModelIds, numbers: Mapping[int, Mapping[str, int]]
+) -> pd.DataFrame:
     if BASE_SEED not in table:
         return table
     rows = zip(table[BASE_SEED], base_ids, strict=True)
     return table.assign(**{BASE_SEED: [numbers.get(seed, {}).get(weights or "", seed) for seed, weights in rows]})
 
 
-def _trained_bases(sources: Sequence[Runs]) -> list[Identifiers]:
+def _identify_base_models(sources: Sequence[Runs]) -> list[BaseModelIds]:
     """An identifier for the base model of each run, for each source.
 
     It is the hash of the weights. Runs of earlier versions did not record one. They get the hash of the other runs with
@@ -156,7 +158,7 @@ def _read_base_records(runs: Runs) -> Iterator[_BaseRecord]:
         yield _BaseRecord(seed, None if weights is None else str(weights), processor)
 
 
-def seed_range(seeds: Iterable[int]) -> str:
+def format_seed_ranges(seeds: Iterable[int]) -> str:
     """Formats seeds with consecutive ones as ranges: ``0-4, 7``."""
     spans: list[list[int]] = []
     for seed in sorted(seeds):

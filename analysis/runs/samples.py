@@ -7,22 +7,29 @@ from collections.abc import Collection, Sequence
 import pandas as pd
 
 from minrl.analysis.runs import Runs
-from minrl.analysis.runs.recorded import Step, read_recorded
+from minrl.analysis.runs.recorded import StepSelector, read_step_tables
 
-SAMPLES, SOLVED, FINAL, AVERAGED = "samples", "eval", "final", "averaged"  # folders of a run's artifacts
+SAMPLES_FOLDER, SOLVED_FOLDER, FINAL_FOLDER, AVERAGED_FOLDER = (
+    "samples",
+    "eval",
+    "final",
+    "averaged",
+)  # folders of a run's artifacts
 
 
-def read_samples(sources: Sequence[Runs], seeds: Collection[int] | None = None, step: Step = "last") -> pd.DataFrame:
+def read_samples(
+    sources: Sequence[Runs], seeds: Collection[int] | None = None, step: StepSelector = "last"
+) -> pd.DataFrame:
     """One row per recorded response, with the columns of `trainer.records.samples.SampleRow`.
 
-    The arguments, the first columns and the errors are those of `read_recorded`.
+    The arguments, the first columns and the errors are those of `read_step_tables`.
     """
-    return read_recorded(SAMPLES, "samples", sources, seeds, step)
+    return read_step_tables(SAMPLES_FOLDER, "samples", sources, seeds, step)
 
 
-def read_solved(sources: Sequence[Runs], step: Step = "last") -> pd.DataFrame:
+def read_solved_problems(sources: Sequence[Runs], step: StepSelector = "last") -> pd.DataFrame:
     """One row per held-out problem of a run: problem_id, split_set, difficulty, correct and responses (their numbers).
 
-    The rest is as in `read_recorded`. Runs of earlier versions have no such rows.
+    The rest is as in `read_step_tables`. Runs of earlier versions have no such rows.
     """
-    return read_recorded(SOLVED, "record of the problems that it solved", sources, step=step)
+    return read_step_tables(SOLVED_FOLDER, "record of the problems that it solved", sources, step=step)

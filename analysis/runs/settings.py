@@ -13,19 +13,24 @@ from itertools import combinations, product
 import pandas as pd
 
 from minrl.analysis.runs import Runs
-from minrl.analysis.runs.comparability import IGNORED, Difference, known_differences, settings_as_written
-from minrl.analysis.runs.frames import NOT_CONFIGURATION, as_written
-from minrl.analysis.runs.stores.points import matches
-from minrl.analysis.runs.tuning import without_tuned
+from minrl.analysis.runs.comparability import (
+    IGNORED_SETTINGS,
+    SettingDifference,
+    format_settings_table,
+    select_known_differences,
+)
+from minrl.analysis.runs.frames import NON_CONFIG_COLUMNS, format_setting_value
+from minrl.analysis.runs.stores.points import matches_any_glob
+from minrl.analysis.runs.tuning import drop_tuned_settings
 from minrl.core.values import few
 from minrl.trainer.config import default_settings
 
-ALL_PAIRED = 12  # with more variants, not all pairs are compared, because their number grows quadratically
-MOST_NAMED = 4  # settings named in the message that there is no switch
+MAX_FULLY_PAIRED = 12  # with more variants, not all pairs are compared, because their number grows quadratically
+MAX_NAMED_SETTINGS = 4  # settings named in the message that there is no switch
 
 
 @dataclass(frozen=True)
-class Switch:
+class AblationPair:
     """Two variants that differ only in one part, whose first setting is `key`: `of` has `value`, `against` has `usual`.
 
     together: the part's further settings, each with the value of `against` first.
@@ -36,90 +41,96 @@ class Switch:
     against: str
     value: str
     usual: str
-    together: tuple[Difference, ...] = ()
+    together: tuple[SettingDifference, ...] = ()
 
     @property
-    def settings(self) -> tuple[Difference, ...]:
-        return (Difference(self.key, self.usual, self.value), *self.together)
+    def settings(self) -> tuple[SettingDifference, ...]:
+        return (SettingDifference(self.key, self.usual, self.value), *self.together)
 
     @property
     def change(self) -> str:
         """A single setting with both values, or the names of several."""
         if self.together:
-            return few([setting.key.rpartition(".")[2] for setting in self.settings], MOST_NAMED)
+            return few([setting.key.rpartition(".")[2] for setting in self.settings], MAX_NAMED_SETTINGS)
         return f"{self.key}: {self.usual} \N{RIGHTWARDS ARROW} {self.value}"
 
-    def reverse(self) -> Switch:
-        together = tuple(Difference(setting.key, setting.second, setting.first) for setting in self.together)
-        return Switch(self.key, self.against, self.of, self.usual, self.value, together)
+    def reverse(self) -> AblationPair:
+        together = tuple(SettingDifference(setting.key, setting.second, setting.first) for setting in self.together)
+        return AblationPair(self.key, self.against, self.of, self.usual, self.value, together)
 
 
-def by_variant(runs: Runs) -> pd.DataFrame:
+def get_settings_by_variant(runs: Runs) -> pd.DataFrame:
     """The settings as in a sweep file: one row per configuration key, one column per variant.
 
     A cell lists all values in a variant's runs, such as those of an axis or of several base models.
     """
-    return runs.cached(by_variant, lambda: _by_variant(runs)).copy(deep=False)
+    return runs.cached(get_settings_by_variant, lambda: _build_settings_by_variant(runs)).copy(deep=False)
 
 
-def _by_variant(runs: Runs) -> pd.DataFrame:
-    text = settings_as_written(runs.runs[[name for name in runs.runs if name not in NOT_CONFIGURATION]])
+def _build_settings_by_variant(runs: Runs) -> pd.DataFrame:
+    text = format_settings_table(runs.runs[[name for name in runs.runs if name not in NON_CONFIG_COLUMNS]])
     rows_by_variant = runs.runs.groupby("variant", sort=False).indices
     columns = text.to_numpy().T
     cells = {
-        str(variant): [", ".join(sorted(set(column[rows]), key=_order)) for column in columns]
+        str(variant): [", ".join(sorted(set(column[rows]), key=_value_sort_key)) for column in columns]
         for variant, rows in rows_by_variant.items()
     }
     return pd.DataFrame(cells, index=text.columns)
 
 
-def studied_settings(runs: Runs) -> pd.DataFrame:
-    """The rows of `by_variant` that can cause a difference between runs with the same seed, base model and axes."""
-    table = by_variant(runs)
-    return table.loc[[str(key) for key in table.index if not matches(str(key), (*IGNORED, *runs.axes))]]
+def select_studied_settings(runs: Runs) -> pd.DataFrame:
+    """The rows of `get_settings_by_variant` that can cause a difference between runs with the same seed, base model
+    and axes.
+    """
+    table = get_settings_by_variant(runs)
+    return table.loc[
+        [str(key) for key in table.index if not matches_any_glob(str(key), (*IGNORED_SETTINGS, *runs.axes))]
+    ]
 
 
-def differing(settings: pd.DataFrame, first: str, second: str) -> list[Difference]:
+def list_differing_settings(settings: pd.DataFrame, first: str, second: str) -> list[SettingDifference]:
     """The settings in which two columns of `settings` differ, with both values."""
     rows = zip(settings.index, settings[first], settings[second], strict=True)
-    return known_differences([Difference(str(key), left, right) for key, left, right in rows if left != right])
+    return select_known_differences(
+        [SettingDifference(str(key), left, right) for key, left, right in rows if left != right]
+    )
 
 
-def switches(runs: Runs) -> list[Switch]:
+def list_ablation_pairs(runs: Runs) -> list[AblationPair]:
     """The pairs of variants that differ in exactly one part, in the order of the runs.
 
-    `against` has more of the defaults, or else the smaller number or the first word. If more than `ALL_PAIRED` variants
-    differ in the same part, each is paired only with the most usual one.
+    `against` has more of the defaults, or else the smaller number or the first word. If more than `MAX_FULLY_PAIRED`
+    variants differ in the same part, each is paired only with the most usual one.
     """
-    return list(runs.cached(switches, lambda: _find_switches(runs)))
+    return list(runs.cached(list_ablation_pairs, lambda: _find_ablation_pairs(runs)))
 
 
-def _find_switches(runs: Runs) -> list[Switch]:
-    table = without_tuned(studied_settings(runs), runs)
+def _find_ablation_pairs(runs: Runs) -> list[AblationPair]:
+    table = drop_tuned_settings(select_studied_settings(runs), runs)
     variants = list(map(str, table))
     settings = dict(zip(map(str, table.index), table.to_numpy(dtype=object).tolist(), strict=True))
-    parts = _group_into_parts(settings)
+    parts = _group_covarying_settings(settings)
     if len(parts) == 1 and not _is_one_feature({key: settings[key] for key in parts[0]}):
         return []
     by_indices = {}
     for part in parts:
         by_other_parts: dict[tuple[str, ...], list[int]] = {}
-        for index in _sort_usual_first({key: settings[key] for key in part}):
+        for index in _sort_defaults_first({key: settings[key] for key in part}):
             other_values = tuple(settings[other[0]][index] for other in parts if other is not part)
             by_other_parts.setdefault(other_values, []).append(index)
         for members in by_other_parts.values():
-            pairs = combinations(members, 2) if len(members) <= ALL_PAIRED else product(members[:1], members[1:])
+            pairs = combinations(members, 2) if len(members) <= MAX_FULLY_PAIRED else product(members[:1], members[1:])
             for baseline, variant in pairs:
-                changed = [Difference(key, settings[key][baseline], settings[key][variant]) for key in part]
-                first, *together = known_differences(changed)
+                changed = [SettingDifference(key, settings[key][baseline], settings[key][variant]) for key in part]
+                first, *together = select_known_differences(changed)
                 if first.first != first.second:
-                    by_indices[min(variant, baseline), max(variant, baseline)] = Switch(
+                    by_indices[min(variant, baseline), max(variant, baseline)] = AblationPair(
                         first.key, variants[variant], variants[baseline], first.second, first.first, tuple(together)
                     )
     return [by_indices[indices] for indices in sorted(by_indices)]
 
 
-def _group_into_parts(settings: Mapping[str, Sequence[str]]) -> list[list[str]]:
+def _group_covarying_settings(settings: Mapping[str, Sequence[str]]) -> list[list[str]]:
     """Groups the settings that divide the variants in the same way. settings: the value in each variant."""
     parts: dict[tuple[int, ...], list[str]] = {}
     for key, values in settings.items():
@@ -134,29 +145,31 @@ def _is_one_feature(part: Mapping[str, Sequence[str]]) -> bool:
 
     Otherwise the study compares two different methods, in which any settings change together.
     """
-    usual = _sort_usual_first(part)[0]
-    has_defaults = all(values[usual] == _written_defaults().get(key) for key, values in part.items())
+    usual = _sort_defaults_first(part)[0]
+    has_defaults = all(values[usual] == _get_default_texts().get(key) for key, values in part.items())
     sections = {key.partition(".")[0] for key in part}
     return len(part) == 1 or (has_defaults and len(sections) == 1)
 
 
-def _sort_usual_first(part: Mapping[str, Sequence[str]]) -> list[int]:
+def _sort_defaults_first(part: Mapping[str, Sequence[str]]) -> list[int]:
     """The indices of the variants, by how many of the part's settings depart from their defaults."""
-    default = _written_defaults()
+    default = _get_default_texts()
     first_values = next(iter(part.values()))
 
     def distance_from_defaults(index: int) -> tuple[int, tuple[float, str]]:
-        return sum(values[index] != default.get(key) for key, values in part.items()), _order(first_values[index])
+        return sum(values[index] != default.get(key) for key, values in part.items()), _value_sort_key(
+            first_values[index]
+        )
 
     return sorted(range(len(first_values)), key=distance_from_defaults)
 
 
 @cache
-def _written_defaults() -> dict[str, str]:
-    return {key: as_written(value) for key, value in default_settings().items()}
+def _get_default_texts() -> dict[str, str]:
+    return {key: format_setting_value(value) for key, value in default_settings().items()}
 
 
-def _order(value: str) -> tuple[float, str]:
+def _value_sort_key(value: str) -> tuple[float, str]:
     """Sorts numbers by size, then text."""
     try:
         return float(value), ""
@@ -164,16 +177,18 @@ def _order(value: str) -> tuple[float, str]:
         return float("inf"), value
 
 
-def no_switch(runs: Runs) -> str | None:
-    """One line about why `switches` finds nothing; None if it finds a pair."""
-    settings = without_tuned(studied_settings(runs), runs)
+def explain_no_ablation_pair(runs: Runs) -> str | None:
+    """One line about why `list_ablation_pairs` finds nothing; None if it finds a pair."""
+    settings = drop_tuned_settings(select_studied_settings(runs), runs)
     if settings.shape[1] < 2:
         return f"it takes two variants, and all runs are of {settings.columns[0]}"
-    if switches(runs):
+    if list_ablation_pairs(runs):
         return None
     first, *others = map(str, settings)
-    pairs = combinations((first, *others), 2) if len(others) < ALL_PAIRED else ((first, other) for other in others)
-    keys_by_pair = {pair: [difference.key for difference in differing(settings, *pair)] for pair in pairs}
+    pairs = (
+        combinations((first, *others), 2) if len(others) < MAX_FULLY_PAIRED else ((first, other) for other in others)
+    )
+    keys_by_pair = {pair: [difference.key for difference in list_differing_settings(settings, *pair)] for pair in pairs}
     (first, second), keys = min(keys_by_pair.items(), key=lambda item: len(item[1]) or len(settings))
-    names = few(keys, MOST_NAMED) or "none"
+    names = few(keys, MAX_NAMED_SETTINGS) or "none"
     return f"no two variants differ in one part alone: {first} and {second} differ in {names}"

@@ -10,9 +10,14 @@ from typing import Any
 import pandas as pd
 
 from minrl.analysis.runs import Runs
-from minrl.analysis.runs.frames import as_recorded, as_written, means, point_names
-from minrl.analysis.runs.pool import metrics_of
-from minrl.analysis.runs.replicates import BASE_SEED, seed_range
+from minrl.analysis.runs.frames import (
+    equals_setting_value,
+    format_grid_cells,
+    format_setting_value,
+    resolve_setting_value,
+)
+from minrl.analysis.runs.pool import gather_metrics
+from minrl.analysis.runs.replicates import BASE_SEED, format_seed_ranges
 from minrl.core.errors import ConfigError, nearest
 from minrl.core.limits import LimitError
 from minrl.core.values import parse_yaml, written
@@ -20,36 +25,36 @@ from minrl.core.values import parse_yaml, written
 log = logging.getLogger(__name__)
 
 
-def at(runs: Runs, values: Mapping[str, Any]) -> Runs:
+def select_by_settings(runs: Runs, values: Mapping[str, Any]) -> Runs:
     """Selects the runs with these settings, such as ``{"rollout.n": 4}``, and removes the settings from the axes.
 
     Raises `ConfigError` for a key that no run records, and for a value that no run has.
     """
     if not values:
         return runs
-    check_settings(runs, values)
+    require_recorded_settings(runs, values)
     table = runs.runs
-    values = {key: as_recorded(table[key], value) if key in table else value for key, value in values.items()}
+    values = {key: resolve_setting_value(table[key], value) if key in table else value for key, value in values.items()}
     for key, value in values.items():
-        table, column = table[means(table[key], value)], table[key]
+        table, column = table[equals_setting_value(table[key], value)], table[key]
         if table.empty:
-            available = ", ".join(dict.fromkeys(map(as_written, column)))
-            raise ConfigError(f"no run has {key}={as_written(value)}: there are {available}")
+            available = ", ".join(dict.fromkeys(map(format_setting_value, column)))
+            raise ConfigError(f"no run has {key}={format_setting_value(value)}: there are {available}")
     axes = tuple(axis for axis in runs.axes if axis not in values)
     table = table.reset_index(drop=True)
-    table["point"] = point_names(table, axes)
+    table["point"] = format_grid_cells(table, axes)
     return replace(
         runs,
         runs=table,
-        metrics=metrics_of([runs], [table], table, axes),
+        metrics=gather_metrics([runs], [table], table, axes),
         axes=axes,
         points=tuple(dict.fromkeys(table["point"])),
         held={**runs.held, **values},
-        known_missing=tuple(trial for trial in runs.missing if would_be_at(trial, values, runs.runs)),
+        known_missing=tuple(trial for trial in runs.missing if trial_matches_settings(trial, values, runs.runs)),
     )
 
 
-def check_settings(runs: Runs, names: Collection[str]) -> None:
+def require_recorded_settings(runs: Runs, names: Collection[str]) -> None:
     """Raises `ConfigError` for a setting that no run records."""
     for key in names:
         if key not in runs.runs:
@@ -57,7 +62,7 @@ def check_settings(runs: Runs, names: Collection[str]) -> None:
             raise ConfigError(f"no run records {key}{suggestion}: the axes are {', '.join(runs.axes) or 'none'}")
 
 
-def varying(runs: Runs, values: Mapping[str, Any]) -> dict[str, Any]:
+def select_varying_settings(runs: Runs, values: Mapping[str, Any]) -> dict[str, Any]:
     """The `values` whose settings are axes or differ between runs. Warns about any other value that no run has."""
     table = runs.runs
     selecting = {
@@ -66,36 +71,38 @@ def varying(runs: Runs, values: Mapping[str, Any]) -> dict[str, Any]:
         if key in runs.axes or (key in table and table[key].nunique(dropna=False) > 1)
     }
     for key in values.keys() - selecting.keys():
-        if key not in table or not means(table[key], values[key]).all():
-            log.warning("no run has %s=%s, and it is no axis, so all runs are used", key, as_written(values[key]))
+        if key not in table or not equals_setting_value(table[key], values[key]).all():
+            log.warning(
+                "no run has %s=%s, and it is no axis, so all runs are used", key, format_setting_value(values[key])
+            )
     return selecting
 
 
-def would_be_at(trial: Mapping[str, Any], values: Mapping[str, Any], table: pd.DataFrame) -> bool:
+def trial_matches_settings(trial: Mapping[str, Any], values: Mapping[str, Any], table: pd.DataFrame) -> bool:
     """Whether a missing trial has these settings. Settings other than axes come from its variant's runs in `table`."""
     planned = {"seed": trial["seed"], **trial["axes"]}
     others = table[table["variant"] == trial["variant"]]
     return all(
-        as_written(planned[key]) == as_written(value)
+        format_setting_value(planned[key]) == format_setting_value(value)
         if key in planned
-        else key in table and bool(means(others[key], value).all())
+        else key in table and bool(equals_setting_value(others[key], value).all())
         for key, value in values.items()
     )
 
 
-def averaged_axes(runs: Runs) -> dict[str, list[Any]]:
+def find_averaged_axes(runs: Runs) -> dict[str, list[Any]]:
     """The axes that a comparison of variants averages over, with their values."""
     values: dict[str, list[Any]] = {}
     for axis in runs.axes:
-        texts = runs.runs[axis].map(as_written)
+        texts = runs.runs[axis].map(format_setting_value)
         if axis not in ("seed", BASE_SEED) and (texts.groupby(runs.runs["variant"].astype(str)).nunique() > 1).any():
             values[axis] = list(runs.runs[axis][~texts.duplicated()])
     return values
 
 
-def averaged(runs: Runs) -> str | None:
+def describe_averaged_axes(runs: Runs) -> str | None:
     """Which axes a comparison of variants averages over, and how to choose a value; None if there is none."""
-    values = {axis: list(map(as_written, levels)) for axis, levels in averaged_axes(runs).items()}
+    values = {axis: list(map(format_setting_value, levels)) for axis, levels in find_averaged_axes(runs).items()}
     if not values:
         return None
     listed = "; ".join(f"{axis} = {', '.join(levels)}" for axis, levels in values.items())
@@ -103,7 +110,7 @@ def averaged(runs: Runs) -> str | None:
     return f"Differences are means over {listed}. To choose a value, add --at {first}={values[first][0]}."
 
 
-def of_seeds(runs: Runs, seeds: Collection[int]) -> Runs:
+def select_by_seeds(runs: Runs, seeds: Collection[int]) -> Runs:
     """Only the runs with these seeds. Raises `ConfigError` if there are none.
 
     If `seeds` contains none of the seeds that belong to planned looks, the runs are a separate study. Its intervals and
@@ -112,23 +119,23 @@ def of_seeds(runs: Runs, seeds: Collection[int]) -> Runs:
     is_selected = runs.runs["seed"].isin(seeds)
     if not is_selected.any():
         raise ConfigError(
-            f"sweep {runs.sweep!r} has no run of seed {_few(seeds)}: it has {seed_range(runs.runs['seed'].unique())}"
+            f"sweep {runs.sweep!r} has no run of seed {_format_seeds(seeds)}: it has {format_seed_ranges(runs.runs['seed'].unique())}"
         )
     table = runs.runs[is_selected].reset_index(drop=True)
     look_seeds = sorted(map(int, runs.runs["seed"].unique()))[: max(runs.looks, default=0)]
     plan = runs.plan if runs.plan is None or set(look_seeds) & set(seeds) else {**runs.plan, "looks": []}
     if plan is not None and "trials" in plan:  # otherwise the trials of other seeds would count as missing
         plan = {**plan, "trials": [trial for trial in plan["trials"] if trial["seed"] in seeds]}
-    metrics = metrics_of([runs], [table], table, runs.axes)
+    metrics = gather_metrics([runs], [table], table, runs.axes)
     missing = tuple(trial for trial in runs.missing if trial["seed"] in seeds)
     return replace(runs, runs=table, metrics=metrics, plan=plan, known_missing=missing)
 
 
-def _few(seeds: Collection[int]) -> str:
-    return seed_range(seeds) if len(seeds) < 1000 else f"{min(seeds)}-{max(seeds)}"
+def _format_seeds(seeds: Collection[int]) -> str:
+    return format_seed_ranges(seeds) if len(seeds) < 1000 else f"{min(seeds)}-{max(seeds)}"
 
 
-def read_values(assignments: Sequence[str]) -> dict[str, Any]:
+def parse_assignments(assignments: Sequence[str]) -> dict[str, Any]:
     """Converts ``["rollout.n=4"]`` to ``{"rollout.n": 4}``. Raises `ConfigError` for another format."""
     values: dict[str, Any] = {}
     for assignment in assignments:
@@ -137,7 +144,9 @@ def read_values(assignments: Sequence[str]) -> dict[str, Any]:
             raise ConfigError(f"{assignment!r} is not KEY=VALUE: write it like rollout.n=4")
         try:
             parsed = parse_yaml(value)
-            values[key] = parsed if written(value) == value else value  # 1.10 may be a version, see `as_recorded`
+            values[key] = (
+                parsed if written(value) == value else value
+            )  # 1.10 may be a version, see `resolve_setting_value`
         except LimitError as error:
             raise LimitError(f"{key}: {error}") from error
         except ConfigError as error:
@@ -145,7 +154,7 @@ def read_values(assignments: Sequence[str]) -> dict[str, Any]:
     return values
 
 
-def where_most_are(runs: Runs, variants: Sequence[str]) -> Runs:
+def select_fullest_axis_values(runs: Runs, variants: Sequence[str]) -> Runs:
     """The runs at the combination of axis values that has the most of `variants`.
 
     Returns `runs` unchanged if several combinations have the most: a figure must not choose between them.
@@ -153,4 +162,4 @@ def where_most_are(runs: Runs, variants: Sequence[str]) -> Runs:
     present = runs.runs[runs.runs["variant"].isin(variants)]
     counts = present.groupby(list(runs.axes), sort=False, dropna=False)["variant"].nunique()
     best = counts[counts == counts.max()].index.to_frame(index=False).to_dict("records")
-    return at(runs, {str(axis): value for axis, value in best[0].items()}) if len(best) == 1 else runs
+    return select_by_settings(runs, {str(axis): value for axis, value in best[0].items()}) if len(best) == 1 else runs

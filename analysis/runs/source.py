@@ -10,9 +10,9 @@ from __future__ import annotations
 from collections.abc import Sequence
 from pathlib import Path
 
-from minrl.analysis.runs import ALL_KEYS, IMPORTED, Runs, is_custom, is_imported
-from minrl.analysis.runs.archive import BUILT_IN, ENDING, read_archive
-from minrl.analysis.runs.load import OnRead, load
+from minrl.analysis.runs import ALL_KEYS, IMPORTED, Runs, has_custom_trainer, is_imported
+from minrl.analysis.runs.archive import ARCHIVE_SUFFIX, BUILT_IN_ARCHIVES_DIR, read_archive
+from minrl.analysis.runs.load import ReadProgress, load_sweep_runs
 from minrl.core.addresses import default_uri, public
 from minrl.core.errors import ConfigError
 from minrl.core.files import local_path
@@ -35,7 +35,7 @@ def open_sources(
     runs_dir: Path,
     tracking_uri: str | None = None,
     metric_keys: Sequence[str] = ALL_KEYS,
-    progress: OnRead | None = None,
+    progress: ReadProgress | None = None,
     environments: bool = False,
 ) -> list[Runs]:
     """All named sweeps in this order. Sweeps that are not in an archive come from their folders or the store.
@@ -49,15 +49,15 @@ def open_sources(
     uri = tracking_uri or default_uri(runs_dir)
 
     def read_source(name: str, patterns: Sequence[str]) -> list[Runs]:
-        archive, sweep = split_archive(name, runs_dir)
+        archive, sweep = parse_archive_source(name, runs_dir)
         if archive is not None:
             return read_archive(archive, sweep, patterns)
-        return [load(uri, sweep_name(name), patterns, runs_dir, progress, environments, runs_dir)]
+        return [load_sweep_runs(uri, resolve_sweep_name(name), patterns, runs_dir, progress, environments, runs_dir)]
 
     sweeps: list[Runs] = []
     for source in sources:
-        opened = read_source(source, ALL_KEYS if imported_study(runs_dir, source) else metric_keys)
-        is_foreign = any(runs.unread and (is_imported(runs) or is_custom(runs)) for runs in opened)
+        opened = read_source(source, ALL_KEYS if find_imported_archive(runs_dir, source) else metric_keys)
+        is_foreign = any(runs.unread and (is_imported(runs) or has_custom_trainer(runs)) for runs in opened)
         sweeps += read_source(source, ALL_KEYS) if is_foreign else opened
     names = [(runs.source, runs.sweep) for runs in sweeps]
     for name in names:
@@ -66,51 +66,51 @@ def open_sources(
     return sweeps
 
 
-def split_archive(source: str, runs_dir: Path | None = None) -> tuple[Path | None, str | None]:
+def parse_archive_source(source: str, runs_dir: Path | None = None) -> tuple[Path | None, str | None]:
     """Splits ``toy.zip:name`` into path and sweep. For ``toy.zip`` the sweep is None, and for other names both are.
 
     With `runs_dir`, the names of studies that were imported into it also count as archives.
     """
-    if runs_dir is not None and (study := imported_study(runs_dir, source)) is not None:
+    if runs_dir is not None and (study := find_imported_archive(runs_dir, source)) is not None:
         return study, None
-    if source.endswith(ENDING):
-        return _archive(source), None
-    path, separator, sweep = source.rpartition(f"{ENDING}:")
-    return (_archive(path + ENDING), sweep) if separator and sweep else (None, None)
+    if source.endswith(ARCHIVE_SUFFIX):
+        return _resolve_archive_path(source), None
+    path, separator, sweep = source.rpartition(f"{ARCHIVE_SUFFIX}:")
+    return (_resolve_archive_path(path + ARCHIVE_SUFFIX), sweep) if separator and sweep else (None, None)
 
 
-def study_file(runs_dir: Path, name: str) -> Path:
+def imported_archive_path(runs_dir: Path, name: str) -> Path:
     """The file in which `minrl import` stores the study with this name."""
-    return runs_dir / IMPORTED / f"{name}{ENDING}"
+    return runs_dir / IMPORTED / f"{name}{ARCHIVE_SUFFIX}"
 
 
-def imported_study(runs_dir: Path, name: str) -> Path | None:
+def find_imported_archive(runs_dir: Path, name: str) -> Path | None:
     """The file of an imported study; None if there is none, or if a sweep has this name."""
-    file = study_file(runs_dir, name)
-    is_name = name == Path(name).name and not name.endswith(ENDING)
+    file = imported_archive_path(runs_dir, name)
+    is_name = name == Path(name).name and not name.endswith(ARCHIVE_SUFFIX)
     return file if is_name and file.is_file() and not (runs_dir / name / "plan.json").exists() else None
 
 
-def _archive(name: str) -> Path:
+def _resolve_archive_path(name: str) -> Path:
     """The user's file, or the built-in archive with this name if there is no such file."""
     path = local_path(name, "FILE")
-    built_in = BUILT_IN / path.name
+    built_in = BUILT_IN_ARCHIVES_DIR / path.name
     return built_in if path.name == name and not path.exists() and built_in.is_file() else path
 
 
-def label(sources: Sequence[str]) -> str:
+def make_results_file_name(sources: Sequence[str]) -> str:
     """A file name for results of these sweeps: ``paper_ablation,positive_only`` or ``toy.zip``.
 
     It is unique, because names of sweeps contain neither commas nor @, and do not end like an archive.
     """
     parts: list[str] = []
     for source in sources:
-        archive, sweep = split_archive(source)
-        parts.append(sweep_name(source) if archive is None else "@".join(filter(None, (sweep, archive.name))))
+        archive, sweep = parse_archive_source(source)
+        parts.append(resolve_sweep_name(source) if archive is None else "@".join(filter(None, (sweep, archive.name))))
     return ",".join(parts)
 
 
-def sweep_name(source: str) -> str:
+def resolve_sweep_name(source: str) -> str:
     """The name in a sweep file, or `source` itself if it is not a file."""
     path = local_path(source, "SWEEP")
     if path.suffix not in (".yaml", ".yml"):

@@ -14,12 +14,12 @@ import numpy as np
 import numpy.typing as npt
 import pandas as pd
 
-from minrl.analysis.runs import MARK, Runs
-from minrl.analysis.runs.frames import point_names
+from minrl.analysis.runs import UNTRAINED_SUFFIX, Runs
+from minrl.analysis.runs.frames import format_grid_cells
 from minrl.analysis.runs.replicates import BASE_SEED
 from minrl.core import keys
 
-UNTRAINED = "base"
+UNTRAINED_VARIANT = "base"
 
 
 def read_base_evaluation(runs: Runs, key: str) -> pd.Series[float] | None:
@@ -29,57 +29,59 @@ def read_base_evaluation(runs: Runs, key: str) -> pd.Series[float] | None:
     """
     if not key.startswith(keys.AFTER_TRAINING):
         return None
-    after, before = (_last_values(runs, name) for name in (key, keys.base_counterpart(key)))
+    after, before = (_get_last_value_by_run(runs, name) for name in (key, keys.base_counterpart(key)))
     before = before.reindex(after.index)
     return None if before.empty or before.isna().any() else before
 
 
-def _last_values(runs: Runs, key: str) -> pd.Series[float]:
+def _get_last_value_by_run(runs: Runs, key: str) -> pd.Series[float]:
     rows = runs.metrics[runs.metrics["key"] == key]
     rows = rows[rows["run_id"].isin(runs.runs["run_id"])]
     return rows["value"].groupby(rows["run_id"].astype(str)).last()
 
 
-def with_untrained(runs: Runs, variants: Collection[str]) -> Runs:
+def add_untrained_variant(runs: Runs, variants: Collection[str]) -> Runs:
     """Adds a run of the variant `base` for each seed, base model and value of the axes, if `variants` contains it.
 
     Its curves are constant: the value of step 0 up to the last step, even if the original run diverged. It has no
     metrics that are not logged at step 0, such as those of training. If the sweep has its own variant with this name,
     nothing is added.
     """
-    if UNTRAINED not in variants or UNTRAINED in runs.variants:
+    if UNTRAINED_VARIANT not in variants or UNTRAINED_VARIANT in runs.variants:
         return runs
     table = runs.runs
     key_columns = ["seed", *(name for name in (BASE_SEED, *runs.axes) if name in table and name != "seed")]
     ended_first = table.sort_values("state", key=lambda states: ~states.isin(keys.ENDED), kind="stable")
     first = ended_first.drop_duplicates(key_columns)
-    untrained = first.assign(variant=UNTRAINED, run_id=first["run_id"] + MARK, state="done", finish_reason=None)
-    untrained["point"] = point_names(untrained, runs.axes)
+    untrained = first.assign(
+        variant=UNTRAINED_VARIANT, run_id=first["run_id"] + UNTRAINED_SUFFIX, state="done", finish_reason=None
+    )
+    untrained["point"] = format_grid_cells(untrained, runs.axes)
     return replace(
         runs,
         runs=pd.concat([table, untrained], ignore_index=True),
-        metrics=pd.concat([runs.metrics, _constant_curves(runs.metrics, untrained)], ignore_index=True),
+        metrics=pd.concat([runs.metrics, _build_constant_curves(runs.metrics, untrained)], ignore_index=True),
         points=tuple(dict.fromkeys([*runs.points, *untrained["point"]])),
     )
 
 
 def is_untrained(run_ids: pd.Index[Any]) -> npt.NDArray[np.bool_]:
-    """Which of these runs were made by `with_untrained`."""
-    return np.array([str(name).endswith(MARK) for name in run_ids], dtype=bool)
+    """Which of these runs were made by `add_untrained_variant`."""
+    return np.array([str(name).endswith(UNTRAINED_SUFFIX) for name in run_ids], dtype=bool)
 
 
 def has_untrained(runs: Runs) -> bool:
-    """Whether `with_untrained` has added any runs."""
+    """Whether `add_untrained_variant` has added any runs."""
     return bool(is_untrained(pd.Index(runs.runs["run_id"])).any())
 
 
-def _constant_curves(metrics: pd.DataFrame, untrained: pd.DataFrame) -> pd.DataFrame:
+def _build_constant_curves(metrics: pd.DataFrame, untrained: pd.DataFrame) -> pd.DataFrame:
     """The values at step 0, repeated for every step at which any run has the metric."""
     start = metrics[metrics["step"] == 0].drop(columns="step")
-    start = start.assign(run_id=start["run_id"].astype(str) + MARK, key=start["key"].astype(str))
+    start = start.assign(run_id=start["run_id"].astype(str) + UNTRAINED_SUFFIX, key=start["key"].astype(str))
     start = start[start["run_id"].isin(untrained["run_id"])]
     steps = metrics.loc[metrics["key"].isin(start["key"].unique()), ["key", "step"]].drop_duplicates()
     steps = steps.astype({"key": str})
     cell_by_run = dict(zip(untrained["run_id"], untrained["point"], strict=True))
     rows = start.merge(steps, on="key")
-    return rows.assign(variant=UNTRAINED, point=rows["run_id"].map(cell_by_run))[list(metrics)]
+    return rows.assign(variant=UNTRAINED_VARIANT, point=rows["run_id"].map(cell_by_run))[list(metrics)]

@@ -13,7 +13,7 @@ import pandas as pd
 from minrl.analysis.measures.ends import END
 from minrl.analysis.measures.outcomes import end_key, held_out_keys
 from minrl.analysis.runs import Runs
-from minrl.analysis.runs.completeness import completeness
+from minrl.analysis.runs.completeness import get_trial_states
 from minrl.core import keys
 from minrl.core.errors import ConfigError, DamagedError
 from minrl.dashboards.documents.session import Session
@@ -83,7 +83,7 @@ def _from_runs(runs: Runs) -> dict[str, Any]:
     last = accuracy_rows.groupby("run_id", observed=True)["value"].last()
     accuracy = dict(zip(runs.runs["trial_id"], last.reindex(runs.runs["run_id"]), strict=True))
     cells = []
-    for row in completeness(runs).to_dict("records"):
+    for row in get_trial_states(runs).to_dict("records"):
         value = accuracy.get(row["trial_id"])
         cell = {
             "standing": row["standing"],

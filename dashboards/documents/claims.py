@@ -9,7 +9,7 @@ import pandas as pd
 
 from minrl.analysis.claims.claims_file import of_sweeps
 from minrl.analysis.claims.verdicts import heading_for
-from minrl.analysis.runs.names import kinds
+from minrl.analysis.runs.names import list_table_setups
 from minrl.core.commands import with_commands
 from minrl.core.errors import ConfigError, nearest
 from minrl.dashboards.documents.session import Session, Snapshot
@@ -48,7 +48,7 @@ def claims(session: Session, file: str | None = None) -> dict[str, Any]:
     rows = [
         row | {name: _for_reader(row[name], session, snapshot) for name in ("sentence", "next_step")} for row in rows
     ]
-    return {"rows": rows, "heading": heading_for(kinds(snapshot.runs.runs)), "files": list(of_sweeps())}
+    return {"rows": rows, "heading": heading_for(list_table_setups(snapshot.runs.runs)), "files": list(of_sweeps())}
 
 
 def _for_reader(text: str, session: Session, snapshot: Snapshot) -> str:

@@ -11,7 +11,7 @@ from minrl.analysis.compare.difference import PairedDifference
 from minrl.analysis.compare.methods import method_lines
 from minrl.analysis.figures.differences import reference
 from minrl.analysis.measures.x_axis import XAxis, budget_named
-from minrl.analysis.runs.settings import differing
+from minrl.analysis.runs.settings import list_differing_settings
 from minrl.dashboards.documents.overview import seen_runs
 from minrl.dashboards.documents.plain import numbers
 from minrl.dashboards.documents.points import Notation, collapses_in_points
@@ -31,7 +31,7 @@ def contrast(session: Session, of: str, against: str | None = None, budget: str 
     budget_axis = budget_named(budget)
     comparisons = snapshot.comparisons if budget_axis is XAxis.step else snapshot.comparisons.at_budget(budget_axis)
     by_endpoint = contrasted(comparisons, of, baseline)
-    settings = differing(snapshot.settings, of, baseline)
+    settings = list_differing_settings(snapshot.settings, of, baseline)
     headline = next(iter(by_endpoint.values()))
     notes = [*run_notes_of(list(by_endpoint.values())), *collapses_in_points([headline])]
     return {

@@ -14,7 +14,7 @@ from minrl.analysis.measures.curves import curves as mean_curves
 from minrl.analysis.measures.curves import seed_tables
 from minrl.analysis.measures.x_axis import XAxis
 from minrl.analysis.runs import Runs
-from minrl.analysis.runs.replicates import BASE_SEED, bases
+from minrl.analysis.runs.replicates import BASE_SEED, list_base_seeds
 from minrl.core.errors import ConfigError, nearest
 from minrl.dashboards.documents.overview import seen_runs
 from minrl.dashboards.documents.plain import rounded, thinned, whole
@@ -44,7 +44,9 @@ def seeds(session: Session, metric: str, x: str = "step", window: str = "1") -> 
     axis = _asked(runs, metric, x)
     run_ids = runs.runs["run_id"].tolist()
     seed_by_run = dict(zip(run_ids, runs.runs["seed"].tolist(), strict=True))
-    base_by_run = dict(zip(run_ids, runs.runs[BASE_SEED].tolist(), strict=True)) if len(bases(runs)) > 1 else {}
+    base_by_run = (
+        dict(zip(run_ids, runs.runs[BASE_SEED].tolist(), strict=True)) if len(list_base_seeds(runs)) > 1 else {}
+    )
     lines: Lines = []
     for cell, table in seed_tables(runs, metric, axis, whole(window, "window", 1)):
         values = table.to_numpy(float).T

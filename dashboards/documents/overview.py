@@ -12,7 +12,7 @@ from minrl.analysis.figures.style import looks
 from minrl.analysis.measures.outcomes import has_single_runs
 from minrl.analysis.measures.x_axis import XAxis
 from minrl.analysis.runs import Runs, is_imported
-from minrl.analysis.runs.names import describe
+from minrl.analysis.runs.names import describe_run_setup
 from minrl.dashboards.documents.figure import offered
 from minrl.dashboards.documents.panels import health, sections
 from minrl.dashboards.documents.session import Session, Snapshot
@@ -49,7 +49,7 @@ def overview(session: Session) -> dict[str, Any]:
     noisy = {panel["metric"] for section in panels for panel in section if not panel["markers"]} - with_spikes
     return {
         "title": session.title,
-        "of": describe(runs),
+        "of": describe_run_setup(runs),
         "caption": caption(runs, band=False),
         "version": snapshot.version,
         "running": bool((runs.runs["state"] == "running").any()),

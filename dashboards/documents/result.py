@@ -26,7 +26,7 @@ from minrl.analysis.measures.numbers import number
 from minrl.analysis.measures.outcomes import held_out_keys
 from minrl.analysis.measures.statuses import Status
 from minrl.analysis.runs import Runs, is_imported
-from minrl.analysis.runs.completeness import RunState, completeness
+from minrl.analysis.runs.completeness import RunState, get_trial_states
 from minrl.analysis.runs.untrained import read_base_evaluation
 from minrl.analysis.statistics.means import LEAST
 from minrl.core import keys
@@ -178,7 +178,7 @@ def stated_statuses(snapshot: Snapshot) -> dict[str, set[str]]:
 
 def _standings(runs: Runs) -> list[tuple[str, str]]:
     """The variant and state of every planned trial. While trials are running, those without a run are waiting."""
-    table = completeness(runs)
+    table = get_trial_states(runs)
     trial_states = table["standing"].astype(str)
     if (trial_states == RunState.running).any():
         trial_states = trial_states.replace(str(RunState.missing), str(TrialState.planned))

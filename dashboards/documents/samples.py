@@ -11,10 +11,10 @@ from typing import Any
 import numpy as np
 import pandas as pd
 
-from minrl.analysis.runs.frames import point_names
-from minrl.analysis.runs.recorded import recorded_steps
+from minrl.analysis.runs.frames import format_grid_cells
+from minrl.analysis.runs.recorded import list_recorded_steps
 from minrl.analysis.runs.replicates import BASE_SEED
-from minrl.analysis.runs.samples import SAMPLES, read_samples
+from minrl.analysis.runs.samples import SAMPLES_FOLDER, read_samples
 from minrl.core import keys
 from minrl.core.errors import ConfigError
 from minrl.dashboards.documents.plain import numbers, whole
@@ -75,7 +75,7 @@ def _problems(snapshot: Snapshot, seed: int, step: int, first_step: int) -> list
 @lru_cache(maxsize=1)
 def _steps(snapshot: Snapshot) -> Sequence[Sequence[int]]:
     """All steps with recorded responses, for each sweep."""
-    return [recorded_steps(SAMPLES, runs) for runs in snapshot.sources]
+    return [list_recorded_steps(SAMPLES_FOLDER, runs) for runs in snapshot.sources]
 
 
 @lru_cache(maxsize=2)  # the first step is needed together with every other step
@@ -86,7 +86,7 @@ def _table(snapshot: Snapshot, seed: int, step: int) -> pd.DataFrame:
     for runs in recorded or snapshot.sources:
         responses = read_samples([runs], [seed], step)
         axes = [axis for axis in runs.axes if axis != BASE_SEED]
-        tables.append(responses.assign(point=point_names(responses, axes)))
+        tables.append(responses.assign(point=format_grid_cells(responses, axes)))
     return pd.concat(tables, ignore_index=True).drop_duplicates(["point", "base", "problem_id", "sample_index"])
 
 

@@ -16,17 +16,17 @@ from minrl.analysis.claims.claims_file import find_claims, load_claims
 from minrl.analysis.claims.judge import verdicts_on
 from minrl.analysis.compare.comparisons import Comparisons
 from minrl.analysis.compare.user_names import as_chosen
-from minrl.analysis.imports.opening import Sources
+from minrl.analysis.imports.opening import ResolvedSources
 from minrl.analysis.publication.verdicts.files import verdict_frame
 from minrl.analysis.runs import Runs, is_imported
-from minrl.analysis.runs.archive import ENDING, read_archive
-from minrl.analysis.runs.load import load
-from minrl.analysis.runs.pool import pool
-from minrl.analysis.runs.recorded import recorded_steps
-from minrl.analysis.runs.samples import SAMPLES, SOLVED
-from minrl.analysis.runs.settings import studied_settings
-from minrl.analysis.runs.source import split_archive, sweep_name
-from minrl.analysis.runs.stores.cache import Memory
+from minrl.analysis.runs.archive import ARCHIVE_SUFFIX, read_archive
+from minrl.analysis.runs.load import load_sweep_runs
+from minrl.analysis.runs.pool import pool_sweeps
+from minrl.analysis.runs.recorded import list_recorded_steps
+from minrl.analysis.runs.samples import SAMPLES_FOLDER, SOLVED_FOLDER
+from minrl.analysis.runs.settings import select_studied_settings
+from minrl.analysis.runs.source import parse_archive_source, resolve_sweep_name
+from minrl.analysis.runs.stores.cache import MemoryHistoryCache
 from minrl.core.addresses import default_uri
 from minrl.core.errors import ConfigError
 from minrl.sweeps.planning.ledger import list_sweep_names, require_sweep
@@ -48,7 +48,7 @@ class Snapshot:
     @cached_property
     def runs(self) -> Runs:
         """All sweeps pooled. Raises `ConfigError` if this is impossible."""
-        return pool(self.sources, accept=True)
+        return pool_sweeps(self.sources, accept=True)
 
     @cached_property
     def comparisons(self) -> Comparisons:
@@ -57,17 +57,19 @@ class Snapshot:
 
     @cached_property
     def settings(self) -> pd.DataFrame:
-        """`studied_settings` of `runs`."""
-        return studied_settings(self.runs)
+        """`select_studied_settings` of `runs`."""
+        return select_studied_settings(self.runs)
 
     @cached_property
     def empty_views(self) -> tuple[str, ...]:
         """Views without data. Archives may have been written without responses."""
-        if not all(runs.source.endswith(ENDING) or is_imported(runs) for runs in self.sources):
+        if not all(runs.source.endswith(ARCHIVE_SUFFIX) or is_imported(runs) for runs in self.sources):
             return ()
-        views = {"samples": SAMPLES, "solved": SOLVED}
+        views = {"samples": SAMPLES_FOLDER, "solved": SOLVED_FOLDER}
         return tuple(
-            view for view, folder in views.items() if not any(recorded_steps(folder, runs) for runs in self.sources)
+            view
+            for view, folder in views.items()
+            if not any(list_recorded_steps(folder, runs) for runs in self.sources)
         )
 
     def verdicts(self, file: str | None) -> pd.DataFrame:
@@ -87,14 +89,18 @@ class Session:
 
     def __init__(
         self,
-        given: Sources | Sequence[str],
+        given: ResolvedSources | Sequence[str],
         runs_dir: Path,
         tracking_uri: str | None = None,
         accept_differences: bool = False,
         against: str | None = None,
         metrics: Sequence[str] = (),
     ) -> None:
-        sources = given if isinstance(given, Sources) else Sources(tuple(given), runs_dir, arguments=tuple(given))
+        sources = (
+            given
+            if isinstance(given, ResolvedSources)
+            else ResolvedSources(tuple(given), runs_dir, arguments=tuple(given))
+        )
         self.given, self.runs_dir, self.title = sources.arguments, runs_dir, sources.label
         self._minrl_sources, self._imported_runs = sources.own, sources.others
         self.sent = False  # whether the page is a file for other users, which must not name folders of this machine
@@ -103,7 +109,7 @@ class Session:
         self._metrics = metrics
         self.tracking_uri = tracking_uri or default_uri(runs_dir)
         self._archives: dict[str, list[Runs]] = {}
-        self._caches: defaultdict[str, Memory] = defaultdict(Memory)
+        self._caches: defaultdict[str, MemoryHistoryCache] = defaultdict(MemoryHistoryCache)
         self._snapshot: Snapshot | None = None
         self._fingerprint: object = None
         self._next_refresh_time = 0.0
@@ -153,12 +159,18 @@ class Session:
     @property
     def live_sweep_names(self) -> list[str]:
         """The names of those sweeps that are not from archives, and may therefore be running."""
-        return [sweep_name(source) for source in self._minrl_sources if split_archive(source, self.runs_dir)[0] is None]
+        return [
+            resolve_sweep_name(source)
+            for source in self._minrl_sources
+            if parse_archive_source(source, self.runs_dir)[0] is None
+        ]
 
     @property
     def static_runs(self) -> list[Runs]:
         """The runs that are read only once: those of archives and of other tools."""
-        archives = [source for source in self._minrl_sources if split_archive(source, self.runs_dir)[0] is not None]
+        archives = [
+            source for source in self._minrl_sources if parse_archive_source(source, self.runs_dir)[0] is not None
+        ]
         return [*(runs for source in archives for runs in self._load_source(source)), *self._imported_runs]
 
     def _refresh_snapshot(self) -> None:
@@ -177,10 +189,18 @@ class Session:
         self._next_refresh_time = time.monotonic() + max(REST_S, REST_FACTOR * elapsed)
 
     def _load_source(self, source: str) -> list[Runs]:
-        archive, sweep = split_archive(source, self.runs_dir)
+        archive, sweep = parse_archive_source(source, self.runs_dir)
         if archive is None:
             cache = self._caches[source]
-            return [load(self.tracking_uri, sweep_name(source), cache=cache, environments=True, runs_dir=self.runs_dir)]
+            return [
+                load_sweep_runs(
+                    self.tracking_uri,
+                    resolve_sweep_name(source),
+                    cache=cache,
+                    environments=True,
+                    runs_dir=self.runs_dir,
+                )
+            ]
         if source not in self._archives:
             self._archives[source] = read_archive(archive, sweep)
         return self._archives[source]

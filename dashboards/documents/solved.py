@@ -10,9 +10,9 @@ import pandas as pd
 
 from minrl.analysis.measures.changes import between_variants, in_training
 from minrl.analysis.runs import Runs
-from minrl.analysis.runs.frames import point_names
+from minrl.analysis.runs.frames import format_grid_cells
 from minrl.analysis.runs.replicates import BASE_SEED
-from minrl.analysis.runs.samples import read_solved
+from minrl.analysis.runs.samples import read_solved_problems
 from minrl.core.errors import ConfigError
 from minrl.dashboards.documents.plain import numbers
 from minrl.dashboards.documents.session import Session, Snapshot
@@ -50,7 +50,7 @@ def _recorded(snapshot: Snapshot, cell: str) -> pd.DataFrame:
     parts = [part for runs in snapshot.sources if len((part := _of_point(runs, cell)).runs)]
     if not parts:
         raise ConfigError(f"there is no variant {cell!r}")
-    table = pd.concat([read_solved([part], step="all") for part in parts], ignore_index=True)
+    table = pd.concat([read_solved_problems([part], step="all") for part in parts], ignore_index=True)
     table = table.drop_duplicates(["base", "seed", "step", "problem_id"])
     return table[["base", "seed", "step", "problem_id", "difficulty", "correct", "responses"]]
 
@@ -68,5 +68,5 @@ def _of_point(runs: Runs, cell: str) -> Runs:
     """Selects a grid cell's rows in the run table, but not in the metrics, which may have millions of rows."""
     names = runs.runs["point"]
     if BASE_SEED in runs.axes:
-        names = point_names(runs.runs, [axis for axis in runs.axes if axis != BASE_SEED])
+        names = format_grid_cells(runs.runs, [axis for axis in runs.axes if axis != BASE_SEED])
     return replace(runs, runs=runs.runs[names == cell])

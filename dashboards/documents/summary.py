@@ -22,9 +22,9 @@ from minrl.analysis.publication.results import sentence
 from minrl.analysis.publication.tables.benchmarks import Differences, TableText, as_text, benchmark_differences
 from minrl.analysis.publication.tables.levels import final_table
 from minrl.analysis.runs import drafts, is_imported
-from minrl.analysis.runs.comparability import differences, has_mixed_code, studied
-from minrl.analysis.runs.completeness import incomplete
-from minrl.analysis.runs.tuning import is_tuning
+from minrl.analysis.runs.comparability import find_config_mismatch, has_mixed_code, list_varied_settings
+from minrl.analysis.runs.completeness import describe_unfinished_trials
+from minrl.analysis.runs.tuning import has_tuning_runs
 from minrl.core import keys
 from minrl.core.errors import ConfigError
 from minrl.core.values import few
@@ -73,7 +73,7 @@ def _of(snapshot: Snapshot) -> dict[str, Any]:
         tested = [claim for claim in judged(snapshot) if claim["verdict"] in TESTED]
     except ConfigError as error:
         tested = []
-        is_draft = bool(drafts.questions(snapshot.sources))  # its first warning says so
+        is_draft = bool(drafts.list_open_questions(snapshot.sources))  # its first warning says so
         if not is_draft:
             warnings.append(f"Claims could not be tested: {_first_line(error)}")
     columns = _columns(snapshot)
@@ -229,17 +229,17 @@ def _column(column: Column, against: str) -> tuple[str, dict[str, str]]:
 
 
 def _warnings(snapshot: Snapshot) -> Iterator[str]:
-    yield from drafts.heading(snapshot.sources)
+    yield from drafts.format_draft_heading(snapshot.sources)
     warnings_by_run = find_run_warnings(snapshot.runs)
     trials = snapshot.runs.runs[["run_id", "point", "seed"]].itertuples(index=False)
     trials_by_warning = group_trials_by_warning(
         (f"{grid_cell}, seed {seed}", warnings_by_run.get(run_id, ())) for run_id, grid_cell, seed in trials
     )
     yield from (f"{names}: {warning}." for warning, names in trials_by_warning.items())
-    yield from (f"{line}." for runs in snapshot.sources if (line := incomplete(runs)))
+    yield from (f"{line}." for runs in snapshot.sources if (line := describe_unfinished_trials(runs)))
     if has_mixed_code(snapshot.runs):
         yield "The runs were made by different versions of the trainer: a difference may come from the code."
-    if mismatch := differences(snapshot.runs, studied(snapshot.sources)):
+    if mismatch := find_config_mismatch(snapshot.runs, list_varied_settings(snapshot.sources)):
         first, second, differing = mismatch
         settings = few([f"{setting.key} ({setting.first} and {setting.second})" for setting in differing], 3)
         yield f"{first} and {second} differ in settings that no sweep file varies: {settings}."
@@ -259,7 +259,7 @@ def _results(
     table = final_table(runs, comparisons.histories)
     table = table[table["set"].isin(comparisons.benchmarks) | ~table["set"].str.startswith(keys.LEVEL)]
     set_differences = (
-        benchmark_differences(comparisons, seen_against(snapshot)) if columns and not is_tuning(runs) else {}
+        benchmark_differences(comparisons, seen_against(snapshot)) if columns and not has_tuning_runs(runs) else {}
     )
     with_difference = MEAN not in plotted_endpoints or bool(runs.axes)
     text = as_text(table, runs, set_differences, with_difference=with_difference)

@@ -7,13 +7,13 @@ from pathlib import Path
 
 from minrl.analysis.figures.difficulty import difficulty
 from minrl.analysis.figures.images import Image, render
-from minrl.analysis.runs.archive import BUILT_IN, read_archive
+from minrl.analysis.runs.archive import BUILT_IN_ARCHIVES_DIR, read_archive
 
 TOY = Path(__file__).parents[2] / "benchmarks" / "measured" / "out_of_reach.zip"
 OTHERS = {"SmolLM2, easy": "word_problems.zip", "SmolLM2, hard": "hard_word_problems.zip"}
 
 if __name__ == "__main__":
     [toy] = read_archive(TOY)
-    others = {name: read_archive(BUILT_IN / file)[0] for name, file in OTHERS.items()}
+    others = {name: read_archive(BUILT_IN_ARCHIVES_DIR / file)[0] for name, file in OTHERS.items()}
     [picture] = render([Image(difficulty(toy, others=others).grid.spec, "png", scale=1.6)])
     Path(__file__).with_suffix(".png").write_bytes(picture)

@@ -13,10 +13,10 @@ from typing import TYPE_CHECKING
 import pandas as pd
 
 from minrl.analysis.compare.user_names import find_variant
-from minrl.analysis.imports.opening import Sources
+from minrl.analysis.imports.opening import ResolvedSources
 from minrl.analysis.measures.x_axis import budget_named
-from minrl.analysis.runs.axis_labels import label_by_axes, names_axis_values
-from minrl.analysis.runs.replicates import seed_range
+from minrl.analysis.runs.axis_labels import any_name_has_axis_value, label_by_axes
+from minrl.analysis.runs.replicates import format_seed_ranges
 from minrl.api.arguments import PathLike, check_folder, optional_path
 from minrl.api.shown import Html
 from minrl.api.study_runs import StudyRuns
@@ -44,7 +44,7 @@ class ClaimResults:
 
     catalogue: Catalogue
     verdicts: Sequence[ClaimVerdict]
-    _named: Sources
+    _named: ResolvedSources
 
     @property
     def frame(self) -> pd.DataFrame:
@@ -170,7 +170,7 @@ def claims(
     known_ids = {verdict.claim.id for verdict in all_verdicts}
     if ids is not None and known_ids & set(ids) and (missing_ids := set(ids) - known_ids):
         study._notes.warn(
-            f"the claims file has no claim {seed_range(sorted(missing_ids))}, so the page shows the others"
+            f"the claims file has no claim {format_seed_ranges(sorted(missing_ids))}, so the page shows the others"
         )
         ids = known_ids & set(ids)
     return Html(fragment(_with_ids(all_verdicts, ids)))
@@ -218,7 +218,7 @@ def _test(
         claims = load_claims(find_claims(claims, [source.sweep for source in study._sources]))
     catalogue = claims.at_budget(budget_named(budget))
     sources = study._sources
-    if names_axis_values(sources, catalogue.roles.values()):
+    if any_name_has_axis_value(sources, catalogue.roles.values()):
         sources = tuple(map(label_by_axes, sources))
         roles = {role: find_variant(sources, label) for role, label in catalogue.roles.items()}
         catalogue = replace(catalogue, roles=roles)
@@ -233,5 +233,5 @@ def _with_ids(all_verdicts: Sequence[ClaimVerdict], ids: Collection[int] | None)
     """Selects the verdicts with these claim ids, or all for None. Raises `ConfigError` for an unknown id."""
     known_ids = [verdict.claim.id for verdict in all_verdicts]
     if unknown := [claim_id for claim_id in ids or () if claim_id not in known_ids]:
-        raise ConfigError(f"no claim {unknown[0]}: there are {seed_range(known_ids)}")
+        raise ConfigError(f"no claim {unknown[0]}: there are {format_seed_ranges(known_ids)}")
     return [verdict for verdict in all_verdicts if ids is None or verdict.claim.id in ids]

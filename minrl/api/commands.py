@@ -16,13 +16,13 @@ from minrl.analysis.compare.gate import Gate
 from minrl.analysis.compare.require import parse
 from minrl.analysis.figures import METRIC_KEYS
 from minrl.analysis.figures.printing import check_width
-from minrl.analysis.imports.opening import ReadOptions, is_baseline_file, stated_baseline
+from minrl.analysis.imports.opening import ReadOptions, is_baseline_file, read_study_file_baseline
 from minrl.analysis.measures.endpoints import KEY_PATTERNS
 from minrl.analysis.measures.spent import SPENT
 from minrl.analysis.measures.x_axis import XAxis
 from minrl.analysis.publication.files import check_files
 from minrl.analysis.runs import ALL_KEYS
-from minrl.analysis.runs.slices import read_values
+from minrl.analysis.runs.slices import parse_assignments
 from minrl.api.arguments import check_folder
 from minrl.api.claim_tests import ClaimResults
 from minrl.api.differences import DifferenceTable, check_no_contrast
@@ -95,7 +95,7 @@ class CompareRequest(SelectedRuns):
         """Fills in the study file's baseline. A baseline file becomes a source, named after its stem."""
         against = self.against
         if not against and self.save_baseline is None and (self.of or self.require or self.csv):
-            study_baseline = stated_baseline(self.runs.names)
+            study_baseline = read_study_file_baseline(self.runs.names)
             against = [study_baseline] if study_baseline else []
         files = [name for name in against if is_baseline_file(name)]
         runs = replace(self.runs, names=[*self.runs.names, *files])
@@ -160,7 +160,7 @@ def run_compare(request: CompareRequest, notes: Notes) -> str | Gate | TableResu
     """
     request = request.with_baseline()
     request.check()
-    at = read_values(request.at)
+    at = parse_assignments(request.at)
     study = _read_for_compare(request, notes)
     if request.view is not None:
         return "\n\n".join(str(study.view(request.view, name, at)) for name in request.metric or [""])
@@ -315,7 +315,7 @@ def run_figures(request: FiguresRequest, notes: Notes) -> list[dict[str, Any]]:
         variants=variants,
         against=request.against,
         x=request.x,
-        at=read_values(request.at),
+        at=parse_assignments(request.at),
         metrics=request.metric,
         accept_differences=request.accept_differences,
         pool=request.pool,

@@ -22,10 +22,10 @@ from minrl.analysis.imports.opening import is_baseline_file
 from minrl.analysis.measures.x_axis import budget_named
 from minrl.analysis.publication.tables import views
 from minrl.analysis.publication.tables.benchmarks import benchmark_frame
-from minrl.analysis.runs import Runs, imported_plan, slices
-from minrl.analysis.runs.axis_labels import label_by_axes, names_axis_values, varies_only_axes
-from minrl.analysis.runs.drafts import settled
-from minrl.analysis.runs.tuning import tuned
+from minrl.analysis.runs import Runs, get_import_metadata, slices
+from minrl.analysis.runs.axis_labels import any_name_has_axis_value, label_by_axes, varies_only_axes
+from minrl.analysis.runs.drafts import require_no_open_questions
+from minrl.analysis.runs.tuning import describe_tuned_settings
 from minrl.api.arguments import PathLike, several
 from minrl.api.differences import DifferenceTable, check_no_contrast
 from minrl.api.study_runs import StudyRuns
@@ -79,7 +79,7 @@ def compare(
     sides = find_side(study._sources, of), find_side(study._sources, against)
     difference = compare_sides(study._sources, *sides, endpoint, at, accept_differences, budget_named(budget), unpaired)
     variants = [variant for side in sides for variant in variants_of(side)]
-    if (runs := of_variants(slices.at(study._pooled, at or {}), variants)) is not None:
+    if (runs := of_variants(slices.select_by_settings(study._pooled, at or {}), variants)) is not None:
         _note_scope(study, runs)
     return difference
 
@@ -120,7 +120,7 @@ def table(
     study = _with_axis_labels(study, of, against)
     side, baseline = _find_sides(study, of, against)
     if side is not None and baseline is None:
-        baseline = reference(slices.at(study._pooled, at or {}))
+        baseline = reference(slices.select_by_settings(study._pooled, at or {}))
     variants = None if baseline is None else compared(study._sources, side, baseline)
     estimator, warnings = comparisons(study, variants, at, accept_differences, budget, unpaired)
     baseline = baseline or reference(estimator.runs)
@@ -361,7 +361,7 @@ def comparisons(
 
 def _note_scope(study: StudyRuns, runs: Runs) -> list[str]:
     """Notes and returns which axes the differences are averaged over, and which settings were tuned."""
-    lines = [line for line in (slices.averaged(runs), tuned(runs)) if line]
+    lines = [line for line in (slices.describe_averaged_axes(runs), describe_tuned_settings(runs)) if line]
     for line in lines:
         study._notes.add(line)
     return lines
@@ -370,7 +370,7 @@ def _note_scope(study: StudyRuns, runs: Runs) -> list[str]:
 def _with_axis_labels(study: StudyRuns, *sides: str | Sequence[str] | None) -> StudyRuns:
     """The study with a variant for each value of its axes, if a side names one, or if nothing else varies."""
     names = [name for side in sides if side for name in several(side)]
-    if not (names_axis_values(study._sources, names) if names else varies_only_axes(study._sources)):
+    if not (any_name_has_axis_value(study._sources, names) if names else varies_only_axes(study._sources)):
         return study
     sources = list(map(label_by_axes, study._sources))
     return StudyRuns(sources, study.reading, study.warnings, named=study._named, notes=study._notes, seeds=study._seeds)
@@ -393,11 +393,11 @@ def _find_sides(
 
 
 def _stated_baseline(study: StudyRuns) -> str | None:
-    plans = map(imported_plan, study._sources)
+    plans = map(get_import_metadata, study._sources)
     return next((str(plan["baseline"]) for plan in plans if "study_files" in plan and plan.get("baseline")), None)
 
 
 def _settled(study: StudyRuns, purpose: str, variants: Sequence[str], metrics: Sequence[str]) -> StudyRuns:
     """Returns the runs without their draft mark. Raises `ConfigError` if an ambiguity could change the result."""
-    sources = settled(study._sources, purpose, variants, metrics)
+    sources = require_no_open_questions(study._sources, purpose, variants, metrics)
     return StudyRuns(sources, study.reading, study.warnings, named=study._named, notes=study._notes)

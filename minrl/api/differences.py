@@ -14,7 +14,7 @@ from minrl.analysis.compare.beside import Column, beside, beside_frame
 from minrl.analysis.compare.brief import Brief, brief
 from minrl.analysis.compare.comparisons import Comparisons, Side
 from minrl.analysis.compare.record import Record, of_table
-from minrl.analysis.runs.drafts import settled
+from minrl.analysis.runs.drafts import require_no_open_questions
 from minrl.api.study_runs import StudyRuns
 from minrl.core.errors import ConfigError
 
@@ -94,7 +94,9 @@ class DifferenceTable:
         from minrl.analysis.publication.publication import Publication  # only here, so that commands start faster
         from minrl.analysis.publication.results import Results
 
-        settled(self.comparisons.sources, "a text for a paper", metrics=self.metrics, needs_headline=not self.metrics)
+        require_no_open_questions(
+            self.comparisons.sources, "a text for a paper", metrics=self.metrics, needs_headline=not self.metrics
+        )
         check_no_contrast(self.of, self.against)
         warnings, seeds = self._study.warnings, self._study._seeds
         return Publication(

@@ -18,9 +18,8 @@ from minrl.analysis.figures.style import is_built_in
 from minrl.analysis.measures.curves import curves as curves_of
 from minrl.analysis.publication.figure_folder import FORMATS, draw, folders_of, write
 from minrl.analysis.runs import slices
-from minrl.analysis.runs.drafts import settled
-from minrl.analysis.runs.pool import pool as pool_runs
-from minrl.analysis.runs.pool import with_one_seed
+from minrl.analysis.runs.drafts import require_no_open_questions
+from minrl.analysis.runs.pool import align_single_run_seeds, pool_sweeps
 from minrl.api.arguments import PathLike, optional_path, several, x_axis_named
 from minrl.api.shown import Html, NoFigure
 from minrl.api.study_runs import StudyRuns
@@ -94,7 +93,7 @@ def figure(
     axis = x_axis_named(x)
     labels = find_variants(study._sources, variants)
     study._pooled.check_variants([label for label in labels or () if not is_built_in(label)])
-    slices.check_settings(study._pooled, [key for key in at or () if key not in default_settings()])
+    slices.require_recorded_settings(study._pooled, [key for key in at or () if key not in default_settings()])
     if labels and against:
         labels = [*labels, against]
     try:
@@ -136,7 +135,7 @@ def figures(
     Raises:
         ConfigError: If a name is unknown, or runs differ in more than their variants.
     """
-    runs = pool_runs(study._sources, accept_differences)
+    runs = pool_sweeps(study._sources, accept_differences)
     variant_names = None if variants is None else several(variants)
     figure_set = draw(runs, variant_names, against, x_axis_named(x), at or {}, several(metrics), accept_differences)
     if figure_set.left_out:
@@ -183,10 +182,12 @@ def save_figures(
     variant_names = None if variants is None else several(variants)
     check_width(width)
     if isinstance(width, str):
-        settled(study._sources, "a figure for a paper")
+        require_no_open_questions(study._sources, "a figure for a paper")
     if unknown := [name for name in formats if name not in FORMATS]:
         raise ConfigError(f"unknown format {unknown[0]!r}: choose from {', '.join(FORMATS)}")
-    sweeps = [pool_runs(study._sources, accept_differences)] if pool else list(map(with_one_seed, study._sources))
+    sweeps = (
+        [pool_sweeps(study._sources, accept_differences)] if pool else list(map(align_single_run_seeds, study._sources))
+    )
     # All are drawn before the first file is written, so that an unknown variant or metric leaves no files.
     figure_sets = [
         draw(runs, variant_names, against, x_axis_named(x), at or {}, several(metrics), accept_differences)

@@ -31,7 +31,7 @@ class Notes:
         """Reports the open questions, if the files of these runs are ambiguous."""
         from minrl.analysis.runs import drafts  # only here, because it needs pandas
 
-        self.add_paragraph(drafts.heading(sources))
+        self.add_paragraph(drafts.format_draft_heading(sources))
 
     def progress(self) -> AbstractContextManager[Progress | None]:
         """A context for reading runs, with a function that shows the progress, or None."""

@@ -15,24 +15,24 @@ import pandas as pd
 import pyarrow as pa
 
 from minrl.analysis.imports.opening import (
-    PYTHON,
+    PYTHON_COMMAND,
     ReadOptions,
-    Sources,
-    as_argument,
-    lasting_warnings,
-    read_files,
-    study_name,
+    ResolvedSources,
+    derive_study_name,
+    list_stored_import_warnings,
+    read_external_sources,
+    source_to_argument,
 )
 from minrl.analysis.runs import ALL_KEYS
-from minrl.analysis.runs.archive import BUILT_IN
-from minrl.analysis.runs.manifest import is_folder_name
+from minrl.analysis.runs.archive import BUILT_IN_ARCHIVES_DIR
+from minrl.analysis.runs.manifest import is_safe_folder_name
 from minrl.api.arguments import PathLike, runs_folder, several, tracking_address
 from minrl.api.notes import Notes
 from minrl.api.runs_request import RunsRequest, note_caveats, note_reading, read_runs
 from minrl.api.study import Study
 from minrl.core.errors import ConfigError
 
-SHIPPED = BUILT_IN / "tiny.zip"
+SHIPPED = BUILT_IN_ARCHIVES_DIR / "tiny.zip"
 FRAME = "data_frame"  # the name of a study that is read from one
 _TEMPORARY = "minrl-frames-"
 
@@ -99,7 +99,7 @@ def open_study(
         if runs_dir is None and not os.environ.get("MINRL_RUNS_DIR") and (project := _project_above(arguments)):
             folder = project / "runs"
             arguments = [_in_project(name, project) for name in arguments]
-        sources = RunsRequest(PYTHON, arguments, folder, uri, options).find(notes)
+        sources = RunsRequest(PYTHON_COMMAND, arguments, folder, uri, options).find(notes)
     sources = replace(sources, lines=_cleaned(sources.lines), warnings=_cleaned(sources.warnings))
     study = read_study(sources, notes, environments=True)
     note_caveats(study._sources, notes)
@@ -108,7 +108,7 @@ def open_study(
 
 
 def read_study(
-    sources: Sources,
+    sources: ResolvedSources,
     notes: Notes,
     metric_keys: Sequence[str] = ALL_KEYS,
     *,
@@ -120,7 +120,7 @@ def read_study(
     sweeps = read_runs(sources, metric_keys, notes, environments)
     if announces_draft:
         notes.add_draft(sweeps[: len(sweeps) - len(sources.others)])  # studies that were imported earlier
-    warnings = [*sources.warnings, *lasting_warnings(sweeps)]
+    warnings = [*sources.warnings, *list_stored_import_warnings(sweeps)]
     return Study(sweeps, sources.describe_import(sweeps), warnings, named=sources, notes=notes)
 
 
@@ -175,18 +175,21 @@ def import_runs(
         >>> minrl.import_runs(scores, "scores")
         <Study scores: 4 runs of new, old>
     """
-    from minrl.analysis.imports.writing import check_name, write  # only here, because they need the readers
+    from minrl.analysis.imports.writing import (  # only here, because they need the readers
+        resolve_import_target,
+        write_imported_study,
+    )
 
     folder = runs_folder(runs_dir)
     options = ReadOptions(
         variant, seed, pattern, tuple(several(axis)), step, until, newest, experiment, kind, (), accept_draft
     )
     with _as_arguments(sources) as arguments:
-        name = name or study_name(arguments, options)
-        target = check_name(name, folder, force)
-        reading = read_files(arguments, options, name, "import")
+        name = name or derive_study_name(arguments, options)
+        target = resolve_import_target(name, folder, force)
+        reading = read_external_sources(arguments, options, name, "import")
     _CleanedNotes().add_paragraph([*reading.lines, *reading.warnings])
-    write(reading.study, target, force)
+    write_imported_study(reading.study, target, force)
     return open_study(name, folder)
 
 
@@ -199,7 +202,7 @@ def _project_above(names: Sequence[str]) -> Path | None:
     sweeps = [Path(name).stem for name in names if _is_sweep_file(name)]
     sweeps += [name for name in names if not os.path.exists(name)]
     for folder in (cwd, *cwd.parents):
-        if any(os.path.isdir(folder / "runs" / sweep) for sweep in sweeps if is_folder_name(sweep)):
+        if any(os.path.isdir(folder / "runs" / sweep) for sweep in sweeps if is_safe_folder_name(sweep)):
             return None if folder == cwd else folder
     return None
 
@@ -228,7 +231,7 @@ def _as_arguments(sources: Source | Sequence[Source]) -> Iterator[list[str]]:
                     _written(pd.DataFrame(source), Path(folder, f"{FRAME}_{number}" if len(source_list) > 1 else FRAME))
                 )
             elif isinstance(source, str | os.PathLike):
-                arguments.append(str(SHIPPED) if source == "shipped" else as_argument(source))
+                arguments.append(str(SHIPPED) if source == "shipped" else source_to_argument(source))
             else:
                 raise ConfigError(f"a {type(source).__name__} is no source: give a name, a path or a pandas data frame")
         try:

@@ -7,10 +7,10 @@ from dataclasses import dataclass
 from pathlib import Path
 
 from minrl.analysis.compare.user_names import only_seeds
-from minrl.analysis.imports.opening import ReadOptions, Sources, find_sources, lasting_warnings
+from minrl.analysis.imports.opening import ReadOptions, ResolvedSources, list_stored_import_warnings, resolve_sources
 from minrl.analysis.measures.outcomes import has_single_runs
 from minrl.analysis.runs import Runs, is_imported
-from minrl.analysis.runs.completeness import incomplete
+from minrl.analysis.runs.completeness import describe_unfinished_trials
 from minrl.analysis.runs.frames import SYSTEM_TEXT
 from minrl.api.notes import Notes
 
@@ -25,13 +25,13 @@ class RunsRequest:
     tracking_uri: str | None
     reading: ReadOptions
 
-    def find(self, notes: Notes) -> Sources:
+    def find(self, notes: Notes) -> ResolvedSources:
         """Raises `ConfigError` if a source is not found or cannot be read."""
         with notes.progress() as progress:
-            return find_sources(self.names, self.runs_dir, self.tracking_uri, self.reading, self.command, progress)
+            return resolve_sources(self.names, self.runs_dir, self.tracking_uri, self.reading, self.command, progress)
 
 
-def note_reading(sources: Sources, notes: Notes, announces_draft: bool = True) -> None:
+def note_reading(sources: ResolvedSources, notes: Notes, announces_draft: bool = True) -> None:
     """Notes how files were read. announces_draft: False if the result itself shows a draft, or rejects it."""
     if announces_draft:
         notes.add_draft(sources.others)
@@ -40,7 +40,9 @@ def note_reading(sources: Sources, notes: Notes, announces_draft: bool = True) -
         notes.warn(line)
 
 
-def read_runs(sources: Sources, metric_keys: Sequence[str], notes: Notes, environments: bool = False) -> list[Runs]:
+def read_runs(
+    sources: ResolvedSources, metric_keys: Sequence[str], notes: Notes, environments: bool = False
+) -> list[Runs]:
     """The runs of all sources. Notes the warnings that imported runs keep."""
     with notes.progress() as progress:
         sweeps = sources.runs(metric_keys, progress, environments)
@@ -49,7 +51,7 @@ def read_runs(sources: Sources, metric_keys: Sequence[str], notes: Notes, enviro
 
 
 def warn_of_imports(sweeps: Sequence[Runs], notes: Notes) -> None:
-    for line in lasting_warnings(sweeps):
+    for line in list_stored_import_warnings(sweeps):
         notes.warn(line)
 
 
@@ -65,7 +67,7 @@ def with_seeds(sweeps: Sequence[Runs], seeds: str | None, notes: Notes) -> list[
 
 def incomplete_lines(sweeps: Sequence[Runs]) -> list[str]:
     """A line for each sweep that lacks trials. Single imported runs have no seeds to name; tables mark their rows."""
-    lines = (incomplete(runs) for runs in sweeps if not (is_imported(runs) and has_single_runs(runs)))
+    lines = (describe_unfinished_trials(runs) for runs in sweeps if not (is_imported(runs) and has_single_runs(runs)))
     return [line for line in lines if line is not None]
 
 

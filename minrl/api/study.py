@@ -14,11 +14,11 @@ from typing import Any
 import pandas as pd
 
 from minrl.analysis.compare.user_names import find_variants, of_variants
-from minrl.analysis.imports.opening import Sources
-from minrl.analysis.runs.archive import ENDING
+from minrl.analysis.imports.opening import ResolvedSources
+from minrl.analysis.runs.archive import ARCHIVE_SUFFIX
 from minrl.analysis.runs.archiving import write_archive
-from minrl.analysis.runs.completeness import completeness
-from minrl.analysis.runs.recorded import Step
+from minrl.analysis.runs.completeness import get_trial_states
+from minrl.analysis.runs.recorded import StepSelector
 from minrl.analysis.runs.samples import read_samples
 from minrl.api import claim_tests, comparing, drawing
 from minrl.api.arguments import PathLike, as_text, optional_path, several
@@ -104,7 +104,10 @@ class Study(StudyRuns):
         return self._pooled.metrics
 
     def samples(
-        self, variants: str | Collection[str] | None = None, seeds: Collection[int] | None = None, step: Step = "last"
+        self,
+        variants: str | Collection[str] | None = None,
+        seeds: Collection[int] | None = None,
+        step: StepSelector = "last",
     ) -> pd.DataFrame:
         """Reads the responses that evaluations have recorded.
 
@@ -156,7 +159,7 @@ class Study(StudyRuns):
             >>> study.status()["state"].value_counts().to_dict()
             {'done': 50}
         """
-        tables = [completeness(runs).rename(columns={"standing": "state"}) for runs in self._sources]
+        tables = [get_trial_states(runs).rename(columns={"standing": "state"}) for runs in self._sources]
         sweep_tables = [table.assign(sweep=runs.sweep) for runs, table in zip(self._sources, tables, strict=True)]
         trials = pd.concat(sweep_tables, ignore_index=True)
         return trials[["sweep", *trials.columns.drop("sweep")]].astype({"state": str})
@@ -218,7 +221,7 @@ class Study(StudyRuns):
 
         sources = self._named
         if self._seeds is not None:  # reading the sources again would bring back the other seeds
-            sources = Sources((), sources.runs_dir, sources.tracking_uri, baselines=self._sources)
+            sources = ResolvedSources((), sources.runs_dir, sources.tracking_uri, baselines=self._sources)
         session = Session(
             sources, sources.runs_dir, sources.tracking_uri, accept_differences, against, several(metrics)
         )
@@ -252,7 +255,7 @@ class Study(StudyRuns):
 
 def check_archive(path: Path, force: bool) -> None:
     """Raises `ConfigError` if an archive may not be written to `path`."""
-    if path.suffix != ENDING:
-        raise ConfigError(f"{path} must end in {ENDING}")
+    if path.suffix != ARCHIVE_SUFFIX:
+        raise ConfigError(f"{path} must end in {ARCHIVE_SUFFIX}")
     if path.exists() and not force:
         raise ConfigError(f"{path} exists: give --force to replace it, or another name")

@@ -6,9 +6,9 @@ from collections.abc import Sequence
 from functools import cached_property
 from typing import TYPE_CHECKING, Any
 
-from minrl.analysis.imports.opening import Sources
+from minrl.analysis.imports.opening import ResolvedSources
 from minrl.analysis.runs import Runs
-from minrl.analysis.runs.pool import pool
+from minrl.analysis.runs.pool import pool_sweeps
 from minrl.api.arguments import runs_folder
 from minrl.api.notes import Notes
 
@@ -25,7 +25,7 @@ class StudyRuns:
         reading: Sequence[str] = (),
         warnings: Sequence[str] = (),
         *,
-        named: Sources | None = None,
+        named: ResolvedSources | None = None,
         notes: Notes | None = None,
         seeds: str | None = None,
     ) -> None:
@@ -42,10 +42,12 @@ class StudyRuns:
         self._sources = tuple(sources)
         self.reading = tuple(reading)
         self.warnings = tuple(warnings)
-        self._named = named or Sources((), runs_folder(None), baselines=self._sources)
+        self._named = named or ResolvedSources((), runs_folder(None), baselines=self._sources)
         self._notes, self._seeds = notes or Notes(), seeds
         self._last_verdicts: tuple[tuple[Any, ...], list[ClaimVerdict]] | None = None  # with their arguments
 
     @cached_property
     def _pooled(self) -> Runs:
-        return pool(self._sources, accept=True)  # different models only cause a warning here; `compare` rejects them
+        return pool_sweeps(
+            self._sources, accept=True
+        )  # different models only cause a warning here; `compare` rejects them

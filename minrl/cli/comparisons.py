@@ -43,11 +43,11 @@ def print_switches(comparisons: Comparisons, markdown: bool, metrics: Sequence[s
     from minrl.analysis.measures.headlines import headlines, leading
     from minrl.analysis.measures.outcomes import has_single_runs
     from minrl.analysis.runs import is_imported
-    from minrl.analysis.runs.settings import no_switch, switches
+    from minrl.analysis.runs.settings import explain_no_ablation_pair, list_ablation_pairs
     from minrl.core.terminal import open_console
 
     console = open_console()
-    no_pairs_reason = no_switch(comparisons.runs)
+    no_pairs_reason = explain_no_ablation_pair(comparisons.runs)
     is_single = is_imported(comparisons.runs) and has_single_runs(comparisons.runs)
     can_show_pairs = len(leading(comparisons.runs)) == 1 and not (metrics or is_single)
     if (no_pairs_reason is not None or not can_show_pairs) and len(comparisons.variants) > 1:
@@ -56,7 +56,7 @@ def print_switches(comparisons: Comparisons, markdown: bool, metrics: Sequence[s
         print_all(comparisons, beside(comparisons, reference(comparisons.runs), metrics), markdown, bool(metrics))
         return
     if no_pairs_reason is None and all(
-        pair.together for pair in switches(comparisons.runs)
+        pair.together for pair in list_ablation_pairs(comparisons.runs)
     ):  # as with unrelated methods
         print_all(comparisons, beside(comparisons, reference(comparisons.runs)), markdown, are_named=False)
     pairs, left_out = switched(comparisons)
@@ -211,7 +211,7 @@ def print_two(comparisons: Comparisons, columns: Sequence[Column], markdown: boo
     )
     from minrl.analysis.compare.dependence import changes
     from minrl.analysis.compare.ranking import corrected
-    from minrl.analysis.runs.settings import differing, studied_settings
+    from minrl.analysis.runs.settings import list_differing_settings, select_studied_settings
     from minrl.analysis.runs.untrained import has_untrained
     from minrl.core.terminal import open_console
 
@@ -221,7 +221,7 @@ def print_two(comparisons: Comparisons, columns: Sequence[Column], markdown: boo
     variant = columns[0].ranked[0].difference.of
     against = columns[0].ranked[0].difference.against
     by_endpoint = contrast(comparisons, variant, against)
-    changed_settings = differing(studied_settings(comparisons.runs), variant, against)
+    changed_settings = list_differing_settings(select_studied_settings(comparisons.runs), variant, against)
     console = open_console()
     same_settings_note = (
         "base is what a run starts from"

@@ -49,14 +49,14 @@ def export_command(
     metrics of all trials as Parquet, package versions, commits and checksums.
     """
     from minrl.analysis.runs import ALL_KEYS
-    from minrl.analysis.runs.archive import ENDING
+    from minrl.analysis.runs.archive import ARCHIVE_SUFFIX
     from minrl.api.runs_request import incomplete_lines, read_runs
     from minrl.api.study import Study, check_archive
 
     *sources, archive_name = given
     target = local_path(archive_name, "FILE")
-    if target.suffix != ENDING or not sources:
-        example = " ".join([*given, f"{Path(given[0]).stem}{ENDING}"])
+    if target.suffix != ARCHIVE_SUFFIX or not sources:
+        example = " ".join([*given, f"{Path(given[0]).stem}{ARCHIVE_SUFFIX}"])
         raise ConfigError(f"the archive to write is named last: minrl export {example}")
     check_archive(target, force)  # before the runs are read
     patterns = None if keys is None else [pattern.strip() for pattern in keys.split(",") if pattern.strip()]

@@ -46,27 +46,27 @@ def import_command(
     All commands on results read the same sources without an import. An imported
     study opens faster, and no longer needs its files or the reading options.
     """
-    from minrl.analysis.imports.opening import read_files, study_name
-    from minrl.analysis.imports.shown import cells_table, metric_lines
-    from minrl.analysis.imports.writing import check_name, write
+    from minrl.analysis.imports.opening import derive_study_name, read_external_sources
+    from minrl.analysis.imports.shown import build_last_step_table, describe_metric_renames
+    from minrl.analysis.imports.writing import resolve_import_target, write_imported_study
     from minrl.core.terminal import open_console
 
     options, notes = reading.to_read_options(), PrintedNotes()
-    title = name or study_name(sources, options)
-    target = check_name(title, runs_dir, force or dry_run)
+    title = name or derive_study_name(sources, options)
+    target = resolve_import_target(title, runs_dir, force or dry_run)
     with notes.progress() as progress:
-        files = read_files(sources, options, title, "import", progress)
+        files = read_external_sources(sources, options, title, "import", progress)
     if files.doubts:
         notes.add_draft([files.study.runs()])
     notes.add_paragraph(files.lines)
     for line in (*files.warnings, *files.study.plan["imported"]["warnings"]):
         notes.warn(line)
     console = open_console()
-    console.print(cells_table(files.study.cells))
-    for line in metric_lines(files.study):
+    console.print(build_last_step_table(files.study.cells))
+    for line in describe_metric_renames(files.study):
         console.print(line, soft_wrap=True)
     if dry_run:
         console.print("Dry run: nothing was written.")
         return
-    write(files.study, target, force)
+    write_imported_study(files.study, target, force)
     console.print(f"Imported as {title}. Next: {command(f'compare {shlex.quote(title)}', runs_dir)}", soft_wrap=True)

@@ -35,7 +35,7 @@ def literature_command(
     from minrl.analysis.measures.endpoints import KEY_PATTERNS
     from minrl.analysis.measures.spent import SPENT
     from minrl.analysis.publication.verdicts.literature import literature_html, literature_markdown
-    from minrl.analysis.runs.drafts import settled
+    from minrl.analysis.runs.drafts import require_no_open_questions
     from minrl.api.arguments import check_folder
     from minrl.api.runs_request import read_runs
     from minrl.core.files import write_atomically
@@ -45,7 +45,9 @@ def literature_command(
     sources = found_sources(
         "literature", sweeps, reading.to_read_options(), runs_dir, tracking_uri, announces_draft=False
     )
-    paper_verdicts = judge_literature(settled(read_runs(sources, (*KEY_PATTERNS, *SPENT), PrintedNotes()), "a verdict"))
+    paper_verdicts = judge_literature(
+        require_no_open_questions(read_runs(sources, (*KEY_PATTERNS, *SPENT), PrintedNotes()), "a verdict")
+    )
     folder = out or runs_dir / "claims"
     folder.mkdir(parents=True, exist_ok=True)
     for path, text in (

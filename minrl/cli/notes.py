@@ -45,8 +45,10 @@ class PrintedNotes(Notes):
         """Prints the open questions of a draft, a description of its files, and the command that saves it."""
         from minrl.analysis.runs import drafts
 
-        if questions := drafts.heading(sources):
-            self.add_paragraph([*questions, *drafts.descriptions(sources), f"Next: {drafts.advice(sources)}."])
+        if questions := drafts.format_draft_heading(sources):
+            self.add_paragraph(
+                [*questions, *drafts.format_draft_study_files(sources), f"Next: {drafts.format_draft_advice(sources)}."]
+            )
 
     def progress(self) -> AbstractContextManager[Progress | None]:
         return progress_bar("reading runs")

@@ -14,7 +14,7 @@ from minrl.cli.option_groups import values_of
 from minrl.cli.options import Location
 
 if TYPE_CHECKING:
-    from minrl.analysis.imports.opening import ReadOptions, Sources
+    from minrl.analysis.imports.opening import ReadOptions, ResolvedSources
     from minrl.api.runs_request import RunsRequest
 
 SOURCES = (
@@ -80,7 +80,7 @@ def found_sources(
     runs_dir: Path,
     tracking_uri: str | None,
     announces_draft: bool = True,
-) -> Sources:
+) -> ResolvedSources:
     """Finds the sources and prints how the files were read, for commands that read the runs themselves."""
     from minrl.api.runs_request import RunsRequest, note_reading
 

@@ -36,7 +36,7 @@ def status_command(
     import json
 
     from minrl.analysis.runs import IMPORTED
-    from minrl.analysis.runs.source import split_archive
+    from minrl.analysis.runs.source import parse_archive_source
     from minrl.cli.status_tables import print_archive, print_sweep, print_sweeps, watch_sweep
     from minrl.core.errors import ConfigError
     from minrl.core.terminal import open_console
@@ -52,7 +52,7 @@ def status_command(
             raise ConfigError("--address needs a sweep's name" if sweep is None else "--watch: `minrl logs` follows it")
         flags = [name for name, is_set in {"--trials": trials, "--json": as_json}.items() if is_set]
         raise typer.Exit(run_status_on_cluster(connect_to_job_server(address), sweep, flags, console))
-    if sweep is not None and split_archive(sweep, runs_dir)[0] is not None:
+    if sweep is not None and parse_archive_source(sweep, runs_dir)[0] is not None:
         print_archive(sweep, runs_dir, trials, as_json, console)
         return
     if sweep is None and storage is not None:

@@ -38,8 +38,8 @@ def print_sweep(sweep_dir: Path, trials: bool, console: Console) -> None:
 
 def print_archive(source: str, runs_dir: Path, trials: bool, as_json: bool, console: Console) -> None:
     """Prints the sweeps of an archive, or an imported study, like `print_sweep` or as JSON."""
-    from minrl.analysis.runs.names import described  # only here, because pandas takes a second to import
-    from minrl.analysis.runs.source import imported_study, open_sources
+    from minrl.analysis.runs.names import describe_table_setup  # only here, because pandas takes a second to import
+    from minrl.analysis.runs.source import find_imported_archive, open_sources
     from minrl.sweeps.progress.imported import build_archive_trial_rows
 
     sweeps = open_sources([source], runs_dir)
@@ -48,7 +48,7 @@ def print_archive(source: str, runs_dir: Path, trials: bool, as_json: bool, cons
         print(json.dumps(records, indent=1))
         return
     for runs in sweeps:
-        description = "imported" if imported_study(runs_dir, source) else described(runs.runs)
+        description = "imported" if find_imported_archive(runs_dir, source) else describe_table_setup(runs.runs)
         print_rows(runs.sweep, description, build_archive_trial_rows(runs), trials, console)
 
 

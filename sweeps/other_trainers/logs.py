@@ -8,11 +8,11 @@ from collections.abc import Mapping, Sequence
 from functools import reduce
 from pathlib import Path
 
-from minrl.analysis.imports import VITAL, LoggedRun
-from minrl.analysis.imports.detection.detect import read_logs
-from minrl.analysis.imports.detection.tables import part_of
+from minrl.analysis.imports import DIVERGENCE_METRIC, LoggedRun
+from minrl.analysis.imports.detection.detect import read_trainer_logs
+from minrl.analysis.imports.detection.tables import parse_sheet
 from minrl.analysis.imports.formats import console
-from minrl.analysis.imports.metric_names import our_names, with_token_entropy
+from minrl.analysis.imports.metric_names import add_per_token_entropy, map_to_minrl_metric_names
 from minrl.analysis.imports.options import ReadOptions
 from minrl.core.errors import ConfigError
 
@@ -49,9 +49,9 @@ class TrainerLogReader:
 
     def read(self) -> MetricsByStep:
         """Returns all metrics logged so far. Raises `ConfigError` if there are no readable logs."""
-        runs = [with_token_entropy(run, self._arguments) for run in self._read_attempts()]
+        runs = [add_per_token_entropy(run, self._arguments) for run in self._read_attempts()]
         self.steps = int(runs[-1].settings.get("max_steps", 0))
-        self._names = {**our_names(runs), **self._names}  # a metric keeps its first name
+        self._names = {**map_to_minrl_metric_names(runs), **self._names}  # a metric keeps its first name
         self.not_finite = _describe_non_finite_metric(runs[-1])
         return reduce(merge_resumed_metrics, map(self._group_by_step, runs))
 
@@ -73,7 +73,7 @@ class TrainerLogReader:
     def _read_attempts(self) -> list[LoggedRun]:
         """The logs of each attempt, oldest first."""
         try:
-            runs = read_logs(self._source, self._log_format)
+            runs = read_trainer_logs(self._source, self._log_format)
         except ConfigError:
             if self._stdout_file is None:
                 raise
@@ -115,7 +115,7 @@ def _describe_non_finite_metric(run: LoggedRun) -> str | None:
     bad_steps = {
         key: step
         for key, step in bad_steps.items()
-        if VITAL.fullmatch(key) and ("grad" not in key or step < run.last_step)
+        if DIVERGENCE_METRIC.fullmatch(key) and ("grad" not in key or step < run.last_step)
     }
     key = min(bad_steps, key=bad_steps.__getitem__, default=None)
     return None if key is None else f"{key} is not finite from step {bad_steps[key]} on"
@@ -126,4 +126,4 @@ def _read_console_log(file: Path) -> LoggedRun:
     sheets, _ = console.FORMAT.read([file])
     if not sheets or sheets[0].is_counted:
         raise ConfigError(f"{file} has no line of verl's console logger, such as `step:1 - critic/rewards/mean:0.5`")
-    return part_of(sheets[0], "console", ReadOptions()).pieces[0].run
+    return parse_sheet(sheets[0], "console", ReadOptions()).pieces[0].run

@@ -13,7 +13,7 @@ import numpy as np
 import pandas as pd
 import pyarrow as pa
 
-from minrl.analysis.imports.detection.detect import read_study
+from minrl.analysis.imports.detection.detect import detect_study
 from minrl.analysis.imports.options import ReadOptions
 from minrl.core import keys
 from minrl.core.errors import ConfigError
@@ -34,7 +34,7 @@ def record_evaluation_results(record: TrialRecord, folder: Path, step: int, requ
     If the results have no overall accuracy, it is the mean over all problems, or without these over the benchmarks.
     """
     try:
-        study = read_study([str(folder)], ReadOptions(), "evaluation").study
+        study = detect_study([str(folder)], ReadOptions(), "evaluation").study
     except ConfigError as error:
         raise ConfigError(f"evaluate has ended, and minrl found no results in {{results}}: {error}") from error
     if len(study.cells) > 1:

@@ -7,7 +7,7 @@ from pathlib import Path
 
 from minrl.analysis.runs import Runs
 from minrl.analysis.runs.archive import read_archive
-from minrl.analysis.runs.completeness import completeness
+from minrl.analysis.runs.completeness import get_trial_states
 from minrl.sweeps.planning.ledger import TrialRow, TrialState
 from minrl.sweeps.progress.logged_warnings import find_run_warnings
 
@@ -25,7 +25,7 @@ def build_archive_trial_rows(runs: Runs) -> list[TrialRow]:
     metrics: dict[str, dict[str, float]] = {}
     for run_id, key, value in last_values.reset_index().itertuples(index=False):
         metrics.setdefault(trial_ids[run_id], {})[str(key)] = float(value)
-    trials = completeness(replace(runs, runs=table)).fillna({"steps": 0, "reason": ""})
+    trials = get_trial_states(replace(runs, runs=table)).fillna({"steps": 0, "reason": ""})
     max_step = int(trials["step"].max())  # stands in for the planned steps of other trainers
     warnings = {trial_ids[run_id]: tuple(lines) for run_id, lines in find_run_warnings(runs).items()}
     return [

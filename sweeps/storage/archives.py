@@ -19,10 +19,10 @@ import pyarrow.parquet as pq
 
 from minrl.analysis.runs import Runs
 from minrl.analysis.runs.archive import read_archive, read_extra_table
-from minrl.analysis.runs.frames import SYSTEM_TEXT, as_written
-from minrl.analysis.runs.samples import AVERAGED, FINAL, SAMPLES, SOLVED
-from minrl.analysis.runs.source import split_archive
-from minrl.analysis.runs.stores.points import matches
+from minrl.analysis.runs.frames import SYSTEM_TEXT, format_setting_value
+from minrl.analysis.runs.samples import AVERAGED_FOLDER, FINAL_FOLDER, SAMPLES_FOLDER, SOLVED_FOLDER
+from minrl.analysis.runs.source import parse_archive_source
+from minrl.analysis.runs.stores.points import matches_any_glob
 from minrl.core import keys
 from minrl.core.errors import ConfigError
 from minrl.core.files import FORMAT
@@ -124,7 +124,7 @@ def explain_archive_misses(archives: Sequence[str], trials: Sequence[PlannedTria
 def _read_archived_trials(archives: Sequence[str]) -> list[ArchivedTrial]:
     stored = []
     for archive in archives:
-        path, sweep = split_archive(archive)
+        path, sweep = parse_archive_source(archive)
         if path is None:
             raise ConfigError(
                 f"--reuse {archive!r} must be an archive that `minrl export` wrote, such as {archive}.zip"
@@ -174,7 +174,7 @@ def _explain_absence(stored: Sequence[ArchivedTrial], trial: PlannedTrial) -> st
         if row["trial_id"] == trial.identity.trial_id and (reason := _explain_not_reusable(row, trial)):
             return reason
     settings = flatten_config(trial.config)
-    names = [name for name in settings if not matches(name, _UNINFORMATIVE_SETTINGS)]
+    names = [name for name in settings if not matches_any_glob(name, _UNINFORMATIVE_SETTINGS)]
     candidates = [row for row in rows if row["variant"] == trial.identity.variant] or rows
     differences = min(
         (_compare_settings({**default_settings(), **row}, settings, names) for row in candidates), key=len
@@ -193,8 +193,11 @@ def _explain_absence(stored: Sequence[ArchivedTrial], trial: PlannedTrial) -> st
 
 def _compare_settings(row: Mapping[Any, Any], settings: Mapping[str, Any], names: Iterable[str]) -> list[str]:
     """``optim.lr=0.1 instead of 0.2`` for each of these settings in which the archived trial differs."""
-    null = as_written(None)  # archives store an empty text as null
-    values = ((name, as_written(row.get(name)) or null, as_written(settings[name]) or null) for name in names)
+    null = format_setting_value(None)  # archives store an empty text as null
+    values = (
+        (name, format_setting_value(row.get(name)) or null, format_setting_value(settings[name]) or null)
+        for name in names
+    )
     return [f"{name}={archived} instead of {planned}" for name, archived, planned in values if archived != planned]
 
 
@@ -214,7 +217,10 @@ def restore_archived_trials(
             continue
         origin = archived.runs.source, archived.runs.sweep
         if origin not in tables:
-            tables[origin] = {kind: read_extra_table(*origin, kind) for kind in (SOLVED, FINAL, AVERAGED, SAMPLES)}
+            tables[origin] = {
+                kind: read_extra_table(*origin, kind)
+                for kind in (SOLVED_FOLDER, FINAL_FOLDER, AVERAGED_FOLDER, SAMPLES_FOLDER)
+            }
         staging_dir = sweep_dir / f"{STAGING_PREFIX}.{target.name}"
         shutil.rmtree(staging_dir, ignore_errors=True)
         _write_trial_record(TrialRecord(staging_dir), trial, archived, tables[origin])
@@ -228,19 +234,19 @@ def _write_trial_record(
     record: TrialRecord, trial: PlannedTrial, archived: ArchivedTrial, tables: Mapping[str, pa.Table | None]
 ) -> None:
     by_step = {kind: _split_run_by_step(table, archived.row["run_id"]) for kind, table in tables.items()}
-    record.create(trial.config, trial.identity, _build_environment(archived, trial, by_step[SOLVED]))
+    record.create(trial.config, trial.identity, _build_environment(archived, trial, by_step[SOLVED_FOLDER]))
     for kind, steps in by_step.items():
         for step, table in steps.items():
             (record.path / kind).mkdir(exist_ok=True)
-            rows = table if kind == SAMPLES else table.drop_columns(["step"])
+            rows = table if kind == SAMPLES_FOLDER else table.drop_columns(["step"])
             pq.write_table(rows, record.path / kind / f"step_{step}.parquet", write_page_checksum=True)
     metrics = archived.runs.metrics
     metric_rows = metrics[metrics["run_id"] == archived.row["run_id"]]
-    is_final = metric_rows["key"].astype(str).str.startswith(keys.AFTER_TRAINING) & bool(by_step[FINAL])
+    is_final = metric_rows["key"].astype(str).str.startswith(keys.AFTER_TRAINING) & bool(by_step[FINAL_FOLDER])
     lines = _build_metric_lines(metric_rows[~is_final])
     record.replace_metrics(_fill_step_gaps(lines))
     for line in _build_metric_lines(metric_rows[is_final]):
-        responses = by_step[FINAL][line.step]["responses"][0].as_py()
+        responses = by_step[FINAL_FOLDER][line.step]["responses"][0].as_py()
         write_final_metrics(record, line, EvaluationSize(responses, trial.config.evaluation.final_problems).to_dict())
     write_checksums(record.path, record.permanent_files())
     record.write_status(_build_status(archived.row, trial, lines))

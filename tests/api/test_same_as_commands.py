@@ -10,7 +10,7 @@ import pandas as pd
 import pytest
 
 from minrl import ConfigError, open_study, save_json
-from minrl.analysis.imports.opening import Sources
+from minrl.analysis.imports.opening import ResolvedSources
 from minrl.analysis.runs.frames import SYSTEM_TEXT
 
 ARCHIVE = "hard_word_problems.zip"  # commands read only some of its metrics, and Python reads all
@@ -96,7 +96,7 @@ def test_the_json_and_the_baseline_of_minrls_own_runs(minrl) -> None:
     ids=["compare", "compare_all", "brief", "require"],
 )
 def test_the_warnings_of_compare(minrl, monkeypatch, caplog, compare) -> None:
-    read = Sources.runs
+    read = ResolvedSources.runs
 
     def with_flaws(*arguments):
         [runs] = read(*arguments)
@@ -104,7 +104,7 @@ def test_the_warnings_of_compare(minrl, monkeypatch, caplog, compare) -> None:
         table["state"] = table["state"].astype(str).mask((table["variant"] == "new") & (table["seed"] == 4), "failed")
         return [replace(runs, runs=table)]
 
-    monkeypatch.setattr(Sources, "runs", with_flaws)
+    monkeypatch.setattr(ResolvedSources, "runs", with_flaws)
     printed = minrl("compare", *SOURCE, "--against", "old", "--json").stderr
     caplog.clear()
     compare(scores_study())

@@ -6,7 +6,7 @@ import pandas as pd
 import pytest
 
 from benchmarks.seeds_needed import both_ends, ends_table, final_evaluations, seeds_needed, spread_of_differences
-from minrl.analysis.runs.archive import BUILT_IN, read_archive
+from minrl.analysis.runs.archive import BUILT_IN_ARCHIVES_DIR, read_archive
 from minrl.api.opening import open_study
 
 
@@ -27,7 +27,7 @@ def test_both_ends_are_compared_on_the_same_seeds():
     assert rows[0] == ["last policy", "0.550", "0.0283", "0.0400", "0.0707", "34"]
     assert rows[1] == ["averaged weights", "0.275", "0.0141", "0.0200", "0.0354", "10"]
     assert "4.0 (4.0 to 4.0" in text
-    assert both_ends(read_archive(BUILT_IN / "word_problems.zip")[0]) == {}, "it has no averaged weights"
+    assert both_ends(read_archive(BUILT_IN_ARCHIVES_DIR / "word_problems.zip")[0]) == {}, "it has no averaged weights"
 
 
 def test_the_outcomes_of_the_included_study_give_its_logged_accuracies() -> None:

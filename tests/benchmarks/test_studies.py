@@ -9,10 +9,10 @@ from scipy import stats
 
 from benchmarks.bench import MEASURED
 from minrl import open_study
-from minrl.analysis.runs.archive import BUILT_IN, read_archive
+from minrl.analysis.runs.archive import BUILT_IN_ARCHIVES_DIR, read_archive
 from minrl.sweeps.file.spec import SPECS_DIR, load_spec
 
-HARD = BUILT_IN / "hard_word_problems.zip"
+HARD = BUILT_IN_ARCHIVES_DIR / "hard_word_problems.zip"
 NEW_SEEDS = MEASURED / "hard_word_problems_confirm.zip"
 
 

@@ -15,7 +15,7 @@ import pytest
 from rich.console import Console
 
 from minrl.analysis.runs.archive import read_archive
-from minrl.analysis.runs.comparability import warn_of_cleaning
+from minrl.analysis.runs.comparability import warn_of_mixed_cleaning
 from minrl.sweeps.file.spec import load_spec
 from minrl.sweeps.planning.ledger import TrialState
 from minrl.sweeps.running.preparation import Submission, register_sweep
@@ -114,5 +114,5 @@ def test_an_archive_of_other_data_is_not_reused(sweep):
 @pytest.mark.parametrize(("other", "warns"), [("four", True), ("five", False)])
 def test_comparisons_warn_of_another_cleaning(other, warns, caplog):
     [first], [second] = read_archive(Path("five.zip")), read_archive(Path(f"{other}.zip"))
-    warn_of_cleaning(replace(first, runs=pd.concat([first.runs, second.runs.assign(sweep="other")])))
+    warn_of_mixed_cleaning(replace(first, runs=pd.concat([first.runs, second.runs.assign(sweep="other")])))
     assert ("task.clean" in caplog.text) is warns

@@ -17,12 +17,12 @@ def test_revision(initialised_database: Path) -> None:
     """
     from mlflow.store.db.utils import _get_latest_schema_revision
 
-    from minrl.analysis.runs.stores.sqlite import REVISIONS
+    from minrl.analysis.runs.stores.sqlite import SUPPORTED_REVISIONS
 
     with closing(sqlite3.connect(initialised_database)) as database:
         [(revision,)] = database.execute("SELECT version_num FROM alembic_version")
     assert revision == _get_latest_schema_revision()
-    assert revision in REVISIONS
+    assert revision in SUPPORTED_REVISIONS
 
 
 def test_locations_of_artifacts(initialised_database: Path) -> None:

@@ -4,11 +4,11 @@ from __future__ import annotations
 
 from benchmarks import seeds_needed
 from benchmarks.bench import MEASURED
-from minrl.analysis.runs.archive import BUILT_IN, read_archive
+from minrl.analysis.runs.archive import BUILT_IN_ARCHIVES_DIR, read_archive
 from minrl.api.opening import open_study
 from tools.documented.texts import table
 
-ARCHIVE = BUILT_IN / "word_problems.zip"
+ARCHIVE = BUILT_IN_ARCHIVES_DIR / "word_problems.zip"
 
 
 def needed() -> str:
@@ -16,7 +16,7 @@ def needed() -> str:
 
 
 def averaged() -> str:
-    [runs] = read_archive(BUILT_IN / "hard_word_problems.zip")
+    [runs] = read_archive(BUILT_IN_ARCHIVES_DIR / "hard_word_problems.zip")
     return seeds_needed.ends_table(seeds_needed.both_ends(runs))
 
 

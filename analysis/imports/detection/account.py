@@ -12,47 +12,51 @@ from pathlib import Path
 from string import ascii_letters, digits
 from typing import Any
 
-from minrl.analysis.imports.detection.families import Choice
+from minrl.analysis.imports.detection.families import FamilySelection
 from minrl.analysis.imports.detection.sources import SourceContents
 from minrl.analysis.imports.detection.tables import NoNumbersError
-from minrl.analysis.imports.formats.sheet import Skip, shown
-from minrl.analysis.imports.groups import lists_by_key, shared_length
+from minrl.analysis.imports.formats.sheet import SkipReason, format_relative_path
+from minrl.analysis.imports.groups import common_prefix_length, group_into_lists
 from minrl.analysis.imports.options import ReadOptions
-from minrl.analysis.imports.pieces import Family, Note
-from minrl.analysis.imports.shown import reading_lines
-from minrl.analysis.imports.study import Imported
+from minrl.analysis.imports.pieces import FileFamily, ImportNote
+from minrl.analysis.imports.shown import format_import_summary
+from minrl.analysis.imports.study import ImportedStudy
 from minrl.analysis.measures.headlines import headlines, is_shown_by
 from minrl.core.addresses import public
 from minrl.core.terminal import escape_all
 from minrl.core.values import few, plural
 
-MOST_VARIANTS, MOST_FILES, MOST_OTHERS = 12, 3, 3
+MAX_STORED_SKIPS, MAX_LISTED_FILES, MAX_ALTERNATIVES = 12, 3, 3
 
 
-def account(
-    study: Imported,
+def format_detection_report(
+    study: ImportedStudy,
     contents: SourceContents,
-    selection: Choice,
-    notes: Sequence[Note],
+    selection: FamilySelection,
+    notes: Sequence[ImportNote],
     command: Sequence[str],
     options: ReadOptions,
 ) -> list[str]:
     """Formats the lines that report how the files were read.
 
     Args:
-        notes: from `all_notes`.
+        notes: from `collect_import_notes`.
         command: the name of the command, then the sources as the user gave them.
     """
-    skipped = _skipped_notes(contents, selection, is_complete=command[0] == "import")
-    decisions = [_with_command(note, command, options) for note in (*notes, *skipped)]
-    return reading_lines(study, [*filter(None, (_headline_line(study), _source_line(selection.used))), *decisions])
+    skipped = _describe_skipped_files(contents, selection, is_complete=command[0] == "import")
+    decisions = [_format_note_with_command(note, command, options) for note in (*notes, *skipped)]
+    return format_import_summary(
+        study, [*filter(None, (_describe_main_metric(study), _describe_source_files(selection.used))), *decisions]
+    )
 
 
-def all_notes(selection: Choice, study_notes: Sequence[Note]) -> list[Note]:
+def collect_import_notes(selection: FamilySelection, study_notes: Sequence[ImportNote]) -> list[ImportNote]:
     """Every decision about the files that are used, each once."""
-    by_text = lists_by_key((str(text), _file_summary(family)) for family in selection.used for text in _notes(family))
+    by_text = group_into_lists(
+        (str(text), _summarize_files(family)) for family in selection.used for text in _list_part_notes(family)
+    )
     file_notes = [
-        Note(text if len(files) == len(selection.used) else f"{text}: {few(files, 2)}")
+        ImportNote(text if len(files) == len(selection.used) else f"{text}: {few(files, 2)}")
         for text, files in by_text.items()
     ]
     return list(
@@ -60,10 +64,11 @@ def all_notes(selection: Choice, study_notes: Sequence[Note]) -> list[Note]:
     )
 
 
-def as_choices(notes: Sequence[Note], selection: Choice) -> list[dict[str, Any]]:
+def serialize_import_choices(notes: Sequence[ImportNote], selection: FamilySelection) -> list[dict[str, Any]]:
     """The decisions as data that a study keeps. `arguments` select the other reading, if there is one."""
     skipped = [
-        Note(f"skipped {_file_summary(family)}: {reason}") for family, reason in selection.left_out[:MOST_VARIANTS]
+        ImportNote(f"skipped {_summarize_files(family)}: {reason}")
+        for family, reason in selection.left_out[:MAX_STORED_SKIPS]
     ]
     return [
         {"choice": escape_all(note.text), "alternative": note.other, "arguments": list(map(escape_all, note.options))}
@@ -71,7 +76,7 @@ def as_choices(notes: Sequence[Note], selection: Choice) -> list[dict[str, Any]]
     ]
 
 
-def _headline_line(study: Imported) -> str:
+def _describe_main_metric(study: ImportedStudy) -> str:
     """Names the main result, by the names that its metrics have in the files."""
     plan = study.plan["imported"]
     base = f"; untrained model: {plan['base']}" if "base" in plan else ""
@@ -87,13 +92,13 @@ def _headline_line(study: Imported) -> str:
         first = next(iter(plan["benchmarks"].values()))
         example = "" if (name := logged_names.get(first, first)) in plan["benchmarks"] else f" (metrics such as {name})"
         return f"headline: the mean over {few(list(plan['benchmarks']), 8)}{example}{origin}{base}"
-    main_keys = headline_keys(study)
+    main_keys = list_main_metric_keys(study)
     if not any(key.endswith("accuracy") for key in main_keys):
         origin = ""
     return f"headline: {few(main_keys, 3) or 'none is known to be an accuracy or a reward'}{origin}{base}"
 
 
-def headline_keys(study: Imported) -> list[str]:
+def list_main_metric_keys(study: ImportedStudy) -> list[str]:
     """The metrics of the main result, by the names in the files. Only the last values are needed to choose them."""
     if parts := study.plan["imported"].get("benchmarks"):
         logged_names = {minrl_name: name for name, minrl_name in study.names.items()}
@@ -109,89 +114,97 @@ def headline_keys(study: Imported) -> list[str]:
     return [key for key in logged if is_shown_by(study.names.get(key, key), main_metrics)]
 
 
-def _source_line(families: Sequence[Family]) -> str:
+def _describe_source_files(families: Sequence[FileFamily]) -> str:
     if len(families) == 1 and len(families[0].parts) == 1 and not families[0].parts[0].title:
         return ""
-    return f"from {few(list(dict.fromkeys(map(_file_summary, families))), 5)}"
+    return f"from {few(list(dict.fromkeys(map(_summarize_files, families))), 5)}"
 
 
-def _notes(family: Family) -> list[str]:
+def _list_part_notes(family: FileFamily) -> list[str]:
     return list(dict.fromkeys(note for part in family.parts for note in part.notes))
 
 
-def _title(family: Family) -> str:
+def _format_table_suffix(family: FileFamily) -> str:
     """``#2`` for the second table of a file."""
     titles = {part.title for part in family.parts}
     return f"#{min(titles)}" if len(titles) == 1 and min(titles) else ""
 
 
-def _files(family: Family) -> list[Path]:
+def _list_files(family: FileFamily) -> list[Path]:
     return list(dict.fromkeys(part.file for part in family.parts if part.file is not None))
 
 
-def _file_summary(family: Family) -> str:
+def _summarize_files(family: FileFamily) -> str:
     """Names the files of a family: ``logs/*/metrics.csv (6 files)``."""
-    files, title = _files(family), _title(family)
+    files, title = _list_files(family), _format_table_suffix(family)
     if not files:
         return public(family.placed[0].piece.run.source)
-    return _pattern(files) + title + (f" ({len(files)} files)" if len(files) > 1 else "")
+    return _infer_path_glob(files) + title + (f" ({len(files)} files)" if len(files) > 1 else "")
 
 
-def _pattern(files: Sequence[Path]) -> str:
+def _infer_path_glob(files: Sequence[Path]) -> str:
     """A pattern with ``*`` that matches these files."""
-    paths = [Path(shown(file)).parts for file in files]
+    paths = [Path(format_relative_path(file)).parts for file in files]
     if len(set(map(len, paths))) > 1:
         shared = os.path.commonpath([Path(*path[:-1]).absolute() for path in paths])
-        return str(Path(shown(Path(shared)), "**", _wildcard([path[-1] for path in paths])))
-    return str(Path(*map(_wildcard, zip(*paths, strict=True))))
+        return str(Path(format_relative_path(Path(shared)), "**", _infer_name_glob([path[-1] for path in paths])))
+    return str(Path(*map(_infer_name_glob, zip(*paths, strict=True))))
 
 
-def _wildcard(names: Sequence[str]) -> str:
+def _infer_name_glob(names: Sequence[str]) -> str:
     """``seed_*.csv`` for ``seed_10.csv`` and ``seed_11.csv``. The star replaces whole words."""
     if len(set(names)) == 1:
         return names[0]
-    start = names[0][: shared_length(names)]
-    suffix_length = shared_length(name.removeprefix(start)[::-1] for name in names)
+    start = names[0][: common_prefix_length(names)]
+    suffix_length = common_prefix_length(name.removeprefix(start)[::-1] for name in names)
     end = names[0][len(names[0]) - suffix_length :]
     start, end = start.rstrip(ascii_letters + digits), end.lstrip(ascii_letters + digits)
     return f"{glob.escape(start)}*{glob.escape(end)}"
 
 
-def _skipped_notes(contents: SourceContents, selection: Choice, is_complete: bool) -> Iterator[Note]:
+def _describe_skipped_files(
+    contents: SourceContents, selection: FamilySelection, is_complete: bool
+) -> Iterator[ImportNote]:
     """All files that are not in the study. Those that could be a study of their own come with their command.
 
     is_complete: lists every file. Otherwise long lists are cut.
     """
     by_reason: dict[str, list[str]] = defaultdict(list)
-    alternatives = [family for family, _ in selection.left_out if len(family.variants) > 1][:MOST_OTHERS]
+    alternatives = [family for family, _ in selection.left_out if len(family.variants) > 1][:MAX_ALTERNATIVES]
     for family, reason in selection.left_out:
         if any(family is other for other in alternatives):
-            files, title = _files(family), _title(family)
+            files, title = _list_files(family), _format_table_suffix(family)
             sources = (
-                [f"{shown(file)}{title}" for file in files] if len(files) <= MOST_FILES else [_pattern(files) + title]
+                [f"{format_relative_path(file)}{title}" for file in files]
+                if len(files) <= MAX_LISTED_FILES
+                else [_infer_path_glob(files) + title]
             )
-            text = f"skipped {_file_summary(family)}: {reason} ({few(family.variants, 3)})"
-            yield Note(text, "For these", sources=tuple(sources))
+            text = f"skipped {_summarize_files(family)}: {reason} ({few(family.variants, 3)})"
+            yield ImportNote(text, "For these", sources=tuple(sources))
         else:
-            by_reason[reason].append(_file_summary(family))
+            by_reason[reason].append(_summarize_files(family))
     for kind, count in Counter(contents.other_kinds.values()).items():
         text = f"skipped {plural(count, 'file')} of the kind {kind}, as another tool has the runs"
-        yield Note(text, "For these", ("--kind", kind))
+        yield ImportNote(text, "For these", ("--kind", kind))
     for file, error in contents.errors.items():
         if isinstance(error, NoNumbersError):
-            by_reason[Skip.NO_NUMBERS].append(shown(file))
+            by_reason[SkipReason.NO_NUMBERS].append(format_relative_path(file))
         else:
             by_reason["cannot be read"].append(str(error).replace(f"{Path.cwd()}{os.sep}", "").partition(". ")[0])
     for file, reason in contents.skipped.items():
-        by_reason[reason].append(f"*{file.suffix}" if reason == Skip.OTHER_FILES and file.suffix else shown(file))
+        by_reason[reason].append(
+            f"*{file.suffix}" if reason == SkipReason.OTHER_FILES and file.suffix else format_relative_path(file)
+        )
     for reason, names in by_reason.items():
         names = list(dict.fromkeys(names))
-        lists_all = (is_complete and reason != Skip.SETTINGS_READ) or reason == Skip.OTHER_FILES
-        listed = few(names, len(names) if lists_all else MOST_FILES)
-        yield Note(f"{reason}: {listed}" if reason == Skip.SETTINGS_READ else f"skipped ({reason}): {listed}")
+        lists_all = (is_complete and reason != SkipReason.SETTINGS_READ) or reason == SkipReason.OTHER_FILES
+        listed = few(names, len(names) if lists_all else MAX_LISTED_FILES)
+        yield ImportNote(
+            f"{reason}: {listed}" if reason == SkipReason.SETTINGS_READ else f"skipped ({reason}): {listed}"
+        )
 
 
-def _with_command(note: Note, command: Sequence[str], options: ReadOptions) -> str:
+def _format_note_with_command(note: ImportNote, command: Sequence[str], options: ReadOptions) -> str:
     """The note's text, followed by the command that chooses the other reading, if there is one."""
     if not note.other:
         return note.text

@@ -9,22 +9,29 @@ from dataclasses import dataclass, field, replace
 import numpy as np
 import pandas as pd
 
-from minrl.analysis.imports.detection.columns import Frame
-from minrl.analysis.imports.pieces import Edits
-from minrl.analysis.imports.words import SETTING, are_benchmarks, are_splits, is_accuracy, is_result, names_measure
+from minrl.analysis.imports.detection.columns import SourceFrame
+from minrl.analysis.imports.pieces import TableEdits
+from minrl.analysis.imports.words import (
+    SETTING_NAME,
+    are_benchmark_names,
+    are_split_names,
+    is_accuracy_metric,
+    is_metric_name,
+    is_result_metric,
+)
 from minrl.analysis.runs.stores.points import Floats, Ints
 from minrl.core.tables import name_key
 
-_POSITION = re.compile(r"rank|idx|index|sample|micro|batch|epoch|worker|gpu|(^|_)(id|i)$|time|date|step")
-OF_ANSWER = re.compile(
+_INDEX_COLUMN = re.compile(r"rank|idx|index|sample|micro|batch|epoch|worker|gpu|(^|_)(id|i)$|time|date|step")
+ANSWER_COLUMN = re.compile(
     r"^(ground_?truth|truth|gt|gold|target|label|reference|expected|solution|pred\w*|\w*answer|extracted|\w*_(id|idx))$"
 )
-MOST_VALUES = 30  # of a column of numbers that tells runs apart
-_MOST_SWITCH_VALUES = 8
+MAX_DIMENSION_VALUES = 30  # of a column of numbers that tells runs apart
+_MAX_SWITCH_VALUES = 8
 
 
 @dataclass
-class Roles:
+class ColumnRoles:
     """The column for each role; None if there is none.
 
     steps: for each row, NaN if it has none; None if no row has one.
@@ -48,7 +55,7 @@ class Roles:
     is_numbered: bool = False
     notes: list[str] = field(default_factory=list)
     doubts: list[str] = field(default_factory=list)
-    edits: Edits = field(default_factory=Edits)
+    edits: TableEdits = field(default_factory=TableEdits)
 
     @property
     def identity(self) -> list[str]:
@@ -61,72 +68,76 @@ class Roles:
         return {*self.identity, *filter(None, (self.step, self.problem, self.key, self.value))}
 
 
-def count(groups: Ints) -> int:
+def count_groups(groups: Ints) -> int:
     """The number of groups, given the group id of each row, [num_rows]."""
     return int(groups.max(initial=-1)) + 1
 
 
-def _row_keys(frame: Frame, roles: Roles, extra_columns: Sequence[str] = ()) -> Ints:
+def _compute_row_keys(frame: SourceFrame, roles: ColumnRoles, extra_columns: Sequence[str] = ()) -> Ints:
     """An id for each row, [num_rows]. It is equal for the same run, step, problem and `extra_columns`."""
     steps = None if roles.steps is None else pd.factorize(roles.steps, use_na_sentinel=False)[0]
     return frame.group_rows_by((*roles.identity, roles.key, roles.problem, *extra_columns), steps)
 
 
-def conflicts(frame: Frame, roles: Roles, extra_columns: Sequence[str] = ()) -> int:
+def count_conflicting_rows(frame: SourceFrame, roles: ColumnRoles, extra_columns: Sequence[str] = ()) -> int:
     """The number of rows with a value for a run, step and metric that an earlier row has, too."""
-    keys = _row_keys(frame, roles, extra_columns)
-    if count(keys) == len(frame):
+    keys = _compute_row_keys(frame, roles, extra_columns)
+    if count_groups(keys) == len(frame):
         return 0
     filled = (keys[~np.isnan(frame.coerce_to_floats(name))] for name in roles.metrics if name not in extra_columns)
     return max((len(row_keys) - len(np.unique(row_keys)) for row_keys in filled), default=0)
 
 
-def is_benchmark(frame: Frame, roles: Roles, name: str) -> bool:
+def is_benchmark_column(frame: SourceFrame, roles: ColumnRoles, name: str) -> bool:
     """Whether a column such as `task` names held-out sets, and neither problems nor what a step has trained on."""
     if roles.has_problems and len(frame.list_unique_values(name)) > max(1, len(frame) / 3):
         return False
-    return roles.steps is None or roles.has_problems or _separates(frame, roles, name)
+    return roles.steps is None or roles.has_problems or _column_separates_rows(frame, roles, name)
 
 
-def _separates(frame: Frame, roles: Roles, name: str) -> bool:
+def _column_separates_rows(frame: SourceFrame, roles: ColumnRoles, name: str) -> bool:
     """Whether rows of one run and step differ in this column, or each run has one of its values."""
     runs = frame.group_rows_by(roles.identity)
-    is_fixed = count(frame.group_rows_by((name,), runs)) == count(runs)
-    return is_fixed or count(_row_keys(frame, roles, (name,))) > count(_row_keys(frame, roles))
+    is_fixed = count_groups(frame.group_rows_by((name,), runs)) == count_groups(runs)
+    return is_fixed or count_groups(_compute_row_keys(frame, roles, (name,))) > count_groups(
+        _compute_row_keys(frame, roles)
+    )
 
 
-def find_dimensions(frame: Frame, roles: Roles) -> None:
+def assign_dimension_columns(frame: SourceFrame, roles: ColumnRoles) -> None:
     """Adds the fewest columns that tell conflicting rows apart."""
-    if (roles.has_problems and roles.problem is None) or not (initial_conflicts := conflicts(frame, roles)):
+    if (roles.has_problems and roles.problem is None) or not (
+        initial_conflicts := count_conflicting_rows(frame, roles)
+    ):
         return
-    columns, num_conflicts = _fewest_columns(frame, roles, initial_conflicts)
+    columns, num_conflicts = _select_separating_columns(frame, roles, initial_conflicts)
     is_certain = roles.has_problems or any(frame.parse_numbers(name) is not None for name in columns)
     if num_conflicts > (0 if is_certain else initial_conflicts / 2):
         return
     for name in columns:
         values = frame.list_unique_values(name)
-        if roles.benchmark is None and are_benchmarks(values):
+        if roles.benchmark is None and are_benchmark_names(values):
             roles.benchmark = name
-        elif roles.split is None and len(values) < 8 and are_splits(values):
+        elif roles.split is None and len(values) < 8 and are_split_names(values):
             roles.split = name
         else:
             roles.dimensions.append(name)
 
 
-def ask_about_switches(frame: Frame, roles: Roles) -> None:
+def flag_metric_like_settings(frame: SourceFrame, roles: ColumnRoles) -> None:
     """Makes the reading a draft if only columns that are named like metrics, such as ``use_kl``, tell rows apart.
 
     The draft reads them as settings, so that it neither drops nor averages rows.
     """
-    if not conflicts(frame, roles):
+    if not count_conflicting_rows(frame, roles):
         return
-    keys = _row_keys(frame, roles)
+    keys = _compute_row_keys(frame, roles)
     unused = [name for name in frame.names if name not in roles.used]
-    switches = [name for name in unused if names_measure(name) and _may_be_switch(frame, name, keys)]
+    switches = [name for name in unused if is_metric_name(name) and _may_be_switch(frame, name, keys)]
     if not switches or set(roles.metrics) <= set(switches):
         return
-    others, num_conflicts = _fewest_columns(
-        frame, replace(roles, dimensions=[*roles.dimensions, *switches]), conflicts(frame, roles, switches)
+    others, num_conflicts = _select_separating_columns(
+        frame, replace(roles, dimensions=[*roles.dimensions, *switches]), count_conflicting_rows(frame, roles, switches)
     )
     if num_conflicts:
         return
@@ -135,32 +146,32 @@ def ask_about_switches(frame: Frame, roles: Roles) -> None:
     roles.doubts += [f"rows of one run differ in {name}. Is it a setting (--axis {name})?" for name in switches]
 
 
-def _may_be_switch(frame: Frame, name: str, keys: Ints) -> bool:
+def _may_be_switch(frame: SourceFrame, name: str, keys: Ints) -> bool:
     """Whether a column has a few numbers, and all of them occur wherever rows have the same key."""
     numbers = frame.parse_numbers(name)
-    if numbers is None or np.isnan(numbers).any() or is_accuracy(name):
+    if numbers is None or np.isnan(numbers).any() or is_accuracy_metric(name):
         return False
     num_values = len(np.unique(numbers))
-    if not 1 < num_values <= _MOST_SWITCH_VALUES:
+    if not 1 < num_values <= _MAX_SWITCH_VALUES:
         return False
     values_by_key = pd.Series(numbers).groupby(keys).agg(["size", "nunique"])
     in_conflicts = values_by_key["nunique"][values_by_key["size"] > 1]
     return len(in_conflicts) > 1 and bool((in_conflicts == num_values).all())
 
 
-def _fewest_columns(frame: Frame, roles: Roles, num_conflicts: int) -> tuple[list[str], int]:
+def _select_separating_columns(frame: SourceFrame, roles: ColumnRoles, num_conflicts: int) -> tuple[list[str], int]:
     """Chooses columns greedily while they reduce `num_conflicts`. Returns them, and the remaining number."""
     candidates = [name for name in frame.names if name not in roles.used and _may_be_dimension(frame, roles, name)]
     candidates.sort(
         key=lambda name: (
-            names_measure(name),
+            is_metric_name(name),
             frame.parse_numbers(name) is not None,
             len(frame.list_unique_values(name)),
         )
     )
     columns: list[str] = []
     while num_conflicts and candidates:
-        conflicts_after = {name: conflicts(frame, roles, (*columns, name)) for name in candidates}
+        conflicts_after = {name: count_conflicting_rows(frame, roles, (*columns, name)) for name in candidates}
         best = min(candidates, key=conflicts_after.__getitem__)
         if conflicts_after[best] == num_conflicts:
             break
@@ -170,25 +181,25 @@ def _fewest_columns(frame: Frame, roles: Roles, num_conflicts: int) -> tuple[lis
     return columns, num_conflicts
 
 
-def _may_be_dimension(frame: Frame, roles: Roles, name: str) -> bool:
+def _may_be_dimension(frame: SourceFrame, roles: ColumnRoles, name: str) -> bool:
     values, is_number = frame.list_unique_values(name), frame.holds_numbers(name)
-    is_position = _POSITION.search(name_key(name)) and not SETTING.search(name)
+    is_position = _INDEX_COLUMN.search(name_key(name)) and not SETTING_NAME.search(name)
     if not values or max(map(len, values[:100])) > 120 or is_position:
         return False
     if roles.has_problems:
-        is_label = not is_number and len(values) <= 8 and not OF_ANSWER.match(name_key(name))
-        return is_label and _is_crossed(frame, roles, name)
+        is_label = not is_number and len(values) <= 8 and not ANSWER_COLUMN.match(name_key(name))
+        return is_label and _is_crossed_with_problems(frame, roles, name)
     is_repeated = len(values) <= len(frame) / 2
     if is_number:
         return _may_be_setting(frame, roles, name, is_repeated)
-    max_rows = MOST_VALUES if roles.variant or roles.run else 10 * MOST_VALUES
-    return is_repeated or (roles.steps is None and len(frame) <= max_rows and not is_result(name))
+    max_rows = MAX_DIMENSION_VALUES if roles.variant or roles.run else 10 * MAX_DIMENSION_VALUES
+    return is_repeated or (roles.steps is None and len(frame) <= max_rows and not is_result_metric(name))
 
 
-def _may_be_setting(frame: Frame, roles: Roles, name: str, is_repeated: bool) -> bool:
+def _may_be_setting(frame: SourceFrame, roles: ColumnRoles, name: str, is_repeated: bool) -> bool:
     """Whether a column of numbers may be a setting, and neither a metric nor the numbers of the rows."""
-    values, has_setting_name = frame.list_unique_values(name), bool(SETTING.search(name))
-    if len(values) > MOST_VALUES or (names_measure(name) and not has_setting_name):
+    values, has_setting_name = frame.list_unique_values(name), bool(SETTING_NAME.search(name))
+    if len(values) > MAX_DIMENSION_VALUES or (is_metric_name(name) and not has_setting_name):
         return False
     if roles.steps is not None:  # a setting has about as many steps with each value; a metric has not
         value_counts = np.bincount(frame.get_text_column(name).codes + 1)[1:]
@@ -197,8 +208,8 @@ def _may_be_setting(frame: Frame, roles: Roles, name: str, is_repeated: bool) ->
     return is_repeated or (not counts_rows and (name == frame.names[0] or has_setting_name))
 
 
-def _is_crossed(frame: Frame, roles: Roles, name: str) -> bool:
+def _is_crossed_with_problems(frame: SourceFrame, roles: ColumnRoles, name: str) -> bool:
     """Whether nearly every problem has all values of this column. Then it is no property of a response."""
-    return count(_row_keys(frame, roles, (name,))) > 0.95 * count(_row_keys(frame, roles)) * len(
-        frame.list_unique_values(name)
-    )
+    return count_groups(_compute_row_keys(frame, roles, (name,))) > 0.95 * count_groups(
+        _compute_row_keys(frame, roles)
+    ) * len(frame.list_unique_values(name))

@@ -9,39 +9,45 @@ from collections.abc import Collection, Iterable, Mapping, Sequence
 from pathlib import Path
 from typing import Any
 
-from minrl.analysis.imports.detection.placing import SHARD
-from minrl.analysis.imports.groups import lists_by_key, shared_length
-from minrl.analysis.imports.pieces import Placed
-from minrl.analysis.imports.study_file.templates import NAME, PATH, filled, pattern
-from minrl.analysis.imports.words import END, START
+from minrl.analysis.imports.detection.placing import SHARD_SUFFIX
+from minrl.analysis.imports.groups import common_prefix_length, group_into_lists
+from minrl.analysis.imports.pieces import LabelledPiece
+from minrl.analysis.imports.study_file.templates import NAME_WILDCARDS, PATH_WILDCARDS, compile_template, fill_template
+from minrl.analysis.imports.words import WORD_END, WORD_START
 
 _WORD = re.compile(r"\{\w+\}|[^\W_]+|.")
-_OF_TRAINER = re.compile(r"(/checkpoint-\d+)?/trainer_state\.json$|/events\.out\.[^/]+$")
-_AROUND = (r"([-_. ]?[a-z]*[-_=]?\{\w+\}[-_. ]?)", r"(\{\w+\})")  # a placeholder with and without its label
+_TRAINER_FILE_SUFFIX = re.compile(r"(/checkpoint-\d+)?/trainer_state\.json$|/events\.out\.[^/]+$")
+_PLACEHOLDER_FORMS = (r"([-_. ]?[a-z]*[-_=]?\{\w+\}[-_. ]?)", r"(\{\w+\})")  # a placeholder with and without its label
 _PLACEHOLDER = re.compile(r"\{\w+\}")
 
 
-def sources(placed: Sequence[Placed], folder: Path, is_in_content: bool, last_step: int) -> dict[str, Any]:
-    """The study file keys that name these files. Paths of different forms get an entry of ``sources`` each.
+def propose_source_keys(
+    placed: Sequence[LabelledPiece], folder: Path, is_in_content: bool, last_step: int
+) -> dict[str, Any]:
+    """The study file keys that name these files. Paths of different forms get an entry of ``propose_source_keys`` each.
 
     is_in_content: the files name their runs, so the paths need no placeholders.
     """
-    by_form: dict[tuple[int, frozenset[str]], dict[str, Placed]] = defaultdict(dict)
+    by_form: dict[tuple[int, frozenset[str]], dict[str, LabelledPiece]] = defaultdict(dict)
     for piece in placed:
-        path = _OF_TRAINER.sub("", os.path.relpath(str(piece.file), folder))
-        path = SHARD.sub("*", path) if piece.piece.problems else path
-        template = path if is_in_content else _with_roles(path, piece)
+        path = _TRAINER_FILE_SUFFIX.sub("", os.path.relpath(str(piece.file), folder))
+        path = SHARD_SUFFIX.sub("*", path) if piece.piece.problems else path
+        template = path if is_in_content else _insert_role_placeholders(path, piece)
         by_form[path.count("/"), frozenset(_PLACEHOLDER.findall(template))][path] = piece
     has_steps = not is_in_content and any(piece.step is not None for piece in placed)
     entries = []
     for by_path in by_form.values():
         entry: dict[str, Any]
-        entry = {"files": merged([path.split("/") for path in by_path], True)} if is_in_content else _source(by_path)
+        entry = (
+            {"files": infer_path_template([path.split("/") for path in by_path], True)}
+            if is_in_content
+            else _propose_path_keys(by_path)
+        )
         if has_steps and not any(piece.has_steps for piece in by_path.values()):
             entry["set"] = {**entry.get("set", {}), "step": str(last_step)}
         entries.append(entry)
     for entry, paths in zip(entries, by_form.values(), strict=True):
-        form = pattern(entry["files"], PATH)
+        form = compile_template(entry["files"], PATH_WILDCARDS)
         others = zip(entries, by_form.values(), strict=True)
         overlaps = [
             other["files"]
@@ -53,14 +59,17 @@ def sources(placed: Sequence[Placed], folder: Path, is_in_content: bool, last_st
     return entries[0] if len(entries) == 1 else {"sources": entries}
 
 
-def list_single_files(placed: Sequence[Placed], folder: Path) -> list[dict[str, Any]]:
-    """An entry of ``sources`` for each file, which states its run. Empty if a file holds several variants."""
+def propose_source_per_file(placed: Sequence[LabelledPiece], folder: Path) -> list[dict[str, Any]]:
+    """An entry of ``propose_source_keys`` for each file, which states its run.
+
+    Empty if a file holds several variants.
+    """
     unpaired = {entry.variant for entry in placed if entry.is_numbered or entry.seed is None}
     entries = []
-    for file, pieces in lists_by_key((entry.file, entry) for entry in placed).items():
+    for file, pieces in group_into_lists((entry.file, entry) for entry in placed).items():
         if len({entry.variant for entry in pieces}) > 1:
             return []
-        first, *others = (_stated_roles(entry, entry.variant in unpaired) for entry in pieces)
+        first, *others = (_get_role_values(entry, entry.variant in unpaired) for entry in pieces)
         constants = {role: text for role, text in first.items() if all(other.get(role) == text for other in others)}
         source: dict[str, Any] = {"files": os.path.relpath(str(file), folder), "set": constants}
         if "repeat" in constants:
@@ -71,29 +80,33 @@ def list_single_files(placed: Sequence[Placed], folder: Path) -> list[dict[str, 
     return entries
 
 
-def _stated_roles(entry: Placed, is_unpaired: bool) -> dict[str, str]:
+def _get_role_values(entry: LabelledPiece, is_unpaired: bool) -> dict[str, str]:
     run = {"repeat": "unnumbered" if entry.seed is None else entry.seed} if is_unpaired else {"seed": entry.seed}
     roles = {"variant": entry.variant, **run, "step": entry.step, "benchmark": entry.benchmark or None, **entry.axes}
     return {role: str(value) for role, value in roles.items() if value is not None}
 
 
-def of_column(column: str, raw_names: Sequence[tuple[str, Placed]], has_column: Collection[str]) -> dict[str, Any]:
+def propose_variant_column(
+    column: str, raw_names: Sequence[tuple[str, LabelledPiece]], has_column: Collection[str]
+) -> dict[str, Any]:
     """The keys that take the variant from a column, and the seed or step unless these roles have their own column."""
-    templates = [[_with_roles(name, entry, has_column)] for name, entry in raw_names]
-    template = merged(templates, False).replace("{name1}", "{variant}")
-    matches = [pattern(template, NAME).match(name) for name, _ in raw_names]
+    templates = [[_insert_role_placeholders(name, entry, has_column)] for name, entry in raw_names]
+    template = infer_path_template(templates, False).replace("{name1}", "{variant}")
+    matches = [compile_template(template, NAME_WILDCARDS).match(name) for name, _ in raw_names]
     if template.count("{") > 1 and "{variant}" in template and all(matches):
         variants = (str(match and match["variant"]) for match in matches)
-        return {"parse": {column: template}} | renamed(zip(variants, (entry for _, entry in raw_names), strict=True))
-    return {"variant": column} | renamed(raw_names)
+        return {"parse": {column: template}} | propose_variant_renames(
+            zip(variants, (entry for _, entry in raw_names), strict=True)
+        )
+    return {"variant": column} | propose_variant_renames(raw_names)
 
 
-def _with_roles(text: str, placed: Placed, skipped_roles: Collection[str] = ()) -> str:
+def _insert_role_placeholders(text: str, placed: LabelledPiece, skipped_roles: Collection[str] = ()) -> str:
     """Replaces the seed, the step and the benchmark by placeholders: ``grpo-s{seed}`` for ``grpo-s3``."""
     seed = None if placed.is_numbered else placed.seed
     for role, value in (("seed", seed), ("step", placed.step), ("benchmark", placed.benchmark or None)):
         if value is not None and role not in skipped_roles:
-            edges = (START, END) if role == "benchmark" else (r"(?<![\d.])0*", r"(?!\.?\d)")
+            edges = (WORD_START, WORD_END) if role == "benchmark" else (r"(?<![\d.])0*", r"(?!\.?\d)")
             value_in_text = re.escape(str(value)).join(edges)
             labelled = rf"(.*(?:{role}|(?<![a-z])s)[-_=]?){value_in_text}"
             form = labelled if re.match(labelled, text, re.IGNORECASE) else rf"(.*){value_in_text}"
@@ -101,10 +114,12 @@ def _with_roles(text: str, placed: Placed, skipped_roles: Collection[str] = ()) 
     return text
 
 
-def _source(by_path: Mapping[str, Placed]) -> dict[str, Any]:
+def _propose_path_keys(by_path: Mapping[str, LabelledPiece]) -> dict[str, Any]:
     """The keys for paths of one form. The part in which they differ becomes the variant."""
     variants = {entry.variant for entry in by_path.values()}
-    files = merged([_with_roles(path, entry).split("/") for path, entry in by_path.items()], len(variants) == 1)
+    files = infer_path_template(
+        [_insert_role_placeholders(path, entry).split("/") for path, entry in by_path.items()], len(variants) == 1
+    )
     levels = list(dict.fromkeys(re.findall(r"\{name\d+\}", files)))
     if not levels:
         return {"files": files, "set": {"variant": min(variants)}}
@@ -112,9 +127,11 @@ def _source(by_path: Mapping[str, Placed]) -> dict[str, Any]:
         variant = "/".join(levels)
     else:
         files, variant = files.replace("{name1}", "{variant}"), ""
-    matches = ((pattern(files, PATH).match(path), entry) for path, entry in by_path.items())
-    raw_names = [(filled(variant or "{variant}", match), entry) for match, entry in matches if match]
-    keys: dict[str, Any] = {"files": files} | ({"variant": variant} if variant else {}) | renamed(raw_names)
+    matches = ((compile_template(files, PATH_WILDCARDS).match(path), entry) for path, entry in by_path.items())
+    raw_names = [(fill_template(variant or "{variant}", match), entry) for match, entry in matches if match]
+    keys: dict[str, Any] = (
+        {"files": files} | ({"variant": variant} if variant else {}) | propose_variant_renames(raw_names)
+    )
     seeds = {name: str(entry.seed) for name, entry in raw_names if entry.seed is not None}
     if "{seed}" in files or len(seeds) < len(raw_names) or any(entry.piece.seed for _, entry in raw_names):
         return keys
@@ -125,7 +142,7 @@ def _source(by_path: Mapping[str, Placed]) -> dict[str, Any]:
     return keys | dict.fromkeys(("variant", "seed"), variant or "variant") | rename
 
 
-def renamed(raw_names: Iterable[tuple[str, Placed]]) -> dict[str, Any]:
+def propose_variant_renames(raw_names: Iterable[tuple[str, LabelledPiece]]) -> dict[str, Any]:
     """The key that gives variants the names of the detection, if they are written otherwise."""
     pairs = {(name, entry.variant) for name, entry in raw_names}
     names = {name: variant for name, variant in sorted(pairs) if name != variant}
@@ -133,7 +150,7 @@ def renamed(raw_names: Iterable[tuple[str, Placed]]) -> dict[str, Any]:
     return {"rename": {"variant": names}} if names and is_clear else {}
 
 
-def merged(paths: Sequence[Sequence[str]], with_stars: bool) -> str:
+def infer_path_template(paths: Sequence[Sequence[str]], with_stars: bool) -> str:
     """One template for paths of equal depth: ``logs/{name1}.csv`` for ``logs/a.csv`` and ``logs/b.csv``.
 
     Levels that differ in the same way share a placeholder. with_stars: writes ``*`` in place of placeholders.
@@ -145,17 +162,17 @@ def merged(paths: Sequence[Sequence[str]], with_stars: bool) -> str:
             parts.append(level[0])
             continue
         words = [_WORD.findall(text) for text in level]
-        start = shared_length([name[:-1] for name in words])
-        end = shared_length([list(reversed(name[start + 1 :])) for name in words])
+        start = common_prefix_length([name[:-1] for name in words])
+        end = common_prefix_length([list(reversed(name[start + 1 :])) for name in words])
         middles = ["".join(name[start : len(name) - end]) for name in words]
-        parts.append("".join(words[0][:start]) + _middle(middles, names, with_stars))
+        parts.append("".join(words[0][:start]) + _template_differing_spans(middles, names, with_stars))
         parts[-1] += "".join(words[0][len(words[0]) - end :])
     return "/".join(parts)
 
 
-def _middle(texts: Sequence[str], names: dict[tuple[str, ...], str], with_stars: bool) -> str:
+def _template_differing_spans(texts: Sequence[str], names: dict[tuple[str, ...], str], with_stars: bool) -> str:
     """A placeholder for each stretch in which the texts differ. Placeholders that all of them have stay."""
-    splits = ([re.split(form, text) for text in texts] for form in _AROUND)
+    splits = ([re.split(form, text) for text in texts] for form in _PLACEHOLDER_FORMS)
     fitting = (candidate for candidate in splits if len({tuple(pieces[1::2]) for pieces in candidate}) == 1)
     split = next(fitting, [[text] for text in texts])
     stretches: list[str] = []

@@ -12,44 +12,56 @@ from pathlib import Path
 import numpy as np
 
 from minrl.analysis.imports import LoggedRun
-from minrl.analysis.imports.cells import label_of
-from minrl.analysis.imports.detection.clashes import PER_RUN_SETTING, differ, resolve_clashes, slot, use_dimensions
-from minrl.analysis.imports.detection.names import AS_WRITTEN, STAMP, Name, by_pattern, read_names
-from minrl.analysis.imports.detection.roles import COLUMNS, RUNS
-from minrl.analysis.imports.groups import lists_by_key, sets_by_key, shared_length
+from minrl.analysis.imports.cells import sanitize_label
+from minrl.analysis.imports.detection.clashes import (
+    PER_RUN_SETTING,
+    apply_dimension_columns,
+    get_collision_key,
+    metrics_conflict,
+    resolve_clashes,
+)
+from minrl.analysis.imports.detection.names import (
+    KEEP_NAMES_OPTION,
+    TIMESTAMP,
+    ParsedRunName,
+    parse_names_with_pattern,
+    parse_run_names,
+)
+from minrl.analysis.imports.detection.roles import RUN_NAME_COLUMNS, RUN_PER_COLUMN
+from minrl.analysis.imports.groups import common_prefix_length, group_into_lists, group_into_sets
 from minrl.analysis.imports.options import ReadOptions
-from minrl.analysis.imports.pieces import Family, Note, Part, Piece, Placed, ReadingDoubt
-from minrl.analysis.imports.scores import of_shards
+from minrl.analysis.imports.pieces import FileFamily, FilePart, ImportDoubt, ImportNote, LabelledPiece, RunPiece
+from minrl.analysis.imports.scores import merge_shard_scores
 from minrl.analysis.imports.words import (
-    END,
-    GENERIC,
-    REPEAT_MARK,
-    SEEDS,
-    SPLITS,
-    START,
-    VARIANTS,
-    names_method,
-    words_of,
+    GENERIC_WORDS,
+    REPEAT_PREFIX,
+    SEED_COLUMNS,
+    SPLIT_WORDS,
+    VARIANT_COLUMNS,
+    WORD_END,
+    WORD_START,
+    is_method_name,
+    split_words,
 )
 from minrl.core.errors import ConfigError
 from minrl.core.values import few
 
-GENERAL = ("table", "json", "jsonl", "markdown", "console")  # kinds of files that any script may have written
-_ENDINGS = re.compile(
+GENERIC_KINDS = ("table", "json", "jsonl", "markdown", "console")  # kinds of files that any script may have written
+_FILE_SUFFIXES = re.compile(
     r"(\.(csv|tsv|parquet|jsonl?|ndjson|xlsx?|arrow|feather|md|markdown|log|txt|out|eval|gz))+$", re.I
 )
 
 
 @dataclass(frozen=True)
-class _Named:
+class _NamedPiece:
     """A piece with its two names, which are taken apart: the path of its file, and the name in the content."""
 
-    part: Part
-    piece: Piece
-    path: Name
-    inner: Name
+    part: FilePart
+    piece: RunPiece
+    path: ParsedRunName
+    inner: ParsedRunName
 
-    def to_labelled_piece(self, variant: str, seed: int | None, root: Path, has_splits: bool) -> Placed:
+    def to_labelled_piece(self, variant: str, seed: int | None, root: Path, has_splits: bool) -> LabelledPiece:
         """Labels the piece. With `has_splits`, a word such as ``eval`` in the path is the split."""
         piece = self.piece
         path = self.path
@@ -60,53 +72,57 @@ class _Named:
             step = inner.step
         else:
             step = path.step
-        split = piece.split or next((word for word in words_of(self.part.title) if word in SPLITS), "")
+        split = piece.split or next((word for word in split_words(self.part.title) if word in SPLIT_WORDS), "")
         split = split or (path.split if has_splits else "")
         benchmark = piece.benchmark or inner.benchmark or path.benchmark
         label = "/".join(inner.raw or path.raw)
         is_numbered = piece.is_numbered or any(name.is_numbered and name.seed == seed for name in (inner, path))
-        entry = Placed(piece, variant or self._default_variant(label, seed, root), seed, step, split, benchmark)
+        entry = LabelledPiece(piece, variant or self._default_variant(label, seed, root), seed, step, split, benchmark)
         return replace(entry, label=label, is_numbered=is_numbered and seed is not None, file=self.part.file)
 
     def _default_variant(self, label: str, seed: int | None, root: Path) -> str:
         if seed is not None and seed == self.path.seed and not self.inner.raw:  # the path names only the seed
             return root.name
-        return _ENDINGS.sub("", label or root.name) if self.part.named_by else label
+        return _FILE_SUFFIXES.sub("", label or root.name) if self.part.named_by else label
 
 
-def place(parts: Sequence[Part], root: Path, options: ReadOptions) -> Family:
+def assign_variants_and_seeds(parts: Sequence[FilePart], root: Path, options: ReadOptions) -> FileFamily:
     """Builds a family with variants, seeds and axes. Raises `ConfigError` if only some pieces fit an option."""
-    family = Family(parts)
-    parts = _with_benchmarks(_without_shards(parts, family.notes))
-    pieces = [(part, _without_training_set(part, piece)) for part in parts for piece in part.pieces]
-    paths = _names(family, pieces, lambda part, _: _path(part, root), options, are_paths=True)
-    inner = _names(family, pieces, _name_in_content, options, are_paths=False)
-    named_pieces = [_Named(part, piece, paths[index], inner[index]) for index, (part, piece) in enumerate(pieces)]
-    variants, prefixes = _without_subfolders(_variants(family, named_pieces, options))
-    seeds = _seeds(family, named_pieces, options)
-    seeds = seeds if options.seed else _with_shared_seeds(variants, seeds, named_pieces)
-    axes = {axis: values for axis in options.axes if (values := _user_setting(family, named_pieces, axis, "--axis"))}
+    family = FileFamily(parts)
+    parts = _infer_benchmarks_by_problems(_merge_shard_parts(parts, family.notes))
+    pieces = [(part, _clear_training_dataset(part, piece)) for part in parts for piece in part.pieces]
+    paths = _parse_piece_names(family, pieces, lambda part, _: _get_path_parts(part, root), options, are_paths=True)
+    inner = _parse_piece_names(family, pieces, _get_logged_name_parts, options, are_paths=False)
+    named_pieces = [_NamedPiece(part, piece, paths[index], inner[index]) for index, (part, piece) in enumerate(pieces)]
+    variants, prefixes = _split_metric_subfolders(_infer_variants(family, named_pieces, options))
+    seeds = _infer_seeds(family, named_pieces, options)
+    seeds = seeds if options.seed else _fill_seeds_from_variant(variants, seeds, named_pieces)
+    axes = {
+        axis: values
+        for axis in options.axes
+        if (values := _resolve_option_values(family, named_pieces, axis, "--axis"))
+    }
     splits = [path.split for path in paths]
     has_splits = all(splits) or len(set(zip(variants, splits, strict=True))) >= 1.5 * len(set(variants))
     for index, entry in enumerate(named_pieces):
         placed = entry.to_labelled_piece(variants[index], seeds[index], root, has_splits)
         family.placed.append(replace(placed, prefix=prefixes[index], axes={axis: axes[axis][index] for axis in axes}))
     before = list(family.placed)
-    use_dimensions(family, is_named=len(set(variants)) > 1)
+    apply_dimension_columns(family, is_named=len(set(variants)) > 1)
     if not options.newest and options.seed is None and options.pattern is None:
         _number_repeats(family, ["/".join(name.raw) for name in paths])
     resolve_clashes(family, [name.text for name in inner], [name.text for name in paths], options.newest)
-    _check_names(family, before, options)
-    family.placed = [replace(entry, variant=label_of(entry.variant)) for entry in family.placed]
+    _check_split_variants(family, before, options)
+    family.placed = [replace(entry, variant=sanitize_label(entry.variant)) for entry in family.placed]
     return family
 
 
-def _check_names(family: Family, original: Sequence[Placed], options: ReadOptions) -> None:
+def _check_split_variants(family: FileFamily, original: Sequence[LabelledPiece], options: ReadOptions) -> None:
     """Adds a doubt if variants needed longer names to keep their results apart.
 
     Raises `ConfigError` instead if the user has chosen the names with `--variant`.
     """
-    split: dict[str, dict[str, Placed]] = defaultdict(dict)
+    split: dict[str, dict[str, LabelledPiece]] = defaultdict(dict)
     for before, after in zip(original, family.placed, strict=True):
         split[before.variant].setdefault(after.variant, after)
     split_variants = {
@@ -128,11 +144,11 @@ def _check_names(family: Family, original: Sequence[Placed], options: ReadOption
         f"several results are called {name}, and differ in {differing}. Are {first.variant!r} and {second.variant!r} "
         "different variants, or must --variant name another column?"
     )
-    affected = tuple(label_of(entry.variant) for longer in split_variants.values() for entry in longer)
-    family.doubts.append(ReadingDoubt(question, affected))
+    affected = tuple(sanitize_label(entry.variant) for longer in split_variants.values() for entry in longer)
+    family.doubts.append(ImportDoubt(question, affected))
 
 
-def _without_subfolders(variants: Sequence[str]) -> tuple[list[str], list[str]]:
+def _split_metric_subfolders(variants: Sequence[str]) -> tuple[list[str], list[str]]:
     """Splits ``grpo/eval`` into the variant ``grpo`` and the metric prefix ``eval``. Returns both for each name.
 
     This applies if ``grpo`` is a variant, too, and several variants have such a subfolder. It then holds more metrics
@@ -140,21 +156,23 @@ def _without_subfolders(variants: Sequence[str]) -> tuple[list[str], list[str]]:
     """
     names = set(variants)
     inside = [name.rpartition("/") for name in names if name.rpartition("/")[0] in names]
-    shared = {last for _, _, last in inside if sum(other[2] == last for other in inside) > 1 and not names_method(last)}
+    shared = {
+        last for _, _, last in inside if sum(other[2] == last for other in inside) > 1 and not is_method_name(last)
+    }
     splits = {f"{run}/{last}": (run, last) for run, _, last in inside if last in shared}
     pairs = [splits.get(name, (name, "")) for name in variants]
     return [name for name, _ in pairs], [folder for _, folder in pairs]
 
 
-def _with_shared_seeds(
-    variants: Sequence[str], seeds: Sequence[int | None], named_pieces: Sequence[_Named]
+def _fill_seeds_from_variant(
+    variants: Sequence[str], seeds: Sequence[int | None], named_pieces: Sequence[_NamedPiece]
 ) -> list[int | None]:
     """Gives a file without a seed the seed of its variant, if the variant has only one, from its settings.
 
     For example, ``grpo/train/`` has a ``config.json`` with the seed, while ``grpo/eval/`` of the same run has none.
     """
-    recorded = sets_by_key(
-        (variant, seed if entry.piece.seed is None and seed == _recorded_seed(entry.piece) else None)
+    recorded = group_into_sets(
+        (variant, seed if entry.piece.seed is None and seed == _get_recorded_seed(entry.piece) else None)
         for variant, seed, entry in zip(variants, seeds, named_pieces, strict=True)
         if seed is not None
     )
@@ -164,39 +182,39 @@ def _with_shared_seeds(
     ]
 
 
-def _without_training_set(part: Part, piece: Piece) -> Piece:
+def _clear_training_dataset(part: FilePart, piece: RunPiece) -> RunPiece:
     """Clears the benchmark of a training log that names only one dataset: the run has trained on it."""
-    is_trained_on = part.kind in GENERAL and piece.run.has_curves and not piece.problems
+    is_trained_on = part.kind in GENERIC_KINDS and piece.run.has_curves and not piece.problems
     if piece.benchmark and is_trained_on and len({other.benchmark for other in part.pieces}) == 1:
         return replace(piece, benchmark="")
     return piece
 
 
-def _path(part: Part, root: Path) -> tuple[str, ...]:
+def _get_path_parts(part: FilePart, root: Path) -> tuple[str, ...]:
     if part.named_by is None:
         return ()
     inside = part.named_by.relative_to(root).parts if part.named_by.is_relative_to(root) else ()
-    return (root.name, *inside[:-1], _ENDINGS.sub("", inside[-1])) if inside else (part.named_by.name,)
+    return (root.name, *inside[:-1], _FILE_SUFFIXES.sub("", inside[-1])) if inside else (part.named_by.name,)
 
 
-def _name_in_content(_: Part, piece: Piece) -> tuple[str, ...]:
+def _get_logged_name_parts(_: FilePart, piece: RunPiece) -> tuple[str, ...]:
     """The name in the content. A variant next to a seed stays as it is written."""
     if piece.run.name:
         return tuple(piece.run.name.split("/"))
-    return (str(piece.variant),) if _is_name(piece) else ()
+    return (str(piece.variant),) if _variant_is_run_name(piece) else ()
 
 
-def _is_name(piece: Piece) -> bool:
+def _variant_is_run_name(piece: RunPiece) -> bool:
     return piece.variant is not None and piece.seed is None and not piece.run.name
 
 
-def _names(
-    family: Family,
-    pieces: Sequence[tuple[Part, Piece]],
-    get_name_parts: Callable[[Part, Piece], tuple[str, ...]],
+def _parse_piece_names(
+    family: FileFamily,
+    pieces: Sequence[tuple[FilePart, RunPiece]],
+    get_name_parts: Callable[[FilePart, RunPiece], tuple[str, ...]],
     options: ReadOptions,
     are_paths: bool,
-) -> list[Name]:
+) -> list[ParsedRunName]:
     """The name of each piece, taken apart; an empty one if it has none."""
     keys: list[tuple[tuple[str, ...], int | None, int | None, str]] = []
     for part, piece in pieces:
@@ -204,23 +222,29 @@ def _names(
         if are_paths and part.names_runs:
             keys.append((name_parts, None, None, ""))
         else:
-            seed, step, benchmark = _of_content(piece)
+            seed, step, benchmark = _get_seed_step_benchmark(piece)
             keys.append((name_parts, seed, step, benchmark))
-    names = {key: Name(list(key[0]), key[1], key[2], benchmark=key[3]) for key in dict.fromkeys(keys) if key[0]}
-    _take_apart(family, list(names.values()), any(piece.run.has_curves for _, piece in pieces), options, are_paths)
-    return [names.get(key) or Name([]) for key in keys]
+    names = {
+        key: ParsedRunName(list(key[0]), key[1], key[2], benchmark=key[3]) for key in dict.fromkeys(keys) if key[0]
+    }
+    _parse_names_in_place(
+        family, list(names.values()), any(piece.run.has_curves for _, piece in pieces), options, are_paths
+    )
+    return [names.get(key) or ParsedRunName([]) for key in keys]
 
 
-def _take_apart(family: Family, names: Sequence[Name], has_steps: bool, options: ReadOptions, are_paths: bool) -> None:
+def _parse_names_in_place(
+    family: FileFamily, names: Sequence[ParsedRunName], has_steps: bool, options: ReadOptions, are_paths: bool
+) -> None:
     """Reads the names with the user's pattern, or else by their words. The shared top folder names no run."""
     if are_paths and len({name.raw for name in names}) > 1:
         for name in names:
             name.parts = name.parts[1:] or name.parts
             name.raw = name.raw[1:] or name.raw
-    if options.pattern and by_pattern(names, options.pattern):
+    if options.pattern and parse_names_with_pattern(names, options.pattern):
         family.used_options.add("--pattern")
     elif names:
-        notes = read_names(names, has_steps, are_paths)
+        notes = parse_run_names(names, has_steps, are_paths)
         if options.variant is None and options.seed is None:
             family.notes += notes
     if are_paths and len({name.raw for name in names}) == 1:
@@ -228,23 +252,23 @@ def _take_apart(family: Family, names: Sequence[Name], has_steps: bool, options:
             name.parts = name.parts[1:] or name.parts
 
 
-def _of_content(piece: Piece) -> tuple[int | None, int | None, str]:
+def _get_seed_step_benchmark(piece: RunPiece) -> tuple[int | None, int | None, str]:
     """The seed, the only step and the benchmark, as far as the content has them."""
     step = piece.run.last_step if piece.has_steps and not piece.run.has_curves else None
-    return _recorded_seed(piece), step, piece.benchmark
+    return _get_recorded_seed(piece), step, piece.benchmark
 
 
-def _recorded_seed(piece: Piece) -> int | None:
-    text = piece.seed or _setting(piece.run, SEEDS)
-    return _seed_in(text) if text else None
+def _get_recorded_seed(piece: RunPiece) -> int | None:
+    text = piece.seed or _find_setting(piece.run, SEED_COLUMNS)
+    return _parse_seed(text) if text else None
 
 
-def _seed_in(text: str) -> int | None:
+def _parse_seed(text: str) -> int | None:
     match = re.fullmatch(r"\s*[^\d\s-]*[-_= ]?(\d{1,18})(?:\.0+)?\s*", text)
     return None if match is None else int(match[1])
 
 
-def _setting(run: LoggedRun, names: Iterable[str]) -> str:
+def _find_setting(run: LoggedRun, names: Iterable[str]) -> str:
     """The first of these settings or tags that the run has with one value, also below a prefix; "" if there is none."""
     for name, settings in product(names, (run.settings, run.tags)):
         values = {value for key, value in settings.items() if key.lower() == name}
@@ -254,11 +278,13 @@ def _setting(run: LoggedRun, names: Iterable[str]) -> str:
     return ""
 
 
-def _user_setting(family: Family, named_pieces: Sequence[_Named], name: str, option: str) -> list[str]:
+def _resolve_option_values(
+    family: FileFamily, named_pieces: Sequence[_NamedPiece], name: str, option: str
+) -> list[str]:
     """The setting that the user named, for each run; nothing if no run has it."""
     runs = [entry.piece.run for entry in named_pieces]
     alias = "model.path" if name.lower() in ("model", "model_name") else name.lower()
-    values = [run.settings.get(name) or run.tags.get(name) or _setting(run, (name.lower(), alias)) for run in runs]
+    values = [run.settings.get(name) or run.tags.get(name) or _find_setting(run, (name.lower(), alias)) for run in runs]
     if not any(values):
         return []
     family.used_options.add(f"{option} {name}")
@@ -269,48 +295,58 @@ def _user_setting(family: Family, named_pieces: Sequence[_Named], name: str, opt
     return values
 
 
-def _variants(family: Family, named_pieces: Sequence[_Named], options: ReadOptions) -> list[str]:
+def _infer_variants(family: FileFamily, named_pieces: Sequence[_NamedPiece], options: ReadOptions) -> list[str]:
     """The variant of each piece, from the first source with different values: option, column, name or setting."""
-    if options.variant is not None and (user_variants := _user_variants(family, named_pieces, options.variant)):
+    if options.variant is not None and (
+        user_variants := _resolve_variant_option(family, named_pieces, options.variant)
+    ):
         return user_variants
     names = [entry.inner.text or entry.path.text for entry in named_pieces]
     if "--pattern" in family.used_options and "{variant}" in str(options.pattern):
         return names
     from_column = [
-        entry.inner.text if _is_name(entry.piece) else entry.piece.variant or _setting(entry.piece.run, VARIANTS[:1])
+        entry.inner.text
+        if _variant_is_run_name(entry.piece)
+        else entry.piece.variant or _find_setting(entry.piece.run, VARIANT_COLUMNS[:1])
         for entry in named_pieces
     ]
-    from_settings = _varying_settings(named_pieces, (*VARIANTS[1:], "group"))
-    if not all(from_column) and (setting := _naming_setting(named_pieces, names, from_settings)):
-        family.notes.append(Note(f"variants are the values of {setting}", "For the runs' names", AS_WRITTEN))
+    from_settings = _select_varying_settings(named_pieces, (*VARIANT_COLUMNS[1:], "group"))
+    if not all(from_column) and (setting := _find_variant_setting(named_pieces, names, from_settings)):
+        family.notes.append(
+            ImportNote(f"variants are the values of {setting}", "For the runs' names", KEEP_NAMES_OPTION)
+        )
         return from_settings[setting]
-    from_run_names = _varying_settings(named_pieces, (*RUNS, "model.path")) if len(set(names)) == 1 else {}
+    from_run_names = (
+        _select_varying_settings(named_pieces, (*RUN_NAME_COLUMNS, "model.path")) if len(set(names)) == 1 else {}
+    )
     from_column = [value or name for value, name in zip(from_column, names, strict=True)]
     choices = [from_column, names, *from_settings.values(), *from_run_names.values()]
     return next((variants for variants in choices if len(set(variants)) > 1), from_column)
 
 
-def _user_variants(family: Family, named_pieces: Sequence[_Named], name: str) -> list[str]:
+def _resolve_variant_option(family: FileFamily, named_pieces: Sequence[_NamedPiece], name: str) -> list[str]:
     """The values of the column or setting that `--variant` names; nothing if no run has it."""
     pieces = [entry.piece for entry in named_pieces]
-    column = "name" if name == COLUMNS else name.lower()
-    if all(piece.variant is not None for piece in pieces) and any(_setting(piece.run, [column]) for piece in pieces):
+    column = "name" if name == RUN_PER_COLUMN else name.lower()
+    if all(piece.variant is not None for piece in pieces) and any(
+        _find_setting(piece.run, [column]) for piece in pieces
+    ):
         family.used_options.add(f"--variant {name}")
         return [str(piece.variant) for piece in pieces]
-    return _user_setting(family, named_pieces, name, "--variant")
+    return _resolve_option_values(family, named_pieces, name, "--variant")
 
 
-def _varying_settings(named_pieces: Sequence[_Named], keys: Iterable[str]) -> dict[str, list[str]]:
+def _select_varying_settings(named_pieces: Sequence[_NamedPiece], keys: Iterable[str]) -> dict[str, list[str]]:
     """The value for each run, of those settings that all runs have and that differ."""
-    settings = {key: [_setting(entry.piece.run, (key,)) for entry in named_pieces] for key in keys}
+    settings = {key: [_find_setting(entry.piece.run, (key,)) for entry in named_pieces] for key in keys}
     return {key: values for key, values in settings.items() if all(values) and len(set(values)) > 1}
 
 
-def _naming_setting(
-    named_pieces: Sequence[_Named], names: Sequence[str], settings: Mapping[str, Sequence[str]]
+def _find_variant_setting(
+    named_pieces: Sequence[_NamedPiece], names: Sequence[str], settings: Mapping[str, Sequence[str]]
 ) -> str | None:
     """The setting that names the variants if every run has a different name, such as those that W&B invents."""
-    seeds = [_recorded_seed(entry.piece) for entry in named_pieces]
+    seeds = [_get_recorded_seed(entry.piece) for entry in named_pieces]
     in_names = [{entry.inner.seed, entry.path.seed} for entry in named_pieces]
     if None in seeds or any(in_name - {None, seed} for in_name, seed in zip(in_names, seeds, strict=True)):
         return None
@@ -321,18 +357,20 @@ def _naming_setting(
     return next(fitting, None) if len(set(names)) == count else None
 
 
-def _seeds(family: Family, named_pieces: Sequence[_Named], options: ReadOptions) -> list[int | None]:
+def _infer_seeds(family: FileFamily, named_pieces: Sequence[_NamedPiece], options: ReadOptions) -> list[int | None]:
     pieces = [entry.piece for entry in named_pieces]
     texts = [piece.seed or "" for piece in pieces]
     if options.seed is not None:
         if any(texts):
             family.used_options.add(f"--seed {options.seed}")
         else:
-            texts = _user_setting(family, named_pieces, options.seed, "--seed") or texts
+            texts = _resolve_option_values(family, named_pieces, options.seed, "--seed") or texts
     for piece, text in zip(pieces, texts, strict=True):
-        if text and _seed_in(text) is None:
+        if text and _parse_seed(text) is None:
             raise ConfigError(f"{piece.run.source}: the seed {text!r} must be a whole number")
-    seeds = [_seed_in(text) if text else _recorded_seed(piece) for piece, text in zip(pieces, texts, strict=True)]
+    seeds = [
+        _parse_seed(text) if text else _get_recorded_seed(piece) for piece, text in zip(pieces, texts, strict=True)
+    ]
     are_different = len(set(seeds) - {None}) > 1 and "--pattern" not in family.used_options
     if are_different or f"--seed {options.seed}" in family.used_options:
         return seeds
@@ -346,11 +384,11 @@ def _seeds(family: Family, named_pieces: Sequence[_Named], options: ReadOptions)
 # Finds repeated runs of one variant among runs without seeds.
 
 
-_ID = re.compile(REPEAT_MARK + r"\d+|(?=.*[a-f])(?=.*\d)[\da-f][\da-f-]{7,}", re.IGNORECASE)
-Run = tuple[str, str, int]  # label, source, and the position among the runs that have both in common
+_ID = re.compile(REPEAT_PREFIX + r"\d+|(?=.*[a-f])(?=.*\d)[\da-f][\da-f-]{7,}", re.IGNORECASE)
+RepeatId = tuple[str, str, int]  # label, source, and the position among the runs that have both in common
 
 
-def _number_repeats(family: Family, paths: Sequence[str]) -> None:
+def _number_repeats(family: FileFamily, paths: Sequence[str]) -> None:
     """Numbers the runs of a variant that have the same settings, and differ in nothing but a start time or an id.
 
     Results on problems are no repeats, because they may be evaluations of one model. Other results without curves may
@@ -358,16 +396,18 @@ def _number_repeats(family: Family, paths: Sequence[str]) -> None:
 
     paths: of the file of each piece.
     """
-    by_variant = lists_by_key(
+    by_variant = group_into_lists(
         ((entry.variant, *entry.axes.items()), index) for index, entry in enumerate(family.placed)
     )
     same_path_groups = [
-        indices for indices in by_variant.values() if len({_without_ids(paths[index]) for index in indices}) == 1
+        indices
+        for indices in by_variant.values()
+        if len({_list_words_without_ids(paths[index]) for index in indices}) == 1
     ]
     repeats = [
         (indices, runs)
         for indices in same_path_groups
-        if (runs := _repeats([family.placed[index] for index in indices]))
+        if (runs := _identify_repeats([family.placed[index] for index in indices]))
     ]
     pieces = [family.placed[index].piece for indices, _ in repeats for index in indices]
     are_runs = any(piece.run.has_curves or piece.variant is not None for piece in pieces)
@@ -378,24 +418,24 @@ def _number_repeats(family: Family, paths: Sequence[str]) -> None:
         for index, run in zip(indices, runs, strict=True):
             family.placed[index] = replace(family.placed[index], seed=numbers[run], is_numbered=True)
         family.in_order.add(family.placed[indices[0]].variant)
-    family.notes.append(Note("runs of one name without seeds count as repeats", "For the newest", ("--newest",)))
+    family.notes.append(ImportNote("runs of one name without seeds count as repeats", "For the newest", ("--newest",)))
 
 
-def _repeats(pieces: Sequence[Placed]) -> list[Run]:
+def _identify_repeats(pieces: Sequence[LabelledPiece]) -> list[RepeatId]:
     """The run of each piece; nothing unless they are several repeats."""
     if any(entry.seed is not None or entry.piece.problems or not entry.run.metrics for entry in pieces):
         return []
-    slots = lists_by_key((slot(entry), entry) for entry in pieces)
+    slots = group_into_lists((get_collision_key(entry), entry) for entry in pieces)
     runs, seen = [], defaultdict[object, int](int)
     for entry in pieces:
         run = entry.label, entry.run.source
-        runs.append((*run, seen[run, slot(entry)]))
-        seen[run, slot(entry)] += 1
+        runs.append((*run, seen[run, get_collision_key(entry)]))
+        seen[run, get_collision_key(entry)] += 1
     count = len(set(runs))
     return runs if count > 1 and all(len(same) == count and _are_repeats(same) for same in slots.values()) else []
 
 
-def _are_repeats(pieces: Sequence[Placed]) -> bool:
+def _are_repeats(pieces: Sequence[LabelledPiece]) -> bool:
     """Whether these are independent runs, and not copies of a log, resumed runs or failed attempts."""
     runs = [entry.run for entry in pieces]
     lengths = sorted(run.last_step for run in runs)
@@ -410,40 +450,42 @@ def _are_repeats(pieces: Sequence[Placed]) -> bool:
         | {("model", entry.run.settings.get("model.path", ""))}
         for entry in pieces
     }
-    is_alike = len(settings) == 1 and len({_without_ids(entry.label) for entry in pieces}) == 1
-    return is_alike and all(differ(first.metrics, second.metrics) for first, second in combinations(runs, 2))
+    is_alike = len(settings) == 1 and len({_list_words_without_ids(entry.label) for entry in pieces}) == 1
+    return is_alike and all(metrics_conflict(first.metrics, second.metrics) for first, second in combinations(runs, 2))
 
 
-def _without_ids(label: str) -> tuple[str, ...]:
-    parts = [part for part in STAMP.sub("", label).split("/") if not _ID.fullmatch(part)]
-    return tuple(word for part in parts for word in words_of(part) if word not in GENERIC | SPLITS)
+def _list_words_without_ids(label: str) -> tuple[str, ...]:
+    parts = [part for part in TIMESTAMP.sub("", label).split("/") if not _ID.fullmatch(part)]
+    return tuple(word for part in parts for word in split_words(part) if word not in GENERIC_WORDS | SPLIT_WORDS)
 
 
 # --- problems ---------------------------------------------------------------------------------------------------------
 # Uses the problems of evaluation files: joins shards such as ``shard_0.jsonl``, and finds benchmarks.
 
 
-SHARD = re.compile(r"[-_.]?" + START + r"(?:shard|part|chunk|gpu|worker)[-_]?\d+(?:[-_]?of[-_]?\d+)?" + END, re.I)
+SHARD_SUFFIX = re.compile(
+    r"[-_.]?" + WORD_START + r"(?:shard|part|chunk|gpu|worker)[-_]?\d+(?:[-_]?of[-_]?\d+)?" + WORD_END, re.I
+)
 
 
-def _without_shards(parts: Sequence[Part], notes: list[Note]) -> list[Part]:
+def _merge_shard_parts(parts: Sequence[FilePart], notes: list[ImportNote]) -> list[FilePart]:
     """One part for all shards of an evaluation. Each shard counts with its number of problems."""
-    groups: dict[object, list[Part]] = defaultdict(list)
+    groups: dict[object, list[FilePart]] = defaultdict(list)
     for part in parts:
         is_plain = len(part.pieces) == 1 and part.pieces[0].problems and not part.pieces[0].run.has_curves
-        groups[_unsharded_path(part.named_by) if is_plain and part.named_by else id(part)].append(part)
+        groups[_strip_shard_suffix(part.named_by) if is_plain and part.named_by else id(part)].append(part)
     joined = []
     for path, shards in groups.items():
         if isinstance(path, Path) and len({part.named_by for part in shards}) == len(shards) > 1:
-            piece = _joined_shards([part.pieces[0] for part in shards])
+            piece = _merge_shard_pieces([part.pieces[0] for part in shards])
             joined.append(replace(shards[0], named_by=path, pieces=[piece]))
-            notes.append(Note("numbered shards of an evaluation count as one"))
+            notes.append(ImportNote("numbered shards of an evaluation count as one"))
         else:
             joined += shards
     return joined
 
 
-def _with_benchmarks(parts: Sequence[Part]) -> list[Part]:
+def _infer_benchmarks_by_problems(parts: Sequence[FilePart]) -> list[FilePart]:
     """Finds benchmarks by their problems: files with the same problems belong to one.
 
     Its name is the start or end that their names share: ``hard`` for ``grpo_hard`` and ``raft_hard``.
@@ -456,10 +498,10 @@ def _with_benchmarks(parts: Sequence[Part]) -> list[Part]:
         name = piece.run.name or (part.named_by.with_suffix("") if part.named_by else "")
         groups[piece.problems].append(re.split(r"(?<=[-_/])", f"{name}_"))
     for direction in (1, -1):  # the names are read from their start, then from their end
-        num_shared = shared_length(name[::direction] for names in groups.values() for name in names)
+        num_shared = common_prefix_length(name[::direction] for names in groups.values() for name in names)
         titles = {}
         for problems, names in groups.items():
-            words = names[0][::direction][num_shared : shared_length(name[::direction] for name in names)]
+            words = names[0][::direction][num_shared : common_prefix_length(name[::direction] for name in names)]
             titles[problems] = "".join(words[::direction]).strip("-_/")
         are_titles = all(titles.values()) and len(set(titles.values())) == len(groups) > 1
         if are_titles and min(map(len, groups.values())) > 1:
@@ -470,12 +512,12 @@ def _with_benchmarks(parts: Sequence[Part]) -> list[Part]:
     return list(parts)
 
 
-def _unsharded_path(path: Path) -> Path:
-    name = SHARD.sub("", path.stem)
+def _strip_shard_suffix(path: Path) -> Path:
+    name = SHARD_SUFFIX.sub("", path.stem)
     return path if name == path.stem else path.parent / f"{name or 'results'}{path.suffix}"
 
 
-def _joined_shards(pieces: Sequence[Piece]) -> Piece:
+def _merge_shard_pieces(pieces: Sequence[RunPiece]) -> RunPiece:
     metrics, scores = {}, {}
     for key in dict.fromkeys(key for piece in pieces for key in piece.run.metrics):
         with_key = [piece for piece in pieces if key in piece.run.metrics]
@@ -483,6 +525,6 @@ def _joined_shards(pieces: Sequence[Piece]) -> Piece:
         weights = [len(piece.problems) for piece in with_key]
         metrics[key] = with_key[0].run.metrics[key][0], np.array([np.average(values, weights=weights)])
         shards = [shard for piece in with_key for shard in piece.scores.get(key, {}).values()]
-        scores[key] = dict.fromkeys(with_key[0].scores.get(key, {}), of_shards(shards)) if shards else {}
+        scores[key] = dict.fromkeys(with_key[0].scores.get(key, {}), merge_shard_scores(shards)) if shards else {}
     problems = frozenset(problem for piece in pieces for problem in piece.problems)
     return replace(pieces[0], run=replace(pieces[0].run, metrics=metrics), problems=problems, scores=scores)

@@ -10,93 +10,104 @@ from typing import Any
 import numpy as np
 import pandas as pd
 
-from minrl.analysis.imports import VITAL, LoggedRun, Series, has_several_per_step, ordered
-from minrl.analysis.imports.detection.columns import Frame
-from minrl.analysis.imports.detection.dimensions import Roles, conflicts, count
-from minrl.analysis.imports.detection.layouts import long_form
+from minrl.analysis.imports import DIVERGENCE_METRIC, LoggedRun, StepSeries, has_several_per_step, sort_and_deduplicate
+from minrl.analysis.imports.detection.columns import SourceFrame
+from minrl.analysis.imports.detection.dimensions import ColumnRoles, count_conflicting_rows, count_groups
+from minrl.analysis.imports.detection.layouts import melt_to_long_form
 from minrl.analysis.imports.detection.roles import (
     ATTEMPT,
-    COLUMNS,
-    NOT_LOGGED,
-    NUMBERED,
+    BOOKKEEPING_COLUMNS,
+    INDEX_COLUMNS,
+    RUN_PER_COLUMN,
     describe_unread_steps,
-    is_of_training,
-    roles_of,
+    infer_column_roles,
+    is_training_log,
 )
-from minrl.analysis.imports.formats.settings import LONGEST
-from minrl.analysis.imports.formats.sheet import Sheet, Skip, shown
-from minrl.analysis.imports.groups import Mask, positions_in_group, rows_by
-from minrl.analysis.imports.options import ROW, ReadOptions
-from minrl.analysis.imports.pieces import NO_STEP, Edits, Part, Piece, ReadingDoubt, Repair
-from minrl.analysis.imports.scores import ByStep, Ids, Scores, is_problem_text
-from minrl.analysis.imports.words import HELD_OUT, has_word, is_accuracy, is_result, is_status, names_measure
-from minrl.analysis.runs.problems import position_ids, text_id
+from minrl.analysis.imports.formats.settings import MAX_SETTING_CHARS
+from minrl.analysis.imports.formats.sheet import Sheet, SkipReason, format_relative_path
+from minrl.analysis.imports.groups import Mask, positions_in_group, split_indices_by_group
+from minrl.analysis.imports.options import ROW_NUMBER, ReadOptions
+from minrl.analysis.imports.pieces import PLACEHOLDER_STEP, FilePart, ImportDoubt, RunPiece, StepRepair, TableEdits
+from minrl.analysis.imports.scores import LoggedProblemScores, ProblemIds, ScoresByStep, is_problem_text
+from minrl.analysis.imports.words import (
+    HELD_OUT_WORDS,
+    has_word,
+    is_accuracy_metric,
+    is_metric_name,
+    is_result_metric,
+    is_status_column,
+)
+from minrl.analysis.runs.problems import hash_prompt_to_id, make_positional_ids
 from minrl.analysis.runs.stores.points import Floats, Ints
 from minrl.core.errors import ConfigError
 from minrl.core.tables import name_key
 from minrl.core.values import few
 
-_REPEATED = (
-    f"rows of one variant count as repeats without seeds; if they follow each other in training, add `--step {ROW}`"
-)
-_MEANS = ("mean", "average", "avg", "avg.", "macro_average", "macro_avg")
-_TOTALS = (*_MEANS, "overall", "total", "grand_total", "sum", "median", "std")
-_MANY = 10  # rows of one variant: fewer may be repeats as well as steps
+_REPEATS_NOTE = f"rows of one variant count as repeats without seeds; if they follow each other in training, add `--step {ROW_NUMBER}`"
+_MEAN_LABELS = ("mean", "average", "avg", "avg.", "macro_average", "macro_avg")
+_SUMMARY_LABELS = (*_MEAN_LABELS, "overall", "total", "grand_total", "sum", "median", "std")
+_MIN_ROWS_AS_STEPS = 10  # rows of one variant: fewer may be repeats as well as steps
 
 
 class NoNumbersError(ConfigError):
     """A file can be read, but has nothing to compare."""
 
 
-def part_of(sheet: Sheet, kind: str, options: ReadOptions) -> Part:
+def parse_sheet(sheet: Sheet, kind: str, options: ReadOptions) -> FilePart:
     """The pieces in a sheet, with notes on how it was read.
 
     Raises `ConfigError` if it has no metric, or if it is unclear to which run a row belongs.
     """
     rows = sheet.rows
-    table = rows if isinstance(rows, pd.DataFrame) else _frame(rows)
+    table = rows if isinstance(rows, pd.DataFrame) else _rows_to_frame(rows)
     if table.empty:
-        raise NoNumbersError(f"{shown(sheet.file)} has no rows with values")
-    edits = Edits()
-    frame = Frame(_without_headers(table, edits), shown(sheet.file))
+        raise NoNumbersError(f"{format_relative_path(sheet.file)} has no rows with values")
+    edits = TableEdits()
+    frame = SourceFrame(_drop_repeated_headers(table, edits), format_relative_path(sheet.file))
     if not (options.variant and frame.find_column((options.variant,))):
-        frame, edits.moved = long_form(frame, by_columns=options.variant == COLUMNS)
+        frame, edits.moved = melt_to_long_form(frame, by_columns=options.variant == RUN_PER_COLUMN)
     if ATTEMPT in (options.variant, options.seed) and frame.find_column((ATTEMPT,)) is None:
-        frame = _with_attempts(frame, roles_of(frame, options, sheet.is_log))
+        frame = _add_attempt_column(frame, infer_column_roles(frame, options, sheet.is_log))
         _record_attempts(frame, options, edits)
-    roles = roles_of(frame, replace(options, variant="name") if options.variant == COLUMNS else options, sheet.is_log)
+    roles = infer_column_roles(
+        frame, replace(options, variant="name") if options.variant == RUN_PER_COLUMN else options, sheet.is_log
+    )
     if not roles.metrics:
         raise NoNumbersError(
-            f"{shown(sheet.file)} has no column of numbers that could be a metric; it has {frame.format_column_names()}"
+            f"{format_relative_path(sheet.file)} has no column of numbers that could be a metric; it has {frame.format_column_names()}"
         )
     roles.edits = edits
-    _record_spellings(frame, roles)
-    frame = _without_summaries(frame, roles)
-    frame = _with_counted_rows(frame, roles, options, is_plain=kind != "markdown" and not sheet.is_counted)
-    _count_through_epochs(frame, roles)
+    _record_value_renames(frame, roles)
+    frame = _drop_summary_rows(frame, roles)
+    frame = _number_ambiguous_rows(frame, roles, options, is_plain=kind != "markdown" and not sheet.is_counted)
+    _accumulate_steps_over_epochs(frame, roles)
     if frame.left_out:
         roles.notes.append(f"left out columns that belong to no single run: {few(frame.left_out, 6)}")
-    pieces = list(_Splitter(sheet, frame, roles).iter_pieces())
+    pieces = list(_RunPieceSplitter(sheet, frame, roles).iter_pieces())
     notes = list(sheet.notes) if roles.step else []
     notes += roles.notes
     if sheet.is_counted:
-        notes.append(Repair.COUNTED)
+        notes.append(StepRepair.COUNTED)
     notes = list(dict.fromkeys(notes))
-    part = Part(kind, pieces, sheet.file, sheet.named_by or sheet.file, sheet.part, notes, roles.step)
+    part = FilePart(kind, pieces, sheet.file, sheet.named_by or sheet.file, sheet.part, notes, roles.step)
     columns = {role: name for role, name in vars(roles).items() if isinstance(name, str)}
     return replace(
-        part, columns=columns, doubts=list(map(ReadingDoubt, roles.doubts)), edits=edits, warnings=_copies(frame, roles)
+        part,
+        columns=columns,
+        doubts=list(map(ImportDoubt, roles.doubts)),
+        edits=edits,
+        warnings=_check_duplicate_problems(frame, roles),
     )
 
 
-def _copies(frame: Frame, roles: Roles) -> list[str]:
+def _check_duplicate_problems(frame: SourceFrame, roles: ColumnRoles) -> list[str]:
     """A warning if several ids have the same text. They may still differ, for example in an image."""
-    text = frame.find_column(_TEXTS) if roles.problem else None
+    text = frame.find_column(_PROMPT_COLUMNS) if roles.problem else None
     if text is None or text == roles.problem or not any(map(is_problem_text, frame.list_unique_values(text))):
         return []
-    num_texts = count(frame.group_rows_by((roles.benchmark, text)))
-    num_ids = count(frame.group_rows_by((roles.benchmark, text, roles.problem)))
-    if not 1 < num_texts < min(num_ids, count(frame.group_rows_by((roles.benchmark, roles.problem)))):
+    num_texts = count_groups(frame.group_rows_by((roles.benchmark, text)))
+    num_ids = count_groups(frame.group_rows_by((roles.benchmark, text, roles.problem)))
+    if not 1 < num_texts < min(num_ids, count_groups(frame.group_rows_by((roles.benchmark, roles.problem)))):
         return []
     return [
         f"{num_ids} problems have only {num_texts} different texts. If these are copies, intervals over problems are "
@@ -104,7 +115,7 @@ def _copies(frame: Frame, roles: Roles) -> list[str]:
     ]
 
 
-def _record_spellings(frame: Frame, roles: Roles) -> None:
+def _record_value_renames(frame: SourceFrame, roles: ColumnRoles) -> None:
     """Records the numbers for steps such as ``final``, and for results such as ``yes`` or ``40/100``."""
 
     def by_text(name: str, values: Floats) -> dict[str, str]:
@@ -120,13 +131,13 @@ def _record_spellings(frame: Frame, roles: Roles) -> None:
         roles.edits.add("rename", "step", by_text(roles.step, np.nan_to_num(roles.steps, nan=after_last)))
     for name in frame.in_words:
         roles.edits.add("rename", name, by_text(name, frame.coerce_to_floats(name)))
-    for name in filter(is_result, roles.metrics):  # cells such as ``OOM`` give no value
+    for name in filter(is_result_metric, roles.metrics):  # cells such as ``OOM`` give no value
         if frame.parse_numbers(name) is None or np.isinf(frame.coerce_to_floats(name)).any():
             numbers = by_text(name, np.where(np.isfinite(frame.coerce_to_floats(name)), 0, np.nan))
             roles.edits.add("rename", name, {text: number for text, number in numbers.items() if number == "nan"})
 
 
-def _frame(rows: Sequence[Mapping[str, Any]]) -> pd.DataFrame:
+def _rows_to_frame(rows: Sequence[Mapping[str, Any]]) -> pd.DataFrame:
     """The rows as a data frame. Rows with the same keys and only numbers take a faster way."""
     index, names = range(1, len(rows) + 1), list(rows[0]) if rows else []
     if names and set(map(type, rows[0].values())) <= {int, float} and all(list(row) == names for row in rows):
@@ -139,7 +150,7 @@ def _frame(rows: Sequence[Mapping[str, Any]]) -> pd.DataFrame:
     return pd.DataFrame(list(rows), index=index)
 
 
-def _with_attempts(frame: Frame, roles: Roles) -> Frame:
+def _add_attempt_column(frame: SourceFrame, roles: ColumnRoles) -> SourceFrame:
     """Adds a column that numbers the runs which were written to one file, one after the other."""
     if roles.steps is None:
         return frame
@@ -149,16 +160,16 @@ def _with_attempts(frame: Frame, roles: Roles) -> Frame:
     return frame.with_table(frame.table.assign(**{ATTEMPT: [f"run{number}" for number in numbers]}))
 
 
-def _record_attempts(frame: Frame, options: ReadOptions, edits: Edits) -> None:
+def _record_attempts(frame: SourceFrame, options: ReadOptions, edits: TableEdits) -> None:
     """Records the study file keys that number the rows of each step, since it has no column of attempts."""
     if options.variant != ATTEMPT:
-        edits.keys["repeat"] = ROW
+        edits.keys["repeat"] = ROW_NUMBER
     elif ATTEMPT in frame.names:
-        edits.keys["variant"] = ROW
+        edits.keys["variant"] = ROW_NUMBER
         edits.add("rename", "variant", {name.removeprefix("run"): name for name in frame.list_unique_values(ATTEMPT)})
 
 
-def _without_headers(table: pd.DataFrame, edits: Edits) -> pd.DataFrame:
+def _drop_repeated_headers(table: pd.DataFrame, edits: TableEdits) -> pd.DataFrame:
     """Leaves out copies of the header, which a script writes again when it resumes."""
     if len(table.columns) < 2 or pd.api.types.is_numeric_dtype(table.iloc[:, 0]):
         return table
@@ -169,11 +180,11 @@ def _without_headers(table: pd.DataFrame, edits: Edits) -> pd.DataFrame:
     return table[~is_header.to_numpy(dtype=bool, na_value=False)]
 
 
-def _without_summaries(frame: Frame, roles: Roles) -> Frame:
+def _drop_summary_rows(frame: SourceFrame, roles: ColumnRoles) -> SourceFrame:
     """Leaves out rows such as "Average". Raises `ConfigError` for a row with numbers and without a variant."""
     is_used, name_column = np.ones(len(frame), np.bool_), roles.variant or roles.run
     for name in filter(None, (name_column, roles.seed, roles.benchmark)):
-        if totals := _totals(frame, roles, name):
+        if totals := _find_summary_codes(frame, roles, name):
             is_used &= ~np.isin(frame.get_text_column(name).codes, totals)
             roles.notes.append(
                 f"left out rows that sum up others: {name} {frame.list_unique_values(name)[totals[0]]!r}"
@@ -194,17 +205,17 @@ def _without_summaries(frame: Frame, roles: Roles) -> Frame:
     return frame.with_table(frame.table[is_used])
 
 
-def _totals(frame: Frame, roles: Roles, name: str) -> list[int]:
+def _find_summary_codes(frame: SourceFrame, roles: ColumnRoles, name: str) -> list[int]:
     """The codes of those values of a column that sum up its other values."""
     codes, texts = frame.get_text_column(name)
-    totals = [code for code, text in enumerate(texts) if name_key(text).partition("_±")[0] in _TOTALS]
+    totals = [code for code, text in enumerate(texts) if name_key(text).partition("_±")[0] in _SUMMARY_LABELS]
     totals = [code for code in totals if name == roles.benchmark or name_key(texts[code]) != "overall"]
     if name in (roles.variant, roles.run):
-        totals = [code for code in totals if _sums_up(frame, roles, codes == code, ~np.isin(codes, totals))]
+        totals = [code for code in totals if _are_summary_rows(frame, roles, codes == code, ~np.isin(codes, totals))]
     return totals if len(totals) < len(texts) else []
 
 
-def _sums_up(frame: Frame, roles: Roles, rows: Mask, others: Mask) -> bool:
+def _are_summary_rows(frame: SourceFrame, roles: ColumnRoles, rows: Mask, others: Mask) -> bool:
     """Whether rows with a name such as "mean" are no variant: they have no seed, or are a statistic of the rest."""
     if roles.seed is not None and (frame.get_text_column(roles.seed).codes[rows] < 0).all():
         return True
@@ -220,46 +231,52 @@ def _sums_up(frame: Frame, roles: Roles, rows: Mask, others: Mask) -> bool:
     return False
 
 
-def _with_counted_rows(frame: Frame, roles: Roles, options: ReadOptions, is_plain: bool) -> Frame:
+def _number_ambiguous_rows(frame: SourceFrame, roles: ColumnRoles, options: ReadOptions, is_plain: bool) -> SourceFrame:
     """Numbers the rows of each run if nothing else tells them apart: as steps, or as repeats.
 
     is_plain: a script wrote the table. In Markdown, a repeated name may be another experiment, so it is no repeat.
     """
-    as_seeds = options.seed == ROW and roles.seed is None
-    if not as_seeds and (roles.steps is not None or roles.has_problems or not conflicts(frame, roles)):
+    as_seeds = options.seed == ROW_NUMBER and roles.seed is None
+    if not as_seeds and (roles.steps is not None or roles.has_problems or not count_conflicting_rows(frame, roles)):
         return frame
     runs = frame.group_rows_by(
         (*roles.identity, roles.key), None if roles.steps is None else pd.factorize(roles.steps)[0] + 1
     )
     position = positions_in_group(runs)
-    if options.step != ROW and not (options.newest or as_seeds) and (problem := describe_unread_steps(frame, roles)):
-        raise ConfigError(f"{problem}, or add `--step {ROW}`")
-    may_repeat = is_plain and not options.newest and options.step != ROW
-    if not as_seeds and may_repeat and _are_repeats(frame, roles, position):
+    if (
+        options.step != ROW_NUMBER
+        and not (options.newest or as_seeds)
+        and (problem := describe_unread_steps(frame, roles))
+    ):
+        raise ConfigError(f"{problem}, or add `--step {ROW_NUMBER}`")
+    may_repeat = is_plain and not options.newest and options.step != ROW_NUMBER
+    if not as_seeds and may_repeat and _rows_are_repeated_runs(frame, roles, position):
         as_seeds = True
-        roles.notes.append(_REPEATED)
+        roles.notes.append(_REPEATS_NOTE)
     if as_seeds:
-        roles.seed, roles.is_numbered = ROW, True
-        return frame.with_table(frame.table.assign(**{ROW: position}))
+        roles.seed, roles.is_numbered = ROW_NUMBER, True
+        return frame.with_table(frame.table.assign(**{ROW_NUMBER: position}))
     if options.newest:
         roles.notes.append("of several rows for one run, the last one counts")
         roles.edits.keys["repeats"] = "last"
         return frame.with_table(frame.table[~pd.Series(runs).duplicated(keep="last").to_numpy()])
-    if options.step != ROW and (name_column := roles.run or roles.variant):
+    if options.step != ROW_NUMBER and (name_column := roles.run or roles.variant):
         if not roles.seed and (position > 0).mean() < 0.2:
-            return _with_numbered_names(frame, roles, name_column, position)
-        if position.max() + 1 < _MANY:
-            raise _ambiguous_rows(frame, roles, position)
-    if options.step != ROW and count(frame.group_rows_by((roles.variant, roles.seed, roles.run))) > 1:
+            return _number_duplicate_names(frame, roles, name_column, position)
+        if position.max() + 1 < _MIN_ROWS_AS_STEPS:
+            raise _make_ambiguous_rows_error(frame, roles, position)
+    if options.step != ROW_NUMBER and count_groups(frame.group_rows_by((roles.variant, roles.seed, roles.run))) > 1:
         # Only in the log of a single run does the order of the rows mean time.
         rows = position.max() + 1
-        roles.doubts.append(f"{frame.source} has {rows} rows for a run, and no steps. Are they steps (--step {ROW})?")
+        roles.doubts.append(
+            f"{frame.source} has {rows} rows for a run, and no steps. Are they steps (--step {ROW_NUMBER})?"
+        )
     roles.steps = np.asarray(position + 1, np.float64)
-    roles.notes.append(Repair.COUNTED)
+    roles.notes.append(StepRepair.COUNTED)
     return frame
 
 
-def _with_numbered_names(frame: Frame, roles: Roles, name_column: str, position: Ints) -> Frame:
+def _number_duplicate_names(frame: SourceFrame, roles: ColumnRoles, name_column: str, position: Ints) -> SourceFrame:
     roles.notes.append(f"a {name_column} that comes again counts as another variant, with a number")
     duplicate = frame.table[name_column].iloc[int(position.argmax())]
     roles.doubts.append(f"{frame.source} has several rows for the {name_column} {duplicate}. Which one counts?")
@@ -270,37 +287,41 @@ def _with_numbered_names(frame: Frame, roles: Roles, name_column: str, position:
     return frame.with_table(frame.table.assign(**{name_column: names}))
 
 
-def _ambiguous_rows(frame: Frame, roles: Roles, position: Ints) -> ConfigError:
+def _make_ambiguous_rows_error(frame: SourceFrame, roles: ColumnRoles, position: Ints) -> ConfigError:
     cell = ", ".join(f"{name} {frame.table[name].iloc[int(position.argmax())]}" for name in roles.identity)
-    fix = "If the last one counts, add `--newest`" if roles.seed else f"If they are repeated runs, add `--seed {ROW}`"
+    fix = (
+        "If the last one counts, add `--newest`"
+        if roles.seed
+        else f"If they are repeated runs, add `--seed {ROW_NUMBER}`"
+    )
     return ConfigError(
         f"{frame.source} has {position.max() + 1} rows for {cell}, and no column tells them apart. {fix}; if "
-        f"they follow each other in training, add `--step {ROW}`"
+        f"they follow each other in training, add `--step {ROW_NUMBER}`"
     )
 
 
-def _are_repeats(frame: Frame, roles: Roles, position: Ints) -> bool:
+def _rows_are_repeated_runs(frame: SourceFrame, roles: ColumnRoles, position: Ints) -> bool:
     """Whether a few rows of a variant are its runs. A single second row among many variants may be a correction."""
     name_column = roles.variant or roles.run
-    if name_column is None or roles.seed or len(frame.list_unique_values(name_column)) < 2 or is_of_training(frame):
+    if name_column is None or roles.seed or len(frame.list_unique_values(name_column)) < 2 or is_training_log(frame):
         return False
-    return bool(position.max() + 1 < _MANY and (position.max() > 1 or (position > 0).mean() >= 0.2))
+    return bool(position.max() + 1 < _MIN_ROWS_AS_STEPS and (position.max() > 1 or (position > 0).mean() >= 0.2))
 
 
-def _count_through_epochs(frame: Frame, roles: Roles) -> None:
+def _accumulate_steps_over_epochs(frame: SourceFrame, roles: ColumnRoles) -> None:
     """Adds the steps of earlier epochs to a counter that starts again in each."""
     epoch = frame.find_column(("epoch",))
     if roles.steps is None or epoch is None or epoch == roles.step or np.isnan(roles.steps).any() or roles.has_problems:
         return
     if (
         len(frame.list_unique_values(epoch)) > len(frame) / 2
-        or not conflicts(frame, roles)
-        or conflicts(frame, roles, [epoch])
+        or not count_conflicting_rows(frame, roles)
+        or count_conflicting_rows(frame, roles, [epoch])
     ):
         return
     steps = roles.steps.copy()
     epochs = frame.coerce_to_floats(epoch)
-    for rows in rows_by(frame.group_rows_by(roles.identity)):
+    for rows in split_indices_by_group(frame.group_rows_by(roles.identity)):
         if (np.diff(epochs[rows]) < 0).any():  # several passes over the batch of one step
             return
         for index in np.flatnonzero((np.diff(epochs[rows]) > 0) & (np.diff(roles.steps[rows]) < 0)) + 1:
@@ -310,30 +331,32 @@ def _count_through_epochs(frame: Frame, roles: Roles) -> None:
             steps[rows[index:]] += earlier_steps
     roles.steps = steps
     roles.notes.append(f"{roles.step} starts again in each {epoch}, so steps are counted through")
-    roles.edits.keys["step"] = ROW
+    roles.edits.keys["step"] = ROW_NUMBER
 
 
-class _Splitter:
+class _RunPieceSplitter:
     """Makes a piece of the rows of each run, split and benchmark. Rows without a step give a separate one."""
 
-    def __init__(self, sheet: Sheet, frame: Frame, roles: Roles) -> None:
+    def __init__(self, sheet: Sheet, frame: SourceFrame, roles: ColumnRoles) -> None:
         self.sheet, self.frame, self.roles = sheet, frame, roles
         self.values = {name: frame.coerce_to_floats(name) for name in roles.metrics}
         self.problems = _ProblemRows(frame, roles) if roles.has_problems else None
         empty = [name for name, column in self.values.items() if np.isnan(column).all()]
-        empty = [name for name in empty if isinstance(sheet.rows, pd.DataFrame) or names_measure(name)]
-        self.unused: dict[str, str] = dict.fromkeys(empty, Skip.EMPTY)
+        empty = [name for name in empty if isinstance(sheet.rows, pd.DataFrame) or is_metric_name(name)]
+        self.unused: dict[str, str] = dict.fromkeys(empty, SkipReason.EMPTY)
         for name in roles.metrics:
             if frame.parse_numbers(name) is None:
                 self.unused[name] = frame.describe_first_non_number(name).replace(frame.source, sheet.file.name)
         skipped = {roles.step, roles.key, roles.value, roles.problem}
-        self.settings = [name for name in frame.names if name not in skipped and name_key(name) not in NOT_LOGGED]
+        self.settings = [
+            name for name in frame.names if name not in skipped and name_key(name) not in BOOKKEEPING_COLUMNS
+        ]
         self.settings = [name for name in self.settings if name not in self.values]
 
-    def iter_pieces(self) -> Iterator[Piece]:
+    def iter_pieces(self) -> Iterator[RunPiece]:
         frame, roles = self.frame, self.roles
         stepless = np.ones(len(frame), np.bool_) if roles.steps is None else np.isnan(roles.steps)
-        for rows in rows_by(frame.group_rows_by(roles.identity)):
+        for rows in split_indices_by_group(frame.group_rows_by(roles.identity)):
             stepped, final_rows = rows[~stepless[rows]], rows[stepless[rows]]
             curves = self._build_piece(stepped, True) if len(stepped) else None
             if curves is not None and len(final_rows):
@@ -344,28 +367,28 @@ class _Splitter:
             if final is not None and (curves is None or final.run.metrics):
                 yield final
 
-    def _select_final_rows(self, rows: Ints, curves: Piece) -> Ints:
+    def _select_final_rows(self, rows: Ints, curves: RunPiece) -> Ints:
         """Those rows without a step that are the final result of a run that has steps."""
         filled = [rows[~np.isnan(column[rows])] for column in self.values.values()]
         metrics, step = self._list_filled_metrics(rows), self.roles.step
         has_step_name = step is not None and bool(
             (self.frame.get_text_column(step).codes[rows] >= 0).all()
         )  # such as "final"
-        is_new = curves.run.metrics.keys().isdisjoint(filter(is_result, metrics))
-        is_final = max(map(len, filled)) <= 1 and (has_step_name or (is_new and any(map(is_result, metrics))))
+        is_new = curves.run.metrics.keys().isdisjoint(filter(is_result_metric, metrics))
+        is_final = max(map(len, filled)) <= 1 and (has_step_name or (is_new and any(map(is_result_metric, metrics))))
         if self.roles.has_problems or is_final:
             return rows
-        if self.roles.key is not None and not conflicts(self.frame, self.roles):
+        if self.roles.key is not None and not count_conflicting_rows(self.frame, self.roles):
             return rows
         if any(map(len, filled)):
             self.roles.notes.append("left out rows without a step")
         if results := [
-            name for name in metrics if is_result(name) and not self._duplicates_curve_values(name, rows, curves)
+            name for name in metrics if is_result_metric(name) and not self._duplicates_curve_values(name, rows, curves)
         ]:
             self.roles.doubts.append(f"{self.frame.source} has {results[0]} in rows without a step. What are they?")
         return rows[:0]
 
-    def _duplicates_curve_values(self, name: str, rows: Ints, curves: Piece) -> bool:
+    def _duplicates_curve_values(self, name: str, rows: Ints, curves: RunPiece) -> bool:
         """Whether these rows only have values that the curve has, too."""
         values = self.values[name][rows]
         return name in curves.run.metrics and bool(
@@ -375,14 +398,14 @@ class _Splitter:
     def _list_filled_metrics(self, rows: Ints) -> list[str]:
         return [name for name, column in self.values.items() if not np.isnan(column[rows]).all()]
 
-    def _build_piece(self, rows: Ints, has_steps: bool) -> Piece:
+    def _build_piece(self, rows: Ints, has_steps: bool) -> RunPiece:
         roles = self.roles
-        steps = np.full(len(rows), NO_STEP)
+        steps = np.full(len(rows), PLACEHOLDER_STEP)
         if has_steps and roles.steps is not None:
             steps = roles.steps[rows].astype(np.int64)
         rows_by_metric = self._group_rows_by_metric(rows)
         series = self._build_series(rows, steps, rows_by_metric)
-        scores: Mapping[str, ByStep] = {}
+        scores: Mapping[str, ScoresByStep] = {}
         if self.problems is not None:
             series, scores = self.problems.compute_means(
                 series, {name: rows[rows_by_metric.get(name, ...)] for name in series}
@@ -393,7 +416,7 @@ class _Splitter:
             split = "eval" if self.frame.coerce_to_floats(roles.split)[rows[0]] == 1 else "train"
         variant, seed = constants.get(roles.variant or ""), constants.get(roles.seed or "")
         dimensions = {name: constants[name] for name in roles.dimensions if name in constants}
-        piece = Piece(
+        piece = RunPiece(
             self._build_run(series, constants),
             variant,
             seed,
@@ -404,13 +427,13 @@ class _Splitter:
         problems = frozenset[str]() if self.problems is None else self.problems.get_last_step_ids(rows, steps)
         return replace(piece, has_steps=has_steps, problems=problems, scores=scores, is_numbered=roles.is_numbered)
 
-    def _build_run(self, series: Mapping[str, Series], constants: Mapping[str, str]) -> LoggedRun:
+    def _build_run(self, series: Mapping[str, StepSeries], constants: Mapping[str, str]) -> LoggedRun:
         """Builds the run of a piece. `constants` are the columns that have one value in all of its rows."""
-        metrics, repeated = ordered(series, self.sheet.is_log)
+        metrics, repeated = sort_and_deduplicate(series, self.sheet.is_log)
         is_averaged = False
         if repeated:
             self._note_repeated_steps(series)
-            is_averaged = any(_is_averaged(key, *curve, self.sheet.is_log) for key, curve in series.items())
+            is_averaged = any(_has_averaged_duplicates(key, *curve, self.sheet.is_log) for key, curve in series.items())
         name = constants.get(self.roles.run or "", "")
         settings = {**self.sheet.settings, **constants}
         return LoggedRun(name, self.frame.source, settings, metrics, unused=self.unused, is_averaged=is_averaged)
@@ -420,10 +443,10 @@ class _Splitter:
         if self.roles.key is None or self.roles.value is None:
             return {}
         codes, names = self.frame.get_text_column(self.roles.key)
-        coded = [(codes[rows[indices[0]]], indices) for indices in rows_by(codes[rows])]
+        coded = [(codes[rows[indices[0]]], indices) for indices in split_indices_by_group(codes[rows])]
         return {names[code] if code >= 0 else self.roles.value: indices for code, indices in coded}
 
-    def _build_series(self, rows: Ints, steps: Ints, rows_by_metric: Mapping[str, Ints]) -> dict[str, Series]:
+    def _build_series(self, rows: Ints, steps: Ints, rows_by_metric: Mapping[str, Ints]) -> dict[str, StepSeries]:
         if rows_by_metric and self.roles.value is not None:
             return {
                 name: (steps[indices], self.values[self.roles.value][rows[indices]])
@@ -442,42 +465,46 @@ class _Splitter:
     def _mask_rows_with_key(self, name: str, rows: Ints) -> Mask | None:
         """Which rows of a log have this key. NaN in such a row may mean that training has broken down."""
         lines = self.sheet.rows
-        if isinstance(lines, pd.DataFrame) or not self.sheet.is_log or not VITAL.fullmatch(name):
+        if isinstance(lines, pd.DataFrame) or not self.sheet.is_log or not DIVERGENCE_METRIC.fullmatch(name):
             return None
         return np.array([name in lines[number - 1] for number in self.frame.table.index[rows]])
 
-    def _note_repeated_steps(self, series: Mapping[str, Series]) -> None:
+    def _note_repeated_steps(self, series: Mapping[str, StepSeries]) -> None:
         for steps, values in series.values():
             logged = steps[~np.isnan(values)]
             if len(np.unique(logged)) < len(logged):
                 if has_several_per_step(logged):
-                    self.roles.notes.append(Repair.AVERAGED)
+                    self.roles.notes.append(StepRepair.AVERAGED)
                 if (np.diff(logged) < 0).any() or not has_several_per_step(logged):
-                    self.roles.notes.append(Repair.RESTARTED if _starts_again(logged) else Repair.RESUMED)
+                    self.roles.notes.append(
+                        StepRepair.RESTARTED if _step_counter_restarts(logged) else StepRepair.RESUMED
+                    )
 
     def _get_constant_value(self, name: str, rows: Ints) -> str | None:
         """The value of a column if it is the same in all rows of a piece; otherwise None."""
         codes, texts = self.frame.get_text_column(name)
         filled = codes[rows]
         filled = filled[filled >= 0]
-        if is_status(name) and name not in self.roles.used and self.problems is None:
+        if is_status_column(name) and name not in self.roles.used and self.problems is None:
             filled = filled[-1:]  # the last one counts
         is_constant = len(filled) and (filled == filled[0]).all()
-        return texts[filled[0]] if is_constant and len(texts[filled[0]]) <= LONGEST else None
+        return texts[filled[0]] if is_constant and len(texts[filled[0]]) <= MAX_SETTING_CHARS else None
 
 
-def _is_averaged(name: str, steps: Ints, values: Floats, is_log: bool) -> bool:
+def _has_averaged_duplicates(name: str, steps: Ints, values: Floats, is_log: bool) -> bool:
     """Whether a held-out result has different values in consecutive rows of one step, so that their mean counts.
 
     In a log this must happen regularly, because a resume causes it once.
     """
     steps, values = steps[~np.isnan(values)], values[~np.isnan(values)]
-    is_held_out = is_result(name) and (has_word(name, HELD_OUT) or (is_accuracy(name) and not is_log))
+    is_held_out = is_result_metric(name) and (
+        has_word(name, HELD_OUT_WORDS) or (is_accuracy_metric(name) and not is_log)
+    )
     differ = bool(((np.diff(steps) == 0) & (np.diff(values) != 0)).any())
     return is_held_out and differ and (not is_log or has_several_per_step(steps))
 
 
-def _starts_again(steps: Ints) -> bool:
+def _step_counter_restarts(steps: Ints) -> bool:
     return bool(((np.diff(steps) < 0) & (steps[1:] <= steps[0])).any())
 
 
@@ -485,29 +512,29 @@ def _starts_again(steps: Ints) -> bool:
 # Reads tables whose rows are problems or responses: the means over problems, and the result on each.
 
 
-_TEXTS = ("question", "prompt", "input")
-_OTHER_TEXTS = re.compile(r"(\w+_)?(query|question|prompt|problem|instruction|puzzle)(_text|_statement)?")
-_OTHER_IDS = re.compile(r"(challenge|item|case|puzzle|query|data|test|q)_?(id|idx|index)")
-_FEWEST, _MOST_RESPONSES = 6, 256  # different values of such a column, and rows for each
+_PROMPT_COLUMNS = ("question", "prompt", "input")
+_PROMPT_COLUMN_REGEX = re.compile(r"(\w+_)?(query|question|prompt|problem|instruction|puzzle)(_text|_statement)?")
+_ID_COLUMN_REGEX = re.compile(r"(challenge|item|case|puzzle|query|data|test|q)_?(id|idx|index)")
+_MIN_PROBLEMS, _MAX_RESPONSES = 6, 256  # different values of such a column, and rows for each
 
 
 class _ProblemRows:
     """Names a problem by the column `roles.problem`, by another one with texts or ids, or by its position."""
 
-    def __init__(self, frame: Frame, roles: Roles) -> None:
+    def __init__(self, frame: SourceFrame, roles: ColumnRoles) -> None:
         self._frame, self._roles = frame, roles
-        forms = (_OTHER_TEXTS, _OTHER_IDS)
+        forms = (_PROMPT_COLUMN_REGEX, _ID_COLUMN_REGEX)
         others = (name for form in forms for name in frame.names if _can_name_problems(frame, name, form))
         column = roles.problem or next(others, None)
         self._codes: Ints = frame.get_text_column(column).codes if column else np.full(len(frame), -1)
         texts = frame.list_unique_values(column) if column else []
-        is_text = name_key(column or "") in _TEXTS or any(map(is_problem_text, texts))
-        self._ids = np.array(list(map(text_id, texts)) if is_text else texts, object)
-        self._other_ids = _other_ids(frame, self._codes) if is_text else None
+        is_text = name_key(column or "") in _PROMPT_COLUMNS or any(map(is_problem_text, texts))
+        self._ids = np.array(list(map(hash_prompt_to_id, texts)) if is_text else texts, object)
+        self._other_ids = _find_fallback_ids(frame, self._codes) if is_text else None
 
     def compute_means(
-        self, series: Mapping[str, Series], rows: Mapping[str, Ints]
-    ) -> tuple[dict[str, Series], dict[str, ByStep]]:
+        self, series: Mapping[str, StepSeries], rows: Mapping[str, Ints]
+    ) -> tuple[dict[str, StepSeries], dict[str, ScoresByStep]]:
         """For each metric and step, the mean over problems, and each problem's score: the mean over its responses.
 
         rows: for each metric, the rows that its values are from.
@@ -522,11 +549,13 @@ class _ProblemRows:
             rows["accuracy"] = rows[correct]
             roles.edits.formulas["accuracy"] = f"{correct} / {total}"
         is_long = roles.key is not None or roles.problem is None
-        lacking = [name for name, (_, values) in series.items() if is_result(name) and 0 < np.isnan(values).mean() < 1]
+        lacking = [
+            name for name, (_, values) in series.items() if is_result_metric(name) and 0 < np.isnan(values).mean() < 1
+        ]
         roles.notes.append(f"values are means over {'rows' if is_long else f'problems ({roles.problem})'}")
         roles.notes += [f"rows without a value of {name} do not count in its mean" for name in lacking[:3]]
         means = {
-            name: _mean(steps, None if is_long else self._codes[rows[name]], values)
+            name: _average_per_step(steps, None if is_long else self._codes[rows[name]], values)
             for name, (steps, values) in metrics.items()
         }
         return means, {name: self._compute_problem_scores(rows[name], *logged) for name, logged in metrics.items()}
@@ -537,11 +566,11 @@ class _ProblemRows:
         if self._roles.problem is None:
             return frozenset(map(str, range(len(last))))
         codes, texts = self._frame.get_text_column(self._roles.problem)
-        return frozenset(texts[code][-LONGEST:] for code in np.unique(codes[last]) if code >= 0)
+        return frozenset(texts[code][-MAX_SETTING_CHARS:] for code in np.unique(codes[last]) if code >= 0)
 
-    def _compute_problem_scores(self, rows: Ints, steps: Ints, values: Floats) -> ByStep:
-        by_step: dict[int | None, Scores] = {}
-        for indices in rows_by(steps):
+    def _compute_problem_scores(self, rows: Ints, steps: Ints, values: Floats) -> ScoresByStep:
+        by_step: dict[int | None, LoggedProblemScores] = {}
+        for indices in split_indices_by_group(steps):
             step = int(steps[indices[0]])
             codes = self._codes[rows[indices]]
             has_value = ~np.isnan(values[indices])
@@ -549,36 +578,40 @@ class _ProblemRows:
                 continue
             results = values[indices][has_value]
             if (codes < 0).any():
-                by_step[step] = Scores(np.array(position_ids(len(indices)), object)[has_value], results)
+                by_step[step] = LoggedProblemScores(
+                    np.array(make_positional_ids(len(indices)), object)[has_value], results
+                )
             else:
                 problem_codes, problems = pd.factorize(codes[has_value])
                 responses = np.bincount(problem_codes)
                 other_ids = None if self._other_ids is None else self._other_ids[problems]
                 means = np.bincount(problem_codes, results) / responses
-                by_step[step] = Scores(self._ids[problems], means, responses, other_ids)
+                by_step[step] = LoggedProblemScores(self._ids[problems], means, responses, other_ids)
         return by_step
 
 
-def _can_name_problems(frame: Frame, name: str, form: re.Pattern[str]) -> bool:
+def _can_name_problems(frame: SourceFrame, name: str, form: re.Pattern[str]) -> bool:
     """Whether the column has such a name, and enough different values to name problems."""
-    if not form.fullmatch(name_key(name.rpartition("/")[2])) or (form is _OTHER_TEXTS and frame.holds_numbers(name)):
+    if not form.fullmatch(name_key(name.rpartition("/")[2])) or (
+        form is _PROMPT_COLUMN_REGEX and frame.holds_numbers(name)
+    ):
         return False
-    return len(frame.list_unique_values(name)) >= max(_FEWEST, len(frame) / _MOST_RESPONSES)
+    return len(frame.list_unique_values(name)) >= max(_MIN_PROBLEMS, len(frame) / _MAX_RESPONSES)
 
 
-def _other_ids(frame: Frame, problems: Ints) -> Ids | None:
+def _find_fallback_ids(frame: SourceFrame, problems: Ints) -> ProblemIds | None:
     """The id of each problem, if a column has exactly one for each."""
-    for name in filter(None, (frame.find_column((alias,)) for alias in NUMBERED)):
+    for name in filter(None, (frame.find_column((alias,)) for alias in INDEX_COLUMNS)):
         codes, texts = frame.get_text_column(name)
         is_complete = min(codes.min(), problems.min()) >= 0
-        if is_complete and len(texts) == count(problems) == count(frame.group_rows_by([name], problems)):
+        if is_complete and len(texts) == count_groups(problems) == count_groups(frame.group_rows_by([name], problems)):
             ids = np.empty(len(texts), object)
             ids[problems] = np.array(texts, object)[codes]
             return ids
     return None
 
 
-def _mean(steps: Ints, problems: Ints | None, values: Floats) -> Series:
+def _average_per_step(steps: Ints, problems: Ints | None, values: Floats) -> StepSeries:
     means = pd.Series(values)
     if problems is not None:  # a row without an id is a separate problem
         ids = np.where(problems < 0, -1 - np.arange(len(problems)), problems)

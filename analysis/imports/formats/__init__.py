@@ -21,9 +21,9 @@ from minrl.analysis.imports.formats import (
     tinker,
     verl_dumps,
 )
-from minrl.analysis.imports.formats.sheet import Format
+from minrl.analysis.imports.formats.sheet import ToolFormat
 
-FORMATS: Sequence[Format] = (  # the first one that recognises a file reads it
+FORMATS: Sequence[ToolFormat] = (  # the first one that recognises a file reads it
     lm_eval.FORMAT,
     lighteval.FORMAT,
     inspect_ai.FORMAT,

@@ -11,13 +11,13 @@ from collections.abc import Iterator, Sequence
 from functools import partial
 from pathlib import Path
 
-from minrl.analysis.imports.formats.json_rows import Unused, by_step, numbers
-from minrl.analysis.imports.formats.printed_dicts import PrintedDicts, pairs_in
-from minrl.analysis.imports.formats.sheet import Format, Sheet, Skip
+from minrl.analysis.imports.formats.json_rows import UnusedFiles, merge_rows_by_step, select_numeric_fields
+from minrl.analysis.imports.formats.printed_dicts import PrintedDictParser, parse_printed_dict
+from minrl.analysis.imports.formats.sheet import Sheet, SkipReason, ToolFormat
 from minrl.core.limits import lines_of
 
 SUFFIXES = (".log", ".txt", ".out", ".err", ".stdout", "")
-_MARKS = (  # each begins with fixed text, which makes the search fast
+_TRAINER_MARKERS = (  # each begins with fixed text, which makes the search fast
     re.compile(r"step:\d+ - \S+:"),
     re.compile(r"Global step \d+: \{'"),
     re.compile(r"\{'[^{}\n]{0,20000}'(?:epoch|step|global_step|global_step/max_steps)': '?\d"),
@@ -27,66 +27,66 @@ _VERL = re.compile(r"(?<![\w/])step:(\d{1,18}) - ([^\r\n]+)")  # Ray adds the na
 _VALUE = re.compile(r"(.+?):(?:np\.\w+\()?([-+]?(?:[\d.]+(?:e[-+]?\d+)?|nan|inf))\)?(?:\s.*)?")
 _OPENRLHF = re.compile(r"(?:(?:Global|Eval at) step (\d{1,18}):|global_step (\d{1,18}), eval_metrics:) (\{.*)")
 _AGGREGATION = re.compile(r"'loss_agg_mode': '([\w-]+)'")  # verl prints its configuration, the actor's first
-_BLOCK, _OVERLAP = 2**22, 2**15
+_BLOCK_CHARS, _OVERLAP_CHARS = 2**22, 2**15
 
 
-def _encoding(start: bytes) -> str:
+def _detect_encoding(start: bytes) -> str:
     """Detects UTF-16, which PowerShell uses for redirected output. Everything else is UTF-8."""
     return "utf-16" if start.startswith((codecs.BOM_UTF16_LE, codecs.BOM_UTF16_BE)) else "utf-8-sig"
 
 
-def _recognises(file: Path, start: bytes) -> bool:
+def _is_trainer_console_log(file: Path, start: bytes) -> bool:
     """Searches the whole file, because messages of the start-up can fill megabytes."""
     if file.suffix.lower() not in SUFFIXES or (not file.suffix and b"\0" in start):
         return False
-    if len(start) < _OVERLAP:  # the whole file
-        text = start.decode(_encoding(start), "replace")
-        return any(mark.search(text) for mark in _MARKS)
-    with file.open(encoding=_encoding(start), errors="replace") as opened:
+    if len(start) < _OVERLAP_CHARS:  # the whole file
+        text = start.decode(_detect_encoding(start), "replace")
+        return any(mark.search(text) for mark in _TRAINER_MARKERS)
+    with file.open(encoding=_detect_encoding(start), errors="replace") as opened:
         text = ""
-        for block in iter(partial(opened.read, _BLOCK), ""):
-            text = text[-_OVERLAP:] + block
-            if any(mark.search(text) for mark in _MARKS):
+        for block in iter(partial(opened.read, _BLOCK_CHARS), ""):
+            text = text[-_OVERLAP_CHARS:] + block
+            if any(mark.search(text) for mark in _TRAINER_MARKERS):
                 return True
     return False
 
 
-def _read(files: Sequence[Path]) -> tuple[list[Sheet], Unused]:
-    sheets = [_sheet(file) for file in files]
-    unused: Unused = {sheet.file: Skip.NO_METRICS for sheet in sheets if not len(sheet.rows)}
+def _read_console_logs(files: Sequence[Path]) -> tuple[list[Sheet], UnusedFiles]:
+    sheets = [_parse_console_log(file) for file in files]
+    unused: UnusedFiles = {sheet.file: SkipReason.NO_METRICS for sheet in sheets if not len(sheet.rows)}
     return [sheet for sheet in sheets if len(sheet.rows)], unused
 
 
-def _lines(file: Path) -> Iterator[str]:
+def _iter_decoded_lines(file: Path) -> Iterator[str]:
     decoder = None
     rest = ""
     for line in lines_of(file):
-        decoder = decoder or codecs.getincrementaldecoder(_encoding(line))("replace")
+        decoder = decoder or codecs.getincrementaldecoder(_detect_encoding(line))("replace")
         *complete, rest = (rest + decoder.decode(line)).split("\n")
         yield from (f"{text}\n" for text in complete)
     yield rest
 
 
-def _sheet(file: Path) -> Sheet:
+def _parse_console_log(file: Path) -> Sheet:
     logged: list[tuple[int, dict[str, float]]] = []
     settings: dict[str, str] = {}
-    printed = PrintedDicts()
-    for line in map(partial(_COLOUR.sub, ""), _lines(file)):
+    printed = PrintedDictParser()
+    for line in map(partial(_COLOUR.sub, ""), _iter_decoded_lines(file)):
         if "step:" in line and (match := _VERL.search(line)):
-            logged.append((int(match[1]), _verl(match[2])))
+            logged.append((int(match[1]), _parse_verl_metrics(match[2])))
         elif ("Global step" in line or "eval_metrics" in line or "Eval at" in line) and (
             match := _OPENRLHF.search(line)
         ):
-            logged.append((int(match[1] or match[2]), numbers(pairs_in(match[3]))))
+            logged.append((int(match[1] or match[2]), select_numeric_fields(parse_printed_dict(match[3]))))
         elif "loss_agg_mode" in line and (match := _AGGREGATION.search(line)):
             settings.setdefault("loss_agg_mode", match[1])
         elif not logged:
             printed.parse_line(line)
     logged, is_counted = (logged, False) if logged else printed.assign_steps()
-    return Sheet(by_step(logged), file, settings=settings, is_log=True, is_counted=is_counted)
+    return Sheet(merge_rows_by_step(logged), file, settings=settings, is_log=True, is_counted=is_counted)
 
 
-def _verl(text: str) -> dict[str, float]:
+def _parse_verl_metrics(text: str) -> dict[str, float]:
     """The values in ``actor/entropy:0.6 - actor/lr:np.float64(1e-06)``."""
     values = {}
     for part in text.split(" - "):
@@ -98,4 +98,4 @@ def _verl(text: str) -> dict[str, float]:
     return values
 
 
-FORMAT = Format("console", _recognises, _read)
+FORMAT = ToolFormat("console", _is_trainer_console_log, _read_console_logs)

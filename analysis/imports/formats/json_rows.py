@@ -6,15 +6,15 @@ from collections.abc import Callable, Collection, Iterable, Iterator, Mapping
 from pathlib import Path
 from typing import Any
 
-from minrl.analysis.imports.formats.sheet import Sheet, Skip
+from minrl.analysis.imports.formats.sheet import Sheet, SkipReason
 from minrl.core.errors import ConfigError
 from minrl.core.limits import LimitError, lines_of, parsed_json
 
-Row = dict[str, Any]
-Unused = dict[Path, str]  # for each file that a format does not use, or uses only in part, the reason
+JsonRow = dict[str, Any]
+UnusedFiles = dict[Path, str]  # for each file that a format does not use, or uses only in part, the reason
 
 
-def json_of(content: bytes, location: object) -> Any:
+def parse_json_bytes(content: bytes, location: object) -> Any:
     """Parses JSON. Raises `ConfigError`, which names `location`."""
     try:
         return parsed_json(content)
@@ -24,38 +24,38 @@ def json_of(content: bytes, location: object) -> Any:
         raise ConfigError(f"{location} is not valid JSON: copy the file again, or remove it") from None
 
 
-def object_in(file: Path) -> Row:
+def read_json_object(file: Path) -> JsonRow:
     """The JSON object in a file. Raises `ConfigError` for other content."""
-    return _object(json_of(file.read_bytes(), file), file)
+    return _require_json_object(parse_json_bytes(file.read_bytes(), file), file)
 
 
-def objects_in(file: Path) -> Iterator[Row]:
+def read_jsonl_objects(file: Path) -> Iterator[JsonRow]:
     """The objects of JSON lines. Skips an incomplete last line, which a killed run leaves."""
     for number, line in enumerate(lines_of(file), 1):
         if not line.strip():
             continue
         location = f"{file}: line {number}"
         try:
-            content = json_of(line, location)
+            content = parse_json_bytes(line, location)
         except ConfigError as error:
             if number == 1 or line.endswith(b"\n") or isinstance(error, LimitError):
                 raise
             return
-        yield _object(content, location)
+        yield _require_json_object(content, location)
 
 
-def _object(content: object, location: object) -> Row:
+def _require_json_object(content: object, location: object) -> JsonRow:
     if not isinstance(content, dict):
         raise ConfigError(f"{location} is not a JSON object: copy the file again, or remove it")
     return content
 
 
-def mapping(value: object) -> Row:
+def dict_or_empty(value: object) -> JsonRow:
     """The value if it is a mapping, else an empty one."""
     return value if isinstance(value, dict) else {}
 
 
-def numbers(row: Mapping[str, Any], without: Collection[str] = ()) -> dict[str, float]:
+def select_numeric_fields(row: Mapping[str, Any], without: Collection[str] = ()) -> dict[str, float]:
     """The numbers and truth values of a row."""
     return {key: float(value) for key, value in row.items() if _is_number(value) and key not in without}
 
@@ -64,7 +64,7 @@ def _is_number(value: object) -> bool:
     return isinstance(value, float) or (isinstance(value, int) and value.bit_length() < 1024)
 
 
-def whole(value: object) -> int | None:
+def parse_step_number(value: object) -> int | None:
     """The step in ``5``, ``5.0``, ``"5"`` or ``"5/100"``; None for other values."""
     try:
         number = float(str(value).partition("/")[0])
@@ -73,10 +73,10 @@ def whole(value: object) -> int | None:
     return int(number) if number.is_integer() and abs(number) < 2**63 else None
 
 
-def by_step(logged: Iterable[tuple[int, Mapping[str, float]]]) -> list[Row]:
+def merge_rows_by_step(logged: Iterable[tuple[int, Mapping[str, float]]]) -> list[JsonRow]:
     """Joins the parts in which a trainer logs one step. Another value for a metric starts a new row."""
-    rows: list[Row] = []
-    latest: dict[int, Row] = {}
+    rows: list[JsonRow] = []
+    latest: dict[int, JsonRow] = {}
     for step, values in logged:
         if not values:
             continue
@@ -88,20 +88,20 @@ def by_step(logged: Iterable[tuple[int, Mapping[str, float]]]) -> list[Row]:
     return rows
 
 
-def logs_of(
+def read_jsonl_logs(
     files: Iterable[Path],
     step: str,
-    metrics: Callable[[Row], Mapping[str, float]],
+    metrics: Callable[[JsonRow], Mapping[str, float]],
     settings: Callable[[Path], Mapping[str, str]] = lambda _: {},
-) -> tuple[list[Sheet], Unused]:
+) -> tuple[list[Sheet], UnusedFiles]:
     """Reads JSON lines of a trainer that has one folder for each run. settings: gets that folder."""
-    sheets, unused = [], Unused()
+    sheets, unused = [], UnusedFiles()
     for file in files:
-        logged = [(whole(row.get(step)), metrics(row)) for row in objects_in(file)]
-        if rows := by_step((row_step, values) for row_step, values in logged if row_step is not None):
+        logged = [(parse_step_number(row.get(step)), metrics(row)) for row in read_jsonl_objects(file)]
+        if rows := merge_rows_by_step((row_step, values) for row_step, values in logged if row_step is not None):
             sheets.append(Sheet(rows, file, file.parent, settings(file.parent), is_log=True))
         if num_stepless := sum(row_step is None for row_step, _ in logged):
             unused[file] = f"lines without a step are left out: {num_stepless}"
         elif not rows:
-            unused[file] = Skip.NO_METRICS
+            unused[file] = SkipReason.NO_METRICS
     return sheets, unused

@@ -9,41 +9,47 @@ from pathlib import Path
 
 import pandas as pd
 
-from minrl.analysis.imports.formats.sheet import Sheet, named_part
+from minrl.analysis.imports.formats.sheet import Sheet, make_virtual_table_path
 from minrl.core.encodings import decoded
 from minrl.core.limits import lines_of
 
-_RULE = re.compile(r"\s*\|?(\s*:?-+:?\s*\|)+(\s*:?-+:?\s*)?")
+_HEADER_SEPARATOR = re.compile(r"\s*\|?(\s*:?-+:?\s*\|)+(\s*:?-+:?\s*)?")
 _MARKUP = re.compile(r"\*\*|`|(?<!\w)__|__(?!\w)|</?(?:b|i|u|em|strong|sup|sub|br)\s*/?>|^[*_](?=.*[*_]$)|[*]$")
 _LINK = re.compile(r"\[([^\]]*)\]\([^)]*\)")
-NUMBER = r"[-+]?(?:\d+\.?\d*|\.\d+)(?:[eE][-+]?\d+)?"
+NUMBER_REGEX = r"[-+]?(?:\d+\.?\d*|\.\d+)(?:[eE][-+]?\d+)?"
 _COMMENT = r"(?:±|\+/?-|[(\[@]|(?<= )(?:chars|tokens?|steps?|pp)\b).*|[^\w%/.,]+"
-_COMMENTED = re.compile(rf"[~≈]?({NUMBER}\s?%?)\s*(?:{_COMMENT})?")
+_COMMENTED = re.compile(rf"[~≈]?({NUMBER_REGEX}\s?%?)\s*(?:{_COMMENT})?")
 
 
-def read_markdown(file: Path) -> list[Sheet]:
+def read_markdown_tables(file: Path) -> list[Sheet]:
     """A sheet for each table. Of ``0.52 ± 0.01`` and ``0.52 (+0.03)`` the first number counts."""
     lines = list(enumerate(decoded(b"".join(lines_of(file))).splitlines(), 1))
     blocks = [list(block) for is_row, block in groupby(lines, lambda line: "|" in line[1]) if is_row]
     headings = {number: text.strip("# *") for number, text in lines if text.startswith("#")}
-    tables = [block for block in blocks if len(block) > 2 and _RULE.fullmatch(block[1][1])]
-    headers = [_cells(block[0][1]) for block in tables]
+    tables = [block for block in blocks if len(block) > 2 and _HEADER_SEPARATOR.fullmatch(block[1][1])]
+    headers = [_split_row_cells(block[0][1]) for block in tables]
     sheets = []
     for index, (block, header) in enumerate(zip(tables, headers, strict=True), 1):
         earlier_headings = [text for number, text in headings.items() if number < block[0][0]]
-        named_by = named_part(file, earlier_headings[-1]) if earlier_headings and headers.count(header) > 1 else None
-        sheets.append(Sheet(_frame(header, block[2:]), file, named_by, part=str(index) if len(tables) > 1 else ""))
+        named_by = (
+            make_virtual_table_path(file, earlier_headings[-1])
+            if earlier_headings and headers.count(header) > 1
+            else None
+        )
+        sheets.append(
+            Sheet(_parse_table(header, block[2:]), file, named_by, part=str(index) if len(tables) > 1 else "")
+        )
     return sheets
 
 
-def _frame(header: Sequence[str], lines: Sequence[tuple[int, str]]) -> pd.DataFrame:
+def _parse_table(header: Sequence[str], lines: Sequence[tuple[int, str]]) -> pd.DataFrame:
     """Parses a table. An empty first cell repeats the one above; a row with only a first cell is a section title."""
     names = [name or "name" for name in header]
     names = [name if name not in names[:index] else f"{name} {index + 1}" for index, name in enumerate(names)]
     rows: dict[int, dict[str, str | None]] = {}
     first, section = None, dict[str, str | None]()
     for number, text in lines:
-        cells = list(map(_value, _cells(text)))
+        cells = list(map(_strip_number_comment, _split_row_cells(text)))
         if any(cells[1:]):
             first = cells[0] or first
             rows[number] = section | dict(zip(names, [first, *cells[1:]], strict=False))
@@ -52,11 +58,11 @@ def _frame(header: Sequence[str], lines: Sequence[tuple[int, str]]) -> pd.DataFr
     return pd.DataFrame(list(rows.values()), index=list(rows), columns=[*names, *section], dtype=object)
 
 
-def _cells(line: str) -> list[str]:
+def _split_row_cells(line: str) -> list[str]:
     cells = re.split(r"(?<!\\)\|", line.strip().removeprefix("|").removesuffix("|"))
     return [_MARKUP.sub("", _LINK.sub(r"\1", cell).strip()).replace("\\", "").strip() for cell in cells]
 
 
-def _value(cell: str) -> str | None:
+def _strip_number_comment(cell: str) -> str | None:
     match = _COMMENTED.fullmatch(cell)
     return match[1].strip() if match else cell or None

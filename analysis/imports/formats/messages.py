@@ -8,7 +8,7 @@ from typing import Any
 
 from google.protobuf import descriptor_pb2, descriptor_pool, message_factory
 
-_KINDS = {
+_FIELD_TYPES = {
     "double": descriptor_pb2.FieldDescriptorProto.TYPE_DOUBLE,
     "float": descriptor_pb2.FieldDescriptorProto.TYPE_FLOAT,
     "int64": descriptor_pb2.FieldDescriptorProto.TYPE_INT64,
@@ -17,8 +17,8 @@ _KINDS = {
 }
 _PACKAGE = "minrl_imports"
 # Each message has fields with their number and their type, which may be another message. A star marks repeated fields.
-Fields = Mapping[str, tuple[int, str]]
-EVENTS: Mapping[str, Fields] = {
+MessageFields = Mapping[str, tuple[int, str]]
+TENSORBOARD_MESSAGES: Mapping[str, MessageFields] = {
     "Event": {"wall_time": (1, "double"), "step": (2, "int64"), "summary": (5, "Summary")},
     "Summary": {"value": (1, "*Value")},
     "Value": {"tag": (1, "bytes"), "simple_value": (2, "float"), "tensor": (8, "Tensor"), "metadata": (9, "Metadata")},
@@ -32,7 +32,7 @@ EVENTS: Mapping[str, Fields] = {
         "string_val": (8, "*bytes"),
     },
 }
-WANDB: Mapping[str, Fields] = {
+WANDB_MESSAGES: Mapping[str, MessageFields] = {
     "Record": {"history": (2, "History"), "config": (5, "Config"), "run": (17, "Run")},
     "History": {"item": (1, "*Item"), "step": (2, "Step")},
     "Step": {"num": (1, "int64")},
@@ -50,18 +50,18 @@ WANDB: Mapping[str, Fields] = {
 
 
 @cache
-def event() -> Any:
+def get_event_class() -> Any:
     """The message class of TensorBoard's events."""
-    return _message_class("Event", "event", EVENTS)
+    return _build_message_class("Event", "event", TENSORBOARD_MESSAGES)
 
 
 @cache
-def wandb_record() -> Any:
+def get_wandb_record_class() -> Any:
     """The message class of W&B's records."""
-    return _message_class("Record", "wandb", WANDB)
+    return _build_message_class("Record", "wandb", WANDB_MESSAGES)
 
 
-def _message_class(root: str, name: str, messages: Mapping[str, Fields]) -> Any:
+def _build_message_class(root: str, name: str, messages: Mapping[str, MessageFields]) -> Any:
     """The class of the message `root`. It has a separate pool, so that it cannot conflict with other packages.
 
     With the syntax proto2, a message knows which of its fields are set.
@@ -73,8 +73,8 @@ def _message_class(root: str, name: str, messages: Mapping[str, Fields]) -> Any:
         for field, (number, type_name) in fields.items():
             descriptor = message.field.add(name=field, number=number, label=3 if type_name.startswith("*") else 1)
             type_name = type_name.removeprefix("*")
-            descriptor.type = _KINDS.get(type_name, descriptor_pb2.FieldDescriptorProto.TYPE_MESSAGE)
-            if type_name not in _KINDS:
+            descriptor.type = _FIELD_TYPES.get(type_name, descriptor_pb2.FieldDescriptorProto.TYPE_MESSAGE)
+            if type_name not in _FIELD_TYPES:
                 descriptor.type_name = f".{package}.{type_name}"
     pool = descriptor_pool.DescriptorPool()
     pool.Add(file)

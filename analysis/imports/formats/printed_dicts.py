@@ -11,11 +11,11 @@ from collections import Counter
 from dataclasses import dataclass
 from itertools import pairwise
 
-from minrl.analysis.imports.formats.json_rows import Row, numbers, whole
+from minrl.analysis.imports.formats.json_rows import JsonRow, parse_step_number, select_numeric_fields
 
-STEPS = ("global_step/max_steps", "global_step", "step")
-BOOKKEEPING = (  # of transformers, ms-swift and LLaMA-Factory
-    *STEPS,
+STEP_KEYS = ("global_step/max_steps", "global_step", "step")
+BOOKKEEPING_KEYS = (  # of transformers, ms-swift and LLaMA-Factory
+    *STEP_KEYS,
     "iteration",
     "current_steps",
     "total_steps",
@@ -32,21 +32,21 @@ _PARTS = re.compile(
     r"\[[^\]]{0,400}\](?P<nested>\x1b\[A)?"
     r"|(?P<erased>(?:^|(?<=\r)) {10,}(?=[\r\n]))"
 )
-_BUFFER = 2 * 8192  # characters that a killed Python process can lose
+_BUFFER_CHARS = 2 * 8192  # characters that a killed Python process can lose
 
 
 @dataclass(frozen=True)
-class _Bar:
+class _TqdmBar:
     step: int
     total: int
     is_redrawn: bool
 
 
 @dataclass(frozen=True)
-class _Dict:
+class _PrintedDict:
     """A dict in a log. `bars` counts the bars before it; `has_erased` marks the first text after an erased bar."""
 
-    row: Row
+    row: JsonRow
     size: int
     bars: int
     has_erased: bool
@@ -57,9 +57,9 @@ class _Dict:
         return not any(key.endswith("_runtime") or key == "eval_loss" for key in self.row)
 
 
-def pairs_in(text: str) -> Row:
+def parse_printed_dict(text: str) -> JsonRow:
     """The entries of a printed dict. Numbers may be in quotes."""
-    row: Row = {}
+    row: JsonRow = {}
     for key, value in _PAIR.findall(text):
         try:
             row[key] = float(value)
@@ -68,12 +68,12 @@ def pairs_in(text: str) -> Row:
     return row
 
 
-class PrintedDicts:
+class PrintedDictParser:
     """Collects the dicts and progress bars of a log."""
 
     def __init__(self) -> None:
-        self._dicts: list[_Dict] = []
-        self._bars: list[_Bar] = []
+        self._dicts: list[_PrintedDict] = []
+        self._bars: list[_TqdmBar] = []
         self._erased = self._is_fresh = False
 
     def parse_line(self, line: str) -> None:
@@ -83,12 +83,12 @@ class PrintedDicts:
             if part["erased"]:
                 self._erased = self._is_fresh = True
             elif part["step"] and not (part["label"] or part["nested"]):  # the bar of training has no label
-                self._bars.append(_Bar(int(part["step"]), int(part["total"]), self._erased))
+                self._bars.append(_TqdmBar(int(part["step"]), int(part["total"]), self._erased))
                 self._erased = self._is_fresh = False
-            elif part["dict"] and _is_logged(row := pairs_in(part["dict"])):
+            elif part["dict"] and _is_metrics_dict(row := parse_printed_dict(part["dict"])):
                 if not self._is_fresh and self._dicts and self._dicts[-1].has_erased and self._dicts[-1].row == row:
                     continue  # a callback has printed it again
-                self._dicts.append(_Dict(row, len(part["dict"]), len(self._bars), self._is_fresh))
+                self._dicts.append(_PrintedDict(row, len(part["dict"]), len(self._bars), self._is_fresh))
                 self._is_fresh = False
 
     def assign_steps(self) -> tuple[list[tuple[int, dict[str, float]]], bool]:
@@ -96,14 +96,14 @@ class PrintedDicts:
         if not self._dicts:
             return [], False
         steps = self._steps_from_dicts() or self._steps_from_nearest_bars() or self._steps_from_redrawn_bars()
-        rows = [numbers(printed.row, without=BOOKKEEPING) for printed in self._dicts]
+        rows = [select_numeric_fields(printed.row, without=BOOKKEEPING_KEYS) for printed in self._dicts]
         return list(zip(steps or self._steps_by_counting(), rows, strict=True)), not steps
 
     def _steps_from_dicts(self) -> list[int]:
         """The steps in the dicts; empty if a training step lacks one. An evaluation may use the step before it."""
         steps, latest = [], None
         for printed in self._dicts:
-            step = next((whole(printed.row[key]) for key in STEPS if key in printed.row), None)
+            step = next((parse_step_number(printed.row[key]) for key in STEP_KEYS if key in printed.row), None)
             if step is None and printed.is_training:
                 return []
             latest = latest if step is None else step
@@ -133,7 +133,7 @@ class PrintedDicts:
         steps = [bar.step for bar in self._bars if bar.is_redrawn]
         lost = len(steps) - len(self._dicts)
         is_complete = any("train_runtime" in printed.row for printed in self._dicts)
-        max_lost = 0 if is_complete else _BUFFER // max(printed.size for printed in self._dicts)
+        max_lost = 0 if is_complete else _BUFFER_CHARS // max(printed.size for printed in self._dicts)
         return steps[: len(self._dicts)] if 0 <= lost <= max_lost else []
 
     def _steps_by_counting(self) -> list[int]:
@@ -146,8 +146,8 @@ class PrintedDicts:
         return steps
 
 
-def _is_logged(row: Row) -> bool:
+def _is_metrics_dict(row: JsonRow) -> bool:
     """Whether a dict has metrics. Scripts also print settings and samples, which have more text."""
-    metrics = numbers(row, without=BOOKKEEPING)
-    texts = [key for key in row if key not in metrics and key not in BOOKKEEPING]
-    return any(key in row for key in ("epoch", *STEPS)) and len(metrics) > len(texts)
+    metrics = select_numeric_fields(row, without=BOOKKEEPING_KEYS)
+    texts = [key for key in row if key not in metrics and key not in BOOKKEEPING_KEYS]
+    return any(key in row for key in ("epoch", *STEP_KEYS)) and len(metrics) > len(texts)

@@ -10,44 +10,48 @@ from minrl.core.errors import ConfigError
 from minrl.core.limits import LimitError, parsed_json
 from minrl.core.values import only_spelling, read_yaml, written
 
-LONGEST = 300  # characters; longer values are texts, not settings
-_MODEL = ("model", "model_name", "model_name_or_path", "_name_or_path", "model.path", "model/path")
+MAX_SETTING_CHARS = 300  # characters; longer values are texts, not settings
+_MODEL_ALIASES = ("model", "model_name", "model_name_or_path", "_name_or_path", "model.path", "model/path")
 _MODEL_KEY = "model.path"
 
 
-def flat_items(content: dict[Any, Any], prefix: str = "") -> Iterator[tuple[str, Any]]:
+def iter_flattened_items(content: dict[Any, Any], prefix: str = "") -> Iterator[tuple[str, Any]]:
     """The values of nested objects with their dotted names: ``("a.b", 1)`` for ``{"a": {"b": 1}}``."""
     for key, value in content.items():
         if isinstance(value, dict):
-            yield from flat_items(value, f"{prefix}{key}.")
+            yield from iter_flattened_items(value, f"{prefix}{key}.")
         else:
             yield f"{prefix}{key}", value
 
 
-def flat(content: Any) -> dict[str, str]:
+def flatten_settings(content: Any) -> dict[str, str]:
     """Converts ``{"optim": {"lr": 1e-6}}`` to ``{"optim.lr": "1e-06"}``."""
-    items = flat_items(content) if isinstance(content, dict) else ()
-    return {name: text for name, value in items if value is not None and len(text := _text(value)) <= LONGEST}
+    items = iter_flattened_items(content) if isinstance(content, dict) else ()
+    return {
+        name: text
+        for name, value in items
+        if value is not None and len(text := _format_setting(value)) <= MAX_SETTING_CHARS
+    }
 
 
-def read_settings(file: Path) -> dict[str, str]:
+def read_settings_file(file: Path) -> dict[str, str]:
     """The settings in a file of JSON or YAML; none if it cannot be read."""
     try:
-        return flat(parsed_json(file.read_bytes()) if file.suffix.lower() == ".json" else read_yaml(file))
+        return flatten_settings(parsed_json(file.read_bytes()) if file.suffix.lower() == ".json" else read_yaml(file))
     except LimitError as error:
         raise LimitError(f"{file}: {error}") from None
     except (ConfigError, ValueError):
         return {}
 
 
-def _text(value: object) -> str:
+def _format_setting(value: object) -> str:
     exact = isinstance(value, list) or (isinstance(value, str) and not only_spelling(value))  # "1.10" is not 1.1
     return str(value) if exact else written(value)
 
 
-def with_model(settings: Mapping[str, str]) -> dict[str, str]:
+def normalize_model_key(settings: Mapping[str, str]) -> dict[str, str]:
     """Renames the setting with the model to minrl's name, which dashboards and tables use."""
     for key, value in settings.items():
-        if key.lower() in _MODEL or key.lower().endswith(("/model/path", ".model.path")):
+        if key.lower() in _MODEL_ALIASES or key.lower().endswith(("/model/path", ".model.path")):
             return {**{name: text for name, text in settings.items() if name != key}, _MODEL_KEY: value}
     return dict(settings)

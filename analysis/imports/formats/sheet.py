@@ -11,10 +11,10 @@ from typing import Any
 
 import pandas as pd
 
-START_BYTES = 1 << 16  # enough to recognise the format of a file
+HEAD_BYTES = 1 << 16  # enough to recognise the format of a file
 
 
-class Skip(StrEnum):
+class SkipReason(StrEnum):
     """Why a file or a column gives no values. Each is also the text for the user. Reports use this order."""
 
     OTHER_FILES = "not a kind that minrl reads"
@@ -55,11 +55,11 @@ class Sheet:
 
 
 @dataclass(frozen=True)
-class Format:
+class ToolFormat:
     """A format that a known tool writes.
 
     kind: its name for `--kind`.
-    recognises: gets a file and its `start_of`, and must be quick.
+    recognises: gets a file and its `read_file_head`, and must be quick.
     read: gets all recognised files of a source. Returns their sheets, and the reason for each file that it does not
     use. Raises `ConfigError` for a corrupted file.
     """
@@ -69,17 +69,17 @@ class Format:
     read: Callable[[Sequence[Path]], tuple[list[Sheet], dict[Path, str]]]
 
 
-def start_of(file: Path) -> bytes:
+def read_file_head(file: Path) -> bytes:
     with open(file, "rb", buffering=0) as opened:
-        return opened.read(START_BYTES)
+        return opened.read(HEAD_BYTES)
 
 
-def shown(file: Path) -> str:
+def format_relative_path(file: Path) -> str:
     """The path for a message: from the working folder if the file is below it."""
     folder = os.getcwd()
     return "." if str(file) == folder else str(file).removeprefix(os.path.join(folder, ""))
 
 
-def named_part(file: Path, title: str) -> Path:
+def make_virtual_table_path(file: Path, title: str) -> Path:
     """The path for a table whose title may name its run or its benchmark, as if it were a file in a folder."""
     return file.with_suffix("") / f"{title.replace('/', ' ').strip('. ') or file.stem}{file.suffix}"

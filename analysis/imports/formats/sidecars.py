@@ -9,17 +9,17 @@ import re
 from collections.abc import Sequence
 from pathlib import Path
 
-from minrl.analysis.imports.formats.json_rows import Unused
-from minrl.analysis.imports.formats.sheet import Format, Sheet, Skip
-from minrl.analysis.imports.formats.trainer_state import run_folder
+from minrl.analysis.imports.formats.json_rows import UnusedFiles
+from minrl.analysis.imports.formats.sheet import Sheet, SkipReason, ToolFormat
+from minrl.analysis.imports.formats.trainer_state import get_run_folder
 
-_NAMES = re.compile(
+_SIDECAR_NAME = re.compile(
     r"(?:(?:adapter|generation|preprocessor|processor|video_preprocessor|tokenizer)_)?config\.json"
     r"|(?:tokenizer.*|vocab|special_tokens_map|added_tokens|chat_template|.*\.index)\.json|(?:merges|vocab)\.txt"
     r"|wandb-metadata\.json|wandb_run\.json|swanlab_public_config\.json|eval-set\.json"
     r"|(?:timing_spans|trace_events|.*_rollout_summaries)\.jsonl|.*_logtree\.json"  # tinker-cookbook
 )
-_NEXT_TO = {  # common names, which are sidecars only next to this log
+_REQUIRED_SIBLING = {  # common names, which are sidecars only next to this log
     "args.json": "logging.jsonl",
     "completions.jsonl": "logging.jsonl",
     "val_dataset.jsonl": "logging.jsonl",
@@ -35,19 +35,19 @@ _WANDB_RUN = re.compile(r"(?:offline-)?run-\d{8}_\d{6}-.+|latest-run")
 _WANDB_RESULTS = ("output.log", "wandb-summary.json", "wandb-history.jsonl")
 
 
-def _recognises(file: Path, start: bytes) -> bool:
-    if _NAMES.fullmatch(file.name) or _PRIME_RL.search(file.as_posix()):
+def _is_sidecar_file(file: Path, start: bytes) -> bool:
+    if _SIDECAR_NAME.fullmatch(file.name) or _PRIME_RL.search(file.as_posix()):
         return True
-    if file.name in _NEXT_TO:
-        return (run_folder(file) / _NEXT_TO[file.name]).is_file()
+    if file.name in _REQUIRED_SIBLING:
+        return (get_run_folder(file) / _REQUIRED_SIBLING[file.name]).is_file()
     if file.name in ("train_results.json", "all_results.json"):
         return b'"train_runtime"' in start and b'"eval_' not in start
     if file.parent.name == "wandb" and file.name.startswith("debug"):
         return True
-    return any(_is_in_sidecars(file, folder) for folder in file.parents[:4])
+    return any(_is_in_sidecar_folder(file, folder) for folder in file.parents[:4])
 
 
-def _is_in_sidecars(file: Path, folder: Path) -> bool:
+def _is_in_sidecar_folder(file: Path, folder: Path) -> bool:
     if folder.name == "configs":
         return any((folder / name).is_file() for name in _PRIME_RL_CONFIGS)
     if folder.name not in ("files", "logs", "tmp") or not _WANDB_RUN.fullmatch(folder.parent.name):
@@ -56,8 +56,8 @@ def _is_in_sidecars(file: Path, folder: Path) -> bool:
     return file.name not in _WANDB_RESULTS or any(folder.parent.glob("*.wandb"))
 
 
-def _read(files: Sequence[Path]) -> tuple[list[Sheet], Unused]:
-    return [], dict.fromkeys(files, Skip.SIDECAR)
+def _skip_sidecar_files(files: Sequence[Path]) -> tuple[list[Sheet], UnusedFiles]:
+    return [], dict.fromkeys(files, SkipReason.SIDECAR)
 
 
-FORMAT = Format("sidecars", _recognises, _read)
+FORMAT = ToolFormat("sidecars", _is_sidecar_file, _skip_sidecar_files)

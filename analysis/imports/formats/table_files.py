@@ -11,7 +11,7 @@ import pandas as pd
 import pyarrow as pa
 from pyarrow import csv, parquet
 
-from minrl.analysis.imports.formats.markdown import read_markdown
+from minrl.analysis.imports.formats.markdown import read_markdown_tables
 from minrl.core.encodings import decoded
 from minrl.core.errors import ConfigError
 from minrl.core.limits import LINE_BYTES, NESTING, LimitError, lines_of, parsed_json
@@ -19,14 +19,14 @@ from minrl.core.tables import frame_of, open_table, read_table
 from minrl.core.tables.columnar import read_sheets
 from minrl.core.tables.sizes import check_parquet, check_text
 
-JSON_ENDINGS = (".json", ".jsonl", ".ndjson")
-LARGE = 20e6  # bytes; smaller files are read in a few seconds in any format
+JSON_SUFFIXES = (".json", ".jsonl", ".ndjson")
+LARGE_FILE_BYTES = 20e6  # bytes; smaller files are read in a few seconds in any format
 
 
-def tables_in(file: Path, expected: Sequence[str] = ()) -> dict[str, pd.DataFrame]:
+def read_file_tables(file: Path, expected: Sequence[str] = ()) -> dict[str, pd.DataFrame]:
     """The sheets of a workbook by name, the tables in Markdown by number, or the one table of another file."""
     if file.suffix.lower() in (".md", ".markdown"):
-        if not (sheets := read_markdown(file)):
+        if not (sheets := read_markdown_tables(file)):
             raise ConfigError(f"{file} has no table")
         return {sheet.part: pd.DataFrame(sheet.rows) for sheet in sheets}
     first = read_frame(file, expected)
@@ -36,7 +36,7 @@ def tables_in(file: Path, expected: Sequence[str] = ()) -> dict[str, pd.DataFram
 
 def read_frame(path: Path, expected: Sequence[str] = ()) -> pd.DataFrame:
     """The table in a file. The index is the row number in the file. Raises `ConfigError` if it cannot be read."""
-    frame = _read_large(path) if path.is_file() and path.stat().st_size > LARGE else None
+    frame = _read_with_arrow(path) if path.is_file() and path.stat().st_size > LARGE_FILE_BYTES else None
     if frame is None:
         frame = read_table(path, expected)
     if frame.empty:
@@ -44,7 +44,7 @@ def read_frame(path: Path, expected: Sequence[str] = ()) -> pd.DataFrame:
     return frame
 
 
-def _read_large(path: Path) -> pd.DataFrame | None:
+def _read_with_arrow(path: Path) -> pd.DataFrame | None:
     """Reads the file with Arrow, which needs a tenth of the time and memory. None if the file is not simple enough."""
     try:
         if path.suffix.lower() == ".parquet":
@@ -67,24 +67,24 @@ def _read_large(path: Path) -> pd.DataFrame | None:
     return frame
 
 
-def json_in(file: Path) -> Any:
+def read_json_or_jsonl(file: Path) -> Any:
     """The content of a file of JSON, or the list of its JSON lines. Raises `ConfigError` if it is neither."""
     try:
-        return _lines(file) if file.suffix.lower() != ".json" else parsed_json(decoded(file.read_bytes()))
+        return _read_jsonl(file) if file.suffix.lower() != ".json" else parsed_json(decoded(file.read_bytes()))
     except LimitError as error:
         raise error if str(error).startswith(str(file)) else LimitError(f"{file}: {error}") from None
     except ValueError:  # the table reader knows more forms, and names the place of a mistake
-        return _other_form(file)
+        return _read_json_fallback(file)
 
 
-def documents_in(file: Path) -> list[Any]:
+def read_json_documents(file: Path) -> list[Any]:
     """The lines of JSON, the items of a list, or the one object."""
-    return content if isinstance(content := json_in(file), list) else [content]
+    return content if isinstance(content := read_json_or_jsonl(file), list) else [content]
 
 
-def _other_form(file: Path) -> Any:
+def _read_json_fallback(file: Path) -> Any:
     try:
-        return _lines(file)
+        return _read_jsonl(file)
     except LimitError:
         raise
     except ValueError:
@@ -97,9 +97,9 @@ def _other_form(file: Path) -> Any:
         return [json.loads(json.dumps(row, default=float)) for _, row in open_table(file).rows()]
 
 
-def _lines(file: Path) -> list[Any]:
+def _read_jsonl(file: Path) -> list[Any]:
     """The objects of all lines. An incomplete last line, as from a killed run, is skipped."""
-    if file.stat().st_size <= LINE_BYTES and (bulk_rows := _parsed_together(file.read_bytes().splitlines())):
+    if file.stat().st_size <= LINE_BYTES and (bulk_rows := _parse_lines_in_bulk(file.read_bytes().splitlines())):
         return bulk_rows
     rows: list[Any] = []
     pending_error = None
@@ -121,7 +121,7 @@ def _lines(file: Path) -> list[Any]:
     return rows
 
 
-def _parsed_together(lines: Sequence[bytes]) -> list[Any]:
+def _parse_lines_in_bulk(lines: Sequence[bytes]) -> list[Any]:
     """Parses all lines as one list, which is twice as fast. Returns nothing unless each is a plain object."""
     if any(line[:1] != b"{" or line.count(b"{") + line.count(b"[") > NESTING for line in lines):
         return []

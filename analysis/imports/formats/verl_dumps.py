@@ -11,29 +11,35 @@ from pathlib import Path
 
 import pandas as pd
 
-from minrl.analysis.imports.formats.json_rows import Row, Unused, numbers, objects_in, whole
-from minrl.analysis.imports.formats.sheet import Format, Sheet, Skip
-from minrl.analysis.runs.problems import text_id
+from minrl.analysis.imports.formats.json_rows import (
+    JsonRow,
+    UnusedFiles,
+    parse_step_number,
+    read_jsonl_objects,
+    select_numeric_fields,
+)
+from minrl.analysis.imports.formats.sheet import Sheet, SkipReason, ToolFormat
+from minrl.analysis.runs.problems import hash_prompt_to_id
 
-_NAME = re.compile(r"\d{1,18}\.jsonl")
+_DUMP_FILE_NAME = re.compile(r"\d{1,18}\.jsonl")
 _START = re.compile(rb'\W*"input"\s*:')
 _SESSION = re.compile(r"(.+_\d+)_\d+")  # 0.9 writes a line for each turn of an agent, all with the final score
 _SPLITS = {
     **dict.fromkeys(("val", "valid", "validation", "validations", "eval", "test"), "val"),
     **dict.fromkeys(("rollout", "rollouts", "train", "training"), "train"),
 }
-_FILLERS = {"data", "dir", "dump", "dumps", "generations", "log", "logs", "outputs", "results", "samples"}
+_FILLER_WORDS = {"data", "dir", "dump", "dumps", "generations", "log", "logs", "outputs", "results", "samples"}
 
 
-def _recognises(file: Path, start: bytes) -> bool:
-    return bool(_NAME.fullmatch(file.name) and _START.match(start)) and b'"output"' in start
+def _is_verl_dump(file: Path, start: bytes) -> bool:
+    return bool(_DUMP_FILE_NAME.fullmatch(file.name) and _START.match(start)) and b'"output"' in start
 
 
-def _read(files: Sequence[Path]) -> tuple[list[Sheet], Unused]:
-    frames = {file: _frame(file) for file in sorted(files, key=lambda file: (file.parent, int(file.stem)))}
-    unused: Unused = {file: Skip.NO_METRICS for file, frame in frames.items() if "score" not in frame}
+def _read_verl_dumps(files: Sequence[Path]) -> tuple[list[Sheet], UnusedFiles]:
+    frames = {file: _read_responses(file) for file in sorted(files, key=lambda file: (file.parent, int(file.stem)))}
+    unused: UnusedFiles = {file: SkipReason.NO_METRICS for file, frame in frames.items() if "score" not in frame}
     frames = {file: frame for file, frame in frames.items() if file not in unused}
-    splits = {file: _split(file.parent, frame) for file, frame in frames.items()}
+    splits = {file: _infer_split(file.parent, frame) for file, frame in frames.items()}
     non_binary = {
         (splits[file], column)
         for file, frame in frames.items()
@@ -51,39 +57,41 @@ def _read(files: Sequence[Path]) -> tuple[list[Sheet], Unused]:
         elif "accuracy" not in frame:
             frame["accuracy"] = frame.pop("acc") if column == "acc" else frame[column]
             settings[f"accuracy.{splits[file]}"] = column
-        named_by = file.parent.parent if _named_splits(file.parent) else file.parent
+        named_by = file.parent.parent if _parse_folder_splits(file.parent) else file.parent
         sheets.append(Sheet(frame.assign(split=splits[file]), file, named_by, settings, notes=notes))
     return sheets, unused
 
 
-def _frame(file: Path) -> pd.DataFrame:
+def _read_responses(file: Path) -> pd.DataFrame:
     """The responses without their texts. verl's ids change at each step, so the prompt identifies a problem."""
-    rows: dict[int, Row] = {}
+    rows: dict[int, JsonRow] = {}
     sessions = set()
-    for number, line in enumerate(objects_in(file), 1):
+    for number, line in enumerate(read_jsonl_objects(file), 1):
         if session := _SESSION.fullmatch(str(line.get("uid"))):
             if session[1] in sessions:
                 continue
             sessions.add(session[1])
-        step = whole(line.get("step"))
-        row: Row = numbers(line, without=("input", "output", "gts", "uid", "request_id", "pred", "index"))
-        row |= {"step": int(file.stem) if step is None else step, "problem": text_id(line.get("input"))}
+        step = parse_step_number(line.get("step"))
+        row: JsonRow = select_numeric_fields(
+            line, without=("input", "output", "gts", "uid", "request_id", "pred", "index")
+        )
+        row |= {"step": int(file.stem) if step is None else step, "problem": hash_prompt_to_id(line.get("input"))}
         if isinstance(line.get("data_source"), str):  # only if the reward function returns it
             row["benchmark"] = line["data_source"]
         rows[number] = row
     return pd.DataFrame(list(rows.values()), index=list(rows))
 
 
-def _named_splits(folder: Path) -> set[str]:
+def _parse_folder_splits(folder: Path) -> set[str]:
     """The splits that a name such as ``val_data`` states. Empty if the name has other words, as that of a run has."""
-    words = set(re.split(r"[-_. ]+", folder.name.lower())) - _FILLERS
+    words = set(re.split(r"[-_. ]+", folder.name.lower())) - _FILLER_WORDS
     return {_SPLITS[word] for word in words} if words <= _SPLITS.keys() else set()
 
 
-def _split(folder: Path, frame: pd.DataFrame) -> str:
+def _infer_split(folder: Path, frame: pd.DataFrame) -> str:
     """The split in the folder's name. Otherwise the column `reward` shows it, which verl adds in validation."""
-    splits = _named_splits(folder)
+    splits = _parse_folder_splits(folder)
     return "val" if "val" in splits or (not splits and "reward" in frame) else "train"
 
 
-FORMAT = Format("verl_dumps", _recognises, _read)
+FORMAT = ToolFormat("verl_dumps", _is_verl_dump, _read_verl_dumps)

@@ -11,185 +11,196 @@ from dataclasses import dataclass, field, replace
 from pathlib import Path
 from typing import Any, NamedTuple
 
-from minrl.analysis.imports.options import ROW, ReadOptions
-from minrl.analysis.imports.study_file.templates import columns_of, operands
+from minrl.analysis.imports.options import ROW_NUMBER, ReadOptions
+from minrl.analysis.imports.study_file.templates import list_formula_columns, list_template_columns
 from minrl.core.encodings import decoded
 from minrl.core.errors import ConfigError, nearest
 from minrl.core.values import Unquoted, read_yaml, scalar
 
-NAME = "study.yaml"
-SHARE, PERCENT = "share", "percent"
+STUDY_FILE_NAME = "study.yaml"
+UNIT_SHARE, UNIT_PERCENT = "share", "percent"
 ROLES = ("variant", "seed", "repeat", "step", "benchmark", "split", "problem", "response")
-BY_NAME = ("variant", "seed", "step", "benchmark", "problem", "response")  # by default, the column of this name
-_ANY_CASE = "[sS][tT][uU][dD][yY].*"
+DEFAULT_ROLE_COLUMNS = (
+    "variant",
+    "seed",
+    "step",
+    "benchmark",
+    "problem",
+    "response",
+)  # by default, the column of this name
+_STUDY_FILE_GLOB = "[sS][tT][uU][dD][yY].*"
 _KEY = re.compile(r"^([^\S\n]*)[{'\"]{0,2}(\w+)['\"]?\s*:", re.MULTILINE)  # its indentation, and its name
-_LARGEST = 8 << 20  # bytes
+_MAX_FILE_BYTES = 8 << 20  # bytes
 
-Filter = Mapping[str, tuple[str | None, ...]]  # values by column; None is an empty cell
+RowFilter = Mapping[str, tuple[str | None, ...]]  # values by column; None is an empty cell
 Schema = dict[str, Any]
 _TEXT: Schema = {"type": ["string", "number", "boolean"]}
 _CELL: Schema = {"type": ["string", "number", "boolean", "null"]}
 _TEXTS: Schema = {"anyOf": [_TEXT, {"type": "array", "items": _TEXT}]}
-_BY_NAME: Schema = {"type": "object", "additionalProperties": _TEXT}
+_TEXT_MAPPING: Schema = {"type": "object", "additionalProperties": _TEXT}
 _FILTER: Schema = {"type": "object", "additionalProperties": {"anyOf": [_CELL, {"type": "array", "items": _CELL}]}}
 _OF_METRIC = {"from": _TEXT, "where": _FILTER, "unit": _TEXT, "better": {"enum": ["higher", "lower"]}}
 _METRIC: Schema = {"anyOf": [_CELL, {"type": "object", "properties": _OF_METRIC, "additionalProperties": False}]}
-_REPEATS = ("first", "last", "mean")
+_REPEAT_RULES = ("first", "last", "mean")
 
 
-class Key(NamedTuple):
+class StudyFileKey(NamedTuple):
     example: str
     text: str
     schema: Schema
 
 
-OF_SOURCE = {
-    "files": Key(
+SOURCE_KEYS = {
+    "files": StudyFileKey(
         '"logs/{variant}-s{seed}.csv"',
         "The files to read, as one path or a list of paths. Paths are relative to the folder of the study file, and "
         "can contain placeholders and `*`.",
         _TEXTS,
     ),
-    "ignore": Key('["logs/old*"]', "minrl skips these paths, even if they match `files`.", _TEXTS),
-    "format": Key(
+    "ignore": StudyFileKey('["logs/old*"]', "minrl skips these paths, even if they match `files`.", _TEXTS),
+    "format": StudyFileKey(
         "lm_eval",
         "The format of the files: `table`, `json`, `text`, or the name of a tool as for `--kind`. By default, minrl "
         "infers the format from the file name.",
         _TEXT,
     ),
-    "experiment": Key("gsm8k", "If an MLflow store has several experiments, minrl reads the one of this name.", _TEXT),
-    "rows": Key(
+    "experiment": StudyFileKey(
+        "gsm8k", "If an MLflow store has several experiments, minrl reads the one of this name.", _TEXT
+    ),
+    "rows": StudyFileKey(
         '"{variant}.results"',
         "The keys that lead to the rows in a JSON file, joined with dots. If a key itself contains a dot, write the "
         "keys as a list.",
         _TEXTS,
     ),
-    "lines": Key(
+    "lines": StudyFileKey(
         '"step {step} acc={acc}"',
         "The pattern of the lines with results in a text file. Each matching line becomes a row, and each placeholder "
         "becomes a column.",
         _TEXT,
     ),
-    "columns": Key(
+    "columns": StudyFileKey(
         '"{variant}_acc"',
         "A pattern of column names, for tables that have one column per variant, seed or benchmark. Each cell of a "
         "matching column becomes its own row, with the cell's content in the column `value`.",
         _TEXT,
     ),
-    "set": Key(
+    "set": StudyFileKey(
         "{variant: base}",
         "Adds columns that have the same value in all rows. Use it for facts that the files do not contain.",
-        _BY_NAME,
+        _TEXT_MAPPING,
     ),
-    "parse": Key(
+    "parse": StudyFileKey(
         '{run: "{variant}-{seed}"}',
         "Splits the text of a column with a pattern. Each placeholder becomes a new column.",
-        _BY_NAME,
+        _TEXT_MAPPING,
     ),
-    "where": Key(
+    "where": StudyFileKey(
         "{language: en, k: [1, 4]}",
         "Keeps only the rows that have one of the given values in each of these columns. `null` matches an empty cell.",
         _FILTER,
     ),
-    "exclude": Key(
+    "exclude": StudyFileKey(
         '{run: "debug*"}', "Leaves out the rows that have one of the given values in any of these columns.", _FILTER
     ),
-    "variant": Key(
+    "variant": StudyFileKey(
         '"{loss}_lr{lr}"',
         "The column that names the variant, that is, the method or configuration to compare. To combine several "
         "columns, write a text with their names in braces.",
         _TEXT,
     ),
-    "seed": Key(
+    "seed": StudyFileKey(
         "train_seed",
         "The column with the training seed. minrl pairs the runs of different variants that have the same seed.",
         _CELL,
     ),
-    "repeat": Key("run_id", "The column that identifies the repeated runs of a variant, if they have no seeds.", _TEXT),
-    "axis": Key(
+    "repeat": StudyFileKey(
+        "run_id", "The column that identifies the repeated runs of a variant, if they have no seeds.", _TEXT
+    ),
+    "axis": StudyFileKey(
         "lr",
         "The column with a setting that you varied, such as the learning rate, or a list of such columns. Each variant "
         "has separate runs for each value.",
         _TEXTS,
     ),
-    "step": Key(
+    "step": StudyFileKey(
         "iteration",
         "The column with the training step. Without such a column, each value counts as the final result of its run.",
         _CELL,
     ),
-    "benchmark": Key(
+    "benchmark": StudyFileKey(
         "task",
         "The column that names the benchmark. If there are several benchmarks, the main result is their mean.",
         _CELL,
     ),
-    "condition": Key(
+    "condition": StudyFileKey(
         "shots",
         "The column with an evaluation setting, such as the number of shots, or a list of such columns. Use it if one "
         "model was evaluated in several ways: minrl shows each of them like a separate benchmark.",
         _TEXTS,
     ),
-    "split": Key(
+    "split": StudyFileKey(
         "phase",
         "The column that names the data split, such as `train` or `val`. It requires `held_out`. Metrics of all other "
         "splits get the split as a prefix, as in `train/loss`.",
         _TEXT,
     ),
-    "held_out": Key(
+    "held_out": StudyFileKey(
         "val", "The value in the `split` column that marks the held-out results. It requires `split`.", _TEXT
     ),
-    "problem": Key(
+    "problem": StudyFileKey(
         "question_id",
         "The column with the id or the text of a problem, if the files have results per problem. The result of a run "
         "is then the mean over its problems.",
         _CELL,
     ),
-    "response": Key(
+    "response": StudyFileKey(
         "sample",
         "The column that identifies a response, if there are several responses to one problem. The result of a "
         "problem is then the mean over its responses.",
         _CELL,
     ),
-    "rename": Key(
+    "rename": StudyFileKey(
         "{step: {final: 500}}",
         "Replaces values in a column. Give the name of the column, or a key such as `variant` or `step`, and map each "
         "old value to its new value.",
-        {"type": "object", "additionalProperties": _BY_NAME},
+        {"type": "object", "additionalProperties": _TEXT_MAPPING},
     ),
-    "repeats": Key(
+    "repeats": StudyFileKey(
         "last",
         "If several values have the same run, metric, step and problem, minrl uses the `first`, the `last` or their "
         "`mean`. Without this key, such duplicates are an error.",
-        {"enum": list(_REPEATS)},
+        {"enum": list(_REPEAT_RULES)},
     ),
-    "metrics": Key(
+    "metrics": StudyFileKey(
         "{accuracy: correct / n}",
         "The metrics to read, each from a column or from a formula of columns. The first metric is the main result. A "
         "name with `*` selects all numeric columns that match it.",
         {"anyOf": [_TEXTS, {"type": "object", "additionalProperties": _METRIC}]},
     ),
 }
-OF_STUDY = {
-    "baseline": Key(
+STUDY_LEVEL_KEYS = {
+    "baseline": StudyFileKey(
         "grpo", "minrl compares the other variants with this one, unless you choose another with `--against`.", _TEXT
     ),
-    "untrained": Key(
+    "untrained": StudyFileKey(
         "base",
         "The variant that is the model before training. If it has only one run, minrl treats its result as exact.",
         _TEXT,
     ),
-    "until": Key("500", "minrl leaves out all values after this step.", {"type": "integer", "minimum": 0}),
-    "sources": Key(
+    "until": StudyFileKey("500", "minrl leaves out all values after this step.", {"type": "integer", "minimum": 0}),
+    "sources": StudyFileKey(
         "[{files: a.csv}, {files: b.json}]",
         "A list with one entry for each kind of file. An entry can have any key except `baseline`, `untrained`, "
         "`until` and `sources`. Keys outside the list are defaults for all entries.",
         {"type": "array", "minItems": 1},
     ),
 }
-KEYS = OF_SOURCE | OF_STUDY
+KEYS = SOURCE_KEYS | STUDY_LEVEL_KEYS
 
 
 @dataclass(frozen=True)
-class Metric:
+class StudyFileMetric:
     """A metric of a study file.
 
     formula: a column, or arithmetic on columns. better: 1 for higher, -1 for lower, 0 if it is not stated.
@@ -197,7 +208,7 @@ class Metric:
 
     name: str
     formula: str
-    where: Filter = field(default_factory=dict)
+    where: RowFilter = field(default_factory=dict)
     unit: str = ""
     better: int = 0
 
@@ -207,12 +218,12 @@ class Metric:
 
 
 @dataclass(frozen=True)
-class Source:
-    """Files of one form. The fields are those of `OF_SOURCE`. roles: of `ROLES`; None switches a default off."""
+class StudyFileSource:
+    """Files of one form. The fields are those of `SOURCE_KEYS`. roles: of `ROLES`; None switches a default off."""
 
     folder: Path
     files: tuple[str, ...]
-    metrics: tuple[Metric, ...]
+    metrics: tuple[StudyFileMetric, ...]
     roles: Mapping[str, str | None] = field(default_factory=dict)
     ignore: tuple[str, ...] = ()
     format: str | None = None
@@ -222,8 +233,8 @@ class Source:
     columns: str | None = None
     constants: Mapping[str, str] = field(default_factory=dict)
     parse: Mapping[str, str] = field(default_factory=dict)
-    where: Filter = field(default_factory=dict)
-    exclude: Filter = field(default_factory=dict)
+    where: RowFilter = field(default_factory=dict)
+    exclude: RowFilter = field(default_factory=dict)
     axes: tuple[str, ...] = ()
     conditions: tuple[str, ...] = ()
     held_out: str | None = None
@@ -232,51 +243,51 @@ class Source:
 
     @property
     def referenced_columns(self) -> list[str]:
-        """The columns that the source refers to, including the defaults of `BY_NAME`."""
-        roles = list(filter(None, ({name: name for name in BY_NAME} | dict(self.roles)).values()))
-        columns = [name for text in (*roles, *self.axes, *self.conditions) for name in columns_of(text)]
+        """The columns that the source refers to, including the defaults of `DEFAULT_ROLE_COLUMNS`."""
+        roles = list(filter(None, ({name: name for name in DEFAULT_ROLE_COLUMNS} | dict(self.roles)).values()))
+        columns = [name for text in (*roles, *self.axes, *self.conditions) for name in list_template_columns(text)]
         metrics = [metric for metric in self.metrics if not metric.is_pattern]
-        columns += [name for metric in metrics for name in (*operands(metric.formula), *metric.where)]
+        columns += [name for metric in metrics for name in (*list_formula_columns(metric.formula), *metric.where)]
         return list(dict.fromkeys([*columns, *self.parse, *self.where, *self.exclude]))
 
 
 @dataclass(frozen=True)
-class Description:
+class StudyDescription:
     """The parsed study files of one study.
 
     file: for messages. contents: each study file as plain data, with the options that the user has added.
     """
 
     file: str
-    sources: tuple[Source, ...]
+    sources: tuple[StudyFileSource, ...]
     contents: tuple[Mapping[str, Any], ...]
     baseline: str | None = None
     untrained: str | None = None
     until: int | None = None
 
 
-def study_file_of(path: Path) -> Path | None:
-    """The path itself if it is a study file, or the file `NAME` in this folder.
+def find_study_file(path: Path) -> Path | None:
+    """The path itself if it is a study file, or the file `STUDY_FILE_NAME` in this folder.
 
     Raises `ConfigError` if a file cannot be read, and if the folder has two.
     """
     if not path.is_dir():
         return path if _is_study_file(path) else None
-    files = [file for file in sorted(path.glob(_ANY_CASE)) if has_study_name(file) and _is_study_file(file)]
+    files = [file for file in sorted(path.glob(_STUDY_FILE_GLOB)) if has_study_file_name(file) and _is_study_file(file)]
     if len(files) > 1:
         raise ConfigError(f"{path} has both {files[0].name} and {files[1].name}: name one, or remove the other")
     return files[0] if files else None
 
 
-def study_files_below(folder: Path) -> list[Path]:
-    """The files called `NAME` in its subfolders, except in hidden ones."""
-    files = [file for file in sorted(folder.rglob(_ANY_CASE)) if has_study_name(file)]
+def list_nested_study_files(folder: Path) -> list[Path]:
+    """The files called `STUDY_FILE_NAME` in its subfolders, except in hidden ones."""
+    files = [file for file in sorted(folder.rglob(_STUDY_FILE_GLOB)) if has_study_file_name(file)]
     visible = [file for file in files if not any(part.startswith(".") for part in file.relative_to(folder).parts)]
     return list(filter(_is_study_file, visible))
 
 
-def has_study_name(file: Path) -> bool:
-    return file.name.lower() in (NAME, "study.yml")
+def has_study_file_name(file: Path) -> bool:
+    return file.name.lower() in (STUDY_FILE_NAME, "study.yml")
 
 
 def _is_study_file(file: Path) -> bool:
@@ -285,7 +296,7 @@ def _is_study_file(file: Path) -> bool:
         return False
     try:
         with file.open("rb") as opened:
-            text = decoded(opened.read(_LARGEST))
+            text = decoded(opened.read(_MAX_FILE_BYTES))
     except OSError as error:
         raise ConfigError(f"{file} cannot be read: {error.strerror}") from error
     lines = _KEY.findall(text)
@@ -293,15 +304,17 @@ def _is_study_file(file: Path) -> bool:
     names = {name for indent, name in lines if len(indent) == min_indent}
     if names & {"files", "sources"}:
         return True
-    return has_study_name(file) and not {"name", "variants"} <= names
+    return has_study_file_name(file) and not {"name", "variants"} <= names
 
 
-def load_description(files: Sequence[Path], options: ReadOptions) -> Description:
+def load_study_files(files: Sequence[Path], options: ReadOptions) -> StudyDescription:
     """One study from these study files. Options replace their keys. Raises `ConfigError` with file and key."""
     for file in files:
-        if file.stat().st_size > _LARGEST:
-            raise ConfigError(f"{file} is larger than {_LARGEST >> 20} MiB: replace long lists by patterns with *")
-    parsed = [parse_description(_as_text(read_yaml(file, as_text=True)), file, options) for file in files]
+        if file.stat().st_size > _MAX_FILE_BYTES:
+            raise ConfigError(
+                f"{file} is larger than {_MAX_FILE_BYTES >> 20} MiB: replace long lists by patterns with *"
+            )
+    parsed = [parse_study_file(_stringify_scalars(read_yaml(file, as_text=True)), file, options) for file in files]
     shared: dict[str, Any] = {}
     for key in ("baseline", "untrained", "until"):
         if len(values := {getattr(study, key) for study in parsed} - {None}) > 1:
@@ -309,31 +322,31 @@ def load_description(files: Sequence[Path], options: ReadOptions) -> Description
         shared[key] = next(iter(values), None)
     sources = tuple(source for study in parsed for source in study.sources)
     contents = tuple(content for study in parsed for content in study.contents)
-    return Description(" and ".join(map(str, files)), sources, contents, **shared)
+    return StudyDescription(" and ".join(map(str, files)), sources, contents, **shared)
 
 
-def parse_description(content: Any, file: Path, options: ReadOptions | None = None) -> Description:
+def parse_study_file(content: Any, file: Path, options: ReadOptions | None = None) -> StudyDescription:
     """One study from the plain data of a study file. Paths are relative to the folder of `file`."""
     try:
         _check_keys(content, KEYS, "a study file")
-        content = _with_options(content, options or ReadOptions())
-        shared = {key: value for key, value in content.items() if key in OF_SOURCE}
+        content = _apply_option_overrides(content, options or ReadOptions())
+        shared = {key: value for key, value in content.items() if key in SOURCE_KEYS}
         entries = content.get("sources", [{}])
-        _expect(isinstance(entries, list) and bool(entries), "sources", entries)
+        _require_valid_value(isinstance(entries, list) and bool(entries), "sources", entries)
         for entry in entries:
-            _check_keys(entry, OF_SOURCE, "each of sources")
-        sources = tuple(_source(shared | entry, file.parent) for entry in entries)
-        baseline, untrained, until = (_text(content, key) for key in ("baseline", "untrained", "until"))
-        _expect(until is None or until.isdecimal(), "until", until)
+            _check_keys(entry, SOURCE_KEYS, "each of sources")
+        sources = tuple(_parse_source(shared | entry, file.parent) for entry in entries)
+        baseline, untrained, until = (_parse_string(content, key) for key in ("baseline", "untrained", "until"))
+        _require_valid_value(until is None or until.isdecimal(), "until", until)
     except ConfigError as error:
         raise ConfigError(f"{file}: {error}") from error
-    return Description(str(file), sources, (content,), baseline, untrained, None if until is None else int(until))
+    return StudyDescription(str(file), sources, (content,), baseline, untrained, None if until is None else int(until))
 
 
-def schema() -> Schema:
+def build_study_file_schema() -> Schema:
     """The JSON schema of study files, for editors."""
     keys = {name: {"description": key.text, **key.schema} for name, key in KEYS.items()}
-    source = {"type": "object", "properties": {name: keys[name] for name in OF_SOURCE}, "additionalProperties": False}
+    source = {"type": "object", "properties": {name: keys[name] for name in SOURCE_KEYS}, "additionalProperties": False}
     return {
         "$schema": "http://json-schema.org/draft-07/schema#",
         "title": "A study file of minrl",
@@ -344,24 +357,24 @@ def schema() -> Schema:
     }
 
 
-def _as_text(value: Any) -> Any:
+def _stringify_scalars(value: Any) -> Any:
     """Every single value as text, so that ``1.10`` and ``no`` stay as they are written."""
     if isinstance(value, dict):
-        return {str(key): _as_text(item) for key, item in value.items()}
+        return {str(key): _stringify_scalars(item) for key, item in value.items()}
     if isinstance(value, list):
-        return list(map(_as_text, value))
+        return list(map(_stringify_scalars, value))
     return None if value is None or (isinstance(value, Unquoted) and scalar(value) is None) else str(value)
 
 
-def _with_options(content: dict[str, Any], options: ReadOptions) -> dict[str, Any]:
+def _apply_option_overrides(content: dict[str, Any], options: ReadOptions) -> dict[str, Any]:
     if options.pattern is not None:
         raise ConfigError("--pattern does not apply to a study file: write its placeholders into files or parse")
     overrides: dict[str, Any] = {name: getattr(options, name) for name in ("variant", "seed", "step", "experiment")}
     repeats = "last" if options.newest else None
     overrides |= {"format": options.kind, "axis": list(options.axes) or None, "repeats": repeats}
     overrides = {key: value for key, value in overrides.items() if value is not None}
-    if options.seed == ROW:
-        overrides |= {"seed": None, "repeat": ROW}
+    if options.seed == ROW_NUMBER:
+        overrides |= {"seed": None, "repeat": ROW_NUMBER}
     merged = content | overrides | ({} if options.until is None else {"until": str(options.until)})
     if isinstance(entries := content.get("sources"), list):
         merged["sources"] = [entry | overrides if isinstance(entry, dict) else entry for entry in entries]
@@ -378,90 +391,98 @@ def _check_keys(content: Any, allowed: Mapping[str, Any], context: str) -> None:
             )
 
 
-def _expect(is_valid: bool, key: str, value: Any) -> None:
+def _require_valid_value(is_valid: bool, key: str, value: Any) -> None:
     if not is_valid:
         hint = "; a text that begins with a brace needs quotes" if isinstance(value, dict) else ""
         raise ConfigError(f"{key} must look like `{key}: {KEYS[key].example}`, not like {value!r}{hint}")
 
 
-def _text(content: Mapping[str, Any], key: str) -> str | None:
-    _expect((value := content.get(key)) is None or (isinstance(value, str) and bool(value)), key, value)
+def _parse_string(content: Mapping[str, Any], key: str) -> str | None:
+    _require_valid_value((value := content.get(key)) is None or (isinstance(value, str) and bool(value)), key, value)
     return value
 
 
-def _texts(content: Mapping[str, Any], key: str) -> tuple[str, ...]:
+def _parse_string_list(content: Mapping[str, Any], key: str) -> tuple[str, ...]:
     value = content.get(key)
     if value is None:
         return ()
     texts = value if isinstance(value, list) else [value]
-    _expect(all(isinstance(text, str) and text for text in texts), key, value)
+    _require_valid_value(all(isinstance(text, str) and text for text in texts), key, value)
     return tuple(texts)
 
 
-def _mapping(value: Any, key: str) -> dict[str, str]:
-    _expect(isinstance(value, dict) and all(isinstance(text, str) for text in value.values()), key, value)
+def _parse_string_mapping(value: Any, key: str) -> dict[str, str]:
+    _require_valid_value(isinstance(value, dict) and all(isinstance(text, str) for text in value.values()), key, value)
     return dict(value)
 
 
-def _filter(value: Any, key: str) -> Filter:
-    _expect(isinstance(value, dict), key, value)
+def _parse_row_filter(value: Any, key: str) -> RowFilter:
+    _require_valid_value(isinstance(value, dict), key, value)
     by_column = {name: tuple(cells) if isinstance(cells, list) else (cells,) for name, cells in value.items()}
-    _expect(all(cell is None or isinstance(cell, str) for cells in by_column.values() for cell in cells), key, value)
+    _require_valid_value(
+        all(cell is None or isinstance(cell, str) for cells in by_column.values() for cell in cells), key, value
+    )
     return by_column
 
 
-def _source(content: Mapping[str, Any], folder: Path) -> Source:
+def _parse_source(content: Mapping[str, Any], folder: Path) -> StudyFileSource:
     for key in ("files", "metrics"):
         if not content.get(key):
             raise ConfigError(f"{key} is missing: add a line such as `{key}: {KEYS[key].example}`")
-    rows = _texts(content, "rows")
+    rows = _parse_string_list(content, "rows")
     if not isinstance(content.get("rows"), list):
         rows = tuple(part for path in rows for part in path.split("."))
     rename = content.get("rename", {})
-    _expect(isinstance(rename, dict), "rename", rename)
-    _expect(content.get("repeats") in (None, *_REPEATS), "repeats", content.get("repeats"))
+    _require_valid_value(isinstance(rename, dict), "rename", rename)
+    _require_valid_value(content.get("repeats") in (None, *_REPEAT_RULES), "repeats", content.get("repeats"))
     if bool(content.get("split")) != bool(content.get("held_out")):
         raise ConfigError("split and held_out belong together: name the column, and its value with the results")
-    return Source(
+    return StudyFileSource(
         folder,
-        _texts(content, "files"),
-        _metrics(content["metrics"]),
-        {role: _text(content, role) for role in ROLES if role in content},
-        _texts(content, "ignore"),
-        format=_text(content, "format"),
-        experiment=_text(content, "experiment"),
+        _parse_string_list(content, "files"),
+        _parse_metrics(content["metrics"]),
+        {role: _parse_string(content, role) for role in ROLES if role in content},
+        _parse_string_list(content, "ignore"),
+        format=_parse_string(content, "format"),
+        experiment=_parse_string(content, "experiment"),
         rows=rows,
-        lines=_text(content, "lines"),
-        columns=_text(content, "columns"),
-        constants=_mapping(content.get("set", {}), "set"),
-        parse=_mapping(content.get("parse", {}), "parse"),
-        where=_filter(content.get("where", {}), "where"),
-        exclude=_filter(content.get("exclude", {}), "exclude"),
-        axes=_texts(content, "axis"),
-        conditions=_texts(content, "condition"),
-        held_out=_text(content, "held_out"),
-        rename={name: _mapping(values, "rename") for name, values in rename.items()},
+        lines=_parse_string(content, "lines"),
+        columns=_parse_string(content, "columns"),
+        constants=_parse_string_mapping(content.get("set", {}), "set"),
+        parse=_parse_string_mapping(content.get("parse", {}), "parse"),
+        where=_parse_row_filter(content.get("where", {}), "where"),
+        exclude=_parse_row_filter(content.get("exclude", {}), "exclude"),
+        axes=_parse_string_list(content, "axis"),
+        conditions=_parse_string_list(content, "condition"),
+        held_out=_parse_string(content, "held_out"),
+        rename={name: _parse_string_mapping(values, "rename") for name, values in rename.items()},
         repeats=content.get("repeats"),
     )
 
 
-def _metrics(content: Any) -> tuple[Metric, ...]:
-    by_name = content if isinstance(content, dict) else dict.fromkeys(_texts({"metrics": content}, "metrics"))
-    return tuple(_metric(name, value) for name, value in by_name.items())
+def _parse_metrics(content: Any) -> tuple[StudyFileMetric, ...]:
+    by_name = (
+        content if isinstance(content, dict) else dict.fromkeys(_parse_string_list({"metrics": content}, "metrics"))
+    )
+    return tuple(_parse_metric(name, value) for name, value in by_name.items())
 
 
-def _metric(name: str, content: Any) -> Metric:
+def _parse_metric(name: str, content: Any) -> StudyFileMetric:
     parts = content if isinstance(content, dict) else {"from": content}
     _check_keys(parts, _OF_METRIC, f"the metric {name}")
     formula = parts.get("from") or f"{{{name}}}"
     unit = parts.get("unit") or ""
     better = parts.get("better")
-    _expect(bool(name) and isinstance(formula, str) and isinstance(unit, str), "metrics", {name: content})
-    if not formula.strip() or not operands(formula):
+    _require_valid_value(bool(name) and isinstance(formula, str) and isinstance(unit, str), "metrics", {name: content})
+    if not formula.strip() or not list_formula_columns(formula):
         raise ConfigError(f"the metric {name} must come from a column, not from {formula!r}")
     if better not in (None, "higher", "lower"):
         raise ConfigError(f"better of the metric {name} must be higher or lower, not {better!r}")
-    metric = Metric(
-        name, formula, _filter(parts.get("where", {}), "where"), unit, {"higher": 1, "lower": -1}.get(str(better), 0)
+    metric = StudyFileMetric(
+        name,
+        formula,
+        _parse_row_filter(parts.get("where", {}), "where"),
+        unit,
+        {"higher": 1, "lower": -1}.get(str(better), 0),
     )
-    return replace(metric, unit=unit or SHARE) if name == "accuracy" else metric
+    return replace(metric, unit=unit or UNIT_SHARE) if name == "accuracy" else metric

@@ -14,21 +14,34 @@ from typing import Any, NamedTuple
 import numpy as np
 import pandas as pd
 
-from minrl.analysis.imports import Progress, Series
-from minrl.analysis.imports.groups import TextColumn, positions_in_group, spans
-from minrl.analysis.imports.options import ROW
-from minrl.analysis.imports.scores import Scores, is_problem_text
-from minrl.analysis.imports.study_file.description import BY_NAME, PERCENT, ROLES, SHARE, Description, Metric, Source
-from minrl.analysis.imports.study_file.rows import Ledger, tables_of
-from minrl.analysis.imports.study_file.table import Rows
-from minrl.analysis.imports.study_file.templates import calculated, columns_of, operands, pattern
-from minrl.analysis.runs.problems import position_ids, text_id
+from minrl.analysis.imports import FileProgress, StepSeries
+from minrl.analysis.imports.groups import TextColumn, find_constant_spans, positions_in_group
+from minrl.analysis.imports.options import ROW_NUMBER
+from minrl.analysis.imports.scores import LoggedProblemScores, is_problem_text
+from minrl.analysis.imports.study_file.description import (
+    DEFAULT_ROLE_COLUMNS,
+    ROLES,
+    UNIT_PERCENT,
+    UNIT_SHARE,
+    StudyDescription,
+    StudyFileMetric,
+    StudyFileSource,
+)
+from minrl.analysis.imports.study_file.rows import ImportCounts, read_source_tables
+from minrl.analysis.imports.study_file.table import StudyFileRows
+from minrl.analysis.imports.study_file.templates import (
+    compile_template,
+    evaluate_formula,
+    list_formula_columns,
+    list_template_columns,
+)
+from minrl.analysis.runs.problems import hash_prompt_to_id, make_positional_ids
 from minrl.analysis.runs.stores.points import Floats, Ints
 from minrl.core.errors import ConfigError
 from minrl.core.values import few
 
 NO_STEP = -1
-_KEY = ["run", "part", "step", "problem", "response"]
+_KEY_COLUMNS = ["run", "part", "step", "problem", "response"]
 
 
 class RunKey(NamedTuple):
@@ -50,7 +63,7 @@ class MetricKey(NamedTuple):
 
 
 @dataclass
-class ReadRun:
+class LoadedRun:
     """The values that were read for one run.
 
     curves: with steps. finals: without. scores: the result on each problem by step; None for a final one.
@@ -58,39 +71,41 @@ class ReadRun:
 
     file: Path
     settings: dict[str, str] = field(default_factory=dict)
-    curves: dict[MetricKey, Series] = field(default_factory=dict)
+    curves: dict[MetricKey, StepSeries] = field(default_factory=dict)
     finals: dict[MetricKey, float] = field(default_factory=dict)
-    scores: dict[MetricKey, dict[int | None, Scores]] = field(default_factory=lambda: defaultdict(dict))
+    scores: dict[MetricKey, dict[int | None, LoggedProblemScores]] = field(default_factory=lambda: defaultdict(dict))
 
 
 @dataclass
-class Loaded:
+class LoadedStudyData:
     """The runs and metrics that were read from all sources.
 
     metrics: in the order of the study file. by_wildcard: the names of those that only a ``*`` has chosen.
     """
 
-    runs: dict[RunKey, ReadRun] = field(default_factory=dict)
-    metrics: dict[str, Metric] = field(default_factory=dict)
+    runs: dict[RunKey, LoadedRun] = field(default_factory=dict)
+    metrics: dict[str, StudyFileMetric] = field(default_factory=dict)
     by_wildcard: set[str] = field(default_factory=set)
-    ledger: Ledger = field(default_factory=Ledger)
+    ledger: ImportCounts = field(default_factory=ImportCounts)
 
 
-def load(description: Description, is_setting: Callable[[str], bool], progress: Progress | None = None) -> Loaded:
+def load_study_data(
+    description: StudyDescription, is_setting: Callable[[str], bool], progress: FileProgress | None = None
+) -> LoadedStudyData:
     """Reads all sources. is_setting: which of the unused columns become settings of the runs.
 
     Raises `ConfigError` with the file, the row and the key of the study file.
     """
-    reader = _Reader(description.until, is_setting)
+    reader = _StudyDataBuilder(description.until, is_setting)
     try:
         for source in description.sources:
-            reader.add(source, Rows(tables_of(source, reader.loaded.ledger, progress)))
+            reader.add(source, StudyFileRows(read_source_tables(source, reader.loaded.ledger, progress)))
         return reader.finish()
     except ConfigError as error:
         raise type(error)(f"{description.file}: {error}") from error
 
 
-class _Numbering(dict[Any, int]):
+class _ValueEncoder(dict[Any, int]):
     """Numbers values from 0, in the same way for all sources."""
 
     def encode(self, codes: Ints, values: Sequence[Hashable]) -> Ints:
@@ -98,20 +113,20 @@ class _Numbering(dict[Any, int]):
         return np.array([*(self.setdefault(value, len(self)) for value in values), -1], np.int64)[codes]
 
 
-class _Reader:
+class _StudyDataBuilder:
     def __init__(self, until: int | None, is_setting: Callable[[str], bool]) -> None:
-        self.loaded, self._until, self._is_setting = Loaded(), until, is_setting
-        self._runs, self._parts, self._problems, self._responses = (_Numbering() for _ in range(4))
+        self.loaded, self._until, self._is_setting = LoadedStudyData(), until, is_setting
+        self._runs, self._parts, self._problems, self._responses = (_ValueEncoder() for _ in range(4))
         self._values: dict[str, list[pd.DataFrame]] = defaultdict(list)
-        self._sources: list[tuple[Source, Rows]] = []
+        self._sources: list[tuple[StudyFileSource, StudyFileRows]] = []
         self._by_position: set[str] = set()
         self._truncated_runs: set[int] = set()  # the runs that have steps after `until`
 
-    def add(self, source: Source, rows: Rows) -> None:
+    def add(self, source: StudyFileSource, rows: StudyFileRows) -> None:
         counts = self.loaded.ledger
         counts.rows += len(rows)
-        rows = _filtered(source, rows, counts)
-        roles = _roles(source, rows)
+        rows = _apply_row_filters(source, rows, counts)
+        roles = _read_role_columns(source, rows)
         steps = rows.parse_integers(roles["step"], "step") if "step" in roles else np.full(len(rows), NO_STEP)
         runs = self._encode_runs(source, rows, roles, steps)
         if self._until is not None:
@@ -126,7 +141,7 @@ class _Reader:
             keys[role] = numbers.encode(*roles[role]) if role in roles else np.full(len(rows), -1)
         placed = pd.DataFrame(keys | {"step": steps, "source": len(self._sources), "row": np.arange(len(rows))})
         for metric in self._expand_metrics(source, rows):
-            values = _values(metric, rows)
+            values = _compute_metric_values(metric, rows)
             with_value = placed.assign(value=values)[~np.isnan(values)]
             for role in ("step", "benchmark", "split", *source.conditions):
                 if role not in roles:
@@ -135,11 +150,13 @@ class _Reader:
                 if len(lacking):
                     raise rows.make_empty_cell_error(int(lacking.iloc[0]), role)
             self._values[metric.name].append(with_value)
-            if source.roles.get("problem") == ROW and ROW not in rows:
+            if source.roles.get("problem") == ROW_NUMBER and ROW_NUMBER not in rows:
                 self._by_position.add(metric.name)
         self._sources.append((source, rows))
 
-    def _encode_runs(self, source: Source, rows: Rows, roles: Mapping[str, TextColumn], steps: Ints) -> Ints:
+    def _encode_runs(
+        self, source: StudyFileSource, rows: StudyFileRows, roles: Mapping[str, TextColumn], steps: Ints
+    ) -> Ints:
         """The number of each row's run. Also creates the runs, with the settings of their last step."""
         for role in ("variant", *source.axes):
             if (roles[role].codes < 0).any():
@@ -156,15 +173,15 @@ class _Reader:
             )
             for row in first_rows
         ]
-        setting_columns = list(filter(self._is_setting, _unused_columns(source, rows, roles)))
+        setting_columns = list(filter(self._is_setting, _list_unused_columns(source, rows, roles)))
         is_last = steps == pd.Series(steps).groupby(groups).transform("max").to_numpy()
         constants = rows.select_rows(is_last).find_group_constants(setting_columns, groups[is_last], len(keys))
         for key, row, settings in zip(keys, first_rows, constants, strict=True):
-            run = self.loaded.runs.setdefault(key, ReadRun(rows.get_file(row)))
+            run = self.loaded.runs.setdefault(key, LoadedRun(rows.get_file(row)))
             run.settings = settings | run.settings
         return self._runs.encode(groups, keys)
 
-    def _encode_parts(self, source: Source, rows: Rows, roles: Mapping[str, TextColumn]) -> Ints:
+    def _encode_parts(self, source: StudyFileSource, rows: StudyFileRows, roles: Mapping[str, TextColumn]) -> Ints:
         part_roles = [role for role in ("split", "benchmark", *source.conditions) if role in roles]
         groups, first_rows = rows.group_rows_by([roles[role] for role in part_roles])
         if "split" in roles and source.held_out not in roles["split"].texts:
@@ -179,11 +196,14 @@ class _Reader:
             keys.append(("" if split == source.held_out else split, part))
         return self._parts.encode(groups, keys)
 
-    def _expand_metrics(self, source: Source, rows: Rows) -> list[Metric]:
+    def _expand_metrics(self, source: StudyFileSource, rows: StudyFileRows) -> list[StudyFileMetric]:
         metrics = [metric for metric in source.metrics if not metric.is_pattern]
         for metric in metrics:
             earlier = self.loaded.metrics.get(metric.name, metric)
-            if len({(stated.unit.replace(PERCENT, SHARE), stated.better) for stated in (earlier, metric)}) > 1:
+            if (
+                len({(stated.unit.replace(UNIT_PERCENT, UNIT_SHARE), stated.better) for stated in (earlier, metric)})
+                > 1
+            ):
                 raise ConfigError(
                     f"the metric {metric.name} has two units or directions: state the same in each source"
                 )
@@ -191,7 +211,9 @@ class _Reader:
         for metric in source.metrics:
             if metric.is_pattern:
                 names = [
-                    name for name in rows.logged if name not in taken and pattern(metric.name).match(name) is not None
+                    name
+                    for name in rows.logged
+                    if name not in taken and compile_template(metric.name).match(name) is not None
                 ]
                 names = [name for name in names if rows.holds_numbers(name)]
                 metrics += [replace(metric, name=name, formula=f"{{{name}}}") for name in names]
@@ -201,7 +223,7 @@ class _Reader:
             self.loaded.metrics.setdefault(metric.name, metric)
         return metrics
 
-    def finish(self) -> Loaded:
+    def finish(self) -> LoadedStudyData:
         has_value, is_used = ([np.zeros(len(rows), np.bool_) for _, rows in self._sources] for _ in range(2))
         for name, tables in self._values.items():
             values = pd.concat(tables, ignore_index=True)
@@ -224,15 +246,15 @@ class _Reader:
 
         With ``repeats: mean`` all such rows stay, and `_aggregate_into_runs` takes their mean.
         """
-        if not values.duplicated(_KEY).any():
+        if not values.duplicated(_KEY_COLUMNS).any():
             return values
         rules = np.array([source.repeats or "" for source, _ in self._sources])[values["source"]]
-        earlier, later = (values.duplicated([*_KEY, "source"], keep=keep) for keep in ("first", "last"))
+        earlier, later = (values.duplicated([*_KEY_COLUMNS, "source"], keep=keep) for keep in ("first", "last"))
         is_kept = ~((rules == "first") & earlier) & ~((rules == "last") & later)
         single = values[is_kept & ~((rules == "mean") & earlier)]
-        if len(duplicates := single[single.duplicated(_KEY, keep=False)]):
+        if len(duplicates := single[single.duplicated(_KEY_COLUMNS, keep=False)]):
             raise self._make_duplicate_error(
-                name, duplicates[(duplicates[_KEY] == duplicates[_KEY].iloc[0]).all(axis=1)]
+                name, duplicates[(duplicates[_KEY_COLUMNS] == duplicates[_KEY_COLUMNS].iloc[0]).all(axis=1)]
             )
         return values[np.asarray(is_kept, np.bool_)]
 
@@ -253,7 +275,7 @@ class _Reader:
         if first is not second:
             return ConfigError(f"{conflict}: give the metric another name in one of the sources")
         rows = first[1]
-        values = {column for metric in first[0].metrics for column in operands(metric.formula)}
+        values = {column for metric in first[0].metrics for column in list_formula_columns(metric.formula)}
         if differing := [
             column for column in rows.list_differing_columns(first_row, second_row) if column not in values
         ]:
@@ -269,24 +291,28 @@ class _Reader:
             return ConfigError(f"{conflict}. They differ in their paths: add a placeholder to `files`, or `ignore` one")
         return ConfigError(
             f"{conflict}, and no other column differs: number such rows with `repeat`, `step`, `problem` or "
-            f"`response`, as in `repeat: {ROW}`, or add `repeats: last` or `mean`"
+            f"`response`, as in `repeat: {ROW_NUMBER}`, or add `repeats: last` or `mean`"
         )
 
     def _aggregate_into_runs(self, name: str, values: pd.DataFrame) -> None:
         """Takes the mean over the responses to each problem, then over the problems."""
         if values.empty:
             return
-        by_problem = values.groupby(_KEY[:4])["value"].agg(["mean", "size"])
+        by_problem = values.groupby(_KEY_COLUMNS[:4])["value"].agg(["mean", "size"])
         run, part, step, problem = (by_problem.index.get_level_values(level).to_numpy() for level in range(4))
         means, sizes = by_problem["mean"].to_numpy(), by_problem["size"].to_numpy()
         runs = list(self._runs)
         parts = list(self._parts)
-        ids = np.array(list(map(_problem_id, self._problems)), object)
-        for start, end in spans(run, part):
+        ids = np.array(list(map(_to_problem_id, self._problems)), object)
+        for start, end in find_constant_spans(run, part):
             loaded_run = self.loaded.runs[runs[run[start]]]
             key = MetricKey(name, *parts[part[start]])
             has_problems = problem[start:end].max() >= 0
-            by_step = [(start + low, start + high) for low, high in spans(step[start:end])] if has_problems else []
+            by_step = (
+                [(start + low, start + high) for low, high in find_constant_spans(step[start:end])]
+                if has_problems
+                else []
+            )
             series = step[start:end], means[start:end]
             for low, high in by_step:
                 if problem[low] < 0 and high - low > 1:
@@ -294,10 +320,12 @@ class _Reader:
                         f"{name} of {runs[run[low]].variant} has rows with and without a problem: exclude one kind"
                     )
                 names = (
-                    np.array(position_ids(high - low), object) if name in self._by_position else ids[problem[low:high]]
+                    np.array(make_positional_ids(high - low), object)
+                    if name in self._by_position
+                    else ids[problem[low:high]]
                 )
                 if problem[low] >= 0:
-                    loaded_run.scores[key][None if step[low] < 0 else int(step[low])] = Scores(
+                    loaded_run.scores[key][None if step[low] < 0 else int(step[low])] = LoggedProblemScores(
                         names, means[low:high], sizes[low:high]
                     )
             if by_step:
@@ -318,17 +346,22 @@ class _Reader:
                 )
 
 
-def _problem_id(text: str) -> str:
-    return text_id(text) if is_problem_text(text) else text
+def _to_problem_id(text: str) -> str:
+    return hash_prompt_to_id(text) if is_problem_text(text) else text
 
 
-def _unused_columns(source: Source, rows: Rows, roles: Mapping[str, TextColumn]) -> list[str]:
-    used = {name for metric in source.metrics for name in operands(metric.formula)} | {*source.conditions, *roles}
-    used |= {name for role, text in source.roles.items() if text and role in roles for name in columns_of(text)}
+def _list_unused_columns(source: StudyFileSource, rows: StudyFileRows, roles: Mapping[str, TextColumn]) -> list[str]:
+    used = {name for metric in source.metrics for name in list_formula_columns(metric.formula)} | {
+        *source.conditions,
+        *roles,
+    }
+    used |= {
+        name for role, text in source.roles.items() if text and role in roles for name in list_template_columns(text)
+    }
     return [name for name in rows.names if name not in used]
 
 
-def _filtered(source: Source, rows: Rows, counts: Ledger) -> Rows:
+def _apply_row_filters(source: StudyFileSource, rows: StudyFileRows, counts: ImportCounts) -> StudyFileRows:
     """Applies `rename` to columns, then `parse`, `where` and `exclude`."""
     for name, values in source.rename.items():
         if name not in ROLES:
@@ -354,12 +387,15 @@ def _filtered(source: Source, rows: Rows, counts: Ledger) -> Rows:
     return rows.select_rows(is_kept)
 
 
-def _columns_by_role(source: Source, rows: Rows) -> dict[str, str]:
+def _map_roles_to_columns(source: StudyFileSource, rows: StudyFileRows) -> dict[str, str]:
     """The column or template of each role, axis and condition."""
     stated = {
-        name for text in (*source.roles.values(), *source.axes, *source.conditions) if text for name in columns_of(text)
+        name
+        for text in (*source.roles.values(), *source.axes, *source.conditions)
+        if text
+        for name in list_template_columns(text)
     }
-    roles = {name: name for name in BY_NAME if name in rows and name not in stated} | dict(source.roles)
+    roles = {name: name for name in DEFAULT_ROLE_COLUMNS if name in rows and name not in stated} | dict(source.roles)
     if not roles.get("variant"):
         raise ConfigError(
             f"variant is missing: name one of the columns {few(rows.names, 12)}, or add {{variant}} to files"
@@ -368,13 +404,16 @@ def _columns_by_role(source: Source, rows: Rows) -> dict[str, str]:
     return {role: text for role, text in roles.items() if text} | by_name
 
 
-def _roles(source: Source, rows: Rows) -> dict[str, TextColumn]:
-    """The cells of each role, axis and condition. A role that is `ROW` numbers the rows that agree in all others."""
-    columns = _columns_by_role(source, rows)
-    row_number_roles = [role for role, text in columns.items() if text == ROW and ROW not in rows]
+def _read_role_columns(source: StudyFileSource, rows: StudyFileRows) -> dict[str, TextColumn]:
+    """The cells of each role, axis and condition.
+
+    A role that is `ROW_NUMBER` numbers the rows that agree in all others.
+    """
+    columns = _map_roles_to_columns(source, rows)
+    row_number_roles = [role for role, text in columns.items() if text == ROW_NUMBER and ROW_NUMBER not in rows]
     if len(row_number_roles) > 1 or row_number_roles[:1] == ["seed"]:
         raise ConfigError(
-            f"only one of repeat, step, problem and response can be {ROW}: name a column for {row_number_roles[0]}"
+            f"only one of repeat, step, problem and response can be {ROW_NUMBER}: name a column for {row_number_roles[0]}"
         )
     by_role = {
         role: rows.build_template_column(text, role).replace_texts(source.rename.get(role, {}))
@@ -390,15 +429,17 @@ def _roles(source: Source, rows: Rows) -> dict[str, TextColumn]:
     return by_role
 
 
-def _values(metric: Metric, rows: Rows) -> Floats:
+def _compute_metric_values(metric: StudyFileMetric, rows: StudyFileRows) -> Floats:
     """The metric's value in each row, [num_rows], with NaN for rows without one. Percentages become shares."""
     is_selected = np.ones(len(rows), np.bool_)
     for name, filter_values in metric.where.items():
         is_selected &= rows.mask_matching_rows(name, filter_values, f"where of {metric.name}")
-    is_percent = metric.unit == PERCENT
-    values = calculated(metric.formula, lambda name: rows.parse_numbers(name, metric.name, is_selected, is_percent))
+    is_percent = metric.unit == UNIT_PERCENT
+    values = evaluate_formula(
+        metric.formula, lambda name: rows.parse_numbers(name, metric.name, is_selected, is_percent)
+    )
     values = values / 100 if is_percent else values
-    if metric.unit in (SHARE, PERCENT) and (is_outside := (values < 0) | (values > 1 + 1e-9)).any():
+    if metric.unit in (UNIT_SHARE, UNIT_PERCENT) and (is_outside := (values < 0) | (values > 1 + 1e-9)).any():
         row, max_value = int(is_outside.argmax()), 100 if is_percent else 1
         raise ConfigError(
             f"{rows.describe_row(row)} has {metric.name} {max_value * values[row]:g}, which is not between 0 and "

@@ -6,20 +6,20 @@ from collections.abc import Iterator, Mapping, Sequence
 from dataclasses import replace
 from typing import Any
 
-from minrl.analysis.imports import LoggedRun, Progress
-from minrl.analysis.imports.cells import axis_name, axis_values, label_of
-from minrl.analysis.imports.endings import is_about_end
-from minrl.analysis.imports.finishing import Joined, cells_of, evidence_of
-from minrl.analysis.imports.formats.sheet import shown
-from minrl.analysis.imports.groups import lists_by_key, sets_by_key
-from minrl.analysis.imports.metric_names import name_notes, our_names
+from minrl.analysis.imports import FileProgress, LoggedRun
+from minrl.analysis.imports.cells import normalize_axis_values, sanitize_label, to_unreserved_axis_name
+from minrl.analysis.imports.endings import is_end_state_setting
+from minrl.analysis.imports.finishing import JoinedRun, finalize_runs, run_import_checks
+from minrl.analysis.imports.formats.sheet import format_relative_path
+from minrl.analysis.imports.groups import group_into_lists, group_into_sets
+from minrl.analysis.imports.metric_names import list_metric_name_warnings, map_to_minrl_metric_names
 from minrl.analysis.imports.numbers import is_number
-from minrl.analysis.imports.pieces import Note
-from minrl.analysis.imports.shown import reading_lines
-from minrl.analysis.imports.study import Imported, Reading, as_study
-from minrl.analysis.imports.study_file.description import PERCENT, SHARE, Description, Metric
-from minrl.analysis.imports.study_file.reader import Loaded, MetricKey, ReadRun, RunKey, load
-from minrl.analysis.imports.study_file.rows import UNMATCHED, Ledger
+from minrl.analysis.imports.pieces import ImportNote
+from minrl.analysis.imports.shown import format_import_summary
+from minrl.analysis.imports.study import ImportedStudy, ImportResult, build_imported_study
+from minrl.analysis.imports.study_file.description import UNIT_PERCENT, UNIT_SHARE, StudyDescription, StudyFileMetric
+from minrl.analysis.imports.study_file.reader import LoadedRun, LoadedStudyData, MetricKey, RunKey, load_study_data
+from minrl.analysis.imports.study_file.rows import UNMATCHED, ImportCounts
 from minrl.analysis.measures.benchmarks import MEAN
 from minrl.analysis.measures.endpoints import SHARE as OF_SHARES
 from minrl.analysis.measures.evaluation_words import (
@@ -33,57 +33,63 @@ from minrl.core.errors import ConfigError, nearest
 from minrl.core.terminal import escape_all
 from minrl.core.values import few, plural
 
-_LISTED = 12
+_MAX_LISTED = 12
 
 
-def read_described(description: Description, name: str, progress: Progress | None = None) -> Reading:
+def read_described_study(
+    description: StudyDescription, name: str, progress: FileProgress | None = None
+) -> ImportResult:
     """Reads the study that a study file describes. Raises `ConfigError` if the files do not fit it."""
-    loaded = load(description, _is_evidence, progress)
-    _check(description, loaded)
-    logged = _metric_names(loaded)
-    runs, notes, study_warnings = _joined_runs(loaded, logged), list[Note](), list[str]()
-    untrained = description.untrained and label_of(description.untrained)
+    loaded = load_study_data(description, _is_comparability_setting, progress)
+    _check_loaded_runs(description, loaded)
+    logged = _build_metric_names(loaded)
+    runs, notes, study_warnings = _build_joined_runs(loaded, logged), list[ImportNote](), list[str]()
+    untrained = description.untrained and sanitize_label(description.untrained)
     is_exact = sum(entry.variant == untrained for entry in runs) == 1
-    cells = cells_of(runs, untrained if is_exact else None, notes, study_warnings)
-    plan, settings, warnings = evidence_of(cells, is_cut=description.until is not None, is_described=True)
+    cells = finalize_runs(runs, untrained if is_exact else None, notes, study_warnings)
+    plan, settings, warnings = run_import_checks(cells, is_cut=description.until is not None, is_described=True)
     wildcard_runs = [
         replace(
             cell.run, metrics={key: series for key, series in cell.run.metrics.items() if key in loaded.by_wildcard}
         )
         for cell in cells
     ]
-    names = _our_names(loaded, logged, wildcard_runs)
+    names = _map_to_minrl_names(loaded, logged, wildcard_runs)
     plan |= {
-        **_stated_metrics(description, loaded, {key: names.get(text, text) for key, text in logged.items()}),
+        **_build_metric_metadata(description, loaded, {key: names.get(text, text) for key, text in logged.items()}),
         "study_files": list(description.contents),
         "has_seeds": any(cell.has_seed for cell in cells),
         "base": untrained,
-        "baseline": description.baseline and label_of(description.baseline),
-        "warnings": [*study_warnings, *plan["warnings"], *name_notes(wildcard_runs)],
+        "baseline": description.baseline and sanitize_label(description.baseline),
+        "warnings": [*study_warnings, *plan["warnings"], *list_metric_name_warnings(wildcard_runs)],
     }
-    study = as_study(name, cells, settings, names, {key: value for key, value in plan.items() if value is not None})
-    details = [*_details(study, description, loaded), *(note.text for note in notes)]
-    return Reading(study, reading_lines(study, details), warnings)
+    study = build_imported_study(
+        name, cells, settings, names, {key: value for key, value in plan.items() if value is not None}
+    )
+    details = [*_describe_import(study, description, loaded), *(note.text for note in notes)]
+    return ImportResult(study, format_import_summary(study, details), warnings)
 
 
-def _our_names(loaded: Loaded, logged: Mapping[MetricKey, str], wildcard_runs: Sequence[LoggedRun]) -> dict[str, str]:
+def _map_to_minrl_names(
+    loaded: LoadedStudyData, logged: Mapping[MetricKey, str], wildcard_runs: Sequence[LoggedRun]
+) -> dict[str, str]:
     """minrl's names for the accuracy, and for the metrics that a ``*`` has chosen, which `wildcard_runs` have."""
     accuracies = [key for key in logged if _is_accuracy(key, loaded.metrics[key.name])]
-    held_out = {logged[key]: _accuracy_name(key) for key in accuracies}
+    held_out = {logged[key]: _make_accuracy_key(key) for key in accuracies}
     taken = {*logged.values(), *held_out.values()}
-    translated = our_names(wildcard_runs) if loaded.by_wildcard else {}
+    translated = map_to_minrl_metric_names(wildcard_runs) if loaded.by_wildcard else {}
     return {
         logged_name: minrl_name for logged_name, minrl_name in translated.items() if minrl_name not in taken
     } | held_out
 
 
-def _is_evidence(name: str) -> bool:
+def _is_comparability_setting(name: str) -> bool:
     """Whether the conditions of a comparison read this setting. It can prevent a test, and changes no value."""
-    tests = (is_part_of_score, counts_training, counts_problems, sets_evaluation, is_about_end)
+    tests = (is_part_of_score, counts_training, counts_problems, sets_evaluation, is_end_state_setting)
     return name == "max_steps" or any(test(name) for test in tests)
 
 
-def _settings(loaded_run: ReadRun) -> dict[str, str]:
+def _select_run_settings(loaded_run: LoadedRun) -> dict[str, str]:
     """The run's settings, without results such as ``eval_loss``.
 
     A number counts only if its name is certainly that of a setting, such as ``max_steps``.
@@ -92,7 +98,7 @@ def _settings(loaded_run: ReadRun) -> dict[str, str]:
     def is_setting(name: str, value: str) -> bool:
         if not is_number(value):
             return not name.startswith("accuracy.")  # a tool's choice, which the study file replaces
-        is_exact = any(test(name) for test in (counts_training, counts_problems, sets_evaluation, is_about_end))
+        is_exact = any(test(name) for test in (counts_training, counts_problems, sets_evaluation, is_end_state_setting))
         return is_exact or name.partition(".")[0] in ("max_steps", "shots", "limit")
 
     return {
@@ -100,13 +106,13 @@ def _settings(loaded_run: ReadRun) -> dict[str, str]:
     }
 
 
-def _check(description: Description, loaded: Loaded) -> None:
+def _check_loaded_runs(description: StudyDescription, loaded: LoadedStudyData) -> None:
     variants = list(dict.fromkeys(key.variant for key in loaded.runs))
     for key in ("baseline", "untrained"):
         if (name := getattr(description, key)) not in (None, *variants):
-            hint = f"{nearest(name, variants)}; there are {few(variants, _LISTED)}"
+            hint = f"{nearest(name, variants)}; there are {few(variants, _MAX_LISTED)}"
             raise ConfigError(f"{description.file}: {key}: no run has the variant {name!r}{hint}")
-    forms = sets_by_key((run.variant, (run.seed is not None, run.repeat is not None)) for run in loaded.runs)
+    forms = group_into_sets((run.variant, (run.seed is not None, run.repeat is not None)) for run in loaded.runs)
     if mixed := next((name for name, kinds in forms.items() if len(kinds) > 1 or (True, True) in kinds), None):
         raise ConfigError(
             f"{description.file}: the runs of {mixed} must all have a seed, or all a repeat, or neither: name the same "
@@ -121,10 +127,10 @@ def _check(description: Description, loaded: Loaded) -> None:
             )
 
 
-def _metric_names(loaded: Loaded) -> dict[MetricKey, str]:
+def _build_metric_names(loaded: LoadedStudyData) -> dict[MetricKey, str]:
     """The name of each metric. It has its benchmark or condition in front only if there are several."""
     metric_keys = sorted({key for run in loaded.runs.values() for key in (*run.curves, *run.finals)})
-    parts = sets_by_key(((key.name, key.split), key.part) for key in metric_keys)
+    parts = group_into_sets(((key.name, key.split), key.part) for key in metric_keys)
     names = {}
     for key in metric_keys:
         part = key.part if len(parts[key.name, key.split]) > 1 else ""
@@ -132,37 +138,37 @@ def _metric_names(loaded: Loaded) -> dict[MetricKey, str]:
     return names
 
 
-def _is_accuracy(key: MetricKey, metric: Metric) -> bool:
-    return key.name == "accuracy" and not key.split and metric.unit in (SHARE, PERCENT) and metric.better >= 0
+def _is_accuracy(key: MetricKey, metric: StudyFileMetric) -> bool:
+    return key.name == "accuracy" and not key.split and metric.unit in (UNIT_SHARE, UNIT_PERCENT) and metric.better >= 0
 
 
-def _accuracy_name(key: MetricKey) -> str:
+def _make_accuracy_key(key: MetricKey) -> str:
     return keys.val(
         keys.own_set(escape_all(key.part).replace("/", "_")) if key.part else keys.VAL_ALL, keys.average_at(1)
     )
 
 
-def _joined_runs(loaded: Loaded, logged: Mapping[MetricKey, str]) -> list[Joined]:
+def _build_joined_runs(loaded: LoadedStudyData, logged: Mapping[MetricKey, str]) -> list[JoinedRun]:
     """Converts the loaded runs. Repeats are numbered in the order of their names."""
-    repeats = sets_by_key((key.variant, key.repeat or "") for key in loaded.runs)
+    repeats = group_into_sets((key.variant, key.repeat or "") for key in loaded.runs)
     numbers = {
         name: {repeat: index for index, repeat in enumerate(sorted(names, key=lambda repeat: (len(repeat), repeat)))}
         for name, names in repeats.items()
     }
-    texts = axis_values(value for key in loaded.runs for _, value in key.axes)
+    texts = normalize_axis_values(value for key in loaded.runs for _, value in key.axes)
 
-    def build_run(key: RunKey, loaded_run: ReadRun) -> Joined:
-        settings = _settings(loaded_run)
+    def build_run(key: RunKey, loaded_run: LoadedRun) -> JoinedRun:
+        settings = _select_run_settings(loaded_run)
         run = LoggedRun(
-            label_of(key.variant),
-            shown(loaded_run.file),
+            sanitize_label(key.variant),
+            format_relative_path(loaded_run.file),
             settings,
             {logged[metric]: value for metric, value in loaded_run.curves.items()},
         )
-        return Joined(
-            label_of(key.variant),
+        return JoinedRun(
+            sanitize_label(key.variant),
             key.seed if key.repeat is None else numbers[key.variant][key.repeat],
-            {axis_name(name): texts[value] for name, value in key.axes},
+            {to_unreserved_axis_name(name): texts[value] for name, value in key.axes},
             run,
             {logged[metric]: value for metric, value in loaded_run.finals.items()},
             {
@@ -179,7 +185,9 @@ def _joined_runs(loaded: Loaded, logged: Mapping[MetricKey, str]) -> list[Joined
     return runs
 
 
-def _stated_metrics(description: Description, loaded: Loaded, names: Mapping[MetricKey, str]) -> dict[str, Any]:
+def _build_metric_metadata(
+    description: StudyDescription, loaded: LoadedStudyData, names: Mapping[MetricKey, str]
+) -> dict[str, Any]:
     """The main metric or its benchmarks, and the unit and direction of each metric."""
     first = next(iter(loaded.metrics))
     main = {key.part: name for key, name in names.items() if key.name == first and not key.split}
@@ -189,8 +197,11 @@ def _stated_metrics(description: Description, loaded: Loaded, names: Mapping[Met
             "without: name another one first, or rename it in one of the sources"
         )
 
-    def get_unit_and_direction(metric: Metric) -> dict[str, Any]:
-        return {"unit": OF_SHARES if metric.unit in (SHARE, PERCENT) else metric.unit, "better": metric.better}
+    def get_unit_and_direction(metric: StudyFileMetric) -> dict[str, Any]:
+        return {
+            "unit": OF_SHARES if metric.unit in (UNIT_SHARE, UNIT_PERCENT) else metric.unit,
+            "better": metric.better,
+        }
 
     by_name = {name: get_unit_and_direction(loaded.metrics[key.name]) for key, name in names.items()}
     if len(main) > 1:
@@ -205,7 +216,7 @@ def _stated_metrics(description: Description, loaded: Loaded, names: Mapping[Met
     return main_entry | {"stated": {name: metadata for name, metadata in by_name.items() if any(metadata.values())}}
 
 
-def _details(study: Imported, description: Description, loaded: Loaded) -> Iterator[str]:
+def _describe_import(study: ImportedStudy, description: StudyDescription, loaded: LoadedStudyData) -> Iterator[str]:
     plan = study.plan["imported"]
     first = next(iter(loaded.metrics.values()))
     counts = loaded.ledger
@@ -219,15 +230,15 @@ def _details(study: Imported, description: Description, loaded: Loaded) -> Itera
     excluded = "".join(f"; {count:,} excluded by {key}" for key, count in counts.excluded.items())
     files = plural(len(counts.read), "file")
     yield f"as {description.file} describes: {files} with {counts.rows:,} rows, {counts.used:,} used{excluded}"
-    yield from _skipped_files(counts)
+    yield from _describe_skipped_files(counts)
 
 
-def _skipped_files(counts: Ledger) -> Iterator[str]:
+def _describe_skipped_files(counts: ImportCounts) -> Iterator[str]:
     """Lists files with the same ending as the used ones first, because `files` may have missed them by mistake."""
     suffixes = {file.suffix for file in counts.read}
     unread = ((key, file) for file, key in counts.skipped.items() if file not in counts.read and file.stem != "study")
-    for key, files in lists_by_key(unread).items():
-        names = list(map(shown, sorted(files, key=lambda file: file.suffix not in suffixes)[:3]))
+    for key, files in group_into_lists(unread).items():
+        names = list(map(format_relative_path, sorted(files, key=lambda file: file.suffix not in suffixes)[:3]))
         reason = "not matched by files" if key == UNMATCHED else f"excluded by {key}"
         if len(files) > len(names):
             names.append("...")

@@ -10,26 +10,26 @@ from typing import Any
 import numpy as np
 import pandas as pd
 
-from minrl.analysis.imports.formats.sheet import shown
-from minrl.analysis.imports.groups import Mask, TextColumn, group_numbers, lists_by_key
-from minrl.analysis.imports.numbers import numbers
-from minrl.analysis.imports.study_file.rows import Table
-from minrl.analysis.imports.study_file.templates import fields_of, filled, pattern
+from minrl.analysis.imports.formats.sheet import format_relative_path
+from minrl.analysis.imports.groups import Mask, TextColumn, compute_group_ids, group_into_lists
+from minrl.analysis.imports.numbers import parse_numeric_column
+from minrl.analysis.imports.study_file.rows import FileTable
+from minrl.analysis.imports.study_file.templates import compile_template, fill_template, list_placeholders
 from minrl.analysis.runs.stores.points import Floats, Ints
 from minrl.core.errors import ConfigError, nearest
 from minrl.core.values import few, only_spelling, written
 
-_LISTED = 12
-_MOST_DIFFERENT = 100  # when columns are sorted by their number of values, larger numbers count as this one
+_MAX_LISTED = 12
+_MAX_DISTINCT_VALUES = 100  # when columns are sorted by their number of values, larger numbers count as this one
 
 
-class Rows:
+class StudyFileRows:
     """The rows of all files of one source.
 
     logged: the columns that the files have. The others are settings or placeholders, one value for each file.
     """
 
-    def __init__(self, tables: Sequence[Table]) -> None:
+    def __init__(self, tables: Sequence[FileTable]) -> None:
         self._tables, sizes = tables, [len(table.rows) for table in tables]
         self._frame = pd.concat([table.rows for table in tables])
         self._table_of = np.repeat(np.arange(len(tables)), sizes)
@@ -51,7 +51,7 @@ class Rows:
         return self._tables[int(self._table_of[row])].file
 
     def describe_row(self, row: int) -> str:
-        return f"{shown(self.get_file(row))} (row {self._frame.index[row]})"
+        return f"{format_relative_path(self.get_file(row))} (row {self._frame.index[row]})"
 
     def make_empty_cell_error(self, row: int, role: str) -> ConfigError:
         alternative = f", or write `{role}: null`" if role in ("step", "benchmark") else ""
@@ -59,13 +59,13 @@ class Rows:
             f"{self.describe_row(row)} has no {role}: fill it in, or leave such rows out with `exclude` and null{alternative}"
         )
 
-    def select_rows(self, rows: Mask) -> Rows:
+    def select_rows(self, rows: Mask) -> StudyFileRows:
         selected = copy(self)
         selected._frame, selected._table_of = self._frame[rows], self._table_of[rows]
         selected._cells = {name: cells.select_rows(rows) for name, cells in self._cells.items()}
         return selected
 
-    def with_column(self, name: str, cells: TextColumn) -> Rows:
+    def with_column(self, name: str, cells: TextColumn) -> StudyFileRows:
         extended = copy(self)
         extended._frame = self._frame.drop(columns=name, errors="ignore")
         extended._cells = self._cells | {name: cells}
@@ -76,26 +76,26 @@ class Rows:
         if name not in self:
             raise ConfigError(
                 f"{key}: no file has the column {name!r}{nearest(name, self.names, most=3)}; they have "
-                f"{few(self.names, _LISTED)}"
+                f"{few(self.names, _MAX_LISTED)}"
             )
         if name not in self._cells:
             codes, values = pd.factorize(self._frame.get(name, pd.Series(index=range(len(self)))))
-            texts = list(map(_text, values))
+            texts = list(map(_cell_to_text, values))
             if name in self._settings:
                 is_set = np.array([name in table.settings for table in self._tables])[self._table_of]
                 codes = np.where(is_set, len(texts) + self._table_of, codes)
-                texts += [_text(table.settings.get(name)) for table in self._tables]
+                texts += [_cell_to_text(table.settings.get(name)) for table in self._tables]
             self._cells[name] = TextColumn.from_codes(codes, texts)
         return self._cells[name]
 
     def group_rows_by(self, columns: Sequence[TextColumn], start: Ints | None = None) -> tuple[Ints, list[int]]:
-        """The `group_numbers` of the rows, and the first row of each group."""
-        groups = group_numbers(columns, np.zeros(len(self), np.int64) if start is None else start)
+        """The `compute_group_ids` of the rows, and the first row of each group."""
+        groups = compute_group_ids(columns, np.zeros(len(self), np.int64) if start is None else start)
         return groups, np.unique(groups, return_index=True)[1].tolist()
 
     def build_template_column(self, text: str, key: str) -> TextColumn:
         """A column, or a template with the values of its columns. It is empty where one of them is."""
-        if not (fields := fields_of(text)) or text in self:
+        if not (fields := list_placeholders(text)) or text in self:
             return self.get_text_column(text, key)
         columns = {name: self.get_text_column(name, key) for name in fields}
         groups, first_rows = self.group_rows_by(list(columns.values()))
@@ -103,11 +103,13 @@ class Rows:
             {name: cell for name, column in columns.items() if (cell := column.get_text(index)) is not None}
             for index in first_rows
         ]
-        return TextColumn.from_codes(groups, [filled(text, row) if len(row) == len(fields) else None for row in values])
+        return TextColumn.from_codes(
+            groups, [fill_template(text, row) if len(row) == len(fields) else None for row in values]
+        )
 
-    def parse_column(self, name: str, template: str) -> tuple[Rows, Mask]:
+    def parse_column(self, name: str, template: str) -> tuple[StudyFileRows, Mask]:
         """Adds a column for each placeholder. Also returns a mask of the rows that do not match the template."""
-        cells, matcher, rows = self.get_text_column(name, "parse"), pattern(template), self
+        cells, matcher, rows = self.get_text_column(name, "parse"), compile_template(template), self
         matches = list(map(matcher.match, cells.texts))
         for field in matcher.fields:
             values = [(match and match[field]) or None for match in matches]
@@ -117,19 +119,19 @@ class Rows:
     def mask_matching_rows(self, name: str, values: Sequence[str | None], key: str) -> Mask:
         """The rows with one of these values. Raises `ConfigError` for a value that no row has, as after a typo."""
         cells = self.get_text_column(name, key)
-        codes_by_value = lists_by_key((_meaning(text), code) for code, text in enumerate(cells.texts))
+        codes_by_value = group_into_lists((_normalize_value(text), code) for code, text in enumerate(cells.texts))
         used = set(pd.unique(cells.codes).tolist())
         matching_codes: list[int] = []
         for value in values:
             if value is None:
                 codes = [-1]
             elif "*" in value and "{" not in value:
-                matcher = pattern(value)
+                matcher = compile_template(value)
                 codes = [code for code, text in enumerate(cells.texts) if matcher.match(text) is not None]
             else:
-                codes = codes_by_value.get(_meaning(value), [])
+                codes = codes_by_value.get(_normalize_value(value), [])
             if used.isdisjoint(codes) and key != "exclude":
-                present = few([cells.texts[code] for code in pd.unique(cells.codes) if code >= 0], _LISTED)
+                present = few([cells.texts[code] for code in pd.unique(cells.codes) if code >= 0], _MAX_LISTED)
                 raise ConfigError(
                     f"{key}: no row has {name} {'null' if value is None else repr(value)}; there are {present}"
                 )
@@ -155,13 +157,13 @@ class Rows:
         return by_code[cells.codes]
 
     def holds_numbers(self, name: str) -> bool:
-        return name in self._frame.columns and numbers(self._frame[name]) is not None
+        return name in self._frame.columns and parse_numeric_column(self._frame[name]) is not None
 
     def parse_numbers(self, name: str, metric: str, rows: Mask, is_percent: bool) -> Floats:
         """The column in these rows, and NaN in others. is_percent: ``52%`` stays 52."""
         column = np.full(len(self), np.nan)
         is_plain = name in self._frame.columns and name not in self._settings
-        if is_plain and not is_percent and (values := numbers(self._frame[name][rows])) is not None:
+        if is_plain and not is_percent and (values := parse_numeric_column(self._frame[name][rows])) is not None:
             column[rows] = values
             return column
         cells = self.get_text_column(name, f"the metric {metric}")
@@ -170,9 +172,16 @@ class Rows:
         texts = pd.Series(
             [cells.texts[code].removesuffix(suffix) if code >= 0 else None for code in used_codes], dtype=object
         )
-        if (values := numbers(texts)) is None:
+        if (values := parse_numeric_column(texts)) is None:
             invalid_code = used_codes[
-                next((index for index in range(len(used_codes)) if numbers(texts.iloc[index : index + 1]) is None), 0)
+                next(
+                    (
+                        index
+                        for index in range(len(used_codes))
+                        if parse_numeric_column(texts.iloc[index : index + 1]) is None
+                    ),
+                    0,
+                )
             ]
             invalid_row = int((rows & (cells.codes == invalid_code)).argmax())
             raise ConfigError(
@@ -200,10 +209,10 @@ class Rows:
             for name in self.names
             if self.get_text_column(name).get_text(first_row) != self.get_text_column(name).get_text(second_row)
         ]
-        return sorted(columns, key=lambda name: min(len(self.get_text_column(name).texts), _MOST_DIFFERENT))
+        return sorted(columns, key=lambda name: min(len(self.get_text_column(name).texts), _MAX_DISTINCT_VALUES))
 
 
-def _text(value: Any) -> str | None:
+def _cell_to_text(value: Any) -> str | None:
     if isinstance(value, bool | np.bool_):
         return str(value).lower()
     if isinstance(value, float | np.floating) and float(value).is_integer() and abs(float(value)) < 2**53:
@@ -211,6 +220,6 @@ def _text(value: Any) -> str | None:
     return None if value is None else str(value).strip() or None
 
 
-def _meaning(text: str) -> str:
+def _normalize_value(text: str) -> str:
     """Gives equal values one spelling, such as ``1e-6`` and ``0.000001``, or ``True`` and ``true``."""
     return written(text) if only_spelling(text) else text

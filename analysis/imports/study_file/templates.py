@@ -12,36 +12,40 @@ import numpy as np
 from minrl.analysis.runs.stores.points import Floats
 from minrl.core.errors import ConfigError
 
-ANY = "any"  # a placeholder whose value is not kept
-_PARTS = re.compile(r"(\{[^{}]+\}|\*\*/|\*)")
-_DIGITS = ("seed", "step")
+ANY_PLACEHOLDER = "any"  # a placeholder whose value is not kept
+_WILDCARD = re.compile(r"(\{[^{}]+\}|\*\*/|\*)")
+_NUMERIC_FIELDS = ("seed", "step")
 _OPERATOR = re.compile(r"\s+([-+*/])\s+(?![^{]*\})")
 _NUMBER = re.compile(r"-?(\d+\.?\d*|\.\d+)(e-?\d+)?")
-_MOST_WILDCARDS = 12  # matching gets slow with more
+_MAX_WILDCARDS = 12  # matching gets slow with more
 # What a placeholder and a star match in a path, in a name, and in a line of text.
-PATH, NAME, LINE = (r"[^/]+?", r"[^/]*?"), (r".+?", r".*?"), (r"[^\s,;|}]+", r".*?")
+PATH_WILDCARDS, NAME_WILDCARDS, LINE_WILDCARDS = (r"[^/]+?", r"[^/]*?"), (r".+?", r".*?"), (r"[^\s,;|}]+", r".*?")
 
 
-def fields_of(template: str) -> list[str]:
+def list_placeholders(template: str) -> list[str]:
     """The names of the placeholders, each once."""
-    return list(dict.fromkeys(part[1:-1] for part in _PARTS.findall(template) if part[0] == "{" and part[1:-1] != ANY))
+    return list(
+        dict.fromkeys(
+            part[1:-1] for part in _WILDCARD.findall(template) if part[0] == "{" and part[1:-1] != ANY_PLACEHOLDER
+        )
+    )
 
 
-def columns_of(text: str) -> list[str]:
+def list_template_columns(text: str) -> list[str]:
     """The columns that a role needs: the text itself, or its placeholders."""
-    return fields_of(text) or [text]
+    return list_placeholders(text) or [text]
 
 
-def filled(template: str, values: dict[str, str]) -> str:
+def fill_template(template: str, values: dict[str, str]) -> str:
     return re.sub(r"\{([^{}]+)\}", lambda match: values[match[1]], template)
 
 
 def is_literal(template: str) -> bool:
-    return _PARTS.search(template) is None
+    return _WILDCARD.search(template) is None
 
 
 @dataclass(frozen=True)
-class Pattern:
+class CompiledTemplate:
     """A template that is compared with texts."""
 
     expression: re.Pattern[str]
@@ -54,42 +58,47 @@ class Pattern:
 
 
 @cache
-def pattern(template: str, kind: tuple[str, str] = NAME, before: str = "", after: str = "") -> Pattern:
+def compile_template(
+    template: str, kind: tuple[str, str] = NAME_WILDCARDS, before: str = "", after: str = ""
+) -> CompiledTemplate:
     """Compiles a template for matching. A placeholder that occurs again must have the same value.
 
     before, after: regular expressions for the rest of the text.
     """
     fields: list[str] = []
-    parts = _PARTS.split(template)
-    if len(parts) // 2 > _MOST_WILDCARDS:
-        raise ConfigError(f"{template!r} has more than {_MOST_WILDCARDS} placeholders: use fewer")
+    parts = _WILDCARD.split(template)
+    if len(parts) // 2 > _MAX_WILDCARDS:
+        raise ConfigError(f"{template!r} has more than {_MAX_WILDCARDS} placeholders: use fewer")
     for index, part in enumerate(parts):
         name = part[1:-1]
         if index % 2 == 0:
-            parts[index] = r"\s+".join(map(re.escape, re.split(r"\s+", part))) if kind == LINE else re.escape(part)
+            parts[index] = (
+                r"\s+".join(map(re.escape, re.split(r"\s+", part))) if kind == LINE_WILDCARDS else re.escape(part)
+            )
         elif part == "**/":
             parts[index] = r"(?:[^/]+/)*"
-        elif part == "*" or name == ANY:
+        elif part == "*" or name == ANY_PLACEHOLDER:
             parts[index] = kind[1]
         elif name in fields:
             parts[index] = rf"(?:\{fields.index(name) + 1})"
         else:
             fields.append(name)
-            parts[index] = r"(\d+)" if name in _DIGITS else f"({kind[0]})"
-    return Pattern(re.compile(before + "".join(parts) + after, re.DOTALL), tuple(fields))
+            parts[index] = r"(\d+)" if name in _NUMERIC_FIELDS else f"({kind[0]})"
+    return CompiledTemplate(re.compile(before + "".join(parts) + after, re.DOTALL), tuple(fields))
 
 
-def operands(formula: str) -> list[str]:
+def list_formula_columns(formula: str) -> list[str]:
     """The columns in a formula. Operators have spaces around them; a name in braces may contain any."""
     parts = _OPERATOR.split(formula.strip())[::2]
-    return list(dict.fromkeys(_column(part) for part in parts if len(parts) == 1 or not _NUMBER.fullmatch(part)))
+    return list(dict.fromkeys(_strip_braces(part) for part in parts if len(parts) == 1 or not _NUMBER.fullmatch(part)))
 
 
-def calculated(formula: str, get_column: Callable[[str], Floats]) -> Floats:
+def evaluate_formula(formula: str, get_column: Callable[[str], Floats]) -> Floats:
     """The formula's value in each row, [num_rows]. Products and quotients come before sums."""
     parts = _OPERATOR.split(formula.strip())
     values = [
-        float(part) if len(parts) > 1 and _NUMBER.fullmatch(part) else get_column(_column(part)) for part in parts[::2]
+        float(part) if len(parts) > 1 and _NUMBER.fullmatch(part) else get_column(_strip_braces(part))
+        for part in parts[::2]
     ]
     terms = [np.asarray(values[0], np.float64)]
     with np.errstate(all="ignore"):
@@ -101,5 +110,5 @@ def calculated(formula: str, get_column: Callable[[str], Floats]) -> Floats:
         return np.asarray(sum(terms[1:], terms[0]), np.float64)
 
 
-def _column(part: str) -> str:
+def _strip_braces(part: str) -> str:
     return part[1:-1] if part[0] == "{" and part[-1] == "}" else part

@@ -13,9 +13,9 @@ from minrl.analysis.measures.outcomes import end_keys, held_out_keys
 from minrl.analysis.publication.tables.benchmarks import as_text, benchmark_differences
 from minrl.analysis.publication.tables.levels import final_table, has_final_base
 from minrl.analysis.runs import Runs, is_imported
-from minrl.analysis.runs.names import columns_of, describe, kinds_of
-from minrl.analysis.runs.replicates import bases, own_bases
-from minrl.analysis.runs.tuning import is_tuning
+from minrl.analysis.runs.names import describe_run_setup, format_setup_columns, list_run_setups
+from minrl.analysis.runs.replicates import has_base_model_per_seed, list_base_seeds
+from minrl.analysis.runs.tuning import has_tuning_runs
 from minrl.analysis.statistics.means import MANY_BASES
 from minrl.core.escapes import for_markdown
 from minrl.core.text_table import TextTable
@@ -24,8 +24,8 @@ from minrl.core.text_table import TextTable
 def with_names(table: pd.DataFrame, runs: Runs) -> pd.DataFrame:
     """`final_table` with the columns model, task and heldout_problems."""
     has_final_evaluation = end_keys(runs) != held_out_keys(runs)
-    during = columns_of(kinds_of(runs), False)
-    after = columns_of(kinds_of(runs), has_final_evaluation)
+    during = format_setup_columns(list_run_setups(runs), False)
+    after = format_setup_columns(list_run_setups(runs), has_final_evaluation)
     before = after if has_final_base(runs) else during
     problems = [(after if cell else before)["heldout_problems"] for cell in table["point"]]
     return table.assign(**during).assign(heldout_problems=problems)
@@ -40,15 +40,15 @@ def final_markdown(runs: Runs, paper: bool = True, against: str | None = None) -
     if table.empty:
         return f"# {runs.sweep}: no run was evaluated on held-out problems\n"
     against = reference(runs, against)
-    is_tested = benchmarks(runs) and not is_tuning(runs)
+    is_tested = benchmarks(runs) and not has_tuning_runs(runs)
     text = as_text(table, runs, benchmark_differences(Comparisons([runs], checks=False), against) if is_tested else {})
     lines = heading_lines(runs, "scores at the end" if is_imported(runs) else "held-out accuracy at the end")
     lines.append(TextTable(text.head, text.rows, "lr").markdown())
     lines += ["", for_markdown(text.note) if is_imported(runs) else f"Share correct. {text.note}"]
     lines += [for_markdown(f"{line}.") for line in remarks(runs, against)]
-    base_seeds = bases(runs)
+    base_seeds = list_base_seeds(runs)
     if len(base_seeds) > 1:
-        generalizes = own_bases(runs) or len(base_seeds) >= MANY_BASES
+        generalizes = has_base_model_per_seed(runs) or len(base_seeds) >= MANY_BASES
         scope = "any base model trained the same way" if generalizes else "these base models"
         lines.append(f"The runs start from {len(base_seeds)} base models. The intervals apply to {scope}.")
     return "\n".join(lines) + "\n" + (f"\n{_paper_markdown()}" if paper and not is_imported(runs) else "")
@@ -57,7 +57,7 @@ def final_markdown(runs: Runs, paper: bool = True, against: str | None = None) -
 def heading_lines(runs: Runs, title: str) -> list[str]:
     """The lines of Markdown above a table: its title, and the model and task of the runs."""
     lines = [f"# {runs.sweep}: {title}", ""]
-    if description := describe(runs):
+    if description := describe_run_setup(runs):
         lines += [f"Runs of {description}.", ""]
     return lines
 

@@ -17,9 +17,9 @@ from minrl.analysis.measures.numbers import LARGE, TINY, number, scale_of
 from minrl.analysis.measures.outcomes import late_by_run
 from minrl.analysis.measures.statuses import marks
 from minrl.analysis.runs import Runs, is_imported
-from minrl.analysis.runs.names import described
-from minrl.analysis.runs.replicates import BASE_SEED, bases, own_bases
-from minrl.analysis.runs.scoring import note_scored_sample
+from minrl.analysis.runs.names import describe_table_setup
+from minrl.analysis.runs.replicates import BASE_SEED, has_base_model_per_seed, list_base_seeds
+from minrl.analysis.runs.scoring import list_scored_sample_notes
 from minrl.analysis.statistics.estimators import interquartile_mean
 from minrl.core import keys
 from minrl.core.escapes import for_markdown
@@ -33,7 +33,7 @@ def late_means(runs: Runs, key: str) -> pd.DataFrame:
     several base models). The columns "mean" and "IQM" are over the available runs; the IQM
     (`estimators.interquartile_mean`) is robust to outliers. NaN if a run has not logged the metric late.
     """
-    has_shared_bases = len(bases(runs)) > 1 and not own_bases(runs)
+    has_shared_bases = len(list_base_seeds(runs)) > 1 and not has_base_model_per_seed(runs)
     cells = runs.runs[["point", "seed"]].assign(base=runs.runs[BASE_SEED] if has_shared_bases else 0)
     cells["value"] = late_by_run(runs, key).to_numpy()
     table: pd.DataFrame = cells.groupby(["point", "base", "seed"])["value"].mean().unstack(["base", "seed"])
@@ -78,12 +78,12 @@ def late_report(runs: Runs) -> tuple[str, pd.DataFrame]:
     """The late means of the main metrics as Markdown, and as columns metric, point, seeds, mean, IQM, not_complete."""
     headings = _headings(runs)
     tables = {key: late_means(runs, key) for key in headings}
-    description = described(runs.runs)
+    description = describe_table_setup(runs.runs)
     title = "scores" if is_imported(runs) and runs.has_one_step else "means over the last quarter of the steps"
     text = [f"# {runs.sweep}: {title}"]
     if description:
         text.append(f"Runs of {description}.")
-    text += [f"{note}." for note in note_scored_sample(runs)]
+    text += [f"{note}." for note in list_scored_sample_notes(runs)]
     text += [for_markdown(f"{line}.") for line in remarks(runs, reference(runs))]
     marked = {key: marks(runs, endpoint_of(METRIC + key)) for key in tables}
     is_single = is_single_import(runs)

@@ -16,8 +16,8 @@ from minrl.analysis.measures.ends import ENDS
 from minrl.analysis.measures.headlines import columns, direction, headlines
 from minrl.analysis.measures.numbers import number
 from minrl.analysis.measures.statuses import Status, run_statuses
-from minrl.analysis.runs import MARK, drafts
-from minrl.analysis.runs.frames import as_written
+from minrl.analysis.runs import UNTRAINED_SUFFIX, drafts
+from minrl.analysis.runs.frames import format_setting_value
 from minrl.analysis.statistics.means import LEAST, as_float, estimate
 from minrl.core.errors import ConfigError
 from minrl.core.text_table import aligned
@@ -59,7 +59,7 @@ def view(comparisons: Comparisons, name: str, metric: str | None = None) -> View
     incomplete = [
         f"{cell}, seed {seed} ({status[run]})" for run, cell, seed in rows if status[run] is not Status.complete
     ]
-    lines = [*drafts.heading(comparisons.sources), *table.lines]
+    lines = [*drafts.format_draft_heading(comparisons.sources), *table.lines]
     if incomplete:
         lines.append(f"Left out: {few(incomplete, 6, '; ')}.")
     return View(table.frame, lines)
@@ -70,7 +70,7 @@ def _complete(comparisons: Comparisons, **values: np.ndarray) -> pd.DataFrame:
     runs, status = comparisons.runs, run_statuses(comparisons.histories)
     table = runs.runs[["run_id", "variant", "point", *runs.axes]].set_index("run_id")
     table = table.loc[list(comparisons.histories.run_ids)].assign(**values)
-    is_copy = table.index.str.endswith(MARK) & table["point"].duplicated().to_numpy()
+    is_copy = table.index.str.endswith(UNTRAINED_SUFFIX) & table["point"].duplicated().to_numpy()
     return table[np.array([status[run] is Status.complete for run in table.index]) & ~is_copy]
 
 
@@ -120,7 +120,9 @@ def _gain(comparisons: Comparisons, metric: str) -> View:
     records, format_value = [], partial(_text, comparisons, name)
     for cell, cell_runs in table.groupby("point", sort=False):
         gains = (cell_runs["end"] - cell_runs["start"]).dropna()
-        is_tested = len(gains) >= LEAST and not drafts.questions([comparisons.runs], names_metric=True, of_axes=False)
+        is_tested = len(gains) >= LEAST and not drafts.list_open_questions(
+            [comparisons.runs], names_metric=True, of_axes=False
+        )
         low, high = map(as_float, estimate(gains).interval()) if is_tested else (np.nan, np.nan)
         means = cell_runs.loc[gains.index, ["start", "end"]].mean().to_dict()
         records.append({"point": cell, "runs": len(gains), **means, "gain": gains.mean(), "low": low, "high": high})
@@ -176,7 +178,9 @@ def _conditions(comparisons: Comparisons, metric: str) -> View:
         )
     elif axes:
         table = _complete(comparisons, value=_ends(comparisons, name))
-        axis_labels = [", ".join(f"{axis}={as_written(row[axis])}" for axis in axes) for _, row in table.iterrows()]
+        axis_labels = [
+            ", ".join(f"{axis}={format_setting_value(row[axis])}" for axis in axes) for _, row in table.iterrows()
+        ]
         frame = (
             table.assign(place=axis_labels)
             .groupby(["variant", "place"])["value"]

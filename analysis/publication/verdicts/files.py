@@ -22,7 +22,7 @@ from minrl.analysis.compare.accounts import carried, collapsed, thin
 from minrl.analysis.compare.estimator import Doubt
 from minrl.analysis.compare.more_seeds import MORE
 from minrl.analysis.publication.verdicts.page import page
-from minrl.analysis.runs.names import columns_of
+from minrl.analysis.runs.names import format_setup_columns
 from minrl.analysis.statistics.means import as_float
 from minrl.core.escapes import for_markdown
 from minrl.core.files import write_atomically
@@ -169,7 +169,7 @@ def _records(verdict: ClaimVerdict) -> list[dict[str, Any]]:
 
 
 def _model_and_task(verdict: ClaimVerdict, finding: Finding) -> dict[str, str]:
-    return columns_of(verdict.kinds, final=finding.request.endpoint.startswith(("final", "averaged")))
+    return format_setup_columns(verdict.kinds, final=finding.request.endpoint.startswith(("final", "averaged")))
 
 
 def _record(finding: Finding) -> dict[str, Any]:

@@ -10,7 +10,7 @@ from minrl.analysis.claims.literature import PaperVerdicts, Statement, disagreem
 from minrl.analysis.claims.verdicts import all_of, heading
 from minrl.analysis.publication.verdicts.files import with_commands
 from minrl.analysis.publication.verdicts.page import badge, count_verdicts, document, prose
-from minrl.analysis.runs.tuning import TUNED
+from minrl.analysis.runs.tuning import TUNED_SUFFIX
 from minrl.core.text_table import Cell, Styled, TextTable
 
 TITLE = "Papers' claims, and these runs"
@@ -87,8 +87,8 @@ def _commands(paper: PaperVerdicts) -> list[str]:
     lines = [" && ".join([*runs, f"minrl claims {' '.join(paper.sweeps)}"])]
     others = (verdict for verdict in paper.verdicts if not set(verdict.sweeps) <= set(paper.sweeps))
     for sweeps in dict.fromkeys(verdict.sweeps for verdict in others):
-        tuned = [sweep for sweep in sweeps if sweep.endswith(TUNED)]
-        runs = [f"minrl tune {sweep.removesuffix(TUNED)} && minrl sweep {sweep}.yaml" for sweep in tuned]
+        tuned = [sweep for sweep in sweeps if sweep.endswith(TUNED_SUFFIX)]
+        runs = [f"minrl tune {sweep.removesuffix(TUNED_SUFFIX)} && minrl sweep {sweep}.yaml" for sweep in tuned]
         claims = claims_option(paper.catalogue.file, sweeps)
         lines.append(" && ".join([*runs, f"minrl claims {' '.join(sweeps)}{claims}"]))
     return lines

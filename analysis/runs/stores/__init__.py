@@ -8,13 +8,13 @@ from collections.abc import Iterator, Mapping, Sequence
 from dataclasses import dataclass
 from typing import Any, Protocol
 
-from minrl.analysis.runs.stores.points import Points
+from minrl.analysis.runs.stores.points import MetricHistory
 from minrl.core.keys import TAG_PLANNED, TAG_SUPERSEDED
 
-_ENDED = ("FINISHED", "FAILED", "KILLED")
+_ENDED_STATUSES = ("FINISHED", "FAILED", "KILLED")
 
 
-class Store(Protocol):
+class RunStore(Protocol):
     """The interface of a reader: `FolderStore`, and for MLflow `SqliteStore`, `ServerStore` or `ClientStore`."""
 
     identity: str
@@ -25,7 +25,7 @@ class Store(Protocol):
     def runs(self, sweep: str, kind: str) -> list[StoredRun]:
         """The sweep's runs of this kind ("trial" or "sweep"), newest first."""
 
-    def read_histories(self, runs: Sequence[StoredRun], patterns: Sequence[str]) -> Iterator[Points]:
+    def read_histories(self, runs: Sequence[StoredRun], patterns: Sequence[str]) -> Iterator[MetricHistory]:
         """The logged values of each run, in the given order."""
 
     def list_artifacts(self, run: StoredRun, folder: str) -> list[str]:
@@ -59,12 +59,12 @@ class StoredRun:
         return self.tags.get(TAG_SUPERSEDED) != "true" and self.tags.get(TAG_PLANNED) != "false"
 
 
-def ended_stamp(status: str, end_time: int | None, latest: Mapping[str, Any]) -> str | None:
+def compute_ended_run_stamp(status: str, end_time: int | None, latest: Mapping[str, Any]) -> str | None:
     """A `StoredRun.stamp` for stores without row numbers. Only runs that have ended get one.
 
     latest: the newest value of each metric. These values differ if an ended run was resumed.
     """
-    if status not in _ENDED:
+    if status not in _ENDED_STATUSES:
         return None
     state = [status, end_time, sorted((key, str(value)) for key, value in latest.items())]
     return hashlib.sha256(json.dumps(state).encode()).hexdigest()[:16]

@@ -8,12 +8,12 @@ from pathlib import Path
 from typing import Any
 from urllib.parse import unquote, urlparse
 
-from minrl.analysis.runs.stores import Store, StoredRun
+from minrl.analysis.runs.stores import RunStore, StoredRun
 
 log = logging.getLogger(__name__)
 
 
-def json_artifact(store: Store, run: StoredRun, path: str) -> dict[str, Any] | None:
+def read_json_artifact(store: RunStore, run: StoredRun, path: str) -> dict[str, Any] | None:
     """A JSON object from a run's artifacts. None, with a warning, if it cannot be read or is not an object."""
     content = store.read_artifact(run, path)
     if content is None:
@@ -26,17 +26,17 @@ def json_artifact(store: Store, run: StoredRun, path: str) -> dict[str, Any] | N
     return parsed if isinstance(parsed, dict) else None
 
 
-def folder_of(uri: str) -> Path:
+def file_uri_to_path(uri: str) -> Path:
     """The folder for a ``file:`` address or a path."""
     return Path(unquote(urlparse(uri).path))
 
 
-def files_in(root: Path, folder: str) -> list[str]:
+def list_local_artifacts(root: Path, folder: str) -> list[str]:
     """The sorted paths of the files in a subfolder, relative to `root`."""
     subfolder = root / folder
     entries = subfolder.iterdir() if subfolder.is_dir() else ()
     return sorted(file.relative_to(root).as_posix() for file in entries if file.is_file())
 
 
-def content_in(root: Path, path: str) -> bytes | None:
+def read_local_artifact(root: Path, path: str) -> bytes | None:
     return (root / path).read_bytes() if (root / path).is_file() else None

@@ -19,53 +19,53 @@ import pyarrow as pa
 import pyarrow.parquet as pq
 
 from minrl.analysis.runs.stores import StoredRun
-from minrl.analysis.runs.stores.points import Points, join
+from minrl.analysis.runs.stores.points import MetricHistory, concat_histories
 from minrl.core.files import atomic_path
 
-FOLDER = ".cache"
-FORMAT = 1
-_STAMPS = b"minrl.stamps"
+CACHE_FOLDER = ".cache"
+CACHE_FORMAT = 1
+_STAMPS_KEY = b"minrl.stamps"
 
-Read = Callable[[Sequence[StoredRun]], Points]
+HistoryReader = Callable[[Sequence[StoredRun]], MetricHistory]
 
 
-class Cache:
+class DiskHistoryCache:
     """Caches the logged values of one sweep in a file in the runs folder. The file is read in the background."""
 
     def __init__(self, runs_dir: Path, store: str, sweep: str) -> None:
-        digest = hashlib.sha256(json.dumps([FORMAT, store, sweep]).encode()).hexdigest()[:16]
-        self._file = runs_dir / FOLDER / f"{digest}.parquet"
+        digest = hashlib.sha256(json.dumps([CACHE_FORMAT, store, sweep]).encode()).hexdigest()[:16]
+        self._file = runs_dir / CACHE_FOLDER / f"{digest}.parquet"
         reader = ThreadPoolExecutor(1)
-        self._loading = reader.submit(_load, self._file)
+        self._loading = reader.submit(_load_cache_file, self._file)
         reader.shutdown(wait=False)
 
-    def get_history(self, runs: Sequence[StoredRun], read: Read) -> Points:
+    def get_history(self, runs: Sequence[StoredRun], read: HistoryReader) -> MetricHistory:
         """The points of `runs`. Those that are missing or outdated in the cache come from `read`, and update it."""
         cached, stamps = self._loading.result()
-        history, current_stamps = _completed(cached, stamps, runs, read)
+        history, current_stamps = _refresh_history(cached, stamps, runs, read)
         if current_stamps.keys() != stamps.keys() or any(
             stamps[run_id] != stamp for run_id, stamp in current_stamps.items()
         ):
-            _save(self._file, history.select_runs(current_stamps), current_stamps)
+            _save_cache_file(self._file, history.select_runs(current_stamps), current_stamps)
         return history
 
 
-class Memory:
+class MemoryHistoryCache:
     """Caches logged values in memory, for a process that reads one sweep repeatedly."""
 
     def __init__(self) -> None:
-        self._history: Points | None = None
+        self._history: MetricHistory | None = None
         self._stamps: Mapping[str, str] = {}
 
-    def get_history(self, runs: Sequence[StoredRun], read: Read) -> Points:
+    def get_history(self, runs: Sequence[StoredRun], read: HistoryReader) -> MetricHistory:
         """The points of `runs`. Only runs with new points are read again."""
-        self._history, self._stamps = _completed(self._history, self._stamps, runs, read)
+        self._history, self._stamps = _refresh_history(self._history, self._stamps, runs, read)
         return self._history
 
 
-def _completed(
-    cached: Points | None, stamps: Mapping[str, str], runs: Sequence[StoredRun], read: Read
-) -> tuple[Points, Mapping[str, str]]:
+def _refresh_history(
+    cached: MetricHistory | None, stamps: Mapping[str, str], runs: Sequence[StoredRun], read: HistoryReader
+) -> tuple[MetricHistory, Mapping[str, str]]:
     """The points of `runs` and their current stamps. Runs whose stamp is still that in `stamps` come from `cached`."""
     fresh = {run.run_id for run in runs if run.stamp is not None and stamps.get(run.run_id) == run.stamp}
     missing = [run for run in runs if run.run_id not in fresh]
@@ -74,23 +74,25 @@ def _completed(
         return read(missing), current_stamps
     if not missing:
         return cached, current_stamps
-    return join([cached.select_runs(run.run_id for run in runs if run.run_id in fresh), read(missing)]), current_stamps
+    return concat_histories(
+        [cached.select_runs(run.run_id for run in runs if run.run_id in fresh), read(missing)]
+    ), current_stamps
 
 
-def _load(file: Path) -> tuple[Points | None, Mapping[str, str]]:
+def _load_cache_file(file: Path) -> tuple[MetricHistory | None, Mapping[str, str]]:
     """The cached points and stamps. Nothing if the file is missing or corrupted, because it is only a copy."""
     try:
         with pq.ParquetFile(file, page_checksum_verification=True) as parquet:
             table = parquet.read(use_threads=False)
-        stamps: dict[str, str] = json.loads((table.schema.metadata or {})[_STAMPS])
-        return Points.from_arrow(table), stamps
+        stamps: dict[str, str] = json.loads((table.schema.metadata or {})[_STAMPS_KEY])
+        return MetricHistory.from_arrow(table), stamps
     except (OSError, KeyError, ValueError, pa.ArrowException):
         return None, {}
 
 
-def _save(file: Path, history: Points, stamps: Mapping[str, str]) -> None:
+def _save_cache_file(file: Path, history: MetricHistory, stamps: Mapping[str, str]) -> None:
     """Writes the cache. If the folder is not writable, the next call only takes longer."""
-    table = history.to_arrow().replace_schema_metadata({_STAMPS: json.dumps(dict(stamps))})
+    table = history.to_arrow().replace_schema_metadata({_STAMPS_KEY: json.dumps(dict(stamps))})
     with suppress(OSError), atomic_path(file) as temporary:
         write_parquet(table, temporary)
 

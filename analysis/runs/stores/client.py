@@ -12,8 +12,8 @@ from collections.abc import Iterator, Sequence
 from pathlib import Path
 from typing import TYPE_CHECKING
 
-from minrl.analysis.runs.stores import StoredRun, ended_stamp
-from minrl.analysis.runs.stores.points import Points, Row, matches, points_by_run
+from minrl.analysis.runs.stores import StoredRun, compute_ended_run_stamp
+from minrl.analysis.runs.stores.points import HistoryRow, MetricHistory, build_histories_by_run, matches_any_glob
 from minrl.core import keys
 from minrl.core.addresses import RUNS_A_PAGE, public, without_secrets
 from minrl.core.errors import ConfigError
@@ -51,12 +51,17 @@ class ClientStore:
     def runs(self, sweep: str, kind: str) -> list[StoredRun]:
         quoted = sweep.replace("'", "")
         matching = self._search_runs(f"tags.`{keys.TAG_KIND}` = '{kind}' and tags.`{keys.TAG_SWEEP}` = '{quoted}'")
-        return [_stored(run) for run in matching]
+        return [_to_stored_run(run) for run in matching]
 
-    def read_histories(self, runs: Sequence[StoredRun], patterns: Sequence[str]) -> Iterator[Points]:
+    def read_histories(self, runs: Sequence[StoredRun], patterns: Sequence[str]) -> Iterator[MetricHistory]:
         for run in runs:
-            rows = [row for key in run.keys if matches(key, patterns) for row in self._read_history(run.run_id, key)]
-            yield from points_by_run([run.run_id], rows)
+            rows = [
+                row
+                for key in run.keys
+                if matches_any_glob(key, patterns)
+                for row in self._read_history(run.run_id, key)
+            ]
+            yield from build_histories_by_run([run.run_id], rows)
 
     def list_artifacts(self, run: StoredRun, folder: str) -> list[str]:
         """The sorted paths of a run's artifacts in `folder`. Empty, with a warning, if they cannot be reached."""
@@ -92,7 +97,7 @@ class ClientStore:
             if not token:
                 return runs
 
-    def _read_history(self, run_id: str, key: str) -> Iterator[Row]:
+    def _read_history(self, run_id: str, key: str) -> Iterator[HistoryRow]:
         for point in self._client.get_metric_history(run_id, key):
             yield run_id, key, point.step, point.value, point.timestamp
 
@@ -101,7 +106,7 @@ class ClientStore:
         log.warning("%s of run %s cannot be read: %s", path, run.run_id, reason)
 
 
-def _stored(run: Run) -> StoredRun:
+def _to_stored_run(run: Run) -> StoredRun:
     return StoredRun(
         run.info.run_id,
         run.data.tags,
@@ -109,5 +114,5 @@ def _stored(run: Run) -> StoredRun:
         run.info.start_time,
         run.info.artifact_uri or "",
         sorted(run.data.metrics),
-        ended_stamp(run.info.status, run.info.end_time, run.data.metrics),
+        compute_ended_run_stamp(run.info.status, run.info.end_time, run.data.metrics),
     )

@@ -8,10 +8,10 @@ from dataclasses import replace
 from itertools import groupby
 from pathlib import Path
 
-from minrl.analysis.runs.stores import Store, StoredRun
-from minrl.analysis.runs.stores.folders import SENT_TO, FolderStore, newest_first, warn_once
-from minrl.analysis.runs.stores.open import open_store, readable
-from minrl.analysis.runs.stores.points import Points
+from minrl.analysis.runs.stores import RunStore, StoredRun
+from minrl.analysis.runs.stores.folders import TAG_SENT_TO, FolderStore, newest_first_key, warn_once
+from minrl.analysis.runs.stores.open import open_store, translate_store_errors
+from minrl.analysis.runs.stores.points import MetricHistory
 from minrl.core import keys
 from minrl.core.addresses import default_uri, public, sqlite_file
 from minrl.core.errors import ConfigError
@@ -19,10 +19,10 @@ from minrl.core.values import few, plural
 from minrl.trainer.records.directory import SUPERSEDED_DIR, LifecycleState
 from minrl.trainer.records.tracking.contents import read_mirror_file
 
-NAMED = 3  # trials in one warning
+MAX_NAMED_TRIALS = 3  # trials in one warning
 
 
-def open_sweep(sweep: str, runs_dir: Path, uri: str) -> Store:
+def open_sweep_store(sweep: str, runs_dir: Path, uri: str) -> RunStore:
     """The reader for a sweep: its folders, unless the runs folder lacks it, or the user has chosen another store.
 
     The address in MLFLOW_TRACKING_URI is not such a choice, because it is usually set for all projects.
@@ -36,7 +36,9 @@ def open_sweep(sweep: str, runs_dir: Path, uri: str) -> Store:
     store = open_store(uri)
     in_store = {run.tags.get(keys.TAG_TRIAL_ID) for run in store.runs(sweep, "trial") if run.is_current}
     if unsent := [run for run in folders.runs(sweep, "trial") if run.tags[keys.TAG_TRIAL_ID] not in in_store]:
-        warn_once(f"{public(uri)} lacks {_listed(unsent)}: leave out --tracking-uri to read {runs_dir / sweep}")
+        warn_once(
+            f"{public(uri)} lacks {_describe_trials(unsent)}: leave out --tracking-uri to read {runs_dir / sweep}"
+        )
     return store
 
 
@@ -53,15 +55,17 @@ class CombinedStore:
         local = folders.runs(sweep, "trial")  # before MLflow, so that every run id in a folder already exists there
         self._store, stored = self._read_mlflow_trials()
         remote = self._select_remote_runs(local, stored)
-        replaced = {_trial(run) for run in remote}
-        local = [run for run in local if _trial(run) not in replaced]
+        replaced = {_get_trial_id(run) for run in remote}
+        local = [run for run in local if _get_trial_id(run) not in replaced]
         if self._store is not None:
             self._warn_of_deleted(local, stored)
-        ended = [run for run in remote if _state(run) != LifecycleState.running]  # others may have started a moment ago
+        ended = [
+            run for run in remote if _get_state(run) != LifecycleState.running
+        ]  # others may have started a moment ago
         if local and ended:
             reason = f"whose folders in {self._sweep_dir} are missing, corrupted or outdated"
-            warn_once(f"read from {public(uri)}: {_listed(ended)}, {reason}")
-        self._trials = sorted([*local, *remote], key=newest_first)
+            warn_once(f"read from {public(uri)}: {_describe_trials(ended)}, {reason}")
+        self._trials = sorted([*local, *remote], key=newest_first_key)
         self.local = {run.run_id: Path(run.artifact_uri) for run in local}
 
     def list_sweeps(self) -> list[str]:
@@ -70,7 +74,7 @@ class CombinedStore:
     def runs(self, sweep: str, kind: str) -> list[StoredRun]:
         return list(self._trials) if kind == "trial" else self._folders.runs(sweep, kind)
 
-    def read_histories(self, runs: Sequence[StoredRun], patterns: Sequence[str]) -> Iterator[Points]:
+    def read_histories(self, runs: Sequence[StoredRun], patterns: Sequence[str]) -> Iterator[MetricHistory]:
         for store, group in groupby(runs, self._get_store_for):
             yield from store.read_histories(list(group), patterns)
 
@@ -80,17 +84,17 @@ class CombinedStore:
     def read_artifact(self, run: StoredRun, path: str) -> bytes | None:
         return self._get_store_for(run).read_artifact(run, path)
 
-    def _get_store_for(self, run: StoredRun) -> Store:
+    def _get_store_for(self, run: StoredRun) -> RunStore:
         is_local = run.run_id in self.local or run.tags[keys.TAG_KIND] == "sweep"
         return self._folders if is_local or self._store is None else self._store
 
-    def _read_mlflow_trials(self) -> tuple[Store | None, list[StoredRun]]:
+    def _read_mlflow_trials(self) -> tuple[RunStore | None, list[StoredRun]]:
         """MLflow's store and all its trials of the sweep. No store if there is none, or if it cannot be read."""
         file = sqlite_file(self._uri)
         if file is not None and not file.is_file():
             return None, []
         try:
-            with readable(self._uri):
+            with translate_store_errors(self._uri):
                 store = open_store(self._uri)
                 return store, store.runs(self._sweep, "trial")
         except ConfigError as error:
@@ -99,7 +103,7 @@ class CombinedStore:
 
     def _select_remote_runs(self, local: Sequence[StoredRun], stored: Sequence[StoredRun]) -> list[StoredRun]:
         """The runs to read from MLflow. The plan in the runs folder decides which trials belong to the sweep."""
-        by_trial = {_trial(run): run for run in local}
+        by_trial = {_get_trial_id(run): run for run in local}
         copies = {run.run_id: run for run in stored}
         plan = self._folders.plan(self._sweep)
         planned = None if plan is None else {trial["trial_id"] for trial in plan["trials"]}
@@ -109,7 +113,7 @@ class CombinedStore:
         remote = []
         unplanned = []
         for run in current:
-            trial = _trial(run)
+            trial = _get_trial_id(run)
             if planned is not None and trial not in planned:
                 if run.is_current:
                     unplanned.append(run)
@@ -117,19 +121,23 @@ class CombinedStore:
                 remote.append(replace(run, tags={k: v for k, v in run.tags.items() if k != keys.TAG_PLANNED}))
         # A trial whose folder is still here was removed from the sweep file.
         started_ids = {folder.name.rpartition("-")[2] for folder in self._sweep_dir.iterdir()} if unplanned else ()
-        if unplanned := [run for run in unplanned if _trial(run)[:8] not in started_ids]:
+        if unplanned := [run for run in unplanned if _get_trial_id(run)[:8] not in started_ids]:
             warn_once(
-                f"left out: {_listed(unplanned)} in {public(self._uri)}, which the plan in {self._sweep_dir} does not "
+                f"left out: {_describe_trials(unplanned)} in {public(self._uri)}, which the plan in {self._sweep_dir} does not "
                 "list. To read the sweep as MLflow has it, give another --runs-dir with this --tracking-uri"
             )
         return remote
 
     def _warn_of_deleted(self, local: Sequence[StoredRun], stored: Sequence[StoredRun]) -> None:
         stored_ids = {run.run_id for run in stored}
-        deleted = [run for run in local if run.run_id not in stored_ids and _is_same(run.tags.get(SENT_TO), self._uri)]
+        deleted = [
+            run
+            for run in local
+            if run.run_id not in stored_ids and _is_same_store(run.tags.get(TAG_SENT_TO), self._uri)
+        ]
         if deleted:
             warn_once(
-                f"deleted in MLflow, but still counted: {_listed(deleted)}. To leave a trial out, also move its folder "
+                f"deleted in MLflow, but still counted: {_describe_trials(deleted)}. To leave a trial out, also move its folder "
                 f"out of {self._sweep_dir}; `minrl sync {self._sweep}` restores it in MLflow"
             )
 
@@ -138,11 +146,14 @@ def _is_outdated(local: StoredRun, copy: StoredRun | None) -> bool:
     """Whether another machine has trained the trial again, or has finished it. copy: the folder's run in MLflow."""
     if copy is None:
         return False
-    has_ended = _state(copy) in keys.ENDED and _state(local) in (LifecycleState.interrupted, LifecycleState.failed)
+    has_ended = _get_state(copy) in keys.ENDED and _get_state(local) in (
+        LifecycleState.interrupted,
+        LifecycleState.failed,
+    )
     return has_ended or copy.tags.get(keys.TAG_SUPERSEDED) == "true"
 
 
-def _is_same(sent_to: str | None, uri: str) -> bool:
+def _is_same_store(sent_to: str | None, uri: str) -> bool:
     """Whether a trial was sent to this store. A SQLite file may have moved with the runs folder."""
     sent_file, current_file = sqlite_file(sent_to or ""), sqlite_file(uri)
     return sent_to == public(uri) or (
@@ -150,16 +161,16 @@ def _is_same(sent_to: str | None, uri: str) -> bool:
     )
 
 
-def _state(run: StoredRun) -> str:
+def _get_state(run: StoredRun) -> str:
     return run.tags.get(keys.TAG_STATE, LifecycleState.running)
 
 
-def _trial(run: StoredRun) -> str:
+def _get_trial_id(run: StoredRun) -> str:
     return run.tags.get(keys.TAG_TRIAL_ID, "")
 
 
-def _listed(runs: Sequence[StoredRun]) -> str:
+def _describe_trials(runs: Sequence[StoredRun]) -> str:
     """Counts and names the trials: ``2 trials (grpo seed 0; grpo seed 1)``."""
     cells = ((run.tags.get(keys.TAG_POINT) or run.tags[keys.TAG_VARIANT], run.tags[keys.TAG_SEED]) for run in runs)
     names = [f"{name} seed {seed}" for name, seed in sorted(cells)]
-    return f"{plural(len(runs), 'trial')} ({few(names, NAMED, '; ')})"
+    return f"{plural(len(runs), 'trial')} ({few(names, MAX_NAMED_TRIALS, '; ')})"

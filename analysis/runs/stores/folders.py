@@ -16,8 +16,8 @@ from typing import Any
 import numpy as np
 
 from minrl.analysis.runs.stores import StoredRun
-from minrl.analysis.runs.stores.artifacts import content_in, files_in
-from minrl.analysis.runs.stores.points import Points, points_of_run
+from minrl.analysis.runs.stores.artifacts import list_local_artifacts, read_local_artifact
+from minrl.analysis.runs.stores.points import MetricHistory, build_run_history
 from minrl.core import keys
 from minrl.core.errors import DamagedError, damaged
 from minrl.trainer.config.compose import flatten_config_dict
@@ -43,9 +43,9 @@ from minrl.trainer.records.tracking.contents import (
 
 log = logging.getLogger(__name__)
 
-SENT_TO = "minrl.sent_to"  # a tag that only this reader sets: the store to which the trial was copied
-_METRICS = "metrics.jsonl"
-_SECTION = re.compile(rb"\n(?=\w+:)")  # the start of a top-level entry of config.yaml
+TAG_SENT_TO = "minrl.sent_to"  # a tag that only this reader sets: the store to which the trial was copied
+_METRICS_FILE = "metrics.jsonl"
+_SECTION_START = re.compile(rb"\n(?=\w+:)")  # the start of a top-level entry of config.yaml
 
 
 class FolderStore:
@@ -88,21 +88,21 @@ class FolderStore:
         tags = {keys.TAG_KIND: kind, keys.TAG_SWEEP: sweep}
         return [StoredRun(sweep, tags, {}, None, str(self._runs_dir / sweep))] if self.plan(sweep) else []
 
-    def read_histories(self, runs: Sequence[StoredRun], patterns: Sequence[str]) -> Iterator[Points]:
+    def read_histories(self, runs: Sequence[StoredRun], patterns: Sequence[str]) -> Iterator[MetricHistory]:
         for run in runs:
-            yield _points(
+            yield _lines_to_history(
                 run.run_id, reevaluation.read_all_metric_lines(TrialRecord(Path(run.artifact_uri)))
             ).select_metrics(patterns)
 
     def list_artifacts(self, run: StoredRun, folder: str) -> list[str]:
         """The sorted paths of a run's files in `folder`; empty if there are none."""
-        return files_in(Path(run.artifact_uri), folder)
+        return list_local_artifacts(Path(run.artifact_uri), folder)
 
     def read_artifact(self, run: StoredRun, path: str) -> bytes | None:
         """A file of a run; None if it does not exist."""
         if run.tags.get(keys.TAG_KIND) == "sweep" and path == PLAN_FILE:
             return json.dumps(self.plan(run.run_id)).encode()
-        return content_in(Path(run.artifact_uri), path)
+        return read_local_artifact(Path(run.artifact_uri), path)
 
 
 def read_trials(folders: Sequence[Path]) -> list[StoredRun]:
@@ -113,13 +113,13 @@ def read_trials(folders: Sequence[Path]) -> list[StoredRun]:
     runs = []
     for folder in folders:
         try:
-            run = _run(_CachedRecord(folder))
+            run = _read_stored_run(_CachedRecord(folder))
         except (DamagedError, OSError) as error:
             warn_once(f"the folder of {folder.name} is not read, because {error}")
             continue
         runs += [] if run is None else [run]
     newest: dict[str, StoredRun] = {}
-    for run in sorted(runs, key=newest_first):
+    for run in sorted(runs, key=newest_first_key):
         # `minrl train` can train the same settings under two names, which are not two seeds.
         first = newest.setdefault(run.tags[keys.TAG_TRIAL_ID], run)
         if first is not run:
@@ -127,7 +127,7 @@ def read_trials(folders: Sequence[Path]) -> list[StoredRun]:
     return list(newest.values())
 
 
-def newest_first(run: StoredRun) -> tuple[int, str]:
+def newest_first_key(run: StoredRun) -> tuple[int, str]:
     """A sort key for the order of `Store.runs`."""
     return -(run.started_ms or 0), run.run_id
 
@@ -167,53 +167,57 @@ class _CachedRecord(TrialRecord):
         return self._status
 
 
-def _run(record: TrialRecord) -> StoredRun | None:
+def _read_stored_run(record: TrialRecord) -> StoredRun | None:
     """Reads the run in a trial folder; None if the trial has not started. Raises `DamagedError`."""
     status = record.status()
     if status is None:
         return None
-    stamp = _stamp(record.path)  # before reading, so that a line that is added meanwhile changes it
+    stamp = _compute_metrics_stamp(record.path)  # before reading, so that a line that is added meanwhile changes it
     if fault := next(find_record_damage(record), None):
         raise fault
     end = read_run_end(record)
     if end is not None and end.state is not LifecycleState.done and (lost := record.count_corrupted_lines()):
-        warn_once(f"{record.path / _METRICS} has lines that are cut off or corrupted: {lost} left out")
+        warn_once(f"{record.path / _METRICS_FILE} has lines that are cut off or corrupted: {lost} left out")
     identity = replace(record.identity(), sweep=record.path.parent.name)  # the folder may have been renamed
     environment = record.environment()
     mark = read_mirror_file(record.path)
-    settings = _settings(record)
+    settings = _read_settings(record)
     tags = build_run_tags(settings, environment, identity)
     tags |= {keys.TAG_STATE: str(LifecycleState.running)} if end is None else final_state_tags(end.state, end.reason)
     if mark.get("run_id") and mark.get("uri"):
-        tags |= {SENT_TO: str(mark["uri"])}
+        tags |= {TAG_SENT_TO: str(mark["uri"])}
     fallback_id = hashlib.sha256(f"{identity.sweep}/{identity.trial_id}".encode()).hexdigest()[:32]
-    params = {name: _text(value) for name, value in build_run_settings(settings, environment).items()}
+    params = {name: _format_param_cached(value) for name, value in build_run_settings(settings, environment).items()}
     started_ms = int(status.started_at * 1000)
     return StoredRun(str(mark.get("run_id") or fallback_id), tags, params, started_ms, str(record.path), stamp=stamp)
 
 
-_text = lru_cache(maxsize=4096, typed=True)(format_mlflow_param)
+_format_param_cached = lru_cache(maxsize=4096, typed=True)(format_mlflow_param)
 
 
-def _stamp(folder: Path) -> str:
-    stats = (file.stat() for name in (_METRICS, reevaluation.FINAL_EVAL_FILE) if (file := folder / name).exists())
+def _compute_metrics_stamp(folder: Path) -> str:
+    stats = (file.stat() for name in (_METRICS_FILE, reevaluation.FINAL_EVAL_FILE) if (file := folder / name).exists())
     return " ".join(f"{stat.st_size}:{stat.st_mtime_ns}" for stat in stats)
 
 
-def _settings(record: TrialRecord) -> dict[str, Any]:
+def _read_settings(record: TrialRecord) -> dict[str, Any]:
     """The settings in config.yaml by dotted name, without those that later releases have added."""
     try:
-        return {name: value for text in _SECTION.split(record.config_text()) for name, value in _section(text).items()}
+        return {
+            name: value
+            for text in _SECTION_START.split(record.config_text())
+            for name, value in _parse_config_section(text).items()
+        }
     except ValueError as error:  # written by a version without checksums
         raise damaged(record.path / "config.yaml", "it holds no configuration") from error
 
 
 @lru_cache(maxsize=4096)  # parsing takes longer than everything else, and the trials of a sweep share most sections
-def _section(text: bytes) -> Mapping[str, Any]:
+def _parse_config_section(text: bytes) -> Mapping[str, Any]:
     return flatten_config_dict(parse_config_yaml(text))
 
 
-def _points(run_id: str, lines: Sequence[MetricLine]) -> Points:
+def _lines_to_history(run_id: str, lines: Sequence[MetricLine]) -> MetricHistory:
     """`trainer.records.tracking.contents.list_metric_values` as columns, which avoids a Python object for each
     value.
     """
@@ -227,6 +231,6 @@ def _points(run_id: str, lines: Sequence[MetricLine]) -> Points:
     is_valid = ~np.isinf(value)
     used, code = np.unique(key[is_valid], return_inverse=True)
     used_names = tuple(names[index] for index in used)
-    return points_of_run(
+    return build_run_history(
         run_id, used_names, code.astype(np.int32), step[is_valid], value[is_valid], timestamp[is_valid]
     )

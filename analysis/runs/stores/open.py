@@ -10,13 +10,13 @@ import sys
 from collections.abc import Iterator
 from contextlib import contextmanager
 
-from minrl.analysis.runs.stores import Store
+from minrl.analysis.runs.stores import RunStore
 from minrl.core.addresses import public, remedy, sqlite_file, without_secrets
 from minrl.core.errors import ConfigError
 from minrl.core.installation import require_full
 
 
-def open_store(uri: str) -> Store:
+def open_store(uri: str) -> RunStore:
     """A reader for the store. It never creates a missing database, unlike MLflow's client with a SQLite path."""
     file = sqlite_file(uri)
     if file is not None and not file.is_file():
@@ -37,18 +37,18 @@ def open_store(uri: str) -> Store:
 
 
 @contextmanager
-def readable(uri: str) -> Iterator[None]:
+def translate_store_errors(uri: str) -> Iterator[None]:
     """Turns errors of a store into a `ConfigError` with one line, without the password that an address may contain."""
     try:
         yield
-    except _store_errors() as error:
+    except _list_store_error_types() as error:
         reason = without_secrets(str(error), uri).partition("\n")[0]
         advice = remedy(uri, reason)
         message = f"the MLflow store {public(uri)} cannot be read: {reason}"
         raise ConfigError(f"{message}; {advice}" if advice else message) from None
 
 
-def _store_errors() -> tuple[type[Exception], ...]:
+def _list_store_error_types() -> tuple[type[Exception], ...]:
     """The error types of the readers in use, without importing the packages of the others."""
     errors: list[type[Exception]] = [sqlite3.DatabaseError]
     names = {

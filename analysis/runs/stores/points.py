@@ -19,13 +19,13 @@ from minrl.core.keys import FORMER
 Ints = npt.NDArray[np.int64]
 Floats = npt.NDArray[np.float64]
 Codes = npt.NDArray[np.int32]
-Row = tuple[str, str, int, float, int]  # run id, key, step, value, timestamp in ms
+HistoryRow = tuple[str, str, int, float, int]  # run id, key, step, value, timestamp in ms
 
-_STAMP = pa.timestamp("ms", tz="UTC")
+_TIMESTAMP_TYPE = pa.timestamp("ms", tz="UTC")
 
 
 @dataclass(frozen=True)
-class Points:
+class MetricHistory:
     """The n logged values of some runs, sorted by run, key and step. No (run, key, step) occurs twice.
 
     `run` [n] and `key` [n] are indices into `run_ids` and `keys`; `step` [n]; `value` [n]; `timestamp` [n] in ms since
@@ -43,16 +43,16 @@ class Points:
     def __len__(self) -> int:
         return len(self.value)
 
-    def select_metrics(self, patterns: Sequence[str]) -> Points:
+    def select_metrics(self, patterns: Sequence[str]) -> MetricHistory:
         """Keeps only metrics whose names match one of these shell patterns."""
-        wanted = np.array([matches(key, patterns) for key in self.keys], dtype=bool)
+        wanted = np.array([matches_any_glob(key, patterns) for key in self.keys], dtype=bool)
         return self if wanted.all() else self._take_rows(wanted[self.key])
 
     def list_unmatched_keys(self, patterns: Sequence[str]) -> tuple[str, ...]:
         """The names of the metrics that `select_metrics` removes."""
-        return tuple(sorted(key for key in self.keys if not matches(key, patterns)))
+        return tuple(sorted(key for key in self.keys if not matches_any_glob(key, patterns)))
 
-    def upgrade_metric_names(self) -> Points:
+    def upgrade_metric_names(self) -> MetricHistory:
         """Replaces metric names of earlier versions by today's."""
         names = tuple(dict.fromkeys(FORMER.get(key, key) for key in self.keys))
         if names == self.keys:
@@ -63,7 +63,7 @@ class Points:
         order = np.lexsort((self.step, key, self.run))
         return replace(self, keys=names, key=key)._take_rows(order)
 
-    def select_runs(self, run_ids: Iterable[str]) -> Points:
+    def select_runs(self, run_ids: Iterable[str]) -> MetricHistory:
         """Keeps only these runs, in the given order. Runs without points are allowed."""
         order = tuple(run_ids)
         if order == self.run_ids:
@@ -76,7 +76,7 @@ class Points:
             selected = selected._take_rows(np.argsort(selected.run, kind="stable"))
         return selected
 
-    def _take_rows(self, rows: npt.NDArray[Any]) -> Points:
+    def _take_rows(self, rows: npt.NDArray[Any]) -> MetricHistory:
         columns = {name: getattr(self, name)[rows] for name in ("run", "key", "step", "value", "timestamp")}
         return replace(self, **columns)
 
@@ -88,15 +88,15 @@ class Points:
                 "key": pa.DictionaryArray.from_arrays(pa.array(self.key), pa.array(self.keys, pa.string())),
                 "step": self.step,
                 "value": self.value,
-                "timestamp": pa.array(self.timestamp).cast(_STAMP),
+                "timestamp": pa.array(self.timestamp).cast(_TIMESTAMP_TYPE),
             }
         )
 
     @staticmethod
-    def from_arrow(table: pa.Table) -> Points:
+    def from_arrow(table: pa.Table) -> MetricHistory:
         """The inverse of `to_arrow`. Raises KeyError or pyarrow's errors for a table with another structure."""
         run, key = (table[name].combine_chunks() for name in ("run_id", "key"))
-        return Points(
+        return MetricHistory(
             tuple(run.dictionary.to_pylist()),
             tuple(key.dictionary.to_pylist()),
             run.indices.to_numpy(),
@@ -107,16 +107,18 @@ class Points:
         )
 
 
-def with_former(patterns: Sequence[str]) -> list[str]:
+def add_former_metric_names(patterns: Sequence[str]) -> list[str]:
     """The patterns, and the former names of metrics that they match."""
-    return [*patterns, *(old for old, new in FORMER.items() if matches(new, patterns))]
+    return [*patterns, *(old for old, new in FORMER.items() if matches_any_glob(new, patterns))]
 
 
-def matches(key: str, patterns: Sequence[str]) -> bool:
+def matches_any_glob(key: str, patterns: Sequence[str]) -> bool:
     return any(fnmatchcase(key, pattern) for pattern in patterns)
 
 
-def points_of_run(run_id: str, keys: tuple[str, ...], key: Codes, step: Ints, value: Floats, timestamp: Ints) -> Points:
+def build_run_history(
+    run_id: str, keys: tuple[str, ...], key: Codes, step: Ints, value: Floats, timestamp: Ints
+) -> MetricHistory:
     """Builds the history of one run from columns of shape [n], whose rows may have any order.
 
     A trial that resumes after a crash logs some steps again. The first value of a step counts, as in the trial's own
@@ -130,18 +132,18 @@ def points_of_run(run_id: str, keys: tuple[str, ...], key: Codes, step: Ints, va
         is_first = np.diff(sort_key[order], prepend=-1) != 0
     order = order[is_first]
     run = np.zeros(len(order), np.int32)
-    return Points((run_id,), keys, run, key[order], step[order], value[order], timestamp[order])
+    return MetricHistory((run_id,), keys, run, key[order], step[order], value[order], timestamp[order])
 
 
-def points_by_run(run_ids: Sequence[str], rows: Iterable[Row]) -> Iterator[Points]:
+def build_histories_by_run(run_ids: Sequence[str], rows: Iterable[HistoryRow]) -> Iterator[MetricHistory]:
     """Builds the history of each run, in the given order, from rows in any order."""
-    rows_by_run: dict[str, list[Row]] = {run_id: [] for run_id in run_ids}
+    rows_by_run: dict[str, list[HistoryRow]] = {run_id: [] for run_id in run_ids}
     for row in rows:
         rows_by_run[row[0]].append(row)
     for run_id, run_rows in rows_by_run.items():
         keys = tuple(sorted({row[1] for row in run_rows}))
         index_of = {key: index for index, key in enumerate(keys)}
-        yield points_of_run(
+        yield build_run_history(
             run_id,
             keys,
             np.array([index_of[row[1]] for row in run_rows], np.int32),
@@ -151,7 +153,7 @@ def points_by_run(run_ids: Sequence[str], rows: Iterable[Row]) -> Iterator[Point
         )
 
 
-def join(parts: Sequence[Points]) -> Points:
+def concat_histories(parts: Sequence[MetricHistory]) -> MetricHistory:
     """Concatenates the histories of different runs."""
     run_ids = tuple(run_id for part in parts for run_id in part.run_ids)
     keys = tuple(sorted({key for part in parts for key in part.keys}))
@@ -159,16 +161,16 @@ def join(parts: Sequence[Points]) -> Points:
     starts = np.cumsum([0, *(len(part.run_ids) for part in parts)])
     shifted = [part.run + np.int32(start) for part, start in zip(parts, starts, strict=False)]
     renamed = [np.array([index_of[key] for key in part.keys], np.int32)[part.key] for part in parts]
-    return Points(
+    return MetricHistory(
         run_ids,
         keys,
-        _joined(shifted, np.int32),
-        _joined(renamed, np.int32),
-        _joined([part.step for part in parts], np.int64),
-        _joined([part.value for part in parts], np.float64),
-        _joined([part.timestamp for part in parts], np.int64),
+        _concat_arrays(shifted, np.int32),
+        _concat_arrays(renamed, np.int32),
+        _concat_arrays([part.step for part in parts], np.int64),
+        _concat_arrays([part.value for part in parts], np.float64),
+        _concat_arrays([part.timestamp for part in parts], np.int64),
     )
 
 
-def _joined(parts: Sequence[npt.NDArray[Any]], dtype: type) -> npt.NDArray[Any]:
+def _concat_arrays(parts: Sequence[npt.NDArray[Any]], dtype: type) -> npt.NDArray[Any]:
     return np.concatenate([np.empty(0, dtype), *parts]).astype(dtype, copy=False)

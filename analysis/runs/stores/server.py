@@ -19,9 +19,9 @@ from urllib.parse import quote, urlparse
 
 import requests
 
-from minrl.analysis.runs.stores import Store, StoredRun, ended_stamp
-from minrl.analysis.runs.stores.artifacts import content_in, files_in, folder_of
-from minrl.analysis.runs.stores.points import Points, Row, matches, points_by_run
+from minrl.analysis.runs.stores import RunStore, StoredRun, compute_ended_run_stamp
+from minrl.analysis.runs.stores.artifacts import file_uri_to_path, list_local_artifacts, read_local_artifact
+from minrl.analysis.runs.stores.points import HistoryRow, MetricHistory, build_histories_by_run, matches_any_glob
 from minrl.core import keys
 from minrl.core.addresses import RUNS_A_PAGE, certificates, public, remedy
 from minrl.core.errors import ConfigError
@@ -30,14 +30,14 @@ from minrl.core.installation import require_full
 log = logging.getLogger(__name__)
 
 TIMEOUT_S = 60.0
-THREADS = 4
-RUNS_A_REQUEST, POINTS_A_REQUEST = 100, 25_000  # the server's own limits
+NUM_THREADS = 4
+MAX_RUNS_PER_REQUEST, MAX_VALUES_PER_REQUEST = 100, 25_000  # the server's own limits
 _API = "/api/2.0/mlflow"
-_BULK = "/ajax-api/2.0/mlflow/metrics/get-history-bulk"
-_ARTIFACTS = "/api/2.0/mlflow-artifacts/artifacts"
+_BULK_ROUTE = "/ajax-api/2.0/mlflow/metrics/get-history-bulk"
+_ARTIFACTS_ROUTE = "/api/2.0/mlflow-artifacts/artifacts"
 _NEEDS_LOGIN = (HTTPStatus.UNAUTHORIZED, HTTPStatus.FORBIDDEN)
 
-Send = Callable[..., requests.Response]  # (method, route, params= or json=)
+RequestSender = Callable[..., requests.Response]  # (method, route, params= or json=)
 
 
 class ServerStore:
@@ -49,59 +49,59 @@ class ServerStore:
     def __init__(self, uri: str) -> None:
         self.identity = uri
         self.experiment = keys.EXPERIMENT
-        self._send = _sender(uri)
+        self._send = _make_request_sender(uri)
 
     def list_sweeps(self) -> list[str]:
-        by_run = (_as_dict(run["data"].get("tags", ())) for run in self._search_runs(""))
+        by_run = (_pairs_to_dict(run["data"].get("tags", ())) for run in self._search_runs(""))
         return sorted({tags[keys.TAG_SWEEP] for tags in by_run if keys.TAG_SWEEP in tags})
 
     def experiments(self) -> list[str]:
         """The names of all experiments with runs, including those of other tools."""
-        page = _content(self._send("POST", f"{_API}/experiments/search", json={"max_results": 1000}))
+        page = _parse_json_or_raise(self._send("POST", f"{_API}/experiments/search", json={"max_results": 1000}))
         return sorted(
             str(experiment["name"]) for experiment in page.get("experiments", ()) if self._has_runs(experiment)
         )
 
     def _has_runs(self, experiment: Mapping[str, Any]) -> bool:
         query = {"experiment_ids": [experiment["experiment_id"]], "max_results": 1}
-        return bool(_content(self._send("POST", f"{_API}/runs/search", json=query)).get("runs"))
+        return bool(_parse_json_or_raise(self._send("POST", f"{_API}/runs/search", json=query)).get("runs"))
 
     def all_runs(self) -> list[StoredRun]:
         """All runs of the experiment, newest first."""
-        return [_stored(run["info"], run["data"]) for run in self._search_runs("")]
+        return [_to_stored_run(run["info"], run["data"]) for run in self._search_runs("")]
 
     def runs(self, sweep: str, kind: str) -> list[StoredRun]:
         quoted = sweep.replace("'", "")
         matching = self._search_runs(f"tags.`{keys.TAG_KIND}` = '{kind}' and tags.`{keys.TAG_SWEEP}` = '{quoted}'")
-        return [_stored(run["info"], run["data"]) for run in matching]
+        return [_to_stored_run(run["info"], run["data"]) for run in matching]
 
-    def read_histories(self, runs: Sequence[StoredRun], patterns: Sequence[str]) -> Iterator[Points]:
+    def read_histories(self, runs: Sequence[StoredRun], patterns: Sequence[str]) -> Iterator[MetricHistory]:
         """The points of each run, in the given order, read for a hundred runs at a time."""
-        for start in range(0, len(runs), RUNS_A_REQUEST):
-            batch = runs[start : start + RUNS_A_REQUEST]
-            yield from points_by_run([run.run_id for run in batch], self._fetch_history_rows(batch, patterns))
+        for start in range(0, len(runs), MAX_RUNS_PER_REQUEST):
+            batch = runs[start : start + MAX_RUNS_PER_REQUEST]
+            yield from build_histories_by_run([run.run_id for run in batch], self._fetch_history_rows(batch, patterns))
 
     def list_artifacts(self, run: StoredRun, folder: str) -> list[str]:
         """The sorted paths of a run's artifacts in `folder`; empty if there are none or they cannot be reached."""
         address = urlparse(run.artifact_uri)
         if address.scheme in ("", "file"):
-            return files_in(folder_of(run.artifact_uri), folder)
+            return list_local_artifacts(file_uri_to_path(run.artifact_uri), folder)
         if address.scheme != "mlflow-artifacts":
-            return _client(self.identity).list_artifacts(run, folder)
-        response = self._send("GET", _ARTIFACTS, params={"path": f"{address.path.strip('/')}/{folder}"})
-        entries = _parsed(response).get("files", ()) if response.status_code == HTTPStatus.OK else ()
+            return _open_client_store(self.identity).list_artifacts(run, folder)
+        response = self._send("GET", _ARTIFACTS_ROUTE, params={"path": f"{address.path.strip('/')}/{folder}"})
+        entries = _parse_json(response).get("files", ()) if response.status_code == HTTPStatus.OK else ()
         return sorted(f"{folder}/{file['path'].rpartition('/')[2]}" for file in entries if not file["is_dir"])
 
     def read_artifact(self, run: StoredRun, path: str) -> bytes | None:
         """An artifact of a run. None, with a warning, if it cannot be read."""
         address = urlparse(run.artifact_uri)
         if address.scheme in ("", "file"):  # on this machine, or on another one and then not readable
-            content = content_in(folder_of(run.artifact_uri), path)
+            content = read_local_artifact(file_uri_to_path(run.artifact_uri), path)
         elif address.scheme == "mlflow-artifacts":
-            response = self._send("GET", f"{_ARTIFACTS}/{quote(address.path.strip('/'))}/{quote(path)}")
+            response = self._send("GET", f"{_ARTIFACTS_ROUTE}/{quote(address.path.strip('/'))}/{quote(path)}")
             content = response.content if response.status_code == HTTPStatus.OK else None
         else:
-            return _client(self.identity).read_artifact(run, path)
+            return _open_client_store(self.identity).read_artifact(run, path)
         if content is None:
             log.warning("%s of run %s cannot be read from %s", path, run.run_id, run.artifact_uri)
         return content
@@ -112,13 +112,13 @@ class ServerStore:
         response = self._send("GET", f"{_API}/experiments/get-by-name", params={"experiment_name": self.experiment})
         if response.status_code == HTTPStatus.NOT_FOUND:
             return []
-        experiment = _content(response)["experiment"]["experiment_id"]
+        experiment = _parse_json_or_raise(response)["experiment"]["experiment_id"]
         runs: list[dict[str, Any]] = []
         token = ""
         while True:
             paging = {"max_results": RUNS_A_PAGE, "page_token": token}
             query = {"experiment_ids": [experiment], "filter": condition, **paging}
-            page = _content(self._send("POST", f"{_API}/runs/search", json=query))
+            page = _parse_json_or_raise(self._send("POST", f"{_API}/runs/search", json=query))
             runs += page.get("runs", [])
             token = page.get("next_page_token", "")
             if not token:
@@ -126,61 +126,66 @@ class ServerStore:
 
     # --- points -----------------------------------------------------------------------------------------------------
 
-    def _fetch_history_rows(self, runs: Sequence[StoredRun], patterns: Sequence[str]) -> list[Row]:
+    def _fetch_history_rows(self, runs: Sequence[StoredRun], patterns: Sequence[str]) -> list[HistoryRow]:
         """All points of these runs, in any order."""
         by_key: dict[str, list[str]] = {}
         for run in runs:
             for key in run.keys:
-                if matches(key, patterns):
+                if matches_any_glob(key, patterns):
                     by_key.setdefault(key, []).append(run.run_id)
         if not by_key:
             return []
         key, run_ids = next(iter(by_key.items()))
         fetch = self._fetch_run_by_run if self._request_bulk_history(key, run_ids[:1]) is None else self._fetch_in_bulk
-        with ThreadPoolExecutor(THREADS) as pool:
+        with ThreadPoolExecutor(NUM_THREADS) as pool:
             return [row for rows in pool.map(lambda item: list(fetch(*item)), by_key.items()) for row in rows]
 
-    def _fetch_run_by_run(self, key: str, run_ids: Iterable[str]) -> Iterator[Row]:
+    def _fetch_run_by_run(self, key: str, run_ids: Iterable[str]) -> Iterator[HistoryRow]:
         for run_id in run_ids:
             token = ""
             while True:
-                query = {"run_id": run_id, "metric_key": key, "page_token": token, "max_results": POINTS_A_REQUEST}
-                page = _content(self._send("GET", f"{_API}/metrics/get-history", params=query))
-                yield from (_row(run_id, key, point) for point in page.get("metrics", []))
+                query = {
+                    "run_id": run_id,
+                    "metric_key": key,
+                    "page_token": token,
+                    "max_results": MAX_VALUES_PER_REQUEST,
+                }
+                page = _parse_json_or_raise(self._send("GET", f"{_API}/metrics/get-history", params=query))
+                yield from (_to_history_row(run_id, key, point) for point in page.get("metrics", []))
                 token = page.get("next_page_token", "")
                 if not token:
                     break
 
     def _request_bulk_history(self, key: str, run_ids: Sequence[str]) -> list[dict[str, Any]] | None:
         """One metric of up to 100 runs, sorted by run, with at most 25,000 points. None if there is no such route."""
-        query = {"run_id": list(run_ids), "metric_key": key, "max_results": POINTS_A_REQUEST}
-        response = self._send("GET", _BULK, params=query)
+        query = {"run_id": list(run_ids), "metric_key": key, "max_results": MAX_VALUES_PER_REQUEST}
+        response = self._send("GET", _BULK_ROUTE, params=query)
         if response.status_code != HTTPStatus.OK or "json" not in response.headers.get("content-type", ""):
             return None
-        points: list[dict[str, Any]] = _parsed(response)["metrics"]
+        points: list[dict[str, Any]] = _parse_json(response)["metrics"]
         return points
 
-    def _fetch_in_bulk(self, key: str, run_ids: Sequence[str]) -> Iterator[Row]:
+    def _fetch_in_bulk(self, key: str, run_ids: Sequence[str]) -> Iterator[HistoryRow]:
         pending = sorted(run_ids)
         while pending:
             points = self._request_bulk_history(key, pending)
             if points is None:
                 yield from self._fetch_run_by_run(key, pending)
                 return
-            truncated_run = points[-1]["run_id"] if len(points) >= POINTS_A_REQUEST else None
+            truncated_run = points[-1]["run_id"] if len(points) >= MAX_VALUES_PER_REQUEST else None
             complete = [run_id for run_id in pending if truncated_run is None or run_id < truncated_run]
             chosen = set(complete)
-            yield from (_row(point["run_id"], key, point) for point in points if point["run_id"] in chosen)
+            yield from (_to_history_row(point["run_id"], key, point) for point in points if point["run_id"] in chosen)
             pending = pending[len(complete) :]
             if not complete:  # a single run fills the whole answer
                 yield from self._fetch_run_by_run(key, pending[:1])
                 pending = pending[1:]
 
 
-def _sender(uri: str) -> Send:
+def _make_request_sender(uri: str) -> RequestSender:
     """Returns a function that sends requests, with credentials if the server needs them."""
     session = requests.Session()
-    session.mount("http", requests.adapters.HTTPAdapter(max_retries=2, pool_maxsize=THREADS))
+    session.mount("http", requests.adapters.HTTPAdapter(max_retries=2, pool_maxsize=NUM_THREADS))
 
     def send_anonymously(method: str, route: str, **content: Any) -> requests.Response:
         try:
@@ -209,40 +214,40 @@ def _sender(uri: str) -> Send:
     return send
 
 
-def _content(response: requests.Response) -> dict[str, Any]:
+def _parse_json_or_raise(response: requests.Response) -> dict[str, Any]:
     response.raise_for_status()
-    return _parsed(response)
+    return _parse_json(response)
 
 
-def _parsed(response: requests.Response) -> dict[str, Any]:
+def _parse_json(response: requests.Response) -> dict[str, Any]:
     """Parses with json itself. `response.json` uses simplejson if installed, which rejects NaN."""
     content: dict[str, Any] = json.loads(response.content)
     return content
 
 
-def _as_dict(pairs: Iterable[Mapping[str, Any]]) -> dict[str, Any]:
+def _pairs_to_dict(pairs: Iterable[Mapping[str, Any]]) -> dict[str, Any]:
     return {pair["key"]: pair["value"] for pair in pairs}
 
 
-def _row(run_id: str, key: str, point: Mapping[str, Any]) -> Row:
+def _to_history_row(run_id: str, key: str, point: Mapping[str, Any]) -> HistoryRow:
     """Converts a point. Values that are not finite are sent as numbers by one route, and as text by the other."""
     return run_id, key, int(point["step"]), float(point["value"]), int(point["timestamp"])
 
 
-def _stored(info: Mapping[str, Any], data: Mapping[str, Any]) -> StoredRun:
-    latest = _as_dict(data.get("metrics", ()))
+def _to_stored_run(info: Mapping[str, Any], data: Mapping[str, Any]) -> StoredRun:
+    latest = _pairs_to_dict(data.get("metrics", ()))
     return StoredRun(
         info["run_id"],
-        _as_dict(data.get("tags", ())),
-        _as_dict(data.get("params", ())),
+        _pairs_to_dict(data.get("tags", ())),
+        _pairs_to_dict(data.get("params", ())),
         int(info["start_time"]),
         info.get("artifact_uri", ""),
         sorted(latest),
-        ended_stamp(info["status"], info.get("end_time"), latest),
+        compute_ended_run_stamp(info["status"], info.get("end_time"), latest),
     )
 
 
-def _client(uri: str) -> Store:
+def _open_client_store(uri: str) -> RunStore:
     """MLflow's client, which can read artifacts in buckets."""
     from minrl.analysis.runs.stores.client import ClientStore  # MLflow takes seconds to import
 

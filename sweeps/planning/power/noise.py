@@ -16,8 +16,8 @@ from minrl.analysis.compare.comparisons import Comparisons
 from minrl.analysis.measures.endpoints import KEY_PATTERNS
 from minrl.analysis.measures.ends import STEADY
 from minrl.analysis.runs import Runs
-from minrl.analysis.runs.archive import built_in_runs
-from minrl.analysis.runs.load import load
+from minrl.analysis.runs.archive import load_built_in_runs
+from minrl.analysis.runs.load import load_sweep_runs
 from minrl.analysis.statistics.means import as_float
 from minrl.core import keys
 from minrl.core.addresses import default_uri
@@ -125,10 +125,10 @@ def find_similar_runs(spec: SweepSpec, runs_dir: Path, uri: str | None = None) -
             plan = read_plan(folder) or {}
             is_same_sweep = folder.name == spec.name and plan.get("scale") == spec.scale
             if is_same_sweep or (spec.program is None and has_same_settings(spec, plan)):
-                yield load(uri or default_uri(runs_dir), folder.name, METRICS, runs_dir=runs_dir)
+                yield load_sweep_runs(uri or default_uri(runs_dir), folder.name, METRICS, runs_dir=runs_dir)
         except (ConfigError, MachineError) as error:  # no metric yet, or what `minrl compare` reports
             log.debug("sweep %s shows no noise: %s", folder.name, error)
-    built_in = built_in_runs(spec.name)
+    built_in = load_built_in_runs(spec.name)
     if built_in is not None and has_same_settings(spec, built_in.plan or {}):
         yield built_in.select(set(built_in.variants) & set(spec.variants))
 

@@ -15,11 +15,11 @@ from minrl.analysis.claims.catalogue import Catalogue, Claim
 from minrl.analysis.claims.claims_file import find_claims, load_claims
 from minrl.analysis.claims.judge import selection_of
 from minrl.analysis.compare.selection import place as at_values
-from minrl.analysis.runs import MARK, Runs
-from minrl.analysis.runs.comparability import studied
-from minrl.analysis.runs.planned import Planned, planned_runs
-from minrl.analysis.runs.pool import pool
-from minrl.analysis.runs.untrained import with_untrained
+from minrl.analysis.runs import UNTRAINED_SUFFIX, Runs
+from minrl.analysis.runs.comparability import list_varied_settings
+from minrl.analysis.runs.planned import PlannedRun, build_planned_runs
+from minrl.analysis.runs.pool import pool_sweeps
+from minrl.analysis.runs.untrained import add_untrained_variant
 from minrl.core.errors import ConfigError, nearest
 from minrl.core.text_table import TextTable
 from minrl.sweeps.file.spec import SweepSpec, find_sweep_file, load_spec
@@ -70,8 +70,8 @@ def print_required_trials(claims_file: str, sweeps: Sequence[str], runs_dir: Pat
 
 def list_required_trials(catalogue: Catalogue, sources: Sequence[Runs], error_prefix: str) -> list[ClaimTrials]:
     """What each claim needs from planned runs, including its secondary tests."""
-    catalogue = catalogue.with_allowed_differences(studied(sources))
-    runs = with_untrained(pool(sources), catalogue.roles.values())
+    catalogue = catalogue.with_allowed_differences(list_varied_settings(sources))
+    runs = add_untrained_variant(pool_sweeps(sources), catalogue.roles.values())
     return [
         _find_claim_trials(claim, runs, catalogue, f"{error_prefix}: claim {claim.id}") for claim in catalogue.claims
     ]
@@ -88,7 +88,9 @@ def _find_claim_trials(claim: Claim, runs: Runs, catalogue: Catalogue, error_pre
                 raise ConfigError(f"there is no trial of {', '.join(absent)}{at_values(test.at)}{hint}")
         except ConfigError as error:
             raise ConfigError(f"{error_prefix}, {test.pair}: {error}") from error
-        trials.update(trial for row in selection.pairs.values() for trial in row if not trial.endswith(MARK))
+        trials.update(
+            trial for row in selection.pairs.values() for trial in row if not trial.endswith(UNTRAINED_SUFFIX)
+        )
         units.append(len({pair_key.unit for pair_key in selection.pairs}))
     return ClaimTrials(claim, frozenset(trials), min(units))
 
@@ -99,7 +101,9 @@ def _load_specs(names: Iterable[str]) -> list[SweepSpec]:
 
 def _build_runs_from_plan(spec: SweepSpec, trials: Sequence[PlannedTrial]) -> Runs:
     planned = [
-        Planned(trial.identity.trial_id, trial.identity.variant, trial.identity.seed, trial.identity.axes, trial.config)
+        PlannedRun(
+            trial.identity.trial_id, trial.identity.variant, trial.identity.seed, trial.identity.axes, trial.config
+        )
         for trial in trials
     ]
-    return planned_runs(spec.name, build_plan(spec, trials, ""), planned)
+    return build_planned_runs(spec.name, build_plan(spec, trials, ""), planned)

@@ -11,8 +11,8 @@ from pathlib import Path
 
 from minrl.analysis.claims.claims_file import claims_option, find_claims, load_claims
 from minrl.analysis.claims.declared import claim_ids, confirmation_name, declaration, declared_in, first_sweep
-from minrl.analysis.runs import is_custom, is_imported
-from minrl.analysis.runs.replicates import seed_range
+from minrl.analysis.runs import has_custom_trainer, is_imported
+from minrl.analysis.runs.replicates import format_seed_ranges
 from minrl.analysis.runs.source import open_source
 from minrl.analysis.statistics.means import LEAST
 from minrl.core import keys
@@ -45,7 +45,7 @@ def plan_confirmation_sweep(submission: Submission, claim_list: str, file: str |
     resumes = plan is not None and (declared_in(plan), set(plan["seeds"])) == (declared, set(seeds))
     if not resumes and (used := _list_used_seeds(submission) & set(seeds)):
         raise ConfigError(
-            f"results of seed {seed_range(used)} may be known, so they cannot confirm these claims: "
+            f"results of seed {format_seed_ranges(used)} may be known, so they cannot confirm these claims: "
             f"use --add-seeds {_suggest_unused_seeds(submission)}"
         )
     confirmation_spec = replace(
@@ -65,7 +65,7 @@ def read_spec_from_archive(archive: str, runs_dir: Path) -> SweepSpec:
     """
     runs = open_source(archive, runs_dir, metric_keys=(keys.REWARD_ACCURACY,))
     required_keys = ("scale", "overrides", "variants", "axes", "seeds")
-    if is_imported(runs) or is_custom(runs) or runs.plan is None or not runs.plan.keys() >= set(required_keys):
+    if is_imported(runs) or has_custom_trainer(runs) or runs.plan is None or not runs.plan.keys() >= set(required_keys):
         raise ConfigError(f"{archive} does not record how to train its runs: give the sweep file")
     content = {key: runs.plan[key] for key in (*required_keys, "tuned") if runs.plan.get(key)}
     return parse_spec({"name": first_sweep(runs.sweep), **content}, archive)

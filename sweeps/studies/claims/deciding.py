@@ -28,7 +28,7 @@ from minrl.analysis.claims.verdicts import ClaimVerdict
 from minrl.analysis.measures.evaluation_time import problems_to_ask
 from minrl.analysis.runs import Runs
 from minrl.analysis.runs.source import open_sources
-from minrl.analysis.runs.untrained import UNTRAINED
+from minrl.analysis.runs.untrained import UNTRAINED_VARIANT
 from minrl.core.commands import with_commands
 from minrl.core.errors import ConfigError
 from minrl.core.nonfatal import warn_on_error
@@ -172,7 +172,7 @@ def list_compared_variants(claims: Collection[int], catalogue: Catalogue, spec: 
     for claim in catalogue.claims:
         if claim.id in claims:
             labels = [catalogue.roles[role] for role in claim.roles]
-            if absent := [label for label in labels if label not in (*spec.variants, UNTRAINED)]:
+            if absent := [label for label in labels if label not in (*spec.variants, UNTRAINED_VARIANT)]:
                 raise ConfigError(
                     f"claim {claim.id} compares {', '.join(absent)}, which is not in sweep {spec.name}: name another "
                     "claim, or add the variant"

@@ -10,7 +10,7 @@ from statistics import fmean
 import torch
 from torch import Tensor
 
-from minrl.analysis.runs.explanation import ENTROPY, GRADED_KINDS, KINDS, LENGTH
+from minrl.analysis.runs.explanation import ENTROPY, GRADED_RESPONSE_KINDS, LENGTH, RESPONSE_KINDS
 from minrl.sweeps.studies.explain.sketch import GradientProjector
 from minrl.sweeps.studies.explain.variants import ExplainedVariant, LossSlopes, SharedBatch
 from minrl.trainer.config import TrialConfig
@@ -43,12 +43,12 @@ class BatchGradients:
 
 
 def get_response_kind_names(config: TrialConfig) -> tuple[str, ...]:
-    return GRADED_KINDS if config.algorithm.reward is Reward.score else KINDS
+    return GRADED_RESPONSE_KINDS if config.algorithm.reward is Reward.score else RESPONSE_KINDS
 
 
 def classify_responses(groups: Sequence[Group], config: TrialConfig) -> list[int]:
     """Returns each response's kind, as an index into `get_response_kind_names`."""
-    is_graded = get_response_kind_names(config) == GRADED_KINDS
+    is_graded = get_response_kind_names(config) == GRADED_RESPONSE_KINDS
     values = [
         (is_graded and group.scores) or [verdict is Verdict.correct for verdict in group.verdicts] for group in groups
     ]
@@ -108,7 +108,7 @@ def compute_batch_gradients(
     kinds = classify_responses(groups, config)
     probes, levels = build_length_entropy_probes(groups, batch.score(rollouts).entropies)
     rows = [*probes.values(), *(loss for variant_losses in losses.values() for loss in variant_losses)]
-    gradients = torch.zeros(len(rows), len(KINDS), sketch.width)
+    gradients = torch.zeros(len(rows), len(RESPONSE_KINDS), sketch.width)
     for (kind, _), indices in _group_by_kind_and_mini_batch(groups, kinds, config.trainer.updates_per_step).items():
         used_rows = [number for number, row in enumerate(rows) if not row.keys().isdisjoint(indices)]
         zeros = {index: torch.zeros(2, len(rollouts[index].response_ids)) for index in indices}
@@ -124,7 +124,7 @@ def compute_batch_gradients(
         },
         dict(zip(probes, probe_gradients[..., : sketch.size].sum(1), strict=True)),
         levels,
-        [kinds.count(kind) for kind in range(len(KINDS))],
+        [kinds.count(kind) for kind in range(len(RESPONSE_KINDS))],
     )
 
 

@@ -16,7 +16,7 @@ import torch
 from scipy import stats
 from torch import Tensor
 
-from minrl.analysis.runs.explanation import ALL, COSINE, GAP, SHARE, SIGNAL, SIZE, Likeness
+from minrl.analysis.runs.explanation import ALL_RESPONSES, COSINE, MINUS_BASELINE, SHARE, SIGNAL, SIZE, UpdateSimilarity
 from minrl.analysis.statistics.means import Array
 from minrl.sweeps.studies.explain.batches import BatchGradients
 
@@ -106,15 +106,19 @@ def compare_updates(
     variant_gram = _compute_inner_products(variant.whole, variant.whole)
     baseline_gram = _compute_inner_products(baseline.whole, baseline.whole)
     yield (
-        ALL,
+        ALL_RESPONSES,
         COSINE,
         jackknife(_compute_cosine, _compute_inner_products(variant.whole, baseline.whole), variant_gram, baseline_gram),
     )
-    yield ALL, SIZE, jackknife(lambda a, b: np.sqrt(diagonal_mean(a) / diagonal_mean(b)), variant_gram, baseline_gram)
-    yield ALL, SIGNAL, jackknife(lambda a: off_diagonal_mean(a) / diagonal_mean(a), variant_gram)
+    yield (
+        ALL_RESPONSES,
+        SIZE,
+        jackknife(lambda a, b: np.sqrt(diagonal_mean(a) / diagonal_mean(b)), variant_gram, baseline_gram),
+    )
+    yield ALL_RESPONSES, SIGNAL, jackknife(lambda a: off_diagonal_mean(a) / diagonal_mean(a), variant_gram)
     for name, probe in probes.items():
-        yield ALL, name, estimate_first_order_change(probe, variant.whole)
-        yield ALL, name + GAP, estimate_first_order_change(probe, variant.whole - baseline.whole)
+        yield ALL_RESPONSES, name, estimate_first_order_change(probe, variant.whole)
+        yield ALL_RESPONSES, name + MINUS_BASELINE, estimate_first_order_change(probe, variant.whole - baseline.whole)
     for index, kind in enumerate(kinds):
         part = variant.select_kind(index)
         yield (
@@ -128,7 +132,7 @@ def compare_updates(
         )
         for name, probe in probes.items():
             yield kind, name, estimate_first_order_change(probe, part)
-            yield kind, name + GAP, estimate_first_order_change(probe, part - baseline.select_kind(index))
+            yield kind, name + MINUS_BASELINE, estimate_first_order_change(probe, part - baseline.select_kind(index))
 
 
 def estimate_first_order_change(probe: Tensor, updates: Tensor) -> JackknifeEstimate:
@@ -165,7 +169,7 @@ def classify_similarity(
     p: float,
     has_unseen: bool,
     is_scaled: bool = False,
-) -> Likeness:
+) -> UpdateSimilarity:
     """Decides whether a variant's update is like the baseline's.
 
     Args:
@@ -173,16 +177,16 @@ def classify_similarity(
         is_scaled: Whether a step function has changed the update's size.
     """
     if np.isnan(estimates[COSINE].value):
-        return Likeness.no_update
+        return UpdateSimilarity.no_update
 
     def has_different_effect(name: str) -> bool:
-        gap, effect = estimates[name + GAP], estimates[name]
+        gap, effect = estimates[name + MINUS_BASELINE], estimates[name]
         return abs(gap.value) - gap.half_width > EFFECT_TOLERANCE * (abs(effect.value) + effect.half_width)
 
     cosine, size = estimates[COSINE], estimates[SIZE]
     is_near = cosine.value - cosine.half_width >= MIN_ALIKE_COSINE and abs(size.value - 1) <= SIZE_TOLERANCE
     if is_near and not any(map(has_different_effect, probe_names)):
-        return Likeness.not_shown if has_unseen else Likeness.alike
+        return UpdateSimilarity.not_shown if has_unseen else UpdateSimilarity.alike
     if is_scaled and abs(size.value - 1) - size.half_width > SIZE_TOLERANCE:
-        return Likeness.different
-    return Likeness.different if p <= ALPHA else Likeness.unclear
+        return UpdateSimilarity.different
+    return UpdateSimilarity.different if p <= ALPHA else UpdateSimilarity.unclear

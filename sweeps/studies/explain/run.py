@@ -11,7 +11,7 @@ import pandas as pd
 
 from minrl.analysis.figures.files import browser, write_drawings
 from minrl.analysis.figures.updates import updates_drawing
-from minrl.analysis.runs.explanation import ALL, FOLDER, Explanation, Likeness
+from minrl.analysis.runs.explanation import ALL_RESPONSES, FOLDER, Explanation, UpdateSimilarity
 from minrl.core.durations import duration
 from minrl.core.errors import ConfigError
 from minrl.core.seeds import derive
@@ -202,9 +202,9 @@ def build_explanation(sweep: str, baseline: str, lab: GradientLab, batches: Sequ
         unobservable = _list_unobservable(source, name, baseline)
         results = list(estimates.compare_updates(updates, baseline_updates, probes, kinds))
         rows += [(name, kind, quantity, estimate.value, estimate.half_width) for kind, quantity, estimate in results]
-        overall = {quantity: estimate for kind, quantity, estimate in results if kind == ALL}
+        overall = {quantity: estimate for kind, quantity, estimate in results if kind == ALL_RESPONSES}
         p = estimates.compute_sign_flip_p_value(updates, baseline_updates)
-        likeness = Likeness.baseline
+        likeness = UpdateSimilarity.baseline
         if name != baseline:
             likeness = estimates.classify_similarity(
                 overall, list(probes), p, bool(unobservable), updates.lr_scale != baseline_updates.lr_scale

@@ -7,7 +7,7 @@ from pathlib import Path
 
 import yaml
 
-from minrl.analysis.runs.tuning import TUNED
+from minrl.analysis.runs.tuning import TUNED_SUFFIX
 from minrl.core.errors import ConfigError
 from minrl.core.files import write_atomically
 from minrl.core.values import read_yaml
@@ -22,7 +22,7 @@ def choose_tuned_file_path(spec: SweepSpec) -> Path:
     Raises `ConfigError` if it, or a module that it needs, would replace a file that `minrl tune` has not written.
     """
     folder = Path() if spec.is_built_in else spec.folder
-    file = folder / f"{Path(spec.source).stem}{TUNED}.yaml"
+    file = folder / f"{Path(spec.source).stem}{TUNED_SUFFIX}.yaml"
     if file.exists() and "tuned" not in (read_yaml(file) or {}):
         raise ConfigError(f"{file} was not written by `minrl tune`, which would overwrite it: rename it")
     for module in list_built_in_modules(spec):
@@ -39,7 +39,7 @@ def write_tuned_sweep_file(
 ) -> None:
     """Writes the sweep of `spec` with the `chosen` overrides of each variant, and the record of the search."""
     content = read_yaml(Path(spec.source))
-    content["name"] = f"{spec.name}{TUNED}"
+    content["name"] = f"{spec.name}{TUNED_SUFFIX}"
     content["variants"] = {
         label: _merge_overrides(spec.variants[label], overrides) for label, overrides in chosen.items()
     }

@@ -20,7 +20,7 @@ from minrl.analysis.measures.ends import STEADY, Ends
 from minrl.analysis.measures.headlines import headlines, more_is_better
 from minrl.analysis.measures.histories import Histories
 from minrl.analysis.measures.spent import by_step
-from minrl.analysis.runs import ALL_KEYS, Runs, is_custom
+from minrl.analysis.runs import ALL_KEYS, Runs, has_custom_trainer
 from minrl.analysis.runs.source import open_source
 from minrl.core import keys
 from minrl.core.commands import command
@@ -195,7 +195,7 @@ def compute_mean_accuracies(runs: Runs, grid: TuningGrid) -> dict[str, dict[Tuni
     measured = histories.measure(
         endpoint_of(Ends(histories).resolve(_choose_tuning_endpoint(runs), list(table["run_id"])))
     )
-    has_failed = measured.isna() & histories.ended_early & is_custom(runs)
+    has_failed = measured.isna() & histories.ended_early & has_custom_trainer(runs)
     values = measured.mask(has_failed, min(0.0, measured.min())).to_numpy()
     if (missing := table[values != values]).size:
         first = missing.iloc[0]
@@ -213,7 +213,7 @@ def compute_mean_accuracies(runs: Runs, grid: TuningGrid) -> dict[str, dict[Tuni
 
 def _choose_tuning_endpoint(runs: Runs) -> str:
     """Chooses the endpoint to maximise. Raises `ConfigError` if a custom trainer has no single accuracy or reward."""
-    candidates = headlines(runs) if is_custom(runs) else [STEADY]
+    candidates = headlines(runs) if has_custom_trainer(runs) else [STEADY]
     if len(candidates) != 1 or candidates == [MEAN] or not more_is_better(endpoint_of(candidates[0])):
         raise ConfigError(f"{runs.sweep} has no single accuracy or reward to choose by: log one, such as eval_accuracy")
     return candidates[0]

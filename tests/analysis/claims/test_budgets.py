@@ -17,7 +17,7 @@ from minrl.analysis.compare.dependence import changes
 from minrl.analysis.figures import METRIC_KEYS
 from minrl.analysis.measures.x_axis import XAxis
 from minrl.analysis.runs import Runs
-from minrl.analysis.runs.load import load
+from minrl.analysis.runs.load import load_sweep_runs
 from minrl.core import keys
 from minrl.dashboards.documents.session import Session
 from minrl.dashboards.documents.summary import summary
@@ -38,7 +38,7 @@ def runs(empty_store: Store) -> Runs:
                 "val/all/average_at_4": {s: gain * s + 0.002 * seed * (variant != "grpo") for s in (0, *steps)},
             }
             empty_store.trial("costs", variant, seed, history)
-    return load(empty_store.uri, "costs", METRIC_KEYS)
+    return load_sweep_runs(empty_store.uri, "costs", METRIC_KEYS)
 
 
 def test_a_variant_that_leads_only_by_its_tokens_is_named(runs: Runs) -> None:

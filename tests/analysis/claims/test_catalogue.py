@@ -12,8 +12,8 @@ import yaml
 from minrl.analysis.claims.catalogue import Kind
 from minrl.analysis.claims.claims_file import CLAIMS_FILE, OTHERS, find_claims, load_claims, of_sweeps
 from minrl.analysis.measures.endpoints import KEY_PATTERNS
-from minrl.analysis.runs.stores.points import matches
-from minrl.analysis.runs.untrained import UNTRAINED
+from minrl.analysis.runs.stores.points import matches_any_glob
+from minrl.analysis.runs.untrained import UNTRAINED_VARIANT
 from minrl.core.errors import ConfigError
 from minrl.sweeps.file.spec import SPECS_DIR, load_spec
 from minrl.trainer.config.preset_files import list_presets
@@ -149,7 +149,7 @@ def test_a_file_that_is_not_there_is_refused(tmp_path: Path) -> None:
 def test_built_in_claims_are_of_variants_that_their_sweep_has(path: Path) -> None:
     catalogue, variants = load_claims(path), load_spec(SPECS_DIR / path.name).variants
     assert {claim.sweeps for claim in catalogue.claims} == {(path.stem,)}
-    assert set(catalogue.roles.values()) <= {*variants, UNTRAINED}
+    assert set(catalogue.roles.values()) <= {*variants, UNTRAINED_VARIANT}
 
 
 def test_a_claims_file_is_found_by_path_by_name_and_by_its_sweep(tmp_path: Path) -> None:
@@ -167,4 +167,4 @@ def test_a_claims_file_is_found_by_path_by_name_and_by_its_sweep(tmp_path: Path)
 
 @pytest.mark.parametrize("file", [CLAIMS_FILE, *of_sweeps().values()], ids=lambda file: file.stem)
 def test_built_in_claims_need_only_metrics_that_commands_read_before_they_know_the_file(file: Path) -> None:
-    assert [key for key in load_claims(file).metrics if not matches(key, KEY_PATTERNS)] == []
+    assert [key for key in load_claims(file).metrics if not matches_any_glob(key, KEY_PATTERNS)] == []

@@ -15,7 +15,7 @@ from minrl.analysis.compare.comparisons import Comparisons
 from minrl.analysis.compare.dependence import by_value
 from minrl.analysis.figures.sensitivity import no_axis, sensitivity
 from minrl.analysis.runs import Runs
-from minrl.analysis.runs.pool import pool
+from minrl.analysis.runs.pool import pool_sweeps
 from tests.analysis.conftest import SCORE
 
 if TYPE_CHECKING:
@@ -60,7 +60,7 @@ def test_a_verdict_shows_at_which_values_the_claim_holds(sources: list[Runs]) ->
 
 
 def test_the_figure_has_a_line_for_each_variant(sources: list[Runs]) -> None:
-    runs = pool(sources)
+    runs = pool_sweeps(sources)
     drawing = sensitivity(replace(runs, runs=runs.runs.assign(git_commit="0123456", git_dirty=False)))
     final = runs.metrics[(runs.metrics["key"] == SCORE) & (runs.metrics["step"] == 20)]
     means = final.groupby(["variant", "optim.lr"], observed=True)["value"].mean()
@@ -77,7 +77,7 @@ def test_points_stay_near_their_value_and_the_caption_names_only_drawn_intervals
     planted: Planted, seeds: int, farthest: float, expected: str
 ) -> None:
     variants = {f"v{number}": {} for number in range(13)}
-    runs = pool([planted(variants, range(seeds), sweep=f"at {rate}", axes={"optim.lr": rate}) for rate in GAINS])
+    runs = pool_sweeps([planted(variants, range(seeds), sweep=f"at {rate}", axes={"optim.lr": rate}) for rate in GAINS])
     figure = sensitivity(replace(runs, runs=runs.runs.assign(git_commit="0123456", git_dirty=False))).figure
     assert max(abs(trace.x[0]) for trace in figure.data if trace.error_y.array is not None) <= farthest
     assert expected in " ".join(each.text for each in figure.layout.annotations).replace("<br>", " ")

@@ -22,8 +22,8 @@ from minrl.analysis.claims.verdicts import ClaimVerdict
 from minrl.analysis.publication.verdicts.files import as_json, markdown, verdict_frame
 from minrl.analysis.publication.verdicts.page import page
 from minrl.analysis.runs import Runs
-from minrl.analysis.runs.pool import pool
-from minrl.analysis.runs.slices import of_seeds
+from minrl.analysis.runs.pool import pool_sweeps
+from minrl.analysis.runs.slices import select_by_seeds
 from minrl.core.errors import ConfigError
 from tests.analysis.conftest import ACCURACY, SCORE
 
@@ -137,7 +137,7 @@ def test_the_power_of_a_claim_is_that_of_its_weakest_test(planted: Planted) -> N
 
 
 def test_an_undecided_confirmation_is_not_repeated(planted: Planted) -> None:
-    runs = of_seeds(study(planted, 0.0), range(3, 7))
+    runs = select_by_seeds(study(planted, 0.0), range(3, 7))
     assert judged(runs, (replace(BETTER, relevant=0.012),))[0].more_seeds
     [verdict] = judged(
         replace(runs, plan={**runs.plan, "confirms": {"1": "Claim 1."}}), (replace(BETTER, relevant=0.012),)
@@ -156,7 +156,7 @@ def test_new_seeds_are_evaluated_like_the_old_ones(planted: Planted) -> None:
 
 def test_new_seeds_on_the_same_base_models_cannot_confirm_a_recipe(planted: Planted) -> None:
     several = [study(planted, t, base=base) for base, t in enumerate((1.0, 2.0, 3.0, 4.0, 5.0))]
-    [verdict] = judged(replace(pool(several), plan=several[0].plan), (replace(BETTER, relevant=0.015),))
+    [verdict] = judged(replace(pool_sweeps(several), plan=several[0].plan), (replace(BETTER, relevant=0.015),))
     assert verdict.needs_new_bases
     assert [command for command, _ in commands(verdict)] == ["minrl claims NEW_RUNS --confirm 1"]
 

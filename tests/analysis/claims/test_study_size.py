@@ -22,7 +22,7 @@ from minrl.analysis.measures.cost import cost_of
 from minrl.analysis.measures.evaluation_time import SAMPLING
 from minrl.analysis.publication.verdicts.terminal import closing, overview
 from minrl.analysis.runs import Runs
-from minrl.analysis.runs.slices import of_seeds
+from minrl.analysis.runs.slices import select_by_seeds
 from minrl.analysis.statistics.components import Components
 from minrl.analysis.statistics.power import units_expected
 from minrl.core import keys
@@ -157,7 +157,7 @@ def with_planned_seeds(runs, seeds, variant="mine"):
 
 @pytest.mark.parametrize("done", [2, 6])
 def test_an_unfinished_sweep_is_finished_before_seeds_are_added(runs, done):
-    verdict = decided(with_planned_seeds(of_seeds(runs, range(done)), range(done, 10)))
+    verdict = decided(with_planned_seeds(select_by_seeds(runs, range(done)), range(done, 10)))
     assert verdict.outlook is None
     assert sentence(verdict).endswith("Finish the planned trials first: `minrl sweep ours.yaml`.")
     assert "add seeds" not in sentence(verdict)
@@ -165,4 +165,4 @@ def test_an_unfinished_sweep_is_finished_before_seeds_are_added(runs, done):
 
 def test_trials_that_the_claim_does_not_use_need_not_be_finished(runs):
     assert decided(with_planned_seeds(runs, range(6), variant="other")).outlook
-    assert decided(of_seeds(with_planned_seeds(runs, []), range(2, 6))).outlook
+    assert decided(select_by_seeds(with_planned_seeds(runs, []), range(2, 6))).outlook

@@ -12,7 +12,7 @@ from pathlib import Path
 
 import pytest
 
-from minrl.analysis.runs.archive import BUILT_IN, read_archive
+from minrl.analysis.runs.archive import BUILT_IN_ARCHIVES_DIR, read_archive
 from minrl.sweeps.progress.imported import build_archive_trial_rows
 from tests.conftest import Minrl
 
@@ -51,7 +51,7 @@ def test_status_shows_the_trials_of_an_archive(minrl: Minrl) -> None:
 
 
 def test_a_trial_without_a_run_is_planned_and_the_others_keep_their_metrics() -> None:
-    [runs] = read_archive(BUILT_IN / "real_model.zip")
+    [runs] = read_archive(BUILT_IN_ARCHIVES_DIR / "real_model.zip")
     lost = runs.runs.iloc[0]
     partial = replace(runs, runs=runs.runs.iloc[:0:-1], metrics=runs.metrics[runs.metrics["run_id"] != lost["run_id"]])
     before, after = ({row.trial_id: row for row in build_archive_trial_rows(each)} for each in (runs, partial))

@@ -10,7 +10,7 @@ import numpy as np
 import pytest
 from scipy import stats
 
-from minrl.analysis.runs.archive import BUILT_IN
+from minrl.analysis.runs.archive import BUILT_IN_ARCHIVES_DIR
 from minrl.api.opening import open_study
 
 OLD = [0.60, 0.62, 0.59, 0.63, 0.61]
@@ -76,7 +76,7 @@ def test_a_margin_that_an_unchanged_trainer_often_misses_gets_a_warning(minrl, t
 
 
 def test_a_baseline_of_a_sweep_gives_the_numbers_of_the_sweep(minrl, tmp_path):
-    sweep = str(BUILT_IN / "word_problems.zip")
+    sweep = str(BUILT_IN_ARCHIVES_DIR / "word_problems.zip")
     assert minrl("compare", sweep, "--of", "grpo", "--save-baseline", "main.json").returncode == 0
     assert (tmp_path / "main.json").stat().st_size < 10_000
     study = open_study([sweep, tmp_path / "main.json"], tmp_path)

@@ -9,7 +9,7 @@ from pathlib import Path
 
 import pytest
 
-from minrl.analysis.runs.archive import BUILT_IN
+from minrl.analysis.runs.archive import BUILT_IN_ARCHIVES_DIR
 
 pytestmark = pytest.mark.long
 
@@ -24,7 +24,7 @@ FOR_DRAWING = {"plotly.basedatatypes", "kaleido", "starlette"}
     [
         (["compare", "scores.csv", "--against", "grpo"], FOR_DRAWING),
         (["figures", "scores.csv", "--no-png"], {"kaleido", "starlette"}),
-        (["claims", str(BUILT_IN / "real_model.zip")], FOR_DRAWING),
+        (["claims", str(BUILT_IN_ARCHIVES_DIR / "real_model.zip")], FOR_DRAWING),
     ],
     ids=["compare", "figures", "claims"],
 )

@@ -11,7 +11,7 @@ from minrl import open_study
 from minrl.analysis.compare.comparisons import compare
 from minrl.analysis.compare.estimator import Doubt
 from minrl.analysis.compare.notes import NoteKind
-from minrl.analysis.runs.archive import BUILT_IN, read_archive
+from minrl.analysis.runs.archive import BUILT_IN_ARCHIVES_DIR, read_archive
 from minrl.analysis.statistics.sampling_noise import responses_behind
 from minrl.trainer.config import default_settings
 from minrl.trainer.config.measurement import SettingRole, classify_setting
@@ -21,7 +21,7 @@ from tests.analysis.compare.test_conditions import table
 @pytest.fixture(scope="module")
 def recorded():
     """raftpp is 3.5 points above grpo, and they are equal at step 0."""
-    return read_archive(BUILT_IN / "word_problems.zip")[0].select(["grpo", "raftpp"])
+    return read_archive(BUILT_IN_ARCHIVES_DIR / "word_problems.zip")[0].select(["grpo", "raftpp"])
 
 
 def changed(runs, settings, lead_at_0=0.0, where="variant == 'raftpp'"):

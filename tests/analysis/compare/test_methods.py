@@ -13,7 +13,7 @@ from minrl.analysis.compare.estimator import Doubt
 from minrl.analysis.compare.ranking import corrected
 from minrl.analysis.figures.differences import differences
 from minrl.analysis.measures.x_axis import XAxis
-from minrl.analysis.runs.pool import pool
+from minrl.analysis.runs.pool import pool_sweeps
 from minrl.api.opening import open_study
 from minrl.core import keys
 from tests.analysis.conftest import SCORE
@@ -146,7 +146,7 @@ def test_base_models_are_the_units_if_the_sides_have_different_ones(planted):
         for name, bases in (("old", (0, 1, 2)), ("new", (3, 4, 5)))
         for base in bases
     ]
-    late = pool(sources).metrics.query("key == @SCORE and step == 20")
+    late = pool_sweeps(sources).metrics.query("key == @SCORE and step == 20")
     means = late.groupby(["variant", late["run_id"].astype(str).str.split("-").str[2]], observed=True)["value"].mean()
     assert compare(sources, "new", "old").p == pytest.approx(
         stats.ttest_ind(means["new"], means["old"], equal_var=False).pvalue
@@ -185,7 +185,7 @@ def test_runs_without_pairs_are_compared_at_the_budget_that_all_have_reached():
 
 def test_the_figure_has_the_interval_of_the_table(planted):
     sources = apart(planted)
-    difference, drawn = compare(sources, "new", "old"), differences(pool(sources), XAxis.step, "old").data
+    difference, drawn = compare(sources, "new", "old"), differences(pool_sweeps(sources), XAxis.step, "old").data
     last = drawn[(drawn["key"] == SCORE) & (drawn["x"] == 20)].iloc[0]
     assert [*last[["mean", "low", "high"]]] == pytest.approx([difference.effect, difference.low, difference.high])
 

@@ -12,7 +12,7 @@ from minrl.analysis.figures import SUMMARIES
 from minrl.analysis.figures.differences import reference
 from minrl.analysis.figures.findings import variant_names
 from minrl.analysis.publication.tables.final import final_table
-from minrl.analysis.runs.archive import BUILT_IN
+from minrl.analysis.runs.archive import BUILT_IN_ARCHIVES_DIR
 from minrl.analysis.runs.manifest import read_manifest
 from minrl.api.opening import open_study
 from minrl.dashboards.documents import answer
@@ -25,7 +25,7 @@ PM = "\N{PLUS-MINUS SIGN}"
 def included() -> list[str]:
     """All sweeps that compare variants. Those of `minrl tune` test nothing."""
     studies = []
-    for path in sorted(BUILT_IN.glob("*.zip")):
+    for path in sorted(BUILT_IN_ARCHIVES_DIR.glob("*.zip")):
         with zipfile.ZipFile(path) as archive:
             sweeps = read_manifest(path, archive)["sweeps"]
         plans = {each["name"]: each["plan"] for each in sweeps if not each["name"].endswith("_tuning")}

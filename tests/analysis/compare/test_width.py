@@ -14,7 +14,7 @@ from minrl.analysis.compare.width import Width, Widths
 from minrl.analysis.measures.evaluations import RecordedEvaluations, by_problem
 from minrl.analysis.runs.archive import read_archive
 from minrl.analysis.runs.archiving import write_archive
-from minrl.analysis.runs.load import load
+from minrl.analysis.runs.load import load_sweep_runs
 from minrl.analysis.statistics.components import Components
 from minrl.core import keys
 from minrl.trainer.records.solve_counts import write_solve_counts
@@ -49,7 +49,7 @@ def recorded(empty_store: Store, tmp_path: Path) -> Store:
 
 
 def test_noise_and_its_remedy_are_told_of_a_sweep_and_of_an_archive(recorded: Store, tmp_path: Path) -> None:
-    runs = load(recorded.uri, "ours")
+    runs = load_sweep_runs(recorded.uri, "ours")
     advice = Comparisons([runs]).describe_evaluation_noise(["mine"], "grpo")
     assert advice is not None
     assert (
@@ -61,7 +61,7 @@ def test_noise_and_its_remedy_are_told_of_a_sweep_and_of_an_archive(recorded: St
 
 
 def test_the_parts_are_those_of_the_interval(recorded: Store) -> None:
-    runs = load(recorded.uri, "ours")
+    runs = load_sweep_runs(recorded.uri, "ours")
     difference = Comparisons([runs]).difference("mine", "grpo", "score")
     table = runs.runs.pivot(index="seed", columns="variant", values="run_id")
     weights = [{row.mine: 1.0, row.grpo: -1.0} for row in table.itertuples()]
@@ -78,7 +78,7 @@ def test_runs_without_a_record_say_nothing(empty_store: Store) -> None:
         for variant in ("grpo", "mine"):
             accuracy = {keys.val(keys.VAL_ALL, keys.average_at(K)): {8: 0.1 * seed}}
             empty_store.trial("ours", variant, seed, accuracy)
-    assert Comparisons([load(empty_store.uri, "ours")]).describe_evaluation_noise(["mine"], "grpo") is None
+    assert Comparisons([load_sweep_runs(empty_store.uri, "ours")]).describe_evaluation_noise(["mine"], "grpo") is None
 
 
 def test_what_two_runs_draw_alike_is_no_noise_of_their_difference() -> None:

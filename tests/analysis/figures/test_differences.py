@@ -13,7 +13,7 @@ from minrl.analysis.figures.canvas import broken
 from minrl.analysis.figures.differences import reference
 from minrl.analysis.measures.x_axis import XAxis
 from minrl.analysis.runs import Runs
-from minrl.analysis.runs.load import load
+from minrl.analysis.runs.load import load_sweep_runs
 from minrl.core import keys
 from minrl.core.errors import ConfigError
 
@@ -37,7 +37,7 @@ def loaded(shared_store: Store) -> Runs:
         shared_store.trial("own", "mine", seed, flat(0.4 + 0.2 * seed, 4 if seed == 2 else 8), **ended)
     shared_store.trial("own", "few", 0, flat(0.25))
     shared_store.trial("own", "few", 9, flat(0.9))  # a seed that GRPO has not
-    return load(shared_store.uri, "own", METRIC_KEYS)
+    return load_sweep_runs(shared_store.uri, "own", METRIC_KEYS)
 
 
 def test_a_mean_is_over_the_pairs_that_are_there_and_has_a_paired_t_interval_from_three_on(loaded: Runs) -> None:
@@ -57,7 +57,7 @@ def test_a_variant_that_diverged_at_step_0_leaves_a_row_without_curves(shared_st
     for seed in range(2):
         shared_store.trial("stopped", "grpo", seed, {**first, **flat(0.3)})
         shared_store.trial("stopped", "boom", seed, first, **{keys.TAG_STATE: "diverged"})
-    drawing = FIGURES["differences"](load(shared_store.uri, "stopped", METRIC_KEYS), XAxis.step)
+    drawing = FIGURES["differences"](load_sweep_runs(shared_store.uri, "stopped", METRIC_KEYS), XAxis.step)
     assert drawing is not None
     assert drawing.data[["point", "x", "mean"]].to_numpy().tolist() == [["boom", 0, 0.0], ["boom", 0, 0.0]]
 
@@ -77,7 +77,7 @@ def test_fewer_than_three_pairs_are_thin_lines_of_their_own_and_the_caption_says
 
 @pytest.mark.parametrize("x", [XAxis.step, XAxis.generated_tokens])
 def test_every_row_of_the_table_is_drawn_and_nothing_else(x: XAxis, store: Store) -> None:
-    drawing = FIGURES["differences"](load(store.uri, "pair", METRIC_KEYS), x)
+    drawing = FIGURES["differences"](load_sweep_runs(store.uri, "pair", METRIC_KEYS), x)
     assert drawing is not None
     shown = {point for trace in drawing.figure.data for point in zip(trace.x, trace.y, strict=True)}
     assert shown == set(zip(drawing.data["x"], drawing.data["mean"], strict=True))
@@ -99,7 +99,7 @@ def test_at_equal_tokens_two_runs_that_learn_as_much_a_token_do_not_differ(empty
         spent = {step: tokens * step for step in range(1, 9)}
         learned = {step: value / 10_000 for step, value in spent.items()}
         empty_store.trial("s", variant, 0, {ACCURACY: learned, keys.PERF_GENERATED_TOKENS: spent})
-    runs = load(empty_store.uri, "s")
+    runs = load_sweep_runs(empty_store.uri, "s")
     pairs = pairs_of_runs(runs, "grpo")
     by_step = single_differences(runs, pairs, ACCURACY)
     assert by_step["value"].tolist() == pytest.approx([0.01 * step for step in range(1, 9)])
@@ -123,7 +123,7 @@ def test_the_reference_is_the_one_asked_for_else_grpo_else_the_first_of_the_swee
 def test_the_title_names_the_reference_and_the_caption_what_has_no_pair(empty_store: Store) -> None:
     for variant, n in (("grpo", 4), ("mine", 4), ("mine", 8)):
         empty_store.trial("s", variant, 0, flat(0.4), axes={"rollout.n": n}, **{keys.TAG_TRIAL_ID: f"{variant}-{n}"})
-    drawing = FIGURES["differences"](load(empty_store.uri, "s"), XAxis.step)
+    drawing = FIGURES["differences"](load_sweep_runs(empty_store.uri, "s"), XAxis.step)
     assert drawing is not None
     texts = [str(note.text).replace("<br>", " ") for note in drawing.figure.layout.annotations]
     assert any(text.startswith("<b>Difference from GRPO: each run minus the GRPO run") for text in texts)
@@ -133,7 +133,7 @@ def test_the_title_names_the_reference_and_the_caption_what_has_no_pair(empty_st
 
 
 def test_one_variant_alone_has_no_difference(store: Store) -> None:
-    missing = FIGURES["differences"].skip_reason(load(store.uri, "sizes", METRIC_KEYS))
+    missing = FIGURES["differences"].skip_reason(load_sweep_runs(store.uri, "sizes", METRIC_KEYS))
     assert missing == "it compares variants, and all runs are of grpo"
 
 

@@ -12,7 +12,7 @@ from minrl.analysis.compare.comparisons import compare
 from minrl.analysis.figures import METRIC_KEYS, SUMMARIES, all_figures, suits
 from minrl.analysis.figures.difficulty import difficulty
 from minrl.analysis.figures.printing import MEDIA, printed
-from minrl.analysis.runs.load import load
+from minrl.analysis.runs.load import load_sweep_runs
 from minrl.core import keys
 from minrl.core.errors import ConfigError
 
@@ -43,7 +43,7 @@ def study(store, name, levels=LEVELS, axis=AXIS, seeds=3, without=()):
             for variant, metrics in histories.items():
                 if (variant, value) not in without:
                     store.trial(name, variant, seed, metrics, axis and {axis: value}, **_id(variant, value, seed))
-    return load(store.uri, name, METRIC_KEYS)
+    return load_sweep_runs(store.uri, name, METRIC_KEYS)
 
 
 def _id(*parts):

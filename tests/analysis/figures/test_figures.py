@@ -17,8 +17,8 @@ from minrl.analysis.figures.caption import caption
 from minrl.analysis.figures.style import looks
 from minrl.analysis.measures.x_axis import XAxis
 from minrl.analysis.runs import Runs
-from minrl.analysis.runs.load import load
-from minrl.analysis.runs.replicates import seed_range
+from minrl.analysis.runs.load import load_sweep_runs
+from minrl.analysis.runs.replicates import format_seed_ranges
 from minrl.core import keys
 from minrl.trainer.config.preset_files import list_presets
 
@@ -41,7 +41,7 @@ Draw = Callable[[str, XAxis], Drawing | None]
 
 @pytest.fixture(scope="module")
 def pair(store: Store) -> Runs:
-    return load(store.uri, "pair", METRIC_KEYS)
+    return load_sweep_runs(store.uri, "pair", METRIC_KEYS)
 
 
 @pytest.fixture(scope="module")
@@ -211,11 +211,11 @@ def test_the_caption_reports_unfinished_trials_and_uncommitted_code(pair: Runs) 
 
 
 def test_seeds_are_written_as_ranges() -> None:
-    assert seed_range([4, 0, 1, 2, 7]) == "0-2, 4, 7"
+    assert format_seed_ranges([4, 0, 1, 2, 7]) == "0-2, 4, 7"
 
 
 def test_the_overlay_is_left_out_where_it_would_hold_too_many_curves(store: Store) -> None:
-    sizes = load(store.uri, "sizes", METRIC_KEYS)
+    sizes = load_sweep_runs(store.uri, "sizes", METRIC_KEYS)
     four = Runs(sizes.sweep, sizes.runs, sizes.metrics, sizes.axes, sizes.points)
     four.runs.loc[len(four.runs)] = {**four.runs.iloc[0], "point": "grpo, n=32"}
     four = Runs(sizes.sweep, four.runs, sizes.metrics, sizes.axes, (*sizes.points, "grpo, n=32"))

@@ -16,7 +16,7 @@ from minrl.analysis.figures.files import browser, write_drawings
 from minrl.analysis.figures.metrics import ablation
 from minrl.analysis.figures.page import head_of, write_index
 from minrl.analysis.measures.x_axis import XAxis
-from minrl.analysis.runs.load import load
+from minrl.analysis.runs.load import load_sweep_runs
 
 if TYPE_CHECKING:
     from tests.analysis.conftest import Store
@@ -24,7 +24,7 @@ if TYPE_CHECKING:
 
 @pytest.fixture
 def drawing(store: Store) -> Drawing:
-    return ablation(load(store.uri, "pair", METRIC_KEYS), XAxis.step)
+    return ablation(load_sweep_runs(store.uri, "pair", METRIC_KEYS), XAxis.step)
 
 
 def test_the_csv_is_the_table_of_the_drawing(drawing: Drawing, tmp_path: Path) -> None:

@@ -11,7 +11,7 @@ from minrl.analysis.figures import draw_all
 from minrl.analysis.measures.x_axis import XAxis
 from minrl.analysis.publication.tables.final import final_markdown, final_table
 from minrl.analysis.publication.tables.late import late_report
-from minrl.analysis.runs.load import load
+from minrl.analysis.runs.load import load_sweep_runs
 from minrl.core import keys
 
 if TYPE_CHECKING:
@@ -32,7 +32,7 @@ def test_where_no_problem_was_ever_solved_all_but_pass_at_k_is_drawn(
     for seed in range(seeds):
         for variant in ("grpo", "raftpp"):
             shared_store.trial(f"none_{seeds}", variant, seed, history(0.1) | right)
-    runs = load(shared_store.uri, f"none_{seeds}")
+    runs = load_sweep_runs(shared_store.uri, f"none_{seeds}")
     drawn, missing = draw_all(runs, XAxis.step)
     assert {"differences", "learning_curves", "divergence", "frontier"} <= {drawing.name for drawing in drawn}
     assert missing["pass_at_k"] == "no run has ever solved a held-out problem"

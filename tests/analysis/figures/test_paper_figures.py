@@ -20,7 +20,7 @@ from minrl.analysis.figures.paper_figures import (
 )
 from minrl.analysis.measures.x_axis import XAxis
 from minrl.analysis.runs import Runs
-from minrl.analysis.runs.load import load
+from minrl.analysis.runs.load import load_sweep_runs
 from minrl.core import keys
 from tests.analysis.conftest import made_up
 
@@ -32,7 +32,7 @@ HELD_OUT = keys.val("all", keys.average_at(4))
 
 @pytest.fixture(scope="module")
 def pair(store: Store) -> Runs:
-    return load(store.uri, "pair", METRIC_KEYS)
+    return load_sweep_runs(store.uri, "pair", METRIC_KEYS)
 
 
 @pytest.fixture(scope="module")
@@ -41,13 +41,13 @@ def ablation(shared_store: Store) -> Runs:
     for variant in ("grpo", "remove_both", "reinforce", "rloo"):
         for seed in (0, 1):
             shared_store.trial("ablation", variant, seed, made_up(0.1 * seed))
-    return load(shared_store.uri, "ablation", METRIC_KEYS)
+    return load_sweep_runs(shared_store.uri, "ablation", METRIC_KEYS)
 
 
 def test_figure_1_shows_final_numbers_with_intervals_and_the_papers_table(shared_store: Store) -> None:
     for variant, seed in itertools.product(("raftpp", "grpo"), range(3)):
         shared_store.trial("three", variant, seed, made_up(0.2 * seed))
-    drawing = FIGURES["paper_figure_1"](load(shared_store.uri, "three", METRIC_KEYS), XAxis.step)
+    drawing = FIGURES["paper_figure_1"](load_sweep_runs(shared_store.uri, "three", METRIC_KEYS), XAxis.step)
     assert drawing is not None
     final = drawing.data[(drawing.data["source"] == "final") & (drawing.data["point"] == "raftpp")].iloc[0]
     # 0.4, 0.6 and 0.8: mean 0.6, deviation 0.2; the t quantile at 0.975 with 2 degrees of freedom is 4.302653.
@@ -65,7 +65,7 @@ def test_figure_1_shows_final_numbers_with_intervals_and_the_papers_table(shared
 def test_figure_2_needs_three_of_its_variants_and_separates_its_groups(shared_store: Store) -> None:
     for variant in ("raft", "raftpp", "raftpp_no_clip", "grpo"):
         shared_store.trial("ratio", variant, 0, made_up(0.1))
-    drawing = FIGURES["paper_figure_2"](load(shared_store.uri, "ratio", METRIC_KEYS), XAxis.step)
+    drawing = FIGURES["paper_figure_2"](load_sweep_runs(shared_store.uri, "ratio", METRIC_KEYS), XAxis.step)
     assert drawing is not None
     groups = [
         {trace.name for trace in drawing.figure.data if trace.xaxis == axis and trace.x[0] is not None and trace.name}

@@ -12,7 +12,7 @@ from minrl.analysis.compare.comparisons import Comparisons
 from minrl.analysis.figures.findings import difference_from
 from minrl.analysis.figures.result_data import Result, result_of
 from minrl.analysis.runs import Runs
-from minrl.analysis.runs.pool import pool
+from minrl.analysis.runs.pool import pool_sweeps
 from tests.analysis.conftest import SCORE, Planted
 from tests.analysis.single import imported
 
@@ -72,7 +72,7 @@ def test_benchmarks_follow_their_mean_and_single_runs_have_no_test() -> None:
 
 def test_one_variant_has_a_row_for_each_value_of_its_axis(planted: Planted) -> None:
     parts = [planted({"grpo": {SCORE: n / 100}}, seeds=range(2), axes={"rollout.n": n}) for n in (4, 8)]
-    rows = result(pool(parts)).panels[0].rows
+    rows = result(pool_sweeps(parts)).panels[0].rows
     assert [(len(row.dots), row.effect) for row in rows] == [(2, None), (2, None)]
     assert rows[0].name.endswith("n = 8")
 

@@ -8,14 +8,14 @@ import pytest
 from minrl.analysis.figures import FIGURES, METRIC_KEYS
 from minrl.analysis.measures.x_axis import XAxis
 from minrl.analysis.publication.tables.spread import spread_markdown
-from minrl.analysis.runs.load import load
+from minrl.analysis.runs.load import load_sweep_runs
 from minrl.core import keys
 from tests.analysis.conftest import SCORE
 
 
 @pytest.fixture(scope="module")
 def pair(store):
-    return load(store.uri, "pair", METRIC_KEYS)
+    return load_sweep_runs(store.uri, "pair", METRIC_KEYS)
 
 
 def test_two_seeds_are_too_few(pair):

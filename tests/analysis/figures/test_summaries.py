@@ -15,7 +15,7 @@ from minrl.analysis.figures.effects import EFFECTS, effect_tables, measure_effec
 from minrl.analysis.figures.plane import MEAN, PATH, RUN
 from minrl.analysis.measures.x_axis import XAxis
 from minrl.analysis.runs import Runs
-from minrl.analysis.runs.load import load
+from minrl.analysis.runs.load import load_sweep_runs
 from minrl.analysis.runs.replicates import BASE_SEED
 from minrl.core import keys
 from minrl.trainer.config.preset_files import list_presets
@@ -43,7 +43,7 @@ def loaded(shared_store: Store) -> Runs:
         shared_store.trial("filter", "reinforce", seed, history(0.3 + 0.1 * seed, kl=0.5))
         shared_store.trial("filter", "reinforce_rej", seed, history(0.4 + 0.2 * seed, kl=0.1))
     shared_store.trial("filter", "reinforce_rej", 7, history(0.9))
-    return load(shared_store.uri, "filter", METRIC_KEYS)
+    return load_sweep_runs(shared_store.uri, "filter", METRIC_KEYS)
 
 
 @pytest.fixture
@@ -102,7 +102,7 @@ def test_two_switches_and_all_four_combinations_give_factorial_effects(empty_sto
     for variant, accuracy in cells.items():
         for seed in (0, 1):
             empty_store.trial("s", variant, seed, {keys.REWARD_ACCURACY: {1: accuracy + 0.01 * seed}})
-    table, _ = effect_tables(measure_effects(load(empty_store.uri, "s")))
+    table, _ = effect_tables(measure_effects(load_sweep_runs(empty_store.uri, "s")))
     effects = table[table["switch"] == "Factorial: filter, baseline"].set_index("effect")["value"]
     # (0.4 + 0.9)/2 - (0.1 + 0.2)/2; (0.2 + 0.9)/2 - (0.1 + 0.4)/2; ((0.9 - 0.2) - (0.4 - 0.1))/2
     expected = {"remove both": 0.5, "batch mean": 0.3, "remove both x batch mean": 0.2}
@@ -114,7 +114,7 @@ def test_two_variants_of_the_users_own_that_differ_in_one_setting_are_an_effect(
         for seed in (0, 1):
             run = empty_store.trial("s", variant, seed, history(accuracy + 0.1 * seed))
             empty_store.client.log_param(run, "algorithm.normalize", "group_std" if variant == "mine" else "none")
-    drawing = SUMMARIES["effects"](load(empty_store.uri, "s"))
+    drawing = SUMMARIES["effects"](load_sweep_runs(empty_store.uri, "s"))
     assert drawing is not None
     accuracy = drawing.data.set_index("outcome").loc[keys.REWARD_ACCURACY]
     assert (accuracy["switch"], accuracy["effect"]) == (
@@ -139,7 +139,7 @@ def test_a_variant_of_a_presets_name_with_further_settings_is_no_known_effect(fi
 
 
 def test_variants_that_differ_by_no_single_switch_have_no_forest_plot(store: Store) -> None:
-    pair = load(store.uri, "pair", METRIC_KEYS)
+    pair = load_sweep_runs(store.uri, "pair", METRIC_KEYS)
     assert SUMMARIES["effects"](pair) is None
     reason = "no two variants differ in one part alone: grpo and raftpp differ in none"
     assert SUMMARIES["effects"].skip_reason(pair) == reason
@@ -158,7 +158,7 @@ def test_the_frontier_has_a_path_every_run_and_their_mean(filtered: Runs) -> Non
 def test_marks_without_a_line_differ_in_colour_and_symbol(shared_store: Store) -> None:
     for variant in ("raftpp", "reinforce_remove_all_wrong"):
         shared_store.trial("greens", variant, 0, history(0.4))
-    drawing = SUMMARIES["frontier"](load(shared_store.uri, "greens", METRIC_KEYS))
+    drawing = SUMMARIES["frontier"](load_sweep_runs(shared_store.uri, "greens", METRIC_KEYS))
     assert drawing is not None
     marks = [(t.marker.color, t.marker.symbol) for t in drawing.figure.data if t.mode == "markers"]
     assert len({colour for colour, _ in marks}) == 2
@@ -183,7 +183,7 @@ def test_pass_at_1_is_average_at_k_and_the_base_stands_beside(filtered: Runs) ->
 
 
 def test_pass_at_k_is_left_out_where_nothing_was_evaluated(store: Store) -> None:
-    pair = load(store.uri, "pair", METRIC_KEYS)
+    pair = load_sweep_runs(store.uri, "pair", METRIC_KEYS)
     assert SUMMARIES["pass_at_k"].skip_reason(pair) == "no run has logged val/*/pass_at_*"
 
 
@@ -195,16 +195,16 @@ def test_diverged_and_collapsed_runs_are_counted_and_open_ones_are_not(shared_st
     shared_store.trial("broken", "reinforce", 1, broken)
     shared_store.trial("broken", "reinforce", 2, short, **{keys.TAG_STATE: "diverged"})
     shared_store.trial("broken", "reinforce", 3, short, **{keys.TAG_STATE: "running"})
-    table = divergence_table(load(shared_store.uri, "broken")).set_index("what")
+    table = divergence_table(load_sweep_runs(shared_store.uri, "broken")).set_index("what")
     assert table.loc[DIVERGED, ["hits", "seeds"]].tolist() == [1, 3]
     assert table.loc[COLLAPSED, ["hits", "seeds"]].tolist() == [2, 3]
     assert table.loc[DIVERGED, "low"] > 0
-    assert SUMMARIES["divergence"](load(shared_store.uri, "broken")) is not None
+    assert SUMMARIES["divergence"](load_sweep_runs(shared_store.uri, "broken")) is not None
 
 
 @pytest.mark.parametrize("name", SUMMARIES)
 def test_a_summary_names_its_sweep_and_seeds_or_says_what_is_missing(name: str, store: Store) -> None:
-    sizes = load(store.uri, "sizes", METRIC_KEYS)
+    sizes = load_sweep_runs(store.uri, "sizes", METRIC_KEYS)
     drawing = SUMMARIES[name](sizes)
     if drawing is None:
         assert SUMMARIES[name].skip_reason(sizes)
@@ -213,7 +213,7 @@ def test_a_summary_names_its_sweep_and_seeds_or_says_what_is_missing(name: str, 
 
 
 def test_a_figure_that_is_not_drawn_says_why_in_one_line(store: Store) -> None:
-    pair, sizes = (load(store.uri, name, METRIC_KEYS) for name in ("pair", "sizes"))
+    pair, sizes = (load_sweep_runs(store.uri, name, METRIC_KEYS) for name in ("pair", "sizes"))
     assert FIGURES["paper_figure_4"](pair, XAxis.step) is None
     assert str(FIGURES["paper_figure_4"].skip_reason(pair)).endswith("the runs have only grpo")
     assert str(FIGURES["paper_figure_3"].skip_reason(sizes)).endswith("the runs have only grpo")

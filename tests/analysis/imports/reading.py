@@ -5,27 +5,27 @@ from __future__ import annotations
 from pathlib import Path
 
 from minrl.analysis.imports import LoggedRun
-from minrl.analysis.imports.detection.assemble import assemble
-from minrl.analysis.imports.detection.detect import read_study
-from minrl.analysis.imports.detection.families import choose
-from minrl.analysis.imports.detection.joining import join
+from minrl.analysis.imports.detection.assemble import assemble_study
+from minrl.analysis.imports.detection.detect import detect_study
+from minrl.analysis.imports.detection.families import select_file_families
+from minrl.analysis.imports.detection.joining import join_run_pieces
 from minrl.analysis.imports.detection.sources import SourceContents, read_sources
-from minrl.analysis.imports.formats.trackers import part_of
+from minrl.analysis.imports.formats.trackers import build_tracker_part
 from minrl.analysis.imports.options import ReadOptions
-from minrl.analysis.imports.study import Imported
+from minrl.analysis.imports.study import ImportedStudy
 
 
-def read(*sources: Path | str, **options) -> tuple[Imported, list[str]]:
+def read(*sources: Path | str, **options) -> tuple[ImportedStudy, list[str]]:
     """The study, and all of its warnings."""
-    reading = read_study([str(source) for source in sources], ReadOptions(**options), "study")
+    reading = detect_study([str(source) for source in sources], ReadOptions(**options), "study")
     return reading.study, [*reading.warnings, *reading.study.plan["imported"]["warnings"]]
 
 
-def of_runs(runs: list[LoggedRun], **options) -> tuple[Imported, list[str]]:
+def of_runs(runs: list[LoggedRun], **options) -> tuple[ImportedStudy, list[str]]:
     """Like `read`, for the runs of a tracker."""
     read_options = ReadOptions(**options)
-    families = choose(SourceContents(parts=[part_of("wandb", runs)]), read_options).used
-    study, warnings, _ = assemble("study", join(families, read_options.newest), read_options.until)
+    families = select_file_families(SourceContents(parts=[build_tracker_part("wandb", runs)]), read_options).used
+    study, warnings, _ = assemble_study("study", join_run_pieces(families, read_options.newest), read_options.until)
     return study, [*warnings, *study.plan["imported"]["warnings"]]
 
 

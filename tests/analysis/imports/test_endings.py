@@ -35,7 +35,7 @@ def test_a_variant_without_any_number_fails_the_gate_and_keeps_its_row(minrl: Mi
     assert ["new", "-", "5", "without", "a", "value"] in [line.split() for line in table.splitlines()]
 
 
-def test_a_run_that_left_no_trace_fails_the_gate_by_its_number(minrl: Minrl, tmp_path: Path) -> None:
+def test_missing_run_fails_the_gate_by_the_run_count(minrl: Minrl, tmp_path: Path) -> None:
     rows = [*OLD[:4], *NEW[:4]]
     assert [gate(minrl, tmp_path, rows, "--expect-runs", n).returncode for n in "453"] == [0, 3, 2]
 

@@ -6,20 +6,20 @@ from pathlib import Path
 
 import pytest
 
-from minrl.analysis.imports import Log, LoggedRun
-from minrl.analysis.imports.formats.tensorboard import run_name
-from minrl.analysis.imports.formats.wandb_files import joined
-from minrl.analysis.imports.metric_names import our_names
-from minrl.analysis.imports.study import Imported
+from minrl.analysis.imports import LoggedRun, MetricCollector
+from minrl.analysis.imports.formats.tensorboard import infer_run_name
+from minrl.analysis.imports.formats.wandb_files import merge_resumed_runs
+from minrl.analysis.imports.metric_names import map_to_minrl_metric_names
+from minrl.analysis.imports.study import ImportedStudy
 from tests.analysis.imports.reading import of_runs, read
 
 
-def study(tmp_path: Path, text: str) -> tuple[Imported, list[str]]:
+def study(tmp_path: Path, text: str) -> tuple[ImportedStudy, list[str]]:
     (tmp_path / "runs.csv").write_text(text)
     return read(tmp_path / "runs.csv")
 
 
-def final(found: Imported, metric: str) -> dict[tuple[str, int], float]:
+def final(found: ImportedStudy, metric: str) -> dict[tuple[str, int], float]:
     """The last value of each run."""
     return {(cell.variant, cell.seed): float(cell.run.metrics[metric][1][-1]) for cell in found.cells}
 
@@ -54,13 +54,13 @@ def test_names_keep_their_signs_and_lose_their_control_characters(tmp_path: Path
 
 
 def test_the_folders_of_a_trainer_are_no_part_of_a_name(tmp_path: Path) -> None:
-    assert run_name(tmp_path / "grpo-s0" / "runs" / "Dec22_10-36-30_node", tmp_path) == "grpo-s0"
-    assert run_name(tmp_path / "grpo-s0" / "1797959473.128", tmp_path) == "grpo-s0"
-    assert run_name(tmp_path, tmp_path) == tmp_path.name
+    assert infer_run_name(tmp_path / "grpo-s0" / "runs" / "Dec22_10-36-30_node", tmp_path) == "grpo-s0"
+    assert infer_run_name(tmp_path / "grpo-s0" / "1797959473.128", tmp_path) == "grpo-s0"
+    assert infer_run_name(tmp_path, tmp_path) == tmp_path.name
 
 
 def logged(name: str, values: dict[str, list[float]], first: int = 1, **settings: str) -> LoggedRun:
-    log = Log()
+    log = MetricCollector()
     for key, column in values.items():
         for step, value in enumerate(column, first):
             log.add(key, step, value)
@@ -69,7 +69,9 @@ def logged(name: str, values: dict[str, list[float]], first: int = 1, **settings
 
 
 def test_a_resumed_run_has_the_newer_values() -> None:
-    (run,) = joined([logged("a-s0", {"loss": [3.0, 4.0]}, first=2), logged("a-s0", {"loss": [1.0, 2.0], "lr": [1.0]})])
+    (run,) = merge_resumed_runs(
+        [logged("a-s0", {"loss": [3.0, 4.0]}, first=2), logged("a-s0", {"loss": [1.0, 2.0], "lr": [1.0]})]
+    )
     assert [column.tolist() for column in run.metrics["loss"]] == [[1, 2, 3], [1.0, 3.0, 4.0]]
     assert run.repeated == 1
 
@@ -94,7 +96,7 @@ def test_warnings_name_what_makes_a_comparison_wrong() -> None:
     assert of_runs(runs, until=10)[0].cells[3].state == "done"
 
 
-def test_the_setting_that_names_the_variant_is_no_other_difference() -> None:
+def test_setting_that_names_the_variant_is_not_reported_as_a_confounder() -> None:
     runs = [
         logged(str(number), {"loss": [float(number)]}, algo=f"<{number % 2}>", seed=str(number // 2))
         for number in range(4)
@@ -116,14 +118,14 @@ def test_a_setting_may_be_an_axis() -> None:
     assert list(dict.fromkeys(found.table["point"])) == ["a, lr=1", "a, lr=2", "b, lr=1", "b, lr=2"]
 
 
-def test_similar_names_of_other_things_stay_as_they_are() -> None:
+def test_similar_metric_names_with_other_meanings_are_not_translated() -> None:
     verl = ["critic/rewards/mean", "actor/ppo_kl", "actor/entropy", "val-core/a/acc/mean@4", "val-core/b/acc/mean@4"]
     run = logged("a-s0", {name: [0.5] for name in verl})
-    assert our_names([run]) == {
+    assert map_to_minrl_metric_names([run]) == {
         "critic/rewards/mean": "reward/mean",
         "actor/entropy": "rollout/entropy",
         "val-core/a/acc/mean@4": "val/a/average_at_4",
         "val-core/b/acc/mean@4": "val/b/average_at_4",
     }
     per_cent = logged("a-s0", {"accuracy": [67.5], "train/kl": [0.1], "kl": [0.2]})
-    assert our_names([per_cent]) == {"train/kl": "rollout/kl_k3"}
+    assert map_to_minrl_metric_names([per_cent]) == {"train/kl": "rollout/kl_k3"}

@@ -10,7 +10,7 @@ import pytest
 
 from minrl import open_study
 from minrl.analysis.imports.options import ReadOptions
-from minrl.analysis.imports.read_files import describe
+from minrl.analysis.imports.read_files import write_detected_study_file
 
 # Accuracies on 20 problems. Curves rise to them at step 40, and stay there.
 RIGHT = {"grpo": (10, 11, 9), "dapo": (14, 12, 13)}
@@ -352,7 +352,7 @@ def test_a_layout_gives_the_difference_without_any_option(tmp_path: Path, name: 
 @pytest.mark.parametrize("name", LAYOUTS)
 def test_the_study_file_that_detection_proposes_gives_the_same_difference(tmp_path: Path, name: str) -> None:
     files, (effect, pairs) = LAYOUTS[name]
-    file, printed = describe([str(write(tmp_path / "results", files))], ReadOptions())
+    file, printed = write_detected_study_file([str(write(tmp_path / "results", files))], ReadOptions())
     assert "the same results" in printed[-1]
     assert len(file.read_text().splitlines()) <= 12
     headline = open_study(file, tmp_path / "runs").beside("grpo").iloc[0]

@@ -11,7 +11,7 @@ import pytest
 from minrl.analysis.compare import ranking
 from minrl.analysis.compare.comparisons import Comparisons
 from minrl.analysis.imports.detection import sources
-from minrl.analysis.imports.detection.detect import read_study
+from minrl.analysis.imports.detection.detect import detect_study
 from minrl.analysis.imports.options import ReadOptions
 from minrl.analysis.measures.headlines import columns, headlines
 from minrl.core.errors import ConfigError
@@ -23,7 +23,7 @@ def read(folder, files):
     for name, content in files.items():
         (folder / name).parent.mkdir(parents=True, exist_ok=True)
         (folder / name).write_text(content if isinstance(content, str) else json.dumps(content))
-    return read_study([str(folder)], ReadOptions(), "study")
+    return detect_study([str(folder)], ReadOptions(), "study")
 
 
 def table(folder, **values):

@@ -10,7 +10,7 @@ import pytest
 
 from minrl.analysis.figures.canvas import broken
 from minrl.analysis.figures.style import looks
-from minrl.analysis.imports.cells import variant_named
+from minrl.analysis.imports.cells import resolve_variant_name
 from tests.conftest import Minrl
 
 
@@ -50,9 +50,9 @@ def test_an_accent_is_one_letter_in_both_forms(minrl: Minrl, tmp_path: Path) -> 
 
 
 def test_a_name_can_be_given_as_written_or_as_earlier_releases_showed_it() -> None:
-    assert variant_named("pass_1", {"grpo", "pass@1"}) == "pass@1"
-    assert variant_named("pass@1", {"grpo", "pass_1"}) == "pass_1"
-    assert variant_named("len_512", {"len<512", "len>512"}) == "len_512"  # then reported as unknown
+    assert resolve_variant_name("pass_1", {"grpo", "pass@1"}) == "pass@1"
+    assert resolve_variant_name("pass@1", {"grpo", "pass_1"}) == "pass_1"
+    assert resolve_variant_name("len_512", {"len<512", "len>512"}) == "len_512"  # then reported as unknown
 
 
 def test_names_stay_text_in_markdown_and_terminals(minrl: Minrl, tmp_path: Path) -> None:

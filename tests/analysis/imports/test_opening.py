@@ -17,10 +17,10 @@ import pytest
 
 from minrl import open_study
 from minrl.analysis.imports.detection import detect as reading
-from minrl.analysis.imports.opening import study_name
+from minrl.analysis.imports.opening import derive_study_name
 from minrl.analysis.imports.options import ReadOptions
-from minrl.analysis.imports.writing import check_name, write
-from minrl.analysis.runs.archive import BUILT_IN
+from minrl.analysis.imports.writing import resolve_import_target, write_imported_study
+from minrl.analysis.runs.archive import BUILT_IN_ARCHIVES_DIR
 from minrl.core.errors import ConfigError
 from tests.analysis.conftest import Store
 from tests.conftest import Minrl
@@ -62,18 +62,18 @@ def results(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Path:
 @pytest.fixture
 def noted(monkeypatch: pytest.MonkeyPatch) -> None:
     """Every reading has a known line, a passing warning and a lasting one."""
-    read = reading.read_study
+    read = reading.detect_study
 
-    def with_notes(*arguments: Any) -> reading.Reading:
+    def with_notes(*arguments: Any) -> reading.ImportResult:
         study = read(*arguments).study
         plan = {"imported": {**study.plan["imported"], "warnings": ["LASTING"]}}
-        return reading.Reading(replace(study, plan=plan), ["HOW"], ["PASSING"])
+        return reading.ImportResult(replace(study, plan=plan), ["HOW"], ["PASSING"])
 
-    monkeypatch.setattr("minrl.analysis.imports.read_files.read_study", with_notes)
+    monkeypatch.setattr("minrl.analysis.imports.read_files.detect_study", with_notes)
 
 
 @pytest.mark.parametrize("command", COMMANDS)
-def test_all_sources_and_options_reach_one_reading(
+def test_all_sources_and_options_are_passed_to_one_import(
     minrl: Minrl, results: Path, monkeypatch: pytest.MonkeyPatch, command: str
 ) -> None:
     calls = []
@@ -82,7 +82,7 @@ def test_all_sources_and_options_reach_one_reading(
         calls.append((list(given), options, asking))
         raise ConfigError("recorded")
 
-    monkeypatch.setattr("minrl.analysis.imports.read_files.read_study", record)
+    monkeypatch.setattr("minrl.analysis.imports.read_files.detect_study", record)
     given = ["results", str(log(results.parent / "more.csv", {"a": 1})), "wandb:team/project"]
     assert minrl(command, *given, *COMMANDS[command], *OPTIONS.split()).returncode == 2
     options = ReadOptions("v", "s", "p", ("a", "b"), "t", 0, True, "e", "k")
@@ -216,14 +216,14 @@ def test_reading_options_are_rejected_for_sweeps(minrl: Minrl) -> None:
 )
 def test_names_of_studies(results: Path, given: list[str], name: str) -> None:
     os.chdir(results)
-    assert study_name(given, ReadOptions()) == name
+    assert derive_study_name(given, ReadOptions()) == name
 
 
 @pytest.mark.parametrize("sweep", ["tiny.zip:paper_ablation", "recipe.zip:paper_ablation"])
 def test_files_pool_with_a_sweep_whether_or_not_each_seed_has_its_base(tmp_path: Path, sweep: str) -> None:
     file = log(tmp_path / "log.csv", {"Mine": 0.5}, steps=(40, 50))
     file.write_text(file.read_text().replace("accuracy", "reward/accuracy"))
-    study = open_study([file, str(BUILT_IN / sweep)], tmp_path / "runs")
+    study = open_study([file, str(BUILT_IN_ARCHIVES_DIR / sweep)], tmp_path / "runs")
     late = study.metrics.query("variant == 'grpo' and key == 'reward/accuracy' and step in (40, 50) and seed < 3")
     found = study.compare("mine", "grpo", "accuracy_late")
     assert (found.n, found.effect) == (3, pytest.approx(0.55 - late["value"].mean()))
@@ -239,10 +239,10 @@ def test_of_two_imports_under_one_name_the_later_one_fails(
     if not has_links:
         monkeypatch.setattr(os, "link", unsupported)
     files = [results, log(results.parent / "other.csv", {"a": 0.1, "b": 0.2})]
-    first, second = (reading.read_study([str(file)], ReadOptions(), "same").study for file in files)
-    targets = [check_name("same", Path("runs"), replace=False) for _ in files]
-    write(first, targets[0], replace=False)
+    first, second = (reading.detect_study([str(file)], ReadOptions(), "same").study for file in files)
+    targets = [resolve_import_target("same", Path("runs"), replace=False) for _ in files]
+    write_imported_study(first, targets[0], replace=False)
     with pytest.raises(ConfigError, match="--force"):
-        write(second, targets[1], replace=False)
+        write_imported_study(second, targets[1], replace=False)
     assert os.listdir("runs/imported") == ["same.zip"]
     assert set(open_study("same").runs["variant"]) == {"Old", "New"}

@@ -198,7 +198,7 @@ def test_a_short_variant_shortens_only_its_own_comparison(tmp_path: Path) -> Non
     assert (notes["b"], "up to step 10" in notes["c"]) == ("", True)
 
 
-def test_a_run_that_ended_long_before_the_others_shortens_nothing(tmp_path: Path) -> None:
+def test_run_that_ended_early_does_not_shorten_the_comparison(tmp_path: Path) -> None:
     table = of_lengths(tmp_path, {"a-s0": 100, "b-s0": 100, "a-s1": 100, "b-s1": 20}).beside("a")
     assert ("ended early" in " ".join(table["runs"]), "compared up to" in " ".join(table["notes"])) == (True, False)
 
@@ -314,7 +314,7 @@ ADVISED = {
 
 
 @pytest.mark.parametrize("name", ADVISED)
-def test_every_advice_works_when_it_is_followed(minrl: Minrl, tmp_path: Path, name: str) -> None:
+def test_every_suggested_command_works(minrl: Minrl, tmp_path: Path, name: str) -> None:
     files, expected = ADVISED[name]
     write(tmp_path / "my results", files)
     first = minrl("compare", "my results")

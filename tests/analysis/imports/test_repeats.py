@@ -8,11 +8,11 @@ import numpy as np
 import pytest
 
 from minrl.analysis.imports import LoggedRun
-from minrl.analysis.imports.writing import write as store
-from minrl.analysis.runs import Runs, without_seed
+from minrl.analysis.imports.writing import write_imported_study
+from minrl.analysis.runs import Runs, find_seedless_run_ids
 from minrl.analysis.runs.archive import read_archive
 from minrl.analysis.runs.archiving import write_archive
-from minrl.analysis.runs.pool import pool
+from minrl.analysis.runs.pool import pool_sweeps
 from tests.analysis.imports.reading import of_runs, read
 from tests.analysis.imports.test_layouts import csv, curve, lines, write
 
@@ -23,7 +23,7 @@ def logs(*names: str) -> dict[str, str]:
 
 def made_up(runs: Runs) -> list[str]:
     """The variant of each run without a recorded seed."""
-    return sorted(runs.runs.loc[runs.runs["run_id"].isin(without_seed(runs)), "variant"])
+    return sorted(runs.runs.loc[runs.runs["run_id"].isin(find_seedless_run_ids(runs)), "variant"])
 
 
 def test_made_up_seeds_stay_known_after_storing_pooling_and_archiving(tmp_path: Path):
@@ -31,19 +31,19 @@ def test_made_up_seeds_stay_known_after_storing_pooling_and_archiving(tmp_path: 
     write(tmp_path / "b", logs("rloo_run1", "rloo_run2", "ppo_run1", "ppo_run2"))
     first, second = read(tmp_path / "a")[0], read(tmp_path / "b")[0]
     assert made_up(first.runs()) == ["dapo"]
-    store(first, tmp_path / "a.zip")
+    write_imported_study(first, tmp_path / "a.zip")
     (stored,) = read_archive(tmp_path / "a.zip")
-    pooled = pool([stored, second.runs()])
+    pooled = pool_sweeps([stored, second.runs()])
     write_archive(tmp_path / "both.zip", [pooled])
     for runs in (pooled, *read_archive(tmp_path / "both.zip")):
         assert made_up(runs) == ["dapo", "ppo", "ppo", "rloo", "rloo"]
-    assert without_seed(pooled.select(["grpo"])) == set()
+    assert find_seedless_run_ids(pooled.select(["grpo"])) == set()
 
 
 def test_a_seed_that_pooling_changes_is_made_up(tmp_path: Path):
     runs = read(write(tmp_path, logs("grpo_seed1", "dapo_seed2")))[0].runs()
     assert made_up(runs) == []
-    assert made_up(pool([runs])) == ["dapo"]
+    assert made_up(pool_sweeps([runs])) == ["dapo"]
 
 
 VALUES = [("old", 0.1), ("old", 0.15), ("old", 0.2), ("new", 0.25)]

@@ -9,7 +9,7 @@ from pathlib import Path
 import pytest
 
 from minrl.analysis.imports.formats import tensorboard
-from minrl.analysis.imports.formats.messages import event
+from minrl.analysis.imports.formats.messages import get_event_class
 
 TAGS = ("loss", "val/accuracy", "é" * 70, "reward\x15", "x")
 STEPS = (0, 1, 127, 128, 20_000, 3_000_000, 2**40, -1)
@@ -17,7 +17,7 @@ STEPS = (0, 1, 127, 128, 20_000, 3_000_000, 2**40, -1)
 
 def record(draw: random.Random) -> bytes:
     """One value, or two, as a scalar or a tensor; or a text."""
-    found = event()(wall_time=draw.random(), step=draw.choice(STEPS))
+    found = get_event_class()(wall_time=draw.random(), step=draw.choice(STEPS))
     if found.step == 0:
         found.ClearField("step")
     for _ in range(draw.choice((1, 1, 1, 2))):
@@ -32,13 +32,13 @@ def record(draw: random.Random) -> bytes:
 
 
 @pytest.mark.parametrize("seed", range(5))
-def test_both_ways_give_the_same(tmp_path: Path, monkeypatch: pytest.MonkeyPatch, seed: int) -> None:
+def test_bulk_decoding_matches_protobuf_decoding(tmp_path: Path, monkeypatch: pytest.MonkeyPatch, seed: int) -> None:
     draw = random.Random(seed)
     files = [tmp_path / f"events.out.tfevents.{place}" for place in range(2)]
     for file in files:
         file.write_bytes(b"".join(record(draw) for _ in range(300)))
     quick = tensorboard.read_events(files, "run", tmp_path)
-    monkeypatch.setattr(tensorboard, "scalars", lambda *_: [])
+    monkeypatch.setattr(tensorboard, "decode_scalars_in_bulk", lambda *_: [])
     slow = tensorboard.read_events(files, "run", tmp_path)
     assert quick.metrics.keys() == slow.metrics.keys()
     for key, (steps, values) in slow.metrics.items():

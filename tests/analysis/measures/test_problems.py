@@ -8,16 +8,16 @@ from pathlib import Path
 import pandas as pd
 import pytest
 
-from minrl.analysis.imports.writing import write as store
+from minrl.analysis.imports.writing import write_imported_study
 from minrl.analysis.measures.benchmarks import MEAN, with_mean
 from minrl.analysis.measures.endpoints import FINAL, HELD_OUT, PASS
 from minrl.analysis.measures.problems import ProblemResults
 from minrl.analysis.runs import Runs
-from minrl.analysis.runs.archive import BUILT_IN, read_archive
+from minrl.analysis.runs.archive import BUILT_IN_ARCHIVES_DIR, read_archive
 from minrl.analysis.runs.archiving import write_archive
-from minrl.analysis.runs.load import load
-from minrl.analysis.runs.pool import pool
-from minrl.analysis.runs.untrained import with_untrained
+from minrl.analysis.runs.load import load_sweep_runs
+from minrl.analysis.runs.pool import pool_sweeps
+from minrl.analysis.runs.untrained import add_untrained_variant
 from tests.analysis.conftest import Store
 from tests.analysis.imports.reading import read
 from tests.analysis.imports.test_layouts import csv, lines, write
@@ -96,12 +96,12 @@ def test_checkpoints_and_the_untrained_model_keep_their_problems_wherever_they_a
     }
     study = read(write(tmp_path / "a", files))[0]
     more = runs_of(tmp_path / "b", {f"{v}.jsonl": lines(rows(v)) for v in SOLVED})
-    store(study, tmp_path / "stored.zip")
+    write_imported_study(study, tmp_path / "stored.zip")
     (stored,) = read_archive(tmp_path / "stored.zip")
     write_archive(tmp_path / "exported.zip", [stored])
     write_archive(tmp_path / "direct.zip", [study.runs()])
     archived = [read_archive(tmp_path / name)[0] for name in ("exported.zip", "direct.zip")]
-    for runs in (study.runs(), stored, *archived, pool([stored, more])):
+    for runs in (study.runs(), stored, *archived, pool_sweeps([stored, more])):
         assert_means(runs, f"{HELD_OUT}1")
         results = ProblemResults([runs])
         by_step = {step: each.tolist() for step, each in results.read_by_step("ppo, seed 0", HELD_OUT).items()}
@@ -180,13 +180,13 @@ def test_the_dumps_of_verl_give_held_out_problems_by_their_prompts(tmp_path: Pat
 
 
 def test_the_records_of_own_runs_give_every_logged_accuracy():
-    (whole,) = read_archive(BUILT_IN / "word_problems.zip")[:1]
+    (whole,) = read_archive(BUILT_IN_ARCHIVES_DIR / "word_problems.zip")[:1]
     first = whole.runs["run_id"][:1]
     runs = replace(whole, runs=whole.runs[:1], metrics=whole.metrics[whole.metrics["run_id"].isin(first)])
     keys = [key for key in runs.logged if key.startswith(("val/", "final/")) and "_at_" in key]
     assert all(any(key.startswith(prefix) for key in keys) for prefix in (HELD_OUT, PASS, FINAL))
     for key in keys:
-        assert_means(with_untrained(runs, ["base"]), key, [runs])
+        assert_means(add_untrained_variant(runs, ["base"]), key, [runs])
 
 
 def test_own_runs_in_a_store_also_after_pooling(empty_store: Store, tmp_path: Path):
@@ -198,8 +198,8 @@ def test_own_runs_in_a_store_also_after_pooling(empty_store: Store, tmp_path: Pa
         for step, correct in ((0, [0, 0, 3]), (4, [1, 2, 4])):
             pd.DataFrame(rows | {"correct": correct}).to_parquet(file := tmp_path / f"step_{step}.parquet")
             empty_store.client.log_artifact(run_id, str(file), "eval")
-    sources = [load(empty_store.uri, sweep) for sweep in ("one", "two")]
-    for results in (ProblemResults(sources), ProblemResults([pool(sources)])):
+    sources = [load_sweep_runs(empty_store.uri, sweep) for sweep in ("one", "two")]
+    for results in (ProblemResults(sources), ProblemResults([pool_sweeps(sources)])):
         assert results.read_by_step(run_id, HELD_OUT)[4].to_dict() == {"a": 0.25, "b": 0.5, "c": 1}
         assert results.read_by_step(run_id, PASS)[4].tolist() == pytest.approx([1 / 2, 5 / 6, 1])
         assert results.read_by_step(run_id, "val/x/average_at_4")[4].to_dict() == {"a": 0.25, "b": 0.5}

@@ -6,7 +6,7 @@ from dataclasses import replace
 
 import pytest
 
-from minrl.analysis.runs.archive import BUILT_IN
+from minrl.analysis.runs.archive import BUILT_IN_ARCHIVES_DIR
 from minrl.api.opening import open_study
 from minrl.api.study import Study
 from tests.analysis.conftest import SCORE, as_tuned
@@ -26,7 +26,7 @@ def lacking(text: str, *parts: str) -> list[str]:
 
 @pytest.mark.long
 def test_a_tuned_sweep_on_a_real_model() -> None:
-    text = open_study(BUILT_IN / "word_problems.zip").publication("grpo").methods()
+    text = open_study(BUILT_IN_ARCHIVES_DIR / "word_problems.zip").publication("grpo").methods()
     assert not lacking(
         text,
         *("SmolLM2-135M-Instruct", "10 runs (seeds 0-9)", "50 training steps", "16 prompts", "4 responses per prompt"),

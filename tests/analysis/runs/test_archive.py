@@ -14,8 +14,8 @@ import pytest
 from minrl.analysis.runs import Runs
 from minrl.analysis.runs.archive import read_archive
 from minrl.analysis.runs.archiving import write_archive
-from minrl.analysis.runs.load import load
-from minrl.analysis.runs.manifest import MANIFEST
+from minrl.analysis.runs.load import load_sweep_runs
+from minrl.analysis.runs.manifest import MANIFEST_FILE
 from minrl.analysis.runs.source import open_source, open_sources
 from minrl.core import keys
 from minrl.core.errors import ConfigError
@@ -26,7 +26,7 @@ if TYPE_CHECKING:
 
 @pytest.fixture
 def both(store: Store) -> list[Runs]:
-    return [load(store.uri, "pair"), load(store.uri, "sizes")]
+    return [load_sweep_runs(store.uri, "pair"), load_sweep_runs(store.uri, "sizes")]
 
 
 @pytest.fixture
@@ -47,23 +47,23 @@ def rewrite(path: Path, change: Callable[[str, bytes], bytes | None]) -> None:
 
 def with_manifest(path: Path, **changes: Any) -> None:
     def change(name: str, content: bytes) -> bytes:
-        return json.dumps(json.loads(content) | changes).encode() if name == MANIFEST else content
+        return json.dumps(json.loads(content) | changes).encode() if name == MANIFEST_FILE else content
 
     rewrite(path, change)
 
 
-def test_runs_come_back_to_the_last_bit(both: list[Runs], archive: Path) -> None:
+def test_archive_round_trip_is_bit_exact(both: list[Runs], archive: Path) -> None:
     for written, back in zip(both, read_archive(archive), strict=True):
         pd.testing.assert_frame_equal(back.runs, written.runs)
         pd.testing.assert_frame_equal(back.metrics, written.metrics, check_exact=True)
         assert (back.sweep, back.axes, back.points) == (written.sweep, written.axes, written.points)
 
 
-def test_axes_of_mixed_kinds_come_back_as_written(empty_store: Store, tmp_path: Path) -> None:
+def test_axes_of_mixed_types_survive_the_round_trip(empty_store: Store, tmp_path: Path) -> None:
     for seed, value in enumerate((None, "token", 0.2, True)):
         axes = {"algorithm.ratio": value, "rollout.n": 4}
         empty_store.trial("s", "grpo", seed, {keys.REWARD_MEAN: {1: 0.5}}, axes=axes)
-    written = load(empty_store.uri, "s")
+    written = load_sweep_runs(empty_store.uri, "s")
     write_archive(tmp_path / "toy.zip", [written])
     (back,) = read_archive(tmp_path / "toy.zip")
     pd.testing.assert_frame_equal(back.runs, written.runs)
@@ -74,14 +74,14 @@ def test_the_plan_and_the_environments_travel_with_the_runs(empty_store: Store, 
     run_id = empty_store.trial("s", "grpo", 0, {keys.REWARD_MEAN: {1: 0.5}}, **{keys.TAG_CODE_HASH: "c0de"})
     empty_store.client.log_dict(run_id, {"versions": {"torch": "2.11"}, "host": "mine"}, "environment.json")
     empty_store.plan("s", [("grpo", 0), ("grpo", 1)])
-    manifest = write_archive(tmp_path / "toy.zip", [load(empty_store.uri, "s", environments=True)])
+    manifest = write_archive(tmp_path / "toy.zip", [load_sweep_runs(empty_store.uri, "s", environments=True)])
     (entry,) = manifest["sweeps"]
     assert entry["environments"] == [{"versions": {"torch": "2.11"}}]  # a machine's name is nobody's business
     assert entry["git_commits"] == ["0123456789abcdef"]
     assert entry["code_hashes"] == ["c0de"]
     assert {"python", "mlflow", "pyarrow"} <= set(manifest["packages"])
     (back,) = read_archive(tmp_path / "toy.zip")
-    assert back.plan == load(empty_store.uri, "s").plan
+    assert back.plan == load_sweep_runs(empty_store.uri, "s").plan
     assert back.environments == ({"versions": {"torch": "2.11"}},)
 
 
@@ -94,13 +94,13 @@ def test_equal_runs_give_equal_bytes(both: list[Runs], tmp_path: Path, monkeypat
     rewritten = tmp_path / "third.zip"
     write_archive(rewritten, read_archive(first))
     with zipfile.ZipFile(first) as one, zipfile.ZipFile(rewritten) as other:
-        tables = [name for name in one.namelist() if name != MANIFEST]
+        tables = [name for name in one.namelist() if name != MANIFEST_FILE]
         assert [one.read(name) for name in tables] == [other.read(name) for name in tables]
 
 
-def test_times_are_left_out_unless_they_are_asked_for(empty_store: Store, tmp_path: Path) -> None:
+def test_timing_metrics_are_omitted_unless_requested(empty_store: Store, tmp_path: Path) -> None:
     empty_store.trial("s", "grpo", 0, {keys.REWARD_MEAN: {1: 0.5}, keys.timing("sample"): {1: 2.0}})
-    runs = load(empty_store.uri, "s")
+    runs = load_sweep_runs(empty_store.uri, "s")
     write_archive(tmp_path / "toy.zip", [runs])
     assert list(read_archive(tmp_path / "toy.zip")[0].metrics["key"]) == [keys.REWARD_MEAN]
     write_archive(tmp_path / "toy.zip", [runs], ["timing_s/*"])
@@ -161,7 +161,7 @@ def test_a_flipped_byte_and_a_missing_member_are_named(archive: Path) -> None:
     assert "is damaged: pair/runs.parquet cannot be read" in refusal(archive)
 
 
-def test_what_is_no_archive_is_refused(archive: Path, tmp_path: Path) -> None:
+def test_file_that_is_not_an_archive_is_rejected(archive: Path, tmp_path: Path) -> None:
     text = tmp_path / "text.zip"
     text.write_text("no archive")
     assert "text.zip is not an archive: File is not a zip file" in refusal(text)
@@ -175,7 +175,7 @@ def test_what_is_no_archive_is_refused(archive: Path, tmp_path: Path) -> None:
 
 
 @pytest.mark.parametrize("lost", [{"sweeps": None}, {"members": None}, {"sweeps": [{"name": "pair"}]}])
-def test_a_manifest_that_is_not_whole_is_named(archive: Path, lost: dict[str, Any]) -> None:
+def test_incomplete_manifest_is_reported(archive: Path, lost: dict[str, Any]) -> None:
     with_manifest(archive, **lost)
     assert "toy.zip is damaged: its manifest.json is incomplete" in refusal(archive)
 
@@ -185,5 +185,5 @@ def test_a_newer_format_asks_for_a_newer_program(archive: Path) -> None:
     assert "toy.zip has format 2, newer than 1: update minrl to read it" in refusal(archive)
 
 
-def test_a_sweep_that_it_does_not_hold_is_answered_with_near_names(archive: Path) -> None:
+def test_unknown_sweep_gets_suggestions(archive: Path) -> None:
     assert refusal(archive, "size").endswith("toy.zip (did you mean 'sizes'?); it has pair, sizes")

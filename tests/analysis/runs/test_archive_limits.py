@@ -6,11 +6,11 @@ import pyarrow.parquet as pq
 import pytest
 
 from minrl.analysis.runs import archive
-from minrl.analysis.runs.archive import BUILT_IN, read_archive
+from minrl.analysis.runs.archive import BUILT_IN_ARCHIVES_DIR, read_archive
 from minrl.core import limits
 from minrl.core.limits import LimitError
 
-TINY = BUILT_IN / "tiny.zip"
+TINY = BUILT_IN_ARCHIVES_DIR / "tiny.zip"
 
 
 def test_the_unpacked_size_is_checked_before_a_member_is_read(monkeypatch: pytest.MonkeyPatch) -> None:

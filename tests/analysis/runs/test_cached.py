@@ -17,7 +17,7 @@ from minrl.analysis.measures.endpoints import ENDPOINTS
 from minrl.analysis.measures.histories import Histories
 from minrl.analysis.runs import Runs
 from minrl.analysis.runs.comparability import find_varying_columns
-from minrl.analysis.runs.completeness import completeness
+from minrl.analysis.runs.completeness import get_trial_states
 from tests.analysis.conftest import SCORE, Planted
 
 
@@ -40,9 +40,9 @@ def test_changed_runs_get_new_results(runs: Runs) -> None:
 
 
 def test_a_caller_can_change_the_table_that_it_got(runs: Runs) -> None:
-    trials, scores = completeness(runs), Histories(runs).measure(ENDPOINTS["score"])
+    trials, scores = get_trial_states(runs), Histories(runs).measure(ENDPOINTS["score"])
     trials["standing"], scores[:] = "failed", 0.0
-    assert set(completeness(runs)["standing"]) == {"done"}
+    assert set(get_trial_states(runs)["standing"]) == {"done"}
     assert gain(runs) == pytest.approx(0.1)
 
 

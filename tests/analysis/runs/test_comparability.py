@@ -10,8 +10,8 @@ import pandas as pd
 import pytest
 
 from minrl.analysis.runs import Runs
-from minrl.analysis.runs.comparability import check_comparable, has_mixed_code, studied
-from minrl.analysis.runs.load import load
+from minrl.analysis.runs.comparability import check_comparable, has_mixed_code, list_varied_settings
+from minrl.analysis.runs.load import load_sweep_runs
 from minrl.core.errors import ConfigError
 from minrl.trainer.records.result_versions import current_version_labels
 
@@ -22,7 +22,7 @@ if TYPE_CHECKING:
 @pytest.fixture
 def pair(store: Store) -> Runs:
     """Four runs of one configuration but for their seeds."""
-    return load(store.uri, "pair")
+    return load_sweep_runs(store.uri, "pair")
 
 
 def changed(runs: Runs, key: str, values: list[object]) -> Runs:
@@ -42,7 +42,7 @@ def test_policies_that_different_runs_have_trained_are_different_models(pair: Ru
         check_comparable(runs, ["algorithm.*"])
 
 
-def test_what_is_under_study_may_differ_and_nothing_else(pair: Runs) -> None:
+def test_only_studied_settings_may_differ(pair: Runs) -> None:
     runs = changed(pair, "algorithm.normalize", ["group_std", "group_std", "none", "none"])
     assert check_comparable(runs, ["algorithm.normalize"]) == []
     with pytest.raises(ConfigError) as caught:
@@ -60,7 +60,7 @@ def test_default_settings_are_not_listed_as_those_of_a_custom_trainer(pair: Runs
     assert (difference.key, difference.second) == ("program.command", "python train.py")
 
 
-def test_a_difference_may_be_accepted_and_is_still_told(pair: Runs, caplog: pytest.LogCaptureFixture) -> None:
+def test_accepted_difference_still_gives_a_warning(pair: Runs, caplog: pytest.LogCaptureFixture) -> None:
     runs = changed(pair, "model.path", ["qwen", "llama", "qwen", "qwen"])
     with caplog.at_level(logging.WARNING):
         (difference,) = check_comparable(runs, ["algorithm.*"], accept=True)
@@ -78,7 +78,7 @@ def test_two_models_of_one_name_are_told_apart_by_their_contents(pair: Runs) -> 
     assert check_comparable(changed(runs, "model.contents", ["aa", None, "aa", "aa"]), ["algorithm.*"]) == []
 
 
-def test_a_refusal_names_two_models_and_tasks_in_words(pair: Runs) -> None:
+def test_error_describes_both_models_and_tasks(pair: Runs) -> None:
     runs = changed(pair, "model.path", ["Qwen/Qwen2.5-0.5B", None, "Qwen/Qwen2.5-0.5B", None])
     runs = changed(runs, "model", ["Qwen2.5-0.5B", "toy Qwen2, 0.2 M parameters"] * 2)
     runs = changed(runs, "task", ["math (math500)", "arithmetic"] * 2)
@@ -90,7 +90,7 @@ def test_a_refusal_names_two_models_and_tasks_in_words(pair: Runs) -> None:
     )
 
 
-def test_equal_settings_with_other_data_are_told_by_the_number_of_their_problems(pair: Runs) -> None:
+def test_changed_data_is_detected_by_the_number_of_problems(pair: Runs) -> None:
     runs = changed(pair, "heldout", [500.0, 500.0, 498.0, 500.0])
     with pytest.raises(ConfigError, match=r"\n  heldout: 500 \| 498"):
         check_comparable(runs, ["algorithm.*"])
@@ -110,18 +110,22 @@ def test_runs_of_different_code_are_warned_about(pair: Runs, caplog: pytest.LogC
     assert "the runs of pair were made by different code (3 of aaaaaaa, 1 of bbbbbbb)" in caplog.text
 
 
-def test_what_sweeps_study_is_read_off_their_plans(pair: Runs) -> None:
+def test_varied_settings_come_from_the_plans(pair: Runs) -> None:
     def of(plan: dict[str, Any] | None, *axes: str) -> Runs:
         return replace(pair, plan=plan, axes=axes)
 
     variants = {"grpo": ["algorithm=grpo"], "fast": ["algorithm=grpo", "optim.lr=3e-4", "+task.params.x=1"]}
     by_file = of({"variants": variants}, "rollout.n")
-    assert studied([by_file]) == ("algorithm.*", "optim.lr", "task.params.x", "rollout.n")
-    assert studied([of({"variants": {"small": ["scale=small"]}})]) == ("*",)
-    assert studied([of(None, "rollout.n"), by_file, of(None, "seed")]) == (
+    assert list_varied_settings([by_file]) == ("algorithm.*", "optim.lr", "task.params.x", "rollout.n")
+    assert list_varied_settings([of({"variants": {"small": ["scale=small"]}})]) == ("*",)
+    assert list_varied_settings([of(None, "rollout.n"), by_file, of(None, "seed")]) == (
         *("algorithm.*", "rollout.n", "optim.lr", "task.params.x", "seed"),
     )
-    assert studied([of(None, "model.lora_rank")]) == ("algorithm.*", "model.lora_rank", "optim.lr")  # LoRA's is higher
+    assert list_varied_settings([of(None, "model.lora_rank")]) == (
+        "algorithm.*",
+        "model.lora_rank",
+        "optim.lr",
+    )  # LoRA's is higher
 
 
 def test_one_version_may_give_two_models_different_labels(pair: Runs) -> None:

@@ -7,8 +7,8 @@ from typing import TYPE_CHECKING
 import pandas as pd
 import pytest
 
-from minrl.analysis.runs.completeness import completeness, incomplete
-from minrl.analysis.runs.load import load
+from minrl.analysis.runs.completeness import describe_unfinished_trials, get_trial_states
+from minrl.analysis.runs.load import load_sweep_runs
 from minrl.core import keys
 
 if TYPE_CHECKING:
@@ -30,8 +30,8 @@ def holed(empty_store: Store) -> Store:
     return empty_store
 
 
-def test_every_planned_cell_has_its_standing(holed: Store) -> None:
-    table = completeness(load(holed.uri, "s"))
+def test_every_planned_trial_has_a_state(holed: Store) -> None:
+    table = get_trial_states(load_sweep_runs(holed.uri, "s"))
     standing = table.set_index(["variant", "seed"])["standing"].to_dict()
     assert standing == {
         ("grpo", 0): "done",
@@ -48,23 +48,23 @@ def test_every_planned_cell_has_its_standing(holed: Store) -> None:
     assert row["last_point"] == pd.Timestamp(holed.start_ms + 2000, unit="ms", tz="UTC")
 
 
-def test_one_line_tells_what_is_not_done(holed: Store) -> None:
-    assert incomplete(load(holed.uri, "s")) == (
+def test_unfinished_trials_are_reported_in_one_line(holed: Store) -> None:
+    assert describe_unfinished_trials(load_sweep_runs(holed.uri, "s")) == (
         "sweep s is incomplete: of 8 trials 2 missing (grpo seeds 2-3), 1 failed (raft seed 1), "
         "1 interrupted (raft seed 3), 1 running (raft seed 0), 1 diverged (grpo seed 1)"
     )
 
 
-def test_of_a_whole_sweep_nothing_is_told(empty_store: Store) -> None:
+def test_complete_sweep_gives_no_message(empty_store: Store) -> None:
     empty_store.trial("s", "grpo", 0, HISTORY)
     empty_store.plan("s", [("grpo", 0)])
-    runs = load(empty_store.uri, "s")
-    assert incomplete(runs) is None
-    assert completeness(runs)["standing"].tolist() == ["done"]
+    runs = load_sweep_runs(empty_store.uri, "s")
+    assert describe_unfinished_trials(runs) is None
+    assert get_trial_states(runs)["standing"].tolist() == ["done"]
 
 
-def test_without_a_plan_only_what_is_there_is_known(store: Store) -> None:
-    table = completeness(load(store.uri, "sizes"))
+def test_without_a_plan_only_existing_runs_are_listed(store: Store) -> None:
+    table = get_trial_states(load_sweep_runs(store.uri, "sizes"))
     assert table["point"].tolist() == ["grpo, n=4", "grpo, n=8", "grpo, n=16"]
     assert table["rollout.n"].tolist() == [4, 8, 16]
     assert table["steps"].isna().all()
@@ -74,6 +74,6 @@ def test_without_a_plan_only_what_is_there_is_known(store: Store) -> None:
 def test_many_missing_variants_are_counted(empty_store: Store) -> None:
     empty_store.trial("s", "grpo", 0, HISTORY)
     empty_store.plan("s", [("grpo", 0), *((f"variant_{index}", 0) for index in range(6))])
-    message = incomplete(load(empty_store.uri, "s"))
+    message = describe_unfinished_trials(load_sweep_runs(empty_store.uri, "s"))
     assert message is not None
     assert message.endswith("variant_3 seed 0 and 2 more)")

@@ -18,7 +18,7 @@ import pytest
 import minrl
 from minrl.analysis.runs.archive import read_archive
 from minrl.analysis.runs.archiving import write_archive
-from minrl.analysis.runs.manifest import MANIFEST
+from minrl.analysis.runs.manifest import MANIFEST_FILE
 from minrl.api.opening import SHIPPED
 from minrl.core.errors import ConfigError
 
@@ -37,7 +37,7 @@ def members(tmp_path_factory: pytest.TempPathFactory) -> dict[str, bytes]:
 
 def written(path: Path, members: dict[str, bytes], manifest: Any) -> Path:
     with zipfile.ZipFile(path, "w") as archive:
-        for name, content in (members | {MANIFEST: json.dumps(manifest).encode()}).items():
+        for name, content in (members | {MANIFEST_FILE: json.dumps(manifest).encode()}).items():
             archive.writestr(name, content)
     return path
 
@@ -64,8 +64,8 @@ def places(content: Any, so_far: tuple[Any, ...] = ()) -> list[tuple[Any, ...]]:
 
 @pytest.mark.thorough
 @pytest.mark.long
-def test_any_value_of_a_manifest_may_be_odd(members: dict[str, bytes], tmp_path: Path) -> None:
-    manifest = json.loads(members[MANIFEST])
+def test_malformed_manifest_values_do_not_crash(members: dict[str, bytes], tmp_path: Path) -> None:
+    manifest = json.loads(members[MANIFEST_FILE])
     assert read(written(tmp_path / "toy.zip", members, manifest)) == ""
     entry = manifest["sweeps"][0]
     entry["plan"] = {key: value for key, value in entry["plan"].items() if key in ("code_hash", "trials", "file")}
@@ -83,15 +83,15 @@ def test_any_value_of_a_manifest_may_be_odd(members: dict[str, bytes], tmp_path:
 
 
 @pytest.mark.parametrize("name", NAMES)
-def test_a_name_that_leads_out_of_its_folder_is_no_sweeps(name: str, members: dict[str, bytes], tmp_path: Path) -> None:
-    manifest = json.loads(members[MANIFEST])
+def test_sweep_name_with_path_traversal_is_rejected(name: str, members: dict[str, bytes], tmp_path: Path) -> None:
+    manifest = json.loads(members[MANIFEST_FILE])
     manifest["sweeps"][0]["name"] = name
     assert "a name that no sweep can have" in read(written(tmp_path / "toy.zip", members, manifest))
 
 
 @pytest.mark.long
-def test_a_table_of_another_form_is_one_line(members: dict[str, bytes], tmp_path: Path) -> None:
-    manifest = json.loads(members[MANIFEST])
+def test_table_with_a_wrong_schema_gives_a_one_line_error(members: dict[str, bytes], tmp_path: Path) -> None:
+    manifest = json.loads(members[MANIFEST_FILE])
     for name in (manifest["sweeps"][0][kind] for kind in ("runs", "metrics")):
         table = pq.read_table(io.BytesIO(members[name]))
         configuration = 24  # columns like one another come behind it
@@ -108,17 +108,17 @@ def _replaced(table: pa.Table, column: str) -> pa.Table:
     return table.set_column(table.column_names.index(column), column, odd)
 
 
-def test_a_manifest_that_is_nested_or_packed_to_exhaust_is_one_line(tmp_path: Path) -> None:
+def test_deeply_nested_or_oversized_manifest_gives_a_one_line_error(tmp_path: Path) -> None:
     for content in (b"[" * 100_000, b'{"format": ' + b"9" * 5000 + b"}", b"\xff", b"[]", b"null"):
         with zipfile.ZipFile(tmp_path / "toy.zip", "w", zipfile.ZIP_DEFLATED) as archive:
-            archive.writestr(MANIFEST, content)
+            archive.writestr(MANIFEST_FILE, content)
         assert ("limit" if content.startswith(b"[[") else "not an archive of runs") in read(tmp_path / "toy.zip")
 
 
 def test_an_archive_writes_nothing_outside_the_runs_folder(
     members: dict[str, bytes], tmp_path: Path, monkeypatch: pytest.MonkeyPatch, capsys: pytest.CaptureFixture[str]
 ) -> None:
-    manifest = json.loads(members[MANIFEST])
+    manifest = json.loads(members[MANIFEST_FILE])
     manifest["sweeps"][0]["name"] = "../../../out"
     written(tmp_path / "toy.zip", members, manifest)
     monkeypatch.chdir(tmp_path)

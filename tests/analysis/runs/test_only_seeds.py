@@ -15,7 +15,7 @@ if TYPE_CHECKING:
     from tests.analysis.conftest import Planted
 
 
-def test_new_seeds_are_a_study_without_the_looks_at_the_first(planted: Planted) -> None:
+def test_selecting_only_new_seeds_drops_the_planned_looks(planted: Planted) -> None:
     runs = replace(planted({"grpo": {}, "raft": {}}, range(10)), plan={"looks": [4, 6]})
     [new], [both] = with_seeds([runs], "6-9", PrintedNotes()), with_seeds([runs], "5-9", PrintedNotes())
     assert sorted(set(new.runs["seed"])) == sorted(set(new.metrics["seed"])) == [6, 7, 8, 9]

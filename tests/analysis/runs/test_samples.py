@@ -10,9 +10,9 @@ import pytest
 
 from minrl.analysis.runs.archive import read_archive
 from minrl.analysis.runs.archiving import write_archive
-from minrl.analysis.runs.load import load
-from minrl.analysis.runs.recorded import recorded_steps
-from minrl.analysis.runs.samples import SAMPLES, read_samples
+from minrl.analysis.runs.load import load_sweep_runs
+from minrl.analysis.runs.recorded import list_recorded_steps
+from minrl.analysis.runs.samples import SAMPLES_FOLDER, read_samples
 from minrl.analysis.runs.stores import sqlite
 from minrl.core.errors import ConfigError
 from minrl.trainer.records.samples import SampleRow, write_samples
@@ -42,8 +42,8 @@ def written(empty_store: Store, tmp_path: Path) -> Store:
     return empty_store
 
 
-def test_a_row_a_response_of_the_last_recorded_step_of_each_run(written: Store) -> None:
-    samples = read_samples([load(written.uri, "read")])
+def test_samples_have_one_row_per_response_of_the_last_step(written: Store) -> None:
+    samples = read_samples([load_sweep_runs(written.uri, "read")])
     columns = ["sweep", "variant", "rollout.n", "seed", "step", "sample_index", "response", "verdict"]
     assert samples[columns].values.tolist() == [
         ["read", "grpo", 4, 0, 10, 0, "10", "wrong"],
@@ -55,8 +55,8 @@ def test_a_row_a_response_of_the_last_recorded_step_of_each_run(written: Store) 
     assert samples["advantage"].isna().all()
 
 
-def test_steps_are_numbers_and_a_step_that_nobody_recorded_is_named_with_those_there_are(written: Store) -> None:
-    runs = load(written.uri, "read")
+def test_unrecorded_step_is_rejected_with_the_available_steps(written: Store) -> None:
+    runs = load_sweep_runs(written.uri, "read")
     assert read_samples([runs], step="all")["step"].tolist() == [0, 0, 9, 9, 10, 10, 0, 0]
     assert read_samples([runs], step=9)["seed"].tolist() == [0, 0]
     assert read_samples([runs], seeds=[1], step="all")["seed"].unique().tolist() == [1]
@@ -67,7 +67,7 @@ def test_steps_are_numbers_and_a_step_that_nobody_recorded_is_named_with_those_t
 
 
 def test_a_damaged_file_is_named_and_not_read(written: Store) -> None:
-    runs = load(written.uri, "read")
+    runs = load_sweep_runs(written.uri, "read")
     (file,) = (written.runs_dir / "mlartifacts").rglob("samples/step_10.parquet")
     content = bytearray(file.read_bytes())
     content[len(content) // 10] ^= 1  # at the end are the names of columns, which have no checksum
@@ -76,27 +76,27 @@ def test_a_damaged_file_is_named_and_not_read(written: Store) -> None:
         read_samples([runs])
 
 
-def test_mlflows_client_gives_the_same(written: Store, monkeypatch: pytest.MonkeyPatch) -> None:
-    runs = load(written.uri, "read")
+def test_mlflow_client_reads_the_same_samples(written: Store, monkeypatch: pytest.MonkeyPatch) -> None:
+    runs = load_sweep_runs(written.uri, "read")
     direct = read_samples([runs], step="all")
-    monkeypatch.setattr(sqlite, "REVISIONS", ())
+    monkeypatch.setattr(sqlite, "SUPPORTED_REVISIONS", ())
     from_client = read_samples([runs], step="all")
     assert direct.astype(str).equals(from_client.astype(str))
 
 
 def test_an_archive_gives_back_what_was_recorded(written: Store, tmp_path: Path) -> None:
-    runs = load(written.uri, "read")
+    runs = load_sweep_runs(written.uri, "read")
     write_archive(tmp_path / "toy.zip", [runs], samples=True)
     archived = read_archive(tmp_path / "toy.zip")
     for step in ("last", "all", 9):
         pd.testing.assert_frame_equal(read_samples(archived, step=step), read_samples([runs], step=step))
-    assert recorded_steps(SAMPLES, archived[0]) == [0, 9, 10]
+    assert list_recorded_steps(SAMPLES_FOLDER, archived[0]) == [0, 9, 10]
     write_archive(tmp_path / "again.zip", archived, samples=True)
     again = read_archive(tmp_path / "again.zip")
     pd.testing.assert_frame_equal(read_samples(again, step="all"), read_samples([runs], step="all"))
 
 
 def test_an_archive_without_samples_says_how_to_write_one_with_them(written: Store, tmp_path: Path) -> None:
-    write_archive(tmp_path / "toy.zip", [load(written.uri, "read")])
+    write_archive(tmp_path / "toy.zip", [load_sweep_runs(written.uri, "read")])
     with pytest.raises(ConfigError, match="holds no samples: `minrl export --samples` writes one that does"):
         read_samples(read_archive(tmp_path / "toy.zip"))

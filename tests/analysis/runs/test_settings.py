@@ -7,8 +7,15 @@ from typing import TYPE_CHECKING
 import pytest
 
 from minrl.analysis.runs import Runs
-from minrl.analysis.runs.comparability import Difference
-from minrl.analysis.runs.settings import Switch, by_variant, differing, no_switch, studied_settings, switches
+from minrl.analysis.runs.comparability import SettingDifference
+from minrl.analysis.runs.settings import (
+    AblationPair,
+    explain_no_ablation_pair,
+    get_settings_by_variant,
+    list_ablation_pairs,
+    list_differing_settings,
+    select_studied_settings,
+)
 
 if TYPE_CHECKING:
     from tests.analysis.conftest import Planted
@@ -30,20 +37,20 @@ def three(planted: Planted) -> Runs:
     return Runs("s", runs.runs.assign(**settings), runs.metrics, (), runs.points)
 
 
-def test_two_variants_that_differ_in_one_setting_are_found_with_the_default_as_the_usual_value(three: Runs) -> None:
-    assert switches(three) == [
-        Switch(HIGH, of="wide", against="plain", value="0.28", usual="0.2"),
-        Switch(NORMALIZE, of="std", against="plain", value="group_std", usual="none"),
+def test_ablation_pair_has_the_default_value_as_baseline(three: Runs) -> None:
+    assert list_ablation_pairs(three) == [
+        AblationPair(HIGH, of="wide", against="plain", value="0.28", usual="0.2"),
+        AblationPair(NORMALIZE, of="std", against="plain", value="group_std", usual="none"),
     ]
-    assert no_switch(three) is None
+    assert explain_no_ablation_pair(three) is None
 
 
-def test_settings_are_told_with_both_values(three: Runs) -> None:
-    assert differing(studied_settings(three), "std", "wide") == [
-        Difference(NORMALIZE, "group_std", "none"),
-        Difference(HIGH, "0.2", "0.28"),
+def test_differing_settings_are_listed_with_both_values(three: Runs) -> None:
+    assert list_differing_settings(select_studied_settings(three), "std", "wide") == [
+        SettingDifference(NORMALIZE, "group_std", "none"),
+        SettingDifference(HIGH, "0.2", "0.28"),
     ]
-    assert no_switch(three.select(["std", "wide"])) == (
+    assert explain_no_ablation_pair(three.select(["std", "wide"])) == (
         f"no two variants differ in one part alone: wide and std differ in {NORMALIZE}, {HIGH}"
     )
 
@@ -51,10 +58,12 @@ def test_settings_are_told_with_both_values(three: Runs) -> None:
 def test_an_axis_is_no_difference_between_variants(planted: Planted) -> None:
     runs = planted({"a": {}, "b": {}}, [0], axes={"rollout.n": 4})
     table = runs.runs.assign(**{"rollout.n": [4, 8], "optim.lr": [1e-3, 1e-4]})
-    pairs = switches(Runs("s", table, runs.metrics, runs.axes, runs.points))
-    assert pairs == [Switch("optim.lr", of="a", against="b", value="0.001", usual="0.0001")]
-    assert by_variant(Runs("s", table, runs.metrics, runs.axes, runs.points)).loc["rollout.n"].tolist() == ["4", "8"]
+    pairs = list_ablation_pairs(Runs("s", table, runs.metrics, runs.axes, runs.points))
+    assert pairs == [AblationPair("optim.lr", of="a", against="b", value="0.001", usual="0.0001")]
+    assert get_settings_by_variant(Runs("s", table, runs.metrics, runs.axes, runs.points)).loc[
+        "rollout.n"
+    ].tolist() == ["4", "8"]
 
 
-def test_one_variant_has_no_other(three: Runs) -> None:
-    assert no_switch(three.select(["std"])) == "it takes two variants, and all runs are of std"
+def test_single_variant_has_no_ablation_pair(three: Runs) -> None:
+    assert explain_no_ablation_pair(three.select(["std"])) == "it takes two variants, and all runs are of std"

@@ -8,36 +8,39 @@ import pytest
 from minrl.analysis.claims.decision import ClaimStatus
 from minrl.analysis.claims.judge import judge
 from minrl.analysis.publication.verdicts.files import markdown
-from minrl.analysis.runs.settings import switches
-from minrl.analysis.runs.tuning import tuned
+from minrl.analysis.runs.settings import list_ablation_pairs
+from minrl.analysis.runs.tuning import describe_tuned_settings
 from minrl.core.errors import ConfigError
 from tests.analysis.conftest import SCORE, Planted, as_tuned
 
 LR = "optim.lr_scale"
 
 
-def test_settings_that_were_tuned_are_no_part_of_the_question(planted: Planted) -> None:
+def test_tuned_settings_do_not_count_as_studied_settings(planted: Planted) -> None:
     """The two variants differ in the filter, and each has its own learning rate."""
     runs = planted({"grpo": {}, "filtered": {}}, range(3))
     chosen = runs.runs["variant"].map({"grpo": 1.0, "filtered": 3.0})
     settings: dict[str, Any] = {LR: chosen, "algorithm.keep_all_wrong": chosen == 1.0}
     runs = replace(runs, runs=runs.runs.assign(**settings))
-    assert switches(runs) == []
-    assert tuned(runs) is None
+    assert list_ablation_pairs(runs) == []
+    assert describe_tuned_settings(runs) is None
     runs = replace(runs, plan={"tuned": {"over": {LR: [0.333, 1.0, 3.0]}, "seeds": [1000]}})
-    assert [each.key for each in switches(runs)] == ["algorithm.keep_all_wrong"]
-    assert tuned(runs) == "Tuned for each variant: optim.lr_scale from 0.333, 1, 3 (1 for grpo; 3 for filtered)."
+    assert [each.key for each in list_ablation_pairs(runs)] == ["algorithm.keep_all_wrong"]
+    assert (
+        describe_tuned_settings(runs)
+        == "Tuned for each variant: optim.lr_scale from 0.333, 1, 3 (1 for grpo; 3 for filtered)."
+    )
 
 
 def test_the_chosen_values_are_listed_with_the_most_common_one_last(planted: Planted) -> None:
     runs = planted({"a": {}, "b": {}, "c": {}, "d": {}, "e": {}}, range(2))
-    assert tuned(as_tuned(runs, b=3.0, d=3.0)).endswith("(3 for b, d; 1 for the others).")
-    assert tuned(as_tuned(runs)).endswith("(1 for all).")
+    assert describe_tuned_settings(as_tuned(runs, b=3.0, d=3.0)).endswith("(3 for b, d; 1 for the others).")
+    assert describe_tuned_settings(as_tuned(runs)).endswith("(1 for all).")
 
 
 def test_a_tuned_choice_of_presets_is_named_although_runs_do_not_record_it(planted: Planted) -> None:
     runs = replace(planted({"a": {}}, range(2)), plan={"tuned": {"over": {"algorithm": ["grpo", "raft"]}}})
-    assert tuned(runs) == "Tuned for each variant: algorithm from grpo, raft."
+    assert describe_tuned_settings(runs) == "Tuned for each variant: algorithm from grpo, raft."
 
 
 def test_variants_may_differ_in_tuned_settings_that_their_claim_does_not_name(planted: Planted) -> None:

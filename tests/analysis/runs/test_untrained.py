@@ -11,7 +11,7 @@ from minrl.analysis.compare.comparisons import compare
 from minrl.analysis.measures.endpoints import ENDPOINTS
 from minrl.analysis.measures.histories import AfterStop, Histories
 from minrl.analysis.runs import Runs
-from minrl.analysis.runs.untrained import has_untrained, with_untrained
+from minrl.analysis.runs.untrained import add_untrained_variant, has_untrained
 from minrl.core import keys
 from minrl.core.errors import ConfigError
 
@@ -27,21 +27,21 @@ def learnt(runs: Runs, gain: float) -> Runs:
     return replace(runs, metrics=runs.metrics.assign(value=runs.metrics["value"] + gain * later))
 
 
-def test_what_training_has_gained_is_a_comparison_with_the_base(planted: Planted) -> None:
+def test_training_gain_is_a_comparison_with_the_base_variant(planted: Planted) -> None:
     two = [learnt(planted({"grpo": {}, "raft": {}}, base=base, noise=0.0), 0.2) for base in (0, 1)]
     difference = compare(two, "grpo", "base")
     assert (difference.effect, difference.n) == (pytest.approx(0.2), 20)
     assert compare(two, "base", "raft").effect == pytest.approx(-0.2)
 
 
-def test_what_has_no_step_0_has_no_base(planted: Planted) -> None:
+def test_metric_without_step_0_has_no_base_value(planted: Planted) -> None:
     with pytest.raises(ConfigError, match="grpo and base cannot be compared in late entropy"):
         compare([planted({"grpo": {}})], "grpo", "base", "entropy_late")
 
 
-def test_there_is_one_for_every_value_of_an_axis(planted: Planted) -> None:
+def test_each_axis_value_gets_an_untrained_run(planted: Planted) -> None:
     runs = planted({"grpo": {}, "raft": {}}, seeds=range(3), axes={"rollout.n": 8})
-    extended = with_untrained(runs, ["grpo", "base"])
+    extended = add_untrained_variant(runs, ["grpo", "base"])
     added = extended.runs[extended.runs["variant"] == "base"]
     assert list(added["point"]) == ["base, n=8"] * 3
     assert extended.points == (*runs.points, "base, n=8")
@@ -51,15 +51,15 @@ def test_there_is_one_for_every_value_of_an_axis(planted: Planted) -> None:
     assert has_untrained(extended)
 
 
-def test_a_sweep_without_it_and_one_with_its_own_stay_as_they_are(planted: Planted) -> None:
+def test_base_variant_is_not_added_if_unrequested_or_present(planted: Planted) -> None:
     runs, with_base = planted({"grpo": {}}), planted({"grpo": {}, "base": {}})
-    assert with_untrained(runs, ["grpo"]) is runs
-    assert with_untrained(with_base, ["grpo", "base"]) is with_base
+    assert add_untrained_variant(runs, ["grpo"]) is runs
+    assert add_untrained_variant(with_base, ["grpo", "base"]) is with_base
 
 
-def test_the_base_does_not_diverge_with_the_run_that_it_is_read_off(planted: Planted) -> None:
+def test_base_run_does_not_inherit_divergence(planted: Planted) -> None:
     """Else it would count as 0 wherever accuracies are taken as 0 after a stop."""
-    runs = with_untrained(planted({"grpo": {}}, seeds=range(3), stopped={("grpo", 1): 5}, noise=0.0), ["base"])
+    runs = add_untrained_variant(planted({"grpo": {}}, seeds=range(3), stopped={("grpo", 1): 5}, noise=0.0), ["base"])
     ways: tuple[AfterStop, ...] = ("carry", "zero")
     for after_stop in ways:
         scores = Histories(runs, after_stop).measure(ENDPOINTS["score"])

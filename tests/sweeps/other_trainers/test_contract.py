@@ -13,7 +13,7 @@ import pandas as pd
 import psutil
 import pytest
 
-from minrl.analysis.runs.load import load
+from minrl.analysis.runs.load import load_sweep_runs
 from minrl.core.errors import ConfigError, RankDiedError
 from minrl.sweeps.file.spec import load_spec
 from minrl.sweeps.other_trainers import guard, run
@@ -342,10 +342,10 @@ def test_mlflow_has_no_abandoned_steps(tmp_path):
     sweep.until("up", sweep.start(tracking=MlflowTarget(uri))).close()
     sweep.run(MlflowTarget(uri))
     client = connect_to_mlflow(uri)
-    [stored] = load(uri, "s", [SCORE]).runs["run_id"]
+    [stored] = load_sweep_runs(uri, "s", [SCORE]).runs["run_id"]
     points = sorted((each.step, each.value) for each in client.get_metric_history(stored, SCORE))
     assert points == sorted(sweep.scores.items())
-    assert load(uri, "s", [SCORE]).metrics["value"].tolist() == [*sweep.scores.values()]
+    assert load_sweep_runs(uri, "s", [SCORE]).metrics["value"].tolist() == [*sweep.scores.values()]
 
 
 NO_CHECKPOINT = """

@@ -10,9 +10,9 @@ from pathlib import Path
 
 import pytest
 
-from minrl.analysis.runs.planned import Planned, planned_runs
-from minrl.analysis.runs.settings import switches
-from minrl.analysis.runs.slices import at, read_values
+from minrl.analysis.runs.planned import PlannedRun, build_planned_runs
+from minrl.analysis.runs.settings import list_ablation_pairs
+from minrl.analysis.runs.slices import parse_assignments, select_by_settings
 from minrl.analysis.runs.source import open_source
 from minrl.core.errors import ConfigError
 from minrl.sweeps.file.spec import SPECS_DIR, SweepSpec, load_spec
@@ -97,11 +97,11 @@ def test_built_in_sweeps_pass_what_they_passed_before() -> None:
 )
 def test_differently_spelled_values_are_different_grid_cells(tmp_path: Path, values: str) -> None:
     trials = expand_to_trials(spec(tmp_path, f"variants: {{a: }}\naxes: {{x: [{values}]}}"))
-    planned = [Planned(t.identity.trial_id, "a", 0, t.identity.axes, t.config) for t in trials]
-    runs = planned_runs("s", {}, planned)
+    planned = [PlannedRun(t.identity.trial_id, "a", 0, t.identity.axes, t.config) for t in trials]
+    runs = build_planned_runs("s", {}, planned)
     assert len(runs.points) == len(find_differing_settings(trials)) == 2
     first = trials[0]
-    chosen = at(runs, read_values([f"x={first.config.program.values['x']}"]))
+    chosen = select_by_settings(runs, parse_assignments([f"x={first.config.program.values['x']}"]))
     assert list(chosen.runs["trial_id"]) == [first.identity.trial_id]
 
 
@@ -147,7 +147,7 @@ def test_odd_values_reach_a_trainer_and_its_records(tmp_path: Path, monkeypatch:
     assert json.loads((folder / "output" / "got").read_text()) == ["a", *(v for v in values.values() for _ in range(3))]
     assert TrialRecord(folder).config().program.values == values
     assert not (tmp_path / "marker").exists()
-    found = switches(open_source("s", runs_dir, None))
+    found = list_ablation_pairs(open_source("s", runs_dir, None))
     assert {"b", "c"} in [{each.of, each.against} for each in found], "1.1 and 1.10 are different settings"
 
 

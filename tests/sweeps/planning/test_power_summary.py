@@ -11,7 +11,7 @@ from benchmarks import printed_power
 from benchmarks.paper_runs import config_from_init, paper_curves, simulate_runs
 from minrl import ConfigError, init
 from minrl.analysis.figures.paper import LLAMA, QWEN
-from minrl.analysis.runs.archive import built_in_runs
+from minrl.analysis.runs.archive import load_built_in_runs
 from minrl.sweeps.file.spec import load_spec
 from minrl.sweeps.planning.estimate.totals import forecast_sweep_totals
 from minrl.sweeps.planning.power.noise import SeedNoise, assume_seed_noise, measure_seed_noise
@@ -67,7 +67,7 @@ def test_printed_chances_agree_with_verdicts_on_simulated_runs():
 
 @pytest.mark.long
 def test_the_printed_difference_is_found_on_other_seeds_of_real_runs():
-    _, rate = printed_power.detection_rate(built_in_runs("word_problems_tuned"), splits=15)
+    _, rate = printed_power.detection_rate(load_built_in_runs("word_problems_tuned"), splits=15)
     assert rate == pytest.approx(0.8, abs=0.1)
 
 

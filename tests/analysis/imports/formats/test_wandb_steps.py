@@ -7,13 +7,15 @@ from types import SimpleNamespace
 import pytest
 
 from minrl.analysis.imports.formats import wandb_server
-from minrl.analysis.imports.formats.messages import wandb_record
-from minrl.analysis.imports.formats.wandb_files import log_of, read_wandb
+from minrl.analysis.imports.formats.messages import get_wandb_record_class
+from minrl.analysis.imports.formats.wandb_files import collect_wandb_history, read_wandb_file
 from minrl.core.errors import ConfigError
 
 
 def read(rows, step=None, first=0):
-    metrics, repeated = log_of([{"_step": n, **row} for n, row in enumerate(rows, first)], step, "a").build_metrics()
+    metrics, repeated = collect_wandb_history(
+        [{"_step": n, **row} for n, row in enumerate(rows, first)], step, "a"
+    ).build_metrics()
     assert not repeated
     return {key: dict(zip(*(each.tolist() for each in series), strict=True)) for key, series in metrics.items()}
 
@@ -40,16 +42,16 @@ def test_a_late_evaluation_of_openrlhf_keeps_its_step() -> None:
 
 
 def test_the_user_chooses_the_counter(tmp_path) -> None:
-    record = wandb_record()()
+    record = get_wandb_record_class()()
     for key, value in {"global_step": b"2", "tokens": b"640", "r": b"0.5"}.items():
         record.history.item.add(key=key.encode(), value_json=value)
     content = record.SerializeToString()
     file = tmp_path / "run-a.wandb"
     file.write_bytes(b":W&B" + bytes(7) + len(content).to_bytes(2, "little") + b"\1" + content)
-    assert (read_wandb(file).last_step, read_wandb(file, "tokens").last_step) == (2, 640)
+    assert (read_wandb_file(file).last_step, read_wandb_file(file, "tokens").last_step) == (2, 640)
     for wrong in ("updates", "r"):
         with pytest.raises(ConfigError, match="global_step"):
-            read_wandb(file, wrong)
+            read_wandb_file(file, wrong)
 
 
 @pytest.mark.parametrize("failures", [2, 3])
@@ -70,10 +72,10 @@ def test_a_run_is_read_up_to_three_times(monkeypatch, failures) -> None:
         name="a-s0", id="1", group="", config={}, created_at="2026-01-01T00:00Z", scan_history=history
     )
     monkeypatch.setattr(wandb, "Api", lambda: SimpleNamespace(runs=lambda _: [run]))
-    monkeypatch.setattr(wandb_server, "_PAUSES", (0, 0))
+    monkeypatch.setattr(wandb_server, "_RETRY_DELAYS_S", (0, 0))
     if failures == 3:
         with pytest.raises(ConfigError, match="a-s0"):
-            wandb_server.read_project("me/p", None)
+            wandb_server.read_wandb_project("me/p", None)
     else:
-        (found,) = wandb_server.read_project("me/p", None)
+        (found,) = wandb_server.read_wandb_project("me/p", None)
         assert (found.metrics["r"][1].tolist(), found.repeated) == ([1, 2], 0)

@@ -10,7 +10,7 @@ import yaml
 
 import minrl
 from minrl.analysis.imports.options import ReadOptions
-from minrl.analysis.imports.read_files import describe
+from minrl.analysis.imports.read_files import write_detected_study_file
 from minrl.core.errors import ConfigError
 
 
@@ -102,7 +102,7 @@ def test_a_draft_has_a_table_for_each_named_metric(tmp_path):
     assert [title.split(",")[0] for title in titles] == ["Held-out accuracy", "Entropy"]
 
 
-def test_nothing_rests_on_a_draft(tmp_path):
+def test_results_cannot_be_based_on_a_draft(tmp_path):
     root = write(tmp_path / "files", OTHER_FILES)
     for study in (opened(root), minrl.import_runs(root, "kept", tmp_path / "runs")):
         found = study.compare("new", "old")
@@ -168,14 +168,14 @@ def test_a_saved_description_gives_the_same_differences(tmp_path, name):
     root = write(tmp_path / "files", CLEAR[name])
     before = opened(root)
     assert "Draft" not in str(before.brief())
-    file, lines = describe([str(root)], ReadOptions())
+    file, lines = write_detected_study_file([str(root)], ReadOptions())
     assert file.name == "study.yaml"
     assert "the same results" in lines[-1]
     after = opened(root)
     assert any("study.yaml" in line for line in after.reading)
     assert after.compare_all()["effect"][0] == pytest.approx(before.compare_all()["effect"][0])
     with pytest.raises(ConfigError, match="--force"):
-        describe([str(root)], ReadOptions())
+        write_detected_study_file([str(root)], ReadOptions())
 
 
 IRREGULAR = {
@@ -191,14 +191,14 @@ IRREGULAR = {
 def test_a_saved_draft_loads(tmp_path, name):
     root = write(tmp_path / "files", (DOUBTFUL | IRREGULAR)[name])
     detected = opened(root).runs
-    describe([str(root)], ReadOptions())
+    write_detected_study_file([str(root)], ReadOptions())
     assert {*opened(root).runs["point"].str.lower()} <= {*detected["point"].str.lower()}
 
 
 def test_a_description_that_does_not_load_replaces_no_file(tmp_path):
     root = write(tmp_path / "files", {"a.csv": TIDY.replace("accuracy", "loss\x1b"), "mine.yaml": "kept"})
     with pytest.raises(ConfigError, match="loss"):
-        describe([str(root / "a.csv")], ReadOptions(), root / "mine.yaml", force=True)
+        write_detected_study_file([str(root / "a.csv")], ReadOptions(), root / "mine.yaml", force=True)
     assert (len(list(root.iterdir())), (root / "mine.yaml").read_text()) == (2, "kept")
 
 
@@ -234,7 +234,7 @@ def test_a_hash_is_no_metric(tmp_path, content):
         assert set(study.metrics["key"]) <= content.keys()
 
 
-def test_the_choices_of_a_reading_stay_with_the_study(tmp_path):
+def test_import_choices_are_stored_with_the_study(tmp_path):
     root = write(tmp_path / "files", {f"{a}_{n}.csv": CURVE.format(n * len(a)) for a in ("x", "yy") for n in (1, 2, 3)})
     minrl.import_runs(root, "kept", tmp_path / "runs")
     kept = minrl.open_study("kept", tmp_path / "runs")
@@ -244,12 +244,12 @@ def test_the_choices_of_a_reading_stay_with_the_study(tmp_path):
     assert choice["choice"] in kept.reading[0]
 
 
-def test_nothing_overrules_the_variant(tmp_path):
+def test_detection_never_overrides_the_variant(tmp_path):
     with pytest.raises(ConfigError, match="size"):
         opened(write(tmp_path / "files", DOUBTFUL["differ in size"]), variant="method")
 
 
-def test_only_a_statistic_of_other_rows_is_no_variant(tmp_path):
+def test_summary_row_is_dropped_only_if_it_is_a_statistic_of_the_others(tmp_path):
     named = write(tmp_path / "a", {"a.csv": "variant,seed,accuracy\n" + seeded({"mean": 0.2, "sum": 0.3, "x": 0.5})})
     assert {*opened(named).runs["variant"]} == {"mean", "sum", "x"}
     summed = write(tmp_path / "b", {"a.csv": "variant,accuracy\nx,0.2\ny,0.4\nmean,0.3\n"})
@@ -351,7 +351,7 @@ def test_a_column_that_groups_the_seeds_is_named(tmp_path):
 def test_a_saved_description_counts_the_metrics_that_it_leaves_out(tmp_path):
     rows = [f"{method},{seed},0.5{seed},0.3,0.1" for method in ("grpo", "dapo") for seed in range(3)]
     (tmp_path / "scores.csv").write_text("\n".join(["method,seed,accuracy,entropy,kl", *rows]))
-    _, lines = describe([str(tmp_path)], ReadOptions())
+    _, lines = write_detected_study_file([str(tmp_path)], ReadOptions())
     assert "2 other metrics" in lines[-1]
 
 

@@ -10,8 +10,13 @@ import yaml
 
 import minrl
 from minrl.analysis.imports.options import ReadOptions
-from minrl.analysis.imports.study_file.description import KEYS, load_description, parse_description, schema
-from minrl.analysis.imports.study_file.reader import load
+from minrl.analysis.imports.study_file.description import (
+    KEYS,
+    build_study_file_schema,
+    load_study_files,
+    parse_study_file,
+)
+from minrl.analysis.imports.study_file.reader import load_study_data
 from minrl.core.errors import ConfigError
 from minrl.sweeps.file import schema as spec_schema
 from minrl.sweeps.file.spec import find_sweep_file, list_built_in_sweeps
@@ -97,7 +102,7 @@ LAYOUTS = {
 @pytest.mark.parametrize("name", LAYOUTS)
 def test_layouts(tmp_path, name):
     description, files, expected = LAYOUTS[name]
-    jsonschema.validate(json.loads(json.dumps(yaml.safe_load(description))), schema())
+    jsonschema.validate(json.loads(json.dumps(yaml.safe_load(description))), build_study_file_schema())
     assert values(folder(tmp_path, description, files)) == expected
 
 
@@ -231,7 +236,7 @@ def test_names_and_order_change_no_number_and_rows_add_up(tmp_path, seed):
     found = []
     for at, (names, metric) in enumerate([("abc", "y"), (random.Random(seed).sample(NAMES, 3), METRICS[seed])]):
         count = random_study(root := tmp_path / str(at), seed, names, metric, order=at)
-        ledger = load(load_description([root / "study.yaml"], ReadOptions()), lambda _: False).ledger
+        ledger = load_study_data(load_study_files([root / "study.yaml"], ReadOptions()), lambda _: False).ledger
         assert (ledger.rows, ledger.used, ledger.excluded) == (count, 27, {"where: language": 36, "until": 9})
         table = minrl.open_study(root, tmp_path / "runs").compare_all(names[0]).set_index("of")
         found.append(table.loc[[*names[1:]], ["effect", "low", "high", "p"]].to_numpy())
@@ -243,19 +248,21 @@ def test_the_examples_in_the_docs_are_valid():
     examples = [block.partition("```")[0] for page in pages for block in page.split("```yaml\n")[1:]]
     assert len(examples) >= 5
     for each in examples:
-        jsonschema.validate(yaml.safe_load(each), schema())
-        assert parse_description(yaml.safe_load(each), Path("study.yaml")).sources
+        jsonschema.validate(yaml.safe_load(each), build_study_file_schema())
+        assert parse_study_file(yaml.safe_load(each), Path("study.yaml")).sources
 
 
 def test_the_schemas_accept_examples_and_reject_typos():
     for name, key in KEYS.items():
-        jsonschema.validate({"files": "a", "metrics": "x", name: yaml.safe_load(key.example)}, schema())
+        jsonschema.validate(
+            {"files": "a", "metrics": "x", name: yaml.safe_load(key.example)}, build_study_file_schema()
+        )
     for name in list_built_in_sweeps():
         jsonschema.validate(
             content := yaml.safe_load(find_sweep_file(name).read_text()), spec_schema.build_sweep_schema()
         )
     for typo, rules in (
-        ({"files": "a", "metric": "x"}, schema()),
+        ({"files": "a", "metric": "x"}, build_study_file_schema()),
         (content | {"seed": 1}, spec_schema.build_sweep_schema()),
     ):
         with pytest.raises(jsonschema.ValidationError):

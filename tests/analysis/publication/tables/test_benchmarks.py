@@ -17,7 +17,7 @@ from minrl.analysis.measures.ends import END
 from minrl.analysis.measures.headlines import headlines
 from minrl.analysis.publication.tables.final import final_markdown
 from minrl.analysis.runs import Runs
-from minrl.analysis.runs.archive import BUILT_IN, read_archive
+from minrl.analysis.runs.archive import BUILT_IN_ARCHIVES_DIR, read_archive
 from minrl.api.study import Study
 from minrl.core.errors import ConfigError
 from tests.analysis.single import imported
@@ -89,7 +89,7 @@ def test_the_mean_and_a_benchmark_can_be_required() -> None:
 
 
 def test_a_sweep_keeps_its_headline_and_uses_its_final_evaluation() -> None:
-    [runs] = read_archive(BUILT_IN / "tuned.zip", "group_size_tuned")
+    [runs] = read_archive(BUILT_IN_ARCHIVES_DIR / "tuned.zip", "group_size_tuned")
     assert headlines(runs) == [END]
     table = Study([runs]).benchmarks().set_index(["point", "set"])["mean"]
     point = runs.points[0]

@@ -6,7 +6,7 @@ import math
 from typing import TYPE_CHECKING
 
 from minrl.analysis.publication.tables.late import late_means, late_report, to_markdown
-from minrl.analysis.runs.load import load
+from minrl.analysis.runs.load import load_sweep_runs
 from minrl.core import keys
 
 if TYPE_CHECKING:
@@ -16,7 +16,7 @@ if TYPE_CHECKING:
 def test_late_is_the_last_quarter_of_the_sweeps_steps(empty_store: Store) -> None:
     empty_store.trial("s", "grpo", 0, {keys.ROLLOUT_ENTROPY: {step: float(step) for step in range(1, 9)}})
     empty_store.trial("s", "grpo", 1, {keys.ROLLOUT_ENTROPY: {step: 2.0 * step for step in range(1, 9)}})
-    table = late_means(load(empty_store.uri, "s"), keys.ROLLOUT_ENTROPY)
+    table = late_means(load_sweep_runs(empty_store.uri, "s"), keys.ROLLOUT_ENTROPY)
     assert table.loc["grpo"].tolist() == [7.5, 15.0, 11.25, 11.25]  # steps 7 and 8 of 8; then over seeds
     assert list(table.columns) == ["seed 0", "seed 1", "mean", "IQM"]
 
@@ -24,14 +24,14 @@ def test_late_is_the_last_quarter_of_the_sweeps_steps(empty_store: Store) -> Non
 def test_one_run_out_of_line_moves_the_mean_and_not_the_interquartile_mean(empty_store: Store) -> None:
     for seed, value in enumerate([0.5, 0.5, 0.5, 0.1]):
         empty_store.trial("s", "grpo", seed, {keys.REWARD_ACCURACY: {4: value}})
-    table = late_means(load(empty_store.uri, "s"), keys.REWARD_ACCURACY)
+    table = late_means(load_sweep_runs(empty_store.uri, "s"), keys.REWARD_ACCURACY)
     assert table.loc["grpo", ["mean", "IQM"]].tolist() == [0.4, 0.5]
 
 
 def test_a_run_that_ended_early_has_no_late_mean(empty_store: Store) -> None:
     empty_store.trial("s", "grpo", 0, {keys.REWARD_ACCURACY: dict.fromkeys(range(1, 9), 0.5)})
     empty_store.trial("s", "reinforce", 0, {keys.REWARD_ACCURACY: {1: 0.25, 2: 0.25}})
-    table = late_means(load(empty_store.uri, "s"), keys.REWARD_ACCURACY)
+    table = late_means(load_sweep_runs(empty_store.uri, "s"), keys.REWARD_ACCURACY)
     assert table.loc["grpo", "mean"] == 0.5
     assert math.isnan(table.loc["reinforce", "mean"])
     assert "| reinforce | - | - | - |" in to_markdown(table)
@@ -39,7 +39,7 @@ def test_a_run_that_ended_early_has_no_late_mean(empty_store: Store) -> None:
 
 def test_the_report_holds_every_headline_metric_that_was_logged(empty_store: Store) -> None:
     empty_store.trial("s", "grpo", 0, {keys.REWARD_ACCURACY: {4: 0.5}, keys.val("all", "average_at_4"): {4: 0.25}})
-    text, table = late_report(load(empty_store.uri, "s"))
+    text, table = late_report(load_sweep_runs(empty_store.uri, "s"))
     assert "held-out accuracy, average@4" in text
     assert "entropy" not in text
     assert table["metric"].tolist() == [keys.val("all", "average_at_4"), keys.REWARD_ACCURACY]

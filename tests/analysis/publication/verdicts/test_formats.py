@@ -19,7 +19,7 @@ from minrl.analysis.claims.verdicts import ClaimVerdict
 from minrl.analysis.publication.verdicts.files import as_json, frame
 from minrl.analysis.publication.verdicts.page import page
 from minrl.analysis.publication.verdicts.terminal import terminal_table
-from minrl.analysis.runs.source import label
+from minrl.analysis.runs.source import make_results_file_name
 from minrl.cli.claims import claims_command
 from minrl.core import keys
 from minrl.core.errors import ConfigError
@@ -71,7 +71,10 @@ def test_verdicts_on_other_sweeps_lie_beside_and_not_in_their_place(store: Store
     done = claims(store, "pair")
     assert done.exit_code == 0, done.output
     assert (store.runs_dir / "claims" / "pair" / "claims.html").is_file()
-    assert label(["paper_ablation", "shipped/tiny.zip", "toy.zip:pair"]) == "paper_ablation,tiny.zip,pair@toy.zip"
+    assert (
+        make_results_file_name(["paper_ablation", "shipped/tiny.zip", "toy.zip:pair"])
+        == "paper_ablation,tiny.zip,pair@toy.zip"
+    )
 
 
 def test_as_json_stdout_holds_the_verdicts_and_nothing_else(store: Store, tmp_path: Path) -> None:

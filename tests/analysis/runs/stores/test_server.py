@@ -19,7 +19,7 @@ import pytest
 import requests
 from mlflow import MlflowClient
 
-from minrl.analysis.runs.load import load
+from minrl.analysis.runs.load import load_sweep_runs
 from minrl.analysis.runs.stores import StoredRun
 from minrl.analysis.runs.stores import server as reader
 from minrl.analysis.runs.stores.client import ClientStore
@@ -114,12 +114,12 @@ def bulk_requests(monkeypatch: pytest.MonkeyPatch) -> list[tuple[str, int]]:
 
 
 @pytest.mark.thorough
-def test_a_server_gives_the_frames_of_its_database_one_request_a_metric(
+def test_server_matches_its_database_with_one_request_per_metric(
     server: str, store: Store, bulk_requests: list[tuple[str, int]]
 ) -> None:
     progress: list[tuple[int, int]] = []
-    served = load(server, "pair", progress=lambda done, total: progress.append((done, total)))
-    direct = load(store.uri, "pair")
+    served = load_sweep_runs(server, "pair", progress=lambda done, total: progress.append((done, total)))
+    direct = load_sweep_runs(store.uri, "pair")
     pd.testing.assert_frame_equal(served.runs, direct.runs)
     pd.testing.assert_frame_equal(served.metrics, direct.metrics)
     assert sorted(bulk_requests)[-1][1] == 4
@@ -128,54 +128,52 @@ def test_a_server_gives_the_frames_of_its_database_one_request_a_metric(
 
 
 @pytest.mark.parametrize("limit", [1, 3, 5])
-def test_an_answer_that_was_cut_is_completed(
+def test_truncated_bulk_response_is_completed(
     limit: int, server: str, store: Store, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    monkeypatch.setattr(reader, "POINTS_A_REQUEST", limit)  # of four points a run and metric
+    monkeypatch.setattr(reader, "MAX_VALUES_PER_REQUEST", limit)  # of four points a run and metric
     monkeypatch.setattr(reader, "RUNS_A_PAGE", limit)  # of four runs
-    pd.testing.assert_frame_equal(load(server, "pair").metrics, load(store.uri, "pair").metrics)
+    pd.testing.assert_frame_equal(load_sweep_runs(server, "pair").metrics, load_sweep_runs(store.uri, "pair").metrics)
 
 
-def test_a_server_without_the_route_is_asked_run_by_run(
+def test_server_without_the_bulk_route_is_read_run_by_run(
     server: str, store: Store, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    monkeypatch.setattr(reader, "_BULK", "/ajax-api/2.0/mlflow/metrics/no-such-route")
-    pd.testing.assert_frame_equal(load(server, "pair").metrics, load(store.uri, "pair").metrics)
+    monkeypatch.setattr(reader, "_BULK_ROUTE", "/ajax-api/2.0/mlflow/metrics/no-such-route")
+    pd.testing.assert_frame_equal(load_sweep_runs(server, "pair").metrics, load_sweep_runs(store.uri, "pair").metrics)
 
 
-def test_of_a_server_only_runs_that_have_ended_are_cached(
+def test_only_ended_server_runs_are_cached(
     server: str, store: Store, bulk_requests: list[tuple[str, int]], tmp_path: Path
 ) -> None:
     ended = next(run.run_id for run in ServerStore(server).runs("pair", "trial") if keys.TAG_SUPERSEDED not in run.tags)
     store.client.set_terminated(ended)
-    load(server, "pair", [keys.REWARD_ACCURACY], cache=tmp_path)
+    load_sweep_runs(server, "pair", [keys.REWARD_ACCURACY], cache=tmp_path)
     bulk_requests.clear()
-    again = load(server, "pair", [keys.REWARD_ACCURACY], cache=tmp_path)
+    again = load_sweep_runs(server, "pair", [keys.REWARD_ACCURACY], cache=tmp_path)
     assert max(count for _, count in bulk_requests) == 3
-    pd.testing.assert_frame_equal(again.metrics, load(store.uri, "pair", [keys.REWARD_ACCURACY]).metrics)
+    pd.testing.assert_frame_equal(again.metrics, load_sweep_runs(store.uri, "pair", [keys.REWARD_ACCURACY]).metrics)
 
 
-def test_a_server_with_a_password_is_read_with_the_one_that_mlflow_is_given(
-    guarded: str, store: Store, monkeypatch: pytest.MonkeyPatch
-) -> None:
+def test_server_login_uses_mlflow_credentials(guarded: str, store: Store, monkeypatch: pytest.MonkeyPatch) -> None:
     with pytest.raises(ConfigError, match="cannot be read"):
-        load(guarded, "pair")
+        load_sweep_runs(guarded, "pair")
     monkeypatch.setenv("MLFLOW_TRACKING_USERNAME", "ada")
     monkeypatch.setenv("MLFLOW_TRACKING_PASSWORD", "lovelace")
-    pd.testing.assert_frame_equal(load(guarded, "pair").metrics, load(store.uri, "pair").metrics)
+    pd.testing.assert_frame_equal(load_sweep_runs(guarded, "pair").metrics, load_sweep_runs(store.uri, "pair").metrics)
 
 
 def test_an_open_server_is_read_without_importing_mlflow(server: str) -> None:
-    code = f"import sys; from minrl.analysis.runs.load import load; load({server!r}, 'pair'); "
+    code = f"import sys; from minrl.analysis.runs.load import load_sweep_runs; load_sweep_runs({server!r}, 'pair'); "
     code += "assert 'mlflow' not in sys.modules"
     subprocess.run([sys.executable, "-c", code], check=True)
 
 
 def test_the_plan_comes_with_the_runs(server: str, store: Store) -> None:
     store.plan("pair", [("grpo", 0)])
-    plan = load(server, "pair").plan
+    plan = load_sweep_runs(server, "pair").plan
     assert plan is not None
-    assert plan == load(store.uri, "pair").plan
+    assert plan == load_sweep_runs(store.uri, "pair").plan
 
 
 def test_artifacts_that_the_server_keeps_are_listed_and_read(server: str, tmp_path: Path) -> None:

@@ -12,7 +12,7 @@ from typing import TYPE_CHECKING
 import pandas as pd
 import pytest
 
-from minrl.analysis.runs.load import load
+from minrl.analysis.runs.load import load_sweep_runs
 from minrl.analysis.runs.stores import sqlite
 from minrl.analysis.runs.stores.client import ClientStore
 from minrl.analysis.runs.stores.open import open_store
@@ -31,32 +31,32 @@ def test_the_revision_of_the_installed_mlflow_is_one_that_was_tested(store: Stor
 
 @pytest.mark.parametrize("sweep", ["pair", "sizes"])
 def test_both_readers_give_equal_frames(sweep: str, store: Store, monkeypatch: pytest.MonkeyPatch) -> None:
-    direct = load(store.uri, sweep)
-    monkeypatch.setattr(sqlite, "REVISIONS", ())
+    direct = load_sweep_runs(store.uri, sweep)
+    monkeypatch.setattr(sqlite, "SUPPORTED_REVISIONS", ())
     assert isinstance(open_store(store.uri), ClientStore)
-    from_client = load(store.uri, sweep)
+    from_client = load_sweep_runs(store.uri, sweep)
     pd.testing.assert_frame_equal(direct.runs, from_client.runs)
     pd.testing.assert_frame_equal(direct.metrics, from_client.metrics)
     assert (direct.axes, direct.points) == (from_client.axes, from_client.points)
 
 
-def test_not_a_number_and_points_written_twice_read_alike(empty_store: Store, monkeypatch: pytest.MonkeyPatch) -> None:
+def test_nan_and_duplicate_values_match_in_both_readers(empty_store: Store, monkeypatch: pytest.MonkeyPatch) -> None:
     run_id = empty_store.trial("s", "grpo", 0, {keys.REWARD_MEAN: {1: math.nan, 2: -0.1, 10: 1e-300}})
     for value, late in ((0.75, 9000), (0.5, 5000), (0.25, 5000)):
         stamp = empty_store.start_ms + late
         empty_store.client.log_metric(run_id, keys.REWARD_MEAN, value, timestamp=stamp, step=4)
-    direct = load(empty_store.uri, "s").metrics
+    direct = load_sweep_runs(empty_store.uri, "s").metrics
     assert direct["step"].tolist() == [1, 2, 4, 10]
     assert math.isnan(direct["value"][0])
     assert direct["value"].tolist()[1:] == [-0.1, 0.25, 1e-300]  # of two in a millisecond the smaller
-    monkeypatch.setattr(sqlite, "REVISIONS", ())
-    pd.testing.assert_frame_equal(direct, load(empty_store.uri, "s").metrics)
+    monkeypatch.setattr(sqlite, "SUPPORTED_REVISIONS", ())
+    pd.testing.assert_frame_equal(direct, load_sweep_runs(empty_store.uri, "s").metrics)
 
 
 def test_reading_changes_no_byte_of_the_store(store: Store) -> None:
     file = store.runs_dir / "mlflow.db"
     before = hashlib.sha256(file.read_bytes()).digest()
-    load(store.uri, "pair")
+    load_sweep_runs(store.uri, "pair")
     assert hashlib.sha256(file.read_bytes()).digest() == before
     assert [path.name for path in store.runs_dir.glob("mlflow.db*")] == ["mlflow.db"]
 
@@ -97,7 +97,7 @@ def test_every_new_point_changes_the_stamp_of_its_run_and_of_no_other(empty_stor
         ("postgresql://me@host/db", None),
     ],
 )
-def test_the_file_of_an_address(uri: str, path: str | None) -> None:
+def test_sqlite_uri_is_parsed_to_its_file(uri: str, path: str | None) -> None:
     assert sqlite_file(uri) == (Path(path) if path else None)
 
 
@@ -108,12 +108,12 @@ def test_a_store_that_was_moved_still_has_its_plans(empty_store: Store, tmp_path
     moved.mkdir()
     for name in ("mlflow.db", "mlartifacts"):
         (tmp_path / name).rename(moved / name)
-    plan = load(f"sqlite:///{moved / 'mlflow.db'}", "s").plan
+    plan = load_sweep_runs(f"sqlite:///{moved / 'mlflow.db'}", "s").plan
     assert plan is not None
     assert plan["name"] == "s"
 
 
-def test_a_damaged_table_of_points_is_one_line(empty_store: Store) -> None:
+def test_corrupted_metrics_table_gives_a_one_line_error(empty_store: Store) -> None:
     empty_store.trial("s", "grpo", 0, {keys.REWARD_MEAN: {1: 0.1}})
     file = sqlite_file(empty_store.uri)
     assert file is not None
@@ -124,5 +124,5 @@ def test_a_damaged_table_of_points_is_one_line(empty_store: Store) -> None:
         content.seek((page - 1) * size)
         content.write(b"\xff" * size)
     with pytest.raises(ConfigError, match=r"cannot be read: .*malformed") as caught:
-        load(empty_store.uri, "s")
+        load_sweep_runs(empty_store.uri, "s")
     assert "\n" not in str(caught.value)

@@ -10,7 +10,7 @@ import pytest
 import torch
 
 from minrl import ConfigError, open_study
-from minrl.analysis.runs.explanation import ALL, ENTROPY, LENGTH, Likeness, read_explanation
+from minrl.analysis.runs.explanation import ALL_RESPONSES, ENTROPY, LENGTH, UpdateSimilarity, read_explanation
 from minrl.core.seeds import derive
 from minrl.sweeps.studies.explain import estimates
 from minrl.sweeps.studies.explain.batches import BatchGradients, VariantGradients, classify_responses
@@ -182,14 +182,21 @@ def test_only_variants_whose_differences_all_show_are_called_alike(laboratory):
     }
     found = explained(laboratory(variants, "rollout.prompts_per_step=64"), 7)
     assert [each["likeness"] for each in found.variants.values()] == [
-        *(Likeness.baseline, Likeness.alike, *[Likeness.not_shown] * 3, Likeness.different)
+        *(
+            UpdateSimilarity.baseline,
+            UpdateSimilarity.alike,
+            *[UpdateSimilarity.not_shown] * 3,
+            UpdateSimilarity.different,
+        )
     ]
     assert {*found.left_out} == {"again", "ppo"}
     assert all(name in str(found) for name in variants)
     shares = found.table[found.table["quantity"] == "share"].groupby("variant")["value"].sum()
     assert shares.tolist() == pytest.approx([1] * 6)
     pushes = found.table[(found.table["variant"] == "longer") & (found.table["quantity"] == LENGTH)]
-    assert pushes[pushes["kind"] != ALL]["value"].sum() == pytest.approx(found.value("longer", LENGTH)[0], rel=1e-4)
+    assert pushes[pushes["kind"] != ALL_RESPONSES]["value"].sum() == pytest.approx(
+        found.value("longer", LENGTH)[0], rel=1e-4
+    )
 
 
 @pytest.mark.parametrize(
@@ -206,7 +213,7 @@ def test_a_step_is_imitated_or_left_out(laboratory):
     found = explained(laboratory(variants, "rollout=transformers"), 6)
     assert {*found.left_out} == {*left_out, "tis"}
     assert found.value("slower", "size")[0] == pytest.approx(0.1)
-    assert found.variants["slower"]["likeness"] == Likeness.different
+    assert found.variants["slower"]["likeness"] == UpdateSimilarity.different
 
 
 def test_changed_logprobs_give_the_gradient_of_the_trainer(laboratory):

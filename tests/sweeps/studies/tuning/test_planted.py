@@ -10,7 +10,7 @@ import pytest
 
 from minrl.analysis.compare.comparisons import PairedDifference, compare
 from minrl.analysis.runs import Runs
-from minrl.analysis.runs.pool import pool
+from minrl.analysis.runs.pool import pool_sweeps
 from minrl.core.errors import ConfigError
 from minrl.sweeps.studies.tuning.grid import build_tuning_grid, find_best_cell, widen_grid
 from minrl.sweeps.studies.tuning.search import compute_mean_accuracies
@@ -32,7 +32,9 @@ def runs_at(lr_scales: Mapping[str, float], seeds: Sequence[int], **config: Any)
 
 def tuning_runs(values: Sequence[Any]) -> Runs:
     config = {"evaluation.tuning": True}
-    return pool([runs_at(dict.fromkeys(BEST_AT, value), (1000, 1001), axes={LR: value}, **config) for value in values])
+    return pool_sweeps(
+        [runs_at(dict.fromkeys(BEST_AT, value), (1000, 1001), axes={LR: value}, **config) for value in values]
+    )
 
 
 def difference_at(lr_scales: Mapping[str, float]) -> PairedDifference:

@@ -13,7 +13,7 @@ import pytest
 import requests
 from mlflow import MlflowClient
 
-from minrl.analysis.runs.load import load
+from minrl.analysis.runs.load import load_sweep_runs
 from minrl.core import keys
 from minrl.trainer.records.directory import LifecycleState
 from minrl.trainer.records.tracking.mirror import MlflowMirror
@@ -89,7 +89,7 @@ def test_runs_that_were_made_twice_count_once(lossy: str, losing: type[Losing], 
     (run,) = seen.live(losing.behind)
     assert seen.points(losing.behind, run) == seen.written(record)
     assert {run.info.status for run in client.search_runs([experiment])} == {"FINISHED", "KILLED"}
-    read = load(losing.behind, "demo")
+    read = load_sweep_runs(losing.behind, "demo")
     assert len(read.runs) == 1
     assert read.plan == PLAN
 

@@ -13,7 +13,7 @@ from typing import TYPE_CHECKING
 import pytest
 
 from minrl.analysis.imports import LoggedRun
-from minrl.analysis.imports.formats.wandb_files import joined, read_wandb
+from minrl.analysis.imports.formats.wandb_files import merge_resumed_runs, read_wandb_file
 from minrl.trainer.config.compose import compose
 from minrl.trainer.records.directory import LifecycleState, TrialRecord
 from minrl.trainer.records.samples import SampleRow, write_samples
@@ -42,7 +42,7 @@ def record(ended: EndedTrial, monkeypatch: pytest.MonkeyPatch) -> TrialRecord:
 
 
 def logged(record: TrialRecord) -> LoggedRun:
-    [run] = joined([read_wandb(file) for file in (record.path / "wandb").rglob("*.wandb")])
+    [run] = merge_resumed_runs([read_wandb_file(file) for file in (record.path / "wandb").rglob("*.wandb")])
     return run
 
 
