@@ -2,8 +2,9 @@
 
 python benchmarks/calibration.py [--studies 2000] [--seed 0]
 
-A study consists of the paired differences for all tests of all claims of a question. `estimate` and `decide` process
-thousands of them at once. Verdicts on real runs use the same functions: `judge` adds no further decision.
+A study consists of the paired differences for all tests of all claims of a question. `estimate_mean` and
+`decide_claims` process thousands of them at once. Verdicts on real runs use the same functions: `judge` adds no further
+decision.
 
 A design is a number of base models with a number of seeds on each. The effect of a change differs between base models.
 How much, compared with the spread of runs on one base model, is taken from the built-in runs (`INTERACTION`).
@@ -21,13 +22,13 @@ from numpy.typing import NDArray
 from rich.console import Console
 from scipy.special import betaincinv
 
-from minrl.analysis.claims.catalogue import Claim, Direction, Kind, Request
+from minrl.analysis.claims.catalogue import Claim, ComparisonRequest, Direction, HypothesisKind
 from minrl.analysis.claims.claims_file import load_claims
-from minrl.analysis.claims.decision import decide
-from minrl.analysis.measures.endpoints import Curves, late
+from minrl.analysis.claims.decision import decide_claims
+from minrl.analysis.measures.endpoints import Curves, late_mean
 from minrl.analysis.statistics.estimators import bootstrap_band
-from minrl.analysis.statistics.looks import Looks
-from minrl.analysis.statistics.means import Array, Estimate, estimate, subject
+from minrl.analysis.statistics.looks import PlannedLooks
+from minrl.analysis.statistics.means import Array, MeanEstimate, choose_inference_scope, estimate_mean
 from minrl.core.text_table import TextTable
 
 # Standard deviation of a paired difference on one base model, in relevant differences. In the built-in runs it is 0.008
@@ -53,7 +54,7 @@ class Design:
 
 
 DESIGNS = (Design(2, 5), Design(5, 2), Design(10, 1))
-LOOKS = Looks((4, 6, 8, 10))  # the looks that `minrl sweep --until-decided` plans for a sweep with four seeds
+LOOKS = PlannedLooks((4, 6, 8, 10))  # the looks that `minrl sweep --until-decided` plans for a sweep with four seeds
 
 
 @dataclass(frozen=True)
@@ -105,17 +106,17 @@ class Studies:
         self._interaction, self._effects, self._sd = interaction, effects or {}, sd
         self._outcomes: dict[tuple[str, str], tuple[Array, Array]] = {}
 
-    def differences(self, test: Request) -> Array:
+    def differences(self, test: ComparisonRequest) -> Array:
         return self._subtract(test, 0)
 
-    def truth(self, test: Request) -> Array:
+    def truth(self, test: ComparisonRequest) -> Array:
         """The true mean [studies] of what the estimate applies to: these base models, or all from the same recipe."""
-        if subject(self._design.units) == "recipe":
+        if choose_inference_scope(self._design.units) == "recipe":
             effects = [np.mean([self._effects.get(role, 0.0) for role in side]) for side in (test.of, test.against)]
             return np.full(self._studies, effects[0] - effects[1]) * (test.relevant or 1.0)
         return np.asarray(self._subtract(test, 1).mean(axis=-1))
 
-    def _subtract(self, test: Request, which: int) -> Array:
+    def _subtract(self, test: ComparisonRequest, which: int) -> Array:
         sides = [[self._role(test.endpoint, role)[which] for role in side] for side in (test.of, test.against)]
         return np.asarray(np.mean(sides[0], axis=0) - np.mean(sides[1], axis=0)) * (test.relevant or 1.0)
 
@@ -132,8 +133,8 @@ class Studies:
 
 def any_wrong(claims: Sequence[Claim], design: Design, studies: Studies) -> Rate:
     """The share of studies with any wrong verdict on a question."""
-    about = subject(design.units)
-    return Rate.among(wrong(_simulated(claims, studies), lambda drawn: estimate(drawn, design.units, about)))
+    about = choose_inference_scope(design.units)
+    return Rate.among(wrong(_simulated(claims, studies), lambda drawn: estimate_mean(drawn, design.units, about)))
 
 
 def any_wrong_at_a_look(claims: Sequence[Claim], studies: Studies) -> Rate:
@@ -149,11 +150,11 @@ def any_wrong_at_a_look(claims: Sequence[Claim], studies: Studies) -> Rate:
     return Rate.among(np.any(found, axis=0))
 
 
-def _looked_at(drawn: Array) -> Estimate:
-    return estimate(drawn, looks=LOOKS)
+def _looked_at(drawn: Array) -> MeanEstimate:
+    return estimate_mean(drawn, looks=LOOKS)
 
 
-def _simulated(claims: Sequence[Claim], studies: Studies) -> list[list[tuple[Request, Array, Array]]]:
+def _simulated(claims: Sequence[Claim], studies: Studies) -> list[list[tuple[ComparisonRequest, Array, Array]]]:
     return [[(test, studies.differences(test), studies.truth(test)) for test in claim.tests] for claim in claims]
 
 
@@ -164,12 +165,12 @@ def on_the_edge(claims: Sequence[Claim], n: int, studies: int, rng: np.random.Ge
     all tests gives no protection. The claims are independent.
     """
 
-    def planted(test: Request, edge: bool) -> tuple[Request, Array, Array]:
+    def planted(test: ComparisonRequest, edge: bool) -> tuple[ComparisonRequest, Array, Array]:
         relevant = test.relevant or 1.0
         noise = rng.normal(0, SD, (studies, n))
-        mean = 0.0 if test.test is Kind.superiority else 1.0
+        mean = 0.0 if test.test is HypothesisKind.superiority else 1.0
         if not edge:
-            if test.test is Kind.equivalence:
+            if test.test is HypothesisKind.equivalence:
                 mean = 0.0
             elif test.direction is Direction.greater:
                 mean = FAR
@@ -179,14 +180,14 @@ def on_the_edge(claims: Sequence[Claim], n: int, studies: int, rng: np.random.Ge
         return test, (mean + noise) * relevant, np.full(studies, mean * relevant)
 
     tests = [[planted(test, i == 0) for i, test in enumerate(claim.tests)] for claim in claims]
-    return Rate.among(wrong(tests, estimate))
+    return Rate.among(wrong(tests, estimate_mean))
 
 
 def wrong(
-    claims: Sequence[Sequence[tuple[Request, Array, Array]]], estimated: Callable[[Array], Estimate]
+    claims: Sequence[Sequence[tuple[ComparisonRequest, Array, Array]]], estimated: Callable[[Array], MeanEstimate]
 ) -> NDArray[np.bool_]:
     """Which studies have a wrong verdict [studies]. Claims are lists of tests with differences and true means."""
-    decision = decide([[(test, estimated(differences)) for test, differences, _ in claim] for claim in claims])
+    decision = decide_claims([[(test, estimated(differences)) for test, differences, _ in claim] for claim in claims])
     found: NDArray[np.bool_] = np.zeros(decision.p.shape[1:], dtype=bool)
     for row, claim in enumerate(claims):
         holds, fails, small, none = truths([(test, mean) for test, _, mean in claim])
@@ -195,20 +196,20 @@ def wrong(
     return found
 
 
-def truths(tests: Sequence[tuple[Request, Array]]) -> tuple[Any, Any, Any, Any]:
+def truths(tests: Sequence[tuple[ComparisonRequest, Array]]) -> tuple[Any, Any, Any, Any]:
     """The truth about a claim [studies]: whether it holds, a test fails, one difference is small, and all are small."""
     holds, fails, small = zip(*(_truth(test, mean) for test, mean in tests), strict=True)
     some, every = np.logical_or.reduce, np.logical_and.reduce
     return every(holds), some(fails), some(small), every(small)
 
 
-def _truth(test: Request, mean: Array) -> tuple[Any, Any, Any]:
+def _truth(test: ComparisonRequest, mean: Array) -> tuple[Any, Any, Any]:
     relevant = test.relevant or 0.0
-    if test.test is Kind.superiority:
+    if test.test is HypothesisKind.superiority:
         ahead = mean if test.direction is Direction.greater else -mean
         return ahead > 0, ahead < 0, np.abs(mean) < relevant
     nothing = np.zeros_like(mean, dtype=bool)
-    if test.test is Kind.non_superiority:
+    if test.test is HypothesisKind.non_superiority:
         return mean < relevant, mean > relevant, nothing
     return np.abs(mean) < relevant, np.abs(mean) > relevant, nothing
 
@@ -217,9 +218,9 @@ def power(claim: Claim, effect: float, design: Design, studies: int, rng: np.ran
     """The share of studies in which a single claim is supported, if its first role is better by `effect`."""
     [role] = claim.tests[0].of
     simulated = Studies(design, studies, rng, effects={role: effect})
-    about = subject(design.units)
-    found = [(test, estimate(simulated.differences(test), design.units, about)) for test in claim.tests]
-    return Rate(int(decide([found]).supported[0].sum()), studies)
+    about = choose_inference_scope(design.units)
+    found = [(test, estimate_mean(simulated.differences(test), design.units, about)) for test in claim.tests]
+    return Rate(int(decide_claims([found]).supported[0].sum()), studies)
 
 
 def interval_coverage(n: int, studies: int, rng: np.random.Generator) -> Rate:
@@ -234,9 +235,9 @@ def interval_coverage(n: int, studies: int, rng: np.random.Generator) -> Rate:
     for gain in (0.15, 0.15 + effect):
         level = 0.25 + gain * (1 - np.exp(-steps / 8)) + seed + rng.normal(0, 0.005, (studies, n, 1))
         values = rng.binomial(responses, level).reshape(-1, len(steps)) / responses
-        late_means.append(late(Curves(steps, values, np.full(len(values), 50.0), 50)).reshape(studies, n))
+        late_means.append(late_mean(Curves(steps, values, np.full(len(values), 50.0), 50)).reshape(studies, n))
     true = effect * float((1 - np.exp(-steps / 8))[steps > 37.5].mean())
-    low, high = estimate(late_means[1] - late_means[0]).interval()
+    low, high = estimate_mean(late_means[1] - late_means[0]).interval()
     return Rate(int(((low <= true) & (high >= true)).sum()), studies)
 
 

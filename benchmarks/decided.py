@@ -20,15 +20,19 @@ from pathlib import Path
 import numpy as np
 
 from benchmarks.page import table
-from minrl.analysis.claims.decision import ClaimStatus, decide
-from minrl.analysis.claims.literature import judge_literature
-from minrl.analysis.claims.verdicts import ClaimVerdict, Finding
-from minrl.analysis.measures.ends import ENDS
-from minrl.analysis.measures.evaluation_time import evaluation_seconds, evaluations, final_seconds
-from minrl.analysis.measures.spent import by_step
+from minrl.analysis.claims.decision import ClaimStatus, decide_claims
+from minrl.analysis.claims.literature import evaluate_paper_claims
+from minrl.analysis.claims.verdicts import ClaimFinding, ClaimVerdict
+from minrl.analysis.measures.ends import END_SCORE_ALIASES
+from minrl.analysis.measures.evaluation_time import (
+    count_logged_evaluations,
+    estimate_evaluation_seconds,
+    estimate_final_eval_seconds,
+)
+from minrl.analysis.measures.spent import pivot_metric_by_step
 from minrl.analysis.runs import Runs
 from minrl.analysis.runs.source import open_sources
-from minrl.analysis.statistics.means import LEAST, Estimate, estimate, subject
+from minrl.analysis.statistics.means import MIN_UNITS, MeanEstimate, choose_inference_scope, estimate_mean
 from minrl.core import keys
 from minrl.core.errors import ConfigError
 
@@ -40,10 +44,10 @@ def report(sources: Sequence[Runs], subsets: int = SUBSETS) -> str:
     """The table. Raises `ConfigError` for a sweep without final evaluations."""
     hours = np.sum([_hours(source) for source in sources], axis=0)  # for one seed of all sweeps
     judged = {"last evaluations": _tested([_without_final(source) for source in sources]), "final": _tested(sources)}
-    about_end = [any(test.endpoint in ENDS for test in verdict.claim.tests) for verdict in judged["final"]]
+    about_end = [any(test.endpoint in END_SCORE_ALIASES for test in verdict.claim.tests) for verdict in judged["final"]]
     most = min(len(_seeds(verdict)) for verdicts in judged.values() for verdict in verdicts)
     lines = []
-    for seeds in range(most, LEAST, -1):
+    for seeds in range(most, MIN_UNITS, -1):
         for (name, verdicts), cost in zip(judged.items(), (hours[0], hours.sum()), strict=True):
             enough = seeds * hours[0] / cost
             shares = np.array([_share(verdict, enough, subsets) for verdict in verdicts])
@@ -54,11 +58,11 @@ def report(sources: Sequence[Runs], subsets: int = SUBSETS) -> str:
 
 def _hours(source: Runs) -> tuple[float, float]:
     """Processor hours for one seed of all variants: for training, and for final evaluations."""
-    final = final_seconds(source) * len(source.runs)
+    final = estimate_final_eval_seconds(source) * len(source.runs)
     if not final > 0:
         raise ConfigError(f"{source.sweep} has no final evaluations: run `minrl reevaluate {source.sweep}` first")
-    steps = float(by_step(source, keys.PERF_WALL_TIME).max().sum())
-    training = steps + evaluations(source) * evaluation_seconds(source)
+    steps = float(pivot_metric_by_step(source, keys.PERF_WALL_TIME).max().sum())
+    training = steps + count_logged_evaluations(source) * estimate_evaluation_seconds(source)
     cores = float(source.runs["resources.cpus"].median()) / source.runs["seed"].nunique() / 3600
     return training * cores, final * cores
 
@@ -71,7 +75,7 @@ def _without_final(source: Runs) -> Runs:
 
 def _tested(sources: Sequence[Runs]) -> list[ClaimVerdict]:
     """The verdicts on all built-in claims that these sweeps can test."""
-    found = [verdict for judged in judge_literature(sources).values() for verdict in judged.verdicts]
+    found = [verdict for judged in evaluate_paper_claims(sources).values() for verdict in judged.verdicts]
     return [verdict for verdict in found if verdict.status is not ClaimStatus.not_tested]
 
 
@@ -87,7 +91,9 @@ def _decided(verdict: ClaimVerdict, seeds: int, subsets: int) -> float:
     known = _seeds(verdict)
     drawn = [rng.choice(known, seeds, replace=False).tolist() for _ in range(subsets if seeds < len(known) else 1)]
     tests = ([(each.request, _estimate(each, chosen)) for each in verdict.findings] for chosen in drawn)
-    return float(np.mean([decide([each], verdict.family).status(0) is not ClaimStatus.undecided for each in tests]))
+    return float(
+        np.mean([decide_claims([each], verdict.family).status(0) is not ClaimStatus.undecided for each in tests])
+    )
 
 
 def _seeds(verdict: ClaimVerdict) -> list[int]:
@@ -95,10 +101,10 @@ def _seeds(verdict: ClaimVerdict) -> list[int]:
     return sorted(set.intersection(*(set(finding.pairs.seeds) for finding in verdict.findings)))
 
 
-def _estimate(finding: Finding, seeds: Sequence[int]) -> Estimate:
+def _estimate(finding: ClaimFinding, seeds: Sequence[int]) -> MeanEstimate:
     chosen = np.isin(finding.pairs.seeds, seeds)
     bases = np.array(finding.pairs.bases)[chosen].tolist()
-    return estimate(finding.pairs.values[chosen], bases, subject(bases))
+    return estimate_mean(finding.pairs.values[chosen], bases, choose_inference_scope(bases))
 
 
 def main() -> None:

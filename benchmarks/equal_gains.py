@@ -9,8 +9,8 @@ from itertools import product
 
 import numpy as np
 
-from minrl.analysis.statistics.means import ALPHA, Array, estimate
-from minrl.analysis.statistics.rounding import resolution_of_ties
+from minrl.analysis.statistics.means import ALPHA, Array, estimate_mean
+from minrl.analysis.statistics.rounding import find_tie_resolution
 
 STUDIES, PROBLEMS = 20_000, 30
 
@@ -20,12 +20,14 @@ def simulate_p_values(seeds: int, spread: float, gain: float, null: float) -> tu
     rng = np.random.default_rng(0)
     level = rng.uniform(10, 11, (STUDIES, 1))
     new, old = (rng.normal(level + shift, spread, (STUDIES, seeds)).round() / PROBLEMS for shift in (gain, 0))
-    estimated = estimate(new - old)
+    estimated = estimate_mean(new - old)
     by_sign = estimated.p_value_above(null / PROBLEMS)
     by_rule = by_sign.copy()
     for study in np.flatnonzero(estimated.se == 0):
-        resolution = resolution_of_ties(new[study], old[study])
-        by_rule[study] = estimate(new[study] - old[study]).with_resolution(resolution).p_value_above(null / PROBLEMS)
+        resolution = find_tie_resolution(new[study], old[study])
+        by_rule[study] = (
+            estimate_mean(new[study] - old[study]).with_resolution(resolution).p_value_above(null / PROBLEMS)
+        )
     return by_sign, by_rule
 
 

@@ -18,21 +18,21 @@ import numpy as np
 import pandas as pd
 
 from minrl.analysis.compare.comparisons import Comparisons
-from minrl.analysis.compare.difference import PairedDifference, paired_difference
-from minrl.analysis.compare.estimator import Sample, Samples
-from minrl.analysis.compare.more_seeds import forecast
-from minrl.analysis.compare.over_problems import ByProblem
-from minrl.analysis.compare.ranking import corrected
-from minrl.analysis.compare.require import Answer, Requirement, decided
-from minrl.analysis.compare.values import Values
+from minrl.analysis.compare.difference import PairedDifference, estimate_difference
+from minrl.analysis.compare.estimator import UnitSample, UnpairedSamples
+from minrl.analysis.compare.more_seeds import forecast_new_seeds
+from minrl.analysis.compare.over_problems import ProblemIntervalEstimator
+from minrl.analysis.compare.ranking import apply_holm_correction
+from minrl.analysis.compare.require import GateOutcome, Requirement, decide_requirement
+from minrl.analysis.compare.values import UnitDifferences
 from minrl.analysis.measures.endpoints import ENDPOINTS
-from minrl.analysis.measures.histories import Histories
+from minrl.analysis.measures.histories import RunHistories
 from minrl.analysis.measures.x_axis import XAxis
 from minrl.analysis.runs import ALL_KEYS, Runs
 from minrl.analysis.runs.archive import BUILT_IN_ARCHIVES_DIR
 from minrl.analysis.runs.source import open_sources
 from minrl.analysis.statistics.looks import ONE_LOOK
-from minrl.analysis.statistics.means import LEAST, Array, estimate
+from minrl.analysis.statistics.means import MIN_UNITS, Array, estimate_mean
 from minrl.core.text_table import TextTable
 
 SEEDS = (2, 3, 5, 10)
@@ -55,7 +55,7 @@ def residuals() -> Array:
     for runs in map(included, ("word_problems.zip", "tuned.zip:ranking_tuned")):
         table = (
             runs.runs[["point", "model.base_seed"]]
-            .assign(value=Histories(runs).measure(FINAL).to_numpy())
+            .assign(value=RunHistories(runs).measure(FINAL).to_numpy())
             .dropna(subset="value")
         )
         for name in ("point", "model.base_seed"):
@@ -88,24 +88,24 @@ DATA: Mapping[str, tuple[Draw, Draw]] = {  # of the new variant, and of the base
 
 def compared(new: Array, old: Array, paired: bool) -> PairedDifference:
     """The result for these final scores on one base model."""
-    of, against = (Sample(each, ("0",) * len(each), tuple(range(len(each)))) for each in (new, old))
-    samples = None if paired and len(new) >= LEAST else Samples(of, against)
+    of, against = (UnitSample(each, ("0",) * len(each), tuple(range(len(each)))) for each in (new, old))
+    samples = None if paired and len(new) >= MIN_UNITS else UnpairedSamples(of, against)
     values = new - old if samples is None else samples.differences
-    return paired_difference(
-        ["new"], ["old"], FINAL, XAxis.step, Values(values, of.bases, of.seeds, samples=samples), ONE_LOOK
+    return estimate_difference(
+        ["new"], ["old"], FINAL, XAxis.step, UnitDifferences(values, of.bases, of.seeds, samples=samples), ONE_LOOK
     )
 
 
 def star(found: PairedDifference) -> bool:
-    return corrected([found])[0].is_clear
+    return apply_holm_correction([found])[0].is_clear
 
 
 def outside(found: PairedDifference) -> bool:
     return abs(found.effect) > found.repeat_range
 
 
-def _answers(answer: Answer) -> Callable[[PairedDifference], bool]:
-    return lambda found: decided(Requirement("accuracy", True, -EFFECT), found).answer is answer
+def _answers(answer: GateOutcome) -> Callable[[PairedDifference], bool]:
+    return lambda found: decide_requirement(Requirement("accuracy", True, -EFFECT), found).answer is answer
 
 
 # The event, whether there is only one new run, whether runs are paired, and the true difference if the event is wrong,
@@ -114,11 +114,11 @@ ROWS: Mapping[str, tuple[Callable[[PairedDifference], bool], bool, bool, float, 
     "star, paired": (star, False, True, 0, EFFECT),
     "star, Welch": (star, False, False, 0, EFFECT),
     "one run outside the range of repeats": (outside, True, False, 0, EFFECT),
-    "gate passes, paired": (_answers(Answer.shown), False, True, -EFFECT, 0),
-    "gate passes, Welch": (_answers(Answer.shown), False, False, -EFFECT, 0),
-    "gate fails, Welch": (_answers(Answer.opposite), False, False, -EFFECT, -2 * EFFECT),
-    "alarm of one run, loss at the margin": (_answers(Answer.opposite), True, False, -EFFECT, -2 * EFFECT),
-    "alarm of one run, no loss": (_answers(Answer.opposite), True, False, 0, -3 * EFFECT),
+    "gate passes, paired": (_answers(GateOutcome.shown), False, True, -EFFECT, 0),
+    "gate passes, Welch": (_answers(GateOutcome.shown), False, False, -EFFECT, 0),
+    "gate fails, Welch": (_answers(GateOutcome.opposite), False, False, -EFFECT, -2 * EFFECT),
+    "alarm of one run, loss at the margin": (_answers(GateOutcome.opposite), True, False, -EFFECT, -2 * EFFECT),
+    "alarm of one run, no loss": (_answers(GateOutcome.opposite), True, False, 0, -3 * EFFECT),
 }
 
 
@@ -140,11 +140,11 @@ def over_problems(studies: int) -> Iterator[str]:
         level, shares = rng.standard_normal((studies, problems)), []
         for gain in (0.0, 0.25):  # 0.25 is about 7 points
             new, old = (level + each + rng.standard_normal(level.shape) > 0 for each in (gain, 0.0))
-            low, high = estimate(new.astype(float) - old).interval()
+            low, high = estimate_mean(new.astype(float) - old).interval()
             shares.append(((low > 0) | (high < 0)).mean())
         yield f"{problems} problems, one response each: {shares[0]:.0%} for equal models, {shares[1]:.0%} at 7 points"
     runs = included("word_problems.zip")
-    by_problem = ByProblem([runs], Histories(runs))
+    by_problem = ProblemIntervalEstimator([runs], RunHistories(runs))
     pairs = [pair for _, ids in runs.runs.groupby("variant")["run_id"] for pair in itertools.combinations(ids, 2)]
     found = [it for pair in pairs if not isinstance(it := by_problem.interval(*pair, FINAL), str | None)]
     share = np.mean([it.low > 0 or it.high < 0 for it in found])
@@ -170,7 +170,7 @@ def new_seeds(studies: int, first: int, paired: bool = True) -> pd.DataFrame:
     rng, rows = np.random.default_rng(1), []
     for _ in range(studies):
         old = compared(_normal(rng, first), _normal(rng, first), paired)
-        for each in forecast(old, None, margin=STATED):
+        for each in forecast_new_seeds(old, None, margin=STATED):
             new = compared(_normal(rng, each.seeds) + STATED, _normal(rng, each.seeds), True)
             rows.append([each.seeds, each.half_width, new.half_width, each.chance, new.low > 0])
     columns = ["new seeds", "half width", "real half width", "power", "real power"]

@@ -15,12 +15,12 @@ import numpy as np
 
 from benchmarks.calibration import wrong
 from benchmarks.page import table
-from minrl.analysis.claims.catalogue import Claim, Direction, Kind, Request
-from minrl.analysis.claims.decision import ClaimStatus, decide
-from minrl.analysis.claims.outlook import Undecided, outlooks
-from minrl.analysis.statistics.means import estimate
+from minrl.analysis.claims.catalogue import Claim, ComparisonRequest, Direction, HypothesisKind
+from minrl.analysis.claims.decision import ClaimStatus, decide_claims
+from minrl.analysis.claims.outlook import UndecidedClaim, plan_confirmation
+from minrl.analysis.statistics.means import estimate_mean
 
-BETTER = Request("score", ("a",), ("b",), Kind.superiority, Direction.greater, 1.0)
+BETTER = ComparisonRequest("score", ("a",), ("b",), HypothesisKind.superiority, Direction.greater, 1.0)
 
 
 def follow(claims: Sequence[Claim], truth: float, sd: float, n: int, rng: np.random.Generator) -> list[bool]:
@@ -31,15 +31,15 @@ def follow(claims: Sequence[Claim], truth: float, sd: float, n: int, rng: np.ran
     errors = []
     while claims:
         drawn = [[(test, rng.normal(truth, sd, n), np.array(truth)) for test in claim.tests] for claim in claims]
-        errors.append(bool(wrong(drawn, estimate)))
-        estimates = [[(test, estimate(values)) for test, values, _ in tests] for tests in drawn]
-        decision = decide(estimates)
+        errors.append(bool(wrong(drawn, estimate_mean)))
+        estimates = [[(test, estimate_mean(values)) for test, values, _ in tests] for tests in drawn]
+        decision = decide_claims(estimates)
         undecided = [
-            Undecided(claim.id, claim.question, estimates[row], len(claims), is_confirmation=len(errors) > 1)
+            UndecidedClaim(claim.id, claim.question, estimates[row], len(claims), is_confirmation=len(errors) > 1)
             for row, claim in enumerate(claims)
             if decision.status(row) is ClaimStatus.undecided
         ]
-        advised = {number: each.seeds for number, each in outlooks(undecided).items() if each.seeds}
+        advised = {number: each.seeds for number, each in plan_confirmation(undecided).items() if each.seeds}
         claims = [claim for claim in claims if claim.id in advised]
         n = max(advised.values(), default=0)
     return errors

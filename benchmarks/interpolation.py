@@ -10,7 +10,7 @@ import argparse
 import numpy as np
 import pandas as pd
 
-from minrl.analysis.compare.comparisons import compare
+from minrl.analysis.compare.comparisons import compare_variants
 from minrl.analysis.measures.x_axis import XAxis
 from minrl.analysis.runs import Runs
 from minrl.analysis.statistics.means import ALPHA
@@ -44,7 +44,8 @@ def rates(factor: float, studies: int) -> tuple[float, float, float]:
     """The shares of studies with a test, with a star, and with an interval that excludes 0."""
     rng = np.random.default_rng([0, int(10 * factor)])
     found = [
-        compare([equal_curves(factor, rng)], "dear", "cheap", budget=XAxis.generated_tokens) for _ in range(studies)
+        compare_variants([equal_curves(factor, rng)], "dear", "cheap", budget=XAxis.generated_tokens)
+        for _ in range(studies)
     ]
     plain = [each.estimate.unchecked.interval() for each in found if each.estimate is not None]
     shares = ([each.is_tested for each in found], [each.p < ALPHA for each in found], [a * b > 0 for a, b in plain])

@@ -20,9 +20,9 @@ from benchmarks.paper_runs import (
     simulate_runs,
 )
 from minrl.analysis.claims import brief
-from minrl.analysis.claims.catalogue import Catalogue, Claim, Kind, Request
-from minrl.analysis.claims.claims_file import find_claims, load_claims
-from minrl.analysis.claims.judge import judge
+from minrl.analysis.claims.catalogue import Claim, ClaimCatalogue, ComparisonRequest, HypothesisKind
+from minrl.analysis.claims.claims_file import find_claims_file, load_claims
+from minrl.analysis.claims.judge import evaluate_claims
 from minrl.analysis.figures.paper import LLAMA
 from minrl.core.text_table import aligned
 from minrl.sweeps.planning.power.statements import PAPER_STATEMENTS, choose_nearest_paper_model
@@ -60,23 +60,23 @@ def plant_claim(curves: Curves, claim: Claim) -> Curves:
     return planted
 
 
-def reverse_effect(curves: Curves, catalogue: Catalogue, test: Request) -> Curves:
+def reverse_effect(curves: Curves, catalogue: ClaimCatalogue, test: ComparisonRequest) -> Curves:
     """Makes one test false: its variants change places, or the first leads clearly where it should not."""
     of, against = catalogue.roles[test.of[0]], catalogue.roles[test.against[0]]
-    if test.test is Kind.superiority:
+    if test.test is HypothesisKind.superiority:
         return {**curves, of: curves[against], against: curves[of]}
     ahead = curves[against].shift(PLANTED)
     return {**curves, of: replace(curves[of], accuracy=ahead.accuracy, final_accuracy=ahead.final_accuracy)}
 
 
-def run_control(curves: Curves, catalogue: Catalogue, claim: Claim, scale: str) -> tuple[str, int]:
+def run_control(curves: Curves, catalogue: ClaimCatalogue, claim: Claim, scale: str) -> tuple[str, int]:
     """The word that `minrl claims` prints for the claim, and the seeds that this took."""
     needed = {catalogue.roles[role]: curves[catalogue.roles[role]] for role in claim.roles}
     catalogue = replace(catalogue, claims=tuple(replace(other, beside=()) for other in catalogue.claims))
     for seeds in SEEDS:
         runs = simulate_runs(needed, config_from_init(scale), seeds, np.random.default_rng(claim.id))
-        verdicts = brief.tested(judge([runs], catalogue, only=[claim.id]))
-        word = brief.word(verdicts[0]) if verdicts else "not tested"
+        verdicts = brief.select_tested_verdicts(evaluate_claims([runs], catalogue, only=[claim.id]))
+        word = brief.format_yes_no_unclear(verdicts[0]) if verdicts else "not tested"
         if word != brief.UNCLEAR:
             break
     return word, seeds
@@ -85,7 +85,7 @@ def run_control(curves: Curves, catalogue: Catalogue, claim: Claim, scale: str) 
 def main() -> None:
     rows = [["claims", "id", "runs", *SCALES]]
     for name in (PAPER_STATEMENTS, "paper"):
-        catalogue = load_claims(find_claims(name))
+        catalogue = load_claims(find_claims_file(name))
         for claim in catalogue.claims:
             cells: dict[str, list[str]] = {}
             for scale in SCALES:

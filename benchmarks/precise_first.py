@@ -19,20 +19,22 @@ from numpy.typing import NDArray
 
 from benchmarks.calibration import LOOKS, Rate, wrong
 from benchmarks.page import table
-from minrl.analysis.claims.catalogue import Direction, Kind, Request
+from minrl.analysis.claims.catalogue import ComparisonRequest, Direction, HypothesisKind
 from minrl.analysis.claims.decision import ClaimStatus
-from minrl.analysis.claims.measured import measure
-from minrl.analysis.claims.study_size import fastest, units_for_noise
-from minrl.analysis.claims.verdicts import Finding
-from minrl.analysis.compare.values import Values
-from minrl.analysis.measures.cost import Cost
-from minrl.analysis.measures.evaluations import RecordedEvaluations, by_problem
-from minrl.analysis.statistics.means import ALPHA, Array, estimate
+from minrl.analysis.claims.measured import estimate_claim_test
+from minrl.analysis.claims.study_size import extra_units_for_noise, find_fastest_k
+from minrl.analysis.claims.verdicts import ClaimFinding
+from minrl.analysis.compare.values import UnitDifferences
+from minrl.analysis.measures.cost import SeedCost
+from minrl.analysis.measures.evaluations import RecordedEvaluations, compute_problem_differences
+from minrl.analysis.statistics.means import ALPHA, Array, estimate_mean
 
 PROBLEMS, FIRST_K = 96, 4
 TRAINING = 0.01  # standard deviation of a run's accuracy between training seeds
-TEST = Request("final_score", ("mine",), ("grpo",), Kind.superiority, Direction.greater, relevant=0.02)
-COST = Cost(training=100.0, response=1.0, problems=PROBLEMS)
+TEST = ComparisonRequest(
+    "final_score", ("mine",), ("grpo",), HypothesisKind.superiority, Direction.greater, relevant=0.02
+)
+COST = SeedCost(training=100.0, response=1.0, problems=PROBLEMS)
 
 
 @dataclass(frozen=True)
@@ -63,10 +65,10 @@ def choose(counts: NDArray[np.int64]) -> int:
         [RecordedEvaluations(names, each[None].astype(float), None, FIRST_K, 1) for each in variant]
         for variant in counts
     ]
-    noise = np.mean([by_problem(pair, [1, -1]).noise for pair in zip(*drawn, strict=True)])
-    pairs = Values(np.zeros(counts.shape[1]), (), ())  # the choice does not use the differences
-    finding = Finding(TEST, pairs, ClaimStatus.undecided, measure(TEST, pairs, LOOKS))
-    return fastest(units_for_noise([finding], ALPHA / 2, [float(noise)]), FIRST_K, COST, counts.shape[1])
+    noise = np.mean([compute_problem_differences(pair, [1, -1]).noise for pair in zip(*drawn, strict=True)])
+    pairs = UnitDifferences(np.zeros(counts.shape[1]), (), ())  # the choice does not use the differences
+    finding = ClaimFinding(TEST, pairs, ClaimStatus.undecided, estimate_claim_test(TEST, pairs, LOOKS))
+    return find_fastest_k(extra_units_for_noise([finding], ALPHA / 2, [float(noise)]), FIRST_K, COST, counts.shape[1])
 
 
 def _difference(accuracy: Array) -> Array:
@@ -77,7 +79,7 @@ def any_wrong(evaluations: Sequence[Array]) -> Rate:
     """The share of studies with a wrong verdict at any look by any of these evaluations [studies, seeds]."""
     none = np.zeros(len(evaluations[0]))
     found = [
-        wrong([[(TEST, differences[:, :n], none)]], lambda drawn: estimate(drawn, looks=LOOKS))
+        wrong([[(TEST, differences[:, :n], none)]], lambda drawn: estimate_mean(drawn, looks=LOOKS))
         for differences in evaluations
         for n in LOOKS.sizes
     ]

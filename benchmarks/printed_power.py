@@ -13,7 +13,7 @@ from scipy.stats import ttest_1samp
 
 from benchmarks.paper_runs import config_from_init, paper_curves, scale_effects, simulate_runs
 from minrl.analysis.claims.decision import ClaimStatus
-from minrl.analysis.claims.judge import judge
+from minrl.analysis.claims.judge import evaluate_claims
 from minrl.analysis.runs import Runs
 from minrl.analysis.runs.archive import load_built_in_runs
 from minrl.analysis.statistics.means import Array
@@ -50,7 +50,7 @@ def simulated_rates(scale: str, seeds: int, size: float, end: int, studies: int 
     supported = []
     for _ in range(studies):
         runs = simulate_runs(needed, config, seeds, rng, TRAINING_SD[end], RATIO_SD[end])
-        supported.append([verdict.status is ClaimStatus.supported for verdict in judge([runs], catalogue)])
+        supported.append([verdict.status is ClaimStatus.supported for verdict in evaluate_claims([runs], catalogue)])
     return np.asarray(np.mean(supported, axis=0))
 
 

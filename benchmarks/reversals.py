@@ -7,8 +7,8 @@ from collections.abc import Sequence
 import numpy as np
 
 from minrl.analysis.compare.reversals import find_sign_change
-from minrl.analysis.compare.selection import Place
-from minrl.analysis.compare.values import reduce_pairs
+from minrl.analysis.compare.selection import PairKey
+from minrl.analysis.compare.values import average_pairs_by_unit
 from minrl.core.text_table import TextTable
 
 STUDIES = 2000
@@ -21,8 +21,8 @@ def simulate_rates(effects: Sequence[float], seeds: int, studies: int) -> tuple[
     generator = np.random.default_rng(0)
     reversals = notes = 0
     for study in generator.normal(effects, 1, (studies, seeds, len(effects))):
-        differences = {Place(0, seed, (value,), 0): float(size) for (seed, value), size in np.ndenumerate(study)}
-        change = find_sign_change(["optim.lr"], [differences], reduce_pairs)
+        differences = {PairKey(0, seed, (value,), 0): float(size) for (seed, value), size in np.ndenumerate(study)}
+        change = find_sign_change(["optim.lr"], [differences], average_pairs_by_unit)
         if change is not None:
             notes += 1
             reversals += change.is_reversal

@@ -16,11 +16,11 @@ import numpy as np
 import pandas as pd
 
 from minrl.analysis.measures.endpoints import ENDPOINTS
-from minrl.analysis.measures.histories import Histories
+from minrl.analysis.measures.histories import RunHistories
 from minrl.analysis.runs import Runs
 from minrl.analysis.runs.archive import read_extra_table
 from minrl.analysis.runs.source import open_source
-from minrl.analysis.statistics.power import power_t, units_needed
+from minrl.analysis.statistics.power import find_min_sample_size, t_test_power
 from minrl.core import keys
 from minrl.core.errors import ConfigError
 from minrl.core.text_table import TextTable
@@ -54,7 +54,7 @@ def spread_of_differences(accuracy: pd.DataFrame) -> float:
 
 def seeds_needed(difference: float, spread: float) -> int | None:
     """With so many seeds, a paired t test at 5% detects this difference with 80% probability."""
-    return units_needed(lambda seeds: power_t(difference, spread, seeds, ONE_SIDED))
+    return find_min_sample_size(lambda seeds: t_test_power(difference, spread, seeds, ONE_SIDED))
 
 
 def tables(evaluations: pd.DataFrame) -> str:
@@ -76,7 +76,7 @@ def both_ends(runs: Runs) -> dict[str, pd.DataFrame]:
     """The accuracies of each of `ENDS`, with a row for each seed and a column for each variant. Empty without both."""
     if keys.AVERAGE_POWER not in runs.logged:
         return {}
-    histories, table = Histories(runs), runs.runs.set_index("run_id")[["seed", "variant"]]
+    histories, table = RunHistories(runs), runs.runs.set_index("run_id")[["seed", "variant"]]
     return {
         words: table.assign(value=histories.measure(ENDPOINTS[name])).pivot_table("value", "seed", "variant")
         for words, name in ENDS.items()

@@ -13,7 +13,7 @@ from collections.abc import Callable, Mapping, Sequence
 import numpy as np
 
 from minrl.analysis.compare.comparisons import Comparisons
-from minrl.analysis.compare.require import Answer, Requirement, judge
+from minrl.analysis.compare.require import GateOutcome, Requirement, evaluate_requirements
 from minrl.analysis.imports import LoggedRun
 from minrl.analysis.imports.study import StudyCell, build_imported_study
 from minrl.analysis.statistics.means import ALPHA, Array
@@ -91,12 +91,14 @@ def excludes_0(runs: Comparisons, variants: list[str]) -> bool:
     return found.low * found.high > 0
 
 
-def gate(answer: Answer) -> Event:
-    return lambda runs, it: judge(runs, it[0], it[1], [Requirement("accuracy", True, -MARGIN)])[0].answer is answer
+def gate(answer: GateOutcome) -> Event:
+    return lambda runs, it: (
+        evaluate_requirements(runs, it[0], it[1], [Requirement("accuracy", True, -MARGIN)])[0].answer is answer
+    )
 
 
 def does_not_fail(runs: Comparisons, variants: list[str]) -> bool:
-    return not gate(Answer.opposite)(runs, variants)
+    return not gate(GateOutcome.opposite)(runs, variants)
 
 
 ROWS: Mapping[str, tuple[Draw, str, Event]] = {
@@ -104,33 +106,33 @@ ROWS: Mapping[str, tuple[Draw, str, Event]] = {
     "star of a contrast, equal sides": (four, "accuracy", star("accuracy")),
     "star of skewed KL as a ratio, equal geometric means": (skewed(0), "kl", star("kl")),
     "interval of skewed KL in nats excludes 0, equal means": (skewed((0.2**2 - 0.8**2) / 2), "kl", excludes_0),
-    "gate passes, loss at the margin": (two(-MARGIN), "accuracy", gate(Answer.shown)),
-    "gate fails, no loss": (two(0), "accuracy", gate(Answer.opposite)),
+    "gate passes, loss at the margin": (two(-MARGIN), "accuracy", gate(GateOutcome.shown)),
+    "gate fails, no loss": (two(0), "accuracy", gate(GateOutcome.opposite)),
     "gate fails, no loss, 30 hard problems, 11 evaluations": (
         thirty_problems(11, HARD),
         "accuracy",
-        gate(Answer.opposite),
+        gate(GateOutcome.opposite),
     ),
     "gate fails, no loss, 30 even problems, 11 evaluations": (
         thirty_problems(11, EVEN),
         "accuracy",
-        gate(Answer.opposite),
+        gate(GateOutcome.opposite),
     ),
     "gate fails, no loss, 30 even problems, 6 evaluations": (
         thirty_problems(6, EVEN),
         "accuracy",
-        gate(Answer.opposite),
+        gate(GateOutcome.opposite),
     ),
     "gate fails, no loss, 30 even problems, 1 evaluation": (
         thirty_problems(1, EVEN),
         "accuracy",
-        gate(Answer.opposite),
+        gate(GateOutcome.opposite),
     ),
     "gate misses a collapse to 0, 30 even problems": (one_collapse, "accuracy", does_not_fail),
     "gate fails, 1 in 10 runs of both sides collapses": (
         collapsing(0.1, 0.1, two(0)),
         "accuracy",
-        gate(Answer.opposite),
+        gate(GateOutcome.opposite),
     ),
 }
 

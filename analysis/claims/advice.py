@@ -10,17 +10,17 @@ from collections.abc import Iterable, Sequence
 from pathlib import Path
 from shlex import quote
 
-from minrl.analysis.claims.catalogue import Catalogue, Claim
-from minrl.analysis.claims.claims_file import claims_option
-from minrl.analysis.claims.commands import Command, Commands
-from minrl.analysis.claims.declared import confirmation_name, declared_in
+from minrl.analysis.claims.catalogue import Claim, ClaimCatalogue
+from minrl.analysis.claims.claims_file import format_claims_option
+from minrl.analysis.claims.commands import CommandSequence, SuggestedCommand
+from minrl.analysis.claims.declared import get_declared_claims, name_confirmation_sweep
 from minrl.analysis.claims.movement import NOT_MOVED
 from minrl.analysis.claims.verdicts import ClaimVerdict
 from minrl.analysis.compare.conditions import TOO_FEW_EVALUATIONS
-from minrl.analysis.compare.values import Values
-from minrl.analysis.compare.width import RESPONSES
-from minrl.analysis.measures.cost import Cost, cost_of, later_evaluation
-from minrl.analysis.measures.endpoints import WINDOW_SHARE, early
+from minrl.analysis.compare.values import UnitDifferences
+from minrl.analysis.compare.width import REEVALUATION_K
+from minrl.analysis.measures.cost import SeedCost, estimate_seed_cost, find_reevaluation_options
+from minrl.analysis.measures.endpoints import WINDOW_SHARE, early_mean
 from minrl.analysis.measures.x_axis import XAxis
 from minrl.analysis.runs import Runs, has_custom_trainer, is_imported
 from minrl.analysis.runs.archive import ARCHIVE_SUFFIX, BUILT_IN_ARCHIVES_DIR
@@ -29,17 +29,17 @@ from minrl.analysis.runs.names import list_run_setups
 from minrl.analysis.runs.replicates import format_seed_ranges
 from minrl.trainer.config.run_names import RunDescription, format_run_descriptions
 
-FEWEST_STEPS = round(1 / WINDOW_SHARE)  # in a shorter run, no step counts as early
+MIN_STEPS = round(1 / WINDOW_SHARE)  # in a shorter run, no step counts as early
 FIRST_SEEDS = 4  # added to runs that are too few for a test
 _UNFINISHED = (RunState.missing, RunState.running, RunState.interrupted)
 _BUILT_IN_SCALE = "tiny"
 _REPLICATE = "model.base_seed="  # the same toy model with other initial weights
 
 
-class Advice:
+class CommandAdvisor:
     """Suggests commands for `sources`, the sweeps that are tested, with their plans if the store has them."""
 
-    def __init__(self, sources: Sequence[Runs], catalogue: Catalogue, options: str = "") -> None:
+    def __init__(self, sources: Sequence[Runs], catalogue: ClaimCatalogue, options: str = "") -> None:
         """`options` are further options of `minrl claims` that a test of new seeds needs, each after a space."""
         self._sources = sources
         self._extra_options = options
@@ -47,7 +47,7 @@ class Advice:
         self._file = catalogue.file
         self._budget = catalogue.budget
 
-    def describe_needed_runs(self, claim: Claim, pairs: Sequence[Values]) -> str:
+    def describe_needed_runs(self, claim: Claim, pairs: Sequence[UnitDifferences]) -> str:
         """What to run for tests without runs: ``minrl sweep table1``, or the user's sweep with the missing variants.
 
         pairs: the differences of each of the claim's tests.
@@ -61,7 +61,7 @@ class Advice:
                 return "a sweep in which the model learns"
             is_sparse = failures[0].mark == TOO_FEW_EVALUATIONS
             return "a sweep with more evaluations" if is_sparse else "runs that can be compared"
-        spellings = {name.casefold(): name for source in self._sources for name in _variants(source)}
+        spellings = {name.casefold(): name for source in self._sources for name in _list_sweep_variants(source)}
         for label in (label for values in pairs for label in values.absent):
             if (spelling := spellings.get(label.casefold(), label)) != label and label not in spellings.values():
                 return f"the same command with {spelling} in place of {label} in the claims"
@@ -70,18 +70,18 @@ class Advice:
                 return "the missing variants in your trainer"
             return "the evaluation that it needs, or make one of your metrics its endpoint"
         if not any(values.absent for values in pairs) and self._lacks_early_steps(claim):
-            return f"a sweep with at least {FEWEST_STEPS} steps"
-        if not all(map(_is_users_sweep, self._sources)):
+            return f"a sweep with at least {MIN_STEPS} steps"
+        if not all(map(_is_custom_sweep, self._sources)):
             return claim.sweep_commands
         labels = self._list_claim_variants(claim)
-        source = max(self._sources, key=lambda sweep: len(labels & _variants(sweep)))
+        source = max(self._sources, key=lambda sweep: len(labels & _list_sweep_variants(sweep)))
         absent = dict.fromkeys(label for values in pairs for label in values.absent)
-        missing = [label for label in absent if label not in _variants(source)]
+        missing = [label for label in absent if label not in _list_sweep_variants(source)]
         axis_values: list[str] = []
         for test, values in zip(claim.tests, pairs, strict=True):
             if set(values.absent) - set(missing):  # the sweep has the variant, but not at these values of the axes
                 axis_values += [f"{key} = {value}" for key, value in test.at.items()]
-        text = f"{_command(source)}{_model_note(source)}"
+        text = f"{_format_sweep_command(source)}{_format_model_suffix(source)}"
         if missing:
             text += f" with {', '.join(missing)} among its variants"
         if axis_values:
@@ -91,7 +91,7 @@ class Advice:
             text += f" (as in the built-in {noun} {' and '.join(claim.sweeps)})"
         return text
 
-    def build_add_seeds_commands(self, verdict: ClaimVerdict) -> Commands | None:
+    def build_add_seeds_commands(self, verdict: ClaimVerdict) -> CommandSequence | None:
         """The command that adds seeds to the sweep itself, if its old and new seeds may be tested together.
 
         They may if the sweep has planned looks or trials left, or too few runs for a test. None otherwise, and without
@@ -104,27 +104,36 @@ class Advice:
             if self._budget is not XAxis.step:
                 return None  # `minrl sweep --until-decided` compares at equal steps
             flags = f"--until-decided {verdict.claim.id} --max-seeds {source.looks[-1]}"
-            return Commands(
-                [Command(f"minrl sweep {_file(source)} {flags}{claims_option(self._file, [source.sweep])}")]
+            return CommandSequence(
+                [
+                    SuggestedCommand(
+                        f"minrl sweep {_get_sweep_file(source)} {flags}{format_claims_option(self._file, [source.sweep])}"
+                    )
+                ]
             )
         if self.is_unfinished(verdict):
-            if declared := declared_in(source.plan):
-                return Commands(
+            if declared := get_declared_claims(source.plan):
+                return CommandSequence(
                     [
-                        Command(
+                        SuggestedCommand(
                             self._format_confirm_command(source, list(map(int, declared)), (source.plan or {})["seeds"])
                         )
                     ]
                 )
-            return Commands([Command(f"minrl sweep {_file(source)}")])
-        if not verdict.has_few_units or declared_in(source.plan):
+            return CommandSequence([SuggestedCommand(f"minrl sweep {_get_sweep_file(source)}")])
+        if not verdict.has_few_units or get_declared_claims(source.plan):
             return None
-        seeds = format_seed_ranges(_new_seeds(source, FIRST_SEEDS))
-        return Commands(
-            [Command(f"minrl sweep {_file(source)} --add-seeds {seeds}", self.cost(source).training * FIRST_SEEDS)]
+        seeds = format_seed_ranges(_choose_next_seeds(source, FIRST_SEEDS))
+        return CommandSequence(
+            [
+                SuggestedCommand(
+                    f"minrl sweep {_get_sweep_file(source)} --add-seeds {seeds}",
+                    self.cost(source).training * FIRST_SEEDS,
+                )
+            ]
         )
 
-    def build_confirm_commands(self, verdicts: Sequence[ClaimVerdict], num_seeds: int) -> Commands:
+    def build_confirm_commands(self, verdicts: Sequence[ClaimVerdict], num_seeds: int) -> CommandSequence:
         """The commands that train new seeds, evaluate them like the old ones, and test these claims on them.
 
         Without a `find_extendable_sweep`, only the command that tests them.
@@ -133,18 +142,23 @@ class Advice:
         ids = [verdict.claim.id for verdict in verdicts]
         if source is None:
             options = self._format_claims_options([])
-            return Commands([Command(f"minrl claims NEW_RUNS --confirm {_joined(ids)}{options}")], before="train them")
-        seeds = _new_seeds(source, num_seeds)
-        name = confirmation_name(source.sweep, seeds)
+            return CommandSequence(
+                [SuggestedCommand(f"minrl claims NEW_RUNS --confirm {_join_claim_ids(ids)}{options}")],
+                before="train them",
+            )
+        seeds = _choose_next_seeds(source, num_seeds)
+        name = name_confirmation_sweep(source.sweep, seeds)
         cost = self.cost(source, self.variants(verdicts))
-        steps = [Command(self._format_confirm_command(source, ids, seeds), cost.training * num_seeds)]
-        if (reevaluation := _reevaluated(source, verdicts)) is not None:
+        steps = [SuggestedCommand(self._format_confirm_command(source, ids, seeds), cost.training * num_seeds)]
+        if (reevaluation := _find_used_reevaluation(source, verdicts)) is not None:
             responses, problems = reevaluation
-            size_options = "" if responses == RESPONSES else f" --k {responses}"
+            size_options = "" if responses == REEVALUATION_K else f" --k {responses}"
             if problems:
                 size_options += f" --problems {problems}"
-            steps.append(Command(f"minrl reevaluate {name}{size_options}", cost.response * responses * num_seeds))
-        return Commands([*steps, Command(f"minrl claims {name}{self._format_claims_options([name])}")])
+            steps.append(
+                SuggestedCommand(f"minrl reevaluate {name}{size_options}", cost.response * responses * num_seeds)
+            )
+        return CommandSequence([*steps, SuggestedCommand(f"minrl claims {name}{self._format_claims_options([name])}")])
 
     def variants(self, verdicts: Sequence[ClaimVerdict]) -> tuple[str, ...]:
         """The trained variants that these claims compare."""
@@ -159,7 +173,7 @@ class Advice:
         if source is None:
             return 0.0
         cost = self.cost(source, None if whole else self.variants(verdicts))
-        responses, _ = _reevaluated(source, verdicts) or (0, None)
+        responses, _ = _find_used_reevaluation(source, verdicts) or (0, None)
         return cost.training + cost.response * responses
 
     def is_unfinished(self, verdict: ClaimVerdict) -> bool:
@@ -167,7 +181,9 @@ class Advice:
         source = self.find_extendable_sweep(verdict)
         if source is None or source.looks or "trials" not in (source.plan or {}):
             return False
-        trials = source.cached((Advice, get_trial_states), lambda: get_trial_states(source))  # it reads all metrics
+        trials = source.cached(
+            (CommandAdvisor, get_trial_states), lambda: get_trial_states(source)
+        )  # it reads all metrics
         return bool(
             set(trials.loc[trials["standing"].isin(_UNFINISHED), "variant"]) & self._list_claim_variants(verdict.claim)
         )
@@ -183,28 +199,28 @@ class Advice:
             return None
         return sources[0]
 
-    def cost(self, source: Runs, variants: tuple[str, ...] | None = None) -> Cost:
-        """`cost_of` one of the sources. Many claims need the same, so it is calculated only once."""
-        return source.cached((cost_of, variants), lambda: cost_of(source, variants))
+    def cost(self, source: Runs, variants: tuple[str, ...] | None = None) -> SeedCost:
+        """`estimate_seed_cost` one of the sources. Many claims need the same, so it is calculated only once."""
+        return source.cached((estimate_seed_cost, variants), lambda: estimate_seed_cost(source, variants))
 
     def _format_confirm_command(self, source: Runs, ids: Sequence[int], seeds: Iterable[int]) -> str:
-        flags = f"--add-seeds {format_seed_ranges(seeds).replace(' ', '')} --confirm {_joined(ids)}"
-        return f"minrl sweep {_file_or_archive(source)} {flags}{claims_option(self._file, [source.sweep])}"
+        flags = f"--add-seeds {format_seed_ranges(seeds).replace(' ', '')} --confirm {_join_claim_ids(ids)}"
+        return f"minrl sweep {_quote_file_or_archive(source)} {flags}{format_claims_option(self._file, [source.sweep])}"
 
     def _format_claims_options(self, sweeps: Sequence[str]) -> str:
         """The options that repeat a test of these claims on these sweeps."""
         budget = "" if self._budget is XAxis.step else f" --budget {self._budget}"
-        return claims_option(self._file, sweeps) + budget + self._extra_options
+        return format_claims_option(self._file, sweeps) + budget + self._extra_options
 
     def _lacks_early_steps(self, claim: Claim) -> bool:
-        needs_them = any(test.of_one_run.measure is early for test in claim.tests)
-        return needs_them and all(source.metrics["step"].max() < FEWEST_STEPS for source in self._sources)
+        needs_them = any(test.of_one_run.measure is early_mean for test in claim.tests)
+        return needs_them and all(source.metrics["step"].max() < MIN_STEPS for source in self._sources)
 
     def _list_claim_variants(self, claim: Claim) -> set[str]:
         return {self._roles[role] for role in claim.roles}
 
 
-def _is_users_sweep(source: Runs) -> bool:
+def _is_custom_sweep(source: Runs) -> bool:
     """Whether these runs differ from what a built-in sweep would train."""
     plan = source.plan
     if plan is None:
@@ -216,48 +232,50 @@ def _is_users_sweep(source: Runs) -> bool:
     return bool(overrides) or plan.get("scale", _BUILT_IN_SCALE) != _BUILT_IN_SCALE
 
 
-def _variants(source: Runs) -> set[str]:
+def _list_sweep_variants(source: Runs) -> set[str]:
     return set((source.plan or {}).get("variants", ())) | set(source.variants)
 
 
-def _file(source: Runs) -> str:
+def _get_sweep_file(source: Runs) -> str:
     """The file as `minrl sweep` takes it. Older plans do not name it: built-in sweeps are then found by name."""
-    default = f"{source.sweep}.yaml" if _is_users_sweep(source) else source.sweep
+    default = f"{source.sweep}.yaml" if _is_custom_sweep(source) else source.sweep
     return str((source.plan or {}).get("file", default))
 
 
-def _file_or_archive(source: Runs) -> str:
+def _quote_file_or_archive(source: Runs) -> str:
     """The quoted argument of `minrl sweep --confirm`: the sweep file, or the archive.
 
     A user who has the archive may not have the sweep file.
     """
     archive = Path(source.source)
     if archive.suffix != ARCHIVE_SUFFIX or has_custom_trainer(source):
-        return quote(_file(source))
+        return quote(_get_sweep_file(source))
     return quote(f"{archive.name if archive.parent == BUILT_IN_ARCHIVES_DIR else archive}:{source.sweep}")
 
 
-def _new_seeds(source: Runs, num_seeds: int) -> range:
+def _choose_next_seeds(source: Runs, num_seeds: int) -> range:
     """The next seeds. The plan also lists those that `--only-seeds` has left out."""
     first = max([int(source.runs["seed"].max()), *(source.plan or {}).get("seeds", ())]) + 1
     return range(first, first + num_seeds)
 
 
-def _reevaluated(source: Runs, verdicts: Sequence[ClaimVerdict]) -> tuple[int, int | None] | None:
-    """The `later_evaluation` of the sweep, if these claims use it."""
+def _find_used_reevaluation(source: Runs, verdicts: Sequence[ClaimVerdict]) -> tuple[int, int | None] | None:
+    """The `find_reevaluation_options` of the sweep, if these claims use it."""
     endpoints = {finding.request.endpoint for verdict in verdicts for finding in verdict.findings}
-    return later_evaluation(source) if any(name.startswith(("final", "averaged")) for name in endpoints) else None
+    return (
+        find_reevaluation_options(source) if any(name.startswith(("final", "averaged")) for name in endpoints) else None
+    )
 
 
-def _joined(ids: Sequence[int]) -> str:
+def _join_claim_ids(ids: Sequence[int]) -> str:
     return ",".join(map(str, sorted(ids)))
 
 
-def _command(source: Runs) -> str:
+def _format_sweep_command(source: Runs) -> str:
     """The command for this sweep. Runs of `minrl train` have no sweep file, and a store may have lost the plan."""
-    return "a sweep file of these runs' settings" if source.plan is None else f"`minrl sweep {_file(source)}`"
+    return "a sweep file of these runs' settings" if source.plan is None else f"`minrl sweep {_get_sweep_file(source)}`"
 
 
-def _model_note(source: Runs) -> str:
+def _format_model_suffix(source: Runs) -> str:
     model = format_run_descriptions(RunDescription(model=kind.model) for kind in list_run_setups(source))
     return f" (of {model})" if model else ""

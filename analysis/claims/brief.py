@@ -6,39 +6,47 @@ from collections.abc import Iterator, Sequence
 from math import exp, isnan
 
 from minrl.analysis.claims import outlook
-from minrl.analysis.claims.catalogue import Kind
+from minrl.analysis.claims.catalogue import HypothesisKind
 from minrl.analysis.claims.decision import ClaimStatus
-from minrl.analysis.claims.outlook import claims, rounded
-from minrl.analysis.claims.sentences import confirming, doubted, ended_early, holds_at, nothing_moved, skewed, unusual
-from minrl.analysis.claims.verdicts import ClaimVerdict, Finding, Outlook, are_toys
-from minrl.analysis.compare.accounts import listed
+from minrl.analysis.claims.outlook import format_claim_ids, format_in_unit
+from minrl.analysis.claims.sentences import (
+    describe_confirmation,
+    describe_doubt,
+    describe_early_end_effect,
+    describe_no_learning,
+    format_supported_count,
+    note_skewed_differences,
+    note_welch_and_collapses,
+)
+from minrl.analysis.claims.verdicts import ClaimFinding, ClaimVerdict, SeedOutlook, are_toy_models
+from minrl.analysis.compare.accounts import join_with_conjunction
 from minrl.analysis.compare.difference import PLUS_MINUS
-from minrl.analysis.compare.more_seeds import WORTH
-from minrl.analysis.compare.notes import ABOUT_RUNS, other_than
-from minrl.analysis.compare.request import as_factor
+from minrl.analysis.compare.more_seeds import MIN_USEFUL_POWER
+from minrl.analysis.compare.notes import RUN_NOTE_KINDS, exclude_note_kinds
+from minrl.analysis.compare.request import format_log_ratio
 from minrl.analysis.measures.endpoints import LOG_RATIO, SHARE
 from minrl.analysis.runs.replicates import format_seed_ranges
 from minrl.core.values import plural
 
 YES, NO, UNCLEAR = "yes", "no", "unclear"
-_FEW_REMEDIES = 2
+_MAX_LISTED_REMEDIES = 2
 
 
-def tested(verdicts: Sequence[ClaimVerdict]) -> list[ClaimVerdict]:
+def select_tested_verdicts(verdicts: Sequence[ClaimVerdict]) -> list[ClaimVerdict]:
     """The claims that get a row, with the decided ones first."""
     rows = [verdict for verdict in verdicts if verdict.status is not ClaimStatus.not_tested]
-    return sorted(rows, key=lambda verdict: (YES, NO, UNCLEAR).index(word(verdict)))
+    return sorted(rows, key=lambda verdict: (YES, NO, UNCLEAR).index(format_yes_no_unclear(verdict)))
 
 
-def word(verdict: ClaimVerdict) -> str:
+def format_yes_no_unclear(verdict: ClaimVerdict) -> str:
     return {ClaimStatus.supported: YES, ClaimStatus.undecided: UNCLEAR}.get(verdict.status, NO)
 
 
-def answer(verdicts: Sequence[ClaimVerdict]) -> str:
+def summarize_verdicts(verdicts: Sequence[ClaimVerdict]) -> str:
     """How many claims the runs decide, and how to read the rows."""
-    rows = tested(verdicts)
+    rows = select_tested_verdicts(verdicts)
     if not rows:
-        return nothing_moved(verdicts) or "These runs test no claim."
+        return describe_no_learning(verdicts) or "These runs test no claim."
     findings = [finding for verdict in rows for finding in verdict.findings]
     counts = sorted({count for finding in findings for count in finding.pairs.counts})
     is_seeds = all(
@@ -50,14 +58,14 @@ def answer(verdicts: Sequence[ClaimVerdict]) -> str:
         runs = f"{counts[0]} to {runs}"
     if not is_seeds:
         runs += " of each variant"
-    if are_toys(kind for verdict in rows for kind in verdict.kinds):
+    if are_toy_models(kind for verdict in rows for kind in verdict.kinds):
         runs += " on the toy task"
     has_points = any(verdict.deciding.request.measured.unit == SHARE for verdict in rows)
     if all(verdict.has_few_units for verdict in rows):
         verb = "is" if counts == [1] else "are"
         legend = " (accuracy in points)" if has_points else ""
         return f"{runs} {verb} too few to test a claim{legend}."
-    decided = sum(word(verdict) != UNCLEAR for verdict in rows)
+    decided = sum(format_yes_no_unclear(verdict) != UNCLEAR for verdict in rows)
     # An interval may then suggest a verdict that the claim does not have.
     is_stricter = any(verdict.is_open and verdict.deciding.status is not ClaimStatus.undecided for verdict in rows)
     correction_text = ", after correction for related claims" if is_stricter else ""
@@ -65,7 +73,7 @@ def answer(verdicts: Sequence[ClaimVerdict]) -> str:
     return f"{runs} decide {decided} of {plural(len(rows), 'claim')}{correction_text} ({legend})."
 
 
-def statement(verdict: ClaimVerdict) -> str:
+def format_claim_statement(verdict: ClaimVerdict) -> str:
     """The claim's text. Brackets add which of several tests its row shows, and the margin if it matters."""
     test = verdict.deciding.request
     tests = [finding.request for finding in verdict.findings]
@@ -77,14 +85,14 @@ def statement(verdict: ClaimVerdict) -> str:
     if len({str(request.at) for request in tests}) > 1:
         details += [f"{key.rsplit('.', 1)[-1]} = {value}" for key, value in test.at.items()]
     is_small = verdict.status in (ClaimStatus.irrelevant, ClaimStatus.partial)
-    if test.relevant is not None and (is_small or test.test is not Kind.superiority):
+    if test.relevant is not None and (is_small or test.test is not HypothesisKind.superiority):
         unit = test.measured.unit
-        margin = test.margin_words if unit == LOG_RATIO else rounded(test.relevant, unit)
+        margin = test.margin_words if unit == LOG_RATIO else format_in_unit(test.relevant, unit)
         details.append(f"within the margin {margin}" if is_small else f"margin {margin}")
     return verdict.claim.statement + (f" [{'; '.join(details)}]" if details else "")
 
 
-def difference(finding: Finding, effect: float | None = None) -> str:
+def format_finding_effect(finding: ClaimFinding, effect: float | None = None) -> str:
     """``+3.5 ± 2.0`` in points, ``+0.162 ± 0.150 nats``, or a ratio with its interval.
 
     effect: formats this value instead of the finding's, without an interval.
@@ -94,63 +102,69 @@ def difference(finding: Finding, effect: float | None = None) -> str:
     low, high = finding.interval
     has_interval = effect is None and not isnan(low)
     if unit == LOG_RATIO:
-        return as_factor(value) + (f" ({exp(low):.2f} to {exp(high):.2f})" if has_interval else "")
+        return format_log_ratio(value) + (f" ({exp(low):.2f} to {exp(high):.2f})" if has_interval else "")
     half_width = (high - low) / 2 if has_interval else 0.0
-    interval = f" {PLUS_MINUS} {rounded(half_width, unit)}" if has_interval else ""
-    return f"{rounded(value, unit, '+', half_width)}{interval} {'' if unit == SHARE else unit}".rstrip()
+    interval = f" {PLUS_MINUS} {format_in_unit(half_width, unit)}" if has_interval else ""
+    return f"{format_in_unit(value, unit, '+', half_width)}{interval} {'' if unit == SHARE else unit}".rstrip()
 
 
-def caveats(verdicts: Sequence[ClaimVerdict]) -> list[str]:
+def list_claim_caveats(verdicts: Sequence[ClaimVerdict]) -> list[str]:
     """A line for each caveat that these runs cause, with its claims. Then the claims that are not tested."""
-    if nothing_moved(verdicts):  # `answer` has reported these claims
+    if describe_no_learning(verdicts):  # `summarize_verdicts` has reported these claims
         verdicts = [verdict for verdict in verdicts if not verdict.has_not_moved]
     ids_by_text: dict[str, list[int]] = {}
     for verdict in verdicts:
-        for text in dict.fromkeys(_caveats(verdict)):
+        for text in dict.fromkeys(_iter_verdict_caveats(verdict)):
             ids_by_text.setdefault(text, []).append(verdict.claim.id)
-    lines = [f"{claims(ids).capitalize()}: {text}" for text, ids in ids_by_text.items()]
-    return list(filter(None, (confirming(verdicts), *lines, *_without_runs(verdicts))))
+    lines = [f"{format_claim_ids(ids).capitalize()}: {text}" for text, ids in ids_by_text.items()]
+    return list(filter(None, (describe_confirmation(verdicts), *lines, *_describe_untested_claims(verdicts))))
 
 
-def _caveats(verdict: ClaimVerdict) -> Iterator[str]:
+def _iter_verdict_caveats(verdict: ClaimVerdict) -> Iterator[str]:
     if verdict.status is ClaimStatus.not_tested:
-        yield from (f"not tested, because {reason}." for reason in _obstacles(verdict))
+        yield from (f"not tested, because {reason}." for reason in _list_failed_conditions(verdict))
         return
     if verdict.note:
         yield verdict.note
     if verdict.marks:
         yield f"{verdict.marks}."
     if verdict.doubt is not None:
-        yield f"{doubted(verdict)}."
-    yield from (*unusual(verdict, difference), *skewed(verdict))
-    notes = other_than((note for finding in verdict.findings for note in finding.pairs.notes), *ABOUT_RUNS)
-    yield from (f"{line}." for line in (*notes, ended_early(verdict)) if line)
+        yield f"{describe_doubt(verdict)}."
+    yield from (*note_welch_and_collapses(verdict, format_finding_effect), *note_skewed_differences(verdict))
+    notes = exclude_note_kinds((note for finding in verdict.findings for note in finding.pairs.notes), *RUN_NOTE_KINDS)
+    yield from (f"{line}." for line in (*notes, describe_early_end_effect(verdict)) if line)
     if verdict.deciding.bases_differ is not None:
         yield "the difference varies between base models."
     budgets: dict[str, list[str]] = {}
     for budget, other in verdict.at_budgets.items():
-        if word(other) != word(verdict):
-            budgets.setdefault(word(other), []).append(budget.label)
-    yield from (f'at equal {listed(labels, "or")}, the verdict is "{name}".' for name, labels in budgets.items())
+        if format_yes_no_unclear(other) != format_yes_no_unclear(verdict):
+            budgets.setdefault(format_yes_no_unclear(other), []).append(budget.label)
+    yield from (
+        f'at equal {join_with_conjunction(labels, "or")}, the verdict is "{name}".' for name, labels in budgets.items()
+    )
     for axis, statuses in verdict.by_value.items():
         if len(set(statuses.values())) > 1:
-            yield f"the verdict depends on {axis}; the claim holds at {holds_at(statuses)} values."
+            yield f"the verdict depends on {axis}; the claim holds at {format_supported_count(statuses)} values."
 
 
-def _obstacles(verdict: ClaimVerdict) -> list[str]:
+def _list_failed_conditions(verdict: ClaimVerdict) -> list[str]:
     """Why runs that exist cannot test the claim."""
     return [str(finding.pairs.failure) for finding in verdict.findings if finding.pairs.failure]
 
 
-def _without_runs(verdicts: Sequence[ClaimVerdict]) -> list[str]:
+def _describe_untested_claims(verdicts: Sequence[ClaimVerdict]) -> list[str]:
     """One line on the claims that lack runs. If no claim is tested at all, each sweep to run gets its own line."""
-    lacking = [verdict for verdict in verdicts if verdict.status is ClaimStatus.not_tested and not _obstacles(verdict)]
+    lacking = [
+        verdict
+        for verdict in verdicts
+        if verdict.status is ClaimStatus.not_tested and not _list_failed_conditions(verdict)
+    ]
     ids_by_remedy: dict[str, list[int]] = {}
     for verdict in lacking:
         ids_by_remedy.setdefault(verdict.to_run, []).append(verdict.claim.id)
-    if not tested(verdicts):
+    if not select_tested_verdicts(verdicts):
         return [f"Not tested: {format_seed_ranges(ids)} (run {remedy})." for remedy, ids in ids_by_remedy.items()]
-    if len(ids_by_remedy) > _FEW_REMEDIES:
+    if len(ids_by_remedy) > _MAX_LISTED_REMEDIES:
         return [
             f"Not tested: {format_seed_ranges(verdict.claim.id for verdict in lacking)} (--details prints what to run)."
         ]
@@ -158,20 +172,20 @@ def _without_runs(verdicts: Sequence[ClaimVerdict]) -> list[str]:
     return [f"Not tested: {'; '.join(parts)}."] if parts else []
 
 
-def next_step(verdicts: Sequence[ClaimVerdict]) -> tuple[str, list[tuple[str, str]]]:
+def suggest_study_next_step(verdicts: Sequence[ClaimVerdict]) -> tuple[str, list[tuple[str, str]]]:
     """One sentence and its commands: the step that must come first, or else the confirmation."""
-    open_verdicts = [candidate for candidate in verdicts if outlook.next_step(candidate)]
+    open_verdicts = [candidate for candidate in verdicts if outlook.describe_claim_next_step(candidate)]
     if not open_verdicts:
         return "", []
     first = next(
         (candidate for candidate in open_verdicts if not (candidate.outlook and candidate.outlook.claims)), None
     )
     if first is not None:
-        text = outlook.next_step(first, ending="")
-        return f"{text[:1].lower()}{text[1:]} (claim {first.claim.id}).", outlook.commands(first)
+        text = outlook.describe_claim_next_step(first, ending="")
+        return f"{text[:1].lower()}{text[1:]} (claim {first.claim.id}).", outlook.list_timed_commands(first)
     plans = [(candidate, candidate.outlook) for candidate in open_verdicts if candidate.outlook]
-    verdict, plan = max(plans, key=lambda pair: _priority(pair[1]))
-    forecast_text = outlook.precision(
+    verdict, plan = max(plans, key=lambda pair: _outlook_priority(pair[1]))
+    forecast_text = outlook.describe_expected_precision(
         verdict, [option for option in plan.options if option.seeds == plan.seeds] or plan.options[-1:]
     )
     if plan.seeds is None or len(plan.claims) > 1:
@@ -179,13 +193,15 @@ def next_step(verdicts: Sequence[ClaimVerdict]) -> tuple[str, list[tuple[str, st
     if verdict.confirms:
         return "report the intervals. Another confirmation would raise the error rate.", []
     if plan.seeds is None:
-        reason = "too wide for its margin" if plan.options[-1].chance < WORTH else "little more precise than now"
+        reason = (
+            "too wide for its margin" if plan.options[-1].chance < MIN_USEFUL_POWER else "little more precise than now"
+        )
         return f"report the intervals. {forecast_text}, {reason}.", []
-    commands = outlook.commands(verdict)
-    train = f" Train {listed(plan.variants)} first." if len(commands) == 1 else ""
-    return f"confirm {claims(plan.claims)}. {forecast_text}.{train}", commands
+    commands = outlook.list_timed_commands(verdict)
+    train = f" Train {join_with_conjunction(plan.variants)} first." if len(commands) == 1 else ""
+    return f"confirm {format_claim_ids(plan.claims)}. {forecast_text}.{train}", commands
 
 
-def _priority(plan: Outlook) -> tuple[bool, bool, float]:
+def _outlook_priority(plan: SeedOutlook) -> tuple[bool, bool, float]:
     """Ranks the outlooks for the next step. Most readers know an accuracy best, so it stands for the others."""
     return bool(plan.seeds), plan.test.measured.unit == SHARE, plan.options[-1].chance

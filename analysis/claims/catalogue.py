@@ -8,10 +8,10 @@ from functools import cached_property
 from pathlib import Path
 from typing import Any
 
-from minrl.analysis.compare.request import Direction, Kind, Request
+from minrl.analysis.compare.request import ComparisonRequest, Direction, HypothesisKind
 from minrl.analysis.measures.x_axis import XAxis
 
-__all__ = ["Catalogue", "Claim", "Direction", "Kind", "Request"]
+__all__ = ["Claim", "ClaimCatalogue", "ComparisonRequest", "Direction", "HypothesisKind"]
 
 
 @dataclass(frozen=True)
@@ -25,8 +25,8 @@ class Claim:
 
     id: int
     statement: str
-    tests: tuple[Request, ...]
-    beside: tuple[Request, ...] = ()
+    tests: tuple[ComparisonRequest, ...]
+    beside: tuple[ComparisonRequest, ...] = ()
     where: str = ""
     paper: str = ""
     question: str = ""
@@ -46,7 +46,7 @@ class Claim:
 
 
 @dataclass(frozen=True)
-class Catalogue:
+class ClaimCatalogue:
     """A claims file.
 
     roles: the variant for each role. reference: the settings at which runs are compared. questions: claims are
@@ -61,7 +61,7 @@ class Catalogue:
     file: Path | None = None
     budget: XAxis = XAxis.step
 
-    def with_allowed_differences(self, varied: tuple[str, ...], tuned: tuple[str, ...] = ()) -> Catalogue:
+    def with_allowed_differences(self, varied: tuple[str, ...], tuned: tuple[str, ...] = ()) -> ClaimCatalogue:
         """Lets variants differ in `varied`, the settings that the sweeps vary, if a claim does not list its own.
 
         They may always differ in the `tuned` settings.
@@ -72,7 +72,7 @@ class Catalogue:
         ]
         return replace(self, claims=tuple(claims))
 
-    def at_budget(self, budget: XAxis) -> Catalogue:
+    def at_budget(self, budget: XAxis) -> ClaimCatalogue:
         """The same claims, compared at equal `budget` unless a test sets another. The title names the budget."""
         claims = [
             replace(

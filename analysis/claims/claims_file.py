@@ -14,14 +14,14 @@ from typing import Any
 
 import numpy as np
 
-from minrl.analysis.claims.catalogue import Catalogue, Claim, Direction, Kind, Request
+from minrl.analysis.claims.catalogue import Claim, ClaimCatalogue, ComparisonRequest, Direction, HypothesisKind
 from minrl.analysis.claims.decision import ClaimStatus
-from minrl.analysis.claims.declared import first_sweep
-from minrl.analysis.claims.former import in_todays_form
-from minrl.analysis.measures.budget import is_measurable
-from minrl.analysis.measures.endpoints import ENDPOINTS, Curves, Endpoint, endpoint_of
+from minrl.analysis.claims.declared import strip_confirmation_suffix
+from minrl.analysis.claims.former import upgrade_claims_format
+from minrl.analysis.measures.budget import endpoint_supports_budget
+from minrl.analysis.measures.endpoints import ENDPOINTS, Curves, Endpoint, get_endpoint
 from minrl.analysis.measures.pair_endpoints import PAIR_ENDPOINTS
-from minrl.analysis.measures.x_axis import XAxis, budget_named
+from minrl.analysis.measures.x_axis import XAxis, parse_budget
 from minrl.analysis.runs.tuning import TUNED_SUFFIX
 from minrl.analysis.statistics.means import Array
 from minrl.core import former
@@ -34,22 +34,22 @@ from minrl.trainer.config.metrics import describe_unknown_metric
 
 CLAIMS_FILE = Path(__file__).with_name("claims.yaml")
 # Claims of other papers. Each file has the name of the sweep that creates its runs.
-OTHERS = Path(__file__).with_name("papers")
-STUDIES = Path(__file__).with_name("studies")  # the plans of minrl's own studies, named in the same way
+PAPERS_DIR = Path(__file__).with_name("papers")
+STUDIES_DIR = Path(__file__).with_name("studies")  # the plans of minrl's own studies, named in the same way
 CLAIM_KEYS = ("statement", "tests", "id", "where", "paper", "question", "sweeps", "may_differ", "beside", "notes")
 TEST_KEYS = ("endpoint", "of", "against", "test", "direction", "at", "picture", "name", "margin", "budget")
 SECTIONS = ("title", "paper", "roles", "reference", "endpoints", "relevant", "questions", "claims")
 
 
-def find_claims(name: str | Path | None, sweeps: Sequence[str] = ()) -> Path:
+def find_claims_file(name: str | Path | None, sweeps: Sequence[str] = ()) -> Path:
     """The claims file at this path, or the built-in one with this name.
 
     Without `name`, it is the file of the sweep (also if tuned or a confirmation), if there is only one and it has
     claims, or else that of arXiv 2504.11343. Raises `ConfigError` if the file does not exist.
     """
-    built_in = of_sweeps()
+    built_in = list_sweep_claims_files()
     if name is None:
-        sweep = first_sweep(sweeps[0]).removesuffix(TUNED_SUFFIX) if len(sweeps) == 1 else ""
+        sweep = strip_confirmation_suffix(sweeps[0]).removesuffix(TUNED_SUFFIX) if len(sweeps) == 1 else ""
         return built_in.get(sweep, CLAIMS_FILE)
     path = local_path(name, "--claims")
     if path.is_file():
@@ -59,34 +59,34 @@ def find_claims(name: str | Path | None, sweeps: Sequence[str] = ()) -> Path:
     return built_in[str(name)]
 
 
-def claims_option(file: Path | None, sweeps: Sequence[str]) -> str:
+def format_claims_option(file: Path | None, sweeps: Sequence[str]) -> str:
     """The `--claims` option after a space, or "" if a command on these sweeps finds the file without it."""
-    if file is None or file == find_claims(None, sweeps):
+    if file is None or file == find_claims_file(None, sweeps):
         return ""
-    return f" --claims {file.stem if file in of_sweeps().values() else quote(str(file))}"
+    return f" --claims {file.stem if file in list_sweep_claims_files().values() else quote(str(file))}"
 
 
-def of_other_papers() -> dict[str, Path]:
+def list_paper_claims_files() -> dict[str, Path]:
     """The built-in claims files of other papers, by name."""
-    return {path.stem: path for path in sorted(OTHERS.glob("*.yaml"))}
+    return {path.stem: path for path in sorted(PAPERS_DIR.glob("*.yaml"))}
 
 
-def of_sweeps() -> dict[str, Path]:
+def list_sweep_claims_files() -> dict[str, Path]:
     """The built-in claims files that belong to one sweep, by its name."""
-    return of_other_papers() | {path.stem: path for path in sorted(STUDIES.glob("*.yaml"))}
+    return list_paper_claims_files() | {path.stem: path for path in sorted(STUDIES_DIR.glob("*.yaml"))}
 
 
-def load_claims(path: Path = CLAIMS_FILE) -> Catalogue:
+def load_claims(path: Path = CLAIMS_FILE) -> ClaimCatalogue:
     """The claims in `path`. Raises `ConfigError` with the file and the claim for anything that it does not understand.
 
     A file needs `claims`, each with a statement and tests. It also needs `relevant`, with the smallest difference that
     matters for each tested endpoint. Without `roles`, tests name variants by their labels. Without `questions`, all
     claims are corrected together.
     """
-    content = in_todays_form(read_yaml(path), path, CLAIMS_FILE)
-    content = _mapping(content, str(path), ("relevant", "claims"), SECTIONS)
-    reader = _Reader(path, content)
-    entries = _list(content["claims"], f"{path}: claims")
+    content = upgrade_claims_format(read_yaml(path), path, CLAIMS_FILE)
+    content = _require_mapping(content, str(path), ("relevant", "claims"), SECTIONS)
+    reader = _ClaimsParser(path, content)
+    entries = _require_list(content["claims"], f"{path}: claims")
     if not entries:
         raise ConfigError(f"{path}: claims is empty: write at least one, with a statement and tests")
     claims = tuple(reader.parse_claim(entry, number) for number, entry in enumerate(entries, start=1))
@@ -97,36 +97,36 @@ def load_claims(path: Path = CLAIMS_FILE) -> Catalogue:
     roles = reader.roles or {
         role: role for claim in claims for test in (*claim.tests, *claim.beside) for role in test.roles
     }
-    return Catalogue(roles, reader.reference, reader.questions, claims, str(content.get("title", path.stem)), path)
+    return ClaimCatalogue(roles, reader.reference, reader.questions, claims, str(content.get("title", path.stem)), path)
 
 
-class _Reader:
+class _ClaimsParser:
     """Reads claims with the sections that they share."""
 
     def __init__(self, path: Path, content: Mapping[str, Any]) -> None:
         self._path = path
         self._paper = content.get("paper", "")
-        self.roles: dict[str, str] = _mapping(content.get("roles", {}), f"{path}: roles")
+        self.roles: dict[str, str] = _require_mapping(content.get("roles", {}), f"{path}: roles")
         by_label: dict[str, str] = {}
         for role, label in self.roles.items():
             other = by_label.setdefault(str(label), role)
             if other is not role:
                 raise ConfigError(f"{path}: roles {other} and {role} are both {label}: give each its own label")
-        self.questions: dict[str, str] = _mapping(content.get("questions", {"": ""}), f"{path}: questions")
+        self.questions: dict[str, str] = _require_mapping(content.get("questions", {"": ""}), f"{path}: questions")
         self.reference = self._parse_settings(content.get("reference", {}), f"{path}: reference")
         self._custom_endpoints = {
             name: self._parse_endpoint(name, entry)
-            for name, entry in _mapping(content.get("endpoints", {}), f"{path}: endpoints").items()
+            for name, entry in _require_mapping(content.get("endpoints", {}), f"{path}: endpoints").items()
         }
         self._relevant = {
             metric(name): self._parse_relevant_difference(metric(name), entry)
-            for name, entry in _mapping(content["relevant"], f"{path}: relevant").items()
+            for name, entry in _require_mapping(content["relevant"], f"{path}: relevant").items()
         }
 
     def parse_claim(self, entry: Any, number: int) -> Claim:
         """The claim at this position of the file, which is also its id if it has none."""
         location = f"{self._path}: claim {entry.get('id', number) if isinstance(entry, dict) else number}"
-        entry = _mapping(entry, location, ("statement", "tests"), CLAIM_KEYS)
+        entry = _require_mapping(entry, location, ("statement", "tests"), CLAIM_KEYS)
         if not str(entry["statement"] or "").strip():
             raise ConfigError(f"{location}: the statement is empty: write what the claim says")
         question = entry.get("question", next(iter(self.questions)))
@@ -134,7 +134,7 @@ class _Reader:
         if type(entry.get("id", number)) is not int:
             raise ConfigError(f"{location}: id must be a whole number, not {entry['id']!r}")
         tests = self._parse_tests(entry["tests"], location)
-        if not tests or any(test.test is Kind.description for test in tests):
+        if not tests or any(test.test is HypothesisKind.description for test in tests):
             raise ConfigError(
                 f"{location}: tests needs at least one test, and a description is none: write it under beside"
             )
@@ -147,47 +147,51 @@ class _Reader:
             where=str(entry.get("where", "")),
             paper=str(entry.get("paper", self._paper)),
             question=question,
-            sweeps=tuple(map(str, _list(entry.get("sweeps", []), f"{location}: sweeps"))),
-            may_differ=None if may_differ is None else tuple(map(str, _list(may_differ, f"{location}: may_differ"))),
-            notes=_read_notes(entry.get("notes", {}), f"{location}: notes"),
+            sweeps=tuple(map(str, _require_list(entry.get("sweeps", []), f"{location}: sweeps"))),
+            may_differ=None
+            if may_differ is None
+            else tuple(map(str, _require_list(may_differ, f"{location}: may_differ"))),
+            notes=_parse_notes(entry.get("notes", {}), f"{location}: notes"),
         )
 
-    def _parse_tests(self, entries: Any, location: str) -> tuple[Request, ...]:
-        numbered = enumerate(_list(entries, f"{location}: tests"), start=1)
+    def _parse_tests(self, entries: Any, location: str) -> tuple[ComparisonRequest, ...]:
+        numbered = enumerate(_require_list(entries, f"{location}: tests"), start=1)
         return tuple(self._parse_test(entry, f"{location}, test {number}") for number, entry in numbered)
 
-    def _parse_test(self, entry: Any, location: str) -> Request:
-        entry = _mapping(entry, location, ("endpoint", "of", "against", "test"), TEST_KEYS)
+    def _parse_test(self, entry: Any, location: str) -> ComparisonRequest:
+        entry = _require_mapping(entry, location, ("endpoint", "of", "against", "test"), TEST_KEYS)
         endpoint = metric(str(entry["endpoint"]))
         self._check_endpoint(endpoint, f"{location}: endpoint")
-        _check_known(entry["test"], list(Kind), f"{location}: test")
-        kind = Kind(entry["test"])
+        _check_known(entry["test"], list(HypothesisKind), f"{location}: test")
+        kind = HypothesisKind(entry["test"])
         of, against = (self._parse_side(entry[side], f"{location}: {side}") for side in ("of", "against"))
         if set(of) == set(against):
             raise ConfigError(f"{location}: {' and '.join(of)} is compared with itself: name another role in against")
         if endpoint in PAIR_ENDPOINTS and len(of) + len(against) > 2:
             raise ConfigError(f"{location}: {endpoint} compares one role with one: name a single role on each side")
-        if ("direction" in entry) != (kind is Kind.superiority):
+        if ("direction" in entry) != (kind is HypothesisKind.superiority):
             needs = "needs `direction: greater` or `direction: less`"
-            raise ConfigError(f"{location}: {kind} {needs if kind is Kind.superiority else 'takes no direction'}")
-        if kind is Kind.superiority:
+            raise ConfigError(
+                f"{location}: {kind} {needs if kind is HypothesisKind.superiority else 'takes no direction'}"
+            )
+        if kind is HypothesisKind.superiority:
             _check_known(entry["direction"], list(Direction), f"{location}: direction")
         relevant = self._relevant.get(endpoint)
         if "margin" in entry:  # for this test only
-            relevant = _above_0(entry["margin"], f"{location}: margin")
-        if kind is not Kind.description and relevant is None:
+            relevant = _require_positive(entry["margin"], f"{location}: margin")
+        if kind is not HypothesisKind.description and relevant is None:
             raise ConfigError(
                 f"{location}: {endpoint} has no smallest difference that matters: add "
                 f"`{endpoint}: {{difference: ..., because: ...}}` to relevant"
             )
-        return Request(
+        return ComparisonRequest(
             endpoint=endpoint,
             custom_endpoint=self._custom_endpoints.get(endpoint),
             of=of,
             against=against,
             test=kind,
             direction=Direction(entry["direction"]) if "direction" in entry else None,
-            relevant=None if kind is Kind.description else relevant,
+            relevant=None if kind is HypothesisKind.description else relevant,
             at=self._parse_settings(entry.get("at", {}), f"{location}: at"),
             picture=bool(entry.get("picture", False)),
             name=entry.get("name"),
@@ -197,9 +201,9 @@ class _Reader:
         if "budget" not in entry:
             return XAxis.step
         location = f"{location}: budget"
-        budget = budget_named(str(entry["budget"]), location)
-        if endpoint in PAIR_ENDPOINTS or not is_measurable(
-            self._custom_endpoints.get(endpoint) or endpoint_of(endpoint)
+        budget = parse_budget(str(entry["budget"]), location)
+        if endpoint in PAIR_ENDPOINTS or not endpoint_supports_budget(
+            self._custom_endpoints.get(endpoint) or get_endpoint(endpoint)
         ):
             raise ConfigError(f"{location}: {endpoint} has no value at other budgets: use score or accuracy_late")
         return budget
@@ -219,7 +223,7 @@ class _Reader:
             raise ConfigError(
                 f"{location} is an endpoint or a metric already: give yours another name, without a slash"
             )
-        return _custom_endpoint(_mapping(entry, location, FIELDS), self._path.parent, location)
+        return _load_custom_endpoint(_require_mapping(entry, location, ENDPOINT_KEYS), self._path.parent, location)
 
     def _check_endpoint(self, name: Any, location: str) -> None:
         """Accepts the name of an endpoint, or of a metric, which contains a slash and stands for its late mean."""
@@ -232,18 +236,18 @@ class _Reader:
         """A number above 0. It needs a reason, because readers must know what counts as a difference, and why."""
         location = f"{self._path}: relevant"
         self._check_endpoint(endpoint, f"{location}: endpoint")
-        entry = _mapping(entry, f"{location}: {endpoint}", ("difference", "because"))
-        return _above_0(entry["difference"], f"{location}: {endpoint}: difference")
+        entry = _require_mapping(entry, f"{location}: {endpoint}", ("difference", "because"))
+        return _require_positive(entry["difference"], f"{location}: {endpoint}: difference")
 
     def _parse_settings(self, entry: Any, location: str) -> dict[str, Any]:
-        settings = _mapping(entry, location)
+        settings = _require_mapping(entry, location)
         for key in settings:
             if not str(key).startswith("task.params."):  # defined by a task
                 _check_known(key, default_settings(), f"{location}: key")
         return settings
 
 
-def _mapping(
+def _require_mapping(
     entry: Any, location: str, required: Collection[str] = (), optional: Collection[str] | None = None
 ) -> dict[str, Any]:
     if not isinstance(entry, dict):
@@ -257,8 +261,8 @@ def _mapping(
     return entry
 
 
-def _read_notes(entry: Any, location: str) -> dict[str, str]:
-    notes = _mapping(entry, location)
+def _parse_notes(entry: Any, location: str) -> dict[str, str]:
+    notes = _require_mapping(entry, location)
     for status in notes:
         _check_known(
             status, [known for known in ClaimStatus if known is not ClaimStatus.not_tested], f"{location}: verdict"
@@ -266,13 +270,13 @@ def _read_notes(entry: Any, location: str) -> dict[str, str]:
     return {status: str(text) for status, text in notes.items()}
 
 
-def _above_0(value: Any, location: str) -> float:
+def _require_positive(value: Any, location: str) -> float:
     if isinstance(value, bool) or not isinstance(value, int | float) or not 0 < value < float("inf"):
         raise ConfigError(f"{location} must be a number above 0, not {value!r}")
     return float(value)
 
 
-def _list(entry: Any, location: str) -> list[Any]:
+def _require_list(entry: Any, location: str) -> list[Any]:
     if not isinstance(entry, list):
         raise ConfigError(f"{location} must be a list, not {entry!r}")
     return entry
@@ -295,10 +299,10 @@ def _check_known(name: Any, allowed: Collection[str], location: str) -> None:
 # Nothing else in a claims file is executed. Installed modules and files in other folders are not searched.
 
 
-FIELDS = ("metric", "measure", "words", "unit")
+ENDPOINT_KEYS = ("metric", "measure", "words", "unit")
 
 
-def _custom_endpoint(entry: dict[str, Any], folder: Path, location: str) -> Endpoint:
+def _load_custom_endpoint(entry: dict[str, Any], folder: Path, location: str) -> Endpoint:
     """The endpoint that `entry` describes. Its function gets `Curves` and returns one number per run.
 
     Raises `ConfigError`, with `location` in the message, if there is no such function next to the claims file.
@@ -313,28 +317,28 @@ def _custom_endpoint(entry: dict[str, Any], folder: Path, location: str) -> Endp
     metric = former.metric(str(entry["metric"]))
     if (unknown := describe_unknown_metric(metric)) is not None:
         raise ConfigError(f"{location}: metric: {unknown}")
-    measure = _run(path, location).get(function)
+    measure = _execute_file(path, location).get(function)
     if not callable(measure):
         raise ConfigError(f"{location}: measure {name!r}: {path} has no function {function}")
-    return Endpoint(str(entry["words"]), str(entry["unit"]), metric, _checked(measure, path, location))
+    return Endpoint(str(entry["words"]), str(entry["unit"]), metric, _with_output_check(measure, path, location))
 
 
-def _run(path: Path, location: str) -> dict[str, Any]:
+def _execute_file(path: Path, location: str) -> dict[str, Any]:
     """Executes `path` and returns its names. It is not added to `sys.modules`, so it cannot replace another module."""
     try:
         return runpy.run_path(str(path))
     except (Exception, SystemExit) as error:
-        raise ConfigError(f"{location}: {path} {_raised(error, path)}") from error
+        raise ConfigError(f"{location}: {path} {_describe_exception(error, path)}") from error
 
 
-def _checked(measure: Callable[[Curves], Any], path: Path, location: str) -> Callable[[Curves], Array]:
+def _with_output_check(measure: Callable[[Curves], Any], path: Path, location: str) -> Callable[[Curves], Array]:
     """Checks that `measure` returns one number per run. Errors become one line with the line number in `path`."""
 
     def checked(curves: Curves) -> Array:
         try:
             values = np.asarray(measure(curves), dtype=float)
         except Exception as error:
-            raise ConfigError(f"{location}: its measure {_raised(error, path)}") from error
+            raise ConfigError(f"{location}: its measure {_describe_exception(error, path)}") from error
         if values.shape != (runs := len(curves.values),):
             raise ConfigError(f"{location}: its measure must return one number a run, {runs}, not {values.shape}")
         return values
@@ -342,7 +346,7 @@ def _checked(measure: Callable[[Curves], Any], path: Path, location: str) -> Cal
     return checked
 
 
-def _raised(error: BaseException, path: Path) -> str:
+def _describe_exception(error: BaseException, path: Path) -> str:
     """``raised ValueError in line 7: ...``, with the last executed line of `path`."""
     line, trace = getattr(error, "lineno", None), error.__traceback__
     while trace is not None:

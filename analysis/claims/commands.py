@@ -5,25 +5,25 @@ from __future__ import annotations
 from collections.abc import Sequence
 from typing import Any, NamedTuple
 
-from minrl.analysis.measures.cost import about
+from minrl.analysis.measures.cost import format_duration_suffix
 
 
-class Command(NamedTuple):
+class SuggestedCommand(NamedTuple):
     """A command line, with its estimated duration in seconds; 0 if unknown."""
 
     line: str
     seconds: float = 0.0
 
 
-class Commands(str):
+class CommandSequence(str):
     """Commands in their order, which read as a clause. before: what the user must do first, without a command."""
 
-    steps: tuple[Command, ...]
+    steps: tuple[SuggestedCommand, ...]
     before: str
 
-    def __new__(cls, steps: Sequence[Command], before: str = "") -> Commands:
+    def __new__(cls, steps: Sequence[SuggestedCommand], before: str = "") -> CommandSequence:
         texts = [before] if before else []
-        texts += [f"`{step.line}`{about(step.seconds)}" for step in steps]
+        texts += [f"`{step.line}`{format_duration_suffix(step.seconds)}" for step in steps]
         *first, last = texts
         commands = super().__new__(cls, f"{', '.join(first)}, then {last}" if first else last)
         commands.steps = tuple(steps)
@@ -31,4 +31,4 @@ class Commands(str):
         return commands
 
     def __reduce__(self) -> tuple[Any, ...]:
-        return Commands, (self.steps, self.before)
+        return CommandSequence, (self.steps, self.before)

@@ -22,10 +22,10 @@ from typing import Any
 import numpy as np
 from numpy.typing import NDArray
 
-from minrl.analysis.claims.catalogue import Claim, Direction, Kind, Request
-from minrl.analysis.statistics.means import ALPHA, Array, Estimate
+from minrl.analysis.claims.catalogue import Claim, ComparisonRequest, Direction, HypothesisKind
+from minrl.analysis.statistics.means import ALPHA, Array, MeanEstimate
 
-AT_ONCE = 2  # statements about one claim that can be wrong at the same time
+MAX_WRONG_STATEMENTS = 2  # statements about one claim that can be wrong at the same time
 
 
 class ClaimStatus(StrEnum):
@@ -44,11 +44,14 @@ class ClaimStatus(StrEnum):
 
 
 # Labels for claims of papers. A few runs of one model show a direction; they cannot contradict a paper.
-OF_PAPERS: Mapping[str, str] = {ClaimStatus.supported: "same direction", ClaimStatus.contradicted: "opposite direction"}
+PAPER_LABELS: Mapping[str, str] = {
+    ClaimStatus.supported: "same direction",
+    ClaimStatus.contradicted: "opposite direction",
+}
 NOT_EQUIVALENT, FAILS = "not equivalent", "a test fails"
 
 
-def label(status: ClaimStatus, claim: Claim, failed: Request | None = None) -> str:
+def format_verdict_label(status: ClaimStatus, claim: Claim, failed: ComparisonRequest | None = None) -> str:
     """The verdict as shown to readers. Files contain the status itself.
 
     failed: the test that contradicts the claim, if known. A claim of equivalence has no direction, so its opposite is
@@ -56,10 +59,10 @@ def label(status: ClaimStatus, claim: Claim, failed: Request | None = None) -> s
     """
     if not claim.paper:
         return str(status)
-    equivalences = [test.test is Kind.equivalence for test in (claim.tests if failed is None else [failed])]
+    equivalences = [test.test is HypothesisKind.equivalence for test in (claim.tests if failed is None else [failed])]
     if status is ClaimStatus.contradicted and any(equivalences):
         return NOT_EQUIVALENT if all(equivalences) else FAILS
-    return OF_PAPERS.get(status, str(status))
+    return PAPER_LABELS.get(status, str(status))
 
 
 @dataclass(frozen=True)
@@ -71,7 +74,7 @@ class PValues:
     negligible: Array
 
 
-def evidence(test: Request, estimate: Estimate) -> PValues:
+def compute_p_values(test: ComparisonRequest, estimate: MeanEstimate) -> PValues:
     """The uncorrected evidence of an estimate for `test`. All p-values are 1 for a description and for too few units.
 
     The opposite of superiority is superiority in the other direction. The opposite of equivalence is a relevant
@@ -80,18 +83,18 @@ def evidence(test: Request, estimate: Estimate) -> PValues:
     no_evidence = np.ones_like(estimate.mean)
     if test.relevant is None or not estimate.has_enough_units:
         return PValues(no_evidence, no_evidence, no_evidence)
-    if test.test is Kind.superiority:
+    if test.test is HypothesisKind.superiority:
         sides = (estimate.p_value_above(), estimate.p_value_below())
         holds, fails = sides if test.direction is Direction.greater else sides[::-1]
         return PValues(holds, fails, estimate.p_value_within(test.relevant))
-    if test.test is Kind.non_superiority:
+    if test.test is HypothesisKind.non_superiority:
         return PValues(estimate.p_value_below(test.relevant), estimate.p_value_above(test.relevant), no_evidence)
     outside = np.minimum(estimate.p_value_above(test.relevant), estimate.p_value_below(-test.relevant))
     return PValues(estimate.p_value_within(test.relevant), np.minimum(1.0, 2 * outside), no_evidence)
 
 
 @dataclass(frozen=True)
-class Decision:
+class FamilyDecision:
     """The verdicts on the claims of one question, as arrays [claims, ...]. Each claim has at most one verdict.
 
     p: of the best supported statement, corrected for all claims of the question.
@@ -116,12 +119,14 @@ class Decision:
         return next((status for status, claims in masks.items() if claims[claim]), ClaimStatus.undecided)
 
 
-def claim_level(claims: int) -> float:
+def per_claim_alpha(claims: int) -> float:
     """The level at which each statement about a claim is tested, if its question has this many claims."""
-    return ALPHA / claims / AT_ONCE
+    return ALPHA / claims / MAX_WRONG_STATEMENTS
 
 
-def decide(claims: Sequence[Sequence[tuple[Request, Estimate]]], family: int | None = None) -> Decision:
+def decide_claims(
+    claims: Sequence[Sequence[tuple[ComparisonRequest, MeanEstimate]]], family: int | None = None
+) -> FamilyDecision:
     """Decides the tested claims of one question together. Each claim is a sequence of tests with their estimates.
 
     A claim holds if all of its tests hold. One failed test is enough to contradict it, and one difference that is too
@@ -132,20 +137,20 @@ def decide(claims: Sequence[Sequence[tuple[Request, Estimate]]], family: int | N
     out runs makes no verdict easier.
     """
     family_size = family or len(claims)
-    level = claim_level(family_size) if family_size else ALPHA
-    p_values = [_stacked([evidence(test, estimate) for test, estimate in claim]) for claim in claims]
+    level = per_claim_alpha(family_size) if family_size else ALPHA
+    p_values = [_stack_p_values([compute_p_values(test, estimate) for test, estimate in claim]) for claim in claims]
     min_p_values = [
         np.min([claim_p.holds.max(axis=0), claim_p.fails.min(axis=0), claim_p.negligible.min(axis=0)], axis=0)
         for claim_p in p_values
     ]
-    p = np.minimum(1.0, family_size * AT_ONCE * np.array(min_p_values))
-    verdicts = np.array([_shown(claim_p, level) for claim_p in p_values], dtype=bool).reshape(
+    p = np.minimum(1.0, family_size * MAX_WRONG_STATEMENTS * np.array(min_p_values))
+    verdicts = np.array([_compute_verdict_masks(claim_p, level) for claim_p in p_values], dtype=bool).reshape(
         len(p_values), 4, *p.shape[1:]
     )
-    return Decision(p, np.full_like(p, level), *(verdicts[:, index] for index in range(4)))
+    return FamilyDecision(p, np.full_like(p, level), *(verdicts[:, index] for index in range(4)))
 
 
-def _stacked(parts: Sequence[PValues]) -> PValues:
+def _stack_p_values(parts: Sequence[PValues]) -> PValues:
     """The p-values of a claim's tests [tests, ...], Bonferroni-corrected for statements that one test can show."""
     return PValues(
         np.array([part.holds for part in parts]),
@@ -154,7 +159,7 @@ def _stacked(parts: Sequence[PValues]) -> PValues:
     )
 
 
-def _shown(p_values: PValues, level: float) -> tuple[Any, Any, Any, Any]:
+def _compute_verdict_masks(p_values: PValues, level: float) -> tuple[Any, Any, Any, Any]:
     """Whether a claim is supported, contradicted, without a relevant difference, or not fully true.
 
     A difference that is too small to matter does not contradict a claim.

@@ -10,7 +10,7 @@ import re
 from collections.abc import Collection, Mapping, Sequence
 from typing import Any
 
-from minrl.analysis.claims.catalogue import Catalogue
+from minrl.analysis.claims.catalogue import ClaimCatalogue
 from minrl.analysis.runs import Runs
 from minrl.analysis.runs.replicates import format_seed_ranges
 from minrl.core.errors import ConfigError
@@ -18,21 +18,21 @@ from minrl.core.seeds import parse_seeds
 
 log = logging.getLogger(__name__)
 
-CONFIRMS = "confirms"  # the key in a sweep's plan: the statement of each claim, by its id as text
+CONFIRMS_KEY = "confirms"  # the key in a sweep's plan: the statement of each claim, by its id as text
 _SUFFIX = re.compile(r"_confirm_\d+-\d+$")
 
 
-def confirmation_name(sweep: str, seeds: Collection[int]) -> str:
+def name_confirmation_sweep(sweep: str, seeds: Collection[int]) -> str:
     """``clipping_confirm_10-19``: the sweep that trains these seeds as a confirmation of `sweep`."""
-    return f"{first_sweep(sweep)}_confirm_{min(seeds)}-{max(seeds)}"
+    return f"{strip_confirmation_suffix(sweep)}_confirm_{min(seeds)}-{max(seeds)}"
 
 
-def first_sweep(sweep: str) -> str:
+def strip_confirmation_suffix(sweep: str) -> str:
     """The sweep that a confirmation belongs to. Other names are returned unchanged."""
     return _SUFFIX.sub("", sweep)
 
 
-def claim_ids(text: str, option: str) -> tuple[int, ...]:
+def parse_claim_ids(text: str, option: str) -> tuple[int, ...]:
     """The ids in ``3,6`` or ``3-6``. Raises `ConfigError` for other text."""
     try:
         return parse_seeds(text)
@@ -40,7 +40,7 @@ def claim_ids(text: str, option: str) -> tuple[int, ...]:
         raise ConfigError(f"{option} {text!r} is not a list of claims: write for example 3,6") from error
 
 
-def declaration(catalogue: Catalogue, ids: Collection[int]) -> dict[str, str]:
+def build_claim_declaration(catalogue: ClaimCatalogue, ids: Collection[int]) -> dict[str, str]:
     """These claims as a plan records them. Raises `ConfigError` for an unknown id."""
     statements = {claim.id: claim.statement for claim in catalogue.claims}
     if unknown := sorted(set(ids) - set(statements)):
@@ -48,19 +48,21 @@ def declaration(catalogue: Catalogue, ids: Collection[int]) -> dict[str, str]:
     return {str(claim_id): statements[claim_id] for claim_id in sorted(ids)}
 
 
-def declared_in(plan: Mapping[str, Any] | None) -> Mapping[str, str]:
-    """The `declaration` in a plan; empty if the sweep is no confirmation."""
-    return dict((plan or {}).get(CONFIRMS) or {})
+def get_declared_claims(plan: Mapping[str, Any] | None) -> Mapping[str, str]:
+    """The `build_claim_declaration` in a plan; empty if the sweep is no confirmation."""
+    return dict((plan or {}).get(CONFIRMS_KEY) or {})
 
 
-def confirmed(sources: Sequence[Runs], catalogue: Catalogue, named_ids: Collection[int] | None) -> tuple[int, ...]:
+def find_preregistered_claims(
+    sources: Sequence[Runs], catalogue: ClaimCatalogue, named_ids: Collection[int] | None
+) -> tuple[int, ...]:
     """The ids of the claims that these runs confirm; empty if they are an ordinary study.
 
     named_ids: the claims that the user names, for runs whose plan does not. Raises `ConfigError` if it names others.
     """
-    plans = [declared_in(source.plan) for source in sources]
+    plans = [get_declared_claims(source.plan) for source in sources]
     sweep = next((source.sweep for source, plan in zip(sources, plans, strict=True) if plan), None)
-    requested = None if named_ids is None else declaration(catalogue, named_ids)
+    requested = None if named_ids is None else build_claim_declaration(catalogue, named_ids)
     if sweep is None:
         return tuple(sorted(named_ids or ()))
     planned = plans[0] if len(plans) == 1 else None
@@ -69,7 +71,7 @@ def confirmed(sources: Sequence[Runs], catalogue: Catalogue, named_ids: Collecti
     if planned is None:
         log.warning("%s is a confirmation: test it alone, or the error rate is above 5%%", sweep)
         return ()
-    in_file = declaration(catalogue, [claim.id for claim in catalogue.claims])
+    in_file = build_claim_declaration(catalogue, [claim.id for claim in catalogue.claims])
     if not planned.items() <= in_file.items():
         log.warning("%s confirms claims of another file, so these verdicts are corrected for all claims", sweep)
         return ()

@@ -10,8 +10,8 @@ from collections.abc import Mapping
 from pathlib import Path
 from typing import Any
 
-from minrl.analysis.claims.catalogue import Kind
-from minrl.analysis.claims.verdicts import ClaimVerdict, Finding
+from minrl.analysis.claims.catalogue import HypothesisKind
+from minrl.analysis.claims.verdicts import ClaimFinding, ClaimVerdict
 from minrl.analysis.statistics.means import ALPHA, as_float
 from minrl.core.former import hint
 from minrl.core.values import read_yaml
@@ -25,7 +25,7 @@ _FORMER_RELEVANT = {
 }
 
 
-def in_todays_form(content: Any, path: Path, built_in: Path) -> Any:
+def upgrade_claims_format(content: Any, path: Path, built_in: Path) -> Any:
     """Adds `relevant` to the content of a claims file from the first releases. Other content is returned unchanged.
 
     The relevant difference of an endpoint is its smallest margin in the file, or else the value in `built_in`.
@@ -34,10 +34,10 @@ def in_todays_form(content: Any, path: Path, built_in: Path) -> Any:
         return content
     hint(f"{path} has the format of an earlier release; `relevant` now sets the smallest difference that matters")
     defaults = read_yaml(built_in)["relevant"]
-    return {**content, "relevant": {**_FORMER_RELEVANT, **defaults, **_margins(content["claims"])}}
+    return {**content, "relevant": {**_FORMER_RELEVANT, **defaults, **_find_smallest_margins(content["claims"])}}
 
 
-def former_columns(verdict: ClaimVerdict) -> dict[str, Any]:
+def build_former_claim_columns(verdict: ClaimVerdict) -> dict[str, Any]:
     """Columns of a claim for programs that were written for earlier releases, computed from today's tests."""
     return {
         "p_claim": max(finding.p for finding in verdict.findings),  # before the correction
@@ -46,10 +46,14 @@ def former_columns(verdict: ClaimVerdict) -> dict[str, Any]:
     }
 
 
-def former_test_columns(finding: Finding) -> dict[str, Any]:
+def build_former_test_columns(finding: ClaimFinding) -> dict[str, Any]:
     """The columns of a test in earlier releases. smallest_margin is the smallest that shows equivalence."""
     margin = math.nan
-    if finding.request.test is Kind.equivalence and finding.measured and finding.measured.estimate.has_enough_units:
+    if (
+        finding.request.test is HypothesisKind.equivalence
+        and finding.measured
+        and finding.measured.estimate.has_enough_units
+    ):
         margin = max(abs(as_float(end)) for end in finding.measured.estimate.interval(1 - 2 * ALPHA))
     return {"smallest_margin": margin, "bases_disagree": finding.bases_differ is not None}
 
@@ -60,13 +64,13 @@ def note_former_verdicts(file: Path) -> None:
         hint("the verdict underpowered is now called undecided, or no relevant difference where that is shown")
 
 
-def _margins(claims: Any) -> dict[str, dict[str, Any]]:
+def _find_smallest_margins(claims: Any) -> dict[str, dict[str, Any]]:
     """The smallest margin of each endpoint. Invalid entries are skipped here, and reported when the file is checked."""
     if not isinstance(claims, list):
         return {}
     margins: dict[str, float] = {}
     for claim in claims:
-        for test in _tests(claim):
+        for test in _list_test_entries(claim):
             endpoint = test.get("endpoint")
             margin = test.get("margin")
             if isinstance(endpoint, str) and isinstance(margin, int | float) and not isinstance(margin, bool):
@@ -74,6 +78,6 @@ def _margins(claims: Any) -> dict[str, dict[str, Any]]:
     return {endpoint: {"difference": margin, "because": "the margin of a test"} for endpoint, margin in margins.items()}
 
 
-def _tests(claim: Any) -> list[Mapping[str, Any]]:
+def _list_test_entries(claim: Any) -> list[Mapping[str, Any]]:
     sections = [claim.get(key) for key in ("tests", "beside")] if isinstance(claim, dict) else []
     return [test for tests in sections if isinstance(tests, list) for test in tests if isinstance(test, dict)]

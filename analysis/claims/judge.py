@@ -1,7 +1,7 @@
 """Tests the claims of a file on runs.
 
-`judge` pools the sweeps, pairs their runs, tests each claim, and corrects for the number of claims in each question.
-Each verdict also lists what was left out, what is missing, and whether it depends on failed runs.
+`evaluate_claims` pools the sweeps, pairs their runs, tests each claim, and corrects for the number of claims in each
+question. Each verdict also lists what was left out, what is missing, and whether it depends on failed runs.
 `analysis.claims.decision` explains the decision.
 """
 
@@ -14,24 +14,28 @@ from functools import partial
 
 import numpy as np
 
-from minrl.analysis.claims.advice import Advice
-from minrl.analysis.claims.budgets import COMPARED, with_budget
-from minrl.analysis.claims.catalogue import Catalogue, Claim, Request
+from minrl.analysis.claims.advice import CommandAdvisor
+from minrl.analysis.claims.budgets import COMPARED_BUDGETS, with_budget_verdict
+from minrl.analysis.claims.catalogue import Claim, ClaimCatalogue, ComparisonRequest
 from minrl.analysis.claims.claims_file import load_claims
-from minrl.analysis.claims.decision import ClaimStatus, Decision, decide
-from minrl.analysis.claims.declared import confirmed
-from minrl.analysis.claims.measured import EstimatedTest, measure
-from minrl.analysis.claims.movement import NOT_MOVED, have_not_moved
+from minrl.analysis.claims.decision import ClaimStatus, FamilyDecision, decide_claims
+from minrl.analysis.claims.declared import find_preregistered_claims
+from minrl.analysis.claims.measured import EstimatedTest, estimate_claim_test
+from minrl.analysis.claims.movement import NOT_MOVED, are_still_like_base
 from minrl.analysis.claims.outlook import with_outlooks
-from minrl.analysis.claims.sensitivity import at_value, with_values
-from minrl.analysis.claims.study_size import units_to_decide, with_needed, with_widths
-from minrl.analysis.claims.verdicts import ClaimVerdict, Finding, estimates_of
-from minrl.analysis.compare.estimator import Doubt, Method, looks_of
-from minrl.analysis.compare.request import Options
-from minrl.analysis.compare.selection import Selection, check_settings, select
-from minrl.analysis.compare.values import Values, values_of, with_common_endpoint
-from minrl.analysis.compare.width import Widths
-from minrl.analysis.measures.budget import has_logged
+from minrl.analysis.claims.sensitivity import restrict_to_axis_value, with_axis_value_verdicts
+from minrl.analysis.claims.study_size import (
+    estimate_sample_size_range,
+    with_reevaluated_sample_size,
+    with_width_breakdowns,
+)
+from minrl.analysis.claims.verdicts import ClaimFinding, ClaimVerdict, list_test_estimates
+from minrl.analysis.compare.estimator import ComparisonMethod, Doubt, get_planned_looks
+from minrl.analysis.compare.request import ComparisonOptions
+from minrl.analysis.compare.selection import RunSelection, check_comparable_settings, select_compared_runs
+from minrl.analysis.compare.values import UnitDifferences, compute_unit_differences, with_common_endpoint
+from minrl.analysis.compare.width import WidthAnalyzer
+from minrl.analysis.measures.budget import is_budget_logged
 from minrl.analysis.measures.x_axis import XAxis
 from minrl.analysis.runs import Runs, drafts
 from minrl.analysis.runs.comparability import check_comparable, list_varied_settings
@@ -40,18 +44,18 @@ from minrl.analysis.runs.pool import pool_sweeps
 from minrl.analysis.runs.slices import find_averaged_axes
 from minrl.analysis.runs.tuning import list_tuned_settings, reject_tuning_runs
 from minrl.analysis.runs.untrained import add_untrained_variant
-from minrl.analysis.statistics.means import ALPHA, LEAST, About, as_float
+from minrl.analysis.statistics.means import ALPHA, MIN_UNITS, InferenceScope, as_float
 from minrl.core import keys
 from minrl.core.errors import ConfigError
 
-Measuring = Callable[[Request, Values], EstimatedTest]
+EstimateFunction = Callable[[ComparisonRequest, UnitDifferences], EstimatedTest]
 
 
-def verdicts_on(
+def evaluate_claims_with_advice(
     sources: Sequence[Runs],
-    catalogue: Catalogue,
+    catalogue: ClaimCatalogue,
     accept: bool = False,
-    about: About | None = None,
+    about: InferenceScope | None = None,
     confirm: Collection[int] | None = None,
     unpaired: bool = False,
     is_thorough: bool = False,
@@ -61,8 +65,10 @@ def verdicts_on(
     is_thorough: also tests at other budgets and at each value of the axes.
     """
     sources = drafts.require_no_open_questions(sources, "a verdict")
-    budgets = COMPARED if is_thorough else ()
-    verdicts = judge(sources, catalogue, accept, about, budgets, is_thorough, confirm=confirm, unpaired=unpaired)
+    budgets = COMPARED_BUDGETS if is_thorough else ()
+    verdicts = evaluate_claims(
+        sources, catalogue, accept, about, budgets, is_thorough, confirm=confirm, unpaired=unpaired
+    )
     options = ""
     if about:
         options += f" --about {about}"
@@ -72,33 +78,35 @@ def verdicts_on(
 
 
 def with_next_steps(
-    verdicts: Sequence[ClaimVerdict], sources: Sequence[Runs], catalogue: Catalogue, options: str = ""
+    verdicts: Sequence[ClaimVerdict], sources: Sequence[Runs], catalogue: ClaimCatalogue, options: str = ""
 ) -> list[ClaimVerdict]:
     """Adds the sources of each interval's width, and what more seeds would add to undecided claims.
 
     This reads the recorded evaluations, which takes a moment, so call it only for verdicts that are shown.
 
-    options: as in `Advice`.
+    options: as in `CommandAdvisor`.
     """
-    widths, advice = Widths(sources), Advice(sources, catalogue, options)
+    widths, advice = WidthAnalyzer(sources), CommandAdvisor(sources, catalogue, options)
     findings = [finding for verdict in verdicts for finding in (*verdict.findings, *verdict.beside) if finding.measured]
     for endpoint in dict.fromkeys(finding.request.endpoint for finding in findings):
         widths.read(endpoint, [finding.pairs for finding in findings if finding.request.endpoint == endpoint])
-    return with_outlooks([with_needed(with_widths(verdict, widths), advice) for verdict in verdicts], advice)
+    return with_outlooks(
+        [with_reevaluated_sample_size(with_width_breakdowns(verdict, widths), advice) for verdict in verdicts], advice
+    )
 
 
-def scope_named(about: str | None) -> About | None:
+def parse_inference_scope(about: str | None) -> InferenceScope | None:
     """The value of `--about`. Raises `ConfigError` for an unknown one."""
-    if about is not None and about not in list(About):
+    if about is not None and about not in list(InferenceScope):
         raise ConfigError(f"--about {about!r} is neither bases nor recipe")
-    return None if about is None else About(about)
+    return None if about is None else InferenceScope(about)
 
 
-def judge(
+def evaluate_claims(
     sources: Sequence[Runs],
-    catalogue: Catalogue | None = None,
+    catalogue: ClaimCatalogue | None = None,
     accept: bool = False,
-    about: About | None = None,
+    about: InferenceScope | None = None,
     budgets: Sequence[XAxis] = (),
     by_value: bool = False,
     only: Collection[int] | None = None,
@@ -122,7 +130,7 @@ def judge(
     pooled = pool_sweeps(sources, accept)
     tuned = list_tuned_settings(sources)
     catalogue = (catalogue or load_claims()).with_allowed_differences(list_varied_settings(sources), tuned)
-    if confirms := confirmed(sources, catalogue, confirm):
+    if confirms := find_preregistered_claims(sources, catalogue, confirm):
         catalogue = replace(catalogue, claims=tuple(claim for claim in catalogue.claims if claim.id in confirms))
     family_sizes = {question: len(claims) for question, claims in catalogue.by_question.items()}
     if only is not None:
@@ -130,24 +138,31 @@ def judge(
     reject_tuning_runs(pooled)
     # All settings may differ here. This only warns about runs of different code.
     check_comparable(pooled, allowed=["*"])
-    measure_test = partial(measure, looks=looks_of(sources), about=about)
+    measure_test = partial(estimate_claim_test, looks=get_planned_looks(sources), about=about)
     runs = add_untrained_variant(pooled, catalogue.roles.values())
-    options = Options(unpaired, accept)
+    options = ComparisonOptions(unpaired, accept)
     compute_verdicts = partial(
-        _judge, runs, advice=Advice(sources, catalogue), measure_test=measure_test, families=family_sizes
+        _compute_verdicts,
+        runs,
+        advice=CommandAdvisor(sources, catalogue),
+        measure_test=measure_test,
+        families=family_sizes,
     )
     verdicts = [replace(verdict, tuned=tuned, confirms=confirms) for verdict in compute_verdicts(options, catalogue)]
     for budget in budgets:
-        if catalogue.budget is XAxis.step and has_logged(runs, budget):
+        if catalogue.budget is XAxis.step and is_budget_logged(runs, budget):
             others = compute_verdicts(options, catalogue.at_budget(budget), plans=False)
-            verdicts = [with_budget(verdict, other, budget) for verdict, other in zip(verdicts, others, strict=True)]
+            verdicts = [
+                with_budget_verdict(verdict, other, budget) for verdict, other in zip(verdicts, others, strict=True)
+            ]
     if by_value:
         for axis, values in find_averaged_axes(pooled).items():
             at_values = [
-                (value, compute_verdicts(options, at_value(catalogue, axis, value), plans=False)) for value in values
+                (value, compute_verdicts(options, restrict_to_axis_value(catalogue, axis, value), plans=False))
+                for value in values
             ]
             verdicts = [
-                with_values(verdict, axis, [(value, others[row]) for value, others in at_values])
+                with_axis_value_verdicts(verdict, axis, [(value, others[row]) for value, others in at_values])
                 for row, verdict in enumerate(verdicts)
             ]
     if not pooled.runs["state"].isin(keys.ENDED_EARLY).any():
@@ -159,12 +174,12 @@ def judge(
     ]
 
 
-def _judge(
+def _compute_verdicts(
     runs: Runs,
-    options: Options,
-    catalogue: Catalogue,
-    advice: Advice,
-    measure_test: Measuring,
+    options: ComparisonOptions,
+    catalogue: ClaimCatalogue,
+    advice: CommandAdvisor,
+    measure_test: EstimateFunction,
     families: Mapping[str, int],
     plans: bool = True,
 ) -> list[ClaimVerdict]:
@@ -173,30 +188,32 @@ def _judge(
     families: the number of claims in each question. plans: whether to compute the sample size that claims need.
     """
     by_id: dict[int, ClaimVerdict] = {}
-    run_test = partial(_finding, runs, options, catalogue, measure_test)
+    run_test = partial(_run_claim_test, runs, options, catalogue, measure_test)
     for question, claims in catalogue.by_question.items():
         findings = {claim.id: [run_test(claim, test) for test in claim.tests] for claim in claims}
         tested = [claim for claim in claims if all(finding.measured for finding in findings[claim.id])]
-        estimates = [estimates_of(findings[claim.id]) for claim in tested]
-        decision = decide(estimates, family=families[question]) if tested else None
+        estimates = [list_test_estimates(findings[claim.id]) for claim in tested]
+        decision = decide_claims(estimates, family=families[question]) if tested else None
         for claim in claims:
             decided = (decision, tested.index(claim)) if decision and claim in tested else None
             beside = tuple(run_test(claim, test) for test in claim.beside)
-            verdict = _verdict(claim, findings[claim.id], beside, runs, catalogue, decided, advice, families[question])
+            verdict = _build_verdict(
+                claim, findings[claim.id], beside, runs, catalogue, decided, advice, families[question]
+            )
             if plans and verdict.status is ClaimStatus.undecided and verdict.doubt is None:
-                verdict = replace(verdict, needed=units_to_decide(verdict.findings, verdict.level))
+                verdict = replace(verdict, needed=estimate_sample_size_range(verdict.findings, verdict.level))
             by_id[claim.id] = verdict
     return [by_id[claim.id] for claim in catalogue.claims]
 
 
-def _verdict(
+def _build_verdict(
     claim: Claim,
-    findings: Sequence[Finding],
-    beside: tuple[Finding, ...],
+    findings: Sequence[ClaimFinding],
+    beside: tuple[ClaimFinding, ...],
     runs: Runs,
-    catalogue: Catalogue,
-    decided: tuple[Decision, int] | None,
-    advice: Advice,
+    catalogue: ClaimCatalogue,
+    decided: tuple[FamilyDecision, int] | None,
+    advice: CommandAdvisor,
     family: int,
 ) -> ClaimVerdict:
     """Builds a claim's verdict from the results of its tests.
@@ -214,8 +231,8 @@ def _verdict(
         status = decision.status(row)
         p = as_float(decision.p[row])
         level = as_float(decision.level[row])
-        doubt = _doubt(findings, status, family)
-        p_opposite = _opposite(findings, level)
+        doubt = _find_deciding_doubt(findings, status, family)
+        p_opposite = _compute_opposite_p_value(findings, level)
     ended = runs.runs.loc[runs.runs["state"].isin(keys.ENDED), ["variant", "state", "sweep"]]
     states = {role: ended["state"][ended["variant"] == catalogue.roles[role]].tolist() for role in claim.roles}
     existing = {*runs.variants, *(trial["variant"] for trial in runs.missing)}
@@ -244,51 +261,58 @@ def _verdict(
     )
 
 
-def _doubt(findings: Sequence[Finding], status: ClaimStatus, family: int) -> Doubt | None:
+def _find_deciding_doubt(findings: Sequence[ClaimFinding], status: ClaimStatus, family: int) -> Doubt | None:
     """The doubt that changes the verdict; None if the intervals alone give the same verdict."""
-    estimates = estimates_of(findings)
+    estimates = list_test_estimates(findings)
     doubts = [Doubt(check.doubt) for _, estimate in estimates for check in estimate.checks]
     if not doubts:
         return None
-    if decide([[(test, estimate.unchecked) for test, estimate in estimates]], family).status(0) is status:
+    if decide_claims([[(test, estimate.unchecked) for test, estimate in estimates]], family).status(0) is status:
         return None
     return next((doubt for doubt in (Doubt.failed_runs, Doubt.reversal) if doubt in doubts), doubts[0])
 
 
-def selection_of(runs: Runs, catalogue: Catalogue, claim: Claim, test: Request, accept: bool = False) -> Selection:
+def select_runs_for_test(
+    runs: Runs, catalogue: ClaimCatalogue, claim: Claim, test: ComparisonRequest, accept: bool = False
+) -> RunSelection:
     """The runs of a claim's test. Without `accept`, raises `ConfigError` if they differ in more than it allows."""
     of, against = ([catalogue.roles[role] for role in side] for side in (test.of, test.against))
-    selection = select(runs, of, against, test.at, catalogue.reference)
-    check_settings(runs, selection, claim.may_differ or (), accept)
+    selection = select_compared_runs(runs, of, against, test.at, catalogue.reference)
+    check_comparable_settings(runs, selection, claim.may_differ or (), accept)
     return selection
 
 
-def _finding(
-    runs: Runs, options: Options, catalogue: Catalogue, measure_test: Measuring, claim: Claim, test: Request
-) -> Finding:
-    selection = selection_of(runs, catalogue, claim, test, options.accept)
+def _run_claim_test(
+    runs: Runs,
+    options: ComparisonOptions,
+    catalogue: ClaimCatalogue,
+    measure_test: EstimateFunction,
+    claim: Claim,
+    test: ComparisonRequest,
+) -> ClaimFinding:
+    selection = select_runs_for_test(runs, catalogue, claim, test, options.accept)
     test = with_common_endpoint(runs, selection, test, options)
-    pairs = values_of(runs, selection, test, options)
-    if pairs.n and claim.paper and have_not_moved(runs, [catalogue.roles[role] for role in claim.roles]):
+    pairs = compute_unit_differences(runs, selection, test, options)
+    if pairs.n and claim.paper and are_still_like_base(runs, [catalogue.roles[role] for role in claim.roles]):
         pairs = replace(pairs, conditions=(NOT_MOVED, *pairs.conditions))
-    if missing := _obstacle(pairs):
+    if missing := _explain_untestable(pairs):
         pairs = replace(pairs, values=np.empty(0), bases=(), seeds=(), samples=None, missing=missing)
     if not pairs.n:
-        return Finding(test, pairs, ClaimStatus.not_tested)
+        return ClaimFinding(test, pairs, ClaimStatus.not_tested)
     measured = measure_test(test, pairs)
-    return Finding(test, pairs, decide([[(test, measured.estimate)]]).status(0), measured)
+    return ClaimFinding(test, pairs, decide_claims([[(test, measured.estimate)]]).status(0), measured)
 
 
-def _obstacle(pairs: Values) -> str:
+def _explain_untestable(pairs: UnitDifferences) -> str:
     """Why these differences cannot test a claim; "" if nothing prevents it."""
     if pairs.failure:
         return str(pairs.failure)
-    if pairs.samples is not None and pairs.method is not Method.welch and pairs.n >= LEAST:
+    if pairs.samples is not None and pairs.method is not ComparisonMethod.welch and pairs.n >= MIN_UNITS:
         return "the runs form no pairs, and have too few base models"
     return ""
 
 
-def _opposite(findings: Sequence[Finding], level: float) -> float:
+def _compute_opposite_p_value(findings: Sequence[ClaimFinding], level: float) -> float:
     """The p-value of the claim's opposite, scaled so that 5% corresponds to the corrected `level`.
 
     One failed test is enough, so it is Bonferroni-corrected for the number of tests.

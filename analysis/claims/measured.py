@@ -4,11 +4,17 @@ from __future__ import annotations
 
 from dataclasses import dataclass
 
-from minrl.analysis.claims.catalogue import Request
-from minrl.analysis.claims.decision import PValues, evidence
-from minrl.analysis.compare.values import Values
-from minrl.analysis.statistics.looks import Looks
-from minrl.analysis.statistics.means import About, Estimate, Heterogeneity, heterogeneity, subject
+from minrl.analysis.claims.catalogue import ComparisonRequest
+from minrl.analysis.claims.decision import PValues, compute_p_values
+from minrl.analysis.compare.values import UnitDifferences
+from minrl.analysis.statistics.looks import PlannedLooks
+from minrl.analysis.statistics.means import (
+    Heterogeneity,
+    InferenceScope,
+    MeanEstimate,
+    choose_inference_scope,
+    estimate_heterogeneity,
+)
 
 
 @dataclass(frozen=True)
@@ -19,17 +25,19 @@ class EstimatedTest:
     without_collapsed: the estimate without the collapsed runs, if there are any. It is never tested.
     """
 
-    estimate: Estimate
-    about: About
+    estimate: MeanEstimate
+    about: InferenceScope
     evidence: PValues
     heterogeneity: Heterogeneity | None
-    without_collapsed: Estimate | None = None
+    without_collapsed: MeanEstimate | None = None
 
 
-def measure(test: Request, pairs: Values, looks: Looks, about: About | None = None) -> EstimatedTest:
+def estimate_claim_test(
+    test: ComparisonRequest, pairs: UnitDifferences, looks: PlannedLooks, about: InferenceScope | None = None
+) -> EstimatedTest:
     """Estimates the mean of at least one difference. `about` is for pairs, and defaults to what their design allows."""
-    about = (about or subject(pairs.bases)) if pairs.samples is None else pairs.samples.about
+    about = (about or choose_inference_scope(pairs.bases)) if pairs.samples is None else pairs.samples.about
     estimate = pairs.estimate(looks, about)
-    base_variation = heterogeneity(pairs.values, pairs.bases) if pairs.samples is None else None
+    base_variation = estimate_heterogeneity(pairs.values, pairs.bases) if pairs.samples is None else None
     without_collapsed = None if pairs.without is None else pairs.without.estimate(looks, about)
-    return EstimatedTest(estimate, about, evidence(test, estimate), base_variation, without_collapsed)
+    return EstimatedTest(estimate, about, compute_p_values(test, estimate), base_variation, without_collapsed)

@@ -6,25 +6,27 @@ from collections.abc import Sequence
 from dataclasses import replace
 from typing import Any
 
-from minrl.analysis.claims.catalogue import Catalogue, Request
-from minrl.analysis.claims.decision import ClaimStatus, label
-from minrl.analysis.claims.sentences import holds_at
+from minrl.analysis.claims.catalogue import ClaimCatalogue, ComparisonRequest
+from minrl.analysis.claims.decision import ClaimStatus, format_verdict_label
+from minrl.analysis.claims.sentences import format_supported_count
 from minrl.analysis.claims.verdicts import ClaimVerdict
 from minrl.analysis.runs.frames import format_setting_value
 from minrl.core.text_table import TextTable
 
 
-def at_value(catalogue: Catalogue, axis: str, value: Any) -> Catalogue:
+def restrict_to_axis_value(catalogue: ClaimCatalogue, axis: str, value: Any) -> ClaimCatalogue:
     """The same claims at one value of an axis, except for tests that name a value themselves."""
 
-    def restrict_tests(tests: Sequence[Request]) -> tuple[Request, ...]:
+    def restrict_tests(tests: Sequence[ComparisonRequest]) -> tuple[ComparisonRequest, ...]:
         return tuple(test if axis in test.at else replace(test, at={**test.at, axis: value}) for test in tests)
 
     claims = [replace(claim, tests=restrict_tests(claim.tests), beside=()) for claim in catalogue.claims]
     return replace(catalogue, claims=tuple(claims))
 
 
-def with_values(verdict: ClaimVerdict, axis: str, at_values: Sequence[tuple[Any, ClaimVerdict]]) -> ClaimVerdict:
+def with_axis_value_verdicts(
+    verdict: ClaimVerdict, axis: str, at_values: Sequence[tuple[Any, ClaimVerdict]]
+) -> ClaimVerdict:
     """Adds the verdicts on the same claim at each value of `axis`, if it was tested at two or more."""
     tested = {
         format_setting_value(value): other.status
@@ -37,7 +39,7 @@ def with_values(verdict: ClaimVerdict, axis: str, at_values: Sequence[tuple[Any,
     return replace(verdict, by_value={**verdict.by_value, axis: tested})
 
 
-def values_tables(verdicts: Sequence[ClaimVerdict], catalogue: Catalogue) -> list[TextTable]:
+def build_sensitivity_tables(verdicts: Sequence[ClaimVerdict], catalogue: ClaimCatalogue) -> list[TextTable]:
     """One table for each axis on which verdicts depend: those at each value, and at how many of them a claim holds."""
     tables = []
     for axis in dict.fromkeys(axis for verdict in verdicts for axis in verdict.by_value):
@@ -54,7 +56,7 @@ def values_tables(verdicts: Sequence[ClaimVerdict], catalogue: Catalogue) -> lis
         header = ["claim", *(f"{axis.rsplit('.', 1)[-1]} = {value}" for value in values), "holds at"]
         rows = []
         for claim, statuses in varying:
-            cells = [label(statuses[value], claim) if value in statuses else "-" for value in values]
-            rows.append([str(claim.id), *cells, holds_at(statuses)])
+            cells = [format_verdict_label(statuses[value], claim) if value in statuses else "-" for value in values]
+            rows.append([str(claim.id), *cells, format_supported_count(statuses)])
         tables.append(TextTable(header, rows, title=f"Verdicts that change with {axis} (above: {used}):"))
     return tables

@@ -5,101 +5,108 @@ from __future__ import annotations
 import math
 from collections.abc import Callable, Mapping, Sequence
 
-from minrl.analysis.claims.budgets import at_other_budgets
-from minrl.analysis.claims.catalogue import Kind
+from minrl.analysis.claims.budgets import describe_budget_verdicts
+from minrl.analysis.claims.catalogue import HypothesisKind
 from minrl.analysis.claims.decision import ClaimStatus
 from minrl.analysis.claims.movement import NOT_MOVED
-from minrl.analysis.claims.outlook import claims, next_step
-from minrl.analysis.claims.shown import shown
-from minrl.analysis.claims.verdicts import ClaimVerdict, Finding
-from minrl.analysis.compare.request import as_factor
+from minrl.analysis.claims.outlook import describe_claim_next_step, format_claim_ids
+from minrl.analysis.claims.shown import list_joint_evidence
+from minrl.analysis.claims.verdicts import ClaimFinding, ClaimVerdict
+from minrl.analysis.compare.request import format_log_ratio
 from minrl.analysis.measures.endpoints import LOG_RATIO, STEPS
-from minrl.analysis.statistics.means import About, as_float
+from minrl.analysis.statistics.means import InferenceScope, as_float
 from minrl.analysis.statistics.skewness import is_skewed
 from minrl.core.values import plural
 
-FEW = 5  # with fewer pairs, a verdict mentions that it assumes normally distributed differences
+FEW_PAIRS = 5  # with fewer pairs, a verdict mentions that it assumes normally distributed differences
 
 
-def sentence(verdict: ClaimVerdict) -> str:
+def describe_verdict(verdict: ClaimVerdict) -> str:
     """The verdict, the base models that it applies to, and the reasons."""
     if verdict.status is ClaimStatus.not_tested:
-        return explanation(verdict)
-    return f"{verdict.label.capitalize()} {subject(verdict.deciding)}: {explanation(verdict)}"
+        return explain_verdict(verdict)
+    return f"{verdict.label.capitalize()} {describe_inference_scope(verdict.deciding)}: {explain_verdict(verdict)}"
 
 
-def explanation(verdict: ClaimVerdict) -> str:
+def explain_verdict(verdict: ClaimVerdict) -> str:
     """The deciding test with its numbers, or what an undecided claim shows, and what else readers must know."""
     if verdict.status is ClaimStatus.not_tested:
         remedy = verdict.to_run[:1].upper() + verdict.to_run[1:]
         return f"Not tested: {'; '.join(verdict.missing)}. {remedy} would test it."
     deciding = verdict.deciding
-    evidence = shown(verdict) if verdict.status is ClaimStatus.undecided else []
+    evidence = list_joint_evidence(verdict) if verdict.status is ClaimStatus.undecided else []
     if evidence:
-        parts = [*(f"{statement.capitalized}." for statement in evidence), f"Joint intervals; {units(deciding)}."]
+        parts = [
+            *(f"{statement.capitalized}." for statement in evidence),
+            f"Joint intervals; {describe_sample_size(deciding)}.",
+        ]
     else:
         weakest = "weakest" if verdict.status in (ClaimStatus.supported, ClaimStatus.undecided) else "clearest"
         prefix = f"{weakest} of {len(verdict.findings)} tests: " if len(verdict.findings) > 1 else ""
-        parts = [f"{prefix}{fact(deciding)}."]
-    if confirmation := confirming([verdict]):
+        parts = [f"{prefix}{describe_finding(deciding)}."]
+    if confirmation := describe_confirmation([verdict]):
         parts.append(confirmation)
-    if step := next_step(verdict):
+    if step := describe_claim_next_step(verdict):
         parts.append(step)
     if verdict.marks:
         parts.append(f"Runs: {verdict.marks}.")
-    parts += cautions(verdict)
+    parts += list_verdict_cautions(verdict)
     heterogeneity = deciding.bases_differ
     if heterogeneity is not None:
         parts.append(
-            f"It varies between base models, with a standard deviation of {_size(heterogeneity.sd, deciding)}."
+            f"It varies between base models, with a standard deviation of {_format_magnitude(heterogeneity.sd, deciding)}."
         )
-    if ended_early(verdict):
-        parts.append(f"This {ended_early(verdict)}.")
-    parts += at_other_budgets(verdict)
+    if describe_early_end_effect(verdict):
+        parts.append(f"This {describe_early_end_effect(verdict)}.")
+    parts += describe_budget_verdicts(verdict)
     for axis, statuses in verdict.by_value.items():
         opening = "If all variants share one value, it" if axis in verdict.tuned else "It"
-        parts.append(f"{opening} holds at {holds_at(statuses)} values of {axis}.")
+        parts.append(f"{opening} holds at {format_supported_count(statuses)} values of {axis}.")
     return " ".join(parts)
 
 
-def ended_early(verdict: ClaimVerdict) -> str:
+def describe_early_end_effect(verdict: ClaimVerdict) -> str:
     """How the verdict depends on runs that ended early; "" if it does not."""
     if verdict.without_carrying is None:
         return ""
     return f"depends on runs that ended early: with accuracy 0 after their end, it is {verdict.without_carrying}"
 
 
-def holds_at(statuses: Mapping[str, ClaimStatus]) -> str:
+def format_supported_count(statuses: Mapping[str, ClaimStatus]) -> str:
     """``2 of 3``: at how many values of an axis a claim is supported."""
     return f"{list(statuses.values()).count(ClaimStatus.supported)} of {len(statuses)}"
 
 
-def subject(finding: Finding) -> str:
+def describe_inference_scope(finding: ClaimFinding) -> str:
     """What a result applies to, such as ``on these 2 base models``."""
-    if finding.measured is not None and finding.measured.about is About.recipe:
+    if finding.measured is not None and finding.measured.about is InferenceScope.recipe:
         return "for base models trained this way"
     num_bases = len(finding.pairs.by_base)
     return "on this base model" if num_bases == 1 else f"on these {num_bases} base models"
 
 
-def fact(finding: Finding) -> str:
+def describe_finding(finding: ClaimFinding) -> str:
     """The result of a test.
 
     For example: ``RAFT++ is above GRPO in late training accuracy: +0.0202 (0.0149 to 0.0255; 5 seeds)``.
     """
     test, words = finding.request, finding.request.endpoint_words
-    if test.test is Kind.description:
-        return f"{test.pair}: {words} {number(finding.effect, finding)} ({units(finding)})"
-    interval_text = "" if math.isnan(finding.interval[0]) else f"{interval(finding)}; "
-    effect_text = f"{number(finding.effect, finding, signed=True)} ({interval_text}{units(finding)})"
+    if test.test is HypothesisKind.description:
+        return f"{test.pair}: {words} {format_finding_value(finding.effect, finding)} ({describe_sample_size(finding)})"
+    interval_text = "" if math.isnan(finding.interval[0]) else f"{format_finding_interval(finding)}; "
+    effect_text = (
+        f"{format_finding_value(finding.effect, finding, signed=True)} ({interval_text}{describe_sample_size(finding)})"
+    )
     if test.name is not None:
         return f"the {test.name}, in {words}: {effect_text}"
     of, against = (" and ".join(side) for side in (test.of, test.against))
     verb = "is" if len(test.of) == 1 else "are together"
-    return f"{of} {verb} {_relation(finding)} {against} in {words}: {effect_text}{_relevance(finding)}"
+    return (
+        f"{of} {verb} {_describe_relation(finding)} {against} in {words}: {effect_text}{_describe_relevance(finding)}"
+    )
 
 
-def _relation(finding: Finding) -> str:
+def _describe_relation(finding: ClaimFinding) -> str:
     """Uses the 95% interval: "above" and "below" only if it excludes 0."""
     low, high = finding.interval
     relevant = finding.request.relevant or 0.0
@@ -112,24 +119,24 @@ def _relation(finding: Finding) -> str:
     return "not clearly different from"
 
 
-def _relevance(finding: Finding) -> str:
+def _describe_relevance(finding: ClaimFinding) -> str:
     """Whether a clear difference is also large enough to matter."""
     (low, high), relevant = finding.interval, finding.request.relevant or 0.0
-    if _relation(finding) not in ("above", "below"):
+    if _describe_relation(finding) not in ("above", "below"):
         return ""
     size = "more than" if low >= relevant or high <= -relevant else "perhaps by less than"
     return f", {size} the relevant {finding.request.margin_words}"
 
 
-def confirming(verdicts: Sequence[ClaimVerdict]) -> str:
+def describe_confirmation(verdicts: Sequence[ClaimVerdict]) -> str:
     """A sentence on what the verdicts of a confirmation are corrected for; "" for an ordinary study."""
     ids = next((verdict.confirms for verdict in verdicts), ())
     if not ids:
         return ""
-    return f"Confirmation of {claims(ids)}: not corrected for other claims, so valid only if chosen before training."
+    return f"Confirmation of {format_claim_ids(ids)}: not corrected for other claims, so valid only if chosen before training."
 
 
-def nothing_moved(verdicts: Sequence[ClaimVerdict]) -> str:
+def describe_no_learning(verdicts: Sequence[ClaimVerdict]) -> str:
     """What to say first if no claim is tested because training has changed nothing; otherwise ""."""
     is_any_tested = any(verdict.status is not ClaimStatus.not_tested for verdict in verdicts)
     if is_any_tested or not any(verdict.has_not_moved for verdict in verdicts):
@@ -140,22 +147,24 @@ def nothing_moved(verdicts: Sequence[ClaimVerdict]) -> str:
     )
 
 
-def preface(verdicts: Sequence[ClaimVerdict]) -> str:
+def format_verdicts_preface(verdicts: Sequence[ClaimVerdict]) -> str:
     """What readers must know before a table of verdicts; "" for an ordinary study."""
-    return nothing_moved(verdicts) or confirming(verdicts)
+    return describe_no_learning(verdicts) or describe_confirmation(verdicts)
 
 
-def doubted(verdict: ClaimVerdict) -> str:
+def describe_doubt(verdict: ClaimVerdict) -> str:
     """Why a claim with a `doubt` does not have the verdict that its intervals suggest."""
     assert verdict.doubt is not None
     return f"the verdict that the intervals suggest depends on {verdict.doubt}: {verdict.doubt.remedy}"
 
 
-def _signed(finding: Finding, value: float) -> str:
-    return number(value, finding, signed=True)
+def _format_signed(finding: ClaimFinding, value: float) -> str:
+    return format_finding_value(value, finding, signed=True)
 
 
-def unusual(verdict: ClaimVerdict, format_effect: Callable[[Finding, float], str] = _signed) -> list[str]:
+def note_welch_and_collapses(
+    verdict: ClaimVerdict, format_effect: Callable[[ClaimFinding, float], str] = _format_signed
+) -> list[str]:
     """Sentences on a test without pairs, and on what collapsed runs change."""
     sentences = (
         ["Welch's test: the runs are not paired."] if any(finding.is_welch for finding in verdict.findings) else []
@@ -168,7 +177,7 @@ def unusual(verdict: ClaimVerdict, format_effect: Callable[[Finding, float], str
     return sentences
 
 
-def method(verdicts: Sequence[ClaimVerdict]) -> str:
+def name_test_methods(verdicts: Sequence[ClaimVerdict]) -> str:
     """``Paired t tests``: the tests behind these verdicts; "" if there are too few runs for any."""
     tested = [
         finding for verdict in verdicts if verdict.status is not ClaimStatus.not_tested for finding in verdict.findings
@@ -178,21 +187,21 @@ def method(verdicts: Sequence[ClaimVerdict]) -> str:
     return f"{' and '.join(names)} t tests" if names else ""
 
 
-def cautions(verdict: ClaimVerdict) -> list[str]:
+def list_verdict_cautions(verdict: ClaimVerdict) -> list[str]:
     """What readers must know about the tests behind a verdict."""
-    sentences = [] if verdict.doubt is None else [f"{doubted(verdict).capitalize()}."]
+    sentences = [] if verdict.doubt is None else [f"{describe_doubt(verdict).capitalize()}."]
     deciding = verdict.deciding
     decided = verdict.status not in (ClaimStatus.undecided, ClaimStatus.not_tested)
     if verdict.note:
         sentences.append(verdict.note)
-    sentences += unusual(verdict)
-    if decided and deciding.n < FEW:
+    sentences += note_welch_and_collapses(verdict)
+    if decided and deciding.n < FEW_PAIRS:
         runs = "runs on one side" if deciding.is_welch else "pairs of runs"
         sentences.append(f"With {deciding.n} {runs}, this relies on normally distributed differences.")
-    return sentences + skewed(verdict)
+    return sentences + note_skewed_differences(verdict)
 
 
-def skewed(verdict: ClaimVerdict) -> list[str]:
+def note_skewed_differences(verdict: ClaimVerdict) -> list[str]:
     """A sentence if a verdict rests on skewed differences."""
     endpoints = [finding.request.measured.words for finding in verdict.findings if is_skewed(finding.pairs.values)]
     if not endpoints or verdict.status in (ClaimStatus.undecided, ClaimStatus.not_tested):
@@ -201,7 +210,7 @@ def skewed(verdict: ClaimVerdict) -> list[str]:
     return [f"The differences in {words} are skewed, so that a t test may be wrong more often than 5%."]
 
 
-def units(finding: Finding, is_short: bool = False) -> str:
+def describe_sample_size(finding: ClaimFinding, is_short: bool = False) -> str:
     """``5 seeds``, ``10 seeds on 2 base models``, or ``10 base models`` if each seed has its own.
 
     Without pairs, it is ``5 and 3 runs``. is_short: ``10 on 2 bases``, for a column of seeds.
@@ -216,37 +225,37 @@ def units(finding: Finding, is_short: bool = False) -> str:
     return f"{seeds} on {bases}" if num_bases > 1 else seeds
 
 
-def number(value: float, finding: Finding, signed: bool = False) -> str:
+def format_finding_value(value: float, finding: ClaimFinding, signed: bool = False) -> str:
     """The number with one digit for steps and four for other units; a factor for a ratio; a dash for NaN."""
     if math.isnan(value):
         return "-"
     if finding.request.measured.unit == LOG_RATIO:
-        return as_factor(value, 3)
+        return format_log_ratio(value, 3)
     if value < 0:
         sign = "\N{MINUS SIGN}"
     elif signed:
         sign = "+"
     else:
         sign = ""
-    return f"{sign}{_size(value, finding)}"
+    return f"{sign}{_format_magnitude(value, finding)}"
 
 
-def _size(value: float, finding: Finding) -> str:
+def _format_magnitude(value: float, finding: ClaimFinding) -> str:
     return f"{abs(value):.{1 if finding.request.measured.unit == STEPS else 4}f}"
 
 
-def interval(finding: Finding) -> str:
+def format_finding_interval(finding: ClaimFinding) -> str:
     """The interval, or a dash if there are too few units for one (`LEAST`)."""
     low, high = finding.interval
-    return "-" if math.isnan(low) else f"{number(low, finding)} to {number(high, finding)}"
+    return "-" if math.isnan(low) else f"{format_finding_value(low, finding)} to {format_finding_value(high, finding)}"
 
 
-def corrected_p(verdict: ClaimVerdict) -> str:
+def format_corrected_p(verdict: ClaimVerdict) -> str:
     """The p of a verdict; a dash if there are too few runs for a test."""
-    return "-" if verdict.has_few_units else p_value(verdict.p)
+    return "-" if verdict.has_few_units else format_p_value(verdict.p)
 
 
-def p_value(p: float) -> str:
+def format_p_value(p: float) -> str:
     if math.isnan(p):
         return "-"
     if p < 0.0001:

@@ -8,24 +8,24 @@ from __future__ import annotations
 import math
 from dataclasses import dataclass, replace
 
-from minrl.analysis.claims.catalogue import Kind, Request
+from minrl.analysis.claims.catalogue import ComparisonRequest, HypothesisKind
 from minrl.analysis.claims.decision import ClaimStatus
-from minrl.analysis.claims.verdicts import ClaimVerdict, Finding, Joint
-from minrl.analysis.compare.request import as_factor
+from minrl.analysis.claims.verdicts import ClaimFinding, ClaimVerdict, JointInterval
+from minrl.analysis.compare.request import format_log_ratio
 from minrl.analysis.measures.endpoints import LOG_RATIO, STEPS
 from minrl.analysis.measures.x_axis import XAxis
 
 
 @dataclass(frozen=True)
-class Evidence:
+class JointEvidence:
     """What one test shows, as a sentence without a full stop."""
 
-    joint: Joint
+    joint: JointInterval
     text: str
     capitalized: str  # for the start of a sentence
 
 
-def shown(verdict: ClaimVerdict, with_budget: bool = True) -> list[Evidence]:
+def list_joint_evidence(verdict: ClaimVerdict, with_budget: bool = True) -> list[JointEvidence]:
     """All tests of an undecided claim, those with a result first. Of a refuted claim, the tests that refute it."""
     if verdict.status in (ClaimStatus.not_tested, ClaimStatus.supported):
         return []
@@ -37,14 +37,18 @@ def shown(verdict: ClaimVerdict, with_budget: bool = True) -> list[Evidence]:
             if joint.status not in (ClaimStatus.supported, ClaimStatus.undecided)
         ]
     evidence = [
-        Evidence(joint, _text(finding, joint, "the", with_budget), _text(finding, joint, "The", with_budget))
+        JointEvidence(
+            joint,
+            _describe_joint_result(finding, joint, "the", with_budget),
+            _describe_joint_result(finding, joint, "The", with_budget),
+        )
         for finding, joint in joints
         if math.isfinite(joint.high - joint.low)
     ]
     return sorted(evidence, key=lambda statement: not statement.joint.has_result)
 
 
-def progress(verdict: ClaimVerdict) -> str:
+def describe_partial_support(verdict: ClaimVerdict) -> str:
     """``2 of 3 hold`` or ``direction shown`` for an undecided claim; "" if its tests show nothing, or it is decided."""
     if verdict.status is not ClaimStatus.undecided:
         return ""
@@ -55,46 +59,48 @@ def progress(verdict: ClaimVerdict) -> str:
     return "direction shown" if any(joint.direction for joint in joints) else ""
 
 
-def headline(verdict: ClaimVerdict) -> str:
-    """The verdict's label with its `progress`: ``undecided, 2 of 3 hold``."""
-    return ", ".join(filter(None, (verdict.label, progress(verdict))))
+def format_verdict_headline(verdict: ClaimVerdict) -> str:
+    """The verdict's label with its `describe_partial_support`: ``undecided, 2 of 3 hold``."""
+    return ", ".join(filter(None, (verdict.label, describe_partial_support(verdict))))
 
 
-def _text(finding: Finding, joint: Joint, article: str, with_budget: bool) -> str:
+def _describe_joint_result(finding: ClaimFinding, joint: JointInterval, article: str, with_budget: bool) -> str:
     """Describes what the joint interval of one test shows.
 
     article: precedes the name of a test. with_budget: the endpoint names its budget.
     """
     test = finding.request if with_budget else replace(finding.request, budget=XAxis.step)
     relevant = test.relevant or 0.0
-    bounds = f"{_end(joint.low, test)} to {_end(joint.high, test)}"
+    bounds = f"{_format_bound(joint.low, test)} to {_format_bound(joint.high, test)}"
     if -relevant < joint.low and joint.high < relevant:
         relation = f"within {test.margin_words} of"
     elif joint.direction:
         relation = "above" if joint.direction > 0 else "below"
-    elif _nearest(joint) < relevant and test.measured.unit != LOG_RATIO:
-        relation = f"at most {_end(_nearest(joint), test)} {'below' if joint.low > -relevant else 'above'}"
+    elif _min_abs_bound(joint) < relevant and test.measured.unit != LOG_RATIO:
+        relation = (
+            f"at most {_format_bound(_min_abs_bound(joint), test)} {'below' if joint.low > -relevant else 'above'}"
+        )
     else:
-        return f"{test.pair} in {test.endpoint_words}: between {_end(joint.low, test)} and {_end(joint.high, test)}"
+        return f"{test.pair} in {test.endpoint_words}: between {_format_bound(joint.low, test)} and {_format_bound(joint.high, test)}"
     of, against = (" and ".join(side) for side in (test.of, test.against))
     if test.name is not None:
-        of, against = f"{article} {test.name}", as_factor(0.0, 0) if test.measured.unit == LOG_RATIO else "0"
+        of, against = f"{article} {test.name}", format_log_ratio(0.0, 0) if test.measured.unit == LOG_RATIO else "0"
     verb = "is" if test.name is not None or len(test.of) == 1 else "are together"
     text = f"{of} {verb} {relation} {against} in {test.endpoint_words} ({bounds})"
-    is_open = joint.direction and joint.status is ClaimStatus.undecided and test.test is not Kind.superiority
-    if is_open and _nearest(joint) < relevant:
+    is_open = joint.direction and joint.status is ClaimStatus.undecided and test.test is not HypothesisKind.superiority
+    if is_open and _min_abs_bound(joint) < relevant:
         return f"{text}; a gap above {test.margin_words} is not shown"
     return text
 
 
-def _nearest(joint: Joint) -> float:
+def _min_abs_bound(joint: JointInterval) -> float:
     return min(abs(joint.low), abs(joint.high))
 
 
-def _end(value: float, test: Request) -> str:
+def _format_bound(value: float, test: ComparisonRequest) -> str:
     """An end of an interval, with more digits if it would otherwise look like 0 or like the relevant difference."""
     if test.measured.unit == LOG_RATIO:
-        return as_factor(value, 3)
+        return format_log_ratio(value, 3)
     min_decimals = 1 if test.measured.unit == STEPS else 3
     limits = (0.0, test.relevant)
     digits = next(

@@ -15,25 +15,34 @@ from typing import Any
 
 import pandas as pd
 
-from minrl.analysis.claims.advice import Advice
-from minrl.analysis.claims.verdicts import ClaimVerdict, Finding
-from minrl.analysis.compare.estimator import is_interim
-from minrl.analysis.compare.width import RESPONSES, Widths
-from minrl.analysis.measures.cost import Cost, cost_of
-from minrl.analysis.measures.ends import ENDS, EVALUATED_AFTER
+from minrl.analysis.claims.advice import CommandAdvisor
+from minrl.analysis.claims.verdicts import ClaimFinding, ClaimVerdict
+from minrl.analysis.compare.estimator import is_interim_look
+from minrl.analysis.compare.width import REEVALUATION_K, WidthAnalyzer
+from minrl.analysis.measures.cost import SeedCost, estimate_seed_cost
+from minrl.analysis.measures.ends import END_SCORE_ALIASES, FINAL_EVAL_ENDPOINTS
 from minrl.analysis.runs import Runs, has_custom_trainer
-from minrl.analysis.statistics.means import Estimate, as_float
-from minrl.analysis.statistics.power import MOST_UNITS, POWER, units_expected, units_to_tell, upper_sd
+from minrl.analysis.statistics.means import MeanEstimate, as_float
+from minrl.analysis.statistics.power import (
+    MAX_UNITS,
+    TARGET_POWER,
+    sample_size_for_estimated_sd,
+    sample_size_for_known_sd,
+    sd_upper_bound,
+)
 from minrl.core import keys
 
-OFFERED = (4, 16, RESPONSES, 256)  # responses to each problem
-REEVALUATED = (*ENDS, *EVALUATED_AFTER)  # endpoints that `minrl reevaluate` makes more precise
+CANDIDATE_K = (4, 16, REEVALUATION_K, 256)  # responses to each problem
+REEVALUATED_ENDPOINTS = (
+    *END_SCORE_ALIASES,
+    *FINAL_EVAL_ENDPOINTS,
+)  # endpoints that `minrl reevaluate` makes more precise
 # A standard deviation, in relevant differences. It is so large that the units needed are proportional to the variance.
-_WIDE = 10.0
+_LARGE_SD = 10.0
 
 
 @dataclass(frozen=True)
-class Noise:
+class EvaluationNoise:
     """The evaluation noise of a unit, now and in a new study.
 
     variance: what sampled responses add to a unit's variance. left: the share of it that new units will have.
@@ -43,10 +52,10 @@ class Noise:
     left: float = 1.0
 
 
-def units_to_plan(findings: Sequence[Finding], level: float, noise: Sequence[Noise]) -> int | None:
+def plan_sample_size(findings: Sequence[ClaimFinding], level: float, noise: Sequence[EvaluationNoise]) -> int | None:
     """The number of units with which a new study detects a relevant difference in all tests with 80% probability.
 
-    noise: for each test. None as in `units_to_decide`.
+    noise: for each test. None as in `estimate_sample_size_range`.
     """
     num_tests = len(findings)
     by_test = []
@@ -56,14 +65,20 @@ def units_to_plan(findings: Sequence[Finding], level: float, noise: Sequence[Noi
             return None
         sd, df = as_float(measured.estimate.sd), measured.estimate.df
         by_test.append(
-            units_expected(
-                relevant, sd, df, level / num_tests, 1 - (1 - POWER) / num_tests, test_noise.variance, test_noise.left
+            sample_size_for_estimated_sd(
+                relevant,
+                sd,
+                df,
+                level / num_tests,
+                1 - (1 - TARGET_POWER) / num_tests,
+                test_noise.variance,
+                test_noise.left,
             )
         )
     return None if None in by_test else max(filter(None, by_test))
 
 
-def units_to_decide(findings: Sequence[Finding], level: float) -> tuple[int, int] | None:
+def estimate_sample_size_range(findings: Sequence[ClaimFinding], level: float) -> tuple[int, int] | None:
     """The range of units that would detect a relevant difference in every test of a claim.
 
     The two ends use the observed spread and its upper bound. They are calculated for the test that will be made: at the
@@ -79,17 +94,20 @@ def units_to_decide(findings: Sequence[Finding], level: float) -> tuple[int, int
         if measured is None or not measured.estimate.has_enough_units or test.relevant is None:
             return None
         sd = as_float(measured.estimate.sd)
-        spreads = (sd, upper_sd(sd, measured.estimate.df))
-        nominal = _nominal(measured.estimate, finding.n, level / num_tests)
+        spreads = (sd, sd_upper_bound(sd, measured.estimate.df))
+        nominal = _alpha_per_look(measured.estimate, finding.n, level / num_tests)
         by_test.append(
-            [units_to_tell(test.relevant, spread, nominal, 1 - (1 - POWER) / num_tests) for spread in spreads]
+            [
+                sample_size_for_known_sd(test.relevant, spread, nominal, 1 - (1 - TARGET_POWER) / num_tests)
+                for spread in spreads
+            ]
         )
-    min_units = max(bounds[0] or MOST_UNITS + 1 for bounds in by_test)
-    max_units = max(bounds[1] or MOST_UNITS for bounds in by_test)
-    return None if min_units > MOST_UNITS else (min_units, max_units)
+    min_units = max(bounds[0] or MAX_UNITS + 1 for bounds in by_test)
+    max_units = max(bounds[1] or MAX_UNITS for bounds in by_test)
+    return None if min_units > MAX_UNITS else (min_units, max_units)
 
 
-def units_for_noise(findings: Sequence[Finding], level: float, variances: Sequence[float]) -> float:
+def extra_units_for_noise(findings: Sequence[ClaimFinding], level: float, variances: Sequence[float]) -> float:
     """How many more units a claim needs because of a part of their variance, such as that of sampled responses.
 
     variances: this part, for each test. The result does not depend on the other parts, nor on any difference.
@@ -100,15 +118,15 @@ def units_for_noise(findings: Sequence[Finding], level: float, variances: Sequen
         measured, relevant = finding.measured, finding.request.relevant
         if measured is None or relevant is None:
             continue
-        alpha = _nominal(measured.estimate, finding.n, level / num_tests)
-        units = units_to_tell(1.0, _WIDE, alpha, 1 - (1 - POWER) / num_tests) or MOST_UNITS
-        by_test.append(units * variance / (relevant * _WIDE) ** 2)
+        alpha = _alpha_per_look(measured.estimate, finding.n, level / num_tests)
+        units = sample_size_for_known_sd(1.0, _LARGE_SD, alpha, 1 - (1 - TARGET_POWER) / num_tests) or MAX_UNITS
+        by_test.append(units * variance / (relevant * _LARGE_SD) ** 2)
     return max(by_test)
 
 
-def _nominal(estimate: Estimate, n: int, alpha: float) -> float:
+def _alpha_per_look(estimate: MeanEstimate, n: int, alpha: float) -> float:
     """The level of the test at each look, if more looks are planned after `n` units."""
-    return estimate.looks.nominal_alpha(alpha) if is_interim(estimate, n) else alpha
+    return estimate.looks.nominal_alpha(alpha) if is_interim_look(estimate, n) else alpha
 
 
 @dataclass(frozen=True, order=True)
@@ -123,64 +141,69 @@ class SeedPlan:
     responses: int
 
 
-def with_needed(verdict: ClaimVerdict, advice: Advice) -> ClaimVerdict:
+def with_reevaluated_sample_size(verdict: ClaimVerdict, advice: CommandAdvisor) -> ClaimVerdict:
     """Adds the sample size that the claim needs with a more precise evaluation, if that takes less time."""
     source = (
         None
         if verdict.needed is None or verdict.is_interim or verdict.unfinished
         else advice.find_extendable_sweep(verdict)
     )
-    best = None if source is None else min(_plans(verdict, source, advice.cost(source)), default=None)
+    best = None if source is None else min(_list_seed_plans(verdict, source, advice.cost(source)), default=None)
     return replace(verdict, needed_if_reevaluated=best.units) if best and best.responses else verdict
 
 
-def _plans(verdict: ClaimVerdict, source: Runs, cost: Cost) -> list[SeedPlan]:
+def _list_seed_plans(verdict: ClaimVerdict, source: Runs, cost: SeedCost) -> list[SeedPlan]:
     """The possible plans, each with enough seeds for a power of 80%."""
     pairs = zip(verdict.claim.tests, verdict.findings, strict=True)
-    improved = [finding.width for test, finding in pairs if test.endpoint in REEVALUATED]
+    improved = [finding.width for test, finding in pairs if test.endpoint in REEVALUATED_ENDPOINTS]
     sizes = [0]
     if any(improved) and not has_custom_trainer(source):
-        offered = OFFERED if cost.response else (RESPONSES,)
+        offered = CANDIDATE_K if cost.response else (REEVALUATION_K,)
         sizes.extend(offered)
     earlier = source.runs["seed"].nunique()  # `minrl reevaluate` evaluates the earlier seeds, too
-    return [plan for responses in sizes if (plan := plan_with(responses, verdict, source, cost, earlier))]
+    return [plan for responses in sizes if (plan := build_seed_plan(responses, verdict, source, cost, earlier))]
 
 
-def plan_with(responses: int, verdict: ClaimVerdict, source: Runs, cost: Cost, earlier: int = 0) -> SeedPlan | None:
-    """The plan with so many responses to each problem; 0 without another evaluation. None as in `units_to_plan`.
+def build_seed_plan(
+    responses: int, verdict: ClaimVerdict, source: Runs, cost: SeedCost, earlier: int = 0
+) -> SeedPlan | None:
+    """The plan with so many responses to each problem; 0 without another evaluation. None as in `plan_sample_size`.
 
     earlier: the number of seeds that are only evaluated again.
     """
-    k_by_test = [responses if test.endpoint in REEVALUATED else 0 for test in verdict.claim.tests]
-    noise = [_noise(finding, source, k, cost.problems) for finding, k in zip(verdict.findings, k_by_test, strict=True)]
-    units = units_to_plan(verdict.findings, verdict.level, noise)
+    k_by_test = [responses if test.endpoint in REEVALUATED_ENDPOINTS else 0 for test in verdict.claim.tests]
+    noise = [
+        _forecast_evaluation_noise(finding, source, k, cost.problems)
+        for finding, k in zip(verdict.findings, k_by_test, strict=True)
+    ]
+    units = plan_sample_size(verdict.findings, verdict.level, noise)
     if units is None:
         return None
     return SeedPlan(cost.training * units + cost.response * responses * (units + earlier), units, responses)
 
 
-def _noise(finding: Finding, source: Runs, responses: int, problems: float) -> Noise:
+def _forecast_evaluation_noise(finding: ClaimFinding, source: Runs, responses: int, problems: float) -> EvaluationNoise:
     """The evaluation noise of new units.
 
     responses: to each problem in another evaluation, 0 without one. problems: the task's held-out ones, 0 if unknown.
     """
     if finding.width is None or finding.measured is None:
-        return Noise()
+        return EvaluationNoise()
     parts = finding.width.parts
-    used = _Size(finding.width.responses, finding.width.problems)
+    used = _EvaluationSize(finding.width.responses, finding.width.problems)
     if responses:
-        new = _Size(responses, problems or used.problems)
+        new = _EvaluationSize(responses, problems or used.problems)
     else:
-        new = used if finding.request.endpoint == "score" else _configured_size(source, used, problems)
+        new = used if finding.request.endpoint == "score" else _get_configured_eval_size(source, used, problems)
     variance = parts.responses + parts.problems
     remaining = (
         parts.responses * used.total_responses / new.total_responses + parts.problems * used.problems / new.problems
     )
-    return Noise(variance * finding.measured.estimate.n, remaining / variance if variance else 1.0)
+    return EvaluationNoise(variance * finding.measured.estimate.n, remaining / variance if variance else 1.0)
 
 
 @dataclass(frozen=True)
-class _Size:
+class _EvaluationSize:
     """The evaluations behind an accuracy."""
 
     responses: float  # to each problem
@@ -191,63 +214,65 @@ class _Size:
         return self.responses * self.problems
 
 
-def _configured_size(source: Runs, used: _Size, problems: float) -> _Size:
+def _get_configured_eval_size(source: Runs, used: _EvaluationSize, problems: float) -> _EvaluationSize:
     """The evaluations behind the final accuracy of a new run, before `minrl reevaluate`; `used` if unknown."""
     names = ("evaluation.final_k", "evaluation.final_problems", "evaluation.k", "evaluation.every", "trainer.steps")
     first_run = source.runs.iloc[0]
-    final_k, final_problems, k, every, steps = (_number(first_run.get(name)) for name in names)
+    final_k, final_problems, k, every, steps = (_float_or_zero(first_run.get(name)) for name in names)
     if final_k:
         available = problems or used.problems
-        return _Size(final_k, min(final_problems or available, available))
+        return _EvaluationSize(final_k, min(final_problems or available, available))
     num_late_evaluations = steps // every - (1 - keys.LATE_SHARE) * steps // every if every else 0
-    return _Size(k * num_late_evaluations or used.responses, _number(first_run.get("heldout")) or used.problems)
+    return _EvaluationSize(
+        k * num_late_evaluations or used.responses, _float_or_zero(first_run.get("heldout")) or used.problems
+    )
 
 
-def _number(value: Any) -> float:
+def _float_or_zero(value: Any) -> float:
     """A setting as a number; 0 if it is missing or null."""
     return 0.0 if pd.isna(value) else float(value)
 
 
-def with_widths(verdict: ClaimVerdict, widths: Widths) -> ClaimVerdict:
+def with_width_breakdowns(verdict: ClaimVerdict, widths: WidthAnalyzer) -> ClaimVerdict:
     """Adds the sources of each interval's width."""
-    findings = tuple(_with_width(finding, widths) for finding in verdict.findings)
-    beside = tuple(_with_width(finding, widths) for finding in verdict.beside)
+    findings = tuple(_with_width_breakdown(finding, widths) for finding in verdict.findings)
+    beside = tuple(_with_width_breakdown(finding, widths) for finding in verdict.beside)
     return replace(verdict, findings=findings, beside=beside)
 
 
-def _with_width(finding: Finding, widths: Widths) -> Finding:
+def _with_width_breakdown(finding: ClaimFinding, widths: WidthAnalyzer) -> ClaimFinding:
     if finding.measured is None:
         return finding
     return replace(finding, width=widths.decompose(finding.request.endpoint, finding.pairs, finding.measured.about))
 
 
-def responses_before_test(verdicts: Sequence[ClaimVerdict], source: Runs) -> int:
+def choose_reevaluation_k(verdicts: Sequence[ClaimVerdict], source: Runs) -> int:
     """Responses to each problem for another evaluation of all trials. 0 if the present one is precise enough.
 
     verdicts: on the claims that are to be decided. Only their tests are used: a choice that depended on their results
     would raise the error rate. It compares the time of the responses with that of the seeds that the noise would cost.
     """
-    cost = cost_of(source)
+    cost = estimate_seed_cost(source)
     if not cost.response or has_custom_trainer(source):
         return 0
-    widths = Widths([source])
+    widths = WidthAnalyzer([source])
     units = 0.0
     total_responses = 0
     for verdict in verdicts:
         pairs = zip(verdict.claim.tests, verdict.findings, strict=True)
         sampled = [
             widths.estimate_response_noise(finding.request.endpoint, finding.pairs)
-            if test.endpoint in REEVALUATED
+            if test.endpoint in REEVALUATED_ENDPOINTS
             else None
             for test, finding in pairs
         ]
         noise = [0.0 if test_noise is None else test_noise.noise for test_noise in sampled]
-        units = max(units, units_for_noise(verdict.findings, verdict.level, noise))
+        units = max(units, extra_units_for_noise(verdict.findings, verdict.level, noise))
         total_responses = max([total_responses, *(test_noise.responses for test_noise in sampled if test_noise)])
-    return fastest(units, total_responses / cost.problems, cost, source.runs["seed"].nunique())
+    return find_fastest_k(units, total_responses / cost.problems, cost, source.runs["seed"].nunique())
 
 
-def fastest(units: float, responses: float, cost: Cost, seeds: int) -> int:
+def find_fastest_k(units: float, responses: float, cost: SeedCost, seeds: int) -> int:
     """The number of responses to each problem that takes the least time in all; 0 for no other evaluation.
 
     units: the seeds that the noise of the present evaluation costs, which has this many `responses` to each problem.
@@ -257,4 +282,4 @@ def fastest(units: float, responses: float, cost: Cost, seeds: int) -> int:
     def total_seconds(new_k: int) -> float:
         return cost.training * units * (responses / new_k if new_k else 1.0) + cost.response * new_k * seeds
 
-    return min((0, *OFFERED), key=total_seconds)
+    return min((0, *CANDIDATE_K), key=total_seconds)

@@ -7,25 +7,32 @@ from collections import Counter
 from collections.abc import Iterable, Mapping, Sequence
 from dataclasses import dataclass, field, replace
 
-from minrl.analysis.claims.catalogue import Claim, Kind, Request
-from minrl.analysis.claims.commands import Commands
-from minrl.analysis.claims.decision import ClaimStatus, PValues, decide, label
+from minrl.analysis.claims.catalogue import Claim, ComparisonRequest, HypothesisKind
+from minrl.analysis.claims.commands import CommandSequence
+from minrl.analysis.claims.decision import ClaimStatus, PValues, decide_claims, format_verdict_label
 from minrl.analysis.claims.measured import EstimatedTest
 from minrl.analysis.claims.movement import NOT_MOVED
-from minrl.analysis.compare.accounts import marks
-from minrl.analysis.compare.estimator import Doubt, Method, is_interim
-from minrl.analysis.compare.more_seeds import NewSeeds
-from minrl.analysis.compare.selection import no_run_of, place
-from minrl.analysis.compare.values import Values
-from minrl.analysis.compare.width import Width
+from minrl.analysis.compare.accounts import summarize_issues_by_variant
+from minrl.analysis.compare.estimator import ComparisonMethod, Doubt, is_interim_look
+from minrl.analysis.compare.more_seeds import SeedForecast
+from minrl.analysis.compare.selection import describe_absent_variants, format_axis_suffix
+from minrl.analysis.compare.values import UnitDifferences
+from minrl.analysis.compare.width import WidthBreakdown
 from minrl.analysis.measures.x_axis import XAxis
-from minrl.analysis.statistics.means import ALPHA, LEVEL, About, Estimate, Heterogeneity, as_float
+from minrl.analysis.statistics.means import (
+    ALPHA,
+    CONFIDENCE_LEVEL,
+    Heterogeneity,
+    InferenceScope,
+    MeanEstimate,
+    as_float,
+)
 from minrl.core.positional import accept_positional
 from minrl.trainer.config.run_names import RunDescription, format_run_descriptions
 
 
 @dataclass(frozen=True)
-class Finding:
+class ClaimFinding:
     """The result of one test of a claim.
 
     request: the test. pairs: the differences of its units.
@@ -33,11 +40,11 @@ class Finding:
     width: the sources of the interval's width, if `with_widths` was used and they are known.
     """
 
-    request: Request
-    pairs: Values
+    request: ComparisonRequest
+    pairs: UnitDifferences
     status: ClaimStatus
     measured: EstimatedTest | None = None
-    width: Width | None = None
+    width: WidthBreakdown | None = None
 
     @property
     def n(self) -> int:
@@ -46,7 +53,7 @@ class Finding:
 
     @property
     def is_welch(self) -> bool:
-        return self.pairs.method is Method.welch
+        return self.pairs.method is ComparisonMethod.welch
 
     @property
     def effect(self) -> float:
@@ -58,7 +65,7 @@ class Finding:
         """The 95% t interval of the effect; NaN for too few independent units."""
         if self.measured is None or not self.measured.estimate.has_enough_units:
             return math.nan, math.nan
-        low, high = self.measured.estimate.interval(LEVEL)
+        low, high = self.measured.estimate.interval(CONFIDENCE_LEVEL)
         return as_float(low), as_float(high)
 
     @property
@@ -76,7 +83,9 @@ class Finding:
         if self.measured is None:
             return math.nan
         p_values = self.measured.evidence
-        sides = (p_values.holds, p_values.fails) if self.request.test is Kind.superiority else (p_values.holds,)
+        sides = (
+            (p_values.holds, p_values.fails) if self.request.test is HypothesisKind.superiority else (p_values.holds,)
+        )
         return min(1.0, 2 * min(map(as_float, sides)))
 
     @property
@@ -87,7 +96,7 @@ class Finding:
 
 
 @dataclass(frozen=True)
-class Joint:
+class JointInterval:
     """What a test shows after correction for all tests of its claim and all claims of its question.
 
     low, high: the joint interval; infinite if the runs give none. status: the verdict of this test at the same level.
@@ -108,7 +117,7 @@ class Joint:
 
 
 @dataclass(frozen=True)
-class Outlook:
+class SeedOutlook:
     """What more seeds would add to a claim.
 
     options: what each number of new seeds gives for `test`, the claim's test with the least power.
@@ -117,13 +126,13 @@ class Outlook:
     seeds: the advised number of new seeds; None if no option is worth it. variants: those that must be trained.
     """
 
-    options: tuple[NewSeeds, ...]
-    test: Request
+    options: tuple[SeedForecast, ...]
+    test: ComparisonRequest
     claims: tuple[int, ...] = ()
     seeds: int | None = None
     variants: tuple[str, ...] = ()
 
-    def timed(self, seconds: float) -> Outlook:
+    def timed(self, seconds: float) -> SeedOutlook:
         """With the time of each option. seconds: for one seed; 0 if unknown."""
         return replace(
             self, options=tuple(replace(option, seconds=seconds * option.seeds or None) for option in self.options)
@@ -143,8 +152,8 @@ class _Result:
 
     claim: Claim
     status: ClaimStatus
-    findings: tuple[Finding, ...]
-    beside: tuple[Finding, ...]
+    findings: tuple[ClaimFinding, ...]
+    beside: tuple[ClaimFinding, ...]
     p: float
     p_opposite: float = math.nan
     family: int = 1
@@ -198,9 +207,9 @@ class _NextRuns:
     """
 
     to_run: str
-    more_seeds: Commands | None
+    more_seeds: CommandSequence | None
     unfinished: bool = False
-    outlook: Outlook | None = None
+    outlook: SeedOutlook | None = None
     needed: tuple[int, int] | None
     needed_if_reevaluated: int | None = None
 
@@ -217,23 +226,27 @@ class ClaimVerdict(_NextRuns, _Sensitivity, _TestedRuns, _Result):
     @property
     def marks(self) -> str:
         """``raft: 2 diverged``: the runs of the claim's tests that are not complete or not used; "" if none."""
-        return "; ".join(dict.fromkeys(mark for finding in self.findings for mark in marks(finding.pairs.accounts)))
+        return "; ".join(
+            dict.fromkeys(
+                mark for finding in self.findings for mark in summarize_issues_by_variant(finding.pairs.accounts)
+            )
+        )
 
     @property
     def label(self) -> str:
         """The verdict as shown to readers."""
-        return label(self.status, self.claim, self.deciding.request)
+        return format_verdict_label(self.status, self.claim, self.deciding.request)
 
     @property
     def budgets(self) -> dict[XAxis, ClaimStatus]:
         """The status of each verdict in `at_budgets`."""
         return {budget: other.status for budget, other in self.at_budgets.items()}
 
-    def joint(self, finding: Finding) -> Joint:
+    def joint(self, finding: ClaimFinding) -> JointInterval:
         """What one of `findings` shows. The intervals of all tests of a question hold together with 95%."""
         if finding.measured is None or self.status is ClaimStatus.not_tested:
-            return Joint()
-        return joint(finding.request, finding.measured.estimate, self.family * len(self.findings))
+            return JointInterval()
+        return compute_joint_interval(finding.request, finding.measured.estimate, self.family * len(self.findings))
 
     @property
     def is_open(self) -> bool:
@@ -259,7 +272,10 @@ class ClaimVerdict(_NextRuns, _Sensitivity, _TestedRuns, _Result):
 
     @property
     def is_about_recipe(self) -> bool:
-        return any(finding.measured is not None and finding.measured.about is About.recipe for finding in self.findings)
+        return any(
+            finding.measured is not None and finding.measured.about is InferenceScope.recipe
+            for finding in self.findings
+        )
 
     @property
     def needs_new_bases(self) -> bool:
@@ -271,10 +287,10 @@ class ClaimVerdict(_NextRuns, _Sensitivity, _TestedRuns, _Result):
     @property
     def is_interim(self) -> bool:
         """Whether the study has planned looks left."""
-        return self.deciding.measured is not None and is_interim(self.deciding.measured.estimate, self.deciding.n)
+        return self.deciding.measured is not None and is_interim_look(self.deciding.measured.estimate, self.deciding.n)
 
     @property
-    def deciding(self) -> Finding:
+    def deciding(self) -> ClaimFinding:
         """The test that decides: the clearest one if one test is enough for the verdict, otherwise the weakest."""
         tested = [finding for finding in self.findings if finding.measured is not None]
         if not tested:
@@ -282,10 +298,13 @@ class ClaimVerdict(_NextRuns, _Sensitivity, _TestedRuns, _Result):
         if self.status is ClaimStatus.contradicted:
             return min(
                 tested,
-                key=lambda finding: (finding.status is not ClaimStatus.contradicted, float(_evidence(finding).fails)),
+                key=lambda finding: (
+                    finding.status is not ClaimStatus.contradicted,
+                    float(_get_p_values(finding).fails),
+                ),
             )
         if self.status in (ClaimStatus.irrelevant, ClaimStatus.partial):
-            return min(tested, key=lambda finding: float(_evidence(finding).negligible))
+            return min(tested, key=lambda finding: float(_get_p_values(finding).negligible))
         return max(tested, key=lambda finding: finding.p)
 
     @property
@@ -293,12 +312,12 @@ class ClaimVerdict(_NextRuns, _Sensitivity, _TestedRuns, _Result):
         """The runs that the claim lacks: one line per set of variants, with the settings where they are missing."""
         absent: dict[str, dict[str, None]] = {}
         for finding in self.findings:
-            absent.setdefault(place(finding.request.at), {}).update(dict.fromkeys(finding.pairs.absent))
+            absent.setdefault(format_axis_suffix(finding.request.at), {}).update(dict.fromkeys(finding.pairs.absent))
         suffixes_by_variants: dict[tuple[str, ...], list[str]] = {}
         for axis_suffix, labels in absent.items():
             suffixes_by_variants.setdefault(tuple(labels), []).append(axis_suffix)
         lines = [
-            no_run_of(labels, " and".join(axis_suffix))
+            describe_absent_variants(labels, " and".join(axis_suffix))
             for labels, axis_suffix in suffixes_by_variants.items()
             if labels
         ]
@@ -313,18 +332,18 @@ class ClaimVerdict(_NextRuns, _Sensitivity, _TestedRuns, _Result):
         return format_run_descriptions(self.kinds)
 
 
-def estimates_of(findings: Sequence[Finding]) -> list[tuple[Request, Estimate]]:
+def list_test_estimates(findings: Sequence[ClaimFinding]) -> list[tuple[ComparisonRequest, MeanEstimate]]:
     """The tests that have runs, each with its estimate."""
     return [(finding.request, finding.measured.estimate) for finding in findings if finding.measured]
 
 
-def joint(test: Request, estimate: Estimate, num_tests: int) -> Joint:
+def compute_joint_interval(test: ComparisonRequest, estimate: MeanEstimate, num_tests: int) -> JointInterval:
     """What a test shows after correction for `num_tests` tests. The interval also covers those of its checks."""
     alpha = ALPHA / num_tests
     # Equal differences have a single point as their interval. It only counts if their p is small enough.
     is_exact = as_float(estimate.se) > 0 or as_float(estimate.looks.adjust_p_values(0.5**estimate.n)) <= alpha / 2
     if not estimate.has_enough_units or not is_exact:
-        return Joint()
+        return JointInterval()
     low, high = map(as_float, estimate.interval(1 - alpha))
     for check in estimate.checks:
         lower, higher = map(as_float, check.estimate.interval(1 - alpha))
@@ -335,22 +354,22 @@ def joint(test: Request, estimate: Estimate, num_tests: int) -> Joint:
             low = min(low, lower)
         if check.below:
             high = max(high, higher)
-    return Joint(low, high, decide([[(test, estimate)]], num_tests).status(0))
+    return JointInterval(low, high, decide_claims([[(test, estimate)]], num_tests).status(0))
 
 
-def _evidence(finding: Finding) -> PValues:
+def _get_p_values(finding: ClaimFinding) -> PValues:
     assert finding.measured is not None
     return finding.measured.evidence
 
 
-def counted(verdicts: Sequence[ClaimVerdict]) -> list[tuple[ClaimStatus, str]]:
+def format_verdict_counts(verdicts: Sequence[ClaimVerdict]) -> list[tuple[ClaimStatus, str]]:
     """``4 supported`` for each label that occurs, with its status, in the order of `ClaimStatus`."""
     counts = Counter((verdict.status, verdict.label) for verdict in verdicts)
     order = sorted(counts, key=lambda key: (list(ClaimStatus).index(key[0]), -counts[key], key[1]))
     return [(status, f"{counts[status, name]} {name}") for status, name in order]
 
 
-def all_of(verdicts: Sequence[ClaimVerdict]) -> str:
+def describe_tested_runs(verdicts: Sequence[ClaimVerdict]) -> str:
     """A description of the runs behind all verdicts."""
     description = format_run_descriptions(kind for verdict in verdicts for kind in verdict.kinds)
     if description and all(verdict.tuned for verdict in verdicts):
@@ -358,16 +377,16 @@ def all_of(verdicts: Sequence[ClaimVerdict]) -> str:
     return description
 
 
-def heading(verdicts: Sequence[ClaimVerdict]) -> str:
+def verdict_column_heading(verdicts: Sequence[ClaimVerdict]) -> str:
     """The header of the column of verdicts."""
-    return heading_for(kind for verdict in verdicts for kind in verdict.kinds)
+    return verdict_heading_for_models(kind for verdict in verdicts for kind in verdict.kinds)
 
 
-def heading_for(kinds: Iterable[RunDescription]) -> str:
-    """`heading` for runs of these kinds. Results of a toy model are no evidence about other models."""
-    return "on the toy task" if are_toys(kinds) else "on these runs"
+def verdict_heading_for_models(kinds: Iterable[RunDescription]) -> str:
+    """`verdict_column_heading` for runs of these kinds. Results of a toy model are no evidence about other models."""
+    return "on the toy task" if are_toy_models(kinds) else "on these runs"
 
 
-def are_toys(kinds: Iterable[RunDescription]) -> bool:
+def are_toy_models(kinds: Iterable[RunDescription]) -> bool:
     """Whether all of these runs train a toy model."""
     return {kind.is_toy for kind in kinds if kind.model} == {True}

@@ -11,14 +11,14 @@ from dataclasses import dataclass
 from math import isfinite
 from statistics import fmean
 
-from minrl.analysis.compare.accounts import listed
-from minrl.analysis.compare.beside import Column
+from minrl.analysis.compare.accounts import join_with_conjunction
+from minrl.analysis.compare.beside import EndpointColumn
 from minrl.analysis.compare.comparisons import Comparisons, Side
 from minrl.analysis.compare.dependence import rank_costly_at_equal_tokens
 from minrl.analysis.compare.difference import PLUS_MINUS, TIMES
 from minrl.analysis.compare.notes import NoteKind
-from minrl.analysis.compare.points import in_points, unit_of
-from minrl.analysis.compare.ranking import Ranked, corrected
+from minrl.analysis.compare.points import format_in_points, get_display_unit
+from minrl.analysis.compare.ranking import AdjustedDifference, apply_holm_correction
 from minrl.analysis.runs.settings import AblationPair, list_ablation_pairs
 from minrl.core.text_table import TextTable, aligned
 from minrl.core.values import few, settings
@@ -38,12 +38,12 @@ class PartEffect:
     label: str
     changes: Mapping[str, str]
     level: float
-    ranked: Ranked
-    at_equal_tokens: Ranked | None
+    ranked: AdjustedDifference
+    at_equal_tokens: AdjustedDifference | None
 
 
 @dataclass(frozen=True, repr=False)
-class Ablation:
+class AblationTable:
     """The effects of all parts. other_variants: those that differ from every variant in several parts.
 
     is_systematic: all parts are changed in the same variant, or one after another. Otherwise the study compares methods
@@ -57,7 +57,7 @@ class Ablation:
     @property
     def title(self) -> str:
         differences = [effect.ranked.difference for effect in self.effects]
-        unit = f", in {unit_of(differences[0])}" if unit_of(differences[0]) else ""
+        unit = f", in {get_display_unit(differences[0])}" if get_display_unit(differences[0]) else ""
         is_tested = any(difference.is_tested for difference in differences)
         return f"One part at a time{unit}" + (
             f", {PLUS_MINUS} 95% (*: significant after correction)" if is_tested else ""
@@ -66,7 +66,7 @@ class Ablation:
     @property
     def columns(self) -> dict[str, list[str]]:
         """The cells under each heading. Columns without any cell are left out."""
-        rows = list(map(_write_row, self.effects))
+        rows = list(map(_format_row, self.effects))
         columns = {heading: [row[heading] for row in rows] for heading in rows[0]}
         return {heading: cells for heading, cells in columns.items() if any(cells)}
 
@@ -79,12 +79,12 @@ class Ablation:
     def legend(self) -> list[str]:
         """The settings of larger parts, reversals, and the variants without a row."""
         larger = {tuple(effect.changes.items()): effect for effect in reversed(self.effects) if len(effect.changes) > 1}
-        lines = [f"{effect.label} sets {few(_assignments(effect), 6)}." for effect in reversed(larger.values())]
+        lines = [f"{effect.label} sets {few(_format_assignments(effect), 6)}." for effect in reversed(larger.values())]
         differences = [effect.ranked.difference for effect in self.effects]
         notes = [note for difference in differences for note in difference.notes]
         lines += [f"{note}." for note in notes if note.kind in (NoteKind.reversal, NoteKind.uneven)]
         if self.other_variants:
-            lines.append(f"Not one part away from another variant: {listed(self.other_variants)}.")
+            lines.append(f"Not one part away from another variant: {join_with_conjunction(self.other_variants)}.")
         return lines
 
     @property
@@ -97,7 +97,7 @@ class Ablation:
         return "\n".join(self.lines)
 
 
-def measure_ablation(comparisons: Comparisons, main: Column) -> Ablation | None:
+def measure_ablation(comparisons: Comparisons, main: EndpointColumn) -> AblationTable | None:
     """The table at the endpoint of `main`. None unless the study changes at least two parts, one at a time.
 
     p-values are corrected for the number of rows. A row that `main` has, too, is never more significant than there.
@@ -110,19 +110,19 @@ def measure_ablation(comparisons: Comparisons, main: Column) -> Ablation | None:
     others = [variant for variant in comparisons.variants if variant not in in_steps]
     if len({step.key for step in steps}) < 2 or len(others) > MAX_OTHER_VARIANTS:
         return None
-    groups = _group_steps(steps, comparisons, main.endpoint)
-    sides = [(_side([step.of for step in group]), _side([step.against for step in group])) for group in groups]
+    groups = _group_pairs_into_rows(steps, comparisons, main.endpoint)
+    sides = [(_as_side([step.of for step in group]), _as_side([step.against for step in group])) for group in groups]
     differences = [comparisons.try_compare(of, against, main.endpoint) for of, against in sides]
     in_main = {ranked.difference.sides: ranked for ranked in main.ranked}
     at_tokens = rank_costly_at_equal_tokens(comparisons, differences, main.endpoint)
     effects = []
-    for (step, *_), ranked in zip(groups, corrected(differences), strict=True):
+    for (step, *_), ranked in zip(groups, apply_holm_correction(differences), strict=True):
         pair = ranked.difference.sides
         level = fmean(comparisons.variant_mean(variant, main.endpoint, baseline) for variant in pair[0])
         changes = {setting.key: setting.second for setting in step.settings}
         stricter = max(ranked, in_main.get(pair, ranked), key=lambda test: test.p)
         effects.append(PartEffect(step.of, changes, level, stricter, at_tokens.get(pair)))
-    return Ablation(effects, others, _is_systematic(steps))
+    return AblationTable(effects, others, _is_systematic(steps))
 
 
 def _order_from_baseline(pairs: Sequence[AblationPair], baseline: str) -> list[AblationPair]:
@@ -154,7 +154,9 @@ def _is_systematic(steps: Sequence[AblationPair]) -> bool:
     return has_centre or is_chain
 
 
-def _group_steps(steps: Sequence[AblationPair], comparisons: Comparisons, endpoint: str) -> list[list[AblationPair]]:
+def _group_pairs_into_rows(
+    steps: Sequence[AblationPair], comparisons: Comparisons, endpoint: str
+) -> list[list[AblationPair]]:
     """The steps of each row. A part whose effect clearly changes its sign keeps a row for each pair."""
     by_change: dict[str, list[AblationPair]] = {}
     for step in steps:
@@ -163,45 +165,45 @@ def _group_steps(steps: Sequence[AblationPair], comparisons: Comparisons, endpoi
         return [[step] for group in by_change.values() for step in group]
     groups = []
     for group in by_change.values():
-        pairs = corrected([comparisons.try_compare(step.of, step.against, endpoint) for step in group])
+        pairs = apply_holm_correction([comparisons.try_compare(step.of, step.against, endpoint) for step in group])
         mean = fmean(pair.difference.effect for pair in pairs)
         has_reversal = any(pair.is_clear and pair.difference.effect * mean < 0 for pair in pairs)
         groups += [[step] for step in group] if has_reversal else [group]
     return groups
 
 
-def _side(variants: Sequence[str]) -> Side:
+def _as_side(variants: Sequence[str]) -> Side:
     return variants[0] if len(variants) == 1 else tuple(variants)
 
 
-def _assignments(effect: PartEffect) -> list[str]:
+def _format_assignments(effect: PartEffect) -> list[str]:
     """Formats the part's settings as ``["normalize=none"]``, with names as short as possible."""
     names = [text.partition("=")[0] for text in settings(dict.fromkeys(effect.changes, 0))]
     return [f"{name}={value}" for name, value in zip(names, effect.changes.values(), strict=True)]
 
 
-def _write_row(effect: PartEffect) -> dict[str, str]:
+def _format_row(effect: PartEffect) -> dict[str, str]:
     difference = effect.ranked.difference
     num_others = len(difference.sides[0]) - 1
     suffix = f" and {num_others} more" if num_others else ""
     doubt = f"depends on {difference.doubt}" if effect.ranked.is_in_doubt else ""
     return {
-        "change": _assignments(effect)[0] if len(effect.changes) == 1 else f"{len(effect.changes)} settings",
+        "change": _format_assignments(effect)[0] if len(effect.changes) == 1 else f"{len(effect.changes)} settings",
         "variant": effect.label + suffix,
-        "result": in_points(difference, effect.level, "") if isfinite(effect.level) else "",
+        "result": format_in_points(difference, effect.level, "") if isfinite(effect.level) else "",
         "baseline": difference.sides[1][0] + suffix,
-        "effect": _write_effect(effect.ranked),
+        "effect": _format_effect(effect.ranked),
         "cost": f"{TIMES}{difference.cost.factor} {difference.cost.resource.split()[-1]}" if difference.cost else "",
-        "at equal tokens": _write_effect(effect.at_equal_tokens) if effect.at_equal_tokens else "",
+        "at equal tokens": _format_effect(effect.at_equal_tokens) if effect.at_equal_tokens else "",
         "runs": "; ".join(filter(None, (doubt, difference.marks))),
     }
 
 
-def _write_effect(ranked: Ranked) -> str:
+def _format_effect(ranked: AdjustedDifference) -> str:
     difference = ranked.difference
     if not difference.n or difference.failure:
         return "no test"
-    text = in_points(difference, difference.effect)
+    text = format_in_points(difference, difference.effect)
     if difference.is_tested:
-        text += f" {PLUS_MINUS} {in_points(difference, difference.half_width, '')}"
+        text += f" {PLUS_MINUS} {format_in_points(difference, difference.half_width, '')}"
     return f"{text} *" if ranked.is_clear else text

@@ -11,26 +11,26 @@ from dataclasses import dataclass
 
 import numpy as np
 
-from minrl.analysis.compare.compared import Compared
-from minrl.analysis.compare.conditions import MEASURE, Condition, mismatch
-from minrl.analysis.compare.estimator import two_sided
-from minrl.analysis.compare.notes import Note, NoteKind
-from minrl.analysis.measures.endpoints import HELD_OUT, SET_ACCURACY
-from minrl.analysis.measures.evaluation_words import names_model, sets_sampling
+from minrl.analysis.compare.compared import ComparedRuns
+from minrl.analysis.compare.conditions import SAME_MEASURE, Condition, make_acceptable_failure
+from minrl.analysis.compare.estimator import two_sided_p_value
+from minrl.analysis.compare.notes import ComparisonNote, NoteKind
+from minrl.analysis.measures.endpoints import HELD_OUT_PREFIX, SET_ACCURACY
+from minrl.analysis.measures.evaluation_words import is_model_setting, is_sampling_setting
 from minrl.analysis.runs import UNTRAINED_SUFFIX
 from minrl.analysis.runs.replicates import BASE_SEED, get_base_weights_ids
-from minrl.analysis.statistics.means import Array, estimate
-from minrl.analysis.statistics.sampling_noise import is_above_noise, responses_of_mean
-from minrl.analysis.statistics.unpaired import welch
+from minrl.analysis.statistics.means import Array, estimate_mean
+from minrl.analysis.statistics.sampling_noise import gap_exceeds_sampling_noise, infer_effective_responses
+from minrl.analysis.statistics.unpaired import estimate_welch_difference
 from minrl.core import keys
 from minrl.trainer.config.measurement import SettingRole, classify_setting
 
 _ALPHA = 0.001  # low, because a false alarm takes the answer from a sound study
-_ROUNDING = 0.01  # of the scale: other hardware can change a greedy evaluation by this much
+_HARDWARE_TOLERANCE = 0.01  # of the scale: other hardware can change a greedy evaluation by this much
 
 
 @dataclass(frozen=True)
-class Start:
+class InitialScoreCheck:
     """The result of comparing the scores at step 0.
 
     failure: one base model has different scores. note: the models differ, or may differ.
@@ -38,44 +38,52 @@ class Start:
     """
 
     failure: Condition | None = None
-    note: Note | None = None
+    note: ComparisonNote | None = None
     scores: Mapping[str, float] | None = None
 
 
-def before_training(runs: Compared) -> Start:
+def check_initial_scores(runs: ComparedRuns) -> InitialScoreCheck:
     if not runs.is_held_out or any(run.endswith(UNTRAINED_SUFFIX) for side in runs.sides for run in side):
-        return Start()
-    scores, model = _scores(runs), _other_model(runs)
+        return InitialScoreCheck()
+    scores, model = _read_initial_scores(runs), _describe_model_mismatch(runs)
     if scores is None:
         if model is None:
-            return Start()
-        return Start(note=_note(runs, f"has another {model}, so a difference may have been there before training"))
+            return InitialScoreCheck()
+        return InitialScoreCheck(
+            note=_make_note(runs, f"has another {model}, so a difference may have been there before training")
+        )
     of, against = (np.array([scores[run] for run in side]) for side in runs.sides)
     gap = float(of.mean() - against.mean())
     gap_text = f"{100 * gap / runs.max_score:+.1f} points" if runs.is_accuracy else f"{gap:+.3g}"
     gap_clause = f"a difference of {gap_text} from {runs.names[1]} was there before training"
     if model is not None:
-        return Start(note=_note(runs, f"has another {model}, and {gap_clause}"))
+        return InitialScoreCheck(note=_make_note(runs, f"has another {model}, and {gap_clause}"))
     setting = runs.describe_setting_mismatch(
-        lambda name: classify_setting(name) is SettingRole.unknown if runs.use_minrl_trainer else sets_sampling(name)
+        lambda name: (
+            classify_setting(name) is SettingRole.unknown if runs.use_minrl_trainer else is_sampling_setting(name)
+        )
     )
     to_subtract = scores if setting is not None and gap else None
-    if gap and _is_beyond_noise(runs, of, against):
-        if not _has_one_base(runs):
-            return Start(note=_note(runs, f"may have another model or evaluation: {gap_clause}"), scores=to_subtract)
+    if gap and _is_gap_beyond_noise(runs, of, against):
+        if not _have_same_base_models(runs):
+            return InitialScoreCheck(
+                note=_make_note(runs, f"may have another model or evaluation: {gap_clause}"), scores=to_subtract
+            )
         reason = f"one base model scores differently before training ({gap_text} at step 0)"
         remedy = f"use the same {setting}" if setting else "check that model, prompts and evaluation are the same"
-        return Start(mismatch(MEASURE, reason, remedy, "differs at step 0"))
-    if _has_other_copies(runs):
-        return Start(note=_note(runs, f"has another copy of the base model, and {gap_clause}"), scores=scores)
-    return Start(scores=to_subtract)
+        return InitialScoreCheck(make_acceptable_failure(SAME_MEASURE, reason, remedy, "differs at step 0"))
+    if _have_different_base_copies(runs):
+        return InitialScoreCheck(
+            note=_make_note(runs, f"has another copy of the base model, and {gap_clause}"), scores=scores
+        )
+    return InitialScoreCheck(scores=to_subtract)
 
 
-def _note(runs: Compared, clause: str) -> Note:
-    return Note(NoteKind.before_training, runs.all_variants, f"{runs.names[0]} {clause}")
+def _make_note(runs: ComparedRuns, clause: str) -> ComparisonNote:
+    return ComparisonNote(NoteKind.before_training, runs.all_variants, f"{runs.names[0]} {clause}")
 
 
-def _curve_keys(runs: Compared) -> list[str]:
+def _list_curve_keys(runs: ComparedRuns) -> list[str]:
     """The compared metrics. For a final evaluation, the same sets during training."""
     curves = []
     for key in runs.metrics:
@@ -84,13 +92,13 @@ def _curve_keys(runs: Compared) -> list[str]:
         elif match := SET_ACCURACY.fullmatch(key):
             curves.append(keys.val(match["set"], keys.AVERAGE_AT))
         else:
-            curves.append(HELD_OUT)
+            curves.append(HELD_OUT_PREFIX)
     return curves
 
 
-def _scores(runs: Compared) -> dict[str, float] | None:
+def _read_initial_scores(runs: ComparedRuns) -> dict[str, float] | None:
     """The score of each run at step 0. None unless all have one on equally many problems, and have trained since."""
-    parts = [runs.histories.logged(key, whole=True) for key in _curve_keys(runs)]
+    parts = [runs.histories.logged(key, whole=True) for key in _list_curve_keys(runs)]
     if not all(len(part.steps) and part.steps[0] == 0 for part in parts) or runs.histories.runs.has_one_step:
         return None
     if runs.describe_setting_mismatch(lambda name: name == "heldout"):
@@ -102,40 +110,42 @@ def _scores(runs: Compared) -> dict[str, float] | None:
     return None if np.isnan(list(scores.values())).any() else scores
 
 
-def _other_model(runs: Compared) -> str | None:
+def _describe_model_mismatch(runs: ComparedRuns) -> str | None:
     """The setting that gives the sides different base models, with its values."""
     if not runs.use_minrl_trainer:
-        return None if runs.histories.runs.has_one_step else runs.describe_setting_mismatch(_names_base)
+        return None if runs.histories.runs.has_one_step else runs.describe_setting_mismatch(_is_base_model_setting)
     return runs.describe_setting_mismatch(lambda name: classify_setting(name) is SettingRole.model)
 
 
-def _names_base(name: str) -> bool:
-    return names_model(name) and "model" in name.lower()
+def _is_base_model_setting(name: str) -> bool:
+    return is_model_setting(name) and "model" in name.lower()
 
 
-def _has_one_base(runs: Compared) -> bool:
-    """Whether the files show that both sides have the same base models, given that no `_other_model` is recorded."""
+def _have_same_base_models(runs: ComparedRuns) -> bool:
+    """Whether the files show that both sides have the same base models, given that no `_describe_model_mismatch` is
+    recorded.
+    """
     if not runs.use_minrl_trainer:
-        model_settings = [name for name in runs.provenances(0)[0].settings if _names_base(name)]
+        model_settings = [name for name in runs.provenances(0)[0].settings if _is_base_model_setting(name)]
         return any(
             len({run.settings.get(name) for side in (0, 1) for run in runs.provenances(side)}) == 1
             for name in model_settings
         )
-    of, against = _bases(runs)
+    of, against = _compute_base_seed_shares(runs)
     return of == against
 
 
-def _has_other_copies(runs: Compared) -> bool:
+def _have_different_base_copies(runs: ComparedRuns) -> bool:
     """Whether the sides have base models of the same recipe and seeds, but from other machines."""
     copies = get_base_weights_ids(runs.histories.runs)
     of, against = ({copies[run] for run in side if run in copies} for side in runs.sides)
     if not of or not against or of == against:
         return False
-    bases = _bases(runs)
+    bases = _compute_base_seed_shares(runs)
     return bases[0] == bases[1]
 
 
-def _bases(runs: Compared) -> list[dict[str, float]]:
+def _compute_base_seed_shares(runs: ComparedRuns) -> list[dict[str, float]]:
     """For each side, the share of its runs on each seed of the base model."""
     pool = runs.histories.runs
     seeds = dict(zip(pool.read_column("run_id"), pool.read_column(BASE_SEED), strict=True))
@@ -143,23 +153,27 @@ def _bases(runs: Compared) -> list[dict[str, float]]:
     return [{seed: count / counts.total() for seed, count in counts.items()} for counts in sides]
 
 
-def _is_beyond_noise(runs: Compared, of: Array, against: Array) -> bool:
+def _is_gap_beyond_noise(runs: ComparedRuns, of: Array, against: Array) -> bool:
     """Whether the mean scores of the two sides, each [runs], differ by more than noise.
 
     The noise comes from the number of responses if the scores show it, and otherwise from the spread of the runs.
     """
     low, high = sorted((of / runs.max_score, against / runs.max_score), key=lambda side: float(side.mean()))
-    if high.mean() - low.mean() <= _ROUNDING:
+    if high.mean() - low.mean() <= _HARDWARE_TOLERANCE:
         return False
-    responses = responses_of_mean(
-        [runs.histories.logged(key, whole=True).values / runs.max_score for key in _curve_keys(runs)]
+    responses = infer_effective_responses(
+        [runs.histories.logged(key, whole=True).values / runs.max_score for key in _list_curve_keys(runs)]
     )
-    bases = _bases(runs)
+    bases = _compute_base_seed_shares(runs)
     if responses is not None and bases[0] == bases[1]:
         # Runs with one value may share one evaluation, such as a greedy one.
         high, low = (side[:1] if np.ptp(side) == 0 else side for side in (high, low))
-        return is_above_noise(high, low, responses)
+        return gap_exceeds_sampling_noise(high, low, responses)
     if min(len(of), len(against)) < 2:
         return False
-    difference = welch(estimate(of), estimate(against))
-    return two_sided(difference) < _ALPHA if difference.se else bool(high.mean() - low.mean() > 5 * _ROUNDING)
+    difference = estimate_welch_difference(estimate_mean(of), estimate_mean(against))
+    return (
+        two_sided_p_value(difference) < _ALPHA
+        if difference.se
+        else bool(high.mean() - low.mean() > 5 * _HARDWARE_TOLERANCE)
+    )

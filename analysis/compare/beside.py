@@ -10,24 +10,31 @@ from math import nan
 import pandas as pd
 
 from minrl.analysis.compare import accounts
-from minrl.analysis.compare.comparisons import Comparisons, NoPairError, Side, variants_of
+from minrl.analysis.compare.comparisons import Comparisons, NoPairError, Side, list_side_variants
 from minrl.analysis.compare.difference import (
     PLUS_MINUS,
     PairedDifference,
-    endpoint_words,
-    ratio_text,
-    side_name,
-    size,
-    written,
+    describe_endpoint,
+    format_effect_with_error,
+    format_in_metric_scale,
+    format_ratio_and_interval,
+    format_side_name,
 )
-from minrl.analysis.compare.methods import collapse_lines, condition_lines, method_lines
-from minrl.analysis.compare.notes import Note
-from minrl.analysis.compare.ranking import SINGLE, Ranked, are_single, main_rankings, ranking, sentences
+from minrl.analysis.compare.methods import describe_collapse_effects, describe_test_methods, list_unchecked_notes
+from minrl.analysis.compare.notes import ComparisonNote
+from minrl.analysis.compare.ranking import (
+    SINGLE_RUN_CAVEAT,
+    AdjustedDifference,
+    are_single_runs,
+    rank_at_primary_endpoints,
+    rank_variants,
+    summarize_rankings,
+)
 from minrl.analysis.measures import headlines
-from minrl.analysis.measures.benchmarks import MEAN
-from minrl.analysis.measures.budget import explained, has_budget
+from minrl.analysis.measures.benchmarks import BENCHMARK_MEAN
+from minrl.analysis.measures.budget import describe_budget, metric_supports_budget
 from minrl.analysis.measures.endpoints import LATE, SHARE, Endpoint
-from minrl.analysis.measures.ends import ENDS
+from minrl.analysis.measures.ends import END_SCORE_ALIASES
 from minrl.analysis.measures.x_axis import XAxis
 from minrl.analysis.runs import Runs, drafts
 from minrl.core.text_table import TextTable
@@ -35,15 +42,36 @@ from minrl.core.text_table import TextTable
 LATE_MEAN = "mean over the last quarter of the steps"
 LATE_NOTE = f"Late: {LATE_MEAN}."
 NO_HEADLINE = "No metric is known to be an accuracy or a reward: name the main one with --metric."
-MARKS = "runs"  # the heading of the column that marks rows
-COLUMNS = ["endpoint", "of", "against", "effect", "low", "high", "unit", "p", "n", "significant", "runs", "notes"]
-COLUMNS += ["method", "n_of", "n_against", "repeat_range", "problems_low", "problems_high", "without_collapsed"]
-COLUMNS += ["verdict", "ratio", "ratio_low", "ratio_high"]
-_MOST_LISTED = 20  # above this number, `not_shown` lists sections such as perf/* instead of single metrics
+RUN_ISSUES_HEADING = "runs"  # the heading of the column that marks rows
+DIFFERENCE_COLUMNS = [
+    "endpoint",
+    "of",
+    "against",
+    "effect",
+    "low",
+    "high",
+    "unit",
+    "p",
+    "n",
+    "significant",
+    "runs",
+    "notes",
+]
+DIFFERENCE_COLUMNS += [
+    "method",
+    "n_of",
+    "n_against",
+    "repeat_range",
+    "problems_low",
+    "problems_high",
+    "without_collapsed",
+]
+DIFFERENCE_COLUMNS += ["verdict", "ratio", "ratio_low", "ratio_high"]
+_MAX_LISTED = 20  # above this number, `describe_hidden_metrics` lists sections such as perf/* instead of single metrics
 
 
 @dataclass(frozen=True)
-class Column:
+class EndpointColumn:
     """One endpoint: the baseline's mean, the differences of the other variants, and whether it is a main result.
 
     family: the number of columns that are corrected together with it, including itself.
@@ -51,7 +79,7 @@ class Column:
 
     endpoint: str
     level: float
-    ranked: Sequence[Ranked]
+    ranked: Sequence[AdjustedDifference]
     is_headline: bool = False
     family: int = 1
 
@@ -68,9 +96,9 @@ class Column:
         return counts.most_common(1)[0][0]
 
 
-def beside(
+def compare_with_baseline(
     comparisons: Comparisons, against: Side, endpoints: Sequence[str] | None = None, of: Side | None = None
-) -> list[Column]:
+) -> list[EndpointColumn]:
     """The columns of all variants minus the baseline `against`, headlines first. Every variant is in every column.
 
     endpoints: the first is the headline. By default minrl chooses them. It then corrects the columns of the main result
@@ -82,63 +110,79 @@ def beside(
     if not endpoints and drafts.list_open_questions(comparisons.sources):
         comparisons = comparisons.with_options(names_metric=False)
     headline_names = set(
-        map(comparisons.resolve_endpoint, endpoints[:1] if endpoints else headlines.headlines(comparisons.runs))
+        map(
+            comparisons.resolve_endpoint,
+            endpoints[:1] if endpoints else headlines.choose_headline_endpoints(comparisons.runs),
+        )
     )
     names = dict.fromkeys(
-        map(comparisons.resolve_endpoint, endpoints or shown_endpoints(comparisons.runs, comparisons.budget))
+        map(comparisons.resolve_endpoint, endpoints or choose_default_endpoints(comparisons.runs, comparisons.budget))
     )
-    primary_rankings = {} if endpoints else main_rankings(comparisons, against, of)
+    primary_rankings = {} if endpoints else rank_at_primary_endpoints(comparisons, against, of)
     columns = []
     for name in names:
-        ranked = primary_rankings[name] if name in primary_rankings else ranking(comparisons, against, name, of=of)
+        ranked = (
+            primary_rankings[name] if name in primary_rankings else rank_variants(comparisons, against, name, of=of)
+        )
         family_size = len(primary_rankings) if name in primary_rankings else 1
         baseline_means = [
             comparisons.variant_mean(variant, name, against if isinstance(against, str) and not of else None)
-            for variant in variants_of(against)
+            for variant in list_side_variants(against)
         ]
         columns.append(
-            Column(name, sum(baseline_means) / len(baseline_means), ranked, name in headline_names, family_size)
+            EndpointColumn(name, sum(baseline_means) / len(baseline_means), ranked, name in headline_names, family_size)
         )
     if not any(map(_has_pairs, columns)):
         raise NoPairError(
-            "; ".join([f"no variant can be compared with {side_name(variants_of(against))}", *run_notes(columns[:1])])
+            "; ".join(
+                [
+                    f"no variant can be compared with {format_side_name(list_side_variants(against))}",
+                    *list_table_notes(columns[:1]),
+                ]
+            )
         )
     return [column for column in columns if endpoints or column.is_headline or _has_pairs(column)]
 
 
-def _has_pairs(column: Column) -> bool:
+def _has_pairs(column: EndpointColumn) -> bool:
     return any(result.difference.n for result in column.ranked)
 
 
-def shown_endpoints(runs: Runs, budget: XAxis = XAxis.step) -> Sequence[str]:
+def choose_default_endpoints(runs: Runs, budget: XAxis = XAxis.step) -> Sequence[str]:
     """The endpoints of a table if the user names none, without those that cannot be measured at this budget."""
-    return [name for name in headlines.columns(runs) if budget is XAxis.step or name in ENDS or has_budget(name)]
+    return [
+        name
+        for name in headlines.choose_table_endpoints(runs)
+        if budget is XAxis.step or name in END_SCORE_ALIASES or metric_supports_budget(name)
+    ]
 
 
-def findings(columns: Sequence[Column], names: Mapping[str, str]) -> list[str]:
+def summarize_headlines(columns: Sequence[EndpointColumn], names: Mapping[str, str]) -> list[str]:
     """A sentence for each headline, or the advice to name one."""
-    lines = sentences([column.ranked for column in columns if column.is_headline], names)
+    lines = summarize_rankings([column.ranked for column in columns if column.is_headline], names)
     if lines:
         return lines
-    if are_single(columns[0].ranked):
-        return [NO_HEADLINE, f"{SINGLE}."]
+    if are_single_runs(columns[0].ranked):
+        return [NO_HEADLINE, f"{SINGLE_RUN_CAVEAT}."]
     return [NO_HEADLINE]
 
 
-def note(columns: Sequence[Column]) -> str:
-    """The legend below the table of `beside`. It explains only the methods and symbols that occur."""
+def format_table_legend(columns: Sequence[EndpointColumn]) -> str:
+    """The legend below the table of `compare_with_baseline`. It explains only the methods and symbols that occur."""
     differences = [result.difference for column in columns for result in column.ranked]
     budget = differences[0].budget
     is_tested = any(difference.is_tested for difference in differences)
     first = (
-        "values" if are_single([result for column in columns for result in column.ranked]) else "means over its runs"
+        "values"
+        if are_single_runs([result for column in columns for result in column.ranked])
+        else "means over its runs"
     )
     text = f"First line: the baseline's {first}. Below: differences" if budget is XAxis.step else "Differences"
     text = "\n".join(
         [
-            *ratio_lines(columns),
-            *method_lines(differences),
-            *condition_lines(result.difference for result in columns[0].ranked),
+            *describe_tested_ratios(columns),
+            *describe_test_methods(differences),
+            *list_unchecked_notes(result.difference for result in columns[0].ranked),
             f"{text} from the baseline",
         ]
     )
@@ -152,13 +196,13 @@ def note(columns: Sequence[Column]) -> str:
             scope = f"the first {family} columns together, and for each other column"
         text += f", {PLUS_MINUS} half of the 95% interval. *: significant after correction for {scope} (Holm, 5%)"
     if budget is not XAxis.step:
-        return f"{text}. {explained(budget)}"
+        return f"{text}. {describe_budget(budget)}"
     return (
         f"{text}. {LATE_NOTE}" if any(difference.definition.when == LATE for difference in differences) else f"{text}."
     )
 
 
-def ratio_lines(columns: Sequence[Column]) -> list[str]:
+def describe_tested_ratios(columns: Sequence[EndpointColumn]) -> list[str]:
     """The ratios that decide the stars of a column."""
     lines = []
     for column in columns:
@@ -166,56 +210,64 @@ def ratio_lines(columns: Sequence[Column]) -> list[str]:
             result.difference for result in column.ranked if result.difference.ratio and result.difference.is_tested
         ]
         if tested:
-            ratios = "; ".join(" ".join((difference.of, *ratio_text(difference))) for difference in tested)
+            ratios = "; ".join(
+                " ".join((difference.of, *format_ratio_and_interval(difference))) for difference in tested
+            )
             lines.append(f"Tested as a ratio, {column.words}: {ratios}.")
     return lines
 
 
-def run_notes(columns: Sequence[Column]) -> list[str]:
+def list_table_notes(columns: Sequence[EndpointColumn]) -> list[str]:
     """Lines that name every run which is not used, is not complete or has collapsed."""
-    lines = run_notes_of([result.difference for column in columns for result in column.ranked])
+    lines = merge_difference_notes([result.difference for column in columns for result in column.ranked])
     first_column = columns[0].ranked if columns else ()
-    return [*lines, *collapse_lines([result.difference for result in first_column])]
+    return [*lines, *describe_collapse_effects([result.difference for result in first_column])]
 
 
-def run_notes_of(differences: Sequence[PairedDifference]) -> list[Note]:
+def merge_difference_notes(differences: Sequence[PairedDifference]) -> list[ComparisonNote]:
     """The notes of these differences, merged over their endpoints."""
-    notes_by_endpoint: dict[str, list[Note]] = {}
+    notes_by_endpoint: dict[str, list[ComparisonNote]] = {}
     for difference in differences:
-        notes_by_endpoint.setdefault(endpoint_words(difference), []).extend(difference.notes)
-    return accounts.merged(notes_by_endpoint)
+        notes_by_endpoint.setdefault(describe_endpoint(difference), []).extend(difference.notes)
+    return accounts.merge_endpoint_notes(notes_by_endpoint)
 
 
-def not_shown(comparisons: Comparisons, endpoints: Sequence[str], hint: str = "choose with --metric") -> str | None:
+def describe_hidden_metrics(
+    comparisons: Comparisons, endpoints: Sequence[str], hint: str = "choose with --metric"
+) -> str | None:
     """One line with the metrics that these endpoints do not measure, by the names that they were logged under."""
     runs = comparisons.runs
     logged_as = {minrl_name: name for name, minrl_name in comparisons.names.items()}
-    shown = [*endpoints, MEAN]
-    hidden = [logged_as.get(key, key) for key in (*runs.logged, *runs.unread) if not headlines.is_shown_by(key, shown)]
-    if len(hidden) > _MOST_LISTED:
+    shown = [*endpoints, BENCHMARK_MEAN]
+    hidden = [
+        logged_as.get(key, key) for key in (*runs.logged, *runs.unread) if not headlines.is_measured_by(key, shown)
+    ]
+    if len(hidden) > _MAX_LISTED:
         sections = Counter(key.partition("/")[0] for key in hidden if "/" in key)
         hidden = [f"{part}/*" if sections[part := key.partition("/")[0]] > 1 else key for key in hidden]
     return f"Not shown ({hint}): {', '.join(sorted(set(hidden)))}." if hidden else None
 
 
-def everyone(sources: Sequence[Runs], against: str) -> list[str]:
+def list_all_variants(sources: Sequence[Runs], against: str) -> list[str]:
     """All variants of the sources, also planned ones, and the baseline, which may be the untrained base model."""
     planned = {str(trial["variant"]) for runs in sources for trial in runs.missing}
     return sorted({str(variant) for runs in sources for variant in runs.runs["variant"].unique()} | planned | {against})
 
 
-def compared(sources: Sequence[Runs], of: Side | None, against: Side) -> list[str]:
+def list_compared_variants(sources: Sequence[Runs], of: Side | None, against: Side) -> list[str]:
     """The variants of both sides; without `of`, all."""
-    baseline = variants_of(against)
-    return [*variants_of(of), *baseline] if of else sorted({*everyone(sources, baseline[0]), *baseline})
+    baseline = list_side_variants(against)
+    return [*list_side_variants(of), *baseline] if of else sorted({*list_all_variants(sources, baseline[0]), *baseline})
 
 
-def beside_frame(columns: Sequence[Column]) -> pd.DataFrame:
-    """One row per endpoint and variant, with `COLUMNS`. `p` is corrected as the stars are (Holm)."""
-    return pd.DataFrame([_record(ranked) for column in columns for ranked in column.ranked], columns=COLUMNS)
+def build_difference_frame(columns: Sequence[EndpointColumn]) -> pd.DataFrame:
+    """One row per endpoint and variant, with `DIFFERENCE_COLUMNS`. `p` is corrected as the stars are (Holm)."""
+    return pd.DataFrame(
+        [_build_frame_row(ranked) for column in columns for ranked in column.ranked], columns=DIFFERENCE_COLUMNS
+    )
 
 
-def _record(ranked: Ranked) -> dict[str, object]:
+def _build_frame_row(ranked: AdjustedDifference) -> dict[str, object]:
     difference = ranked.difference
     test = {"p": ranked.p} if difference.n else dict.fromkeys(("low", "high", "p"), nan)
     problems = difference.over_problems
@@ -241,7 +293,9 @@ def _record(ranked: Ranked) -> dict[str, object]:
     }
 
 
-def marks(columns: Sequence[Column], stated: Mapping[str, Collection[str]] | None = None) -> dict[str, str]:
+def summarize_row_issues(
+    columns: Sequence[EndpointColumn], stated: Mapping[str, Collection[str]] | None = None
+) -> dict[str, str]:
     """The mark of each variant's row, such as ``2 diverged``. Variants whose runs are all complete have none.
 
     A mark that applies to only some of the columns follows their headings.
@@ -253,68 +307,77 @@ def marks(columns: Sequence[Column], stated: Mapping[str, Collection[str]] | Non
     for column in columns:
         differences = [result.difference for result in column.ranked]
         in_column = {
-            difference.of: _mark(difference, column, stated.get(difference.of, ())) for difference in differences
+            difference.of: _summarize_cell_issues(difference, column, stated.get(difference.of, ()))
+            for difference in differences
         }
-        in_column[against] = accounts.mark(differences[0].accounts, against, False, stated.get(against, ()))
+        in_column[against] = accounts.summarize_run_issues(
+            differences[0].accounts, against, False, stated.get(against, ())
+        )
         for variant, mark in in_column.items():
-            by_variant.setdefault(variant, {}).setdefault(mark, []).append(_heading(column, unit=False))
+            by_variant.setdefault(variant, {}).setdefault(mark, []).append(_format_heading(column, unit=False))
     texts = {}
     for variant, headings_by_mark in by_variant.items():
         (first_mark, _), *others = headings_by_mark.items()
-        further = [f"{accounts.listed(headings)}: {mark}" for mark, headings in others if mark]
+        further = [f"{accounts.join_with_conjunction(headings)}: {mark}" for mark, headings in others if mark]
         texts[variant] = "; ".join(filter(None, [first_mark, *further]))
     return {variant: mark for variant, mark in texts.items() if mark}
 
 
-def _mark(difference: PairedDifference, column: Column, stated: Collection[str]) -> str:
-    words = endpoint_words(difference)
+def _summarize_cell_issues(difference: PairedDifference, column: EndpointColumn, stated: Collection[str]) -> str:
+    words = describe_endpoint(difference)
     other_endpoint = f"by {words}" if difference.n and words != column.words else ""
     return ", ".join(filter(None, (difference.mark_without(stated), other_endpoint)))
 
 
-def beside_rows(columns: Sequence[Column], names: Mapping[str, str]) -> tuple[list[str], list[list[str]]]:
+def format_difference_rows(
+    columns: Sequence[EndpointColumn], names: Mapping[str, str]
+) -> tuple[list[str], list[list[str]]]:
     """The header and the rows of a table as text. Each row begins with the name of a variant from `names`.
 
     Rows are in the order of the first column. A dash means that a variant has no pair of runs. If any variant has
-    `marks`, they are the last column.
+    `summarize_row_issues`, they are the last column.
     """
     first = columns[0].ranked[0].difference
-    head = [f"minus {names[first.against]}{first.budget.at_equal}", *map(_heading, columns)]
-    rows = {first.against: [written(column.ranked[0].difference, column.level, sign="") for column in columns]}
+    head = [f"minus {names[first.against]}{first.budget.at_equal}", *map(_format_heading, columns)]
+    rows = {
+        first.against: [
+            format_in_metric_scale(column.ranked[0].difference, column.level, sign="") for column in columns
+        ]
+    }
     for column in columns:
         for result in column.ranked:
-            rows.setdefault(result.difference.of, []).append(difference_text(result))
-    marked = marks(columns)
+            rows.setdefault(result.difference.of, []).append(format_starred_difference(result))
+    marked = summarize_row_issues(columns)
     if first.budget is not XAxis.step and first.against not in marked:  # the baseline's level differs by pair
         del rows[first.against]
     if marked:
-        head.append(MARKS)
+        head.append(RUN_ISSUES_HEADING)
         for variant, row in rows.items():
             row.append(marked.get(variant, ""))
     return head, [[names[variant], *row] for variant, row in rows.items()]
 
 
-def beside_tables(columns: Sequence[Column], names: Mapping[str, str], most: int) -> list[TextTable]:
+def build_difference_tables(columns: Sequence[EndpointColumn], names: Mapping[str, str], most: int) -> list[TextTable]:
     """Splits the table of differences into tables with the same rows and up to `most` endpoints each."""
     order = [result.difference.of for result in columns[0].ranked]
     tables = []
     for start in range(0, len(columns), most):
-        part = [_in_order(column, order) for column in columns[start : start + most]]
-        tables.append(TextTable(*beside_rows(part, names), align=f"l{'r' * len(part)}l"))
+        part = [_sort_column(column, order) for column in columns[start : start + most]]
+        tables.append(TextTable(*format_difference_rows(part, names), align=f"l{'r' * len(part)}l"))
     return tables
 
 
-def _in_order(column: Column, variants: Sequence[str]) -> Column:
+def _sort_column(column: EndpointColumn, variants: Sequence[str]) -> EndpointColumn:
     ranked = sorted(column.ranked, key=lambda result: variants.index(result.difference.of))
     return replace(column, ranked=ranked)
 
 
-def _heading(column: Column, unit: bool = True) -> str:
+def _format_heading(column: EndpointColumn, unit: bool = True) -> str:
     """The endpoint with its unit, which is left out for a share."""
     name = column.ranked[0].difference.unit
     return column.words if name in ("", SHARE) or not unit else f"{column.words}, {name}"
 
 
-def difference_text(ranked: Ranked, digits: int = 4) -> str:
+def format_starred_difference(ranked: AdjustedDifference, digits: int = 4) -> str:
     """``+0.0181 ± 0.0084 *``, with a star if it is significant. The interval is left out if there is no test."""
-    return size(ranked.difference, digits) + (" *" if ranked.is_clear else "  ")
+    return format_effect_with_error(ranked.difference, digits) + (" *" if ranked.is_clear else "  ")

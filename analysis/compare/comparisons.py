@@ -17,26 +17,39 @@ from typing import Any
 import numpy as np
 import pandas as pd
 
-from minrl.analysis.compare.difference import PairedDifference, paired_difference
-from minrl.analysis.compare.estimator import Method, looks_of
-from minrl.analysis.compare.notes import Note, NoteKind
-from minrl.analysis.compare.over_problems import ByProblem
-from minrl.analysis.compare.request import Kind, Options, Request
-from minrl.analysis.compare.selection import check_settings, select
-from minrl.analysis.compare.values import Values, values_of, with_common_endpoint
-from minrl.analysis.compare.width import Width, Widths
-from minrl.analysis.measures.benchmarks import MEAN, benchmarks, final_benchmarks, with_mean
-from minrl.analysis.measures.budget import Budget, check_budget
-from minrl.analysis.measures.collapses import Collapses
-from minrl.analysis.measures.cost import training_seconds
-from minrl.analysis.measures.endpoints import ENDPOINTS, LOG_RATIO, SHARE, Endpoint, as_stated, endpoint_of, late
-from minrl.analysis.measures.ends import END, ENDS, STEADY, Ends
-from minrl.analysis.measures.headlines import headlines, is_accuracy, meaning
-from minrl.analysis.measures.histories import Histories, full_key
-from minrl.analysis.measures.lookup import look_up
-from minrl.analysis.measures.metric_words import WORDS, imported_names, is_logged
-from minrl.analysis.measures.numbers import TINY, scale_of
-from minrl.analysis.measures.outcomes import at_end
+from minrl.analysis.compare.difference import PairedDifference, estimate_difference
+from minrl.analysis.compare.estimator import ComparisonMethod, get_planned_looks
+from minrl.analysis.compare.notes import ComparisonNote, NoteKind
+from minrl.analysis.compare.over_problems import ProblemIntervalEstimator
+from minrl.analysis.compare.request import ComparisonOptions, ComparisonRequest, HypothesisKind
+from minrl.analysis.compare.selection import check_comparable_settings, select_compared_runs
+from minrl.analysis.compare.values import UnitDifferences, compute_unit_differences, with_common_endpoint
+from minrl.analysis.compare.width import WidthAnalyzer, WidthBreakdown
+from minrl.analysis.measures.benchmarks import (
+    BENCHMARK_MEAN,
+    find_benchmark_metrics,
+    find_final_benchmark_metrics,
+    with_benchmark_mean,
+)
+from minrl.analysis.measures.budget import EqualBudgetCurves, check_budget_supported
+from minrl.analysis.measures.collapses import CollapseDetector
+from minrl.analysis.measures.cost import estimate_training_seconds
+from minrl.analysis.measures.endpoints import (
+    ENDPOINTS,
+    LOG_RATIO,
+    SHARE,
+    Endpoint,
+    get_endpoint,
+    late_mean,
+    with_declared_unit,
+)
+from minrl.analysis.measures.ends import END_SCORE, END_SCORE_ALIASES, STEADY_SCORE, EndScoreResolver
+from minrl.analysis.measures.headlines import choose_headline_endpoints, classify_metric, is_accuracy
+from minrl.analysis.measures.histories import RunHistories, complete_metric_key
+from minrl.analysis.measures.lookup import resolve_metric_name
+from minrl.analysis.measures.metric_words import METRIC_ALIASES, is_logged, map_imported_metric_names
+from minrl.analysis.measures.numbers import TINY_SCALE, compute_display_scale
+from minrl.analysis.measures.outcomes import label_end_metric
 from minrl.analysis.measures.pair_endpoints import PAIR_ENDPOINTS
 from minrl.analysis.measures.x_axis import XAxis
 from minrl.analysis.runs import Runs, is_imported, slices
@@ -46,7 +59,7 @@ from minrl.analysis.runs.tuning import has_tuning_runs, reject_tuning_runs
 from minrl.analysis.runs.untrained import UNTRAINED_VARIANT, add_untrained_variant
 from minrl.core.errors import ConfigError, nearest
 
-__all__ = ["Comparisons", "NoPairError", "PairedDifference", "compare"]
+__all__ = ["Comparisons", "NoPairError", "PairedDifference", "compare_variants"]
 
 Side = str | tuple[str, ...]  # a variant, or the mean of several
 
@@ -55,17 +68,17 @@ class NoPairError(ConfigError):
     """No seed has both variants measured at this endpoint. Another endpoint may work."""
 
 
-def compare(
+def compare_variants(
     sources: Sequence[Runs],
     of: Side,
     against: Side,
-    endpoint: str = STEADY,
+    endpoint: str = STEADY_SCORE,
     at: Mapping[str, Any] | None = None,
     accept: bool = False,
     budget: XAxis = XAxis.step,
     unpaired: bool = False,
 ) -> PairedDifference:
-    """Compares the variants `of` and `against` over all `sources`. `endpoint` is a name that `endpoint_of` accepts.
+    """Compares the variants `of` and `against` over all `sources`. `endpoint` is a name that `get_endpoint` accepts.
 
     A side with several variants is their mean in each seed (a contrast).
 
@@ -79,13 +92,15 @@ def compare(
     Raises `ConfigError` for an unknown variant or metric, and if no unit has both variants. Unless `accept` is set, it
     also raises `ConfigError` if the variants differ in a setting that none of the sweeps varies.
     """
-    comparisons = Comparisons(sources, [*variants_of(of), *variants_of(against)], at, accept, budget, unpaired=unpaired)
+    comparisons = Comparisons(
+        sources, [*list_side_variants(of), *list_side_variants(against)], at, accept, budget, unpaired=unpaired
+    )
     runs = comparisons.runs
     if (
-        endpoint in ENDS
+        endpoint in END_SCORE_ALIASES
         and is_imported(runs)
-        and not is_logged(END, runs.logged)
-        and len(headline_names := headlines(runs)) == 1
+        and not is_logged(END_SCORE, runs.logged)
+        and len(headline_names := choose_headline_endpoints(runs)) == 1
     ):
         [endpoint] = headline_names
     return comparisons.difference(of, against, endpoint)
@@ -110,7 +125,7 @@ class Comparisons:
         variants: all by default, also those that are only planned.
         checks: whether to reject runs that differ in more than their sweeps vary, and those of `minrl tune`.
         warns: differing settings cause a warning instead of an error. Unlike `accept`, it accepts no failed condition.
-        The other arguments are those of `compare`.
+        The other arguments are those of `compare_variants`.
         """
         pooled = pool_sweeps(sources, accept or warns)
         planned = [str(trial["variant"]) for trial in pooled.missing]
@@ -123,23 +138,23 @@ class Comparisons:
             if selected_variants != present or missing != runs.missing or accept or warns:
                 # A copy has no cached results, so it also repeats the warnings about accepted differences.
                 runs = replace(runs.select(selected_variants or variants), known_missing=missing)
-        runs = with_mean(runs)
+        runs = with_benchmark_mean(runs)
         self.runs = runs
         self._checks = checks
         others = [*pooled.runs["variant"].unique(), *planned]
         self.variants = [name for name in dict.fromkeys(map(str, [*present, *others])) if name in (variants or [name])]
         self._warns = accept or warns
-        self.options = Options(unpaired, accept or any(source.accepts_differences for source in sources))
+        self.options = ComparisonOptions(unpaired, accept or any(source.accepts_differences for source in sources))
         self.unpaired = unpaired
-        self.histories = Histories(runs)
+        self.histories = RunHistories(runs)
         self.budget = self._require_logged_budget(budget)
-        self.collapses = Collapses(self.histories)
+        self.collapses = CollapseDetector(self.histories)
         self.sources = sources
-        self.looks = looks_of(sources)
-        self.names = imported_names(sources)
+        self.looks = get_planned_looks(sources)
+        self.names = map_imported_metric_names(sources)
         self._varied_settings = list_varied_settings(sources)
-        self._widths = Widths(sources)
-        self._by_problem = ByProblem(sources, self.histories)
+        self._widths = WidthAnalyzer(sources)
+        self._by_problem = ProblemIntervalEstimator(sources, self.histories)
         self._seconds: dict[str, float] = {}
         self._resolved_names: dict[str, str] = {}
         self._differences: dict[tuple[object, ...], PairedDifference] = {}  # by the arguments of `try_compare`
@@ -152,7 +167,7 @@ class Comparisons:
         return changed
 
     def with_options(self, **options: Any) -> Comparisons:
-        """The same runs with other `Options`."""
+        """The same runs with other `ComparisonOptions`."""
         changed = copy(self)
         changed.options = replace(self.options, **options)
         changed._differences = {}
@@ -160,7 +175,7 @@ class Comparisons:
 
     def _require_logged_budget(self, budget: XAxis) -> XAxis:
         if budget is not XAxis.step:
-            Budget(self.histories, budget)  # raises if no run has logged it
+            EqualBudgetCurves(self.histories, budget)  # raises if no run has logged it
         return budget
 
     @property
@@ -171,10 +186,13 @@ class Comparisons:
     @cached_property
     def _benchmarks(self) -> tuple[dict[str, str], dict[str, str]]:
         """The metrics of the benchmarks after training, and those during training."""
-        return final_benchmarks(self.runs), benchmarks(self.runs)
+        return find_final_benchmark_metrics(self.runs), find_benchmark_metrics(self.runs)
 
     def display_scale(self, endpoint: str) -> float:
-        """The size of the endpoint's values, for `analysis.measures.numbers.number`. All benchmarks have the same."""
+        """The size of the endpoint's values, for `analysis.measures.numbers.format_metric_value`.
+
+        All benchmarks have the same.
+        """
         return self.runs.cached(
             (Comparisons.display_scale, endpoint, self.budget), lambda: self._compute_display_scale(endpoint)
         )
@@ -183,11 +201,11 @@ class Comparisons:
         definition = self.get_endpoint_definition(endpoint)
         if definition.is_share or definition.unit == LOG_RATIO:
             return 1.0
-        is_benchmark = endpoint in (MEAN, *self.benchmarks.values())
+        is_benchmark = endpoint in (BENCHMARK_MEAN, *self.benchmarks.values())
         same_scale = list(map(self.get_endpoint_definition, self.benchmarks.values())) if is_benchmark else [definition]
         values = [value for related in same_scale for value in self.histories.values(related).tolist()]
-        scale = scale_of(values, is_benchmark or is_accuracy(meaning(definition.key)))
-        return 1.0 if definition.unit and scale >= TINY else scale
+        scale = compute_display_scale(values, is_benchmark or is_accuracy(classify_metric(definition.key)))
+        return 1.0 if definition.unit and scale >= TINY_SCALE else scale
 
     def variant_mean(self, variant: str, endpoint: str, against: str | None = None) -> float:
         """The mean of `values`, in the endpoint's unit; NaN if none was measured.
@@ -227,7 +245,7 @@ class Comparisons:
         variants share a better evaluation, the name is returned unchanged, and `try_compare` chooses for each pair.
         """
         if name not in self._resolved_names:
-            self._resolved_names[name] = look_up(name, self.runs, self.names)
+            self._resolved_names[name] = resolve_metric_name(name, self.runs, self.names)
         typed = name
         name = self._resolved_names[typed]
         if name in self._benchmarks[1].values() and typed.lower() != name.lower():  # a benchmark by its name
@@ -235,15 +253,19 @@ class Comparisons:
                 (self.benchmarks[benchmark] for benchmark in self.benchmarks if benchmark.lower() == typed.lower()),
                 name,
             )
-        if self.budget is not XAxis.step and name in ENDS:
+        if self.budget is not XAxis.step and name in END_SCORE_ALIASES:
             return "score"  # the final evaluation exists only at the end of a run
-        check_budget(name, self.budget)
-        if name not in ENDS or variant is not None:
-            return Ends(self.histories).resolve(name, self._list_ended_run_ids(variant)) if name in ENDS else name
+        check_budget_supported(name, self.budget)
+        if name not in END_SCORE_ALIASES or variant is not None:
+            return (
+                EndScoreResolver(self.histories).resolve(name, self._list_ended_run_ids(variant))
+                if name in END_SCORE_ALIASES
+                else name
+            )
         return self.runs.cached((Comparisons.resolve_endpoint, name), lambda: self._choose_common_end_score(name))
 
     def _choose_common_end_score(self, name: str) -> str:
-        ends = Ends(self.histories)
+        ends = EndScoreResolver(self.histories)
         common = ends.resolve(name, self._list_ended_run_ids(None))
         variants = self.runs.variants
         others = [
@@ -256,24 +278,26 @@ class Comparisons:
     def _list_ended_run_ids(self, variant: str | None) -> list[str]:
         """The ids of the runs that have ended, of this variant or of all."""
         selected_variants = self.runs.variants if variant is None else [variant]
-        return [run.run_id for run in select(self.runs, selected_variants, ()).runs if run.has_ended]
+        return [run.run_id for run in select_compared_runs(self.runs, selected_variants, ()).runs if run.has_ended]
 
     def get_endpoint_definition(self, endpoint: str) -> Endpoint:
         """The endpoint with this name. Raises `ConfigError` if there is none, and no such metric."""
         runs = self.runs
-        is_mean = endpoint == MEAN and bool(self.benchmarks)
+        is_mean = endpoint == BENCHMARK_MEAN and bool(self.benchmarks)
         if endpoint not in ENDPOINTS and not is_logged(endpoint, runs.logged) and not is_mean:
             if endpoint in PAIR_ENDPOINTS:
                 raise ConfigError(f"{endpoint!r} has no value for a single run: test it in a claims file")
-            known_names = [*ENDPOINTS, *runs.logged, *WORDS, *self.names, *self.benchmarks]
+            known_names = [*ENDPOINTS, *runs.logged, *METRIC_ALIASES, *self.names, *self.benchmarks]
             suggestion = nearest(endpoint, known_names, most=3)
             hint = f"{suggestion}; endpoints: {', '.join(ENDPOINTS)}"
             raise ConfigError(f"{endpoint!r} is neither an endpoint nor a metric of these runs{hint}")
-        definition = as_stated(self._build_benchmark_mean() if is_mean else endpoint_of(endpoint), runs)
+        definition = with_declared_unit(self._build_benchmark_mean() if is_mean else get_endpoint(endpoint), runs)
         if name := next((name for name, key in self.benchmarks.items() if key == endpoint), None):
-            definition = definition.with_description(*at_end(endpoint, name))
+            definition = definition.with_description(*label_end_metric(endpoint, name))
         # A final score has no early and late steps.
-        if runs.has_one_step or (is_imported(runs) and full_key(definition.key, runs.logged) in runs.logged_once):
+        if runs.has_one_step or (
+            is_imported(runs) and complete_metric_key(definition.key, runs.logged) in runs.logged_once
+        ):
             return (
                 definition
                 if definition.curve_words == definition.words
@@ -283,13 +307,13 @@ class Comparisons:
 
     def _build_benchmark_mean(self) -> Endpoint:
         parts = tuple(self.benchmarks.values())
-        unit = SHARE if all(endpoint_of(key).is_share for key in parts) else ""
-        return Endpoint("", unit, MEAN, late, parts).with_description(
-            *at_end(parts[0], f"mean of {len(parts)} benchmarks")
+        unit = SHARE if all(get_endpoint(key).is_share for key in parts) else ""
+        return Endpoint("", unit, BENCHMARK_MEAN, late_mean, parts).with_description(
+            *label_end_metric(parts[0], f"mean of {len(parts)} benchmarks")
         )
 
     def difference(self, of: Side, against: Side, endpoint: str) -> PairedDifference:
-        """Like `compare`, but raises `NoPairError` if no unit has both variants measured."""
+        """Like `compare_variants`, but raises `NoPairError` if no unit has both variants measured."""
         difference = self.try_compare(of, against, endpoint)
         if not difference.n:
             reason = f"cannot be compared in {difference.endpoint}: {difference.untested}"
@@ -300,7 +324,7 @@ class Comparisons:
         self, of: Side, against: Side, endpoint: str, at: Mapping[str, Any] | None = None
     ) -> PairedDifference:
         """Like `difference`, but without a pair of runs it returns n = 0, with the reason in `untested`."""
-        if overlap := [name for name in variants_of(of) if name in variants_of(against)]:
+        if overlap := [name for name in list_side_variants(of) if name in list_side_variants(against)]:
             raise ConfigError(f"{overlap[0]} is compared with itself: name two variants")
         if self._checks:
             reject_tuning_runs(self.runs)
@@ -310,7 +334,7 @@ class Comparisons:
             metric = request.endpoint
             definition, scale = self.get_endpoint_definition(metric), self.display_scale(metric)
             sides = request.of, request.against
-            difference = paired_difference(*sides, definition, self.budget, values, self.looks, scale)
+            difference = estimate_difference(*sides, definition, self.budget, values, self.looks, scale)
             without_collapsed = difference.without_collapsed and replace(difference.without_collapsed, metric=metric)
             difference = replace(
                 difference, metric=metric, is_checked=self.collapses.is_checked, without_collapsed=without_collapsed
@@ -320,20 +344,22 @@ class Comparisons:
 
     def _compute_unit_differences(
         self, of: Side, against: Side, endpoint: str, at: Mapping[str, Any] | None = None
-    ) -> tuple[Request, Values]:
-        sides = variants_of(of), variants_of(against)
+    ) -> tuple[ComparisonRequest, UnitDifferences]:
+        sides = list_side_variants(of), list_side_variants(against)
         self.runs.check_variants([name for side in sides for name in side if name not in self.variants])
-        selection = select(self.runs, *sides, at)
+        selection = select_compared_runs(self.runs, *sides, at)
         if self._checks:
-            check_settings(self.runs, selection, self._varied_settings, self._warns)
-        request = Request(self.resolve_endpoint(endpoint), *sides, Kind.description, at=at or {}, budget=self.budget)
+            check_comparable_settings(self.runs, selection, self._varied_settings, self._warns)
+        request = ComparisonRequest(
+            self.resolve_endpoint(endpoint), *sides, HypothesisKind.description, at=at or {}, budget=self.budget
+        )
         request = with_common_endpoint(self.runs, selection, request, self.options)
         request = (
-            replace(request, custom_endpoint=self.get_endpoint_definition(MEAN))
-            if request.endpoint == MEAN
+            replace(request, custom_endpoint=self.get_endpoint_definition(BENCHMARK_MEAN))
+            if request.endpoint == BENCHMARK_MEAN
             else request
         )
-        return request, values_of(self.runs, selection, request, self.options)
+        return request, compute_unit_differences(self.runs, selection, request, self.options)
 
     def _add_problem_interval(self, difference: PairedDifference, definition: Endpoint) -> PairedDifference:
         """Adds the interval over problems to the difference of two single runs."""
@@ -349,11 +375,15 @@ class Comparisons:
             return difference
         interval = self._by_problem.interval(runs[difference.of], runs[difference.against], definition)
         if isinstance(interval, str):
-            note = Note(
+            note = ComparisonNote(
                 NoteKind.no_interval, [difference.of], f"{difference.of} ({interval})", "no interval over problems"
             )
             return replace(difference, notes=(*difference.notes, note))
-        return difference if interval is None else replace(difference, method=Method.problems, over_problems=interval)
+        return (
+            difference
+            if interval is None
+            else replace(difference, method=ComparisonMethod.problems, over_problems=interval)
+        )
 
     def variant_sd(self, variant: str, endpoint: str) -> float:
         """The standard deviation of a variant's runs at equal steps; NaN with fewer than two."""
@@ -363,8 +393,8 @@ class Comparisons:
         """The time of one more seed of these variants together; None if it is not known for all of them."""
         for name in set(variants) - set(self._seconds):
             sources = [source for source in self.sources if name in source.variants]
-            run_ids = select(self.runs, [name], ()).run_ids
-            self._seconds[name] = training_seconds(sources[0], [name], run_ids) if sources else 0.0
+            run_ids = select_compared_runs(self.runs, [name], ()).run_ids
+            self._seconds[name] = estimate_training_seconds(sources[0], [name], run_ids) if sources else 0.0
         trained = [name for name in variants if name != UNTRAINED_VARIANT]
         return sum(map(self._seconds.__getitem__, variants)) if all(map(self._seconds.get, trained)) else None
 
@@ -376,16 +406,16 @@ class Comparisons:
         """
         if self.budget is not XAxis.step:
             return None
-        requests_and_values = (self._compute_unit_differences(variant, against, STEADY) for variant in of)
+        requests_and_values = (self._compute_unit_differences(variant, against, STEADY_SCORE) for variant in of)
         for endpoint, group in groupby(requests_and_values, lambda pair: pair[0].endpoint):
             self._widths.read(endpoint, [values for _, values in group])
         return self._widths.advice([self.width(variant, against) for variant in of], [*of, against])
 
-    def width(self, of: str, against: str) -> Width | None:
+    def width(self, of: str, against: str) -> WidthBreakdown | None:
         """What causes the width of the interval of held-out accuracy; None if this is not recorded."""
-        request, values = self._compute_unit_differences(of, against, STEADY)
+        request, values = self._compute_unit_differences(of, against, STEADY_SCORE)
         return self._widths.decompose(request.endpoint, values)
 
 
-def variants_of(side: Side) -> tuple[str, ...]:
+def list_side_variants(side: Side) -> tuple[str, ...]:
     return (side,) if isinstance(side, str) else tuple(dict.fromkeys(side))

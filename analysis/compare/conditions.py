@@ -14,28 +14,28 @@ from enum import StrEnum
 
 import numpy as np
 
-from minrl.analysis.compare.compared import Compared
-from minrl.analysis.compare.provenance import Provenance, guessed_axes, provenance
+from minrl.analysis.compare.compared import ComparedRuns
+from minrl.analysis.compare.provenance import Provenance, list_guessed_axes, read_provenance
 from minrl.analysis.imports.words import FINAL_WORDS, UNTRAINED_WORDS, is_method_name
-from minrl.analysis.measures.evaluation_words import counts_training, names_model
-from minrl.analysis.measures.headlines import direction
-from minrl.analysis.measures.histories import CLOSE
-from minrl.analysis.measures.metric_words import words_of
+from minrl.analysis.measures.evaluation_words import is_model_setting, is_training_length
+from minrl.analysis.measures.headlines import infer_better_direction
+from minrl.analysis.measures.histories import STEP_TOLERANCE
+from minrl.analysis.measures.metric_words import split_into_word_set
 from minrl.analysis.runs import UNTRAINED_SUFFIX, drafts
 from minrl.analysis.runs.frames import format_setting_value
 from minrl.analysis.runs.slices import find_averaged_axes
-from minrl.analysis.statistics.means import LEAST
+from minrl.analysis.statistics.means import MIN_UNITS
 from minrl.core.values import few
 
-MEASURE, PROBLEMS, STEPS = "same measure", "same problems", "same steps"
-READING = "one reading of the files"
+SAME_MEASURE, SAME_PROBLEMS, SAME_STEPS = "same measure", "same problems", "same steps"
+UNAMBIGUOUS_IMPORT = "one reading of the files"
 ONE_VALUE, ALL_RUNS = "one value for each run", "every run accounted for"
 TOO_FEW_EVALUATIONS = "too few evaluations"
 _OR_ACCEPT = ", or add --accept-differences"
 _START_MODEL = ("model_name_or_path", "model.path")  # detection renames the first to the second
 _PUBLIC_MODEL = re.compile(r"\d[bm](?![a-z\d])|qwen|llama|gemma|mistral|smollm|olmo|phi-|gpt|base", re.IGNORECASE)
 # Words in the path of a model that training has saved.
-_OF_OUTPUT = frozenset(
+_CHECKPOINT_WORDS = frozenset(
     (
         "checkpoint",
         "checkpoints",
@@ -56,10 +56,10 @@ _OF_OUTPUT = frozenset(
         "saves",
     )
 )
-_VARIED = 8  # curves with fewer different values may be equal by chance
+_MIN_DISTINCT_VALUES = 8  # curves with fewer different values may be equal by chance
 
 
-class State(StrEnum):
+class ConditionState(StrEnum):
     """Whether a condition holds. `accepted` means that it fails, and the user has accepted that."""
 
     holds = "holds"
@@ -77,7 +77,7 @@ class Condition:
     """
 
     name: str
-    state: State = State.holds
+    state: ConditionState = ConditionState.holds
     reason: str = ""
     remedy: str = ""
     mark: str = ""
@@ -85,30 +85,30 @@ class Condition:
     is_unrecorded: bool = False
 
     def __str__(self) -> str:
-        return f"{self.reason}: {self.remedy}" if self.state is State.fails else self.reason
+        return f"{self.reason}: {self.remedy}" if self.state is ConditionState.fails else self.reason
 
     def accepting(self) -> Condition:
         """The state with --accept-differences."""
-        return replace(self, state=State.accepted) if self.is_acceptable else self
+        return replace(self, state=ConditionState.accepted) if self.is_acceptable else self
 
 
-def mismatch(name: str, reason: str, remedy: str, mark: str) -> Condition:
+def make_acceptable_failure(name: str, reason: str, remedy: str, mark: str) -> Condition:
     """A failed condition that the user may intend, and can override with --accept-differences."""
-    return Condition(name, State.fails, reason, remedy + _OR_ACCEPT, mark, is_acceptable=True)
+    return Condition(name, ConditionState.fails, reason, remedy + _OR_ACCEPT, mark, is_acceptable=True)
 
 
-def no_draft(runs: Compared, names_metric: bool) -> list[Condition]:
+def check_not_draft(runs: ComparedRuns, names_metric: bool) -> list[Condition]:
     """A failed condition if the import is a draft, whose files are ambiguous; otherwise an empty list."""
     if not drafts.list_open_questions([runs.histories.runs], names_metric, of_axes=False):
         return []
     advice = "answer the draft's question, or add --accept-draft"
-    return [Condition(READING, State.fails, "the reading of the files is a draft", advice, "draft")]
+    return [Condition(UNAMBIGUOUS_IMPORT, ConditionState.fails, "the reading of the files is a draft", advice, "draft")]
 
 
-def same_steps(runs: Compared) -> Condition:
+def check_same_steps(runs: ComparedRuns) -> Condition:
     """Checks that the values are from the same steps, unless a sweep file has planned different lengths."""
     if runs.are_planned and len(set(runs.histories.length)) > 1 and not runs.histories.is_custom.any():
-        return Condition(STEPS)
+        return Condition(SAME_STEPS)
     steps = {
         run: measurement.steps for run, measurement in runs.measurements.items() if not run.endswith(UNTRAINED_SUFFIX)
     }
@@ -116,65 +116,73 @@ def same_steps(runs: Compared) -> Condition:
         if len({steps[run].tobytes() for run in group if run in steps}) < 2:
             continue
         mean_steps = [steps[run].mean() for run in group if run in steps]
-        if np.ptp(mean_steps) > CLOSE * max(mean_steps):
-            spans = ([_span(steps[run]) for run in side if run in group and run in steps] for side in runs.sides)
+        if np.ptp(mean_steps) > STEP_TOLERANCE * max(mean_steps):
+            spans = (
+                [_format_step_range(steps[run]) for run in side if run in group and run in steps] for side in runs.sides
+            )
             reason = f"the runs were evaluated at different steps ({runs.format_by_side(*spans)})"
-            return mismatch(STEPS, reason, "evaluate all at the same step", "other steps")
+            return make_acceptable_failure(SAME_STEPS, reason, "evaluate all at the same step", "other steps")
     if not runs.are_planned and max(runs.histories.length) <= 1:
-        length_metrics = [name for name in runs.histories.runs.logged if counts_training(name)]
-        if length := runs.describe_setting_mismatch(counts_training) or runs.describe_numeric_mismatch(length_metrics):
+        length_metrics = [name for name in runs.histories.runs.logged if is_training_length(name)]
+        if length := runs.describe_setting_mismatch(is_training_length) or runs.describe_numeric_mismatch(
+            length_metrics
+        ):
             reason = f"the runs were evaluated after different {length}"
-            return mismatch(STEPS, reason, "train all equally long", "other steps")
-        return Condition(STEPS, State.unknown, "the files have no steps", is_unrecorded=True)
-    return Condition(STEPS)
+            return make_acceptable_failure(SAME_STEPS, reason, "train all equally long", "other steps")
+        return Condition(SAME_STEPS, ConditionState.unknown, "the files have no steps", is_unrecorded=True)
+    return Condition(SAME_STEPS)
 
 
-def _span(steps: Iterable[float]) -> str:
+def _format_step_range(steps: Iterable[float]) -> str:
     return " to ".join(f"{step:.0f}" for step in dict.fromkeys((min(steps), max(steps))))
 
 
-def too_sparse(reason: str, remedy: str) -> Condition:
+def make_sparse_eval_failure(reason: str, remedy: str) -> Condition:
     """The failed condition if values at a budget would be interpolated between distant evaluations."""
-    return Condition(STEPS, State.fails, reason, remedy, TOO_FEW_EVALUATIONS)
+    return Condition(SAME_STEPS, ConditionState.fails, reason, remedy, TOO_FEW_EVALUATIONS)
 
 
-def one_value_each(runs: Compared) -> Condition:
+def check_one_value_per_run(runs: ComparedRuns) -> Condition:
     """Checks that no value is a mean of several results of one run, and that no run counts twice."""
-    return failing(_repeated_or_odd_values(runs)) or Condition(ONE_VALUE)
+    return merge_failed_conditions(_find_repeated_or_odd_values(runs)) or Condition(ONE_VALUE)
 
 
-def _repeated_or_odd_values(runs: Compared) -> Iterator[Condition]:
+def _find_repeated_or_odd_values(runs: ComparedRuns) -> Iterator[Condition]:
     pool = runs.histories.runs
-    for axis in guessed_axes(pool):
+    for axis in list_guessed_axes(pool):
         if axis in pool.axes:
             table = pool.runs[pool.runs["run_id"].isin([*runs.sides[0], *runs.sides[1]])]
             if values := list(map(format_setting_value, find_averaged_axes(replace(pool, runs=table)).get(axis, ()))):
                 reason = f"each seed has several values, for {axis} = {few(values, 4)}"
                 remedy = f"choose one with --at {axis}={values[-1]}, or ask for their mean with --axis {axis}"
-                yield Condition(ONE_VALUE, State.fails, reason, remedy, f"several of {axis}")
+                yield Condition(ONE_VALUE, ConditionState.fails, reason, remedy, f"several of {axis}")
     for side, name in enumerate(runs.names):
         if runs.is_held_out and any(recorded.is_averaged for recorded in runs.provenances(side)):
             reason = f"runs of {name} have several different results at one step"
-            yield mismatch(ONE_VALUE, reason, "keep one row for each", "several values")
+            yield make_acceptable_failure(ONE_VALUE, reason, "keep one row for each", "several values")
         curves = {} if runs.are_planned else runs.curves(runs.metrics[0])
-        varied = [tuple(curves[run]) for run in runs.sides[side] if len(set(curves.get(run, ()))) >= _VARIED]
+        varied = [
+            tuple(curves[run]) for run in runs.sides[side] if len(set(curves.get(run, ()))) >= _MIN_DISTINCT_VALUES
+        ]
         if len(set(varied)) < len(varied):
             reason = f"runs of {name} have identical curves, so they may be copies of one run"
-            yield mismatch(ONE_VALUE, reason, "check that the seed is used", "copies")
-    if one_model := _one_model_twice(runs):
-        yield mismatch(ONE_VALUE, one_model, "train a model for each seed", "one model")
+            yield make_acceptable_failure(ONE_VALUE, reason, "check that the seed is used", "copies")
+    if one_model := _describe_reused_checkpoint(runs):
+        yield make_acceptable_failure(ONE_VALUE, one_model, "train a model for each seed", "one model")
     if runs.measurements and not runs.are_planned:
-        yield from _implausible_values(runs)
+        yield from _find_implausible_values(runs)
 
 
-def _one_model_twice(runs: Compared) -> str | None:
+def _describe_reused_checkpoint(runs: ComparedRuns) -> str | None:
     """The reason, if several seeds of a variant are evaluations of one trained model.
 
     A model that both sides name is their base model, or else the study is not about training.
     """
     if not runs.are_evaluations:
         return None
-    of, against = ([_checkpoint(recorded, runs.all_variants) for recorded in runs.provenances(side)] for side in (0, 1))
+    of, against = (
+        [_describe_checkpoint(recorded, runs.all_variants) for recorded in runs.provenances(side)] for side in (0, 1)
+    )
     if not set(of).isdisjoint(against):
         return None
     seeds = dict(zip(runs.histories.runs.runs["run_id"], runs.histories.runs.runs["seed"], strict=True))
@@ -182,7 +190,7 @@ def _one_model_twice(runs: Compared) -> str | None:
         seeds_by_model: dict[str, set[int]] = {}
         for run in side:
             if not run.endswith(UNTRAINED_SUFFIX):
-                model = _checkpoint(provenance(runs.histories.runs)[run], runs.all_variants)
+                model = _describe_checkpoint(read_provenance(runs.histories.runs)[run], runs.all_variants)
                 seeds_by_model.setdefault(model, set()).add(seeds[run])
         for model, model_seeds in seeds_by_model.items():
             if model and len(model_seeds) > 1:
@@ -194,16 +202,16 @@ def is_start_model(setting: str, value: str, variants: Sequence[str]) -> bool:
     """Whether the setting can name the model before training, and its value is a public model and no trained one."""
     if not setting.endswith(_START_MODEL) or value.rstrip("/").rpartition("/")[2] in variants:
         return False
-    words = words_of(value) - UNTRAINED_WORDS - {"sft"}
-    return bool(_PUBLIC_MODEL.search(value)) and not words & _OF_OUTPUT and not any(map(is_method_name, words))
+    words = split_into_word_set(value) - UNTRAINED_WORDS - {"sft"}
+    return bool(_PUBLIC_MODEL.search(value)) and not words & _CHECKPOINT_WORDS and not any(map(is_method_name, words))
 
 
-def _checkpoint(run: Provenance, variants: Sequence[str]) -> str:
+def _describe_checkpoint(run: Provenance, variants: Sequence[str]) -> str:
     """The settings that name the evaluated model. A column ``model`` may only name a base model, such as ``org/7b``."""
     model_settings = {
         name: value
         for name, value in run.settings.items()
-        if names_model(name)
+        if is_model_setting(name)
         and value.lower() not in ("best", *FINAL_WORDS)
         and not is_start_model(name, value, variants)
     }
@@ -211,7 +219,7 @@ def _checkpoint(run: Provenance, variants: Sequence[str]) -> str:
     return ", ".join(f"{name} {value}" for name, value in sorted(paths.items()))
 
 
-def _implausible_values(runs: Compared) -> Iterator[Condition]:
+def _find_implausible_values(runs: ComparedRuns) -> Iterator[Condition]:
     """Fails for -1 as a placeholder of a missing result, and if all runs of each side have the same value."""
     sides = [
         [
@@ -223,52 +231,54 @@ def _implausible_values(runs: Compared) -> Iterator[Condition]:
     ]
     values = [*sides[0], *sides[1]]
     if (
-        direction(runs.endpoint)
+        infer_better_direction(runs.endpoint)
         and -1 in values
         and all(value == -1 or value > 0 for value in values)
         and max(values) > 0
         and "reward" not in runs.endpoint.key
     ):
         reason = "a run has the value -1, which may stand for a missing result"
-        yield mismatch(ONE_VALUE, reason, "leave its cell empty", "a value of -1")
-    if all(len(side) >= LEAST and len(set(side)) == 1 for side in sides):
+        yield make_acceptable_failure(ONE_VALUE, reason, "leave its cell empty", "a value of -1")
+    if all(len(side) >= MIN_UNITS and len(set(side)) == 1 for side in sides):
         reason = "all runs of each side have the same value, so they may be copies, or the evaluation may be broken"
-        yield mismatch(ONE_VALUE, reason, "check that the seed is used", "copies")
+        yield make_acceptable_failure(ONE_VALUE, reason, "check that the seed is used", "copies")
 
 
-def not_positive() -> Condition:
+def make_non_positive_failure() -> Condition:
     """The failed condition if the endpoint is a ratio, and a run's value has no logarithm."""
     reason = "a run has a value that is not above 0, so there is no ratio"
-    return Condition(ONE_VALUE, State.fails, reason, "compare the difference instead", "no ratio")
+    return Condition(ONE_VALUE, ConditionState.fails, reason, "compare the difference instead", "no ratio")
 
 
-def all_runs(is_counted: bool, flaws: Sequence[str] = ()) -> Condition:
+def check_all_runs_present(is_counted: bool, flaws: Sequence[str] = ()) -> Condition:
     """Checks that every run is used or reported. Only a plan or a count shows that none is missing.
 
     flaws: the runs that must be in the test, and are not. Only the gate has such runs.
     """
     if flaws:
-        return Condition(ALL_RUNS, State.fails, "; ".join(flaws), "find out why", "runs not complete")
+        return Condition(ALL_RUNS, ConditionState.fails, "; ".join(flaws), "find out why", "runs not complete")
     if not is_counted:
-        return Condition(ALL_RUNS, State.unknown, "the files do not list the planned runs", is_unrecorded=True)
+        return Condition(ALL_RUNS, ConditionState.unknown, "the files do not list the planned runs", is_unrecorded=True)
     return Condition(ALL_RUNS)
 
 
-def failing(conditions: Iterable[Condition]) -> Condition | None:
+def merge_failed_conditions(conditions: Iterable[Condition]) -> Condition | None:
     """All conditions that fail, as one with every reason and remedy. It has the name of the first."""
-    failed = [condition for condition in conditions if condition.state is State.fails]
+    failed = [condition for condition in conditions if condition.state is ConditionState.fails]
     if len(failed) < 2:
         return next(iter(failed), None)
     reason = "; and ".join(dict.fromkeys(condition.reason for condition in failed))
     remedy = "; ".join(dict.fromkeys(condition.remedy.removesuffix(_OR_ACCEPT) for condition in failed))
     mark = ", ".join(dict.fromkeys(condition.mark for condition in failed))
     if all(condition.is_acceptable for condition in failed):
-        return mismatch(failed[0].name, reason, remedy, mark)
-    return Condition(failed[0].name, State.fails, reason, remedy, mark)
+        return make_acceptable_failure(failed[0].name, reason, remedy, mark)
+    return Condition(failed[0].name, ConditionState.fails, reason, remedy, mark)
 
 
-def unchecked(conditions: Iterable[Condition]) -> str:
+def describe_unchecked(conditions: Iterable[Condition]) -> str:
     """The conditions that cannot be checked, each with its reason; "" if there are none."""
     return "; ".join(
-        f"{condition.name} ({condition.reason})" for condition in conditions if condition.state is State.unknown
+        f"{condition.name} ({condition.reason})"
+        for condition in conditions
+        if condition.state is ConditionState.unknown
     )

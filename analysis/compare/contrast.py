@@ -6,14 +6,25 @@ from collections.abc import Iterable, Mapping, Sequence
 
 from minrl.analysis.compare import accounts
 from minrl.analysis.compare.comparisons import Comparisons
-from minrl.analysis.compare.difference import PairedDifference, endpoint_words, interval_text, spread, written
-from minrl.analysis.compare.estimator import Method
-from minrl.analysis.compare.methods import collapse_lines, collapsed_variants, condition_lines, method_lines
-from minrl.analysis.compare.ranking import Ranked, sentences
+from minrl.analysis.compare.difference import (
+    PairedDifference,
+    describe_endpoint,
+    format_confidence_interval,
+    format_fallback_interval,
+    format_in_metric_scale,
+)
+from minrl.analysis.compare.estimator import ComparisonMethod
+from minrl.analysis.compare.methods import (
+    describe_collapse_effects,
+    describe_collapsed_variants,
+    describe_test_methods,
+    list_unchecked_notes,
+)
+from minrl.analysis.compare.ranking import AdjustedDifference, summarize_rankings
 from minrl.analysis.measures import headlines
-from minrl.analysis.measures.budget import explained
+from minrl.analysis.measures.budget import describe_budget
 from minrl.analysis.measures.endpoints import AFTER, ENDPOINTS, LATE, SHARE
-from minrl.analysis.measures.ends import END, STEADY
+from minrl.analysis.measures.ends import END_SCORE, STEADY_SCORE
 from minrl.analysis.measures.metric_words import is_logged
 from minrl.analysis.measures.outcomes import has_single_runs
 from minrl.analysis.measures.x_axis import XAxis
@@ -40,7 +51,7 @@ TABLE_ROWS = (
 )
 
 
-def note(differences: Sequence[PairedDifference]) -> str:
+def format_contrast_legend(differences: Sequence[PairedDifference]) -> str:
     """The legend below a table of this module."""
     budget = differences[0].budget
     parts = []
@@ -51,22 +62,26 @@ def note(differences: Sequence[PairedDifference]) -> str:
     if budget is XAxis.step:
         parts.append("Early, late: means over the first and last quarter of the steps.")
     else:
-        parts.append(explained(budget))
+        parts.append(describe_budget(budget))
     legend = " ".join(parts)
-    return "\n".join([*method_lines(differences), *condition_lines(differences[:1]), legend])
+    return "\n".join([*describe_test_methods(differences), *list_unchecked_notes(differences[:1]), legend])
 
 
-def contrast(comparisons: Comparisons, of: str, against: str) -> dict[str, PairedDifference]:
+def compare_at_all_endpoints(comparisons: Comparisons, of: str, against: str) -> dict[str, PairedDifference]:
     """`of` minus `against`: first the headlines, then each other endpoint of `TABLE_ROWS` that any run has.
 
-    Runs without `has_endpoints` begin with the columns of their table.
+    Runs without `has_standard_endpoints` begin with the columns of their table.
 
     Raises `ConfigError` if the variants are not comparable, or if there is no such endpoint.
     """
     runs = comparisons.runs
-    headline_names = headlines.headlines(runs) if has_endpoints(runs) else headlines.columns(runs)
+    headline_names = (
+        headlines.choose_headline_endpoints(runs)
+        if has_standard_endpoints(runs)
+        else headlines.choose_table_endpoints(runs)
+    )
     headline_names = [
-        END if name == STEADY and comparisons.resolve_endpoint(name) != "averaged_score" else name
+        END_SCORE if name == STEADY_SCORE and comparisons.resolve_endpoint(name) != "averaged_score" else name
         for name in headline_names
     ]
     by_endpoint = {
@@ -82,25 +97,27 @@ def contrast(comparisons: Comparisons, of: str, against: str) -> dict[str, Paire
     }
 
 
-def is_described(comparisons: Comparisons) -> bool:
+def has_detail_view(comparisons: Comparisons) -> bool:
     """Whether there is more to show of two variants than their table: endpoints of minrl's trainer, or curves."""
-    return has_endpoints(comparisons.runs) or not comparisons.runs.has_one_step
+    return has_standard_endpoints(comparisons.runs) or not comparisons.runs.has_one_step
 
 
-def has_endpoints(runs: Runs) -> bool:
+def has_standard_endpoints(runs: Runs) -> bool:
     """Whether `TABLE_ROWS` suit these runs. They need one main result. Imported runs need seeds and steps."""
     if is_imported(runs) and (runs.has_one_step or has_single_runs(runs)):
         return False
-    return len(headlines.leading(runs)) == 1 and any(is_logged(name, runs.logged) for name in TABLE_ROWS)
+    return len(headlines.choose_primary_endpoints(runs)) == 1 and any(
+        is_logged(name, runs.logged) for name in TABLE_ROWS
+    )
 
 
-def run_notes(by_endpoint: Mapping[str, PairedDifference]) -> list[str]:
+def list_contrast_notes(by_endpoint: Mapping[str, PairedDifference]) -> list[str]:
     """Lines that name every run which is not used, is not complete or has collapsed."""
-    notes = {endpoint_words(difference): difference.notes for difference in by_endpoint.values()}
-    return [*accounts.merged(notes), *collapse_lines(list(by_endpoint.values())[:1])]
+    notes = {describe_endpoint(difference): difference.notes for difference in by_endpoint.values()}
+    return [*accounts.merge_endpoint_notes(notes), *describe_collapse_effects(list(by_endpoint.values())[:1])]
 
 
-def switched(comparisons: Comparisons) -> tuple[list[tuple[AblationPair, PairedDifference]], list[str]]:
+def compare_single_changes(comparisons: Comparisons) -> tuple[list[tuple[AblationPair, PairedDifference]], list[str]]:
     """Compares all pairs of variants that differ in exactly one part, at the headline endpoint.
 
     Returns the differences, largest standardised effect first, and lines about the runs and variants that are not
@@ -109,7 +126,7 @@ def switched(comparisons: Comparisons) -> tuple[list[tuple[AblationPair, PairedD
     pairs = list_ablation_pairs(comparisons.runs)
     if not pairs:
         raise ConfigError(f"{explain_no_ablation_pair(comparisons.runs)}; name any two by --of and --against")
-    name = next(iter(headlines.headlines(comparisons.runs)), END)
+    name = next(iter(headlines.choose_headline_endpoints(comparisons.runs)), END_SCORE)
     by_switch = [(pair, comparisons.try_compare(pair.of, pair.against, name)) for pair in pairs]
     if not any(difference.n for _, difference in by_switch):
         comparisons.difference(pairs[0].of, pairs[0].against, name)  # raises
@@ -117,15 +134,15 @@ def switched(comparisons: Comparisons) -> tuple[list[tuple[AblationPair, PairedD
     paired_variants = {variant for pair in pairs for variant in (pair.of, pair.against)}
     if others := [variant for variant in comparisons.variants if variant not in paired_variants]:
         lines.append(f"not in such a pair: {', '.join(others)}. --against VARIANT compares all variants")
-    return sorted(by_switch, key=lambda row: -_tested_size(row[1])), lines
+    return sorted(by_switch, key=lambda row: -_tested_effect_size(row[1])), lines
 
 
-def _tested_size(difference: PairedDifference) -> float:
+def _tested_effect_size(difference: PairedDifference) -> float:
     return abs(difference.standardised) if difference.is_tested and not difference.is_in_doubt else 0.0
 
 
-def sentence(by_endpoint: Mapping[str, PairedDifference], sizes: bool = True) -> str:
-    """Summarises `contrast`: the headline endpoint, and which other late endpoints clearly differ.
+def summarize_contrast(by_endpoint: Mapping[str, PairedDifference], sizes: bool = True) -> str:
+    """Summarises `compare_at_all_endpoints`: the headline endpoint, and which other late endpoints clearly differ.
 
     sizes: includes the difference and its interval.
     """
@@ -135,114 +152,122 @@ def sentence(by_endpoint: Mapping[str, PairedDifference], sizes: bool = True) ->
         return f"There is no test of {of} and {against} in {headline.endpoint}: {headline.untested}."
     names = {of: of, against: against}
     if not headline.is_tested:
-        return sentences([[Ranked(headline, headline.p)]], names, sizes=sizes)[0]
-    evidence = f"(95% interval {interval_text(headline)}, {_units(headline)})"
-    units = f" ({_units(headline)})"
-    if _is_clear(headline):
-        size = f"{written(headline, abs(headline.effect), sign='')} {evidence}"
-        text = f"{of} is {_side(headline, 'above', 'below')} {against} in {headline.endpoint}"
+        return summarize_rankings([[AdjustedDifference(headline, headline.p)]], names, sizes=sizes)[0]
+    evidence = f"(95% interval {format_confidence_interval(headline)}, {_describe_sample_size(headline)})"
+    units = f" ({_describe_sample_size(headline)})"
+    if _is_significant(headline):
+        size = f"{format_in_metric_scale(headline, abs(headline.effect), sign='')} {evidence}"
+        text = f"{of} is {_choose_word_by_sign(headline, 'above', 'below')} {against} in {headline.endpoint}"
         text += f" by {size}" if sizes else units
     else:
         text = f"No difference in {headline.endpoint} is shown between {of} and {against}"
-        text += f": {written(headline, headline.effect)} {evidence}" if sizes else units
+        text += f": {format_in_metric_scale(headline, headline.effect)} {evidence}" if sizes else units
         if headline.is_in_doubt:
             text += f", because this depends on {headline.doubt}"
-    if headline.method is Method.paired and len({mean > 0 for mean in headline.by_base.values()}) > 1:
+    if headline.method is ComparisonMethod.paired and len({mean > 0 for mean in headline.by_base.values()}) > 1:
         text += ", and the base models disagree in sign"
     others = [
         difference
         for key, difference in by_endpoint.items()
-        if key != name and key in TABLE_ROWS and difference.definition.when in (LATE, AFTER) and _is_clear(difference)
+        if key != name
+        and key in TABLE_ROWS
+        and difference.definition.when in (LATE, AFTER)
+        and _is_significant(difference)
     ]
     if others:
-        changes = [f"{endpoint_words(difference)} is {_side(difference, 'higher', 'lower')}" for difference in others]
+        changes = [
+            f"{describe_endpoint(difference)} is {_choose_word_by_sign(difference, 'higher', 'lower')}"
+            for difference in others
+        ]
         text += f"; with {of} {', '.join(changes)}"
-    if collapsed := collapsed_variants([headline], names):
+    if collapsed := describe_collapsed_variants([headline], names):
         text += f"; {collapsed}"
     return f"{text}."
 
 
-def settings_table(keys: Sequence[SettingDifference], of: str, against: str) -> TextTable:
+def build_settings_table(keys: Sequence[SettingDifference], of: str, against: str) -> TextTable:
     """One row for each setting in which the two variants differ, with both values."""
     return TextTable(["setting", of, against], [(setting.key, setting.first, setting.second) for setting in keys])
 
 
-def in_order(by_endpoint: Mapping[str, PairedDifference]) -> list[str]:
-    """The endpoints of a `contrast` and of `TABLE_ROWS`, as tables list them."""
+def order_endpoints(by_endpoint: Mapping[str, PairedDifference]) -> list[str]:
+    """The endpoints of a `compare_at_all_endpoints` and of `TABLE_ROWS`, as tables list them."""
     return [*(name for name in by_endpoint if name not in TABLE_ROWS), *TABLE_ROWS]
 
 
-def endpoints_table(by_endpoint: Mapping[str, PairedDifference]) -> TextTable:
+def build_endpoints_table(by_endpoint: Mapping[str, PairedDifference]) -> TextTable:
     """One row per endpoint: the difference, its interval, p and the number of pairs; dashes if there is no pair."""
     first = next(iter(by_endpoint.values()))
-    issues_heading = _marks_heading(by_endpoint.values())
+    issues_heading = _run_issues_heading(by_endpoint.values())
     rows: list[Sequence[Cell]] = []
-    for name in in_order(by_endpoint):
+    for name in order_endpoints(by_endpoint):
         difference = by_endpoint.get(name)
         if difference is None:
-            rows.append([ENDPOINTS["score" if name == END else name].heading, "-", "-", "-", "-"])
+            rows.append([ENDPOINTS["score" if name == END_SCORE else name].heading, "-", "-", "-", "-"])
             continue
-        words = endpoint_words(difference)
+        words = describe_endpoint(difference)
         heading = words if difference.unit in ("", SHARE) else f"{words}, {difference.unit}"
-        row = [heading, *_numbers(difference)]
+        row = [heading, *_format_statistics(difference)]
         if issues_heading:
             row.append(difference.marks)
         rows.append(row)
     return TextTable(
-        [f"{first.of} - {first.against}{first.budget.at_equal}", *_NUMBERS, *issues_heading], rows, "lrrrrl"
+        [f"{first.of} - {first.against}{first.budget.at_equal}", *_STATISTICS_HEADINGS, *issues_heading], rows, "lrrrrl"
     )
 
 
-def switches_table(by_switch: Sequence[tuple[AblationPair, PairedDifference]]) -> TextTable:
-    """One row for each pair of `switched`, with its effect in standard deviations of the paired differences."""
-    issues_heading = _marks_heading(difference for _, difference in by_switch)
+def build_changes_table(by_switch: Sequence[tuple[AblationPair, PairedDifference]]) -> TextTable:
+    """One row for each pair of `compare_single_changes`, with its effect in standard deviations of the paired
+    differences.
+    """
+    issues_heading = _run_issues_heading(difference for _, difference in by_switch)
     rows = []
     for pair, difference in by_switch:
         size = f"{difference.standardised:+.2f}" if difference.is_tested else "-"
-        row = [f"{pair.of} - {pair.against}", *_numbers(difference), size, pair.change]
+        row = [f"{pair.of} - {pair.against}", *_format_statistics(difference), size, pair.change]
         if issues_heading:
             row.append(difference.marks)
         rows.append(row)
-    return TextTable(["variants", *_NUMBERS, "effect / sd", "setting", *issues_heading], rows, "lrrrrrl")
+    return TextTable(["variants", *_STATISTICS_HEADINGS, "effect / sd", "setting", *issues_heading], rows, "lrrrrrl")
 
 
-def narrow_switches_table(by_switch: Sequence[tuple[AblationPair, PairedDifference]]) -> TextTable:
-    """`switches_table` for 80 columns: with the setting below the variants, and no standardised effect."""
+def build_narrow_changes_table(by_switch: Sequence[tuple[AblationPair, PairedDifference]]) -> TextTable:
+    """`build_changes_table` for 80 columns: with the setting below the variants, and no standardised effect."""
     rows: list[Sequence[Cell]] = []
     for pair, difference in by_switch:
-        rows.append([f"{pair.of} - {pair.against}", *_numbers(difference)])
+        rows.append([f"{pair.of} - {pair.against}", *_format_statistics(difference)])
         rows.append([Styled(pair.change, "dim")])
         if difference.marks:
             rows.append([difference.marks])
-    return TextTable(["variants and setting", *_NUMBERS], rows, "lr")
+    return TextTable(["variants and setting", *_STATISTICS_HEADINGS], rows, "lr")
 
 
-def _marks_heading(differences: Iterable[PairedDifference]) -> tuple[str, ...]:
+def _run_issues_heading(differences: Iterable[PairedDifference]) -> tuple[str, ...]:
     """The heading of the column of marks, if any row has one."""
     return ("runs",) if any(difference.marks for difference in differences) else ()
 
 
-_NUMBERS = ("difference", "95% interval", "p", "n")
+_STATISTICS_HEADINGS = ("difference", "95% interval", "p", "n")
 
 
-def _numbers(difference: PairedDifference) -> tuple[str, str, str, str]:
+def _format_statistics(difference: PairedDifference) -> tuple[str, str, str, str]:
     tested = difference.is_tested
-    interval = interval_text(difference) if tested else spread(difference, 4) or "-"
+    interval = format_confidence_interval(difference) if tested else format_fallback_interval(difference, 4) or "-"
     n = ", ".join(map(str, dict.fromkeys(difference.counts)))
-    return written(difference, difference.effect), interval, f"{difference.p:.2g}" if tested else "-", n
+    return format_in_metric_scale(difference, difference.effect), interval, f"{difference.p:.2g}" if tested else "-", n
 
 
-def _is_clear(difference: PairedDifference) -> bool:
+def _is_significant(difference: PairedDifference) -> bool:
     return difference.p < ALPHA
 
 
-def _side(difference: PairedDifference, more: str, less: str) -> str:
+def _choose_word_by_sign(difference: PairedDifference, more: str, less: str) -> str:
     return more if difference.effect > 0 else less
 
 
-def _units(difference: PairedDifference) -> str:
+def _describe_sample_size(difference: PairedDifference) -> str:
     """``5 seeds``, or ``10 seeds on 2 bases``, where a seed counts once for each base model."""
-    if difference.method is Method.welch:
+    if difference.method is ComparisonMethod.welch:
         return f"{difference.counts[0]} and {difference.counts[1]} runs"
     num_bases = len(difference.by_base)
     return f"{difference.n} seeds" + (f" on {num_bases} bases" if num_bases > 1 else "")

@@ -7,14 +7,14 @@ from typing import NamedTuple
 
 import numpy as np
 
-from minrl.analysis.compare.compared import Compared
-from minrl.analysis.compare.notes import Note, NoteKind
+from minrl.analysis.compare.compared import ComparedRuns
+from minrl.analysis.compare.notes import ComparisonNote, NoteKind
 from minrl.analysis.runs import UNTRAINED_SUFFIX, Runs
 from minrl.core import keys
 
 LARGE_RATIO = 1.5
 # Cumulative metrics. The first that all runs have counts. Time is last, because it depends on the machine's load.
-_RESOURCES = {
+_RESOURCE_BY_METRIC = {
     keys.PERF_GENERATED_TOKENS: "generated tokens",
     "num_tokens": "tokens",  # TRL's, with the prompts
     "train/num_tokens": "tokens",
@@ -40,7 +40,7 @@ class CostRatio(NamedTuple):
         return f"{self.factor} times the {self.resource}"
 
 
-def measure_cost_ratio(runs: Compared, until: int | None) -> CostRatio | None:
+def measure_cost_ratio(runs: ComparedRuns, until: int | None) -> CostRatio | None:
     """The ratio of the complete runs, up to the step `until` or to their end. None if they have logged no cost."""
     pool = runs.histories.runs
     of, against = (
@@ -48,20 +48,20 @@ def measure_cost_ratio(runs: Compared, until: int | None) -> CostRatio | None:
     )
     if not of or not against:
         return None
-    for key, resource in _RESOURCES.items():
-        spent = _read_totals(pool, key, until) if key in pool.logged else {}
+    for key, resource in _RESOURCE_BY_METRIC.items():
+        spent = _read_total_costs(pool, key, until) if key in pool.logged else {}
         if all(spent.get(run, 0) > 0 for run in (*of, *against)):
             return CostRatio(fmean(spent[run] for run in of) / fmean(spent[run] for run in against), resource)
     return None
 
 
-def note_large_cost(runs: Compared, cost: CostRatio | None) -> list[Note]:
+def note_large_cost(runs: ComparedRuns, cost: CostRatio | None) -> list[ComparisonNote]:
     if cost is None or not cost.is_large:
         return []
-    return [Note(NoteKind.cost, runs.all_variants, f"{runs.names[0]} uses {cost} of {runs.names[1]}", "cost")]
+    return [ComparisonNote(NoteKind.cost, runs.all_variants, f"{runs.names[0]} uses {cost} of {runs.names[1]}", "cost")]
 
 
-def _read_totals(pool: Runs, key: str, until: int | None) -> dict[str, float]:
+def _read_total_costs(pool: Runs, key: str, until: int | None) -> dict[str, float]:
     def read() -> dict[str, float]:
         run_indices, steps, values = pool.get_metric_arrays(key)
         is_counted = np.isfinite(values) & (steps <= (np.inf if until is None else until))
@@ -69,4 +69,4 @@ def _read_totals(pool: Runs, key: str, until: int | None) -> dict[str, float]:
         np.maximum.at(totals, run_indices[is_counted], values[is_counted])
         return dict(zip(pool.logged_runs, totals.tolist(), strict=True))
 
-    return pool.cached((_read_totals, key, until), read)
+    return pool.cached((_read_total_costs, key, until), read)

@@ -9,10 +9,10 @@ from __future__ import annotations
 from collections.abc import Mapping, Sequence
 
 from minrl.analysis.compare.comparisons import Comparisons, Side
-from minrl.analysis.compare.difference import PairedDifference, written
-from minrl.analysis.compare.ranking import Ranked, are_single, corrected, ranking
-from minrl.analysis.measures.budget import has_budget
-from minrl.analysis.measures.ends import ENDS, EVALUATED_AFTER, STEADY
+from minrl.analysis.compare.difference import PairedDifference, format_in_metric_scale
+from minrl.analysis.compare.ranking import AdjustedDifference, apply_holm_correction, are_single_runs, rank_variants
+from minrl.analysis.measures.budget import metric_supports_budget
+from minrl.analysis.measures.ends import END_SCORE_ALIASES, FINAL_EVAL_ENDPOINTS, STEADY_SCORE
 from minrl.analysis.measures.metric_words import is_logged
 from minrl.analysis.measures.x_axis import XAxis
 from minrl.analysis.runs.frames import format_setting_value
@@ -26,14 +26,14 @@ _ENDPOINTS = ("score", "accuracy_late")
 _BUDGET = XAxis.generated_tokens
 
 
-def changes(comparisons: Comparisons, against: str) -> str | None:
+def describe_equal_token_changes(comparisons: Comparisons, against: str) -> str | None:
     """A line on the variants whose difference has another sign or significance at equal tokens than at equal steps.
 
     None if no variant changes, if `comparisons` are not at equal steps, or if no run has logged its tokens.
     """
-    pairs = _changed(comparisons, against)
+    pairs = _find_equal_token_changes(comparisons, against)
     parts = [
-        f"{at_steps.difference.of} {_size(at_steps)} \N{RIGHTWARDS ARROW} {_size(at_tokens)}"
+        f"{at_steps.difference.of} {_format_starred_effect(at_steps)} \N{RIGHTWARDS ARROW} {_format_starred_effect(at_tokens)}"
         for at_steps, at_tokens in pairs
     ]
     if not parts:
@@ -41,9 +41,11 @@ def changes(comparisons: Comparisons, against: str) -> str | None:
     return f"Results change{_BUDGET.at_equal} (--budget {_BUDGET}): {', '.join(parts)} (*: significant)."
 
 
-def caveat(comparisons: Comparisons, against: str, names: Mapping[str, str]) -> str | None:
-    """`changes` without numbers, to follow a finding. names: the displayed name of each variant."""
-    variants = [names[result.difference.of] for result, _ in _changed(comparisons, against)]
+def format_equal_token_caveat(comparisons: Comparisons, against: str, names: Mapping[str, str]) -> str | None:
+    """`describe_equal_token_changes` without numbers, to follow a finding. names: the displayed name of each
+    variant.
+    """
+    variants = [names[result.difference.of] for result, _ in _find_equal_token_changes(comparisons, against)]
     if not variants:
         return None
     return f"At equal generated tokens instead of steps, the result changes for {few(variants, 3)}."
@@ -51,39 +53,45 @@ def caveat(comparisons: Comparisons, against: str, names: Mapping[str, str]) -> 
 
 def rank_costly_at_equal_tokens(
     comparisons: Comparisons, differences: Sequence[PairedDifference], endpoint: str
-) -> dict[tuple[Side, Side], Ranked]:
+) -> dict[tuple[Side, Side], AdjustedDifference]:
     """Those of the differences whose sides have very different costs, at equal tokens, by their sides.
 
     They are corrected for their number. Empty if the runs allow no such comparison.
     """
     pairs = [difference.sides for difference in differences if difference.cost and difference.cost.is_large]
     runs = comparisons.runs
-    during_training = "score" if endpoint in (*ENDS, *EVALUATED_AFTER) else endpoint
+    during_training = "score" if endpoint in (*END_SCORE_ALIASES, *FINAL_EVAL_ENDPOINTS) else endpoint
     if comparisons.budget is not XAxis.step or _BUDGET.key not in runs.logged or runs.has_one_step:
         return {}
-    if not pairs or not has_budget(during_training):
+    if not pairs or not metric_supports_budget(during_training):
         return {}
     at_tokens = comparisons.at_budget(_BUDGET)
-    return dict(zip(pairs, corrected([at_tokens.try_compare(*pair, during_training) for pair in pairs]), strict=True))
+    return dict(
+        zip(
+            pairs, apply_holm_correction([at_tokens.try_compare(*pair, during_training) for pair in pairs]), strict=True
+        )
+    )
 
 
-def _changed(comparisons: Comparisons, against: str) -> list[tuple[Ranked, Ranked]]:
+def _find_equal_token_changes(
+    comparisons: Comparisons, against: str
+) -> list[tuple[AdjustedDifference, AdjustedDifference]]:
     """Each difference that changes, at equal steps and at equal tokens."""
     logged = comparisons.runs.logged
     endpoint = next((name for name in _ENDPOINTS if is_logged(name, logged)), None)
     if comparisons.budget is not XAxis.step or _BUDGET.key not in logged or endpoint is None:
         return []
     token_results = {
-        result.difference.of: result for result in ranking(comparisons.at_budget(_BUDGET), against, endpoint)
+        result.difference.of: result for result in rank_variants(comparisons.at_budget(_BUDGET), against, endpoint)
     }
     # Users read the result of the final evaluation first, which can be significant where the late one is not.
     finals = (
-        {result.difference.of: result for result in ranking(comparisons, against, STEADY)}
+        {result.difference.of: result for result in rank_variants(comparisons, against, STEADY_SCORE)}
         if endpoint == "score"
         else {}
     )
     changed = []
-    for late in ranking(comparisons, against, endpoint):
+    for late in rank_variants(comparisons, against, endpoint):
         at_tokens = token_results.get(late.difference.of)
         if (
             at_tokens
@@ -91,25 +99,25 @@ def _changed(comparisons: Comparisons, against: str) -> list[tuple[Ranked, Ranke
             and not at_tokens.difference.low <= late.difference.effect <= at_tokens.difference.high
         ):
             final = finals.get(late.difference.of, late)
-            if _side(late) != _side(at_tokens):
+            if _significant_sign(late) != _significant_sign(at_tokens):
                 changed.append((late, at_tokens))
-            elif _side(final) != _side(at_tokens):
+            elif _significant_sign(final) != _significant_sign(at_tokens):
                 changed.append((final, at_tokens))
     return changed
 
 
-def _side(ranked: Ranked) -> int:
+def _significant_sign(ranked: AdjustedDifference) -> int:
     """1 if significantly above the baseline, -1 if below, 0 if neither."""
     if not ranked.is_clear:
         return 0
     return 1 if ranked.difference.effect > 0 else -1
 
 
-def _size(ranked: Ranked) -> str:
+def _format_starred_effect(ranked: AdjustedDifference) -> str:
     return f"{ranked.difference.effect:+.3f}{'*' if ranked.is_clear else ''}"
 
 
-def by_value(comparisons: Comparisons, against: str, endpoint: str) -> list[TextTable]:
+def build_axis_value_tables(comparisons: Comparisons, against: str, endpoint: str) -> list[TextTable]:
     """One table for each axis that the comparisons average over: differences from `against` at each of its values.
 
     The last column counts the values at which a difference is significant. p-values are corrected for the number of
@@ -117,7 +125,7 @@ def by_value(comparisons: Comparisons, against: str, endpoint: str) -> list[Text
     """
     tables = []
     for axis, values in find_averaged_axes(comparisons.runs).items():
-        ranked = [ranking(comparisons, against, endpoint, {axis: value}) for value in values]
+        ranked = [rank_variants(comparisons, against, endpoint, {axis: value}) for value in values]
         by_variant = [
             {result.difference.of: result for result in value_results if result.difference.n}
             for value_results in ranked
@@ -130,7 +138,7 @@ def by_value(comparisons: Comparisons, against: str, endpoint: str) -> list[Text
             f"minus {against}",
             *(f"{axis.rsplit('.', 1)[-1]} = {format_setting_value(value)}" for value in values),
         ]
-        has_stars = not all(map(are_single, ranked))
+        has_stars = not all(map(are_single_runs, ranked))
         title = f"{words[:1].upper()}{words[1:]}, by {axis}"
         if has_stars:
             title += " (*: significant)"
@@ -138,22 +146,22 @@ def by_value(comparisons: Comparisons, against: str, endpoint: str) -> list[Text
         rows = []
         for variant in variants:
             cells = [value_results.get(variant) for value_results in by_variant]
-            row = [variant, *map(_cell, cells)]
+            row = [variant, *map(_format_cell, cells)]
             if has_stars:
-                row.append(_count([cell for cell in cells if cell is not None]))
+                row.append(_format_significant_count([cell for cell in cells if cell is not None]))
             rows.append(row)
         tables.append(TextTable(header, rows, f"l{'r' * len(values)}l", title))
     return tables
 
 
-def _cell(ranked: Ranked | None) -> str:
+def _format_cell(ranked: AdjustedDifference | None) -> str:
     if ranked is None:
         return "-"
     star = "*" if ranked.is_clear else " "
-    return written(ranked.difference, ranked.difference.effect, 3) + star
+    return format_in_metric_scale(ranked.difference, ranked.difference.effect, 3) + star
 
 
-def _count(ranked: Sequence[Ranked]) -> str:
+def _format_significant_count(ranked: Sequence[AdjustedDifference]) -> str:
     """``above at 3 of 3``."""
     clear = [result.difference.effect > 0 for result in ranked if result.is_clear]
     sides = {"above": clear.count(True), "below": clear.count(False)}

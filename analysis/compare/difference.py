@@ -11,19 +11,26 @@ from typing import NamedTuple
 import pandas as pd
 
 from minrl.analysis.compare import accounts
-from minrl.analysis.compare.accounts import Account
-from minrl.analysis.compare.conditions import Condition, failing
+from minrl.analysis.compare.accounts import RunUsage
+from minrl.analysis.compare.conditions import Condition, merge_failed_conditions
 from minrl.analysis.compare.cost_ratio import CostRatio
-from minrl.analysis.compare.estimator import Doubt, Method, doubt_of, two_sided
-from minrl.analysis.compare.notes import Note, NoteKind
-from minrl.analysis.compare.over_problems import OverProblems
-from minrl.analysis.compare.values import Values
+from minrl.analysis.compare.estimator import ComparisonMethod, Doubt, find_main_doubt, two_sided_p_value
+from minrl.analysis.compare.notes import ComparisonNote, NoteKind
+from minrl.analysis.compare.over_problems import ProblemInterval
+from minrl.analysis.compare.values import UnitDifferences
 from minrl.analysis.measures.endpoints import ENDPOINTS, LOG_RATIO, Endpoint
-from minrl.analysis.measures.headlines import direction, more_is_better
-from minrl.analysis.measures.numbers import number
+from minrl.analysis.measures.headlines import infer_better_direction, is_higher_better
+from minrl.analysis.measures.numbers import format_metric_value
 from minrl.analysis.measures.x_axis import XAxis
-from minrl.analysis.statistics.looks import Looks
-from minrl.analysis.statistics.means import ALPHA, LEAST, Estimate, as_float, estimate, subject
+from minrl.analysis.statistics.looks import PlannedLooks
+from minrl.analysis.statistics.means import (
+    ALPHA,
+    MIN_UNITS,
+    MeanEstimate,
+    as_float,
+    choose_inference_scope,
+    estimate_mean,
+)
 from minrl.core.positional import accept_positional
 
 RUN_COLUMNS = ["run_id", "variant", "point", "base", "seed", "condition", "step", "used", "unused", "collapsed"]
@@ -31,7 +38,7 @@ PLUS_MINUS = "\N{PLUS-MINUS SIGN}"
 TIMES = "\N{MULTIPLICATION SIGN}"
 
 
-class Ratio(NamedTuple):
+class GeometricMeanRatio(NamedTuple):
     """The geometric mean of `of` divided by that of `against`, with its 95% interval; 0 and infinity without one."""
 
     value: float
@@ -69,13 +76,13 @@ class _Effect:
     effect: float
     low: float
     high: float
-    ratio: Ratio | None = None
+    ratio: GeometricMeanRatio | None = None
     worst: float = nan
     repeat_range: float = nan
     repeated: str | None = None
-    over_problems: OverProblems | None = None
+    over_problems: ProblemInterval | None = None
     cost: CostRatio | None = None
-    estimate: Estimate | None = field(default=None, compare=False)
+    estimate: MeanEstimate | None = field(default=None, compare=False)
 
 
 @dataclass(frozen=True, kw_only=True)
@@ -85,7 +92,7 @@ class _Significance:
     `PairedDifference` documents them.
     """
 
-    method: Method = Method.paired
+    method: ComparisonMethod = ComparisonMethod.paired
     p: float
     doubt: Doubt | None = None
     unchecked: float = field(default=1.0, compare=False)
@@ -105,10 +112,10 @@ class _ComparedRuns:
     has_pairs: bool = False
     units: pd.DataFrame
     left_out: tuple[str, ...]
-    notes: tuple[Note, ...] = ()
+    notes: tuple[ComparisonNote, ...] = ()
     is_checked: bool = field(default=False, compare=False)
     without_collapsed: PairedDifference | None = None
-    accounts: tuple[Account, ...] = ()
+    accounts: tuple[RunUsage, ...] = ()
     by_run: Mapping[str, float] = field(default_factory=dict, compare=False)
 
 
@@ -176,14 +183,14 @@ class PairedDifference(_ComparedRuns, _Significance, _Effect, _Subject):
     """
 
     @property
-    def found(self) -> Estimate | None:
-        """The former name of `estimate`."""
+    def found(self) -> MeanEstimate | None:
+        """The former name of `estimate_mean`."""
         return self.estimate
 
     @property
     def failure(self) -> Condition | None:
         """All failed `conditions`, merged under the name of the first. None if all hold."""
-        return failing(self.conditions)
+        return merge_failed_conditions(self.conditions)
 
     @property
     def is_tested(self) -> bool:
@@ -238,7 +245,7 @@ class PairedDifference(_ComparedRuns, _Significance, _Effect, _Subject):
             The label, which may be empty.
         """
         variants = dict.fromkeys(run.variant for run in self.accounts if run.variant in self.sides[0])
-        marks = [accounts.mark(self.accounts, variant, stated=stated) for variant in variants]
+        marks = [accounts.summarize_run_issues(self.accounts, variant, stated=stated) for variant in variants]
         if self.failure:
             marks.append(self.failure.mark)
         return ", ".join(filter(None, marks))
@@ -246,7 +253,7 @@ class PairedDifference(_ComparedRuns, _Significance, _Effect, _Subject):
     @property
     def marks(self) -> str:
         """A label like `mark` for both sides, with the name of each variant."""
-        marks = accounts.marks(self.accounts)
+        marks = accounts.summarize_issues_by_variant(self.accounts)
         if self.failure:
             marks.append(self.failure.mark)
         return "; ".join(marks)
@@ -265,10 +272,10 @@ class PairedDifference(_ComparedRuns, _Significance, _Effect, _Subject):
         """
         if self.n < 2:
             return nan
-        if self.method is Method.welch and self.estimate is not None and self.estimate.se:
+        if self.method is ComparisonMethod.welch and self.estimate is not None and self.estimate.se:
             return self.effect / as_float(self.estimate.sd)
         bases = list(self.units["base"])
-        spread = as_float(estimate(self.units["difference"], bases, subject(bases)).sd)
+        spread = as_float(estimate_mean(self.units["difference"], bases, choose_inference_scope(bases)).sd)
         if spread:
             return self.effect / spread
         return inf * self.effect if self.effect else 0.0
@@ -278,13 +285,13 @@ class PairedDifference(_ComparedRuns, _Significance, _Effect, _Subject):
         unit = f" {self.unit}" if self.unit else ""
         if self.ratio:
             unit += f", {TIMES}{self.ratio.value:.2f}"
-        text = f"{self.of} - {self.against}, {self.endpoint}: {written(self, self.effect)}{unit}"
+        text = f"{self.of} - {self.against}, {self.endpoint}: {format_in_metric_scale(self, self.effect)}{unit}"
         if self.is_tested:
             doubt = f" (it depends on {self.doubt})" if self.is_in_doubt else ""
-            text += f" (95% {interval_text(self)}), p = {self.p:.2g}{doubt}"
+            text += f" (95% {format_confidence_interval(self)}), p = {self.p:.2g}{doubt}"
         elif self.untested is None:
-            text += f" ({spread(self, 4) or f'fewer than {LEAST} pairs have no interval'})"
-        is_paired = self.method is not Method.welch and len(set(self.counts)) == 1
+            text += f" ({format_fallback_interval(self, 4) or f'fewer than {MIN_UNITS} pairs have no interval'})"
+        is_paired = self.method is not ComparisonMethod.welch and len(set(self.counts)) == 1
         if is_paired:
             n = str(self.n)
         else:
@@ -294,32 +301,34 @@ class PairedDifference(_ComparedRuns, _Significance, _Effect, _Subject):
         return "; ".join([f"{text}, n = {n}", *self.notes])
 
 
-def written(difference: PairedDifference, value: float, digits: int = 4, sign: str = "+") -> str:
+def format_in_metric_scale(difference: PairedDifference, value: float, digits: int = 4, sign: str = "+") -> str:
     """A number of this comparison as text. A share gets `digits` decimals."""
-    return number(value, difference.scale, digits, sign)
+    return format_metric_value(value, difference.scale, digits, sign)
 
 
-def size(difference: PairedDifference, digits: int = 3) -> str:
+def format_effect_with_error(difference: PairedDifference, digits: int = 3) -> str:
     """Formats the effect as ``+0.018 ± 0.008``, with half of the 95% or fallback interval; a dash without runs."""
     if not difference.n:
         return "-"
-    effect = written(difference, difference.effect, digits)
+    effect = format_in_metric_scale(difference, difference.effect, digits)
     if difference.is_tested:
-        return f"{effect} {_plus_minus(difference, digits)}"
-    return f"{effect} ({fallback})" if (fallback := spread(difference, digits)) else effect
+        return f"{effect} {_format_half_width(difference, digits)}"
+    return f"{effect} ({fallback})" if (fallback := format_fallback_interval(difference, digits)) else effect
 
 
-def interval_text(difference: PairedDifference) -> str:
+def format_confidence_interval(difference: PairedDifference) -> str:
     """Formats the 95% interval as ``+0.0149 to +0.0255``."""
-    return f"{written(difference, difference.low)} to {written(difference, difference.high)}"
+    return (
+        f"{format_in_metric_scale(difference, difference.low)} to {format_in_metric_scale(difference, difference.high)}"
+    )
 
 
-def endpoint_words(difference: PairedDifference) -> str:
+def describe_endpoint(difference: PairedDifference) -> str:
     """The endpoint without its budget, for texts that name the budget only once."""
     return difference.definition.words
 
 
-def ratio_text(difference: PairedDifference) -> tuple[str, str]:
+def format_ratio_and_interval(difference: PairedDifference) -> tuple[str, str]:
     """The ratio and its interval, which is "" without a test."""
     assert difference.ratio is not None
     value, low, high = difference.ratio
@@ -327,56 +336,56 @@ def ratio_text(difference: PairedDifference) -> tuple[str, str]:
     return f"{TIMES}{value:.2f}", interval
 
 
-def spread(difference: PairedDifference, digits: int = 3) -> str:
+def format_fallback_interval(difference: PairedDifference, digits: int = 3) -> str:
     """``repeats ± 0.031`` or ``problems ± 0.020``: what stands in for the interval of a test; "" if nothing does."""
-    kind = spread_kind(difference)
-    return f"{kind} {_plus_minus(difference, digits)}" if kind else ""
+    kind = fallback_interval_kind(difference)
+    return f"{kind} {_format_half_width(difference, digits)}" if kind else ""
 
 
-def spread_kind(difference: PairedDifference) -> str:
-    """What `spread` is over: "problems", "repeats" or ""."""
+def fallback_interval_kind(difference: PairedDifference) -> str:
+    """What `format_fallback_interval` is over: "problems", "repeats" or ""."""
     if difference.over_problems is not None:
         return "problems"
     return "repeats" if isfinite(difference.repeat_range) else ""
 
 
-def _plus_minus(difference: PairedDifference, digits: int) -> str:
-    return f"{PLUS_MINUS} {written(difference, difference.half_width, digits, '')}"
+def _format_half_width(difference: PairedDifference, digits: int) -> str:
+    return f"{PLUS_MINUS} {format_in_metric_scale(difference, difference.half_width, digits, '')}"
 
 
-def paired_difference(
+def estimate_difference(
     of: Sequence[str],
     against: Sequence[str],
     endpoint: Endpoint,
     budget: XAxis,
-    values: Values,
-    looks: Looks,
+    values: UnitDifferences,
+    looks: PlannedLooks,
     scale: float = 1.0,
 ) -> PairedDifference:
     """The estimate from the units' differences. Without any, the effect is NaN, and `untested` has the reason."""
     estimated = values.estimate(looks) if len(values.values) else None
-    log_ratio = _estimate_of_logs(endpoint, values, estimated, looks)
+    log_ratio = _estimate_log_ratio(endpoint, values, estimated, looks)
     failure = values.failure
 
-    test = _Test()
+    test = _TTestResult()
     ratio = None
     repeat_range, repeated = nan, None
     if failure is None:
-        test = _test(estimated, log_ratio)
-        ratio = _ratio(log_ratio, test)
-        repeat_range, repeated = _repeats(of, against, values, estimated)
+        test = _run_t_test(estimated, log_ratio)
+        ratio = _compute_ratio(log_ratio, test)
+        repeat_range, repeated = _compute_repeat_range(of, against, values, estimated)
 
     without_collapsed = None
     if values.without is not None:
-        without_collapsed = paired_difference(of, against, endpoint, budget, values.without, looks, scale)
+        without_collapsed = estimate_difference(of, against, endpoint, budget, values.without, looks, scale)
 
     return PairedDifference(
-        of=side_name(of),
-        against=side_name(against),
+        of=format_side_name(of),
+        against=format_side_name(against),
         sides=(tuple(of), tuple(against)),
         endpoint=endpoint.words + budget.at_equal,
         unit=endpoint.unit,
-        direction=direction(endpoint),
+        direction=infer_better_direction(endpoint),
         budget=budget,
         until=values.until,
         definition=endpoint,
@@ -385,7 +394,7 @@ def paired_difference(
         low=test.low,
         high=test.high,
         ratio=ratio,
-        worst=_worst(endpoint, estimated),
+        worst=_find_worst_case_effect(endpoint, estimated),
         repeat_range=repeat_range,
         repeated=repeated,
         cost=values.cost,
@@ -400,8 +409,8 @@ def paired_difference(
         counts=values.counts,
         has_pairs=bool(values.weights),
         units=_make_unit_table(tuple(values.bases), tuple(values.seeds)).assign(difference=values.values),
-        left_out=(*values.lost, *accounts.thin(values.accounts)),
-        notes=(*_notes([*of, *against], values), *_further_doubts([*of, *against], test)),
+        left_out=(*values.lost, *accounts.describe_sparse_runs(values.accounts)),
+        notes=(*_collect_notes([*of, *against], values), *_note_further_doubts([*of, *against], test)),
         without_collapsed=without_collapsed,
         accounts=values.accounts,
         by_run=values.by_run,
@@ -413,14 +422,16 @@ def _make_unit_table(bases: tuple[str, ...], seeds: tuple[int, ...]) -> pd.DataF
     return pd.DataFrame({"base": list(bases), "seed": list(seeds), "difference": nan})
 
 
-def _estimate_of_logs(endpoint: Endpoint, values: Values, estimated: Estimate | None, looks: Looks) -> Estimate | None:
+def _estimate_log_ratio(
+    endpoint: Endpoint, values: UnitDifferences, estimated: MeanEstimate | None, looks: PlannedLooks
+) -> MeanEstimate | None:
     """The mean difference of the logarithms; None unless the endpoint is compared as a ratio."""
     if endpoint.unit == LOG_RATIO:
         return estimated
     return values.ratio.estimate(looks) if values.ratio else None
 
 
-class _Test(NamedTuple):
+class _TTestResult(NamedTuple):
     """An interval with its p-values. The defaults stand for no test."""
 
     low: float = -inf
@@ -431,49 +442,49 @@ class _Test(NamedTuple):
     all_doubts: Sequence[str] = ()
 
 
-def _test(estimated: Estimate | None, log_ratio: Estimate | None) -> _Test:
+def _run_t_test(estimated: MeanEstimate | None, log_ratio: MeanEstimate | None) -> _TTestResult:
     """The interval of the difference. The p-values are those of the ratio, if it points in the same direction."""
     if estimated is None or not estimated.has_enough_units:
-        return _Test()
+        return _TTestResult()
     tested = estimated
     if log_ratio is not None and log_ratio.mean * estimated.mean > 0:
         tested = log_ratio
     low, high = map(as_float, estimated.interval())
     has_reversal = any(check.doubt is Doubt.reversal for check in tested.checks)
-    return _Test(
+    return _TTestResult(
         low=low,
         high=high,
-        p=two_sided(tested),
-        unchecked=two_sided(tested.unchecked),
-        doubt=Doubt.reversal if has_reversal else doubt_of(tested, two_sided),
-        all_doubts=tested.list_doubts(two_sided),
+        p=two_sided_p_value(tested),
+        unchecked=two_sided_p_value(tested.unchecked),
+        doubt=Doubt.reversal if has_reversal else find_main_doubt(tested, two_sided_p_value),
+        all_doubts=tested.list_doubts(two_sided_p_value),
     )
 
 
-def _ratio(log_ratio: Estimate | None, test: _Test) -> Ratio | None:
+def _compute_ratio(log_ratio: MeanEstimate | None, test: _TTestResult) -> GeometricMeanRatio | None:
     """The ratio has an interval only if the difference has one."""
     if log_ratio is None:
         return None
     low, high = test.low, test.high
     if isfinite(test.low):
         low, high = map(as_float, log_ratio.interval())
-    return Ratio(exp(as_float(log_ratio.mean)), exp(low), exp(high))
+    return GeometricMeanRatio(exp(as_float(log_ratio.mean)), exp(low), exp(high))
 
 
-def _repeats(
-    of: Sequence[str], against: Sequence[str], values: Values, estimated: Estimate | None
+def _compute_repeat_range(
+    of: Sequence[str], against: Sequence[str], values: UnitDifferences, estimated: MeanEstimate | None
 ) -> tuple[float, str | None]:
     """`repeat_range` and `repeated`, which is the side with more runs. NaN and None for other methods."""
-    if estimated is None or values.method is not Method.repeats or values.samples is None:
+    if estimated is None or values.method is not ComparisonMethod.repeats or values.samples is None:
         return nan, None
     repeat_range = as_float(estimated.interval()[1] - estimated.mean)
     repeated = against if values.samples.sides[0].n <= values.samples.sides[1].n else of
-    return repeat_range, side_name(repeated)
+    return repeat_range, format_side_name(repeated)
 
 
-def _worst(endpoint: Endpoint, estimated: Estimate | None) -> float:
+def _find_worst_case_effect(endpoint: Endpoint, estimated: MeanEstimate | None) -> float:
     """The effect if failed runs count against `of`; NaN if there is no such check, or if more is not better."""
-    if estimated is None or not more_is_better(endpoint):
+    if estimated is None or not is_higher_better(endpoint):
         return nan
     for check in estimated.checks:
         if check.above and not check.below:
@@ -481,21 +492,24 @@ def _worst(endpoint: Endpoint, estimated: Estimate | None) -> float:
     return nan
 
 
-def _notes(variants: Sequence[str], values: Values) -> tuple[Note, ...]:
+def _collect_notes(variants: Sequence[str], values: UnitDifferences) -> tuple[ComparisonNote, ...]:
     """The notes on the runs, and why there is no test or no comparison."""
     notes = values.notes
     if values.failure is not None:
-        return (Note(NoteKind.not_tested, variants, str(values.failure), "not tested"), *notes)
+        return (ComparisonNote(NoteKind.not_tested, variants, str(values.failure), "not tested"), *notes)
     if not notes and values.missing is not None:
-        return (Note(NoteKind.not_compared, variants, values.missing, "not compared"),)
+        return (ComparisonNote(NoteKind.not_compared, variants, values.missing, "not compared"),)
     return notes
 
 
-def _further_doubts(variants: Sequence[str], test: _Test) -> list[Note]:
+def _note_further_doubts(variants: Sequence[str], test: _TTestResult) -> list[ComparisonNote]:
     doubts = [doubt for doubt in test.all_doubts if doubt != test.doubt]
-    return [Note(NoteKind.further_doubts, variants, str(doubt), "the difference also depends on") for doubt in doubts]
+    return [
+        ComparisonNote(NoteKind.further_doubts, variants, str(doubt), "the difference also depends on")
+        for doubt in doubts
+    ]
 
 
-def side_name(variants: Sequence[str]) -> str:
+def format_side_name(variants: Sequence[str]) -> str:
     """``grpo``, or ``raft and raftpp`` for their mean."""
     return " and ".join(variants)

@@ -10,12 +10,16 @@ from functools import cached_property
 import numpy as np
 
 from minrl.analysis.runs import Runs
-from minrl.analysis.statistics.looks import Looks
-from minrl.analysis.statistics.means import About, Array, Estimate, as_float, estimate
-from minrl.analysis.statistics.unpaired import like_repeats, subject_of_both, welch
+from minrl.analysis.statistics.looks import PlannedLooks
+from minrl.analysis.statistics.means import Array, InferenceScope, MeanEstimate, as_float, estimate_mean
+from minrl.analysis.statistics.unpaired import (
+    choose_unpaired_scope,
+    estimate_welch_difference,
+    estimate_with_borrowed_sd,
+)
 
 
-class Method(StrEnum):
+class ComparisonMethod(StrEnum):
     """How two variants are compared. The design of the study decides this, never the values.
 
     paired: a t test of at least `LEAST` pairs. welch: Welch's test, with at least as many runs on each side.
@@ -32,56 +36,62 @@ class Method(StrEnum):
 
 
 @dataclass(frozen=True)
-class Sample:
+class UnitSample:
     """The values of one side: float [units]. bases, seeds: [units]."""
 
     values: Array
     bases: tuple[str, ...]
     seeds: tuple[int, ...]
 
-    def average_to_one_unit(self, bases: Sequence[str]) -> Sample:
+    def average_to_one_unit(self, bases: Sequence[str]) -> UnitSample:
         """The mean on these base models as a single unit. For the untrained model, whose seeds are only copies."""
         indices = [index for index, base in enumerate(self.bases) if base in bases] or list(range(len(self.bases)))
-        return Sample(self.values[indices].mean(keepdims=True), (self.bases[indices[0]],), (self.seeds[indices[0]],))
+        return UnitSample(
+            self.values[indices].mean(keepdims=True), (self.bases[indices[0]],), (self.seeds[indices[0]],)
+        )
 
 
 @dataclass(frozen=True)
-class Samples:
+class UnpairedSamples:
     """The two sides of a comparison without pairs."""
 
-    of: Sample
-    against: Sample
+    of: UnitSample
+    against: UnitSample
 
     @property
-    def about(self) -> About:
-        return subject_of_both(self.of.bases, self.against.bases)
+    def about(self) -> InferenceScope:
+        return choose_unpaired_scope(self.of.bases, self.against.bases)
 
     @cached_property
-    def sides(self) -> tuple[Estimate, Estimate]:
+    def sides(self) -> tuple[MeanEstimate, MeanEstimate]:
         """The mean of `of`, and that of `against`."""
-        of, against = (estimate(side.values, side.bases, self.about) for side in (self.of, self.against))
+        of, against = (estimate_mean(side.values, side.bases, self.about) for side in (self.of, self.against))
         return of, against
 
     @property
-    def method(self) -> Method:
+    def method(self) -> ComparisonMethod:
         if all(side.has_enough_units for side in self.sides):
-            return Method.welch
-        return Method.repeats if like_repeats(*self.sides).se else Method.numbers
+            return ComparisonMethod.welch
+        return ComparisonMethod.repeats if estimate_with_borrowed_sd(*self.sides).se else ComparisonMethod.numbers
 
     @property
     def differences(self) -> Array:
         """Each unit of `of` minus the mean of `against`."""
         return np.asarray(self.of.values - self.sides[1].mean)
 
-    def estimate(self, looks: Looks) -> Estimate:
-        return welch(*self.sides, looks) if self.method is Method.welch else like_repeats(*self.sides)
+    def estimate(self, looks: PlannedLooks) -> MeanEstimate:
+        return (
+            estimate_welch_difference(*self.sides, looks)
+            if self.method is ComparisonMethod.welch
+            else estimate_with_borrowed_sd(*self.sides)
+        )
 
-    def to_sensitivity_case(self, doubt: Doubt, above: bool = True, below: bool = True) -> Alternative:
-        return Alternative(doubt, self.differences, self.of.bases, above, below, samples=self)
+    def to_sensitivity_case(self, doubt: Doubt, above: bool = True, below: bool = True) -> SensitivityCase:
+        return SensitivityCase(doubt, self.differences, self.of.bases, above, below, samples=self)
 
 
 class Doubt(StrEnum):
-    """A reason why a significant difference may be wrong. A test must also hold for the doubt's `Alternative`."""
+    """A reason why a significant difference may be wrong. A test must also hold for the doubt's `SensitivityCase`."""
 
     failed_runs = "failed runs"
     interpolation = "values between evaluations"
@@ -107,7 +117,7 @@ class Doubt(StrEnum):
 
 
 @dataclass(frozen=True)
-class Alternative:
+class SensitivityCase:
     """The differences [units] with doubtful values replaced. The flags are those of `SensitivityCheck`."""
 
     doubt: Doubt
@@ -116,25 +126,25 @@ class Alternative:
     above: bool = True
     below: bool = True
     is_for_sign: bool = False
-    samples: Samples | None = None
+    samples: UnpairedSamples | None = None
 
 
-def two_sided(estimated: Estimate) -> float:
+def two_sided_p_value(estimated: MeanEstimate) -> float:
     """The p-value for a mean other than 0."""
     return min(1.0, 2 * min(as_float(estimated.p_value_above()), as_float(estimated.p_value_below())))
 
 
-def doubt_of(estimated: Estimate, p_value: Callable[[Estimate], float | Array]) -> Doubt | None:
+def find_main_doubt(estimated: MeanEstimate, p_value: Callable[[MeanEstimate], float | Array]) -> Doubt | None:
     """The doubt that raises this p-value most; None if no check raises it."""
     doubt = estimated.doubt(p_value)
     return None if doubt is None else Doubt(doubt)
 
 
-def is_interim(estimated: Estimate, n: int) -> bool:
+def is_interim_look(estimated: MeanEstimate, n: int) -> bool:
     """Whether more looks are planned after `n` units."""
     return n < max(estimated.looks.sizes, default=0)
 
 
-def looks_of(sources: Sequence[Runs]) -> Looks:
+def get_planned_looks(sources: Sequence[Runs]) -> PlannedLooks:
     """The planned looks of the sweep with the most of them (`minrl sweep --until-decided`)."""
-    return Looks(max((source.looks for source in sources), key=len, default=()))
+    return PlannedLooks(max((source.looks for source in sources), key=len, default=()))

@@ -6,14 +6,14 @@ from collections.abc import Sequence
 from dataclasses import dataclass
 from functools import cached_property
 
-from minrl.analysis.compare.beside import everyone
+from minrl.analysis.compare.beside import list_all_variants
 from minrl.analysis.compare.comparisons import Comparisons
-from minrl.analysis.compare.conditions import Condition, State, unchecked
+from minrl.analysis.compare.conditions import Condition, ConditionState, describe_unchecked
 from minrl.analysis.compare.difference import PairedDifference
-from minrl.analysis.compare.methods import collapse_lines, method_lines
-from minrl.analysis.compare.notes import NoteKind, other_than
-from minrl.analysis.compare.record import Record, of_requirements
-from minrl.analysis.compare.require import RequirementResult, lines, overall
+from minrl.analysis.compare.methods import describe_collapse_effects, describe_test_methods
+from minrl.analysis.compare.notes import NoteKind, exclude_note_kinds
+from minrl.analysis.compare.record import JsonRecord, build_gate_record
+from minrl.analysis.compare.require import RequirementResult, combine_gate_outcomes, format_requirement_result
 from minrl.analysis.runs import Runs
 from minrl.core.errors import ConfigError
 
@@ -43,7 +43,7 @@ class Gate:
         - 3: the opposite is shown, a condition fails, or runs have failed or collapsed.
         - 4: the result is undecided.
         """
-        return int(overall(self._tested))
+        return int(combine_gate_outcomes(self._tested))
 
     @property
     def passed(self) -> bool:
@@ -61,9 +61,9 @@ class Gate:
         return [result.difference for result in self._tested]
 
     @cached_property
-    def record(self) -> Record:
+    def record(self) -> JsonRecord:
         """The data of ``minrl compare --require --json``. docs/reference/gate.md describes its fields."""
-        return of_requirements(self._comparisons, self._against, self._tested, self._warnings)
+        return build_gate_record(self._comparisons, self._against, self._tested, self._warnings)
 
     def __bool__(self) -> bool:
         return self.passed
@@ -81,39 +81,43 @@ class Gate:
             The verdict on each requirement, the caveats about the runs, and what could not be checked.
         """
         compared = [result.difference for result in self._tested if not result.flaws]
-        answers = [line for result in self._tested for line in lines(result)]
-        notes = [line for result in self._tested if not result.flaws for line in _notes(result)]
+        answers = [line for result in self._tested for line in format_requirement_result(result)]
+        notes = [line for result in self._tested if not result.flaws for line in _list_remaining_notes(result)]
         unknown = [
             condition
             for difference in compared
             for condition in difference.conditions
-            if condition.state is State.unknown
+            if condition.state is ConditionState.unknown
         ]
-        names = unchecked(dict.fromkeys(unknown)) if details else ", ".join(dict.fromkeys(map(_short_name, unknown)))
+        names = (
+            describe_unchecked(dict.fromkeys(unknown))
+            if details
+            else ", ".join(dict.fromkeys(map(_format_condition_name, unknown)))
+        )
         if names:
             notes.append(f"Cannot be checked in these files: {names}.")
         if details:
-            notes += method_lines(compared)
+            notes += describe_test_methods(compared)
         return "\n".join([*answers, *dict.fromkeys(filter(None, notes))])
 
 
-def _notes(result: RequirementResult) -> list[str]:
+def _list_remaining_notes(result: RequirementResult) -> list[str]:
     """The notes of a comparison, except those that its answer states."""
     difference = result.difference
-    notes = other_than(difference.notes, NoteKind.not_tested, NoteKind.further_doubts)
+    notes = exclude_note_kinds(difference.notes, NoteKind.not_tested, NoteKind.further_doubts)
     if result.collapses:
         notes = [note for note in notes if note.kind is not NoteKind.collapsed or difference.of not in note.variants]
-    return [*notes, *collapse_lines([difference])]
+    return [*notes, *describe_collapse_effects([difference])]
 
 
-def _short_name(condition: Condition) -> str:
+def _format_condition_name(condition: Condition) -> str:
     """The condition's name. The reason is added unless it only states that the files lack the information."""
-    return condition.name if condition.is_unrecorded else unchecked([condition])
+    return condition.name if condition.is_unrecorded else describe_unchecked([condition])
 
 
-def only_other(sources: Sequence[Runs], against: str | None, purpose: str = "--require tests") -> str:
+def require_single_candidate(sources: Sequence[Runs], against: str | None, purpose: str = "--require tests") -> str:
     """The only variant other than the baseline."""
-    others = sorted(set(everyone(sources, against or "")) - {against or ""})
+    others = sorted(set(list_all_variants(sources, against or "")) - {against or ""})
     if len(others) != 1:
         raise ConfigError(f"{purpose} one variant: name it with --of ({', '.join(others) or 'there is no other'})")
     return others[0]

@@ -30,11 +30,11 @@ class NoteKind(StrEnum):
     uneven = auto()  # the difference varies along an axis, and may be opposite at a value
 
 
-ABOUT_RUNS = (NoteKind.left_out, NoteKind.not_complete, NoteKind.collapsed)  # rows of tables have marks for these
-WITHOUT_TEST = (NoteKind.not_compared, NoteKind.not_tested)  # these repeat `PairedDifference.untested`
+RUN_NOTE_KINDS = (NoteKind.left_out, NoteKind.not_complete, NoteKind.collapsed)  # rows of tables have marks for these
+NO_TEST_NOTE_KINDS = (NoteKind.not_compared, NoteKind.not_tested)  # these repeat `PairedDifference.untested`
 
 
-class Note(str):
+class ComparisonNote(str):
     """One fact about a comparison. As text, it is ``label: text``, or else ``text``.
 
     variants: those that it is about. label: notes with the same one can share a line.
@@ -46,7 +46,7 @@ class Note(str):
     text: str
     label: str
 
-    def __new__(cls, kind: NoteKind, variants: Iterable[str], text: str, label: str = "") -> Note:
+    def __new__(cls, kind: NoteKind, variants: Iterable[str], text: str, label: str = "") -> ComparisonNote:
         note = super().__new__(cls, f"{label}: {text}" if label else text)
         note.kind = kind
         note.variants = tuple(variants)
@@ -55,7 +55,7 @@ class Note(str):
         return note
 
     def __reduce__(self) -> tuple[Any, ...]:
-        return Note, (self.kind, self.variants, self.text, self.label)
+        return ComparisonNote, (self.kind, self.variants, self.text, self.label)
 
     @property
     def capitalized(self) -> str:
@@ -65,6 +65,6 @@ class Note(str):
         return f"{self.label[0].upper()}{self.label[1:]}: {self.text}"
 
 
-def other_than(notes: Iterable[Note], *kinds: NoteKind) -> list[Note]:
+def exclude_note_kinds(notes: Iterable[ComparisonNote], *kinds: NoteKind) -> list[ComparisonNote]:
     """The notes of all other kinds, each once."""
     return [note for note in dict.fromkeys(notes) if note.kind not in kinds]

@@ -7,18 +7,18 @@ from dataclasses import dataclass
 
 import pandas as pd
 
-from minrl.analysis.measures.endpoints import Endpoint, late
-from minrl.analysis.measures.histories import Histories
+from minrl.analysis.measures.endpoints import Endpoint, late_mean
+from minrl.analysis.measures.histories import RunHistories
 from minrl.analysis.measures.problems import ProblemResults
-from minrl.analysis.measures.shared_steps import Measurement, at_shared_steps
+from minrl.analysis.measures.shared_steps import RunMeasurement, measure_at_shared_steps
 from minrl.analysis.runs import Runs
 from minrl.analysis.runs.problems import matches_logged_value
-from minrl.analysis.statistics.means import LEAST, Estimate, as_float, estimate
-from minrl.analysis.statistics.unpaired import mean_of
+from minrl.analysis.statistics.means import MIN_UNITS, MeanEstimate, as_float, estimate_mean
+from minrl.analysis.statistics.unpaired import average_estimates
 
 
 @dataclass(frozen=True)
-class OverProblems:
+class ProblemInterval:
     """The 95% t interval of the mean difference over `problems`. by_position: they have no id, only their order."""
 
     low: float
@@ -27,21 +27,21 @@ class OverProblems:
     by_position: bool = False
 
 
-class ByProblem:
+class ProblemIntervalEstimator:
     """Reads the results for each problem only when two single runs are compared."""
 
-    def __init__(self, sources: Sequence[Runs], histories: Histories) -> None:
+    def __init__(self, sources: Sequence[Runs], histories: RunHistories) -> None:
         self._results, self._histories = ProblemResults(sources), histories
 
-    def interval(self, of: str, against: str, endpoint: Endpoint) -> OverProblems | str | None:
+    def interval(self, of: str, against: str, endpoint: Endpoint) -> ProblemInterval | str | None:
         """The interval for two run_ids, or why they have none. None if results are missing, too few or constant."""
-        if endpoint.measure is not late:
+        if endpoint.measure is not late_mean:
             return None
-        parts: list[Estimate] = []
+        parts: list[MeanEstimate] = []
         keys = endpoint.parts or (endpoint.key,)
         for key in keys:
-            measured = at_shared_steps(
-                self._histories.select_runs([of, against]), Endpoint("", endpoint.unit, key, late), [[of, against]]
+            measured = measure_at_shared_steps(
+                self._histories.select_runs([of, against]), Endpoint("", endpoint.unit, key, late_mean), [[of, against]]
             )
             first, second = (
                 self._read_run_results(run, key, measured[run]) if run in measured else None for run in (of, against)
@@ -50,17 +50,17 @@ class ByProblem:
                 return None
             if len(first) != len(second) or not first.index.isin(second.index).all():
                 return "the runs were evaluated on different problems"
-            parts.append(estimate(first - second))
-        if min(part.n for part in parts) < LEAST:
+            parts.append(estimate_mean(first - second))
+        if min(part.n for part in parts) < MIN_UNITS:
             return None
-        overall = mean_of(parts)
+        overall = average_estimates(parts)
         if not overall.se:
             return None
         by_position = any(self._results.matched_by(of, key) == "position" for key in keys)
         low, high = map(as_float, overall.interval())
-        return OverProblems(low, high, overall.n, by_position)
+        return ProblemInterval(low, high, overall.n, by_position)
 
-    def _read_run_results(self, run: str, key: str, measured: Measurement) -> pd.Series[float] | None:
+    def _read_run_results(self, run: str, key: str, measured: RunMeasurement) -> pd.Series[float] | None:
         """The results whose mean is the run's compared value: those of its late steps, or of its final result."""
         by_step = self._results.read_by_step(run, key)
         if not by_step:

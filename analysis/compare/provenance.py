@@ -9,7 +9,7 @@ from typing import NamedTuple
 import pandas as pd
 
 from minrl.analysis.imports.metric_names import find_held_out_set
-from minrl.analysis.measures.evaluation_words import is_part_of_score
+from minrl.analysis.measures.evaluation_words import may_affect_score
 from minrl.analysis.runs import Runs, get_import_metadata, has_custom_trainer, is_imported
 from minrl.analysis.runs.comparability import format_setting_column
 from minrl.analysis.runs.frames import NON_CONFIG_COLUMNS
@@ -50,21 +50,22 @@ class Provenance(NamedTuple):
         return "task.name" in self.settings
 
 
-def provenance(pool: Runs) -> Mapping[str, Provenance]:
+def read_provenance(pool: Runs) -> Mapping[str, Provenance]:
     """The provenance of each run, by run_id. Copies of the untrained model that minrl has added have none."""
     sources = pool.pooled_from or (pool,)
     return pool.cached(
-        Provenance, lambda: {run: recorded for source in sources for run, recorded in _of_source(source).items()}
+        Provenance,
+        lambda: {run: recorded for source in sources for run, recorded in _read_source_provenance(source).items()},
     )
 
 
-def _of_source(source: Runs) -> dict[str, Provenance]:
+def _read_source_provenance(source: Runs) -> dict[str, Provenance]:
     plan = get_import_metadata(source)
     uses_minrl_trainer = not is_imported(source) and not has_custom_trainer(source)
     names = [
         name
         for name in source.runs.columns
-        if (_may_change_scores(name) if uses_minrl_trainer else _is_described(name))
+        if (_may_change_scores(name) if uses_minrl_trainer else _is_imported_eval_setting(name))
     ]
     logged_as = {minrl_name: original for original, minrl_name in plan.get("names", {}).items()}
     columns = [format_setting_column(name, source.read_column(name)) for name in names]
@@ -93,23 +94,23 @@ def _may_change_scores(name: str) -> bool:
     return name.startswith(_SECTIONS) and classify_setting(name) is not SettingRole.none
 
 
-def _is_described(name: str) -> bool:
+def _is_imported_eval_setting(name: str) -> bool:
     """Whether another tool's setting describes the evaluation. Settings that minrl adds when pooling do not count."""
     return (
         name not in NON_CONFIG_COLUMNS
         and not matches_any_glob(name, ("evaluation.*", "program.*"))
-        and is_part_of_score(name)
+        and may_affect_score(name)
     )
 
 
-def guessed_axes(pool: Runs) -> Collection[str]:
+def list_guessed_axes(pool: Runs) -> Collection[str]:
     """The axes that the import has added to tell rows apart. Nothing shows that such rows are different runs."""
     return {
         axis for source in pool.pooled_from or (pool,) for axis in get_import_metadata(source).get("guessed_axes", ())
     }
 
 
-def problem_sets(pool: Runs, key: str) -> Mapping[str, Mapping[int, str]]:
+def read_problem_set_hashes(pool: Runs, key: str) -> Mapping[str, Mapping[int, str]]:
     """For imported runs, the problems behind a metric by run_id and step, as ``200:3f2a9c1d``: number and hash."""
 
     def read() -> dict[str, dict[int, str]]:
@@ -119,36 +120,39 @@ def problem_sets(pool: Runs, key: str) -> Mapping[str, Mapping[int, str]]:
             for run, by_key in get_import_metadata(source).get("problem_sets", {}).items()
             if key in by_key
         }
-        for (run, step), ids in _logged_ids(pool, key).items():
+        for (run, step), ids in _read_logged_problem_ids(pool, key).items():
             unique = sorted(ids)
             digest = _hash_text("\n".join(unique))
             by_run.setdefault(run, {})[step] = f"{len(unique)}:{digest}"
         return by_run
 
-    return pool.cached((problem_sets, key), read) if is_imported(pool) else {}
+    return pool.cached((read_problem_set_hashes, key), read) if is_imported(pool) else {}
 
 
-def problem_ids(pool: Runs, key: str) -> Mapping[tuple[str, int], frozenset[str]]:
-    """A hash of each id behind `problem_sets`, by run_id and step. Baseline files of earlier releases have none."""
+def read_hashed_problem_ids(pool: Runs, key: str) -> Mapping[tuple[str, int], frozenset[str]]:
+    """A hash of each id behind `read_problem_set_hashes`, by run_id and step.
+
+    Baseline files of earlier releases have none.
+    """
 
     def read() -> dict[tuple[str, int], frozenset[str]]:
-        sets = problem_sets(pool, key)
+        sets = read_problem_set_hashes(pool, key)
         plans = map(get_import_metadata, pool.pooled_from or (pool,))
         by_name = {name: frozenset(ids) for plan in plans for name, ids in plan.get("problem_ids", {}).items()}
-        logged = {sets[run][step]: ids for (run, step), ids in _logged_ids(pool, key).items()}
+        logged = {sets[run][step]: ids for (run, step), ids in _read_logged_problem_ids(pool, key).items()}
         by_name |= {name: frozenset(map(_hash_text, ids)) for name, ids in logged.items()}
         return {(run, step): by_name[name] for run in sets for step, name in sets[run].items() if name in by_name}
 
-    return pool.cached((problem_ids, key), read) if is_imported(pool) else {}
+    return pool.cached((read_hashed_problem_ids, key), read) if is_imported(pool) else {}
 
 
 def _hash_text(text: str) -> str:
     return hashlib.sha256(text.encode(errors="replace")).hexdigest()[:8]
 
 
-def _logged_ids(pool: Runs, key: str) -> Mapping[tuple[str, int], frozenset[str]]:
+def _read_logged_problem_ids(pool: Runs, key: str) -> Mapping[tuple[str, int], frozenset[str]]:
     def read() -> dict[tuple[str, int], frozenset[str]]:
-        rows = pool.cached(PROBLEMS_TABLE, lambda: _problems(pool))
+        rows = pool.cached(PROBLEMS_TABLE, lambda: _read_problem_table(pool))
         if rows.empty:
             return {}
         distinct: dict[frozenset[str], frozenset[str]] = {}  # most evaluations can share one set in memory
@@ -158,10 +162,10 @@ def _logged_ids(pool: Runs, key: str) -> Mapping[tuple[str, int], frozenset[str]
             by_run_and_step[str(run), int(str(step))] = distinct.setdefault(ids, ids)
         return by_run_and_step
 
-    return pool.cached((_logged_ids, key), read)
+    return pool.cached((_read_logged_problem_ids, key), read)
 
 
-def _problems(pool: Runs) -> pd.DataFrame:
+def _read_problem_table(pool: Runs) -> pd.DataFrame:
     table = collect_step_tables(PROBLEMS_TABLE, pool)
     columns = ["key", "problem_id", "step", "run_id"]
     return pd.DataFrame(columns=columns) if table is None else table.select(columns).to_pandas()

@@ -7,25 +7,25 @@ from dataclasses import dataclass
 from math import inf, isnan
 from typing import Any
 
-from minrl.analysis.compare.accounts import is_single, listed
-from minrl.analysis.compare.comparisons import Comparisons, Side, variants_of
-from minrl.analysis.compare.difference import PairedDifference, size, written
+from minrl.analysis.compare.accounts import has_one_run_per_cell, join_with_conjunction
+from minrl.analysis.compare.comparisons import Comparisons, Side, list_side_variants
+from minrl.analysis.compare.difference import PairedDifference, format_effect_with_error, format_in_metric_scale
 from minrl.analysis.compare.estimator import Doubt
-from minrl.analysis.compare.methods import collapsed_variants
-from minrl.analysis.measures.headlines import leading
-from minrl.analysis.statistics.holm import holm
-from minrl.analysis.statistics.means import ALPHA, LEAST
+from minrl.analysis.compare.methods import describe_collapsed_variants
+from minrl.analysis.measures.headlines import choose_primary_endpoints
+from minrl.analysis.statistics.holm import holm_adjust
+from minrl.analysis.statistics.means import ALPHA, MIN_UNITS
 from minrl.core.limits import VARIANTS, LimitError
 from minrl.core.values import few
 
-SINGLE = "One run for each variant cannot show whether a difference is more than chance"
-TOO_FEW = f"Fewer than {LEAST} runs of a variant cannot show whether a difference is more than chance"
-_NAMED = 3  # variants on each side of the baseline in a sentence about single runs
-WithSize = Callable[[PairedDifference], str]  # writes a variant with its difference
+SINGLE_RUN_CAVEAT = "One run for each variant cannot show whether a difference is more than chance"
+FEW_RUNS_CAVEAT = f"Fewer than {MIN_UNITS} runs of a variant cannot show whether a difference is more than chance"
+_MAX_NAMED = 3  # variants on each side of the baseline in a sentence about single runs
+VariantFormatter = Callable[[PairedDifference], str]  # writes a variant with its difference
 
 
 @dataclass(frozen=True)
-class Ranked:
+class AdjustedDifference:
     """A difference among several. p is corrected for their number (Holm).
 
     is_in_doubt: it would be significant, but it depends on `PairedDifference.doubt`.
@@ -52,73 +52,84 @@ class Ranked:
         return "lower" if is_lower else "higher"
 
 
-def ranking(
+def rank_variants(
     comparisons: Comparisons, against: Side, endpoint: str, at: Mapping[str, Any] | None = None, of: Side | None = None
-) -> list[Ranked]:
+) -> list[AdjustedDifference]:
     """All other variants, largest gain first. Failed runs count as 0 for this order.
 
     Variants that cannot be compared come last. at: only runs at these values of the axes. of: only this side.
 
     Raises `ConfigError` if two variants are not comparable.
     """
-    return rankings(comparisons, against, [endpoint], at, of)[endpoint]
+    return rank_variants_by_endpoint(comparisons, against, [endpoint], at, of)[endpoint]
 
 
-def rankings(
+def rank_variants_by_endpoint(
     comparisons: Comparisons,
     against: Side,
     endpoints: Sequence[str],
     at: Mapping[str, Any] | None = None,
     of: Side | None = None,
-) -> dict[str, list[Ranked]]:
-    """The `ranking` at each endpoint, corrected for all variants and endpoints together."""
-    others = [of] if of else [name for name in comparisons.variants if name not in variants_of(against)]
+) -> dict[str, list[AdjustedDifference]]:
+    """The `rank_variants` at each endpoint, corrected for all variants and endpoints together."""
+    others = [of] if of else [name for name in comparisons.variants if name not in list_side_variants(against)]
     if len(others) > VARIANTS:
         raise LimitError(
             f"{len(others) + 1:,} variants are above the limit of {VARIANTS:,} in one table. Compare two with "
             "--of and --against, or name the column of variants with --variant if these are problems or runs"
         )
     ranked = iter(
-        corrected([comparisons.try_compare(variant, against, name, at) for name in endpoints for variant in others])
+        apply_holm_correction(
+            [comparisons.try_compare(variant, against, name, at) for name in endpoints for variant in others]
+        )
     )
     return {
-        name: sorted((next(ranked) for _ in others), key=lambda result: -_gain(result.difference)) for name in endpoints
+        name: sorted((next(ranked) for _ in others), key=lambda result: -_gain_for_ranking(result.difference))
+        for name in endpoints
     }
 
 
-def main_rankings(comparisons: Comparisons, against: Side, of: Side | None = None) -> dict[str, list[Ranked]]:
-    """The `rankings` at the endpoints of the main result (`leading`)."""
-    return rankings(
-        comparisons, against, list(dict.fromkeys(map(comparisons.resolve_endpoint, leading(comparisons.runs)))), of=of
+def rank_at_primary_endpoints(
+    comparisons: Comparisons, against: Side, of: Side | None = None
+) -> dict[str, list[AdjustedDifference]]:
+    """The `rank_variants_by_endpoint` at the endpoints of the main result (`choose_primary_endpoints`)."""
+    return rank_variants_by_endpoint(
+        comparisons,
+        against,
+        list(dict.fromkeys(map(comparisons.resolve_endpoint, choose_primary_endpoints(comparisons.runs)))),
+        of=of,
     )
 
 
-def corrected(differences: Sequence[PairedDifference]) -> list[Ranked]:
+def apply_holm_correction(differences: Sequence[PairedDifference]) -> list[AdjustedDifference]:
     """The differences in the same order, corrected for the number of those that have a pair of runs."""
     compared = [difference for difference in differences if difference.n]
     adjusted_p_values = zip(
-        holm([difference.p for difference in compared]),
-        holm([difference.unchecked_p for difference in compared]),
+        holm_adjust([difference.p for difference in compared]),
+        holm_adjust([difference.unchecked_p for difference in compared]),
         strict=True,
     )
     ranked = []
     for difference in differences:
         p, unchecked = next(adjusted_p_values) if difference.n else (1.0, 1.0)
         is_in_doubt = difference.doubt is Doubt.reversal or (difference.doubt is not None and unchecked < ALPHA <= p)
-        ranked.append(Ranked(difference, float(p), is_in_doubt))
+        ranked.append(AdjustedDifference(difference, float(p), is_in_doubt))
     return ranked
 
 
-def _gain(difference: PairedDifference) -> float:
+def _gain_for_ranking(difference: PairedDifference) -> float:
     if not difference.n or difference.failure:
         return -inf
     return (difference.direction or 1) * difference.effect if isnan(difference.worst) else difference.worst
 
 
-def sentences(
-    by_endpoint: Sequence[Sequence[Ranked]], names: Mapping[str, str], intervals: bool = False, sizes: bool = True
+def summarize_rankings(
+    by_endpoint: Sequence[Sequence[AdjustedDifference]],
+    names: Mapping[str, str],
+    intervals: bool = False,
+    sizes: bool = True,
 ) -> list[str]:
-    """Summarises each `ranking` in a sentence, with the variants' names from `names`.
+    """Summarises each `rank_variants` in a sentence, with the variants' names from `names`.
 
     It names differences that are significant after the correction, and variants that could not be tested fairly. If
     several rankings have too few runs for a test, only the last of them mentions it.
@@ -129,21 +140,25 @@ def sentences(
     def format_variant(difference: PairedDifference) -> str:
         if not sizes:
             return names[difference.of]
-        text = size(difference) if intervals and difference.is_tested else written(difference, difference.effect, 3)
+        text = (
+            format_effect_with_error(difference)
+            if intervals and difference.is_tested
+            else format_in_metric_scale(difference, difference.effect, 3)
+        )
         return f"{names[difference.of]} ({text})"
 
-    summaries = [_sentence(ranked, names, format_variant, intervals) for ranked in by_endpoint]
+    summaries = [_summarize_ranking(ranked, names, format_variant, intervals) for ranked in by_endpoint]
     last = max((index for index, (_, caveat) in enumerate(summaries) if caveat), default=None)
     return [f"{text} {caveat}." if index == last else text for index, (text, caveat) in enumerate(summaries)]
 
 
-def are_single(ranked: Sequence[Ranked]) -> bool:
+def are_single_runs(ranked: Sequence[AdjustedDifference]) -> bool:
     """Whether every compared variant has only one run."""
-    return all(is_single(result.difference.accounts) for result in ranked if result.difference.n)
+    return all(has_one_run_per_cell(result.difference.accounts) for result in ranked if result.difference.n)
 
 
-def _sentence(
-    ranked: Sequence[Ranked], names: Mapping[str, str], format_variant: WithSize, intervals: bool
+def _summarize_ranking(
+    ranked: Sequence[AdjustedDifference], names: Mapping[str, str], format_variant: VariantFormatter, intervals: bool
 ) -> tuple[str, str]:
     """The finding, and what its runs cannot show; "" if they allow a test."""
     first = ranked[0].difference
@@ -151,26 +166,30 @@ def _sentence(
     endpoint = first.endpoint
     regular = [result for result in ranked if result.difference.untested is None and not result.is_in_doubt]
     tested = [result for result in regular if result.difference.is_tested]
-    exceptions = _exceptions(ranked, names, format_variant)
+    exceptions = _describe_withheld_verdicts(ranked, names, format_variant)
     if regular and not any(result.difference.is_tested for result in ranked):
-        parts = [_both_sides(regular, names, format_variant), *_beyond_noise(regular, names), *exceptions]
-        caveat = SINGLE if are_single(regular) else TOO_FEW
+        parts = [
+            _describe_above_and_below(regular, names, format_variant),
+            *_describe_gaps_beyond_noise(regular, names),
+            *exceptions,
+        ]
+        caveat = SINGLE_RUN_CAVEAT if are_single_runs(regular) else FEW_RUNS_CAVEAT
     else:
         untested = [result for result in regular if not result.difference.is_tested]
-        parts = _test_results(tested, exceptions, against, names, format_variant, intervals)
-        parts += _too_few_runs(untested, format_variant)
+        parts = _describe_test_results(tested, exceptions, against, names, format_variant, intervals)
+        parts += _describe_too_few_runs(untested, format_variant)
         caveat = ""
-    if collapsed := collapsed_variants([result.difference for result in ranked], names):
+    if collapsed := describe_collapsed_variants([result.difference for result in ranked], names):
         parts.append(collapsed)
     return f"In {endpoint}, {'; '.join(parts)}.", caveat
 
 
-def _test_results(
-    tested: Sequence[Ranked],
+def _describe_test_results(
+    tested: Sequence[AdjustedDifference],
     exceptions: Sequence[str],
     against: str,
     names: Mapping[str, str],
-    format_variant: WithSize,
+    format_variant: VariantFormatter,
     intervals: bool,
 ) -> list[str]:
     """The clear differences, then the `exceptions`, then the differences that are not clear."""
@@ -180,7 +199,7 @@ def _test_results(
         "below": [result for result in significant if result.difference.effect < 0],
     }
     shown = [
-        f"{_named(results, format_variant)} {_are(len(results))} {side} {against}"
+        f"{_format_variant_list(results, format_variant)} {_is_or_are(len(results))} {side} {against}"
         for side, results in sides.items()
         if results
     ]
@@ -190,25 +209,25 @@ def _test_results(
     parts += exceptions
     num_unclear = len(tested) - len(significant)
     if num_unclear and (significant or exceptions):
-        others = f"{num_unclear} more {_are(num_unclear)} not clearly different"
+        others = f"{num_unclear} more {_is_or_are(num_unclear)} not clearly different"
         parts.append(others if significant else f"{others} from {against}")
     elif num_unclear:
-        variant_label = _named(tested, format_variant) if intervals else names[tested[0].difference.of]
+        variant_label = _format_variant_list(tested, format_variant) if intervals else names[tested[0].difference.of]
         subject = f"none of {num_unclear} variants is" if num_unclear > 1 else f"{variant_label} is not"
         parts.append(f"{subject} clearly different from {against}")
     return parts
 
 
-def _too_few_runs(untested: Sequence[Ranked], format_variant: WithSize) -> list[str]:
+def _describe_too_few_runs(untested: Sequence[AdjustedDifference], format_variant: VariantFormatter) -> list[str]:
     """How many variants have too few runs for a test, and which of them exceed the noise."""
     if not untested:
         return []
     verb = "has" if len(untested) == 1 else "have"
     labels = {result.difference.of: format_variant(result.difference) for result in untested}
-    return [f"{len(untested)} more {verb} too few runs for a test", *_beyond_noise(untested, labels)]
+    return [f"{len(untested)} more {verb} too few runs for a test", *_describe_gaps_beyond_noise(untested, labels)]
 
 
-def _beyond_noise(ranked: Sequence[Ranked], names: Mapping[str, str]) -> list[str]:
+def _describe_gaps_beyond_noise(ranked: Sequence[AdjustedDifference], names: Mapping[str, str]) -> list[str]:
     """For differences without a test: which exceed the spread of repeats, or their interval over problems."""
     differences = [result.difference for result in ranked]
     ranges = [
@@ -224,7 +243,11 @@ def _beyond_noise(ranked: Sequence[Ranked], names: Mapping[str, str]) -> list[st
     parts = []
     for members, noise_text in ((ranges, "repeats do"), (models, "the choice of problems explains")):
         if beyond_noise := [names[variant] for variant, is_far in members if is_far]:
-            listing = listed(beyond_noise) if len(beyond_noise) <= _NAMED + 1 else few(beyond_noise, _NAMED)
+            listing = (
+                join_with_conjunction(beyond_noise)
+                if len(beyond_noise) <= _MAX_NAMED + 1
+                else few(beyond_noise, _MAX_NAMED)
+            )
             verb = "differs" if len(beyond_noise) == 1 else "differ"
             parts.append(f"{listing} {verb} by more than {noise_text}")
         elif members:
@@ -233,13 +256,15 @@ def _beyond_noise(ranked: Sequence[Ranked], names: Mapping[str, str]) -> list[st
     return parts
 
 
-def _exceptions(ranked: Sequence[Ranked], names: Mapping[str, str], format_variant: WithSize) -> list[str]:
+def _describe_withheld_verdicts(
+    ranked: Sequence[AdjustedDifference], names: Mapping[str, str], format_variant: VariantFormatter
+) -> list[str]:
     """Names the differences in doubt, and the variants that have no test for another reason than few runs."""
     against = names[ranked[0].difference.against]
     parts = []
     for doubt in dict.fromkeys(result.difference.doubt for result in ranked if result.is_in_doubt):
         doubted = [result for result in ranked if result.is_in_doubt and result.difference.doubt is doubt]
-        listing = _named(doubted, format_variant)
+        listing = _format_variant_list(doubted, format_variant)
         if len(doubted) == 1:
             parts.append(f"the difference of {listing} depends on {doubt}")
         else:
@@ -249,34 +274,40 @@ def _exceptions(ranked: Sequence[Ranked], names: Mapping[str, str], format_varia
         failed = [
             names[difference.of] for difference in untested if difference.failure and difference.failure.mark == mark
         ]
-        parts.append(f"there is no test of {listed(failed)} ({mark})")
+        parts.append(f"there is no test of {join_with_conjunction(failed)} ({mark})")
     if without_pairs := [names[difference.of] for difference in untested if not difference.n]:
-        parts.append(f"{listed(without_pairs)} cannot be compared with {against}")
+        parts.append(f"{join_with_conjunction(without_pairs)} cannot be compared with {against}")
     return parts
 
 
-def _both_sides(ranked: Sequence[Ranked], names: Mapping[str, str], format_variant: WithSize) -> str:
+def _describe_above_and_below(
+    ranked: Sequence[AdjustedDifference], names: Mapping[str, str], format_variant: VariantFormatter
+) -> str:
     """The variants above and below the baseline, with the largest differences first."""
     against = names[ranked[0].difference.against]
     parts = []
     differences = sorted((result.difference for result in ranked), key=lambda difference: -abs(difference.effect))
     for side, sign in (("above", 1), ("equal to", 0), ("below", -1)):
-        if on_side := [difference for difference in differences if _sign(difference) == sign]:
+        if on_side := [difference for difference in differences if _rounded_sign(difference) == sign]:
             labels = [format_variant(difference) if sign else names[difference.of] for difference in on_side]
-            labels = labels if len(on_side) <= _NAMED + 1 else [*labels[:_NAMED], f"{len(on_side) - _NAMED} more"]
-            parts.append(f"{listed(labels)} {_are(len(on_side))} {side} {against}")
+            labels = (
+                labels
+                if len(on_side) <= _MAX_NAMED + 1
+                else [*labels[:_MAX_NAMED], f"{len(on_side) - _MAX_NAMED} more"]
+            )
+            parts.append(f"{join_with_conjunction(labels)} {_is_or_are(len(on_side))} {side} {against}")
     return "; ".join(parts)
 
 
-def _sign(difference: PairedDifference) -> int:
+def _rounded_sign(difference: PairedDifference) -> int:
     """0 if the difference is written as 0."""
-    rounded = float(written(difference, difference.effect, 3))
+    rounded = float(format_in_metric_scale(difference, difference.effect, 3))
     return (rounded > 0) - (rounded < 0)
 
 
-def _named(ranked: Sequence[Ranked], format_variant: WithSize) -> str:
-    return listed(format_variant(result.difference) for result in ranked)
+def _format_variant_list(ranked: Sequence[AdjustedDifference], format_variant: VariantFormatter) -> str:
+    return join_with_conjunction(format_variant(result.difference) for result in ranked)
 
 
-def _are(count: int) -> str:
+def _is_or_are(count: int) -> str:
     return "is" if count == 1 else "are"

@@ -11,77 +11,89 @@ from typing import Any
 
 from minrl.analysis.compare import require
 from minrl.analysis.compare.ablation import PartEffect, measure_ablation
-from minrl.analysis.compare.accounts import Account
-from minrl.analysis.compare.advice import NextStep, most_useful, next_step
-from minrl.analysis.compare.beside import Column
+from minrl.analysis.compare.accounts import RunUsage
+from minrl.analysis.compare.advice import NextStep, choose_most_urgent_step, suggest_next_step
+from minrl.analysis.compare.beside import EndpointColumn
 from minrl.analysis.compare.comparisons import Comparisons
 from minrl.analysis.compare.difference import PairedDifference
-from minrl.analysis.compare.ranking import Ranked
-from minrl.analysis.compare.require import Answer, RequirementResult, overall
-from minrl.analysis.measures.collapses import Collapses, Fall
+from minrl.analysis.compare.ranking import AdjustedDifference
+from minrl.analysis.compare.require import GateOutcome, RequirementResult, combine_gate_outcomes
+from minrl.analysis.measures.collapses import CollapseDetector, PeakToEndDrop
 from minrl.analysis.runs import drafts, find_seedless_run_ids, get_import_metadata
-from minrl.analysis.statistics.falls import highest_rate
+from minrl.analysis.statistics.falls import collapse_rate_upper_bound
 
 FORMAT, VERSION = "minrl-compare", 1
-Record = dict[str, Any]
+JsonRecord = dict[str, Any]
 
 
-def of_table(comparisons: Comparisons, columns: Sequence[Column], warnings: Sequence[str]) -> Record:
+def build_table_record(
+    comparisons: Comparisons, columns: Sequence[EndpointColumn], warnings: Sequence[str]
+) -> JsonRecord:
     """Every variant minus the baseline, from `beside`. In "comparisons", the main result comes first."""
     against = columns[0].ranked[0].difference.against
     main = [result for column in columns if column.is_headline for result in column.ranked] or columns[0].ranked
     entries = []
     for column in columns:
         for result in column.ranked:
-            step = next_step(
+            step = suggest_next_step(
                 result, comparisons.seconds_per_seed(*result.difference.sides[0], *result.difference.sides[1])
             )
-            heading = {"verdict": _verdict(result), "metric": result.difference.metric, "is_main": column.is_headline}
+            heading = {
+                "verdict": _name_difference_verdict(result),
+                "metric": result.difference.metric,
+                "is_main": column.is_headline,
+            }
             corrected = {"p_corrected": result.p if result.difference.is_tested else None}
             corrected["is_better"] = {"better": True, "worse": False}.get(result.verdict)
             entries.append(
-                heading | _difference(comparisons, result.difference) | corrected | {"next_step": _step(step)}
+                heading
+                | _difference_to_json(comparisons, result.difference)
+                | corrected
+                | {"next_step": _next_step_to_json(step)}
             )
-    verdict = _verdict(main[0]) if len(main) == 1 else None
-    document = _document(verdict, 0, comparisons, against, entries, most_useful(comparisons, main), warnings)
+    verdict = _name_difference_verdict(main[0]) if len(main) == 1 else None
+    document = _build_document(
+        verdict, 0, comparisons, against, entries, choose_most_urgent_step(comparisons, main), warnings
+    )
     ablation = measure_ablation(comparisons, columns[0])
-    return document | {"parts": list(map(_part, ablation.effects)) if ablation else []}
+    return document | {"parts": list(map(_part_effect_to_json, ablation.effects)) if ablation else []}
 
 
-def _part(effect: PartEffect) -> Record:
+def _part_effect_to_json(effect: PartEffect) -> JsonRecord:
     difference, at_tokens = effect.ranked.difference, effect.at_equal_tokens
     return {
         "of": difference.of,
         "against": difference.against,
         "settings": dict(effect.changes),
-        "verdict": _verdict(effect.ranked),
-        **_estimate(difference),
+        "verdict": _name_difference_verdict(effect.ranked),
+        **_estimate_to_json(difference),
         "cost": difference.cost and difference.cost._asdict(),
-        "at_equal_tokens": at_tokens and {"verdict": _verdict(at_tokens), **_estimate(at_tokens.difference)},
+        "at_equal_tokens": at_tokens
+        and {"verdict": _name_difference_verdict(at_tokens), **_estimate_to_json(at_tokens.difference)},
     }
 
 
-def of_requirements(
+def build_gate_record(
     comparisons: Comparisons, against: str, results: Sequence[RequirementResult], warnings: Sequence[str]
-) -> Record:
+) -> JsonRecord:
     """The record of the gate, with one entry in "comparisons" for each requirement."""
-    answer = overall(results)
+    answer = combine_gate_outcomes(results)
     deciding = next(result for result in results if result.answer is answer)
-    warnings = [*warnings, *(line for result in results for line in require.warnings(result))]
-    entries = [_requirement(comparisons, result) for result in results]
-    step = require.next_step(deciding)
-    return _document(_answer(deciding), int(answer), comparisons, against, entries, step, warnings)
+    warnings = [*warnings, *(line for result in results for line in require.list_requirement_warnings(result))]
+    entries = [_requirement_to_json(comparisons, result) for result in results]
+    step = require.suggest_gate_next_step(deciding)
+    return _build_document(_name_gate_verdict(deciding), int(answer), comparisons, against, entries, step, warnings)
 
 
-def _document(
+def _build_document(
     verdict: str | None,
     exit_code: int,
     comparisons: Comparisons,
     against: str,
-    entries: Sequence[Record],
+    entries: Sequence[JsonRecord],
     step: NextStep | None,
     warnings: Sequence[str],
-) -> Record:
+) -> JsonRecord:
     return {
         "format": FORMAT,
         "version": VERSION,
@@ -89,7 +101,7 @@ def _document(
         "exit_code": exit_code,
         "against": against,
         "budget": str(comparisons.budget),
-        "next_step": _step(step),
+        "next_step": _next_step_to_json(step),
         "warnings": list(dict.fromkeys(warnings)),
         "comparisons": list(entries),
         "draft": drafts.list_open_questions([comparisons.runs]),
@@ -98,7 +110,7 @@ def _document(
     }
 
 
-def _verdict(ranked: Ranked) -> str:
+def _name_difference_verdict(ranked: AdjustedDifference) -> str:
     difference = ranked.difference
     if ranked.is_clear:
         return "above" if difference.effect > 0 else "below"
@@ -107,8 +119,8 @@ def _verdict(ranked: Ranked) -> str:
     return "untested" if difference.n else "not_compared"
 
 
-def _answer(result: RequirementResult) -> str:
-    if result.answer is not Answer.opposite:
+def _name_gate_verdict(result: RequirementResult) -> str:
+    if result.answer is not GateOutcome.opposite:
         return result.answer.name
     if result.flaws:
         return "incomplete"
@@ -119,27 +131,27 @@ def _answer(result: RequirementResult) -> str:
     return "opposite" if result.difference.is_tested else "alarm"
 
 
-def _requirement(comparisons: Comparisons, result: RequirementResult) -> Record:
+def _requirement_to_json(comparisons: Comparisons, result: RequirementResult) -> JsonRecord:
     requirement = result.requirement
     return {
-        "verdict": _answer(result),
+        "verdict": _name_gate_verdict(result),
         "metric": result.difference.metric,
         "requirement": str(requirement),
-        **_difference(comparisons, result.difference),
+        **_difference_to_json(comparisons, result.difference),
         "alarm_at": result.alarm,
         "incomplete": list(result.flaws),
         "unchanged_passes": result.fit.passing if result.fit and result.difference.is_tested else None,
-        "next_step": _step(require.next_step(result)),
+        "next_step": _next_step_to_json(require.suggest_gate_next_step(result)),
     }
 
 
-def _difference(comparisons: Comparisons, difference: PairedDifference) -> Record:
+def _difference_to_json(comparisons: Comparisons, difference: PairedDifference) -> JsonRecord:
     problems = difference.over_problems
     without_collapsed = difference.without_collapsed
     seedless_ids = find_seedless_run_ids(comparisons.runs)
     ids = [run.run_id for run in difference.accounts if run.run_id]
-    falls = Collapses(comparisons.histories.select_runs(ids)).falls if ids else {}
-    runs = [_run(run, falls.get(str(run.run_id)), run.run_id in seedless_ids) for run in difference.accounts]
+    falls = CollapseDetector(comparisons.histories.select_runs(ids)).falls if ids else {}
+    runs = [_run_to_json(run, falls.get(str(run.run_id)), run.run_id in seedless_ids) for run in difference.accounts]
     variant_runs = [run for run in difference.accounts if run.variant in difference.sides[0] and run.run_id]
     collapsed = sum(run.collapse is not None for run in variant_runs)
     ratio = difference.ratio
@@ -149,15 +161,17 @@ def _difference(comparisons: Comparisons, difference: PairedDifference) -> Recor
         "endpoint": difference.endpoint,
         "unit": difference.unit,
         "method": str(difference.method) if difference.n else None,
-        **_estimate(difference),
+        **_estimate_to_json(difference),
         "p": difference.p if difference.is_tested else None,
         "n_of": difference.counts[0],
         "n_against": difference.counts[1],
-        "repeat_range": _number(difference.repeat_range),
+        "repeat_range": _finite_or_none(difference.repeat_range),
         "over_problems": problems and {"interval": [problems.low, problems.high], "problems": problems.problems},
         "collapsed": collapsed,
-        "collapse_rate_at_most": highest_rate(collapsed, len(variant_runs)) if difference.is_checked else None,
-        "without_collapsed": without_collapsed and _estimate(without_collapsed),
+        "collapse_rate_at_most": collapse_rate_upper_bound(collapsed, len(variant_runs))
+        if difference.is_checked
+        else None,
+        "without_collapsed": without_collapsed and _estimate_to_json(without_collapsed),
         "left_out": [run for run in runs if not run["used"]],
         "runs": [run for run in runs if run["used"]],
         "notes": [str(note) for note in difference.notes],
@@ -172,12 +186,12 @@ def _difference(comparisons: Comparisons, difference: PairedDifference) -> Recor
     }
 
 
-def _estimate(difference: PairedDifference) -> Record:
+def _estimate_to_json(difference: PairedDifference) -> JsonRecord:
     interval = [difference.low, difference.high] if difference.is_tested else None
-    return {"difference": _number(difference.effect), "interval": interval}
+    return {"difference": _finite_or_none(difference.effect), "interval": interval}
 
 
-def _run(run: Account, fall: Fall | None, lacks_seed: bool) -> Record:
+def _run_to_json(run: RunUsage, fall: PeakToEndDrop | None, lacks_seed: bool) -> JsonRecord:
     return {
         "variant": run.variant,
         "point": run.point,
@@ -191,11 +205,11 @@ def _run(run: Account, fall: Fall | None, lacks_seed: bool) -> Record:
     }
 
 
-def _step(step: NextStep | None) -> Record | None:
+def _next_step_to_json(step: NextStep | None) -> JsonRecord | None:
     if step is None:
         return None
     return {"action": str(step.action), "text": step.text, "chances": [vars(forecast) for forecast in step.chances]}
 
 
-def _number(value: float) -> float | None:
+def _finite_or_none(value: float) -> float | None:
     return value if isfinite(value) else None

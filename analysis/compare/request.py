@@ -10,16 +10,16 @@ from typing import Any
 
 import numpy as np
 
-from minrl.analysis.measures.budget import is_measurable
-from minrl.analysis.measures.endpoints import LOG_RATIO, Endpoint, endpoint_of
-from minrl.analysis.measures.ends import ENDS
+from minrl.analysis.measures.budget import endpoint_supports_budget
+from minrl.analysis.measures.endpoints import LOG_RATIO, Endpoint, get_endpoint
+from minrl.analysis.measures.ends import END_SCORE_ALIASES
 from minrl.analysis.measures.histories import AfterStop
 from minrl.analysis.measures.pair_endpoints import PAIR_ENDPOINTS, PairEndpoint
 from minrl.analysis.measures.x_axis import XAxis
 
 
 @dataclass(frozen=True)
-class Options:
+class ComparisonOptions:
     """What the user has chosen for all comparisons.
 
     unpaired: compares all runs as two samples, also if they form pairs.
@@ -34,7 +34,7 @@ class Options:
     names_metric: bool = True  # the user has chosen the metric, which answers a draft's question about it
 
 
-class Kind(StrEnum):
+class HypothesisKind(StrEnum):
     """What a test claims about the paired difference. The header of claims.yaml explains each kind."""
 
     superiority = "superiority"
@@ -51,7 +51,7 @@ class Direction(StrEnum):
 
 
 @dataclass(frozen=True)
-class Request:
+class ComparisonRequest:
     """Specifies a comparison: the mean of `of` minus the mean of `against` in each unit. It holds no results.
 
     of, against: variants. In a claim's test they are roles: the paper's names, which the claims file maps to variants.
@@ -62,7 +62,7 @@ class Request:
     endpoint: str
     of: tuple[str, ...]
     against: tuple[str, ...]
-    test: Kind
+    test: HypothesisKind
     direction: Direction | None = None
     relevant: float | None = None
     at: Mapping[str, Any] = field(default_factory=dict)
@@ -76,7 +76,7 @@ class Request:
         """The endpoint. Its description names the budget, unless it is the step."""
         if self.endpoint in PAIR_ENDPOINTS:
             return PAIR_ENDPOINTS[self.endpoint]
-        endpoint = self.custom_endpoint or endpoint_of(self.endpoint)
+        endpoint = self.custom_endpoint or get_endpoint(self.endpoint)
         return replace(endpoint, words=endpoint.words + self.budget.at_equal)
 
     @property
@@ -95,16 +95,16 @@ class Request:
     def has_value(self) -> bool:
         """Whether the endpoint can be measured at this budget."""
         measured = self.measured
-        return self.budget is XAxis.step or isinstance(measured, PairEndpoint) or is_measurable(measured)
+        return self.budget is XAxis.step or isinstance(measured, PairEndpoint) or endpoint_supports_budget(measured)
 
-    def at_budget(self, budget: XAxis) -> Request:
+    def at_budget(self, budget: XAxis) -> ComparisonRequest:
         """The same test at equal `budget`, unless it already has one. The final evaluation exists only at equal steps.
 
         A `PairEndpoint` is not changed, because it defines where its two runs are compared.
         """
         if self.budget is not XAxis.step or budget is XAxis.step or self.endpoint in PAIR_ENDPOINTS:
             return self
-        return replace(self, budget=budget, endpoint="score" if self.endpoint in ENDS else self.endpoint)
+        return replace(self, budget=budget, endpoint="score" if self.endpoint in END_SCORE_ALIASES else self.endpoint)
 
     @property
     def roles(self) -> tuple[str, ...]:
@@ -124,18 +124,18 @@ class Request:
 
     @property
     def pair(self) -> str:
-        return self.name or f"{_mean_of(self.of)} \N{MINUS SIGN} {_mean_of(self.against)}"
+        return self.name or f"{_format_side(self.of)} \N{MINUS SIGN} {_format_side(self.against)}"
 
     @property
     def wanted(self) -> str:
         """The condition on the difference, such as ``> 0`` or ``within ±0.02``."""
         is_ratio = self.measured.unit == LOG_RATIO
-        if self.test is Kind.superiority:
-            no_effect = as_factor(0.0, 0) if is_ratio else "0"
+        if self.test is HypothesisKind.superiority:
+            no_effect = format_log_ratio(0.0, 0) if is_ratio else "0"
             return f"> {no_effect}" if self.direction is Direction.greater else f"< {no_effect}"
         if self.relevant is None:
             return ""
-        if self.test is not Kind.equivalence:
+        if self.test is not HypothesisKind.equivalence:
             return f"< {self.margin_words}"
         return f"within {self.margin_words}" if is_ratio else f"within ±{self.margin_words}"
 
@@ -143,10 +143,10 @@ class Request:
     def margin_words(self) -> str:
         """The relevant difference as text: ``0.01``, or a factor for a ratio."""
         margin = self.relevant or 0.0
-        return as_factor(margin) if self.measured.unit == LOG_RATIO else f"{margin:g}"
+        return format_log_ratio(margin) if self.measured.unit == LOG_RATIO else f"{margin:g}"
 
 
-def as_factor(log_ratio: float, digits: int = 2) -> str:
+def format_log_ratio(log_ratio: float, digits: int = 2) -> str:
     """Writes a log ratio as a factor, after a multiplication sign."""
     with np.errstate(over="ignore"):  # the joint interval of three seeds can be very wide
         factor = float(np.exp(log_ratio))
@@ -154,5 +154,5 @@ def as_factor(log_ratio: float, digits: int = 2) -> str:
     return f"\N{MULTIPLICATION SIGN}{text}"
 
 
-def _mean_of(roles: Sequence[str]) -> str:
+def _format_side(roles: Sequence[str]) -> str:
     return roles[0] if len(roles) == 1 else f"mean({', '.join(roles)})"

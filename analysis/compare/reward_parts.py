@@ -8,50 +8,64 @@ from typing import NamedTuple
 
 import numpy as np
 
-from minrl.analysis.compare.compared import Compared
-from minrl.analysis.measures.metric_words import words_of
+from minrl.analysis.compare.compared import ComparedRuns
+from minrl.analysis.measures.metric_words import split_into_word_set
 from minrl.analysis.statistics.means import Array
 
-_TOTAL = {"reward", "rewards", "score", "mean", "avg", "total", "sum", "train", "critic", "env", "all", "rollout"}
-_HELD_OUT = {"eval", "val", "test"}
-_NO_PART = {"std", "sd", "var", "min", "max", "median", "zero", "ema", "best", "chosen", "rejected", "margins", "time"}
+_TOTAL_WORDS = {"reward", "rewards", "score", "mean", "avg", "total", "sum", "train", "critic", "env", "all", "rollout"}
+_HELD_OUT_WORDS = {"eval", "val", "test"}
+_STATISTIC_WORDS = {
+    "std",
+    "sd",
+    "var",
+    "min",
+    "max",
+    "median",
+    "zero",
+    "ema",
+    "best",
+    "chosen",
+    "rejected",
+    "margins",
+    "time",
+}
 _ROUNDING = 2e-3  # of logged means
 
 
-class OtherRewards(NamedTuple):
+class RewardMismatch(NamedTuple):
     reason: str
     remedy: str
 
 
-def parts_of(total: str, logged: Iterable[str]) -> list[str]:
+def find_reward_components(total: str, logged: Iterable[str]) -> list[str]:
     """The metrics that may be parts of this one, such as ``rewards/format/mean``. Empty unless it is a total reward."""
-    words = words_of(total)
-    if not words & {"reward", "rewards", "score"} or not words <= _TOTAL | _HELD_OUT:
+    words = split_into_word_set(total)
+    if not words & {"reward", "rewards", "score"} or not words <= _TOTAL_WORDS | _HELD_OUT_WORDS:
         return []
-    words_by_key = {key: words_of(key) for key in logged}
+    words_by_key = {key: split_into_word_set(key) for key in logged}
     return [
         key
         for key, key_words in words_by_key.items()
         if key_words & {"reward", "rewards"}
-        and key_words - _TOTAL - _HELD_OUT
-        and key_words & _HELD_OUT == words & _HELD_OUT
-        and not key_words & _NO_PART
+        and key_words - _TOTAL_WORDS - _HELD_OUT_WORDS
+        and key_words & _HELD_OUT_WORDS == words & _HELD_OUT_WORDS
+        and not key_words & _STATISTIC_WORDS
     ]
 
 
-def other_rewards(runs: Compared) -> OtherRewards | None:
+def find_reward_mismatch(runs: ComparedRuns) -> RewardMismatch | None:
     """Finds out whether the total rewards of the two sides have different components or weights.
 
     None if they agree, or if the files do not show the components of both sides.
     """
     total = runs.metrics[0]
-    if runs.use_minrl_trainer or not (parts := parts_of(total, runs.histories.runs.logged)):
+    if runs.use_minrl_trainer or not (parts := find_reward_components(total, runs.histories.runs.logged)):
         return None
     of, against = ([key for key in parts if runs.curves(key).keys() & side] for side in runs.sides)
     if not of or not against:
         return None
     shared = [key for key in of if key in against]
-    sides = [_rows(runs, side, [total, *shared]) for side in runs.sides]
+    sides = [_stack_metric_values(runs, side, [total, *shared]) for side in runs.sides]
     if _is_weighted_sum(np.concatenate(sides)):  # further parts are only logged
         return None
     logged_as: Mapping[str, str] = runs.provenances(0)[0].logged_as
@@ -60,13 +74,13 @@ def other_rewards(runs: Compared) -> OtherRewards | None:
         remedy = f"compare a shared part with --metric {logged_as.get(shared[0], shared[0])}"
     if of != against:
         names = ([logged_as.get(key, key) for key in side] for side in (of, against))
-        return OtherRewards(f"the reward is a sum of other parts ({runs.format_by_side(*names)})", remedy)
+        return RewardMismatch(f"the reward is a sum of other parts ({runs.format_by_side(*names)})", remedy)
     if all(map(_is_weighted_sum, sides)):
-        return OtherRewards("the parts of the reward have other weights", remedy)
+        return RewardMismatch("the parts of the reward have other weights", remedy)
     return None
 
 
-def _rows(runs: Compared, side: Sequence[str], keys: Sequence[str]) -> Array:
+def _stack_metric_values(runs: ComparedRuns, side: Sequence[str], keys: Sequence[str]) -> Array:
     """The values [rows, keys] at each run and step that has all of these metrics."""
     metrics = [runs.histories.logged(key, whole=True) for key in keys]
     steps = reduce(np.intersect1d, (metric.steps for metric in metrics))

@@ -6,21 +6,28 @@ from collections.abc import Iterator, Mapping, Sequence
 
 import numpy as np
 
-from minrl.analysis.compare.compared import Compared
-from minrl.analysis.compare.conditions import MEASURE, Condition, State, failing, is_start_model, mismatch
-from minrl.analysis.compare.notes import Note, NoteKind
-from minrl.analysis.compare.provenance import provenance
-from minrl.analysis.compare.reward_parts import other_rewards
-from minrl.analysis.compare.same_problems import is_of_problems
-from minrl.analysis.measures.evaluation_words import (
-    counts_training,
-    describes_evaluation,
-    limits_length,
-    sets_evaluation,
-    sets_sampling,
+from minrl.analysis.compare.compared import ComparedRuns
+from minrl.analysis.compare.conditions import (
+    SAME_MEASURE,
+    Condition,
+    ConditionState,
+    is_start_model,
+    make_acceptable_failure,
+    merge_failed_conditions,
 )
-from minrl.analysis.measures.headlines import direction, is_accuracy, meaning
-from minrl.analysis.measures.metric_words import words_of
+from minrl.analysis.compare.notes import ComparisonNote, NoteKind
+from minrl.analysis.compare.provenance import read_provenance
+from minrl.analysis.compare.reward_parts import find_reward_mismatch
+from minrl.analysis.compare.same_problems import is_problem_set_setting
+from minrl.analysis.measures.evaluation_words import (
+    is_evaluation_setting,
+    is_length_limit,
+    is_numeric_eval_setting,
+    is_sampling_setting,
+    is_training_length,
+)
+from minrl.analysis.measures.headlines import classify_metric, infer_better_direction, is_accuracy
+from minrl.analysis.measures.metric_words import split_into_word_set
 from minrl.core import keys
 from minrl.trainer.config.measurement import (
     NOT_SET,
@@ -32,47 +39,54 @@ from minrl.trainer.config.measurement import (
     effective_sampling_values,
 )
 
-DIFFERENTLY = "measured differently"
-_NEAR = 1.25  # a factor between scores of one variant
+MEASURED_DIFFERENTLY = "measured differently"
+_MAX_PEER_RATIO = 1.25  # a factor between scores of one variant
 
 
-def same_measure(runs: Compared) -> Condition:
+def check_same_measure(runs: ComparedRuns) -> Condition:
     """Checks that both sides define the metric in the same way, and log it in the same unit."""
-    definition = _same_definition(runs)
-    return failing([*_other_sampling(runs), *_other_measures(runs), definition]) or definition
+    definition = _check_same_definition(runs)
+    return (
+        merge_failed_conditions([*_find_sampling_mismatches(runs), *_find_measure_mismatches(runs), definition])
+        or definition
+    )
 
 
-def _other_measures(runs: Compared) -> Iterator[Condition]:
-    numeric_settings = [name for name in runs.histories.runs.logged if _sets_score(runs, name)]
+def _find_measure_mismatches(runs: ComparedRuns) -> Iterator[Condition]:
+    numeric_settings = [name for name in runs.histories.runs.logged if _setting_affects_score(runs, name)]
     for setting in filter(
         None,
         (
-            runs.describe_setting_mismatch(lambda name: _defines(runs, name)),
+            runs.describe_setting_mismatch(lambda name: _setting_defines_metric(runs, name)),
             runs.describe_numeric_mismatch(numeric_settings),
         ),
     ):
-        yield mismatch(MEASURE, f"the runs were measured with another {setting}", "measure both alike", DIFFERENTLY)
-    if rewards := other_rewards(runs):
-        yield mismatch(MEASURE, rewards.reason, rewards.remedy, DIFFERENTLY)
-    if mixed := next(filter(None, (_mixed_units(runs, key) for key in runs.metrics)), None):
-        yield mismatch(MEASURE, mixed, "write all in one unit", "other unit")
+        yield make_acceptable_failure(
+            SAME_MEASURE, f"the runs were measured with another {setting}", "measure both alike", MEASURED_DIFFERENTLY
+        )
+    if rewards := find_reward_mismatch(runs):
+        yield make_acceptable_failure(SAME_MEASURE, rewards.reason, rewards.remedy, MEASURED_DIFFERENTLY)
+    if mixed := next(filter(None, (_describe_mixed_units(runs, key) for key in runs.metrics)), None):
+        yield make_acceptable_failure(SAME_MEASURE, mixed, "write all in one unit", "other unit")
 
 
-def _same_definition(runs: Compared) -> Condition:
+def _check_same_definition(runs: ComparedRuns) -> Condition:
     if runs.use_minrl_trainer:
-        return _same_correctness(runs) if direction(runs.endpoint) else Condition(MEASURE)
+        return _check_same_correctness(runs) if infer_better_direction(runs.endpoint) else Condition(SAME_MEASURE)
     sides = runs.provenances(0), runs.provenances(1)
     of, against = ([run.logged_as.get(key, key) for run in side for key in runs.metrics] for side in sides)
     if of and against and set(of) != set(against):
         return Condition(
-            MEASURE, State.unknown, f"the metric was logged under other names ({runs.format_by_side(of, against)})"
+            SAME_MEASURE,
+            ConditionState.unknown,
+            f"the metric was logged under other names ({runs.format_by_side(of, against)})",
         )
-    return Condition(MEASURE, State.unknown, "the files do not define the metric", is_unrecorded=True)
+    return Condition(SAME_MEASURE, ConditionState.unknown, "the files do not define the metric", is_unrecorded=True)
 
 
-def _other_sampling(runs: Compared) -> Iterator[Condition]:
+def _find_sampling_mismatches(runs: ComparedRuns) -> Iterator[Condition]:
     """Compares the temperature, top-p and limits that were in effect for a score of minrl's trainer."""
-    if not runs.use_minrl_trainer or not direction(runs.endpoint):
+    if not runs.use_minrl_trainer or not infer_better_direction(runs.endpoint):
         return
     sides = [
         [effective_sampling_values(run.settings, runs.is_held_out) for run in runs.provenances(side)] for side in (0, 1)
@@ -86,46 +100,52 @@ def _other_sampling(runs: Compared) -> Iterator[Condition]:
                 if runs.is_held_out
                 else "compare held-out accuracy"
             )
-            yield mismatch(MEASURE, reason, remedy, DIFFERENTLY)
+            yield make_acceptable_failure(SAME_MEASURE, reason, remedy, MEASURED_DIFFERENTLY)
 
 
-def _defines(runs: Compared, name: str) -> bool:
+def _setting_defines_metric(runs: ComparedRuns, name: str) -> bool:
     """Whether this setting is part of the metric's definition."""
     if not runs.use_minrl_trainer:
-        is_described = describes_evaluation(name) and not is_of_problems(name) and not counts_training(name)
-        return (runs.is_held_out and is_described) or _sets_score(runs, name)
+        is_described = is_evaluation_setting(name) and not is_problem_set_setting(name) and not is_training_length(name)
+        return (runs.is_held_out and is_described) or _setting_affects_score(runs, name)
     if name == TEMPERATURE.own:  # baseline files of earlier releases lack the temperature of training
         return runs.is_held_out and not runs.recorded_by_all("rollout.temperature")
     if classify_setting(name) is SettingRole.grading:
-        return bool(direction(runs.endpoint)) and (runs.recorded_by_all(name) or name.startswith(TOOL_PARAMS_PREFIX))
+        return bool(infer_better_direction(runs.endpoint)) and (
+            runs.recorded_by_all(name) or name.startswith(TOOL_PARAMS_PREFIX)
+        )
     is_reward = any(key == keys.REWARD_MEAN or key.endswith(f"/{keys.SCORE}") for key in runs.metrics)
     return is_reward and name.startswith(_REWARD)
 
 
-def _sets_score(runs: Compared, name: str) -> bool:
+def _setting_affects_score(runs: ComparedRuns, name: str) -> bool:
     """Whether another tool's setting or column of numbers changes how this score is sampled or counted."""
-    if limits_length(name):  # a curve with such a name is the longest response of each step
+    if is_length_limit(name):  # a curve with such a name is the longest response of each step
         is_setting = name not in runs.histories.runs.logged or runs.histories.runs.has_one_step
-        return is_setting and direction(runs.endpoint) > 0
-    if sets_sampling(name) and not describes_evaluation(name):
-        return direction(runs.endpoint) > 0 and (runs.are_evaluations or not runs.is_held_out)
-    return runs.is_held_out and sets_evaluation(name) and not runs.is_group_size(name)
+        return is_setting and infer_better_direction(runs.endpoint) > 0
+    if is_sampling_setting(name) and not is_evaluation_setting(name):
+        return infer_better_direction(runs.endpoint) > 0 and (runs.are_evaluations or not runs.is_held_out)
+    return runs.is_held_out and is_numeric_eval_setting(name) and not runs.is_group_size(name)
 
 
-def assumptions(runs: Compared) -> Iterator[Note]:
+def note_setting_assumptions(runs: ComparedRuns) -> Iterator[ComparisonNote]:
     """Names each differing setting that could also be one of the evaluation, and that is read as one of training."""
     if runs.use_minrl_trainer or not runs.is_held_out:
         return
     sizes = runs.describe_numeric_mismatch(filter(runs.is_group_size, runs.histories.runs.logged))
-    sampling = runs.describe_setting_mismatch(lambda name: sets_sampling(name) and not _defines(runs, name))
+    sampling = runs.describe_setting_mismatch(
+        lambda name: is_sampling_setting(name) and not _setting_defines_metric(runs, name)
+    )
     for setting in filter(None, (sizes or runs.describe_setting_mismatch(runs.is_group_size), sampling)):
-        yield Note(NoteKind.assumed, runs.all_variants, setting, "read as a setting of training, not of the evaluation")
+        yield ComparisonNote(
+            NoteKind.assumed, runs.all_variants, setting, "read as a setting of training, not of the evaluation"
+        )
     if runs.are_evaluations:
         recorded = (item for side in (0, 1) for run in runs.provenances(side) for item in run.settings.items())
         starts = {name for name, value in recorded if is_start_model(name, value, runs.all_variants)}
         if model := runs.describe_setting_mismatch(starts.__contains__):
             label = "read as the model before training, so a difference may have been there from the start"
-            yield Note(NoteKind.assumed, runs.all_variants, model, label)
+            yield ComparisonNote(NoteKind.assumed, runs.all_variants, model, label)
 
 
 # The settings that define a correct response in minrl's trainer, and the built-in values of `task.correct_by`.
@@ -135,36 +155,38 @@ _BY_SCORE, _BY_ACC = keys.SCORE, "acc"
 ACC_METRIC = keys.reward(keys.score_of(_BY_ACC))  # logged if a reward function returns `acc`
 
 
-def _same_correctness(runs: Compared) -> Condition:
+def _check_same_correctness(runs: ComparedRuns) -> Condition:
     """Checks that both sides count the same responses as correct, whatever rewards they train on."""
     with_acc = runs.curves(ACC_METRIC) if ACC_METRIC in runs.histories.runs.logged else {}
-    provenances = provenance(runs.histories.runs)
+    provenances = read_provenance(runs.histories.runs)
     of, against = (
-        sorted({_correct_by(provenances[run].settings, run in with_acc) for run in side if run in provenances})
+        sorted({_resolve_correct_by(provenances[run].settings, run in with_acc) for run in side if run in provenances})
         for side in runs.sides
     )
     if not of or not against:
-        return Condition(MEASURE)
+        return Condition(SAME_MEASURE)
     setting = (
         f"{_CORRECT_BY} ({runs.format_by_side(of, against)})"
         if of != against
         else runs.describe_setting_mismatch(
-            lambda name: any(name.startswith(_defining(correct_by)) for correct_by in of)
+            lambda name: any(name.startswith(_list_correctness_prefixes(correct_by)) for correct_by in of)
         )
     )
     if setting:
         reason = f"the runs count other responses as correct, because of {setting}"
         remedy = f"train all with the same {_CORRECT_BY}=FUNCTION and {_CORRECT_FROM}"
-        return mismatch(MEASURE, reason, remedy, DIFFERENTLY)
-    ambiguous_prefixes = [prefix for correct_by in of for prefix in _perhaps_defining(correct_by)]
+        return make_acceptable_failure(SAME_MEASURE, reason, remedy, MEASURED_DIFFERENTLY)
+    ambiguous_prefixes = [prefix for correct_by in of for prefix in _list_ambiguous_prefixes(correct_by)]
     if setting := runs.describe_setting_mismatch(
         lambda name: name != _REWARD_WEIGHTS and name.startswith(tuple(ambiguous_prefixes))
     ):
-        return Condition(MEASURE, State.unknown, f"{setting} may change {of[0]}, which decides what is correct")
-    return Condition(MEASURE)
+        return Condition(
+            SAME_MEASURE, ConditionState.unknown, f"{setting} may change {of[0]}, which decides what is correct"
+        )
+    return Condition(SAME_MEASURE)
 
 
-def _correct_by(settings: Mapping[str, str], logs_acc: bool) -> str:
+def _resolve_correct_by(settings: Mapping[str, str], logs_acc: bool) -> str:
     """The value of `task.correct_by` that a run has in effect."""
     if settings.get(_REWARD, NOT_SET) == NOT_SET:
         return keys.BY_TASK
@@ -174,12 +196,12 @@ def _correct_by(settings: Mapping[str, str], logs_acc: bool) -> str:
     return _BY_ACC if logs_acc else _BY_SCORE
 
 
-def _defining(correct_by: str) -> tuple[str, ...]:
+def _list_correctness_prefixes(correct_by: str) -> tuple[str, ...]:
     """The prefixes of the settings that change which responses are correct."""
     return {keys.BY_TASK: (), _BY_SCORE: (_CORRECT_FROM, _REWARD)}.get(correct_by, (_CORRECT_FROM,))
 
 
-def _perhaps_defining(correct_by: str) -> tuple[str, ...]:
+def _list_ambiguous_prefixes(correct_by: str) -> tuple[str, ...]:
     """The prefixes of settings that may belong to the deciding reward function, or only to another one."""
     if correct_by in (keys.BY_TASK, _BY_SCORE):
         return ()
@@ -193,12 +215,12 @@ def _is_low_percentage(value: float, peers: Sequence[float]) -> bool:
     """
     if not peers:
         return False
-    is_near = min(peers) / _NEAR <= 100 * value <= max(peers) * _NEAR
+    is_near = min(peers) / _MAX_PEER_RATIO <= 100 * value <= max(peers) * _MAX_PEER_RATIO
     lacks_decimals = round(value, 1) == value and any(round(peer) != peer for peer in peers)
     return lacks_decimals or not is_near
 
 
-def _mixed_units(runs: Compared, key: str) -> str | None:
+def _describe_mixed_units(runs: ComparedRuns, key: str) -> str | None:
     """The reason, if some runs seem to log shares and others percentages.
 
     A score other than an accuracy can exceed 1, so its values must differ by a factor of 20.
@@ -211,7 +233,7 @@ def _mixed_units(runs: Compared, key: str) -> str | None:
     if (
         not share_runs
         or not percent_runs
-        or words_of(key) & {"kl", "loss", "length", "entropy", "norm", "tokens", "time", "ratio"}
+        or split_into_word_set(key) & {"kl", "loss", "length", "entropy", "norm", "tokens", "time", "ratio"}
     ):
         return None
     peers = {run: [maxima[other] for other in side if other in percent_runs] for side in runs.sides for run in side}
@@ -219,7 +241,7 @@ def _mixed_units(runs: Compared, key: str) -> str | None:
         return None
     factor = np.median([maxima[run] for run in percent_runs]) / np.median([maxima[run] for run in share_runs])
     splits_by_side = all(set(share_runs).isdisjoint(side) or set(percent_runs).isdisjoint(side) for side in runs.sides)
-    if factor < (1 if splits_by_side and (runs.endpoint.is_share or is_accuracy(meaning(key))) else 20):
+    if factor < (1 if splits_by_side and (runs.endpoint.is_share or is_accuracy(classify_metric(key))) else 20):
         return None
     ranges = ([f"{maxima[run]:.3g}" for run in side if run in maxima] for side in runs.sides)
     return f"some values look like shares, and others like percentages ({runs.format_by_side(*ranges)})"

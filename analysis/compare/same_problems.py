@@ -7,33 +7,36 @@ from typing import NamedTuple
 
 import numpy as np
 
-from minrl.analysis.compare.compared import Compared
-from minrl.analysis.compare.conditions import PROBLEMS, Condition, State, failing, mismatch
-from minrl.analysis.compare.notes import Note, NoteKind
-from minrl.analysis.compare.provenance import problem_ids, problem_sets
+from minrl.analysis.compare.compared import ComparedRuns
+from minrl.analysis.compare.conditions import (
+    SAME_PROBLEMS,
+    Condition,
+    ConditionState,
+    make_acceptable_failure,
+    merge_failed_conditions,
+)
+from minrl.analysis.compare.notes import ComparisonNote, NoteKind
+from minrl.analysis.compare.provenance import read_hashed_problem_ids, read_problem_set_hashes
 from minrl.analysis.imports.words import BENCHMARK_NAME
 from minrl.analysis.measures.benchmarks import MEAN_OF_SETS
-from minrl.analysis.measures.evaluation_words import (
-    OF_PROBLEMS,
-    counts_problems,
-)
-from minrl.analysis.measures.headlines import direction
-from minrl.analysis.measures.metric_words import words_of
+from minrl.analysis.measures.evaluation_words import PROBLEM_SET_WORDS, is_problem_count
+from minrl.analysis.measures.headlines import infer_better_direction
+from minrl.analysis.measures.metric_words import split_into_word_set
 from minrl.analysis.runs.stores.points import matches_any_glob
 from minrl.core import keys
 from minrl.trainer.config.measurement import SettingRole, classify_setting
 
-MOST_UNSHARED = 0.05  # of a run's problems
+MAX_UNSHARED_SHARE = 0.05  # of a run's problems
 
 
-class Unshared(NamedTuple):
+class UnsharedProblems(NamedTuple):
     """A few problems that only some runs have. reach: the most that they can change the difference."""
 
     reach: float
-    note: Note
+    note: ComparisonNote
 
 
-def few_unshared(runs: Compared) -> Unshared | None:
+def bound_unshared_effect(runs: ComparedRuns) -> UnsharedProblems | None:
     """Computes how far a few problems that only some runs have can move the difference.
 
     None if all runs have the same problems, if many differ, or if their influence has no limit.
@@ -41,32 +44,35 @@ def few_unshared(runs: Compared) -> Unshared | None:
     """
     if runs.are_planned or not runs.is_held_out or not runs.is_accuracy or not runs.measurements:
         return None
-    by_metric = [_unshared_ids(runs, key) for key in runs.metrics]
+    by_metric = [_unshared_share_from_ids(runs, key) for key in runs.metrics]
     if any(shares is None for shares in by_metric):
         return None
-    counts = [name for name in (*runs.histories.runs.logged, *runs.varying_settings) if _is_count(runs, name)]
-    evidence = [*filter(None, by_metric), *(_unshared_count(runs, name) for name in counts)]
+    counts = [
+        name for name in (*runs.histories.runs.logged, *runs.varying_settings) if _is_problem_count_column(runs, name)
+    ]
+    evidence = [*filter(None, by_metric), *(_unshared_share_from_counts(runs, name) for name in counts)]
     shares = {
         run: max((by_run.get(run, 0.0) for by_run in evidence), default=0.0) for side in runs.sides for run in side
     }
-    if not 0 < max(shares.values()) <= MOST_UNSHARED:
+    if not 0 < max(shares.values()) <= MAX_UNSHARED_SHARE:
         return None
     # A run's mean over the shared problems differs from its score by at most the share of its other problems.
     max_shift = sum(float(np.mean([shares[run] for run in side])) for side in runs.sides)
     max_share = max(shares.values())
     text = f"up to {max_share:.1%} of a run's, which move the difference by at most {100 * max_shift:.2g} points"
-    return Unshared(
-        max_shift * runs.max_score, Note(NoteKind.problems, runs.all_variants, text, "problems that other runs lack")
+    return UnsharedProblems(
+        max_shift * runs.max_score,
+        ComparisonNote(NoteKind.problems, runs.all_variants, text, "problems that other runs lack"),
     )
 
 
-def _unshared_ids(runs: Compared, key: str) -> dict[str, float] | None:
+def _unshared_share_from_ids(runs: ComparedRuns, key: str) -> dict[str, float] | None:
     """For each run, the share of its problems that others of its group lack. None if only a hash shows a difference."""
     shares = {}
     for group in runs.groups:
-        if len({_problem_sets_of(runs, key, run) for run in group} - {frozenset()}) < 2:
+        if len({_list_run_problem_sets(runs, key, run) for run in group} - {frozenset()}) < 2:
             continue
-        ids = problem_ids(runs.histories.runs, key)
+        ids = read_hashed_problem_ids(runs.histories.runs, key)
         evaluations = [(run, step) for run in group for step in _steps_with_ids(runs, key, run)]
         if any(evaluation not in ids for evaluation in evaluations):
             return None
@@ -76,7 +82,7 @@ def _unshared_ids(runs: Compared, key: str) -> dict[str, float] | None:
     return shares
 
 
-def _unshared_count(runs: Compared, name: str) -> dict[str, float]:
+def _unshared_share_from_counts(runs: ComparedRuns, name: str) -> dict[str, float]:
     counts = runs.read_counts(name)
     shares: dict[str, float] = {}
     for group in runs.groups:
@@ -85,58 +91,62 @@ def _unshared_count(runs: Compared, name: str) -> dict[str, float]:
     return shares
 
 
-def _is_count(runs: Compared, name: str) -> bool:
-    return counts_problems(name) and not runs.is_group_size(name)
+def _is_problem_count_column(runs: ComparedRuns, name: str) -> bool:
+    return is_problem_count(name) and not runs.is_group_size(name)
 
 
-def same_problems(runs: Compared, are_few_unshared: bool) -> Condition:
+def check_same_problems(runs: ComparedRuns, are_few_unshared: bool) -> Condition:
     """Checks that both sides have the same problems. Ids or minrl's settings show this; counts cannot.
 
-    are_few_unshared: ids or counts differ, but only by `few_unshared`.
+    are_few_unshared: ids or counts differ, but only by `bound_unshared_effect`.
     """
     failures = []
-    if evidence := "; ".join(filter(None, _other_problems(runs, are_few_unshared))):
+    if evidence := "; ".join(filter(None, _list_problem_mismatches(runs, are_few_unshared))):
         reason = f"the runs were evaluated on different problems: {evidence}"
-        failures.append(mismatch(PROBLEMS, reason, "evaluate all on the same ones", "other problems"))
-    is_score = bool(direction(runs.endpoint))
+        failures.append(
+            make_acceptable_failure(SAME_PROBLEMS, reason, "evaluate all on the same ones", "other problems")
+        )
+    is_score = bool(infer_better_direction(runs.endpoint))
     if is_score and not runs.is_held_out and _step_chose_problems(runs):
         reason = "a step function chose the problems behind this training score"
-        failures.append(mismatch(PROBLEMS, reason, "compare held-out accuracy", "other problems"))
-    if failure := failing(failures):
+        failures.append(make_acceptable_failure(SAME_PROBLEMS, reason, "compare held-out accuracy", "other problems"))
+    if failure := merge_failed_conditions(failures):
         return failure
     if (
         is_score
         and runs.use_minrl_trainer
         and (setting := runs.describe_setting_mismatch(lambda name: name.startswith("task.params.")))
     ):
-        return Condition(PROBLEMS, State.unknown, f"{setting} may change the held-out problems")
-    have_ids = all(_problem_sets_of(runs, runs.metrics[-1], run) for side in runs.sides for run in side)
-    return Condition(PROBLEMS) if have_ids or runs.use_minrl_trainer else _NO_IDS
+        return Condition(SAME_PROBLEMS, ConditionState.unknown, f"{setting} may change the held-out problems")
+    have_ids = all(_list_run_problem_sets(runs, runs.metrics[-1], run) for side in runs.sides for run in side)
+    return Condition(SAME_PROBLEMS) if have_ids or runs.use_minrl_trainer else _NO_IDS
 
 
-def _other_problems(runs: Compared, are_few_unshared: bool) -> Iterator[str | None]:
+def _list_problem_mismatches(runs: ComparedRuns, are_few_unshared: bool) -> Iterator[str | None]:
     """Each kind of evidence that the problems differ; None for a kind that shows no difference."""
     if not are_few_unshared:
-        yield _other_ids(runs)
-    if not direction(runs.endpoint):
+        yield _describe_id_mismatch(runs)
+    if not infer_better_direction(runs.endpoint):
         return
     if not are_few_unshared:
-        yield _other_counts(runs)
-    yield runs.describe_setting_mismatch(lambda name: _chooses_problems(runs, name)) or _other_benchmark(runs)
+        yield _describe_count_mismatch(runs)
+    yield runs.describe_setting_mismatch(
+        lambda name: _setting_selects_problems(runs, name)
+    ) or _describe_benchmark_mismatch(runs)
 
 
-def _other_ids(runs: Compared) -> str | None:
+def _describe_id_mismatch(runs: ComparedRuns) -> str | None:
     for key in runs.metrics:
-        if not problem_sets(runs.histories.runs, key):
+        if not read_problem_set_hashes(runs.histories.runs, key):
             continue
-        sets = {run: _problem_sets_of(runs, key, run) for side in runs.sides for run in side}
+        sets = {run: _list_run_problem_sets(runs, key, run) for side in runs.sides for run in side}
         if any(len({sets[run] for run in group} - {frozenset()}) > 1 for group in runs.groups):
             sizes = ([name.partition(":")[0] for run in side for name in sorted(sets[run])] for side in runs.sides)
             return f"results for other ids, or empty ones ({runs.format_by_side(*sizes)} problems)"
     return None
 
 
-def _other_benchmark(runs: Compared) -> str | None:
+def _describe_benchmark_mismatch(runs: ComparedRuns) -> str | None:
     """Names the benchmarks of both sides if they differ.
 
     Sources that were read separately each call their only benchmark "all", so their metrics look the same.
@@ -145,43 +155,45 @@ def _other_benchmark(runs: Compared) -> str | None:
         return None
     for key in runs.metrics:
         of, against = (sorted({run.find_benchmark(key) for run in runs.provenances(side)} - {""}) for side in (0, 1))
-        if of and against and set(map(_benchmark_key, of)) != set(map(_benchmark_key, against)):
+        if of and against and set(map(_normalize_benchmark_name, of)) != set(map(_normalize_benchmark_name, against)):
             return f"benchmark ({runs.format_by_side(of, against)})"
     return None
 
 
-def _benchmark_key(name: str) -> str:
+def _normalize_benchmark_name(name: str) -> str:
     """The same for ``openai/gsm8k`` and ``GSM8K``."""
     without_owner = name.rpartition("/")[2]
     return (without_owner if BENCHMARK_NAME.fullmatch(without_owner) else name).casefold()
 
 
-_NO_IDS = Condition(PROBLEMS, State.unknown, "the files do not name the problems", is_unrecorded=True)
+_NO_IDS = Condition(SAME_PROBLEMS, ConditionState.unknown, "the files do not name the problems", is_unrecorded=True)
 
 
-def _step_chose_problems(runs: Compared) -> bool:
+def _step_chose_problems(runs: ComparedRuns) -> bool:
     key = keys.GROUP_OTHER_PROBLEMS
     return key in runs.histories.runs.logged and any(map(any, runs.curves(key).values()))
 
 
-def _problem_sets_of(runs: Compared, key: str, run: str) -> frozenset[str]:
-    return frozenset(problem_sets(runs.histories.runs, key)[run][step] for step in _steps_with_ids(runs, key, run))
+def _list_run_problem_sets(runs: ComparedRuns, key: str, run: str) -> frozenset[str]:
+    return frozenset(
+        read_problem_set_hashes(runs.histories.runs, key)[run][step] for step in _steps_with_ids(runs, key, run)
+    )
 
 
-def _steps_with_ids(runs: Compared, key: str, run: str) -> list[int]:
+def _steps_with_ids(runs: ComparedRuns, key: str, run: str) -> list[int]:
     """The compared steps whose problems are known, or else the last such step."""
-    by_step = problem_sets(runs.histories.runs, key).get(run, {})
+    by_step = read_problem_set_hashes(runs.histories.runs, key).get(run, {})
     steps = [int(step) for step in runs.measurements[run].steps if step in by_step] if run in runs.measurements else []
     return steps or sorted(by_step)[-1:]
 
 
-def is_of_problems(setting: str) -> bool:
-    return bool(words_of(setting) & OF_PROBLEMS) or counts_problems(setting)
+def is_problem_set_setting(setting: str) -> bool:
+    return bool(split_into_word_set(setting) & PROBLEM_SET_WORDS) or is_problem_count(setting)
 
 
-def _chooses_problems(runs: Compared, name: str) -> bool:
+def _setting_selects_problems(runs: ComparedRuns, name: str) -> bool:
     if not runs.use_minrl_trainer:
-        return runs.is_held_out and is_of_problems(name) and not counts_problems(name)
+        return runs.is_held_out and is_problem_set_setting(name) and not is_problem_count(name)
     if name == "heldout":
         return runs.endpoint.key.startswith("val/")
     if name == MEAN_OF_SETS:
@@ -191,13 +203,15 @@ def _chooses_problems(runs: Compared, name: str) -> bool:
     return matches_any_glob(name, ("task.name", "task.params.*"))
 
 
-def _other_counts(runs: Compared) -> str | None:
+def _describe_count_mismatch(runs: ComparedRuns) -> str | None:
     logged, section = runs.histories.runs.logged, runs.endpoint.key.partition("/")[0]
     names = [keys.final(keys.VAL_ALL, keys.PROBLEMS)] if runs.endpoint.key.startswith(keys.AFTER_TRAINING) else []
     if runs.is_held_out and not runs.are_planned and section not in ("final", "averaged"):
-        names += [name for name in logged if _is_count(runs, name) and not name.startswith(keys.AFTER_TRAINING)]
+        names += [
+            name for name in logged if _is_problem_count_column(runs, name) and not name.startswith(keys.AFTER_TRAINING)
+        ]
     if evidence := runs.describe_numeric_mismatch(names):
         return evidence
     return runs.describe_setting_mismatch(
-        lambda name: runs.is_held_out and not runs.use_minrl_trainer and _is_count(runs, name)
+        lambda name: runs.is_held_out and not runs.use_minrl_trainer and _is_problem_count_column(runs, name)
     )

@@ -15,8 +15,8 @@ import numpy as np
 import numpy.typing as npt
 import pandas as pd
 
-from minrl.analysis.compare.accounts import Account
-from minrl.analysis.measures.statuses import Status, planned_point
+from minrl.analysis.compare.accounts import RunUsage
+from minrl.analysis.measures.statuses import CompletionStatus, name_planned_cell
 from minrl.analysis.runs import UNTRAINED_SUFFIX, Runs, find_seedless_run_ids, is_imported
 from minrl.analysis.runs.comparability import (
     check_comparable,
@@ -27,11 +27,11 @@ from minrl.analysis.runs.comparability import (
 from minrl.analysis.runs.frames import equals_setting_value
 from minrl.analysis.runs.replicates import BASE_SEED
 from minrl.analysis.runs.slices import trial_matches_settings
-from minrl.analysis.statistics.means import LEAST
+from minrl.analysis.statistics.means import MIN_UNITS
 from minrl.core import keys
 
 
-class Place(NamedTuple):
+class PairKey(NamedTuple):
     """What the runs of a pair have in common. axes: the values of the axes, other than seed and base model.
 
     origin: the seed of the base model. `base` differs from it for a copy from another machine.
@@ -47,7 +47,7 @@ class Place(NamedTuple):
         return self.base, self.seed
 
 
-class Run(NamedTuple):
+class SelectedRun(NamedTuple):
     """A run with the facts that pairing needs.
 
     has_seed: its files record the seed. Otherwise the seed only numbers the run.
@@ -56,22 +56,22 @@ class Run(NamedTuple):
     run_id: str
     variant: str
     point: str
-    place: Place
+    place: PairKey
     has_ended: bool
     has_seed: bool
 
 
-Rows = Mapping[Place, tuple[str, ...]]  # for each pair key, the ids of its runs: one for each variant
+RunIdsByPair = Mapping[PairKey, tuple[str, ...]]  # for each pair key, the ids of its runs: one for each variant
 
 
 @dataclass(frozen=True)
-class Selection:
+class RunSelection:
     """All runs of the variants on both sides, and no others. planned: their trials that have not started."""
 
     of: tuple[str, ...]
     against: tuple[str, ...]
-    runs: tuple[Run, ...]
-    planned: tuple[Account, ...] = ()
+    runs: tuple[SelectedRun, ...]
+    planned: tuple[RunUsage, ...] = ()
 
     @property
     def variants(self) -> tuple[str, ...]:
@@ -88,14 +88,14 @@ class Selection:
         return tuple(name for name in dict.fromkeys(self.variants) if name not in ended)
 
     @cached_property
-    def grid(self) -> dict[Place, dict[str, Run]]:
+    def grid(self) -> dict[PairKey, dict[str, SelectedRun]]:
         """The run of each variant by pair key, sorted by unit. A run that has ended replaces one that has not."""
-        by_pair_key: dict[Place, dict[str, Run]] = {}
+        by_pair_key: dict[PairKey, dict[str, SelectedRun]] = {}
         for run in sorted(self.runs, key=lambda run: (run.place.unit, not run.has_ended)):
             by_pair_key.setdefault(run.place, {}).setdefault(run.variant, run)
         return by_pair_key
 
-    def match_ended_runs(self, variants: Sequence[str]) -> dict[Place, tuple[str, ...]]:
+    def match_ended_runs(self, variants: Sequence[str]) -> dict[PairKey, tuple[str, ...]]:
         """The run ids for each pair key at which all of these variants have a run that has ended."""
         return {
             pair_key: tuple(by_variant[name].run_id for name in variants)
@@ -104,7 +104,7 @@ class Selection:
         }
 
     @cached_property
-    def pairs(self) -> Rows:
+    def pairs(self) -> RunIdsByPair:
         """The rows with a run of every variant, those of `of` first."""
         return self.match_ended_runs(self.variants)
 
@@ -115,9 +115,9 @@ class Selection:
             return True
         return not unpaired and all(run.has_seed for run in self.runs if run.run_id in paired)
 
-    def is_paired(self, pair_keys: Iterable[Place], unpaired: bool) -> bool:
+    def is_paired(self, pair_keys: Iterable[PairKey], unpaired: bool) -> bool:
         """Whether the runs with these keys get a paired test, and not a test of two samples."""
-        return self.may_pair(unpaired) and len({pair_key.unit for pair_key in pair_keys}) >= LEAST
+        return self.may_pair(unpaired) and len({pair_key.unit for pair_key in pair_keys}) >= MIN_UNITS
 
     def list_compared_ids(self, unpaired: bool) -> list[str]:
         """The ids of the runs that are compared if all of them have a value."""
@@ -125,92 +125,101 @@ class Selection:
             return [run for row in self.pairs.values() for run in row]
         return [run.run_id for run in self.runs if run.has_ended]
 
-    def without(self, run_ids: Collection[str | None]) -> Selection:
+    def without(self, run_ids: Collection[str | None]) -> RunSelection:
         return replace(self, runs=tuple(run for run in self.runs if run.run_id not in run_ids))
 
     def base_name(self, base: int) -> str | None:
-        """The base model in an `Account`: None if all runs have the same."""
+        """The base model in an `RunUsage`: None if all runs have the same."""
         return str(base) if self._has_several_bases else None
 
     @cached_property
     def _has_several_bases(self) -> bool:
         return len({pair_key.base for pair_key in self.grid}) > 1
 
-    def list_missing_runs(self, pool: Runs) -> list[Account]:
+    def list_missing_runs(self, pool: Runs) -> list[RunUsage]:
         """The missing runs: planned trials, and the absent partners of other variants' runs."""
         missing = list(self.planned)
         planned = {(run.point, run.seed) for run in self.planned}
         for variant in sorted({run.variant for run in self.runs}):
             for pair_key in (pair_key for pair_key, by_variant in self.grid.items() if variant not in by_variant):
-                cell = planned_point(pool, variant, dict(zip(paired_axes(pool), pair_key.axes, strict=True)))
+                cell = name_planned_cell(pool, variant, dict(zip(list_pairing_axes(pool), pair_key.axes, strict=True)))
                 if (cell, pair_key.seed) not in planned:
                     base = self.base_name(pair_key.base)
-                    missing.append(Account(None, variant, cell, base, pair_key.seed, Status.not_run))
+                    missing.append(RunUsage(None, variant, cell, base, pair_key.seed, CompletionStatus.not_run))
         return [replace(run, unused=run.condition) for run in missing]
 
 
-def select(
+def select_compared_runs(
     pool: Runs,
     of: Sequence[str],
     against: Sequence[str],
     at: Mapping[str, Any] | None = None,
     reference: Mapping[str, Any] | None = None,
-) -> Selection:
+) -> RunSelection:
     """The runs of these variants at the values in `at`.
 
     reference: preferred values of other settings. Each narrows the runs too, unless that leaves a variant no result.
     """
-    key = Selection, tuple(of), tuple(against), repr(at or {}), repr(reference or {})
-    return pool.cached(key, lambda: _select(pool, tuple(of), tuple(against), dict(at or {}), reference or {}))
+    key = RunSelection, tuple(of), tuple(against), repr(at or {}), repr(reference or {})
+    return pool.cached(key, lambda: _build_selection(pool, tuple(of), tuple(against), dict(at or {}), reference or {}))
 
 
-def _select(
+def _build_selection(
     pool: Runs, of: tuple[str, ...], against: tuple[str, ...], fixed: dict[str, Any], reference: Mapping[str, Any]
-) -> Selection:
-    by_variant = pool.cached(Run, lambda: _by_variant(pool))
+) -> RunSelection:
+    by_variant = pool.cached(SelectedRun, lambda: _group_runs_by_variant(pool))
     selected = dict(sorted(row_and_run for name in {*of, *against} for row_and_run in by_variant.get(name, {}).items()))
     for key, value in fixed.items():
-        selected = {row: run for row, run in selected.items() if _having(pool, key, value)[row]}
+        selected = {row: run for row, run in selected.items() if _mask_runs_with_setting(pool, key, value)[row]}
     for key, value in reference.items():
         if key in pool.runs and key not in fixed:
-            matching = {row: run for row, run in selected.items() if _having(pool, key, value)[row]}
-            if _with_results(matching.values()) == _with_results(selected.values()):
+            matching = {row: run for row, run in selected.items() if _mask_runs_with_setting(pool, key, value)[row]}
+            if _list_finished_variants(matching.values()) == _list_finished_variants(selected.values()):
                 selected = matching
                 fixed[key] = value
     planned = tuple(
-        Account(None, variant, planned_point(pool, variant, trial["axes"]), None, trial["seed"], Status.missing)
+        RunUsage(
+            None,
+            variant,
+            name_planned_cell(pool, variant, trial["axes"]),
+            None,
+            trial["seed"],
+            CompletionStatus.missing,
+        )
         for trial in pool.missing
         if (variant := trial["variant"]) in (*of, *against) and trial_matches_settings(trial, fixed, pool.runs)
     )
-    return Selection(of, against, tuple(selected.values()), planned)
+    return RunSelection(of, against, tuple(selected.values()), planned)
 
 
-def _with_results(runs: Iterable[Run]) -> set[str]:
+def _list_finished_variants(runs: Iterable[SelectedRun]) -> set[str]:
     """The variants with a run that has ended."""
     return {run.variant for run in runs if run.has_ended}
 
 
-def paired_axes(pool: Runs) -> list[str]:
-    """The names of the values in `Place.axes`."""
+def list_pairing_axes(pool: Runs) -> list[str]:
+    """The names of the values in `PairKey.axes`."""
     return [axis for axis in pool.axes if axis not in (BASE_SEED, "seed")]
 
 
-def _by_variant(pool: Runs) -> dict[str, dict[int, Run]]:
+def _group_runs_by_variant(pool: Runs) -> dict[str, dict[int, SelectedRun]]:
     """The runs of each variant, by their row in the run table."""
     table, seedless_ids = pool.runs, find_seedless_run_ids(pool)
     bases = table[BASE_SEED].fillna(0) if BASE_SEED in table else [0] * len(table)
-    columns = (table[name].tolist() for name in ("run_id", "variant", "point", "state", "seed", *paired_axes(pool)))
-    by_variant: dict[str, dict[int, Run]] = {}
+    columns = (
+        table[name].tolist() for name in ("run_id", "variant", "point", "state", "seed", *list_pairing_axes(pool))
+    )
+    by_variant: dict[str, dict[int, SelectedRun]] = {}
     for row, (base, run, variant, cell, state, seed, *values) in enumerate(zip(bases, *columns, strict=True)):
         axes = tuple(None if pd.isna(value) else value for value in values)
-        pair_key = Place(int(base), int(seed), axes, pool.base_origins.get(int(base), int(base)))
-        by_variant.setdefault(variant, {})[row] = Run(
+        pair_key = PairKey(int(base), int(seed), axes, pool.base_origins.get(int(base), int(base)))
+        by_variant.setdefault(variant, {})[row] = SelectedRun(
             run, variant, cell, pair_key, str(state) in keys.ENDED, run not in seedless_ids
         )
     return by_variant
 
 
-def _having(pool: Runs, key: str, value: Any) -> npt.NDArray[np.bool_]:
+def _mask_runs_with_setting(pool: Runs, key: str, value: Any) -> npt.NDArray[np.bool_]:
     """Which runs have this value of a setting."""
     if key not in pool.runs:
         return np.zeros(len(pool.runs), dtype=bool)
@@ -220,7 +229,7 @@ def _having(pool: Runs, key: str, value: Any) -> npt.NDArray[np.bool_]:
     )
 
 
-def check_settings(pool: Runs, selection: Selection, may_differ: Collection[str], accept: bool) -> None:
+def check_comparable_settings(pool: Runs, selection: RunSelection, may_differ: Collection[str], accept: bool) -> None:
     """Raises `ConfigError` if settings differ within a variant, or between two variants and not in `may_differ`.
 
     accept: only warns, once for the same runs.
@@ -238,28 +247,28 @@ def check_settings(pool: Runs, selection: Selection, may_differ: Collection[str]
 
         def check(run_ids: list[str] = run_ids, allowed: tuple[str, ...] = allowed) -> None:
             if may_have_config_mismatch(find_varying_columns(pool, run_ids), allowed):
-                table = pool.cached(_varying, lambda: _varying(pool.runs))
+                table = pool.cached(_select_varying_columns, lambda: _select_varying_columns(pool.runs))
                 check_comparable(replace(pool, runs=table.loc[run_ids].reset_index()), allowed, accept)
 
-        pool.cached((check_settings, accept, *run_ids, *allowed), check)  # many claims use the same runs
+        pool.cached((check_comparable_settings, accept, *run_ids, *allowed), check)  # many claims use the same runs
 
 
-_IDENTIFYING = ("variant", "point", "sweep", "seed", "model", "task")
+_ID_COLUMNS = ("variant", "point", "sweep", "seed", "model", "task")
 
 
-def _varying(table: pd.DataFrame) -> pd.DataFrame:
+def _select_varying_columns(table: pd.DataFrame) -> pd.DataFrame:
     """The columns in which ended runs differ, and those that identify a run. Fewer columns make comparisons faster.
 
     The hashes of the code are removed, because `evaluate_claims` warns about them once.
     """
     table = table[table["state"].isin(keys.ENDED)].set_index("run_id")
-    differing = [name for name in table if name not in _IDENTIFYING and table[name].nunique(dropna=False) > 1]
-    return table[[*(name for name in _IDENTIFYING if name in table), *differing]].assign(code_hash=None)
+    differing = [name for name in table if name not in _ID_COLUMNS and table[name].nunique(dropna=False) > 1]
+    return table[[*(name for name in _ID_COLUMNS if name in table), *differing]].assign(code_hash=None)
 
 
-def no_run_of(labels: Collection[str], axis_suffix: str) -> str:
+def describe_absent_variants(labels: Collection[str], axis_suffix: str) -> str:
     return f"no finished run of {', '.join(labels)}{axis_suffix}"
 
 
-def place(at: Mapping[str, Any]) -> str:
+def format_axis_suffix(at: Mapping[str, Any]) -> str:
     return "".join(f" at {key} = {value}" for key, value in at.items())

@@ -9,7 +9,7 @@ from typing import Any
 
 from minrl.analysis.compare.comparisons import Comparisons, Side
 from minrl.analysis.imports.cells import resolve_variant_name
-from minrl.analysis.measures.metric_words import endpoint_named, imported_names, is_logged
+from minrl.analysis.measures.metric_words import is_logged, map_imported_metric_names, resolve_endpoint_alias
 from minrl.analysis.runs import Runs, is_imported, slices
 from minrl.analysis.runs.axis_labels import any_name_has_axis_value, find_label, label_by_axes
 from minrl.analysis.runs.untrained import UNTRAINED_VARIANT
@@ -65,14 +65,14 @@ def find_metric(runs: Runs, name: str) -> str:
     """The key of the metric that a user means by minrl's name, another tool's, or a common word; or else `name`."""
     if name in runs.logged:
         return name
-    names = imported_names([runs])
+    names = map_imported_metric_names([runs])
     if names.get(name) in runs.logged:
         return names[name]
-    endpoint = former.metric(endpoint_named(name, runs.logged, names))
+    endpoint = former.metric(resolve_endpoint_alias(name, runs.logged, names))
     return next((key for key in runs.logged if is_logged(endpoint, [key])), former.metric(name))
 
 
-def logged_metric(runs: Runs, name: str, figures: Sequence[str] = ()) -> str:
+def require_logged_metric(runs: Runs, name: str, figures: Sequence[str] = ()) -> str:
     """Like `find_metric`, but raises `ConfigError` with similar metrics and `figures` if no run has logged it."""
     if (key := find_metric(runs, name)) in runs.logged:
         return key
@@ -81,7 +81,7 @@ def logged_metric(runs: Runs, name: str, figures: Sequence[str] = ()) -> str:
     raise ConfigError(f"{name!r} is {problem} of these runs{nearest(name, [*figures, *runs.logged], most=3)}{hint}")
 
 
-def narrowed(runs: Runs, variants: Sequence[str] | None, values: Mapping[str, Any]) -> Runs:
+def select_variants_at(runs: Runs, variants: Sequence[str] | None, values: Mapping[str, Any]) -> Runs:
     """The runs of those variants that exist, at these values of the settings that vary."""
     if variants is not None:
         present = [variant for variant in variants if variant in set(runs.runs["variant"])]
@@ -93,20 +93,22 @@ def narrowed(runs: Runs, variants: Sequence[str] | None, values: Mapping[str, An
     return slices.select_by_settings(runs, slices.select_varying_settings(runs, values))
 
 
-def of_variants(source: Runs, variants: Collection[str]) -> Runs | None:
+def select_present_variants(source: Runs, variants: Collection[str]) -> Runs | None:
     """The runs of those variants that the sweep has; None if it has none of them."""
     present = [variant for variant in variants if variant in set(source.runs["variant"])]
     return source.select(present) if present else None
 
 
-def only_seeds(sources: Sequence[Runs], seeds: str) -> tuple[list[Runs], list[str]]:
+def filter_by_seeds(sources: Sequence[Runs], seeds: str) -> tuple[list[Runs], list[str]]:
     """The runs of seeds such as ``10-19``, and the variants without any. Raises `ConfigError` if there are no runs."""
     selected = [slices.select_by_seeds(runs, parse_seeds(seeds)) for runs in sources]
     before, after = ({str(name) for runs in sweeps for name in runs.runs["variant"]} for sweeps in (sources, selected))
     return selected, sorted(before - after)
 
 
-def as_chosen(sources: Sequence[Runs], against: str | None, metrics: Sequence[str], accept: bool) -> list[Runs]:
+def apply_user_choices(
+    sources: Sequence[Runs], against: str | None, metrics: Sequence[str], accept: bool
+) -> list[Runs]:
     """The same runs with the user's baseline, main metrics and --accept-differences, so that all views use them.
 
     Raises `ConfigError` for an unknown variant or metric.

@@ -1,8 +1,8 @@
 """The second step of a comparison: measures the selected runs, subtracts them, and checks the conditions.
 
 A result must not rest on a value that was not measured, such as the final score of a failed run. So the differences are
-computed again with other values in its place (`Alternative`). A test must hold for those, too. They do not change the
-mean or its interval.
+computed again with other values in its place (`SensitivityCase`). A test must hold for those, too. They do not change
+the mean or its interval.
 """
 
 from __future__ import annotations
@@ -16,43 +16,72 @@ from itertools import compress
 import numpy as np
 
 from minrl.analysis.compare import conditions
-from minrl.analysis.compare.accounts import NO_PARTNER, NOT_MEASURED, Account, left_out, notes
-from minrl.analysis.compare.before_training import before_training
-from minrl.analysis.compare.compared import Compared
-from minrl.analysis.compare.conditions import Condition, State, failing
+from minrl.analysis.compare.accounts import NO_PARTNER, NOT_MEASURED, RunUsage, build_run_notes, describe_unused_runs
+from minrl.analysis.compare.before_training import check_initial_scores
+from minrl.analysis.compare.compared import ComparedRuns
+from minrl.analysis.compare.conditions import Condition, ConditionState, merge_failed_conditions
 from minrl.analysis.compare.cost_ratio import CostRatio, measure_cost_ratio, note_large_cost
-from minrl.analysis.compare.departures import departures
-from minrl.analysis.compare.estimator import Alternative, Doubt, Method, Sample, Samples, two_sided
-from minrl.analysis.compare.notes import Note, NoteKind
-from minrl.analysis.compare.provenance import provenance
-from minrl.analysis.compare.request import Options, Request
-from minrl.analysis.compare.reversals import Sides, SignChange, find_sign_change, note_sign_change
-from minrl.analysis.compare.same_measure import assumptions, same_measure
-from minrl.analysis.compare.same_problems import few_unshared, same_problems
-from minrl.analysis.compare.selection import Place, Rows, Selection, no_run_of, paired_axes, place
-from minrl.analysis.measures.budget import AT_THE_END, Budget
-from minrl.analysis.measures.collapses import Collapses
-from minrl.analysis.measures.endpoints import LOG_RATIO, WINDOW_SHARE, Endpoint, as_stated, endpoint_of, late
-from minrl.analysis.measures.ends import Ends
-from minrl.analysis.measures.headlines import more_is_better
-from minrl.analysis.measures.histories import Histories
-from minrl.analysis.measures.metric_words import named_like
+from minrl.analysis.compare.departures import build_training_notes
+from minrl.analysis.compare.estimator import (
+    ComparisonMethod,
+    Doubt,
+    SensitivityCase,
+    UnitSample,
+    UnpairedSamples,
+    two_sided_p_value,
+)
+from minrl.analysis.compare.notes import ComparisonNote, NoteKind
+from minrl.analysis.compare.provenance import read_provenance
+from minrl.analysis.compare.request import ComparisonOptions, ComparisonRequest
+from minrl.analysis.compare.reversals import SignChange, ValuesBySide, find_sign_change, note_sign_change
+from minrl.analysis.compare.same_measure import check_same_measure, note_setting_assumptions
+from minrl.analysis.compare.same_problems import bound_unshared_effect, check_same_problems
+from minrl.analysis.compare.selection import (
+    PairKey,
+    RunIdsByPair,
+    RunSelection,
+    describe_absent_variants,
+    format_axis_suffix,
+    list_pairing_axes,
+)
+from minrl.analysis.measures.budget import END_OF_BUDGET, EqualBudgetCurves
+from minrl.analysis.measures.collapses import CollapseDetector
+from minrl.analysis.measures.endpoints import (
+    LOG_RATIO,
+    WINDOW_SHARE,
+    Endpoint,
+    get_endpoint,
+    late_mean,
+    with_declared_unit,
+)
+from minrl.analysis.measures.ends import EndScoreResolver
+from minrl.analysis.measures.headlines import is_higher_better
+from minrl.analysis.measures.histories import RunHistories
+from minrl.analysis.measures.metric_words import find_metrics_named_like
 from minrl.analysis.measures.pair_endpoints import PairEndpoint
-from minrl.analysis.measures.shared_steps import Measurement, at_shared_steps
-from minrl.analysis.measures.statuses import Status, endings
+from minrl.analysis.measures.shared_steps import RunMeasurement, measure_at_shared_steps
+from minrl.analysis.measures.statuses import CompletionStatus, find_run_endings
 from minrl.analysis.measures.x_axis import XAxis
 from minrl.analysis.runs import UNTRAINED_SUFFIX, Runs, get_import_metadata
-from minrl.analysis.statistics.looks import ONE_LOOK, Looks
-from minrl.analysis.statistics.means import LEAST, About, Array, Check, Estimate, estimate, subject
-from minrl.analysis.statistics.rounding import are_equal_fractions, resolution_of_ties
-from minrl.analysis.statistics.unpaired import are_confounded
+from minrl.analysis.statistics.looks import ONE_LOOK, PlannedLooks
+from minrl.analysis.statistics.means import (
+    MIN_UNITS,
+    Array,
+    InferenceScope,
+    MeanEstimate,
+    SensitivityCheck,
+    choose_inference_scope,
+    estimate_mean,
+)
+from minrl.analysis.statistics.rounding import are_tied_before_rounding, find_tie_resolution
+from minrl.analysis.statistics.unpaired import is_confounded_by_base
 from minrl.core.values import plural
 
 _LAST_STEP_ALPHA = 0.01  # low, so that noise at the last step rarely puts a result in doubt
 
 
 @dataclass(frozen=True)
-class Values:
+class UnitDifferences:
     """The differences of one comparison.
 
     values: float [units]. bases, seeds: [units].
@@ -71,27 +100,27 @@ class Values:
     values: Array
     bases: tuple[str, ...]
     seeds: tuple[int, ...]
-    accounts: tuple[Account, ...] = ()
-    alternatives: tuple[Alternative, ...] = ()
+    accounts: tuple[RunUsage, ...] = ()
+    alternatives: tuple[SensitivityCase, ...] = ()
     conditions: tuple[Condition, ...] = ()
     absent: tuple[str, ...] = ()
     missing: str | None = None
-    remarks: tuple[Note, ...] = ()
+    remarks: tuple[ComparisonNote, ...] = ()
     by_run: Mapping[str, float] = field(default_factory=dict, repr=False, compare=False)
     weights: Sequence[Mapping[str, float]] = field(default=(), repr=False, compare=False)
-    samples: Samples | None = None
-    without: Values | None = None
-    ratio: Values | None = None
+    samples: UnpairedSamples | None = None
+    without: UnitDifferences | None = None
+    ratio: UnitDifferences | None = None
     until: int | None = None
     resolution: float = 0.0
     cost: CostRatio | None = None
 
     @property
-    def method(self) -> Method:
-        """`Method.problems` is not decided here, because it needs further files."""
+    def method(self) -> ComparisonMethod:
+        """`ComparisonMethod.problems` is not decided here, because it needs further files."""
         if self.samples is not None:
             return self.samples.method
-        return Method.paired if len(self.values) >= LEAST else Method.numbers
+        return ComparisonMethod.paired if len(self.values) >= MIN_UNITS else ComparisonMethod.numbers
 
     @property
     def counts(self) -> tuple[int, int]:
@@ -108,76 +137,88 @@ class Values:
     @property
     def failure(self) -> Condition | None:
         """All conditions that fail, as one. The values then allow no test."""
-        return failing(self.conditions)
+        return merge_failed_conditions(self.conditions)
 
     @property
     def lost(self) -> tuple[str, ...]:
         """The runs that are not used, with the reasons."""
-        return left_out(self.accounts)
+        return describe_unused_runs(self.accounts)
 
     @property
-    def notes(self) -> tuple[Note, ...]:
+    def notes(self) -> tuple[ComparisonNote, ...]:
         """Lines about accepted conditions, all runs that are not used or not complete, and the `remarks`."""
         variants = dict.fromkeys(run.variant for run in self.accounts)
-        reasons = [condition.reason for condition in self.conditions if condition.state is State.accepted]
-        accepted = [Note(NoteKind.accepted, variants, reason, "accepted") for reason in reasons]
-        return (*accepted, *notes(self.accounts), *self.remarks)
+        reasons = [condition.reason for condition in self.conditions if condition.state is ConditionState.accepted]
+        accepted = [ComparisonNote(NoteKind.accepted, variants, reason, "accepted") for reason in reasons]
+        return (*accepted, *build_run_notes(self.accounts), *self.remarks)
 
     @cached_property
     def by_base(self) -> dict[str, float]:
         """The mean difference on each base model."""
         return {base: float(self.values[np.array(self.bases) == base].mean()) for base in sorted(set(self.bases))}
 
-    def estimate(self, looks: Looks, about: About | None = None) -> Estimate:
+    def estimate(self, looks: PlannedLooks, about: InferenceScope | None = None) -> MeanEstimate:
         """The mean of at least one difference. `about` is for pairs, and defaults to what their design allows."""
 
-        def estimate_case(case: Values | Alternative) -> Estimate:
+        def estimate_case(case: UnitDifferences | SensitivityCase) -> MeanEstimate:
             if case.samples is not None:
                 return case.samples.estimate(looks)
-            paired = estimate(case.values, case.bases, about or subject(case.bases), looks)
+            paired = estimate_mean(case.values, case.bases, about or choose_inference_scope(case.bases), looks)
             return paired.with_resolution(self.resolution)
 
         checks = [
-            Check(case.doubt, estimate_case(case), case.above, case.below, case.is_for_sign)
+            SensitivityCheck(case.doubt, estimate_case(case), case.above, case.below, case.is_for_sign)
             for case in self.alternatives
         ]
         if self.ratio is not None:
-            checks.append(Check(Doubt.skew, self.ratio.estimate(looks, about), is_for_sign=True))
+            checks.append(SensitivityCheck(Doubt.skew, self.ratio.estimate(looks, about), is_for_sign=True))
         return replace(estimate_case(self), checks=tuple(checks))
 
 
-def with_common_endpoint(pool: Runs, selection: Selection, request: Request, options: Options) -> Request:
-    """Replaces an endpoint such as end_score by the evaluation that the compared runs have (`Ends`)."""
-    ends = Ends(Histories(pool).select_runs(selection.run_ids)) if selection.runs else Ends(Histories(pool))
+def with_common_endpoint(
+    pool: Runs, selection: RunSelection, request: ComparisonRequest, options: ComparisonOptions
+) -> ComparisonRequest:
+    """Replaces an endpoint such as end_score by the evaluation that the compared runs have (`EndScoreResolver`)."""
+    ends = (
+        EndScoreResolver(RunHistories(pool).select_runs(selection.run_ids))
+        if selection.runs
+        else EndScoreResolver(RunHistories(pool))
+    )
     return replace(request, endpoint=ends.resolve(request.endpoint, selection.list_compared_ids(options.unpaired)))
 
 
-def values_of(pool: Runs, selection: Selection, request: Request, options: Options) -> Values:
+def compute_unit_differences(
+    pool: Runs, selection: RunSelection, request: ComparisonRequest, options: ComparisonOptions
+) -> UnitDifferences:
     """`of` minus `against`, in pairs or as two samples. Runs that are not selected have no influence on it."""
     if (
         request.custom_endpoint is None
         and get_import_metadata(pool).get("stated")
         and isinstance(request.measured, Endpoint)
     ):
-        request = replace(request, custom_endpoint=as_stated(endpoint_of(request.endpoint), pool))
-    key = Values, selection, request.measured, request.budget, repr(request.at), options
-    return pool.cached(key, lambda: _values_of(pool, selection, request, options))  # claims share tests
+        request = replace(request, custom_endpoint=with_declared_unit(get_endpoint(request.endpoint), pool))
+    key = UnitDifferences, selection, request.measured, request.budget, repr(request.at), options
+    return pool.cached(key, lambda: _compute_uncached(pool, selection, request, options))  # claims share tests
 
 
-def _values_of(pool: Runs, selection: Selection, request: Request, options: Options) -> Values:
+def _compute_uncached(
+    pool: Runs, selection: RunSelection, request: ComparisonRequest, options: ComparisonOptions
+) -> UnitDifferences:
     if not selection.runs:
-        missing = no_run_of(selection.absent, place(request.at))
-        return Values(
+        missing = describe_absent_variants(selection.absent, format_axis_suffix(request.at))
+        return UnitDifferences(
             np.empty(0), (), (), tuple(selection.list_missing_runs(pool)), absent=selection.absent, missing=missing
         )
-    histories = Histories(pool, options.after_stop).select_runs(selection.run_ids)
-    builder = _Subtraction(histories, selection, request, options)
+    histories = RunHistories(pool, options.after_stop).select_runs(selection.run_ids)
+    builder = _DifferenceBuilder(histories, selection, request, options)
     if absent := selection.absent:
         started = sorted(set(absent) & {run.variant for run in selection.runs})
-        missing = no_run_of(absent, place(request.at)) + (f"; {', '.join(started)} not finished" if started else "")
-        return Values(np.empty(0), (), (), builder.accounts(set()), absent=absent, missing=missing)
+        missing = describe_absent_variants(absent, format_axis_suffix(request.at)) + (
+            f"; {', '.join(started)} not finished" if started else ""
+        )
+        return UnitDifferences(np.empty(0), (), (), builder.accounts(set()), absent=absent, missing=missing)
     if not request.has_value:
-        return Values(np.empty(0), (), (), missing=f"{request.measured.words} is not defined")
+        return UnitDifferences(np.empty(0), (), (), missing=f"{request.measured.words} is not defined")
     values = builder.values()
     if collapsed := [run.run_id for run in values.accounts if run.collapse and run.used]:
         without = replace(builder, selection=selection.without(collapsed)).values()
@@ -190,17 +231,17 @@ def _values_of(pool: Runs, selection: Selection, request: Request, options: Opti
 
 def _is_kl(endpoint: Endpoint | PairEndpoint) -> bool:
     """KL is skewed: a few runs are far above the others, which gives a t test of differences too many stars."""
-    return isinstance(endpoint, Endpoint) and bool(named_like("kl", [endpoint.key]))
+    return isinstance(endpoint, Endpoint) and bool(find_metrics_named_like("kl", [endpoint.key]))
 
 
 @dataclass(frozen=True)
-class _Subtraction:
+class _DifferenceBuilder:
     """Computes the differences of one comparison. With `is_ratio`, it takes logarithms for any endpoint."""
 
-    histories: Histories
-    selection: Selection
-    request: Request
-    options: Options
+    histories: RunHistories
+    selection: RunSelection
+    request: ComparisonRequest
+    options: ComparisonOptions
     is_ratio: bool = False
 
     @cached_property
@@ -215,84 +256,90 @@ class _Subtraction:
     def at_steps(self) -> bool:
         return isinstance(self.request.measured, Endpoint) and self.request.budget is XAxis.step
 
-    def values(self) -> Values:
+    def values(self) -> UnitDifferences:
         """The differences: paired if the selection allows it, and otherwise of two samples if possible."""
         selection = self.selection
         side_size = len(self.selection.of)
         measured = self._measure_runs(selection.pairs.values())
         differences = self._subtract_pairs(selection.pairs, measured)
         pairs = {pair_key: selection.pairs[pair_key] for pair_key in differences}
-        by_unit = _by_unit(differences)
+        by_unit = _average_by_unit(differences)
         used = {run for row in pairs.values() for run in row}
         is_paired = selection.is_paired(pairs, self.options.unpaired) and not self._has_doubtful_copies(measured)
         if not is_paired and (values := self._compare_unpaired()) is not None:
             all_paired = used == {run.run_id for run in values.accounts if run.used} and self.at_steps
             if all_paired and selection.may_pair(self.options.unpaired):
-                return replace(values, **vars(by_unit), weights=_weights(pairs, side_size))
+                return replace(values, **vars(by_unit), weights=_compute_run_weights(pairs, side_size))
             return values
         if not pairs:
             accounts = self.accounts(set())
-            missing = f"no seed has all of its runs with this measured: {'; '.join(left_out(accounts))}"
-            return Values(np.empty(0), (), (), accounts, missing=missing)
+            missing = f"no seed has all of its runs with this measured: {'; '.join(describe_unused_runs(accounts))}"
+            return UnitDifferences(np.empty(0), (), (), accounts, missing=missing)
         sides = [
             {pair_key: row[:side_size] for pair_key, row in pairs.items()},
             {pair_key: row[side_size:] for pair_key, row in pairs.items()},
         ]
-        levels = [_means(side, self._to_test_scale(measured)) for side in sides]
+        levels = [_average_by_pair_key(side, self._to_test_scale(measured)) for side in sides]
         resolution = 0.0
         if self.at_steps and not self.is_log:
-            scores = [_by_unit(side).values for side in levels]
-            resolution = resolution_of_ties(*scores)
-            if are_equal_fractions(*scores):
+            scores = [_average_by_unit(side).values for side in levels]
+            resolution = find_tie_resolution(*scores)
+            if are_tied_before_rounding(*scores):
                 by_unit = replace(by_unit, values=np.full(len(by_unit.values), by_unit.values.mean()))
         bias, sparse_failure = self._check_interpolation(*(list(side.values()) for side in sides))
         alternatives = [*self._impute_failed_pairs(differences), *self._make_unpartnered_case(by_unit, used)]
         if bias:
-            alternatives.append(Alternative(Doubt.interpolation, by_unit.values - bias, by_unit.bases))
-        values = Values(by_unit.values, by_unit.bases, by_unit.seeds, self.accounts(used), tuple(alternatives))
-        values = replace(values, weights=_weights(pairs, side_size), resolution=resolution)
+            alternatives.append(SensitivityCase(Doubt.interpolation, by_unit.values - bias, by_unit.bases))
+        values = UnitDifferences(by_unit.values, by_unit.bases, by_unit.seeds, self.accounts(used), tuple(alternatives))
+        values = replace(values, weights=_compute_run_weights(pairs, side_size), resolution=resolution)
         return self._with_conditions(values, sides, list(pairs.values()), measured, sparse_failure)
 
-    def _compare_unpaired(self) -> Values | None:
+    def _compare_unpaired(self) -> UnitDifferences | None:
         """Compares the sides as two samples. None if a side has no measured run, or if pairs are required."""
         if not isinstance(self.request.measured, Endpoint):
             return None
-        sides: list[Rows] = [
+        sides: list[RunIdsByPair] = [
             self.selection.match_ended_runs(side) for side in (self.selection.of, self.selection.against)
         ]
-        measured = self._measure_runs([_ids(*sides)])
+        measured = self._measure_runs([_list_run_ids(*sides)])
         numbers = self._to_test_scale(measured)
-        sides = _on_common_axes(
+        sides = _keep_common_axis_values(
             [{pair_key: row for pair_key, row in side.items() if set(row) <= numbers.keys()} for side in sides]
         )
         if not all(sides):
             return None
-        levels = [_means(side, numbers) for side in sides]
-        samples = _samples(levels, sides)
-        if are_confounded(samples.of.bases, samples.against.bases):
+        levels = [_average_by_pair_key(side, numbers) for side in sides]
+        samples = _build_unpaired_samples(levels, sides)
+        if is_confounded_by_base(samples.of.bases, samples.against.bases):
             return None
-        bias, sparse_failure = self._check_interpolation(*([_ids(side)] for side in sides))
+        bias, sparse_failure = self._check_interpolation(*([_list_run_ids(side)] for side in sides))
         alternatives = list(self._impute_failed_unpaired(levels, sides))
         if bias:
             shifted = replace(samples, of=replace(samples.of, values=samples.of.values - bias))
             alternatives.append(shifted.to_sensitivity_case(Doubt.interpolation))
-        accounts = tuple(run for run in self.accounts(set(_ids(*sides))) if run.condition is not Status.not_run)
-        values = Values(samples.differences, samples.of.bases, samples.of.seeds, accounts, tuple(alternatives))
+        accounts = tuple(
+            run for run in self.accounts(set(_list_run_ids(*sides))) if run.condition is not CompletionStatus.not_run
+        )
+        values = UnitDifferences(samples.differences, samples.of.bases, samples.of.seeds, accounts, tuple(alternatives))
         by_axes = [
-            _ids(*({pair_key: row for pair_key, row in side.items() if pair_key.axes == axes} for side in sides))
+            _list_run_ids(
+                *({pair_key: row for pair_key, row in side.items() if pair_key.axes == axes} for side in sides)
+            )
             for axes in dict.fromkeys(pair_key.axes for pair_key in sides[0])
         ]
         return self._with_conditions(replace(values, samples=samples), sides, by_axes, measured, sparse_failure)
 
-    def _measure_runs(self, groups: Iterable[Sequence[str]]) -> dict[str, Measurement]:
+    def _measure_runs(self, groups: Iterable[Sequence[str]]) -> dict[str, RunMeasurement]:
         """The runs of each group, at the steps or the budget that all of them have."""
         if self.request.budget is XAxis.step:
-            return at_shared_steps(self.histories, self.endpoint, groups)
-        budget = Budget(self.histories, self.request.budget)
+            return measure_at_shared_steps(self.histories, self.endpoint, groups)
+        budget = EqualBudgetCurves(self.histories, self.request.budget)
         levels = (budget.measure_runs(self.endpoint, group) for group in groups)
-        return {run: Measurement(value, np.empty(0)) for group_values in levels for run, value in group_values.items()}
+        return {
+            run: RunMeasurement(value, np.empty(0)) for group_values in levels for run, value in group_values.items()
+        }
 
-    def _to_test_scale(self, measured: Mapping[str, Measurement]) -> dict[str, float]:
+    def _to_test_scale(self, measured: Mapping[str, RunMeasurement]) -> dict[str, float]:
         """The numbers that are subtracted. A value that is not above 0 has no logarithm."""
         if self.is_log:
             return {
@@ -300,7 +347,7 @@ class _Subtraction:
             }
         return {run: measurement.value for run, measurement in measured.items() if not np.isnan(measurement.value)}
 
-    def _subtract_pairs(self, pairs: Rows, measured: Mapping[str, Measurement]) -> dict[Place, float]:
+    def _subtract_pairs(self, pairs: RunIdsByPair, measured: Mapping[str, RunMeasurement]) -> dict[PairKey, float]:
         """The difference of each pair that has one."""
         endpoint = self.request.measured
         side_size = len(self.selection.of)
@@ -315,9 +362,9 @@ class _Subtraction:
         }
         return {pair_key: _mean(row[:side_size]) - _mean(row[side_size:]) for pair_key, row in rows.items()}
 
-    def _has_doubtful_copies(self, measured: Mapping[str, Measurement]) -> bool:
+    def _has_doubtful_copies(self, measured: Mapping[str, RunMeasurement]) -> bool:
         """Whether the import took a result for the untrained model only by its name, and `trusts_names` is off."""
-        provenances = provenance(self.histories.runs)
+        provenances = read_provenance(self.histories.runs)
         copies = {
             measurement.value
             for run, measurement in measured.items()
@@ -330,14 +377,14 @@ class _Subtraction:
     ) -> tuple[float, Condition | None]:
         """The part of the difference that interpolation causes, and a failed condition if evaluations are too rare."""
         x = self.request.compared_at
-        window = AT_THE_END if isinstance(self.request.measured, PairEndpoint) else None
+        window = END_OF_BUDGET if isinstance(self.request.measured, PairEndpoint) else None
         if x is XAxis.step:
             return 0.0, None
-        budget = Budget(self.histories, x)
+        budget = EqualBudgetCurves(self.histories, x)
         if end_steps := budget.find_sparsely_evaluated(self.endpoint, of, against, window):
             earliest_run = min(end_steps, key=end_steps.__getitem__)
             variant = next(run.variant for run in self.selection.runs if run.run_id == earliest_run)
-            return 0.0, _too_sparse(variant, end_steps[earliest_run], x)
+            return 0.0, _advise_more_evaluations(variant, end_steps[earliest_run], x)
         bias = budget.estimate_interpolation_bias(self.endpoint, of, against, window)
         if self.is_log and bias:  # a small change of a logarithm is the change divided by the value
             bias /= _mean([measurement.value for measurement in self._measure_runs([[*of[0], *against[0]]]).values()])
@@ -346,7 +393,9 @@ class _Subtraction:
     @cached_property
     def _failed_run_ids(self) -> set[str]:
         return {
-            run for run, ending in endings(self.histories, self.endpoint, not self.at_steps).items() if ending.failed
+            run
+            for run, ending in find_run_endings(self.histories, self.endpoint, not self.at_steps).items()
+            if ending.failed
         }
 
     @cached_property
@@ -356,13 +405,13 @@ class _Subtraction:
         They have measured part of the result. So they count as the lowest value that any run has there, and not as 0.
         """
         histories, endpoint = self.histories, self.endpoint
-        if not self.at_steps or endpoint.measure is not late or not more_is_better(endpoint):
+        if not self.at_steps or endpoint.measure is not late_mean or not is_higher_better(endpoint):
             return {}
         logged = histories.logged(endpoint.key)
         is_late = logged.steps > (1 - WINDOW_SHARE) * histories.last_compared_steps(endpoint.key)[:, None]
         has_value = is_late & ~np.isnan(logged.values)
         is_cut = has_value.any(axis=1) & (histories.states == "interrupted")
-        falls = Collapses(histories).falls
+        falls = CollapseDetector(histories).falls
         cut = [run for run in compress(histories.run_ids, is_cut) if run in falls and not falls[run].is_far]
         return {run: float(logged.values[has_value].min()) for run in cut}
 
@@ -373,7 +422,7 @@ class _Subtraction:
             candidates.append(0.0)
         return min(candidates), max(candidates)
 
-    def _impute_failed_pairs(self, differences: Mapping[Place, float]) -> Iterator[Alternative]:
+    def _impute_failed_pairs(self, differences: Mapping[PairKey, float]) -> Iterator[SensitivityCase]:
         """The differences again, with failed runs counted against each side in turn.
 
         A failed run of that side counts as the lowest value. If less can be better, a failed run of the other side
@@ -384,7 +433,7 @@ class _Subtraction:
         if self._failed_run_ids.isdisjoint(selection.run_ids):
             return
         by_run = self._to_test_scale(
-            at_shared_steps(self.histories, self.endpoint, ([run] for run in selection.run_ids))
+            measure_at_shared_steps(self.histories, self.endpoint, ([run] for run in selection.run_ids))
         )
         lowest, highest = self._find_imputation_bounds(by_run.values() or [0.0])
         for low, high, sign in ((selection.of, selection.against, 1), (selection.against, selection.of, -1)):
@@ -396,7 +445,7 @@ class _Subtraction:
                     run: self._interrupted_worst_values.get(run, lowest)
                     for run in self._failed_run_ids.intersection(lows)
                 }
-                if not more_is_better(self.endpoint):
+                if not is_higher_better(self.endpoint):
                     imputed |= dict.fromkeys(self._failed_run_ids & set(highs), highest)
                 if imputed:
                     first = [imputed.get(run, by_run.get(run, np.nan)) for run in lows]
@@ -407,12 +456,14 @@ class _Subtraction:
                     worst[pair_key] = float(np.fmin(lead, worst.get(pair_key, np.nan)))
                     is_changed = True
             if is_changed:
-                by_unit = _by_unit({pair_key: sign * value for pair_key, value in worst.items() if not np.isnan(value)})
-                yield Alternative(Doubt.failed_runs, by_unit.values, by_unit.bases, above=sign > 0, below=sign < 0)
+                by_unit = _average_by_unit(
+                    {pair_key: sign * value for pair_key, value in worst.items() if not np.isnan(value)}
+                )
+                yield SensitivityCase(Doubt.failed_runs, by_unit.values, by_unit.bases, above=sign > 0, below=sign < 0)
 
     def _impute_failed_unpaired(
-        self, levels: Sequence[Mapping[Place, float]], sides: Sequence[Rows]
-    ) -> Iterator[Alternative]:
+        self, levels: Sequence[Mapping[PairKey, float]], sides: Sequence[RunIdsByPair]
+    ) -> Iterator[SensitivityCase]:
         """`_impute_failed_pairs` for two samples."""
         axes = {pair_key.axes for pair_key in sides[0]}
         variants = (self.selection.of, self.selection.against)
@@ -421,7 +472,7 @@ class _Subtraction:
         lowest, highest = self._find_imputation_bounds(value for side in levels for value in side.values())
         for low, high in ((0, 1), (1, 0)):
             imputed = {low: lowest}
-            if not more_is_better(self.endpoint):
+            if not is_higher_better(self.endpoint):
                 imputed[high] = highest
             if any(failed[side] for side in imputed):
                 worst = [dict(levels[0]), dict(levels[1])]
@@ -430,9 +481,11 @@ class _Subtraction:
                 for run in runs:
                     if run.variant in variants[low] and run.run_id in self._interrupted_worst_values:
                         worst[low][run.place] = self._interrupted_worst_values[run.run_id]
-                yield _samples(worst, sides).to_sensitivity_case(Doubt.failed_runs, above=low == 0, below=low == 1)
+                yield _build_unpaired_samples(worst, sides).to_sensitivity_case(
+                    Doubt.failed_runs, above=low == 0, below=low == 1
+                )
 
-    def _make_unpartnered_case(self, pairs: Sample, used: set[str]) -> Iterator[Alternative]:
+    def _make_unpartnered_case(self, pairs: UnitSample, used: set[str]) -> Iterator[SensitivityCase]:
         """If the runs without a partner reverse the sign: the pairs' differences, shifted to the mean of all runs."""
         selection = self.selection
         is_extra = (
@@ -444,19 +497,19 @@ class _Subtraction:
         unpaired_mean = float(unpaired.samples.differences.mean())
         paired_mean = float(pairs.values.mean())
         if unpaired_mean * paired_mean < 0:
-            yield Alternative(
+            yield SensitivityCase(
                 Doubt.unpartnered, pairs.values + unpaired_mean - paired_mean, pairs.bases, is_for_sign=True
             )
 
-    def accounts(self, used: set[str]) -> tuple[Account, ...]:
+    def accounts(self, used: set[str]) -> tuple[RunUsage, ...]:
         """Records for every selected or missing run whether it is used, and why not."""
         histories = self.histories
         selection = self.selection
-        ends = endings(histories, self.endpoint, not self.at_steps)
-        provenances = provenance(histories.runs)
+        ends = find_run_endings(histories, self.endpoint, not self.at_steps)
+        provenances = read_provenance(histories.runs)
         sparse_ids = histories.find_sparse_runs(self.endpoint) if self.at_steps else frozenset()
-        collapses = Collapses(histories).find_collapses(self.endpoint)
-        complete = {run for run, ending in ends.items() if ending.status is Status.complete}
+        collapses = CollapseDetector(histories).find_collapses(self.endpoint)
+        complete = {run for run, ending in ends.items() if ending.status is CompletionStatus.complete}
         paired = {run for row in selection.pairs.values() if set(row) <= complete for run in row}
         lengths = dict(zip(histories.run_ids, histories.length.tolist(), strict=True))
         is_external = histories.is_custom.to_numpy() | histories.is_imported.to_numpy()
@@ -472,7 +525,7 @@ class _Subtraction:
                 unused = NOT_MEASURED
             else:
                 unused = NO_PARTNER
-            account = Account(
+            account = RunUsage(
                 run_id=run,
                 variant=variant,
                 point=cell,
@@ -493,54 +546,68 @@ class _Subtraction:
 
     def _with_conditions(
         self,
-        values: Values,
-        sides: Sequence[Rows],
+        values: UnitDifferences,
+        sides: Sequence[RunIdsByPair],
         groups: Sequence[Sequence[str]],
-        measured: Mapping[str, Measurement],
+        measured: Mapping[str, RunMeasurement],
         sparse_failure: Condition | None,
-    ) -> Values:
+    ) -> UnitDifferences:
         """Adds the conditions, the remarks and the value of each run."""
-        complete = {run.run_id for run in values.accounts if run.used and run.condition is Status.complete}
+        complete = {run.run_id for run in values.accounts if run.used and run.condition is CompletionStatus.complete}
         at_steps = {run: measurement for run, measurement in measured.items() if run in complete and self.at_steps}
         variants = self.selection.of, self.selection.against
-        runs = Compared(self.histories, self.endpoint, variants, (_ids(sides[0]), _ids(sides[1])), groups, at_steps)
-        unshared = few_unshared(runs)
-        initial_check = before_training(runs)
-        measure = same_measure(runs)
-        problems = same_problems(runs, unshared is not None)
-        if initial_check.failure is not None and failing([measure, problems]) is None:  # those would name the cause
+        runs = ComparedRuns(
+            self.histories,
+            self.endpoint,
+            variants,
+            (_list_run_ids(sides[0]), _list_run_ids(sides[1])),
+            groups,
+            at_steps,
+        )
+        unshared = bound_unshared_effect(runs)
+        initial_check = check_initial_scores(runs)
+        measure = check_same_measure(runs)
+        problems = check_same_problems(runs, unshared is not None)
+        if (
+            initial_check.failure is not None and merge_failed_conditions([measure, problems]) is None
+        ):  # those would name the cause
             measure = initial_check.failure
         checked = (
-            *conditions.no_draft(runs, self.options.names_metric),
+            *conditions.check_not_draft(runs, self.options.names_metric),
             measure,
             problems,
-            sparse_failure or (conditions.same_steps(runs) if self.at_steps else Condition(conditions.STEPS)),
-            conditions.not_positive()
+            sparse_failure
+            or (conditions.check_same_steps(runs) if self.at_steps else Condition(conditions.SAME_STEPS)),
+            conditions.make_non_positive_failure()
             if self.is_log and len(self._to_test_scale(measured)) < len(measured)
-            else conditions.one_value_each(runs),
-            conditions.all_runs(is_counted=runs.are_planned),
+            else conditions.check_one_value_per_run(runs),
+            conditions.check_all_runs_present(is_counted=runs.are_planned),
         )
         full_length = dict(zip(self.histories.run_ids, self.histories.values(self.endpoint).tolist(), strict=True))
         trained = [run for run in values.accounts if run.used and not run.is_untrained]
         until = self._find_cutoff_step(trained)
         alternatives = list(values.alternatives)
-        if runs.is_held_out and self.at_steps and self.endpoint.measure is late:
+        if runs.is_held_out and self.at_steps and self.endpoint.measure is late_mean:
             alternatives += self._make_last_step_case(values, sides, measured)
         if initial_check.scores is not None and not self.options.accept and isinstance(self.request.measured, Endpoint):
-            gains = _of_numbers(
+            gains = _recompute_differences(
                 values,
                 sides,
                 {run: measured[run].value - initial_score for run, initial_score in initial_check.scores.items()},
             )
-            alternatives.append(Alternative(Doubt.before_training, gains.values, gains.bases, samples=gains.samples))
+            alternatives.append(
+                SensitivityCase(Doubt.before_training, gains.values, gains.bases, samples=gains.samples)
+            )
         if unshared is not None and not self.options.accept:
-            alternatives += [_shifted(values, sign * unshared.reach, Doubt.problems) for sign in (1, -1)]
+            alternatives += [_make_shifted_case(values, sign * unshared.reach, Doubt.problems) for sign in (1, -1)]
         sign_change = self._find_sign_change(values, sides, measured)
         if sign_change is not None:
             alternatives += sign_change.extremes
         axis_notes = note_sign_change(runs, sign_change, LOG_RATIO if self.is_log else self.request.measured.unit)
         cost = measure_cost_ratio(runs, until)
-        score_notes = filter(None, (initial_check.note, unshared.note if unshared else None, *assumptions(runs)))
+        score_notes = filter(
+            None, (initial_check.note, unshared.note if unshared else None, *note_setting_assumptions(runs))
+        )
         step_notes = (
             self._note_step_differences(trained, at_steps, until) if self.request.compared_at is XAxis.step else ()
         )
@@ -555,35 +622,37 @@ class _Subtraction:
                 *note_large_cost(runs, cost),
                 *step_notes,
                 *score_notes,
-                *departures(runs, self.request.compared_at),
+                *build_training_notes(runs, self.request.compared_at),
             ),
             by_run=full_length | {run: measurement.value for run, measurement in measured.items() if self.at_steps},
         )
 
     def _find_sign_change(
-        self, values: Values, sides: Sequence[Rows], measured: Mapping[str, Measurement]
+        self, values: UnitDifferences, sides: Sequence[RunIdsByPair], measured: Mapping[str, RunMeasurement]
     ) -> SignChange | None:
-        axes = paired_axes(self.histories.runs)
+        axes = list_pairing_axes(self.histories.runs)
         if not axes:
             return None
         if values.samples is None:
-            return find_sign_change(axes, [self._subtract_pairs(self.selection.pairs, measured)], reduce_pairs)
-        levels = [_means(side, self._to_test_scale(measured)) for side in sides]
-        return find_sign_change(axes, levels, lambda part: _samples(part, sides).to_sensitivity_case(Doubt.reversal))
+            return find_sign_change(axes, [self._subtract_pairs(self.selection.pairs, measured)], average_pairs_by_unit)
+        levels = [_average_by_pair_key(side, self._to_test_scale(measured)) for side in sides]
+        return find_sign_change(
+            axes, levels, lambda part: _build_unpaired_samples(part, sides).to_sensitivity_case(Doubt.reversal)
+        )
 
     def _make_last_step_case(
-        self, values: Values, sides: Sequence[Rows], measured: Mapping[str, Measurement]
-    ) -> Iterator[Alternative]:
+        self, values: UnitDifferences, sides: Sequence[RunIdsByPair], measured: Mapping[str, RunMeasurement]
+    ) -> Iterator[SensitivityCase]:
         """The differences at the last evaluation, if they clearly depart from the late mean, which would hide that."""
         lasts = {run: measurement.last for run, measurement in measured.items()}
         changes = {run: measurement.last - measurement.value for run, measurement in measured.items()}
-        if np.isnan([lasts[run] for run in _ids(*sides)]).any() or not any(changes.values()):
+        if np.isnan([lasts[run] for run in _list_run_ids(*sides)]).any() or not any(changes.values()):
             return
-        if two_sided(_of_numbers(values, sides, changes).estimate(ONE_LOOK)) < _LAST_STEP_ALPHA:
-            last = _of_numbers(values, sides, lasts)
-            yield Alternative(Doubt.last_step, last.values, last.bases, samples=last.samples)
+        if two_sided_p_value(_recompute_differences(values, sides, changes).estimate(ONE_LOOK)) < _LAST_STEP_ALPHA:
+            last = _recompute_differences(values, sides, lasts)
+            yield SensitivityCase(Doubt.last_step, last.values, last.bases, samples=last.samples)
 
-    def _find_cutoff_step(self, trained: Sequence[Account]) -> int | None:
+    def _find_cutoff_step(self, trained: Sequence[RunUsage]) -> int | None:
         histories, key = self.histories, self.endpoint.key
         by_run = dict(zip(histories.run_ids, histories.last_compared_steps(key).tolist(), strict=True))
         horizons = {by_run[str(run.run_id)] for run in trained}
@@ -592,12 +661,12 @@ class _Subtraction:
         return max(horizons) if is_cut and is_by_step and not histories.has_late_final_result(key) else None
 
     def _note_step_differences(
-        self, trained: Sequence[Account], measured: Mapping[str, Measurement], until: int | None
-    ) -> tuple[Note, ...]:
+        self, trained: Sequence[RunUsage], measured: Mapping[str, RunMeasurement], until: int | None
+    ) -> tuple[ComparisonNote, ...]:
         """A remark if the runs have different numbers of steps, or were evaluated at different intervals."""
 
-        def make_note(label: str, text: str) -> tuple[Note]:
-            return (Note(NoteKind.steps, self.selection.variants, text, label),)
+        def make_note(label: str, text: str) -> tuple[ComparisonNote]:
+            return (ComparisonNote(NoteKind.steps, self.selection.variants, text, label),)
 
         if until is not None:
             return make_note(f"compared up to step {until}", "the last step at which all complete runs can be compared")
@@ -616,29 +685,31 @@ class _Subtraction:
         return ()
 
 
-def _of_numbers(values: Values, sides: Sequence[Rows], numbers: Mapping[str, float]) -> Values:
+def _recompute_differences(
+    values: UnitDifferences, sides: Sequence[RunIdsByPair], numbers: Mapping[str, float]
+) -> UnitDifferences:
     """Repeats a comparison with other values of its runs. `numbers` has them by run_id."""
-    levels = [_means(side, numbers) for side in sides]
+    levels = [_average_by_pair_key(side, numbers) for side in sides]
     if values.samples is not None:
-        return replace(values, samples=_samples(levels, sides), alternatives=())
-    by_unit = _by_unit({pair_key: levels[0][pair_key] - levels[1][pair_key] for pair_key in levels[0]})
+        return replace(values, samples=_build_unpaired_samples(levels, sides), alternatives=())
+    by_unit = _average_by_unit({pair_key: levels[0][pair_key] - levels[1][pair_key] for pair_key in levels[0]})
     return replace(values, values=by_unit.values, alternatives=(), resolution=0.0)
 
 
-def reduce_pairs(sides: Sides) -> Alternative:
+def average_pairs_by_unit(sides: ValuesBySide) -> SensitivityCase:
     """The mean difference of each unit, for `find_sign_change`."""
-    by_unit = _by_unit(sides[0])
-    return Alternative(Doubt.reversal, by_unit.values, by_unit.bases)
+    by_unit = _average_by_unit(sides[0])
+    return SensitivityCase(Doubt.reversal, by_unit.values, by_unit.bases)
 
 
-def _shifted(values: Values, shift: float, doubt: Doubt) -> Alternative:
+def _make_shifted_case(values: UnitDifferences, shift: float, doubt: Doubt) -> SensitivityCase:
     if values.samples is None:
-        return Alternative(doubt, values.values + shift, values.bases)
+        return SensitivityCase(doubt, values.values + shift, values.bases)
     of = replace(values.samples.of, values=values.samples.of.values + shift)
     return replace(values.samples, of=of).to_sensitivity_case(doubt)
 
 
-def _ids(*sides: Rows) -> list[str]:
+def _list_run_ids(*sides: RunIdsByPair) -> list[str]:
     return [run for side in sides for row in side.values() for run in row]
 
 
@@ -646,22 +717,24 @@ def _mean(values: Sequence[float]) -> float:
     return sum(values) / len(values)
 
 
-def _means(rows: Rows, numbers: Mapping[str, float]) -> dict[Place, float]:
+def _average_by_pair_key(rows: RunIdsByPair, numbers: Mapping[str, float]) -> dict[PairKey, float]:
     return {pair_key: _mean([numbers.get(run, np.nan) for run in row]) for pair_key, row in rows.items()}
 
 
-def _by_unit(values: Mapping[Place, float]) -> Sample:
+def _average_by_unit(values: Mapping[PairKey, float]) -> UnitSample:
     """The mean over the axes for each unit, sorted by base model and seed."""
     units: dict[tuple[int, int], list[float]] = {}
     for pair_key, value in values.items():
         units.setdefault(pair_key.unit, []).append(value)
     order = sorted(units)
     means = np.array([_mean(units[unit]) for unit in order], dtype=np.float64)
-    labels = _base_labels({pair_key.base: pair_key.origin for pair_key in values}, Counter(base for base, _ in order))
-    return Sample(means, tuple(labels[base] for base, _ in order), tuple(seed for _, seed in order))
+    labels = _label_base_models(
+        {pair_key.base: pair_key.origin for pair_key in values}, Counter(base for base, _ in order)
+    )
+    return UnitSample(means, tuple(labels[base] for base, _ in order), tuple(seed for _, seed in order))
 
 
-def _base_labels(origins: Mapping[int, int], seeds: Mapping[int, int]) -> dict[int, str]:
+def _label_base_models(origins: Mapping[int, int], seeds: Mapping[int, int]) -> dict[int, str]:
     """The base models that get equal weights in a mean. seeds: their number on each.
 
     Copies of one base model from several machines count as one, unless they have equally many seeds. Otherwise a seed
@@ -673,7 +746,7 @@ def _base_labels(origins: Mapping[int, int], seeds: Mapping[int, int]) -> dict[i
     return {base: str(base if len(sizes[origin]) == 1 else origin) for base, origin in origins.items()}
 
 
-def _weights(pairs: Rows, side_size: int) -> list[dict[str, float]]:
+def _compute_run_weights(pairs: RunIdsByPair, side_size: int) -> list[dict[str, float]]:
     """For each unit, the weight of every run in its difference. The weights of each side sum to 1 or -1."""
     units: dict[tuple[int, int], list[tuple[str, ...]]] = {}
     for pair_key, row in pairs.items():
@@ -690,7 +763,7 @@ def _weights(pairs: Rows, side_size: int) -> list[dict[str, float]]:
     return weights_by_unit
 
 
-def _on_common_axes(sides: Sequence[Rows]) -> list[Rows]:
+def _keep_common_axis_values(sides: Sequence[RunIdsByPair]) -> list[RunIdsByPair]:
     """Keeps the axis values that both sides have, and the units that have all of them. Their means are comparable."""
     common = {pair_key.axes for pair_key in sides[0]} & {pair_key.axes for pair_key in sides[1]}
     return [
@@ -703,16 +776,18 @@ def _on_common_axes(sides: Sequence[Rows]) -> list[Rows]:
     ]
 
 
-def _samples(levels: Sequence[Mapping[Place, float]], sides: Sequence[Rows]) -> Samples:
-    of, against = map(_by_unit, levels)
+def _build_unpaired_samples(
+    levels: Sequence[Mapping[PairKey, float]], sides: Sequence[RunIdsByPair]
+) -> UnpairedSamples:
+    of, against = map(_average_by_unit, levels)
     is_untrained = [all(row[0].endswith(UNTRAINED_SUFFIX) for row in side.values()) for side in sides]
     of = of.average_to_one_unit(against.bases) if is_untrained[0] else of
-    return Samples(of, against.average_to_one_unit(of.bases) if is_untrained[1] else against)
+    return UnpairedSamples(of, against.average_to_one_unit(of.bases) if is_untrained[1] else against)
 
 
-def _too_sparse(variant: str, step: float, x: XAxis) -> Condition:
+def _advise_more_evaluations(variant: str, step: float, x: XAxis) -> Condition:
     """Advises four evaluations up to this step, so that one of them falls into the last quarter."""
     every = max(1, int(step / 4))
     frequency = "after every step" if every == 1 else f"at least every {plural(every, 'step')}"
     reason = f"{variant} is compared{x.at_equal} near step {step:.0f}, between distant evaluations"
-    return conditions.too_sparse(reason, f"evaluate it {frequency} (evaluation.every={every})")
+    return conditions.make_sparse_eval_failure(reason, f"evaluate it {frequency} (evaluation.every={every})")

@@ -3,9 +3,9 @@
 from __future__ import annotations
 
 from minrl.analysis.figures.style import looks
-from minrl.analysis.measures.curves import BAND, BAND_OVER_BASES
+from minrl.analysis.measures.curves import BAND_LABEL, BAND_LABEL_OVER_BASES
 from minrl.analysis.measures.outcomes import has_single_runs
-from minrl.analysis.measures.statuses import marks
+from minrl.analysis.measures.statuses import describe_incomplete_cells
 from minrl.analysis.runs import Runs, is_imported
 from minrl.analysis.runs.frames import format_setting_value
 from minrl.analysis.runs.names import describe_run_setup
@@ -61,7 +61,9 @@ def _seeds(runs: Runs, band: bool, paired: bool) -> str:
     all_seeds = sorted(set(runs.runs["seed"]))
     if len(all_seeds) == 1:
         return f"One seed ({all_seeds[0]})"
-    text = f"{'Seeds' if paired else 'Mean over seeds'} {format_seed_ranges(all_seeds)}" + (f", {BAND}" if band else "")
+    text = f"{'Seeds' if paired else 'Mean over seeds'} {format_seed_ranges(all_seeds)}" + (
+        f", {BAND_LABEL}" if band else ""
+    )
     if len(common_seeds) < len(all_seeds):
         text += "; not every variant has every seed"
     return text
@@ -77,12 +79,12 @@ def _bases_and_seeds(runs: Runs, band: bool, paired: bool) -> str:
         opening = "Seeds" if paired else "Mean over seeds"
         text = f"{opening} {seeds}, each with its own base model"
         if band:
-            text += f", {BAND}"
+            text += f", {BAND_LABEL}"
     else:
         opening = "Base models" if paired else f"Mean over {len(all_seeds)} runs, base models"
         text = f"{opening} {format_seed_ranges(list_base_seeds(runs))} and seeds {seeds}"
         if band:
-            text += f", {BAND_OVER_BASES}"
+            text += f", {BAND_LABEL_OVER_BASES}"
     if {base for base, _ in common_seeds} != set(list_base_seeds(runs)) and not paired:
         text += "; not every variant has runs on every base, so curves may differ by their bases alone"
     elif len(common_seeds) < len(all_seeds):
@@ -91,7 +93,7 @@ def _bases_and_seeds(runs: Runs, band: bool, paired: bool) -> str:
 
 
 def _unfinished(runs: Runs) -> list[str]:
-    status_by_cell = marks(runs)
+    status_by_cell = describe_incomplete_cells(runs)
     if not status_by_cell:
         return []
     styles = looks(list(dict.fromkeys([*runs.points, *status_by_cell])))

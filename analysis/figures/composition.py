@@ -10,8 +10,8 @@ from minrl.analysis.figures.findings import by_variant, mean_by_point, means_of,
 from minrl.analysis.figures.grid import Spec
 from minrl.analysis.figures.panels import drawn_looks
 from minrl.analysis.figures.style import BLUE, ORANGE, SKY, Look
-from minrl.analysis.measures.curves import curves
-from minrl.analysis.measures.outcomes import late_by_run
+from minrl.analysis.measures.curves import compute_mean_curves
+from minrl.analysis.measures.outcomes import compute_late_means
 from minrl.analysis.measures.x_axis import XAxis
 from minrl.analysis.runs import Runs
 from minrl.core import keys
@@ -38,7 +38,7 @@ def composition(runs: Runs, x: XAxis) -> Drawing:
     figure = sheet(
         titles, columns, 190, legend_names, caption(runs, note, band=False), heading=heading, shared_yaxes=True
     )
-    data = pd.concat([curves(runs, key, x) for key in LAYERS], ignore_index=True)
+    data = pd.concat([compute_mean_curves(runs, key, x) for key in LAYERS], ignore_index=True)
     rows = data.groupby(["point", "key"]).indices
     for index, (series, (row, column)) in enumerate(zip(styles, figure.cells, strict=False)):
         for key, layer in LAYERS.items():
@@ -55,7 +55,7 @@ def composition(runs: Runs, x: XAxis) -> Drawing:
 
 @when_ended
 def _finding(runs: Runs) -> str:
-    late_means = mean_by_point(runs, late_by_run(runs, keys.GROUP_MIXED))
+    late_means = mean_by_point(runs, compute_late_means(runs, keys.GROUP_MIXED))
     if late_means.empty:
         return ""
     return f"Share of mixed groups late in training: {by_variant(runs, late_means)} ({means_of(runs)})"

@@ -13,11 +13,11 @@ import numpy as np
 import pandas as pd
 
 from minrl.analysis.compare.curves import (
-    SINGLE,
-    mean_differences,
-    pairs_of_runs,
-    single_differences,
-    without_pairs,
+    PAIR_CURVE_COLUMNS,
+    average_difference_curves,
+    find_unpaired_cells,
+    pair_runs_with_baseline,
+    subtract_paired_curves,
 )
 from minrl.analysis.figures.canvas import NAMES, Drawing, Heading, finish_x, label_rows, point_trace, sheet, style_axes
 from minrl.analysis.figures.caption import caption, is_single_import
@@ -27,14 +27,14 @@ from minrl.analysis.figures.needs import labels_of
 from minrl.analysis.figures.panels import Panel, add_curves, compared, describe_measured, drawn_looks, smoothing
 from minrl.analysis.figures.ranges import axis_range, by_point, mark_beyond, usual_ends, within
 from minrl.analysis.figures.style import INK, Look, is_built_in, looks, variant_of
-from minrl.analysis.measures.benchmarks import MEAN, base_variant, benchmarks
-from minrl.analysis.measures.headlines import columns, headlines, is_shown_by
-from minrl.analysis.measures.histories import Histories
-from minrl.analysis.measures.statuses import marks
+from minrl.analysis.measures.benchmarks import BENCHMARK_MEAN, find_benchmark_metrics, find_untrained_variant
+from minrl.analysis.measures.headlines import choose_headline_endpoints, choose_table_endpoints, is_measured_by
+from minrl.analysis.measures.histories import RunHistories
+from minrl.analysis.measures.statuses import describe_incomplete_cells
 from minrl.analysis.measures.x_axis import XAxis
 from minrl.analysis.runs import Runs, get_import_metadata, is_imported
 from minrl.analysis.runs.replicates import list_base_seeds
-from minrl.analysis.statistics.means import LEAST
+from minrl.analysis.statistics.means import MIN_UNITS
 from minrl.core.escapes import for_figure
 from minrl.core.values import plural
 
@@ -51,9 +51,9 @@ _GAP = 18  # pixels between rows
 def differences(runs: Runs, x: XAxis, against: str | None = None, unpaired: bool = False) -> Drawing:
     """Draws the differences from the baseline `against`, with a row per grid cell and a column per metric."""
     against = reference(runs, against)
-    pairs = pairs_of_runs(runs, against, unpaired)
+    pairs = pair_runs_with_baseline(runs, against, unpaired)
     pair_counts = Counter(map(str, pairs["point"]))
-    unmatched = without_pairs(pairs)
+    unmatched = find_unpaired_cells(pairs)
     styles = {series: style for series, style in drawn_looks(runs).items() if series in pair_counts}
     panels = _panels(runs, pairs)
     titles = [f"{_column_title(panel, len(panels))}</b><br>{panel.unit}<b>" for panel in panels]
@@ -77,7 +77,7 @@ def differences(runs: Runs, x: XAxis, against: str | None = None, unpaired: bool
         tables.append(table)
     zero = {"zeroline": True, "zerolinecolor": INK, "zerolinewidth": 1.5}
     style_axes(figure, "y", nticks=5, tickfont_size=11.5, **zero)
-    status_notes, row_names = marks(runs), {}
+    status_notes, row_names = describe_incomplete_cells(runs), {}
     for series, style in styles.items():
         noun = "run" if series in unmatched else "pair"
         count = "" if is_single_import(runs) else plural(pair_counts[series], noun)
@@ -113,7 +113,7 @@ def reference(runs: Runs, requested: str | None = None) -> str:
     if is_imported(runs):
         controls = sorted(filter(_is_control, present), key=lambda name: (len(_words(name)), name))
     grpo = labels_of(runs, [DEFAULT_BASELINE]).values()
-    preferred = [*controls, *grpo, base_variant(runs), declared_baseline, *planned]
+    preferred = [*controls, *grpo, find_untrained_variant(runs), declared_baseline, *planned]
     ordered = [str(name) for name in (*preferred, *map(variant_of, drawn_looks(runs))) if name]
     measured = _with_headline(runs) if is_imported(runs) else present
     return next((name for name in ordered if name in measured), ordered[0])
@@ -121,12 +121,12 @@ def reference(runs: Runs, requested: str | None = None) -> str:
 
 def _with_headline(runs: Runs) -> set[str]:
     """The variants with a complete run that has the headline, or every benchmark."""
-    headline = (headlines(runs) or columns(runs))[:1]
-    if headline == [MEAN]:
-        required = list(benchmarks(runs).values())
+    headline = (choose_headline_endpoints(runs) or choose_table_endpoints(runs))[:1]
+    if headline == [BENCHMARK_MEAN]:
+        required = list(find_benchmark_metrics(runs).values())
     else:
-        required = [key for key in runs.logged if is_shown_by(key, headline)]
-    histories = Histories(runs)
+        required = [key for key in runs.logged if is_measured_by(key, headline)]
+    histories = RunHistories(runs)
     is_usable = (runs.runs["state"] == "done").to_numpy(dtype=bool)
     for key in required:
         is_usable = is_usable & histories.curve(key).notna().any(axis=1).to_numpy()
@@ -148,18 +148,22 @@ def no_difference(runs: Runs, against: str | None = None) -> str | None:
     against = reference(runs, against)
     if runs.runs["variant"].nunique() < 2:
         return f"it compares variants, and all runs are of {against}"
-    if pairs_of_runs(runs, against).empty:
+    if pair_runs_with_baseline(runs, against).empty:
         return f"no run of another variant shares base model and values of axes with a run of {against}"
     if not compared(runs):
         return "no run has logged an accuracy, entropy or KL"
-    return None if _panels(runs, pairs_of_runs(runs, against)) else f"no variant has values at the steps of {against}"
+    return (
+        None
+        if _panels(runs, pair_runs_with_baseline(runs, against))
+        else f"no variant has values at the steps of {against}"
+    )
 
 
 def _panels(runs: Runs, pairs: pd.DataFrame) -> list[Panel]:
     """Selects the panels that have differences. Imported variants may log other metrics or steps than the baseline."""
     if not is_imported(runs):
         return compared(runs)
-    return [panel for panel in compared(runs) if not single_differences(runs, pairs, panel.key).empty]
+    return [panel for panel in compared(runs) if not subtract_paired_curves(runs, pairs, panel.key).empty]
 
 
 def _column_title(panel: Panel, columns: int) -> str:
@@ -187,10 +191,10 @@ def _notes(
     units = "pairs or runs" if unmatched else "pairs"
     if unmatched:
         notes.append(f'Rows with "runs": minus the mean of all runs of {_name(against)}, with Welch\'s interval')
-    if max(pair_counts.values()) >= LEAST:
+    if max(pair_counts.values()) >= MIN_UNITS:
         notes.append(f"Line: mean over {units}; band: its 95% interval, at each step by itself")
-    if min(pair_counts.values()) < LEAST and not is_single_import(runs):
-        notes.append(f"Thin lines: single {units}, where there are fewer than {LEAST}, which have no interval")
+    if min(pair_counts.values()) < MIN_UNITS and not is_single_import(runs):
+        notes.append(f"Thin lines: single {units}, where there are fewer than {MIN_UNITS}, which have no interval")
     window, smoothing_note = smoothing(runs)
     if window == 1:
         notes.append(smoothing_note)
@@ -220,14 +224,18 @@ def _table(
 ) -> tuple[pd.DataFrame, list[float]]:
     """The data for one metric, and the range of y for all of its rows.
 
-    The table has means and intervals as from `mean_differences`. For points with few pairs, it has each pair with its
-    base model and seed instead. The range contains 0, and ignores single pairs that are far off.
+    The table has means and intervals as from `average_difference_curves`. For points with few pairs, it has each pair
+    with its base model and seed instead. The range contains 0, and ignores single pairs that are far off.
     """
     window, _ = smoothing(runs)
-    pair_differences = single_differences(runs, pairs, panel.key, x, 1 if panel.markers else window)
-    has_few_pairs = pair_differences["point"].map(pair_counts) < LEAST
-    single_rows = pair_differences.loc[has_few_pairs, SINGLE].rename(columns={"value": "mean"}).assign(seeds=1)
-    table = pd.concat([mean_differences(pair_differences[~has_few_pairs], runs.looks), single_rows], ignore_index=True)
+    pair_differences = subtract_paired_curves(runs, pairs, panel.key, x, 1 if panel.markers else window)
+    has_few_pairs = pair_differences["point"].map(pair_counts) < MIN_UNITS
+    single_rows = (
+        pair_differences.loc[has_few_pairs, PAIR_CURVE_COLUMNS].rename(columns={"value": "mean"}).assign(seeds=1)
+    )
+    table = pd.concat(
+        [average_difference_curves(pair_differences[~has_few_pairs], runs.looks), single_rows], ignore_index=True
+    )
     by_pair = pair_differences.groupby(["point", "base", "seed"])["value"].agg(["min", "max"])
     limits = within(usual_ends(by_pair["min"], by_pair["max"]), table)
     if limits is None:

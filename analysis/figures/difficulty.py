@@ -14,8 +14,8 @@ from typing import Any
 import pandas as pd
 
 from minrl.analysis.compare.comparisons import Comparisons
-from minrl.analysis.compare.difference import size
-from minrl.analysis.compare.ranking import Ranked, corrected
+from minrl.analysis.compare.difference import format_effect_with_error
+from minrl.analysis.compare.ranking import AdjustedDifference, apply_holm_correction
 from minrl.analysis.figures.canvas import Drawing, Heading, add_legend, point_trace, sheet
 from minrl.analysis.figures.caption import caption
 from minrl.analysis.figures.differences import reference
@@ -23,8 +23,8 @@ from minrl.analysis.figures.findings import SIGNS, TOO_FEW, variant_names, when_
 from minrl.analysis.figures.grid import Grid, Spec
 from minrl.analysis.figures.panels import held_out
 from minrl.analysis.figures.style import FAINT_INK, INK, Look, looks
-from minrl.analysis.measures.ends import STEADY
-from minrl.analysis.measures.outcomes import late_by_run
+from minrl.analysis.measures.ends import STEADY_SCORE
+from minrl.analysis.measures.outcomes import compute_late_means
 from minrl.analysis.runs import Runs
 from minrl.analysis.runs.frames import format_setting_value
 from minrl.analysis.runs.scoring import list_scored_sample_notes
@@ -50,7 +50,7 @@ class _Mark:
 
     place: str
     share: float
-    ranked: Ranked
+    ranked: AdjustedDifference
 
 
 def difficulty(runs: Runs, against: str | None = None, others: Mapping[str, Runs] | None = None) -> Drawing:
@@ -101,7 +101,7 @@ def no_difficulty(runs: Runs) -> str | None:
 
 def difficulty_axes(runs: Runs) -> list[str]:
     """The axes along which the late share of all-wrong groups changes, except settings of the update."""
-    shares = pd.Series(late_by_run(runs, keys.GROUP_ALL_WRONG).to_numpy(), index=runs.runs.index)
+    shares = pd.Series(compute_late_means(runs, keys.GROUP_ALL_WRONG).to_numpy(), index=runs.runs.index)
     means = {
         axis: shares.groupby(runs.runs[axis].map(format_setting_value)).mean() for axis in find_averaged_axes(runs)
     }
@@ -110,7 +110,7 @@ def difficulty_axes(runs: Runs) -> list[str]:
 
 
 def _endpoints(runs: Runs) -> list[str]:
-    endpoints = [STEADY if held_out(runs) else "accuracy_late"]
+    endpoints = [STEADY_SCORE if held_out(runs) else "accuracy_late"]
     if keys.ROLLOUT_KL_K1 in runs.logged:
         endpoints.append("kl_late")
     return endpoints
@@ -139,7 +139,7 @@ def _marks(
     cells = [
         (condition, variant) for condition in combinations for variant in variants if variant in comparisons.variants
     ]
-    late = late_by_run(runs, keys.GROUP_ALL_WRONG).to_numpy()
+    late = compute_late_means(runs, keys.GROUP_ALL_WRONG).to_numpy()
     table = runs.runs[list(runs.axes)].map(format_setting_value).assign(share=late)[runs.runs["variant"] == against]
     shares = {}
     for condition, axis_values in combinations.items():
@@ -147,7 +147,7 @@ def _marks(
         shares[condition] = float(table.loc[matches, "share"].mean())
     marks = []
     for endpoint in endpoints:
-        ranked = corrected(
+        ranked = apply_holm_correction(
             [
                 comparisons.try_compare(variant, against, endpoint, combinations[condition])
                 for condition, variant in cells
@@ -250,7 +250,11 @@ def _finding(runs: Runs, marks: Sequence[_Mark], names: Mapping[str, str]) -> st
     for condition, share in {extreme.place: extreme.share for extreme in extremes}.items():
         significant = [mark.ranked.difference for mark in tested if mark.place == condition and mark.ranked.is_clear]
         listing = (
-            few([f"{names[difference.of]} {size(difference)}" for difference in significant], _MOST_NAMES) or "none"
+            few(
+                [f"{names[difference.of]} {format_effect_with_error(difference)}" for difference in significant],
+                _MOST_NAMES,
+            )
+            or "none"
         )
         parts.append(f"at {share:.0%} all wrong: {listing}")
     return f"Significant differences in {tested[0].ranked.difference.endpoint} {'; '.join(parts)} ({SIGNS})"

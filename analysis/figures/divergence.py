@@ -11,7 +11,7 @@ from minrl.analysis.figures.caption import caption
 from minrl.analysis.figures.dots import add_dots, labels_width, name_rows
 from minrl.analysis.figures.findings import names_of, when_ended
 from minrl.analysis.figures.panels import drawn_looks
-from minrl.analysis.measures.outcomes import late_by_run
+from minrl.analysis.measures.outcomes import compute_late_means
 from minrl.analysis.runs import Runs
 from minrl.analysis.statistics.intervals import wilson_interval
 from minrl.core import keys
@@ -71,7 +71,7 @@ def divergence_table(runs: Runs) -> pd.DataFrame:
     diverged = (runs.runs["state"] == "diverged").to_numpy()
     ended = diverged | (runs.runs["state"] == "done").to_numpy()
     early = _early(runs)
-    collapsed = diverged | (late_by_run(runs, keys.REWARD_ACCURACY) < COLLAPSE * early).to_numpy()
+    collapsed = diverged | (compute_late_means(runs, keys.REWARD_ACCURACY) < COLLAPSE * early).to_numpy()
     rows = []
     for cell in runs.selected_cells:
         in_cell = (runs.runs["point"] == cell).to_numpy() & ended

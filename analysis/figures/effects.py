@@ -11,9 +11,9 @@ from typing import Any
 import pandas as pd
 
 from minrl.analysis.compare.comparisons import Comparisons
-from minrl.analysis.compare.difference import PairedDifference, size
-from minrl.analysis.compare.estimator import Method
-from minrl.analysis.compare.ranking import corrected
+from minrl.analysis.compare.difference import PairedDifference, format_effect_with_error
+from minrl.analysis.compare.estimator import ComparisonMethod
+from minrl.analysis.compare.ranking import apply_holm_correction
 from minrl.analysis.figures.canvas import Drawing, Heading, sheet
 from minrl.analysis.figures.caption import caption
 from minrl.analysis.figures.dots import UNBOUNDED, add_dots, add_single_runs, labels_width, name_rows
@@ -22,9 +22,9 @@ from minrl.analysis.figures.needs import labels_of
 from minrl.analysis.figures.panels import ACCURACY, ENTROPY, Panel, held_out, kl_panel
 from minrl.analysis.figures.ranges import axis_range, mark_beyond, usual_ends, within
 from minrl.analysis.figures.style import INK, looks, place_of, spaced
-from minrl.analysis.measures.ends import STEADY
-from minrl.analysis.measures.outcomes import end_key, is_averaged
-from minrl.analysis.measures.statuses import Status, counted
+from minrl.analysis.measures.ends import STEADY_SCORE
+from minrl.analysis.measures.outcomes import find_end_accuracy_key, is_averaged_weights_key
+from minrl.analysis.measures.statuses import CompletionStatus, format_status_counts
 from minrl.analysis.runs import Runs
 from minrl.analysis.runs.axis_labels import label_by_axes, varies_only_axes
 from minrl.analysis.runs.scoring import list_scored_sample_notes
@@ -35,8 +35,8 @@ from minrl.analysis.runs.settings import (
     select_studied_settings,
 )
 from minrl.analysis.runs.tuning import has_tuning_runs
-from minrl.analysis.statistics.factorial import Levels, contrasts
-from minrl.analysis.statistics.means import LEAST
+from minrl.analysis.statistics.factorial import FactorLevels, build_factorial_contrasts
+from minrl.analysis.statistics.means import MIN_UNITS
 from minrl.core.values import few
 
 _ROW = 23  # pixels
@@ -75,11 +75,11 @@ def _pair(switch: str, label: str, treated: str, control: str) -> Effect:
     return Effect(switch, label, {treated: 1.0, control: -1.0})
 
 
-def _design(switch: str, factors: Sequence[str], cells: Mapping[Levels, str]) -> list[Effect]:
+def _design(switch: str, factors: Sequence[str], cells: Mapping[FactorLevels, str]) -> list[Effect]:
     """All effects of a two-level design. `cells` contains the preset for each combination of levels."""
     return [
         Effect(switch, label, {cells[levels]: weight for levels, weight in weights.items()})
-        for label, weights in contrasts(factors).items()
+        for label, weights in build_factorial_contrasts(factors).items()
     ]
 
 
@@ -162,7 +162,7 @@ class _Row:
         counts = [difference.n for difference in self.differences.values()]
         runs = next(iter(self.differences.values())).accounts
         remarks = ["-".join(map(str, dict.fromkeys((min(counts), max(counts)))))]
-        remarks.append(counted(run.condition for run in runs if run.condition != Status.not_run))
+        remarks.append(format_status_counts(run.condition for run in runs if run.condition != CompletionStatus.not_run))
         if collapsed := sum(run.collapse is not None for run in runs):
             remarks.append(f"{collapsed} collapsed")
         if (cost := next(iter(self.differences.values())).cost) and cost.is_large:
@@ -186,7 +186,9 @@ def effects(runs: Runs) -> Drawing:
     ]
     notes += list_scored_sample_notes(runs)
     differences = [difference for row in measured for difference in row.differences.values()]
-    if any(difference.method is Method.welch or len(set(difference.counts)) > 1 for difference in differences):
+    if any(
+        difference.method is ComparisonMethod.welch or len(set(difference.counts)) > 1 for difference in differences
+    ):
         notes.append("Without enough pairs: each run minus the mean of the other variant, with Welch's interval")
     if any(switch.startswith("Factorial") for switch in table["switch"]):
         notes.append("Factorial: main effects over both values of the other setting, and their interaction")
@@ -244,7 +246,7 @@ def _finding(runs: Runs, rows: Sequence[_Row]) -> str:
     key = _outcomes(runs)[0].key
     if _outcomes(runs)[0].unit != ACCURACY.unit or has_tuning_runs(runs):
         return ""
-    ranked = zip(rows, corrected([row.differences[key] for row in rows]), strict=True)
+    ranked = zip(rows, apply_holm_correction([row.differences[key] for row in rows]), strict=True)
     tested = [(row, result) for row, result in ranked if result.difference.is_tested]
     if not tested:
         return TOO_FEW
@@ -253,8 +255,8 @@ def _finding(runs: Runs, rows: Sequence[_Row]) -> str:
     difference = top.difference
     switch = row.effect.switch if len(row.effect.switch) <= _LONGEST_SWITCH else ""
     name = ", ".join(filter(None, (switch, row.effect.label, row.place)))
-    units = "runs" if difference.method is Method.welch else "pairs"
-    largest = f"{name}: {size(difference)} ({difference.n} {units}; {SIGNS})"
+    units = "runs" if difference.method is ComparisonMethod.welch else "pairs"
+    largest = f"{name}: {format_effect_with_error(difference)} ({difference.n} {units}; {SIGNS})"
     doubts = [result.difference.doubt for _, result in tested if result.is_in_doubt]
     doubt = f". Not counted: {len(doubts)} that would depend on {doubts[0]}" if doubts else ""
     if len(tested) == 1:
@@ -272,7 +274,7 @@ def measure_effects(runs: Runs) -> list[_Row]:
     comparisons = Comparisons([runs], checks=False)
     rows = []
     endpoints = {
-        outcome.key: STEADY if outcome.markers else _ENDPOINTS.get(outcome.key, outcome.key)
+        outcome.key: STEADY_SCORE if outcome.markers else _ENDPOINTS.get(outcome.key, outcome.key)
         for outcome in _outcomes(runs)
     }
     axes_by_cell = runs.runs.drop_duplicates("point").set_index("point")[list(runs.axes)]
@@ -307,9 +309,9 @@ def effect_tables(rows: Sequence[_Row]) -> tuple[pd.DataFrame, pd.DataFrame]:
 
 
 def _key(table: pd.DataFrame) -> str:
-    """Explains dots and lines. Fewer than `LEAST` pairs have no interval."""
-    if table["n"].max() < LEAST:
-        return f", fewer than {LEAST} pairs each, so without an interval"
+    """Explains dots and lines. Fewer than `MIN_UNITS` pairs have no interval."""
+    if table["n"].max() < MIN_UNITS:
+        return f", fewer than {MIN_UNITS} pairs each, so without an interval"
     return " (the thin marks), their mean and its 95% interval"
 
 
@@ -347,10 +349,10 @@ def _outcomes(runs: Runs) -> list[Panel]:
     evaluated = held_out(runs)
     if evaluated is None:
         return late
-    key = end_key(runs, evaluated.key)
+    key = find_end_accuracy_key(runs, evaluated.key)
     if key == evaluated.key:
         when = "late"
-    elif is_averaged(key):
+    elif is_averaged_weights_key(key):
         when = "averaged weights"
     else:
         when = "final"

@@ -13,28 +13,33 @@ import pandas as pd
 
 from minrl.analysis.compare.comparisons import Comparisons
 from minrl.analysis.compare.difference import PLUS_MINUS
-from minrl.analysis.compare.estimator import Method
-from minrl.analysis.compare.notes import ABOUT_RUNS, other_than
-from minrl.analysis.compare.ranking import SINGLE, main_rankings, ranking, sentences
+from minrl.analysis.compare.estimator import ComparisonMethod
+from minrl.analysis.compare.notes import RUN_NOTE_KINDS, exclude_note_kinds
+from minrl.analysis.compare.ranking import (
+    SINGLE_RUN_CAVEAT,
+    rank_at_primary_endpoints,
+    rank_variants,
+    summarize_rankings,
+)
 from minrl.analysis.figures.caption import is_single_import
 from minrl.analysis.figures.style import looks
-from minrl.analysis.measures.headlines import columns, headlines
-from minrl.analysis.measures.numbers import LARGE, TINY
-from minrl.analysis.measures.outcomes import has_single_runs, late_by_run
+from minrl.analysis.measures.headlines import choose_headline_endpoints, choose_table_endpoints
+from minrl.analysis.measures.numbers import LARGE_SCALE, TINY_SCALE
+from minrl.analysis.measures.outcomes import compute_late_means, has_single_runs
 from minrl.analysis.runs import Runs, is_imported
 from minrl.analysis.runs.slices import find_averaged_axes
 from minrl.analysis.runs.tuning import has_tuning_runs
-from minrl.analysis.statistics.means import LEAST
+from minrl.analysis.statistics.means import MIN_UNITS
 
 P = ParamSpec("P")
 MOST_DECIMALS = 8
 SIGNS = f"{PLUS_MINUS} half of the 95% interval"
-TOO_FEW = f"Fewer than {LEAST} pairs of runs a variant: too few to show a difference"
+TOO_FEW = f"Fewer than {MIN_UNITS} pairs of runs a variant: too few to show a difference"
 
 
 def too_few(runs: Runs) -> str:
     """`TOO_FEW` if no variant has enough runs for an interval, otherwise ""."""
-    return "" if runs.runs["point"].value_counts().max() >= LEAST else TOO_FEW
+    return "" if runs.runs["point"].value_counts().max() >= MIN_UNITS else TOO_FEW
 
 
 def when_ended(describe: Callable[Concatenate[Runs, P], str]) -> Callable[Concatenate[Runs, P], str]:
@@ -62,17 +67,19 @@ def difference_from(runs: Runs, baseline: str, shown: Collection[str] | None = N
 def finding_of(comparisons: Comparisons, baseline: str, shown: Collection[str] | None = None) -> str:
     """`difference_from` for runs whose comparisons exist already."""
     runs = comparisons.runs
-    main = main_rankings(comparisons, baseline)
-    rankings = [main[name] for name in map(comparisons.resolve_endpoint, headlines(runs))]
+    main = rank_at_primary_endpoints(comparisons, baseline)
+    rankings = [main[name] for name in map(comparisons.resolve_endpoint, choose_headline_endpoints(runs))]
     tested = [entry.difference for ranked in rankings for entry in ranked if entry.difference.is_tested]
     shown_rankings = [
         [entry for entry in ranked if shown is None or entry.difference.of in shown] for ranked in rankings
     ]
-    statements = sentences(list(filter(None, shown_rankings)), variant_names(comparisons.variants), intervals=True)
+    statements = summarize_rankings(
+        list(filter(None, shown_rankings)), variant_names(comparisons.variants), intervals=True
+    )
     if not statements and has_single_runs(runs) and len(comparisons.variants) > 1:
-        statements = [SINGLE]
+        statements = [SINGLE_RUN_CAVEAT]
     text = " ".join(statements).removesuffix(".")
-    kinds = {"pairs": Method.paired, "runs, Welch's test": Method.welch}
+    kinds = {"pairs": ComparisonMethod.paired, "runs, Welch's test": ComparisonMethod.welch}
     counts = {
         description: [difference.counts[0] for difference in tested if difference.method is kind]
         for description, kind in kinds.items()
@@ -95,12 +102,12 @@ def remarks(runs: Runs, baseline: str) -> list[str]:
 def _remarks(comparisons: Comparisons, baseline: str) -> list[str]:
     if not is_imported(comparisons.runs):
         return []
-    endpoints = columns(comparisons.runs)
+    endpoints = choose_table_endpoints(comparisons.runs)
     if not endpoints:
         return []
-    differences = [ranked.difference for ranked in ranking(comparisons, baseline, endpoints[0])]
+    differences = [ranked.difference for ranked in rank_variants(comparisons, baseline, endpoints[0])]
     notes = (note for difference in differences if difference.n for note in difference.notes)
-    return [note.capitalized for note in other_than(notes, *ABOUT_RUNS)]
+    return [note.capitalized for note in exclude_note_kinds(notes, *RUN_NOTE_KINDS)]
 
 
 def variant_names(variants: Collection[str]) -> dict[str, str]:
@@ -111,7 +118,7 @@ def variant_names(variants: Collection[str]) -> dict[str, str]:
 @when_ended
 def levels(runs: Runs, metrics: Mapping[str, str]) -> str:
     """The late values of the variants for each metric in `metrics` (key: description)."""
-    by_run = {description: late_by_run(runs, key) for key, description in metrics.items()}
+    by_run = {description: compute_late_means(runs, key) for key, description in metrics.items()}
     by_run = {description: values for description, values in by_run.items() if np.isfinite(values).any()}
     if not by_run:
         return ""
@@ -166,9 +173,9 @@ def between(values: Sequence[float] | pd.Series[float], number_format: str = "")
 def written(*values: float) -> list[str]:
     """The numbers with three decimals, or more if the smallest one needs them. All have the same number of decimals."""
     magnitudes = [abs(value) for value in values if value and np.isfinite(value)]
-    if magnitudes and max(magnitudes) < TINY / 10:
+    if magnitudes and max(magnitudes) < TINY_SCALE / 10:
         return [with_minus(f"{value:.2e}") for value in values]
-    digits = 2 if magnitudes and LARGE <= min(magnitudes) <= max(magnitudes) < 1000 else 3
+    digits = 2 if magnitudes and LARGE_SCALE <= min(magnitudes) <= max(magnitudes) < 1000 else 3
     visible = [magnitude for magnitude in magnitudes if round(magnitude, MOST_DECIMALS) > 0]
     while any(round(magnitude, digits) == 0 for magnitude in visible):
         digits += 1

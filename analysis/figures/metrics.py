@@ -21,11 +21,11 @@ from minrl.analysis.figures.panels import (
     smoothing,
     studied_panels,
 )
-from minrl.analysis.measures.benchmarks import with_mean
-from minrl.analysis.measures.endpoints import HELD_OUT, endpoint_of
-from minrl.analysis.measures.lookup import look_up
-from minrl.analysis.measures.metric_words import imported_names
-from minrl.analysis.measures.outcomes import base_values, late_by_run
+from minrl.analysis.measures.benchmarks import with_benchmark_mean
+from minrl.analysis.measures.endpoints import HELD_OUT_PREFIX, get_endpoint
+from minrl.analysis.measures.lookup import resolve_metric_name
+from minrl.analysis.measures.metric_words import map_imported_metric_names
+from minrl.analysis.measures.outcomes import compute_late_means, read_step_0_values
 from minrl.analysis.measures.x_axis import XAxis
 from minrl.analysis.runs import Runs, is_imported
 from minrl.analysis.runs.scoring import list_scored_sample_notes
@@ -63,8 +63,8 @@ def _held_out_change(runs: Runs) -> str:
     held_out_panel = held_out(runs)
     if held_out_panel is None:
         return levels(runs, {ACCURACY.key: "training accuracy"})
-    before = base_values(runs, held_out_panel.key).dropna()
-    after = late_by_run(runs, held_out_panel.key)
+    before = read_step_0_values(runs, held_out_panel.key).dropna()
+    after = compute_late_means(runs, held_out_panel.key)
     if before.empty or after.isna().all():
         return ""
     last = by_variant(runs, mean_by_point(runs, after))
@@ -81,7 +81,7 @@ def ablation(runs: Runs, x: XAxis) -> Drawing:
 
 def metric_panels(runs: Runs, x: XAxis, metric_keys: Sequence[str]) -> Drawing:
     """One panel per metric. Raises `ConfigError`, with similar names, for a metric that no run has logged."""
-    runs = with_mean(runs)
+    runs = with_benchmark_mean(runs)
     logged = runs.logged
     metric_keys = [key if key in logged else _key_of(runs, key) for key in metric_keys]
     for key in metric_keys:
@@ -97,7 +97,7 @@ def metric_panels(runs: Runs, x: XAxis, metric_keys: Sequence[str]) -> Drawing:
 
 def _key_of(runs: Runs, name: str) -> str:
     """The metric for a name that `minrl compare --metric` accepts, or `name` itself."""
-    key = endpoint_of(look_up(name, runs, imported_names([runs]))).key
-    if key == HELD_OUT and (held_out_panel := held_out(runs)):
+    key = get_endpoint(resolve_metric_name(name, runs, map_imported_metric_names([runs]))).key
+    if key == HELD_OUT_PREFIX and (held_out_panel := held_out(runs)):
         return held_out_panel.key
     return key if key in runs.logged else name

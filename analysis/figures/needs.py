@@ -8,7 +8,7 @@ from fnmatch import fnmatchcase
 
 from minrl.analysis.figures.canvas import Drawing
 from minrl.analysis.figures.style import canonical
-from minrl.analysis.measures.benchmarks import with_mean
+from minrl.analysis.measures.benchmarks import with_benchmark_mean
 from minrl.analysis.measures.x_axis import XAxis
 from minrl.analysis.runs import Runs, is_imported
 from minrl.analysis.runs.frames import format_setting_value
@@ -89,7 +89,7 @@ class Summary(_Drawable):
 def prepared(runs: Runs) -> Runs:
     """The runs with their base models pooled. Imported runs get the mean of their benchmarks."""
     pooled = pool_sweeps([runs])
-    return with_mean(pooled) if is_imported(pooled) else pooled
+    return with_benchmark_mean(pooled) if is_imported(pooled) else pooled
 
 
 def labels_of(runs: Runs, presets: Sequence[str]) -> dict[str, str]:

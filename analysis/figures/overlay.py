@@ -22,7 +22,7 @@ from minrl.analysis.figures.panels import (
     smoothing,
 )
 from minrl.analysis.figures.ranges import axis_range, ends_of, mark_beyond
-from minrl.analysis.measures.curves import curves
+from minrl.analysis.measures.curves import compute_mean_curves
 from minrl.analysis.measures.x_axis import XAxis
 from minrl.analysis.runs import Runs
 from minrl.analysis.runs.scoring import list_scored_sample_notes
@@ -48,7 +48,7 @@ def overlay(runs: Runs, x: XAxis) -> Drawing:
     data = overlay_panels(figure, runs, x, ACCURACY, kl_panel(runs))
     finish_x(figure, data, x.label)
     add_legend(figure, styles, dash="solid")
-    not_shown = tuple(curves(runs, key, x, window) for key in other_kl(runs, [kl_panel(runs)]))
+    not_shown = tuple(compute_mean_curves(runs, key, x, window) for key in other_kl(runs, [kl_panel(runs)]))
     return Drawing("overlay", figure, data, not_shown)
 
 
@@ -70,10 +70,10 @@ def overlay_panels(figure: Grid, runs: Runs, x: XAxis, accuracy: Panel, kl: Pane
     """Draws the two panels of the first row. `accuracy` is smoothed too, unless it is measured only every few steps."""
     styles = drawn_looks(runs)
     window, _ = smoothing(runs)
-    accuracies = curves(runs, accuracy.key, x, 1 if accuracy.markers else window)
+    accuracies = compute_mean_curves(runs, accuracy.key, x, 1 if accuracy.markers else window)
     tables = [accuracies]
     for column, panel in enumerate((ENTROPY, kl), start=1):
-        table = curves(runs, panel.key, x, window)
+        table = compute_mean_curves(runs, panel.key, x, window)
         for series, curve in curves_by_point(accuracies, styles).items():
             figure.add_trace(curve_line(curve, styles[series], series, "solid", accuracy.markers), 1, column)
         for series, curve in curves_by_point(table, styles).items():

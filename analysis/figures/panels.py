@@ -14,13 +14,12 @@ from minrl.analysis.figures.caption import caption
 from minrl.analysis.figures.grid import Grid, Spec, scatter
 from minrl.analysis.figures.ranges import axis_range, ends_of, mark_beyond
 from minrl.analysis.figures.style import Look, looks
-from minrl.analysis.measures.benchmarks import MEAN, benchmarks
-from minrl.analysis.measures.curves import curves
-from minrl.analysis.measures.endpoints import HELD_OUT, endpoint_of
-from minrl.analysis.measures.headlines import columns as shown_columns
-from minrl.analysis.measures.headlines import headlines
-from minrl.analysis.measures.metric_words import imported_names
-from minrl.analysis.measures.outcomes import held_out_keys
+from minrl.analysis.measures.benchmarks import BENCHMARK_MEAN, find_benchmark_metrics
+from minrl.analysis.measures.curves import compute_mean_curves
+from minrl.analysis.measures.endpoints import HELD_OUT_PREFIX, get_endpoint
+from minrl.analysis.measures.headlines import choose_headline_endpoints, choose_table_endpoints
+from minrl.analysis.measures.metric_words import map_imported_metric_names
+from minrl.analysis.measures.outcomes import find_held_out_keys
 from minrl.analysis.measures.x_axis import XAxis
 from minrl.analysis.runs import Runs, is_imported
 from minrl.analysis.runs.scoring import describe_scored_sample
@@ -96,7 +95,7 @@ def curve_panels(
     styles = drawn_looks(runs)
     tables = []
     for panel in panels:
-        table = curves(runs, panel.key, x, 1 if panel.markers else window)
+        table = compute_mean_curves(runs, panel.key, x, 1 if panel.markers else window)
         tables.append(table if panel.points is None else table[table["point"].isin(panel.points)])
     titles = [for_figure(panel.title) for panel in panels]
     legend_names = [style.name for style in styles.values()]
@@ -106,16 +105,21 @@ def curve_panels(
     data = pd.concat(tables, ignore_index=True).drop_duplicates(ignore_index=True)
     finish_x(figure, data, x.label)
     add_legend(figure, styles)
-    return Drawing(name, figure, data, tuple(curves(runs, key, x, window) for key in other_kl(runs, panels)))
+    return Drawing(
+        name, figure, data, tuple(compute_mean_curves(runs, key, x, window) for key in other_kl(runs, panels))
+    )
 
 
 def _has_bands(table: pd.DataFrame) -> bool:
-    """Whether a panel with this table from `curves` has few enough curves for bands."""
+    """Whether a panel with this table from `compute_mean_curves` has few enough curves for bands."""
     return table["point"].nunique() <= MOST_BANDS
 
 
 def curves_caption(runs: Runs, tables: Sequence[pd.DataFrame], *notes: str) -> str:
-    """`caption` for panels with these tables from `curves`. It explains their bands, or how to get them."""
+    """`caption` for panels with these tables from `compute_mean_curves`.
+
+    It explains their bands, or how to get them.
+    """
     if any(not _has_bands(table) and (table["seeds"] > 1).any() for table in tables):
         choice = f"up to {MOST_BANDS} variants with --variants"
         if runs.axes:
@@ -149,7 +153,7 @@ def drawn_looks(runs: Runs) -> dict[str, Look]:
 
 def held_out(runs: Runs) -> Panel | None:
     """Makes the panel of average@k over all held-out problems, for the largest k; None if nothing was evaluated."""
-    key, k = held_out_keys(runs).get(keys.VAL_ALL, ("", 0))
+    key, k = find_held_out_keys(runs).get(keys.VAL_ALL, ("", 0))
     return Panel(key, f"Held-out accuracy (average@{k})", SHARE, markers=True) if key else None
 
 
@@ -178,7 +182,7 @@ def compared(runs: Runs) -> list[Panel]:
     one variant has are left out.
     """
     if is_imported(runs):
-        benchmark_keys = benchmarks(runs).values() if MEAN in runs.logged else ()
+        benchmark_keys = find_benchmark_metrics(runs).values() if BENCHMARK_MEAN in runs.logged else ()
         panels = [panel for panel in studied_panels(runs) if panel.key not in benchmark_keys]
         metric_keys, variants = runs.metrics["key"], runs.metrics["variant"]
         shared = (panel for panel in panels if variants[metric_keys == panel.key].nunique() > 1)
@@ -189,19 +193,19 @@ def compared(runs: Runs) -> list[Panel]:
 def studied_panels(runs: Runs) -> list[Panel]:
     """Panels for the metrics that `minrl compare` shows for imported runs. The headline comes first."""
     standard = {panel.key: panel for panel in _standard_panels(runs)}
-    main_keys = [endpoint_of(name).key for name in headlines(runs)]
-    other_keys = [endpoint_of(name).key for name in shown_columns(runs)]
+    main_keys = [get_endpoint(name).key for name in choose_headline_endpoints(runs)]
+    other_keys = [get_endpoint(name).key for name in choose_table_endpoints(runs)]
     held_out_panel = held_out(runs)
-    main_keys = [held_out_panel.key if held_out_panel and key == HELD_OUT else key for key in main_keys]
-    ordered = dict.fromkeys([*main_keys, *benchmarks(runs).values(), *standard, *other_keys])
+    main_keys = [held_out_panel.key if held_out_panel and key == HELD_OUT_PREFIX else key for key in main_keys]
+    ordered = dict.fromkeys([*main_keys, *find_benchmark_metrics(runs).values(), *standard, *other_keys])
     return [standard.get(key) or metric_panel(runs, key) for key in ordered if key in runs.logged]
 
 
 def metric_panel(runs: Runs, key: str) -> Panel:
     """A panel for any metric, with the name that its benchmark or its trainer gives it."""
-    sets = benchmarks(runs)
-    titles = {metric: name for name, metric in (*imported_names([runs]).items(), *sets.items())}
-    titles[MEAN] = f"Mean of {len(sets)} benchmarks"
+    sets = find_benchmark_metrics(runs)
+    titles = {metric: name for name, metric in (*map_imported_metric_names([runs]).items(), *sets.items())}
+    titles[BENCHMARK_MEAN] = f"Mean of {len(sets)} benchmarks"
     steps = runs.metrics["step"]
     logged_steps = steps[runs.metrics["key"] == key].nunique()
     is_sparse = bool(logged_steps < _DENSE * steps.nunique() or logged_steps <= FEW_STEPS)

@@ -42,9 +42,15 @@ from minrl.analysis.figures.panels import (
 )
 from minrl.analysis.figures.paper import ARXIV, LLAMA, QWEN, digitised_curves, table_1
 from minrl.analysis.figures.style import Look, looks, variant_of
-from minrl.analysis.measures.benchmarks import benchmarks, is_mean_of_sets
-from minrl.analysis.measures.curves import COLUMNS, curves
-from minrl.analysis.measures.outcomes import bases_of_runs, end_key, evaluation_of, is_averaged, late_by_run
+from minrl.analysis.measures.benchmarks import find_benchmark_metrics, is_mean_of_sets
+from minrl.analysis.measures.curves import CURVE_COLUMNS, compute_mean_curves
+from minrl.analysis.measures.outcomes import (
+    compute_late_means,
+    describe_final_evaluation,
+    find_end_accuracy_key,
+    is_averaged_weights_key,
+    list_base_seed_per_run,
+)
 from minrl.analysis.measures.x_axis import XAxis
 from minrl.analysis.runs import Runs
 from minrl.analysis.runs.scoring import list_scored_sample_notes
@@ -84,22 +90,24 @@ def paper_figure_1(runs: Runs, x: XAxis) -> Drawing:
     runs = runs.select(list(labels.values()))
     styles, panel = drawn_looks(runs), held_out(runs)
     assert panel is not None  # figures are drawn only if their requirements are met
-    key = end_key(all_runs, panel.key)
-    table = curves(runs, panel.key, x).assign(source=RUNS)
+    key = find_end_accuracy_key(all_runs, panel.key)
+    table = compute_mean_curves(runs, panel.key, x).assign(source=RUNS)
     if key == panel.key:
         final_title = "Late in training"
-    elif is_averaged(key):
+    elif is_averaged_weights_key(key):
         final_title = "Averaged weights"
     else:
         final_title = "Final evaluation"
     titles = [panel.title, final_title, "Paper, table 1: average of three sets"]
-    notes = [f"{final_title}: {LATE if key == panel.key else evaluation_of(key)}, one mark for each run"]
+    notes = [f"{final_title}: {LATE if key == panel.key else describe_final_evaluation(key)}, one mark for each run"]
     if runs.runs["point"].duplicated().any():
         notes[0] += ", mean and half width of the 95% t interval over runs"
-    values = runs.runs[["point"]].assign(value=late_by_run(runs, key).to_numpy(), base=bases_of_runs(runs))
+    values = runs.runs[["point"]].assign(
+        value=compute_late_means(runs, key).to_numpy(), base=list_base_seed_per_run(runs)
+    )
     final = _final(values, styles)
     notes += cut_off(final["low"], final["high"])
-    num_sets = len(benchmarks(runs))
+    num_sets = len(find_benchmark_metrics(runs))
     if num_sets and is_mean_of_sets(runs):
         notes.append(f"Accuracy is the mean over {num_sets} held-out sets, as in the paper")
     elif num_sets:
@@ -206,7 +214,7 @@ def paper_figure_3(runs: Runs, x: XAxis) -> Drawing:
         tables.append(_add_paper_overlay(figure, row, model, labels, styles))
         _finish_paper_row(figure, row, tables[-1])
     add_legend(figure, styles, dash="solid")
-    not_shown = tuple(curves(runs, key, x).assign(source=RUNS) for key in other_kl(runs, [kl_panel(runs)]))
+    not_shown = tuple(compute_mean_curves(runs, key, x).assign(source=RUNS) for key in other_kl(runs, [kl_panel(runs)]))
     return Drawing("paper_figure_3", figure, pd.concat(tables, ignore_index=True), not_shown)
 
 
@@ -233,7 +241,9 @@ def paper_figure_4(runs: Runs, x: XAxis) -> Drawing:
     with_paper = x is XAxis.step
     panels = _FIGURE_4_PANELS | {"kl_loss": kl_panel(runs)}
     window, smoothing_note = smoothing(runs)
-    run_curves = {metric: curves(runs, panel.key, x, window).assign(source=RUNS) for metric, panel in panels.items()}
+    run_curves = {
+        metric: compute_mean_curves(runs, panel.key, x, window).assign(source=RUNS) for metric, panel in panels.items()
+    }
     notes = [smoothing_note, describe_measured(runs)]
     titles = [panel.title for panel in panels.values()]
     if with_paper:
@@ -257,7 +267,9 @@ def paper_figure_4(runs: Runs, x: XAxis) -> Drawing:
     if with_paper:
         _finish_paper_row(figure, 2, data[data["source"] != RUNS])
     add_legend(figure, styles)
-    not_shown = tuple(curves(runs, key, x, window).assign(source=RUNS) for key in other_kl(runs, [kl_panel(runs)]))
+    not_shown = tuple(
+        compute_mean_curves(runs, key, x, window).assign(source=RUNS) for key in other_kl(runs, [kl_panel(runs)])
+    )
     return Drawing("paper_figure_4", figure, data, not_shown)
 
 
@@ -271,7 +283,7 @@ def _paper_curves(figure: int, model: str, metric: str, labels: Mapping[str, str
     value = table["value"]
     plotted = pd.DataFrame({"point": table["variant"].map(labels), "key": f"{model}: {metric}", "x": table["step"]})
     plotted = plotted.assign(mean=value, low=value, high=value, seeds=1, source=PAPER)
-    return plotted[[*COLUMNS, "source"]].astype({"x": "float64"}).reset_index(drop=True)
+    return plotted[[*CURVE_COLUMNS, "source"]].astype({"x": "float64"}).reset_index(drop=True)
 
 
 def _source(figure: int) -> str:

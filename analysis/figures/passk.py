@@ -14,7 +14,13 @@ from minrl.analysis.figures.findings import by_variant, means_of, when_ended, wr
 from minrl.analysis.figures.grid import Spec
 from minrl.analysis.figures.panels import LATE, drawn_looks
 from minrl.analysis.figures.style import GREY, Look
-from minrl.analysis.measures.outcomes import base_values, bases_of_runs, held_out_keys, is_all, late_by_run
+from minrl.analysis.measures.outcomes import (
+    compute_late_means,
+    covers_all_problems,
+    find_held_out_keys,
+    list_base_seed_per_run,
+    read_step_0_values,
+)
 from minrl.analysis.runs import Runs
 from minrl.analysis.statistics.intervals import t_interval
 from minrl.core import keys
@@ -86,8 +92,8 @@ def _pass_keys(runs: Runs) -> dict[str, dict[int, str]]:
     for key in sorted(map(str, solved)):
         if match := _PASS.fullmatch(key):
             sets.setdefault(match["set"], {})[int(match["k"])] = key
-    sets = {name: by_k for name, by_k in sets.items() if not is_all(runs, name, sets)}
-    averages = held_out_keys(runs)
+    sets = {name: by_k for name, by_k in sets.items() if not covers_all_problems(runs, name, sets)}
+    averages = find_held_out_keys(runs)
     with_pass_at_1 = {name: {1: averages[name][0], **by_k} if name in averages else by_k for name, by_k in sets.items()}
     return {
         name: dict(sorted(with_pass_at_1[name].items()))
@@ -99,8 +105,8 @@ def _points(runs: Runs, name: str, by_k: dict[int, str]) -> pd.DataFrame:
     """Columns set, point ("" for the base model), k, key, mean, low, high, seeds."""
     rows, indices_by_cell = [], runs.runs.groupby("point").indices
     for k, key in by_k.items():
-        values = {"": base_values(runs, key).droplevel("seed")}
-        final = late_by_run(runs, key).set_axis(pd.Index(bases_of_runs(runs)))
+        values = {"": read_step_0_values(runs, key).droplevel("seed")}
+        final = compute_late_means(runs, key).set_axis(pd.Index(list_base_seed_per_run(runs)))
         values |= {series: final.iloc[indices_by_cell[series]] for series in runs.selected_cells}
         for series, scores in values.items():
             mean, low, high, n = t_interval(scores.tolist(), bases=scores.index.tolist())

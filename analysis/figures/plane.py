@@ -15,8 +15,8 @@ from minrl.analysis.figures.grid import Grid, Spec
 from minrl.analysis.figures.panels import ACCURACY, ENTROPY, LEVELS, Panel, describe_measured, drawn_looks, kl_panel
 from minrl.analysis.figures.ranges import Ends, axis_range, mark_beyond, usual_ends, within
 from minrl.analysis.figures.style import Look
-from minrl.analysis.measures.curves import curves
-from minrl.analysis.measures.outcomes import late_by_run
+from minrl.analysis.measures.curves import compute_mean_curves
+from minrl.analysis.measures.outcomes import compute_late_means
 from minrl.analysis.runs import Runs
 from minrl.analysis.runs.replicates import BASE_SEED, list_base_seeds
 
@@ -81,7 +81,9 @@ def _paths(runs: Runs, x: Panel, y: Panel) -> pd.DataFrame:
     Each part is twice as long as the one before, because a policy changes quickly at first. Single late steps would
     form a tangle, even if smoothed.
     """
-    merged = curves(runs, x.key).merge(curves(runs, y.key), on=["point", "x"], suffixes=("_x", "_y"))
+    merged = compute_mean_curves(runs, x.key).merge(
+        compute_mean_curves(runs, y.key), on=["point", "x"], suffixes=("_x", "_y")
+    )
     last_step = merged["x"].max()
     segment_ends = last_step / 2.0 ** np.arange(PARTS - 1, -1, -1)
     merged["step"] = segment_ends[np.searchsorted(segment_ends, merged["x"])].round()
@@ -96,7 +98,7 @@ def _ends(runs: Runs, x: Panel, y: Panel) -> pd.DataFrame:
     table = runs.runs[["point", "seed"]].copy()
     if len(list_base_seeds(runs)) > 1:
         table["base"] = runs.runs[BASE_SEED]
-    table["x"], table["mean"] = (late_by_run(runs, panel.key).to_numpy() for panel in (x, y))
+    table["x"], table["mean"] = (compute_late_means(runs, panel.key).to_numpy() for panel in (x, y))
     table = table.dropna(subset=["x", "mean"])
     groups = table.groupby("point", sort=False)
     means = groups[["x", "mean"]].mean().assign(seeds=groups.size()).reset_index()

@@ -13,7 +13,7 @@ from minrl.analysis.figures.canvas import add_note, point_trace
 from minrl.analysis.figures.grid import Grid, Spec
 from minrl.analysis.figures.style import Look
 from minrl.analysis.runs import Runs
-from minrl.analysis.statistics.means import LEAST, Array
+from minrl.analysis.statistics.means import MIN_UNITS, Array
 
 Ends = tuple[float, float]
 
@@ -72,7 +72,7 @@ def within(limits: Ends | None, table: pd.DataFrame) -> Ends | None:
     if not len(inside) or np.ptp(values) < WORTH * np.ptp(inside):
         return None
     low, high = float(inside.min()), float(inside.max())
-    means = table["mean"].where(table["seeds"] >= LEAST).groupby(table["point"]).agg(["min", "max"]).dropna()
+    means = table["mean"].where(table["seeds"] >= MIN_UNITS).groupby(table["point"]).agg(["min", "max"]).dropna()
     near = means[(high - means["min"] <= MEANS * (high - low)) & (means["max"] - low <= MEANS * (high - low))]
     return min([low, *near["min"]]), max([high, *near["max"]])
 

@@ -32,7 +32,7 @@ from minrl.analysis.figures.findings import with_minus
 from minrl.analysis.figures.grid import Grid, Spec, axis_key, axis_name
 from minrl.analysis.figures.result_data import Result, ResultPanel, VariantRow, in_percent, result_of
 from minrl.analysis.figures.style import BLUE, FAINT_INK, GREY, GRID, INK, VERMILLION
-from minrl.analysis.measures.headlines import columns
+from minrl.analysis.measures.headlines import choose_table_endpoints
 from minrl.analysis.runs import Runs
 from minrl.core.escapes import as_plotly_text
 
@@ -53,7 +53,7 @@ _NAME_LINES = 3
 
 def no_result(runs: Runs) -> str | None:
     """Why there is no result to draw; None if there is one."""
-    if not runs.logged or not columns(runs):
+    if not runs.logged or not choose_table_endpoints(runs):
         return "no run has logged a metric"
     return "no run has finished" if (runs.runs["state"] == "running").all() else None
 

@@ -14,19 +14,38 @@ from math import inf, isfinite
 from typing import Literal
 
 from minrl.analysis.compare import accounts
-from minrl.analysis.compare.accounts import Account
-from minrl.analysis.compare.beside import run_notes_of
+from minrl.analysis.compare.accounts import RunUsage
+from minrl.analysis.compare.beside import merge_difference_notes
 from minrl.analysis.compare.comparisons import Comparisons
-from minrl.analysis.compare.difference import PLUS_MINUS, spread, spread_kind, written
-from minrl.analysis.compare.notes import Note
-from minrl.analysis.compare.ranking import Ranked, main_rankings, ranking, rankings
+from minrl.analysis.compare.difference import (
+    PLUS_MINUS,
+    fallback_interval_kind,
+    format_fallback_interval,
+    format_in_metric_scale,
+)
+from minrl.analysis.compare.notes import ComparisonNote
+from minrl.analysis.compare.ranking import (
+    AdjustedDifference,
+    rank_at_primary_endpoints,
+    rank_variants,
+    rank_variants_by_endpoint,
+)
 from minrl.analysis.figures.findings import finding_of, variant_names, with_minus
 from minrl.analysis.figures.style import looks, place_of, spaced
-from minrl.analysis.measures.benchmarks import MEAN
+from minrl.analysis.measures.benchmarks import BENCHMARK_MEAN
 from minrl.analysis.measures.endpoints import SHARE
-from minrl.analysis.measures.headlines import columns, headlines, leading
-from minrl.analysis.measures.numbers import number
-from minrl.analysis.measures.statuses import FAILED, Status, counted, statuses
+from minrl.analysis.measures.headlines import (
+    choose_headline_endpoints,
+    choose_primary_endpoints,
+    choose_table_endpoints,
+)
+from minrl.analysis.measures.numbers import format_metric_value
+from minrl.analysis.measures.statuses import (
+    FAILED_STATUSES,
+    CompletionStatus,
+    find_endpoint_statuses,
+    format_status_counts,
+)
 from minrl.analysis.runs import Runs, find_seedless_run_ids
 from minrl.analysis.runs.replicates import BASE_SEED, list_base_seeds
 from minrl.analysis.runs.tuning import has_tuning_runs
@@ -121,7 +140,7 @@ class Result:
     panels: tuple[ResultPanel, ...]
     finding: str
     key: str
-    notes: tuple[Note, ...]
+    notes: tuple[ComparisonNote, ...]
 
 
 def result_of(comparisons: Comparisons, against: str) -> Result:
@@ -130,7 +149,7 @@ def result_of(comparisons: Comparisons, against: str) -> Result:
     names = variant_names(comparisons.variants)
     is_compared = len(names) > 1 and not has_tuning_runs(runs)
     by_endpoint = _rankings(comparisons, against, is_compared)
-    main = set(map(comparisons.resolve_endpoint, headlines(runs)))
+    main = set(map(comparisons.resolve_endpoint, choose_headline_endpoints(runs)))
     panels = []
     for endpoint, ranked in by_endpoint.items():
         measured = comparisons.get_endpoint_definition(endpoint)
@@ -139,7 +158,7 @@ def result_of(comparisons: Comparisons, against: str) -> Result:
     if panels:
         order = {row.label: index for index, row in enumerate(panels[0].rows)}
         panels = [replace(panel, rows=tuple(sorted(panel.rows, key=lambda row: order[row.label]))) for panel in panels]
-    notes = run_notes_of([entry.difference for ranked in by_endpoint.values() for entry in ranked])
+    notes = merge_difference_notes([entry.difference for ranked in by_endpoint.values() for entry in ranked])
     finding = _unfinished(runs) or (finding_of(comparisons, against) if is_compared and panels else "")
     return Result(against, names[against], tuple(panels), finding, _key(panels, names[against]), tuple(notes))
 
@@ -180,34 +199,39 @@ def _row_in_percent(row: VariantRow, decimals: int) -> VariantRow:
     return VariantRow(**(vars(row) | texts | numbers | {"dots": dots}))
 
 
-def _rankings(comparisons: Comparisons, against: str, is_compared: bool) -> dict[str, list[Ranked]]:
+def _rankings(comparisons: Comparisons, against: str, is_compared: bool) -> dict[str, list[AdjustedDifference]]:
     """The differences at each endpoint of the figure, corrected in the same groups as in `minrl compare`."""
     runs = comparisons.runs
     if not runs.logged:
         return {}
     # With axes, the table of benchmarks has a row for each point, and so another correction.
-    sets = [MEAN, *comparisons.benchmarks.values()] if comparisons.benchmarks and not runs.axes else []
+    sets = [BENCHMARK_MEAN, *comparisons.benchmarks.values()] if comparisons.benchmarks and not runs.axes else []
     if not is_compared:
-        default_endpoints = headlines(replace(runs, main_metrics=())) if runs.main_metrics else []
+        default_endpoints = choose_headline_endpoints(replace(runs, main_metrics=())) if runs.main_metrics else []
         return {
             comparisons.resolve_endpoint(name): []
-            for name in [*(headlines(runs) or columns(runs)), *default_endpoints, *sets]
+            for name in [*(choose_headline_endpoints(runs) or choose_table_endpoints(runs)), *default_endpoints, *sets]
         }
-    main = main_rankings(comparisons, against)
+    main = rank_at_primary_endpoints(comparisons, against)
     if not main:
-        return {name: ranking(comparisons, against, name) for name in map(comparisons.resolve_endpoint, columns(runs))}
+        return {
+            name: rank_variants(comparisons, against, name)
+            for name in map(comparisons.resolve_endpoint, choose_table_endpoints(runs))
+        }
     if runs.main_metrics:  # the study's own main result stays, next to the metric that the user has named
         default_endpoints = list(
-            dict.fromkeys(map(comparisons.resolve_endpoint, leading(replace(runs, main_metrics=()))))
+            dict.fromkeys(map(comparisons.resolve_endpoint, choose_primary_endpoints(replace(runs, main_metrics=()))))
         )
-        main = main | rankings(comparisons, against, default_endpoints) | main
-    if MEAN in main:
+        main = main | rank_variants_by_endpoint(comparisons, against, default_endpoints) | main
+    if BENCHMARK_MEAN in main:
         return main
-    return main | rankings(comparisons, against, sets) | main  # the main endpoints stay first and keep their values
+    return (
+        main | rank_variants_by_endpoint(comparisons, against, sets) | main
+    )  # the main endpoints stay first and keep their values
 
 
 def _ranked_rows(
-    comparisons: Comparisons, endpoint: str, ranked: Sequence[Ranked], names: Mapping[str, str]
+    comparisons: Comparisons, endpoint: str, ranked: Sequence[AdjustedDifference], names: Mapping[str, str]
 ) -> list[VariantRow]:
     """The rows in the order of `ranked`, with the baseline before the first variant that is below it."""
     first = ranked[0].difference
@@ -219,7 +243,7 @@ def _ranked_rows(
         return _row(variant, names[variant], [dot for dot, _ in dots[variant]], scale)
 
     rows = [_with_difference(make_row(entry.difference.of), entry) for entry in ranked]
-    mark = accounts.mark(first.accounts, first.against, partners=False)
+    mark = accounts.summarize_run_issues(first.accounts, first.against, partners=False)
     baseline_index = next((index for index, row in enumerate(rows) if row.effect is None or row.effect < 0), len(rows))
     rows.insert(baseline_index, replace(make_row(first.against), mark=mark, is_baseline=True, difference="baseline"))
     return rows
@@ -229,13 +253,13 @@ def _point_rows(comparisons: Comparisons, endpoint: str) -> list[VariantRow]:
     """Builds a row for each grid cell, highest mean first."""
     runs, scale = comparisons.runs, comparisons.display_scale(endpoint)
     dots = list(chain.from_iterable(_dots(comparisons, endpoint).values()))
-    status_by_run = statuses(comparisons.histories, comparisons.get_endpoint_definition(endpoint))
+    status_by_run = find_endpoint_statuses(comparisons.histories, comparisons.get_endpoint_definition(endpoint))
     rows = []
     for cell, style in looks(runs.selected_cells).items():
         cell_dots = [dot for dot, dot_cell in dots if dot_cell == cell]
         collapsed = sum(dot.kind == "collapsed" for dot in cell_dots)
         marks = [
-            counted(status_by_run[run] for run in runs.runs["run_id"][runs.runs["point"] == cell]),
+            format_status_counts(status_by_run[run] for run in runs.runs["run_id"][runs.runs["point"] == cell]),
             f"{collapsed} {accounts.COLLAPSED}" if collapsed else "",
         ]
         rows.append(replace(_row(cell, style.name, cell_dots, scale), mark=", ".join(filter(None, marks))))
@@ -244,22 +268,28 @@ def _point_rows(comparisons: Comparisons, endpoint: str) -> list[VariantRow]:
 
 def _row(label: str, name: str, dots: Sequence[Dot], scale: float) -> VariantRow:
     mean = sum(dot.value for dot in dots) / len(dots) if dots else None
-    return VariantRow(label, name, tuple(dots), mean, "" if mean is None else with_minus(number(mean, scale, DIGITS)))
+    return VariantRow(
+        label, name, tuple(dots), mean, "" if mean is None else with_minus(format_metric_value(mean, scale, DIGITS))
+    )
 
 
-def _with_difference(row: VariantRow, ranked: Ranked) -> VariantRow:
+def _with_difference(row: VariantRow, ranked: AdjustedDifference) -> VariantRow:
     difference = ranked.difference
     row = replace(row, mark=difference.mark)
     if not difference.n:
         return replace(row, difference="not compared")
-    row = replace(row, effect=difference.effect, difference=with_minus(written(difference, difference.effect, DIGITS)))
+    row = replace(
+        row,
+        effect=difference.effect,
+        difference=with_minus(format_in_metric_scale(difference, difference.effect, DIGITS)),
+    )
     if not difference.is_tested:
-        text = spread(difference, DIGITS)
+        text = format_fallback_interval(difference, DIGITS)
         if not text:
             return row
-        return replace(row, interval=f"({text})", half=difference.half_width, spread=spread_kind(difference))
+        return replace(row, interval=f"({text})", half=difference.half_width, spread=fallback_interval_kind(difference))
     ends = (difference.low, difference.high, difference.half_width)
-    low, high, half = (written(difference, value, DIGITS, "") for value in ends)
+    low, high, half = (format_in_metric_scale(difference, value, DIGITS, "") for value in ends)
     side: Side = ""
     if ranked.is_clear:
         side = "above" if difference.effect > 0 else "below"
@@ -268,12 +298,12 @@ def _with_difference(row: VariantRow, ranked: Ranked) -> VariantRow:
 
 
 def _dots(
-    comparisons: Comparisons, endpoint: str, against: str | None = None, run_accounts: Sequence[Account] = ()
+    comparisons: Comparisons, endpoint: str, against: str | None = None, run_accounts: Sequence[RunUsage] = ()
 ) -> dict[str, list[tuple[Dot, str]]]:
     """Returns a dot and grid cell for each run with a value, by variant. `run_accounts` come from the comparisons."""
     runs = comparisons.runs
     scale = comparisons.display_scale(endpoint)
-    status_by_run = statuses(comparisons.histories, comparisons.get_endpoint_definition(endpoint))
+    status_by_run = find_endpoint_statuses(comparisons.histories, comparisons.get_endpoint_definition(endpoint))
     status_by_run |= {str(run.run_id): run.condition for run in run_accounts}
     unused = {str(run.run_id) for run in run_accounts} - {str(run.run_id) for run in run_accounts if run.used}
     compared_collapses = {str(run.run_id): run.collapse for run in run_accounts if run.collapse}
@@ -291,21 +321,23 @@ def _dots(
             kind: Kind
             if collapse:
                 kind = "collapsed"
-            elif status in FAILED:
+            elif status in FAILED_STATUSES:
                 kind = "failed"
             elif run in unused:
                 kind = "unused"
             else:
                 kind = "complete"
             facts = []
-            if status != Status.complete:
+            if status != CompletionStatus.complete:
                 facts.append(str(status))
             if collapse:
                 facts.append(f"{accounts.COLLAPSED} ({collapse.words})")
             if run in unused:
                 facts.append("not used in the difference")
             dot = Dot(str(run), seed, float(value), kind, "", name, tuple(facts))
-            dots.append((dot.with_value(dot.value, with_minus(number(value, scale, DIGITS))), cell_by_run[run]))
+            dots.append(
+                (dot.with_value(dot.value, with_minus(format_metric_value(value, scale, DIGITS))), cell_by_run[run])
+            )
     return by_variant
 
 

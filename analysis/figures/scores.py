@@ -14,9 +14,9 @@ from minrl.analysis.figures.dots import labels_width, name_rows
 from minrl.analysis.figures.findings import difference_from
 from minrl.analysis.figures.grid import bar
 from minrl.analysis.figures.style import INK, looks
-from minrl.analysis.measures.benchmarks import base_variant, benchmarks
-from minrl.analysis.measures.headlines import columns, leading
-from minrl.analysis.measures.numbers import number
+from minrl.analysis.measures.benchmarks import find_benchmark_metrics, find_untrained_variant
+from minrl.analysis.measures.headlines import choose_primary_endpoints, choose_table_endpoints
+from minrl.analysis.measures.numbers import format_metric_value
 from minrl.analysis.runs import Runs, is_imported
 from minrl.core.escapes import for_figure
 
@@ -26,7 +26,7 @@ _COLUMNS = 3
 
 def no_scores(runs: Runs) -> str | None:
     """Why there is no such figure; None if there is one."""
-    if is_imported(runs) and (runs.has_one_step or benchmarks(runs)):
+    if is_imported(runs) and (runs.has_one_step or find_benchmark_metrics(runs)):
         return None
     return "it is for imported final scores and benchmarks"
 
@@ -35,9 +35,14 @@ def scores(runs: Runs, against: str | None = None) -> Drawing:
     """One panel per benchmark or metric, with a bar for each variant and a line at the baseline."""
     comparisons, against = Comparisons([runs], checks=False), reference(runs, against)
     endpoints = list(
-        dict.fromkeys(map(comparisons.resolve_endpoint, leading(runs) if benchmarks(runs) else columns(runs)))
+        dict.fromkeys(
+            map(
+                comparisons.resolve_endpoint,
+                choose_primary_endpoints(runs) if find_benchmark_metrics(runs) else choose_table_endpoints(runs),
+            )
+        )
     )
-    styles = dict(sorted(looks(comparisons.variants).items(), key=lambda item: item[0] != base_variant(runs)))
+    styles = dict(sorted(looks(comparisons.variants).items(), key=lambda item: item[0] != find_untrained_variant(runs)))
     labels = [style.name for style in styles.values()]
     text = caption(runs, f"Dashed line: {styles[against].name}", band=False)
     num_columns = min(_COLUMNS, len(endpoints)) if len(endpoints) != _COLUMNS + 1 else 2
@@ -48,7 +53,7 @@ def scores(runs: Runs, against: str | None = None) -> Drawing:
     tables = []
     for name, (row, column) in zip(endpoints, figure.cells, strict=False):
         means = pd.Series({variant: comparisons.variant_mean(variant, name) for variant in styles})
-        bar_labels = [number(mean, comparisons.display_scale(name), 3) for mean in means]
+        bar_labels = [format_metric_value(mean, comparisons.display_scale(name), 3) for mean in means]
         bars = {
             "x": means,
             "y": labels,

@@ -10,7 +10,12 @@ from minrl.analysis.figures.caption import caption
 from minrl.analysis.figures.grid import Spec
 from minrl.analysis.figures.panels import ACCURACY, LATE, SHARE, held_out
 from minrl.analysis.figures.style import Look, looks
-from minrl.analysis.measures.outcomes import bases_of_runs, end_key, evaluation_of, late_by_run
+from minrl.analysis.measures.outcomes import (
+    compute_late_means,
+    describe_final_evaluation,
+    find_end_accuracy_key,
+    list_base_seed_per_run,
+)
 from minrl.analysis.runs import Runs
 from minrl.analysis.runs.frames import format_setting_value
 from minrl.analysis.runs.slices import find_averaged_axes
@@ -27,8 +32,8 @@ def sensitivity(runs: Runs) -> Drawing:
     axes = find_averaged_axes(runs)
     table = _table(runs)
     held_out_panel = held_out(runs)
-    key = end_key(runs, held_out_panel.key) if held_out_panel else ""
-    evaluation_note = evaluation_of(key) if key.startswith(keys.AFTER_TRAINING) else LATE
+    key = find_end_accuracy_key(runs, held_out_panel.key) if held_out_panel else ""
+    evaluation_note = describe_final_evaluation(key) if key.startswith(keys.AFTER_TRAINING) else LATE
     metric_note = f"{'Held-out' if held_out_panel else 'Training'} accuracy: {evaluation_note}"
     has_intervals = bool(table["high"].notna().any())
     intervals = "Vertical lines are 95% t intervals of the mean, which include differences between base models"
@@ -73,8 +78,12 @@ def _line(variant: str, subset: pd.DataFrame, x: list[float], style: Look) -> Sp
 def _table(runs: Runs) -> pd.DataFrame:
     """Columns axis, value, variant (text), mean, low, high (accuracy), n (seeds)."""
     held_out_panel = held_out(runs)
-    final = late_by_run(runs, end_key(runs, held_out_panel.key) if held_out_panel else ACCURACY.key)
-    table = runs.runs[["variant", "seed", *runs.axes]].assign(base=bases_of_runs(runs), accuracy=np.asarray(final))
+    final = compute_late_means(
+        runs, find_end_accuracy_key(runs, held_out_panel.key) if held_out_panel else ACCURACY.key
+    )
+    table = runs.runs[["variant", "seed", *runs.axes]].assign(
+        base=list_base_seed_per_run(runs), accuracy=np.asarray(final)
+    )
     rows = []
     for axis, values in find_averaged_axes(runs).items():
         value_labels = table[axis].map(format_setting_value)

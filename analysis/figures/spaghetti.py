@@ -24,8 +24,8 @@ from minrl.analysis.figures.panels import (
 )
 from minrl.analysis.figures.ranges import axis_range, by_point, mark_beyond, usual_ends, within
 from minrl.analysis.figures.style import DASHES, Look
-from minrl.analysis.measures.curves import curves, run_curves
-from minrl.analysis.measures.outcomes import late_by_run
+from minrl.analysis.measures.curves import compute_mean_curves, compute_run_curves
+from minrl.analysis.measures.outcomes import compute_late_means
 from minrl.analysis.measures.x_axis import XAxis
 from minrl.analysis.runs import Runs
 from minrl.analysis.runs.replicates import BASE_SEED, has_base_model_per_seed, list_base_seeds
@@ -49,8 +49,8 @@ def spaghetti(runs: Runs, x: XAxis) -> Drawing:
     figure = sheet(titles, len(panels), _HEIGHT, [], text, heading, **grid)
     dash_by_run, tables = _dash_of(runs, dashes), []
     for column, panel in enumerate(panels, start=1):
-        per_run = run_curves(runs, panel.key, x)
-        mean = curves(runs, panel.key, x)
+        per_run = compute_run_curves(runs, panel.key, x)
+        mean = compute_mean_curves(runs, panel.key, x)
         y_range = _range(per_run, mean, panel)
         runs_by_series = by_point(per_run)
         mean_by_series = by_point(mean)
@@ -66,7 +66,10 @@ def spaghetti(runs: Runs, x: XAxis) -> Drawing:
     data = pd.concat(tables, ignore_index=True)
     style_axes(figure, "y", nticks=5)
     finish_x(figure, data, x.label)
-    not_shown = tuple(_with_mean(run_curves(runs, key, x), curves(runs, key, x)) for key in other_kl(runs, panels))
+    not_shown = tuple(
+        _with_mean(compute_run_curves(runs, key, x), compute_mean_curves(runs, key, x))
+        for key in other_kl(runs, panels)
+    )
     return Drawing("seed_curves", figure, data, not_shown)
 
 
@@ -77,7 +80,7 @@ def _with_mean(per_run: pd.DataFrame, mean: pd.DataFrame) -> pd.DataFrame:
 @when_ended
 def _finding(runs: Runs) -> str:
     """How much runs of one variant differ, compared with the differences between variants."""
-    late = late_by_run(runs, ACCURACY.key)
+    late = compute_late_means(runs, ACCURACY.key)
     by_cell = late.groupby(runs.runs["point"].to_numpy())
     spans = (by_cell.max() - by_cell.min())[by_cell.count() > 1]
     if spans.empty:

@@ -11,7 +11,7 @@ from minrl.analysis.figures.caption import caption
 from minrl.analysis.figures.findings import by_variant, when_ended
 from minrl.analysis.figures.panels import Panel, compared, drawn_looks, held_out, line_style
 from minrl.analysis.figures.ranges import by_point
-from minrl.analysis.measures.curves import run_curves
+from minrl.analysis.measures.curves import compute_run_curves
 from minrl.analysis.measures.x_axis import XAxis
 from minrl.analysis.runs import Runs
 from minrl.core.escapes import for_figure
@@ -53,7 +53,7 @@ def seed_spread(runs: Runs, x: XAxis) -> Drawing:
 
 def spreads(runs: Runs, panels: Sequence[Panel], x: XAxis) -> pd.DataFrame:
     """Columns point, key, x, mean, sd and seeds, wherever at least `FEWEST` runs have a value."""
-    per_run = pd.concat(run_curves(runs, panel.key, x) for panel in panels).astype({"value": float})
+    per_run = pd.concat(compute_run_curves(runs, panel.key, x) for panel in panels).astype({"value": float})
     table = per_run.groupby(["point", "key", "x"], sort=False)["value"].agg(mean="mean", sd="std", seeds="count")
     enough: pd.DataFrame = table[table["seeds"] >= FEWEST]
     return enough.reset_index().sort_values("x", kind="stable", ignore_index=True)

@@ -17,7 +17,7 @@ from minrl.analysis.imports.formats.sheet import SkipReason
 from minrl.analysis.imports.groups import group_into_lists
 from minrl.analysis.imports.study import StudyCell
 from minrl.analysis.imports.words import is_accuracy_metric, is_result_metric, split_words
-from minrl.analysis.measures.metric_words import is_time
+from minrl.analysis.measures.metric_words import is_time_metric
 from minrl.analysis.runs.replicates import format_seed_ranges
 from minrl.core.values import few
 
@@ -76,7 +76,7 @@ def _hash_metrics(run: LoggedRun) -> str | None:
     count = 0
     for key in sorted(run.metrics):
         steps, values = run.metrics[key]
-        if not (is_time(key) or _PERFORMANCE_METRIC.search(key)) and len(set(values[:50].tolist())) > 1:
+        if not (is_time_metric(key) or _PERFORMANCE_METRIC.search(key)) and len(set(values[:50].tolist())) > 1:
             digest.update(key.encode() + steps.tobytes() + values.tobytes())
             count += len(values)
     return digest.hexdigest() if count >= _MIN_VALUES else None

@@ -12,7 +12,7 @@ from minrl.analysis.imports import LoggedRun
 from minrl.analysis.imports.groups import group_into_lists
 from minrl.analysis.imports.study import IMPORTED_RUN_STATES, StudyCell
 from minrl.analysis.imports.words import is_status_column, split_words
-from minrl.analysis.measures.histories import NEARLY
+from minrl.analysis.measures.histories import MIN_COMPLETE_SHARE
 
 # What tools and tables call a run that did not reach its end. A run with a full curve still counts as complete.
 _FAILURE_WORDS = (
@@ -92,8 +92,8 @@ def _parse_state_flag(flag: str, text: str, is_metric: bool) -> str:
 def assign_run_states(cells: Sequence[StudyCell]) -> list[StudyCell]:
     """Gives each run one of `IMPORTED_RUN_STATES`.
 
-    A run has ended early if it is shorter than `NEARLY` times the longest run of its variant, unless it ends at a
-    usual length. The longer runs have then been continued.
+    A run has ended early if it is shorter than `MIN_COMPLETE_SHARE` times the longest run of its variant, unless it
+    ends at a usual length. The longer runs have then been continued.
     """
     by_grid_cell = group_into_lists((cell.point, cell.run) for cell in cells)
     usual_ends = {grid_cell: _find_majority_last_step(runs) for grid_cell, runs in by_grid_cell.items()}
@@ -102,7 +102,7 @@ def assign_run_states(cells: Sequence[StudyCell]) -> list[StudyCell]:
         ends = [run.last_step for run in by_grid_cell[cell.point]]
         # In a table of results, each run may have stopped at its best step.
         is_planned = any(run.has_curves for run in by_grid_cell[cell.point]) or ends.count(max(ends)) > 1
-        is_early = not cell.is_reference and is_planned and cell.run.last_step < NEARLY * max(ends)
+        is_early = not cell.is_reference and is_planned and cell.run.last_step < MIN_COMPLETE_SHARE * max(ends)
         if is_early and not find_reported_failure(cell):
             other_ends = [end for grid_cell, end in usual_ends.items() if grid_cell != cell.point]
             is_early = not _has_planned_length(cell.run, other_ends or [usual_ends[cell.point]])

@@ -25,12 +25,12 @@ from minrl.analysis.imports.scores import (
 from minrl.analysis.imports.study import StudyCell
 from minrl.analysis.imports.words import is_result_metric
 from minrl.analysis.measures.evaluation_words import (
-    counts_problems,
-    counts_training,
-    is_part_of_score,
-    sets_evaluation,
+    is_numeric_eval_setting,
+    is_problem_count,
+    is_training_length,
+    may_affect_score,
 )
-from minrl.analysis.measures.histories import NEARLY
+from minrl.analysis.measures.histories import MIN_COMPLETE_SHARE
 
 
 @dataclass
@@ -95,7 +95,9 @@ def _collect_reported_failures(cells: Sequence[StudyCell], is_cut: bool) -> dict
     for cell in cells:
         if cell.state == "done":
             planned = cell.run.settings.get("max_steps", "")
-            is_short = cell.run.has_curves and planned.isdecimal() and cell.run.last_step < NEARLY * int(planned)
+            is_short = (
+                cell.run.has_curves and planned.isdecimal() and cell.run.last_step < MIN_COMPLETE_SHARE * int(planned)
+            )
             if word := find_reported_failure(cell):
                 by_run[cell.run_id] = word
             elif is_short and not is_cut:
@@ -108,9 +110,9 @@ def _collect_evaluation_settings(cells: Sequence[StudyCell], with_numbers: bool)
 
     The run table cannot provide them, because it only has settings with one value in each variant.
     """
-    predicates = [is_part_of_score, counts_training]
+    predicates = [may_affect_score, is_training_length]
     if with_numbers:
-        predicates += [counts_problems, sets_evaluation]
+        predicates += [is_problem_count, is_numeric_eval_setting]
     all_names = {name for cell in cells for name in cell.run.settings}
     names = {name for name in all_names if any(predicate(name) for predicate in predicates)}
     unlimited = {name: "none" for name in names if name.startswith("limit.")}

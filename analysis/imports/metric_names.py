@@ -21,7 +21,7 @@ import numpy as np
 
 from minrl.analysis.imports import LoggedRun
 from minrl.analysis.imports.groups import group_into_lists, group_into_sets
-from minrl.analysis.measures.headlines import Meaning, meaning
+from minrl.analysis.measures.headlines import MetricCategory, classify_metric
 from minrl.core import keys
 from minrl.core.values import few
 
@@ -187,7 +187,9 @@ def _iter_reward_warnings(runs: Sequence[LoggedRun], names: Mapping[str, str]) -
 def list_post_filter_results(runs: Sequence[LoggedRun]) -> list[str]:
     """The accuracies and rewards of training that some run has logged without the groups that its filter dropped."""
     return sorted(
-        key for key in _list_post_filter_metrics(runs) if Meaning.held_out_reward < meaning(key) < Meaning.unknown
+        key
+        for key in _list_post_filter_metrics(runs)
+        if MetricCategory.held_out_reward < classify_metric(key) < MetricCategory.unknown
     )
 
 

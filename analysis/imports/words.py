@@ -6,7 +6,7 @@ import re
 from collections.abc import Iterable
 from functools import lru_cache
 
-from minrl.analysis.measures.headlines import Meaning, meaning
+from minrl.analysis.measures.headlines import MetricCategory, classify_metric
 
 WORD_START, WORD_END = r"(?<![^\W_])", r"(?![^\W_])"  # of a word in a name, in which _ is a separator
 SEED_PREFIX = r"(?:seed|s)[-_=]?\d"  # how ``seed_1`` and ``s1`` begin
@@ -100,19 +100,22 @@ def is_metric_name(name: str) -> bool:
 
 def is_result_metric(name: str) -> bool:
     """Whether a metric is an accuracy or a reward, or is named after a benchmark."""
-    return get_metric_priority(name) < Meaning.unknown
+    return get_metric_priority(name) < MetricCategory.unknown
 
 
 def is_accuracy_metric(name: str) -> bool:
-    return get_metric_priority(name) <= Meaning.held_out_accuracy
+    return get_metric_priority(name) <= MetricCategory.held_out_accuracy
 
 
 @lru_cache(10_000)
-def get_metric_priority(name: str) -> Meaning:
-    """The `meaning` of a metric; lower is a better main result. A benchmark's name alone counts as its accuracy."""
+def get_metric_priority(name: str) -> MetricCategory:
+    """The `classify_metric` of a metric; lower is a better main result.
+
+    A benchmark's name alone counts as its accuracy.
+    """
     if name.lower() in ("overall", "average"):
-        return Meaning.held_out_reward
-    return Meaning.held_out_accuracy if BENCHMARK_NAME.fullmatch(name) else meaning(name)
+        return MetricCategory.held_out_reward
+    return MetricCategory.held_out_accuracy if BENCHMARK_NAME.fullmatch(name) else classify_metric(name)
 
 
 def are_split_names(values: Iterable[str]) -> bool:

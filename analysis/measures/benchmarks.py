@@ -7,16 +7,16 @@ from collections.abc import Collection
 import numpy as np
 import pandas as pd
 
-from minrl.analysis.measures.outcomes import end_keys, held_out_keys
+from minrl.analysis.measures.outcomes import find_end_accuracy_keys, find_held_out_keys
 from minrl.analysis.runs import Runs, get_import_metadata
 from minrl.core import keys
 
-MEAN = "benchmark_mean"  # the metric that `with_mean` adds
+BENCHMARK_MEAN = "benchmark_mean"  # the metric that `with_benchmark_mean` adds
 MEAN_OF_SETS = "evaluation.mean_of_sets"
 MEAN_NAME = "mean"  # its name in tables and options
 
 
-def benchmarks(runs: Runs) -> dict[str, str]:
+def find_benchmark_metrics(runs: Runs) -> dict[str, str]:
     """The metric of each benchmark, by its name. Empty unless there are at least two.
 
     An import may name them. Otherwise they are the held-out sets, without "all" and the levels of difficulty.
@@ -28,8 +28,8 @@ def benchmarks(runs: Runs) -> dict[str, str]:
     }
     set_names = {key.split("/")[1] for key in runs.logged if key.startswith("val/")}
     if not metric_by_name and sum(map(_is_benchmark, set_names)) > 1:
-        metric_by_name = {name: key for name, (key, _) in held_out_keys(runs).items() if _is_benchmark(name)}
-        metric_by_name = {name: key for name, key in metric_by_name.items() if key not in minor_metrics(runs)}
+        metric_by_name = {name: key for name, (key, _) in find_held_out_keys(runs).items() if _is_benchmark(name)}
+        metric_by_name = {name: key for name, key in metric_by_name.items() if key not in list_minor_metrics(runs)}
     return metric_by_name if len(metric_by_name) > 1 else {}
 
 
@@ -39,53 +39,56 @@ def is_mean_of_sets(runs: Runs, run_id: str | None = None) -> bool:
     return MEAN_OF_SETS in table and all(str(value).lower() == "true" for value in table[MEAN_OF_SETS])
 
 
-def final_benchmarks(runs: Runs) -> dict[str, str]:
-    """Like `benchmarks`, with the metrics of the final evaluation if all runs have one."""
-    by_name = benchmarks(runs)
+def find_final_benchmark_metrics(runs: Runs) -> dict[str, str]:
+    """Like `find_benchmark_metrics`, with the metrics of the final evaluation if all runs have one."""
+    by_name = find_benchmark_metrics(runs)
     if not by_name or not any(key.startswith("final/") for key in runs.logged):
         return by_name
-    periodic_keys = held_out_keys(runs)
-    final_keys = {periodic_keys[name][0]: key for name, (key, _) in end_keys(runs).items()}
+    periodic_keys = find_held_out_keys(runs)
+    final_keys = {periodic_keys[name][0]: key for name, (key, _) in find_end_accuracy_keys(runs).items()}
     return {name: final_keys.get(key, key) for name, key in by_name.items()}
 
 
-def mean_name(names: Collection[str]) -> str:
+def choose_mean_heading(names: Collection[str]) -> str:
     """The heading of the mean next to benchmarks with these names."""
-    return MEAN if MEAN_NAME in names else MEAN_NAME
+    return BENCHMARK_MEAN if MEAN_NAME in names else MEAN_NAME
 
 
-def base_variant(runs: Runs) -> str | None:
+def find_untrained_variant(runs: Runs) -> str | None:
     """The variant of an imported study that is the untrained model; None if these runs have none."""
     name = get_import_metadata(runs).get("base")
     return str(name) if name in runs.variants else None
 
 
-def minor_metrics(runs: Runs) -> frozenset[str]:
+def list_minor_metrics(runs: Runs) -> frozenset[str]:
     """The metrics of an imported study that cannot be the main result: few variants have them, or they matter less."""
     return frozenset(map(str, get_import_metadata(runs).get("minor", ())))
 
 
-def filtered_metrics(runs: Runs) -> frozenset[str]:
+def list_post_filter_metrics(runs: Runs) -> frozenset[str]:
     """The accuracies and rewards of an imported study that leave out the groups that a trainer's filter dropped."""
     return frozenset(map(str, get_import_metadata(runs).get("filtered", ())))
 
 
-def with_mean(runs: Runs) -> Runs:
-    """Adds the metric `MEAN` at each step at which a run has all benchmarks. Each benchmark has the same weight."""
-    if MEAN in runs.logged or not (benchmark_keys := set(benchmarks(runs).values())):
+def with_benchmark_mean(runs: Runs) -> Runs:
+    """Adds the metric `BENCHMARK_MEAN` at each step at which a run has all benchmarks.
+
+    Each benchmark has the same weight.
+    """
+    if BENCHMARK_MEAN in runs.logged or not (benchmark_keys := set(find_benchmark_metrics(runs).values())):
         return runs
-    return runs.cached(with_mean, lambda: _add_mean(runs, benchmark_keys))
+    return runs.cached(with_benchmark_mean, lambda: _add_benchmark_mean(runs, benchmark_keys))
 
 
-def _add_mean(runs: Runs, benchmark_keys: Collection[str]) -> Runs:
+def _add_benchmark_mean(runs: Runs, benchmark_keys: Collection[str]) -> Runs:
     metrics = runs.metrics
     benchmark_rows = metrics[metrics["key"].isin(benchmark_keys)]
     by_step = benchmark_rows.groupby(["run_id", "step"], observed=True, sort=False)["value"]
     values = np.where(by_step.count().to_numpy() == len(benchmark_keys), by_step.mean(), np.nan)
     _, first_rows, sizes = np.unique(by_step.ngroup(), return_index=True, return_counts=True)
     is_complete = sizes == len(benchmark_keys)
-    key_dtype = pd.CategoricalDtype(sorted([*runs.logged, MEAN]))
-    means = benchmark_rows.iloc[first_rows[is_complete]].assign(value=values[is_complete], key=MEAN)
+    key_dtype = pd.CategoricalDtype(sorted([*runs.logged, BENCHMARK_MEAN]))
+    means = benchmark_rows.iloc[first_rows[is_complete]].assign(value=values[is_complete], key=BENCHMARK_MEAN)
     all_rows = pd.concat(
         [rows.assign(key=rows["key"].astype(key_dtype)) for rows in (metrics, means)], ignore_index=True
     )

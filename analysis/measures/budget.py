@@ -8,10 +8,19 @@ from itertools import compress
 import numpy as np
 import pandas as pd
 
-from minrl.analysis.measures.curves import by_cost
-from minrl.analysis.measures.endpoints import ENDPOINTS, WINDOW_SHARE, Curves, Endpoint, area, early, endpoint_of, late
-from minrl.analysis.measures.histories import Histories
-from minrl.analysis.measures.spent import spending
+from minrl.analysis.measures.curves import index_curves_by_cost
+from minrl.analysis.measures.endpoints import (
+    ENDPOINTS,
+    WINDOW_SHARE,
+    Curves,
+    Endpoint,
+    early_mean,
+    get_endpoint,
+    late_mean,
+    normalized_auc,
+)
+from minrl.analysis.measures.histories import RunHistories
+from minrl.analysis.measures.spent import read_cumulative_cost
 from minrl.analysis.measures.x_axis import XAxis
 from minrl.analysis.runs import UNTRAINED_SUFFIX, Runs
 from minrl.analysis.statistics.estimators import area_under_curve
@@ -20,24 +29,24 @@ from minrl.analysis.statistics.spline import Spline
 from minrl.core import keys
 from minrl.core.errors import ConfigError
 
-Curve = tuple[Array, Array]  # what a run had spent, and the metric's value at this point
-Window = tuple[float, float]  # start and end, as shares of the budget
-Units = Sequence[Sequence[str]]  # the ids of each unit's runs
+CostCurve = tuple[Array, Array]  # what a run had spent, and the metric's value at this point
+BudgetWindow = tuple[float, float]  # start and end, as shares of the budget
+RunIdsByUnit = Sequence[Sequence[str]]  # the ids of each unit's runs
 
 # The part of the budget that each measure covers.
-WINDOWS: Mapping[Callable[[Curves], Array], Window] = {
-    early: (0.0, WINDOW_SHARE),
-    late: (1 - WINDOW_SHARE, 1.0),
-    area: (0.0, 1.0),
+BUDGET_WINDOWS: Mapping[Callable[[Curves], Array], BudgetWindow] = {
+    early_mean: (0.0, WINDOW_SHARE),
+    late_mean: (1 - WINDOW_SHARE, 1.0),
+    normalized_auc: (0.0, 1.0),
 }
-AT_THE_END = (1.0, 1.0)
+END_OF_BUDGET = (1.0, 1.0)
 # Evaluations in a window may be this share of the window's end apart. Between more distant ones, the shape of a curve
 # is unknown, and equal curves would seem to differ (`benchmarks/interpolation.py`).
-WIDEST = 2 / 3
-_DENSE = 16  # with this many values in a window, linear interpolation is accurate enough for any curve
+MAX_EVALUATION_GAP = 2 / 3
+_MIN_DENSE_VALUES = 16  # with this many values in a window, linear interpolation is accurate enough for any curve
 
 
-class Budget:
+class EqualBudgetCurves:
     """Measures the runs of a unit at the largest amount of `x` that all of them have spent.
 
     Early and late are the means over the first and last quarter of this amount. Values are interpolated linearly, so
@@ -47,13 +56,15 @@ class Budget:
     depending on `histories`), and its other metrics are missing. The untrained model has its value at any budget.
     """
 
-    def __init__(self, histories: Histories, x: XAxis) -> None:
+    def __init__(self, histories: RunHistories, x: XAxis) -> None:
         """Raises `ConfigError` if no run has logged `x`, which must not be the step."""
         self._histories = histories
-        self._cumulative_costs = histories.runs.cached((Budget, x), lambda: _read_spending(histories.runs, x))
+        self._cumulative_costs = histories.runs.cached(
+            (EqualBudgetCurves, x), lambda: _read_costs_of_all_runs(histories.runs, x)
+        )
         self._x = x
         shared = histories.after_stop, x  # all budgets of these runs share their intermediate results
-        self._curves: dict[str, dict[str, Curve]] = histories.cached(("budget curves", *shared), dict)
+        self._curves: dict[str, dict[str, CostCurve]] = histories.cached(("budget curves", *shared), dict)
         self._common_budgets: dict[tuple[object, ...], float] = histories.cached(("budget amounts", *shared), dict)
         if self._cumulative_costs.empty or not histories.run_ids:
             raise ConfigError(f"these runs have no {x.label}: compare them at equal steps")
@@ -68,10 +79,10 @@ class Budget:
             run for run, (cost, _) in curves.items() if len(cost) and self._max_measured_cost(endpoint, run, cost) > 0
         ]
         span = self._find_window_bounds(endpoint, measured, None) if measured else None
-        return {} if span is None else {run: _measure(curves[run], *span) for run in measured}
+        return {} if span is None else {run: _mean_over_window(curves[run], *span) for run in measured}
 
     def estimate_interpolation_bias(
-        self, endpoint: Endpoint, of: Units, against: Units, window: Window | None = None
+        self, endpoint: Endpoint, of: RunIdsByUnit, against: RunIdsByUnit, window: BudgetWindow | None = None
     ) -> float:
         """The mean difference that linear interpolation alone would cause, if all runs of a unit had the same curve.
 
@@ -88,17 +99,23 @@ class Budget:
             total_costs = [costs[-1] for costs, _ in curves]
             costliest = total_costs.index(max(total_costs))
             cost, _ = curves[costliest]
-            if len(cost) > 2 and (np.diff(cost) > 0).all() and ((cost > span[0]) & (cost < span[1])).sum() < _DENSE:
+            if (
+                len(cost) > 2
+                and (np.diff(cost) > 0).all()
+                and ((cost > span[0]) & (cost < span[1])).sum() < _MIN_DENSE_VALUES
+            ):
                 spline = self._fit_spline(endpoint, runs[costliest])
-                errors[unit] = _gap(
+                errors[unit] = _difference_of_window_means(
                     [(costs, spline(np.maximum(costs, cost[0]))) for costs, _ in curves], len(first), *span
                 )
         return float(errors.mean())
 
     def find_sparsely_evaluated(
-        self, endpoint: Endpoint, of: Units, against: Units, window: Window | None = None
+        self, endpoint: Endpoint, of: RunIdsByUnit, against: RunIdsByUnit, window: BudgetWindow | None = None
     ) -> dict[str, float]:
-        """The runs whose values in the window are too far apart (`WIDEST`), with the step at which the window ends."""
+        """The runs whose values in the window are too far apart (`MAX_EVALUATION_GAP`), with the step at which the
+        window ends.
+        """
         end_steps = {}
         for first, second in zip(of, against, strict=True):
             runs = [*first, *second]
@@ -106,13 +123,15 @@ class Budget:
             for run in (run_id for run_id in runs if not run_id.endswith(UNTRAINED_SUFFIX)):
                 costs = self._get_cost_curve(endpoint, run)[0]
                 previous_costs = np.concatenate([[0.0], costs])[:-1]
-                if ((costs - previous_costs > WIDEST * end) & (previous_costs < end) & (costs > start)).any():
+                if (
+                    (costs - previous_costs > MAX_EVALUATION_GAP * end) & (previous_costs < end) & (costs > start)
+                ).any():
                     spent = self._cumulative_costs[run].dropna()
                     end_steps[run] = float(np.interp(end, np.append(0.0, spent), np.append(0.0, spent.index)))
         return end_steps
 
     def _find_window_bounds(
-        self, endpoint: Endpoint, runs: Sequence[str], window: Window | None
+        self, endpoint: Endpoint, runs: Sequence[str], window: BudgetWindow | None
     ) -> tuple[float, float] | None:
         """The amounts at which the window of these runs starts and ends; None if one of them has no value there."""
         cache_key = endpoint.key, endpoint.is_share, *runs
@@ -121,7 +140,7 @@ class Budget:
         amount = self._common_budgets[cache_key]
         if not amount > 0:
             return None
-        start, end = window or WINDOWS[endpoint.measure]
+        start, end = window or BUDGET_WINDOWS[endpoint.measure]
         return start * amount, end * amount
 
     def _find_common_budget(self, endpoint: Endpoint, runs: Sequence[str]) -> float:
@@ -134,7 +153,7 @@ class Budget:
         )
         return max(cost[-1] for cost in costs) if np.isinf(amount) else amount  # infinite if all have stopped
 
-    def _get_cost_curve(self, endpoint: Endpoint, run: str) -> Curve:
+    def _get_cost_curve(self, endpoint: Endpoint, run: str) -> CostCurve:
         if endpoint.key not in self._curves:
             self._curves[endpoint.key] = self._read_curves(self._histories.resolve_key(endpoint.key))
         cost, values = self._curves[endpoint.key].get(run, (np.empty(0), np.empty(0)))
@@ -142,11 +161,12 @@ class Budget:
             return np.append(cost, np.nextafter(cost[-1], np.inf)), np.append(values, 0.0)
         return cost, values
 
-    def _read_curves(self, key: str) -> dict[str, Curve]:
+    def _read_curves(self, key: str) -> dict[str, CostCurve]:
         """The curves of all runs of the study, so that its comparisons can share them."""
         runs = self._histories.runs
         return runs.cached(
-            (by_cost, key, self._x), lambda: by_cost(Histories(runs).curve(key, whole=True).T, self._cumulative_costs)
+            (index_curves_by_cost, key, self._x),
+            lambda: index_curves_by_cost(RunHistories(runs).curve(key, whole=True).T, self._cumulative_costs),
         )
 
     def _fit_spline(self, endpoint: Endpoint, run: str) -> Spline:
@@ -163,23 +183,23 @@ class Budget:
         return float(cost[-1])
 
 
-def _read_spending(runs: Runs, x: XAxis) -> pd.DataFrame:
-    """`spending` with a column for every run."""
-    return spending(runs, x).reindex(columns=Histories(runs).last.index)
+def _read_costs_of_all_runs(runs: Runs, x: XAxis) -> pd.DataFrame:
+    """`read_cumulative_cost` with a column for every run."""
+    return read_cumulative_cost(runs, x).reindex(columns=RunHistories(runs).last.index)
 
 
-def has_logged(runs: Runs, x: XAxis) -> bool:
+def is_budget_logged(runs: Runs, x: XAxis) -> bool:
     """Whether any of these runs can be compared at equal `x`."""
-    return x is XAxis.step or not spending(runs, x).empty
+    return x is XAxis.step or not read_cumulative_cost(runs, x).empty
 
 
-def _gap(curves: Sequence[Curve], num_first: int, start: float, end: float) -> float:
+def _difference_of_window_means(curves: Sequence[CostCurve], num_first: int, start: float, end: float) -> float:
     """The mean of the `num_first` curves minus that of the others."""
-    values = [_measure(curve, start, end) for curve in curves]
+    values = [_mean_over_window(curve, start, end) for curve in curves]
     return sum(values[:num_first]) / num_first - sum(values[num_first:]) / (len(values) - num_first)
 
 
-def _measure(curve: Curve, start: float, end: float) -> float:
+def _mean_over_window(curve: CostCurve, start: float, end: float) -> float:
     """The mean of the curve from `start` to `end`. It is constant before its first and after its last value."""
     cost, values = curve
     if start == end:
@@ -188,17 +208,17 @@ def _measure(curve: Curve, start: float, end: float) -> float:
     return float(area_under_curve(grid, np.interp(grid, cost, values)))
 
 
-def has_budget(name: str) -> bool:
+def metric_supports_budget(name: str) -> bool:
     """Whether this endpoint or metric can be measured at another budget than steps."""
-    return is_measurable(endpoint_of(name))
+    return endpoint_supports_budget(get_endpoint(name))
 
 
-def is_measurable(endpoint: Endpoint) -> bool:
+def endpoint_supports_budget(endpoint: Endpoint) -> bool:
     """Whether this built-in or custom endpoint can be measured at another budget than steps."""
-    return endpoint.measure in WINDOWS and not endpoint.key.startswith(keys.AFTER_TRAINING)
+    return endpoint.measure in BUDGET_WINDOWS and not endpoint.key.startswith(keys.AFTER_TRAINING)
 
 
-def explained(x: XAxis) -> str:
+def describe_budget(x: XAxis) -> str:
     """How metrics are measured at equal `x`, for the notes under tables."""
     unit = x.amount
     return (
@@ -207,11 +227,11 @@ def explained(x: XAxis) -> str:
     )
 
 
-def check_budget(name: str, x: XAxis) -> None:
+def check_budget_supported(name: str, x: XAxis) -> None:
     """Raises `ConfigError` if the endpoint `name` cannot be measured at equal `x`."""
-    if x is XAxis.step or has_budget(name):
+    if x is XAxis.step or metric_supports_budget(name):
         return
-    if endpoint_of(name).key.startswith(keys.AFTER_TRAINING):
+    if get_endpoint(name).key.startswith(keys.AFTER_TRAINING):
         raise ConfigError(f"{name} is measured only at the end of a run: with --budget, use score or pass_at_k")
-    supported = ", ".join(endpoint for endpoint in ENDPOINTS if has_budget(endpoint))
+    supported = ", ".join(endpoint for endpoint in ENDPOINTS if metric_supports_budget(endpoint))
     raise ConfigError(f"{name} is not supported with --budget; these endpoints are: {supported}")

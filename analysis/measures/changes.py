@@ -12,19 +12,19 @@ import numpy as np
 import pandas as pd
 from scipy.special import gammaln
 
-from minrl.analysis.statistics.holm import holm
+from minrl.analysis.statistics.holm import holm_adjust
 from minrl.analysis.statistics.means import ALPHA, Array
 
-LARGE = 0.5  # the smallest change that is listed, as a share of a problem's responses
-RULE = (
-    f"A problem is listed if its share of correct responses differs by {100 * LARGE:.0f} points or more, and sampling "
+MIN_CHANGE = 0.5  # the smallest change that is listed, as a share of a problem's responses
+LISTING_RULE = (
+    f"A problem is listed if its share of correct responses differs by {100 * MIN_CHANGE:.0f} points or more, and sampling "
     "cannot explain this (Fisher's exact test, corrected for all problems)."
 )
-_RUN = ["base", "seed"]
+_RUN_COLUMNS = ["base", "seed"]
 
 
 @dataclass(frozen=True)
-class Changes:
+class ChangedProblems:
     """The ids of the problems that are solved more often, and less often. note: the rule, or why it can find none."""
 
     better: tuple[str, ...]
@@ -32,42 +32,44 @@ class Changes:
     note: str
 
 
-def in_training(solved: pd.DataFrame) -> Changes:
+def find_changes_over_training(solved: pd.DataFrame) -> ChangedProblems:
     """Compares the last evaluation with the first. `solved` has the recorded results of one grid cell."""
     first, last = (solved[solved["step"] == step] for step in (solved["step"].min(), solved["step"].max()))
-    return _changes(last, first.merge(last[_RUN].drop_duplicates()))  # only runs that have reached the last step
+    return _find_changed_problems(
+        last, first.merge(last[_RUN_COLUMNS].drop_duplicates())
+    )  # only runs that have reached the last step
 
 
-def between_variants(solved: pd.DataFrame, other: pd.DataFrame) -> Changes:
+def find_changes_between_variants(solved: pd.DataFrame, other: pd.DataFrame) -> ChangedProblems:
     """Compares the last evaluations of two grid cells."""
     first, second = (table[table["step"] == table["step"].max()] for table in (solved, other))
-    return _changes(first, second)
+    return _find_changed_problems(first, second)
 
 
-def _changes(first: pd.DataFrame, second: pd.DataFrame) -> Changes:
+def _find_changed_problems(first: pd.DataFrame, second: pd.DataFrame) -> ChangedProblems:
     sums = [table.groupby("problem_id", sort=False)[["correct", "responses"]].sum() for table in (first, second)]
     counts = sums[0].join(sums[1], how="inner", rsuffix="_other")
     if counts.empty:
-        return Changes((), (), "The two evaluations have no problem in common.")
+        return ChangedProblems((), (), "The two evaluations have no problem in common.")
     correct, size, other_correct, other_size = counts.to_numpy(dtype=float).T
-    if len(counts) * _fisher(size, size, np.zeros_like(size), other_size).min() > ALPHA:
+    if len(counts) * _fisher_p_values(size, size, np.zeros_like(size), other_size).min() > ALPHA:
         reason = f"{size.max():.0f} responses to each problem are too few to tell a change from sampling"
-        return Changes((), (), f"{reason}: add seeds, or raise evaluation.k.")
+        return ChangedProblems((), (), f"{reason}: add seeds, or raise evaluation.k.")
     change = correct / size - other_correct / other_size
-    is_significant = (holm(_fisher(correct, size, other_correct, other_size)) <= ALPHA) & (
-        np.abs(change) >= LARGE - 1e-9
+    is_significant = (holm_adjust(_fisher_p_values(correct, size, other_correct, other_size)) <= ALPHA) & (
+        np.abs(change) >= MIN_CHANGE - 1e-9
     )
     better, worse = (tuple(map(str, counts.index[is_significant & (sign * change > 0)])) for sign in (1, -1))
-    return Changes(better, worse, RULE)
+    return ChangedProblems(better, worse, LISTING_RULE)
 
 
-def _fisher(correct: Array, size: Array, other_correct: Array, other_size: Array) -> Array:
+def _fisher_p_values(correct: Array, size: Array, other_correct: Array, other_size: Array) -> Array:
     """The two-sided p-value of Fisher's exact test for each problem. All arrays are [problems]."""
     tables, table_index = np.unique([correct, size, other_correct, other_size], axis=1, return_inverse=True)
-    return np.array([_p_value(*table) for table in tables.T])[table_index.ravel()]
+    return np.array([_fisher_p_value(*table) for table in tables.T])[table_index.ravel()]
 
 
-def _p_value(correct: float, size: float, other_correct: float, other_size: float) -> float:
+def _fisher_p_value(correct: float, size: float, other_correct: float, other_size: float) -> float:
     """Twice the smaller tail of the hypergeometric distribution.
 
     It avoids `scipy.stats`, whose import would take a tenth of a report's time.

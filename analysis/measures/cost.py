@@ -10,16 +10,20 @@ from typing import NamedTuple
 import numpy as np
 import pandas as pd
 
-from minrl.analysis.measures.endpoints import FINAL
-from minrl.analysis.measures.evaluation_time import heldout_problems, problems_to_ask, response_seconds
-from minrl.analysis.measures.spent import by_step
+from minrl.analysis.measures.endpoints import FINAL_PREFIX
+from minrl.analysis.measures.evaluation_time import (
+    choose_problems_option,
+    estimate_response_seconds,
+    infer_num_heldout_problems,
+)
+from minrl.analysis.measures.spent import pivot_metric_by_step
 from minrl.analysis.runs import Runs, has_custom_trainer
 from minrl.core import keys
 from minrl.core.durations import rough_duration
 
 
 @dataclass(frozen=True)
-class Cost:
+class SeedCost:
     """Seconds for one seed, with all of its trials: to train it, and to draw one response to each held-out problem.
 
     problems: the number of held-out problems. 0 if unknown.
@@ -30,33 +34,37 @@ class Cost:
     problems: float = 0.0
 
 
-def cost_of(source: Runs, variants: Collection[str] | None = None, among: Collection[str] = ()) -> Cost:
+def estimate_seed_cost(source: Runs, variants: Collection[str] | None = None, among: Collection[str] = ()) -> SeedCost:
     """The cost of one more seed if as many trials run at a time as in the sweep, without the sweep's pauses.
 
     variants: counts only their trials; by default all. among: only these run_ids, if it has any of them.
     """
-    runs = _chosen(source, variants, among)
-    training = training_seconds(source, variants, among)
-    durations, busy_seconds = source.cached(_training_times, lambda: _training_times(source))
+    runs = _select_runs(source, variants, among)
+    training = estimate_training_seconds(source, variants, among)
+    durations, busy_seconds = source.cached(_compute_training_times, lambda: _compute_training_times(source))
     sequential_seconds = float(durations.sum())
     if not sequential_seconds:
-        return Cost(training)
-    problems, seconds = source.cached(response_seconds, lambda: (heldout_problems(source), response_seconds(source)))
+        return SeedCost(training)
+    problems, seconds = source.cached(
+        estimate_response_seconds, lambda: (infer_num_heldout_problems(source), estimate_response_seconds(source))
+    )
     response = seconds * problems * len(runs) / len({run.seed for run in runs}) * busy_seconds / sequential_seconds
-    return Cost(training, response if response > 0 else 0.0, problems if problems > 0 else 0.0)
+    return SeedCost(training, response if response > 0 else 0.0, problems if problems > 0 else 0.0)
 
 
-def training_seconds(source: Runs, variants: Collection[str] | None = None, among: Collection[str] = ()) -> float:
-    """`Cost.training` alone, which is much faster to compute."""
-    runs = _chosen(source, variants, among)
-    durations, busy_seconds = source.cached(_training_times, lambda: _training_times(source))
+def estimate_training_seconds(
+    source: Runs, variants: Collection[str] | None = None, among: Collection[str] = ()
+) -> float:
+    """`SeedCost.training` alone, which is much faster to compute."""
+    runs = _select_runs(source, variants, among)
+    durations, busy_seconds = source.cached(_compute_training_times, lambda: _compute_training_times(source))
     sequential_seconds = float(durations.sum())
     if not sequential_seconds:  # imported runs have no timestamps, but may have logged their time
-        ends = source.cached(cost_of, lambda: by_step(source, keys.PERF_WALL_TIME).max())
+        ends = source.cached(estimate_seed_cost, lambda: pivot_metric_by_step(source, keys.PERF_WALL_TIME).max())
         logged = ends.reindex([run.run_id for run in runs]).astype(float)
         points = np.array([run.point for run in runs])
         return float(logged.groupby(points).mean().sum()) if logged.notna().all() else 0.0
-    seconds_by_run = source.cached(training_seconds, lambda: durations.fillna(0.0).to_dict())
+    seconds_by_run = source.cached(estimate_training_seconds, lambda: durations.fillna(0.0).to_dict())
     seconds: defaultdict[str, float] = defaultdict(float)
     seeds: defaultdict[str, set[int]] = defaultdict(set)
     for run, cell, seed in runs:
@@ -65,20 +73,22 @@ def training_seconds(source: Runs, variants: Collection[str] | None = None, amon
     return sum(seconds[cell] / len(seeds[cell]) for cell in seconds) * busy_seconds / sequential_seconds
 
 
-class _ChosenRun(NamedTuple):
+class _SelectedRun(NamedTuple):
     run_id: str
     point: str
     seed: int
 
 
-def _chosen(source: Runs, variants: Collection[str] | None, among: Collection[str]) -> list[_ChosenRun]:
+def _select_runs(source: Runs, variants: Collection[str] | None, among: Collection[str]) -> list[_SelectedRun]:
     rows = zip(*map(source.read_column, ("variant", "run_id", "point", "seed")), strict=True)
-    runs = [_ChosenRun(run, cell, seed) for variant, run, cell, seed in rows if variants is None or variant in variants]
+    runs = [
+        _SelectedRun(run, cell, seed) for variant, run, cell, seed in rows if variants is None or variant in variants
+    ]
     requested_ids = set(among)
     return [run for run in runs if run.run_id in requested_ids] or runs
 
 
-def _training_times(source: Runs) -> tuple[pd.Series[float], float]:
+def _compute_training_times(source: Runs) -> tuple[pd.Series[float], float]:
     """The seconds of training by run_id, and the seconds in which any trial was training."""
     is_training = source.metrics["key"] == keys.REWARD_ACCURACY  # an evaluation may be days later
     by_run = source.metrics["timestamp"][is_training].groupby(source.metrics["run_id"][is_training], observed=True)
@@ -91,12 +101,12 @@ def _training_times(source: Runs) -> tuple[pd.Series[float], float]:
     return (ends - begins).dt.total_seconds(), busy_seconds
 
 
-def later_evaluation(source: Runs) -> tuple[int, int | None] | None:
+def find_reevaluation_options(source: Runs) -> tuple[int, int | None] | None:
     """The `--k` and `--problems` with which `minrl reevaluate` has replaced the trials' own final evaluation.
 
     None if the runs have their own final evaluation, or none. The second value is None for all problems.
     """
-    k_values = [int(name.removeprefix(FINAL)) for name in source.logged if name.startswith(FINAL)]
+    k_values = [int(name.removeprefix(FINAL_PREFIX)) for name in source.logged if name.startswith(FINAL_PREFIX)]
     if not k_values or has_custom_trainer(source):
         return None
     num_problems = source.metrics.loc[source.metrics["key"] == keys.final(keys.VAL_ALL, keys.PROBLEMS), "value"].max()
@@ -107,15 +117,17 @@ def later_evaluation(source: Runs) -> tuple[int, int | None] | None:
         and not (pd.notna(planned_problems) and num_problems > planned_problems)
     ):
         return None
-    return max(k_values), int(num_problems) if num_problems < heldout_problems(source) else problems_to_ask(source)
+    return max(k_values), int(num_problems) if num_problems < infer_num_heldout_problems(
+        source
+    ) else choose_problems_option(source)
 
 
-def about(seconds: float) -> str:
+def format_duration_suffix(seconds: float) -> str:
     """`` for about 50 min``; "" for less than a minute, or if unknown."""
-    time = rough_time(seconds)
+    time = format_approximate_time(seconds)
     return f" for {time}" if time else ""
 
 
-def rough_time(seconds: float) -> str:
+def format_approximate_time(seconds: float) -> str:
     """Formats a duration as ``about 50 min``; "" for less than a minute, or if unknown."""
     return f"about {rough_duration(seconds)}" if round(seconds / 60) else ""

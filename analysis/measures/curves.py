@@ -16,18 +16,18 @@ import numpy as np
 import numpy.typing as npt
 import pandas as pd
 
-from minrl.analysis.measures.spent import by_step, spending
+from minrl.analysis.measures.spent import pivot_metric_by_step, read_cumulative_cost
 from minrl.analysis.measures.x_axis import XAxis
 from minrl.analysis.runs import Runs
 from minrl.analysis.statistics.means import Array
 from minrl.core.errors import ConfigError
 
-BAND = "band: lowest to highest seed"
-BAND_OVER_BASES = "band: lowest to highest run of all bases"
-COLUMNS = ["point", "key", "x", "mean", "low", "high", "seeds"]
+BAND_LABEL = "band: lowest to highest seed"
+BAND_LABEL_OVER_BASES = "band: lowest to highest run of all bases"
+CURVE_COLUMNS = ["point", "key", "x", "mean", "low", "high", "seeds"]
 
 
-class _Table(NamedTuple):
+class _CurveTable(NamedTuple):
     """The curves of several runs, as plain arrays for speed: a page needs hundreds of curves.
 
     values: [x, runs], NaN where a run has none.
@@ -41,7 +41,7 @@ class _Table(NamedTuple):
         return pd.DataFrame(self.values, self.x, pd.Index(self.run_ids, dtype="object", name="run_id"))
 
 
-def curves(runs: Runs, key: str, x: XAxis = XAxis.step, window: int = 1) -> pd.DataFrame:
+def compute_mean_curves(runs: Runs, key: str, x: XAxis = XAxis.step, window: int = 1) -> pd.DataFrame:
     """One mean curve per grid cell for the metric `key`. Empty if no run has logged it.
 
     Columns: point (str), key (str), x, mean, low, high (float), seeds (int). `seeds` is the number of runs in a row. If
@@ -50,22 +50,22 @@ def curves(runs: Runs, key: str, x: XAxis = XAxis.step, window: int = 1) -> pd.D
     window: the length of a running mean over logged values, which is applied to each seed before averaging. It is
     centred, so that curves are not shifted, and shorter at both ends.
 
-    If x is not the step, each seed's curve is interpolated linearly on a common grid (`_on_grid`), because seeds reach
-    different numbers of tokens or seconds.
+    If x is not the step, each seed's curve is interpolated linearly on a common grid (`_interpolate_on_grid`), because
+    seeds reach different numbers of tokens or seconds.
     """
-    summaries = {cell: _summary(table) for cell, table in _seed_tables(runs, key, x, window)}
+    summaries = {cell: _compute_mean_and_range(table) for cell, table in _iter_cell_tables(runs, key, x, window)}
     if not summaries:
-        return pd.DataFrame(columns=COLUMNS)
-    columns = {name: np.concatenate([summary[name] for summary in summaries.values()]) for name in COLUMNS[2:]}
+        return pd.DataFrame(columns=CURVE_COLUMNS)
+    columns = {name: np.concatenate([summary[name] for summary in summaries.values()]) for name in CURVE_COLUMNS[2:]}
     cells = pd.array(list(summaries), dtype="str").repeat([len(summary["x"]) for summary in summaries.values()])
     names = pd.array([key], dtype="str").repeat(len(cells))
     return pd.DataFrame({"point": cells, "key": names, **columns}, copy=False)
 
 
-def run_curves(runs: Runs, key: str, x: XAxis = XAxis.step, window: int = 1) -> pd.DataFrame:
-    """The single runs of `curves`, with the same x: columns point, run_id, key (str), x, value (float)."""
+def compute_run_curves(runs: Runs, key: str, x: XAxis = XAxis.step, window: int = 1) -> pd.DataFrame:
+    """The single runs of `compute_mean_curves`, with the same x: columns point, run_id, key (str), x, value (float)."""
     parts = []
-    for cell, table in _seed_tables(runs, key, x, window):
+    for cell, table in _iter_cell_tables(runs, key, x, window):
         run_index, x_index = np.nonzero(~np.isnan(table.values.T))
         parts.append(
             (
@@ -81,52 +81,59 @@ def run_curves(runs: Runs, key: str, x: XAxis = XAxis.step, window: int = 1) -> 
     return pd.DataFrame({"point": cells, "run_id": run_ids, "key": key, "x": x_values.astype(float), "value": values})
 
 
-def run_tables(
+def iter_curves_by_group(
     runs: Runs, key: str, groups: Iterable[Collection[str]], x: XAxis = XAxis.step, window: int = 1
 ) -> Iterator[pd.DataFrame]:
     """The metric `key` for each group of runs: one row per x, one column per run, NaN where a run has no value."""
-    return (table.frame() for table in _tables(runs, key, groups, x, window))
+    return (table.frame() for table in _iter_group_tables(runs, key, groups, x, window))
 
 
-def seed_tables(runs: Runs, key: str, x: XAxis = XAxis.step, window: int = 1) -> Iterator[tuple[str, pd.DataFrame]]:
+def iter_curves_by_cell(
+    runs: Runs, key: str, x: XAxis = XAxis.step, window: int = 1
+) -> Iterator[tuple[str, pd.DataFrame]]:
     """Yields each grid cell that has logged the metric `key`, with its table [x, runs]."""
-    return ((cell, table.frame()) for cell, table in _seed_tables(runs, key, x, window))
+    return ((cell, table.frame()) for cell, table in _iter_cell_tables(runs, key, x, window))
 
 
-def _seed_tables(runs: Runs, key: str, x: XAxis, window: int) -> Iterator[tuple[str, _Table]]:
-    cells = runs.cached(_runs_by_point, lambda: _runs_by_point(runs))
-    tables = zip(cells, _tables(runs, key, cells.values(), x, window), strict=True)
+def _iter_cell_tables(runs: Runs, key: str, x: XAxis, window: int) -> Iterator[tuple[str, _CurveTable]]:
+    cells = runs.cached(_group_runs_by_cell, lambda: _group_runs_by_cell(runs))
+    tables = zip(cells, _iter_group_tables(runs, key, cells.values(), x, window), strict=True)
     return ((cell, table) for cell, table in tables if len(table.run_ids))
 
 
-def _runs_by_point(runs: Runs) -> dict[str, list[str]]:
+def _group_runs_by_cell(runs: Runs) -> dict[str, list[str]]:
     return {str(cell): ids.tolist() for cell, ids in runs.runs["run_id"].groupby(runs.runs["point"], sort=False)}
 
 
-def _tables(runs: Runs, key: str, groups: Iterable[Collection[str]], x: XAxis, window: int) -> Iterator[_Table]:
+def _iter_group_tables(
+    runs: Runs, key: str, groups: Iterable[Collection[str]], x: XAxis, window: int
+) -> Iterator[_CurveTable]:
     """Yields the curves of each group of runs. Smoothing and costs are computed once for all groups."""
-    metric_table = _smoothed(runs, key, window)
-    spent = _spent(runs, x, metric_table)
+    metric_table = _read_smoothed_metric(runs, key, window)
+    spent = _read_run_costs(runs, x, metric_table)
     steps = metric_table.index.to_numpy()
     run_ids = metric_table.columns.to_numpy()
     values = metric_table.to_numpy()
     column_by_run = {run_id: column for column, run_id in enumerate(run_ids)}
-    costs = None if spent is None else by_cost(metric_table, spent)
+    costs = None if spent is None else index_curves_by_cost(metric_table, spent)
     for group in groups:
         columns = sorted(column_by_run[run_id] for run_id in group if run_id in column_by_run)
         if costs is None:
             group_values = values[:, columns]
             logged = ~np.isnan(group_values).all(axis=1)
-            yield _Table(steps[logged], run_ids[columns], group_values[logged])
+            yield _CurveTable(steps[logged], run_ids[columns], group_values[logged])
         else:
-            yield _on_grid({run_id: costs[run_id] for run_id in run_ids[columns]})
+            yield _interpolate_on_grid({run_id: costs[run_id] for run_id in run_ids[columns]})
 
 
-def _smoothed(runs: Runs, key: str, window: int) -> pd.DataFrame:
-    """`by_step` with running means. The latest result is kept, because a report needs it for each x in turn."""
-    latest: dict[tuple[str, int], pd.DataFrame] = runs.cached(_smoothed, dict)
+def _read_smoothed_metric(runs: Runs, key: str, window: int) -> pd.DataFrame:
+    """`pivot_metric_by_step` with running means.
+
+    The latest result is kept, because a report needs it for each x in turn.
+    """
+    latest: dict[tuple[str, int], pd.DataFrame] = runs.cached(_read_smoothed_metric, dict)
     if (means := latest.get((key, window))) is None:
-        metric_table = by_step(runs, key)
+        metric_table = pivot_metric_by_step(runs, key)
         means = pd.DataFrame(
             _running_means(metric_table.to_numpy(), window), metric_table.index, metric_table.columns, copy=False
         )
@@ -135,14 +142,14 @@ def _smoothed(runs: Runs, key: str, window: int) -> pd.DataFrame:
     return means
 
 
-def _spent(runs: Runs, x: XAxis, metric_table: pd.DataFrame) -> pd.DataFrame | None:
+def _read_run_costs(runs: Runs, x: XAxis, metric_table: pd.DataFrame) -> pd.DataFrame | None:
     """What each run of `metric_table` had spent by each step, in units of `x`; None for steps.
 
     Raises `ConfigError` if no run has logged it, but there are runs to show.
     """
     if x.key is None:
         return None
-    spent = spending(runs, x)
+    spent = read_cumulative_cost(runs, x)
     if spent.empty and len(metric_table.columns):
         raise ConfigError(
             f"run {metric_table.columns[0]} of sweep {runs.sweep!r} has no {x.key}: draw it against --x step"
@@ -162,7 +169,7 @@ def _running_means(values: Array, window: int) -> Array:
     return means.T
 
 
-def by_cost(metric_table: pd.DataFrame, spent: pd.DataFrame) -> dict[str, tuple[Array, Array]]:
+def index_curves_by_cost(metric_table: pd.DataFrame, spent: pd.DataFrame) -> dict[str, tuple[Array, Array]]:
     """For each run, what it had spent when it logged its values, and these values.
 
     The cost is 0 at step 0, and linear between logged steps.
@@ -182,7 +189,7 @@ def by_cost(metric_table: pd.DataFrame, spent: pd.DataFrame) -> dict[str, tuple[
     return by_run
 
 
-def _on_grid(by_run: dict[str, tuple[Array, Array]]) -> _Table:
+def _interpolate_on_grid(by_run: dict[str, tuple[Array, Array]]) -> _CurveTable:
     """Interpolates all runs on one grid, with as many values as the longest curve. NaN outside a run's own range.
 
     The grid ends where the first of the longest runs ends. After that, the mean would be over fewer and fewer seeds,
@@ -190,16 +197,16 @@ def _on_grid(by_run: dict[str, tuple[Array, Array]]) -> _Table:
     """
     by_run = {run_id: curve for run_id, curve in by_run.items() if len(curve[0])}
     if not by_run:
-        return _Table(np.empty(0), np.empty(0, object), np.empty((0, 0)))
+        return _CurveTable(np.empty(0), np.empty(0, object), np.empty((0, 0)))
     max_length = max(len(x) for x, _ in by_run.values())
     start = max(x[0] for x, _ in by_run.values())
     end = min(x[-1] for x, _ in by_run.values() if len(x) == max_length)
     grid = np.linspace(start, end, max_length)
     columns = [np.interp(grid, *curve, left=np.nan, right=np.nan) for curve in by_run.values()]
-    return _Table(grid, np.array(list(by_run), dtype=object), np.array(columns).T)
+    return _CurveTable(grid, np.array(list(by_run), dtype=object), np.array(columns).T)
 
 
-def _summary(table: _Table) -> dict[str, Array]:
+def _compute_mean_and_range(table: _CurveTable) -> dict[str, Array]:
     values = table.values
     has_value = ~np.isnan(values)
     seeds = has_value.sum(axis=1)

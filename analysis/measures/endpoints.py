@@ -29,17 +29,17 @@ from minrl.analysis.statistics.means import Array
 from minrl.core import keys
 
 WINDOW_SHARE = keys.LATE_SHARE  # share of the steps that count as early or late
-WHOLE_SHARE = 0.8  # a run with less than this share of a window's steps gets a note
-SMOOTHING = 5  # length of the centred running mean for comparing two single curves step by step
+MIN_WINDOW_COVERAGE = 0.8  # a run with less than this share of a window's steps gets a note
+SMOOTHING_WINDOW = 5  # length of the centred running mean for comparing two single curves step by step
 
-HELD_OUT = keys.val(keys.VAL_ALL, "average_at_")
-PASS = keys.val(keys.VAL_ALL, "pass_at_")
-FINAL = keys.final(keys.VAL_ALL, "average_at_")
-FINAL_PASS = keys.final(keys.VAL_ALL, "pass_at_")
-AVERAGED = keys.averaged(keys.VAL_ALL, "average_at_")
-AVERAGED_PASS = keys.averaged(keys.VAL_ALL, "pass_at_")
+HELD_OUT_PREFIX = keys.val(keys.VAL_ALL, "average_at_")
+PASS_PREFIX = keys.val(keys.VAL_ALL, "pass_at_")
+FINAL_PREFIX = keys.final(keys.VAL_ALL, "average_at_")
+FINAL_PASS_PREFIX = keys.final(keys.VAL_ALL, "pass_at_")
+AVERAGED_PREFIX = keys.averaged(keys.VAL_ALL, "average_at_")
+AVERAGED_PASS_PREFIX = keys.averaged(keys.VAL_ALL, "pass_at_")
 SET_ACCURACY = re.compile(r"(?P<when>val|final|averaged)/(?P<set>[^/]+)/(?P<kind>average|pass)_at_(?P<k>\d+)")
-METRIC = "metric:"  # marks a logged metric that has the name of an endpoint, such as a column "score"
+METRIC_PREFIX = "metric:"  # marks a logged metric that has the name of an endpoint, such as a column "score"
 WRONG_LENGTH = f"{keys.RESPONSE_LENGTH_WRONG}/mean"
 KEY_PATTERNS = (
     keys.REWARD_ACCURACY,
@@ -47,13 +47,13 @@ KEY_PATTERNS = (
     keys.ROLLOUT_KL_K1,
     WRONG_LENGTH,
     keys.PERF_GENERATED_TOKENS,
-    f"{HELD_OUT}*",
-    f"{PASS}*",
-    f"{FINAL}*",
-    f"{FINAL_PASS}*",
+    f"{HELD_OUT_PREFIX}*",
+    f"{PASS_PREFIX}*",
+    f"{FINAL_PREFIX}*",
+    f"{FINAL_PASS_PREFIX}*",
     keys.final(keys.VAL_ALL, keys.PROBLEMS),
-    f"{AVERAGED}*",
-    f"{AVERAGED_PASS}*",
+    f"{AVERAGED_PREFIX}*",
+    f"{AVERAGED_PASS_PREFIX}*",
     keys.averaged(keys.VAL_ALL, keys.PROBLEMS),
     keys.AVERAGE_POWER,
     keys.RESPONSE_LENGTH_MEAN,
@@ -83,38 +83,40 @@ class Curves:
         return replace(self, values=self.values[rows], last=self.last[rows])
 
 
-def late(curves: Curves) -> Array:
+def late_mean(curves: Curves) -> Array:
     """The mean over the last quarter of the steps [runs]."""
-    return _row_mean(curves.needs(curves.horizon)[:, _last_quarter(curves)])
+    return _row_mean(curves.needs(curves.horizon)[:, _last_quarter_mask(curves)])
 
 
-def early(curves: Curves) -> Array:
+def early_mean(curves: Curves) -> Array:
     """The mean over the first quarter of the steps [runs]."""
-    return _row_mean(curves.needs(np.floor(WINDOW_SHARE * curves.horizon))[:, _first_quarter(curves)])
+    return _row_mean(curves.needs(np.floor(WINDOW_SHARE * curves.horizon))[:, _first_quarter_mask(curves)])
 
 
-def thin(measure: Callable[[Curves], Array], curves: Curves) -> npt.NDArray[np.bool_]:
-    """Which runs have values in the window of `late` or `early`, but under 80% of the steps that others have [runs]."""
-    if measure not in WINDOWS:
+def has_sparse_window(measure: Callable[[Curves], Array], curves: Curves) -> npt.NDArray[np.bool_]:
+    """Which runs have values in the window of `late_mean` or `early_mean`, but under 80% of the steps that others
+    have [runs].
+    """
+    if measure not in WINDOW_MASKS:
         return np.zeros(len(curves.values), dtype=bool)
-    logged = np.isfinite(curves.values[:, WINDOWS[measure](curves)]).sum(axis=1)
-    return np.asarray((logged > 0) & (logged < WHOLE_SHARE * logged.max(initial=0)))
+    logged = np.isfinite(curves.values[:, WINDOW_MASKS[measure](curves)]).sum(axis=1)
+    return np.asarray((logged > 0) & (logged < MIN_WINDOW_COVERAGE * logged.max(initial=0)))
 
 
-def _last_quarter(curves: Curves) -> npt.NDArray[np.bool_]:
+def _last_quarter_mask(curves: Curves) -> npt.NDArray[np.bool_]:
     """Which steps are in the last quarter of training [steps]."""
     return np.asarray(curves.steps > (1 - WINDOW_SHARE) * curves.horizon)
 
 
-def _first_quarter(curves: Curves) -> npt.NDArray[np.bool_]:
+def _first_quarter_mask(curves: Curves) -> npt.NDArray[np.bool_]:
     """Which steps are in the first quarter of training, without the untrained step 0 [steps]."""
     return np.asarray((curves.steps > 0) & (curves.steps <= WINDOW_SHARE * curves.horizon))
 
 
-WINDOWS = {late: _last_quarter, early: _first_quarter}
+WINDOW_MASKS = {late_mean: _last_quarter_mask, early_mean: _first_quarter_mask}
 
 
-def area(curves: Curves) -> Array:
+def normalized_auc(curves: Curves) -> Array:
     """The area under the curve, divided by the range of steps [runs]. NaN if a run lacks the first or the last step.
 
     Only the steps that a run has logged are used, because the sweeps of a pool may be evaluated at different intervals.
@@ -129,7 +131,7 @@ def area(curves: Curves) -> Array:
     )
 
 
-def half_step(curves: Curves) -> Array:
+def find_halving_step(curves: Curves) -> Array:
     """The first step at which the value is at most half of the first one [runs], interpolated linearly.
 
     For a run that never gets there, it is the last step. This bound can only reduce the difference between two runs.
@@ -147,14 +149,14 @@ def half_step(curves: Curves) -> Array:
     return np.where(np.isnan(values[:, 0]), np.nan, np.where(below.any(axis=1), crossing_step, censored_step))
 
 
-def ceiling(curves: Curves) -> Array:
+def fit_sigmoid_ceiling(curves: Curves) -> Array:
     """The level that a sigmoid fitted to the curve approaches [runs]."""
-    return np.asarray(fitted(curves.steps, curves.needs(curves.horizon))[:, 0])
+    return np.asarray(fit_sigmoids(curves.steps, curves.needs(curves.horizon))[:, 0])
 
 
-def middle(curves: Curves) -> Array:
+def fit_sigmoid_midpoint(curves: Curves) -> Array:
     """The step at which the fitted sigmoid has completed half of its rise [runs]."""
-    return np.asarray(fitted(curves.steps, curves.needs(curves.horizon))[:, 1])
+    return np.asarray(fit_sigmoids(curves.steps, curves.needs(curves.horizon))[:, 1])
 
 
 def _row_mean(values: Array) -> Array:
@@ -165,9 +167,12 @@ def _row_mean(values: Array) -> Array:
     return np.asarray(np.divide(total, count, out=np.full(len(values), np.nan), where=count > 0))
 
 
-def smoothed(values: Array) -> Array:
-    """The centred running mean over `SMOOTHING` steps on the last axis, shorter at both ends. NaN are skipped."""
-    return np.asarray(pd.DataFrame(values.T).rolling(SMOOTHING, center=True, min_periods=1).mean().to_numpy().T)
+def smooth_curves(values: Array) -> Array:
+    """The centred running mean over `SMOOTHING_WINDOW` steps on the last axis, shorter at both ends.
+
+    NaN are skipped.
+    """
+    return np.asarray(pd.DataFrame(values.T).rolling(SMOOTHING_WINDOW, center=True, min_periods=1).mean().to_numpy().T)
 
 
 @dataclass(frozen=True)
@@ -233,57 +238,61 @@ EARLY, LATE, AFTER = "early", "late", "final"
 KL_TO_BASE = "KL to the base"
 
 
-def _timed(when: str, what: str, unit: str, key: str) -> Endpoint:
-    return Endpoint("", unit, key, early if when == EARLY else late).with_description(when, what)
+def _make_window_endpoint(when: str, what: str, unit: str, key: str) -> Endpoint:
+    return Endpoint("", unit, key, early_mean if when == EARLY else late_mean).with_description(when, what)
 
 
-def _ratio(what: str, key: str, when: str = LATE) -> Endpoint:
-    return replace(_timed(when, what, LOG_RATIO, key), words=f"ratio of {when} {what}")
+def _make_ratio_endpoint(what: str, key: str, when: str = LATE) -> Endpoint:
+    return replace(_make_window_endpoint(when, what, LOG_RATIO, key), words=f"ratio of {when} {what}")
 
 
 ENDPOINTS: Mapping[str, Endpoint] = {
     # In comparisons, these two stand for averaged_score (the first only), final_score or score (`measures.ends`).
-    "steady_score": Endpoint("held-out accuracy at the end", SHARE, HELD_OUT, late),
-    "end_score": Endpoint("held-out accuracy at the end", SHARE, HELD_OUT, late),
-    "score": _timed(LATE, "held-out accuracy", SHARE, HELD_OUT),
-    "final_score": _timed(AFTER, "held-out accuracy", SHARE, FINAL),
-    "averaged_score": Endpoint("held-out accuracy of averaged weights", SHARE, AVERAGED, late),
-    "score_early": _timed(EARLY, "held-out accuracy", SHARE, HELD_OUT),
-    "score_auc": Endpoint("held-out accuracy AUC", SHARE, HELD_OUT, area),
-    "pass_at_k": _timed(LATE, "held-out pass@k", SHARE, PASS),
-    "final_pass_at_k": _timed(AFTER, "held-out pass@k", SHARE, FINAL_PASS),
-    "pass_at_k_early": _timed(EARLY, "held-out pass@k", SHARE, PASS),
-    "accuracy_late": _timed(LATE, "training accuracy", SHARE, keys.REWARD_ACCURACY),
-    "accuracy_early": _timed(EARLY, "training accuracy", SHARE, keys.REWARD_ACCURACY),
-    "accuracy_auc": Endpoint("training accuracy AUC", SHARE, keys.REWARD_ACCURACY, area),
-    "accuracy_ceiling": Endpoint("ceiling of training accuracy", SHARE, keys.REWARD_ACCURACY, ceiling),
-    "accuracy_middle": Endpoint("steps to half of the rise in accuracy", STEPS, keys.REWARD_ACCURACY, middle),
-    "entropy_late": _timed(LATE, "entropy", NATS, keys.ROLLOUT_ENTROPY),
-    "entropy_early": _timed(EARLY, "entropy", NATS, keys.ROLLOUT_ENTROPY),
-    "entropy_auc": Endpoint("entropy AUC", NATS, keys.ROLLOUT_ENTROPY, area),
-    "entropy_half_step": Endpoint("steps to half of the entropy", STEPS, keys.ROLLOUT_ENTROPY, half_step),
-    "kl_early": _timed(EARLY, KL_TO_BASE, NATS, keys.ROLLOUT_KL_K1),
-    "kl_late": _timed(LATE, KL_TO_BASE, NATS, keys.ROLLOUT_KL_K1),
-    "wrong_length_late": _timed(LATE, "length of wrong responses", TOKENS, WRONG_LENGTH),
-    "kl_ratio": _ratio(KL_TO_BASE, keys.ROLLOUT_KL_K1),
-    "kl_early_ratio": _ratio(KL_TO_BASE, keys.ROLLOUT_KL_K1, EARLY),
-    "entropy_ratio": _ratio("entropy", keys.ROLLOUT_ENTROPY),
-    "entropy_auc_ratio": Endpoint("ratio of entropy AUC", LOG_RATIO, keys.ROLLOUT_ENTROPY, area, what="entropy AUC"),
-    "length_ratio": _ratio("response length", keys.RESPONSE_LENGTH_MEAN),
+    "steady_score": Endpoint("held-out accuracy at the end", SHARE, HELD_OUT_PREFIX, late_mean),
+    "end_score": Endpoint("held-out accuracy at the end", SHARE, HELD_OUT_PREFIX, late_mean),
+    "score": _make_window_endpoint(LATE, "held-out accuracy", SHARE, HELD_OUT_PREFIX),
+    "final_score": _make_window_endpoint(AFTER, "held-out accuracy", SHARE, FINAL_PREFIX),
+    "averaged_score": Endpoint("held-out accuracy of averaged weights", SHARE, AVERAGED_PREFIX, late_mean),
+    "score_early": _make_window_endpoint(EARLY, "held-out accuracy", SHARE, HELD_OUT_PREFIX),
+    "score_auc": Endpoint("held-out accuracy AUC", SHARE, HELD_OUT_PREFIX, normalized_auc),
+    "pass_at_k": _make_window_endpoint(LATE, "held-out pass@k", SHARE, PASS_PREFIX),
+    "final_pass_at_k": _make_window_endpoint(AFTER, "held-out pass@k", SHARE, FINAL_PASS_PREFIX),
+    "pass_at_k_early": _make_window_endpoint(EARLY, "held-out pass@k", SHARE, PASS_PREFIX),
+    "accuracy_late": _make_window_endpoint(LATE, "training accuracy", SHARE, keys.REWARD_ACCURACY),
+    "accuracy_early": _make_window_endpoint(EARLY, "training accuracy", SHARE, keys.REWARD_ACCURACY),
+    "accuracy_auc": Endpoint("training accuracy AUC", SHARE, keys.REWARD_ACCURACY, normalized_auc),
+    "accuracy_ceiling": Endpoint("ceiling of training accuracy", SHARE, keys.REWARD_ACCURACY, fit_sigmoid_ceiling),
+    "accuracy_middle": Endpoint(
+        "steps to half of the rise in accuracy", STEPS, keys.REWARD_ACCURACY, fit_sigmoid_midpoint
+    ),
+    "entropy_late": _make_window_endpoint(LATE, "entropy", NATS, keys.ROLLOUT_ENTROPY),
+    "entropy_early": _make_window_endpoint(EARLY, "entropy", NATS, keys.ROLLOUT_ENTROPY),
+    "entropy_auc": Endpoint("entropy AUC", NATS, keys.ROLLOUT_ENTROPY, normalized_auc),
+    "entropy_half_step": Endpoint("steps to half of the entropy", STEPS, keys.ROLLOUT_ENTROPY, find_halving_step),
+    "kl_early": _make_window_endpoint(EARLY, KL_TO_BASE, NATS, keys.ROLLOUT_KL_K1),
+    "kl_late": _make_window_endpoint(LATE, KL_TO_BASE, NATS, keys.ROLLOUT_KL_K1),
+    "wrong_length_late": _make_window_endpoint(LATE, "length of wrong responses", TOKENS, WRONG_LENGTH),
+    "kl_ratio": _make_ratio_endpoint(KL_TO_BASE, keys.ROLLOUT_KL_K1),
+    "kl_early_ratio": _make_ratio_endpoint(KL_TO_BASE, keys.ROLLOUT_KL_K1, EARLY),
+    "entropy_ratio": _make_ratio_endpoint("entropy", keys.ROLLOUT_ENTROPY),
+    "entropy_auc_ratio": Endpoint(
+        "ratio of entropy AUC", LOG_RATIO, keys.ROLLOUT_ENTROPY, normalized_auc, what="entropy AUC"
+    ),
+    "length_ratio": _make_ratio_endpoint("response length", keys.RESPONSE_LENGTH_MEAN),
 }
 
 
-def endpoint_of(name: str) -> Endpoint:
+def get_endpoint(name: str) -> Endpoint:
     """The endpoint with this name. Other names are metrics: the endpoint is their late mean, with the metric's unit."""
     if name in ENDPOINTS:
         return ENDPOINTS[name]
-    name = name.removeprefix(METRIC)
+    name = name.removeprefix(METRIC_PREFIX)
     non_ratios = (endpoint for endpoint in ENDPOINTS.values() if endpoint.unit != LOG_RATIO)
     units = (endpoint.unit for endpoint in non_ratios if endpoint.uses(name))
-    return _timed(LATE, name, next(units, SHARE if SET_ACCURACY.fullmatch(name) else ""), name)
+    return _make_window_endpoint(LATE, name, next(units, SHARE if SET_ACCURACY.fullmatch(name) else ""), name)
 
 
-def as_stated(endpoint: Endpoint, runs: Runs) -> Endpoint:
+def with_declared_unit(endpoint: Endpoint, runs: Runs) -> Endpoint:
     """The endpoint with the unit and the direction that a study file declares for its metric."""
     declared = get_import_metadata(runs).get("stated", {}).get(endpoint.key)
     if declared is None or endpoint.unit in (STEPS, LOG_RATIO):
@@ -299,11 +308,11 @@ def as_stated(endpoint: Endpoint, runs: Runs) -> Endpoint:
 # never levels off, and its ceiling could be anywhere.
 
 
-EXPONENT = (1.0, 10.0)
-SEEN = 0.99  # share of the last cost; a middle beyond it was not observed
+EXPONENT_BOUNDS = (1.0, 10.0)
+MAX_MIDPOINT_SHARE = 0.99  # share of the last cost; a middle beyond it was not observed
 
 
-def fitted(cost: Array, values: Array) -> Array:
+def fit_sigmoids(cost: Array, values: Array) -> Array:
     """The ceiling A (a share) and the middle C_mid (in units of `cost`) of each row of `values` [runs, costs].
 
     Returns [runs, 2]. NaN if fewer than five values were logged, or if half of the rise is still to come, because the
@@ -312,22 +321,22 @@ def fitted(cost: Array, values: Array) -> Array:
     logged = np.isfinite(values) & (cost > 0)
     return np.array(
         [
-            _fit(cost[has_value], row[has_value]) if has_value.sum() >= 5 else (np.nan, np.nan)
+            _fit_sigmoid(cost[has_value], row[has_value]) if has_value.sum() >= 5 else (np.nan, np.nan)
             for has_value, row in zip(logged, values, strict=True)
         ]
     ).reshape(-1, 2)
 
 
-def _fit(cost: Array, values: Array) -> tuple[float, float]:
+def _fit_sigmoid(cost: Array, values: Array) -> tuple[float, float]:
     from scipy.optimize import least_squares  # only here, because importing it takes half a second
 
     def residuals(params: Array) -> Array:
         start, ceiling, middle, exponent = params
         return np.asarray(start + (ceiling - start) / (1 + (middle / cost) ** exponent) - values)
 
-    low = np.array([0.0, 0.0, cost[0] / 2, EXPONENT[0]])
-    high = np.array([1.0, 1.0, cost[-1], EXPONENT[1]])
+    low = np.array([0.0, 0.0, cost[0] / 2, EXPONENT_BOUNDS[0]])
+    high = np.array([1.0, 1.0, cost[-1], EXPONENT_BOUNDS[1]])
     quarter = -(-len(cost) // 4)
     guess = [values[0], values[-quarter:].mean(), cost[quarter - 1], 1.5]
     best = least_squares(residuals, np.clip(guess, low + 1e-6, high - 1e-6), bounds=(low, high), x_scale=high - low).x
-    return (np.nan, np.nan) if best[2] > SEEN * cost[-1] else (float(best[1]), float(best[2]))
+    return (np.nan, np.nan) if best[2] > MAX_MIDPOINT_SHARE * cost[-1] else (float(best[1]), float(best[2]))

@@ -7,39 +7,45 @@ from typing import Any
 
 import numpy as np
 
-from minrl.analysis.measures.endpoints import AVERAGED, FINAL
-from minrl.analysis.measures.histories import Histories
+from minrl.analysis.measures.endpoints import AVERAGED_PREFIX, FINAL_PREFIX
+from minrl.analysis.measures.histories import RunHistories
 from minrl.core import keys
 
-END = "end_score"  # of the last policy
-STEADY = "steady_score"  # of the averaged weights if possible, otherwise as `END`
-ENDS = (END, STEADY)
-EVALUATED_AFTER = ("final_score", "averaged_score")  # what they stand for if there is a final evaluation
+END_SCORE = "end_score"  # of the last policy
+STEADY_SCORE = "steady_score"  # of the averaged weights if possible, otherwise as `END_SCORE`
+END_SCORE_ALIASES = (END_SCORE, STEADY_SCORE)
+FINAL_EVAL_ENDPOINTS = ("final_score", "averaged_score")  # what they stand for if there is a final evaluation
 
 
-def main_end(logged: Collection[str]) -> str:
-    """The main endpoint of runs with these metrics: `STEADY` if any has averaged weights, otherwise `END`."""
-    return STEADY if any(key.startswith(AVERAGED) for key in logged) else END
+def choose_main_endpoint(logged: Collection[str]) -> str:
+    """The main endpoint of runs with these metrics: `STEADY_SCORE` if any has averaged weights, otherwise
+    `END_SCORE`.
+    """
+    return STEADY_SCORE if any(key.startswith(AVERAGED_PREFIX) for key in logged) else END_SCORE
 
 
-class Ends:
-    """Replaces the endpoints of `ENDS` by the evaluation that the compared runs have."""
+class EndScoreResolver:
+    """Replaces the endpoints of `END_SCORE_ALIASES` by the evaluation that the compared runs have."""
 
-    def __init__(self, histories: Histories) -> None:
+    def __init__(self, histories: RunHistories) -> None:
         self._histories = histories
 
     def resolve(self, name: str, run_ids: Collection[str]) -> str:
-        """`name`, or for one of `ENDS` the endpoint that it stands for.
+        """`name`, or for one of `END_SCORE_ALIASES` the endpoint that it stands for.
 
-        `END` is final_score if all of these runs were evaluated after training on equally many problems, and otherwise
-        score. `STEADY` is averaged_score if they also averaged their weights in the same way, and otherwise as `END`.
-        The choice depends only on what was measured, never on the values.
+        `END_SCORE` is final_score if all of these runs were evaluated after training on equally many problems, and
+        otherwise score. `STEADY_SCORE` is averaged_score if they also averaged their weights in the same way, and
+        otherwise as `END_SCORE`. The choice depends only on what was measured, never on the values.
         """
-        if name not in ENDS:
+        if name not in END_SCORE_ALIASES:
             return name
-        if not _is_common(self._setting_by_run(FINAL, keys.final(keys.VAL_ALL, keys.PROBLEMS)), run_ids):
+        if not _all_have_same_value(
+            self._setting_by_run(FINAL_PREFIX, keys.final(keys.VAL_ALL, keys.PROBLEMS)), run_ids
+        ):
             return "score"
-        if name == STEADY and _is_common(self._setting_by_run(AVERAGED, keys.AVERAGE_POWER), run_ids):
+        if name == STEADY_SCORE and _all_have_same_value(
+            self._setting_by_run(AVERAGED_PREFIX, keys.AVERAGE_POWER), run_ids
+        ):
             return "averaged_score"
         return "final_score"
 
@@ -52,10 +58,10 @@ class Ends:
             rows = zip(self._histories.run_ids, values, measured.ends, strict=True)
             return {run: value for run, value, end in rows if end >= 0}
 
-        return self._histories.cached((Ends, accuracy, setting), read)
+        return self._histories.cached((EndScoreResolver, accuracy, setting), read)
 
 
-def _is_common(values: Mapping[Any, float], run_ids: Collection[str]) -> bool:
+def _all_have_same_value(values: Mapping[Any, float], run_ids: Collection[str]) -> bool:
     """Whether all of these runs have the same value."""
     distinct = {values.get(run) for run in run_ids}
     return len(distinct) == 1 and None not in distinct

@@ -4,62 +4,65 @@ from __future__ import annotations
 
 import pandas as pd
 
-from minrl.analysis.measures.endpoints import FINAL, HELD_OUT
+from minrl.analysis.measures.endpoints import FINAL_PREFIX, HELD_OUT_PREFIX
 from minrl.analysis.runs import Runs
 from minrl.core import keys
 
 # The time per response in the final evaluation, as a share of that during training. The final one samples larger
 # batches and computes no log-probabilities. Measured at scale `tiny`: 0.85 instead of 1.81 ms.
-SAMPLING = 0.5
-_PROBLEMS = keys.final(keys.VAL_ALL, keys.PROBLEMS)
+FINAL_EVAL_TIME_RATIO = 0.5
+_NUM_PROBLEMS_KEY = keys.final(keys.VAL_ALL, keys.PROBLEMS)
 
 
-def heldout_problems(runs: Runs) -> float:
+def infer_num_heldout_problems(runs: Runs) -> float:
     """The largest known number of held-out problems of the task; NaN if none is known.
 
     Evaluations during training may use only some of them.
     """
     counts = [runs.runs[name] for name in ("heldout", "task.params.heldout_problems") if name in runs.runs]
-    return float(pd.concat([*counts, _by_run(runs, _PROBLEMS)["value"]]).astype(float).max())
+    return float(pd.concat([*counts, _read_last_values(runs, _NUM_PROBLEMS_KEY)["value"]]).astype(float).max())
 
 
-def problems_to_ask(runs: Runs) -> int | None:
-    """The `--problems` with which `minrl reevaluate` uses as many as `heldout_problems`; None if these are all.
+def choose_problems_option(runs: Runs) -> int | None:
+    """The `--problems` with which `minrl reevaluate` uses as many as `infer_num_heldout_problems`; None if these are
+    all.
 
     A dataset may have more problems than any evaluation has used. How long they would take is not known.
     """
-    heldout, first_run = heldout_problems(runs), runs.runs.iloc[0]
+    heldout, first_run = infer_num_heldout_problems(runs), runs.runs.iloc[0]
     if pd.notna(first_run.get("task.params.heldout_problems")):
         return None
-    final_problems = _by_run(runs, _PROBLEMS)["value"].max()
+    final_problems = _read_last_values(runs, _NUM_PROBLEMS_KEY)["value"].max()
     max_problems = first_run.get("evaluation.final_problems" if final_problems >= heldout else "evaluation.problems")
     return int(heldout) if pd.notna(max_problems) and heldout >= max_problems else None
 
 
-def final_seconds(runs: Runs) -> float:
+def estimate_final_eval_seconds(runs: Runs) -> float:
     """Seconds of a trial's final evaluation; NaN if there is none."""
-    return response_seconds(runs) * float(_final_responses(runs).median())
+    return estimate_response_seconds(runs) * float(_count_final_responses(runs).median())
 
 
-def response_seconds(runs: Runs) -> float:
+def estimate_response_seconds(runs: Runs) -> float:
     """Seconds in which a trial draws one response in its final evaluation; NaN if unknown.
 
     With averaged weights, this is the time of two responses, one from each policy, as in `minrl reevaluate`.
     Archives have no logged times by default. The times at which metrics were logged then show how long it took.
     """
-    responses = _final_responses(runs)
-    logged = _by_run(runs, keys.timing("final"))["value"] / responses
+    responses = _count_final_responses(runs)
+    logged = _read_last_values(runs, keys.timing("final"))["value"] / responses
     if logged.notna().any():
         return float(logged.median())
-    training_end = _by_run(runs, keys.PERF_WALL_TIME)["timestamp"]
-    final_time = ((_by_run(runs, _PROBLEMS)["timestamp"] - training_end).dt.total_seconds() / responses).median()
+    training_end = _read_last_values(runs, keys.PERF_WALL_TIME)["timestamp"]
+    final_time = (
+        (_read_last_values(runs, _NUM_PROBLEMS_KEY)["timestamp"] - training_end).dt.total_seconds() / responses
+    ).median()
     policies = 2 if keys.AVERAGE_POWER in runs.logged else 1
-    periodic_time = policies * evaluation_seconds(runs) / _responses_during(runs)
+    periodic_time = policies * estimate_evaluation_seconds(runs) / _count_periodic_responses(runs)
     # `minrl reevaluate` may follow days after training: then `final_time` includes the pause.
-    return float(final_time if final_time <= periodic_time else SAMPLING * periodic_time)
+    return float(final_time if final_time <= periodic_time else FINAL_EVAL_TIME_RATIO * periodic_time)
 
 
-def evaluation_seconds(runs: Runs) -> float:
+def estimate_evaluation_seconds(runs: Runs) -> float:
     """Seconds of one evaluation during training; NaN if unknown."""
     logged = runs.metrics.loc[runs.metrics["key"] == keys.timing("evaluate"), "value"]
     if len(logged):
@@ -67,35 +70,35 @@ def evaluation_seconds(runs: Runs) -> float:
     steps = runs.metrics.loc[runs.metrics["key"] == keys.PERF_WALL_TIME, ["run_id", "step", "value", "timestamp"]]
     previous = steps.groupby("run_id", observed=True)[["value", "timestamp"]].shift()
     untimed = (steps["timestamp"] - previous["timestamp"]).dt.total_seconds() - (steps["value"] - previous["value"])
-    evaluated = pd.MultiIndex.from_frame(_evaluations(runs)[["run_id", "step"]])
+    evaluated = pd.MultiIndex.from_frame(_select_evaluation_rows(runs)[["run_id", "step"]])
     return float(untimed[pd.MultiIndex.from_frame(steps[["run_id", "step"]]).isin(evaluated)].median())
 
 
-def evaluations(runs: Runs) -> int:
+def count_logged_evaluations(runs: Runs) -> int:
     """The number of evaluations during training, of all trials together."""
-    return len(_evaluations(runs))
+    return len(_select_evaluation_rows(runs))
 
 
-def _evaluations(runs: Runs) -> pd.DataFrame:
-    return runs.metrics[runs.metrics["key"].isin([name for name in runs.logged if name.startswith(HELD_OUT)])]
+def _select_evaluation_rows(runs: Runs) -> pd.DataFrame:
+    return runs.metrics[runs.metrics["key"].isin([name for name in runs.logged if name.startswith(HELD_OUT_PREFIX)])]
 
 
-def _responses_during(runs: Runs) -> float:
+def _count_periodic_responses(runs: Runs) -> float:
     """Responses in one evaluation during training."""
     if not {"evaluation.k", "heldout"} <= set(runs.runs):
         return float("nan")
     return float((runs.runs["evaluation.k"] * runs.runs["heldout"]).median())
 
 
-def _final_responses(runs: Runs) -> pd.Series[float]:
+def _count_final_responses(runs: Runs) -> pd.Series[float]:
     """Responses in the final evaluation, by run_id."""
-    k_by_metric = {name: int(name.removeprefix(FINAL)) for name in runs.logged if name.startswith(FINAL)}
+    k_by_metric = {name: int(name.removeprefix(FINAL_PREFIX)) for name in runs.logged if name.startswith(FINAL_PREFIX)}
     rows = runs.metrics[runs.metrics["key"].isin(k_by_metric)]
     k = rows["key"].astype(object).map(k_by_metric).groupby(rows["run_id"].astype(str)).max()
-    return k * _by_run(runs, _PROBLEMS)["value"]
+    return k * _read_last_values(runs, _NUM_PROBLEMS_KEY)["value"]
 
 
-def _by_run(runs: Runs, key: str) -> pd.DataFrame:
+def _read_last_values(runs: Runs, key: str) -> pd.DataFrame:
     """The last value of a metric and its timestamp, by run_id."""
     rows = runs.metrics[runs.metrics["key"] == key].astype({"run_id": str})
     return rows.drop_duplicates("run_id", keep="last").set_index("run_id")[["value", "timestamp"]]

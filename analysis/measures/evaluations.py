@@ -16,7 +16,7 @@ from minrl.analysis.statistics.means import Array
 from minrl.core import keys
 
 # For each endpoint, the folder in which its evaluations are recorded.
-RECORDED = {"score": SOLVED_FOLDER, "final_score": FINAL_FOLDER, "averaged_score": AVERAGED_FOLDER}
+EVALUATION_FOLDERS = {"score": SOLVED_FOLDER, "final_score": FINAL_FOLDER, "averaged_score": AVERAGED_FOLDER}
 
 
 @dataclass(frozen=True)
@@ -51,7 +51,7 @@ class ProblemDifferences:
     noise: float
 
 
-class Evaluations:
+class EvaluationReader:
     """Reads the evaluations of each run once, when they are first needed."""
 
     def __init__(self, sources: Sequence[Runs], endpoint: str) -> None:
@@ -68,7 +68,9 @@ class Evaluations:
             return
         self._requested |= unread
         for source in self._sources:
-            self._by_run |= _read(source, unread, RECORDED[self._endpoint], ENDPOINTS[self._endpoint].key)
+            self._by_run |= _read_evaluations(
+                source, unread, EVALUATION_FOLDERS[self._endpoint], ENDPOINTS[self._endpoint].key
+            )
 
     def read_if_comparable(self, run_ids: Collection[str]) -> dict[str, RecordedEvaluations]:
         """The evaluations by run. Empty unless all runs recorded the same problems and equally many evaluations.
@@ -83,7 +85,9 @@ class Evaluations:
         return by_run if len(by_run) == len(run_ids) and len(layouts) == 1 else {}
 
 
-def by_problem(recorded: Sequence[RecordedEvaluations], weights: Sequence[float]) -> ProblemDifferences:
+def compute_problem_differences(
+    recorded: Sequence[RecordedEvaluations], weights: Sequence[float]
+) -> ProblemDifferences:
     """The weighted sum of the runs' accuracies. For a difference the weights are 1 and -1.
 
     Variants with the same seed sample responses with the same random numbers, so part of their noise is equal and
@@ -102,20 +106,22 @@ def by_problem(recorded: Sequence[RecordedEvaluations], weights: Sequence[float]
     return ProblemDifferences(values, float(variances.mean()) / evaluations / problems)
 
 
-def _read(source: Runs, run_ids: Collection[str], folder: str, metric: str) -> dict[str, RecordedEvaluations]:
-    logged = _late_steps(source, run_ids, metric)
+def _read_evaluations(
+    source: Runs, run_ids: Collection[str], folder: str, metric: str
+) -> dict[str, RecordedEvaluations]:
+    logged = _find_late_steps(source, run_ids, metric)
     table = read_step_tables_since(folder, source, {run: min(steps) for run, steps in logged.items()})
     if table.empty:
         return {}
     by_run = {}
     for run, rows in table.groupby("run_id"):
-        recorded = _from_rows(rows[rows["step"].isin(logged[str(run)])], len(logged[str(run)]))
+        recorded = _build_evaluations(rows[rows["step"].isin(logged[str(run)])], len(logged[str(run)]))
         if recorded is not None:
             by_run[str(run)] = recorded
     return by_run
 
 
-def _late_steps(source: Runs, run_ids: Collection[str], metric: str) -> Mapping[str, set[int]]:
+def _find_late_steps(source: Runs, run_ids: Collection[str], metric: str) -> Mapping[str, set[int]]:
     """For each run, the late steps at which a metric with this prefix was logged. Leaves out runs that ended early."""
     is_selected = source.metrics["run_id"].isin(run_ids)
     rows = source.metrics.loc[
@@ -131,7 +137,7 @@ def _late_steps(source: Runs, run_ids: Collection[str], metric: str) -> Mapping[
     return late_steps
 
 
-def _from_rows(rows: pd.DataFrame, logged: int) -> RecordedEvaluations | None:
+def _build_evaluations(rows: pd.DataFrame, logged: int) -> RecordedEvaluations | None:
     """None if the evaluations differ, or have only one response per problem, which does not show the noise."""
     steps = rows["step"].to_numpy()
     evaluations = [np.flatnonzero(steps == step) for step in np.unique(steps)]

@@ -11,7 +11,7 @@ import numpy as np
 import numpy.typing as npt
 import pandas as pd
 
-from minrl.analysis.measures.endpoints import WINDOW_SHARE, Curves, Endpoint, thin
+from minrl.analysis.measures.endpoints import WINDOW_SHARE, Curves, Endpoint, has_sparse_window
 from minrl.analysis.runs import Runs
 from minrl.analysis.runs.untrained import is_untrained
 from minrl.analysis.statistics.means import Array
@@ -19,25 +19,25 @@ from minrl.core import keys
 
 T = TypeVar("T")
 AfterStop = Literal["carry", "zero"]
-NEARLY = 0.9  # an imported run with this share of the steps that it should have is complete
-CLOSE = 0.01  # steps that agree to this share are the same: tools count from 0 or from 1
+MIN_COMPLETE_SHARE = 0.9  # an imported run with this share of the steps that it should have is complete
+STEP_TOLERANCE = 0.01  # steps that agree to this share are the same: tools count from 0 or from 1
 Ints = npt.NDArray[np.int64]
 Mask = npt.NDArray[np.bool_]
 
 
 @dataclass(frozen=True)
-class Logged:
+class LoggedMetric:
     """One metric. values: [runs, steps], NaN where none is logged. not_finite: the last step with NaN or infinity."""
 
     steps: Ints
     values: Array
     not_finite: Array
 
-    def select_runs(self, rows: npt.NDArray[Any]) -> Logged:
+    def select_runs(self, rows: npt.NDArray[Any]) -> LoggedMetric:
         """These runs, without the steps that none of them has."""
         values = self.values[rows]
         columns = ~np.isnan(values).all(axis=0)
-        return Logged(self.steps[columns], values[:, columns], self.not_finite[rows])
+        return LoggedMetric(self.steps[columns], values[:, columns], self.not_finite[rows])
 
     @cached_property
     def ends(self) -> Array:
@@ -45,7 +45,7 @@ class Logged:
         return np.asarray(np.where(np.isnan(self.values), -1.0, self.steps).max(axis=1, initial=-1.0))
 
 
-class Histories:
+class RunHistories:
     """The curves of many runs. Values that are not finite count as not logged.
 
     By run_id: last (step), length (the last step of a complete run), horizon (the last step that is compared),
@@ -60,16 +60,16 @@ class Histories:
         """Reads the runs whose ids are in `only`; by default all."""
         self.after_stop, self.runs, self._only = after_stop, runs, only
         # Everything else depends only on the runs, so all their histories share it.
-        vars(self).update(runs.cached((Histories, only), self._init_shared_attributes))
+        vars(self).update(runs.cached((RunHistories, only), self._init_shared_attributes))
 
-    def select_runs(self, run_ids: Collection[str]) -> Histories:
+    def select_runs(self, run_ids: Collection[str]) -> RunHistories:
         """The histories of these runs, as if there were no others."""
         only = frozenset(run_ids)
-        return Histories(self.runs, self.after_stop, only if len(only) < len(self.runs.runs) else None)
+        return RunHistories(self.runs, self.after_stop, only if len(only) < len(self.runs.runs) else None)
 
     def _init_shared_attributes(self) -> dict[str, Any]:
         """Sets and returns the attributes that depend only on the runs."""
-        index, all_properties = self.runs.cached(_facts, lambda: _facts(self.runs))
+        index, all_properties = self.runs.cached(_read_run_properties, lambda: _read_run_properties(self.runs))
         self._rows = np.arange(len(index)) if self._only is None else np.sort(list(map(index.get_loc, self._only)))
         self._rows = self._rows.astype(np.intp)
         properties = {name: column[self._rows] for name, column in all_properties.items()}
@@ -121,16 +121,16 @@ class Histories:
 
     def _compute_common_horizon(self, is_selected: Mask) -> Ints:
         shortest = self._length[is_selected].min() if is_selected.any() else self._length
-        is_close = is_selected & (self._length <= (1 + CLOSE) * shortest)
+        is_close = is_selected & (self._length <= (1 + STEP_TOLERANCE) * shortest)
         return np.where(self._has_single_step | is_close, self._length, shortest)
 
-    def logged(self, key: str, whole: bool = False) -> Logged:
+    def logged(self, key: str, whole: bool = False) -> LoggedMetric:
         """The values of a metric up to each run's horizon. A final result from a later step is moved to the horizon.
 
         whole: returns all values at the steps at which they were logged.
         """
         return self.cached(
-            (Logged, key, whole), lambda: self._read_all_steps(key) if whole else self._truncate_at_horizon(key)
+            (LoggedMetric, key, whole), lambda: self._read_all_steps(key) if whole else self._truncate_at_horizon(key)
         )
 
     def resolve_key(self, key: str) -> str:
@@ -143,13 +143,13 @@ class Histories:
                     break
             return name
 
-        return self.cached((Histories.resolve_key, key), find_largest) if key.endswith("_at_") else key
+        return self.cached((RunHistories.resolve_key, key), find_largest) if key.endswith("_at_") else key
 
-    def _read_all_steps(self, key: str) -> Logged:
+    def _read_all_steps(self, key: str) -> LoggedMetric:
         return self._read_all_runs(self.resolve_key(key)).select_runs(self._rows)
 
-    def _read_all_runs(self, key: str) -> Logged:
-        return self.runs.cached((Logged, key), partial(_read, self.runs, key))
+    def _read_all_runs(self, key: str) -> LoggedMetric:
+        return self.runs.cached((LoggedMetric, key), partial(_read_metric, self.runs, key))
 
     def _compute_metric_horizon(self, key: str) -> Ints:
         """The horizon among the runs that have this metric."""
@@ -158,7 +158,7 @@ class Histories:
         has_metric = self._has_curves & (self.logged(key, whole=True).ends >= 0)
         return self._compute_common_horizon(has_metric) if has_metric.any() else self._horizon
 
-    def _truncate_at_horizon(self, key: str) -> Logged:
+    def _truncate_at_horizon(self, key: str) -> LoggedMetric:
         full_curves, horizon = self.logged(key, whole=True), self._compute_metric_horizon(key)
         if not self._are_imported.any() or (full_curves.ends <= horizon).all():
             return full_curves
@@ -171,7 +171,7 @@ class Histories:
         for row in np.flatnonzero(is_final):
             values[row, np.searchsorted(steps, horizon[row])] = np.nanmax(full_curves.values[row])
         not_finite = np.where(full_curves.not_finite > horizon, np.nan, full_curves.not_finite)
-        return Logged(steps, values, not_finite).select_runs(np.arange(len(horizon)))
+        return LoggedMetric(steps, values, not_finite).select_runs(np.arange(len(horizon)))
 
     def _late_final_result_mask(self, key: str) -> Mask:
         """Which runs have only one value of this metric, late in the run and after their horizon."""
@@ -232,7 +232,7 @@ class Histories:
                 continue
             for cell in set(self.points[rows]):
                 in_cell = self.points[rows] == cell
-                thin_rows = rows[in_cell][thin(endpoint.measure, curves.of(in_cell))]
+                thin_rows = rows[in_cell][has_sparse_window(endpoint.measure, curves.of(in_cell))]
                 thin_runs.update(self.run_ids[row] for row in thin_rows)
         return frozenset(thin_runs)
 
@@ -263,7 +263,7 @@ class Histories:
         return Curves(steps.astype(float), values, last, horizon)
 
 
-def _read(runs: Runs, key: str) -> Logged:
+def _read_metric(runs: Runs, key: str) -> LoggedMetric:
     """The values of one metric, for all rows of the run table."""
     run, step, value = runs.get_metric_arrays(key)
     finite = np.isfinite(value)
@@ -274,16 +274,16 @@ def _read(runs: Runs, key: str) -> Logged:
     last_non_finite = np.full(len(run_ids) + 1, np.nan)
     values[run[finite], column] = value[finite]
     np.fmax.at(last_non_finite, run[~finite], step[~finite])
-    return Logged(steps, values[runs.logged_positions], last_non_finite[runs.logged_positions])
+    return LoggedMetric(steps, values[runs.logged_positions], last_non_finite[runs.logged_positions])
 
 
-def _facts(runs: Runs) -> tuple[pd.Index[Any], Mapping[str, npt.NDArray[Any]]]:
+def _read_run_properties(runs: Runs) -> tuple[pd.Index[Any], Mapping[str, npt.NDArray[Any]]]:
     """The run ids, and arrays with the properties of each run that do not depend on other variants."""
     index = pd.Index(runs.runs["run_id"])
-    is_imported = pd.isna(_read_objects(runs, "trial_id")) & ("trial_id" in runs.runs)
-    is_custom = pd.notna(_read_objects(runs, "program.command")) & ~is_imported
+    is_imported = pd.isna(_read_object_column(runs, "trial_id")) & ("trial_id" in runs.runs)
+    is_custom = pd.notna(_read_object_column(runs, "program.command")) & ~is_imported
     states = np.array([state or "" for state in runs.read_column("state")], dtype=object)
-    points = _read_objects(runs, "point")
+    points = _read_object_column(runs, "point")
     planned = np.array(runs.read_column("trainer.steps"), dtype=float)
     for cell in set(points[is_custom]):  # a custom trainer's variants may differ in length, so finished runs define it
         in_cell = points == cell
@@ -304,11 +304,11 @@ def _facts(runs: Runs) -> tuple[pd.Index[Any], Mapping[str, npt.NDArray[Any]]]:
     }
 
 
-def _read_objects(runs: Runs, name: str) -> npt.NDArray[np.object_]:
+def _read_object_column(runs: Runs, name: str) -> npt.NDArray[np.object_]:
     return np.array(runs.read_column(name), dtype=object)
 
 
-def full_key(key: str, logged: Iterable[str]) -> str:
+def complete_metric_key(key: str, logged: Iterable[str]) -> str:
     """Completes a prefix such as ``val/all/average_at_`` with the largest logged number of responses."""
     if not key.endswith("_at_"):
         return key

@@ -5,17 +5,17 @@ from __future__ import annotations
 from collections.abc import Iterable
 from math import isfinite, isnan
 
-TINY = 0.001  # smaller values are written with an exponent
-LARGE = 10.0  # percentages and lengths need fewer decimals than shares
+TINY_SCALE = 0.001  # smaller values are written with an exponent
+LARGE_SCALE = 10.0  # percentages and lengths need fewer decimals than shares
 
 
-def scale_of(values: Iterable[float], is_score: bool = True) -> float:
-    """The scale of these values for `number`. is_score: values above 1 are percentages."""
+def compute_display_scale(values: Iterable[float], is_score: bool = True) -> float:
+    """The scale of these values for `format_metric_value`. is_score: values above 1 are percentages."""
     largest = max((abs(value) for value in values if isfinite(value)), default=0.0)
-    return max(largest, LARGE) if is_score and largest > 1 else largest
+    return max(largest, LARGE_SCALE) if is_score and largest > 1 else largest
 
 
-def number(value: float, scale: float, digits: int = 4, sign: str = "") -> str:
+def format_metric_value(value: float, scale: float, digits: int = 4, sign: str = "") -> str:
     """`value` as text; a dash for NaN.
 
     scale: the size of the metric's values, so that a column has one form. 1 stands for a share, which gets `digits`
@@ -23,11 +23,11 @@ def number(value: float, scale: float, digits: int = 4, sign: str = "") -> str:
     """
     if isnan(value):
         return "-"
-    if 0 < scale < TINY:
+    if 0 < scale < TINY_SCALE:
         return f"{value:{sign}.2e}" if value else f"{0:{sign}}"
     if scale >= 1000:
         decimals = 1
-    elif scale >= LARGE:
+    elif scale >= LARGE_SCALE:
         decimals = 2
     elif 0 < scale < 0.01:
         decimals = digits + 2

@@ -8,9 +8,9 @@ from typing import Any
 
 import pandas as pd
 
-from minrl.analysis.measures.endpoints import AFTER, LATE, METRIC, endpoint_of
-from minrl.analysis.measures.ends import STEADY, Ends
-from minrl.analysis.measures.histories import Histories
+from minrl.analysis.measures.endpoints import AFTER, LATE, METRIC_PREFIX, get_endpoint
+from minrl.analysis.measures.ends import STEADY_SCORE, EndScoreResolver
+from minrl.analysis.measures.histories import RunHistories
 from minrl.analysis.runs import Runs
 from minrl.analysis.runs.replicates import BASE_SEED
 from minrl.core import keys
@@ -21,7 +21,7 @@ _SECTIONS = {"final_score": "final", "averaged_score": "averaged"}
 _FINAL = re.compile(r"(?P<section>final|averaged)/(?P<set>[^/]+)/" + keys.AVERAGE_AT + r"(?P<k>\d+)")
 
 
-def late_by_run(runs: Runs, key: str, histories: Histories | None = None) -> pd.Series[Any]:
+def compute_late_means(runs: Runs, key: str, histories: RunHistories | None = None) -> pd.Series[Any]:
     """The metric `key` as comparisons measure it, by run_id: its mean over the last quarter of each run's steps.
 
     For the final evaluation this is its value. An accuracy keeps its last value after a run has diverged or was
@@ -29,47 +29,51 @@ def late_by_run(runs: Runs, key: str, histories: Histories | None = None) -> pd.
 
     histories: those of `runs`, which saves reading them again.
     """
-    values = (histories or Histories(runs)).measure(endpoint_of(METRIC + key))
+    values = (histories or RunHistories(runs)).measure(get_endpoint(METRIC_PREFIX + key))
     return values.where(runs.runs["state"].isin(keys.ENDED).to_numpy(dtype=bool))
 
 
-def end_key(runs: Runs, key: str, end: str = STEADY) -> str:
+def find_end_accuracy_key(runs: Runs, key: str, end: str = STEADY_SCORE) -> str:
     """The metric that compares final accuracies, for the held-out accuracy `key` over all problems.
 
-    This is the evaluation after training that `end` stands for in all finished runs (`Ends`), and otherwise `key`.
+    This is the evaluation after training that `end` stands for in all finished runs (`EndScoreResolver`), and otherwise
+    `key`.
     """
-    return _evaluated_after(runs, end).get(keys.VAL_ALL, (key, 0))[0]
+    return _find_final_eval_keys(runs, end).get(keys.VAL_ALL, (key, 0))[0]
 
 
-def end_keys(runs: Runs) -> dict[str, tuple[str, int]]:
-    """Like `end_key`, for every held-out set: the metric with its k."""
-    final_keys = _evaluated_after(runs)
-    return {name: final_keys.get(name, periodic_key) for name, periodic_key in held_out_keys(runs).items()}
+def find_end_accuracy_keys(runs: Runs) -> dict[str, tuple[str, int]]:
+    """Like `find_end_accuracy_key`, for every held-out set: the metric with its k."""
+    final_keys = _find_final_eval_keys(runs)
+    return {name: final_keys.get(name, periodic_key) for name, periodic_key in find_held_out_keys(runs).items()}
 
 
-def _evaluated_after(runs: Runs, end: str = STEADY) -> dict[str, tuple[str, int]]:
-    """Like `held_out_keys`, for the evaluation after training. Empty unless comparisons use it (`Ends`)."""
+def _find_final_eval_keys(runs: Runs, end: str = STEADY_SCORE) -> dict[str, tuple[str, int]]:
+    """Like `find_held_out_keys`, for the evaluation after training.
+
+    Empty unless comparisons use it (`EndScoreResolver`).
+    """
     matches = sorted(filter(None, map(_FINAL.fullmatch, runs.logged)), key=lambda match: int(match["k"]))
     if not any(match["set"] == keys.VAL_ALL for match in matches):
         return {}
     ended = runs.runs.loc[runs.runs["state"].isin(keys.ENDED), "run_id"]
-    section = _SECTIONS.get(Ends(Histories(runs)).resolve(end, list(ended)))
+    section = _SECTIONS.get(EndScoreResolver(RunHistories(runs)).resolve(end, list(ended)))
     return {match["set"]: (match[0], int(match["k"])) for match in matches if match["section"] == section}
 
 
-def is_averaged(key: str) -> bool:
+def is_averaged_weights_key(key: str) -> bool:
     """Whether a metric is one of the averaged weights."""
     return key.startswith("averaged/")
 
 
-def evaluation_of(key: str) -> str:
+def describe_final_evaluation(key: str) -> str:
     """The evaluation after training that logs this metric, in words."""
-    return "the final evaluation of averaged weights" if is_averaged(key) else "the final evaluation"
+    return "the final evaluation of averaged weights" if is_averaged_weights_key(key) else "the final evaluation"
 
 
-def at_end(key: str, subject: str) -> tuple[str, str]:
+def label_end_metric(key: str, subject: str) -> tuple[str, str]:
     """The time and the subject that describe an accuracy at the end: ``final`` or ``late``, and ``math500``."""
-    if is_averaged(key):
+    if is_averaged_weights_key(key):
         return "", f"{subject} of averaged weights"
     return AFTER if key.startswith(keys.AFTER_TRAINING) else LATE, subject
 
@@ -79,12 +83,12 @@ def has_single_runs(runs: Runs) -> bool:
     return bool(runs.runs["point"].is_unique)
 
 
-def bases_of_runs(runs: Runs) -> list[Any]:
+def list_base_seed_per_run(runs: Runs) -> list[Any]:
     """The base model's seed of each run, in the order of the run table."""
     return list(runs.runs.get(BASE_SEED, pd.Series(0, index=runs.runs.index)))
 
 
-def base_values(runs: Runs, key: str) -> pd.Series[Any]:
+def read_step_0_values(runs: Runs, key: str) -> pd.Series[Any]:
     """The metric `key` at step 0, before the first update, by base model and seed.
 
     Runs with the same base model and seed evaluate the same model with the same random numbers, so they count as one
@@ -97,7 +101,7 @@ def base_values(runs: Runs, key: str) -> pd.Series[Any]:
     return values
 
 
-def held_out_keys(runs: Runs) -> dict[str, tuple[str, int]]:
+def find_held_out_keys(runs: Runs) -> dict[str, tuple[str, int]]:
     """For each held-out set, the metric of its average@k with the largest logged k, and this k.
 
     "all" comes first, levels of difficulty last. A set that contains all problems is left out, because it would repeat
@@ -107,23 +111,27 @@ def held_out_keys(runs: Runs) -> dict[str, tuple[str, int]]:
     for key in runs.logged:
         if (match := _AVERAGE.fullmatch(key)) and int(match["k"]) > by_set.get(match["set"], ("", 0))[1]:
             by_set[match["set"]] = (key, int(match["k"]))
-    distinct = {name: key_and_k for name, key_and_k in by_set.items() if not is_all(runs, name, set(by_set))}
-    return dict(sorted(distinct.items(), key=lambda item: (item[0] != keys.VAL_ALL, _is_level(item[0]), item[0])))
+    distinct = {
+        name: key_and_k for name, key_and_k in by_set.items() if not covers_all_problems(runs, name, set(by_set))
+    }
+    return dict(
+        sorted(distinct.items(), key=lambda item: (item[0] != keys.VAL_ALL, _is_difficulty_level(item[0]), item[0]))
+    )
 
 
-def is_all(runs: Runs, name: str, names: Collection[str]) -> bool:
+def covers_all_problems(runs: Runs, name: str, names: Collection[str]) -> bool:
     """Whether the held-out set `name` contains all problems, and therefore has the same values as "all".
 
     This is the case if it is the only set, or the only level of difficulty, and had the same accuracy in every run at
     every step. Comparing the accuracy is necessary because problems without a difficulty belong to no level.
     """
-    others = [other for other in names if other != name and _is_level(other) == _is_level(name)]
+    others = [other for other in names if other != name and _is_difficulty_level(other) == _is_difficulty_level(name)]
     if name == keys.VAL_ALL or set(others) - {keys.VAL_ALL}:
         return False
-    return runs.cached((is_all, name), lambda: _equals_all(runs, name))
+    return runs.cached((covers_all_problems, name), lambda: _matches_overall_accuracy(runs, name))
 
 
-def _equals_all(runs: Runs, name: str) -> bool:
+def _matches_overall_accuracy(runs: Runs, name: str) -> bool:
     tables = []
     for set_name in (name, keys.VAL_ALL):
         set_keys = [key for key in runs.logged if (match := _AVERAGE.fullmatch(key)) and match["set"] == set_name]
@@ -132,5 +140,5 @@ def _equals_all(runs: Runs, name: str) -> bool:
     return tables[0].equals(tables[1])
 
 
-def _is_level(name: str) -> bool:
+def _is_difficulty_level(name: str) -> bool:
     return name.startswith(keys.LEVEL)

@@ -8,8 +8,8 @@ from dataclasses import dataclass
 import numpy as np
 import pandas as pd
 
-from minrl.analysis.measures.endpoints import ENDPOINTS, HELD_OUT, SHARE, STEPS, Endpoint, smoothed
-from minrl.analysis.measures.histories import Histories
+from minrl.analysis.measures.endpoints import ENDPOINTS, HELD_OUT_PREFIX, SHARE, STEPS, Endpoint, smooth_curves
+from minrl.analysis.measures.histories import RunHistories
 from minrl.analysis.measures.x_axis import XAxis
 from minrl.analysis.statistics.means import Array
 from minrl.core import keys
@@ -26,69 +26,71 @@ class PairEndpoint:
 
     words: str
     unit: str
-    measure: Callable[[Histories, list[str], list[str]], Array]
+    measure: Callable[[RunHistories, list[str], list[str]], Array]
     of_one_run: Endpoint = ENDPOINTS["accuracy_late"]
     budget: XAxis = XAxis.step
 
 
-def accuracy_at_common_kl(histories: Histories, first: list[str], second: list[str]) -> Array:
+def accuracy_at_common_kl(histories: RunHistories, first: list[str], second: list[str]) -> Array:
     """The difference in training accuracy at the largest KL that both runs of a pair reach, first minus second [pairs].
 
     It shows how much accuracy each run gains for the same KL. Both curves are smoothed. The accuracy is taken where the
     KL first reaches this level, interpolated linearly.
     """
-    kl, accuracy = (_smooth(histories.curve(key)) for key in (keys.ROLLOUT_KL_K1, keys.REWARD_ACCURACY))
-    return _gaps(kl, accuracy, first, second)
+    kl, accuracy = (_smooth_rows(histories.curve(key)) for key in (keys.ROLLOUT_KL_K1, keys.REWARD_ACCURACY))
+    return _gaps_at_common_cost(kl, accuracy, first, second)
 
 
-def score_at_common_tokens(histories: Histories, first: list[str], second: list[str]) -> Array:
+def score_at_common_tokens(histories: RunHistories, first: list[str], second: list[str]) -> Array:
     """The difference in held-out accuracy at the largest number of generated tokens that both runs reach [pairs].
 
     First minus second, interpolated linearly between evaluations. The evaluation of the untrained model is not used.
     """
-    tokens, score = (histories.curve(key, whole=True) for key in (keys.PERF_GENERATED_TOKENS, HELD_OUT))
-    return _gaps(tokens, score, first, second)
+    tokens, score = (histories.curve(key, whole=True) for key in (keys.PERF_GENERATED_TOKENS, HELD_OUT_PREFIX))
+    return _gaps_at_common_cost(tokens, score, first, second)
 
 
-def _gaps(cost: pd.DataFrame, accuracy: pd.DataFrame, first: list[str], second: list[str]) -> Array:
+def _gaps_at_common_cost(cost: pd.DataFrame, accuracy: pd.DataFrame, first: list[str], second: list[str]) -> Array:
     """The accuracy difference of each pair at its largest common cost [pairs]. Both tables are [runs, steps]."""
     steps = cost.columns.intersection(accuracy.columns)
     stacked = np.stack([table.reindex(columns=steps).to_numpy(dtype=float) for table in (cost, accuracy)], axis=1)
     pairs = zip(*(stacked[cost.index.get_indexer(pd.Index(ids))] for ids in (first, second)), strict=True)
-    return np.array([_gap_at_common_level(_path(*a), _path(*b)) for a, b in pairs])
+    return np.array(
+        [_gap_at_common_cost(_build_cost_accuracy_curve(*a), _build_cost_accuracy_curve(*b)) for a, b in pairs]
+    )
 
 
-def _path(cost: Array, accuracy: Array) -> tuple[Array, Array]:
+def _build_cost_accuracy_curve(cost: Array, accuracy: Array) -> tuple[Array, Array]:
     """The highest cost so far and the accuracy, at all steps where both were logged."""
     logged = ~np.isnan(cost) & ~np.isnan(accuracy)
     return np.maximum.accumulate(cost[logged]), accuracy[logged]
 
 
-def _gap_at_common_level(a: tuple[Array, Array], b: tuple[Array, Array]) -> float:
+def _gap_at_common_cost(a: tuple[Array, Array], b: tuple[Array, Array]) -> float:
     if not len(a[0]) or not len(b[0]):
         return float("nan")
     common_cost = min(a[0][-1], b[0][-1])
-    return _value_at(common_cost, *a) - _value_at(common_cost, *b)
+    return _interpolate_at_cost(common_cost, *a) - _interpolate_at_cost(common_cost, *b)
 
 
-def _value_at(cost: float, costs: Array, values: Array) -> float:
+def _interpolate_at_cost(cost: float, costs: Array, values: Array) -> float:
     index = int((costs >= cost).argmax())
     if index == 0:
         return float(values[0])
     return float(np.interp(cost, costs[index - 1 : index + 1], values[index - 1 : index + 1]))
 
 
-def crossover_step(histories: Histories, first: list[str], second: list[str]) -> Array:
+def find_crossover_steps(histories: RunHistories, first: list[str], second: list[str]) -> Array:
     """The step after which the second run's smoothed training accuracy stays above the first's [pairs].
 
     NaN if this never happens, or if the first run was never ahead.
     """
-    curve = _smooth(histories.curve(keys.REWARD_ACCURACY))
+    curve = _smooth_rows(histories.curve(keys.REWARD_ACCURACY))
     leads = (pd.Series(curve.loc[a] - curve.loc[b], dtype=float) for a, b in zip(first, second, strict=True))
-    return np.array([_passed_at(lead) for lead in leads])
+    return np.array([_find_overtaking_step(lead) for lead in leads])
 
 
-def _passed_at(lead: pd.Series[float]) -> float:
+def _find_overtaking_step(lead: pd.Series[float]) -> float:
     lead = lead.dropna()
     ahead = np.flatnonzero(lead.to_numpy() >= 0)
     if not len(ahead) or ahead[-1] == len(lead) - 1 or not (lead > 0).any():
@@ -96,8 +98,8 @@ def _passed_at(lead: pd.Series[float]) -> float:
     return float(lead.index[ahead[-1] + 1])
 
 
-def _smooth(curve: pd.DataFrame) -> pd.DataFrame:
-    return pd.DataFrame(smoothed(curve.to_numpy(dtype=float)), index=curve.index, columns=curve.columns)
+def _smooth_rows(curve: pd.DataFrame) -> pd.DataFrame:
+    return pd.DataFrame(smooth_curves(curve.to_numpy(dtype=float)), index=curve.index, columns=curve.columns)
 
 
 PAIR_ENDPOINTS: Mapping[str, PairEndpoint] = {
@@ -109,5 +111,5 @@ PAIR_ENDPOINTS: Mapping[str, PairEndpoint] = {
         ENDPOINTS["score"],
         XAxis.generated_tokens,
     ),
-    "crossover_step": PairEndpoint("step from which the second leads", STEPS, crossover_step),
+    "crossover_step": PairEndpoint("step from which the second leads", STEPS, find_crossover_steps),
 }

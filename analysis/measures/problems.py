@@ -8,9 +8,9 @@ from functools import cache
 import numpy as np
 import pandas as pd
 
-from minrl.analysis.measures.benchmarks import MEAN, benchmarks, is_mean_of_sets
+from minrl.analysis.measures.benchmarks import BENCHMARK_MEAN, find_benchmark_metrics, is_mean_of_sets
 from minrl.analysis.measures.endpoints import SET_ACCURACY
-from minrl.analysis.measures.histories import full_key
+from minrl.analysis.measures.histories import complete_metric_key
 from minrl.analysis.runs import UNTRAINED_SUFFIX, Runs
 from minrl.analysis.runs.problems import PROBLEMS_TABLE, ProblemIdKind, classify_problem_ids, matches_logged_value
 from minrl.analysis.runs.recorded import get_step_table_readers
@@ -46,12 +46,14 @@ class ProblemResults:
 
         Raises `ConfigError` if a record is corrupted or its store does not answer.
         """
-        key = full_key(key, [name for source in self._sources for name in source.logged])
+        key = complete_metric_key(key, [name for source in self._sources for name in source.logged])
         original = run_id.removesuffix(UNTRAINED_SUFFIX)
         if (source := self._get_source_index(run_id)) is None and (source := self._get_source_index(original)) is None:
             return {}
-        if key == MEAN and (parts := benchmarks(self._sources[source])):
-            return _weighted({name: self.read_by_step(run_id, part_key) for name, part_key in parts.items()})
+        if key == BENCHMARK_MEAN and (parts := find_benchmark_metrics(self._sources[source])):
+            return _weight_benchmarks_equally(
+                {name: self.read_by_step(run_id, part_key) for name, part_key in parts.items()}
+            )
         if run_id == original:
             return self._read_verified_results(source, run_id, key)
         # The untrained model has one result. An import has stored it; otherwise it is step 0 of another run.
@@ -85,14 +87,16 @@ class ProblemResults:
     def _read_step_results(self, source: int, run_id: str, key: str, step: int) -> pd.Series[float] | None:
         if read_table := self._get_table_readers(source, run_id, PROBLEMS_TABLE).get(step):
             rows = read_table()[read_table()["key"] == key]
-            return _series(rows, rows["value"])
+            return _index_by_problem(rows, rows["value"])
         match = SET_ACCURACY.fullmatch(key)
         if match and (read_table := self._get_table_readers(source, run_id, _FOLDERS[match["when"]]).get(step)):
             k = int(match["k"]) if match["kind"] == "pass" else 1
             if match["set"] == keys.VAL_ALL and is_mean_of_sets(self._sources[source], run_id):
                 sets = read_table().groupby("split_set", observed=True)
-                return _weighted({str(name): {step: _accuracies(rows, k)} for name, rows in sets})[step]
-            return _accuracies(_in_set(read_table(), match["set"]), k)
+                return _weight_benchmarks_equally(
+                    {str(name): {step: _compute_pass_at_k(rows, k)} for name, rows in sets}
+                )[step]
+            return _compute_pass_at_k(_select_set_rows(read_table(), match["set"]), k)
         return None
 
     def _find_source(self, run_id: str) -> int | None:
@@ -110,7 +114,7 @@ class ProblemResults:
         }
 
 
-def _in_set(rows: pd.DataFrame, name: str) -> pd.DataFrame:
+def _select_set_rows(rows: pd.DataFrame, name: str) -> pd.DataFrame:
     """The rows of a held-out set or a level of difficulty, by its name in a key."""
     if name == keys.VAL_ALL:
         return rows
@@ -120,20 +124,20 @@ def _in_set(rows: pd.DataFrame, name: str) -> pd.DataFrame:
     ]
 
 
-def _accuracies(rows: pd.DataFrame, k: int) -> pd.Series[float]:
+def _compute_pass_at_k(rows: pd.DataFrame, k: int) -> pd.Series[float]:
     """The unbiased pass@k of each problem. For k = 1 this is its share of correct responses."""
     responses, correct = (rows[name].to_numpy(np.float64)[:, None] for name in ("responses", "correct"))
     drawn = np.arange(k)
     all_wrong = np.maximum(responses - correct - drawn, 0) / np.maximum(responses - drawn, 1)  # [problems, k]
-    return _series(rows, (correct / responses)[:, 0] if k == 1 else 1 - all_wrong.prod(axis=1))
+    return _index_by_problem(rows, (correct / responses)[:, 0] if k == 1 else 1 - all_wrong.prod(axis=1))
 
 
-def _series(rows: pd.DataFrame, values: object) -> pd.Series[float]:
+def _index_by_problem(rows: pd.DataFrame, values: object) -> pd.Series[float]:
     results = pd.Series(np.asarray(values, np.float64), index=pd.Index(rows["problem_id"], dtype="str"))
     return results if results.index.is_unique else results.groupby(level=0, sort=False).mean()
 
 
-def _weighted(parts: dict[str, dict[int, pd.Series[float]]]) -> dict[int, pd.Series[float]]:
+def _weight_benchmarks_equally(parts: dict[str, dict[int, pd.Series[float]]]) -> dict[int, pd.Series[float]]:
     """The problems of all benchmarks, weighted so that each benchmark has the same share of their mean."""
     by_step = {}
     for step in sorted(set.intersection(*map(set, parts.values()))):

@@ -13,13 +13,13 @@ from typing import NamedTuple
 
 import numpy as np
 
-from minrl.analysis.measures.endpoints import WINDOWS, Curves, Endpoint
-from minrl.analysis.measures.histories import Histories, Mask
+from minrl.analysis.measures.endpoints import WINDOW_MASKS, Curves, Endpoint
+from minrl.analysis.measures.histories import Mask, RunHistories
 from minrl.analysis.runs import UNTRAINED_SUFFIX
 from minrl.analysis.statistics.means import Array
 
 
-class Measurement(NamedTuple):
+class RunMeasurement(NamedTuple):
     """The endpoint of one run, and the steps behind it. omitted: how many of its steps other runs lack.
 
     last: its value at the last of these steps.
@@ -31,16 +31,16 @@ class Measurement(NamedTuple):
     last: float = float("nan")
 
 
-def at_shared_steps(
-    histories: Histories, endpoint: Endpoint, groups: Iterable[Sequence[str]]
-) -> dict[str, Measurement]:
+def measure_at_shared_steps(
+    histories: RunHistories, endpoint: Endpoint, groups: Iterable[Sequence[str]]
+) -> dict[str, RunMeasurement]:
     """The runs of these groups that have a value, by run_id. If a group shares no step, each run keeps its own."""
     groups = list(groups)
-    parts = [_of_metric(histories, part, groups) for part in endpoint.part_endpoints]
+    parts = [_measure_single_metric(histories, part, groups) for part in endpoint.part_endpoints]
     if len(parts) == 1:
         return parts[0]
     return {
-        run: Measurement(
+        run: RunMeasurement(
             float(np.mean([part[run].value for part in parts])),
             np.concatenate([part[run].steps for part in parts]),
             sum(part[run].omitted for part in parts),
@@ -51,10 +51,12 @@ def at_shared_steps(
     }
 
 
-def _of_metric(histories: Histories, endpoint: Endpoint, groups: Sequence[Sequence[str]]) -> dict[str, Measurement]:
-    separate, curves = _measured_separately(histories, endpoint)
+def _measure_single_metric(
+    histories: RunHistories, endpoint: Endpoint, groups: Sequence[Sequence[str]]
+) -> dict[str, RunMeasurement]:
+    separate, curves = _measure_runs_separately(histories, endpoint)
     has_planned_lengths = not histories.is_imported.to_numpy().any()
-    measured: dict[str, Measurement] = {}
+    measured: dict[str, RunMeasurement] = {}
     for group in groups:
         measured |= {run: separate[run] for run in group if run in separate}
         trained = [run for run in group if run in separate and not run.endswith(UNTRAINED_SUFFIX)]
@@ -63,17 +65,17 @@ def _of_metric(histories: Histories, endpoint: Endpoint, groups: Sequence[Sequen
         if has_planned_lengths and len({curves[run][0].horizon for run in trained}) > 1:
             continue  # their sweep has planned different lengths, so each run counts at its end
         shared = reduce(np.intersect1d, (separate[run].steps for run in trained))
-        if len(shared) >= (1 if endpoint.measure in WINDOWS else 2):
+        if len(shared) >= (1 if endpoint.measure in WINDOW_MASKS else 2):
             for run in trained:
                 if omitted := len(separate[run].steps) - len(shared):
-                    value, last = _measured_at(endpoint, *curves[run], shared)
-                    measured[run] = Measurement(value, shared, omitted, last)
+                    value, last = _measure_at_steps(endpoint, *curves[run], shared)
+                    measured[run] = RunMeasurement(value, shared, omitted, last)
     return {run: measurement for run, measurement in measured.items() if not isnan(measurement.value)}
 
 
-def _measured_separately(
-    histories: Histories, endpoint: Endpoint
-) -> tuple[dict[str, Measurement], dict[str, tuple[Curves, int]]]:
+def _measure_runs_separately(
+    histories: RunHistories, endpoint: Endpoint
+) -> tuple[dict[str, RunMeasurement], dict[str, tuple[Curves, int]]]:
     """The measurement of each run at all of its steps, and its curves with its row in them."""
     values = histories.values(endpoint).tolist()
     full_curves = histories.logged(endpoint.key, whole=True)
@@ -82,13 +84,17 @@ def _measured_separately(
     measured = {}
     curve_rows = {}
     for rows, curves in histories.curves(endpoint):
-        used = ~np.isnan(curves.values) & (WINDOWS[endpoint.measure](curves) if endpoint.measure in WINDOWS else True)
+        used = ~np.isnan(curves.values) & (
+            WINDOW_MASKS[endpoint.measure](curves) if endpoint.measure in WINDOW_MASKS else True
+        )
         last_values = _find_last_values(curves.values, used).tolist()
         for index, row in enumerate(rows.tolist()):
             if not isnan(values[row]):
-                steps = ends[[row]] if is_single[row] else curves.steps[used[index]]  # `Histories` moves final results
+                steps = (
+                    ends[[row]] if is_single[row] else curves.steps[used[index]]
+                )  # `RunHistories` moves final results
                 run = histories.run_ids[row]
-                measured[run] = Measurement(values[row], steps, 0, last_values[index])
+                measured[run] = RunMeasurement(values[row], steps, 0, last_values[index])
                 curve_rows[run] = (curves, index)
     return measured, curve_rows
 
@@ -101,7 +107,7 @@ def _find_last_values(values: Array, used: Mask) -> Array:
     return last_values
 
 
-def _measured_at(endpoint: Endpoint, curves: Curves, row: int, steps: Array) -> tuple[float, float]:
+def _measure_at_steps(endpoint: Endpoint, curves: Curves, row: int, steps: Array) -> tuple[float, float]:
     """The endpoint at these steps, and the value at the last one."""
     columns = np.isin(curves.steps, steps)
     part = Curves(curves.steps[columns], curves.values[[row]][:, columns], curves.last[[row]], curves.horizon)

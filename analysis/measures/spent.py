@@ -10,26 +10,29 @@ from minrl.analysis.runs import Runs
 from minrl.core import keys
 
 # The metrics behind all budgets.
-SPENT = (
+COST_METRICS = (
     keys.PERF_GENERATED_TOKENS,
     keys.PERF_TRAINED_TOKENS,
     keys.PERF_WALL_TIME,
     keys.BATCH_FURTHER_PROMPTS,
     keys.BATCH_EXTRA_RESPONSES,
 )
-_SETTINGS = ("rollout.prompts_per_step", "rollout.n")
+_BATCH_SIZE_SETTINGS = ("rollout.prompts_per_step", "rollout.n")
 
 
-def spending(runs: Runs, x: XAxis) -> pd.DataFrame:
+def read_cumulative_cost(runs: Runs, x: XAxis) -> pd.DataFrame:
     """What each run had spent since its start: one row per step, one column per run. Runs without it are left out.
 
     x: any but the step.
     """
-    spent = runs.cached((spending, x), lambda: _samples(runs) if x is XAxis.samples else by_step(runs, str(x.key)))
+    spent = runs.cached(
+        (read_cumulative_cost, x),
+        lambda: _count_sampled_responses(runs) if x is XAxis.samples else pivot_metric_by_step(runs, str(x.key)),
+    )
     return spent.copy(deep=False)
 
 
-def by_step(runs: Runs, key: str) -> pd.DataFrame:
+def pivot_metric_by_step(runs: Runs, key: str) -> pd.DataFrame:
     """The metric `key` as a table [steps, runs]. Plain arrays take half the time of a pandas pivot."""
     run, step, value = runs.get_metric_arrays(key)
     row, steps = pd.factorize(step, sort=True)
@@ -39,16 +42,16 @@ def by_step(runs: Runs, key: str) -> pd.DataFrame:
     return pd.DataFrame(values, pd.Index(steps, name="step"), runs.logged_runs[run_codes])
 
 
-def _samples(runs: Runs) -> pd.DataFrame:
+def _count_sampled_responses(runs: Runs) -> pd.DataFrame:
     """The number of sampled responses, with those of dynamic sampling and step functions. Other trainers lack it."""
     table = runs.runs.set_index("run_id")
-    steps = by_step(runs, keys.PERF_GENERATED_TOKENS)
-    if not set(_SETTINGS) <= set(table):
+    steps = pivot_metric_by_step(runs, keys.PERF_GENERATED_TOKENS)
+    if not set(_BATCH_SIZE_SETTINGS) <= set(table):
         return steps.iloc[:0, :0]
-    prompts, responses = (table[name].reindex(steps.columns).to_numpy(dtype=float) for name in _SETTINGS)
+    prompts, responses = (table[name].reindex(steps.columns).to_numpy(dtype=float) for name in _BATCH_SIZE_SETTINGS)
     regular = prompts * responses * steps.index.to_numpy(dtype=float)[:, None]
     resampled, extra = (
-        by_step(runs, key).reindex(index=steps.index, columns=steps.columns)
+        pivot_metric_by_step(runs, key).reindex(index=steps.index, columns=steps.columns)
         for key in (keys.BATCH_FURTHER_PROMPTS, keys.BATCH_EXTRA_RESPONSES)
     )
     total = regular + extra.fillna(resampled * responses).fillna(0.0).cumsum().to_numpy()

@@ -58,7 +58,7 @@ BUDGETS: Mapping[str, XAxis] = {
 }
 
 
-def budget_named(name: str, error_prefix: str = "budget") -> XAxis:
+def parse_budget(name: str, error_prefix: str = "budget") -> XAxis:
     """The budget with this name of `BUDGETS` or `XAxis`. Raises `ConfigError`, which begins with `error_prefix`."""
     if name in BUDGETS or name in list(XAxis):
         return BUDGETS.get(name) or XAxis(name)

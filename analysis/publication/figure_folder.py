@@ -7,7 +7,7 @@ from dataclasses import dataclass
 from pathlib import Path
 from typing import Any
 
-from minrl.analysis.compare.user_names import as_chosen, find_metric, find_variant, find_variants
+from minrl.analysis.compare.user_names import apply_user_choices, find_metric, find_variant, find_variants
 from minrl.analysis.figures import all_figures, draw_all
 from minrl.analysis.figures.canvas import Drawing
 from minrl.analysis.figures.files import browser, write_drawings
@@ -61,7 +61,7 @@ def draw(
         runs = runs.select(labels)
     check_comparable(runs, list_varied_settings([runs]), accept_differences)
     metric_drawings = [metric_panels(runs, x, [find_metric(runs, name) for name in metrics])] if metrics else []
-    [runs] = as_chosen([runs], None, metrics, accept_differences)
+    [runs] = apply_user_choices([runs], None, metrics, accept_differences)
     drawings, skip_reasons = draw_all(runs, x, against=against)
     return DrawnFigures(runs, x, against, [*drawings, *metric_drawings], skip_reasons)
 

@@ -10,17 +10,17 @@ from typing import Any
 import pandas as pd
 
 from minrl.analysis.compare import accounts
-from minrl.analysis.compare.accounts import listed
-from minrl.analysis.compare.beside import Column
-from minrl.analysis.compare.difference import PLUS_MINUS, PairedDifference, size
-from minrl.analysis.compare.estimator import Method
-from minrl.analysis.compare.notes import ABOUT_RUNS, Note, other_than
+from minrl.analysis.compare.accounts import join_with_conjunction
+from minrl.analysis.compare.beside import EndpointColumn
+from minrl.analysis.compare.difference import PLUS_MINUS, PairedDifference, format_effect_with_error
+from minrl.analysis.compare.estimator import ComparisonMethod
+from minrl.analysis.compare.notes import RUN_NOTE_KINDS, ComparisonNote, exclude_note_kinds
 from minrl.analysis.imports.opening import list_stored_import_warnings
-from minrl.analysis.measures.benchmarks import MEAN
+from minrl.analysis.measures.benchmarks import BENCHMARK_MEAN
 from minrl.analysis.measures.endpoints import EARLY, LATE
-from minrl.analysis.measures.histories import full_key
-from minrl.analysis.measures.spent import by_step
-from minrl.analysis.measures.statuses import FAILED
+from minrl.analysis.measures.histories import complete_metric_key
+from minrl.analysis.measures.spent import pivot_metric_by_step
+from minrl.analysis.measures.statuses import FAILED_STATUSES
 from minrl.analysis.measures.x_axis import XAxis
 from minrl.analysis.publication.paper_table import correction
 from minrl.analysis.publication.results import Results, sentence
@@ -29,21 +29,21 @@ from minrl.analysis.runs.comparability import has_mixed_code
 from minrl.analysis.runs.frames import format_setting_value
 from minrl.analysis.runs.replicates import BASE_SEED, format_seed_ranges, has_base_model_per_seed, list_base_seeds
 from minrl.analysis.runs.scoring import describe_scored_sample
-from minrl.analysis.statistics.means import LEAST, MANY_BASES
+from minrl.analysis.statistics.means import MIN_BASES_FOR_RECIPE, MIN_UNITS
 from minrl.core import keys
 from minrl.core.values import plural
 
 _METHODS = {
-    Method.paired: "we paired runs by seed, and used a two-sided paired t test",
-    Method.welch: "we used a two-sided Welch's t test, without pairing the runs",
-    Method.repeats: (
-        f"we made no test, which needs {LEAST} runs on each side, and report the range in which 95% of repeated runs "
+    ComparisonMethod.paired: "we paired runs by seed, and used a two-sided paired t test",
+    ComparisonMethod.welch: "we used a two-sided Welch's t test, without pairing the runs",
+    ComparisonMethod.repeats: (
+        f"we made no test, which needs {MIN_UNITS} runs on each side, and report the range in which 95% of repeated runs "
         "would differ, estimated from the side with more runs"
     ),
-    Method.problems: (
+    ComparisonMethod.problems: (
         "we report a 95% t interval over problems, which applies to the two compared models and not to other seeds"
     ),
-    Method.numbers: "we report differences without a test, because the runs do not show how much a repeat would differ",
+    ComparisonMethod.numbers: "we report differences without a test, because the runs do not show how much a repeat would differ",
 }
 _OF_EVALUATIONS = {"accuracy": "{}", "shots": "{}-shot", "limit": "limit {}"}  # settings that evaluation tools record
 
@@ -68,7 +68,7 @@ def _trained_by_minrl(results: Results) -> pd.DataFrame:
 
 def _named(results: Results, variants: Iterable[object]) -> str:
     wanted = set(variants)
-    return listed(name for variant, name in results.names.items() if variant in wanted)
+    return join_with_conjunction(name for variant, name in results.names.items() if variant in wanted)
 
 
 def _subject(results: Results, table: pd.DataFrame) -> str:
@@ -85,7 +85,7 @@ def _values(table: pd.DataFrame, key: str) -> str:
     """The distinct values of a setting: ``4``, or ``4 or 8``; "" unless every run has recorded one."""
     if key not in table or table.empty or table[key].isna().any():
         return ""
-    return listed(dict.fromkeys(map(format_setting_value, table[key].sort_values())), "or")
+    return join_with_conjunction(dict.fromkeys(map(format_setting_value, table[key].sort_values())), "or")
 
 
 def _design(results: Results) -> Iterator[str]:
@@ -110,7 +110,7 @@ def _design(results: Results) -> Iterator[str]:
 
 
 def _described(table: pd.DataFrame, name: str) -> str:
-    return listed(sorted(set(table[name].dropna())), "or") if name in table else ""
+    return join_with_conjunction(sorted(set(table[name].dropna())), "or") if name in table else ""
 
 
 def _seeds(results: Results) -> Iterator[str]:
@@ -139,7 +139,7 @@ def _seeds(results: Results) -> Iterator[str]:
             if has_base_model_per_seed(runs)
             else f"The runs start from {num_bases} base models"
         )
-        is_general = has_base_model_per_seed(runs) or num_bases >= MANY_BASES
+        is_general = has_base_model_per_seed(runs) or num_bases >= MIN_BASES_FOR_RECIPE
         scope = "base models that are trained the same way" if is_general else "these models"
         yield f"{start}. Paired runs share their base model, and intervals apply to {scope}."
 
@@ -172,7 +172,7 @@ def _budget(results: Results) -> Iterator[str]:
 
 
 def _tokens(runs: Runs, minrl_runs: pd.DataFrame) -> Iterator[str]:
-    spent = by_step(runs, keys.PERF_GENERATED_TOKENS).max().reindex(minrl_runs.index)
+    spent = pivot_metric_by_step(runs, keys.PERF_GENERATED_TOKENS).max().reindex(minrl_runs.index)
     if spent.notna().all():
         yield f"A run generated {_span(spent, ',')} tokens in training."
 
@@ -185,18 +185,18 @@ def _endpoints(results: Results) -> Iterator[str]:
     comparisons = results.comparisons
     main = results.main
     columns = results.columns
-    has_mean = any(column.endpoint == MEAN for column in columns)
+    has_mean = any(column.endpoint == BENCHMARK_MEAN for column in columns)
     others = [column for column in columns if not column.is_headline]
     if has_mean:
         others = [column for column in others if column.endpoint not in results.benchmark_names]
     if main:
         verb = "endpoint is" if len(main) == 1 else "endpoints are"
-        yield f"The main {verb} {listed(_endpoint(results, column) for column in main)}."
+        yield f"The main {verb} {join_with_conjunction(_endpoint(results, column) for column in main)}."
     if others:
         verb = "also report" if main else "report"
-        yield f"We {verb} {listed(_endpoint(results, column) for column in others)}."
+        yield f"We {verb} {join_with_conjunction(_endpoint(results, column) for column in others)}."
     if has_mean:
-        benchmark_list = listed(_benchmark(results, name) for name in comparisons.benchmarks)
+        benchmark_list = join_with_conjunction(_benchmark(results, name) for name in comparisons.benchmarks)
         yield f"The benchmarks are {benchmark_list}. Each has the same weight in the mean."
     yield from _evaluation(results, (main or columns)[0])
     if sample := describe_scored_sample(comparisons.runs):
@@ -207,15 +207,15 @@ def _endpoints(results: Results) -> Iterator[str]:
             yield f"{word.capitalize()} values are means over the {quarter} quarter of the {budget_name}."
 
 
-def _endpoint(results: Results, column: Column) -> str:
+def _endpoint(results: Results, column: EndpointColumn) -> str:
     """Describes an endpoint, with the name that another tool logged it under."""
     comparisons = results.comparisons
     measured = comparisons.get_endpoint_definition(column.endpoint)
-    key = full_key(measured.key, comparisons.runs.logged)
+    key = complete_metric_key(measured.key, comparisons.runs.logged)
     logged = [logged_name for logged_name, minrl_key in comparisons.names.items() if minrl_key == key != logged_name]
     text = f"the metric {key}" if measured.words == key else f"the {measured.words}"
     if logged:
-        text += f" (logged as {listed(logged, 'or')})"
+        text += f" (logged as {join_with_conjunction(logged, 'or')})"
     return text
 
 
@@ -225,10 +225,10 @@ def _benchmark(results: Results, name: str) -> str:
     return name + (f" ({', '.join(settings)})" if settings else "")
 
 
-def _evaluation(results: Results, column: Column) -> Iterator[str]:
+def _evaluation(results: Results, column: EndpointColumn) -> Iterator[str]:
     """The size of the evaluation, which only minrl's trainer records."""
     runs, minrl_runs = results.comparisons.runs, _trained_by_minrl(results)
-    key = full_key(results.comparisons.get_endpoint_definition(column.endpoint).key, runs.logged)
+    key = complete_metric_key(results.comparisons.get_endpoint_definition(column.endpoint).key, runs.logged)
     match = re.fullmatch(rf"\w+/{keys.VAL_ALL}/\w+_at_(\d+)", key)
     if match is None or len(minrl_runs) < len(_trained(results)):
         return
@@ -242,7 +242,7 @@ def _evaluation(results: Results, column: Column) -> Iterator[str]:
 
 def _tests(results: Results) -> Iterator[str]:
     compared = [difference for difference in results.differences if difference.n and difference.untested is None]
-    groups: dict[Method, list[PairedDifference]] = {}
+    groups: dict[ComparisonMethod, list[PairedDifference]] = {}
     for difference in compared:
         groups.setdefault(difference.method, []).append(difference)
     for method, members in groups.items():
@@ -252,7 +252,7 @@ def _tests(results: Results) -> Iterator[str]:
         looks = results.comparisons.looks.sizes
         yield "Confidence intervals have a level of 95%, and are not corrected for multiple comparisons."
         if len(looks) > 1:
-            yield f"Tests and intervals are corrected for analyses planned after {listed(looks)} seeds (Pocock)."
+            yield f"Tests and intervals are corrected for analyses planned after {join_with_conjunction(looks)} seeds (Pocock)."
 
 
 def _where(results: Results, members: list[PairedDifference], compared: list[PairedDifference]) -> str:
@@ -261,7 +261,7 @@ def _where(results: Results, members: list[PairedDifference], compared: list[Pai
     for variant in dict.fromkeys(difference.of for difference in members):
         endpoints = [difference.endpoint for difference in members if difference.of == variant]
         is_all = len(endpoints) == sum(difference.of == variant for difference in compared)
-        by_endpoints.setdefault("" if is_all else f" in {listed(endpoints)}", []).append(variant)
+        by_endpoints.setdefault("" if is_all else f" in {join_with_conjunction(endpoints)}", []).append(variant)
     return f"for {' and for '.join(_named(results, variants) + scope for scope, variants in by_endpoints.items())}, "
 
 
@@ -281,7 +281,8 @@ def _tuning(results: Results) -> Iterator[str]:
         seeds = record.get("seeds")
         is_all = set(rows["variant"]) == set(_trained(results)["variant"])
         grid = " and ".join(
-            f"{key} over {listed(map(format_setting_value, values))}" for key, values in search_space.items()
+            f"{key} over {join_with_conjunction(map(format_setting_value, values))}"
+            for key, values in search_space.items()
         )
         seed_note = ""
         if seeds:
@@ -293,9 +294,9 @@ def _tuning(results: Results) -> Iterator[str]:
             if key in rows:
                 by_value: dict[str, list[str]] = {}
                 for variant, part in rows.groupby("variant", sort=False):
-                    by_value.setdefault(listed(dict.fromkeys(map(format_setting_value, part[key])), "or"), []).append(
-                        str(variant)
-                    )
+                    by_value.setdefault(
+                        join_with_conjunction(dict.fromkeys(map(format_setting_value, part[key])), "or"), []
+                    ).append(str(variant))
                 chosen = [f"{value} for {_named(results, names)}" for value, names in by_value.items()]
                 text = "; ".join(chosen) if len(chosen) > 1 else f"{next(iter(by_value))} for all of them"
                 yield f"The chosen {key} is {text}."
@@ -304,14 +305,14 @@ def _tuning(results: Results) -> Iterator[str]:
 def _failures(results: Results) -> Iterator[str]:
     """Names every run that is left out, is not complete or has collapsed."""
     differences, names = results.differences, results.names
-    by_endpoint: dict[str, list[Note]] = {}
+    by_endpoint: dict[str, list[ComparisonNote]] = {}
     for difference in differences:
         renamed_runs = [
             replace(run, variant=names[run.variant], point=names[run.variant] + run.point.removeprefix(run.variant))
             for run in difference.accounts
             if difference.n or run.unused != accounts.NO_PARTNER  # these count in the comparisons of other variants
         ]
-        lines = (*accounts.notes(renamed_runs), *other_than(difference.notes, *ABOUT_RUNS))
+        lines = (*accounts.build_run_notes(renamed_runs), *exclude_note_kinds(difference.notes, *RUN_NOTE_KINDS))
         by_endpoint.setdefault(difference.definition.words, []).extend(lines)
     if not_compared := {difference.of for difference in differences} - {
         difference.of for difference in differences if difference.n
@@ -320,9 +321,12 @@ def _failures(results: Results) -> Iterator[str]:
     runs = [run for difference in differences for run in difference.accounts]
     if all(run.used for run in runs):
         yield "The analysis leaves out none of these runs."
-    yield from (f"{note.capitalized}." for note in accounts.merged(by_endpoint))
+    yield from (f"{note.capitalized}." for note in accounts.merge_endpoint_notes(by_endpoint))
     if any(
-        run.condition in FAILED for difference in differences if difference.is_tested for run in difference.accounts
+        run.condition in FAILED_STATUSES
+        for difference in differences
+        if difference.is_tested
+        for run in difference.accounts
     ):
         yield "A difference is significant only if it remains so when failed runs count against it."
     yield from _collapses(results)
@@ -332,7 +336,7 @@ def _collapses(results: Results) -> Iterator[str]:
     column = (results.main or results.columns)[0]
     runs = [run for difference in results.differences for run in difference.accounts]
     effects = [
-        f"{size(rest)} instead of {size(ranked.difference)} for {results.names[rest.of]}"
+        f"{format_effect_with_error(rest)} instead of {format_effect_with_error(ranked.difference)} for {results.names[rest.of]}"
         for ranked in column.ranked
         if (rest := ranked.difference.without_collapsed) is not None
     ]
@@ -351,7 +355,7 @@ def _collapses(results: Results) -> Iterator[str]:
     if effects:
         is_tested = any(ranked.difference.is_tested for ranked in column.ranked)
         half = f" ({PLUS_MINUS} half of the 95% interval)" if is_tested else ""
-        yield f"Without them, the difference in {column.ranked[0].difference.endpoint} is {listed(effects)}{half}."
+        yield f"Without them, the difference in {column.ranked[0].difference.endpoint} is {join_with_conjunction(effects)}{half}."
 
 
 def _cautions(results: Results) -> Iterator[str]:
@@ -381,7 +385,7 @@ def _not_recorded(results: Results) -> Iterator[str]:
         missing.append("the size of the evaluation")
     if missing:
         scope = f" for {_named(results, others['variant'])}" if len(others) and len(minrl_runs) else ""
-        yield f"Not recorded by minrl{scope}: {listed(missing)}."
+        yield f"Not recorded by minrl{scope}: {join_with_conjunction(missing)}."
     tuned = {variant for _, part in _tuned(results) for variant in part["variant"]}
     if untuned := set(table["variant"]) - tuned:
         scope = f" for {_named(results, untuned)}" if tuned else ""

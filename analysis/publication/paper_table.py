@@ -8,26 +8,26 @@ from decimal import Decimal
 from math import isfinite
 from string import ascii_lowercase
 
-from minrl.analysis.compare.accounts import listed
-from minrl.analysis.compare.beside import LATE_NOTE, Column, marks
+from minrl.analysis.compare.accounts import join_with_conjunction
+from minrl.analysis.compare.beside import LATE_NOTE, EndpointColumn, summarize_row_issues
 from minrl.analysis.compare.difference import PLUS_MINUS
-from minrl.analysis.compare.estimator import Method
-from minrl.analysis.compare.notes import ABOUT_RUNS, WITHOUT_TEST, other_than
-from minrl.analysis.compare.ranking import SINGLE, TOO_FEW, Ranked, are_single
-from minrl.analysis.measures.benchmarks import MEAN
-from minrl.analysis.measures.budget import explained
+from minrl.analysis.compare.estimator import ComparisonMethod
+from minrl.analysis.compare.notes import NO_TEST_NOTE_KINDS, RUN_NOTE_KINDS, exclude_note_kinds
+from minrl.analysis.compare.ranking import FEW_RUNS_CAVEAT, SINGLE_RUN_CAVEAT, AdjustedDifference, are_single_runs
+from minrl.analysis.measures.benchmarks import BENCHMARK_MEAN
+from minrl.analysis.measures.budget import describe_budget
 from minrl.analysis.measures.endpoints import ENDPOINTS, LATE, SHARE, Endpoint
-from minrl.analysis.measures.headlines import is_accuracy, meaning
-from minrl.analysis.measures.numbers import LARGE, number
-from minrl.analysis.measures.outcomes import is_averaged
+from minrl.analysis.measures.headlines import classify_metric, is_accuracy
+from minrl.analysis.measures.numbers import LARGE_SCALE, format_metric_value
+from minrl.analysis.measures.outcomes import is_averaged_weights_key
 from minrl.analysis.measures.x_axis import XAxis
 from minrl.analysis.publication.results import Results, sentence
 from minrl.analysis.runs import find_seedless_run_ids
 from minrl.analysis.runs.replicates import has_base_model_per_seed, list_base_seeds
-from minrl.analysis.statistics.means import LEAST
+from minrl.analysis.statistics.means import MIN_UNITS
 
 DASH = "\N{EN DASH}"
-TESTS = {Method.paired: "paired t test", Method.welch: "Welch's t test"}
+TESTS = {ComparisonMethod.paired: "paired t test", ComparisonMethod.welch: "Welch's t test"}
 _REPEATS = "No test: 95% of repeated runs would differ by less than this."
 _PROBLEMS = "No test: 95% interval over problems, for these two models only."
 
@@ -75,7 +75,9 @@ class PaperTable:
 
 @dataclass(frozen=True)
 class _Digits:
-    """How a column writes numbers. decimals: None for those of `number`. is_share: it is written in percent."""
+    """How a column writes numbers. decimals: None for those of `format_metric_value`. is_share: it is written in
+    percent.
+    """
 
     scale: float
     decimals: int | None
@@ -85,7 +87,7 @@ class _Digits:
         if not isfinite(value):
             return ""
         if self.decimals is None:
-            return number(value, self.scale, 3, sign)
+            return format_metric_value(value, self.scale, 3, sign)
         exponent = 2 if self.is_share else 0
         return f"{Decimal(value).scaleb(exponent):{sign}.{self.decimals}f}"  # it rounds as the share does
 
@@ -106,7 +108,7 @@ def table_of(results: Results) -> PaperTable:
     columns = results.columns
     footnotes = _Footnotes()
     formatters = _digits(results)
-    status_notes = marks(columns)
+    status_notes = summarize_row_issues(columns)
     rows = []
     for variant, name in results.names.items():
         letter = footnotes.assign_letter(f"Runs: {status_notes[variant]}." if variant in status_notes else "")
@@ -136,8 +138,8 @@ def _digits(results: Results) -> list[_Digits]:
         key = results.comparisons.get_endpoint_definition(column.endpoint).key
         largest = max((abs(value) for name in results.names for value in results.values(name, column)), default=0.0)
         is_share = first.unit == SHARE and largest <= 1
-        is_score = column.endpoint in (MEAN, *results.benchmark_names) or is_accuracy(meaning(key))
-        is_percent = is_share or (is_score and LARGE <= first.scale <= 100)
+        is_score = column.endpoint in (BENCHMARK_MEAN, *results.benchmark_names) or is_accuracy(classify_metric(key))
+        is_percent = is_share or (is_score and LARGE_SCALE <= first.scale <= 100)
         factor = 100 if is_share else 1
         half_widths = [ranked.difference.half_width * factor for ranked in column.ranked]
         formats.append((first.scale, is_percent, is_share, is_percent and any(0 < half < 0.1 for half in half_widths)))
@@ -145,11 +147,13 @@ def _digits(results: Results) -> list[_Digits]:
     return [_Digits(scale, decimals if is_percent else None, is_share) for scale, is_percent, is_share, _ in formats]
 
 
-def _ranked(column: Column, variant: str) -> Ranked | None:
+def _ranked(column: EndpointColumn, variant: str) -> AdjustedDifference | None:
     return next((entry for entry in column.ranked if entry.difference.of == variant), None)
 
 
-def _cell(results: Results, variant: str, column: Column, format_number: _Digits, footnotes: _Footnotes) -> TableCell:
+def _cell(
+    results: Results, variant: str, column: EndpointColumn, format_number: _Digits, footnotes: _Footnotes
+) -> TableCell:
     mean = format_number(results.comparisons.variant_mean(variant, column.endpoint, results.against))
     sd = format_number(float(results.values(variant, column).std())) if mean else ""
     ranked = _ranked(column, variant)
@@ -162,7 +166,7 @@ def _cell(results: Results, variant: str, column: Column, format_number: _Digits
     return TableCell(mean, sd, format_number(difference.effect, "+"), format_number(difference.half_width), mark)
 
 
-def _footnote(ranked: Ranked) -> str:
+def _footnote(ranked: AdjustedDifference) -> str:
     difference = ranked.difference
     if ranked.is_in_doubt:
         return f"Not significant, because the difference depends on {difference.doubt}."
@@ -190,11 +194,11 @@ def _count(results: Results, variant: str) -> str:
     return str(low) if low == high else f"{low}{DASH}{high}"
 
 
-def _words(column: Column) -> str:
+def _words(column: EndpointColumn) -> str:
     return _definition(column).words
 
 
-def _definition(column: Column) -> Endpoint:
+def _definition(column: EndpointColumn) -> Endpoint:
     return column.ranked[0].difference.definition
 
 
@@ -204,8 +208,8 @@ def _has_benchmarks(results: Results) -> bool:
     }
 
 
-def _heading(results: Results, column: Column, formatter: _Digits) -> str:
-    if _has_benchmarks(results) and column.endpoint in (MEAN, *results.benchmark_names):
+def _heading(results: Results, column: EndpointColumn, formatter: _Digits) -> str:
+    if _has_benchmarks(results) and column.endpoint in (BENCHMARK_MEAN, *results.benchmark_names):
         return results.benchmark_names.get(column.endpoint, "Mean")
     unit = column.ranked[0].difference.unit
     if formatter.is_share:
@@ -230,15 +234,15 @@ def _title(results: Results, formatters: Sequence[_Digits]) -> str:
     if len(shares) == len(pairs):
         unit = " in percent"
     elif shares:
-        unit = f" ({listed(shares)} in percent)"
+        unit = f" ({join_with_conjunction(shares)} in percent)"
     else:
         unit = ""
     first = _definition(pairs[0][0])
     description = first.with_description(
-        first.when, "scores of averaged weights" if is_averaged(first.key) else "scores"
+        first.when, "scores of averaged weights" if is_averaged_weights_key(first.key) else "scores"
     ).words
     title = sentence(f"{description} on {len(pairs)} benchmarks{unit}, {compared}")
-    if any(column.endpoint == MEAN for column in results.columns):
+    if any(column.endpoint == BENCHMARK_MEAN for column in results.columns):
         title += " The mean gives each benchmark the same weight."
     return title
 
@@ -253,15 +257,19 @@ def _legend(results: Results, rows: Sequence[TableRow]) -> Iterator[str]:
     ]
     level = "mean over runs (standard deviation)" if any(cell.spread for cell in cells) else "value"
     first = f"its {level}, followed by " if any(cell.level for cell in cells) else ""
-    interval = f", {PLUS_MINUS} half of the pointwise 95% confidence interval ({listed(tests, 'or')})" if tests else ""
+    interval = (
+        f", {PLUS_MINUS} half of the pointwise 95% confidence interval ({join_with_conjunction(tests, 'or')})"
+        if tests
+        else ""
+    )
     yield f"Each variant has {first}its difference from {results.names[results.against]}{interval}."
     if tests:
         yield f"*: significant at 5%{correction(results)}."
-        if any(difference.n and difference.method is Method.numbers for difference in results.differences):
-            yield f"A test needs {LEAST} runs on each side."
+        if any(difference.n and difference.method is ComparisonMethod.numbers for difference in results.differences):
+            yield f"A test needs {MIN_UNITS} runs on each side."
     elif all(difference.untested is None for difference in results.differences if difference.n):
         all_ranked = [ranked for column in results.columns for ranked in column.ranked]
-        reason = SINGLE if are_single(all_ranked) else TOO_FEW
+        reason = SINGLE_RUN_CAVEAT if are_single_runs(all_ranked) else FEW_RUNS_CAVEAT
         yield f"{reason}."
     if any(not cell.level and not cell.difference for cell in cells):
         yield f"{DASH}: no value."
@@ -274,7 +282,11 @@ def correction(results: Results) -> str:
     sizes = {sum(1 for ranked in column.ranked if ranked.difference.n) for column in separate}
     if joint:
         size = sum(1 for column in joint for ranked in column.ranked if ranked.difference.n)
-        scope = "on the benchmarks and their mean" if _has_benchmarks(results) else f"in {listed(map(_words, joint))}"
+        scope = (
+            "on the benchmarks and their mean"
+            if _has_benchmarks(results)
+            else f"in {join_with_conjunction(map(_words, joint))}"
+        )
         others = ", and separately for each other endpoint" if separate else ""
         return f" after Holm's correction for all {size} comparisons {scope}{others}"
     several = len(separate) > 1
@@ -291,7 +303,7 @@ def _limits(results: Results) -> Iterator[str]:
     """What readers must know about the measures and the runs."""
     comparisons, differences = results.comparisons, results.differences
     if comparisons.budget is not XAxis.step:
-        yield explained(comparisons.budget)
+        yield describe_budget(comparisons.budget)
     elif any(difference.definition.when == LATE for difference in differences):
         yield LATE_NOTE
     if results.untrained is not None:
@@ -299,11 +311,11 @@ def _limits(results: Results) -> Iterator[str]:
     yield from results.selection_notes
     if len(comparisons.looks.sizes) > 1:
         yield "Intervals and tests are corrected for planned interim analyses."
-    paired = [difference for difference in differences if difference.n and difference.method is Method.paired]
+    paired = [difference for difference in differences if difference.n and difference.method is ComparisonMethod.paired]
     if not all(run.used for difference in paired for run in difference.accounts):
         yield "Paired differences use only the seeds that both variants have."
     if any(run.collapse and run.used for difference in differences for run in difference.accounts):
         yield "Collapsed runs are included."
     notes = (note for difference in differences for note in difference.notes)
-    for note in other_than(notes, *ABOUT_RUNS, *WITHOUT_TEST):  # those are in the footnotes
+    for note in exclude_note_kinds(notes, *RUN_NOTE_KINDS, *NO_TEST_NOTE_KINDS):  # those are in the footnotes
         yield f"{note.capitalized}."

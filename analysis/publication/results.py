@@ -8,12 +8,12 @@ from functools import cached_property
 
 import pandas as pd
 
-from minrl.analysis.compare.beside import Column, beside
+from minrl.analysis.compare.beside import EndpointColumn, compare_with_baseline
 from minrl.analysis.compare.comparisons import Comparisons
 from minrl.analysis.compare.difference import PairedDifference
-from minrl.analysis.compare.ranking import rankings
+from minrl.analysis.compare.ranking import rank_variants_by_endpoint
 from minrl.analysis.figures.style import looks
-from minrl.analysis.measures.benchmarks import MEAN, base_variant
+from minrl.analysis.measures.benchmarks import BENCHMARK_MEAN, find_untrained_variant
 from minrl.analysis.measures.x_axis import XAxis
 from minrl.analysis.runs.frames import format_setting_value
 from minrl.analysis.runs.replicates import BASE_SEED
@@ -37,17 +37,17 @@ class Results:
     accepts_differences: bool = False
 
     @cached_property
-    def terminal_columns(self) -> list[Column]:
+    def terminal_columns(self) -> list[EndpointColumn]:
         """The columns of `minrl compare`. Raises `ConfigError` if no variant can be compared."""
-        return beside(self.comparisons, self.against, self.metrics)
+        return compare_with_baseline(self.comparisons, self.against, self.metrics)
 
     @cached_property
-    def columns(self) -> list[Column]:
+    def columns(self) -> list[EndpointColumn]:
         """The benchmarks, their mean and the main result if there are benchmarks; otherwise those of
         `terminal_columns`.
         """
         comparisons = self.comparisons
-        names = [*comparisons.benchmarks.values(), MEAN]
+        names = [*comparisons.benchmarks.values(), BENCHMARK_MEAN]
         printed = {column.endpoint: column for column in self.terminal_columns}
         if self.metrics or not comparisons.benchmarks:
             return self.terminal_columns
@@ -56,13 +56,13 @@ class Results:
         if comparisons.budget is not XAxis.step:
             return self.terminal_columns
         benchmark_columns = [
-            Column(name, comparisons.variant_mean(self.against, name, self.against), ranked, family=len(names))
-            for name, ranked in rankings(comparisons, self.against, names).items()
+            EndpointColumn(name, comparisons.variant_mean(self.against, name, self.against), ranked, family=len(names))
+            for name, ranked in rank_variants_by_endpoint(comparisons, self.against, names).items()
         ]
         return benchmark_columns + [column for column in self.terminal_columns if column.is_headline]
 
     @property
-    def main(self) -> list[Column]:
+    def main(self) -> list[EndpointColumn]:
         """The columns of the main result; empty if no metric is known to be one."""
         return [column for column in self.columns if column.is_headline]
 
@@ -74,7 +74,7 @@ class Results:
     def untrained(self) -> str | None:
         """The variant that is the model before training."""
         runs = self.comparisons.runs
-        return base_variant(runs) or (
+        return find_untrained_variant(runs) or (
             UNTRAINED_VARIANT if UNTRAINED_VARIANT in self.comparisons.variants and has_untrained(runs) else None
         )
 
@@ -92,10 +92,10 @@ class Results:
         """The name of each benchmark, by its endpoint."""
         return {key: name for name, key in self.comparisons.benchmarks.items()}
 
-    def values(self, variant: str, column: Column) -> pd.Series[float]:
+    def values(self, variant: str, column: EndpointColumn) -> pd.Series[float]:
         """The values of a variant's finished runs at equal steps: one for each base model and seed."""
         values = self.comparisons.values(variant, column.endpoint, self.against).dropna()
-        if variant == base_variant(self.comparisons.runs):  # its runs are copies of one evaluation
+        if variant == find_untrained_variant(self.comparisons.runs):  # its runs are copies of one evaluation
             return values.drop_duplicates()
         units = self.comparisons.runs.runs.set_index("run_id").loc[values.index]
         return values.groupby([units[name] for name in (BASE_SEED, "seed") if name in units], dropna=False).mean()

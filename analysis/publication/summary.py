@@ -4,17 +4,22 @@ from __future__ import annotations
 
 from collections.abc import Iterable, Sequence
 
-from minrl.analysis.compare.advice import closing_lines
-from minrl.analysis.compare.beside import beside_rows, findings, run_notes
-from minrl.analysis.compare.conditions import unchecked
-from minrl.analysis.compare.dependence import changes
-from minrl.analysis.compare.difference import PLUS_MINUS, PairedDifference, spread, written
-from minrl.analysis.compare.estimator import Method
+from minrl.analysis.compare.advice import format_next_step_lines
+from minrl.analysis.compare.beside import format_difference_rows, list_table_notes, summarize_headlines
+from minrl.analysis.compare.conditions import describe_unchecked
+from minrl.analysis.compare.dependence import describe_equal_token_changes
+from minrl.analysis.compare.difference import (
+    PLUS_MINUS,
+    PairedDifference,
+    format_fallback_interval,
+    format_in_metric_scale,
+)
+from minrl.analysis.compare.estimator import ComparisonMethod
 from minrl.analysis.compare.gate import Gate
-from minrl.analysis.compare.methods import collapse_lines, method_lines
+from minrl.analysis.compare.methods import describe_collapse_effects, describe_test_methods
 from minrl.analysis.compare.notes import NoteKind
-from minrl.analysis.compare.record import Record
-from minrl.analysis.compare.require import parse
+from minrl.analysis.compare.record import JsonRecord
+from minrl.analysis.compare.require import parse_requirement
 from minrl.analysis.measures.x_axis import XAxis
 from minrl.analysis.publication.markup import for_github
 from minrl.analysis.publication.paper_table import correction
@@ -41,10 +46,15 @@ def summary_of(results: Results) -> str:
     columns = results.columns
     names = {variant: variant for variant in comparisons.variants}
     columns = [*results.main, *(column for column in columns if not column.is_headline)]
-    head, rows = beside_rows(columns, names)
+    head, rows = format_difference_rows(columns, names)
     main_columns = results.main or columns[:1]
     main = [ranked for column in main_columns for ranked in column.ranked]
-    notes = [*results.warnings, *run_notes(columns), changes(comparisons, results.against), *results.selection_notes]
+    notes = [
+        *results.warnings,
+        *list_table_notes(columns),
+        describe_equal_token_changes(comparisons, results.against),
+        *results.selection_notes,
+    ]
     legend = "Differences from the baseline"
     if comparisons.budget is XAxis.step:
         legend = "First row: the baseline's level. Below: differences from it"
@@ -52,11 +62,11 @@ def summary_of(results: Results) -> str:
         legend += f", {PLUS_MINUS} half of the 95% interval. *: significant at 5%{correction(results)}"
     return _document(
         f"{comparisons.runs.sweep}: compared with {results.against}",
-        " ".join(findings(results.terminal_columns, names)),
+        " ".join(summarize_headlines(results.terminal_columns, names)),
         _table(head, rows, f"l{'r' * len(columns)}l"),
         notes,
-        closing_lines(comparisons, main),
-        [f"{legend}.", *method_lines(results.differences), describe_tuned_settings(comparisons.runs)],
+        format_next_step_lines(comparisons, main),
+        [f"{legend}.", *describe_test_methods(results.differences), describe_tuned_settings(comparisons.runs)],
     )
 
 
@@ -75,15 +85,19 @@ def gate_summary(gate: Gate) -> str:
             for note in difference.notes
             if entry["incomplete"] and note.kind in (NoteKind.not_tested, NoteKind.collapsed)
         ),
-        *(line for difference in compared for line in (*difference.notes, *collapse_lines([difference]))),
-        *(f"cannot be checked: {line}" for difference in compared if (line := unchecked(difference.conditions))),
+        *(line for difference in compared for line in (*difference.notes, *describe_collapse_effects([difference]))),
+        *(
+            f"cannot be checked: {line}"
+            for difference in compared
+            if (line := describe_unchecked(difference.conditions))
+        ),
         *(_alarm(entry, difference) for entry, difference in pairs),
         *(f"warning: {line}" for line in record["warnings"]),
     ]
     next_steps = []
     if record["next_step"]:
         next_steps.append(f"Next: {record['next_step']['text']}")
-    legend = list(method_lines(compared))
+    legend = list(describe_test_methods(compared))
     if any(difference.is_tested for difference in compared):
         legend.append(
             "The test is one-sided at 5%, so it can decide although the two-sided interval includes the margin."
@@ -99,22 +113,26 @@ def gate_summary(gate: Gate) -> str:
     )
 
 
-def _requirement(record: Record, difference: PairedDifference) -> list[str]:
+def _requirement(record: JsonRecord, difference: PairedDifference) -> list[str]:
     """Formats a requirement's row. With incomplete runs it has no difference, which would have survivorship bias."""
     row = [f"{record['requirement']}{difference.budget.at_equal}", _VERDICTS[record["verdict"]]]
     if record["incomplete"] or difference.failure:
         return [*row, "-", "-", "-"]
-    bounds = (written(difference, bound) for bound in (difference.low, difference.high))
-    interval = " to ".join(bounds) if difference.is_tested else spread(difference, 4)
-    runs = f"{difference.n} pairs" if difference.method is Method.paired else "{} and {}".format(*difference.counts)
-    return [*row, f"{written(difference, difference.effect)} {difference.unit}", interval or "-", runs]
+    bounds = (format_in_metric_scale(difference, bound) for bound in (difference.low, difference.high))
+    interval = " to ".join(bounds) if difference.is_tested else format_fallback_interval(difference, 4)
+    runs = (
+        f"{difference.n} pairs"
+        if difference.method is ComparisonMethod.paired
+        else "{} and {}".format(*difference.counts)
+    )
+    return [*row, f"{format_in_metric_scale(difference, difference.effect)} {difference.unit}", interval or "-", runs]
 
 
-def _alarm(record: Record, difference: PairedDifference) -> str | None:
+def _alarm(record: JsonRecord, difference: PairedDifference) -> str | None:
     if record["alarm_at"] is None:
         return None
-    side = "below" if parse(record["requirement"]).at_least else "above"
-    limit = written(difference, record["alarm_at"])
+    side = "below" if parse_requirement(record["requirement"]).at_least else "above"
+    limit = format_in_metric_scale(difference, record["alarm_at"])
     return f"{record['requirement']}: these runs are too few to pass. The alarm is raised {side} {limit}."
 
 

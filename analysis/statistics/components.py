@@ -26,11 +26,11 @@ from dataclasses import dataclass
 import numpy as np
 from numpy.typing import ArrayLike, NDArray
 
-from minrl.analysis.statistics.means import About, Array
+from minrl.analysis.statistics.means import Array, InferenceScope
 
 
 @dataclass(frozen=True)
-class Components:
+class VarianceComponents:
     """Variances that add up to the squared standard error of a mean difference.
 
     training: from training seeds; includes base models if each of them has only one seed.
@@ -57,14 +57,14 @@ class Components:
         return {name: value / self.total if self.total else 0.0 for name, value in vars(self).items()}
 
 
-def components(
+def decompose_variance(
     differences: ArrayLike,
     by_problem: ArrayLike,
     noise: ArrayLike,
     bases: Sequence[str],
-    about: About,
+    about: InferenceScope,
     repeats: float = 1.0,
-) -> Components | None:
+) -> VarianceComponents | None:
     """Splits the squared standard error of the mean of `differences` [units] into its sources.
 
     by_problem: the differences for each problem [units, problems].
@@ -83,19 +83,21 @@ def components(
     base_weights = np.zeros((len(counts), len(base_index)))
     base_weights[base_index, np.arange(len(base_index))] = 1 / counts[base_index]  # averages units to base models
     within_df = len(base_index) - len(counts)
-    if problem_diffs.shape[1] < 2 or (len(counts) < 2 if about is About.recipe else not within_df):
+    if problem_diffs.shape[1] < 2 or (len(counts) < 2 if about is InferenceScope.recipe else not within_df):
         return None
-    if about is About.bases:
+    if about is InferenceScope.bases:
         factor = float((1 / counts).sum()) / len(counts) ** 2
-        total, evaluation = _spread(values, problem_diffs, base_index, repeats)
-        return _parts(total * factor, evaluation * factor, float(noise_variances.mean()) / repeats * factor)
+        total, evaluation = _estimate_within_variance(values, problem_diffs, base_index, repeats)
+        return _build_components(total * factor, evaluation * factor, float(noise_variances.mean()) / repeats * factor)
     single_group = np.zeros(len(counts), dtype=int)
-    total, evaluation = _spread(base_weights @ values, base_weights @ problem_diffs, single_group, repeats)
+    total, evaluation = _estimate_within_variance(
+        base_weights @ values, base_weights @ problem_diffs, single_group, repeats
+    )
     seed_variance = None
     if within_df:
-        within_total, within_evaluation = _spread(values, problem_diffs, base_index, repeats)
+        within_total, within_evaluation = _estimate_within_variance(values, problem_diffs, base_index, repeats)
         seed_variance = max(0.0, within_total - within_evaluation) * float((1 / counts).mean()) / len(counts)
-    return _parts(
+    return _build_components(
         total / len(counts),
         evaluation / len(counts),
         float((base_weights**2 @ noise_variances).mean()) / repeats / len(counts),
@@ -103,7 +105,9 @@ def components(
     )
 
 
-def _spread(values: Array, problem_diffs: Array, group_index: NDArray[np.intp], repeats: float) -> tuple[float, float]:
+def _estimate_within_variance(
+    values: Array, problem_diffs: Array, group_index: NDArray[np.intp], repeats: float
+) -> tuple[float, float]:
     """The within-group variance of `values` [rows], and the part of it that evaluation adds.
 
     problem_diffs: [rows, problems]. group_index: [rows].
@@ -112,21 +116,23 @@ def _spread(values: Array, problem_diffs: Array, group_index: NDArray[np.intp], 
     df = len(group_index) - len(groups)
     total = sum(float(((values[rows] - values[rows].mean()) ** 2).sum()) for rows in groups) / df
     residual = (
-        sum(float((_without_means(problem_diffs[rows]) ** 2).sum()) for rows in groups)
+        sum(float((_double_center(problem_diffs[rows]) ** 2).sum()) for rows in groups)
         / df
         / (problem_diffs.shape[1] - 1)
     )
     return total, residual / problem_diffs.shape[1] / repeats
 
 
-def _without_means(problem_diffs: Array) -> Array:
+def _double_center(problem_diffs: Array) -> Array:
     """Subtracts the row means and the column means from `problem_diffs` [rows, problems]."""
     return np.asarray(
         problem_diffs - problem_diffs.mean(axis=0) - problem_diffs.mean(axis=1, keepdims=True) + problem_diffs.mean()
     )
 
 
-def _parts(total: float, evaluation: float, responses: float, seeds: float | None = None) -> Components:
+def _build_components(
+    total: float, evaluation: float, responses: float, seeds: float | None = None
+) -> VarianceComponents:
     """Splits the variance `total` into components, none of which is negative.
 
     seeds: the part of the training variance that comes from seeds, if base models have a separate component.
@@ -135,4 +141,4 @@ def _parts(total: float, evaluation: float, responses: float, seeds: float | Non
     responses = min(responses, evaluation)
     training = total - evaluation
     seed_variance = training if seeds is None else min(seeds, training)
-    return Components(responses, evaluation - responses, seed_variance, training - seed_variance)
+    return VarianceComponents(responses, evaluation - responses, seed_variance, training - seed_variance)

@@ -34,7 +34,7 @@ def interquartile_mean(values: ArrayLike) -> float:
 
 
 @dataclass(frozen=True)
-class Band:
+class BootstrapBand:
     """A band that only describes data. Figures must label it with `label`."""
 
     low: Array
@@ -42,7 +42,9 @@ class Band:
     label: str
 
 
-def bootstrap_band(values: ArrayLike, rng: np.random.Generator, level: float = 0.95, draws: int = 2000) -> Band:
+def bootstrap_band(
+    values: ArrayLike, rng: np.random.Generator, level: float = 0.95, draws: int = 2000
+) -> BootstrapBand:
     """The percentile bootstrap of the mean over the last axis of values [..., n].
 
     Only descriptive: with 5 units, a 95% band covers the mean in about 84% of cases (benchmarks/calibration.py).
@@ -51,4 +53,4 @@ def bootstrap_band(values: ArrayLike, rng: np.random.Generator, level: float = 0
     n = sample.shape[-1]
     means = np.stack([sample[..., rng.integers(0, n, n)].mean(axis=-1) for _ in range(draws)])
     low, high = np.quantile(means, [(1 - level) / 2, (1 + level) / 2], axis=0)
-    return Band(low, high, f"percentile bootstrap of {n} seeds, descriptive")
+    return BootstrapBand(low, high, f"percentile bootstrap of {n} seeds, descriptive")

@@ -6,10 +6,10 @@ from collections.abc import Sequence
 from itertools import combinations, product
 from math import prod
 
-Levels = tuple[bool, ...]  # of each factor: off or on
+FactorLevels = tuple[bool, ...]  # of each factor: off or on
 
 
-def contrasts(factors: Sequence[str]) -> dict[str, dict[Levels, float]]:
+def build_factorial_contrasts(factors: Sequence[str]) -> dict[str, dict[FactorLevels, float]]:
     """The weight of each cell in each effect, by name: ``"filter"``, ``"filter x baseline"``, ...
 
     A main effect is the mean of the cells with the factor on, minus the mean of those with it off. An interaction of k

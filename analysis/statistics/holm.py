@@ -8,7 +8,7 @@ from numpy.typing import ArrayLike
 from minrl.analysis.statistics.means import Array
 
 
-def holm(p: ArrayLike) -> Array:
+def holm_adjust(p: ArrayLike) -> Array:
     """The adjusted p-values of m hypotheses [m, ...]. Reject those that are at most the level."""
     p = np.asarray(p, dtype=np.float64)
     order = np.argsort(p, axis=0, kind="stable")

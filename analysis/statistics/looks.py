@@ -17,12 +17,12 @@ import numpy as np
 from numpy.typing import ArrayLike, NDArray
 from scipy.special import stdtr
 
-STUDIES = 200_000
-COUNTED = 400  # a share of the simulated studies is reliable only if it has at least this many
+NUM_SIMULATIONS = 200_000
+MIN_TAIL_COUNT = 400  # a share of the simulated studies is reliable only if it has at least this many
 
 
 @dataclass(frozen=True)
-class Looks:
+class PlannedLooks:
     """The interim analyses of a group-sequential test.
 
     sizes: the planned numbers of units, ascending. A study of fixed size has at most one.
@@ -35,12 +35,12 @@ class Looks:
         raw = np.asarray(p, dtype=np.float64)
         if len(self.sizes) < 2:
             return raw
-        min_p_values = _smallest(self.sizes)
+        min_p_values = _simulate_min_p_values(self.sizes)
         share = np.searchsorted(min_p_values, raw, side="right") / len(min_p_values)
         # Too few simulated studies have such a small p. Use the sum over the looks, or the smallest reliable share if
         # lower.
-        tail_bound = np.minimum(len(self.sizes) * raw, COUNTED / len(min_p_values))
-        return np.maximum(raw, np.where(raw < min_p_values[COUNTED - 1], tail_bound, share))
+        tail_bound = np.minimum(len(self.sizes) * raw, MIN_TAIL_COUNT / len(min_p_values))
+        return np.maximum(raw, np.where(raw < min_p_values[MIN_TAIL_COUNT - 1], tail_bound, share))
 
     def nominal_confidence(self, level: float) -> float:
         """The coverage of one two-sided interval that lets the intervals of all looks hold together with
@@ -48,25 +48,27 @@ class Looks:
         """
         if len(self.sizes) < 2:
             return level
-        return 1 - 2 * float(np.quantile(_smallest(self.sizes), (1 - level) / 2))
+        return 1 - 2 * float(np.quantile(_simulate_min_p_values(self.sizes), (1 - level) / 2))
 
     def nominal_alpha(self, alpha: float) -> float:
         """The level of the one-sided test at each look for which all looks together have the level `alpha`."""
         return (1 - self.nominal_confidence(1 - 2 * alpha)) / 2
 
 
-ONE_LOOK = Looks()
+ONE_LOOK = PlannedLooks()
 
 
 @cache
-def _smallest(sizes: tuple[int, ...]) -> NDArray[np.float64]:
-    """For each of `STUDIES` simulated studies without an effect, the smallest one-sided p of all looks, sorted."""
+def _simulate_min_p_values(sizes: tuple[int, ...]) -> NDArray[np.float64]:
+    """For each of `NUM_SIMULATIONS` simulated studies without an effect, the smallest one-sided p of all looks,
+    sorted.
+    """
     rng = np.random.default_rng(1977)
-    min_p_values = np.ones(STUDIES)
-    total, squares, previous_n = np.zeros(STUDIES), np.zeros(STUDIES), 0
+    min_p_values = np.ones(NUM_SIMULATIONS)
+    total, squares, previous_n = np.zeros(NUM_SIMULATIONS), np.zeros(NUM_SIMULATIONS), 0
     for n in sizes:
         for _ in range(n - previous_n):
-            draws = rng.standard_normal(STUDIES)
+            draws = rng.standard_normal(NUM_SIMULATIONS)
             total += draws
             squares += draws**2
         previous_n = n

@@ -2,14 +2,14 @@
 
 A difference belongs to one unit: two runs with the same seed and base model. Seeds on one base model show how much
 training varies from there. They say nothing about other base models, where the same change may have a larger or smaller
-effect. So there are two valid means (`About`), which differ in what counts as independent.
+effect. So there are two valid means (`InferenceScope`), which differ in what counts as independent.
 
 All functions work on the last axis, so that simulations with thousands of studies use the same code as real ones.
 
 Degenerate input has defined results, never NaN. Without degrees of freedom no test can reject: p is 1 and the interval
 is infinite. If all differences are equal, there is no spread for a t test. The exact sign-flip p is used instead: 2^-n
 on the side of the differences, and 1 on the other. The interval is then a single point. Coarse scores
-tie by chance, so comparisons give them a spread first (`Estimate.with_resolution`).
+tie by chance, so comparisons give them a spread first (`MeanEstimate.with_resolution`).
 """
 
 from __future__ import annotations
@@ -22,17 +22,17 @@ import numpy as np
 from numpy.typing import ArrayLike, NDArray
 from scipy.special import fdtrc, stdtr, stdtrit
 
-from minrl.analysis.statistics.looks import ONE_LOOK, Looks
+from minrl.analysis.statistics.looks import ONE_LOOK, PlannedLooks
 
 Array = NDArray[np.float64]
 ALPHA = 0.05
-LEVEL = 1 - ALPHA
-LEAST = 3  # units for an interval or a verdict; two units can agree by chance and then have almost no spread
-MANY_BASES = 5  # base models needed for a statement about all models trained the same way
-SAME = 1e-12  # relative tolerance below which differences count as equal
+CONFIDENCE_LEVEL = 1 - ALPHA
+MIN_UNITS = 3  # units for an interval or a verdict; two units can agree by chance and then have almost no spread
+MIN_BASES_FOR_RECIPE = 5  # base models needed for a statement about all models trained the same way
+TIE_TOLERANCE = 1e-12  # relative tolerance below which differences count as equal
 
 
-class About(StrEnum):
+class InferenceScope(StrEnum):
     """What a mean applies to.
 
     bases: these base models. It is the mean of their means. Its error comes from the spread of seeds within them
@@ -47,21 +47,21 @@ class About(StrEnum):
 
 
 @dataclass(frozen=True)
-class Check:
+class SensitivityCheck:
     """The same mean, estimated with other values in place of doubtful ones. doubt: which values these are.
 
     above, below: whether it must also show a mean above a limit, or below one. is_for_sign: only for the limit 0.
     """
 
     doubt: str
-    estimate: Estimate
+    estimate: MeanEstimate
     above: bool = True
     below: bool = True
     is_for_sign: bool = False
 
 
 @dataclass(frozen=True)
-class Estimate:
+class MeanEstimate:
     """An estimated mean [...].
 
     se: its standard error [...]. df: degrees of freedom of se. n: the number of independent units. looks: the planned
@@ -73,28 +73,28 @@ class Estimate:
     se: Array
     df: float
     n: int
-    looks: Looks = ONE_LOOK
+    looks: PlannedLooks = ONE_LOOK
     spread: Array | None = field(default=None, kw_only=True)
-    checks: tuple[Check, ...] = field(default=(), kw_only=True)
+    checks: tuple[SensitivityCheck, ...] = field(default=(), kw_only=True)
 
     @property
-    def unchecked(self) -> Estimate:
+    def unchecked(self) -> MeanEstimate:
         """The same estimate with the p-values of the measured differences alone."""
         return replace(self, checks=())
 
-    def doubt(self, p_value: Callable[[Estimate], float | Array]) -> str | None:
+    def doubt(self, p_value: Callable[[MeanEstimate], float | Array]) -> str | None:
         """The doubt of the check that raises this p-value most; None if none raises it."""
         doubt_by_p = {as_float(p_value(replace(self, checks=(check,)))): check.doubt for check in self.checks}
         return doubt_by_p[max(doubt_by_p)] if doubt_by_p and max(doubt_by_p) > p_value(self.unchecked) else None
 
-    def list_doubts(self, p_value: Callable[[Estimate], float | Array]) -> list[str]:
+    def list_doubts(self, p_value: Callable[[MeanEstimate], float | Array]) -> list[str]:
         """The doubts of all checks that raise this p-value from at most `ALPHA` to above it."""
         if p_value(self.unchecked) > ALPHA:
             return []
         blocking = (check for check in self.checks if p_value(replace(self, checks=(check,))) > ALPHA)
         return list(dict.fromkeys(check.doubt for check in blocking))
 
-    def with_resolution(self, resolution: float) -> Estimate:
+    def with_resolution(self, resolution: float) -> MeanEstimate:
         """Gives equal differences the standard error that they would have if one of them were off by `resolution`."""
         if not resolution or not self.df:
             return self
@@ -102,8 +102,8 @@ class Estimate:
 
     @property
     def has_enough_units(self) -> bool:
-        """Whether there are enough units for an interval and a verdict (`LEAST`)."""
-        return self.df > 0 and self.n >= LEAST
+        """Whether there are enough units for an interval and a verdict (`MIN_UNITS`)."""
+        return self.df > 0 and self.n >= MIN_UNITS
 
     @property
     def sd(self) -> Array:
@@ -120,14 +120,14 @@ class Estimate:
         check_p_values = [check.estimate.p_value_below(null) for check in self._select_checks(null) if check.below]
         return np.asarray(np.max([self._upper_tail_p_value(null - self.mean), *check_p_values], axis=0))
 
-    def _select_checks(self, null: float) -> list[Check]:
+    def _select_checks(self, null: float) -> list[SensitivityCheck]:
         return [check for check in self.checks if null == 0 or not check.is_for_sign]
 
     def p_value_within(self, margin: float) -> Array:
         """The p-value for a mean between -margin and margin, from two one-sided tests (Schuirmann, 1987)."""
         return np.maximum(self.p_value_above(-margin), self.p_value_below(margin))
 
-    def interval(self, level: float = LEVEL) -> tuple[Array, Array]:
+    def interval(self, level: float = CONFIDENCE_LEVEL) -> tuple[Array, Array]:
         """The ends of the two-sided t interval."""
         level = self.looks.nominal_confidence(level)
         half_width = stdtrit(self.df, (1 + level) / 2) * self.se if self.df else np.full_like(self.mean, np.inf)
@@ -138,38 +138,47 @@ class Estimate:
             return np.ones_like(excess)
         has_variance = self.se > 0
         t = np.divide(excess, self.se, out=np.zeros_like(excess), where=has_variance)
-        sign_flip_p = np.where(excess > SAME, 0.5**self.n, 1.0)
+        sign_flip_p = np.where(excess > TIE_TOLERANCE, 0.5**self.n, 1.0)
         return self.looks.adjust_p_values(np.where(has_variance, stdtr(self.df, -t), sign_flip_p))
 
 
-def estimate(
-    differences: ArrayLike, bases: Sequence[str] = (), about: About = About.bases, looks: Looks = ONE_LOOK
-) -> Estimate:
+def estimate_mean(
+    differences: ArrayLike,
+    bases: Sequence[str] = (),
+    about: InferenceScope = InferenceScope.bases,
+    looks: PlannedLooks = ONE_LOOK,
+) -> MeanEstimate:
     """The mean of differences [..., units]. `bases` are the units' base models; empty if they need not be separated."""
-    diffs, base_index, counts = _by_base(differences, bases)
-    means = _means(diffs, base_index, counts)
-    if about is About.recipe:
+    diffs, base_index, counts = _group_by_base_model(differences, bases)
+    means = _mean_per_base_model(diffs, base_index, counts)
+    if about is InferenceScope.recipe:
         diffs = means
         base_index = np.zeros(len(counts), dtype=int)
         counts = np.array([len(counts)])
-        means = _means(diffs, base_index, counts)
+        means = _mean_per_base_model(diffs, base_index, counts)
     n = diffs.shape[-1]
     df = diffs.shape[-1] - len(counts)
     mean = means.mean(axis=-1)
     if not df:
-        return Estimate(mean, np.zeros_like(mean), 0, n, looks)
+        return MeanEstimate(mean, np.zeros_like(mean), 0, n, looks)
     variance = ((diffs - means[..., base_index]) ** 2).sum(axis=-1) / df
     se = np.sqrt(variance * (1 / counts).sum()) / len(counts)
-    return Estimate(mean, np.where(se <= SAME * np.maximum(1.0, np.abs(diffs).max(axis=-1)), 0.0, se), df, n, looks)
+    return MeanEstimate(
+        mean, np.where(se <= TIE_TOLERANCE * np.maximum(1.0, np.abs(diffs).max(axis=-1)), 0.0, se), df, n, looks
+    )
 
 
-def subject(bases: Sequence[str]) -> About:
+def choose_inference_scope(bases: Sequence[str]) -> InferenceScope:
     """Chooses what a mean applies to. The recipe needs many base models, or a different one for each unit.
 
     This depends only on the design, so it is fixed before any difference is known.
     """
     num_bases = len(set(bases))
-    return About.recipe if 1 < num_bases == len(bases) or num_bases >= MANY_BASES else About.bases
+    return (
+        InferenceScope.recipe
+        if 1 < num_bases == len(bases) or num_bases >= MIN_BASES_FOR_RECIPE
+        else InferenceScope.bases
+    )
 
 
 @dataclass(frozen=True)
@@ -180,24 +189,26 @@ class Heterogeneity:
     p: float
 
 
-def heterogeneity(differences: ArrayLike, bases: Sequence[str]) -> Heterogeneity | None:
+def estimate_heterogeneity(differences: ArrayLike, bases: Sequence[str]) -> Heterogeneity | None:
     """One-way analysis of variance with random bases for one study [units].
 
     None with only one base model, or only one seed on each.
     """
-    diffs, base_index, counts = _by_base(differences, bases)
+    diffs, base_index, counts = _group_by_base_model(differences, bases)
     n, n_bases = len(diffs), len(counts)
     if n_bases < 2 or n == n_bases:
         return None
-    means = _means(diffs, base_index, counts)
+    means = _mean_per_base_model(diffs, base_index, counts)
     between = float((counts * (means - diffs.mean()) ** 2).sum()) / (n_bases - 1)
     within = float(((diffs - means[base_index]) ** 2).sum()) / (n - n_bases)
     size = (n - (counts**2).sum() / n) / (n_bases - 1)  # average number of seeds per base model
-    p = float(fdtrc(n_bases - 1, n - n_bases, between / within)) if within > 0 else float(between <= SAME**2)
+    p = float(fdtrc(n_bases - 1, n - n_bases, between / within)) if within > 0 else float(between <= TIE_TOLERANCE**2)
     return Heterogeneity(float(np.sqrt(max(0.0, between - within) / size)), p)
 
 
-def _by_base(differences: ArrayLike, bases: Sequence[str]) -> tuple[Array, NDArray[np.intp], NDArray[np.intp]]:
+def _group_by_base_model(
+    differences: ArrayLike, bases: Sequence[str]
+) -> tuple[Array, NDArray[np.intp], NDArray[np.intp]]:
     """The differences [..., units], each unit's base model index [units], and the unit counts [bases]."""
     diffs = np.asarray(differences, dtype=np.float64)
     if diffs.ndim == 0 or diffs.shape[-1] == 0:
@@ -208,7 +219,7 @@ def _by_base(differences: ArrayLike, bases: Sequence[str]) -> tuple[Array, NDArr
     return diffs, base_index, counts
 
 
-def _means(diffs: Array, base_index: NDArray[np.intp], counts: NDArray[np.intp]) -> Array:
+def _mean_per_base_model(diffs: Array, base_index: NDArray[np.intp], counts: NDArray[np.intp]) -> Array:
     """The mean of each base model [..., bases]."""
     weights = np.zeros((diffs.shape[-1], len(counts)))
     weights[np.arange(diffs.shape[-1]), base_index] = 1 / counts[base_index]

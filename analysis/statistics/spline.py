@@ -13,7 +13,7 @@ class Spline:
     def __init__(self, x: Array, y: Array) -> None:
         widths = np.diff(x)
         secants = np.diff(y) / widths
-        slopes = _slopes(widths, secants)
+        slopes = _solve_slopes(widths, secants)
         bend = (slopes[:-1] + slopes[1:] - 2 * secants) / widths
         self._x = x
         self._pieces = np.array([bend / widths, (secants - slopes[:-1]) / widths - bend, slopes[:-1], y[:-1]])
@@ -25,7 +25,7 @@ class Spline:
         return np.asarray(((cubic * offset + square) * offset + linear) * offset + constant)
 
 
-def _slopes(widths: Array, secants: Array) -> Array:
+def _solve_slopes(widths: Array, secants: Array) -> Array:
     """The slope at each point. The equations are tridiagonal, so one pass eliminates and one substitutes."""
     if len(widths) == 2:  # a parabola
         middle = (widths[1] * secants[0] + widths[0] * secants[1]) / widths.sum()
@@ -34,7 +34,7 @@ def _slopes(widths: Array, secants: Array) -> Array:
     diagonal = [widths[1], *(2 * (widths[:-1] + widths[1:])), widths[-2]]
     above = [widths[0] + widths[1], *widths[:-1]]
     inner = 3 * (widths[1:] * secants[:-1] + widths[:-1] * secants[1:])
-    slopes = [_at_end(widths, secants), *inner, _at_end(widths[::-1], secants[::-1])]
+    slopes = [_not_a_knot_rhs(widths, secants), *inner, _not_a_knot_rhs(widths[::-1], secants[::-1])]
     for row in range(1, len(slopes)):
         factor = below[row] / diagonal[row - 1]
         diagonal[row] -= factor * above[row - 1]
@@ -45,7 +45,7 @@ def _slopes(widths: Array, secants: Array) -> Array:
     return np.array(slopes)
 
 
-def _at_end(widths: Array, secants: Array) -> float:
+def _not_a_knot_rhs(widths: Array, secants: Array) -> float:
     """The right side of the equation that makes the first two pieces one cubic."""
     total_width = widths[0] + widths[1]
     return float(((widths[0] + 2 * total_width) * widths[1] * secants[0] + widths[0] ** 2 * secants[1]) / total_width)

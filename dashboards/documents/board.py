@@ -10,8 +10,8 @@ from typing import Any
 import numpy as np
 import pandas as pd
 
-from minrl.analysis.measures.ends import END
-from minrl.analysis.measures.outcomes import end_key, held_out_keys
+from minrl.analysis.measures.ends import END_SCORE
+from minrl.analysis.measures.outcomes import find_end_accuracy_key, find_held_out_keys
 from minrl.analysis.runs import Runs
 from minrl.analysis.runs.completeness import get_trial_states
 from minrl.core import keys
@@ -76,9 +76,10 @@ def _from_runs(runs: Runs) -> dict[str, Any]:
     if runs.runs["trial_id"].isna().any():  # imported runs have none
         runs = replace(runs, runs=runs.runs.assign(trial_id=runs.runs["trial_id"].fillna(runs.runs["run_id"])))
     alarms_by_trial = alarms(runs)
-    held_out = held_out_keys(runs).get(keys.VAL_ALL)
+    held_out = find_held_out_keys(runs).get(keys.VAL_ALL)
     accuracy_rows = runs.metrics[
-        runs.metrics["key"] == (end_key(runs, held_out[0], END) if held_out else keys.REWARD_ACCURACY)
+        runs.metrics["key"]
+        == (find_end_accuracy_key(runs, held_out[0], END_SCORE) if held_out else keys.REWARD_ACCURACY)
     ]
     last = accuracy_rows.groupby("run_id", observed=True)["value"].last()
     accuracy = dict(zip(runs.runs["trial_id"], last.reindex(runs.runs["run_id"]), strict=True))

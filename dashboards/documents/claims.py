@@ -7,8 +7,8 @@ from typing import Any
 
 import pandas as pd
 
-from minrl.analysis.claims.claims_file import of_sweeps
-from minrl.analysis.claims.verdicts import heading_for
+from minrl.analysis.claims.claims_file import list_sweep_claims_files
+from minrl.analysis.claims.verdicts import verdict_heading_for_models
 from minrl.analysis.runs.names import list_table_setups
 from minrl.core.commands import with_commands
 from minrl.core.errors import ConfigError, nearest
@@ -41,14 +41,18 @@ def claims(session: Session, file: str | None = None) -> dict[str, Any]:
     `file` must be one of these names and not a path, because a claims file may contain code. By default the claims are
     those of the sweep, or of arXiv 2504.11343.
     """
-    if file is not None and file not in of_sweeps():
-        raise ConfigError(f"no claims {file!r} come with minrl{nearest(file, list(of_sweeps()))}")
+    if file is not None and file not in list_sweep_claims_files():
+        raise ConfigError(f"no claims {file!r} come with minrl{nearest(file, list(list_sweep_claims_files()))}")
     snapshot = session.get_snapshot()
     rows = judged(snapshot, file)
     rows = [
         row | {name: _for_reader(row[name], session, snapshot) for name in ("sentence", "next_step")} for row in rows
     ]
-    return {"rows": rows, "heading": heading_for(list_table_setups(snapshot.runs.runs)), "files": list(of_sweeps())}
+    return {
+        "rows": rows,
+        "heading": verdict_heading_for_models(list_table_setups(snapshot.runs.runs)),
+        "files": list(list_sweep_claims_files()),
+    }
 
 
 def _for_reader(text: str, session: Session, snapshot: Snapshot) -> str:

@@ -4,13 +4,12 @@ from __future__ import annotations
 
 from typing import Any
 
-from minrl.analysis.compare.beside import run_notes_of
-from minrl.analysis.compare.contrast import contrast as contrasted
-from minrl.analysis.compare.contrast import in_order, sentence
+from minrl.analysis.compare.beside import merge_difference_notes
+from minrl.analysis.compare.contrast import compare_at_all_endpoints, order_endpoints, summarize_contrast
 from minrl.analysis.compare.difference import PairedDifference
-from minrl.analysis.compare.methods import method_lines
+from minrl.analysis.compare.methods import describe_test_methods
 from minrl.analysis.figures.differences import reference
-from minrl.analysis.measures.x_axis import XAxis, budget_named
+from minrl.analysis.measures.x_axis import XAxis, parse_budget
 from minrl.analysis.runs.settings import list_differing_settings
 from minrl.dashboards.documents.overview import seen_runs
 from minrl.dashboards.documents.plain import numbers
@@ -28,19 +27,19 @@ def contrast(session: Session, of: str, against: str | None = None, budget: str 
     snapshot = session.get_snapshot()
     baseline = reference(seen_runs(snapshot), against)
     snapshot.runs.check_variants([of])
-    budget_axis = budget_named(budget)
+    budget_axis = parse_budget(budget)
     comparisons = snapshot.comparisons if budget_axis is XAxis.step else snapshot.comparisons.at_budget(budget_axis)
-    by_endpoint = contrasted(comparisons, of, baseline)
+    by_endpoint = compare_at_all_endpoints(comparisons, of, baseline)
     settings = list_differing_settings(snapshot.settings, of, baseline)
     headline = next(iter(by_endpoint.values()))
-    notes = [*run_notes_of(list(by_endpoint.values())), *collapses_in_points([headline])]
+    notes = [*merge_difference_notes(list(by_endpoint.values())), *collapses_in_points([headline])]
     return {
         "of": of,
         "against": baseline,
-        "sentence": sentence(by_endpoint, sizes=False),
-        "notes": [*notes, *method_lines(by_endpoint.values())],
+        "sentence": summarize_contrast(by_endpoint, sizes=False),
+        "notes": [*notes, *describe_test_methods(by_endpoint.values())],
         "settings": [{"key": setting.key, "first": setting.first, "second": setting.second} for setting in settings],
-        "rows": [_row(by_endpoint[name]) for name in in_order(by_endpoint) if name in by_endpoint],
+        "rows": [_row(by_endpoint[name]) for name in order_endpoints(by_endpoint) if name in by_endpoint],
     }
 
 

@@ -8,10 +8,9 @@ from typing import Any
 import numpy as np
 import pandas as pd
 
-from minrl.analysis.compare.curves import mean_differences, pairs_of_runs, single_differences
+from minrl.analysis.compare.curves import average_difference_curves, pair_runs_with_baseline, subtract_paired_curves
 from minrl.analysis.figures.differences import reference
-from minrl.analysis.measures.curves import curves as mean_curves
-from minrl.analysis.measures.curves import seed_tables
+from minrl.analysis.measures.curves import compute_mean_curves, iter_curves_by_cell
 from minrl.analysis.measures.x_axis import XAxis
 from minrl.analysis.runs import Runs
 from minrl.analysis.runs.replicates import BASE_SEED, list_base_seeds
@@ -32,7 +31,7 @@ def curves(session: Session, metric: str, x: str = "step", window: str = "1") ->
     """
     runs = seen_runs(session.get_snapshot())
     axis = _asked(runs, metric, x)
-    return {"lines": _lines(mean_curves(runs, metric, axis, whole(window, "window", 1)))}
+    return {"lines": _lines(compute_mean_curves(runs, metric, axis, whole(window, "window", 1)))}
 
 
 def seeds(session: Session, metric: str, x: str = "step", window: str = "1") -> dict[str, Any]:
@@ -48,7 +47,7 @@ def seeds(session: Session, metric: str, x: str = "step", window: str = "1") -> 
         dict(zip(run_ids, runs.runs[BASE_SEED].tolist(), strict=True)) if len(list_base_seeds(runs)) > 1 else {}
     )
     lines: Lines = []
-    for cell, table in seed_tables(runs, metric, axis, whole(window, "window", 1)):
+    for cell, table in iter_curves_by_cell(runs, metric, axis, whole(window, "window", 1)):
         values = table.to_numpy(float).T
         steps, rounded_values = rounded(table.index), rounded(values)
         for run_id, run_values, run_rounded in zip(table.columns, values, rounded_values, strict=True):
@@ -70,8 +69,10 @@ def differences(
     runs = seen_runs(session.get_snapshot())
     axis = _asked(runs, metric, x)
     baseline = reference(runs, against)
-    pair_differences = single_differences(runs, pairs_of_runs(runs, baseline), metric, axis, whole(window, "window", 1))
-    return {"lines": _lines(mean_differences(pair_differences, runs.looks)), "against": baseline}
+    pair_differences = subtract_paired_curves(
+        runs, pair_runs_with_baseline(runs, baseline), metric, axis, whole(window, "window", 1)
+    )
+    return {"lines": _lines(average_difference_curves(pair_differences, runs.looks)), "against": baseline}
 
 
 def _asked(runs: Runs, metric: str, x: str) -> XAxis:

@@ -6,8 +6,8 @@ from collections.abc import Collection, Mapping, Sequence
 from typing import Any
 
 from minrl.analysis.figures.panels import ACCURACY, ENTROPY, KL, KL_K1, Panel, compared, held_out, studied_panels
-from minrl.analysis.measures.benchmarks import benchmarks
-from minrl.analysis.measures.endpoints import PASS
+from minrl.analysis.measures.benchmarks import find_benchmark_metrics
+from minrl.analysis.measures.endpoints import PASS_PREFIX
 from minrl.analysis.runs import Runs, is_imported
 from minrl.analysis.runs.scoring import describe_scored_sample
 from minrl.core import keys
@@ -70,7 +70,7 @@ def sections(runs: Runs, logged: Collection[str]) -> list[dict[str, Any]]:
     if is_imported(runs):
         main_panels = [] if runs.has_one_step else compared(runs)
         others = [panel for panel in studied_panels(runs) if main_panels and panel not in main_panels]
-        benchmark_keys = benchmarks(runs).values()
+        benchmark_keys = find_benchmark_metrics(runs).values()
         standard_panels = [panel for panel in (_pass_at(logged), LENGTH, *GROUPS) if main_panels and panel]
         included_keys = {panel.key for panel in (*main_panels, *others)}
         panels_by_title: Sections = {
@@ -114,8 +114,10 @@ def health(logged: Collection[str]) -> list[dict[str, Any]]:
 
 def _pass_at(logged: Collection[str]) -> Panel | None:
     """pass@k for the largest k."""
-    max_k = max((int(key.removeprefix(PASS)) for key in logged if key.startswith(PASS)), default=0)
-    return Panel(f"{PASS}{max_k}", f"Solved in {max_k} tries", "share of problems", markers=True) if max_k else None
+    max_k = max((int(key.removeprefix(PASS_PREFIX)) for key in logged if key.startswith(PASS_PREFIX)), default=0)
+    return (
+        Panel(f"{PASS_PREFIX}{max_k}", f"Solved in {max_k} tries", "share of problems", markers=True) if max_k else None
+    )
 
 
 def _told(panels_by_title: Sections, logged: Collection[str]) -> list[dict[str, Any]]:

@@ -6,9 +6,9 @@ from collections.abc import Iterable, Sequence
 from dataclasses import dataclass, replace
 from math import isfinite, isnan
 
-from minrl.analysis.compare.difference import PLUS_MINUS, PairedDifference, spread_kind
-from minrl.analysis.compare.methods import collapse_lines
-from minrl.analysis.compare.points import in_points, per_point, unit_of
+from minrl.analysis.compare.difference import PLUS_MINUS, PairedDifference, fallback_interval_kind
+from minrl.analysis.compare.methods import describe_collapse_effects
+from minrl.analysis.compare.points import format_in_points, get_display_unit, percentage_point_size
 from minrl.analysis.figures.result_data import Dot, ResultPanel, VariantRow
 
 PERCENT = "%"
@@ -30,16 +30,16 @@ class Notation:
 
     @property
     def is_points(self) -> bool:
-        return per_point(self.example) is not None
+        return percentage_point_size(self.example) is not None
 
     @property
     def unit(self) -> str:
         """The unit of differences; "" if the metric has none."""
-        return unit_of(self.example)
+        return get_display_unit(self.example)
 
     def format_number(self, value: float, sign: str = "") -> str:
         """Formats a value, or returns a dash if it is not finite. Pass the sign "+" for a difference."""
-        return in_points(self.example, value, sign) if isfinite(value) else "-"
+        return format_in_points(self.example, value, sign) if isfinite(value) else "-"
 
     def format_mean(self, value: float) -> str:
         """A variant's value: ``28.0%`` for an accuracy."""
@@ -50,7 +50,7 @@ class Notation:
 
     def format_fallback_interval(self, difference: PairedDifference) -> str:
         """Formats the interval of an untested difference, such as ``repeats ± 3.1``; "" if it has none."""
-        kind = spread_kind(difference)
+        kind = fallback_interval_kind(difference)
         return kind and f"{kind} {PLUS_MINUS} {self.format_number(difference.half_width)}"
 
     def format_difference(self, difference: PairedDifference) -> str:
@@ -69,7 +69,7 @@ def _largest_value(difference: PairedDifference) -> float:
 
 def panel_in_points(panel: ResultPanel, formatter: Notation) -> ResultPanel:
     """A panel of accuracies with its values in percent and its differences in points. Other panels stay as they are."""
-    point_size = per_point(formatter.example)
+    point_size = percentage_point_size(formatter.example)
     if point_size is None:
         return panel
     return replace(panel, unit=PERCENT, rows=tuple(_row_in_points(row, formatter, point_size) for row in panel.rows))
@@ -106,6 +106,6 @@ def _with_minus(text: str) -> str:
 
 
 def collapses_in_points(differences: Sequence[PairedDifference]) -> list[str]:
-    """`collapse_lines` with the differences of accuracies in points."""
+    """`describe_collapse_effects` with the differences of accuracies in points."""
     formatter = Notation.from_differences(differences)
-    return collapse_lines(differences, formatter.format_difference, " points" if formatter.is_points else "")
+    return describe_collapse_effects(differences, formatter.format_difference, " points" if formatter.is_points else "")

@@ -12,23 +12,23 @@ from typing import Any
 
 import pandas as pd
 
-from minrl.analysis.compare.beside import Column
+from minrl.analysis.compare.beside import EndpointColumn
 from minrl.analysis.compare.comparisons import Comparisons
-from minrl.analysis.compare.contrast import has_endpoints
-from minrl.analysis.compare.methods import condition_lines, method_lines
-from minrl.analysis.compare.ranking import Ranked
-from minrl.analysis.measures.benchmarks import MEAN, base_variant
+from minrl.analysis.compare.contrast import has_standard_endpoints
+from minrl.analysis.compare.methods import describe_test_methods, list_unchecked_notes
+from minrl.analysis.compare.ranking import AdjustedDifference
+from minrl.analysis.measures.benchmarks import BENCHMARK_MEAN, find_untrained_variant
 from minrl.analysis.measures.endpoints import ENDPOINTS
-from minrl.analysis.measures.ends import END, EVALUATED_AFTER
-from minrl.analysis.measures.headlines import headlines
-from minrl.analysis.measures.histories import full_key
-from minrl.analysis.measures.numbers import number
-from minrl.analysis.measures.outcomes import held_out_keys
-from minrl.analysis.measures.statuses import Status
+from minrl.analysis.measures.ends import END_SCORE, FINAL_EVAL_ENDPOINTS
+from minrl.analysis.measures.headlines import choose_headline_endpoints
+from minrl.analysis.measures.histories import complete_metric_key
+from minrl.analysis.measures.numbers import format_metric_value
+from minrl.analysis.measures.outcomes import find_held_out_keys
+from minrl.analysis.measures.statuses import CompletionStatus
 from minrl.analysis.runs import Runs, is_imported
 from minrl.analysis.runs.completeness import RunState, get_trial_states
 from minrl.analysis.runs.untrained import read_base_evaluation
-from minrl.analysis.statistics.means import LEAST
+from minrl.analysis.statistics.means import MIN_UNITS
 from minrl.core import keys
 from minrl.core.commands import command
 from minrl.core.installation import program
@@ -46,7 +46,7 @@ NOTE = (
 PROVISIONAL = "In brackets: the newest evaluation of variants without a finished run."
 
 
-def rows(snapshot: Snapshot, column: Column | None, against: str, names: Mapping[str, str]) -> dict[str, Any]:
+def rows(snapshot: Snapshot, column: EndpointColumn | None, against: str, names: Mapping[str, str]) -> dict[str, Any]:
     """The headline of every variant before and after training, and its difference from `against` in `column`.
 
     title, variants, head, rows (text), note, method (the note without the signs of the table). `against` comes first,
@@ -58,16 +58,18 @@ def rows(snapshot: Snapshot, column: Column | None, against: str, names: Mapping
     variants = dict.fromkeys([against, *(entry.difference.of for entry in ranked), *comparisons.variants])
     formatter = Notation.from_differences(entry.difference for entry in ranked) if ranked else None
     differences = _starred_sizes(ranked, formatter) if formatter else {}
-    endpoint = comparisons.resolve_endpoint(column.endpoint if column else next(iter(headlines(runs)), END))
-    evaluated = held_out_keys(runs).get(keys.VAL_ALL) if endpoint in ("score", *EVALUATED_AFTER) else None
+    endpoint = comparisons.resolve_endpoint(
+        column.endpoint if column else next(iter(choose_headline_endpoints(runs)), END_SCORE)
+    )
+    evaluated = find_held_out_keys(runs).get(keys.VAL_ALL) if endpoint in ("score", *FINAL_EVAL_ENDPOINTS) else None
     measured = comparisons.get_endpoint_definition(endpoint)
     scale = comparisons.display_scale(endpoint)
     before, newest = _before_and_newest(runs, evaluated[0] if evaluated else measured.key)
     final_bases = _read_final_bases(comparisons, endpoint)
     before = {**before, **{variant: value for variant, value in final_bases.items() if value is not None}}
     is_final = is_imported(runs) and runs.has_one_step
-    has_before = not is_imported(runs) or (bool(before.keys() - {base_variant(runs)}) and not is_final)
-    format_mean = formatter.format_mean if formatter else lambda value: number(value, scale, 3)
+    has_before = not is_imported(runs) or (bool(before.keys() - {find_untrained_variant(runs)}) and not is_final)
+    format_mean = formatter.format_mean if formatter else lambda value: format_metric_value(value, scale, 3)
     after = {
         variant: _after(
             comparisons.variant_mean(variant, endpoint, against if ranked else None), newest.get(variant), format_mean
@@ -84,9 +86,9 @@ def rows(snapshot: Snapshot, column: Column | None, against: str, names: Mapping
             line.append(differences.get(variant, ""))
         lines.append(line)
 
-    is_after_training = endpoint in EVALUATED_AFTER
+    is_after_training = endpoint in FINAL_EVAL_ENDPOINTS
     title = measured.words if runs.has_one_step and not is_after_training else measured.subject
-    if endpoint in (*ENDPOINTS, MEAN):
+    if endpoint in (*ENDPOINTS, BENCHMARK_MEAN):
         title = title.capitalize()
     if not is_final:
         if has_before:
@@ -109,8 +111,8 @@ def rows(snapshot: Snapshot, column: Column | None, against: str, names: Mapping
     notes = [PROVISIONAL] if any(text.startswith("(") for text in after.values()) else []
     if has_before and any(value is None and variant in before for variant, value in final_bases.items()):
         notes.append(NO_BASE_EVALUATION)
-    notes += method_lines([entry.difference for entry in ranked], names)
-    notes += condition_lines(entry.difference for entry in ranked)
+    notes += describe_test_methods([entry.difference for entry in ranked], names)
+    notes += list_unchecked_notes(entry.difference for entry in ranked)
     method = " ".join(notes)
     if column and any(entry.difference.is_tested for entry in ranked):
         notes.insert(0, NOTE.format("all variants and columns" if column.family > 1 else "the number of variants"))
@@ -118,7 +120,7 @@ def rows(snapshot: Snapshot, column: Column | None, against: str, names: Mapping
     return {**texts, "variants": list(variants), "head": head, "rows": lines}
 
 
-def _starred_sizes(ranked: Sequence[Ranked], formatter: Notation) -> dict[str, str]:
+def _starred_sizes(ranked: Sequence[AdjustedDifference], formatter: Notation) -> dict[str, str]:
     """The difference of each variant as text, with a star if it is significant."""
     sizes = {}
     for entry in ranked:
@@ -136,7 +138,7 @@ def _read_final_bases(comparisons: Comparisons, endpoint: str) -> dict[str, floa
     for variant, table in runs.runs.groupby("variant", observed=True):
         key = comparisons.get_endpoint_definition(comparisons.resolve_endpoint(endpoint, str(variant))).key
         if key.startswith(keys.AFTER_TRAINING) and table["state"].isin(keys.ENDED).any():
-            values = read_base_evaluation(replace(runs, runs=table), full_key(key, runs.logged))
+            values = read_base_evaluation(replace(runs, runs=table), complete_metric_key(key, runs.logged))
             means[str(variant)] = None if values is None else float(values.mean())
     return means
 
@@ -172,7 +174,7 @@ def stated_statuses(snapshot: Snapshot) -> dict[str, set[str]]:
     statuses: dict[str, set[str]] = {}
     for runs in snapshot.sources:
         for variant, state in _standings(runs):
-            statuses.setdefault(variant, {Status.unfinished}).add(state)
+            statuses.setdefault(variant, {CompletionStatus.unfinished}).add(state)
     return statuses
 
 
@@ -194,10 +196,10 @@ def _state(state_counts: Counter[str]) -> str:
     return ", ".join([f"{done} of {total} {runs} done", *others])
 
 
-def next_step(snapshot: Snapshot, session: Session, ranked: Sequence[Ranked]) -> dict[str, str] | None:
+def next_step(snapshot: Snapshot, session: Session, ranked: Sequence[AdjustedDifference]) -> dict[str, str] | None:
     """The most useful next step: command, what (its description). None if there is nothing left to do."""
     suggestion = _of_sweep(snapshot, session, ranked) or (
-        _of_pair(session, ranked) if has_endpoints(snapshot.runs) else None
+        _of_pair(session, ranked) if has_standard_endpoints(snapshot.runs) else None
     )
     if suggestion is None:
         return None
@@ -207,7 +209,7 @@ def next_step(snapshot: Snapshot, session: Session, ranked: Sequence[Ranked]) ->
     return {"command": f"{'minrl' if session.sent else program()} {arguments}", "what": description}
 
 
-def _of_sweep(snapshot: Snapshot, session: Session, ranked: Sequence[Ranked]) -> tuple[str, str] | None:
+def _of_sweep(snapshot: Snapshot, session: Session, ranked: Sequence[AdjustedDifference]) -> tuple[str, str] | None:
     """How to follow, resume or extend the sweep. None for several sweeps, and without a sweep file."""
     file = _file(snapshot, session)
     if file is None:
@@ -225,7 +227,9 @@ def _of_sweep(snapshot: Snapshot, session: Session, ranked: Sequence[Ranked]) ->
     if ranked and not any(entry.difference.is_tested for entry in ranked):
         arguments = suggest_add_seeds_command(source.runs["seed"].astype(int).tolist(), file)
         return (
-            None if arguments is None else (arguments, f"adds seeds: {LEAST} or more for each variant give an interval")
+            None
+            if arguments is None
+            else (arguments, f"adds seeds: {MIN_UNITS} or more for each variant give an interval")
         )
     return None
 
@@ -247,7 +251,7 @@ def _file(snapshot: Snapshot, session: Session) -> str | None:
     return next((name for name in (session.given[0], recorded_file) if name and Path(name).is_file()), None)
 
 
-def _of_pair(session: Session, ranked: Sequence[Ranked]) -> tuple[str, str] | None:
+def _of_pair(session: Session, ranked: Sequence[AdjustedDifference]) -> tuple[str, str] | None:
     """How to compare the variant with the largest difference in detail."""
     compared = [entry for entry in ranked if entry.difference.n]
     if not compared:

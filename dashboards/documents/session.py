@@ -12,10 +12,10 @@ from pathlib import Path
 
 import pandas as pd
 
-from minrl.analysis.claims.claims_file import find_claims, load_claims
-from minrl.analysis.claims.judge import verdicts_on
+from minrl.analysis.claims.claims_file import find_claims_file, load_claims
+from minrl.analysis.claims.judge import evaluate_claims_with_advice
 from minrl.analysis.compare.comparisons import Comparisons
-from minrl.analysis.compare.user_names import as_chosen
+from minrl.analysis.compare.user_names import apply_user_choices
 from minrl.analysis.imports.opening import ResolvedSources
 from minrl.analysis.publication.verdicts.files import verdict_frame
 from minrl.analysis.runs import Runs, is_imported
@@ -75,8 +75,10 @@ class Snapshot:
     def verdicts(self, file: str | None) -> pd.DataFrame:
         """The verdicts on the built-in claims of this name, by default on those of the sweep."""
         if file not in self._verdicts:
-            catalogue = load_claims(find_claims(file, [source.sweep for source in self.sources]))
-            self._verdicts[file] = verdict_frame(verdicts_on(self.sources, catalogue, self.accept_differences))
+            catalogue = load_claims(find_claims_file(file, [source.sweep for source in self.sources]))
+            self._verdicts[file] = verdict_frame(
+                evaluate_claims_with_advice(self.sources, catalogue, self.accept_differences)
+            )
         return self._verdicts[file]
 
 
@@ -182,7 +184,7 @@ class Session:
         fingerprint = [(len(runs.metrics), tuple(runs.runs["run_id"]), tuple(runs.runs["state"])) for runs in sources]
         if self._snapshot is None or fingerprint != self._fingerprint:
             version = 1 if self._snapshot is None else self._snapshot.version + 1
-            selected = as_chosen(sources, self._against, self._metrics, self._accept_differences)
+            selected = apply_user_choices(sources, self._against, self._metrics, self._accept_differences)
             self._snapshot = Snapshot(tuple(selected), version, self._accept_differences)
             self._fingerprint = fingerprint
         elapsed = time.monotonic() - start_time

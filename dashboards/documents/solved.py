@@ -8,7 +8,7 @@ from typing import Any
 
 import pandas as pd
 
-from minrl.analysis.measures.changes import between_variants, in_training
+from minrl.analysis.measures.changes import find_changes_between_variants, find_changes_over_training
 from minrl.analysis.runs import Runs
 from minrl.analysis.runs.frames import format_grid_cells
 from minrl.analysis.runs.replicates import BASE_SEED
@@ -39,9 +39,9 @@ def changes(session: Session, point: str, beside: str | None = None) -> dict[str
     """
     snapshot = session.get_snapshot()
     if beside is None:
-        changed = in_training(_recorded(snapshot, point))
+        changed = find_changes_over_training(_recorded(snapshot, point))
     else:
-        changed = between_variants(_last(snapshot, point), _last(snapshot, beside))
+        changed = find_changes_between_variants(_last(snapshot, point), _last(snapshot, beside))
     return {"better": list(changed.better), "worse": list(changed.worse), "note": changed.note}
 
 

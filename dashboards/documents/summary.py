@@ -10,14 +10,22 @@ from typing import Any
 
 from minrl.analysis.claims.decision import ClaimStatus
 from minrl.analysis.compare.ablation import measure_ablation
-from minrl.analysis.compare.beside import MARKS, Column, beside, marks, not_shown, note, run_notes_of
-from minrl.analysis.compare.dependence import caveat
+from minrl.analysis.compare.beside import (
+    RUN_ISSUES_HEADING,
+    EndpointColumn,
+    compare_with_baseline,
+    describe_hidden_metrics,
+    format_table_legend,
+    merge_difference_notes,
+    summarize_row_issues,
+)
+from minrl.analysis.compare.dependence import format_equal_token_caveat
 from minrl.analysis.compare.difference import PairedDifference
-from minrl.analysis.compare.ranking import SINGLE, Ranked, are_single, sentences
+from minrl.analysis.compare.ranking import SINGLE_RUN_CAVEAT, AdjustedDifference, are_single_runs, summarize_rankings
 from minrl.analysis.figures.findings import variant_names
 from minrl.analysis.figures.result_data import Result, result_of
-from minrl.analysis.measures.benchmarks import MEAN
-from minrl.analysis.measures.outcomes import end_keys
+from minrl.analysis.measures.benchmarks import BENCHMARK_MEAN
+from minrl.analysis.measures.outcomes import find_end_accuracy_keys
 from minrl.analysis.publication.results import sentence
 from minrl.analysis.publication.tables.benchmarks import Differences, TableText, as_text, benchmark_differences
 from minrl.analysis.publication.tables.levels import final_table
@@ -57,7 +65,7 @@ def summary(session: Session) -> dict[str, Any]:
     ranked = _ranked(snapshot)
     progress = states(snapshot)
     answer = document["answer"]
-    status_notes = marks(_columns(snapshot)[:1], stated_statuses(snapshot)) if ranked else {}
+    status_notes = summarize_row_issues(_columns(snapshot)[:1], stated_statuses(snapshot)) if ranked else {}
     rows = zip(answer["variants"], answer["rows"], strict=True)
     lines = [
         [*row, ", ".join(filter(None, (progress.get(variant), status_notes.get(variant))))] for variant, row in rows
@@ -82,7 +90,7 @@ def _of(snapshot: Snapshot) -> dict[str, Any]:
     warnings += dict.fromkeys(_run_notes(columns, result))
     if not columns and len(snapshot.comparisons.variants) > 1:
         warnings.append(f"Variants could not be compared: {_compared(snapshot)[1]}.")
-    if columns and (token_caveat := caveat(snapshot.comparisons, seen_against(snapshot), names)):
+    if columns and (token_caveat := format_equal_token_caveat(snapshot.comparisons, seen_against(snapshot), names)):
         warnings.insert(0, token_caveat)
     answer = answer_rows(snapshot, columns[0] if columns else None, seen_against(snapshot), names)
     plotted_endpoints = {panel.endpoint for panel in result.panels if any(row.is_baseline for row in panel.rows)}
@@ -94,7 +102,7 @@ def _of(snapshot: Snapshot) -> dict[str, Any]:
         "mind": warnings,
         "parts": _parts(snapshot, columns),
         "beside": _beside(snapshot, names, plotted_endpoints, answer["method"]),
-        "not_shown": not_shown(snapshot.comparisons, [column.endpoint for column in columns], hint)
+        "not_shown": describe_hidden_metrics(snapshot.comparisons, [column.endpoint for column in columns], hint)
         if columns
         else None,
         "verdicts": sorted(tested, key=lambda claim: TESTED.index(claim["verdict"])),
@@ -102,7 +110,7 @@ def _of(snapshot: Snapshot) -> dict[str, Any]:
     }
 
 
-def _parts(snapshot: Snapshot, columns: Sequence[Column]) -> dict[str, Any] | None:
+def _parts(snapshot: Snapshot, columns: Sequence[EndpointColumn]) -> dict[str, Any] | None:
     ablation = measure_ablation(snapshot.comparisons, columns[0]) if columns else None
     if ablation is None:
         return None
@@ -132,52 +140,52 @@ def _in_points(snapshot: Snapshot, result: Result) -> Result:
     return replace(result, panels=tuple(panels))
 
 
-def _run_notes(columns: Sequence[Column], result: Result) -> list[str]:
-    sentences = [f"{note.capitalized}." for note in run_notes_of(_differences(*columns))]
+def _run_notes(columns: Sequence[EndpointColumn], result: Result) -> list[str]:
+    sentences = [f"{note.capitalized}." for note in merge_difference_notes(_differences(*columns))]
     if columns:
         sentences += map(sentence, collapses_in_points(_differences(columns[0])))
     return sentences + [f"{note.capitalized}." for note in result.notes]
 
 
-def _differences(*columns: Column) -> list[PairedDifference]:
+def _differences(*columns: EndpointColumn) -> list[PairedDifference]:
     return [entry.difference for column in columns for entry in column.ranked]
 
 
 @lru_cache(maxsize=1)
-def _compared(snapshot: Snapshot) -> tuple[Sequence[Column], str]:
+def _compared(snapshot: Snapshot) -> tuple[Sequence[EndpointColumn], str]:
     """The columns, or the reason why there is nothing to compare."""
     try:
-        return beside(snapshot.comparisons, seen_against(snapshot)), ""
+        return compare_with_baseline(snapshot.comparisons, seen_against(snapshot)), ""
     except ConfigError as error:
         return [], _first_line(error)
 
 
-def _columns(snapshot: Snapshot) -> Sequence[Column]:
+def _columns(snapshot: Snapshot) -> Sequence[EndpointColumn]:
     return _compared(snapshot)[0]
 
 
-def _ranked(snapshot: Snapshot) -> Sequence[Ranked]:
+def _ranked(snapshot: Snapshot) -> Sequence[AdjustedDifference]:
     """The differences at the headline endpoint."""
     columns = _columns(snapshot)
     return columns[0].ranked if columns else []
 
 
 def _findings(
-    columns: Sequence[Column], names: Mapping[str, str], tested: Sequence[Mapping[str, Any]]
+    columns: Sequence[EndpointColumn], names: Mapping[str, str], tested: Sequence[Mapping[str, Any]]
 ) -> Iterator[str]:
     if columns and not columns[0].is_headline:
         yield "No metric is known to be an accuracy or a reward, so there is no main result."
-    is_single = bool(columns) and are_single(columns[0].ranked)
+    is_single = bool(columns) and are_single_runs(columns[0].ranked)
     others = () if is_single else ("entropy_late", "kl_late")
     main = [column for column in columns if column.is_headline]
-    lines = sentences([column.ranked for column in main], names, sizes=False)
+    lines = summarize_rankings([column.ranked for column in main], names, sizes=False)
     if is_single:
-        yield " ".join(lines) or f"{SINGLE}."
+        yield " ".join(lines) or f"{SINGLE_RUN_CAVEAT}."
     else:
         yield from lines
     for column in columns:
         if column.endpoint in others and not column.is_headline:
-            yield sentences([column.ranked], names, sizes=False)[0]
+            yield summarize_rankings([column.ranked], names, sizes=False)[0]
     if tested:
         ordered = sorted(tested, key=lambda claim: TESTED.index(claim["verdict"]))
         counts = Counter(
@@ -196,12 +204,12 @@ def _beside(
     if not others:
         return None
     against = seen_against(snapshot)
-    status_notes = marks(columns)
+    status_notes = summarize_row_issues(columns)
     variants = [against, *(difference.of for difference in _differences(columns[0]))]
     headings, cells = zip(*(_column(column, against) for column in others), strict=True)
     head = ["variant", *headings]
     if status_notes:
-        head.append(MARKS)
+        head.append(RUN_ISSUES_HEADING)
     rows = []
     for variant in variants:
         row = [names[variant], *(by_variant[variant] for by_variant in cells)]
@@ -212,12 +220,12 @@ def _beside(
         "title": f"Other metrics: every variant minus {names[against]}",
         "head": head,
         "rows": rows,
-        "note": " ".join(line for line in note(others).splitlines() if line not in method),
+        "note": " ".join(line for line in format_table_legend(others).splitlines() if line not in method),
         "marked": bool(status_notes),
     }
 
 
-def _column(column: Column, against: str) -> tuple[str, dict[str, str]]:
+def _column(column: EndpointColumn, against: str) -> tuple[str, dict[str, str]]:
     """The heading, and the cells by variant: the baseline's mean, and the differences of the others."""
     formatter = Notation.from_differences(_differences(column))
     cells = {
@@ -246,7 +254,7 @@ def _warnings(snapshot: Snapshot) -> Iterator[str]:
 
 
 def _results(
-    snapshot: Snapshot, columns: Sequence[Column], plotted_endpoints: Collection[str]
+    snapshot: Snapshot, columns: Sequence[EndpointColumn], plotted_endpoints: Collection[str]
 ) -> dict[str, Any] | None:
     """Every variant on each held-out set or benchmark. first: whether this is the main result.
 
@@ -254,14 +262,17 @@ def _results(
     """
     comparisons = snapshot.comparisons
     runs = comparisons.runs
-    if not comparisons.benchmarks and len([name for name in end_keys(runs) if not name.startswith(keys.LEVEL)]) < 2:
+    if (
+        not comparisons.benchmarks
+        and len([name for name in find_end_accuracy_keys(runs) if not name.startswith(keys.LEVEL)]) < 2
+    ):
         return None
     table = final_table(runs, comparisons.histories)
     table = table[table["set"].isin(comparisons.benchmarks) | ~table["set"].str.startswith(keys.LEVEL)]
     set_differences = (
         benchmark_differences(comparisons, seen_against(snapshot)) if columns and not has_tuning_runs(runs) else {}
     )
-    with_difference = MEAN not in plotted_endpoints or bool(runs.axes)
+    with_difference = BENCHMARK_MEAN not in plotted_endpoints or bool(runs.axes)
     text = as_text(table, runs, set_differences, with_difference=with_difference)
     if set_differences and with_difference:
         grid_cells = list(table.drop_duplicates(["method", "point"])["point"].astype(str))
@@ -271,7 +282,7 @@ def _results(
         "head": ["variant", *text.head[1:]],
         "rows": text.rows,
         "note": text.note,
-        "first": bool(columns) and columns[0].endpoint == MEAN,
+        "first": bool(columns) and columns[0].endpoint == BENCHMARK_MEAN,
     }
 
 

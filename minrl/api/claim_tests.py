@@ -14,7 +14,7 @@ import pandas as pd
 
 from minrl.analysis.compare.user_names import find_variant
 from minrl.analysis.imports.opening import ResolvedSources
-from minrl.analysis.measures.x_axis import budget_named
+from minrl.analysis.measures.x_axis import parse_budget
 from minrl.analysis.runs.axis_labels import any_name_has_axis_value, label_by_axes
 from minrl.analysis.runs.replicates import format_seed_ranges
 from minrl.api.arguments import PathLike, check_folder, optional_path
@@ -24,7 +24,7 @@ from minrl.core.errors import ConfigError
 from minrl.core.values import plural
 
 if TYPE_CHECKING:
-    from minrl.analysis.claims.catalogue import Catalogue
+    from minrl.analysis.claims.catalogue import ClaimCatalogue
     from minrl.analysis.claims.verdicts import ClaimVerdict
 
 
@@ -42,7 +42,7 @@ class ClaimResults:
         ['claims.csv', 'claims.html', 'claims.json', 'claims.md']
     """
 
-    catalogue: Catalogue
+    catalogue: ClaimCatalogue
     verdicts: Sequence[ClaimVerdict]
     _named: ResolvedSources
 
@@ -90,7 +90,7 @@ class ClaimResults:
 
 def claim_results(
     study: StudyRuns,
-    claims: str | Path | Catalogue | None = None,
+    claims: str | Path | ClaimCatalogue | None = None,
     *,
     accept_differences: bool = False,
     budget: str = "step",
@@ -201,7 +201,7 @@ def answer_question(study: StudyRuns, question: str, claims: str | Path | None =
 
 def _test(
     study: StudyRuns,
-    claims: str | Path | Catalogue | None,
+    claims: str | Path | ClaimCatalogue | None,
     accept_differences: bool = False,
     budget: str = "step",
     about: str | None = None,
@@ -210,22 +210,22 @@ def _test(
     is_thorough: bool = False,
 ) -> ClaimResults:
     """Tests all claims, so that each is corrected for all of its question. The study keeps the last verdicts."""
-    from minrl.analysis.claims.catalogue import Catalogue
-    from minrl.analysis.claims.claims_file import find_claims, load_claims
-    from minrl.analysis.claims.judge import scope_named, verdicts_on
+    from minrl.analysis.claims.catalogue import ClaimCatalogue
+    from minrl.analysis.claims.claims_file import find_claims_file, load_claims
+    from minrl.analysis.claims.judge import evaluate_claims_with_advice, parse_inference_scope
 
-    if not isinstance(claims, Catalogue):
-        claims = load_claims(find_claims(claims, [source.sweep for source in study._sources]))
-    catalogue = claims.at_budget(budget_named(budget))
+    if not isinstance(claims, ClaimCatalogue):
+        claims = load_claims(find_claims_file(claims, [source.sweep for source in study._sources]))
+    catalogue = claims.at_budget(parse_budget(budget))
     sources = study._sources
     if any_name_has_axis_value(sources, catalogue.roles.values()):
         sources = tuple(map(label_by_axes, sources))
         roles = {role: find_variant(sources, label) for role, label in catalogue.roles.items()}
         catalogue = replace(catalogue, roles=roles)
     confirmed = None if confirm is None else tuple(confirm)
-    arguments = catalogue, accept_differences, scope_named(about), confirmed, unpaired, is_thorough
+    arguments = catalogue, accept_differences, parse_inference_scope(about), confirmed, unpaired, is_thorough
     if study._last_verdicts is None or study._last_verdicts[0] != arguments:
-        study._last_verdicts = arguments, verdicts_on(sources, *arguments)
+        study._last_verdicts = arguments, evaluate_claims_with_advice(sources, *arguments)
     return ClaimResults(catalogue, study._last_verdicts[1], study._named)
 
 

@@ -11,14 +11,14 @@ from pathlib import Path
 from typing import Any
 
 from minrl.analysis.compare.comparisons import Comparisons
-from minrl.analysis.compare.contrast import is_described
+from minrl.analysis.compare.contrast import has_detail_view
 from minrl.analysis.compare.gate import Gate
-from minrl.analysis.compare.require import parse
+from minrl.analysis.compare.require import parse_requirement
 from minrl.analysis.figures import METRIC_KEYS
 from minrl.analysis.figures.printing import check_width
 from minrl.analysis.imports.opening import ReadOptions, is_baseline_file, read_study_file_baseline
 from minrl.analysis.measures.endpoints import KEY_PATTERNS
-from minrl.analysis.measures.spent import SPENT
+from minrl.analysis.measures.spent import COST_METRICS
 from minrl.analysis.measures.x_axis import XAxis
 from minrl.analysis.publication.files import check_files
 from minrl.analysis.runs import ALL_KEYS
@@ -108,7 +108,7 @@ class CompareRequest(SelectedRuns):
         if self.expect_runs is not None and not self.require:
             raise ConfigError("--expect-runs is for a requirement: add --require, or leave it out")
         for requirement in self.require:
-            parse(requirement)
+            parse_requirement(requirement)
         self._check_files()
         outputs = self.files, self.save_baseline, self.csv, self.as_json, self.markdown, self.details
         if self.view is not None and any((self.of, self.against, self.require, *outputs)):
@@ -211,7 +211,7 @@ def _run_table(request: CompareRequest, study: Study, at: Mapping[str, Any]) -> 
     if request.csv is not None:
         write_atomically(request.csv, to_csv(table.frame))
     is_pair = isinstance(table.of, str) and isinstance(table.against, str)
-    if not is_pair or request.metric or not is_described(table.comparisons):
+    if not is_pair or request.metric or not has_detail_view(table.comparisons):
         return TableResult(table, None)
     pair = for_file_name(f"{table.of}-{table.against}")
     return TableResult(table, request.out or request.runs.runs_dir / "compare" / study._named.label / pair)
@@ -244,19 +244,19 @@ def check_claims(file: str, request: ClaimsRequest) -> None:
 
 def run_claims(request: ClaimsRequest, notes: Notes) -> tuple[ClaimResults, list[str]]:
     """Returns the verdicts, and a line for each incomplete sweep. Writes nothing."""
-    from minrl.analysis.claims.claims_file import find_claims, load_claims
-    from minrl.analysis.claims.declared import claim_ids  # only here, so that the other commands start faster
-    from minrl.analysis.claims.judge import scope_named
+    from minrl.analysis.claims.claims_file import find_claims_file, load_claims
+    from minrl.analysis.claims.declared import parse_claim_ids  # only here, so that the other commands start faster
+    from minrl.analysis.claims.judge import parse_inference_scope
 
     if not request.runs.names:
         raise ConfigError("name the sweeps to test, as in `minrl claims demo`")
     check_folder(request.out)
-    scope = scope_named(request.about)
+    scope = parse_inference_scope(request.about)
     # The default file depends on the sweep's name, which an archive or a sweep file contains. So it is read later.
-    catalogue = None if request.claims is None else load_claims(find_claims(request.claims))
-    confirmed = None if request.confirm is None else claim_ids(request.confirm, "--confirm")
+    catalogue = None if request.claims is None else load_claims(find_claims_file(request.claims))
+    confirmed = None if request.confirm is None else parse_claim_ids(request.confirm, "--confirm")
     claimed_metrics = catalogue.metrics if catalogue else ()
-    metric_keys = (*KEY_PATTERNS, *SPENT, f"{keys.TIMING}/*", *claimed_metrics)
+    metric_keys = (*KEY_PATTERNS, *COST_METRICS, f"{keys.TIMING}/*", *claimed_metrics)
     study = read_study(request.runs.find(notes), notes, metric_keys, announces_draft=False)
     results = request.filter_seeds(study).test_claims(
         catalogue,

@@ -10,16 +10,15 @@ from typing import TYPE_CHECKING, Any
 import pandas as pd
 
 from minrl.analysis.compare import baselines
-from minrl.analysis.compare.beside import compared
+from minrl.analysis.compare.beside import list_compared_variants
 from minrl.analysis.compare.brief import Brief
-from minrl.analysis.compare.comparisons import Comparisons, PairedDifference, Side, variants_of
-from minrl.analysis.compare.comparisons import compare as compare_sides
-from minrl.analysis.compare.gate import Gate, only_other
-from minrl.analysis.compare.require import judge, parse
-from minrl.analysis.compare.user_names import find_side, of_variants
+from minrl.analysis.compare.comparisons import Comparisons, PairedDifference, Side, compare_variants, list_side_variants
+from minrl.analysis.compare.gate import Gate, require_single_candidate
+from minrl.analysis.compare.require import evaluate_requirements, parse_requirement
+from minrl.analysis.compare.user_names import find_side, select_present_variants
 from minrl.analysis.figures.differences import reference
 from minrl.analysis.imports.opening import is_baseline_file
-from minrl.analysis.measures.x_axis import budget_named
+from minrl.analysis.measures.x_axis import parse_budget
 from minrl.analysis.publication.tables import views
 from minrl.analysis.publication.tables.benchmarks import benchmark_frame
 from minrl.analysis.runs import Runs, get_import_metadata, slices
@@ -77,9 +76,11 @@ def compare(
     """
     study = _with_axis_labels(study, of, against)
     sides = find_side(study._sources, of), find_side(study._sources, against)
-    difference = compare_sides(study._sources, *sides, endpoint, at, accept_differences, budget_named(budget), unpaired)
-    variants = [variant for side in sides for variant in variants_of(side)]
-    if (runs := of_variants(slices.select_by_settings(study._pooled, at or {}), variants)) is not None:
+    difference = compare_variants(
+        study._sources, *sides, endpoint, at, accept_differences, parse_budget(budget), unpaired
+    )
+    variants = [variant for side in sides for variant in list_side_variants(side)]
+    if (runs := select_present_variants(slices.select_by_settings(study._pooled, at or {}), variants)) is not None:
         _note_scope(study, runs)
     return difference
 
@@ -121,7 +122,7 @@ def table(
     side, baseline = _find_sides(study, of, against)
     if side is not None and baseline is None:
         baseline = reference(slices.select_by_settings(study._pooled, at or {}))
-    variants = None if baseline is None else compared(study._sources, side, baseline)
+    variants = None if baseline is None else list_compared_variants(study._sources, side, baseline)
     estimator, warnings = comparisons(study, variants, at, accept_differences, budget, unpaired)
     baseline = baseline or reference(estimator.runs)
     return DifferenceTable(estimator, side, baseline, several(metrics), warnings, study, accept_differences)
@@ -201,21 +202,26 @@ def gate(
     Example:
         >>> assert study.require("accuracy >= -0.01", of="raftpp", against="grpo")
     """
-    parsed = [parse(text) for text in several(requirements)]
+    parsed = [parse_requirement(text) for text in several(requirements)]
     study = _with_axis_labels(study, of, against or _stated_baseline(study))
     side, baseline = _find_sides(study, of, against or _stated_baseline(study))
     if not parsed or baseline is None:
         raise ConfigError("name a requirement and a baseline, as in require('accuracy >= -0.01', against='grpo')")
     check_no_contrast(side, baseline)
     baseline_name = str(baseline)
-    variant_name = str(side or only_other(study._sources, baseline_name))
+    variant_name = str(side or require_single_candidate(study._sources, baseline_name))
     settled_study = _settled(
         study, "a gate", [variant_name, baseline_name], [requirement.metric for requirement in parsed]
     )
     estimator, warnings = comparisons(
         settled_study, [variant_name, baseline_name], at, accept_differences, budget, unpaired
     )
-    return Gate(estimator, baseline_name, judge(estimator, variant_name, baseline_name, parsed, expect_runs), warnings)
+    return Gate(
+        estimator,
+        baseline_name,
+        evaluate_requirements(estimator, variant_name, baseline_name, parsed, expect_runs),
+        warnings,
+    )
 
 
 def publication(
@@ -303,7 +309,7 @@ def save_baseline(
     """
     side, _ = _find_sides(study, of, None)
     check_no_contrast(side)
-    variant = str(side or only_other(study._sources, None, "--save-baseline stores"))
+    variant = str(side or require_single_candidate(study._sources, None, "--save-baseline stores"))
     estimator, _ = comparisons(
         _settled(study, "a baseline file", [variant], several(metrics)), [variant], at, accept_differences, budget
     )
@@ -355,7 +361,7 @@ def comparisons(
     unpaired: bool = False,
 ) -> tuple[Comparisons, list[str]]:
     """Returns the estimator behind `Study.table` for these variants, and the warnings about its results."""
-    estimator = Comparisons(study._sources, variants, at, accept_differences, budget_named(budget), unpaired=unpaired)
+    estimator = Comparisons(study._sources, variants, at, accept_differences, parse_budget(budget), unpaired=unpaired)
     return estimator, [*study.warnings, *_note_scope(study, estimator.runs)]
 
 

@@ -9,11 +9,11 @@ from typing import TYPE_CHECKING
 
 import pandas as pd
 
-from minrl.analysis.compare.ablation import Ablation, measure_ablation
-from minrl.analysis.compare.beside import Column, beside, beside_frame
-from minrl.analysis.compare.brief import Brief, brief
+from minrl.analysis.compare.ablation import AblationTable, measure_ablation
+from minrl.analysis.compare.beside import EndpointColumn, build_difference_frame, compare_with_baseline
+from minrl.analysis.compare.brief import Brief, build_brief
 from minrl.analysis.compare.comparisons import Comparisons, Side
-from minrl.analysis.compare.record import Record, of_table
+from minrl.analysis.compare.record import JsonRecord, build_table_record
 from minrl.analysis.runs.drafts import require_no_open_questions
 from minrl.api.study_runs import StudyRuns
 from minrl.core.errors import ConfigError
@@ -53,9 +53,9 @@ class DifferenceTable:
     _accepts_differences: bool
 
     @cached_property
-    def columns(self) -> list[Column]:
+    def columns(self) -> list[EndpointColumn]:
         """The differences, grouped by endpoint."""
-        return beside(self.comparisons, self.against, self.metrics, self.of)
+        return compare_with_baseline(self.comparisons, self.against, self.metrics, self.of)
 
     @property
     def frame(self) -> pd.DataFrame:
@@ -72,22 +72,22 @@ class DifferenceTable:
         - ratio, ratio_low, ratio_high: the ratio and its interval, for KL.
         - method, repeat_range, problems_low, problems_high, without_collapsed: see `PairedDifference`.
         """
-        return beside_frame(self.columns)
+        return build_difference_frame(self.columns)
 
     @cached_property
     def brief(self) -> Brief:
         """The printed summary, with the attributes ``answer``, ``table``, ``caveats`` and ``next_step``."""
-        return brief(self.comparisons, self.columns, are_named=bool(self.metrics))
+        return build_brief(self.comparisons, self.columns, are_named=bool(self.metrics))
 
     @cached_property
-    def parts(self) -> Ablation | None:
+    def parts(self) -> AblationTable | None:
         """The effect and cost of each ablated part. None unless the study changes one part at a time."""
         return measure_ablation(self.comparisons, self.columns[0])
 
     @cached_property
-    def record(self) -> Record:
+    def record(self) -> JsonRecord:
         """The data that ``minrl compare --json`` prints. docs/reference/gate.md describes its fields."""
-        return of_table(self.comparisons, self.columns, self.warnings)
+        return build_table_record(self.comparisons, self.columns, self.warnings)
 
     def publication(self) -> Publication:
         """Returns `Study.publication` for this table. Raises `ConfigError` for a draft or a contrast."""

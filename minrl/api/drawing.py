@@ -9,13 +9,13 @@ from typing import Any
 import pandas as pd
 import plotly.graph_objects as go
 
-from minrl.analysis.compare.user_names import find_variant, find_variants, logged_metric, narrowed
+from minrl.analysis.compare.user_names import find_variant, find_variants, require_logged_metric, select_variants_at
 from minrl.analysis.figures import WITH_BASELINE, all_figures
 from minrl.analysis.figures.metrics import metric_panels
 from minrl.analysis.figures.needs import Figure
 from minrl.analysis.figures.printing import check_width
 from minrl.analysis.figures.style import is_built_in
-from minrl.analysis.measures.curves import curves as curves_of
+from minrl.analysis.measures.curves import compute_mean_curves
 from minrl.analysis.publication.figure_folder import FORMATS, draw, folders_of, write
 from minrl.analysis.runs import slices
 from minrl.analysis.runs.drafts import require_no_open_questions
@@ -50,7 +50,7 @@ def curves(study: StudyRuns, metric: str, x: str = "step", window: int = 1) -> p
         >>> list(study.curves("rollout/entropy", window=5).columns)
         ['point', 'key', 'x', 'mean', 'low', 'high', 'seeds']
     """
-    return curves_of(study._pooled, logged_metric(study._pooled, metric), x_axis_named(x), window)
+    return compute_mean_curves(study._pooled, require_logged_metric(study._pooled, metric), x_axis_named(x), window)
 
 
 def figure(
@@ -87,7 +87,7 @@ def figure(
     against = against and find_variant(study._sources, against)
     figures_by_name = all_figures(against)
     if name not in figures_by_name:
-        name = logged_metric(study._pooled, name, list(figures_by_name))
+        name = require_logged_metric(study._pooled, name, list(figures_by_name))
     if against is not None and name not in WITH_BASELINE:
         raise ConfigError(f"against={against!r} is for {', '.join(WITH_BASELINE)}, not for {name!r}: leave it out")
     axis = x_axis_named(x)
@@ -97,7 +97,7 @@ def figure(
     if labels and against:
         labels = [*labels, against]
     try:
-        runs = narrowed(study._pooled, labels, at or {})
+        runs = select_variants_at(study._pooled, labels, at or {})
     except ConfigError as error:
         return NoFigure(escape(f"No {name}: {error}.", quote=False))
     if name not in figures_by_name:

@@ -6,7 +6,7 @@ from collections.abc import Sequence
 from dataclasses import dataclass
 from pathlib import Path
 
-from minrl.analysis.compare.user_names import only_seeds
+from minrl.analysis.compare.user_names import filter_by_seeds
 from minrl.analysis.imports.opening import ReadOptions, ResolvedSources, list_stored_import_warnings, resolve_sources
 from minrl.analysis.measures.outcomes import has_single_runs
 from minrl.analysis.runs import Runs, is_imported
@@ -59,7 +59,7 @@ def with_seeds(sweeps: Sequence[Runs], seeds: str | None, notes: Notes) -> list[
     """Keeps only the runs with these seeds; None keeps all. Raises `ConfigError` if there are none."""
     if seeds is None:
         return list(sweeps)
-    selected, lost_variants = only_seeds(sweeps, seeds)
+    selected, lost_variants = filter_by_seeds(sweeps, seeds)
     if lost_variants:
         notes.warn(f"--only-seeds {seeds} leaves no run of {', '.join(lost_variants)}")
     return selected

@@ -13,7 +13,7 @@ from typing import Any
 
 import pandas as pd
 
-from minrl.analysis.compare.user_names import find_variants, of_variants
+from minrl.analysis.compare.user_names import find_variants, select_present_variants
 from minrl.analysis.imports.opening import ResolvedSources
 from minrl.analysis.runs.archive import ARCHIVE_SUFFIX
 from minrl.analysis.runs.archiving import write_archive
@@ -140,7 +140,9 @@ class Study(StudyRuns):
             variant_names = find_variants(self._sources, variants) or []
             self._pooled.select(variant_names)
             sources = tuple(
-                selected for source in sources if (selected := of_variants(source, variant_names)) is not None
+                selected
+                for source in sources
+                if (selected := select_present_variants(source, variant_names)) is not None
             )
         return read_samples(sources, seeds, step)
 

@@ -121,14 +121,14 @@ def claims_command(
 
 def _with_location(verdicts: Sequence[ClaimVerdict], location: Location) -> list[ClaimVerdict]:
     """Adds the user's runs folder and MLflow store to the commands that the verdicts suggest."""
-    from minrl.analysis.claims.commands import Command, Commands
+    from minrl.analysis.claims.commands import CommandSequence, SuggestedCommand
 
-    def add_location(commands: Commands) -> Commands:
+    def add_location(commands: CommandSequence) -> CommandSequence:
         steps = [
-            Command(command(line.removeprefix("minrl "), location.runs_dir, location.tracking_uri), seconds)
+            SuggestedCommand(command(line.removeprefix("minrl "), location.runs_dir, location.tracking_uri), seconds)
             for line, seconds in commands.steps
         ]
-        return Commands(steps, commands.before)
+        return CommandSequence(steps, commands.before)
 
     return [
         replace(verdict, more_seeds=add_location(verdict.more_seeds)) if verdict.more_seeds else verdict
@@ -137,13 +137,13 @@ def _with_location(verdicts: Sequence[ClaimVerdict], location: Location) -> list
 
 
 def _print_details(results: ClaimResults, with_location: Sequence[ClaimVerdict]) -> None:
-    from minrl.analysis.claims.sensitivity import values_tables
+    from minrl.analysis.claims.sensitivity import build_sensitivity_tables
     from minrl.analysis.publication.verdicts.terminal import legend, terminal_table
 
     console = open_console()
     console.print(results.catalogue.title, style="bold")
     console.print(terminal_table(with_location, console.width), "", crop=False)
-    for table in values_tables(results.verdicts, results.catalogue):
+    for table in build_sensitivity_tables(results.verdicts, results.catalogue):
         console.print(table, "", sep="\n")
     console.print(legend(results.verdicts), style="dim")
 

@@ -14,10 +14,10 @@ from minrl.core.escapes import for_markdown
 from minrl.core.text_table import TextTable
 
 if TYPE_CHECKING:
-    from minrl.analysis.compare.beside import Column
+    from minrl.analysis.compare.beside import EndpointColumn
     from minrl.analysis.compare.brief import Brief
     from minrl.analysis.compare.comparisons import Comparisons
-    from minrl.analysis.compare.ranking import Ranked
+    from minrl.analysis.compare.ranking import AdjustedDifference
 
 WIDEST = 250  # characters; in files and pipes, each row is one line
 
@@ -37,10 +37,15 @@ def print_brief(brief: Brief, print_notes: Callable[[], None]) -> None:
 
 def print_switches(comparisons: Comparisons, markdown: bool, metrics: Sequence[str] | None) -> None:
     """Prints the pairs of variants that differ in one part. Without any, prints all differences from the baseline."""
-    from minrl.analysis.compare.beside import beside
-    from minrl.analysis.compare.contrast import narrow_switches_table, note, switched, switches_table
+    from minrl.analysis.compare.beside import compare_with_baseline
+    from minrl.analysis.compare.contrast import (
+        build_changes_table,
+        build_narrow_changes_table,
+        compare_single_changes,
+        format_contrast_legend,
+    )
     from minrl.analysis.figures.differences import reference
-    from minrl.analysis.measures.headlines import headlines, leading
+    from minrl.analysis.measures.headlines import choose_headline_endpoints, choose_primary_endpoints
     from minrl.analysis.measures.outcomes import has_single_runs
     from minrl.analysis.runs import is_imported
     from minrl.analysis.runs.settings import explain_no_ablation_pair, list_ablation_pairs
@@ -49,33 +54,45 @@ def print_switches(comparisons: Comparisons, markdown: bool, metrics: Sequence[s
     console = open_console()
     no_pairs_reason = explain_no_ablation_pair(comparisons.runs)
     is_single = is_imported(comparisons.runs) and has_single_runs(comparisons.runs)
-    can_show_pairs = len(leading(comparisons.runs)) == 1 and not (metrics or is_single)
+    can_show_pairs = len(choose_primary_endpoints(comparisons.runs)) == 1 and not (metrics or is_single)
     if (no_pairs_reason is not None or not can_show_pairs) and len(comparisons.variants) > 1:
         if no_pairs_reason is not None and not is_imported(comparisons.runs):
             console.print(f"{no_pairs_reason}; so here is every variant minus one:\n")
-        print_all(comparisons, beside(comparisons, reference(comparisons.runs), metrics), markdown, bool(metrics))
+        print_all(
+            comparisons,
+            compare_with_baseline(comparisons, reference(comparisons.runs), metrics),
+            markdown,
+            bool(metrics),
+        )
         return
     if no_pairs_reason is None and all(
         pair.together for pair in list_ablation_pairs(comparisons.runs)
     ):  # as with unrelated methods
-        print_all(comparisons, beside(comparisons, reference(comparisons.runs)), markdown, are_named=False)
-    pairs, left_out = switched(comparisons)
+        print_all(
+            comparisons, compare_with_baseline(comparisons, reference(comparisons.runs)), markdown, are_named=False
+        )
+    pairs, left_out = compare_single_changes(comparisons)
     console.print(f"Variants that differ in one part, by {pairs[0][1].endpoint}:")
-    table = switches_table(pairs)
+    table = build_changes_table(pairs)
     if console.is_terminal and not markdown and open_console(width=WIDEST).measure(table).maximum > console.width:
-        table = narrow_switches_table(pairs)
+        table = build_narrow_changes_table(pairs)
     _print(table, markdown)
-    _print_lines(note([difference for _, difference in pairs]), markdown, "dim")
+    _print_lines(format_contrast_legend([difference for _, difference in pairs]), markdown, "dim")
     for line in left_out:
         _print_lines(line, markdown)
-    _print_not_shown(comparisons, headlines(comparisons.runs)[:1], markdown)
+    _print_not_shown(comparisons, choose_headline_endpoints(comparisons.runs)[:1], markdown)
 
 
-def print_all(comparisons: Comparisons, columns: Sequence[Column], markdown: bool, are_named: bool) -> None:
+def print_all(comparisons: Comparisons, columns: Sequence[EndpointColumn], markdown: bool, are_named: bool) -> None:
     """Prints every variant minus the baseline, in detail. `are_named` means that the user chose the columns."""
-    from minrl.analysis.compare.beside import beside_tables, findings, note, run_notes
-    from minrl.analysis.compare.dependence import changes
-    from minrl.analysis.measures.benchmarks import MEAN
+    from minrl.analysis.compare.beside import (
+        build_difference_tables,
+        format_table_legend,
+        list_table_notes,
+        summarize_headlines,
+    )
+    from minrl.analysis.compare.dependence import describe_equal_token_changes
+    from minrl.analysis.measures.benchmarks import BENCHMARK_MEAN
     from minrl.core.terminal import open_console
 
     differences = [ranked.difference for ranked in columns[0].ranked]
@@ -87,22 +104,25 @@ def print_all(comparisons: Comparisons, columns: Sequence[Column], markdown: boo
     has_benchmarks = (
         bool(comparisons.benchmarks) and has_no_contrasts and not are_named and comparisons.budget is XAxis.step
     )
-    benchmarks_first = columns[0].endpoint == MEAN
+    benchmarks_first = columns[0].endpoint == BENCHMARK_MEAN
     if has_benchmarks and benchmarks_first:
         _print_benchmarks(comparisons, against, markdown, columns)
-    tables = beside_tables(columns, names, len(columns)) if markdown else _fitting(columns, names, width)
+    tables = build_difference_tables(columns, names, len(columns)) if markdown else _fitting(columns, names, width)
     for table in tables:
         _print(table, markdown)
         console.print()
-    _print_lines("\n".join(findings(columns, names)), markdown, "bold")
-    for line in filter(None, (changes(comparisons, against) if has_no_contrasts else None, *run_notes(columns))):
+    _print_lines("\n".join(summarize_headlines(columns, names)), markdown, "bold")
+    for line in filter(
+        None,
+        (describe_equal_token_changes(comparisons, against) if has_no_contrasts else None, *list_table_notes(columns)),
+    ):
         _print_lines(line, markdown)
     _print_next_step(
         comparisons,
         [ranked for column in columns if column.is_headline for ranked in column.ranked] or columns[0].ranked,
         markdown,
     )
-    _print_lines(f"\n{note(columns)}", markdown, "dim")
+    _print_lines(f"\n{format_table_legend(columns)}", markdown, "dim")
     shown_endpoints = [column.endpoint for column in columns]
     if has_benchmarks:
         shown_endpoints.extend(comparisons.benchmarks.values())
@@ -116,7 +136,7 @@ def print_all(comparisons: Comparisons, columns: Sequence[Column], markdown: boo
         _print_noise(comparisons, [difference.of for difference in differences if difference.is_tested], against)
 
 
-def _print_ablation(comparisons: Comparisons, main: Column, markdown: bool) -> None:
+def _print_ablation(comparisons: Comparisons, main: EndpointColumn, markdown: bool) -> None:
     from minrl.analysis.compare.ablation import measure_ablation
 
     if ablation := measure_ablation(comparisons, main):
@@ -124,9 +144,11 @@ def _print_ablation(comparisons: Comparisons, main: Column, markdown: bool) -> N
         _print_lines("\n".join([*ablation.legend, ""]), markdown)
 
 
-def _print_benchmarks(comparisons: Comparisons, against: str, markdown: bool, columns: Sequence[Column]) -> None:
+def _print_benchmarks(
+    comparisons: Comparisons, against: str, markdown: bool, columns: Sequence[EndpointColumn]
+) -> None:
     """Prints every variant on every benchmark, with the notes on runs that the table of `columns` lacks."""
-    from minrl.analysis.compare.beside import run_notes
+    from minrl.analysis.compare.beside import list_table_notes
     from minrl.analysis.publication.tables.benchmarks import (
         as_text,
         benchmark_differences,
@@ -152,7 +174,11 @@ def _print_benchmarks(comparisons: Comparisons, against: str, markdown: bool, co
         _print(TextTable(head, rows, "lr"), markdown)
         console.print()
     has_run_notes = any(column.family > 1 for column in columns)
-    lines = [] if has_run_notes else [line for line in benchmark_notes(differences) if line not in run_notes(columns)]
+    lines = (
+        []
+        if has_run_notes
+        else [line for line in benchmark_notes(differences) if line not in list_table_notes(columns)]
+    )
     for line in filter(None, [*lines, text.note]):
         _print_lines(line, markdown, "dim" if line == text.note else "")
     if text.note:
@@ -170,17 +196,17 @@ def _parts(rows: Sequence[Sequence[str]], width: int) -> list[list[int]]:
     return groups
 
 
-def _fitting(columns: Sequence[Column], names: Mapping[str, str], width: int) -> list[TextTable]:
+def _fitting(columns: Sequence[EndpointColumn], names: Mapping[str, str], width: int) -> list[TextTable]:
     """Splits the columns into as few tables as possible that each fit in `width` characters."""
-    from minrl.analysis.compare.beside import beside_tables
+    from minrl.analysis.compare.beside import build_difference_tables
     from minrl.core.terminal import open_console
 
     wide_console = open_console(width=100 * WIDEST)
     for max_columns in range(len(columns), 1, -1):
-        tables = beside_tables(columns, names, max_columns)
+        tables = build_difference_tables(columns, names, max_columns)
         if all(wide_console.measure(table).maximum <= width for table in tables):
             return tables
-    return beside_tables(columns, names, 1)
+    return build_difference_tables(columns, names, 1)
 
 
 def draw_two(comparisons: Comparisons, against: str, folder: Path, png: bool) -> None:
@@ -198,29 +224,29 @@ def draw_two(comparisons: Comparisons, against: str, folder: Path, png: bool) ->
         typer.echo(NO_BROWSER)
 
 
-def print_two(comparisons: Comparisons, columns: Sequence[Column], markdown: bool) -> None:
+def print_two(comparisons: Comparisons, columns: Sequence[EndpointColumn], markdown: bool) -> None:
     """Prints how two variants differ in their settings and at each endpoint."""
     from minrl.analysis.compare.contrast import (
-        contrast,
-        endpoints_table,
-        has_endpoints,
-        note,
-        run_notes,
-        sentence,
-        settings_table,
+        build_endpoints_table,
+        build_settings_table,
+        compare_at_all_endpoints,
+        format_contrast_legend,
+        has_standard_endpoints,
+        list_contrast_notes,
+        summarize_contrast,
     )
-    from minrl.analysis.compare.dependence import changes
-    from minrl.analysis.compare.ranking import corrected
+    from minrl.analysis.compare.dependence import describe_equal_token_changes
+    from minrl.analysis.compare.ranking import apply_holm_correction
     from minrl.analysis.runs.settings import list_differing_settings, select_studied_settings
     from minrl.analysis.runs.untrained import has_untrained
     from minrl.core.terminal import open_console
 
-    if not has_endpoints(comparisons.runs):
+    if not has_standard_endpoints(comparisons.runs):
         print_all(comparisons, columns, markdown, False)
         return
     variant = columns[0].ranked[0].difference.of
     against = columns[0].ranked[0].difference.against
-    by_endpoint = contrast(comparisons, variant, against)
+    by_endpoint = compare_at_all_endpoints(comparisons, variant, against)
     changed_settings = list_differing_settings(select_studied_settings(comparisons.runs), variant, against)
     console = open_console()
     same_settings_note = (
@@ -229,42 +255,42 @@ def print_two(comparisons: Comparisons, columns: Sequence[Column], markdown: boo
         else f"{variant} and {against} have equal settings"
     )
     if changed_settings:
-        _print(settings_table(changed_settings, variant, against), markdown)
+        _print(build_settings_table(changed_settings, variant, against), markdown)
     else:
         _print_lines(f"{same_settings_note}.", markdown)
     console.print()
-    _print(endpoints_table(by_endpoint), markdown)
-    _print_lines(f"\n{sentence(by_endpoint)}", markdown, "bold")
-    for line in filter(None, (changes(comparisons, against), *run_notes(by_endpoint))):
+    _print(build_endpoints_table(by_endpoint), markdown)
+    _print_lines(f"\n{summarize_contrast(by_endpoint)}", markdown, "bold")
+    for line in filter(None, (describe_equal_token_changes(comparisons, against), *list_contrast_notes(by_endpoint))):
         _print_lines(line, markdown)
-    _print_next_step(comparisons, corrected(list(by_endpoint.values())[:1]), markdown)
-    _print_lines(f"\n{note(list(by_endpoint.values()))}", markdown, "dim")
+    _print_next_step(comparisons, apply_holm_correction(list(by_endpoint.values())[:1]), markdown)
+    _print_lines(f"\n{format_contrast_legend(list(by_endpoint.values()))}", markdown, "dim")
     _print_not_shown(comparisons, list(by_endpoint), markdown)
     console.print()
     _by_value(comparisons, against, next(iter(by_endpoint)), markdown)
     _print_noise(comparisons, [variant] if by_endpoint[next(iter(by_endpoint))].is_tested else [], against)
 
 
-def _print_next_step(comparisons: Comparisons, ranked: Sequence[Ranked], markdown: bool) -> None:
-    from minrl.analysis.compare.advice import closing_lines
+def _print_next_step(comparisons: Comparisons, ranked: Sequence[AdjustedDifference], markdown: bool) -> None:
+    from minrl.analysis.compare.advice import format_next_step_lines
 
-    for line in closing_lines(comparisons, ranked):
+    for line in format_next_step_lines(comparisons, ranked):
         _print_lines(line, markdown)
 
 
 def _by_value(comparisons: Comparisons, against: str, endpoint: str, markdown: bool) -> None:
-    from minrl.analysis.compare.dependence import by_value
+    from minrl.analysis.compare.dependence import build_axis_value_tables
     from minrl.core.terminal import open_console
 
-    for table in by_value(comparisons, against, endpoint):
+    for table in build_axis_value_tables(comparisons, against, endpoint):
         _print(table, markdown)
         open_console().print()
 
 
 def _print_not_shown(comparisons: Comparisons, endpoints: Sequence[str], markdown: bool) -> None:
-    from minrl.analysis.compare.beside import not_shown
+    from minrl.analysis.compare.beside import describe_hidden_metrics
 
-    if (line := not_shown(comparisons, list(map(comparisons.resolve_endpoint, endpoints)))) is not None:
+    if (line := describe_hidden_metrics(comparisons, list(map(comparisons.resolve_endpoint, endpoints)))) is not None:
         _print_lines(line, markdown, "dim")
 
 

@@ -31,9 +31,9 @@ def literature_command(
     used only if you give no built-in one; they test all claims about their
     variants.
     """
-    from minrl.analysis.claims.literature import judge_literature
+    from minrl.analysis.claims.literature import evaluate_paper_claims
     from minrl.analysis.measures.endpoints import KEY_PATTERNS
-    from minrl.analysis.measures.spent import SPENT
+    from minrl.analysis.measures.spent import COST_METRICS
     from minrl.analysis.publication.verdicts.literature import literature_html, literature_markdown
     from minrl.analysis.runs.drafts import require_no_open_questions
     from minrl.api.arguments import check_folder
@@ -45,8 +45,8 @@ def literature_command(
     sources = found_sources(
         "literature", sweeps, reading.to_read_options(), runs_dir, tracking_uri, announces_draft=False
     )
-    paper_verdicts = judge_literature(
-        require_no_open_questions(read_runs(sources, (*KEY_PATTERNS, *SPENT), PrintedNotes()), "a verdict")
+    paper_verdicts = evaluate_paper_claims(
+        require_no_open_questions(read_runs(sources, (*KEY_PATTERNS, *COST_METRICS), PrintedNotes()), "a verdict")
     )
     folder = out or runs_dir / "claims"
     folder.mkdir(parents=True, exist_ok=True)

@@ -7,7 +7,7 @@ from typing import Annotated, ClassVar
 
 import typer
 
-from minrl.analysis.measures.x_axis import BUDGETS, XAxis, budget_named
+from minrl.analysis.measures.x_axis import BUDGETS, XAxis, parse_budget
 
 At = Annotated[
     list[str] | None,
@@ -38,7 +38,7 @@ Budget = Annotated[
     XAxis,
     typer.Option(
         "--budget",
-        parser=lambda name: budget_named(name, "--budget"),
+        parser=lambda name: parse_budget(name, "--budget"),
         help=f"What the two runs of a pair have spent equally: {', '.join(BUDGETS)}.",
     ),
 ]

@@ -22,13 +22,13 @@ def describe_sparse_evaluations(trials: Sequence[PlannedTrial]) -> Iterator[str]
     if not 0 < min_responses < max(responses, default=0):
         return
     from minrl.analysis.compare.cost_ratio import LARGE_RATIO  # only here, because they bring pandas
-    from minrl.analysis.measures.budget import WIDEST
+    from minrl.analysis.measures.budget import MAX_EVALUATION_GAP
 
     ratios: dict[str, float] = {}
     intervals = []
     for trial, count in zip(built_in_trials, responses, strict=True):
         ratio, steps = count / min_responses, trial.config.trainer.steps
-        max_interval = WIDEST * steps / ratio
+        max_interval = MAX_EVALUATION_GAP * steps / ratio
         if ratio >= LARGE_RATIO and trial.config.evaluation.every > max(1, max_interval):
             ratios[trial.identity.variant] = max(ratio, ratios.get(trial.identity.variant, 0))
             intervals.append(max(1, int(max_interval / 2)))

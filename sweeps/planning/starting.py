@@ -89,10 +89,16 @@ def _print_statistical_power(spec: SweepSpec, trials: Sequence[PlannedTrial], co
 
 def _print_claims_command(sweep: str, built_in: str, console: Console) -> None:
     """Prints the `minrl claims` command. A renamed sweep needs an option to find the built-in sweep's claims."""
-    from minrl.analysis.claims.claims_file import claims_option, of_sweeps  # as in `_print_statistical_power`
+    from minrl.analysis.claims.claims_file import (  # as in `_print_statistical_power`
+        format_claims_option,
+        list_sweep_claims_files,
+    )
 
-    if built_in in of_sweeps():
-        console.print(f"  minrl claims {sweep}{claims_option(of_sweeps()[built_in], [sweep])}", soft_wrap=True)
+    if built_in in list_sweep_claims_files():
+        console.print(
+            f"  minrl claims {sweep}{format_claims_option(list_sweep_claims_files()[built_in], [sweep])}",
+            soft_wrap=True,
+        )
 
 
 def _print_cost(spec: SweepSpec, trials: Sequence[PlannedTrial], console: Console) -> None:

@@ -133,7 +133,7 @@ def suggest_next_commands(
     rows: Sequence[TrialRow], sweep_argument: str, tracked: bool, outcome: SweepComparison | None
 ) -> Iterator[tuple[str, str]]:
     """Arguments of minrl, with a description of each. tracked: whether MLflow has the results."""
-    from minrl.analysis.claims.claims_file import of_sweeps  # only here, because pandas is slow to import
+    from minrl.analysis.claims.claims_file import list_sweep_claims_files  # only here, because pandas is slow to import
 
     sweep = rows[0].path.parent.name
     if (
@@ -142,7 +142,7 @@ def suggest_next_commands(
         and (add_seeds := suggest_add_seeds_command([row.seed for row in rows], sweep_argument))
     ):
         yield add_seeds, "to test the difference"
-    if sweep in of_sweeps():
+    if sweep in list_sweep_claims_files():
         yield f"claims {sweep}", "the planned tests"
     yield f"report {sweep}", "result, curves and responses"
     yield f"figures {sweep}", "figures as files"

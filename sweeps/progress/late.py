@@ -23,14 +23,14 @@ LateMeansByLabel = dict[str, dict[str, list[float]]]  # grid cell -> metric -> o
 
 
 def compute_late_means(rows: Sequence[TrialRow]) -> LateMeansByLabel:
-    """The mean of each finished trial over the last quarter of its steps (`late_by_run`), if it has one."""
+    """The mean of each finished trial over the last quarter of its steps (`compute_late_means`), if it has one."""
     runs = _load_finished_runs(rows)
     if runs is None:
         return _group_by_label(rows, None, {})
-    from minrl.analysis.measures.outcomes import late_by_run
+    from minrl.analysis.measures.outcomes import compute_late_means
 
     metric_keys = (*(key for key in runs.logged if key.startswith(HELD_OUT_PREFIX)), *SUMMARY_METRICS)
-    return _group_by_label(rows, runs, {key: late_by_run(runs, key) for key in metric_keys})
+    return _group_by_label(rows, runs, {key: compute_late_means(runs, key) for key in metric_keys})
 
 
 def measure_summary_endpoints(rows: Sequence[TrialRow]) -> tuple[dict[str, list[list[float]]], bool]:
@@ -41,15 +41,15 @@ def measure_summary_endpoints(rows: Sequence[TrialRow]) -> tuple[dict[str, list[
     runs = _load_finished_runs(rows)
     if runs is None:
         return {}, False
-    from minrl.analysis.measures.endpoints import endpoint_of
-    from minrl.analysis.measures.ends import EVALUATED_AFTER, STEADY, Ends
-    from minrl.analysis.measures.histories import Histories
+    from minrl.analysis.measures.endpoints import get_endpoint
+    from minrl.analysis.measures.ends import FINAL_EVAL_ENDPOINTS, STEADY_SCORE, EndScoreResolver
+    from minrl.analysis.measures.histories import RunHistories
 
-    histories = Histories(runs)
-    names = (Ends(histories).resolve(STEADY, list(runs.runs["run_id"])), "entropy_late", "kl_late")
-    by_label = _group_by_label(rows, runs, {name: histories.measure(endpoint_of(name)) for name in names})
+    histories = RunHistories(runs)
+    names = (EndScoreResolver(histories).resolve(STEADY_SCORE, list(runs.runs["run_id"])), "entropy_late", "kl_late")
+    by_label = _group_by_label(rows, runs, {name: histories.measure(get_endpoint(name)) for name in names})
     columns = {label: [values.get(name, []) for name in names] for label, values in by_label.items()}
-    is_final = names[0] in EVALUATED_AFTER
+    is_final = names[0] in FINAL_EVAL_ENDPOINTS
     return columns, is_final
 
 

@@ -50,12 +50,12 @@ def finish_sweep(
 def compare_sweep_variants(sweep: str, runs_dir: Path, uri: str | None) -> SweepComparison | None:
     """The results of a sweep. None if nothing varies, if both variants and axes do, or without held-out accuracy."""
     # Imported here, because this takes a second, and trials should not wait for it.
-    from minrl.analysis.compare.beside import Column, beside, marks
-    from minrl.analysis.compare.brief import brief
+    from minrl.analysis.compare.beside import EndpointColumn, compare_with_baseline, summarize_row_issues
+    from minrl.analysis.compare.brief import build_brief
     from minrl.analysis.compare.comparisons import Comparisons
-    from minrl.analysis.compare.ranking import ranking
+    from minrl.analysis.compare.ranking import rank_variants
     from minrl.analysis.figures.differences import reference
-    from minrl.analysis.measures.ends import EVALUATED_AFTER, STEADY
+    from minrl.analysis.measures.ends import FINAL_EVAL_ENDPOINTS, STEADY_SCORE
     from minrl.analysis.runs.axis_labels import label_by_axes, varies_only_axes
     from minrl.analysis.runs.source import open_sources
 
@@ -68,26 +68,29 @@ def compare_sweep_variants(sweep: str, runs_dir: Path, uri: str | None) -> Sweep
             return None
         comparisons = Comparisons([runs])
         baseline = reference(runs)
-        ranked = ranking(comparisons, baseline, STEADY)
+        ranked = rank_variants(comparisons, baseline, STEADY_SCORE)
         if not any(entry.difference.n for entry in ranked):
             return None
-        column = Column(STEADY, comparisons.variant_mean(baseline, STEADY), ranked, is_headline=True)
-        summary = brief(
-            comparisons, [column, *(other for other in beside(comparisons, baseline) if not other.is_headline)]
+        column = EndpointColumn(
+            STEADY_SCORE, comparisons.variant_mean(baseline, STEADY_SCORE), ranked, is_headline=True
+        )
+        summary = build_brief(
+            comparisons,
+            [column, *(other for other in compare_with_baseline(comparisons, baseline) if not other.is_headline)],
         )
     except (ConfigError, MachineError):  # `minrl compare` reports these errors
         return None
-    endpoints = (STEADY, "entropy_late", "kl_late")
+    endpoints = (STEADY_SCORE, "entropy_late", "kl_late")
     return SweepComparison(
         baseline,
         {variant: [comparisons.variant_mean(variant, endpoint) for endpoint in endpoints] for variant in variants},
         summary.answer,
         summary.body,
         all(entry.difference.is_tested for entry in ranked if entry.difference.n),
-        marks([column]),
+        summarize_row_issues([column]),
         [
             name
             for name in variants
-            if comparisons.resolve_endpoint(comparisons.resolve_endpoint(STEADY), name) in EVALUATED_AFTER
+            if comparisons.resolve_endpoint(comparisons.resolve_endpoint(STEADY_SCORE), name) in FINAL_EVAL_ENDPOINTS
         ],
     )

@@ -9,13 +9,13 @@ from pathlib import Path
 import pytest
 
 from minrl.analysis.compare import comparisons
-from minrl.analysis.compare.beside import beside
+from minrl.analysis.compare.beside import compare_with_baseline
 from minrl.analysis.compare.comparisons import Comparisons
-from minrl.analysis.compare.notes import Note, NoteKind
-from minrl.analysis.compare.ranking import SINGLE
+from minrl.analysis.compare.notes import ComparisonNote, NoteKind
+from minrl.analysis.compare.ranking import SINGLE_RUN_CAVEAT
 from minrl.analysis.figures import draw_all
 from minrl.analysis.figures.differences import reference
-from minrl.analysis.measures.headlines import headlines
+from minrl.analysis.measures.headlines import choose_headline_endpoints
 from minrl.analysis.measures.x_axis import XAxis
 from minrl.analysis.publication.tables.final import final_markdown
 from minrl.analysis.publication.tables.late import late_report
@@ -49,7 +49,7 @@ def shown(runs: Runs, folder: Path, monkeypatch: pytest.MonkeyPatch) -> Session:
 
 @pytest.mark.parametrize("runs", [curves(), final()])
 def test_every_view_has_the_difference_and_one_limit(runs: Runs, capsys, tmp_path: Path, monkeypatch) -> None:
-    print_all(every := Comparisons([runs]), beside(every, "Baseline"), False, False)
+    print_all(every := Comparisons([runs]), compare_with_baseline(every, "Baseline"), False, False)
     summary = answer(shown(runs, tmp_path, monkeypatch), "summary", {})
     drawings, missing = draw_all(runs, XAxis.step)
     texts = [
@@ -68,7 +68,7 @@ def test_every_view_has_the_difference_and_one_limit(runs: Runs, capsys, tmp_pat
     ]
     for text in texts:
         assert ("'+5.0'" if text is texts[1] else "+5.00") in text  # the page writes points
-        assert text.count(SINGLE) == 1
+        assert text.count(SINGLE_RUN_CAVEAT) == 1
         assert not OF_SEEDS.search(text)
         assert not (runs.has_one_step and "late" in text.lower())
     assert not OF_SEEDS.search(final_markdown(runs) + late_report(runs)[0])
@@ -81,16 +81,16 @@ def test_figures_have_the_metrics_of_the_runs_and_no_empty_panel(tmp_path: Path,
     assert drawn == {"differences": {"eval_acc", "kl_div"}, "learning_curves": {"eval_acc", "kl_div", "aux_loss"}}
     assert [each.name for each in draw_all(final(), XAxis.step)[0]] == ["result", "scores"]
     two = Comparisons([curves()], ["ours", "Baseline"])
-    print_two(two, beside(two, "Baseline"), markdown=False)
+    print_two(two, compare_with_baseline(two, "Baseline"), markdown=False)
     draw_two(two, "Baseline", tmp_path, png=False)
     assert (tmp_path / "differences.html").is_file()
     assert "+1.00e-06" in capsys.readouterr().out
 
 
 def test_remarks_of_comparisons_reach_figures_tables_and_the_page(tmp_path: Path, monkeypatch) -> None:
-    usual = comparisons.values_of
-    remarks = (Note(NoteKind.steps, ["ours"], "up to step 77", "compared"),)
-    monkeypatch.setattr(comparisons, "values_of", lambda *args: replace(usual(*args), remarks=remarks))
+    usual = comparisons.compute_unit_differences
+    remarks = (ComparisonNote(NoteKind.steps, ["ours"], "up to step 77", "compared"),)
+    monkeypatch.setattr(comparisons, "compute_unit_differences", lambda *args: replace(usual(*args), remarks=remarks))
     runs = curves()
     texts = [each.heading.finding for each in draw_all(runs, XAxis.step)[0]]
     texts += [
@@ -134,7 +134,7 @@ def test_the_default_baseline(variants: list[str], base: str | None, baseline: s
     ],
 )
 def test_one_headline(metrics: dict[str, float], headline: str) -> None:
-    assert headlines(imported({"a": metrics, "b": metrics})) == [headline]
+    assert choose_headline_endpoints(imported({"a": metrics, "b": metrics})) == [headline]
 
 
 def test_common_words_find_their_metric_or_list_the_candidates() -> None:

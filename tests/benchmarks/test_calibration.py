@@ -21,7 +21,7 @@ from benchmarks.calibration import (
     power,
 )
 from minrl.analysis.claims.claims_file import load_claims
-from minrl.analysis.statistics.power import power_t
+from minrl.analysis.statistics.power import t_test_power
 
 STUDIES = 2000
 CATALOGUE = load_claims()
@@ -83,7 +83,7 @@ def test_power_is_that_of_a_two_sided_test() -> None:
     sd = SD * (1 + 0.33**2) ** 0.5
     for effect in (1.0, 1.2):  # smaller ones may be shown not to matter
         found = power(claim, -effect, Design(10, 1), STUDIES, np.random.default_rng(4)).share
-        assert found == pytest.approx(power_t(effect, sd, 10, 0.025), abs=0.04)
+        assert found == pytest.approx(t_test_power(effect, sd, 10, 0.025), abs=0.04)
 
 
 def test_a_rate_has_the_exact_interval() -> None:

@@ -5,7 +5,7 @@ from dataclasses import replace
 import pytest
 
 from minrl import ConfigError, open_study
-from minrl.analysis.measures.spent import spending
+from minrl.analysis.measures.spent import read_cumulative_cost
 from minrl.analysis.measures.x_axis import XAxis
 from minrl.sweeps.file.spec import load_spec
 from minrl.sweeps.planning.trials import expand_to_trials
@@ -83,7 +83,7 @@ def test_comparisons_report_other_samples_updates_problems_and_forks(tmp_path, t
     assert (fork.n, "grpo@2" in " ".join(fork.notes)) == (3, True)
     assert more.untested is None
     assert "chose the problems" in study.compare("more", "grpo", "reward/accuracy").untested
-    assert sorted({*spending(study._pooled, XAxis.samples).iloc[-1]}) == [4 * 8 * 4, 4 * 8 * 6]
+    assert sorted({*read_cumulative_cost(study._pooled, XAxis.samples).iloc[-1]}) == [4 * 8 * 4, 4 * 8 * 6]
     assert minrl("doctor", "runs")[0] == 0
 
 

@@ -21,7 +21,7 @@ from minrl.analysis.imports.options import ReadOptions
 from minrl.analysis.imports.pieces import FileFamily, ImportNote
 from minrl.analysis.imports.shown import format_import_summary
 from minrl.analysis.imports.study import ImportedStudy
-from minrl.analysis.measures.headlines import headlines, is_shown_by
+from minrl.analysis.measures.headlines import choose_headline_endpoints, is_measured_by
 from minrl.core.addresses import public
 from minrl.core.terminal import escape_all
 from minrl.core.values import few, plural
@@ -109,9 +109,9 @@ def list_main_metric_keys(study: ImportedStudy) -> list[str]:
     cells = [
         replace(cell, run=replace(cell.run, metrics=last)) for cell, last in zip(study.cells, last_values, strict=True)
     ]
-    main_metrics = headlines(replace(study, cells=cells).runs())
+    main_metrics = choose_headline_endpoints(replace(study, cells=cells).runs())
     logged = dict.fromkeys(key for last in last_values for key in last)
-    return [key for key in logged if is_shown_by(study.names.get(key, key), main_metrics)]
+    return [key for key in logged if is_measured_by(study.names.get(key, key), main_metrics)]
 
 
 def _describe_source_files(families: Sequence[FileFamily]) -> str:

@@ -31,8 +31,8 @@ from minrl.analysis.imports.words import (
     is_method_name,
     is_result_metric,
 )
-from minrl.analysis.measures.evaluation_words import counts_training
-from minrl.analysis.measures.headlines import Meaning, prefer_held_out
+from minrl.analysis.measures.evaluation_words import is_training_length
+from minrl.analysis.measures.headlines import MetricCategory, prefer_held_out
 from minrl.core import keys
 from minrl.core.errors import ConfigError
 from minrl.core.values import few
@@ -154,7 +154,9 @@ def _has_one_step(entry: JoinedRun) -> bool:
 def _is_trained(entry: JoinedRun) -> bool:
     """Whether the run has a curve, or records that it has taken steps."""
     lengths = {**entry.run.settings, **{key: f"{value:g}" for key, value in entry.finals.items()}}
-    return not _has_one_step(entry) or any(counts_training(key) and text.strip("0.") for key, text in lengths.items())
+    return not _has_one_step(entry) or any(
+        is_training_length(key) and text.strip("0.") for key, text in lengths.items()
+    )
 
 
 def _find_untrained_variant(runs: Sequence[JoinedRun]) -> str | None:
@@ -298,14 +300,14 @@ def _pick_metric_per_benchmark(
         }
 
     def sort_key(metric: str) -> tuple[object, ...]:
-        meaning = Meaning.held_out_reward if _GENERIC_SCORE.fullmatch(metric) else get_metric_priority(metric)
+        meaning = MetricCategory.held_out_reward if _GENERIC_SCORE.fullmatch(metric) else get_metric_priority(metric)
         return meaning, -len(by_metric[metric]), not _ACCURACY.fullmatch(metric), len(metric), metric
 
     shared_metrics = sorted(
         (metric for metric, by_benchmark in by_metric.items() if len(by_benchmark) > 1), key=sort_key
     )
     is_main = shared_metrics and (
-        sort_key(shared_metrics[0])[0] != Meaning.unknown or (is_named and len(shared_metrics) == 1)
+        sort_key(shared_metrics[0])[0] != MetricCategory.unknown or (is_named and len(shared_metrics) == 1)
     )
     return by_metric[shared_metrics[0]] if is_main else {}
 

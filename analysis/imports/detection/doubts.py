@@ -30,7 +30,7 @@ from minrl.analysis.imports.pieces import FileFamily, FilePart, ImportDoubt, Imp
 from minrl.analysis.imports.scores import equal_up_to_rounding
 from minrl.analysis.imports.study import ImportedStudy, StudyCell
 from minrl.analysis.imports.words import HELD_OUT_WORDS, get_metric_priority, has_word, is_result_metric
-from minrl.analysis.measures.headlines import are_rivals
+from minrl.analysis.measures.headlines import may_be_same_result
 from minrl.analysis.runs import IMPORTED
 from minrl.core.values import few
 
@@ -193,7 +193,7 @@ def _check_main_metric(study: ImportedStudy, main: FileFamily) -> Iterator[Impor
     if main.parts[0].kind not in GENERIC_KINDS or has_benchmarks:  # a format defines its metrics
         return
     for other in variants_by_key:
-        if are_rivals(keys[0], other) and _final_values_differ(study, keys[0], other):
+        if may_be_same_result(keys[0], other) and _final_values_differ(study, keys[0], other):
             # The word "accuracy" stands for the held-out one, which the headline or a column of that name may not be.
             is_unclear = other == "accuracy" if has_word(keys[0], HELD_OUT_WORDS) else has_word(other, HELD_OUT_WORDS)
             ambiguous = ("accuracy",) if is_unclear else ()

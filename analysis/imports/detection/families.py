@@ -34,7 +34,7 @@ from minrl.analysis.imports.words import (
     is_result_metric,
     join_with_slashes,
 )
-from minrl.analysis.measures.headlines import Meaning
+from minrl.analysis.measures.headlines import MetricCategory
 from minrl.core.errors import ConfigError
 from minrl.core.values import few
 
@@ -137,7 +137,7 @@ def _have_similar_metrics(
     if has_same_name or 2 * len(shared) >= len(metrics | first_metrics):
         return True
     best = min(map(get_metric_priority, metrics | first_metrics))
-    has_same_result = best < Meaning.unknown and any(get_metric_priority(key) == best for key in shared)
+    has_same_result = best < MetricCategory.unknown and any(get_metric_priority(key) == best for key in shared)
     is_close = part.file.parent == first.file.parent or 2 * len(shared) >= min(len(metrics), len(first_metrics))
     return has_same_result and is_close
 
@@ -313,7 +313,7 @@ def _extends_main_family(family: FileFamily, main: FileFamily) -> bool:
     if family.parts[0].kind != main.parts[0].kind or any(part.names_runs for part in (*family.parts, *main.parts)):
         return False
     best = min(map(get_metric_priority, main.metrics))
-    return best < Meaning.unknown and best in map(get_metric_priority, family.metrics & main.metrics)
+    return best < MetricCategory.unknown and best in map(get_metric_priority, family.metrics & main.metrics)
 
 
 def _find_run_mismatch(

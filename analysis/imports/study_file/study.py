@@ -20,13 +20,13 @@ from minrl.analysis.imports.study import ImportedStudy, ImportResult, build_impo
 from minrl.analysis.imports.study_file.description import UNIT_PERCENT, UNIT_SHARE, StudyDescription, StudyFileMetric
 from minrl.analysis.imports.study_file.reader import LoadedRun, LoadedStudyData, MetricKey, RunKey, load_study_data
 from minrl.analysis.imports.study_file.rows import UNMATCHED, ImportCounts
-from minrl.analysis.measures.benchmarks import MEAN
+from minrl.analysis.measures.benchmarks import BENCHMARK_MEAN
 from minrl.analysis.measures.endpoints import SHARE as OF_SHARES
 from minrl.analysis.measures.evaluation_words import (
-    counts_problems,
-    counts_training,
-    is_part_of_score,
-    sets_evaluation,
+    is_numeric_eval_setting,
+    is_problem_count,
+    is_training_length,
+    may_affect_score,
 )
 from minrl.core import keys
 from minrl.core.errors import ConfigError, nearest
@@ -85,7 +85,7 @@ def _map_to_minrl_names(
 
 def _is_comparability_setting(name: str) -> bool:
     """Whether the conditions of a comparison read this setting. It can prevent a test, and changes no value."""
-    tests = (is_part_of_score, counts_training, counts_problems, sets_evaluation, is_end_state_setting)
+    tests = (may_affect_score, is_training_length, is_problem_count, is_numeric_eval_setting, is_end_state_setting)
     return name == "max_steps" or any(test(name) for test in tests)
 
 
@@ -98,7 +98,9 @@ def _select_run_settings(loaded_run: LoadedRun) -> dict[str, str]:
     def is_setting(name: str, value: str) -> bool:
         if not is_number(value):
             return not name.startswith("accuracy.")  # a tool's choice, which the study file replaces
-        is_exact = any(test(name) for test in (counts_training, counts_problems, sets_evaluation, is_end_state_setting))
+        is_exact = any(
+            test(name) for test in (is_training_length, is_problem_count, is_numeric_eval_setting, is_end_state_setting)
+        )
         return is_exact or name.partition(".")[0] in ("max_steps", "shots", "limit")
 
     return {
@@ -205,7 +207,7 @@ def _build_metric_metadata(
 
     by_name = {name: get_unit_and_direction(loaded.metrics[key.name]) for key, name in names.items()}
     if len(main) > 1:
-        by_name[MEAN] = get_unit_and_direction(loaded.metrics[first])
+        by_name[BENCHMARK_MEAN] = get_unit_and_direction(loaded.metrics[first])
     main_entry: dict[str, Any] = (
         {"benchmarks": {escape_all(part): name for part, name in main.items()}}
         if len(main) > 1

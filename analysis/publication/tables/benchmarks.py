@@ -9,14 +9,14 @@ from typing import Any
 
 import pandas as pd
 
-from minrl.analysis.compare.beside import LATE_MEAN, everyone, run_notes_of
+from minrl.analysis.compare.beside import LATE_MEAN, list_all_variants, merge_difference_notes
 from minrl.analysis.compare.comparisons import Comparisons
-from minrl.analysis.compare.difference import PLUS_MINUS, size
-from minrl.analysis.compare.ranking import Ranked, corrected
+from minrl.analysis.compare.difference import PLUS_MINUS, format_effect_with_error
+from minrl.analysis.compare.ranking import AdjustedDifference, apply_holm_correction
 from minrl.analysis.figures.differences import reference
-from minrl.analysis.measures.benchmarks import MEAN, base_variant, mean_name
-from minrl.analysis.measures.numbers import number, scale_of
-from minrl.analysis.measures.outcomes import end_keys, evaluation_of
+from minrl.analysis.measures.benchmarks import BENCHMARK_MEAN, choose_mean_heading, find_untrained_variant
+from minrl.analysis.measures.numbers import compute_display_scale, format_metric_value
+from minrl.analysis.measures.outcomes import describe_final_evaluation, find_end_accuracy_keys
 from minrl.analysis.publication.tables.levels import final_table, has_final_base
 from minrl.analysis.runs import Runs, is_imported
 from minrl.analysis.runs.untrained import has_untrained
@@ -27,7 +27,7 @@ from minrl.trainer.config.base_evaluation import NO_BASE_EVALUATION
 DIFFERENCE = ["against", "effect", "effect_low", "effect_high", "p", "n", "significant"]
 
 Row = Mapping[Hashable, Any]
-Differences = Mapping[tuple[str, str], Ranked]  # by point and benchmark
+Differences = Mapping[tuple[str, str], AdjustedDifference]  # by point and benchmark
 
 
 @dataclass(frozen=True)
@@ -44,14 +44,14 @@ def benchmark_table(comparisons: Comparisons) -> pd.DataFrame:
     if not comparisons.benchmarks:
         raise ConfigError("these runs have fewer than two benchmarks or held-out sets")
     table = final_table(comparisons.runs, comparisons.histories)
-    is_benchmark = table["set"].isin([*comparisons.benchmarks, mean_name(comparisons.benchmarks)])
+    is_benchmark = table["set"].isin([*comparisons.benchmarks, choose_mean_heading(comparisons.benchmarks)])
     return table[is_benchmark & ((table["point"] != "") | (not has_untrained(comparisons.runs)))].reset_index(drop=True)
 
 
 def benchmark_differences(comparisons: Comparisons, against: str) -> Differences:
     """Subtracts the baseline at the same axis values from each grid cell, with Holm's correction for the table."""
     runs, sets = comparisons.runs, comparisons.benchmarks
-    endpoints = {mean_name(sets): MEAN, **sets} if sets else {}
+    endpoints = {choose_mean_heading(sets): BENCHMARK_MEAN, **sets} if sets else {}
     points = runs.runs[runs.runs["variant"] != against].drop_duplicates("point").to_dict("records")
     differences = {
         (str(row["point"]), name): comparisons.try_compare(
@@ -60,14 +60,14 @@ def benchmark_differences(comparisons: Comparisons, against: str) -> Differences
         for name, endpoint in endpoints.items()
         for row in points
     }
-    return dict(zip(differences, corrected(list(differences.values())), strict=True))
+    return dict(zip(differences, apply_holm_correction(list(differences.values())), strict=True))
 
 
 def benchmark_frame(
     sources: Sequence[Runs], against: str | None = None, at: Mapping[str, Any] | None = None, accept: bool = False
 ) -> pd.DataFrame:
     """`benchmark_table` with the columns `DIFFERENCE`, which are empty for the baseline and for step 0."""
-    comparisons = Comparisons(sources, everyone(sources, against) if against else None, at, accept)
+    comparisons = Comparisons(sources, list_all_variants(sources, against) if against else None, at, accept)
     against = reference(comparisons.runs, against)
     table = benchmark_table(comparisons)
     differences = benchmark_differences(comparisons, against)
@@ -75,7 +75,7 @@ def benchmark_frame(
     return table.join(pd.DataFrame(rows, columns=DIFFERENCE))
 
 
-def _record(ranked: Ranked | None, against: str) -> tuple[object, ...]:
+def _record(ranked: AdjustedDifference | None, against: str) -> tuple[object, ...]:
     if ranked is None:
         return against, nan, nan, nan, nan, 0, False
     difference = ranked.difference
@@ -85,7 +85,7 @@ def _record(ranked: Ranked | None, against: str) -> tuple[object, ...]:
 
 def benchmark_notes(differences: Differences) -> list[str]:
     """What readers must know about the runs behind these differences."""
-    return list(run_notes_of([entry.difference for entry in differences.values()]))
+    return list(merge_difference_notes([entry.difference for entry in differences.values()]))
 
 
 def as_text(
@@ -101,7 +101,7 @@ def as_text(
     names: by point; by default the column method. intervals: whether levels get half of their interval.
     with_difference: adds the column with the mean's difference.
     """
-    scale = scale_of(table["mean"])
+    scale = compute_display_scale(table["mean"])
     sets = dict(zip(table["set"], table["k"], strict=True))
     against = next((entry.difference.against for entry in ranked.values()), "")
     mean_column = next((name for _, name in ranked), None)
@@ -119,7 +119,7 @@ def as_text(
             row.append(text)
         if mean_column is not None and with_difference:
             mean_difference = ranked.get((str(grid_cell), mean_column))
-            row.append(size(mean_difference.difference) if mean_difference else "")
+            row.append(format_effect_with_error(mean_difference.difference) if mean_difference else "")
         if has_runs:
             row.append(_run_count(method_rows))
         rows.append(row)
@@ -152,10 +152,10 @@ def _note(table: pd.DataFrame, runs: Runs, against: str, intervals: bool, with_d
     has_base_row = (table["point"] == "").any()
     if has_base_row:
         notes.append("Base: before the first step.")
-    if base := base_variant(runs):
+    if base := find_untrained_variant(runs):
         notes.append(f"{base} is the untrained model.")
-    if final_keys := [key for key, _ in end_keys(runs).values() if key.startswith(keys.AFTER_TRAINING)]:
-        notes.append(f"Trained models had {evaluation_of(final_keys[0])}.")
+    if final_keys := [key for key, _ in find_end_accuracy_keys(runs).values() if key.startswith(keys.AFTER_TRAINING)]:
+        notes.append(f"Trained models had {describe_final_evaluation(final_keys[0])}.")
         if has_base_row:
             same = "The base model had the same problems and number of responses."
             notes.append(same if has_final_base(runs) else NO_BASE_EVALUATION)
@@ -177,6 +177,6 @@ def _run_count(method_rows: pd.DataFrame) -> str:
 def _with_interval(row: Row, scale: float, interval: bool) -> str:
     """``0.500 ± 0.248``: the mean and half of the interval from a row of `final_table`; a dash if there is none."""
     half_width = row["high"] - row["mean"] if interval else nan
-    return number(row["mean"], scale, 3) + (
-        "" if isnan(half_width) else f" {PLUS_MINUS} {number(half_width, scale, 3)}"
+    return format_metric_value(row["mean"], scale, 3) + (
+        "" if isnan(half_width) else f" {PLUS_MINUS} {format_metric_value(half_width, scale, 3)}"
     )

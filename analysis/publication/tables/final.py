@@ -8,22 +8,22 @@ from minrl.analysis.compare.comparisons import Comparisons
 from minrl.analysis.figures.differences import reference
 from minrl.analysis.figures.findings import remarks
 from minrl.analysis.figures.paper import ARXIV, TABLE_1_SETS, table_1
-from minrl.analysis.measures.benchmarks import benchmarks
-from minrl.analysis.measures.outcomes import end_keys, held_out_keys
+from minrl.analysis.measures.benchmarks import find_benchmark_metrics
+from minrl.analysis.measures.outcomes import find_end_accuracy_keys, find_held_out_keys
 from minrl.analysis.publication.tables.benchmarks import as_text, benchmark_differences
 from minrl.analysis.publication.tables.levels import final_table, has_final_base
 from minrl.analysis.runs import Runs, is_imported
 from minrl.analysis.runs.names import describe_run_setup, format_setup_columns, list_run_setups
 from minrl.analysis.runs.replicates import has_base_model_per_seed, list_base_seeds
 from minrl.analysis.runs.tuning import has_tuning_runs
-from minrl.analysis.statistics.means import MANY_BASES
+from minrl.analysis.statistics.means import MIN_BASES_FOR_RECIPE
 from minrl.core.escapes import for_markdown
 from minrl.core.text_table import TextTable
 
 
 def with_names(table: pd.DataFrame, runs: Runs) -> pd.DataFrame:
     """`final_table` with the columns model, task and heldout_problems."""
-    has_final_evaluation = end_keys(runs) != held_out_keys(runs)
+    has_final_evaluation = find_end_accuracy_keys(runs) != find_held_out_keys(runs)
     during = format_setup_columns(list_run_setups(runs), False)
     after = format_setup_columns(list_run_setups(runs), has_final_evaluation)
     before = after if has_final_base(runs) else during
@@ -40,7 +40,7 @@ def final_markdown(runs: Runs, paper: bool = True, against: str | None = None) -
     if table.empty:
         return f"# {runs.sweep}: no run was evaluated on held-out problems\n"
     against = reference(runs, against)
-    is_tested = benchmarks(runs) and not has_tuning_runs(runs)
+    is_tested = find_benchmark_metrics(runs) and not has_tuning_runs(runs)
     text = as_text(table, runs, benchmark_differences(Comparisons([runs], checks=False), against) if is_tested else {})
     lines = heading_lines(runs, "scores at the end" if is_imported(runs) else "held-out accuracy at the end")
     lines.append(TextTable(text.head, text.rows, "lr").markdown())
@@ -48,7 +48,7 @@ def final_markdown(runs: Runs, paper: bool = True, against: str | None = None) -
     lines += [for_markdown(f"{line}.") for line in remarks(runs, against)]
     base_seeds = list_base_seeds(runs)
     if len(base_seeds) > 1:
-        generalizes = has_base_model_per_seed(runs) or len(base_seeds) >= MANY_BASES
+        generalizes = has_base_model_per_seed(runs) or len(base_seeds) >= MIN_BASES_FOR_RECIPE
         scope = "any base model trained the same way" if generalizes else "these base models"
         lines.append(f"The runs start from {len(base_seeds)} base models. The intervals apply to {scope}.")
     return "\n".join(lines) + "\n" + (f"\n{_paper_markdown()}" if paper and not is_imported(runs) else "")

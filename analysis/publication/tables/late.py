@@ -11,11 +11,11 @@ from minrl.analysis.figures.caption import is_single_import
 from minrl.analysis.figures.differences import reference
 from minrl.analysis.figures.findings import remarks
 from minrl.analysis.figures.panels import studied_panels
-from minrl.analysis.measures.benchmarks import MEAN
-from minrl.analysis.measures.endpoints import HELD_OUT, METRIC, endpoint_of
-from minrl.analysis.measures.numbers import LARGE, TINY, number, scale_of
-from minrl.analysis.measures.outcomes import late_by_run
-from minrl.analysis.measures.statuses import marks
+from minrl.analysis.measures.benchmarks import BENCHMARK_MEAN
+from minrl.analysis.measures.endpoints import HELD_OUT_PREFIX, METRIC_PREFIX, get_endpoint
+from minrl.analysis.measures.numbers import LARGE_SCALE, TINY_SCALE, compute_display_scale, format_metric_value
+from minrl.analysis.measures.outcomes import compute_late_means
+from minrl.analysis.measures.statuses import describe_incomplete_cells
 from minrl.analysis.runs import Runs, is_imported
 from minrl.analysis.runs.names import describe_table_setup
 from minrl.analysis.runs.replicates import BASE_SEED, has_base_model_per_seed, list_base_seeds
@@ -35,7 +35,7 @@ def late_means(runs: Runs, key: str) -> pd.DataFrame:
     """
     has_shared_bases = len(list_base_seeds(runs)) > 1 and not has_base_model_per_seed(runs)
     cells = runs.runs[["point", "seed"]].assign(base=runs.runs[BASE_SEED] if has_shared_bases else 0)
-    cells["value"] = late_by_run(runs, key).to_numpy()
+    cells["value"] = compute_late_means(runs, key).to_numpy()
     table: pd.DataFrame = cells.groupby(["point", "base", "seed"])["value"].mean().unstack(["base", "seed"])
     table = table.reindex(index=runs.selected_cells).sort_index(axis=1)
     names = zip(table.columns.get_level_values("base"), table.columns.get_level_values("seed"), strict=True)
@@ -47,9 +47,11 @@ def late_means(runs: Runs, key: str) -> pd.DataFrame:
 def to_markdown(table: pd.DataFrame, marked: Mapping[str, str] | None = None) -> str:
     """Renders the table as Markdown, with dashes for missing values. `marked` has notes by grid cell."""
     rows = []
-    scale = scale_of(table.to_numpy().ravel(), is_score=False)
+    scale = compute_display_scale(table.to_numpy().ravel(), is_score=False)
     for name, row in table.iterrows():
-        cells = [number(value, scale if scale < TINY or scale >= LARGE else 1.0, 3) for value in row]
+        cells = [
+            format_metric_value(value, scale if scale < TINY_SCALE or scale >= LARGE_SCALE else 1.0, 3) for value in row
+        ]
         mark = f" ({marked[str(name)]})" if marked and name in marked else ""
         rows.append([f"{name}{mark}", *cells])
     return TextTable(["variant", *map(str, table.columns)], rows, "lr").markdown()
@@ -65,12 +67,14 @@ def _headings(runs: Runs) -> dict[str, str]:
     }
     logged = sorted(set(runs.metrics["key"]))
     held_out = {
-        key: f"held-out accuracy, average@{key.removeprefix(HELD_OUT)}" for key in logged if key.startswith(HELD_OUT)
+        key: f"held-out accuracy, average@{key.removeprefix(HELD_OUT_PREFIX)}"
+        for key in logged
+        if key.startswith(HELD_OUT_PREFIX)
     }
     standard = held_out | {key: heading for key, heading in headings.items() if key in logged}
     if not is_imported(runs):
         return standard
-    imported = {panel.key: for_markdown(panel.title) for panel in studied_panels(runs) if panel.key != MEAN}
+    imported = {panel.key: for_markdown(panel.title) for panel in studied_panels(runs) if panel.key != BENCHMARK_MEAN}
     return imported | standard
 
 
@@ -85,7 +89,7 @@ def late_report(runs: Runs) -> tuple[str, pd.DataFrame]:
         text.append(f"Runs of {description}.")
     text += [f"{note}." for note in list_scored_sample_notes(runs)]
     text += [for_markdown(f"{line}.") for line in remarks(runs, reference(runs))]
-    marked = {key: marks(runs, endpoint_of(METRIC + key)) for key in tables}
+    marked = {key: describe_incomplete_cells(runs, get_endpoint(METRIC_PREFIX + key)) for key in tables}
     is_single = is_single_import(runs)
     for key, heading in headings.items():
         table = tables[key][["mean"]].rename(columns={"mean": "value"}) if is_single else tables[key]

@@ -11,12 +11,25 @@ from typing import Any
 import pandas as pd
 
 from minrl.analysis.figures.style import looks, variant_of
-from minrl.analysis.measures.benchmarks import MEAN, base_variant, benchmarks, final_benchmarks, mean_name, with_mean
-from minrl.analysis.measures.endpoints import METRIC, endpoint_of
-from minrl.analysis.measures.headlines import leading
-from minrl.analysis.measures.histories import Histories
-from minrl.analysis.measures.outcomes import base_values, bases_of_runs, end_keys, held_out_keys, late_by_run
-from minrl.analysis.measures.statuses import marks
+from minrl.analysis.measures.benchmarks import (
+    BENCHMARK_MEAN,
+    choose_mean_heading,
+    find_benchmark_metrics,
+    find_final_benchmark_metrics,
+    find_untrained_variant,
+    with_benchmark_mean,
+)
+from minrl.analysis.measures.endpoints import METRIC_PREFIX, get_endpoint
+from minrl.analysis.measures.headlines import choose_primary_endpoints
+from minrl.analysis.measures.histories import RunHistories
+from minrl.analysis.measures.outcomes import (
+    compute_late_means,
+    find_end_accuracy_keys,
+    find_held_out_keys,
+    list_base_seed_per_run,
+    read_step_0_values,
+)
+from minrl.analysis.measures.statuses import describe_incomplete_cells
 from minrl.analysis.runs import Runs, is_imported
 from minrl.analysis.runs.untrained import read_base_evaluation
 from minrl.analysis.statistics.intervals import t_interval
@@ -36,7 +49,7 @@ class _Set:
     end: Sequence[str]
 
 
-def final_table(runs: Runs, histories: Histories | None = None) -> pd.DataFrame:
+def final_table(runs: Runs, histories: RunHistories | None = None) -> pd.DataFrame:
     """The accuracy of each method on each held-out set or benchmark: one row per method and set, with `COLUMNS`.
 
     set: several benchmarks are followed by their mean, which is calculated for each run that has all of them.
@@ -53,19 +66,21 @@ def final_table(runs: Runs, histories: Histories | None = None) -> pd.DataFrame:
     import. Base models of different architectures have separate rows. histories: those of `runs`, which saves reading
     them again.
     """
-    runs = with_mean(runs)
+    runs = with_benchmark_mean(runs)
     rows = []
-    histories = histories or Histories(runs)
-    indices_by_cell, base = runs.runs.groupby("point").indices, base_variant(runs)
+    histories = histories or RunHistories(runs)
+    indices_by_cell, base = runs.runs.groupby("point").indices, find_untrained_variant(runs)
     styles = sorted(looks(runs.points).items(), key=lambda item: variant_of(item[0]) != base)
     is_base_final = has_final_base(runs)
     for name, set_keys in _sets(runs).items():
         base_keys = set_keys.end if is_base_final else set_keys.during
-        final = _mean([late_by_run(runs, key, histories) for key in set_keys.end]).set_axis(
-            pd.Index(bases_of_runs(runs))
+        final = _mean([compute_late_means(runs, key, histories) for key in set_keys.end]).set_axis(
+            pd.Index(list_base_seed_per_run(runs))
         )
         values = {} if base or (is_imported(runs) and runs.has_one_step) else _bases(runs, base_keys)
-        status_notes = marks(runs, endpoint_of(METRIC + (set_keys.end[0] if len(set_keys.end) == 1 else MEAN)))
+        status_notes = describe_incomplete_cells(
+            runs, get_endpoint(METRIC_PREFIX + (set_keys.end[0] if len(set_keys.end) == 1 else BENCHMARK_MEAN))
+        )
         for cell, style in styles:
             if cell in indices_by_cell:  # the runs of the untrained variant are copies of one evaluation
                 cell_scores = final.iloc[indices_by_cell[cell]]
@@ -84,19 +99,23 @@ def final_table(runs: Runs, histories: Histories | None = None) -> pd.DataFrame:
 
 def has_final_base(runs: Runs) -> bool:
     """Whether `final_table` shows the final evaluation, and all its runs have that of their base model, too."""
-    final_keys = [key for key, _ in end_keys(runs).values() if key.startswith(keys.AFTER_TRAINING)]
+    final_keys = [key for key, _ in find_end_accuracy_keys(runs).values() if key.startswith(keys.AFTER_TRAINING)]
     return bool(final_keys) and all(read_base_evaluation(runs, key) is not None for key in final_keys)
 
 
 def _sets(runs: Runs) -> dict[str, _Set]:
-    during, ends = held_out_keys(runs), end_keys(runs)
+    during, ends = find_held_out_keys(runs), find_end_accuracy_keys(runs)
     held_out = {name: _Set([during[name][0]], [key]) for name, (key, _) in ends.items()}
-    benchmark_keys, final = benchmarks(runs), final_benchmarks(runs)
+    benchmark_keys, final = find_benchmark_metrics(runs), find_final_benchmark_metrics(runs)
     if not benchmark_keys:
-        main = [endpoint_of(name).key for name in leading(runs)] if is_imported(runs) and not held_out else []
+        main = (
+            [get_endpoint(name).key for name in choose_primary_endpoints(runs)]
+            if is_imported(runs) and not held_out
+            else []
+        )
         return held_out | {key: _Set([key], [key]) for key in main if key in runs.logged}
     sets = {name: _Set([key], [final[name]]) for name, key in benchmark_keys.items()}
-    sets[mean_name(benchmark_keys)] = _Set(list(benchmark_keys.values()), list(final.values()))
+    sets[choose_mean_heading(benchmark_keys)] = _Set(list(benchmark_keys.values()), list(final.values()))
     others = {
         name: set_keys for name, set_keys in held_out.items() if set_keys.during[0] not in benchmark_keys.values()
     }
@@ -130,7 +149,7 @@ def _measure_bases(runs: Runs, metrics: Sequence[str]) -> pd.Series[Any]:
     """One value for each measurement, by base model. A final evaluation that runs share counts once."""
     final = [values for key in metrics if (values := read_base_evaluation(runs, key)) is not None]
     if len(final) < len(metrics):
-        return _mean([base_values(runs, key) for key in metrics]).droplevel("seed")
+        return _mean([read_step_0_values(runs, key) for key in metrics]).droplevel("seed")
     by_run = _mean(final).reindex(runs.runs["run_id"])
-    table = pd.DataFrame({"base": bases_of_runs(runs), "value": by_run.to_numpy()})
+    table = pd.DataFrame({"base": list_base_seed_per_run(runs), "value": by_run.to_numpy()})
     return table.dropna(subset="value").drop_duplicates().set_index("base")["value"]

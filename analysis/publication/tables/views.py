@@ -11,14 +11,14 @@ import pandas as pd
 
 from minrl.analysis.compare.comparisons import Comparisons
 from minrl.analysis.compare.difference import PLUS_MINUS
-from minrl.analysis.measures.benchmarks import MEAN, mean_name
-from minrl.analysis.measures.ends import ENDS
-from minrl.analysis.measures.headlines import columns, direction, headlines
-from minrl.analysis.measures.numbers import number
-from minrl.analysis.measures.statuses import Status, run_statuses
+from minrl.analysis.measures.benchmarks import BENCHMARK_MEAN, choose_mean_heading
+from minrl.analysis.measures.ends import END_SCORE_ALIASES
+from minrl.analysis.measures.headlines import choose_headline_endpoints, choose_table_endpoints, infer_better_direction
+from minrl.analysis.measures.numbers import format_metric_value
+from minrl.analysis.measures.statuses import CompletionStatus, find_run_statuses
 from minrl.analysis.runs import UNTRAINED_SUFFIX, drafts
 from minrl.analysis.runs.frames import format_setting_value
-from minrl.analysis.statistics.means import LEAST, as_float, estimate
+from minrl.analysis.statistics.means import MIN_UNITS, as_float, estimate_mean
 from minrl.core.errors import ConfigError
 from minrl.core.text_table import aligned
 from minrl.core.values import few
@@ -53,11 +53,13 @@ def view(comparisons: Comparisons, name: str, metric: str | None = None) -> View
     if name not in VIEWS:
         raise ConfigError(f"unknown view {name!r}: choose one of {', '.join(VIEWS)}")
     runs = comparisons.runs
-    table = VIEWS[name](comparisons, metric or (headlines(runs) or columns(runs))[0])
-    status = run_statuses(comparisons.histories)
+    table = VIEWS[name](comparisons, metric or (choose_headline_endpoints(runs) or choose_table_endpoints(runs))[0])
+    status = find_run_statuses(comparisons.histories)
     rows = zip(*(runs.runs[column] for column in ("run_id", "point", "seed")), strict=True)
     incomplete = [
-        f"{cell}, seed {seed} ({status[run]})" for run, cell, seed in rows if status[run] is not Status.complete
+        f"{cell}, seed {seed} ({status[run]})"
+        for run, cell, seed in rows
+        if status[run] is not CompletionStatus.complete
     ]
     lines = [*drafts.format_draft_heading(comparisons.sources), *table.lines]
     if incomplete:
@@ -67,17 +69,17 @@ def view(comparisons: Comparisons, name: str, metric: str | None = None) -> View
 
 def _complete(comparisons: Comparisons, **values: np.ndarray) -> pd.DataFrame:
     """Tabulates `values`, each [runs], for the complete runs. Copies of the untrained model count once."""
-    runs, status = comparisons.runs, run_statuses(comparisons.histories)
+    runs, status = comparisons.runs, find_run_statuses(comparisons.histories)
     table = runs.runs[["run_id", "variant", "point", *runs.axes]].set_index("run_id")
     table = table.loc[list(comparisons.histories.run_ids)].assign(**values)
     is_copy = table.index.str.endswith(UNTRAINED_SUFFIX) & table["point"].duplicated().to_numpy()
-    return table[np.array([status[run] is Status.complete for run in table.index]) & ~is_copy]
+    return table[np.array([status[run] is CompletionStatus.complete for run in table.index]) & ~is_copy]
 
 
 def _curves(comparisons: Comparisons, metric: str) -> tuple[str, np.ndarray, np.ndarray]:
     """The endpoint that has a curve, its steps, and its values [runs, steps]."""
     name = comparisons.resolve_endpoint(metric)
-    name = "score" if name in (*ENDS, "final_score", "averaged_score") else name
+    name = "score" if name in (*END_SCORE_ALIASES, "final_score", "averaged_score") else name
     logged = comparisons.histories.logged(comparisons.get_endpoint_definition(name).key, whole=True)
     if len(logged.steps) < 2:
         raise ConfigError(f"this view needs a curve, and {metric} has values at fewer than two steps")
@@ -99,7 +101,11 @@ def _text(comparisons: Comparisons, endpoint: str, value: float, sign: str = "")
     if not np.isfinite(value):
         return "-"
     is_share = comparisons.get_endpoint_definition(endpoint).is_share
-    return f"{100 * value:{sign}.1f}" if is_share else number(value, comparisons.display_scale(endpoint), 3, sign)
+    return (
+        f"{100 * value:{sign}.1f}"
+        if is_share
+        else format_metric_value(value, comparisons.display_scale(endpoint), 3, sign)
+    )
 
 
 def _title(comparisons: Comparisons, endpoint: str, of_curve: bool = False) -> str:
@@ -120,10 +126,10 @@ def _gain(comparisons: Comparisons, metric: str) -> View:
     records, format_value = [], partial(_text, comparisons, name)
     for cell, cell_runs in table.groupby("point", sort=False):
         gains = (cell_runs["end"] - cell_runs["start"]).dropna()
-        is_tested = len(gains) >= LEAST and not drafts.list_open_questions(
+        is_tested = len(gains) >= MIN_UNITS and not drafts.list_open_questions(
             [comparisons.runs], names_metric=True, of_axes=False
         )
-        low, high = map(as_float, estimate(gains).interval()) if is_tested else (np.nan, np.nan)
+        low, high = map(as_float, estimate_mean(gains).interval()) if is_tested else (np.nan, np.nan)
         means = cell_runs.loc[gains.index, ["start", "end"]].mean().to_dict()
         records.append({"point": cell, "runs": len(gains), **means, "gain": gains.mean(), "low": low, "high": high})
     frame = pd.DataFrame(records, columns=["point", "runs", "start", "end", "gain", "low", "high"])
@@ -143,7 +149,7 @@ def _gain(comparisons: Comparisons, metric: str) -> View:
 def _best(comparisons: Comparisons, metric: str) -> View:
     name, steps, values = _curves(comparisons, metric)
     measured = comparisons.get_endpoint_definition(name)
-    if not (sign := direction(measured)):
+    if not (sign := infer_better_direction(measured)):
         raise ConfigError(f"it is not known whether higher or lower {metric} is better: state it in a study file")
     best_indices = np.where(np.isnan(values), -np.inf, sign * values).argmax(axis=1)
     best, end = values[np.arange(len(best_indices)), best_indices], _ends(comparisons, name)
@@ -167,8 +173,8 @@ def _best(comparisons: Comparisons, metric: str) -> View:
 def _conditions(comparisons: Comparisons, metric: str) -> View:
     """A column for each benchmark or condition, or else for each value of the axes."""
     name, axes = comparisons.resolve_endpoint(metric), comparisons.runs.axes
-    if name == MEAN:
-        endpoints = comparisons.benchmarks | {mean_name(comparisons.benchmarks): MEAN}
+    if name == BENCHMARK_MEAN:
+        endpoints = comparisons.benchmarks | {choose_mean_heading(comparisons.benchmarks): BENCHMARK_MEAN}
         values = {f"_{index}": _ends(comparisons, endpoint) for index, endpoint in enumerate(endpoints.values())}
         frame = (
             _complete(comparisons, **values)

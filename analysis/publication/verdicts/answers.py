@@ -14,16 +14,22 @@ from html import escape
 
 from minrl.analysis.claims import brief
 from minrl.analysis.claims.decision import ClaimStatus
-from minrl.analysis.claims.outlook import rounded
-from minrl.analysis.claims.sentences import nothing_moved
-from minrl.analysis.claims.verdicts import ClaimVerdict, Finding, all_of, are_toys, joint
-from minrl.analysis.compare.request import Direction, Kind
+from minrl.analysis.claims.outlook import format_in_unit
+from minrl.analysis.claims.sentences import describe_no_learning
+from minrl.analysis.claims.verdicts import (
+    ClaimFinding,
+    ClaimVerdict,
+    are_toy_models,
+    compute_joint_interval,
+    describe_tested_runs,
+)
+from minrl.analysis.compare.request import Direction, HypothesisKind
 from minrl.analysis.measures.endpoints import SHARE
-from minrl.analysis.measures.ends import EVALUATED_AFTER
+from minrl.analysis.measures.ends import FINAL_EVAL_ENDPOINTS
 from minrl.analysis.publication.verdicts.page import STYLE, badge, prose
 from minrl.core.errors import ConfigError
 
-ACCURACIES = (*EVALUATED_AFTER, "score", "accuracy_late")  # at the end of training; held-out comes first
+ACCURACIES = (*FINAL_EVAL_ENDPOINTS, "score", "accuracy_late")  # at the end of training; held-out comes first
 
 
 class Outcome(Enum):
@@ -84,7 +90,7 @@ class AblationTest:
     """A claim's test of an ablation. is_reversed: it subtracts the variant from the baseline."""
 
     verdict: ClaimVerdict
-    finding: Finding
+    finding: ClaimFinding
     is_reversed: bool
 
 
@@ -113,15 +119,15 @@ def render_answer(question: str, verdicts: Sequence[ClaimVerdict], roles: Mappin
         f"<p style='font-size: 1.2em'><b>{escape(_write_headline(clauses, claims))}</b></p>",
         f"<ul>{''.join(evidence)}</ul>",
         _render_table(claims),
-        f"<p class=faint>{'<br>'.join(map(prose, brief.caveats(claims)))}</p>",
+        f"<p class=faint>{'<br>'.join(map(prose, brief.list_claim_caveats(claims)))}</p>",
     ]
     return f"<style>.claims {{ {STYLE} }}</style><div class=claims>{''.join(parts)}</div>"
 
 
 def _write_headline(clauses: Sequence[str], claims: Sequence[ClaimVerdict]) -> str:
     if not clauses:
-        return nothing_moved(claims) or "These runs cannot answer this question."
-    scope = "On the toy task" if are_toys(kind for claim in claims for kind in claim.kinds) else "In these runs"
+        return describe_no_learning(claims) or "These runs cannot answer this question."
+    scope = "On the toy task" if are_toy_models(kind for claim in claims for kind in claim.kinds) else "In these runs"
     first, *others = sorted(clauses, key=lambda clause: clause.startswith("it is unclear"))
     return " ".join([f"{scope}, {first}.", *(f"{clause[0].upper()}{clause[1:]}." for clause in others)])
 
@@ -170,11 +176,11 @@ def _decide_outcome(test: AblationTest) -> Outcome:
     return Outcome.no_loss if low >= -margin else Outcome.unclear
 
 
-def _bound_effect(verdict: ClaimVerdict, finding: Finding) -> tuple[float, float]:
+def _bound_effect(verdict: ClaimVerdict, finding: ClaimFinding) -> tuple[float, float]:
     """The test's joint interval, narrowed by what the claim's verdict shows. So the answer agrees with the table."""
     assert finding.measured is not None
     request = finding.request
-    corrected = joint(request, finding.measured.estimate, verdict.family * len(verdict.findings))
+    corrected = compute_joint_interval(request, finding.measured.estimate, verdict.family * len(verdict.findings))
     status = corrected.status
     is_decided = verdict.status not in (ClaimStatus.undecided, ClaimStatus.not_tested)
     if verdict.status is ClaimStatus.supported or (is_decided and finding is verdict.deciding):
@@ -183,7 +189,7 @@ def _bound_effect(verdict: ClaimVerdict, finding: Finding) -> tuple[float, float
     return max(low, corrected.low), min(high, corrected.high)
 
 
-def _bounds_of_status(finding: Finding, status: ClaimStatus) -> tuple[float, float]:
+def _bounds_of_status(finding: ClaimFinding, status: ClaimStatus) -> tuple[float, float]:
     request = finding.request
     margin = request.relevant or 0.0
     positive, negative = (math.ulp(0), math.inf), (-math.inf, -math.ulp(0))
@@ -191,9 +197,9 @@ def _bounds_of_status(finding: Finding, status: ClaimStatus) -> tuple[float, flo
         return -math.inf, math.inf
     if status is ClaimStatus.contradicted:
         return positive if finding.effect > 0 else negative
-    if status is ClaimStatus.supported and request.test is Kind.superiority:
+    if status is ClaimStatus.supported and request.test is HypothesisKind.superiority:
         return positive if request.direction is Direction.greater else negative
-    if request.test is Kind.non_superiority:
+    if request.test is HypothesisKind.non_superiority:
         return -math.inf, margin
     return -margin, margin
 
@@ -202,13 +208,13 @@ def _describe_evidence(test: AblationTest) -> str:
     finding, request = test.finding, test.finding.request
     if finding.measured is None:
         return f"not tested ({finding.pairs.missing})"
-    text = f"{request.pair} is {brief.difference(finding)} points of {request.endpoint_words}"
+    text = f"{request.pair} is {brief.format_finding_effect(finding)} points of {request.endpoint_words}"
     low, high = finding.interval
     outcome = _decide_outcome(test)
     if math.isnan(low):
         return f"{text}, from too few runs for an interval"
     if outcome not in (Outcome.gain, Outcome.loss) and request.relevant is not None:
-        text += f" (margin {rounded(request.relevant, SHARE)})"
+        text += f" (margin {format_in_unit(request.relevant, SHARE)})"
     if outcome not in (Outcome.gain, Outcome.loss, Outcome.small) and (low > 0 or high < 0):
         text += ". This interval excludes 0, but the corrected one does not"
     if test.verdict.status is ClaimStatus.not_tested and test.verdict.marks:  # the caveats cover only tested claims
@@ -219,14 +225,14 @@ def _describe_evidence(test: AblationTest) -> str:
 def _render_table(claims: Sequence[ClaimVerdict]) -> str:
     """The rows of `minrl claims`; "" if no claim is tested."""
     rows = [
-        f"<tr><td>{badge(verdict.status, brief.word(verdict))}</td><td class=n>{verdict.claim.id}</td>"
-        f"<td style='text-align: left'>{escape(brief.statement(verdict))}</td>"
-        f"<td class=n>{escape(brief.difference(verdict.deciding))}</td></tr>"
-        for verdict in brief.tested(claims)
+        f"<tr><td>{badge(verdict.status, brief.format_yes_no_unclear(verdict))}</td><td class=n>{verdict.claim.id}</td>"
+        f"<td style='text-align: left'>{escape(brief.format_claim_statement(verdict))}</td>"
+        f"<td class=n>{escape(brief.format_finding_effect(verdict.deciding))}</td></tr>"
+        for verdict in brief.select_tested_verdicts(claims)
     ]
     if not rows:
         return ""
-    caption = brief.answer(claims)
-    if description := all_of(claims):
+    caption = brief.summarize_verdicts(claims)
+    if description := describe_tested_runs(claims):
         caption += f" Runs of {description}."
     return f"<p>{escape(caption)}</p><table style='table-layout: auto'>{''.join(rows)}</table>"

@@ -13,14 +13,33 @@ from typing import Any
 import pandas as pd
 
 from minrl.analysis.claims.decision import ClaimStatus
-from minrl.analysis.claims.former import former_columns, former_test_columns, note_former_verdicts
-from minrl.analysis.claims.outlook import HEADING, cell, commands, next_step
-from minrl.analysis.claims.sentences import explanation, interval, number, p_value, preface, sentence, unusual
-from minrl.analysis.claims.shown import headline, progress, shown
-from minrl.analysis.claims.verdicts import ClaimVerdict, Finding, Joint, all_of, heading
-from minrl.analysis.compare.accounts import carried, collapsed, thin
+from minrl.analysis.claims.former import build_former_claim_columns, build_former_test_columns, note_former_verdicts
+from minrl.analysis.claims.outlook import (
+    FORECAST_HEADING,
+    describe_claim_next_step,
+    format_forecast_cell,
+    list_timed_commands,
+)
+from minrl.analysis.claims.sentences import (
+    describe_verdict,
+    explain_verdict,
+    format_finding_interval,
+    format_finding_value,
+    format_p_value,
+    format_verdicts_preface,
+    note_welch_and_collapses,
+)
+from minrl.analysis.claims.shown import describe_partial_support, format_verdict_headline, list_joint_evidence
+from minrl.analysis.claims.verdicts import (
+    ClaimFinding,
+    ClaimVerdict,
+    JointInterval,
+    describe_tested_runs,
+    verdict_column_heading,
+)
+from minrl.analysis.compare.accounts import describe_collapsed_runs, describe_incomplete_runs, describe_sparse_runs
 from minrl.analysis.compare.estimator import Doubt
-from minrl.analysis.compare.more_seeds import MORE
+from minrl.analysis.compare.more_seeds import NEW_SEED_COUNTS
 from minrl.analysis.publication.verdicts.page import page
 from minrl.analysis.runs.names import format_setup_columns
 from minrl.analysis.statistics.means import as_float
@@ -28,8 +47,8 @@ from minrl.core.escapes import for_markdown
 from minrl.core.files import write_atomically
 from minrl.core.text_table import BREAK, Cell, Styled, TextTable, to_csv
 
-CHANCES = {f"chance_{num_seeds}": num_seeds for num_seeds in MORE}  # the power of this many new seeds
-HALF_WIDTHS = {f"half_width_{num_seeds}": num_seeds for num_seeds in MORE}  # of their 95% interval
+CHANCES = {f"chance_{num_seeds}": num_seeds for num_seeds in NEW_SEED_COUNTS}  # the power of this many new seeds
+HALF_WIDTHS = {f"half_width_{num_seeds}": num_seeds for num_seeds in NEW_SEED_COUNTS}  # of their 95% interval
 VERDICT_COLUMNS = [
     "claim",
     "statement",
@@ -81,7 +100,7 @@ def _deciding(verdict: ClaimVerdict) -> dict[str, Any]:
         "claim": verdict.claim.id,
         "statement": verdict.claim.statement,
         "verdict": str(verdict.status),
-        "sentence": sentence(verdict),
+        "sentence": describe_verdict(verdict),
         "comparison": deciding.request.words,
         "effect": deciding.effect,
         "low": low,
@@ -100,11 +119,11 @@ def _for_readers(verdict: ClaimVerdict) -> dict[str, Any]:
     outlook = verdict.outlook
     power_by_seeds = {option.seeds: option.chance for option in outlook.options} if outlook and outlook.claims else {}
     return {
-        "label": headline(verdict),
-        "shown": " ".join(f"{evidence.text}." for evidence in shown(verdict)),
+        "label": format_verdict_headline(verdict),
+        "shown": " ".join(f"{evidence.text}." for evidence in list_joint_evidence(verdict)),
         **{name: power_by_seeds.get(num_seeds) for name, num_seeds in CHANCES.items()},
         "seeds_advised": None if outlook is None else outlook.seeds,
-        "next_step": next_step(verdict),
+        "next_step": describe_claim_next_step(verdict),
     }
 
 
@@ -119,9 +138,9 @@ def _precision(verdict: ClaimVerdict) -> dict[str, float | None]:
     }
 
 
-def _joint(verdict: ClaimVerdict, finding: Finding) -> dict[str, Any]:
+def _joint(verdict: ClaimVerdict, finding: ClaimFinding) -> dict[str, Any]:
     """What a test shows after correction; None for tests that do not decide, and without an interval."""
-    joint = verdict.joint(finding) if any(finding is other for other in verdict.findings) else Joint()
+    joint = verdict.joint(finding) if any(finding is other for other in verdict.findings) else JointInterval()
     values = (joint.low, joint.high, str(joint.status)) if math.isfinite(joint.high - joint.low) else (None,) * 3
     return dict(zip(("joint_low", "joint_high", "jointly"), values, strict=True))
 
@@ -159,20 +178,20 @@ def _records(verdict: ClaimVerdict) -> list[dict[str, Any]]:
         "depends_on_diverged_runs": verdict.without_carrying is not None or verdict.doubt is Doubt.failed_runs,
         "claims_in_question": verdict.family,
     }
-    former, added = former_columns(verdict), _for_readers(verdict)
+    former, added = build_former_claim_columns(verdict), _for_readers(verdict)
     rows = []
     for role, findings in (("decides", verdict.findings), ("beside", verdict.beside)):
         for finding in findings:
             row = shared | {"role": role} | _record(finding) | _model_and_task(verdict, finding)
-            rows.append(row | former | former_test_columns(finding) | added | _joint(verdict, finding))
+            rows.append(row | former | build_former_test_columns(finding) | added | _joint(verdict, finding))
     return rows
 
 
-def _model_and_task(verdict: ClaimVerdict, finding: Finding) -> dict[str, str]:
+def _model_and_task(verdict: ClaimVerdict, finding: ClaimFinding) -> dict[str, str]:
     return format_setup_columns(verdict.kinds, final=finding.request.endpoint.startswith(("final", "averaged")))
 
 
-def _record(finding: Finding) -> dict[str, Any]:
+def _record(finding: ClaimFinding) -> dict[str, Any]:
     comparison, measured = finding.request, finding.measured
     low, high = finding.interval
     record = {
@@ -190,8 +209,8 @@ def _record(finding: Finding) -> dict[str, Any]:
         "n": finding.n,
         "by_base": json.dumps(_by_base(finding)),
         "left_out": "; ".join(finding.pairs.lost),
-        "over_few_steps": "; ".join(thin(finding.pairs.accounts)),
-        "not_complete": "; ".join(carried(finding.pairs.accounts)),
+        "over_few_steps": "; ".join(describe_sparse_runs(finding.pairs.accounts)),
+        "not_complete": "; ".join(describe_incomplete_runs(finding.pairs.accounts)),
         "missing": finding.pairs.missing,
     }
     if measured is None:
@@ -201,7 +220,7 @@ def _record(finding: Finding) -> dict[str, Any]:
     return record | {
         "about": str(measured.about),
         "method": str(finding.pairs.method),
-        "collapsed": "; ".join(collapsed(finding.pairs.accounts)),
+        "collapsed": "; ".join(describe_collapsed_runs(finding.pairs.accounts)),
         "independent_units": measured.estimate.n,
         "sd": as_float(measured.estimate.sd) if measured.estimate.df else None,
         "p": as_float(evidence.holds),
@@ -214,7 +233,7 @@ def _record(finding: Finding) -> dict[str, Any]:
     }
 
 
-def _by_base(finding: Finding) -> dict[str, float]:
+def _by_base(finding: ClaimFinding) -> dict[str, float]:
     return finding.pairs.by_base if finding.pairs.weights else {}
 
 
@@ -230,15 +249,15 @@ def _nested(verdict: ClaimVerdict) -> dict[str, Any]:
     return (
         claim
         | _p_and_units_needed(verdict)
-        | former_columns(verdict)
+        | build_former_claim_columns(verdict)
         | _for_readers(verdict)
         | _precision(verdict)
         | {
             "verdict": str(verdict.status),
-            "sentence": sentence(verdict),
+            "sentence": describe_verdict(verdict),
             "units_needed_if_reevaluated": verdict.needed_if_reevaluated,
             "outlook": _outlook(verdict),
-            "commands": [command for command, _ in commands(verdict)],
+            "commands": [command for command, _ in list_timed_commands(verdict)],
             "confirms": verdict.confirms,
             "by_value": {
                 axis: {value: str(status) for value, status in statuses.items()}
@@ -259,7 +278,7 @@ def _nested(verdict: ClaimVerdict) -> dict[str, Any]:
     )
 
 
-def _with_differences(finding: Finding) -> dict[str, Any]:
+def _with_differences(finding: ClaimFinding) -> dict[str, Any]:
     pairs = finding.pairs
     units = [
         {"base": base, "seed": seed, "difference": float(value)}
@@ -271,7 +290,7 @@ def _with_differences(finding: Finding) -> dict[str, Any]:
         for condition in pairs.conditions
     ]
     added = {"by_base": _by_base(finding), "units": units, "conditions": conditions}
-    return _record(finding) | former_test_columns(finding) | added
+    return _record(finding) | build_former_test_columns(finding) | added
 
 
 def _finite(value: Any) -> Any:
@@ -300,12 +319,18 @@ def write(verdicts: Sequence[ClaimVerdict], title: str, folder: Path) -> list[Pa
 
 def markdown(verdicts: Sequence[ClaimVerdict]) -> str:
     """The models and tasks of the runs, one row per claim with all of its tests, then what undecided claims show."""
-    description = all_of(verdicts)
-    introduction = filter(None, (description and f"Runs of {description}.", preface(verdicts)))
-    head = ["#", "Claim", heading(verdicts).capitalize(), "Test: difference (95% interval)", "Corrected p"]
-    table = TextTable([*head, HEADING.capitalize()], list(map(_row, verdicts)))
+    description = describe_tested_runs(verdicts)
+    introduction = filter(None, (description and f"Runs of {description}.", format_verdicts_preface(verdicts)))
+    head = [
+        "#",
+        "Claim",
+        verdict_column_heading(verdicts).capitalize(),
+        "Test: difference (95% interval)",
+        "Corrected p",
+    ]
+    table = TextTable([*head, FORECAST_HEADING.capitalize()], list(map(_row, verdicts)))
     undecided = [
-        f"- Claim {verdict.claim.id}: {_prose(explanation(verdict))}"
+        f"- Claim {verdict.claim.id}: {_prose(explain_verdict(verdict))}"
         for verdict in verdicts
         if verdict.status is ClaimStatus.undecided
     ]
@@ -326,11 +351,18 @@ def with_commands(text: str) -> Cell:
 
 def _row(verdict: ClaimVerdict) -> list[Cell]:
     lines = [_test(finding) for finding in verdict.findings if finding.n]
-    lines += [note for note in (verdict.marks, *unusual(verdict)) if lines and note]
+    lines += [note for note in (verdict.marks, *note_welch_and_collapses(verdict)) if lines and note]
     tests: list[str | Styled] = [part for line in lines for part in (BREAK, line)][1:]
-    label = (Styled(verdict.label, "bold"), f", {done}" if (done := progress(verdict)) else "")
-    return [verdict.claim.id, verdict.claim.statement, label, tuple(tests) or "-", p_value(verdict.p), cell(verdict)]
+    label = (Styled(verdict.label, "bold"), f", {done}" if (done := describe_partial_support(verdict)) else "")
+    return [
+        verdict.claim.id,
+        verdict.claim.statement,
+        label,
+        tuple(tests) or "-",
+        format_p_value(verdict.p),
+        format_forecast_cell(verdict),
+    ]
 
 
-def _test(finding: Finding) -> str:
-    return f"{finding.request.words}: {number(finding.effect, finding, signed=True)} ({interval(finding)})"
+def _test(finding: ClaimFinding) -> str:
+    return f"{finding.request.words}: {format_finding_value(finding.effect, finding, signed=True)} ({format_finding_interval(finding)})"

@@ -5,9 +5,9 @@ from __future__ import annotations
 from collections.abc import Iterable, Mapping
 from html import escape
 
-from minrl.analysis.claims.claims_file import claims_option
-from minrl.analysis.claims.literature import PaperVerdicts, Statement, disagreements
-from minrl.analysis.claims.verdicts import all_of, heading
+from minrl.analysis.claims.claims_file import format_claims_option
+from minrl.analysis.claims.literature import PaperStatement, PaperVerdicts, load_disagreements
+from minrl.analysis.claims.verdicts import describe_tested_runs, verdict_column_heading
 from minrl.analysis.publication.verdicts.files import with_commands
 from minrl.analysis.publication.verdicts.page import badge, count_verdicts, document, prose
 from minrl.analysis.runs.tuning import TUNED_SUFFIX
@@ -21,7 +21,7 @@ DISAGREE = "Where papers disagree"
 def literature_html(papers: Mapping[str, PaperVerdicts]) -> str:
     verdict_heading = _heading(papers)
     body = [f"<h1>{TITLE}</h1>", f"<p>{escape(_introduction(papers))}</p>", f"<h2>{DISAGREE}</h2>"]
-    for question, statements in disagreements(papers).items():
+    for question, statements in load_disagreements(papers).items():
         body.append(f"<section><h3>{escape(question)}</h3>{_short_table(statements, verdict_heading)}</section>")
     for paper in papers.values():
         title = escape(paper.catalogue.title)
@@ -35,7 +35,7 @@ def literature_html(papers: Mapping[str, PaperVerdicts]) -> str:
 def literature_markdown(papers: Mapping[str, PaperVerdicts]) -> str:
     verdict_heading = _heading(papers).capitalize()
     lines = [f"# {TITLE}", "", _introduction(papers), "", f"## {DISAGREE}"]
-    for question, statements in disagreements(papers).items():
+    for question, statements in load_disagreements(papers).items():
         rows: list[list[Cell]] = [
             [
                 statement.claim.statement,
@@ -61,23 +61,23 @@ def literature_markdown(papers: Mapping[str, PaperVerdicts]) -> str:
 
 
 def _heading(papers: Mapping[str, PaperVerdicts]) -> str:
-    return heading([verdict for paper in papers.values() for verdict in paper.verdicts])
+    return verdict_column_heading([verdict for paper in papers.values() for verdict in paper.verdicts])
 
 
 def _introduction(papers: Mapping[str, PaperVerdicts]) -> str:
     verdicts = [verdict for paper in papers.values() for verdict in paper.verdicts]
     counted = f"Of {len(verdicts)} claims: {count_verdicts(verdicts)}."
-    text = f"Runs of {all_of(verdicts)}. {counted} Runs are compared at equal steps, unless a row names another budget."
+    text = f"Runs of {describe_tested_runs(verdicts)}. {counted} Runs are compared at equal steps, unless a row names another budget."
     if tuned := sum(bool(verdict.tuned) for verdict in verdicts):
         text += f' In the {tuned} marked "tuned", each variant has its own best settings.'
     return text
 
 
-def _progress(statement: Statement) -> str:
+def _progress(statement: PaperStatement) -> str:
     return f", {statement.progress}" if statement.progress else ""
 
 
-def _tuned_mark(statement: Statement) -> str:
+def _tuned_mark(statement: PaperStatement) -> str:
     return " (tuned)" if statement.is_tuned else ""
 
 
@@ -89,12 +89,12 @@ def _commands(paper: PaperVerdicts) -> list[str]:
     for sweeps in dict.fromkeys(verdict.sweeps for verdict in others):
         tuned = [sweep for sweep in sweeps if sweep.endswith(TUNED_SUFFIX)]
         runs = [f"minrl tune {sweep.removesuffix(TUNED_SUFFIX)} && minrl sweep {sweep}.yaml" for sweep in tuned]
-        claims = claims_option(paper.catalogue.file, sweeps)
+        claims = format_claims_option(paper.catalogue.file, sweeps)
         lines.append(" && ".join([*runs, f"minrl claims {' '.join(sweeps)}{claims}"]))
     return lines
 
 
-def _short_table(statements: Iterable[Statement], verdict_heading: str) -> str:
+def _short_table(statements: Iterable[PaperStatement], verdict_heading: str) -> str:
     rows = "".join(
         f"<tr><td>{escape(statement.claim.statement)}<td>{escape(statement.claim.paper)}<td>"
         f"{badge(statement.status, statement.label, statement.progress)}{_tuned_mark(statement)}</tr>"
@@ -105,7 +105,7 @@ def _short_table(statements: Iterable[Statement], verdict_heading: str) -> str:
     )
 
 
-def _table(statements: Iterable[Statement], heading: str) -> str:
+def _table(statements: Iterable[PaperStatement], heading: str) -> str:
     rows = "".join(
         f"<tr><td>{escape(statement.claim.statement)}<br><span class=faint>{escape(statement.claim.where)}</span>"
         f"<td>{badge(statement.status, statement.label, statement.progress)}{_tuned_mark(statement)}"

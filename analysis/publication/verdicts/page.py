@@ -7,12 +7,25 @@ import re
 from collections.abc import Sequence
 from html import escape
 
-from minrl.analysis.claims.catalogue import Kind
+from minrl.analysis.claims.catalogue import HypothesisKind
 from minrl.analysis.claims.decision import ClaimStatus
-from minrl.analysis.claims.outlook import HEADING, cell
-from minrl.analysis.claims.sentences import interval, number, p_value, preface, sentence, units
-from minrl.analysis.claims.shown import progress, shown
-from minrl.analysis.claims.verdicts import ClaimVerdict, Finding, all_of, counted, heading
+from minrl.analysis.claims.outlook import FORECAST_HEADING, format_forecast_cell
+from minrl.analysis.claims.sentences import (
+    describe_sample_size,
+    describe_verdict,
+    format_finding_interval,
+    format_finding_value,
+    format_p_value,
+    format_verdicts_preface,
+)
+from minrl.analysis.claims.shown import describe_partial_support, list_joint_evidence
+from minrl.analysis.claims.verdicts import (
+    ClaimFinding,
+    ClaimVerdict,
+    describe_tested_runs,
+    format_verdict_counts,
+    verdict_column_heading,
+)
 
 PAGE_STYLE = """
 body { font: 15px/1.45 Helvetica, Arial, "Liberation Sans", sans-serif; color: #222; max-width: 66em;
@@ -44,7 +57,7 @@ PLOT = (150, 16)  # width and height of an interval's plot, in pixels
 def page(verdicts: Sequence[ClaimVerdict], title: str) -> str:
     """A summary table, then a section for each claim with all tests and what is missing."""
     sweeps = ", ".join(dict.fromkeys(sweep for verdict in verdicts for sweep in verdict.sweeps))
-    setup = all_of(verdicts)
+    setup = describe_tested_runs(verdicts)
     body = [
         f"<h1>{escape(title)}</h1>",
         f"<p>Sweeps: {escape(sweeps)}.{f' Runs of {escape(setup)}.' if setup else ''} {count_verdicts(verdicts)}.</p>",
@@ -64,7 +77,7 @@ def document(title: str, body: Sequence[str], style: str = "") -> str:
 
 def fragment(verdicts: Sequence[ClaimVerdict]) -> str:
     """The summary and a section for each tested claim, with their CSS, for use in another page."""
-    setup = all_of(verdicts)
+    setup = describe_tested_runs(verdicts)
     intro = f"<p>Runs of {escape(setup)}.</p>" if setup else ""
     sections = "".join(_section(verdict) for verdict in verdicts if verdict.status is not ClaimStatus.not_tested)
     return f"<style>.claims {{ {STYLE} }}</style><div class=claims>{intro}{_summary(verdicts)}{sections}</div>"
@@ -72,7 +85,7 @@ def fragment(verdicts: Sequence[ClaimVerdict]) -> str:
 
 def count_verdicts(verdicts: Sequence[ClaimVerdict]) -> str:
     """``4 supported, 2 contradicted``, or for claims of papers ``4 same direction, 2 opposite direction``."""
-    return ", ".join(text for _, text in counted(verdicts))
+    return ", ".join(text for _, text in format_verdict_counts(verdicts))
 
 
 PROTOCOL = (
@@ -88,22 +101,22 @@ PROTOCOL = (
 def _summary(verdicts: Sequence[ClaimVerdict]) -> str:
     rows = [
         f"<tr><td class=n>{v.claim.id}</td><td><a href='#claim-{v.claim.id}'>{escape(v.claim.statement)}</a>"
-        f"{_shown(v)}</td><td>{badge(v.status, v.label, progress(v))}{_marks(v)}</td>"
+        f"{_shown(v)}</td><td>{badge(v.status, v.label, describe_partial_support(v))}{_marks(v)}</td>"
         f"<td class=n>{'-' if v.status is ClaimStatus.not_tested else v.deciding.n}</td>"
-        f"<td class=n>{p_value(v.p)}</td><td class=n>{escape(cell(v))}</td></tr>"
+        f"<td class=n>{format_p_value(v.p)}</td><td class=n>{escape(format_forecast_cell(v))}</td></tr>"
         for v in verdicts
     ]
-    head = f"<tr><th class=n>#<th>claim<th>{heading(verdicts)}<th class=n>n<th class=n>corrected p"
-    head += f"<th class=c>{HEADING}</tr>"
-    note = f"<p>{escape(preface(verdicts))}</p>" if preface(verdicts) else ""
+    head = f"<tr><th class=n>#<th>claim<th>{verdict_column_heading(verdicts)}<th class=n>n<th class=n>corrected p"
+    head += f"<th class=c>{FORECAST_HEADING}</tr>"
+    note = f"<p>{escape(format_verdicts_preface(verdicts))}</p>" if format_verdicts_preface(verdicts) else ""
     return f"{note}<table><thead>{head}</thead><tbody>{''.join(rows)}</tbody></table>"
 
 
 def _shown(verdict: ClaimVerdict) -> str:
-    """A line for each test that `shown` lists. Those without a result are faint."""
+    """A line for each test that `list_joint_evidence` lists. Those without a result are faint."""
     return "".join(
         f"<br><span{'' if item.joint.has_result else ' class=faint'}>\N{BULLET} {escape(item.text)}</span>"
-        for item in shown(verdict)
+        for item in list_joint_evidence(verdict)
     )
 
 
@@ -125,7 +138,7 @@ def badge(status: ClaimStatus, label: str, progress: str = "") -> str:
 
 def _section(verdict: ClaimVerdict) -> str:
     claim = verdict.claim
-    result = badge(verdict.status, verdict.label, progress(verdict))
+    result = badge(verdict.status, verdict.label, describe_partial_support(verdict))
     details = [claim.where] if claim.where else []
     if claim.question:
         details.append(f"question: {claim.question.replace('_', ' ')}")
@@ -133,31 +146,33 @@ def _section(verdict: ClaimVerdict) -> str:
         details.append(f"runs of {verdict.of}")
     if not math.isnan(verdict.p):
         details.append(
-            f"p {p_value(verdict.p)}, corrected for {verdict.family} claim{'s' if verdict.family > 1 else ''}"
+            f"p {format_p_value(verdict.p)}, corrected for {verdict.family} claim{'s' if verdict.family > 1 else ''}"
         )
     details += [f"{role}: {k} of {n} runs diverged" for role, (k, n) in verdict.diverged.items() if k]
     details += [f"{role}: {k} of {n} runs were stopped" for role, (k, n) in verdict.stopped.items() if k]
     secondary_tests = f"<h3>Beside</h3>{_findings(verdict.beside)}" if verdict.beside else ""
     return (
         f"<section id=claim-{claim.id}><h2>{claim.id}. {escape(claim.statement)} {result}</h2>"
-        f"<p>{prose(sentence(verdict))}<br><span class=faint>{escape('; '.join(details))}.</span></p>"
+        f"<p>{prose(describe_verdict(verdict))}<br><span class=faint>{escape('; '.join(details))}.</span></p>"
         f"{_findings(verdict.findings)}{secondary_tests}</section>"
     )
 
 
-def _findings(findings: Sequence[Finding]) -> str:
+def _findings(findings: Sequence[ClaimFinding]) -> str:
     head = "<tr><th>test<th class=n>effect<th class=n>95% interval<th><th class=n>n<th class=n>p<th>alone</tr>"
     return f"<table><thead>{head}</thead><tbody>{''.join(map(_row, findings))}</tbody></table>"
 
 
-def _row(finding: Finding) -> str:
+def _row(finding: ClaimFinding) -> str:
     comparison = finding.request
     description = escape(comparison.words)
     if comparison.picture:
         description += " <span class=faint>(the paper's picture)</span>"
     if not finding.n:
         return f"<tr><td>{description}<td colspan=6 class=faint>{escape(finding.pairs.missing or '')}</tr>"
-    bases = [f"base {base}: {number(effect, finding, True)}" for base, effect in finding.pairs.by_base.items()]
+    bases = [
+        f"base {base}: {format_finding_value(effect, finding, True)}" for base, effect in finding.pairs.by_base.items()
+    ]
     remarks: list[str] = []
     if len(bases) > 1 and finding.pairs.samples is None:
         by_base = ", ".join(bases)
@@ -165,20 +180,20 @@ def _row(finding: Finding) -> str:
             by_base += " (they differ)"
         remarks.append(by_base)
     remarks += finding.pairs.notes
-    tested = comparison.test is not Kind.description
+    tested = comparison.test is not HypothesisKind.description
     cells = [
-        number(finding.effect, finding, signed=True),
-        interval(finding),
+        format_finding_value(finding.effect, finding, signed=True),
+        format_finding_interval(finding),
         _plot(finding),
-        units(finding, is_short=True),
-        p_value(finding.p_two_sided) if tested else "-",
+        describe_sample_size(finding, is_short=True),
+        format_p_value(finding.p_two_sided) if tested else "-",
     ]
     remarks_html = f"<br><span class=faint>{escape('; '.join(remarks))}</span>" if remarks else ""
     numbers = "".join(f"<td class=n>{cell}" for cell in cells)
     return f"<tr><td>{description}{remarks_html}{numbers}<td>{finding.status if tested else ''}</tr>"
 
 
-def _plot(finding: Finding) -> str:
+def _plot(finding: ClaimFinding) -> str:
     """The interval as SVG on its own scale: zero as a line, the relevant difference as dashes, the effect as a dot."""
     low, high = finding.interval
     relevant = finding.request.relevant

@@ -12,23 +12,29 @@ from rich.table import Table
 from rich.text import Text
 
 from minrl.analysis.claims import brief, outlook
-from minrl.analysis.claims.budgets import at_other_budgets
+from minrl.analysis.claims.budgets import describe_budget_verdicts
 from minrl.analysis.claims.decision import ClaimStatus
 from minrl.analysis.claims.sentences import (
-    cautions,
-    corrected_p,
-    ended_early,
-    interval,
-    method,
-    number,
-    p_value,
-    preface,
-    subject,
+    describe_early_end_effect,
+    describe_inference_scope,
+    format_corrected_p,
+    format_finding_interval,
+    format_finding_value,
+    format_p_value,
+    format_verdicts_preface,
+    list_verdict_cautions,
+    name_test_methods,
 )
-from minrl.analysis.claims.shown import headline, shown
-from minrl.analysis.claims.verdicts import ClaimVerdict, Finding, all_of, counted, heading
-from minrl.analysis.compare.accounts import merged
-from minrl.analysis.compare.notes import Note
+from minrl.analysis.claims.shown import format_verdict_headline, list_joint_evidence
+from minrl.analysis.claims.verdicts import (
+    ClaimFinding,
+    ClaimVerdict,
+    describe_tested_runs,
+    format_verdict_counts,
+    verdict_column_heading,
+)
+from minrl.analysis.compare.accounts import merge_endpoint_notes
+from minrl.analysis.compare.notes import ComparisonNote
 from minrl.core.text_table import aligned
 from minrl.core.values import plural
 
@@ -65,23 +71,28 @@ Columns = Sequence[tuple[str, int]]
 
 def overview(verdicts: Sequence[ClaimVerdict], width: int) -> Text:
     """The answer, a row for each tested claim, and the caveats. Print it with ``soft_wrap=True``."""
-    tested = brief.tested(verdicts)
-    cells = [[brief.word(verdict), str(verdict.claim.id), "", brief.difference(verdict.deciding)] for verdict in tested]
+    tested = brief.select_tested_verdicts(verdicts)
+    cells = [
+        [brief.format_yes_no_unclear(verdict), str(verdict.claim.id), "", brief.format_finding_effect(verdict.deciding)]
+        for verdict in tested
+    ]
     statement_width = max(width - max(map(len, aligned(cells, "lrll")), default=0) - 2, _NARROWEST)
     rows, styles = [], []
     for verdict, (word, claim, _, difference) in zip(tested, cells, strict=True):
-        first, *others = wrap(brief.statement(verdict), statement_width, break_on_hyphens=False) or [""]
+        first, *others = wrap(brief.format_claim_statement(verdict), statement_width, break_on_hyphens=False) or [""]
         rows += [[word, claim, first, difference], *(["", "", line, ""] for line in others)]
         styles += [COLOURS[verdict.status]] * (1 + len(others))
     table = [Text(line) for line in aligned(rows, "lrll")]
     for line, row, style in zip(table, rows, styles, strict=True):
         line.stylize(style, 0, len(row[0]))
-    return Text("\n").join([Text(brief.answer(verdicts), "bold"), *table, *map(Text, brief.caveats(verdicts))])
+    return Text("\n").join(
+        [Text(brief.summarize_verdicts(verdicts), "bold"), *table, *map(Text, brief.list_claim_caveats(verdicts))]
+    )
 
 
 def closing(verdicts: Sequence[ClaimVerdict], more: str = "") -> Text:
     """Renders the next step, `more`, and each command on one line for copying. Print it with ``soft_wrap=True``."""
-    step, commands = brief.next_step(verdicts)
+    step, commands = brief.suggest_study_next_step(verdicts)
     lines = [Text(" ".join(filter(None, (step and f"Next: {step}", more))))]
     lines += [
         Text.assemble("  ", (command, "bold"), (f"  # {time}" if time else "", "dim")) for command, time in commands
@@ -91,7 +102,7 @@ def closing(verdicts: Sequence[ClaimVerdict], more: str = "") -> Text:
 
 def legend(verdicts: Sequence[ClaimVerdict]) -> str:
     """The lines below `terminal_table`."""
-    return f"{tests}. {NOTE}" if (tests := method(verdicts)) else NOTE
+    return f"{tests}. {NOTE}" if (tests := name_test_methods(verdicts)) else NOTE
 
 
 def terminal_table(verdicts: Sequence[ClaimVerdict], width: int) -> Group:
@@ -111,9 +122,11 @@ def terminal_table(verdicts: Sequence[ClaimVerdict], width: int) -> Group:
 
 
 def _above(verdicts: Sequence[ClaimVerdict]) -> list[RenderableType]:
-    description = all_of(verdicts)
+    description = describe_tested_runs(verdicts)
     lines = [
-        Text(line, style="italic") for line in (description and f"Runs of {description}", preface(verdicts)) if line
+        Text(line, style="italic")
+        for line in (description and f"Runs of {description}", format_verdicts_preface(verdicts))
+        if line
     ]
     return [*lines, ""] if lines else []
 
@@ -124,14 +137,14 @@ def _head(columns: Columns) -> RenderableType:
 
 
 def _counts(verdicts: Sequence[ClaimVerdict]) -> Text:
-    counts = [Text(text, style=COLOURS[status]) for status, text in counted(verdicts)]
+    counts = [Text(text, style=COLOURS[status]) for status, text in format_verdict_counts(verdicts)]
     return Text.assemble(f"{plural(len(verdicts), 'claim')}: ", Text(", ").join(counts))
 
 
 def _claim_columns(verdicts: Sequence[ClaimVerdict], is_wide: bool) -> Columns:
     """Headings and widths of the columns after a claim."""
-    name = heading(verdicts)
-    results = (name, max(len(text) for text in (name, *map(headline, verdicts))))
+    name = verdict_column_heading(verdicts)
+    results = (name, max(len(text) for text in (name, *map(format_verdict_headline, verdicts))))
     return (results, ("p corr.", _P[1])) if is_wide else (results,)
 
 
@@ -141,7 +154,9 @@ def _test_columns(is_wide: bool) -> Columns:
 
 def _claim_line(verdict: ClaimVerdict, columns: Columns) -> RenderableType:
     claim = verdict.claim
-    cells = [Text(headline(verdict), style=COLOURS[verdict.status]), Text(corrected_p(verdict))][: len(columns)]
+    cells = [Text(format_verdict_headline(verdict), style=COLOURS[verdict.status]), Text(format_corrected_p(verdict))][
+        : len(columns)
+    ]
     return _line(Text(claim.statement, style="bold"), cells, columns, INDENT, Text(f"{claim.id:>{INDENT - 2}}", "bold"))
 
 
@@ -156,26 +171,28 @@ def _lines(verdict: ClaimVerdict, columns: Columns, is_wide: bool) -> Iterator[R
                 yield Padding(_note(_by_base(finding), "magenta"), (0, 0, 0, 2))
     if not tested:
         yield _note(f"{'; '.join(verdict.missing)}: run {verdict.to_run}", "dim")
-    yield from (_note(f"{MARKS[evidence.joint.status]} {evidence.text}.", "") for evidence in shown(verdict))
+    yield from (
+        _note(f"{MARKS[evidence.joint.status]} {evidence.text}.", "") for evidence in list_joint_evidence(verdict)
+    )
     if tested and verdict.marks:
         yield _note(verdict.marks, "magenta")
     for note in _notes(verdict):
         yield _note(note, "magenta")
 
 
-def _test_line(finding: Finding, is_wide: bool) -> RenderableType:
+def _test_line(finding: ClaimFinding, is_wide: bool) -> RenderableType:
     comparison = finding.request
     text = f"{comparison.endpoint_words}: {comparison.pair}"
     if comparison.picture:
         text = f"the picture: {text}"
     cells = [
         Text(f"{comparison.wanted} {MARKS[finding.status]}", style="dim"),
-        Text(number(finding.effect, finding, signed=True)),
-        Text(interval(finding)),
+        Text(format_finding_value(finding.effect, finding, signed=True)),
+        Text(format_finding_interval(finding)),
         Text(str(finding.n)),
     ]
     if is_wide:
-        cells.append(Text(p_value(finding.p_two_sided)))
+        cells.append(Text(format_p_value(finding.p_two_sided)))
     return _line(Text(text, style="dim"), cells, _test_columns(is_wide), INDENT)
 
 
@@ -200,8 +217,10 @@ def _note(text: str, style: str) -> RenderableType:
     return Padding(Text(text, style=style), (0, 0, 0, INDENT))
 
 
-def _by_base(finding: Finding) -> str:
-    means = ", ".join(f"{number(mean, finding, True)} on base {base}" for base, mean in finding.pairs.by_base.items())
+def _by_base(finding: ClaimFinding) -> str:
+    means = ", ".join(
+        f"{format_finding_value(mean, finding, True)} on base {base}" for base, mean in finding.pairs.by_base.items()
+    )
     return f"the bases differ: {means}"
 
 
@@ -209,10 +228,17 @@ def _notes(verdict: ClaimVerdict) -> list[str]:
     """What readers must know about a verdict, one line each."""
     if verdict.status is ClaimStatus.not_tested:
         return []
-    lines = [f"shown {subject(verdict.deciding)}"] if len(verdict.deciding.pairs.by_base) > 1 else []
-    lines += cautions(verdict)
-    lines += filter(None, [outlook.next_step(verdict), *at_other_budgets(verdict), ended_early(verdict)])
-    by_endpoint: dict[str, list[Note]] = {}
+    lines = [f"shown {describe_inference_scope(verdict.deciding)}"] if len(verdict.deciding.pairs.by_base) > 1 else []
+    lines += list_verdict_cautions(verdict)
+    lines += filter(
+        None,
+        [
+            outlook.describe_claim_next_step(verdict),
+            *describe_budget_verdicts(verdict),
+            describe_early_end_effect(verdict),
+        ],
+    )
+    by_endpoint: dict[str, list[ComparisonNote]] = {}
     for finding in verdict.findings:
         by_endpoint.setdefault(finding.request.measured.words, []).extend(finding.pairs.notes)
-    return [*lines, *merged(by_endpoint)]
+    return [*lines, *merge_endpoint_notes(by_endpoint)]

@@ -14,7 +14,7 @@ from typing import Any
 
 from minrl.analysis.compare.comparisons import Comparisons
 from minrl.analysis.measures.endpoints import KEY_PATTERNS
-from minrl.analysis.measures.ends import STEADY
+from minrl.analysis.measures.ends import STEADY_SCORE
 from minrl.analysis.runs import Runs
 from minrl.analysis.runs.archive import load_built_in_runs
 from minrl.analysis.runs.load import load_sweep_runs
@@ -55,14 +55,14 @@ class SeedNoise:
 
     @property
     def accuracy_sd(self) -> float:
-        return self.sd[STEADY]
+        return self.sd[STEADY_SCORE]
 
 
 def assume_seed_noise(config: TrialConfig) -> list[SeedNoise]:
     """The low and the high end of the noise for trials with these batches and evaluations."""
     accuracy_sds = CUSTOM_TRAINER_SD if config.program.command else _assume_accuracy_sds(config)
     return [
-        SeedNoise({STEADY: accuracy_sd, **dict.fromkeys(RATIO_ENDPOINTS, ratio_sd)})
+        SeedNoise({STEADY_SCORE: accuracy_sd, **dict.fromkeys(RATIO_ENDPOINTS, ratio_sd)})
         for accuracy_sd, ratio_sd in zip(accuracy_sds, RATIO_SD, strict=True)
     ]
 
@@ -93,13 +93,13 @@ def measure_seed_noise(runs: Runs) -> SeedNoise | None:
     Entropy and KL get the high end of the assumed range if the runs have no ratios of them.
     """
     comparisons = Comparisons([runs], checks=False, warns=True)
-    accuracy_sd, df = _compute_pooled_sd(comparisons, STEADY)
+    accuracy_sd, df = _compute_pooled_sd(comparisons, STEADY_SCORE)
     if df < MIN_DF or not accuracy_sd:
         return None
     ratio_sds = {
         endpoint: _compute_pooled_sd(comparisons, endpoint)[0] or max(RATIO_SD) for endpoint in RATIO_ENDPOINTS
     }
-    return SeedNoise({STEADY: accuracy_sd, **ratio_sds}, df)
+    return SeedNoise({STEADY_SCORE: accuracy_sd, **ratio_sds}, df)
 
 
 def _compute_pooled_sd(comparisons: Comparisons, endpoint: str) -> tuple[float, float]:

@@ -10,12 +10,12 @@ from functools import cache
 import numpy as np
 import pandas as pd
 
-from minrl.analysis.claims.catalogue import Catalogue, Claim
-from minrl.analysis.claims.claims_file import load_claims, of_sweeps
-from minrl.analysis.claims.decision import decide
+from minrl.analysis.claims.catalogue import Claim, ClaimCatalogue
+from minrl.analysis.claims.claims_file import list_sweep_claims_files, load_claims
+from minrl.analysis.claims.decision import decide_claims
 from minrl.analysis.figures.paper import LLAMA, QWEN, digitised_curves, table_1
-from minrl.analysis.measures.ends import STEADY
-from minrl.analysis.statistics.means import estimate
+from minrl.analysis.measures.ends import STEADY_SCORE
+from minrl.analysis.statistics.means import estimate_mean
 from minrl.core import keys
 from minrl.sweeps.planning.power.noise import SeedNoise
 from minrl.trainer.config import TrialConfig
@@ -25,8 +25,8 @@ NUM_SIMULATIONS = 4000  # the standard error of a chance is below one point
 
 
 @cache
-def load_paper_statements() -> Catalogue:
-    return load_claims(of_sweeps()[PAPER_STATEMENTS])
+def load_paper_statements() -> ClaimCatalogue:
+    return load_claims(list_sweep_claims_files()[PAPER_STATEMENTS])
 
 
 def choose_nearest_paper_model(config: TrialConfig) -> str:
@@ -49,7 +49,7 @@ def load_paper_endpoints(model: str) -> pd.DataFrame:
     kl = _load_late_curve_values(4, LLAMA, "kl_loss").mean()
     return pd.DataFrame(
         {
-            STEADY: accuracy.combine_first(from_figure),
+            STEADY_SCORE: accuracy.combine_first(from_figure),
             "entropy_ratio": np.log(entropy / entropy["grpo"]),
             "kl_ratio": np.log(kl / kl["grpo"]),
         }
@@ -77,7 +77,7 @@ def simulate_claim_power(claim: Claim, model: str, seeds: int, noise: SeedNoise,
             0, noise.sd[endpoint] / np.sqrt(2), (NUM_SIMULATIONS, seeds)
         )
     estimates = [
-        (test, estimate(values[test.endpoint, test.of[0]] - values[test.endpoint, test.against[0]]))
+        (test, estimate_mean(values[test.endpoint, test.of[0]] - values[test.endpoint, test.against[0]]))
         for test in claim.tests
     ]
-    return float(decide([estimates], family=len(catalogue.by_question[claim.question])).supported.mean())
+    return float(decide_claims([estimates], family=len(catalogue.by_question[claim.question])).supported.mean())

@@ -8,10 +8,10 @@ import numpy as np
 from rich.console import Console
 
 from minrl.analysis.claims.catalogue import Claim
-from minrl.analysis.claims.claims_file import claims_option
+from minrl.analysis.claims.claims_file import format_claims_option
 from minrl.analysis.runs import Runs
-from minrl.analysis.statistics.means import ALPHA, LEAST, estimate, subject
-from minrl.analysis.statistics.power import POWER, detectable_difference
+from minrl.analysis.statistics.means import ALPHA, MIN_UNITS, choose_inference_scope, estimate_mean
+from minrl.analysis.statistics.power import TARGET_POWER, min_detectable_difference
 from minrl.core import keys
 from minrl.core.text_table import aligned
 from minrl.core.values import plural
@@ -39,10 +39,10 @@ def print_power_analysis(
     Returns those that it has used, or None if it assumes the noise.
     """
     num_seeds = count_independent_seeds(trials)
-    if num_seeds < LEAST:
+    if num_seeds < MIN_UNITS:
         if len(spec.variants) > 1 or spec.axes:
             print_warning(
-                f"{plural(num_seeds, 'seed')} cannot show any difference: a verdict needs at least {LEAST}", console
+                f"{plural(num_seeds, 'seed')} cannot show any difference: a verdict needs at least {MIN_UNITS}", console
             )
         return None
     noises, source = _choose_noise(trials, similar_runs)
@@ -58,13 +58,13 @@ def count_independent_seeds(trials: Sequence[PlannedTrial]) -> int:
     """The independent units of a comparison: the seeds on all base models, or the base models if there are many."""
     units = {(str(trial.identity.axes.get("model.base_seed")), trial.identity.seed) for trial in trials}
     bases = [base for base, _ in units]
-    return estimate(np.zeros(len(bases)), bases, subject(bases)).n
+    return estimate_mean(np.zeros(len(bases)), bases, choose_inference_scope(bases)).n
 
 
 def estimate_detectable_effect(noise: SeedNoise, num_seeds: int, variants: int) -> float:
-    """The difference in accuracy that `minrl compare` finds with `POWER`, if only one variant differs."""
+    """The difference in accuracy that `minrl compare` finds with `TARGET_POWER`, if only one variant differs."""
     comparisons = max(1, variants - 1)
-    return detectable_difference(noise.accuracy_sd, num_seeds, ALPHA / 2 / comparisons, noise.df)
+    return min_detectable_difference(noise.accuracy_sd, num_seeds, ALPHA / 2 / comparisons, noise.df)
 
 
 def _choose_noise(trials: Sequence[PlannedTrial], similar_runs: Iterable[Runs]) -> tuple[list[SeedNoise], Runs | None]:
@@ -78,7 +78,7 @@ def _describe_detectable_effect(num_seeds: int, differences: Sequence[float]) ->
     if min(differences) >= 1:
         return f"{num_seeds} seeds can show no difference in final accuracy: add seeds, or evaluate on more problems."
     points = _format_point_range([min(difference, 1.0) for difference in differences])
-    return f"{num_seeds} seeds can show a difference of {points} in final accuracy ({POWER:.0%} power)."
+    return f"{num_seeds} seeds can show a difference of {points} in final accuracy ({TARGET_POWER:.0%} power)."
 
 
 def _describe_noise(spec: SweepSpec, noises: Sequence[SeedNoise], source: Runs | None) -> str:
@@ -115,7 +115,7 @@ def _describe_statement_power(spec: SweepSpec, model: str, num_seeds: int, noise
             for size in EFFECT_SIZES.values()
         ]
         rows.append([*cells, str(claim.id), statement])
-    command = f"minrl claims {spec.name}{claims_option(catalogue.file, [spec.name])}"
+    command = f"minrl claims {spec.name}{format_claims_option(catalogue.file, [spec.name])}"
     return [
         f'The chance of a "yes" from `{command}`, if the paper is right:',
         *(f"  {line}" for line in aligned(rows, "rrrl")),

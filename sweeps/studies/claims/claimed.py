@@ -11,10 +11,10 @@ from pathlib import Path
 
 from rich.console import Console
 
-from minrl.analysis.claims.catalogue import Catalogue, Claim
-from minrl.analysis.claims.claims_file import find_claims, load_claims
-from minrl.analysis.claims.judge import selection_of
-from minrl.analysis.compare.selection import place as at_values
+from minrl.analysis.claims.catalogue import Claim, ClaimCatalogue
+from minrl.analysis.claims.claims_file import find_claims_file, load_claims
+from minrl.analysis.claims.judge import select_runs_for_test
+from minrl.analysis.compare.selection import format_axis_suffix
 from minrl.analysis.runs import UNTRAINED_SUFFIX, Runs
 from minrl.analysis.runs.comparability import list_varied_settings
 from minrl.analysis.runs.planned import PlannedRun, build_planned_runs
@@ -44,7 +44,7 @@ def print_required_trials(claims_file: str, sweeps: Sequence[str], runs_dir: Pat
 
     Raises `ConfigError`, with the claim and the test, if the sweeps do not provide the runs for a test.
     """
-    path = find_claims(claims_file)
+    path = find_claims_file(claims_file)
     catalogue = load_claims(path)
     sweep_names = sweeps or tuple(dict.fromkeys(sweep for claim in catalogue.claims for sweep in claim.sweeps))
     if not sweep_names:
@@ -68,7 +68,7 @@ def print_required_trials(claims_file: str, sweeps: Sequence[str], runs_dir: Pat
     console.print(summary, soft_wrap=True)
 
 
-def list_required_trials(catalogue: Catalogue, sources: Sequence[Runs], error_prefix: str) -> list[ClaimTrials]:
+def list_required_trials(catalogue: ClaimCatalogue, sources: Sequence[Runs], error_prefix: str) -> list[ClaimTrials]:
     """What each claim needs from planned runs, including its secondary tests."""
     catalogue = catalogue.with_allowed_differences(list_varied_settings(sources))
     runs = add_untrained_variant(pool_sweeps(sources), catalogue.roles.values())
@@ -77,15 +77,15 @@ def list_required_trials(catalogue: Catalogue, sources: Sequence[Runs], error_pr
     ]
 
 
-def _find_claim_trials(claim: Claim, runs: Runs, catalogue: Catalogue, error_prefix: str) -> ClaimTrials:
+def _find_claim_trials(claim: Claim, runs: Runs, catalogue: ClaimCatalogue, error_prefix: str) -> ClaimTrials:
     trials: set[str] = set()
     units: list[int] = []
     for test in (*claim.tests, *claim.beside):
         try:
-            selection = selection_of(runs, catalogue, claim, test)
+            selection = select_runs_for_test(runs, catalogue, claim, test)
             if absent := selection.absent:
                 hint = nearest(absent[0], runs.variants)
-                raise ConfigError(f"there is no trial of {', '.join(absent)}{at_values(test.at)}{hint}")
+                raise ConfigError(f"there is no trial of {', '.join(absent)}{format_axis_suffix(test.at)}{hint}")
         except ConfigError as error:
             raise ConfigError(f"{error_prefix}, {test.pair}: {error}") from error
         trials.update(

@@ -16,16 +16,16 @@ from itertools import count, islice
 
 from rich.console import Console
 
-from minrl.analysis.claims.advice import Advice
-from minrl.analysis.claims.catalogue import Catalogue
-from minrl.analysis.claims.claims_file import find_claims, load_claims
+from minrl.analysis.claims.advice import CommandAdvisor
+from minrl.analysis.claims.catalogue import ClaimCatalogue
+from minrl.analysis.claims.claims_file import find_claims_file, load_claims
 from minrl.analysis.claims.decision import ClaimStatus
-from minrl.analysis.claims.judge import judge
+from minrl.analysis.claims.judge import evaluate_claims
 from minrl.analysis.claims.outlook import with_outlooks
-from minrl.analysis.claims.sentences import sentence
-from minrl.analysis.claims.study_size import responses_before_test
+from minrl.analysis.claims.sentences import describe_verdict
+from minrl.analysis.claims.study_size import choose_reevaluation_k
 from minrl.analysis.claims.verdicts import ClaimVerdict
-from minrl.analysis.measures.evaluation_time import problems_to_ask
+from minrl.analysis.measures.evaluation_time import choose_problems_option
 from minrl.analysis.runs import Runs
 from minrl.analysis.runs.source import open_sources
 from minrl.analysis.runs.untrained import UNTRAINED_VARIANT
@@ -58,7 +58,7 @@ def submit_until_decided(
     these planned tests, because its results may already be known.
     """
     spec = submission.spec
-    catalogue = load_claims(find_claims(file, [spec.name]))
+    catalogue = load_claims(find_claims_file(file, [spec.name]))
     if submission.added_seeds:
         raise ConfigError("--until-decided adds the seeds itself: leave out --add-seeds")
     if max_seeds is None:
@@ -82,8 +82,8 @@ def submit_until_decided(
             return exit_code
         source, verdicts = _test_claims(submission, claims, catalogue)
         with warn_on_error("the display of the verdicts"):
-            for verdict in with_outlooks(verdicts, Advice([source], catalogue)):
-                result = sentence(
+            for verdict in with_outlooks(verdicts, CommandAdvisor([source], catalogue)):
+                result = describe_verdict(
                     verdict if num_seeds == max_seeds else replace(verdict, more_seeds=None)
                 )  # this loop adds them
                 text = with_commands(
@@ -122,12 +122,12 @@ def _choose_evaluation_size(source: Runs, verdicts: Sequence[ClaimVerdict], cons
     """The evaluation that saves time compared with more seeds; None if that of the trials is precise enough."""
     responses = None
     with warn_on_error("the estimate of the evaluation's size"):
-        responses = responses_before_test(verdicts, source)
+        responses = choose_reevaluation_k(verdicts, source)
     if not responses:
         return None
     text = f"{responses} responses to each problem take less time than more seeds: evaluating all trials"
     console.print(text, soft_wrap=True)
-    return EvaluationSize(responses, problems_to_ask(source))
+    return EvaluationSize(responses, choose_problems_option(source))
 
 
 def _reevaluate_and_sync(submission: Submission, size: EvaluationSize, console: Console) -> int:
@@ -151,14 +151,14 @@ def _reevaluate_and_sync(submission: Submission, size: EvaluationSize, console: 
 
 
 def _test_claims(
-    submission: Submission, claims: Collection[int], catalogue: Catalogue
+    submission: Submission, claims: Collection[int], catalogue: ClaimCatalogue
 ) -> tuple[Runs, list[ClaimVerdict]]:
     """The sweep's runs, and the verdicts on `claims`."""
     [source] = open_sources([submission.spec.name], submission.runs_dir, submission.uri)
-    return source, judge([source], catalogue, only=claims)
+    return source, evaluate_claims([source], catalogue, only=claims)
 
 
-def _check_claims_testable(claims: Collection[int], catalogue: Catalogue, spec: SweepSpec) -> None:
+def _check_claims_testable(claims: Collection[int], catalogue: ClaimCatalogue, spec: SweepSpec) -> None:
     known = [claim.id for claim in catalogue.claims]
     for number in claims:
         if number not in known:
@@ -166,7 +166,7 @@ def _check_claims_testable(claims: Collection[int], catalogue: Catalogue, spec: 
     list_compared_variants(claims, catalogue, spec)
 
 
-def list_compared_variants(claims: Collection[int], catalogue: Catalogue, spec: SweepSpec) -> set[str]:
+def list_compared_variants(claims: Collection[int], catalogue: ClaimCatalogue, spec: SweepSpec) -> set[str]:
     """The variants that these claims compare. Raises `ConfigError` if the sweep lacks one."""
     variants: set[str] = set()
     for claim in catalogue.claims:

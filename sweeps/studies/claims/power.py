@@ -4,17 +4,17 @@ from __future__ import annotations
 
 from collections.abc import Iterable, Sequence
 
-from minrl.analysis.claims.catalogue import Catalogue
-from minrl.analysis.claims.claims_file import find_claims, load_claims
+from minrl.analysis.claims.catalogue import ClaimCatalogue
+from minrl.analysis.claims.claims_file import find_claims_file, load_claims
 from minrl.analysis.claims.decision import ClaimStatus
-from minrl.analysis.claims.judge import judge
-from minrl.analysis.claims.study_size import OFFERED, SeedPlan, plan_with, with_widths
+from minrl.analysis.claims.judge import evaluate_claims
+from minrl.analysis.claims.study_size import CANDIDATE_K, SeedPlan, build_seed_plan, with_width_breakdowns
 from minrl.analysis.claims.verdicts import ClaimVerdict
-from minrl.analysis.compare.width import Widths
-from minrl.analysis.measures.cost import cost_of
-from minrl.analysis.measures.ends import ENDS
+from minrl.analysis.compare.width import WidthAnalyzer
+from minrl.analysis.measures.cost import estimate_seed_cost
+from minrl.analysis.measures.ends import END_SCORE_ALIASES
 from minrl.analysis.runs import Runs
-from minrl.analysis.statistics.power import POWER
+from minrl.analysis.statistics.power import TARGET_POWER
 from minrl.core.durations import duration
 from minrl.core.errors import ConfigError
 
@@ -28,9 +28,9 @@ def describe_seeds_needed(sweep: str, final_k: int | None, source: Runs) -> str 
 
     None if there are no claims about their variants, or if the claims need more than `MAX_SUGGESTED_SEEDS` seeds.
     """
-    offered = sorted({*OFFERED, final_k}) if final_k else OFFERED
+    offered = sorted({*CANDIDATE_K, final_k}) if final_k else CANDIDATE_K
     try:
-        plans = plan_seeds_for_new_study(source, load_claims(find_claims(None, [sweep])), offered)
+        plans = plan_seeds_for_new_study(source, load_claims(find_claims_file(None, [sweep])), offered)
     except ConfigError:  # the variants have the names of the claims' roles, but other settings
         return None
     if not plans or max(plan.units for plan in plans) > MAX_SUGGESTED_SEEDS:
@@ -38,7 +38,7 @@ def describe_seeds_needed(sweep: str, final_k: int | None, source: Runs) -> str 
     return _describe_seed_plans(plans)
 
 
-def plan_seeds_for_new_study(source: Runs, catalogue: Catalogue, offered: Iterable[int]) -> list[SeedPlan]:
+def plan_seeds_for_new_study(source: Runs, catalogue: ClaimCatalogue, offered: Iterable[int]) -> list[SeedPlan]:
     """A plan with 80% power for each claim on final accuracy, all with the same precision of the final evaluation.
 
     It is the precision with which they take the least time together, if results vary as in `source`.
@@ -47,19 +47,19 @@ def plan_seeds_for_new_study(source: Runs, catalogue: Catalogue, offered: Iterab
 
     Empty if `source` has too few seeds, or does not show how much responses vary.
     """
-    cost = cost_of(source)
+    cost = estimate_seed_cost(source)
     verdicts = _test_final_accuracy_claims(source, catalogue) if cost.response else []
-    options = [[plan_with(responses, verdict, source, cost) for verdict in verdicts] for responses in offered]
+    options = [[build_seed_plan(responses, verdict, source, cost) for verdict in verdicts] for responses in offered]
     # With fewer responses, a claim may need too many seeds for any plan.
     plans = [[plan for plan in option if plan is not None] for option in options]
     return min(plans, key=lambda option: (-len(option), sum(plan.seconds for plan in option)), default=[])
 
 
-def _test_final_accuracy_claims(source: Runs, catalogue: Catalogue) -> list[ClaimVerdict]:
+def _test_final_accuracy_claims(source: Runs, catalogue: ClaimCatalogue) -> list[ClaimVerdict]:
     """The verdicts on claims on final accuracy, if it is known how much their responses vary."""
-    widths = Widths([source])
-    ids = [claim.id for claim in catalogue.claims if any(test.endpoint in ENDS for test in claim.tests)]
-    verdicts = [with_widths(verdict, widths) for verdict in judge([source], catalogue, only=ids)]
+    widths = WidthAnalyzer([source])
+    ids = [claim.id for claim in catalogue.claims if any(test.endpoint in END_SCORE_ALIASES for test in claim.tests)]
+    verdicts = [with_width_breakdowns(verdict, widths) for verdict in evaluate_claims([source], catalogue, only=ids)]
     return [
         verdict
         for verdict in verdicts
@@ -72,7 +72,7 @@ def _describe_seed_plans(plans: Sequence[SeedPlan]) -> str:
     seconds = sorted(plan.seconds for plan in plans)
     qualifier = " (depending on the claim)" if seeds[0] < seeds[-1] else ""
     return (
-        f"{POWER:.0%} power for the smallest relevant difference in final accuracy needs "
+        f"{TARGET_POWER:.0%} power for the smallest relevant difference in final accuracy needs "
         f"{_format_range(str(seeds[0]), str(seeds[-1]))} seeds{qualifier} with evaluation.final_k={plans[0].responses}: "
         f"about {_format_range(duration(seconds[0]), duration(seconds[-1]))} at the speed of earlier runs"
     )

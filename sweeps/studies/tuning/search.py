@@ -14,12 +14,12 @@ from pathlib import Path
 from rich.console import Console
 from rich.text import Text
 
-from minrl.analysis.measures.benchmarks import MEAN
-from minrl.analysis.measures.endpoints import KEY_PATTERNS, endpoint_of
-from minrl.analysis.measures.ends import STEADY, Ends
-from minrl.analysis.measures.headlines import headlines, more_is_better
-from minrl.analysis.measures.histories import Histories
-from minrl.analysis.measures.spent import by_step
+from minrl.analysis.measures.benchmarks import BENCHMARK_MEAN
+from minrl.analysis.measures.endpoints import KEY_PATTERNS, get_endpoint
+from minrl.analysis.measures.ends import STEADY_SCORE, EndScoreResolver
+from minrl.analysis.measures.headlines import choose_headline_endpoints, is_higher_better
+from minrl.analysis.measures.histories import RunHistories
+from minrl.analysis.measures.spent import pivot_metric_by_step
 from minrl.analysis.runs import ALL_KEYS, Runs, has_custom_trainer
 from minrl.analysis.runs.source import open_source
 from minrl.core import keys
@@ -190,10 +190,10 @@ def compute_mean_accuracies(runs: Runs, grid: TuningGrid) -> dict[str, dict[Tuni
 
     Raises `ConfigError` if a run was not evaluated.
     """
-    histories = Histories(runs, after_stop="zero")
+    histories = RunHistories(runs, after_stop="zero")
     table = runs.runs
     measured = histories.measure(
-        endpoint_of(Ends(histories).resolve(_choose_tuning_endpoint(runs), list(table["run_id"])))
+        get_endpoint(EndScoreResolver(histories).resolve(_choose_tuning_endpoint(runs), list(table["run_id"])))
     )
     has_failed = measured.isna() & histories.ended_early & has_custom_trainer(runs)
     values = measured.mask(has_failed, min(0.0, measured.min())).to_numpy()
@@ -213,13 +213,15 @@ def compute_mean_accuracies(runs: Runs, grid: TuningGrid) -> dict[str, dict[Tuni
 
 def _choose_tuning_endpoint(runs: Runs) -> str:
     """Chooses the endpoint to maximise. Raises `ConfigError` if a custom trainer has no single accuracy or reward."""
-    candidates = headlines(runs) if has_custom_trainer(runs) else [STEADY]
-    if len(candidates) != 1 or candidates == [MEAN] or not more_is_better(endpoint_of(candidates[0])):
+    candidates = choose_headline_endpoints(runs) if has_custom_trainer(runs) else [STEADY_SCORE]
+    if len(candidates) != 1 or candidates == [BENCHMARK_MEAN] or not is_higher_better(get_endpoint(candidates[0])):
         raise ConfigError(f"{runs.sweep} has no single accuracy or reward to choose by: log one, such as eval_accuracy")
     return candidates[0]
 
 
 def sum_tuning_cost(runs: Runs) -> dict[str, int]:
     """The number of trials, and what they have spent together, as far as it was logged."""
-    spent = {name: by_step(runs, key).max().sum() for name, key in COST_METRICS.items() if key in runs.logged}
+    spent = {
+        name: pivot_metric_by_step(runs, key).max().sum() for name, key in COST_METRICS.items() if key in runs.logged
+    }
     return {"trials": len(runs.runs), **{name: round(float(total)) for name, total in spent.items()}}

@@ -9,11 +9,11 @@ from typing import TYPE_CHECKING, Any
 
 from rich.console import Console
 
-from minrl.analysis.claims.catalogue import Catalogue
+from minrl.analysis.claims.catalogue import ClaimCatalogue
 from minrl.analysis.claims.claims_file import load_claims
 from minrl.analysis.claims.decision import ClaimStatus
-from minrl.analysis.claims.judge import judge
-from minrl.analysis.claims.sentences import sentence
+from minrl.analysis.claims.judge import evaluate_claims
+from minrl.analysis.claims.sentences import describe_verdict
 from minrl.analysis.claims.verdicts import ClaimVerdict
 from minrl.analysis.publication.verdicts.page import page
 from minrl.analysis.publication.verdicts.terminal import overview, terminal_table
@@ -29,22 +29,22 @@ VARIANTS: Mapping[str, Mapping[str, float]] = {"raft": {}, "raftpp": {}, "reinfo
 
 
 def judged(
-    planted: Planted, plan: Mapping[str, Any] | None, seeds: range = range(5), claims: Catalogue = FIRST, **of: Any
+    planted: Planted, plan: Mapping[str, Any] | None, seeds: range = range(5), claims: ClaimCatalogue = FIRST, **of: Any
 ) -> dict[int, ClaimVerdict]:
     """The first claim lacks runs, and the second seeds."""
     runs = planted(VARIANTS, seeds, sweep="mine", **of)
     plan = None if plan is None else {**plan, "variants": {label: [] for label in VARIANTS}}
-    return {verdict.claim.id: verdict for verdict in judge([replace(runs, plan=plan)], claims)}
+    return {verdict.claim.id: verdict for verdict in evaluate_claims([replace(runs, plan=plan)], claims)}
 
 
-def test_what_lacks_is_added_to_the_users_own_sweep(planted: Planted) -> None:
+def test_advice_adds_missing_runs_to_the_custom_sweep(planted: Planted) -> None:
     verdicts = judged(planted, MINE, claims=ALL, **OF)
-    assert sentence(verdicts[1]) == (
+    assert describe_verdict(verdicts[1]) == (
         "Not tested: no finished run of ppo, dpo. `minrl sweep mine.yaml` (of qwen-0.5b) with ppo, dpo among its "
         "variants (as in the built-in sweep table1) would test it."
     )
-    assert "(of qwen-0.5b) with rollout.n = 8, rollout.n = 16 among its axes (as in" in sentence(verdicts[14])
-    texts = [sentence(verdict) for verdict in verdicts.values()]
+    assert "(of qwen-0.5b) with rollout.n = 8, rollout.n = 16 among its axes (as in" in describe_verdict(verdicts[14])
+    texts = [describe_verdict(verdict) for verdict in verdicts.values()]
     assert not [text for text in texts if "`minrl sweep" in text and "`minrl sweep mine.yaml" not in text]
 
 
@@ -61,10 +61,10 @@ def test_only_a_study_with_planned_looks_left_adds_seeds_to_tested_ones(planted:
 def test_a_custom_claims_file_is_named_in_the_command(planted: Planted) -> None:
     mine = replace(FIRST, file=Path("my claims.yaml"))
     verdict = judged(planted, {**MINE, "looks": [3, 5]}, range(3), mine, **OF)[2]
-    assert "--claims 'my claims.yaml'`" in sentence(verdict)
+    assert "--claims 'my claims.yaml'`" in describe_verdict(verdict)
 
 
-def test_runs_of_the_shipped_model_are_told_of_the_shipped_sweep(planted: Planted) -> None:
+def test_advice_for_the_built_in_model_names_the_built_in_sweep(planted: Planted) -> None:
     built_in: list[dict[str, Any] | None] = [
         None,
         {"name": "mine", "scale": "tiny", "overrides": ["model.base_seed=1"]},
@@ -108,6 +108,6 @@ def test_an_overview_has_a_line_for_each_tested_claim_and_counts_the_others(plan
 
 def test_runs_without_early_steps_need_a_longer_sweep(planted, monkeypatch):
     monkeypatch.setattr(planted, "steps", 3)
-    verdicts = judge([planted({"grpo": {}, "raftpp": {}})], replace(ALL, claims=ALL.claims[5:6]))
+    verdicts = evaluate_claims([planted({"grpo": {}, "raftpp": {}})], replace(ALL, claims=ALL.claims[5:6]))
     assert verdicts[0].status is ClaimStatus.not_tested
     assert "4 steps" in verdicts[0].to_run

@@ -50,18 +50,21 @@ def test_logged_warnings_follow_the_answer(tmp_path: Path) -> None:
 def test_a_row_has_the_verdict_and_the_difference_in_points(planted: Planted) -> None:
     """The standard error is 0.949 points, and t is 2.262."""
     verdicts = judged(study(planted, 8.0, 1.0), (TRAINS,), (CLOSE,), (BETTER,))
-    rows = [(brief.word(it), brief.statement(it), brief.difference(it.deciding)) for it in brief.tested(verdicts)]
+    rows = [
+        (brief.format_yes_no_unclear(it), brief.format_claim_statement(it), brief.format_finding_effect(it.deciding))
+        for it in brief.select_tested_verdicts(verdicts)
+    ]
     assert rows == [
         ("yes", "Claim 3.", "+7.6 ± 2.1"),
         ("no", "Claim 2. [margin 1.0]", "+7.6 ± 2.1"),
         ("unclear", "Claim 1.", "+0.9 ± 2.1"),
     ]
-    assert brief.caveats(verdicts) == []
+    assert brief.list_claim_caveats(verdicts) == []
 
 
 def test_a_row_names_which_of_several_tests_it_shows(planted: Planted) -> None:
     [verdict] = judged(study(planted, 8.0, 1.0), (BETTER, TRAINS))
-    assert brief.statement(verdict) == "Claim 1. [late training accuracy]"
+    assert brief.format_claim_statement(verdict) == "Claim 1. [late training accuracy]"
 
 
 def test_a_log_ratio_is_shown_as_a_ratio(planted: Planted) -> None:
@@ -70,7 +73,7 @@ def test_a_log_ratio_is_shown_as_a_ratio(planted: Planted) -> None:
     lengths = points.assign(key=keys.RESPONSE_LENGTH_MEAN, value=10.0 + 5 * (points["variant"] == "mine"))
     runs = replace(runs, metrics=pd.concat([runs.metrics, lengths]))
     [verdict] = judged(runs, (replace(BETTER, endpoint="length_ratio"),))
-    assert brief.difference(verdict.deciding) == "\N{MULTIPLICATION SIGN}1.50 (1.50 to 1.50)"
+    assert brief.format_finding_effect(verdict.deciding) == "\N{MULTIPLICATION SIGN}1.50 (1.50 to 1.50)"
 
 
 def test_a_condition_that_fails_is_shown_and_written(planted: Planted) -> None:
@@ -81,7 +84,7 @@ def test_a_condition_that_fails_is_shown_and_written(planted: Planted) -> None:
     [test] = json.loads(as_json([verdict]))[0]["tests"]
     [failed] = [each for each in test["conditions"] if each["state"] == "fails"]
     assert failed["name"] == "same measure"
-    assert brief.caveats([verdict]) == [f"Claim 1: not tested, because {failed['reason']}."]
+    assert brief.list_claim_caveats([verdict]) == [f"Claim 1: not tested, because {failed['reason']}."]
 
 
 def test_new_columns_come_last(planted: Planted) -> None:

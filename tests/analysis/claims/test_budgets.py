@@ -7,13 +7,13 @@ from typing import TYPE_CHECKING
 
 import pytest
 
-from minrl.analysis.claims.budgets import at_other_budgets
-from minrl.analysis.claims.catalogue import Catalogue, Claim, Direction, Kind, Request
-from minrl.analysis.claims.decision import ClaimStatus, label
-from minrl.analysis.claims.judge import judge
-from minrl.analysis.claims.sentences import sentence
+from minrl.analysis.claims.budgets import describe_budget_verdicts
+from minrl.analysis.claims.catalogue import Claim, ClaimCatalogue, ComparisonRequest, Direction, HypothesisKind
+from minrl.analysis.claims.decision import ClaimStatus, format_verdict_label
+from minrl.analysis.claims.judge import evaluate_claims
+from minrl.analysis.claims.sentences import describe_verdict
 from minrl.analysis.compare.comparisons import Comparisons
-from minrl.analysis.compare.dependence import changes
+from minrl.analysis.compare.dependence import describe_equal_token_changes
 from minrl.analysis.figures import METRIC_KEYS
 from minrl.analysis.measures.x_axis import XAxis
 from minrl.analysis.runs import Runs
@@ -43,14 +43,14 @@ def runs(empty_store: Store) -> Runs:
 
 def test_a_variant_that_leads_only_by_its_tokens_is_named(runs: Runs) -> None:
     comparisons = Comparisons([runs])
-    line = changes(comparisons, "grpo")
+    line = describe_equal_token_changes(comparisons, "grpo")
     assert line is not None
     assert line.partition("): ")[2] == "dear +0.403* → +0.003 (*: significant)."
-    assert changes(comparisons.at_budget(XAxis.generated_tokens), "grpo") is None
+    assert describe_equal_token_changes(comparisons.at_budget(XAxis.generated_tokens), "grpo") is None
 
 
 @pytest.mark.usefixtures("runs")
-def test_the_first_result_that_users_see_names_it_too(empty_store: Store) -> None:
+def test_the_first_result_reports_a_dependence_on_the_budget(empty_store: Store) -> None:
     first_result = compare_sweep_variants("costs", empty_store.runs_dir, empty_store.uri)
     assert first_result is not None
     assert "At equal generated tokens instead of steps, the result changes for dear." in first_result.lines
@@ -76,47 +76,51 @@ def test_a_lead_that_only_the_final_evaluation_shows_is_named_too(empty_store: S
     assert "At equal generated tokens instead of steps, the result changes for dear." in first_result.lines
 
 
-def claims(*tests: Request) -> Catalogue:
-    return Catalogue({"dear": "dear", "grpo": "grpo"}, {}, {"": ""}, (Claim(1, "It is better.", tests),))
+def claims(*tests: ComparisonRequest) -> ClaimCatalogue:
+    return ClaimCatalogue({"dear": "dear", "grpo": "grpo"}, {}, {"": ""}, (Claim(1, "It is better.", tests),))
 
 
-BETTER = Request("end_score", ("dear",), ("grpo",), Kind.superiority, Direction.greater, relevant=0.01)
+BETTER = ComparisonRequest(
+    "end_score", ("dear",), ("grpo",), HypothesisKind.superiority, Direction.greater, relevant=0.01
+)
 
 
 def test_a_verdict_names_its_budget_and_those_that_change_it(runs: Runs) -> None:
     """After 4 steps, `dear` is 0.4 ahead. After 40 tokens, it is 0.003 ahead."""
-    [steps] = judge([runs], claims(BETTER), budgets=[XAxis.generated_tokens, XAxis.wall_time])  # time was not logged
-    [tokens] = judge([runs], claims(BETTER).at_budget(XAxis.generated_tokens))
+    [steps] = evaluate_claims(
+        [runs], claims(BETTER), budgets=[XAxis.generated_tokens, XAxis.wall_time]
+    )  # time was not logged
+    [tokens] = evaluate_claims([runs], claims(BETTER).at_budget(XAxis.generated_tokens))
     assert (steps.status, tokens.status) == (ClaimStatus.supported, ClaimStatus.irrelevant)
     assert steps.budgets == {XAxis.generated_tokens: ClaimStatus.irrelevant}
-    assert sentence(steps).endswith('At equal generated tokens, the verdict is "no relevant difference".')
-    assert "late held-out accuracy at equal generated tokens: +0.0030" in sentence(tokens)
-    assert at_other_budgets(tokens) == []
+    assert describe_verdict(steps).endswith('At equal generated tokens, the verdict is "no relevant difference".')
+    assert "late held-out accuracy at equal generated tokens: +0.0030" in describe_verdict(tokens)
+    assert describe_budget_verdicts(tokens) == []
 
 
 def test_a_failed_equivalence_is_no_opposite_direction(runs: Runs) -> None:
     """`dear` is better, as the paper's second test says. But it is better by far more than its first test allows."""
-    close = replace(BETTER, test=Kind.equivalence, direction=None)
+    close = replace(BETTER, test=HypothesisKind.equivalence, direction=None)
     [claim] = claims(close, BETTER).claims
     of_paper = replace(claim, paper="a paper")
-    [verdict] = judge([runs], replace(claims(close), claims=(of_paper,)))
+    [verdict] = evaluate_claims([runs], replace(claims(close), claims=(of_paper,)))
     assert (verdict.status, verdict.label) == (ClaimStatus.contradicted, "not equivalent")
-    assert label(ClaimStatus.contradicted, of_paper, BETTER) == "opposite direction"
-    assert label(ClaimStatus.contradicted, claim, close) == "contradicted"
-    [text] = at_other_budgets(replace(verdict, at_budgets={XAxis.samples: verdict}))
+    assert format_verdict_label(ClaimStatus.contradicted, of_paper, BETTER) == "opposite direction"
+    assert format_verdict_label(ClaimStatus.contradicted, claim, close) == "contradicted"
+    [text] = describe_budget_verdicts(replace(verdict, at_budgets={XAxis.samples: verdict}))
     assert "dear is above grpo" in text
 
 
 def test_a_test_keeps_its_own_budget(runs: Runs) -> None:
     at_tokens = BETTER.at_budget(XAxis.generated_tokens)
-    [verdict] = judge([runs], claims(at_tokens).at_budget(XAxis.wall_time))
+    [verdict] = evaluate_claims([runs], claims(at_tokens).at_budget(XAxis.wall_time))
     assert verdict.status is ClaimStatus.irrelevant
 
 
 def test_what_has_no_value_at_a_budget_is_not_tested(runs: Runs) -> None:
     half = replace(BETTER, endpoint="entropy_half_step")
-    [verdict] = judge([runs], claims(half).at_budget(XAxis.generated_tokens))
-    assert sentence(verdict) == (
+    [verdict] = evaluate_claims([runs], claims(half).at_budget(XAxis.generated_tokens))
+    assert describe_verdict(verdict) == (
         "Not tested: steps to half of the entropy at equal generated tokens is not defined. "
         "A comparison at equal steps would test it."
     )

@@ -9,8 +9,14 @@ from typing import Any
 import pytest
 import yaml
 
-from minrl.analysis.claims.catalogue import Kind
-from minrl.analysis.claims.claims_file import CLAIMS_FILE, OTHERS, find_claims, load_claims, of_sweeps
+from minrl.analysis.claims.catalogue import HypothesisKind
+from minrl.analysis.claims.claims_file import (
+    CLAIMS_FILE,
+    PAPERS_DIR,
+    find_claims_file,
+    list_sweep_claims_files,
+    load_claims,
+)
 from minrl.analysis.measures.endpoints import KEY_PATTERNS
 from minrl.analysis.runs.stores.points import matches_any_glob
 from minrl.analysis.runs.untrained import UNTRAINED_VARIANT
@@ -39,9 +45,9 @@ def test_all_claims_are_there_in_the_questions_of_the_protocol() -> None:
     }
 
 
-def test_one_difference_matters_for_an_endpoint_whichever_way_a_claim_asks() -> None:
+def test_an_endpoint_has_one_margin_for_all_kinds_of_test() -> None:
     tests = [test for claim in load_claims().claims for test in (*claim.tests, *claim.beside)]
-    tested = [test for test in tests if test.test is not Kind.description]
+    tested = [test for test in tests if test.test is not HypothesisKind.description]
     assert len({(test.endpoint, test.relevant) for test in tested}) == len({test.endpoint for test in tested})
 
 
@@ -84,7 +90,9 @@ def test_both_halves_of_the_contradicted_claims_are_written_down() -> None:
         ({"endpoint": "crossover_step", "of": ["RAFT", "GRPO"]}, True, "compares one role with one"),
     ],
 )
-def test_what_is_not_understood_is_one_line(change: dict[str, Any], in_test: bool, line: str, tmp_path: Path) -> None:
+def test_an_invalid_claims_file_gives_a_one_line_error(
+    change: dict[str, Any], in_test: bool, line: str, tmp_path: Path
+) -> None:
     with pytest.raises(ConfigError) as caught:
         load_claims(changed(tmp_path / "claims.yaml", change, in_test))
     assert line in str(caught.value)
@@ -102,7 +110,7 @@ claims:
 """
 
 
-def test_ten_lines_are_enough_for_two_variants_of_ones_own(tmp_path: Path) -> None:
+def test_ten_lines_are_enough_for_two_custom_variants(tmp_path: Path) -> None:
     path = tmp_path / "mine.yaml"
     path.write_text(OWN)
     loaded = load_claims(path)
@@ -131,7 +139,7 @@ def test_ten_lines_are_enough_for_two_variants_of_ones_own(tmp_path: Path) -> No
         (OWN + "reference: {rollout.k: 4}", "reference: key 'rollout.k' is not known"),
     ],
 )
-def test_a_file_of_ones_own_is_refused_in_one_line(content: str, line: str, tmp_path: Path) -> None:
+def test_an_invalid_custom_file_is_rejected_in_one_line(content: str, line: str, tmp_path: Path) -> None:
     path = tmp_path / "own.yaml"
     path.write_text(content)
     with pytest.raises(ConfigError) as caught:
@@ -140,12 +148,12 @@ def test_a_file_of_ones_own_is_refused_in_one_line(content: str, line: str, tmp_
     assert "\n" not in str(caught.value)
 
 
-def test_a_file_that_is_not_there_is_refused(tmp_path: Path) -> None:
+def test_a_missing_claims_file_is_rejected(tmp_path: Path) -> None:
     with pytest.raises(ConfigError, match="cannot be read: No such file"):
         load_claims(tmp_path / "none.yaml")
 
 
-@pytest.mark.parametrize("path", of_sweeps().values(), ids=lambda path: path.stem)
+@pytest.mark.parametrize("path", list_sweep_claims_files().values(), ids=lambda path: path.stem)
 def test_built_in_claims_are_of_variants_that_their_sweep_has(path: Path) -> None:
     catalogue, variants = load_claims(path), load_spec(SPECS_DIR / path.name).variants
     assert {claim.sweeps for claim in catalogue.claims} == {(path.stem,)}
@@ -155,16 +163,20 @@ def test_built_in_claims_are_of_variants_that_their_sweep_has(path: Path) -> Non
 def test_a_claims_file_is_found_by_path_by_name_and_by_its_sweep(tmp_path: Path) -> None:
     custom_file = tmp_path / "mine.yaml"
     custom_file.write_text(OWN)
-    assert find_claims(str(custom_file)) == custom_file
+    assert find_claims_file(str(custom_file)) == custom_file
     assert (
-        find_claims("negative_samples") == find_claims(None, ["negative_samples"]) == OTHERS / "negative_samples.yaml"
+        find_claims_file("negative_samples")
+        == find_claims_file(None, ["negative_samples"])
+        == PAPERS_DIR / "negative_samples.yaml"
     )
-    assert find_claims(None, ["negative_samples_tuned"]) == OTHERS / "negative_samples.yaml"
-    assert find_claims(None, ["paper_ablation"]) == find_claims(None, ["a", "negative_samples"]) == CLAIMS_FILE
+    assert find_claims_file(None, ["negative_samples_tuned"]) == PAPERS_DIR / "negative_samples.yaml"
+    assert (
+        find_claims_file(None, ["paper_ablation"]) == find_claims_file(None, ["a", "negative_samples"]) == CLAIMS_FILE
+    )
     with pytest.raises(ConfigError, match=r"no claims file negative \(did you mean 'negative_samples'"):
-        find_claims("negative")
+        find_claims_file("negative")
 
 
-@pytest.mark.parametrize("file", [CLAIMS_FILE, *of_sweeps().values()], ids=lambda file: file.stem)
+@pytest.mark.parametrize("file", [CLAIMS_FILE, *list_sweep_claims_files().values()], ids=lambda file: file.stem)
 def test_built_in_claims_need_only_metrics_that_commands_read_before_they_know_the_file(file: Path) -> None:
     assert [key for key in load_claims(file).metrics if not matches_any_glob(key, KEY_PATTERNS)] == []

@@ -6,21 +6,21 @@ import numpy as np
 import pytest
 import scipy.stats
 
-from minrl.analysis.claims.catalogue import Direction, Kind, Request
-from minrl.analysis.claims.decision import ClaimStatus, decide, evidence
-from minrl.analysis.statistics.means import Array, estimate
+from minrl.analysis.claims.catalogue import ComparisonRequest, Direction, HypothesisKind
+from minrl.analysis.claims.decision import ClaimStatus, compute_p_values, decide_claims
+from minrl.analysis.statistics.means import Array, estimate_mean
 
 SD = 0.004
 D = np.array([0.004, 0.0, 0.005, 0.008, 0.003])  # two-sided p 0.038
 SPREAD = SD * np.array([-1.0, -0.5, 0, 0.5, 1.0])
-UP = Request("score", ("GRPO",), ("RAFT",), Kind.superiority, Direction.greater, relevant=0.02)
-DOWN = Request("score", ("GRPO",), ("RAFT",), Kind.superiority, Direction.less, relevant=0.02)
-EQUAL = Request("score", ("GRPO",), ("RAFT",), Kind.equivalence, relevant=0.02)
-NO_GAIN = Request("score", ("GRPO",), ("RAFT",), Kind.non_superiority, relevant=0.02)
+UP = ComparisonRequest("score", ("GRPO",), ("RAFT",), HypothesisKind.superiority, Direction.greater, relevant=0.02)
+DOWN = ComparisonRequest("score", ("GRPO",), ("RAFT",), HypothesisKind.superiority, Direction.less, relevant=0.02)
+EQUAL = ComparisonRequest("score", ("GRPO",), ("RAFT",), HypothesisKind.equivalence, relevant=0.02)
+NO_GAIN = ComparisonRequest("score", ("GRPO",), ("RAFT",), HypothesisKind.non_superiority, relevant=0.02)
 
 
-def status(*claim: tuple[Request, Array], family: int = 1) -> ClaimStatus:
-    return decide([[(test, estimate(differences)) for test, differences in claim]], family).status(0)
+def status(*claim: tuple[ComparisonRequest, Array], family: int = 1) -> ClaimStatus:
+    return decide_claims([[(test, estimate_mean(differences)) for test, differences in claim]], family).status(0)
 
 
 @pytest.mark.parametrize(
@@ -44,7 +44,9 @@ def status(*claim: tuple[Request, Array], family: int = 1) -> ClaimStatus:
         (NO_GAIN, 0.02, ClaimStatus.undecided),
     ],
 )
-def test_each_test_says_one_thing_of_a_difference(test: Request, mean: float, expected: ClaimStatus) -> None:
+def test_each_kind_of_test_gives_one_verdict_for_a_difference(
+    test: ComparisonRequest, mean: float, expected: ClaimStatus
+) -> None:
     assert status((test, mean + SPREAD)) is expected
 
 
@@ -87,32 +89,36 @@ def test_a_conjunction_needs_every_part_and_fails_with_one() -> None:
     assert status((UP, none), (EQUAL, none)) is ClaimStatus.partial
 
 
-def test_one_part_that_fails_is_bonferronis() -> None:
-    wide = Request("score", ("GRPO",), ("RAFT",), Kind.superiority, Direction.greater, relevant=1e-6)
+def test_a_failing_test_is_bonferroni_corrected() -> None:
+    wide = ComparisonRequest(
+        "score", ("GRPO",), ("RAFT",), HypothesisKind.superiority, Direction.greater, relevant=1e-6
+    )
     assert float(scipy.stats.ttest_1samp(D, 0).pvalue) == pytest.approx(0.038, abs=0.001)
     assert status((wide, -D)) is ClaimStatus.contradicted
     assert status((wide, -D), (wide, 0.05 + SPREAD)) is ClaimStatus.undecided
 
 
 def test_claims_that_were_not_tested_count_in_the_correction() -> None:
-    fine = Request("score", ("GRPO",), ("RAFT",), Kind.superiority, Direction.greater, relevant=1e-6)
+    fine = ComparisonRequest(
+        "score", ("GRPO",), ("RAFT",), HypothesisKind.superiority, Direction.greater, relevant=1e-6
+    )
     assert status((fine, D), family=1) is ClaimStatus.supported
     assert status((fine, D), family=2) is ClaimStatus.undecided
-    decision = decide([[(fine, estimate(D))]], 2)
-    assert float(decision.p[0]) == pytest.approx(4 * float(estimate(D).p_value_above()))
+    decision = decide_claims([[(fine, estimate_mean(D))]], 2)
+    assert float(decision.p[0]) == pytest.approx(4 * float(estimate_mean(D).p_value_above()))
 
 
-def test_many_studies_are_decided_like_each_by_itself() -> None:
+def test_batched_decisions_equal_single_ones() -> None:
     """Three claims of one, two and two tests on 60 studies, whose effects lie on either side of what matters."""
     rng = np.random.default_rng(1)
     tests = ((UP,), (UP, EQUAL), (DOWN, NO_GAIN))
     means = rng.choice([-0.05, 0.0, 0.02, 0.05], (60, 5, 1))
     studies = iter(np.moveaxis(means + rng.normal(0, 0.01, (60, 5, 8)), 0, 1))  # of each test [studies, units]
     claims = [[(test, next(studies)) for test in claim] for claim in tests]
-    together = decide([[(test, estimate(d)) for test, d in claim] for claim in claims], 4)
+    together = decide_claims([[(test, estimate_mean(d)) for test, d in claim] for claim in claims], 4)
     statuses = set()
     for study in range(60):
-        alone = decide([[(test, estimate(d[study])) for test, d in claim] for claim in claims], 4)
+        alone = decide_claims([[(test, estimate_mean(d[study])) for test, d in claim] for claim in claims], 4)
         for claim in range(3):
             assert together.p[claim, study] == pytest.approx(alone.p[claim])
             assert together.level[claim, study] == pytest.approx(alone.level[claim])
@@ -128,34 +134,34 @@ def test_many_studies_are_decided_like_each_by_itself() -> None:
 def test_of_many_true_differences_of_0_any_is_decided_wrongly_in_5_percent_of_studies(claims: int, units: int) -> None:
     """Runs so precise that many claims are shown to have no relevant difference. Holm's correction: 8%, 11% and 18%."""
     drawn = np.random.default_rng(units).normal(0, 0.016, (claims, 2000, units))
-    decision = decide([[(UP, estimate(differences))] for differences in drawn])
+    decision = decide_claims([[(UP, estimate_mean(differences))] for differences in drawn])
     assert decision.irrelevant.mean() > 0.3
     assert (decision.supported | decision.contradicted).any(axis=0).mean() <= 0.05
 
 
 def test_a_relevant_difference_either_way_is_two_sided() -> None:
     outside = scipy.stats.ttest_1samp(0.02 + D, 0.02, alternative="greater").pvalue
-    assert float(evidence(EQUAL, estimate(0.02 + D)).fails) == pytest.approx(2 * outside)
-    assert float(evidence(EQUAL, estimate(-0.02 - D)).fails) == pytest.approx(2 * outside)
+    assert float(compute_p_values(EQUAL, estimate_mean(0.02 + D)).fails) == pytest.approx(2 * outside)
+    assert float(compute_p_values(EQUAL, estimate_mean(-0.02 - D)).fails) == pytest.approx(2 * outside)
 
 
 def test_a_claim_that_is_wide_open_is_tested_like_those_without_runs() -> None:
     """Of two tests one is a little above 0 and one a little below: a p above 1/2, which the two sides would double."""
     wide = 100 * SPREAD
-    decision = decide([[(UP, estimate(0.05 + wide)), (UP, estimate(-0.05 + wide))]], 3)
+    decision = decide_claims([[(UP, estimate_mean(0.05 + wide)), (UP, estimate_mean(-0.05 + wide))]], 3)
     assert (decision.p.tolist(), decision.level.tolist()) == ([1.0], [pytest.approx(0.05 / 3 / 2)])
 
 
-def test_a_description_says_nothing() -> None:
-    test = Request("crossover_step", ("GRPO",), ("RAFT",), Kind.description)
-    p_values = evidence(test, estimate(SPREAD))
+def test_a_descriptive_test_gives_no_evidence() -> None:
+    test = ComparisonRequest("crossover_step", ("GRPO",), ("RAFT",), HypothesisKind.description)
+    p_values = compute_p_values(test, estimate_mean(SPREAD))
     assert (float(p_values.holds), float(p_values.fails), float(p_values.negligible)) == (1, 1, 1)
 
 
 def test_a_question_without_tested_claims_decides_nothing() -> None:
-    assert decide([], 3).p.shape == (0,)
+    assert decide_claims([], 3).p.shape == (0,)
 
 
 def test_the_p_of_a_supported_claim_is_that_of_its_weakest_test() -> None:
-    weak, strong = (UP, estimate(0.03 + SPREAD)), (UP, estimate(0.1 + SPREAD))
-    assert decide([[strong]]).p[0] < decide([[weak]]).p[0] == decide([[strong, weak]]).p[0]
+    weak, strong = (UP, estimate_mean(0.03 + SPREAD)), (UP, estimate_mean(0.1 + SPREAD))
+    assert decide_claims([[strong]]).p[0] < decide_claims([[weak]]).p[0] == decide_claims([[strong, weak]]).p[0]

@@ -15,15 +15,15 @@ import scipy.stats
 
 from minrl.analysis.claims.catalogue import Claim
 from minrl.analysis.claims.claims_file import load_claims
-from minrl.analysis.claims.decision import ClaimStatus, decide
-from minrl.analysis.claims.judge import judge
-from minrl.analysis.claims.sentences import interval, p_value, sentence
-from minrl.analysis.claims.verdicts import ClaimVerdict, Finding
+from minrl.analysis.claims.decision import ClaimStatus, decide_claims
+from minrl.analysis.claims.judge import evaluate_claims
+from minrl.analysis.claims.sentences import describe_verdict, format_finding_interval, format_p_value
+from minrl.analysis.claims.verdicts import ClaimFinding, ClaimVerdict
 from minrl.analysis.compare.estimator import Doubt
 from minrl.analysis.compare.notes import NoteKind
 from minrl.analysis.runs import Runs
-from minrl.analysis.statistics.means import About, estimate
-from minrl.analysis.statistics.power import power_t, power_tost
+from minrl.analysis.statistics.means import InferenceScope, estimate_mean
+from minrl.analysis.statistics.power import equivalence_test_power, t_test_power
 from minrl.core import keys
 from minrl.core.errors import ConfigError
 from minrl.sweeps.file.spec import SPECS_DIR, list_built_in_sweeps, load_spec
@@ -39,11 +39,13 @@ SCORE = keys.val(keys.VAL_ALL, keys.average_at(4))
 CATALOGUE = load_claims()
 
 
-def judged(*sources: Runs, only: int | Sequence[int] = (), about: About | None = None) -> dict[int, ClaimVerdict]:
+def judged(
+    *sources: Runs, only: int | Sequence[int] = (), about: InferenceScope | None = None
+) -> dict[int, ClaimVerdict]:
     """The verdicts by claim; of `only` some, in a tenth of the time, where no correction for the others matters."""
     chosen = [only] if isinstance(only, int) else only
     claims = tuple(claim for claim in CATALOGUE.claims if not chosen or claim.id in chosen)
-    results = judge(sources, replace(CATALOGUE, claims=claims), about=about)
+    results = evaluate_claims(sources, replace(CATALOGUE, claims=claims), about=about)
     return {verdict.claim.id: verdict for verdict in results}
 
 
@@ -85,7 +87,7 @@ def test_the_factorial_tells_filtering_from_normalisation(planted: Planted) -> N
     assert judged(planted(world), only=16)[16].status is ClaimStatus.contradicted
 
 
-def test_both_halves_are_told_where_the_picture_contradicts_the_text(planted: Planted) -> None:
+def test_both_results_are_reported_if_a_figure_contradicts_the_text(planted: Planted) -> None:
     world = {"reinforce": {KL: 0.06}, "reinforce_rej": {}, "reinforce_mean_zero": {KL: 0.03}}
     verdict = judged(planted(world), only=13)[13]
     assert verdict.status is ClaimStatus.supported
@@ -102,7 +104,7 @@ def test_a_difference_is_that_of_the_late_means_of_one_seed(planted: Planted) ->
     assert finding.pairs.values.tolist() == pytest.approx((table["raftpp_no_clip"] - table["raft"]).tolist())
 
 
-def test_numbers_beside_a_verdict_are_scipys(planted: Planted) -> None:
+def test_the_statistics_of_a_verdict_match_scipy(planted: Planted) -> None:
     verdict = judged(planted({"raft": {}, "raftpp": {SCORE: 0.004}}), only=2)[2]
     for finding in verdict.findings:
         expected = scipy.stats.ttest_1samp(finding.pairs.values, 0, alternative="greater")
@@ -137,10 +139,10 @@ def test_the_correction_counts_all_claims_of_a_question_whether_tested_or_not(pl
     assert verdict.p == pytest.approx(9 * expected)
 
 
-def test_what_judges_simulations_judges_real_runs(positive: dict[int, ClaimVerdict]) -> None:
+def test_simulations_and_real_runs_use_the_same_decision_rule(positive: dict[int, ClaimVerdict]) -> None:
     tested = [positive[number] for number in (2, 3, 4, 5, 6, 7, 9)]
-    estimates = [[(f.request, estimate(f.pairs.values)) for f in verdict.findings] for verdict in tested]
-    decision = decide(estimates, family=9)
+    estimates = [[(f.request, estimate_mean(f.pairs.values)) for f in verdict.findings] for verdict in tested]
+    decision = decide_claims(estimates, family=9)
     assert [decision.status(row) for row in range(len(tested))] == [verdict.status for verdict in tested]
 
 
@@ -153,7 +155,7 @@ def test_missing_runs_are_named_with_the_sweep_file_that_brings_them(planted: Pl
     assert by_id[14].claim.sweep_commands == "`minrl sweep normalization`"
     assert by_id[14].findings[0].n == 10
     assert by_id[1].missing == ("no finished run of raft, ppo, dpo",)
-    assert "no finished run of raft, ppo, dpo. `minrl sweep table1` would test it." in sentence(by_id[1])
+    assert "no finished run of raft, ppo, dpo. `minrl sweep table1` would test it." in describe_verdict(by_id[1])
 
 
 @pytest.mark.parametrize("claim", load_claims().claims, ids=lambda claim: str(claim.id))
@@ -177,7 +179,7 @@ def test_bases_are_pooled_and_told_apart_where_they_differ(planted: Planted) -> 
         assert finding.n == 10
         assert finding.pairs.by_base == pytest.approx({"0": -0.02, "1": -second}, abs=0.005)
         assert (finding.bases_differ is not None) is differ
-        assert " on these 2 base models: " in sentence(verdict)
+        assert " on these 2 base models: " in describe_verdict(verdict)
 
 
 def test_seeds_on_two_bases_say_little_of_their_recipe(planted: Planted) -> None:
@@ -186,16 +188,16 @@ def test_seeds_on_two_bases_say_little_of_their_recipe(planted: Planted) -> None
         planted({"raft": {ACCURACY: gain}, "raftpp_no_clip": {}}, range(5), base=base, sweep=str(base))
         for base, gain in enumerate((0.03, 0.05))
     ]
-    these, recipe = (judged(*sources, only=5, about=about) for about in (None, About.recipe))
+    these, recipe = (judged(*sources, only=5, about=about) for about in (None, InferenceScope.recipe))
     assert (these[5].status, recipe[5].status) == (ClaimStatus.supported, ClaimStatus.undecided)
-    assert sentence(recipe[5]).startswith("Undecided for base models trained this way: ")
+    assert describe_verdict(recipe[5]).startswith("Undecided for base models trained this way: ")
 
 
-def test_a_base_for_every_seed_speaks_of_their_recipe(planted: Planted) -> None:
+def test_one_base_per_seed_gives_a_verdict_on_the_recipe(planted: Planted) -> None:
     world = {"raft": {ACCURACY: 0.03}, "raftpp_no_clip": {}}
     verdict = judged(*(planted(world, [seed], base=seed, sweep=str(seed)) for seed in range(6)), only=5)[5]
-    assert sentence(verdict).startswith("Same direction for base models trained this way: ")
-    assert "; 6 base models)" in sentence(verdict)
+    assert describe_verdict(verdict).startswith("Same direction for base models trained this way: ")
+    assert "; 6 base models)" in describe_verdict(verdict)
 
 
 def test_a_trial_of_two_sweeps_counts_once(planted: Planted) -> None:
@@ -226,12 +228,14 @@ def test_one_seed_decides_nothing_and_nothing_is_undefined(planted: Planted) -> 
     assert {verdict.status for verdict in tested} == {ClaimStatus.undecided}
     assert all(verdict.p == 1 for verdict in tested)
     for verdict in tested:  # what takes a spread to be known is not told
-        assert all(math.isnan(finding.interval[0]) and interval(finding) == "-" for finding in verdict.findings)
-        assert sentence(verdict).endswith("Too few runs to estimate the spread. Add seeds for a first test.")
+        assert all(
+            math.isnan(finding.interval[0]) and format_finding_interval(finding) == "-" for finding in verdict.findings
+        )
+        assert describe_verdict(verdict).endswith("Too few runs to estimate the spread. Add seeds for a first test.")
         assert verdict.needed is None
 
 
-def test_what_is_undecided_is_told_how_many_units_would_decide(planted: Planted) -> None:
+def test_an_undecided_claim_reports_the_needed_sample_size(planted: Planted) -> None:
     """From the difference that matters and the spread, never from the effect that was found."""
     results = [
         judged(planted({"raft": {}, "raftpp": {SCORE: gain}}, range(4), noise=0.02), only=2)[2] for gain in (0.0, 0.004)
@@ -240,7 +244,7 @@ def test_what_is_undecided_is_told_how_many_units_would_decide(planted: Planted)
     assert results[0].needed == results[1].needed
     least, most = results[0].needed or (0, 0)
     assert 4 < least < most
-    assert f"{least} to {most}" not in sentence(results[0])  # only files have it
+    assert f"{least} to {most}" not in describe_verdict(results[0])  # only files have it
 
 
 def test_units_that_would_decide_are_counted_one_by_one(planted: Planted) -> None:
@@ -250,11 +254,14 @@ def test_units_that_would_decide_are_counted_one_by_one(planted: Planted) -> Non
     level, power = 0.05 / 2 / tests, 1 - 0.2 / tests  # two sides of one claim
     wider = (3 / scipy.stats.chi2.ppf(0.2, 3)) ** 0.5
 
-    def units(finding: Finding, factor: float) -> int:
+    def units(finding: ClaimFinding, factor: float) -> int:
         sd, relevant = factor * finding.pairs.values.std(ddof=1), finding.request.relevant or 0.0
         if not sd:  # steps, of which all runs take the same number
             return next(n for n in count(2) if 0.5**n <= level)
-        enough = (min(power_t(relevant, sd, n, level), power_tost(0, sd, relevant, n, level)) for n in count(2))
+        enough = (
+            min(t_test_power(relevant, sd, n, level), equivalence_test_power(0, sd, relevant, n, level))
+            for n in count(2)
+        )
         return next(n for n, reached in enumerate(enough, 2) if reached >= power)
 
     expected = tuple(max(units(finding, factor) for finding in verdict.findings) for factor in (1.0, wider))
@@ -267,20 +274,20 @@ def test_more_than_ten_thousand_units_are_no_advice(planted: Planted) -> None:
     assert units == [(7979, 10_000), None]
 
 
-def test_a_verdict_that_stands_needs_no_seeds(positive: dict[int, ClaimVerdict]) -> None:
+def test_a_decided_claim_needs_no_more_seeds(positive: dict[int, ClaimVerdict]) -> None:
     assert statuses(positive, [2, 6, 9]) == ["supported", "contradicted", "no relevant difference"]
     assert {positive[number].needed for number in (2, 6, 9)} == {None}
-    assert [p_value(p) for p in (0.00001, 0.0061, 0.0457, 0.454)] == ["<0.0001", "0.0061", "0.046", "0.45"]
+    assert [format_p_value(p) for p in (0.00001, 0.0061, 0.0457, 0.454)] == ["<0.0001", "0.0061", "0.046", "0.45"]
 
 
 def test_a_sentence_says_what_was_shown(planted: Planted) -> None:
     """Not that one is above the other where the interval does not tell them apart, or they lie within what matters."""
     world = {"raft": {}, "raftpp": {}, "reinforce": {SCORE: -0.05}, "grpo": {SCORE: -0.012}}
     by_id = judged(planted(world), only=(2, 3, 4))
-    assert "RAFT++ is within 0.01 of RAFT in" in sentence(by_id[2])
-    assert "Reinforce is below RAFT++ in late held-out accuracy" in sentence(by_id[4])
-    assert ", more than the relevant 0.01" in sentence(by_id[4])
-    assert "; a gap above 0.01 is not shown" in sentence(by_id[3])
+    assert "RAFT++ is within 0.01 of RAFT in" in describe_verdict(by_id[2])
+    assert "Reinforce is below RAFT++ in late held-out accuracy" in describe_verdict(by_id[4])
+    assert ", more than the relevant 0.01" in describe_verdict(by_id[4])
+    assert "; a gap above 0.01 is not shown" in describe_verdict(by_id[3])
 
 
 def test_equal_runs_are_equivalent_and_nothing_else(planted: Planted) -> None:
@@ -304,7 +311,7 @@ def test_a_verdict_that_rests_on_diverged_runs_says_so(planted: Planted) -> None
     assert by_id[4].without_carrying is None
     level = judged(planted({"raftpp": {}, "grpo": {}}, stopped=stopped, noise=0.001), only=3)[3]
     assert (level.status, level.doubt, level.needed) == (ClaimStatus.undecided, Doubt.failed_runs, None)
-    assert "grpo: 3 diverged" in sentence(level)
+    assert "grpo: 3 diverged" in describe_verdict(level)
 
 
 def test_kl_and_entropy_of_a_diverged_run_are_missing(planted: Planted) -> None:
@@ -328,7 +335,7 @@ def test_an_unfinished_run_is_left_out_and_named(planted: Planted) -> None:
     assert judged(none, only=5)[5].missing == ("no finished run of raftpp_no_clip, raft",)
 
 
-def test_runs_that_differ_in_more_than_the_claim_asks_are_refused(
+def test_runs_that_differ_in_more_than_the_claim_allows_are_rejected(
     planted: Planted, caplog: pytest.LogCaptureFixture
 ) -> None:
     sources = [
@@ -336,9 +343,9 @@ def test_runs_that_differ_in_more_than_the_claim_asks_are_refused(
         planted({"raftpp_no_clip": {}}, range(5), sweep="b", code_hash="1", **{"optim.lr": 3e-4}),
     ]
     with pytest.raises(ConfigError, match=r"optim\.lr: 0.0003 \| 0.0001|optim\.lr: 0.0001 \| 0.0003"):
-        judge(sources, CATALOGUE)
+        evaluate_claims(sources, CATALOGUE)
     with caplog.at_level(logging.WARNING):
-        verdicts = judge(sources, CATALOGUE, accept=True)
+        verdicts = evaluate_claims(sources, CATALOGUE, accept=True)
     assert "optim.lr" in caplog.text
     assert "were made by different code" in caplog.text
     assert verdicts[4].findings[0].n == 5
@@ -352,14 +359,14 @@ def test_runs_may_differ_in_what_the_claim_is_about(planted: Planted) -> None:
     assert judged(*sources, only=5)[5].findings[0].n == 5
 
 
-def test_one_variant_with_two_configurations_is_refused(planted: Planted) -> None:
+def test_one_variant_with_two_configurations_is_rejected(planted: Planted) -> None:
     world = {"raft": {}, "raftpp_no_clip": {}}
     sources = [
         planted(world, range(5), sweep="a", **{"algorithm.ratio": "token"}),
         planted(world, range(5, 10), sweep="b", **{"algorithm.ratio": "none"}),
     ]
     with pytest.raises(ConfigError, match=r"algorithm\.ratio"):
-        judge(sources, CATALOGUE)
+        evaluate_claims(sources, CATALOGUE)
 
 
 @pytest.mark.parametrize("told_by", ["hardware", "model.base_weights"])
@@ -381,7 +388,7 @@ def test_a_given_model_is_the_same_on_every_machine(planted: Planted) -> None:
     assert judged(old, new, only=4)[4].status is ClaimStatus.supported
 
 
-def test_runs_that_chose_the_settings_give_no_verdict(planted: Planted) -> None:
+def test_tuning_runs_give_no_verdict(planted: Planted) -> None:
     with pytest.raises(ConfigError, match="have chosen settings, so they cannot test them"):
         judged(planted(POSITIVE, **{"evaluation.tuning": True}))
 

@@ -7,10 +7,10 @@ from pathlib import Path
 
 import pytest
 
-from minrl.analysis.claims.claims_file import of_other_papers
-from minrl.analysis.claims.decision import ClaimStatus, label
-from minrl.analysis.claims.judge import judge
-from minrl.analysis.claims.literature import PaperVerdicts, disagreements, judge_literature
+from minrl.analysis.claims.claims_file import list_paper_claims_files
+from minrl.analysis.claims.decision import ClaimStatus, format_verdict_label
+from minrl.analysis.claims.judge import evaluate_claims
+from minrl.analysis.claims.literature import PaperVerdicts, evaluate_paper_claims, load_disagreements
 from minrl.analysis.publication.verdicts.literature import literature_html, literature_markdown
 from minrl.analysis.runs.source import open_sources
 from minrl.cli.claims import claims_command
@@ -25,11 +25,11 @@ SHIPPED = Path(__file__).parents[3] / "analysis" / "shipped"
 @pytest.fixture(scope="module")
 def judged() -> Mapping[str, PaperVerdicts]:
     sweeps = [f"{SHIPPED / 'tiny.zip'}:{name}" for name in ("paper_ablation", "positive_only")]
-    return judge_literature(open_sources(sweeps, SHIPPED))
+    return evaluate_paper_claims(open_sources(sweeps, SHIPPED))
 
 
-def test_every_claims_file_is_there_and_judged_on_its_own_sweeps(judged: Mapping[str, PaperVerdicts]) -> None:
-    assert list(judged) == ["claims", *of_other_papers()]
+def test_every_claims_file_is_tested_on_the_sweeps_that_it_names(judged: Mapping[str, PaperVerdicts]) -> None:
+    assert list(judged) == ["claims", *list_paper_claims_files()]
     assert judged["claims"].statements[11].status is ClaimStatus.supported
     assert all(not each.verdicts for name, each in judged.items() if name != "claims")
     assert judged["no_ratio"].statements[1].explanation_text == "Not run: `minrl sweep no_ratio`."
@@ -37,12 +37,12 @@ def test_every_claims_file_is_there_and_judged_on_its_own_sweeps(judged: Mapping
 
 
 def test_claims_that_contradict_one_another_stand_side_by_side(judged: Mapping[str, PaperVerdicts]) -> None:
-    sides = disagreements(judged)["Are larger groups better?"]
+    sides = load_disagreements(judged)["Are larger groups better?"]
     assert [each.source for each in sides] == [
         '"It takes two: your GRPO is secretly DPO" (2-GRPO, arXiv 2510.00977), abstract',
         "arXiv 2512.07611, abstract",
     ]
-    assert all(len({each.claim.paper for each in statements}) > 1 for statements in disagreements(judged).values())
+    assert all(len({each.claim.paper for each in statements}) > 1 for statements in load_disagreements(judged).values())
 
 
 def test_both_pages_say_the_same(judged: Mapping[str, PaperVerdicts]) -> None:
@@ -50,19 +50,22 @@ def test_both_pages_say_the_same(judged: Mapping[str, PaperVerdicts]) -> None:
     for each in judged.values():
         for statement in each.statements.values():
             assert f"| {statement.claim.statement} (" in markdown
-            assert f"**{label(statement.status, statement.claim)}** | {statement.explanation_text} |" in markdown
+            assert (
+                f"**{format_verdict_label(statement.status, statement.claim)}** | {statement.explanation_text} |"
+                in markdown
+            )
     assert html.count("<code>minrl sweep no_ratio</code>") == 2, "two claims"
     assert "`" not in html
 
 
-def test_runs_of_no_shipped_claim_are_refused(planted: Planted) -> None:
+def test_runs_without_a_built_in_claim_are_rejected(planted: Planted) -> None:
     with pytest.raises(ConfigError, match=r"no built-in claim is about the variants of mine: give sweeps with"):
-        judge_literature([planted({"grpo": {}, "my_idea": {}}, sweep="mine")])
+        evaluate_paper_claims([planted({"grpo": {}, "my_idea": {}}, sweep="mine")])
 
 
 def test_a_custom_sweep_tests_the_claims_of_all_papers_about_its_variants(planted: Planted) -> None:
     variants = {"reinforce": {SCORE: -0.05}, "raftpp": {}, "grpo": {}, "lite_ppo": {SCORE: -0.05}}
-    judged = judge_literature([planted(variants, sweep="mine")])
+    judged = evaluate_paper_claims([planted(variants, sweep="mine")])
     assert judged["claims"].statements[4].status is ClaimStatus.supported
     with_grpo, with_dapo = judged["minimal_recipe"].statements.values()
     assert with_grpo.status is ClaimStatus.contradicted
@@ -73,15 +76,15 @@ def test_a_custom_sweep_tests_the_claims_of_all_papers_about_its_variants(plante
 def test_a_claim_is_tested_on_its_own_sweep_and_corrected_for_its_whole_question(planted: Planted) -> None:
     clipping = planted({"reinforce": {SCORE: -0.05}, "raftpp": {}}, sweep="clipping")
     other = planted({"reinforce": {SCORE: 0.05}, "raftpp": {}}, base=1, sweep="exploration")
-    verdict = judge_literature([clipping, other])["claims"].statements[4].verdict
-    alone = next(each for each in judge([clipping]) if each.claim.id == 4)
+    verdict = evaluate_paper_claims([clipping, other])["claims"].statements[4].verdict
+    alone = next(each for each in evaluate_claims([clipping]) if each.claim.id == 4)
     assert (verdict.status, verdict.deciding.n, verdict.family) == (ClaimStatus.supported, 10, 9)
     assert (verdict.p, verdict.deciding.effect) == (alone.p, alone.deciding.effect)
 
 
 def test_a_claim_whose_sweep_is_missing_is_tested_on_the_other_sweeps_of_its_paper(planted: Planted) -> None:
     other = planted({"reinforce": {SCORE: 0.05}, "raftpp": {}}, sweep="exploration")
-    assert judge_literature([other])["claims"].statements[4].status is ClaimStatus.contradicted
+    assert evaluate_paper_claims([other])["claims"].statements[4].status is ClaimStatus.contradicted
 
 
 def test_a_row_says_at_how_many_learning_rates_its_claim_holds(planted: Planted) -> None:
@@ -90,18 +93,18 @@ def test_a_row_says_at_how_many_learning_rates_its_claim_holds(planted: Planted)
         planted({"reinforce": {SCORE: gain}, "raftpp": {}}, sweep="learning_rate", axes={"optim.lr_scale": scale})
         for scale, gain in ((0.333, 0.05), (1.0, -0.05), (3.0, -0.05))
     ]
-    statements = judge_literature([clipping, *rates])["claims"].statements
+    statements = evaluate_paper_claims([clipping, *rates])["claims"].statements
     assert statements[4].explanation_text.endswith("It holds at 2 of 3 values of optim.lr_scale.")
     assert not statements[5].verdict.by_value
     tuned = as_tuned(planted({"reinforce": {SCORE: -0.05}, "raftpp": {}}, sweep="ranking_tuned"))
-    text = judge_literature([tuned, *rates])["claims"].statements[4].explanation_text
+    text = evaluate_paper_claims([tuned, *rates])["claims"].statements[4].explanation_text
     assert text.endswith("If all variants share one value, it holds at 2 of 3 values of optim.lr_scale.")
 
 
 def test_tuned_runs_take_precedence_and_the_row_says_what_tuning_has_changed(planted: Planted) -> None:
     untuned = planted({"grpo": {}, "dapo": {}, "lite_ppo": {SCORE: 0.05}}, sweep="minimal_recipe")
     tuned = as_tuned(planted({"grpo": {}, "lite_ppo": {SCORE: -0.05}}, sweep="ranking_tuned"), grpo=3.0)
-    judged = judge_literature([untuned, tuned])
+    judged = evaluate_paper_claims([untuned, tuned])
     with_grpo, with_dapo = judged["minimal_recipe"].statements.values()
     assert (with_grpo.status, with_grpo.is_tuned) == (ClaimStatus.contradicted, True)
     assert with_grpo.explanation_text.endswith('Without tuning, the verdict is "same direction".')
@@ -116,7 +119,7 @@ def test_a_claim_prefers_its_own_tuned_sweep_to_the_ranking(planted: Planted) ->
         as_tuned(planted({"grpo": {}, "lite_ppo": {SCORE: gain}}, sweep=sweep))
         for sweep, gain in (("ranking_tuned", -0.05), ("minimal_recipe_tuned", 0.05), ("no_ratio_tuned", -0.05))
     ]
-    statement = judge_literature(sources)["minimal_recipe"].statements[1]
+    statement = evaluate_paper_claims(sources)["minimal_recipe"].statements[1]
     assert statement.status is ClaimStatus.supported
     assert "Without tuning" not in statement.explanation_text
 
@@ -125,8 +128,8 @@ def test_a_claim_that_needs_two_sweeps_is_tuned_only_if_both_are(planted: Plante
     first = ["reinforce", "reinforce_remove_all_wrong", "reinforce_remove_all_correct", "reinforce_mean_zero"]
     one = as_tuned(planted({name: {} for name in first}, sweep="paper_ablation_tuned"), reinforce_mean_zero=3.0)
     other = as_tuned(planted({"reinforce_random_removal": {}}, sweep="factorial_tuned"))
-    assert not judge_literature([one])["claims"].statements[10].is_tuned
-    assert judge_literature([one, other])["claims"].statements[10].is_tuned
+    assert not evaluate_paper_claims([one])["claims"].statements[10].is_tuned
+    assert evaluate_paper_claims([one, other])["claims"].statements[10].is_tuned
 
 
 def test_a_sweep_in_an_archive_is_tested_on_the_claims_with_its_name(tmp_path: Path) -> None:
@@ -137,6 +140,6 @@ def test_a_sweep_in_an_archive_is_tested_on_the_claims_with_its_name(tmp_path: P
 def test_the_command_reads_the_metrics_of_all_budgets(tmp_path: Path) -> None:
     sweeps = ["recipe.zip:minimal_recipe"]  # DAPO samples and trains more in a step than Lite PPO
     literature_command(sweeps, tmp_path, tmp_path)
-    with_all_metrics = literature_markdown(judge_literature(open_sources(sweeps, tmp_path)))
+    with_all_metrics = literature_markdown(evaluate_paper_claims(open_sources(sweeps, tmp_path)))
     assert "sampled responses, the verdict is" in with_all_metrics
     assert (tmp_path / "literature.md").read_text() == with_all_metrics

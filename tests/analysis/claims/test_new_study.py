@@ -7,13 +7,13 @@ from typing import TYPE_CHECKING
 import numpy as np
 import pytest
 
-from minrl.analysis.claims.catalogue import Catalogue, Claim, Kind, Request
-from minrl.analysis.compare.values import Values
-from minrl.analysis.compare.width import Width, Widths
-from minrl.analysis.measures.cost import Cost
+from minrl.analysis.claims.catalogue import Claim, ClaimCatalogue, ComparisonRequest, HypothesisKind
+from minrl.analysis.compare.values import UnitDifferences
+from minrl.analysis.compare.width import WidthAnalyzer, WidthBreakdown
+from minrl.analysis.measures.cost import SeedCost
 from minrl.analysis.runs import Runs
-from minrl.analysis.statistics.components import Components
-from minrl.analysis.statistics.power import units_expected
+from minrl.analysis.statistics.components import VarianceComponents
+from minrl.analysis.statistics.power import sample_size_for_estimated_sd
 from minrl.sweeps.studies.claims.power import plan_seeds_for_new_study
 from tests.analysis.conftest import SCORE
 
@@ -23,24 +23,32 @@ if TYPE_CHECKING:
 RELEVANT = 0.01
 
 
-def claims(*endpoints: str) -> Catalogue:
+def claims(*endpoints: str) -> ClaimCatalogue:
     """One claim for each endpoint, all of the same question."""
-    tests = [Request(each, ("mine",), ("grpo",), Kind.equivalence, relevant=RELEVANT) for each in endpoints]
+    tests = [
+        ComparisonRequest(each, ("mine",), ("grpo",), HypothesisKind.equivalence, relevant=RELEVANT)
+        for each in endpoints
+    ]
     entries = tuple(Claim(number, "They are equal.", (test,)) for number, test in enumerate(tests, start=1))
-    return Catalogue({"mine": "mine", "grpo": "grpo"}, {}, {"": ""}, entries)
+    return ClaimCatalogue({"mine": "mine", "grpo": "grpo"}, {}, {"": ""}, entries)
 
 
 @pytest.fixture
 def runs(planted: Planted, monkeypatch: pytest.MonkeyPatch) -> Runs:
     """Nine tenths of the variance are noise, of 4 responses to each of 96 problems. A seed trains for 100 s."""
 
-    def of(self: Widths, endpoint: str, pairs: Values, about: object = None) -> Width | None:
+    def of(self: WidthAnalyzer, endpoint: str, pairs: UnitDifferences, about: object = None) -> WidthBreakdown | None:
         variance = float(np.var(pairs.values, ddof=1)) / len(pairs.values)
-        return Width(Components(0.9 * variance, 0.0, 0.1 * variance, 0.0), 4, 96) if endpoint == "score" else None
+        return (
+            WidthBreakdown(VarianceComponents(0.9 * variance, 0.0, 0.1 * variance, 0.0), 4, 96)
+            if endpoint == "score"
+            else None
+        )
 
-    monkeypatch.setattr(Widths, "decompose", of)
+    monkeypatch.setattr(WidthAnalyzer, "decompose", of)
     monkeypatch.setattr(
-        "minrl.sweeps.studies.claims.power.cost_of", lambda _: Cost(training=100, response=1, problems=96)
+        "minrl.sweeps.studies.claims.power.estimate_seed_cost",
+        lambda _: SeedCost(training=100, response=1, problems=96),
     )
     return planted({"grpo": {}, "mine": {SCORE: 0.005}}, range(6), noise=0.02)
 
@@ -51,7 +59,10 @@ def test_the_fastest_study_has_enough_seeds_for_each_claim_on_final_accuracy(run
     values = runs.metrics[(runs.metrics["key"] == SCORE) & (runs.metrics["step"] == 20)]
     table = values.pivot(index="seed", columns="variant", values="value")
     sd = float((table["mine"] - table["grpo"]).std())
-    units = {k: units_expected(RELEVANT, sd, 5, 0.05 / 4, noise=0.9 * sd**2, left=4 / k) or 0 for k in (4, 16, 64)}
+    units = {
+        k: sample_size_for_estimated_sd(RELEVANT, sd, 5, 0.05 / 4, noise=0.9 * sd**2, left=4 / k) or 0
+        for k in (4, 16, 64)
+    }
     seconds = {k: units[k] * (100 + k) for k in units}
     assert plan.responses == min(seconds, key=lambda k: seconds[k])
     assert (plan.units, plan.seconds) == (units[plan.responses], seconds[plan.responses])

@@ -8,7 +8,7 @@ from typing import TYPE_CHECKING
 import pytest
 
 from minrl.analysis.claims.claims_file import load_claims
-from minrl.analysis.claims.judge import judge
+from minrl.analysis.claims.judge import evaluate_claims
 from minrl.core import keys
 from minrl.core.errors import ConfigError
 
@@ -49,14 +49,14 @@ def written(folder: Path, claims: str = CLAIMS, code: str = CODE) -> Path:
 def test_a_function_beside_the_file_is_an_endpoint(tmp_path: Path, planted: Planted) -> None:
     runs = planted({"grpo": {keys.ROLLOUT_ENTROPY: 0.1}, "reinforce": {}}, noise=0.0)
     catalogue = load_claims(written(tmp_path))
-    [verdict] = judge([runs], catalogue)
+    [verdict] = evaluate_claims([runs], catalogue)
     assert verdict.deciding.effect == pytest.approx(0.2)
     assert verdict.deciding.request.words == "twice the last entropy: grpo \N{MINUS SIGN} reinforce > 0"
     assert str(verdict.status) == "supported"
     assert catalogue.metrics == ("rollout/entropy",)
 
 
-def test_one_of_a_family_of_metrics_is_read_whole(tmp_path: Path) -> None:
+def test_a_metric_prefix_reads_all_matching_metrics(tmp_path: Path) -> None:
     catalogue = load_claims(written(tmp_path, CLAIMS.replace("rollout/entropy", "val/sum4/pass_at_")))
     assert catalogue.metrics == ("val/sum4/pass_at_*",)
 
@@ -73,9 +73,9 @@ def test_one_of_a_family_of_metrics_is_read_whole(tmp_path: Path) -> None:
         ("mine:one_for_all", "twice: its measure must return one number a run, 20, not ()"),
     ],
 )
-def test_what_is_no_endpoint_is_refused_in_one_line(measure: str, line: str, tmp_path: Path, planted: Planted) -> None:
+def test_an_invalid_endpoint_is_rejected_in_one_line(measure: str, line: str, tmp_path: Path, planted: Planted) -> None:
     with pytest.raises(ConfigError) as caught:
-        judge(
+        evaluate_claims(
             [planted({"grpo": {}, "reinforce": {}})],
             load_claims(written(tmp_path, CLAIMS.replace("mine:twice", measure))),
         )
@@ -91,18 +91,18 @@ def test_what_is_no_endpoint_is_refused_in_one_line(measure: str, line: str, tmp
         ("import notthere\n", "mine.py raised ModuleNotFoundError in line 1: No module named 'notthere'"),
     ],
 )
-def test_a_file_that_does_not_run_is_told_with_its_line(code: str, line: str, tmp_path: Path) -> None:
+def test_an_error_in_the_endpoint_file_is_reported_with_its_line(code: str, line: str, tmp_path: Path) -> None:
     with pytest.raises(ConfigError) as caught:
         load_claims(written(tmp_path, code=code))
     assert line in str(caught.value)
 
 
-def test_a_metric_that_no_trial_logs_is_refused_before_any_has_run(tmp_path: Path) -> None:
+def test_an_unknown_metric_is_rejected_before_training(tmp_path: Path) -> None:
     with pytest.raises(ConfigError, match=r"metric: no trial logs 'rollout/entrop' \(did you mean 'rollout/entropy'"):
         load_claims(written(tmp_path, CLAIMS.replace("rollout/entropy", "rollout/entrop")))
 
 
 @pytest.mark.parametrize("name", ["score", "crossover_step", "reward/accuracy"])
-def test_an_endpoint_that_there_is_cannot_be_taken(name: str, tmp_path: Path) -> None:
+def test_a_custom_endpoint_cannot_have_a_built_in_name(name: str, tmp_path: Path) -> None:
     with pytest.raises(ConfigError, match="is an endpoint or a metric already: give yours another name"):
         load_claims(written(tmp_path, CLAIMS.replace("  twice:", f"  {name}:")))

@@ -9,13 +9,13 @@ import pytest
 from benchmarks.paper_controls import plant_claim, published_curves, reverse_effect, run_control
 from benchmarks.paper_runs import SCALES, config_from_init, paper_curves, simulate_runs
 from minrl.analysis.claims import brief
-from minrl.analysis.claims.claims_file import CLAIMS_FILE, find_claims, load_claims, of_other_papers
-from minrl.analysis.claims.judge import judge
-from minrl.analysis.claims.sentences import explanation
+from minrl.analysis.claims.claims_file import CLAIMS_FILE, find_claims_file, list_paper_claims_files, load_claims
+from minrl.analysis.claims.judge import evaluate_claims
+from minrl.analysis.claims.sentences import explain_verdict
 from minrl.analysis.figures.paper import LLAMA, QWEN
 from minrl.analysis.measures.endpoints import NATS
 
-STATEMENTS, PAPER, ALL = (load_claims(find_claims(name)) for name in ("paper_small", "paper", None))
+STATEMENTS, PAPER, ALL = (load_claims(find_claims_file(name)) for name in ("paper_small", "paper", None))
 FURTHER = [claim for claim in ALL.claims if claim.id in (1, 8, 10, 16)]  # with variants that `paper` lacks
 CLAIMS = [
     pytest.param(catalogue, claim, id=f"{catalogue.file.stem}-{claim.id}")
@@ -59,20 +59,20 @@ def test_claims_over_an_axis_have_both_controls(number, axis, models, scale):
     false = true | {last.at[axis]: reverse_effect(true[last.at[axis]], ALL, last)}
     for curves, expected in ((true, "supported"), (false, "contradicted")):
         runs = along_axis(axis, curves, [ALL.roles[role] for role in claim.roles], scale)
-        assert judge([runs], ALL, only=[number])[0].status == expected
+        assert evaluate_claims([runs], ALL, only=[number])[0].status == expected
 
 
 def test_a_claim_that_the_papers_own_numbers_do_not_support_says_so():
     curves = {variant: paper_curves(QWEN)[variant] for variant in PAPER.roles.values()}
     runs = simulate_runs(curves, config_from_init("paper_qwen_7b"), 100, np.random.default_rng(0))
-    verdicts = judge([runs], PAPER, only=[6, 7, 10, 12])
+    verdicts = evaluate_claims([runs], PAPER, only=[6, 7, 10, 12])
     assert [verdict.claim.id for verdict in verdicts if verdict.status == "supported"] == [7]
     for verdict in verdicts:
         assert bool(verdict.note) == (verdict.claim.id != 7)
-        assert verdict.note in "".join(brief.caveats(verdicts))
-        assert verdict.note in explanation(verdict)
+        assert verdict.note in "".join(brief.list_claim_caveats(verdicts))
+        assert verdict.note in explain_verdict(verdict)
 
 
-@pytest.mark.parametrize("file", [CLAIMS_FILE, PAPER.file, STATEMENTS.file, *of_other_papers().values()])
+@pytest.mark.parametrize("file", [CLAIMS_FILE, PAPER.file, STATEMENTS.file, *list_paper_claims_files().values()])
 def test_claims_for_any_model_have_no_margin_in_nats(file):
     assert NATS not in {test.measured.unit for claim in load_claims(file).claims for test in claim.tests}

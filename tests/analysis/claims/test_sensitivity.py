@@ -7,12 +7,12 @@ from typing import TYPE_CHECKING
 
 import pytest
 
-from minrl.analysis.claims.catalogue import Catalogue, Claim, Direction, Kind, Request
-from minrl.analysis.claims.judge import judge
-from minrl.analysis.claims.sensitivity import values_tables
-from minrl.analysis.claims.sentences import sentence
+from minrl.analysis.claims.catalogue import Claim, ClaimCatalogue, ComparisonRequest, Direction, HypothesisKind
+from minrl.analysis.claims.judge import evaluate_claims
+from minrl.analysis.claims.sensitivity import build_sensitivity_tables
+from minrl.analysis.claims.sentences import describe_verdict
 from minrl.analysis.compare.comparisons import Comparisons
-from minrl.analysis.compare.dependence import by_value
+from minrl.analysis.compare.dependence import build_axis_value_tables
 from minrl.analysis.figures.sensitivity import no_axis, sensitivity
 from minrl.analysis.runs import Runs
 from minrl.analysis.runs.pool import pool_sweeps
@@ -35,26 +35,30 @@ def sources(planted: Planted) -> list[Runs]:
 
 def test_a_comparison_shows_at_which_values_it_holds(sources: list[Runs]) -> None:
     comparisons = Comparisons(sources)
-    [table] = by_value(comparisons, "grpo", "score")
+    [table] = build_axis_value_tables(comparisons, "grpo", "score")
     [(variant, *cells, count)] = table.rows
     assert (variant, count) == ("mine", "above at 2 and below at 1 of 3")
     effects = [comparisons.try_compare("mine", "grpo", "score", {"optim.lr": rate}).effect for rate in GAINS]
     assert effects == pytest.approx([*GAINS.values()], abs=0.005)
     assert cells == [f"{effect:+.3f}*" for effect in effects]
-    assert by_value(Comparisons(sources[:1]), "grpo", "score") == []
+    assert build_axis_value_tables(Comparisons(sources[:1]), "grpo", "score") == []
 
 
 def test_a_verdict_shows_at_which_values_the_claim_holds(sources: list[Runs]) -> None:
-    better = Request("score", ("mine",), ("grpo",), Kind.superiority, Direction.greater, relevant=0.01)
-    at_one = Request("score", ("mine",), ("grpo",), Kind.equivalence, relevant=0.01, at={"optim.lr": 0.001})
+    better = ComparisonRequest(
+        "score", ("mine",), ("grpo",), HypothesisKind.superiority, Direction.greater, relevant=0.01
+    )
+    at_one = ComparisonRequest(
+        "score", ("mine",), ("grpo",), HypothesisKind.equivalence, relevant=0.01, at={"optim.lr": 0.001}
+    )
     claims = Claim(1, "Mine is better.", (better,)), Claim(2, "They are equal at the largest.", (at_one,))
     roles = {"mine": "mine", "grpo": "grpo"}
     for reference, used in (({"optim.lr": 0.0003}, "0.0003"), ({}, "means")):
-        catalogue = Catalogue(roles, reference, {"": ""}, claims)
-        first, second = judge(sources, catalogue, by_value=True)
-        assert sentence(first).endswith("It holds at 2 of 3 values of optim.lr.")
+        catalogue = ClaimCatalogue(roles, reference, {"": ""}, claims)
+        first, second = evaluate_claims(sources, catalogue, by_value=True)
+        assert describe_verdict(first).endswith("It holds at 2 of 3 values of optim.lr.")
         assert not second.by_value
-        [table] = values_tables([first, second], catalogue)
+        [table] = build_sensitivity_tables([first, second], catalogue)
         assert table.title == f"Verdicts that change with optim.lr (above: {used}):"
         assert table.rows == [["1", "supported", "supported", "contradicted", "2 of 3"]]
 

@@ -12,12 +12,12 @@ import pandas as pd
 import pytest
 import scipy.stats
 
-from minrl.analysis.claims.catalogue import Catalogue, Claim, Direction, Kind, Request
+from minrl.analysis.claims.catalogue import Claim, ClaimCatalogue, ComparisonRequest, Direction, HypothesisKind
 from minrl.analysis.claims.decision import ClaimStatus
-from minrl.analysis.claims.judge import judge, with_next_steps
-from minrl.analysis.claims.outlook import commands
-from minrl.analysis.claims.sentences import sentence
-from minrl.analysis.claims.shown import progress, shown
+from minrl.analysis.claims.judge import evaluate_claims, with_next_steps
+from minrl.analysis.claims.outlook import list_timed_commands
+from minrl.analysis.claims.sentences import describe_verdict
+from minrl.analysis.claims.shown import describe_partial_support, list_joint_evidence
 from minrl.analysis.claims.verdicts import ClaimVerdict
 from minrl.analysis.publication.verdicts.files import as_json, markdown, verdict_frame
 from minrl.analysis.publication.verdicts.page import page
@@ -33,9 +33,11 @@ if TYPE_CHECKING:
 NOISE = scipy.stats.zscore(scipy.stats.norm.ppf(np.arange(0.05, 1, 0.1)), ddof=1)  # ten values, mean 0, sd 1
 SD = 0.03
 SE = SD / 10**0.5
-BETTER = Request("end_score", ("mine",), ("grpo",), Kind.superiority, Direction.greater, relevant=0.01)
+BETTER = ComparisonRequest(
+    "end_score", ("mine",), ("grpo",), HypothesisKind.superiority, Direction.greater, relevant=0.01
+)
 WIDE = replace(BETTER, relevant=0.03)  # one standard deviation, which ten seeds can resolve
-CLOSE = replace(BETTER, test=Kind.equivalence, direction=None)
+CLOSE = replace(BETTER, test=HypothesisKind.equivalence, direction=None)
 TRAINS = replace(BETTER, endpoint="accuracy_late")
 
 
@@ -51,41 +53,41 @@ def study(planted: Planted, score: float, accuracy: float = 0.0, base: int = 0, 
     return replace(runs, metrics=metrics, plan={"file": "ours.yaml", "variants": {}, **plan})
 
 
-def catalogue(*claims: tuple[Request, ...]) -> Catalogue:
+def catalogue(*claims: tuple[ComparisonRequest, ...]) -> ClaimCatalogue:
     """These claims, and more without runs, so that the question has nine."""
     padded = [*claims, *[(replace(BETTER, of=("absent",)),)] * (9 - len(claims))]
     entries = tuple(Claim(number, f"Claim {number}.", tests) for number, tests in enumerate(padded, start=1))
-    return Catalogue({name: name for name in ("mine", "grpo", "absent")}, {}, {"": ""}, entries)
+    return ClaimCatalogue({name: name for name in ("mine", "grpo", "absent")}, {}, {"": ""}, entries)
 
 
-def judged(runs: Runs, *claims: tuple[Request, ...]) -> list[ClaimVerdict]:
-    return with_next_steps(judge([runs], catalogue(*claims)), [runs], catalogue(*claims))[: len(claims)]
+def judged(runs: Runs, *claims: tuple[ComparisonRequest, ...]) -> list[ClaimVerdict]:
+    return with_next_steps(evaluate_claims([runs], catalogue(*claims)), [runs], catalogue(*claims))[: len(claims)]
 
 
 def test_a_clear_direction_differs_from_no_signal_in_all_outputs(planted: Planted) -> None:
     [clear], [none] = (judged(study(planted, t), (CLOSE,)) for t in (4.0, 0.0))
     half = scipy.stats.t.ppf(1 - 0.025 / 9, 9) * SE
     assert (clear.status, none.status) == (ClaimStatus.undecided, ClaimStatus.undecided)
-    assert (progress(clear), progress(none)) == ("direction shown", "")
-    [evidence] = shown(clear)
+    assert (describe_partial_support(clear), describe_partial_support(none)) == ("direction shown", "")
+    [evidence] = list_joint_evidence(clear)
     assert (evidence.joint.low, evidence.joint.high) == pytest.approx((4 * SE - half, 4 * SE + half))
     assert "mine is above grpo" in evidence.text
     for written in (page([clear], ""), markdown([clear]), as_json([clear]), verdict_frame([clear]).to_csv()):
         assert evidence.text in written
-        assert progress(clear) in written
+        assert describe_partial_support(clear) in written
 
 
 def test_a_direction_that_only_the_95_percent_interval_shows_is_not_stated(planted: Planted) -> None:
     [verdict] = judged(study(planted, 3.0), (CLOSE,))
     assert verdict.deciding.interval[0] > 0
-    assert not progress(verdict)
-    assert "at most 0.006 below grpo" in shown(verdict)[0].text  # (3.62 - 3) standard errors
+    assert not describe_partial_support(verdict)
+    assert "at most 0.006 below grpo" in list_joint_evidence(verdict)[0].text  # (3.62 - 3) standard errors
 
 
 @pytest.mark.parametrize(("t", "expected"), [(3.8, ""), (4.3, "1 of 2 holds")])
 def test_a_single_test_is_also_corrected_for_the_tests_of_its_claim(planted: Planted, t: float, expected: str) -> None:
     """The limit of t is 3.62 for nine intervals, and 4.08 for eighteen."""
-    assert progress(judged(study(planted, t), (BETTER, TRAINS))[0]) == expected
+    assert describe_partial_support(judged(study(planted, t), (BETTER, TRAINS))[0]) == expected
 
 
 def test_equal_differences_of_runs_that_vary_decide_a_claim(planted: Planted) -> None:
@@ -99,7 +101,7 @@ def test_a_direction_that_depends_on_failed_runs_is_not_stated(planted: Planted)
     runs = planted({"grpo": {}, "mine": {SCORE: 0.05}}, stopped={("mine", 0): 12, ("mine", 1): 12})
     [verdict] = judged(runs, (BETTER,))
     assert verdict.deciding.interval[0] > 0
-    assert (verdict.status, progress(verdict), verdict.outlook) == (ClaimStatus.undecided, "", None)
+    assert (verdict.status, describe_partial_support(verdict), verdict.outlook) == (ClaimStatus.undecided, "", None)
 
 
 def power(difference: float, claims: int = 1) -> float:
@@ -110,7 +112,7 @@ def power(difference: float, claims: int = 1) -> float:
 @pytest.mark.parametrize("t", [0.5, 3.3])
 def test_only_claims_whose_margin_new_seeds_can_resolve_are_confirmed(planted: Planted, t: float) -> None:
     hopeful, hopeless = judged(study(planted, t, 3.3), (WIDE,), (TRAINS,))
-    assert commands(hopeful) == [
+    assert list_timed_commands(hopeful) == [
         ("minrl sweep ours.yaml --add-seeds 10-19 --confirm 1", "about 3.3 h"),  # 20 trials
         ("minrl claims ours_confirm_10-19", ""),
     ]
@@ -150,15 +152,15 @@ def test_new_seeds_are_evaluated_like_the_old_ones(planted: Planted) -> None:
     final = runs.metrics[runs.metrics["key"] == SCORE].assign(key="final/all/average_at_16")
     later = replace(runs, metrics=pd.concat([runs.metrics, final]))
     with_final_k = replace(later, runs=runs.runs.assign(**{"evaluation.final_k": 16}))
-    assert commands(judged(later, (WIDE,))[0])[1][0] == "minrl reevaluate ours_confirm_10-19 --k 16"
-    assert len(commands(judged(with_final_k, (WIDE,))[0])) == 2
+    assert list_timed_commands(judged(later, (WIDE,))[0])[1][0] == "minrl reevaluate ours_confirm_10-19 --k 16"
+    assert len(list_timed_commands(judged(with_final_k, (WIDE,))[0])) == 2
 
 
 def test_new_seeds_on_the_same_base_models_cannot_confirm_a_recipe(planted: Planted) -> None:
     several = [study(planted, t, base=base) for base, t in enumerate((1.0, 2.0, 3.0, 4.0, 5.0))]
     [verdict] = judged(replace(pool_sweeps(several), plan=several[0].plan), (replace(BETTER, relevant=0.015),))
     assert verdict.needs_new_bases
-    assert [command for command, _ in commands(verdict)] == ["minrl claims NEW_RUNS --confirm 1"]
+    assert [command for command, _ in list_timed_commands(verdict)] == ["minrl claims NEW_RUNS --confirm 1"]
 
 
 def test_planned_looks_pool_their_seeds_and_keep_the_whole_correction(planted: Planted) -> None:
@@ -170,23 +172,23 @@ def test_planned_looks_pool_their_seeds_and_keep_the_whole_correction(planted: P
 
 def test_a_confirmation_is_corrected_only_for_the_claims_of_its_plan(planted: Planted) -> None:
     claims, runs = catalogue((BETTER,), (TRAINS,)), study(planted, 3.0, confirms={"1": "Claim 1."})
-    [verdict] = judge([runs], claims)
+    [verdict] = evaluate_claims([runs], claims)
     assert (verdict.status, verdict.confirms) == (ClaimStatus.supported, (1,))
     assert verdict.p == pytest.approx(2 * scipy.stats.t.sf(3.0, 9))
-    assert judge([study(planted, 3.0)], claims, confirm=[1, 2])[0].p == pytest.approx(2 * verdict.p)
+    assert evaluate_claims([study(planted, 3.0)], claims, confirm=[1, 2])[0].p == pytest.approx(2 * verdict.p)
     with pytest.raises(ConfigError, match="leave out --confirm"):
-        judge([runs], claims, confirm=[2])
+        evaluate_claims([runs], claims, confirm=[2])
     with pytest.raises(ConfigError, match="--confirm 12: unknown claim"):
-        judge([study(planted, 3.0)], claims, confirm=[12])
+        evaluate_claims([study(planted, 3.0)], claims, confirm=[12])
 
 
 def test_a_confirmation_does_not_help_other_claims_or_pooled_runs(
     planted: Planted, caplog: pytest.LogCaptureFixture
 ) -> None:
     claims = catalogue((BETTER,))
-    assert judge([study(planted, 3.0, confirms={"1": "Another."})], claims)[0].family == 9
+    assert evaluate_claims([study(planted, 3.0, confirms={"1": "Another."})], claims)[0].family == 9
     both = [study(planted, 3.0, confirms={"1": "Claim 1."}), study(planted, 3.0, base=1)]
-    assert judge(both, claims)[0].family == 9
+    assert evaluate_claims(both, claims)[0].family == 9
     assert "another file" in caplog.text
     assert "test it alone" in caplog.text
 
@@ -194,7 +196,7 @@ def test_a_confirmation_does_not_help_other_claims_or_pooled_runs(
 def test_runs_with_other_seeds_get_welchs_test(planted: Planted) -> None:
     sides = [planted({"mine": {SCORE: 0.1}}, range(10, 14), sweep="a"), planted({"grpo": {}}, range(6), sweep="b")]
     values = [each.metrics.query("key == @SCORE and step == 20")["value"] for each in sides]
-    [verdict] = judge(sides, catalogue((BETTER,)), confirm=[1])
+    [verdict] = evaluate_claims(sides, catalogue((BETTER,)), confirm=[1])
     assert verdict.status is ClaimStatus.supported
     assert verdict.p == pytest.approx(scipy.stats.ttest_ind(*values, equal_var=False).pvalue)
     assert "Welch" in markdown([verdict])
@@ -202,12 +204,12 @@ def test_runs_with_other_seeds_get_welchs_test(planted: Planted) -> None:
     assert (test["method"], test["n"], test["units"]) == ("welch", 4, [])
 
 
-def test_paired_runs_get_it_on_request(planted: Planted) -> None:
+def test_paired_runs_get_welchs_test_on_request(planted: Planted) -> None:
     runs, claims = study(planted, 3.0), catalogue((BETTER, TRAINS))
-    verdict = with_next_steps(judge([runs], claims, unpaired=True), [runs], claims)[0]
+    verdict = with_next_steps(evaluate_claims([runs], claims, unpaired=True), [runs], claims)[0]
     assert verdict.deciding.is_welch
     assert verdict.outlook is not None
-    assert not judge([runs], claims)[0].deciding.is_welch
+    assert not evaluate_claims([runs], claims)[0].deciding.is_welch
 
 
 def test_collapsed_runs_are_named_with_the_difference_without_them(planted: Planted) -> None:
@@ -217,5 +219,5 @@ def test_collapsed_runs_are_named_with_the_difference_without_them(planted: Plan
     [verdict] = judged(replace(runs, metrics=points.assign(value=points["value"].mask(falls, 0.01))), (BETTER,))
     assert "1 of 5 collapsed" in verdict.marks
     assert verdict.deciding.effect < 0
-    [without] = re.findall(r"\+([\d.]+) without", sentence(verdict))
+    [without] = re.findall(r"\+([\d.]+) without", describe_verdict(verdict))
     assert float(without) == pytest.approx(0.05, abs=0.003)

@@ -10,21 +10,21 @@ import pandas as pd
 import pytest
 from rich.console import Console
 
-from minrl.analysis.claims.catalogue import Catalogue, Claim, Kind, Request
-from minrl.analysis.claims.judge import judge, with_next_steps
-from minrl.analysis.claims.outlook import next_step
-from minrl.analysis.claims.sentences import corrected_p, sentence
-from minrl.analysis.claims.study_size import _noise, _plans
+from minrl.analysis.claims.catalogue import Claim, ClaimCatalogue, ComparisonRequest, HypothesisKind
+from minrl.analysis.claims.judge import evaluate_claims, with_next_steps
+from minrl.analysis.claims.outlook import describe_claim_next_step
+from minrl.analysis.claims.sentences import describe_verdict, format_corrected_p
+from minrl.analysis.claims.study_size import _forecast_evaluation_noise, _list_seed_plans
 from minrl.analysis.claims.verdicts import ClaimVerdict
-from minrl.analysis.compare.values import Values
-from minrl.analysis.compare.width import Width, Widths
-from minrl.analysis.measures.cost import cost_of
-from minrl.analysis.measures.evaluation_time import SAMPLING
+from minrl.analysis.compare.values import UnitDifferences
+from minrl.analysis.compare.width import WidthAnalyzer, WidthBreakdown
+from minrl.analysis.measures.cost import estimate_seed_cost
+from minrl.analysis.measures.evaluation_time import FINAL_EVAL_TIME_RATIO
 from minrl.analysis.publication.verdicts.terminal import closing, overview
 from minrl.analysis.runs import Runs
 from minrl.analysis.runs.slices import select_by_seeds
-from minrl.analysis.statistics.components import Components
-from minrl.analysis.statistics.power import units_expected
+from minrl.analysis.statistics.components import VarianceComponents
+from minrl.analysis.statistics.power import sample_size_for_estimated_sd
 from minrl.core import keys
 from tests.analysis.conftest import SCORE
 
@@ -45,9 +45,9 @@ def runs(planted: Planted) -> Runs:
 
 
 def decided(runs: Runs, endpoint: str = "end_score") -> ClaimVerdict:
-    tests = (Request(endpoint, ("mine",), ("grpo",), Kind.equivalence, relevant=0.01),)
-    catalogue = Catalogue({"mine": "mine", "grpo": "grpo"}, {}, {"": ""}, (Claim(1, "They are equal.", tests),))
-    [verdict] = with_next_steps(judge([runs], catalogue), [runs], catalogue)
+    tests = (ComparisonRequest(endpoint, ("mine",), ("grpo",), HypothesisKind.equivalence, relevant=0.01),)
+    catalogue = ClaimCatalogue({"mine": "mine", "grpo": "grpo"}, {}, {"": ""}, (Claim(1, "They are equal.", tests),))
+    [verdict] = with_next_steps(evaluate_claims([runs], catalogue), [runs], catalogue)
     return verdict
 
 
@@ -55,11 +55,11 @@ def decided(runs: Runs, endpoint: str = "end_score") -> ClaimVerdict:
 def noisy(monkeypatch: pytest.MonkeyPatch) -> None:
     """Nine tenths of the variance of every interval are noise, of 4 responses to each problem."""
 
-    def of(self: Widths, endpoint: str, pairs: Values, about: object = None) -> Width:
+    def of(self: WidthAnalyzer, endpoint: str, pairs: UnitDifferences, about: object = None) -> WidthBreakdown:
         variance = float(np.var(pairs.values, ddof=1)) / len(pairs.values)
-        return Width(Components(0.9 * variance, 0.0, 0.1 * variance, 0.0), 4, 96)
+        return WidthBreakdown(VarianceComponents(0.9 * variance, 0.0, 0.1 * variance, 0.0), 4, 96)
 
-    monkeypatch.setattr(Widths, "decompose", of)
+    monkeypatch.setattr(WidthAnalyzer, "decompose", of)
 
 
 def test_a_claim_that_needs_many_seeds_gets_no_command(runs: Runs) -> None:
@@ -67,8 +67,8 @@ def test_a_claim_that_needs_many_seeds_gets_no_command(runs: Runs) -> None:
     assert verdict.needed is not None
     assert verdict.needed[0] > 40
     assert (verdict.more_seeds, verdict.needed_if_reevaluated) == (None, None)
-    assert "already excluded" in next_step(verdict)
-    assert str(verdict.needed[0]) not in next_step(verdict)
+    assert "already excluded" in describe_claim_next_step(verdict)
+    assert str(verdict.needed[0]) not in describe_claim_next_step(verdict)
 
 
 @pytest.mark.usefixtures("noisy")
@@ -76,21 +76,25 @@ def test_fewer_seeds_are_enough_with_a_better_evaluation(runs: Runs) -> None:
     """60 of 64 parts of the noise go."""
     verdict = decided(runs)
     sd = float(verdict.findings[0].pairs.values.std(ddof=1))
-    assert verdict.needed_if_reevaluated == units_expected(0.01, sd, 5, verdict.level, noise=0.9 * sd**2, left=4 / 64)
-    assert "90% of the variance is evaluation noise" in next_step(verdict)
+    assert verdict.needed_if_reevaluated == sample_size_for_estimated_sd(
+        0.01, sd, 5, verdict.level, noise=0.9 * sd**2, left=4 / 64
+    )
+    assert "90% of the variance is evaluation noise" in describe_claim_next_step(verdict)
 
 
 @pytest.mark.usefixtures("noisy")
 @pytest.mark.parametrize(("seconds", "responses"), [(0.01, 256), (0.2, 64), (2.0, 16), (1000.0, 0)])
 def test_the_cheapest_plan_depends_on_how_long_an_evaluation_takes(seconds: float, responses: int, runs: Runs) -> None:
     """seconds: in which one trial draws 4 responses to each problem after training, in half of the logged time."""
-    times = runs.metrics[runs.metrics["key"] == SCORE].assign(key=keys.timing("evaluate"), value=seconds / SAMPLING)
+    times = runs.metrics[runs.metrics["key"] == SCORE].assign(
+        key=keys.timing("evaluate"), value=seconds / FINAL_EVAL_TIME_RATIO
+    )
     settings = runs.runs.assign(**{"evaluation.k": 4, "heldout": 96})
     timed = replace(runs, metrics=pd.concat([runs.metrics, times]), runs=settings)
-    cost = cost_of(timed)
+    cost = estimate_seed_cost(timed)
     assert (cost.training, cost.response) == pytest.approx((2 * 57, 2 * seconds / 4))
     verdict = decided(timed)
-    best = min(_plans(verdict, timed, cost))
+    best = min(_list_seed_plans(verdict, timed, cost))
     assert best.responses == responses
     assert verdict.needed_if_reevaluated == (best.units if responses else None)
 
@@ -106,29 +110,29 @@ def test_new_seeds_lack_the_responses_that_old_ones_got_later(runs: Runs) -> Non
     [finding] = verdict.findings
     assert finding.request.endpoint == "final_score"
     assert finding.measured is not None
-    noise = _noise(finding, later, 0, 0)
+    noise = _forecast_evaluation_noise(finding, later, 0, 0)
     assert (noise.variance, noise.left) == pytest.approx((0.9 * float(finding.measured.estimate.sd) ** 2, 4))
 
 
 def test_a_new_evaluation_uses_all_held_out_problems(runs: Runs, monkeypatch: pytest.MonkeyPatch) -> None:
     """With 64 responses to 192 problems, not 4 to 96, 1/32 of the responses' variance is left, 1/2 of the problems'."""
     variance = 1e-4
-    parts = Components(0.6 * variance, 0.3 * variance, 0.1 * variance, 0.0)
-    monkeypatch.setattr(Widths, "decompose", lambda *_: Width(parts, 4, 96))
+    parts = VarianceComponents(0.6 * variance, 0.3 * variance, 0.1 * variance, 0.0)
+    monkeypatch.setattr(WidthAnalyzer, "decompose", lambda *_: WidthBreakdown(parts, 4, 96))
     settings = {"heldout": 96, "task.params.heldout_problems": 192, "evaluation.k": 4}
     verdict = decided(replace(runs, runs=runs.runs.assign(**settings)))
-    noise = _noise(verdict.findings[0], runs, 64, 192)
+    noise = _forecast_evaluation_noise(verdict.findings[0], runs, 64, 192)
     assert (noise.variance, noise.left) == pytest.approx((0.9 * variance * 6, (0.6 / 32 + 0.3 / 2) / 0.9))
 
 
 @pytest.mark.usefixtures("noisy")
-def test_a_claims_file_that_names_the_late_accuracy_gains_nothing_from_it(runs: Runs) -> None:
+def test_a_claim_on_late_accuracy_gains_nothing_from_reevaluation(runs: Runs) -> None:
     verdict = decided(runs, "score")
     assert verdict.needed_if_reevaluated is None
-    assert "reevaluate" not in next_step(verdict)
+    assert "reevaluate" not in describe_claim_next_step(verdict)
 
 
-def test_two_seeds_are_no_spread_to_plan_from(runs: Runs) -> None:
+def test_two_seeds_are_too_few_to_plan_a_sample_size(runs: Runs) -> None:
     few = replace(runs, runs=runs.runs[runs.runs["seed"] < 2])
     verdict = decided(few)
     assert verdict.needed is None
@@ -143,8 +147,8 @@ def test_two_seeds_are_no_spread_to_plan_from(runs: Runs) -> None:
 
 def test_a_claim_with_too_few_runs_for_a_test_has_no_p(runs: Runs) -> None:
     few = replace(runs, runs=runs.runs[runs.runs["seed"] < 2])
-    assert corrected_p(decided(few)) == "-"
-    assert corrected_p(decided(runs)) != "-"
+    assert format_corrected_p(decided(few)) == "-"
+    assert format_corrected_p(decided(runs)) != "-"
 
 
 def with_planned_seeds(runs, seeds, variant="mine"):
@@ -159,8 +163,8 @@ def with_planned_seeds(runs, seeds, variant="mine"):
 def test_an_unfinished_sweep_is_finished_before_seeds_are_added(runs, done):
     verdict = decided(with_planned_seeds(select_by_seeds(runs, range(done)), range(done, 10)))
     assert verdict.outlook is None
-    assert sentence(verdict).endswith("Finish the planned trials first: `minrl sweep ours.yaml`.")
-    assert "add seeds" not in sentence(verdict)
+    assert describe_verdict(verdict).endswith("Finish the planned trials first: `minrl sweep ours.yaml`.")
+    assert "add seeds" not in describe_verdict(verdict)
 
 
 def test_trials_that_the_claim_does_not_use_need_not_be_finished(runs):

@@ -10,8 +10,8 @@ from benchmarks.reversals import simulate_rates
 from minrl import open_study
 from minrl.analysis.compare.notes import NoteKind
 from minrl.analysis.compare.reversals import find_sign_change
-from minrl.analysis.compare.selection import Place
-from minrl.analysis.compare.values import reduce_pairs
+from minrl.analysis.compare.selection import PairKey
+from minrl.analysis.compare.values import average_pairs_by_unit
 
 RATES = (1e-6, 3e-6, 1e-5)
 EVEN, REVERSED = (0.03, 0.03, 0.03), (-0.03, -0.04, 0.16)
@@ -66,8 +66,8 @@ def test_a_gate_still_passes_within_its_margin_and_fails_on_a_mean_loss(gains, m
 
 def test_a_reversal_in_one_combination_of_two_axes_is_found():
     effects = {(0, 0): 5, (0, 1): 5, (1, 0): 5, (1, 1): -3}
-    differences = {Place(0, seed, axes, 0): size + seed / 10 for axes, size in effects.items() for seed in range(4)}
-    assert find_sign_change(["lr", "n"], [differences], reduce_pairs).differences["lr=1 and n=1"] < 0
+    differences = {PairKey(0, seed, axes, 0): size + seed / 10 for axes, size in effects.items() for seed in range(4)}
+    assert find_sign_change(["lr", "n"], [differences], average_pairs_by_unit).differences["lr=1 and n=1"] < 0
 
 
 def test_an_even_effect_rarely_gets_a_note():

@@ -4,9 +4,14 @@ import numpy as np
 import pytest
 from scipy import stats
 
-from minrl.analysis.compare.beside import beside, beside_rows, findings, run_notes
-from minrl.analysis.compare.comparisons import Comparisons, compare
-from minrl.analysis.statistics.falls import highest_rate
+from minrl.analysis.compare.beside import (
+    compare_with_baseline,
+    format_difference_rows,
+    list_table_notes,
+    summarize_headlines,
+)
+from minrl.analysis.compare.comparisons import Comparisons, compare_variants
+from minrl.analysis.statistics.falls import collapse_rate_upper_bound
 from tests.analysis.single import imported
 
 NAMES = {"old": "old", "new": "new"}
@@ -32,14 +37,14 @@ def collapsed(runs):
 
 def test_the_row_counts_collapses_and_the_difference_is_also_given_without_them():
     new = [0.65, 0.64, 0.02, 0.66, 0.66]
-    columns = beside(Comparisons([study(new)]), "old")
+    columns = compare_with_baseline(Comparisons([study(new)]), "old")
     difference = columns[0].ranked[0].difference
-    assert beside_rows(columns, NAMES)[1][1][-1] == "1 of 5 collapsed"
+    assert format_difference_rows(columns, NAMES)[1][1][-1] == "1 of 5 collapsed"
     assert difference.effect == pytest.approx(np.mean(new) - np.mean(OLD))
     assert difference.without_collapsed.p == pytest.approx(stats.ttest_rel(np.delete(new, 2), np.delete(OLD, 2)).pvalue)
     assert difference.runs.query("collapsed")["run_id"].tolist() == ["new-2"]
-    assert "collapsed" in findings(columns, NAMES)[0]
-    assert any("+0.048" in line for line in run_notes(columns))
+    assert "collapsed" in summarize_headlines(columns, NAMES)[0]
+    assert any("+0.048" in line for line in list_table_notes(columns))
 
 
 @pytest.mark.parametrize(
@@ -76,7 +81,7 @@ def test_a_single_run_far_below_its_peak_has_collapsed(curve, metric, expected):
 
 
 def test_the_gap_from_peak_to_end_is_named():
-    difference = compare([study([[0.3, 0.5, 0.6, 0.4, 0.05]], [[0.3, 0.4, 0.5, 0.5, 0.5]])], "new", "old")
+    difference = compare_variants([study([[0.3, 0.5, 0.6, 0.4, 0.05]], [[0.3, 0.4, 0.5, 0.5, 0.5]])], "new", "old")
     [line] = difference.notes
     assert all(part in line for part in ("0.550", "0.600", "step 2", "0.050"))
 
@@ -97,8 +102,10 @@ def test_noise_is_rarely_a_collapse(problems, values):
 
 
 def test_clean_runs_cannot_exclude_a_high_rate():
-    assert [highest_rate(0, 5), highest_rate(0, 10)] == pytest.approx([1 - 0.05 ** (1 / 5), 1 - 0.05 ** (1 / 10)])
-    assert stats.binom.cdf(1, 5, highest_rate(1, 5)) == pytest.approx(0.05)
+    assert [collapse_rate_upper_bound(0, 5), collapse_rate_upper_bound(0, 10)] == pytest.approx(
+        [1 - 0.05 ** (1 / 5), 1 - 0.05 ** (1 / 10)]
+    )
+    assert stats.binom.cdf(1, 5, collapse_rate_upper_bound(1, 5)) == pytest.approx(0.05)
 
 
 def test_a_fall_at_the_last_of_many_evaluations_is_a_collapse():
@@ -119,7 +126,7 @@ def test_a_last_batch_as_bad_as_earlier_ones_is_no_collapse():
 
 def test_a_loss_that_ends_far_above_its_lowest_level_is_a_collapse():
     runs = study([[0.9, 0.5, 0.35, 9.0], [0.9, 0.5, 0.35, 0.45]], [[0.9, 0.5, 0.4]] * 2, "eval_loss")
-    assert compare([runs], "new", "old", "eval_loss").runs.query("collapsed")["run_id"].tolist() == ["new-0"]
+    assert compare_variants([runs], "new", "old", "eval_loss").runs.query("collapsed")["run_id"].tolist() == ["new-0"]
 
 
 def test_the_training_reward_shows_a_collapse_after_the_last_evaluation():
@@ -131,5 +138,7 @@ def test_the_training_reward_shows_a_collapse_after_the_last_evaluation():
 
 
 def test_a_collapse_after_the_last_compared_step_counts():
-    difference = compare([study([[0.5, 0.6, 0.6, 0.6, 0.6, 0.1]] * 3, [[0.5, 0.6, 0.6, 0.6]] * 3)], "new", "old")
+    difference = compare_variants(
+        [study([[0.5, 0.6, 0.6, 0.6, 0.6, 0.1]] * 3, [[0.5, 0.6, 0.6, 0.6]] * 3)], "new", "old"
+    )
     assert (difference.effect, difference.runs["collapsed"].sum()) == (0, 3)

@@ -9,9 +9,9 @@ import pytest
 from scipy import stats
 
 from minrl import ConfigError, open_study
-from minrl.analysis.compare.comparisons import compare
-from minrl.analysis.compare.conditions import ALL_RUNS, MEASURE, ONE_VALUE, PROBLEMS, STEPS
-from minrl.analysis.statistics.rounding import are_equal_fractions
+from minrl.analysis.compare.comparisons import compare_variants
+from minrl.analysis.compare.conditions import ALL_RUNS, ONE_VALUE, SAME_MEASURE, SAME_PROBLEMS, SAME_STEPS
+from minrl.analysis.statistics.rounding import are_tied_before_rounding
 from minrl.dashboards.documents import answer
 from minrl.dashboards.documents.session import Session
 from tests.analysis.conftest import SCORE
@@ -37,7 +37,7 @@ def states(difference):
 def test_a_plain_table_passes_and_names_what_it_cannot_show():
     gate = open_study(table()).require(GATE, "new", "old")
     unknown = {name for name, state in states(gate.differences[0]).items() if state == "cannot be checked"}
-    assert (gate.exit_code, unknown) == (0, {MEASURE, PROBLEMS, STEPS, ALL_RUNS})
+    assert (gate.exit_code, unknown) == (0, {SAME_MEASURE, SAME_PROBLEMS, SAME_STEPS, ALL_RUNS})
     assert all(name in repr(gate) for name in unknown)
 
 
@@ -46,17 +46,17 @@ def test_all_conditions_hold_for_a_sweep():
 
 
 FAILING = {
-    "shots": (MEASURE, table({"num_fewshot": 0}, {"num_fewshot": 5})),
-    "temperature": (MEASURE, table({"eval_temperature": 0.0}, {"eval_temperature": 0.7})),
-    "file": (MEASURE, table({"eval_file": "test.jsonl"}, {"eval_file": "train.jsonl"})),
-    "checkpoint": (MEASURE, table({"ckpt": "last"}, {"ckpt": "best"})),
-    "epochs": (STEPS, table({"epoch": 1}, {"epoch": 3})),
+    "shots": (SAME_MEASURE, table({"num_fewshot": 0}, {"num_fewshot": 5})),
+    "temperature": (SAME_MEASURE, table({"eval_temperature": 0.0}, {"eval_temperature": 0.7})),
+    "file": (SAME_MEASURE, table({"eval_file": "test.jsonl"}, {"eval_file": "train.jsonl"})),
+    "checkpoint": (SAME_MEASURE, table({"ckpt": "last"}, {"ckpt": "best"})),
+    "epochs": (SAME_STEPS, table({"epoch": 1}, {"epoch": 3})),
     "placeholder": (ONE_VALUE, table({"accuracy": [-1, 0.5, 0.52, 0.51]})),
     "no spread": (ONE_VALUE, table({"accuracy": 0.0}, {"accuracy": 0.0})),
-    "judge": (MEASURE, table({"judge": "strict"}, {"judge": "lenient"})),
-    "percent": (MEASURE, table(new={"accuracy": np.multiply(NEW, 100)})),
-    "count": (PROBLEMS, table({"num_problems": 500}, {"num_problems": 100})),
-    "step": (STEPS, table({"step": 80}, {"step": 100})),
+    "judge": (SAME_MEASURE, table({"judge": "strict"}, {"judge": "lenient"})),
+    "percent": (SAME_MEASURE, table(new={"accuracy": np.multiply(NEW, 100)})),
+    "count": (SAME_PROBLEMS, table({"num_problems": 500}, {"num_problems": 100})),
+    "step": (SAME_STEPS, table({"step": 80}, {"step": 100})),
     "rows": (
         ONE_VALUE,
         pd.concat([table().assign(step=100), table(new={"accuracy": OLD}).assign(step=100)]).sort_values(
@@ -163,7 +163,9 @@ def test_copies_of_a_run_are_not_seeds():
     curve = {step: 0.3 + 0.01 * step for step in range(1, 21)}
     old = {("old", seed): {"acc": {at: it - 0.1 + seed / 300 for at, it in curve.items()}} for seed in range(3)}
     assert (
-        compare([imported(old | {("new", seed): {"acc": curve} for seed in range(3)})], "new", "old").failure.name
+        compare_variants(
+            [imported(old | {("new", seed): {"acc": curve} for seed in range(3)})], "new", "old"
+        ).failure.name
         == ONE_VALUE
     )
 
@@ -182,7 +184,7 @@ def test_a_sweep_that_varies_its_problems(planted, setting, endpoint, state):
     runs = planted({"old": {}, "new": {SCORE: 0.1}}, **{"task.name": "math"})
     plan = {"variants": {"new": [f"{setting}=new"]}}
     runs = replace(runs, runs=runs.runs.assign(**{setting: runs.runs["variant"]}), plan=plan)
-    assert states(compare([runs], "new", "old", endpoint))[PROBLEMS] == state
+    assert states(compare_variants([runs], "new", "old", endpoint))[SAME_PROBLEMS] == state
 
 
 def problems(name, ids):
@@ -204,14 +206,14 @@ def test_a_baseline_file_knows_its_problems(tmp_path, first, is_old_file, state)
         file.write_text(json.dumps(content))
     problems("new", range(first, first + 30)).to_csv(tmp_path / "new.csv", index=False)
     gate = open_study([tmp_path / "new.csv", file]).require("accuracy >= -0.1", "new", "main")
-    assert states(gate.differences[0])[PROBLEMS] == state
+    assert states(gate.differences[0])[SAME_PROBLEMS] == state
 
 
 def test_a_baseline_file_knows_its_task(tmp_path):
     open_study("hard_word_problems.zip").save_baseline(file := tmp_path / "main.json", "grpo")
     same, easier = (open_study([name, file]) for name in ("hard_word_problems.zip", "word_problems.zip"))
     assert same.require("accuracy >= -0.05", "raftpp", "main").exit_code == 0
-    assert states(easier.require("accuracy >= -0.05", "grpo", "main").differences[0])[PROBLEMS] == "fails"
+    assert states(easier.require("accuracy >= -0.05", "grpo", "main").differences[0])[SAME_PROBLEMS] == "fails"
 
 
 @pytest.mark.parametrize(
@@ -243,9 +245,11 @@ def test_runs_without_a_partner_that_reverse_a_difference_take_away_its_star():
 @pytest.mark.parametrize(("decimals", "unit"), [(3, 1), (4, 1), (1, 100), (2, 100), (7, 1)])
 def test_rounding_is_no_spread(decimals, unit):
     old = np.array([6, 7, 8, 10])
-    assert are_equal_fractions(*((unit * each / 30).round(decimals) for each in (old + 1, old)))
-    assert not are_equal_fractions(*((unit * each / 30).round(decimals) for each in (np.add(old, [1, 1, 2, 1]), old)))
+    assert are_tied_before_rounding(*((unit * each / 30).round(decimals) for each in (old + 1, old)))
+    assert not are_tied_before_rounding(
+        *((unit * each / 30).round(decimals) for each in (np.add(old, [1, 1, 2, 1]), old))
+    )
 
 
 def test_a_small_real_spread_is_kept():
-    assert not are_equal_fractions(np.array([0.55, 0.57, 0.58]), np.array([0.50, 0.51, 0.53]))
+    assert not are_tied_before_rounding(np.array([0.55, 0.57, 0.58]), np.array([0.50, 0.51, 0.53]))

@@ -11,9 +11,14 @@ from typing import TYPE_CHECKING
 import numpy as np
 import pytest
 
-from minrl.analysis.compare.comparisons import Comparisons, compare
-from minrl.analysis.compare.contrast import TABLE_ROWS, contrast, sentence, switched
-from minrl.analysis.compare.ranking import ranking
+from minrl.analysis.compare.comparisons import Comparisons, compare_variants
+from minrl.analysis.compare.contrast import (
+    TABLE_ROWS,
+    compare_at_all_endpoints,
+    compare_single_changes,
+    summarize_contrast,
+)
+from minrl.analysis.compare.ranking import rank_variants
 from minrl.analysis.measures.x_axis import XAxis
 from minrl.analysis.runs import Runs
 from minrl.analysis.runs.source import open_source
@@ -25,15 +30,15 @@ if TYPE_CHECKING:
 
 
 def summary(runs: Runs, of: str = "mine", against: str = "grpo") -> str:
-    return sentence(contrast(Comparisons([runs], [of, against]), of, against))
+    return summarize_contrast(compare_at_all_endpoints(Comparisons([runs], [of, against]), of, against))
 
 
-def test_every_endpoint_is_that_of_a_comparison_of_its_own(planted: Planted) -> None:
+def test_every_row_equals_a_separate_comparison(planted: Planted) -> None:
     runs = planted({"grpo": {}, "mine": {SCORE: 0.05, KL: 0.2}}, range(5))
-    by_endpoint = contrast(Comparisons([runs], ["mine", "grpo"]), "mine", "grpo")
+    by_endpoint = compare_at_all_endpoints(Comparisons([runs], ["mine", "grpo"]), "mine", "grpo")
     assert (next(iter(by_endpoint)), set(by_endpoint)) == ("end_score", set(TABLE_ROWS))
     for name, each in by_endpoint.items():
-        alone = compare([runs], "mine", "grpo", name)
+        alone = compare_variants([runs], "mine", "grpo", name)
         assert (each.effect, each.low, each.high, each.p, each.n) == (
             alone.effect, alone.low, alone.high, alone.p, alone.n,
         )  # fmt: skip
@@ -43,12 +48,12 @@ def test_what_was_logged_too_late_for_an_early_mean_has_a_reason(planted: Plante
     runs = planted({"grpo": {}, "mine": {}}, range(3))
     metrics = runs.metrics[(runs.metrics["key"] == ACCURACY) & (runs.metrics["step"] > 5)]
     late = Runs("s", runs.runs, metrics.reset_index(drop=True), (), runs.points)
-    by_endpoint = contrast(Comparisons([late]), "mine", "grpo")
+    by_endpoint = compare_at_all_endpoints(Comparisons([late]), "mine", "grpo")
     assert {name: each.n for name, each in by_endpoint.items()} == {"accuracy_late": 3, "accuracy_early": 0}
     assert by_endpoint["accuracy_early"].mark == "3 not measured"
     nothing = Runs("s", runs.runs, runs.metrics.iloc[:0], (), runs.points)
     with pytest.raises(ConfigError, match="mine and grpo cannot be compared in early held-out accuracy: no seed has"):
-        contrast(Comparisons([nothing]), "mine", "grpo")
+        compare_at_all_endpoints(Comparisons([nothing]), "mine", "grpo")
 
 
 def test_the_sentence_says_which_is_above_by_how_much_and_what_else_is_apart(planted: Planted) -> None:
@@ -65,12 +70,12 @@ def test_the_sentence_says_which_is_above_by_how_much_and_what_else_is_apart(pla
 def test_a_sentence_names_its_budget_once() -> None:
     runs = open_source("papers.zip:learning_rate", Path("nowhere"))
     comparisons = Comparisons([runs], ["raftpp", "grpo"]).at_budget(XAxis.generated_tokens)
-    text = sentence(contrast(comparisons, "raftpp", "grpo"))
+    text = summarize_contrast(compare_at_all_endpoints(comparisons, "raftpp", "grpo"))
     assert "; with raftpp " in text
     assert text.count("at equal generated tokens") == 1
 
 
-def test_no_difference_is_told_as_none_shown_and_two_pairs_as_nothing(planted: Planted) -> None:
+def test_the_summary_separates_no_significant_difference_from_too_few_pairs(planted: Planted) -> None:
     runs = planted({"grpo": {}, "mine": {}}, range(5))
     assert re.match(
         r"No difference in late held-out accuracy is shown between mine and grpo: [+-]0\.00\d\d \(", summary(runs)
@@ -78,16 +83,16 @@ def test_no_difference_is_told_as_none_shown_and_two_pairs_as_nothing(planted: P
     for seeds in ([0], [0, 1]):  # two that agree would make a t test sure
         few = planted({"grpo": {}, "mine": {SCORE: 0.5}}, seeds, noise=0.0)
         assert "cannot show" in summary(few)
-        assert not ranking(Comparisons([few]), "grpo", "score")[0].is_clear
+        assert not rank_variants(Comparisons([few]), "grpo", "score")[0].is_clear
 
 
 def test_the_standardised_effect_is_the_mean_over_the_spread_of_differences(planted: Planted) -> None:
-    difference = compare([planted({"grpo": {}, "mine": {SCORE: 0.05}}, range(5))], "mine", "grpo")
+    difference = compare_variants([planted({"grpo": {}, "mine": {SCORE: 0.05}}, range(5))], "mine", "grpo")
     differences = difference.units["difference"].to_numpy()
     assert difference.standardised == pytest.approx(differences.mean() / np.std(differences, ddof=1))
-    same = compare([planted({"grpo": {}, "mine": {SCORE: -0.05}}, range(3), noise=0.0)], "mine", "grpo")
+    same = compare_variants([planted({"grpo": {}, "mine": {SCORE: -0.05}}, range(3), noise=0.0)], "mine", "grpo")
     assert same.standardised == -math.inf
-    assert math.isnan(compare([planted({"grpo": {}, "mine": {}}, [0])], "mine", "grpo").standardised)
+    assert math.isnan(compare_variants([planted({"grpo": {}, "mine": {}}, [0])], "mine", "grpo").standardised)
 
 
 @pytest.fixture
@@ -99,16 +104,16 @@ def three(planted: Planted) -> Runs:
 
 
 def test_changes_of_one_setting_are_found_and_the_clearest_comes_first(three: Runs) -> None:
-    by_switch, left_out = switched(Comparisons([three]))
+    by_switch, left_out = compare_single_changes(Comparisons([three]))
     assert {(pair.of, pair.against) for pair, _ in by_switch} == {("fast", "slow"), ("fast", "grpo")}
     sizes = [abs(each.standardised) for _, each in by_switch]
     assert sizes == sorted(sizes, reverse=True)
     assert left_out == []
 
 
-def test_a_change_without_a_pair_of_runs_is_summary(three: Runs) -> None:
+def test_a_change_without_a_pair_of_runs_is_reported(three: Runs) -> None:
     state = three.runs["state"].mask(three.runs["variant"] == "slow", "running")
-    by_switch, left_out = switched(Comparisons([replace(three, runs=three.runs.assign(state=state))]))
+    by_switch, left_out = compare_single_changes(Comparisons([replace(three, runs=three.runs.assign(state=state))]))
     assert [pair.against for pair, _ in by_switch] == ["grpo", "slow"]
     assert (by_switch[1][1].n, by_switch[1][1].untested) == (0, "no finished run of slow; slow not finished")
     assert any("slow" in line and "not finished" in line for line in left_out)
@@ -119,4 +124,4 @@ def test_where_no_two_differ_in_one_part_alone_the_nearest_are_named(three: Runs
     both = replace(three, runs=three.runs.assign(**{"optim.lr": rates})).select(["grpo", "fast"])
     message = r"grpo and fast differ in algorithm\.clip_ratio_high, optim\.lr; name any two by --of and --against"
     with pytest.raises(ConfigError, match=message):
-        switched(Comparisons([both]))
+        compare_single_changes(Comparisons([both]))

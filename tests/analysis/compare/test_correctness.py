@@ -7,8 +7,8 @@ import pandas as pd
 import pytest
 
 import minrl
-from minrl.analysis.compare.comparisons import compare
-from minrl.analysis.compare.conditions import MEASURE
+from minrl.analysis.compare.comparisons import compare_variants
+from minrl.analysis.compare.conditions import SAME_MEASURE
 from minrl.analysis.runs.archive import read_archive
 
 TWO = {"reward": "r.py:ALL"}
@@ -54,10 +54,10 @@ def state(runs, old, new, endpoint):
         for name, settings in (("grpo", old), ("raftpp", new))
     }
     variants = {name: [*settings, *overrides.get(name, ())] for name, settings in runs.plan["variants"].items()}
-    difference = compare(
+    difference = compare_variants(
         [replace(runs, runs=table, plan={**runs.plan, "variants": variants})], "raftpp", "grpo", endpoint
     )
-    return next(str(each.state) for each in difference.conditions if each.name == MEASURE)
+    return next(str(each.state) for each in difference.conditions if each.name == SAME_MEASURE)
 
 
 @pytest.mark.parametrize("name", CASES)

@@ -8,7 +8,7 @@ import pytest
 
 from minrl import ConfigError, open_study
 from minrl.analysis.compare.estimator import Doubt
-from minrl.analysis.compare.provenance import Provenance, provenance
+from minrl.analysis.compare.provenance import Provenance, read_provenance
 from minrl.analysis.publication.summary import gate_summary
 from tests.analysis.compare.test_conditions import FAILING, GATE, NEW, OLD, curves, table
 
@@ -79,7 +79,7 @@ def test_a_baseline_file_gives_the_verdict_of_its_logs(tmp_path, name):
     logs = open_study(tmp_path / "old.csv")
     logs.save_baseline(file := tmp_path / "old.json")
     assert [passes(rows), passes([tmp_path / "new.csv", file])] == [name in PASSING] * 2
-    before, after = (provenance(study._named.runs()[0]) for study in (logs, open_study(file)))
+    before, after = (read_provenance(study._named.runs()[0]) for study in (logs, open_study(file)))
     for field in set(Provenance._fields) - {"logged_as", "had_training_logs"}:
         assert [getattr(run, field) for run in before.values()] == [getattr(run, field) for run in after.values()]
 

@@ -9,14 +9,19 @@ import pandas as pd
 import pytest
 from scipy import stats
 
-from minrl.analysis.claims.catalogue import Catalogue, Claim, Direction, Kind, Request
+from minrl.analysis.claims.catalogue import Claim, ClaimCatalogue, ComparisonRequest, Direction, HypothesisKind
 from minrl.analysis.claims.decision import ClaimStatus
-from minrl.analysis.claims.judge import judge
+from minrl.analysis.claims.judge import evaluate_claims
 from minrl.analysis.compare import require
-from minrl.analysis.compare.beside import beside, beside_rows, everyone, run_notes
-from minrl.analysis.compare.comparisons import Comparisons, NoPairError, compare
+from minrl.analysis.compare.beside import (
+    compare_with_baseline,
+    format_difference_rows,
+    list_all_variants,
+    list_table_notes,
+)
+from minrl.analysis.compare.comparisons import Comparisons, NoPairError, compare_variants
 from minrl.analysis.compare.estimator import Doubt
-from minrl.analysis.compare.ranking import ranking, sentences
+from minrl.analysis.compare.ranking import rank_variants, summarize_rankings
 from minrl.analysis.figures.caption import caption
 from minrl.analysis.figures.findings import difference_from
 from minrl.analysis.publication.tables.final import final_markdown
@@ -46,7 +51,9 @@ def with_final(runs: Runs, shift: dict[str, float]) -> Runs:
 
 
 def gate(runs: Runs, requirement: str = "accuracy >= -0.02", expected: int | None = None) -> require.RequirementResult:
-    [tested] = require.judge(Comparisons([runs], ["new", "old"]), "new", "old", [require.parse(requirement)], expected)
+    [tested] = require.evaluate_requirements(
+        Comparisons([runs], ["new", "old"]), "new", "old", [require.parse_requirement(requirement)], expected
+    )
     return tested
 
 
@@ -61,12 +68,12 @@ def without(runs: Runs, run_ids: list[str]) -> Runs:
 def test_a_variant_whose_runs_all_diverged_comes_last_and_has_no_star(planted: Planted) -> None:
     world = {"old": {}, "new": {SCORE: 0.05}, "other": {SCORE: 0.02}}
     runs = planted(world, stopped={("new", seed): 17 for seed in range(10)})
-    other, new = ranking(Comparisons([runs]), "old", "end_score")
+    other, new = rank_variants(Comparisons([runs]), "old", "end_score")
     assert (other.difference.of, other.is_clear) == ("other", True)
     assert new.difference.low > 0
     assert (new.is_clear, new.is_in_doubt, new.difference.doubt) == (False, True, Doubt.failed_runs)
-    assert "new (+0.0" in sentences([[other, new]], NAMES)[0].partition(";")[2]
-    head, rows = beside_rows(beside(Comparisons([runs]), "old")[:1], NAMES)
+    assert "new (+0.0" in summarize_rankings([[other, new]], NAMES)[0].partition(";")[2]
+    head, rows = format_difference_rows(compare_with_baseline(Comparisons([runs]), "old")[:1], NAMES)
     assert (head[-1], rows[-1][0], rows[-1][-1]) == ("runs", "new", "10 diverged")
     assert "*" not in rows[-1][1]
     assert "failed runs" in difference_from(runs, "old")
@@ -78,7 +85,7 @@ def test_p_is_that_of_a_t_test_with_0_for_the_diverged_run(planted: Planted) -> 
     runs = planted({"old": {}, "new": {SCORE: 0.3}}, stopped={("new", 4): 12})
     last = runs.metrics[runs.metrics["key"] == SCORE].groupby(["variant", "seed"])["value"].last()
     zeroed = last["new"].mask(last["new"].index == 4, 0.0)
-    difference = compare([runs], "new", "old")
+    difference = compare_variants([runs], "new", "old")
     assert difference.effect == pytest.approx((last["new"] - last["old"]).mean())
     assert difference.p == pytest.approx(stats.ttest_rel(zeroed, last["old"]).pvalue)
     assert difference.p < 0.05  # a lead that is large enough stays
@@ -87,34 +94,34 @@ def test_p_is_that_of_a_t_test_with_0_for_the_diverged_run(planted: Planted) -> 
 def test_a_run_that_is_marked_as_diverged_counts_as_0_even_with_all_steps(planted: Planted) -> None:
     runs = planted({"old": {}, "new": {SCORE: 0.05}})
     marked = replace(runs, runs=runs.runs.assign(state=np.where(runs.runs["variant"] == "new", "diverged", "done")))
-    assert compare([runs], "new", "old").p < 0.001
-    assert compare([marked], "new", "old").p == 1
+    assert compare_variants([runs], "new", "old").p < 0.001
+    assert compare_variants([marked], "new", "old").p == 1
 
 
 def test_a_failure_does_not_hide_that_a_variant_is_worse(planted: Planted) -> None:
     runs = planted({"old": {}, "new": {SCORE: -0.03}}, stopped={("new", 0): 12})
-    assert compare([runs], "new", "old").p < 0.001
-    assert compare([runs], "old", "new").p < 0.001
+    assert compare_variants([runs], "new", "old").p < 0.001
+    assert compare_variants([runs], "old", "new").p < 0.001
 
 
 def test_failed_runs_of_the_baseline_do_not_help_it(planted: Planted) -> None:
     runs = planted({"old": {}, "new": {SCORE: -0.03}}, stopped={("old", 0): 12})
-    assert compare([runs], "new", "old").is_in_doubt
+    assert compare_variants([runs], "new", "old").is_in_doubt
 
 
 def test_a_lower_kl_of_the_surviving_runs_gets_no_star(planted: Planted) -> None:
     world = {"old": {KL: 0.3}, "new": {KL: 0.29}}
     runs = planted(world, range(6), noise=0.001, stopped={("new", seed): 12 for seed in range(3)})
-    difference = compare([runs], "new", "old", "kl_late")
+    difference = compare_variants([runs], "new", "old", "kl_late")
     assert (difference.n, difference.is_in_doubt) == (3, True)
-    assert compare([runs], "new", "old", "kl_early").p < 0.001  # measured before the runs failed
+    assert compare_variants([runs], "new", "old", "kl_early").p < 0.001  # measured before the runs failed
 
 
 def test_a_claim_is_not_supported_by_diverged_runs(planted: Planted) -> None:
-    test = Request("end_score", ("new",), ("old",), Kind.superiority, Direction.greater, 0.01)
-    catalogue = Catalogue(NAMES, {}, {"": ""}, (Claim(1, "It is better.", (test,)),))
+    test = ComparisonRequest("end_score", ("new",), ("old",), HypothesisKind.superiority, Direction.greater, 0.01)
+    catalogue = ClaimCatalogue(NAMES, {}, {"": ""}, (Claim(1, "It is better.", (test,)),))
     world = {"old": {}, "new": {SCORE: 0.05}}
-    [clean], [failed] = (judge([planted(world, stopped=each)], catalogue) for each in ({}, {("new", 0): 12}))
+    [clean], [failed] = (evaluate_claims([planted(world, stopped=each)], catalogue) for each in ({}, {("new", 0): 12}))
     assert (clean.status, clean.doubt) == (ClaimStatus.supported, None)
     assert (failed.status, failed.doubt, failed.more_seeds) == (ClaimStatus.undecided, Doubt.failed_runs, None)
 
@@ -122,7 +129,7 @@ def test_a_claim_is_not_supported_by_diverged_runs(planted: Planted) -> None:
 def test_a_custom_trainer_that_ends_before_its_other_runs_is_marked(planted: Planted) -> None:
     runs = planted({"old": {}, "new": {SCORE: 0.05}}, stopped={("new", 0): 12}, **{"program.command": "train"})
     runs = replace(runs, runs=runs.runs.drop(columns="trainer.steps").assign(state="done", finish_reason="done"))
-    difference = compare([runs], "new", "old")
+    difference = compare_variants([runs], "new", "old")
     assert (difference.mark, difference.is_in_doubt) == ("1 stopped", True)
 
 
@@ -134,22 +141,22 @@ def test_variants_with_other_seeds_or_without_runs_keep_their_rows(planted: Plan
     table = runs.runs
     gone = (table["variant"] == "planned") | ((table["variant"] == "other") == (table["seed"] < 3))
     runs = without(runs, list(table.loc[gone, "run_id"]))
-    columns = beside(Comparisons([runs], everyone([runs], "old")), "old")
-    _, rows = beside_rows(columns[:1], {**NAMES, "planned": "planned"})
+    columns = compare_with_baseline(Comparisons([runs], list_all_variants([runs], "old")), "old")
+    _, rows = format_difference_rows(columns[:1], {**NAMES, "planned": "planned"})
     by_variant = {each.difference.of: each.difference for each in columns[0].ranked}
     assert [(by_variant[name].method, by_variant[name].counts) for name in ("new", "other")] == [
         ("paired", (3, 3)),
         ("welch", (3, 3)),
     ]
     assert (rows[3][0], rows[3][1].strip(), rows[3][-1]) == ("planned", "-", "6 missing")
-    assert any("planned seeds 0-5" in line for line in run_notes(columns))
+    assert any("planned seeds 0-5" in line for line in list_table_notes(columns))
 
 
 def test_different_lengths_of_training_are_named(planted: Planted) -> None:
     runs = planted({"old": {}, "new": {}}, stopped={("new", seed): 10 for seed in range(10)})
     steps = np.where(runs.runs["variant"] == "new", 10, 20)
     runs = replace(runs, runs=runs.runs.assign(state="done", **{"trainer.steps": steps}))
-    difference = compare([runs], "new", "old", accept=True)
+    difference = compare_variants([runs], "new", "old", accept=True)
     assert (difference.n, difference.mark, difference.notes) == (
         10,
         "",
@@ -160,7 +167,7 @@ def test_different_lengths_of_training_are_named(planted: Planted) -> None:
 def test_other_intervals_of_evaluation_are_no_failure(planted: Planted) -> None:
     runs = as_imported(planted({"old": {}, "new": {}}))
     rare = (runs.metrics["variant"] == "new") & (runs.metrics["key"] == SCORE) & (runs.metrics["step"] % 10 > 0)
-    assert gate(replace(runs, metrics=runs.metrics[~rare])).answer is require.Answer.shown
+    assert gate(replace(runs, metrics=runs.metrics[~rare])).answer is require.GateOutcome.shown
 
 
 # --- the gate ---------------------------------------------------------------------------------------------------------
@@ -169,10 +176,10 @@ def test_other_intervals_of_evaluation_are_no_failure(planted: Planted) -> None:
 def test_the_gate_needs_a_run_for_each_of_the_baseline_unless_their_number_is_given(planted: Planted) -> None:
     runs = as_imported(planted({"old": {}, "new": {}}, range(6)))
     fewer = without(runs, ["planted-new-0-5"])
-    assert gate(runs).answer is require.Answer.shown
+    assert gate(runs).answer is require.GateOutcome.shown
     assert gate(fewer).flaws == ("new seed 5 (not run)",)
-    assert gate(fewer, expected=5).answer is require.Answer.shown
-    assert gate(without(fewer, ["planted-old-0-5"]), expected=6).answer is require.Answer.opposite
+    assert gate(fewer, expected=5).answer is require.GateOutcome.shown
+    assert gate(without(fewer, ["planted-old-0-5"]), expected=6).answer is require.GateOutcome.opposite
     with pytest.raises(ConfigError, match="--expect-runs 5"):
         gate(runs, expected=5)
 
@@ -180,14 +187,14 @@ def test_the_gate_needs_a_run_for_each_of_the_baseline_unless_their_number_is_gi
 def test_the_gate_does_not_change_its_measure_if_the_final_evaluation_is_lost(planted: Planted) -> None:
     runs = with_final(planted({"old": {}, "new": {}}), {"new": -0.1})
     lost = (runs.metrics["variant"] == "new") & (runs.metrics["key"] == FINAL)
-    assert gate(runs).answer is require.Answer.opposite
+    assert gate(runs).answer is require.GateOutcome.opposite
     assert gate(replace(runs, metrics=runs.metrics[~lost])).flaws
-    assert gate(replace(runs, metrics=runs.metrics[~lost]), "score >= -0.02").answer is require.Answer.shown
+    assert gate(replace(runs, metrics=runs.metrics[~lost]), "score >= -0.02").answer is require.GateOutcome.shown
 
 
 def test_a_failed_run_of_the_baseline_is_named_and_does_not_close_the_gate(planted: Planted) -> None:
     tested = gate(planted({"old": {}, "new": {}}, stopped={("old", 2): 12}))
-    assert tested.answer is require.Answer.shown
+    assert tested.answer is require.GateOutcome.shown
     assert any("old seed 2 (diverged" in line for line in tested.difference.notes)
 
 
@@ -234,7 +241,7 @@ def random_study(planted: Planted, rng: np.random.Generator, key: str) -> Runs:
 
 def passes(runs: Runs, requirement: str) -> bool:
     try:
-        return gate(runs, requirement).answer is require.Answer.shown
+        return gate(runs, requirement).answer is require.GateOutcome.shown
     except ConfigError:  # exit code 2
         return False
 
@@ -254,9 +261,9 @@ def test_every_run_and_variant_of_a_damaged_study_is_used_or_named(planted: Plan
     rng = np.random.default_rng([1, seed])
     intact = random_study(planted, rng, SCORE)
     runs = damaged(damaged(intact, rng, ["new", "other"], SCORE), rng, [str(rng.choice([*NAMES]))], ENTROPY)
-    variants = everyone([runs], "old")
+    variants = list_all_variants([runs], "old")
     try:
-        columns = beside(Comparisons([runs], variants), "old")
+        columns = compare_with_baseline(Comparisons([runs], variants), "old")
     except NoPairError as error:
         reason = str(error)
     else:
@@ -264,7 +271,7 @@ def test_every_run_and_variant_of_a_damaged_study_is_used_or_named(planted: Plan
     if reason is not None:
         assert all(variant in reason for variant in variants)
         return
-    _, rows = beside_rows(columns, NAMES)
+    _, rows = format_difference_rows(columns, NAMES)
     assert sorted(row[0] for row in rows) == variants
     marks = {row[0]: row[-1] if len(row) > len(columns) + 1 else "" for row in rows}
     for difference in (each.difference for column in columns for each in column.ranked):

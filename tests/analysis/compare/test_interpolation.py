@@ -6,11 +6,11 @@ import numpy as np
 import pytest
 
 from benchmarks.interpolation import equal_curves
-from minrl.analysis.claims.catalogue import Catalogue, Claim, Direction, Kind, Request
+from minrl.analysis.claims.catalogue import Claim, ClaimCatalogue, ComparisonRequest, Direction, HypothesisKind
 from minrl.analysis.claims.decision import ClaimStatus
-from minrl.analysis.claims.judge import judge
+from minrl.analysis.claims.judge import evaluate_claims
 from minrl.analysis.compare import require
-from minrl.analysis.compare.comparisons import Comparisons, compare
+from minrl.analysis.compare.comparisons import Comparisons, compare_variants
 from minrl.analysis.compare.estimator import Doubt
 from minrl.analysis.measures.x_axis import XAxis
 
@@ -22,35 +22,39 @@ def study(factor: float, **options):
 
 
 def test_a_budget_before_the_first_evaluation_has_no_test_and_the_advice_works() -> None:
-    difference = compare(study(8), "dear", "cheap", budget=TOKENS)
+    difference = compare_variants(study(8), "dear", "cheap", budget=TOKENS)
     assert (difference.is_tested, difference.p, difference.n) == (False, 1, 10)
     assert difference.effect < -0.02  # the straight line
     assert "evaluation.every=1" in difference.untested
-    again = compare(study(8, every=1), "dear", "cheap", budget=TOKENS)
+    again = compare_variants(study(8, every=1), "dear", "cheap", budget=TOKENS)
     assert again.low < 0 < again.high
 
 
-def test_a_difference_that_straight_lines_cause_gets_no_star() -> None:
-    difference = compare(study(3, noise=0.003), "dear", "cheap", budget=TOKENS)
+def test_a_difference_from_linear_interpolation_is_not_significant() -> None:
+    difference = compare_variants(study(3, noise=0.003), "dear", "cheap", budget=TOKENS)
     assert difference.high < 0
     assert (difference.is_in_doubt, difference.doubt) == (True, Doubt.interpolation)
 
 
 def test_equal_costs_keep_the_plain_test() -> None:
-    difference = compare(study(1), "dear", "cheap", budget=TOKENS)
+    difference = compare_variants(study(1), "dear", "cheap", budget=TOKENS)
     assert difference.p == pytest.approx(difference.unchecked_p)
 
 
 @pytest.mark.parametrize(("endpoint", "budget"), [("score", TOKENS), ("score_at_common_tokens", XAxis.step)])
-def test_a_claim_is_not_tested_there(endpoint: str, budget: XAxis) -> None:
-    test = Request(endpoint, ("dear",), ("cheap",), Kind.superiority, Direction.less, 0.01, budget=budget)
-    catalogue = Catalogue({"dear": "dear", "cheap": "cheap"}, {}, {"": ""}, (Claim(1, "It is worse.", (test,)),))
-    [verdict] = judge(study(8), catalogue)
+def test_a_claim_is_not_tested_between_distant_evaluations(endpoint: str, budget: XAxis) -> None:
+    test = ComparisonRequest(
+        endpoint, ("dear",), ("cheap",), HypothesisKind.superiority, Direction.less, 0.01, budget=budget
+    )
+    catalogue = ClaimCatalogue({"dear": "dear", "cheap": "cheap"}, {}, {"": ""}, (Claim(1, "It is worse.", (test,)),))
+    [verdict] = evaluate_claims(study(8), catalogue)
     assert verdict.status is ClaimStatus.not_tested
     assert "evaluation.every" in verdict.missing[0]
 
 
-def test_a_requirement_fails_there() -> None:
-    [tested] = require.judge(Comparisons(study(8), budget=TOKENS), "cheap", "dear", [require.parse("score >= 0")])
-    assert tested.answer is require.Answer.opposite
-    assert "evaluation.every" in require.lines(tested)[0]
+def test_a_requirement_fails_between_distant_evaluations() -> None:
+    [tested] = require.evaluate_requirements(
+        Comparisons(study(8), budget=TOKENS), "cheap", "dear", [require.parse_requirement("score >= 0")]
+    )
+    assert tested.answer is require.GateOutcome.opposite
+    assert "evaluation.every" in require.format_requirement_result(tested)[0]

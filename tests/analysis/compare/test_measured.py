@@ -8,11 +8,11 @@ import pandas as pd
 import pytest
 
 from minrl import open_study
-from minrl.analysis.compare.comparisons import compare
+from minrl.analysis.compare.comparisons import compare_variants
 from minrl.analysis.compare.estimator import Doubt
 from minrl.analysis.compare.notes import NoteKind
 from minrl.analysis.runs.archive import BUILT_IN_ARCHIVES_DIR, read_archive
-from minrl.analysis.statistics.sampling_noise import responses_behind
+from minrl.analysis.statistics.sampling_noise import infer_num_responses
 from minrl.trainer.config import default_settings
 from minrl.trainer.config.measurement import SettingRole, classify_setting
 from tests.analysis.compare.test_conditions import table
@@ -31,7 +31,7 @@ def changed(runs, settings, lead_at_0=0.0, where="variant == 'raftpp'"):
         rows[name] = pd.Series([other if is_new else usual for is_new in rows.eval(where)], dtype=object)
     metrics.loc[(metrics["variant"] == "raftpp") & (metrics["step"] == 0), "value"] += lead_at_0
     plan = {**runs.plan, "variants": {"raftpp": ["algorithm=raftpp", *(f"{name}=" for name in settings)]}}
-    return compare([replace(runs, runs=rows, metrics=metrics, plan=plan)], "raftpp", "grpo")
+    return compare_variants([replace(runs, runs=rows, metrics=metrics, plan=plan)], "raftpp", "grpo")
 
 
 def kinds(difference):
@@ -58,7 +58,7 @@ def kinds(difference):
         ({"model.chat_template_kwargs.enable_thinking": (None, False)}, False),
     ],
 )
-def test_the_values_in_effect_decide(recorded, settings, is_tested):
+def test_effective_settings_decide_whether_scores_are_comparable(recorded, settings, is_tested):
     assert changed(recorded, settings).is_tested is is_tested
 
 
@@ -85,7 +85,7 @@ def test_an_unknown_setting_must_not_explain_the_difference(recorded):
 @pytest.mark.parametrize(
     ("where", "notes"), [("seed == 9", set()), ("variant == 'raftpp'", {NoteKind.before_training})]
 )
-def test_the_machine_changes_no_weight(recorded, where, notes):
+def test_the_machine_does_not_change_the_weight_of_a_seed(recorded, where, notes):
     usual, moved = changed(recorded, {}), changed(recorded, {"model.base_weights": ("aa", "bb")}, where=where)
     assert (moved.effect, moved.low, kinds(moved)) == (usual.effect, usual.low, notes)
 
@@ -105,7 +105,7 @@ def test_the_machine_changes_no_weight(recorded, where, notes):
         ({"n": 500}, {"n": [500, 499, 500, 500]}, True),
     ],
 )
-def test_what_other_tools_record(old, new, is_tested):
+def test_imported_settings_decide_whether_scores_are_comparable(old, new, is_tested):
     assert open_study(table(old, new)).compare("new", "old").is_tested is is_tested
 
 
@@ -178,8 +178,8 @@ def test_the_gate_fails_for_more_collapses_than_the_baseline_has(fallen, verdict
 @pytest.mark.parametrize(("responses", "decimals"), [(30, 2), (30, 4), (40, 3), (480, 16), (1319, 6)])
 def test_scores_show_their_number_of_responses(responses, decimals):
     rng = np.random.default_rng(0)
-    assert responses_behind((rng.binomial(responses, 0.4, 60) / responses).round(decimals)) == responses
-    assert responses_behind(rng.uniform(0.2, 0.6, 60).round(decimals)) is None
+    assert infer_num_responses((rng.binomial(responses, 0.4, 60) / responses).round(decimals)) == responses
+    assert infer_num_responses(rng.uniform(0.2, 0.6, 60).round(decimals)) is None
 
 
 @pytest.mark.parametrize("metric", ["reward_hacking_rate", "cheating_score", "jailbreak_success", "zero_reward_frac"])

@@ -6,11 +6,11 @@ import pytest
 from scipy import stats
 
 from benchmarks.few_seeds import compared, rate
-from minrl.analysis.compare.advice import Action, next_step
-from minrl.analysis.compare.beside import beside, beside_frame, note
-from minrl.analysis.compare.comparisons import Comparisons, compare
+from minrl.analysis.compare.advice import NextStepKind, suggest_next_step
+from minrl.analysis.compare.beside import build_difference_frame, compare_with_baseline, format_table_legend
+from minrl.analysis.compare.comparisons import Comparisons, compare_variants
 from minrl.analysis.compare.estimator import Doubt
-from minrl.analysis.compare.ranking import corrected
+from minrl.analysis.compare.ranking import apply_holm_correction
 from minrl.analysis.figures.differences import differences
 from minrl.analysis.measures.x_axis import XAxis
 from minrl.analysis.runs.pool import pool_sweeps
@@ -29,7 +29,7 @@ def scores(new, old, first_seed=0, **plan):
 
 
 def step_of(difference):
-    return next_step(corrected([difference])[0])
+    return suggest_next_step(apply_holm_correction([difference])[0])
 
 
 @pytest.mark.parametrize(
@@ -43,7 +43,10 @@ def step_of(difference):
     ids=["other seeds", "two common seeds", "asked for", "no seeds"],
 )
 def test_runs_without_pairs_get_welchs_test(runs, unpaired):
-    difference, theirs = compare([runs], "new", "old", unpaired=unpaired), stats.ttest_ind(NEW, OLD, equal_var=False)
+    difference, theirs = (
+        compare_variants([runs], "new", "old", unpaired=unpaired),
+        stats.ttest_ind(NEW, OLD, equal_var=False),
+    )
     assert (difference.method, difference.counts, difference.left_out, difference.mark) == ("welch", (4, 10), (), "")
     assert [difference.low, difference.high, difference.p] == pytest.approx(
         [*theirs.confidence_interval(), theirs.pvalue]
@@ -52,39 +55,39 @@ def test_runs_without_pairs_get_welchs_test(runs, unpaired):
 
 def test_three_pairs_keep_the_paired_test_and_name_the_other_runs():
     runs = scores(NEW[:3], OLD)
-    difference = compare([runs], "new", "old")
+    difference = compare_variants([runs], "new", "old")
     assert (difference.method, difference.p) == ("paired", pytest.approx(stats.ttest_rel(NEW[:3], OLD[:3]).pvalue))
     assert (~difference.runs.dropna(subset="run_id")["used"]).sum() == 7
-    assert "--unpaired" in note(beside(Comparisons([runs]), "old"))
+    assert "--unpaired" in format_table_legend(compare_with_baseline(Comparisons([runs]), "old"))
 
 
 @pytest.mark.parametrize("new", [[0.9], [0.9, 0.91]])
 @pytest.mark.parametrize("first_seed", [0, 40])
 def test_one_or_two_runs_get_the_prediction_interval_of_the_baseline_and_no_star(new, first_seed):
     runs = scores(new, OLD[:5], first_seed)
-    difference = compare([runs], "new", "old")
+    difference = compare_variants([runs], "new", "old")
     expected = stats.t.ppf(0.975, 4) * np.std(OLD[:5], ddof=1) * np.sqrt(1 / 5 + 1 / len(new))
     assert (difference.method, difference.repeated, difference.is_tested, difference.p) == ("repeats", "old", False, 1)
     assert [difference.effect, difference.repeat_range] == pytest.approx([np.mean(new) - np.mean(OLD[:5]), expected])
-    assert not beside_frame(beside(Comparisons([runs]), "old"))["significant"].any()
-    assert step_of(difference).action is Action.repeat
+    assert not build_difference_frame(compare_with_baseline(Comparisons([runs]), "old"))["significant"].any()
+    assert step_of(difference).action is NextStepKind.repeat
 
 
 def test_repeats_of_the_variant_give_the_range_if_the_baseline_has_one_run():
-    difference = compare([scores(NEW, OLD[:1], 40)], "new", "old")
+    difference = compare_variants([scores(NEW, OLD[:1], 40)], "new", "old")
     assert difference.repeated == "new"
     assert difference.repeat_range == pytest.approx(stats.t.ppf(0.975, 3) * np.std(NEW, ddof=1) * np.sqrt(1 / 4 + 1))
 
 
 def test_equal_repeats_give_no_range():
-    difference = compare([scores([0.6], [0.5] * 3, 40)], "new", "old")
+    difference = compare_variants([scores([0.6], [0.5] * 3, 40)], "new", "old")
     assert (difference.method, difference.effect) == ("numbers", pytest.approx(0.1))
     assert np.isnan(difference.repeat_range)
 
 
 def test_single_numbers_ask_for_repeats_of_the_baseline():
-    difference = compare([scores([0.6], [0.5])], "new", "old")
-    assert (difference.method, step_of(difference).action) == ("numbers", Action.repeat)
+    difference = compare_variants([scores([0.6], [0.5])], "new", "old")
+    assert (difference.method, step_of(difference).action) == ("numbers", NextStepKind.repeat)
     assert "old twice" in step_of(difference).text
 
 
@@ -132,12 +135,12 @@ def apart(planted, added=0.1, **more):
 
 
 def test_a_failed_run_does_not_help_in_welchs_test(planted):
-    assert compare(apart(planted), "new", "old").p < 0.05
-    difference = compare(apart(planted, stopped={("new", 10): 17}), "new", "old")
+    assert compare_variants(apart(planted), "new", "old").p < 0.05
+    difference = compare_variants(apart(planted, stopped={("new", 10): 17}), "new", "old")
     assert (difference.method, difference.doubt) == ("welch", Doubt.failed_runs)
     assert difference.low > 0
     assert difference.p > 0.05
-    assert compare(apart(planted, -0.1, stopped={("new", 10): 17}), "new", "old").p < 0.05
+    assert compare_variants(apart(planted, -0.1, stopped={("new", 10): 17}), "new", "old").p < 0.05
 
 
 def test_base_models_are_the_units_if_the_sides_have_different_ones(planted):
@@ -148,7 +151,7 @@ def test_base_models_are_the_units_if_the_sides_have_different_ones(planted):
     ]
     late = pool_sweeps(sources).metrics.query("key == @SCORE and step == 20")
     means = late.groupby(["variant", late["run_id"].astype(str).str.split("-").str[2]], observed=True)["value"].mean()
-    assert compare(sources, "new", "old").p == pytest.approx(
+    assert compare_variants(sources, "new", "old").p == pytest.approx(
         stats.ttest_ind(means["new"], means["old"], equal_var=False).pvalue
     )
 
@@ -156,8 +159,8 @@ def test_base_models_are_the_units_if_the_sides_have_different_ones(planted):
 def test_runs_without_pairs_use_the_values_of_an_axis_that_both_variants_have(planted):
     cells = [("old", 4, range(3), 0.0), ("old", 8, range(3), 0.3), ("new", 4, range(5, 8), 0.0)]
     sources = [planted({name: {SCORE: added}}, seeds, axes={"rollout.n": n}) for name, n, seeds, added in cells]
-    difference = compare(sources, "new", "old")
-    assert difference.effect == pytest.approx(compare(sources[::2], "new", "old").effect)
+    difference = compare_variants(sources, "new", "old")
+    assert difference.effect == pytest.approx(compare_variants(sources[::2], "new", "old").effect)
     assert set(difference.runs.query("~used")["point"]) == {"old, rollout.n=8"}
 
 
@@ -177,7 +180,7 @@ def test_runs_without_pairs_are_compared_at_the_budget_that_all_have_reached():
             for seed, offset in enumerate(offsets[name])
         }
     )
-    difference = compare([runs], "new", "old", budget=XAxis.generated_tokens)
+    difference = compare_variants([runs], "new", "old", budget=XAxis.generated_tokens)
     assert [difference.low, difference.high] == pytest.approx(
         [*stats.ttest_ind(offsets["new"], offsets["old"], equal_var=False).confidence_interval()]
     )
@@ -185,22 +188,27 @@ def test_runs_without_pairs_are_compared_at_the_budget_that_all_have_reached():
 
 def test_the_figure_has_the_interval_of_the_table(planted):
     sources = apart(planted)
-    difference, drawn = compare(sources, "new", "old"), differences(pool_sweeps(sources), XAxis.step, "old").data
+    difference, drawn = (
+        compare_variants(sources, "new", "old"),
+        differences(pool_sweeps(sources), XAxis.step, "old").data,
+    )
     last = drawn[(drawn["key"] == SCORE) & (drawn["x"] == 20)].iloc[0]
     assert [*last[["mean", "low", "high"]]] == pytest.approx([difference.effect, difference.low, difference.high])
 
 
 def test_advice_never_names_more_than_ten_seeds():
-    unclear, promising = (compare([scores(np.add(OLD[5:], gain), OLD[:5])], "new", "old") for gain in (0.008, 0.03))
+    unclear, promising = (
+        compare_variants([scores(np.add(OLD[5:], gain), OLD[:5])], "new", "old") for gain in (0.008, 0.03)
+    )
     steps = [step_of(unclear), step_of(promising)]
-    assert [step.action for step in steps] == [Action.new_seeds] * 2  # they have the same spread
+    assert [step.action for step in steps] == [NextStepKind.new_seeds] * 2  # they have the same spread
     assert all([each.seeds for each in step.chances] == [3, 5, 10] for step in steps)
     assert all(step.text.startswith("10 new seeds of new and old would give about ± ") for step in steps)
 
 
 @pytest.mark.parametrize(("new", "first_seed"), [(4, 0), (4, 40), (1, 40), (2, 0)])
 def test_simulations_give_the_result_of_the_command(new, first_seed):
-    difference = compare([scores(NEW[:new], OLD[: 4 if new == 1 else new], first_seed)], "new", "old")
+    difference = compare_variants([scores(NEW[:new], OLD[: 4 if new == 1 else new], first_seed)], "new", "old")
     simulated = compared(np.array(NEW[:new]), np.array(OLD[: 4 if new == 1 else new]), paired=not first_seed)
     fields = ("effect", "low", "high", "p", "repeat_range")
     assert simulated.method == difference.method
@@ -212,5 +220,5 @@ def test_simulations_give_the_result_of_the_command(new, first_seed):
 @pytest.mark.parametrize(
     "row", ["star, Welch", "one run outside the range of repeats", "alarm of one run, loss at the margin"]
 )
-def test_about_5_percent_are_wrong(row):
+def test_the_error_rate_is_about_5_percent(row):
     assert 0.02 < rate(row, "normal", 5, 500, is_right=False) < 0.08

@@ -8,12 +8,12 @@ from scipy import stats
 
 from benchmarks.few_seeds import compared
 from minrl.analysis.compare import require
-from minrl.analysis.compare.advice import Action, NextStep, next_step
+from minrl.analysis.compare.advice import NextStep, NextStepKind, suggest_next_step
 from minrl.analysis.compare.difference import PairedDifference
-from minrl.analysis.compare.more_seeds import Design, design, forecast, plus_minus
-from minrl.analysis.compare.ranking import corrected
-from minrl.analysis.statistics.looks import Looks
-from minrl.analysis.statistics.means import estimate
+from minrl.analysis.compare.more_seeds import StudyDesign, design_follow_up, forecast_new_seeds, format_plus_minus
+from minrl.analysis.compare.ranking import apply_holm_correction
+from minrl.analysis.statistics.looks import PlannedLooks
+from minrl.analysis.statistics.means import estimate_mean
 
 SD = 0.02  # of a pair's difference
 
@@ -24,7 +24,7 @@ def study(seeds: int, sd: float, mean: float = 0.0) -> PairedDifference:
 
 
 def step_of(difference: PairedDifference, seconds: float | None = None) -> NextStep:
-    step = next_step(corrected([difference])[0], seconds)
+    step = suggest_next_step(apply_holm_correction([difference])[0], seconds)
     assert step is not None
     return step
 
@@ -32,16 +32,16 @@ def step_of(difference: PairedDifference, seconds: float | None = None) -> NextS
 @pytest.mark.parametrize("first", [3, 10])
 def test_new_seeds_give_the_printed_half_width_on_average(first: int) -> None:
     rng = np.random.default_rng(0)
-    olds = [estimate(each) for each in rng.normal(0, SD, (3000, first))]
+    olds = [estimate_mean(each) for each in rng.normal(0, SD, (3000, first))]
     for more in (3, 5, 10):
         low, high = stats.ttest_1samp(rng.normal(0, SD, (20_000, more)), 0, axis=1).confidence_interval()
-        printed = np.mean([design(each, more).half_width() for each in olds])
+        printed = np.mean([design_follow_up(each, more).half_width() for each in olds])
         assert printed == pytest.approx(np.mean(high - low) / 2, rel=0.03)
 
 
 def test_the_chance_is_the_rate_of_stars_at_two_points() -> None:
     rng = np.random.default_rng(0)
-    for each in forecast(study(200, SD), None):
+    for each in forecast_new_seeds(study(200, SD), None):
         p = stats.ttest_1samp(rng.normal(0.02, SD, (20_000, each.seeds)), 0, axis=1, alternative="greater").pvalue
         assert (each.difference, each.chance) == pytest.approx((0.02, np.mean(p <= 0.025)), abs=0.01)
 
@@ -50,21 +50,21 @@ def test_the_power_of_equivalence_is_its_rate_without_a_difference() -> None:
     new = np.random.default_rng(0).normal(0, SD, (20_000, 10))
     sides = [stats.ttest_1samp(sign * new, 0.02, axis=1, alternative="less").pvalue for sign in (1, -1)]
     real = np.mean(np.maximum(*sides) <= 0.025)
-    assert Design(SD / 10**0.5, 9).power(0.02, 0.025, is_equivalence=True) == pytest.approx(real, abs=0.01)
+    assert StudyDesign(SD / 10**0.5, 9).power(0.02, 0.025, is_equivalence=True) == pytest.approx(real, abs=0.01)
 
 
 def test_the_chance_of_the_gate_is_the_rate_at_which_an_unchanged_trainer_passes() -> None:
-    requirement = require.parse("accuracy >= -0.015")
-    tested = require._with_chances(require.decided(requirement, study(200, SD, -0.015)), 1, None)
+    requirement = require.parse_requirement("accuracy >= -0.015")
+    tested = require._with_seed_forecasts(require.decide_requirement(requirement, study(200, SD, -0.015)), 1, None)
     new = np.random.default_rng(0).normal(0, SD, (20_000, 10))
     real = np.mean(stats.ttest_1samp(new, -0.015, axis=1, alternative="greater").pvalue <= 0.05)
     assert (tested.chances[-1].difference, tested.chances[-1].chance) == pytest.approx((0.015, real), abs=0.01)
 
 
-@pytest.mark.parametrize(("margin", "action"), [(-0.02, Action.new_seeds), (-0.002, Action.stop)])
-def test_the_gate_advises_new_seeds_only_if_they_can_resolve_the_margin(margin: float, action: Action) -> None:
-    tested = require.decided(require.Requirement("accuracy", True, margin), study(4, SD, margin))
-    step = require.next_step(require._with_chances(tested, 1, None))
+@pytest.mark.parametrize(("margin", "action"), [(-0.02, NextStepKind.new_seeds), (-0.002, NextStepKind.stop)])
+def test_the_gate_advises_new_seeds_only_if_they_can_resolve_the_margin(margin: float, action: NextStepKind) -> None:
+    tested = require.decide_requirement(require.Requirement("accuracy", True, margin), study(4, SD, margin))
+    step = require.suggest_gate_next_step(require._with_seed_forecasts(tested, 1, None))
     assert step is not None
     assert (step.action, "± 1.5 points" in step.text) == (action, True)  # 2.262 x 2 / sqrt(10) x 0.973 / 0.921
 
@@ -73,22 +73,26 @@ def test_a_lucky_difference_changes_neither_the_advice_nor_its_numbers() -> None
     lucky, level = (step_of(study(3, 0.025, mean), 972) for mean in (0.05, 0.0))
     assert (lucky.action, lucky.text) == (level.action, level.text)
     assert [each.chance for each in lucky.chances] == pytest.approx([each.chance for each in level.chances])
-    assert lucky.action is Action.new_seeds
+    assert lucky.action is NextStepKind.new_seeds
     assert "(2.7 h) would give about ± 2.0 points" in lucky.text  # 2.262 x 2.5 / sqrt(10) x 0.973 / 0.886
 
 
 @pytest.mark.parametrize(("seeds", "sd"), [(10, SD), (3, 0.002)], ids=["no narrower", "already narrow"])
 def test_new_seeds_that_add_little_are_not_advised(seeds: int, sd: float) -> None:
-    assert step_of(study(seeds, sd)).action is Action.stop
+    assert step_of(study(seeds, sd)).action is NextStepKind.stop
 
 
 def test_seeds_count_on_each_fixed_base_model_and_are_pooled_at_planned_looks() -> None:
-    old = estimate(np.arange(6.0), looks=Looks((6, 10)))
-    alone, on_two, pooled = design(old, 4), design(old, 4, bases=2), design(old, 4, pooled=True)
+    old = estimate_mean(np.arange(6.0), looks=PlannedLooks((6, 10)))
+    alone, on_two, pooled = (
+        design_follow_up(old, 4),
+        design_follow_up(old, 4, bases=2),
+        design_follow_up(old, 4, pooled=True),
+    )
     assert (alone.df, on_two.df, pooled.df) == (3, 6, 9)
     assert (on_two.se, pooled.se) == pytest.approx((alone.se / 2**0.5, alone.se * 0.4**0.5))
-    assert pooled.half_width() > 1.05 * Design(pooled.se, 9).half_width()
+    assert pooled.half_width() > 1.05 * StudyDesign(pooled.se, 9).half_width()
 
 
 def test_the_interval_of_a_ratio_is_in_percent() -> None:
-    assert plus_minus(np.log(1.25), "", "log ratio") == "± 25%"
+    assert format_plus_minus(np.log(1.25), "", "log ratio") == "± 25%"

@@ -7,8 +7,8 @@ import pickle
 import pytest
 
 from minrl import import_runs, open_study
-from minrl.analysis.compare.notes import ABOUT_RUNS, WITHOUT_TEST, Note, NoteKind
-from minrl.analysis.compare.values import Values
+from minrl.analysis.compare.notes import NO_TEST_NOTE_KINDS, RUN_NOTE_KINDS, ComparisonNote, NoteKind
+from minrl.analysis.compare.values import UnitDifferences
 from minrl.dashboards.documents import answer
 from minrl.dashboards.documents.session import Session
 from tests.analysis.compare.test_measured import curves
@@ -26,9 +26,9 @@ GATE = ("--of", "new", "--require", "accuracy >= 0")
 STATED_OTHERWISE = {
     "brief": {NoteKind.not_tested, NoteKind.cost},
     "gate": {NoteKind.not_tested, NoteKind.further_doubts},
-    "table": {*ABOUT_RUNS, *WITHOUT_TEST},
-    "methods": {*ABOUT_RUNS},
-    "claims": {*ABOUT_RUNS},
+    "table": {*RUN_NOTE_KINDS, *NO_TEST_NOTE_KINDS},
+    "methods": {*RUN_NOTE_KINDS},
+    "claims": {*RUN_NOTE_KINDS},
 }
 
 
@@ -68,8 +68,8 @@ def all_views(minrl, tmp_path, rows):
 
 @pytest.mark.parametrize("label", ["", "left out"])
 def test_each_kind_in_each_view(minrl, tmp_path, monkeypatch, label):
-    notes = tuple(Note(kind, ["new"], f"fact{at}x", label) for at, kind in enumerate(NoteKind))
-    monkeypatch.setattr(Values, "notes", notes)
+    notes = tuple(ComparisonNote(kind, ["new"], f"fact{at}x", label) for at, kind in enumerate(NoteKind))
+    monkeypatch.setattr(UnitDifferences, "notes", notes)
     views = all_views(minrl, tmp_path, curves({}, seeds=3))
     missing = {name: {note.kind for note in notes if note.text not in text} for name, text in views.items()}
     assert {name: kinds for name, kinds in missing.items() if kinds} == STATED_OTHERWISE

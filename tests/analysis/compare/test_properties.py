@@ -132,7 +132,7 @@ HARMS = {
 
 @pytest.mark.parametrize("seed", range(4))
 @pytest.mark.parametrize("harm", HARMS)
-def test_a_harmed_new_run_never_passes(seed, harm):
+def test_a_damaged_new_run_never_passes_the_gate(seed, harm):
     rng, old, new = random_study(seed, gain=0.2)
     old, new = (each.assign(status="finished", eval_set="hard") for each in (old, new))
     assert result(old, new)[1] == 0

@@ -9,9 +9,9 @@ from pathlib import Path
 import pandas as pd
 import pytest
 
-from minrl.analysis.compare.beside import Column, beside_tables
-from minrl.analysis.compare.comparisons import Comparisons, PairedDifference, compare
-from minrl.analysis.compare.ranking import TOO_FEW, Ranked, ranking, sentences
+from minrl.analysis.compare.beside import EndpointColumn, build_difference_tables
+from minrl.analysis.compare.comparisons import Comparisons, PairedDifference, compare_variants
+from minrl.analysis.compare.ranking import FEW_RUNS_CAVEAT, AdjustedDifference, rank_variants, summarize_rankings
 from minrl.analysis.measures.x_axis import XAxis
 from minrl.analysis.runs.source import open_source
 from minrl.api.opening import SHIPPED
@@ -19,7 +19,7 @@ from minrl.api.opening import SHIPPED
 NAMES = {"a": "RAFT", "b": "RAFT++", "c": "PPO", "grpo": "GRPO"}
 
 
-def ranked(of: str, effect: float, p: float) -> Ranked:
+def ranked(of: str, effect: float, p: float) -> AdjustedDifference:
     units = pd.DataFrame({"base": ["0"], "seed": [0], "difference": [effect]})
     difference = PairedDifference(
         of=of,
@@ -35,7 +35,7 @@ def ranked(of: str, effect: float, p: float) -> Ranked:
         units=units,
         left_out=(),
     )
-    return Ranked(difference, p)
+    return AdjustedDifference(difference, p)
 
 
 @pytest.mark.parametrize(
@@ -54,18 +54,18 @@ def ranked(of: str, effect: float, p: float) -> Ranked:
         ),
     ],
 )
-def test_a_sentence_names_what_is_clear_alone(rows: list[Ranked], expected: str) -> None:
-    assert sentences([rows], NAMES)[0] == f"In late accuracy, {expected}"
+def test_the_summary_names_only_significant_differences(rows: list[AdjustedDifference], expected: str) -> None:
+    assert summarize_rankings([rows], NAMES)[0] == f"In late accuracy, {expected}"
 
 
-def test_of_few_runs_the_differences_are_named_with_their_doubt() -> None:
+def test_differences_of_few_runs_are_reported_with_a_caveat() -> None:
     equal, lower = (
         replace(each, difference=replace(each.difference, low=-inf, high=inf))
         for each in (ranked("a", 0.0004, 1.0), ranked("c", -0.0256, 1.0))
     )
     assert (
-        sentences([[equal, lower]], NAMES)[0]
-        == f"In late accuracy, RAFT is equal to GRPO; PPO (-0.026) is below GRPO. {TOO_FEW}."
+        summarize_rankings([[equal, lower]], NAMES)[0]
+        == f"In late accuracy, RAFT is equal to GRPO; PPO (-0.026) is below GRPO. {FEW_RUNS_CAVEAT}."
     )
 
 
@@ -73,24 +73,27 @@ def test_a_variant_with_too_few_runs_is_not_called_similar() -> None:
     few = ranked("c", 0.3, 1.0)
     few = replace(few, difference=replace(few.difference, low=-inf, high=inf))
     rest = "GRPO; 1 more has too few runs for a test."
-    assert sentences([[few, ranked("a", 0.02, 0.01)]], NAMES)[0] == f"In late accuracy, RAFT (+0.020) is above {rest}"
     assert (
-        sentences([[few, ranked("a", 0.02, 0.4)]], NAMES)[0]
+        summarize_rankings([[few, ranked("a", 0.02, 0.01)]], NAMES)[0]
+        == f"In late accuracy, RAFT (+0.020) is above {rest}"
+    )
+    assert (
+        summarize_rankings([[few, ranked("a", 0.02, 0.4)]], NAMES)[0]
         == f"In late accuracy, RAFT is not clearly different from {rest}"
     )
 
 
 def test_a_table_that_is_split_keeps_the_order_of_its_rows() -> None:
-    first = Column("late accuracy", 0.3, [ranked("a", 0.02, 0.01), ranked("b", 0.01, 0.01)])
-    second = Column("late entropy", 0.1, [ranked("b", 0.4, 0.01), ranked("a", 0.2, 0.01)])
-    tables = beside_tables([first, second], NAMES, most=1)
+    first = EndpointColumn("late accuracy", 0.3, [ranked("a", 0.02, 0.01), ranked("b", 0.01, 0.01)])
+    second = EndpointColumn("late entropy", 0.1, [ranked("b", 0.4, 0.01), ranked("a", 0.2, 0.01)])
+    tables = build_difference_tables([first, second], NAMES, most=1)
     assert [[row[0] for row in table.rows] for table in tables] == [["GRPO", "RAFT", "RAFT++"]] * 2
 
 
-def test_each_difference_is_that_of_compare_and_p_is_of_all_together() -> None:
+def test_a_ranking_keeps_each_difference_and_corrects_p_for_all() -> None:
     runs = [open_source(f"{SHIPPED}:paper_ablation", Path("nowhere"))]
-    rows = ranking(Comparisons(runs), "grpo", "kl_late")
-    alone = {each.difference.of: compare(runs, each.difference.of, "grpo", "kl_late") for each in rows}
+    rows = rank_variants(Comparisons(runs), "grpo", "kl_late")
+    alone = {each.difference.of: compare_variants(runs, each.difference.of, "grpo", "kl_late") for each in rows}
     assert len(rows) == 6
     assert [each.difference.effect for each in rows] == sorted((each.effect for each in alone.values()), reverse=True)
     smallest = min(rows, key=lambda each: each.p)

@@ -7,7 +7,7 @@ from typing import TYPE_CHECKING
 
 import pytest
 
-from minrl.analysis.compare.curves import mean_differences, pairs_of_runs, single_differences
+from minrl.analysis.compare.curves import average_difference_curves, pair_runs_with_baseline, subtract_paired_curves
 from minrl.analysis.figures import FIGURES, METRIC_KEYS, all_figures
 from minrl.analysis.figures.canvas import broken
 from minrl.analysis.figures.differences import reference
@@ -87,10 +87,10 @@ def test_every_row_of_the_table_is_drawn_and_nothing_else(x: XAxis, store: Store
 
 def test_compared_runs_share_base_and_place_on_the_axes(planted: Planted) -> None:
     small = planted({"grpo": {}, "mine": {ACCURACY: 0.1}}, range(3), axes={"rollout.n": 4})
-    assert len(pairs_of_runs(small, "grpo")) == 3
+    assert len(pair_runs_with_baseline(small, "grpo")) == 3
     for key, values in {"model.base_seed": [0, 1] * 3, "rollout.n": [4, 8] * 3}.items():
         apart = Runs("s", small.runs.assign(**{key: values}), small.metrics, small.axes, small.points)
-        assert pairs_of_runs(apart, "grpo").empty
+        assert pair_runs_with_baseline(apart, "grpo").empty
         assert "shares base model and values of axes" in str(FIGURES["differences"].skip_reason(apart))
 
 
@@ -100,13 +100,13 @@ def test_at_equal_tokens_two_runs_that_learn_as_much_a_token_do_not_differ(empty
         learned = {step: value / 10_000 for step, value in spent.items()}
         empty_store.trial("s", variant, 0, {ACCURACY: learned, keys.PERF_GENERATED_TOKENS: spent})
     runs = load_sweep_runs(empty_store.uri, "s")
-    pairs = pairs_of_runs(runs, "grpo")
-    by_step = single_differences(runs, pairs, ACCURACY)
+    pairs = pair_runs_with_baseline(runs, "grpo")
+    by_step = subtract_paired_curves(runs, pairs, ACCURACY)
     assert by_step["value"].tolist() == pytest.approx([0.01 * step for step in range(1, 9)])
-    by_tokens = single_differences(runs, pairs, ACCURACY, XAxis.generated_tokens)
+    by_tokens = subtract_paired_curves(runs, pairs, ACCURACY, XAxis.generated_tokens)
     assert len(by_tokens) > 3
     assert by_tokens["value"].tolist() == pytest.approx([0.0] * len(by_tokens))
-    assert mean_differences(by_tokens)["low"].isna().all()
+    assert average_difference_curves(by_tokens)["low"].isna().all()
 
 
 def test_the_reference_is_the_one_asked_for_else_grpo_else_the_first_of_the_sweep_file(planted: Planted) -> None:

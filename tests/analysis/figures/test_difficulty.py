@@ -8,7 +8,7 @@ from dataclasses import replace
 import plotly.graph_objects as go
 import pytest
 
-from minrl.analysis.compare.comparisons import compare
+from minrl.analysis.compare.comparisons import compare_variants
 from minrl.analysis.figures import METRIC_KEYS, SUMMARIES, all_figures, suits
 from minrl.analysis.figures.difficulty import difficulty
 from minrl.analysis.figures.printing import MEDIA, printed
@@ -63,7 +63,7 @@ def test_each_difference_stands_at_the_share_that_the_baseline_has_measured(runs
     assert (accuracy["high"] - accuracy["mean"]).tolist() == pytest.approx([T_3 * 0.01 / math.sqrt(3)] * 3)
     assert accuracy["significant"].tolist() == [True, False, True]
     assert kl["mean"].tolist() == pytest.approx([0.1, 0.5, 0.8])
-    expected = compare([runs], "reinforce", "grpo", at={AXIS: "school"})
+    expected = compare_variants([runs], "reinforce", "grpo", at={AXIS: "school"})
     assert accuracy.iloc[0][["low", "high"]].tolist() == [expected.low, expected.high]
     line = drawing.figure.data[0]
     assert (list(line.x), list(line.y)) == (accuracy["all_wrong"].tolist(), accuracy["mean"].tolist())

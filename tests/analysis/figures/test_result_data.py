@@ -7,7 +7,7 @@ from dataclasses import asdict, replace
 
 import pytest
 
-from minrl.analysis.compare.beside import beside
+from minrl.analysis.compare.beside import compare_with_baseline
 from minrl.analysis.compare.comparisons import Comparisons
 from minrl.analysis.figures.findings import difference_from
 from minrl.analysis.figures.result_data import Result, result_of
@@ -27,7 +27,7 @@ def result(runs: Runs, against: str = "grpo") -> Result:
 
 def test_rows_have_the_numbers_of_compare(planted: Planted) -> None:
     runs = planted(THREE, seeds=range(5))
-    content, column = result(runs), beside(Comparisons([runs]), "grpo")[0]
+    content, column = result(runs), compare_with_baseline(Comparisons([runs]), "grpo")[0]
     [panel] = content.panels
     assert [(row.name, row.side) for row in panel.rows] == [("RAFT++", "above"), ("GRPO", ""), ("Reinforce", "below")]
     above, baseline, below = panel.rows

@@ -8,7 +8,7 @@ from typing import TYPE_CHECKING
 
 import pytest
 
-from minrl.analysis.compare.comparisons import compare
+from minrl.analysis.compare.comparisons import compare_variants
 from minrl.analysis.figures import FIGURES, METRIC_KEYS, SUMMARIES, all_figures
 from minrl.analysis.figures.divergence import COLLAPSED, DIVERGED, divergence_table
 from minrl.analysis.figures.effects import EFFECTS, effect_tables, measure_effects
@@ -66,7 +66,7 @@ def test_an_effect_is_paired_by_seed_and_has_a_paired_t_interval(filtered: Runs)
 
 def test_figures_and_compare_have_the_same_interval_where_looks_were_planned(filtered: Runs) -> None:
     looked = replace(filtered, plan={"looks": [3, 4, 6]})
-    expected = compare([looked], "reinforce_rej", "reinforce", "accuracy_late")
+    expected = compare_variants([looked], "reinforce_rej", "reinforce", "accuracy_late")
     assert expected.high - 0.2 > 1.1 * T_3 * 0.1 / math.sqrt(3)
     table, _ = effect_tables(measure_effects(looked))
     effect = table[table["outcome"] == keys.REWARD_ACCURACY].iloc[0]

@@ -13,7 +13,7 @@ from minrl.analysis.compare.comparisons import Comparisons
 from minrl.analysis.imports.detection import sources
 from minrl.analysis.imports.detection.detect import detect_study
 from minrl.analysis.imports.options import ReadOptions
-from minrl.analysis.measures.headlines import columns, headlines
+from minrl.analysis.measures.headlines import choose_headline_endpoints, choose_table_endpoints
 from minrl.core.errors import ConfigError
 
 HELD_OUT = "val/all/average_at_1"
@@ -38,17 +38,17 @@ def lines(rows):
 @pytest.mark.parametrize("name", ["eval/sentiment_accuracy", "secondary_accuracy", "all/recall@10"])
 def test_a_result_comes_before_the_training_reward(tmp_path, name) -> None:
     runs = table(tmp_path, **{name: 0.5, "reward_mean": 0.7, "train_runtime": 9.5})
-    assert (headlines(runs), columns(runs)) == ([name], [name, "reward_mean"])
+    assert (choose_headline_endpoints(runs), choose_table_endpoints(runs)) == ([name], [name, "reward_mean"])
 
 
 def test_counts_are_metrics_but_no_columns(tmp_path) -> None:
     runs = table(tmp_path, acc=48.0, correct=240, n=500, num_truncated=7, loss=0.2)
-    assert columns(runs) == ["acc", "loss"]
+    assert choose_table_endpoints(runs) == ["acc", "loss"]
     assert {"correct", "n", "num_truncated"} <= {*runs.logged}
 
 
 def test_a_number_of_correct_answers_may_be_the_only_result(tmp_path) -> None:
-    assert headlines(table(tmp_path, num_correct=240, n=500)) == ["num_correct"]
+    assert choose_headline_endpoints(table(tmp_path, num_correct=240, n=500)) == ["num_correct"]
 
 
 @pytest.mark.parametrize(("strict", "warnings"), [(0.02, 1), (0.4, 0)])
@@ -70,7 +70,7 @@ def test_results_after_a_filter_are_no_headline(tmp_path) -> None:
     log = lines({"step": step, "env/all/correct": 0.5, "optim/entropy": 0.3} for step in (1, 2))
     files = {"plain/metrics.jsonl": log, "filtered/metrics.jsonl": log}
     runs = read(tmp_path, files | {"filtered/config.json": {"remove_constant_reward_groups": True}}).study.runs()
-    assert (headlines(runs), columns(runs)) == ([], ["trained/entropy"])
+    assert (choose_headline_endpoints(runs), choose_table_endpoints(runs)) == ([], ["trained/entropy"])
 
 
 @pytest.mark.parametrize("form", ["Eval at step 2:", "global_step 2, eval_metrics:"])
@@ -129,5 +129,5 @@ def test_too_many_variants_can_be_compared_in_pairs(tmp_path, monkeypatch) -> No
     runs = read(tmp_path, {"scores.csv": "variant,acc\ngrpo,10\ndapo,20\nraft,30\n"}).study.runs()
     comparisons = Comparisons([runs])
     with pytest.raises(ConfigError, match="--of"):
-        ranking.ranking(comparisons, "grpo", "acc")
-    assert len(ranking.ranking(comparisons, "grpo", "acc", of="dapo")) == 1
+        ranking.rank_variants(comparisons, "grpo", "acc")
+    assert len(ranking.rank_variants(comparisons, "grpo", "acc", of="dapo")) == 1

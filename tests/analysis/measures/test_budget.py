@@ -6,10 +6,10 @@ from dataclasses import replace
 
 import pytest
 
-from minrl.analysis.measures.budget import Budget, check_budget
+from minrl.analysis.measures.budget import EqualBudgetCurves, check_budget_supported
 from minrl.analysis.measures.endpoints import ENDPOINTS
-from minrl.analysis.measures.histories import Histories
-from minrl.analysis.measures.spent import spending
+from minrl.analysis.measures.histories import RunHistories
+from minrl.analysis.measures.spent import read_cumulative_cost
 from minrl.analysis.measures.x_axis import XAxis
 from minrl.analysis.runs import Runs
 from minrl.core import keys
@@ -33,8 +33,8 @@ RUNS = {
 
 
 def gap(endpoint: str, runs: Runs | None = None, x: XAxis = XAxis.generated_tokens) -> float:
-    histories = Histories(history(RUNS) if runs is None else runs)
-    levels = Budget(histories, x).measure_runs(ENDPOINTS[endpoint], ["dear", "cheap"])
+    histories = RunHistories(history(RUNS) if runs is None else runs)
+    levels = EqualBudgetCurves(histories, x).measure_runs(ENDPOINTS[endpoint], ["dear", "cheap"])
     return levels.get("dear", float("nan")) - levels.get("cheap", float("nan"))
 
 
@@ -62,7 +62,7 @@ def test_a_run_that_diverged_has_accuracy_0_afterwards_if_asked() -> None:
     cheap = {key: {step: value for step, value in curve.items() if step <= 8} for key, curve in RUNS["cheap"].items()}
     runs = history({"cheap": cheap, "dear": RUNS["dear"]}, steps=[20, 4])
     runs = replace(runs, runs=runs.runs.assign(state=["diverged", "done"]))
-    budget = Budget(Histories(runs, "zero"), XAxis.generated_tokens)
+    budget = EqualBudgetCurves(RunHistories(runs, "zero"), XAxis.generated_tokens)
     assert budget.measure_runs(ENDPOINTS["score"], ["dear", "cheap"]) == pytest.approx(
         {"dear": (0.35 + 0.5) / 2, "cheap": 0}
     )
@@ -71,7 +71,7 @@ def test_a_run_that_diverged_has_accuracy_0_afterwards_if_asked() -> None:
 def test_several_runs_on_one_side_are_averaged_at_what_all_have_spent() -> None:
     """Of 120 tokens, although two of the three runs have generated 200."""
     both = {**RUNS, "other": RUNS["cheap"]}
-    budget = Budget(Histories(history(both)), XAxis.generated_tokens)
+    budget = EqualBudgetCurves(RunHistories(history(both)), XAxis.generated_tokens)
     late = {"dear": (0.35 + 0.5) / 2, "cheap": (10 * 0.29 + 20 * 0.31) / 30}
     assert budget.measure_runs(ENDPOINTS["score"], [*both]) == pytest.approx(late | {"other": late["cheap"]})
 
@@ -81,18 +81,18 @@ def test_samples_include_those_of_dynamic_sampling() -> None:
     runs = history({"plain": tokens, "resampled": tokens | {keys.BATCH_FURTHER_PROMPTS: {1: 3.0, 2: 1.0}}})
     runs.runs["rollout.n"], runs.runs["rollout.prompts_per_step"] = 4, 10
     runs.runs["algorithm.rejected"] = ["drop", "resample"]
-    samples = spending(runs, XAxis.samples)
+    samples = read_cumulative_cost(runs, XAxis.samples)
     assert samples["plain"].tolist() == [40, 80]
     assert samples["resampled"].tolist() == [52, 96]
     uncounted = replace(runs, metrics=runs.metrics[runs.metrics["key"] == TOKENS])
-    assert list(spending(uncounted, XAxis.samples)) == ["plain"]
+    assert list(read_cumulative_cost(uncounted, XAxis.samples)) == ["plain"]
 
 
 def test_what_has_no_value_at_a_budget_is_rejected() -> None:
     with pytest.raises(ConfigError, match="final_score is measured only at the end"):
-        check_budget("final_score", XAxis.samples)
+        check_budget_supported("final_score", XAxis.samples)
     with pytest.raises(ConfigError, match="entropy_half_step is not supported"):
-        check_budget("entropy_half_step", XAxis.samples)
-    check_budget("final_score", XAxis.step)
+        check_budget_supported("entropy_half_step", XAxis.samples)
+    check_budget_supported("final_score", XAxis.step)
     with pytest.raises(ConfigError, match="no sampled responses"):
         gap("score", x=XAxis.samples)

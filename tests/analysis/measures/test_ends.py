@@ -11,14 +11,14 @@ from typing import TYPE_CHECKING
 import pandas as pd
 import pytest
 
-from minrl.analysis.claims.catalogue import Catalogue, Claim, Kind, Request
-from minrl.analysis.claims.judge import judge
+from minrl.analysis.claims.catalogue import Claim, ClaimCatalogue, ComparisonRequest, HypothesisKind
+from minrl.analysis.claims.judge import evaluate_claims
 from minrl.analysis.compare.baselines import save_baseline
-from minrl.analysis.compare.beside import beside, marks
-from minrl.analysis.compare.comparisons import Comparisons, compare
-from minrl.analysis.compare.contrast import contrast, sentence
+from minrl.analysis.compare.beside import compare_with_baseline, summarize_row_issues
+from minrl.analysis.compare.comparisons import Comparisons, compare_variants
+from minrl.analysis.compare.contrast import compare_at_all_endpoints, summarize_contrast
 from minrl.analysis.figures.findings import difference_from
-from minrl.analysis.measures.outcomes import end_key
+from minrl.analysis.measures.outcomes import find_end_accuracy_key
 from minrl.analysis.measures.x_axis import XAxis
 from minrl.analysis.publication.verdicts.files import frame
 from minrl.analysis.runs import Runs
@@ -48,47 +48,52 @@ def evaluated(runs: Runs, variants: Collection[str], without: Collection[str] = 
 
 
 def test_the_evaluation_after_training_is_read_where_both_variants_have_it(runs: Runs) -> None:
-    late = compare([runs], "mine", "grpo")
+    late = compare_variants([runs], "mine", "grpo")
     assert (late.endpoint, late.effect) == ("late held-out accuracy", pytest.approx(0.05, abs=0.01))
     both = evaluated(runs, ["mine", "grpo"])
-    final = compare([both], "mine", "grpo")
+    final = compare_variants([both], "mine", "grpo")
     assert (final.endpoint, final.effect) == ("final held-out accuracy", pytest.approx(0.15, abs=0.01))
-    assert compare([both], "mine", "grpo", "score").effect == late.effect
-    assert compare([both], "far", "grpo").endpoint == "late held-out accuracy"
+    assert compare_variants([both], "mine", "grpo", "score").effect == late.effect
+    assert compare_variants([both], "far", "grpo").endpoint == "late held-out accuracy"
 
 
-def test_one_run_without_it_or_with_other_problems_is_enough_for_the_late_accuracy(runs: Runs) -> None:
+def test_one_missing_or_different_final_evaluation_falls_back_to_late_accuracy(runs: Runs) -> None:
     lacking = evaluated(runs, ["mine", "grpo"], without=["planted-mine-0-2"])
-    assert compare([lacking], "mine", "grpo").endpoint == "late held-out accuracy"
+    assert compare_variants([lacking], "mine", "grpo").endpoint == "late held-out accuracy"
     other = evaluated(evaluated(runs, ["mine"], problems=50), ["grpo"])
-    assert compare([other], "mine", "grpo").endpoint == "late held-out accuracy"
+    assert compare_variants([other], "mine", "grpo").endpoint == "late held-out accuracy"
 
 
 def test_each_row_of_a_column_reads_the_evaluation_that_its_pair_has(runs: Runs) -> None:
-    all_of_them = beside(Comparisons([evaluated(runs, ["mine", "grpo", "far"])]), "grpo")
+    all_of_them = compare_with_baseline(Comparisons([evaluated(runs, ["mine", "grpo", "far"])]), "grpo")
     assert [column.endpoint for column in all_of_them][:2] == ["final_score", "accuracy_late"]
     assert "score" not in [column.endpoint for column in all_of_them]
-    some = beside(Comparisons([evaluated(runs, ["mine", "grpo"])]), "grpo")
+    some = compare_with_baseline(Comparisons([evaluated(runs, ["mine", "grpo"])]), "grpo")
     assert {each.difference.of: each.difference.metric for each in some[0].ranked} == {
         "mine": "final_score",
         "far": "score",
     }
-    assert "held-out accuracy" in marks(some[:1])[some[0].ranked[1].difference.of], (
+    assert "held-out accuracy" in summarize_row_issues(some[:1])[some[0].ranked[1].difference.of], (
         "the heading is that of the other row"
     )
     assert [(each.difference.of, each.difference.n) for each in some[-1].ranked] == [("mine", 4), ("far", 0)]
 
 
-def test_two_variants_in_detail_are_summed_up_by_it(runs: Runs) -> None:
-    summary = contrast(Comparisons([evaluated(runs, ["mine", "grpo"])], ["mine", "grpo"]), "mine", "grpo")
-    assert sentence(summary).startswith("mine is above grpo in final held-out accuracy by 0.1")
+def test_the_summary_of_two_variants_uses_the_final_evaluation(runs: Runs) -> None:
+    summary = compare_at_all_endpoints(
+        Comparisons([evaluated(runs, ["mine", "grpo"])], ["mine", "grpo"]), "mine", "grpo"
+    )
+    assert summarize_contrast(summary).startswith("mine is above grpo in final held-out accuracy by 0.1")
 
 
 def test_each_test_of_a_claim_names_the_evaluation_that_it_read(runs: Runs) -> None:
-    tests = [Request("end_score", (of,), ("grpo",), Kind.equivalence, relevant=0.01) for of in ("mine", "far")]
+    tests = [
+        ComparisonRequest("end_score", (of,), ("grpo",), HypothesisKind.equivalence, relevant=0.01)
+        for of in ("mine", "far")
+    ]
     roles = {name: name for name in ("grpo", "mine", "far")}
-    catalogue = Catalogue(roles, {}, {"": ""}, (Claim(1, "They are equal.", tuple(tests)),))
-    [verdict] = judge([evaluated(runs, ["mine", "grpo"])], catalogue)
+    catalogue = ClaimCatalogue(roles, {}, {"": ""}, (Claim(1, "They are equal.", tuple(tests)),))
+    [verdict] = evaluate_claims([evaluated(runs, ["mine", "grpo"])], catalogue)
     table = frame([verdict])
     assert list(table["endpoint"]) == ["final_score", "score"]
     assert [words.partition(":")[0] for words in table["comparison"]] == [
@@ -107,7 +112,7 @@ def test_sweeps_with_and_without_a_final_evaluation_are_compared_in_late_accurac
     variants = {"grpo": {}, "mine": {SCORE: 0.05}}
     new = evaluated(planted(variants, range(4), sweep="new", **{"evaluation.final_k": 64}), variants)
     old = planted(variants, range(4, 8), sweep="old", **{"evaluation.final_k": None})
-    difference = compare([new, old], "mine", "grpo")
+    difference = compare_variants([new, old], "mine", "grpo")
     assert (difference.endpoint, difference.n) == ("late held-out accuracy", 8)
     assert difference.effect == pytest.approx(0.05, abs=0.01)
 
@@ -118,7 +123,7 @@ def test_final_evaluations_of_different_sizes_are_rejected(planted: Planted) -> 
         for k, seeds in ((8, range(4)), (64, range(4, 8)))
     ]
     with pytest.raises(ConfigError, match=r"evaluation\.final_k"):
-        compare(sweeps, "mine", "grpo")
+        compare_variants(sweeps, "mine", "grpo")
 
 
 AVERAGED, ALL = keys.averaged(keys.VAL_ALL, keys.average_at(64)), ("grpo", "mine", "far")
@@ -137,36 +142,39 @@ def test_averaged_weights_are_the_default_and_other_endpoints_keep_the_last_poli
     before = evaluated(runs, ALL)
     after = averaged(before)
     for name in ("steady_score", "averaged_score", "accuracy"):
-        difference = compare([after], "mine", "grpo", name)
-        assert difference.endpoint == compare([after], "mine", "grpo").endpoint == OF_AVERAGED
-        assert difference.effect == pytest.approx(compare([before], "mine", "grpo").effect + 0.2)
+        difference = compare_variants([after], "mine", "grpo", name)
+        assert difference.endpoint == compare_variants([after], "mine", "grpo").endpoint == OF_AVERAGED
+        assert difference.effect == pytest.approx(compare_variants([before], "mine", "grpo").effect + 0.2)
     for name in ("end_score", "final_score", "score"):
-        assert compare([after], "mine", "grpo", name).effect == compare([before], "mine", "grpo", name).effect
+        assert (
+            compare_variants([after], "mine", "grpo", name).effect
+            == compare_variants([before], "mine", "grpo", name).effect
+        )
 
 
 def test_tables_and_figures_lead_with_averaged_weights(runs: Runs) -> None:
     after = averaged(evaluated(runs, ALL))
-    assert [column.endpoint for column in beside(Comparisons([after]), "grpo")][::4] == [
+    assert [column.endpoint for column in compare_with_baseline(Comparisons([after]), "grpo")][::4] == [
         "averaged_score",
         "final_score",
     ]
-    summary = contrast(Comparisons([after], ["mine", "grpo"]), "mine", "grpo")
-    assert sentence(summary).startswith(f"mine is above grpo in {OF_AVERAGED} by 0.3")
+    summary = compare_at_all_endpoints(Comparisons([after], ["mine", "grpo"]), "mine", "grpo")
+    assert summarize_contrast(summary).startswith(f"mine is above grpo in {OF_AVERAGED} by 0.3")
     assert summary["end_score"].endpoint == "final held-out accuracy"
     assert difference_from(after, "grpo").startswith(f"In {OF_AVERAGED}, mine (+0.3")
-    assert (end_key(after, SCORE), end_key(after, SCORE, "end_score")) == (AVERAGED, FINAL)
+    assert (find_end_accuracy_key(after, SCORE), find_end_accuracy_key(after, SCORE, "end_score")) == (AVERAGED, FINAL)
 
 
 @pytest.mark.parametrize("power", [None, 4.0], ids=["no average", "another power"])
 def test_runs_without_the_same_average_are_compared_by_their_last_policies(runs: Runs, power: float | None) -> None:
     mixed = averaged(evaluated(runs, ALL), ["grpo", "mine"])
     mixed = averaged(mixed, ["far"], power) if power else mixed
-    assert compare([mixed], "mine", "grpo").endpoint == OF_AVERAGED
-    assert compare([mixed], "far", "grpo").endpoint == "final held-out accuracy"
-    ranked = beside(Comparisons([mixed]), "grpo")[0].ranked
+    assert compare_variants([mixed], "mine", "grpo").endpoint == OF_AVERAGED
+    assert compare_variants([mixed], "far", "grpo").endpoint == "final held-out accuracy"
+    ranked = compare_with_baseline(Comparisons([mixed]), "grpo")[0].ranked
     assert {it.difference.of: it.difference.metric for it in ranked} == {"mine": "averaged_score", "far": "final_score"}
-    assert end_key(mixed, SCORE) == FINAL
-    rows = contrast(Comparisons([mixed], ["far", "grpo"]), "far", "grpo").values()
+    assert find_end_accuracy_key(mixed, SCORE) == FINAL
+    rows = compare_at_all_endpoints(Comparisons([mixed], ["far", "grpo"]), "far", "grpo").values()
     assert [each.endpoint for each in rows].count("final held-out accuracy") == 1
 
 
@@ -174,16 +182,16 @@ def test_sweeps_with_and_without_averaged_weights_are_pooled(planted: Planted) -
     variants = {"grpo": {}, "mine": {}}
     new = evaluated(planted(variants, range(4), sweep="new", **{"evaluation.average_power": 8}), variants)
     old = evaluated(planted(variants, range(4, 8), sweep="old", **{"evaluation.average_power": None}), variants)
-    difference = compare([averaged(new), old], "mine", "grpo")
+    difference = compare_variants([averaged(new), old], "mine", "grpo")
     assert (difference.endpoint, difference.n) == ("final held-out accuracy", 8)
 
 
 def test_a_claim_reads_averaged_weights_only_if_it_asks_for_them(runs: Runs) -> None:
     names = ("steady_score", "end_score")
-    tests = [Request(name, ("mine",), ("grpo",), Kind.equivalence, relevant=0.01) for name in names]
-    catalogue = Catalogue({name: name for name in ALL}, {}, {"": ""}, (Claim(1, "They are equal.", tuple(tests)),))
+    tests = [ComparisonRequest(name, ("mine",), ("grpo",), HypothesisKind.equivalence, relevant=0.01) for name in names]
+    catalogue = ClaimCatalogue({name: name for name in ALL}, {}, {"": ""}, (Claim(1, "They are equal.", tuple(tests)),))
     final = evaluated(runs, ALL)
-    read = [list(frame(judge([each], catalogue))["endpoint"]) for each in (averaged(final), final, runs)]
+    read = [list(frame(evaluate_claims([each], catalogue))["endpoint"]) for each in (averaged(final), final, runs)]
     assert read == [["averaged_score", "final_score"], ["final_score"] * 2, ["score"] * 2]
     assert tests[0].at_budget(XAxis.generated_tokens).endpoint == "score"
 

@@ -10,11 +10,11 @@ import pandas as pd
 import pytest
 
 from minrl.analysis.measures.evaluation_time import (
-    evaluation_seconds,
-    final_seconds,
-    heldout_problems,
-    problems_to_ask,
-    response_seconds,
+    choose_problems_option,
+    estimate_evaluation_seconds,
+    estimate_final_eval_seconds,
+    estimate_response_seconds,
+    infer_num_heldout_problems,
 )
 from minrl.analysis.runs import Runs
 from minrl.core import keys
@@ -48,45 +48,47 @@ def without(runs: Runs, keys: Collection[str]) -> Runs:
 
 
 def test_timestamps_stand_for_times_that_were_not_logged(runs: Runs) -> None:
-    assert evaluation_seconds(runs) == 8
-    assert response_seconds(runs) == 40 / (250 * 32)
-    assert final_seconds(runs) == 40
+    assert estimate_evaluation_seconds(runs) == 8
+    assert estimate_response_seconds(runs) == 40 / (250 * 32)
+    assert estimate_final_eval_seconds(runs) == 40
 
 
 def test_logged_times_come_first(runs: Runs) -> None:
     final = runs.metrics[runs.metrics["key"] == FINAL]
     times = [final.assign(key=keys.timing("final"), value=32.0), final.assign(key=keys.timing("evaluate"), value=6.0)]
     timed = replace(runs, metrics=pd.concat([runs.metrics, *times], ignore_index=True))
-    assert (evaluation_seconds(timed), final_seconds(timed)) == (6, 32)
+    assert (estimate_evaluation_seconds(timed), estimate_final_eval_seconds(timed)) == (6, 32)
 
 
 def test_without_a_final_evaluation_a_response_takes_half_as_long_as_during_training(runs: Runs) -> None:
-    assert response_seconds(without(runs, [FINAL, PROBLEMS])) == 0.5 * 8 / 400
+    assert estimate_response_seconds(without(runs, [FINAL, PROBLEMS])) == 0.5 * 8 / 400
 
 
 def test_an_evaluation_days_after_training_did_not_take_days(runs: Runs) -> None:
     days = 2 * runs.metrics["key"].isin([FINAL, PROBLEMS])
     later = runs.metrics["timestamp"] + pd.to_timedelta(days, unit="D")
-    assert response_seconds(replace(runs, metrics=runs.metrics.assign(timestamp=later))) == 0.5 * 8 / 400
+    assert estimate_response_seconds(replace(runs, metrics=runs.metrics.assign(timestamp=later))) == 0.5 * 8 / 400
 
 
 def test_a_task_may_have_more_problems_than_training_evaluates(runs: Runs) -> None:
-    assert heldout_problems(runs) == 250
-    assert heldout_problems(replace(runs, runs=runs.runs.drop(columns="task.params.heldout_problems"))) == 250
+    assert infer_num_heldout_problems(runs) == 250
+    assert infer_num_heldout_problems(replace(runs, runs=runs.runs.drop(columns="task.params.heldout_problems"))) == 250
     fewer = without(runs, [PROBLEMS])
-    assert heldout_problems(replace(fewer, runs=fewer.runs.drop(columns="task.params.heldout_problems"))) == 100
+    assert (
+        infer_num_heldout_problems(replace(fewer, runs=fewer.runs.drop(columns="task.params.heldout_problems"))) == 100
+    )
 
 
-def test_a_data_set_may_have_more_problems_than_any_evaluation_used(runs: Runs) -> None:
+def test_a_dataset_may_have_more_problems_than_any_evaluation_used(runs: Runs) -> None:
     """Training evaluates 100 problems at most, and the final evaluation all 250, or a sample of them."""
 
     def ask(source: Runs, **limits: int) -> int | None:
         settings = {f"evaluation.{name}": limit for name, limit in limits.items()}
-        return problems_to_ask(
+        return choose_problems_option(
             replace(source, runs=source.runs.drop(columns=["task.params.heldout_problems"]).assign(**settings))
         )
 
-    assert problems_to_ask(runs) is None
+    assert choose_problems_option(runs) is None
     assert ask(runs, problems=100) is None
     assert ask(runs, problems=100, final_problems=250) == 250
     assert ask(runs, problems=100, final_problems=300) is None

@@ -9,8 +9,8 @@ import pandas as pd
 import pytest
 
 from minrl.analysis.imports.writing import write_imported_study
-from minrl.analysis.measures.benchmarks import MEAN, with_mean
-from minrl.analysis.measures.endpoints import FINAL, HELD_OUT, PASS
+from minrl.analysis.measures.benchmarks import BENCHMARK_MEAN, with_benchmark_mean
+from minrl.analysis.measures.endpoints import FINAL_PREFIX, HELD_OUT_PREFIX, PASS_PREFIX
 from minrl.analysis.measures.problems import ProblemResults
 from minrl.analysis.runs import Runs
 from minrl.analysis.runs.archive import BUILT_IN_ARCHIVES_DIR, read_archive
@@ -35,7 +35,7 @@ def runs_of(folder: Path, files, **options) -> Runs:
     return read(write(folder, files), **options)[0].runs()
 
 
-def last(runs: Runs, run_id: str, key: str = HELD_OUT) -> pd.Series:
+def last(runs: Runs, run_id: str, key: str = HELD_OUT_PREFIX) -> pd.Series:
     by_step = ProblemResults([runs]).read_by_step(run_id, key)
     return by_step[max(by_step)]
 
@@ -63,7 +63,7 @@ def test_problems_match_in_any_order(tmp_path: Path, name: str, form: str, match
     runs = runs_of(tmp_path, files)
     grpo, dapo = last(runs, GRPO), last(runs, DAPO)
     assert (grpo.tolist(), dapo[grpo.index].tolist()) == (SOLVED["grpo"], SOLVED["dapo"])
-    assert ProblemResults([runs]).matched_by(GRPO, HELD_OUT) == matched_by
+    assert ProblemResults([runs]).matched_by(GRPO, HELD_OUT_PREFIX) == matched_by
 
 
 def test_positions_match_only_between_files_of_one_length(tmp_path: Path):
@@ -71,7 +71,7 @@ def test_positions_match_only_between_files_of_one_length(tmp_path: Path):
     runs = runs_of(tmp_path, files)
     assert last(runs, DAPO)[last(runs, GRPO).index].tolist() == SOLVED["dapo"]
     assert last(runs, GRPO).index.intersection(last(runs, "ppo, seed 0").index).empty
-    assert ProblemResults([runs]).matched_by(GRPO, HELD_OUT) == "position"
+    assert ProblemResults([runs]).matched_by(GRPO, HELD_OUT_PREFIX) == "position"
 
 
 @pytest.mark.parametrize(("form", "shared"), [("test/{}.json", 24), ("{}", 0)])
@@ -102,15 +102,18 @@ def test_checkpoints_and_the_untrained_model_keep_their_problems_wherever_they_a
     write_archive(tmp_path / "direct.zip", [study.runs()])
     archived = [read_archive(tmp_path / name)[0] for name in ("exported.zip", "direct.zip")]
     for runs in (study.runs(), stored, *archived, pool_sweeps([stored, more])):
-        assert_means(runs, f"{HELD_OUT}1")
+        assert_means(runs, f"{HELD_OUT_PREFIX}1")
         results = ProblemResults([runs])
-        by_step = {step: each.tolist() for step, each in results.read_by_step("ppo, seed 0", HELD_OUT).items()}
+        by_step = {step: each.tolist() for step, each in results.read_by_step("ppo, seed 0", HELD_OUT_PREFIX).items()}
         assert by_step == {10: SOLVED["dapo"], 20: SOLVED["grpo"], 30: SOLVED["dapo"]}
         assert (
-            results.read_by_step("base, seed 1@0", HELD_OUT)[20].tolist() == SOLVED["grpo"][:10] + SOLVED["dapo"][10:]
+            results.read_by_step("base, seed 1@0", HELD_OUT_PREFIX)[20].tolist()
+            == SOLVED["grpo"][:10] + SOLVED["dapo"][10:]
         )
-        assert results.read_by_step("ppo, seed 0", "loss") == results.read_by_step("unknown", HELD_OUT) == {}
-    assert [*ProblemResults([read(tmp_path / "a", until=10)[0].runs()]).read_by_step("ppo, seed 0", HELD_OUT)] == [10]
+        assert results.read_by_step("ppo, seed 0", "loss") == results.read_by_step("unknown", HELD_OUT_PREFIX) == {}
+    assert [
+        *ProblemResults([read(tmp_path / "a", until=10)[0].runs()]).read_by_step("ppo, seed 0", HELD_OUT_PREFIX)
+    ] == [10]
 
 
 @pytest.mark.parametrize(("summary", "unit"), [((0.5, 0.667), 1), ((50.0, 66.67), 100), ((0.5, 0.7), None)])
@@ -134,8 +137,8 @@ def test_problems_count_as_in_their_metric_if_they_have_different_numbers_of_res
 def test_the_mean_over_benchmarks_gives_each_the_same_weight(tmp_path: Path):
     files = {f"{v}.csv": csv(rows(v, benchmark="gsm8k") + rows(v, benchmark="aime24")[1:9]) for v in SOLVED}
     runs = runs_of(tmp_path, files)
-    assert last(runs, GRPO, MEAN)[["gsm8k/p1", "aime24/p1"]].tolist() == pytest.approx([16 / 24, 16 / 8])
-    assert_means(with_mean(runs), MEAN, [runs])
+    assert last(runs, GRPO, BENCHMARK_MEAN)[["gsm8k/p1", "aime24/p1"]].tolist() == pytest.approx([16 / 24, 16 / 8])
+    assert_means(with_benchmark_mean(runs), BENCHMARK_MEAN, [runs])
 
 
 @pytest.mark.parametrize("restarts", [False, True])
@@ -149,7 +152,7 @@ def test_shards_give_all_problems(tmp_path: Path, restarts: bool):
     }
     runs = runs_of(tmp_path, files)
     assert last(runs, DAPO).tolist() == SOLVED["dapo"]
-    assert ProblemResults([runs]).matched_by(DAPO, HELD_OUT) == ("position" if restarts else "id")
+    assert ProblemResults([runs]).matched_by(DAPO, HELD_OUT_PREFIX) == ("position" if restarts else "id")
 
 
 def test_the_samples_of_lm_eval_are_the_problems_of_its_results(tmp_path: Path):
@@ -175,23 +178,23 @@ def test_the_dumps_of_verl_give_held_out_problems_by_their_prompts(tmp_path: Pat
     }
     study = read(write(tmp_path, files))[0]
     assert last(study.runs(), DAPO).tolist() == [it / 2 for it in SOLVED["dapo"]]
-    assert ProblemResults([study.runs()]).matched_by(DAPO, HELD_OUT) == "text"
+    assert ProblemResults([study.runs()]).matched_by(DAPO, HELD_OUT_PREFIX) == "text"
     assert len(study.problems()) == 2 * 2 * 2 * 24  # runs, steps, accuracy and score; none of training
 
 
-def test_the_records_of_own_runs_give_every_logged_accuracy():
+def test_the_records_of_minrl_runs_reproduce_every_logged_accuracy():
     (whole,) = read_archive(BUILT_IN_ARCHIVES_DIR / "word_problems.zip")[:1]
     first = whole.runs["run_id"][:1]
     runs = replace(whole, runs=whole.runs[:1], metrics=whole.metrics[whole.metrics["run_id"].isin(first)])
     keys = [key for key in runs.logged if key.startswith(("val/", "final/")) and "_at_" in key]
-    assert all(any(key.startswith(prefix) for key in keys) for prefix in (HELD_OUT, PASS, FINAL))
+    assert all(any(key.startswith(prefix) for key in keys) for prefix in (HELD_OUT_PREFIX, PASS_PREFIX, FINAL_PREFIX))
     for key in keys:
         assert_means(add_untrained_variant(runs, ["base"]), key, [runs])
 
 
-def test_own_runs_in_a_store_also_after_pooling(empty_store: Store, tmp_path: Path):
+def test_problem_results_are_read_from_a_store_also_after_pooling(empty_store: Store, tmp_path: Path):
     rows = {"problem_id": [*"abc"], "split_set": ["x", "x", "y"], "difficulty": [*"121"], "responses": 4}
-    history = {f"{HELD_OUT}4": {0: 3 / 12, 4: 7 / 12}, f"{PASS}2": {4: (1 / 2 + 5 / 6 + 1) / 3}}
+    history = {f"{HELD_OUT_PREFIX}4": {0: 3 / 12, 4: 7 / 12}, f"{PASS_PREFIX}2": {4: (1 / 2 + 5 / 6 + 1) / 3}}
     history |= {"val/x/average_at_4": {4: 3 / 8}, "val/level_1/average_at_4": {4: 5 / 8}, "val/y/average_at_4": {4: 0}}
     for sweep, variant in (("one", "grpo"), ("two", "raftpp")):
         run_id = empty_store.trial(sweep, variant, 0, history)
@@ -200,9 +203,9 @@ def test_own_runs_in_a_store_also_after_pooling(empty_store: Store, tmp_path: Pa
             empty_store.client.log_artifact(run_id, str(file), "eval")
     sources = [load_sweep_runs(empty_store.uri, sweep) for sweep in ("one", "two")]
     for results in (ProblemResults(sources), ProblemResults([pool_sweeps(sources)])):
-        assert results.read_by_step(run_id, HELD_OUT)[4].to_dict() == {"a": 0.25, "b": 0.5, "c": 1}
-        assert results.read_by_step(run_id, PASS)[4].tolist() == pytest.approx([1 / 2, 5 / 6, 1])
+        assert results.read_by_step(run_id, HELD_OUT_PREFIX)[4].to_dict() == {"a": 0.25, "b": 0.5, "c": 1}
+        assert results.read_by_step(run_id, PASS_PREFIX)[4].tolist() == pytest.approx([1 / 2, 5 / 6, 1])
         assert results.read_by_step(run_id, "val/x/average_at_4")[4].to_dict() == {"a": 0.25, "b": 0.5}
         assert results.read_by_step(run_id, "val/level_1/average_at_4")[4].to_dict() == {"a": 0.25, "c": 1}
         assert results.read_by_step(run_id, "val/y/average_at_4") == {}  # its record gives another value
-        assert results.read_by_step(f"{run_id}@0", HELD_OUT)[4].tolist() == [0, 0, 0.75]
+        assert results.read_by_step(f"{run_id}@0", HELD_OUT_PREFIX)[4].tolist() == [0, 0, 0.75]

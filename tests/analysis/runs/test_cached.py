@@ -11,10 +11,10 @@ import numpy as np
 import pandas as pd
 import pytest
 
-from minrl.analysis.compare.comparisons import Comparisons, compare
-from minrl.analysis.measures.curves import curves
+from minrl.analysis.compare.comparisons import Comparisons, compare_variants
+from minrl.analysis.measures.curves import compute_mean_curves
 from minrl.analysis.measures.endpoints import ENDPOINTS
-from minrl.analysis.measures.histories import Histories
+from minrl.analysis.measures.histories import RunHistories
 from minrl.analysis.runs import Runs
 from minrl.analysis.runs.comparability import find_varying_columns
 from minrl.analysis.runs.completeness import get_trial_states
@@ -27,7 +27,7 @@ def runs(planted: Planted) -> Runs:
 
 
 def gain(runs: Runs) -> float:
-    return compare([runs], "raftpp", "grpo").effect
+    return compare_variants([runs], "raftpp", "grpo").effect
 
 
 def test_changed_runs_get_new_results(runs: Runs) -> None:
@@ -40,7 +40,7 @@ def test_changed_runs_get_new_results(runs: Runs) -> None:
 
 
 def test_a_caller_can_change_the_table_that_it_got(runs: Runs) -> None:
-    trials, scores = get_trial_states(runs), Histories(runs).measure(ENDPOINTS["score"])
+    trials, scores = get_trial_states(runs), RunHistories(runs).measure(ENDPOINTS["score"])
     trials["standing"], scores[:] = "failed", 0.0
     assert set(get_trial_states(runs)["standing"]) == {"done"}
     assert gain(runs) == pytest.approx(0.1)
@@ -48,7 +48,7 @@ def test_a_caller_can_change_the_table_that_it_got(runs: Runs) -> None:
 
 def test_the_two_rules_for_stopped_runs_do_not_share_values(planted: Planted) -> None:
     runs = planted({"grpo": {}}, seeds=range(2), stopped={("grpo", 0): 10})
-    carried, zero = (Histories(runs, rule).measure(ENDPOINTS["score"]).iloc[0] for rule in ("carry", "zero"))
+    carried, zero = (RunHistories(runs, rule).measure(ENDPOINTS["score"]).iloc[0] for rule in ("carry", "zero"))
     assert carried > 0.3
     assert zero == 0
 
@@ -56,7 +56,7 @@ def test_the_two_rules_for_stopped_runs_do_not_share_values(planted: Planted) ->
 def test_cached_results_do_not_keep_old_runs_in_memory(runs: Runs) -> None:
     fresh = replace(runs)
     gain(fresh)
-    curves(fresh, SCORE)
+    compute_mean_curves(fresh, SCORE)
     gc.collect()
     alive = weakref.ref(fresh)
     del fresh
@@ -67,14 +67,14 @@ def test_comparisons_of_all_variants_share_their_results(runs: Runs) -> None:
     first, second = (Comparisons([runs], ["grpo", "raftpp"]).try_compare("raftpp", "grpo", "score") for _ in range(2))
     assert first.accounts is second.accounts
     first.units.loc[0, ["seed", "difference"]] = [99, 5.0]
-    assert compare([runs], "raftpp", "grpo", "score").units.iloc[0].tolist() == ["0", 0, pytest.approx(0.1)]
+    assert compare_variants([runs], "raftpp", "grpo", "score").units.iloc[0].tolist() == ["0", 0, pytest.approx(0.1)]
 
 
 def test_each_comparison_warns_of_accepted_differences(runs: Runs, caplog: pytest.LogCaptureFixture) -> None:
     mixed = replace(runs, runs=runs.runs.assign(**{"optim.lr": [1e-3] * 4 + [1e-4] * 4}))
     for _ in range(2):
         caplog.clear()
-        compare([mixed], "raftpp", "grpo", accept=True)
+        compare_variants([mixed], "raftpp", "grpo", accept=True)
         assert "optim.lr" in caplog.text
 
 

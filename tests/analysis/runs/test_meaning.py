@@ -8,7 +8,7 @@ from typing import TYPE_CHECKING, Any
 
 import pytest
 
-from minrl.analysis.compare.comparisons import compare
+from minrl.analysis.compare.comparisons import compare_variants
 from minrl.analysis.figures import METRIC_KEYS
 from minrl.analysis.runs import Runs
 from minrl.analysis.runs.load import load_sweep_runs
@@ -66,6 +66,6 @@ def test_a_sweep_without_the_axis_is_pooled_where_its_configuration_says(cross: 
         f"{name}, clip_ratio_c={value}": runs for name in ("grpo", "raft") for value, runs in (("3", 2), ("null", 4))
     }
     for values, seeds in (({CLIP: None}, [0, 1, 2, 3]), ({CLIP: 3}, [0, 1]), ({}, [0, 1, 2, 3])):
-        difference = compare(sources, "grpo", "raft", "accuracy_late", values)
+        difference = compare_variants(sources, "grpo", "raft", "accuracy_late", values)
         assert difference.units["seed"].tolist() == seeds
         assert difference.effect == pytest.approx(0.1)

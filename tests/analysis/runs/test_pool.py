@@ -10,8 +10,8 @@ import pandas as pd
 import pytest
 
 from minrl.analysis.figures.caption import caption
-from minrl.analysis.measures.curves import curves
-from minrl.analysis.measures.histories import Histories
+from minrl.analysis.measures.curves import compute_mean_curves
+from minrl.analysis.measures.histories import RunHistories
 from minrl.analysis.publication.tables.late import late_means
 from minrl.analysis.runs import Runs
 from minrl.analysis.runs.frames import format_grid_cell
@@ -83,7 +83,7 @@ def test_base_models_are_pooled_into_one_curve_with_a_caption() -> None:
         [sweep("a", trials("grpo", range(2))), sweep("b", trials("grpo", range(2), **{"model.base_seed": 1}))]
     )
     assert list_base_seeds(both) == [0, 1]
-    drawn = curves(both, keys.REWARD_ACCURACY)
+    drawn = compute_mean_curves(both, keys.REWARD_ACCURACY)
     assert drawn[["point", "mean", "low", "high", "seeds"]].values.tolist() == [["grpo", 5.5, 0, 11, 4]]
     assert "Sweeps a and b (scale tiny). Mean over 4 runs, base models 0-1 and seeds 0-1, band: lowest" in caption(both)
 
@@ -161,7 +161,7 @@ def built_in_and_custom(**options):
 
 def test_a_custom_trainer_does_not_get_the_default_settings() -> None:
     both = pool_sweeps(built_in_and_custom())
-    assert Histories(both).horizon.tolist() == [8, 8], "or its late steps would be 76 to 100"
+    assert RunHistories(both).horizon.tolist() == [8, 8], "or its late steps would be 76 to 100"
     assert both.runs["optim.lr"].isna().tolist() == [False, True]
     assert [each.key for each in list_differing_settings(select_studied_settings(both), "grpo", "trl")] == [
         "program.command"

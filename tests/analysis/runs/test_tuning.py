@@ -6,7 +6,7 @@ from typing import Any
 import pytest
 
 from minrl.analysis.claims.decision import ClaimStatus
-from minrl.analysis.claims.judge import judge
+from minrl.analysis.claims.judge import evaluate_claims
 from minrl.analysis.publication.verdicts.files import markdown
 from minrl.analysis.runs.settings import list_ablation_pairs
 from minrl.analysis.runs.tuning import describe_tuned_settings
@@ -45,19 +45,19 @@ def test_a_tuned_choice_of_presets_is_named_although_runs_do_not_record_it(plant
 
 def test_variants_may_differ_in_tuned_settings_that_their_claim_does_not_name(planted: Planted) -> None:
     runs = as_tuned(planted({"reinforce": {SCORE: -0.05}, "raftpp": {}}), raftpp=3.0)
-    (verdict,) = judge([runs], only=[4])
+    (verdict,) = evaluate_claims([runs], only=[4])
     assert verdict.status is ClaimStatus.supported
     with pytest.raises(ConfigError, match=r"optim\.lr_scale: . \| ."):
-        judge([replace(runs, plan=None)], only=[4])
+        evaluate_claims([replace(runs, plan=None)], only=[4])
 
 
 def test_a_tuned_variant_is_not_compared_with_an_untuned_one(planted: Planted) -> None:
     favoured = as_tuned(planted({"raftpp": {}}, sweep="one"), raftpp=3.0)
     with pytest.raises(ConfigError, match=r"optim\.lr_scale: . \| ."):
-        judge([favoured, planted({"reinforce": {}}, sweep="other", **{LR: 1.0})], only=[4])
+        evaluate_claims([favoured, planted({"reinforce": {}}, sweep="other", **{LR: 1.0})], only=[4])
 
 
 def test_verdicts_say_that_their_variants_were_tuned(planted: Planted) -> None:
     runs = planted({"reinforce": {}, "raftpp": {}}, model="gpt2", task="sums", heldout=96)
-    assert "; optim.lr_scale tuned for each variant." in markdown(judge([as_tuned(runs)]))
-    assert "tuned" not in markdown(judge([runs]))
+    assert "; optim.lr_scale tuned for each variant." in markdown(evaluate_claims([as_tuned(runs)]))
+    assert "tuned" not in markdown(evaluate_claims([runs]))

@@ -7,9 +7,9 @@ from typing import TYPE_CHECKING
 
 import pytest
 
-from minrl.analysis.compare.comparisons import compare
+from minrl.analysis.compare.comparisons import compare_variants
 from minrl.analysis.measures.endpoints import ENDPOINTS
-from minrl.analysis.measures.histories import AfterStop, Histories
+from minrl.analysis.measures.histories import AfterStop, RunHistories
 from minrl.analysis.runs import Runs
 from minrl.analysis.runs.untrained import add_untrained_variant, has_untrained
 from minrl.core import keys
@@ -29,14 +29,14 @@ def learnt(runs: Runs, gain: float) -> Runs:
 
 def test_training_gain_is_a_comparison_with_the_base_variant(planted: Planted) -> None:
     two = [learnt(planted({"grpo": {}, "raft": {}}, base=base, noise=0.0), 0.2) for base in (0, 1)]
-    difference = compare(two, "grpo", "base")
+    difference = compare_variants(two, "grpo", "base")
     assert (difference.effect, difference.n) == (pytest.approx(0.2), 20)
-    assert compare(two, "base", "raft").effect == pytest.approx(-0.2)
+    assert compare_variants(two, "base", "raft").effect == pytest.approx(-0.2)
 
 
 def test_metric_without_step_0_has_no_base_value(planted: Planted) -> None:
     with pytest.raises(ConfigError, match="grpo and base cannot be compared in late entropy"):
-        compare([planted({"grpo": {}})], "grpo", "base", "entropy_late")
+        compare_variants([planted({"grpo": {}})], "grpo", "base", "entropy_late")
 
 
 def test_each_axis_value_gets_an_untrained_run(planted: Planted) -> None:
@@ -62,5 +62,5 @@ def test_base_run_does_not_inherit_divergence(planted: Planted) -> None:
     runs = add_untrained_variant(planted({"grpo": {}}, seeds=range(3), stopped={("grpo", 1): 5}, noise=0.0), ["base"])
     ways: tuple[AfterStop, ...] = ("carry", "zero")
     for after_stop in ways:
-        scores = Histories(runs, after_stop).measure(ENDPOINTS["score"])
+        scores = RunHistories(runs, after_stop).measure(ENDPOINTS["score"])
         assert scores["planted-grpo-0-1@0"] > 0.3

@@ -9,7 +9,7 @@ import pytest
 import scipy.stats
 
 from minrl.analysis.statistics.estimators import area_under_curve, bootstrap_band, interquartile_mean
-from minrl.analysis.statistics.factorial import contrasts
+from minrl.analysis.statistics.factorial import build_factorial_contrasts
 
 
 def test_the_area_is_divided_by_the_steps_that_it_spans() -> None:
@@ -27,7 +27,7 @@ def test_the_interquartile_mean_is_rliables_formula() -> None:
     assert interquartile_mean(values) == pytest.approx(scipy.stats.trim_mean(values, 0.25, axis=None))
 
 
-def test_the_bootstrap_band_follows_its_generator_and_says_that_it_describes() -> None:
+def test_the_bootstrap_band_is_reproducible_and_labelled_descriptive() -> None:
     values = np.random.default_rng(1).normal(size=(3, 8))
     band, again = (bootstrap_band(values, np.random.default_rng(2)) for _ in range(2))
     assert band.low.tolist() == again.low.tolist()
@@ -46,7 +46,10 @@ def test_the_bootstraps_level_is_the_share_of_means_inside() -> None:
 
 
 def _effects(cells: dict[tuple[bool, ...], float], factors: list[str]) -> dict[str, float]:
-    return {name: sum(w * cells[at] for at, w in weights.items()) for name, weights in contrasts(factors).items()}
+    return {
+        name: sum(w * cells[at] for at, w in weights.items())
+        for name, weights in build_factorial_contrasts(factors).items()
+    }
 
 
 def test_the_band_of_several_curves_is_that_of_each_along_its_seeds() -> None:

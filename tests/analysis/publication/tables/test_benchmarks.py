@@ -9,12 +9,12 @@ import pytest
 from scipy import stats
 
 from minrl.analysis.compare import require
-from minrl.analysis.compare.beside import beside, findings
+from minrl.analysis.compare.beside import compare_with_baseline, summarize_headlines
 from minrl.analysis.compare.comparisons import Comparisons
-from minrl.analysis.compare.ranking import ranking
-from minrl.analysis.measures.benchmarks import benchmarks
-from minrl.analysis.measures.ends import END
-from minrl.analysis.measures.headlines import headlines
+from minrl.analysis.compare.ranking import rank_variants
+from minrl.analysis.measures.benchmarks import find_benchmark_metrics
+from minrl.analysis.measures.ends import END_SCORE
+from minrl.analysis.measures.headlines import choose_headline_endpoints
 from minrl.analysis.publication.tables.final import final_markdown
 from minrl.analysis.runs import Runs
 from minrl.analysis.runs.archive import BUILT_IN_ARCHIVES_DIR, read_archive
@@ -42,7 +42,12 @@ def test_levels_mean_and_the_untrained_variant() -> None:
     assert mean["mean"].to_dict() == {"qwen": 32, "grpo": 48, "dapo": 55}
     assert mean["effect"].dropna().to_dict() == {"qwen": -16, "dapo": 7}
     assert "| DAPO | 80.00 | 30.00 | 55.00 | +7.00 |" in final_markdown(runs)
-    assert len(findings(beside(Comparisons([runs]), "grpo"), {name: name for name in mean.index})) == 1
+    assert (
+        len(
+            summarize_headlines(compare_with_baseline(Comparisons([runs]), "grpo"), {name: name for name in mean.index})
+        )
+        == 1
+    )
 
 
 def test_pooled_studies_keep_their_benchmarks() -> None:
@@ -82,19 +87,23 @@ def test_the_mean_and_a_benchmark_can_be_required() -> None:
     for seed in range(6):
         runs["old", seed] = scores(run=(50, 20))["run"]
         runs["new", seed] = scores(run=(56 + seed / 10, 18 + seed / 10))["run"]
-    requirements = [*map(require.parse, ("mean >= 1", "aime >= -1"))]
-    outcomes = require.judge(Comparisons([imported(runs, benchmarks=PERCENT)]), "new", "old", requirements)
+    requirements = [*map(require.parse_requirement, ("mean >= 1", "aime >= -1"))]
+    outcomes = require.evaluate_requirements(
+        Comparisons([imported(runs, benchmarks=PERCENT)]), "new", "old", requirements
+    )
     assert [each.difference.effect for each in outcomes] == pytest.approx([2.25, -1.75])
-    assert [each.answer for each in outcomes] == [require.Answer.shown, require.Answer.opposite]
+    assert [each.answer for each in outcomes] == [require.GateOutcome.shown, require.GateOutcome.opposite]
 
 
 def test_a_sweep_keeps_its_headline_and_uses_its_final_evaluation() -> None:
     [runs] = read_archive(BUILT_IN_ARCHIVES_DIR / "tuned.zip", "group_size_tuned")
-    assert headlines(runs) == [END]
+    assert choose_headline_endpoints(runs) == [END_SCORE]
     table = Study([runs]).benchmarks().set_index(["point", "set"])["mean"]
     point = runs.points[0]
     rows = runs.metrics[runs.metrics["point"] == point]
-    parts = [rows.loc[rows["key"] == f"final/{name}/average_at_32", "value"].mean() for name in benchmarks(runs)]
+    parts = [
+        rows.loc[rows["key"] == f"final/{name}/average_at_32", "value"].mean() for name in find_benchmark_metrics(runs)
+    ]
     assert table[point, "mean"] == pytest.approx(np.mean(parts))
 
 
@@ -133,15 +142,15 @@ def test_at_most_one_of_twenty_tables_without_an_effect_has_a_star() -> None:
     for table in (*np.flatnonzero(after)[:4], *np.flatnonzero(before & ~after)[:4], *np.flatnonzero(~before)[:2]):
         runs = of_values(values[table], SIX)
         comparisons = Comparisons([runs])
-        ranked = [each for column in beside(comparisons, "grpo") for each in column.ranked]
+        ranked = [each for column in compare_with_baseline(comparisons, "grpo") for each in column.ranked]
         assert min(each.p for each in ranked) == pytest.approx(min(1, 7 * p[table].min()))
         assert Study([runs]).benchmarks()["significant"].any() == after[table]
-        assert any(ranking(comparisons, "grpo", name)[0].is_clear for name in SIX) == before[table]
+        assert any(rank_variants(comparisons, "grpo", name)[0].is_clear for name in SIX) == before[table]
 
 
 def test_headlines_of_equal_meaning_are_corrected_together() -> None:
     values = np.random.default_rng(1).normal(0.5, 0.02, (2, 5, 6))
     values[1, :, 4] += 0.1
-    columns = beside(Comparisons([of_values(values, [f"set{name}_acc" for name in "abcdef"])]), "grpo")
+    columns = compare_with_baseline(Comparisons([of_values(values, [f"set{name}_acc" for name in "abcdef"])]), "grpo")
     assert min(column.ranked[0].p for column in columns) == pytest.approx(6 * p_values(values)[:6].min())
     assert sum(column.is_headline for column in columns) == 3

@@ -14,7 +14,7 @@ import typer
 from rich.console import Console
 from typer.testing import CliRunner, Result
 
-from minrl.analysis.claims.judge import judge
+from minrl.analysis.claims.judge import evaluate_claims
 from minrl.analysis.claims.verdicts import ClaimVerdict
 from minrl.analysis.publication.verdicts.files import as_json, frame
 from minrl.analysis.publication.verdicts.page import page
@@ -100,7 +100,7 @@ def test_a_file_in_the_place_of_the_folder_is_refused(store: Store, tmp_path: Pa
 @pytest.fixture(scope="module")
 def world(planted: Planted) -> list[ClaimVerdict]:
     variants = {"raft": {SCORE: -0.03}, "raftpp": {}, "grpo": {}, "reinforce": {}}
-    return judge([planted(variants, range(5), stopped={("grpo", 0): 12})])
+    return evaluate_claims([planted(variants, range(5), stopped={("grpo", 0): 12})])
 
 
 @pytest.mark.long

@@ -51,7 +51,7 @@ def evaluations(monkeypatch: pytest.MonkeyPatch) -> list[tuple[int, int]]:
         return 0
 
     choices = iter([8])
-    monkeypatch.setattr("minrl.sweeps.studies.claims.deciding.responses_before_test", lambda *_: next(choices))
+    monkeypatch.setattr("minrl.sweeps.studies.claims.deciding.choose_reevaluation_k", lambda *_: next(choices))
     monkeypatch.setattr("minrl.sweeps.studies.claims.deciding.reevaluate_sweep", evaluate)
     return done
 

@@ -8,7 +8,7 @@ from typing import Any
 
 import pytest
 
-from minrl.analysis.compare.comparisons import PairedDifference, compare
+from minrl.analysis.compare.comparisons import PairedDifference, compare_variants
 from minrl.analysis.runs import Runs
 from minrl.analysis.runs.pool import pool_sweeps
 from minrl.core.errors import ConfigError
@@ -38,7 +38,7 @@ def tuning_runs(values: Sequence[Any]) -> Runs:
 
 
 def difference_at(lr_scales: Mapping[str, float]) -> PairedDifference:
-    return compare([runs_at(lr_scales, range(10))], "bold", "careful")
+    return compare_variants([runs_at(lr_scales, range(10))], "bold", "careful")
 
 
 def test_equal_methods_differ_at_a_shared_learning_rate_and_not_when_each_is_tuned() -> None:
@@ -62,4 +62,4 @@ def test_equal_methods_differ_at_a_shared_learning_rate_and_not_when_each_is_tun
 
 def test_runs_that_have_chosen_a_setting_do_not_test_it() -> None:
     with pytest.raises(ConfigError, match="the runs of planted have chosen settings, so they cannot test them"):
-        compare([tuning_runs([1.0, 3.0])], "bold", "careful")
+        compare_variants([tuning_runs([1.0, 3.0])], "bold", "careful")
