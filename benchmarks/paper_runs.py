@@ -19,7 +19,7 @@ from typing import Any
 import numpy as np
 import pandas as pd
 
-from minrl.analysis.figures.paper import LLAMA, digitised_curves, table_1
+from minrl.analysis.figures.paper import LLAMA, read_digitised_curves, read_paper_table_1
 from minrl.analysis.measures.histories import Ints
 from minrl.analysis.runs import Runs
 from minrl.analysis.statistics.means import Array
@@ -78,7 +78,7 @@ def config_from_init(scale: str) -> TrialConfig:
 @cache
 def paper_curves(model: str) -> Mapping[str, TrueCurves]:
     """The curves of each variant, if the paper is right."""
-    table = table_1()
+    table = read_paper_table_1()
     base = table[(table["model"] == model) & table["variant"].isna()]["average"].item()
     finals = load_paper_endpoints(model)["steady_score"]
     first_entropy = _points(3, model, "grpo", "entropy").iloc[0]
@@ -89,7 +89,7 @@ def paper_curves(model: str) -> Mapping[str, TrueCurves]:
             _interpolate(_points(3, model, variant, metric), start) for metric, start in starts.items()
         ]
         curves[variant] = TrueCurves(accuracy, entropy, kl, finals[variant])
-    for variant in digitised_curves(4)["variant"].unique():
+    for variant in read_digitised_curves(4)["variant"].unique():
         final = finals.get(variant, finals["reinforce"])  # for the other curve that leaves the plot
         curves.setdefault(variant, _from_figure_4(variant, curves["grpo"], final))
     raftpp = curves["raftpp"]
@@ -110,7 +110,7 @@ def figure_4_curves() -> Mapping[str, TrueCurves]:
         entropy=_interpolate(entropy, entropy.iloc[0]),
         kl=_interpolate(kl, 0.0),
     )
-    variants = digitised_curves(4)["variant"].unique()
+    variants = read_digitised_curves(4)["variant"].unique()
     shown = {variant: _from_figure_4(variant, grpo, curves[variant].final_accuracy) for variant in variants}
     return shown | {copy: shown[original] for copy, original in COPIES.items() if original in shown}
 
@@ -145,7 +145,7 @@ def _from_figure_4(variant: str, grpo: TrueCurves, final_accuracy: float) -> Tru
 
 
 def _points(figure: int, model: str, variant: str, metric: str) -> pd.Series:
-    table = digitised_curves(figure)
+    table = read_digitised_curves(figure)
     chosen = table[(table["model"] == model) & (table["variant"] == variant) & (table["metric"] == metric)]
     return chosen.set_index("step")["value"]
 

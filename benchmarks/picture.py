@@ -12,10 +12,10 @@ import pandas as pd
 
 from benchmarks.page import NAMES, PEER, PHASES, Found, found_in
 from benchmarks.results import PROCESSOR, ratios, summary
-from minrl.analysis.figures.canvas import Drawing, sheet
-from minrl.analysis.figures.files import browser, write_drawings
-from minrl.analysis.figures.grid import Grid, bar, scatter
-from minrl.analysis.figures.style import BLUE, GREEN, GREY, INK, VERMILLION
+from minrl.analysis.figures.canvas import Drawing, make_subplot_grid
+from minrl.analysis.figures.files import find_browser, write_drawings
+from minrl.analysis.figures.grid import SubplotGrid, make_bar_trace, make_scatter_trace
+from minrl.analysis.figures.style import BLUE, GREEN, GREY, TEXT_COLOUR, VERMILLION
 
 COLOURS = {"sampling": BLUE, "scoring": GREEN, "updating": VERMILLION, "verifying": GREY}
 CAPTION = (
@@ -27,7 +27,7 @@ CAPTION = (
 def draw(folder: Path, figures: Path) -> None:
     """Writes benchmarks.png to `figures`, if there are results and a browser to draw it."""
     found = found_in(folder)
-    if not found.rows or browser() is None:
+    if not found.rows or find_browser() is None:
         return
     with tempfile.TemporaryDirectory() as scratch:
         data = pd.DataFrame([asdict(row) for row in found.rows])
@@ -36,16 +36,16 @@ def draw(folder: Path, figures: Path) -> None:
         shutil.copy(picture, figures)
 
 
-def figure(found: Found) -> Grid:
+def figure(found: Found) -> SubplotGrid:
     titles = ["A step compared with TRL's", "Where the time goes"]
-    drawn = sheet(titles, 2, 300, list(PHASES), CAPTION, shared_x=False, horizontal_spacing=0.3, left=250)
+    drawn = make_subplot_grid(titles, 2, 300, list(PHASES), CAPTION, shared_x=False, horizontal_spacing=0.3, left=250)
     _ratios(drawn, found)
     _phases(drawn, found)
     drawn.update_layout(barmode="stack", hovermode="closest", legend_traceorder="normal")
     return drawn
 
 
-def _ratios(drawn: Grid, found: Found) -> None:
+def _ratios(drawn: SubplotGrid, found: Found) -> None:
     names, middles, lows, highs = [], [], [], []
     for case, side in found.pairs("against_trl"):
         theirs, ours = (found.of("against_trl", case, each, PROCESSOR) for each in ("TRL", side))
@@ -57,17 +57,26 @@ def _ratios(drawn: Grid, found: Found) -> None:
         middles.append(held.middle)
         lows.append(held.middle - held.low)
         highs.append(held.high - held.middle)
-    spread = {"type": "data", "symmetric": False, "array": highs, "arrayminus": lows, "color": INK, "thickness": 1.2}
+    spread = {
+        "type": "data",
+        "symmetric": False,
+        "array": highs,
+        "arrayminus": lows,
+        "color": TEXT_COLOUR,
+        "thickness": 1.2,
+    }
     marks = {"size": 9, "color": BLUE}
     drawn.add_trace(
-        scatter(x=middles, y=names, error_x=spread, mode="markers", marker=marks, showlegend=False), row=1, col=1
+        make_scatter_trace(x=middles, y=names, error_x=spread, mode="markers", marker=marks, showlegend=False),
+        row=1,
+        col=1,
     )
     drawn.add_vline(x=1, line={"color": GREY, "dash": "dot"}, row=1, col=1)
     drawn.update_xaxes(title_text="TRL / minrl", rangemode="tozero", row=1, col=1)
     drawn.update_yaxes(autorange="reversed", nticks=len(names) + 1, row=1, col=1)
 
 
-def _phases(drawn: Grid, found: Found) -> None:
+def _phases(drawn: SubplotGrid, found: Found) -> None:
     cases = [case for case, _ in PEER.values() if (case, "TRL") in found.pairs("against_trl")]
     bars = [(case, side) for case in cases for side in ("TRL", "grpo")]
     wholes = {case: median(found.of("against_trl", case, "TRL", PROCESSOR).values()) for case in cases}
@@ -77,7 +86,7 @@ def _phases(drawn: Grid, found: Found) -> None:
             median(each.values()) / wholes[case] if each else 0.0 for each, (case, _) in zip(taken, bars, strict=True)
         ]
         drawn.add_trace(
-            bar(
+            make_bar_trace(
                 x=shares,
                 y=[f"{NAMES[case]}, {'TRL' if side == 'TRL' else 'minrl'}" for case, side in bars],
                 orientation="h",

@@ -47,7 +47,7 @@ def _shrunk(output: Any) -> Any:
     if "text/html" in output.data:
         output.data.pop("text/plain", None)  # it repeats the HTML
     if PLOTLY in output.data:  # Plotly's own renderer would start a browser that contacts other hosts
-        [picture] = images.render([images.Image(output.data[PLOTLY], "png", 1)])
+        [picture] = images.render_images([images.ImageRequest(output.data[PLOTLY], "png", 1)])
         output.data = {"image/png": _small(picture)}
     return output
 

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from minrl.analysis.figures.style import looks
+from minrl.analysis.figures.style import assign_series_styles
 from minrl.analysis.measures.curves import BAND_LABEL, BAND_LABEL_OVER_BASES
 from minrl.analysis.measures.outcomes import has_single_runs
 from minrl.analysis.measures.statuses import describe_incomplete_cells
@@ -12,7 +12,7 @@ from minrl.analysis.runs.names import describe_run_setup
 from minrl.analysis.runs.replicates import BASE_SEED, format_seed_ranges, has_base_model_per_seed, list_base_seeds
 
 
-def caption(runs: Runs, *notes: str, band: bool = True, paired: bool = False, unfinished: bool = True) -> str:
+def build_caption(runs: Runs, *notes: str, band: bool = True, paired: bool = False, unfinished: bool = True) -> str:
     """One paragraph about the runs.
 
     For example: ``Sweep quickstart (scale tiny): toy Qwen2, 0.2 M parameters; arithmetic, 96 held-out problems. Mean
@@ -28,34 +28,34 @@ def caption(runs: Runs, *notes: str, band: bool = True, paired: bool = False, un
     # minrl does not know the scale of a custom trainer.
     settings = [] if "program.command" in table or is_imported(runs) else [f"scale {scales}"]
     settings += [f"{name} = {format_setting_value(value)}" for name, value in runs.held.items()]
-    sweep = _sweep(runs)
+    sweep = _format_sweep_names(runs)
     if settings:
         sweep += f" ({', '.join(settings)})"
     if model_and_task := describe_run_setup(runs):
         sweep += f": {model_and_task}"
-    sentences = [sweep, _seeds(runs, band, paired), *notes]
+    sentences = [sweep, _describe_seeds(runs, band, paired), *notes]
     if unfinished:
-        sentences += _unfinished(runs)
-    sentences.append(_commit(runs))
+        sentences += _describe_incomplete_runs(runs)
+    sentences.append(_describe_commits(runs))
     return ". ".join(filter(None, sentences)) + "."
 
 
-def is_single_import(runs: Runs) -> bool:
+def is_single_run_import(runs: Runs) -> bool:
     """Whether these are imported runs, one for each variant. Texts about them must not mention seeds or means."""
     return is_imported(runs) and has_single_runs(runs)
 
 
-def _sweep(runs: Runs) -> str:
+def _format_sweep_names(runs: Runs) -> str:
     names = runs.sweep.split(" + ")
     singular, plural = ("Study", "Studies") if is_imported(runs) else ("Sweep", "Sweeps")
     return f"{singular} {names[0]}" if len(names) == 1 else f"{plural} {', '.join(names[:-1])} and {names[-1]}"
 
 
-def _seeds(runs: Runs, band: bool, paired: bool) -> str:
-    if is_single_import(runs):
+def _describe_seeds(runs: Runs, band: bool, paired: bool) -> str:
+    if is_single_run_import(runs):
         return ""
     if len(list_base_seeds(runs)) > 1:
-        return _bases_and_seeds(runs, band, paired)
+        return _describe_bases_and_seeds(runs, band, paired)
     seeds_by_cell = {tuple(sorted(group)) for _, group in runs.runs.groupby("point")["seed"]}
     common_seeds = set.intersection(*map(set, seeds_by_cell))
     all_seeds = sorted(set(runs.runs["seed"]))
@@ -69,7 +69,7 @@ def _seeds(runs: Runs, band: bool, paired: bool) -> str:
     return text
 
 
-def _bases_and_seeds(runs: Runs, band: bool, paired: bool) -> str:
+def _describe_bases_and_seeds(runs: Runs, band: bool, paired: bool) -> str:
     """Describes the mean if there are several base models: their seeds, and those of the runs."""
     seeds_by_cell = [set(zip(group[BASE_SEED], group["seed"], strict=True)) for _, group in runs.runs.groupby("point")]
     common_seeds = set.intersection(*seeds_by_cell)
@@ -92,11 +92,11 @@ def _bases_and_seeds(runs: Runs, band: bool, paired: bool) -> str:
     return text
 
 
-def _unfinished(runs: Runs) -> list[str]:
+def _describe_incomplete_runs(runs: Runs) -> list[str]:
     status_by_cell = describe_incomplete_cells(runs)
     if not status_by_cell:
         return []
-    styles = looks(list(dict.fromkeys([*runs.points, *status_by_cell])))
+    styles = assign_series_styles(list(dict.fromkeys([*runs.points, *status_by_cell])))
     listing = "; ".join(f"{styles[cell].name}: {status}" for cell, status in status_by_cell.items())
     text = f"Runs that are not complete: {listing}"
     if not has_single_runs(runs):
@@ -104,7 +104,7 @@ def _unfinished(runs: Runs) -> list[str]:
     return [text]
 
 
-def _commit(runs: Runs) -> str:
+def _describe_commits(runs: Runs) -> str:
     commits = sorted(set(runs.runs["git_commit"].dropna().str[:7]))
     if not commits:
         return "" if is_imported(runs) else "Commit not recorded"

@@ -19,14 +19,42 @@ from minrl.analysis.compare.curves import (
     pair_runs_with_baseline,
     subtract_paired_curves,
 )
-from minrl.analysis.figures.canvas import NAMES, Drawing, Heading, finish_x, label_rows, point_trace, sheet, style_axes
-from minrl.analysis.figures.caption import caption, is_single_import
-from minrl.analysis.figures.findings import difference_from, names_of
-from minrl.analysis.figures.grid import Grid
-from minrl.analysis.figures.needs import labels_of
-from minrl.analysis.figures.panels import Panel, add_curves, compared, describe_measured, drawn_looks, smoothing
-from minrl.analysis.figures.ranges import axis_range, by_point, mark_beyond, usual_ends, within
-from minrl.analysis.figures.style import INK, Look, is_built_in, looks, variant_of
+from minrl.analysis.figures.canvas import (
+    ROW_LABEL_MARGIN,
+    Drawing,
+    FigureHeading,
+    add_row_labels,
+    configure_shared_x_axis,
+    make_series_trace,
+    make_subplot_grid,
+    set_axis_defaults,
+)
+from minrl.analysis.figures.caption import build_caption, is_single_run_import
+from minrl.analysis.figures.findings import describe_baseline_differences, get_legend_names
+from minrl.analysis.figures.grid import SubplotGrid
+from minrl.analysis.figures.needs import find_preset_labels
+from minrl.analysis.figures.panels import (
+    MetricPanel,
+    add_curves,
+    choose_smoothing_window,
+    describe_measured_responses,
+    get_series_styles,
+    select_comparison_panels,
+)
+from minrl.analysis.figures.ranges import (
+    add_off_axis_arrows,
+    find_inlier_limits,
+    pad_axis_range,
+    split_by_grid_cell,
+    tighten_axis_limits,
+)
+from minrl.analysis.figures.style import (
+    TEXT_COLOUR,
+    SeriesStyle,
+    assign_series_styles,
+    is_built_in_variant,
+    parse_variant_name,
+)
 from minrl.analysis.measures.benchmarks import BENCHMARK_MEAN, find_benchmark_metrics, find_untrained_variant
 from minrl.analysis.measures.headlines import choose_headline_endpoints, choose_table_endpoints, is_measured_by
 from minrl.analysis.measures.histories import RunHistories
@@ -43,55 +71,57 @@ _CONTROL_WORDS = {"baseline", "control", "vanilla"}
 # After these words, "baseline" describes the advantage and marks no control: ``no_baseline``.
 _METHOD_WORDS = {"no", "with", "without", "wo", "value", "mean"}
 # Pixels: minimum and maximum height of a row, and the total height of a few rows.
-_LOWEST, _HIGHEST, _ALL_ROWS = 104, 250, 480
-_LETTERS = 88  # in one line of the titles of all columns together
-_GAP = 18  # pixels between rows
+_MIN_ROW_HEIGHT, _MAX_ROW_HEIGHT, _TOTAL_HEIGHT = 104, 250, 480
+_TITLE_CHARS = 88  # in one line of the titles of all columns together
+_ROW_GAP = 18  # pixels between rows
 
 
-def differences(runs: Runs, x: XAxis, against: str | None = None, unpaired: bool = False) -> Drawing:
+def draw_difference_curves(runs: Runs, x: XAxis, against: str | None = None, unpaired: bool = False) -> Drawing:
     """Draws the differences from the baseline `against`, with a row per grid cell and a column per metric."""
-    against = reference(runs, against)
+    against = choose_baseline(runs, against)
     pairs = pair_runs_with_baseline(runs, against, unpaired)
     pair_counts = Counter(map(str, pairs["point"]))
     unmatched = find_unpaired_cells(pairs)
-    styles = {series: style for series, style in drawn_looks(runs).items() if series in pair_counts}
-    panels = _panels(runs, pairs)
-    titles = [f"{_column_title(panel, len(panels))}</b><br>{panel.unit}<b>" for panel in panels]
+    styles = {series: style for series, style in get_series_styles(runs).items() if series in pair_counts}
+    panels = _select_comparable_panels(runs, pairs)
+    titles = [f"{_wrap_column_title(panel, len(panels))}</b><br>{panel.unit}<b>" for panel in panels]
     titles += [""] * (len(panels) * (len(styles) - 1))
-    text = caption(runs, *_notes(runs, pair_counts, unmatched, against, x), band=False, paired=True)
-    height = min(_HIGHEST, max(_LOWEST, _ALL_ROWS // len(styles)))
-    grid: dict[str, Any] = {"left": NAMES, "row_gap": _GAP, "horizontal_spacing": 0.065}
-    finding = difference_from(runs, against, unpaired=unpaired) if x is XAxis.step else ""
-    heading = Heading(_title(runs, against, bool(unmatched)), finding)
-    figure = sheet(titles, len(panels), height, [], text, heading, **grid)
+    text = build_caption(runs, *_build_caption_notes(runs, pair_counts, unmatched, against, x), band=False, paired=True)
+    height = min(_MAX_ROW_HEIGHT, max(_MIN_ROW_HEIGHT, _TOTAL_HEIGHT // len(styles)))
+    grid: dict[str, Any] = {"left": ROW_LABEL_MARGIN, "row_gap": _ROW_GAP, "horizontal_spacing": 0.065}
+    finding = describe_baseline_differences(runs, against, unpaired=unpaired) if x is XAxis.step else ""
+    heading = FigureHeading(_format_figure_title(runs, against, bool(unmatched)), finding)
+    figure = make_subplot_grid(titles, len(panels), height, [], text, heading, **grid)
     tables = []
     for column, panel in enumerate(panels, start=1):
-        table, y_range = _table(runs, pairs, pair_counts, panel, x)
-        series_tables = by_point(table)
+        table, y_range = _compute_curves_and_y_range(runs, pairs, pair_counts, panel, x)
+        series_tables = split_by_grid_cell(table)
         for row, (series, style) in enumerate(styles.items(), start=1):
             if series in series_tables:
-                curve = series_tables[series].assign(seed=np.nan) if is_single_import(runs) else series_tables[series]
-                _add_point(figure, curve, series, style, panel.markers, row, column)
-                mark_beyond(figure, series_tables[series], {series: style}, y_range, row, column)
+                curve = (
+                    series_tables[series].assign(seed=np.nan) if is_single_run_import(runs) else series_tables[series]
+                )
+                _add_difference_traces(figure, curve, series, style, panel.markers, row, column)
+                add_off_axis_arrows(figure, series_tables[series], {series: style}, y_range, row, column)
         figure.update_yaxes(range=y_range, col=column)
         tables.append(table)
-    zero = {"zeroline": True, "zerolinecolor": INK, "zerolinewidth": 1.5}
-    style_axes(figure, "y", nticks=5, tickfont_size=11.5, **zero)
+    zero = {"zeroline": True, "zerolinecolor": TEXT_COLOUR, "zerolinewidth": 1.5}
+    set_axis_defaults(figure, "y", nticks=5, tickfont_size=11.5, **zero)
     status_notes, row_names = describe_incomplete_cells(runs), {}
     for series, style in styles.items():
         noun = "run" if series in unmatched else "pair"
-        count = "" if is_single_import(runs) else plural(pair_counts[series], noun)
+        count = "" if is_single_run_import(runs) else plural(pair_counts[series], noun)
         lines = [count]
         if series in status_notes:
             lines += status_notes[series].split(", ")
         row_names[style.name] = "<br>".join(lines)
-    label_rows(figure, row_names)
+    add_row_labels(figure, row_names)
     data = pd.concat(tables, ignore_index=True).assign(against=against)
-    finish_x(figure, data, x.label)
+    configure_shared_x_axis(figure, data, x.label)
     return Drawing("differences", figure, data)
 
 
-def reference(runs: Runs, requested: str | None = None) -> str:
+def choose_baseline(runs: Runs, requested: str | None = None) -> str:
     """The baseline: `requested`, or else GRPO, the first variant of the sweep file, or the first in the legend.
 
     In an imported study, a variant that is called baseline, control or vanilla comes before GRPO, and the untrained
@@ -111,15 +141,15 @@ def reference(runs: Runs, requested: str | None = None) -> str:
     planned = [entry["variant"] for entry in (runs.plan or {}).get("trials", ()) if entry["variant"] in present]
     controls = []
     if is_imported(runs):
-        controls = sorted(filter(_is_control, present), key=lambda name: (len(_words(name)), name))
-    grpo = labels_of(runs, [DEFAULT_BASELINE]).values()
+        controls = sorted(filter(_has_control_name, present), key=lambda name: (len(_split_into_words(name)), name))
+    grpo = find_preset_labels(runs, [DEFAULT_BASELINE]).values()
     preferred = [*controls, *grpo, find_untrained_variant(runs), declared_baseline, *planned]
-    ordered = [str(name) for name in (*preferred, *map(variant_of, drawn_looks(runs))) if name]
-    measured = _with_headline(runs) if is_imported(runs) else present
+    ordered = [str(name) for name in (*preferred, *map(parse_variant_name, get_series_styles(runs))) if name]
+    measured = _variants_with_main_metric(runs) if is_imported(runs) else present
     return next((name for name in ordered if name in measured), ordered[0])
 
 
-def _with_headline(runs: Runs) -> set[str]:
+def _variants_with_main_metric(runs: Runs) -> set[str]:
     """The variants with a complete run that has the headline, or every benchmark."""
     headline = (choose_headline_endpoints(runs) or choose_table_endpoints(runs))[:1]
     if headline == [BENCHMARK_MEAN]:
@@ -133,101 +163,109 @@ def _with_headline(runs: Runs) -> set[str]:
     return set(runs.runs["variant"][is_usable])
 
 
-def _is_control(variant: str) -> bool:
-    words = _words(variant)
+def _has_control_name(variant: str) -> bool:
+    words = _split_into_words(variant)
     is_named = any(word in _CONTROL_WORDS and before not in _METHOD_WORDS for before, word in pairwise(["", *words]))
-    return is_named and not is_built_in(variant)
+    return is_named and not is_built_in_variant(variant)
 
 
-def _words(variant: str) -> list[str]:
+def _split_into_words(variant: str) -> list[str]:
     return re.findall(r"[a-z]+", re.sub(r"(?<=[a-z])(?=[A-Z])", " ", variant).lower())
 
 
-def no_difference(runs: Runs, against: str | None = None) -> str | None:
+def difference_skip_reason(runs: Runs, against: str | None = None) -> str | None:
     """Why there is no difference from `against` to draw; None if there is one."""
-    against = reference(runs, against)
+    against = choose_baseline(runs, against)
     if runs.runs["variant"].nunique() < 2:
         return f"it compares variants, and all runs are of {against}"
     if pair_runs_with_baseline(runs, against).empty:
         return f"no run of another variant shares base model and values of axes with a run of {against}"
-    if not compared(runs):
+    if not select_comparison_panels(runs):
         return "no run has logged an accuracy, entropy or KL"
     return (
         None
-        if _panels(runs, pair_runs_with_baseline(runs, against))
+        if _select_comparable_panels(runs, pair_runs_with_baseline(runs, against))
         else f"no variant has values at the steps of {against}"
     )
 
 
-def _panels(runs: Runs, pairs: pd.DataFrame) -> list[Panel]:
+def _select_comparable_panels(runs: Runs, pairs: pd.DataFrame) -> list[MetricPanel]:
     """Selects the panels that have differences. Imported variants may log other metrics or steps than the baseline."""
     if not is_imported(runs):
-        return compared(runs)
-    return [panel for panel in compared(runs) if not subtract_paired_curves(runs, pairs, panel.key).empty]
+        return select_comparison_panels(runs)
+    return [
+        panel for panel in select_comparison_panels(runs) if not subtract_paired_curves(runs, pairs, panel.key).empty
+    ]
 
 
-def _column_title(panel: Panel, columns: int) -> str:
+def _wrap_column_title(panel: MetricPanel, columns: int) -> str:
     """Wraps the title of an imported metric, which has no unit and can be wider than a panel."""
-    return panel.title if panel.unit else "<br>".join(map(for_figure, textwrap.wrap(panel.title, _LETTERS // columns)))
+    return (
+        panel.title if panel.unit else "<br>".join(map(for_figure, textwrap.wrap(panel.title, _TITLE_CHARS // columns)))
+    )
 
 
-def _title(runs: Runs, against: str, is_unpaired: bool) -> str:
-    if is_single_import(runs) or is_unpaired:
-        return f"Difference from {_name(against)}"
-    name = _name(against)
+def _format_figure_title(runs: Runs, against: str, is_unpaired: bool) -> str:
+    if is_single_run_import(runs) or is_unpaired:
+        return f"Difference from {_get_display_name(against)}"
+    name = _get_display_name(against)
     same = "seed and base model" if len(list_base_seeds(runs)) > 1 else "seed"
     return f"Difference from {name}: each run minus the {name} run of the same {same}"
 
 
-def _name(variant: str) -> str:
-    return looks([variant])[variant].name
+def _get_display_name(variant: str) -> str:
+    return assign_series_styles([variant])[variant].name
 
 
-def _notes(
+def _build_caption_notes(
     runs: Runs, pair_counts: Mapping[str, int], unmatched: Mapping[str, int], against: str, x: XAxis
 ) -> list[str]:
     """Explains the figure's lines and bands, and lists the grid cells that are missing."""
-    notes = [f"Above 0: higher than {_name(against)}"]
+    notes = [f"Above 0: higher than {_get_display_name(against)}"]
     units = "pairs or runs" if unmatched else "pairs"
     if unmatched:
-        notes.append(f'Rows with "runs": minus the mean of all runs of {_name(against)}, with Welch\'s interval')
+        notes.append(
+            f'Rows with "runs": minus the mean of all runs of {_get_display_name(against)}, with Welch\'s interval'
+        )
     if max(pair_counts.values()) >= MIN_UNITS:
         notes.append(f"Line: mean over {units}; band: its 95% interval, at each step by itself")
-    if min(pair_counts.values()) < MIN_UNITS and not is_single_import(runs):
+    if min(pair_counts.values()) < MIN_UNITS and not is_single_run_import(runs):
         notes.append(f"Thin lines: single {units}, where there are fewer than {MIN_UNITS}, which have no interval")
-    window, smoothing_note = smoothing(runs)
+    window, smoothing_note = choose_smoothing_window(runs)
     if window == 1:
         notes.append(smoothing_note)
     elif not is_imported(runs):
         notes.append(f"Curves are centred running means over {window} steps, except for held-out accuracy")
-    elif not all(panel.markers for panel in compared(runs)):
+    elif not all(panel.markers for panel in select_comparison_panels(runs)):
         notes.append(f"Curves without markers are centred running means over {window} values")
     if x is not XAxis.step:
         notes.append(
             "Between evaluations, curves and bands are interpolated, so they can show a difference that is none"
         )
-    names = names_of(runs)
+    names = get_legend_names(runs)
     without_baseline = [
-        names[series] for series in runs.selected_cells if series not in pair_counts and variant_of(series) != against
+        names[series]
+        for series in runs.selected_cells
+        if series not in pair_counts and parse_variant_name(series) != against
     ]
     if without_baseline:
         notes.append(
-            f"Without a run of {_name(against)} to compare with, and so not shown: {', '.join(without_baseline)}"
+            f"Without a run of {_get_display_name(against)} to compare with, and so not shown: {', '.join(without_baseline)}"
         )
     if not is_imported(runs):  # another trainer may measure differently
-        notes.append(describe_measured(runs))
+        notes.append(describe_measured_responses(runs))
     return notes
 
 
-def _table(
-    runs: Runs, pairs: pd.DataFrame, pair_counts: Mapping[str, int], panel: Panel, x: XAxis
+def _compute_curves_and_y_range(
+    runs: Runs, pairs: pd.DataFrame, pair_counts: Mapping[str, int], panel: MetricPanel, x: XAxis
 ) -> tuple[pd.DataFrame, list[float]]:
     """The data for one metric, and the range of y for all of its rows.
 
     The table has means and intervals as from `average_difference_curves`. For points with few pairs, it has each pair
     with its base model and seed instead. The range contains 0, and ignores single pairs that are far off.
     """
-    window, _ = smoothing(runs)
+    window, _ = choose_smoothing_window(runs)
     pair_differences = subtract_paired_curves(runs, pairs, panel.key, x, 1 if panel.markers else window)
     has_few_pairs = pair_differences["point"].map(pair_counts) < MIN_UNITS
     single_rows = (
@@ -237,16 +275,16 @@ def _table(
         [average_difference_curves(pair_differences[~has_few_pairs], runs.looks), single_rows], ignore_index=True
     )
     by_pair = pair_differences.groupby(["point", "base", "seed"])["value"].agg(["min", "max"])
-    limits = within(usual_ends(by_pair["min"], by_pair["max"]), table)
+    limits = tighten_axis_limits(find_inlier_limits(by_pair["min"], by_pair["max"]), table)
     if limits is None:
         values = table[["mean", "low", "high"]].to_numpy(dtype=float)
         values = values[~np.isnan(values)]  # empty if a variant diverged before it logged the metric
         limits = (float(values.min()), float(values.max())) if len(values) else (0.0, 0.0)
-    return table, axis_range((min(0.0, limits[0]), max(0.0, limits[1])))
+    return table, pad_axis_range((min(0.0, limits[0]), max(0.0, limits[1])))
 
 
-def _add_point(
-    figure: Grid, table: pd.DataFrame, series: str, style: Look, markers: bool, row: int, column: int
+def _add_difference_traces(
+    figure: SubplotGrid, table: pd.DataFrame, series: str, style: SeriesStyle, markers: bool, row: int, column: int
 ) -> None:
     """Draws the mean with its band, or single pairs."""
     is_mean = table["seed"].isna()
@@ -256,5 +294,5 @@ def _add_point(
     for (base, seed), pair in table.groupby(["base", "seed"]):
         line_options = {"mode": "lines", "line": {"color": style.colour, "width": 1.1}}
         hover = f"%{{y:.4f}}  (base {base:g}, seed {seed:g})"
-        trace = point_trace(style, None, x=pair["x"], y=pair["mean"], hovertemplate=hover, **line_options)
+        trace = make_series_trace(style, None, x=pair["x"], y=pair["mean"], hovertemplate=hover, **line_options)
         figure.add_trace(trace, row, column)

@@ -6,54 +6,58 @@ from typing import Any
 
 import pandas as pd
 
-from minrl.analysis.figures.canvas import Drawing, Heading, sheet
-from minrl.analysis.figures.caption import caption
-from minrl.analysis.figures.dots import add_dots, labels_width, name_rows
-from minrl.analysis.figures.findings import names_of, when_ended
-from minrl.analysis.figures.panels import drawn_looks
+from minrl.analysis.figures.canvas import Drawing, FigureHeading, make_subplot_grid
+from minrl.analysis.figures.caption import build_caption
+from minrl.analysis.figures.dots import add_dots_with_error_bars, estimate_label_margin, set_category_y_axis
+from minrl.analysis.figures.findings import empty_while_running, get_legend_names
+from minrl.analysis.figures.panels import get_series_styles
 from minrl.analysis.measures.outcomes import compute_late_means
 from minrl.analysis.runs import Runs
 from minrl.analysis.statistics.intervals import wilson_interval
 from minrl.core import keys
 
 DIVERGED, COLLAPSED = "Diverged", "Collapsed"
-COLLAPSE = 0.5  # collapsed: late accuracy is below this share of that in the first steps
-FIRST_STEPS = 5
-_ROW = 28  # pixels
+COLLAPSE_RATIO = 0.5  # collapsed: late accuracy is below this share of that in the first steps
+NUM_EARLY_STEPS = 5
+_ROW_HEIGHT = 28  # pixels
 
 
-def divergence(runs: Runs) -> Drawing:
+def draw_failure_rates(runs: Runs) -> Drawing:
     """Draws the shares of diverged and of collapsed runs in two panels, with one row per grid cell."""
-    styles = drawn_looks(runs)
-    table = divergence_table(runs)
+    styles = get_series_styles(runs)
+    table = compute_failure_rates(runs)
     notes = [
         "Shares of the runs that ended, 95% Wilson interval; in brackets how many",
         "Diverged: stopped by a value that was not finite. Collapsed: diverged, or training accuracy over the last "
-        f"quarter of the steps below {COLLAPSE:g} of that over the first {FIRST_STEPS} steps",
+        f"quarter of the steps below {COLLAPSE_RATIO:g} of that over the first {NUM_EARLY_STEPS} steps",
     ]
     labels = {
         cell: f"{style.name}  ({int(table.loc[table['point'] == cell, 'seeds'].iloc[0])})"
         for cell, style in styles.items()
     }
-    heading = Heading("Runs that came to nothing", _finding(runs, table))
-    grid: dict[str, Any] = {"shared_yaxes": True, "horizontal_spacing": 0.06, "left": labels_width(labels.values())}
-    text = caption(runs, *notes, band=False)
-    figure = sheet([DIVERGED, COLLAPSED], 2, max(120, _ROW * len(styles)), [], text, heading, **grid)
+    heading = FigureHeading("Runs that came to nothing", _describe_failure_counts(runs, table))
+    grid: dict[str, Any] = {
+        "shared_yaxes": True,
+        "horizontal_spacing": 0.06,
+        "left": estimate_label_margin(labels.values()),
+    }
+    text = build_caption(runs, *notes, band=False)
+    figure = make_subplot_grid([DIVERGED, COLLAPSED], 2, max(120, _ROW_HEIGHT * len(styles)), [], text, heading, **grid)
     for column, failure_kind in enumerate((DIVERGED, COLLAPSED), start=1):
         rates = table[table["what"] == failure_kind]
         dots = rates.assign(label=rates["point"].map(labels), value=rates["mean"], n=rates["seeds"])
-        add_dots(figure, dots, [styles[cell].colour for cell in rates["point"]], 1, column)
-        name_rows(figure, list(labels.values()), 1, column, shown=column == 1)
+        add_dots_with_error_bars(figure, dots, [styles[cell].colour for cell in rates["point"]], 1, column)
+        set_category_y_axis(figure, list(labels.values()), 1, column, shown=column == 1)
         figure.update_xaxes(title_text="share of runs", range=[-0.02, 1.02], row=1, col=column)
     return Drawing("divergence", figure, table)
 
 
-@when_ended
-def _finding(runs: Runs, table: pd.DataFrame) -> str:
+@empty_while_running
+def _describe_failure_counts(runs: Runs, table: pd.DataFrame) -> str:
     num_ended = int(table.loc[table["what"] == DIVERGED, "seeds"].sum())
     if not num_ended:
         return ""
-    names = names_of(runs)
+    names = get_legend_names(runs)
     counts = []
     for failure_kind in (DIVERGED, COLLAPSED):
         failed = table[(table["what"] == failure_kind) & (table["hits"] > 0)]
@@ -66,12 +70,12 @@ def _finding(runs: Runs, table: pd.DataFrame) -> str:
     return f"Of {num_ended} runs that ended {' and '.join(counts)}"
 
 
-def divergence_table(runs: Runs) -> pd.DataFrame:
+def compute_failure_rates(runs: Runs) -> pd.DataFrame:
     """Columns point, what (`DIVERGED` or `COLLAPSED`), hits, seeds (ended runs), mean (a share), low, high."""
     diverged = (runs.runs["state"] == "diverged").to_numpy()
     ended = diverged | (runs.runs["state"] == "done").to_numpy()
-    early = _early(runs)
-    collapsed = diverged | (compute_late_means(runs, keys.REWARD_ACCURACY) < COLLAPSE * early).to_numpy()
+    early = _compute_early_accuracy(runs)
+    collapsed = diverged | (compute_late_means(runs, keys.REWARD_ACCURACY) < COLLAPSE_RATIO * early).to_numpy()
     rows = []
     for cell in runs.selected_cells:
         in_cell = (runs.runs["point"] == cell).to_numpy() & ended
@@ -92,7 +96,7 @@ def divergence_table(runs: Runs) -> pd.DataFrame:
     return pd.DataFrame(rows)
 
 
-def _early(runs: Runs) -> pd.Series[float]:
+def _compute_early_accuracy(runs: Runs) -> pd.Series[float]:
     metrics = runs.metrics
-    first = metrics[(metrics["key"] == keys.REWARD_ACCURACY) & (metrics["step"] <= FIRST_STEPS)]
+    first = metrics[(metrics["key"] == keys.REWARD_ACCURACY) & (metrics["step"] <= NUM_EARLY_STEPS)]
     return first.groupby("run_id", observed=True)["value"].mean().reindex(runs.runs["run_id"]).astype("float64")

@@ -14,14 +14,26 @@ from minrl.analysis.compare.comparisons import Comparisons
 from minrl.analysis.compare.difference import PairedDifference, format_effect_with_error
 from minrl.analysis.compare.estimator import ComparisonMethod
 from minrl.analysis.compare.ranking import apply_holm_correction
-from minrl.analysis.figures.canvas import Drawing, Heading, sheet
-from minrl.analysis.figures.caption import caption
-from minrl.analysis.figures.dots import UNBOUNDED, add_dots, add_single_runs, labels_width, name_rows
-from minrl.analysis.figures.findings import SIGNS, TOO_FEW, when_ended
-from minrl.analysis.figures.needs import labels_of
-from minrl.analysis.figures.panels import ACCURACY, ENTROPY, Panel, held_out, kl_panel
-from minrl.analysis.figures.ranges import axis_range, mark_beyond, usual_ends, within
-from minrl.analysis.figures.style import INK, looks, place_of, spaced
+from minrl.analysis.figures.canvas import Drawing, FigureHeading, make_subplot_grid
+from minrl.analysis.figures.caption import build_caption
+from minrl.analysis.figures.dots import (
+    UNBOUNDED,
+    add_dots_with_error_bars,
+    add_run_markers,
+    estimate_label_margin,
+    set_category_y_axis,
+)
+from minrl.analysis.figures.findings import PLUS_MINUS_NOTE, TOO_FEW_PAIRS_NOTE, empty_while_running
+from minrl.analysis.figures.needs import find_preset_labels
+from minrl.analysis.figures.panels import (
+    ACCURACY_PANEL,
+    ENTROPY_PANEL,
+    MetricPanel,
+    choose_kl_panel,
+    make_held_out_panel,
+)
+from minrl.analysis.figures.ranges import add_off_axis_arrows, find_inlier_limits, pad_axis_range, tighten_axis_limits
+from minrl.analysis.figures.style import TEXT_COLOUR, add_spaces_around_equals, assign_series_styles, parse_axis_label
 from minrl.analysis.measures.ends import STEADY_SCORE
 from minrl.analysis.measures.outcomes import find_end_accuracy_key, is_averaged_weights_key
 from minrl.analysis.measures.statuses import CompletionStatus, format_status_counts
@@ -39,26 +51,26 @@ from minrl.analysis.statistics.factorial import FactorLevels, build_factorial_co
 from minrl.analysis.statistics.means import MIN_UNITS
 from minrl.core.values import few
 
-_ROW = 23  # pixels
-_LONGEST_SWITCH = 50  # letters; a longer list of settings is left out of the finding
-_ENDPOINTS = {ACCURACY.key: "accuracy_late"}
-_FILTER = ("algorithm.keep_all_*", "algorithm.random_removal")
-_BASELINE = ("algorithm.baseline",)
+_ROW_HEIGHT = 23  # pixels
+_MAX_CHANGE_NAME_LENGTH = 50  # letters; a longer list of settings is left out of the finding
+_ENDPOINTS = {ACCURACY_PANEL.key: "accuracy_late"}
+_FILTER_SETTINGS = ("algorithm.keep_all_*", "algorithm.random_removal")
+_BASELINE_SETTINGS = ("algorithm.baseline",)
 # The settings in which the presets of a known effect differ. The runs' variant may have further settings.
-SWITCHED = {
-    "Filter": _FILTER,
-    "Baseline": _BASELINE,
+CHANGED_SETTINGS = {
+    "Filter": _FILTER_SETTINGS,
+    "Baseline": _BASELINE_SETTINGS,
     "Std": ("algorithm.normalize",),
     "Sign": ("algorithm.sign",),
     "Ratio": ("algorithm.ratio",),
     "Clip": ("algorithm.clip_ratio_*",),
-    "Factorial: both filters": _FILTER,
-    "Factorial: filter, baseline": (*_FILTER, *_BASELINE),
+    "Factorial: both filters": _FILTER_SETTINGS,
+    "Factorial: filter, baseline": (*_FILTER_SETTINGS, *_BASELINE_SETTINGS),
 }
 
 
 @dataclass(frozen=True)
-class Effect:
+class EffectContrast:
     """A weighted sum of variants' outcomes, with weights that sum to 0. It has the colour of the variant `treated`."""
 
     switch: str
@@ -70,33 +82,35 @@ class Effect:
         return max(self.weights, key=lambda variant: self.weights[variant])
 
 
-def _pair(switch: str, label: str, treated: str, control: str) -> Effect:
+def _make_pair_contrast(switch: str, label: str, treated: str, control: str) -> EffectContrast:
     """The variant with the changed setting minus the one without."""
-    return Effect(switch, label, {treated: 1.0, control: -1.0})
+    return EffectContrast(switch, label, {treated: 1.0, control: -1.0})
 
 
-def _design(switch: str, factors: Sequence[str], cells: Mapping[FactorLevels, str]) -> list[Effect]:
+def _make_factorial_contrasts(
+    switch: str, factors: Sequence[str], cells: Mapping[FactorLevels, str]
+) -> list[EffectContrast]:
     """All effects of a two-level design. `cells` contains the preset for each combination of levels."""
     return [
-        Effect(switch, label, {cells[levels]: weight for levels, weight in weights.items()})
+        EffectContrast(switch, label, {cells[levels]: weight for levels, weight in weights.items()})
         for label, weights in build_factorial_contrasts(factors).items()
     ]
 
 
-EFFECTS = (
-    _pair("Filter", "remove all wrong - Reinforce", "reinforce_remove_all_wrong", "reinforce"),
-    _pair("Filter", "remove all correct - Reinforce", "reinforce_remove_all_correct", "reinforce"),
-    _pair("Filter", "remove both - Reinforce", "reinforce_rej", "reinforce"),
-    _pair("Filter", "random removal - Reinforce", "reinforce_random_removal", "reinforce"),
-    _pair("Baseline", "group mean - Reinforce", "reinforce_mean_zero", "reinforce"),
-    _pair("Baseline", "batch mean - Reinforce", "reinforce_batch_mean", "reinforce"),
-    _pair("Std", "Rej with std - Rej", "reinforce_rej_std", "reinforce_rej"),
-    _pair("Std", "GRPO - group mean", "grpo", "reinforce_mean_zero"),
-    _pair("Sign", "RAFT++ - Reinforce", "raftpp", "reinforce"),
-    _pair("Ratio", "RAFT++ without clip - RAFT", "raftpp_no_clip", "raft"),
-    _pair("Clip", "RAFT++ - without clip", "raftpp", "raftpp_no_clip"),
-    _pair("Clip", "clip-higher - RAFT++", "raftpp_clip_higher", "raftpp"),
-    *_design(
+KNOWN_EFFECTS = (
+    _make_pair_contrast("Filter", "remove all wrong - Reinforce", "reinforce_remove_all_wrong", "reinforce"),
+    _make_pair_contrast("Filter", "remove all correct - Reinforce", "reinforce_remove_all_correct", "reinforce"),
+    _make_pair_contrast("Filter", "remove both - Reinforce", "reinforce_rej", "reinforce"),
+    _make_pair_contrast("Filter", "random removal - Reinforce", "reinforce_random_removal", "reinforce"),
+    _make_pair_contrast("Baseline", "group mean - Reinforce", "reinforce_mean_zero", "reinforce"),
+    _make_pair_contrast("Baseline", "batch mean - Reinforce", "reinforce_batch_mean", "reinforce"),
+    _make_pair_contrast("Std", "Rej with std - Rej", "reinforce_rej_std", "reinforce_rej"),
+    _make_pair_contrast("Std", "GRPO - group mean", "grpo", "reinforce_mean_zero"),
+    _make_pair_contrast("Sign", "RAFT++ - Reinforce", "raftpp", "reinforce"),
+    _make_pair_contrast("Ratio", "RAFT++ without clip - RAFT", "raftpp_no_clip", "raft"),
+    _make_pair_contrast("Clip", "RAFT++ - without clip", "raftpp", "raftpp_no_clip"),
+    _make_pair_contrast("Clip", "clip-higher - RAFT++", "raftpp_clip_higher", "raftpp"),
+    *_make_factorial_contrasts(
         "Factorial: both filters",
         ("all wrong", "all correct"),
         {
@@ -106,7 +120,7 @@ EFFECTS = (
             (True, True): "reinforce_rej",
         },
     ),
-    *_design(
+    *_make_factorial_contrasts(
         "Factorial: filter, baseline",
         ("remove both", "batch mean"),
         {
@@ -119,30 +133,32 @@ EFFECTS = (
 )
 
 
-def _effects_of(runs: Runs) -> list[Effect]:
+def _find_effect_contrasts(runs: Runs) -> list[EffectContrast]:
     """The known effects whose presets are all present, then all other pairs of variants that differ in one part.
 
     The weights use the labels of the runs.
     """
     settings = select_studied_settings(runs)
-    labels = labels_of(runs, [preset for effect in EFFECTS for preset in effect.weights])
+    labels = find_preset_labels(runs, [preset for effect in KNOWN_EFFECTS for preset in effect.weights])
     present = []
-    for effect in EFFECTS:
+    for effect in KNOWN_EFFECTS:
         if effect.weights.keys() <= labels.keys():
             weights = {labels[preset]: weight for preset, weight in effect.weights.items()}
             first, *others = weights
             keys = [setting.key for other in others for setting in list_differing_settings(settings, first, other)]
-            if all(any(fnmatchcase(key, pattern) for pattern in SWITCHED[effect.switch]) for key in keys):
+            if all(any(fnmatchcase(key, pattern) for pattern in CHANGED_SETTINGS[effect.switch]) for key in keys):
                 present.append(replace(effect, weights=weights))
     covered = [set(effect.weights) for effect in present]
     for pair in list_ablation_pairs(runs):
         if {pair.of, pair.against} not in covered:
-            present.append(Effect(pair.change, f"{pair.of} - {pair.against}", {pair.of: 1.0, pair.against: -1.0}))
+            present.append(
+                EffectContrast(pair.change, f"{pair.of} - {pair.against}", {pair.of: 1.0, pair.against: -1.0})
+            )
     return present
 
 
 @dataclass(frozen=True)
-class _Row:
+class _ForestPlotRow:
     """An effect at one combination of axis values.
 
     Attributes:
@@ -151,7 +167,7 @@ class _Row:
         differences: By metric key.
     """
 
-    effect: Effect
+    effect: EffectContrast
     place: str
     point: str
     differences: Mapping[str, PairedDifference]
@@ -167,19 +183,19 @@ class _Row:
             remarks.append(f"{collapsed} collapsed")
         if (cost := next(iter(self.differences.values())).cost) and cost.is_large:
             remarks.append(str(cost))
-        axis_label = f", {spaced(self.place)}" if self.place else ""
+        axis_label = f", {add_spaces_around_equals(self.place)}" if self.place else ""
         return f"{self.effect.label}{axis_label}  ({'; '.join(filter(None, remarks))})"
 
 
-def effects(runs: Runs) -> Drawing:
+def draw_effects_forest_plot(runs: Runs) -> Drawing:
     """Draws panels for held-out and training accuracy, KL and entropy, with a row per effect and axis values."""
-    runs = _with_variants(runs)
+    runs = _use_axes_as_variants(runs)
     measured = measure_effects(runs)
-    table, pair_differences = effect_tables(measured)
-    outcomes = list(_outcomes(runs))
-    styles = looks(runs.points)
+    table, pair_differences = build_effect_tables(measured)
+    outcomes = list(_build_outcome_panels(runs))
+    styles = assign_series_styles(runs.points)
     notes = [
-        f"Differences of runs with the same base model, seed and values of the axes{_key(table)}; in brackets the "
+        f"Differences of runs with the same base model, seed and values of the axes{_describe_markers(table)}; in brackets the "
         "number of pairs",
         "Late: mean over the last quarter of the steps; final: the evaluation after training; all over sampled "
         "responses, before any filter",
@@ -195,22 +211,26 @@ def effects(runs: Runs) -> Drawing:
     shown_variants = {variant for row in measured for variant in row.effect.weights}
     if others := [variant for variant in runs.variants if variant not in shown_variants]:
         notes.append(f"Not shown, because not one part away from another variant: {few(others, 8)}")
-    rows = _row_labels(table)
+    rows = _list_row_labels(table)
     titles = [outcome.title for outcome in outcomes]
-    text = caption(runs, *notes, band=False, paired=True)
-    heading = Heading("What one part does: runs that have it minus runs that do not", _finding(runs, measured))
+    text = build_caption(runs, *notes, band=False, paired=True)
+    heading = FigureHeading(
+        "What one part does: runs that have it minus runs that do not", _describe_significant_effects(runs, measured)
+    )
     grid: dict[str, Any] = {"shared_x": False, "shared_yaxes": True, "horizontal_spacing": 0.025}
-    figure = sheet(titles, len(outcomes), _ROW * len(rows), [], text, heading, left=labels_width(rows), **grid)
+    figure = make_subplot_grid(
+        titles, len(outcomes), _ROW_HEIGHT * len(rows), [], text, heading, left=estimate_label_margin(rows), **grid
+    )
     for column, outcome in enumerate(outcomes, start=1):
         estimates = table[table["outcome"] == outcome.key]
         marks = pair_differences[pair_differences["outcome"] == outcome.key]
-        add_single_runs(figure, marks, [styles[cell].colour for cell in marks["point"]], 1, column)
-        x_range = _range(estimates, marks)
+        add_run_markers(figure, marks, [styles[cell].colour for cell in marks["point"]], 1, column)
+        x_range = _x_range_without_outliers(estimates, marks)
         bounds = (x_range[0], x_range[1]) if x_range else UNBOUNDED
         colours = [styles[cell].colour for cell in estimates["point"]]
-        add_dots(figure, estimates, colours, 1, column, digits=4, bounds=bounds)
-        name_rows(figure, rows, 1, column, shown=column == 1)
-        figure.add_vline(x=0, line={"color": INK, "width": 1, "dash": "dash"}, row=1, col=column)
+        add_dots_with_error_bars(figure, estimates, colours, 1, column, digits=4, bounds=bounds)
+        set_category_y_axis(figure, rows, 1, column, shown=column == 1)
+        figure.add_vline(x=0, line={"color": TEXT_COLOUR, "width": 1, "dash": "dash"}, row=1, col=column)
         figure.update_xaxes(
             title_text=outcome.unit, range=x_range, nticks=4, tickangle=0, tickfont_size=11, row=1, col=column
         )
@@ -218,45 +238,47 @@ def effects(runs: Runs) -> Drawing:
             row_styles = {
                 label: styles[cell] for label, cell in zip(estimates["label"], estimates["point"], strict=True)
             }
-            mark_beyond(figure, _as_curves(estimates), row_styles, x_range, 1, column, across=True)
+            add_off_axis_arrows(figure, _to_curve_columns(estimates), row_styles, x_range, 1, column, across=True)
     figure.update_yaxes(tickfont_size=12.5)
     return Drawing("effects", figure, table.drop(columns="label").rename(columns={"value": "mean", "n": "pairs"}))
 
 
-def _with_variants(runs: Runs) -> Runs:
+def _use_axes_as_variants(runs: Runs) -> Runs:
     return label_by_axes(runs) if varies_only_axes([runs]) else runs
 
 
-def _range(estimates: pd.DataFrame, marks: pd.DataFrame) -> list[float] | None:
+def _x_range_without_outliers(estimates: pd.DataFrame, marks: pd.DataFrame) -> list[float] | None:
     """Returns an x range that contains 0 and leaves out outlying pairs; None if there is no outlier."""
-    limits = within(usual_ends(marks["value"].clip(upper=0), marks["value"].clip(lower=0)), _as_curves(estimates))
-    return axis_range((min(0.0, limits[0]), max(0.0, limits[1]))) if limits else None
+    limits = tighten_axis_limits(
+        find_inlier_limits(marks["value"].clip(upper=0), marks["value"].clip(lower=0)), _to_curve_columns(estimates)
+    )
+    return pad_axis_range((min(0.0, limits[0]), max(0.0, limits[1]))) if limits else None
 
 
-def _as_curves(estimates: pd.DataFrame) -> pd.DataFrame:
+def _to_curve_columns(estimates: pd.DataFrame) -> pd.DataFrame:
     """Each row as a curve with one value, as the functions in `ranges` expect."""
     return estimates.assign(
         point=estimates["label"], x=estimates["label"], mean=estimates["value"], seeds=estimates["n"]
     )
 
 
-@when_ended
-def _finding(runs: Runs, rows: Sequence[_Row]) -> str:
+@empty_while_running
+def _describe_significant_effects(runs: Runs, rows: Sequence[_ForestPlotRow]) -> str:
     """How many effects in the first panel are significant when all are tested together, and the largest of them."""
-    key = _outcomes(runs)[0].key
-    if _outcomes(runs)[0].unit != ACCURACY.unit or has_tuning_runs(runs):
+    key = _build_outcome_panels(runs)[0].key
+    if _build_outcome_panels(runs)[0].unit != ACCURACY_PANEL.unit or has_tuning_runs(runs):
         return ""
     ranked = zip(rows, apply_holm_correction([row.differences[key] for row in rows]), strict=True)
     tested = [(row, result) for row, result in ranked if result.difference.is_tested]
     if not tested:
-        return TOO_FEW
+        return TOO_FEW_PAIRS_NOTE
     significant = [(row, result) for row, result in tested if result.is_clear]
     row, top = max(significant or tested, key=lambda pair: abs(pair[1].difference.effect))
     difference = top.difference
-    switch = row.effect.switch if len(row.effect.switch) <= _LONGEST_SWITCH else ""
+    switch = row.effect.switch if len(row.effect.switch) <= _MAX_CHANGE_NAME_LENGTH else ""
     name = ", ".join(filter(None, (switch, row.effect.label, row.place)))
     units = "runs" if difference.method is ComparisonMethod.welch else "pairs"
-    largest = f"{name}: {format_effect_with_error(difference)} ({difference.n} {units}; {SIGNS})"
+    largest = f"{name}: {format_effect_with_error(difference)} ({difference.n} {units}; {PLUS_MINUS_NOTE})"
     doubts = [result.difference.doubt for _, result in tested if result.is_in_doubt]
     doubt = f". Not counted: {len(doubts)} that would depend on {doubts[0]}" if doubts else ""
     if len(tested) == 1:
@@ -269,16 +291,16 @@ def _finding(runs: Runs, rows: Sequence[_Row]) -> str:
     return text + doubt
 
 
-def measure_effects(runs: Runs) -> list[_Row]:
+def measure_effects(runs: Runs) -> list[_ForestPlotRow]:
     """Computes each effect that the runs allow, at each combination of axis values."""
     comparisons = Comparisons([runs], checks=False)
     rows = []
     endpoints = {
         outcome.key: STEADY_SCORE if outcome.markers else _ENDPOINTS.get(outcome.key, outcome.key)
-        for outcome in _outcomes(runs)
+        for outcome in _build_outcome_panels(runs)
     }
     axes_by_cell = runs.runs.drop_duplicates("point").set_index("point")[list(runs.axes)]
-    for effect, axis_label, cells in _possible(runs):
+    for effect, axis_label, cells in _list_measurable_effects(runs):
         treated = tuple(name for name, weight in effect.weights.items() if weight > 0)
         controls = tuple(name for name, weight in effect.weights.items() if weight < 0)
         cell = cells[effect.treated]
@@ -286,11 +308,11 @@ def measure_effects(runs: Runs) -> list[_Row]:
         differences = {
             key: comparisons.try_compare(treated, controls, name, axis_values) for key, name in endpoints.items()
         }
-        rows.append(_Row(effect, axis_label, cell, differences))
+        rows.append(_ForestPlotRow(effect, axis_label, cell, differences))
     return rows
 
 
-def effect_tables(rows: Sequence[_Row]) -> tuple[pd.DataFrame, pd.DataFrame]:
+def build_effect_tables(rows: Sequence[_ForestPlotRow]) -> tuple[pd.DataFrame, pd.DataFrame]:
     """The effects, and the paired differences behind them.
 
     Both tables have the columns outcome (a metric key), switch, effect, place (values of the axes, "" without axes),
@@ -308,19 +330,19 @@ def effect_tables(rows: Sequence[_Row]) -> tuple[pd.DataFrame, pd.DataFrame]:
     return table, pd.DataFrame(pairs, columns=[*shared, "label"])
 
 
-def _key(table: pd.DataFrame) -> str:
+def _describe_markers(table: pd.DataFrame) -> str:
     """Explains dots and lines. Fewer than `MIN_UNITS` pairs have no interval."""
     if table["n"].max() < MIN_UNITS:
         return f", fewer than {MIN_UNITS} pairs each, so without an interval"
     return " (the thin marks), their mean and its 95% interval"
 
 
-def no_effect(runs: Runs) -> str | None:
+def effects_skip_reason(runs: Runs) -> str | None:
     """Why these runs show no effect of a setting; None if they do."""
-    if not _outcomes(runs):
+    if not _build_outcome_panels(runs):
         return "no run has logged an accuracy, entropy or KL"
-    runs = _with_variants(runs)
-    if _possible(runs):
+    runs = _use_axes_as_variants(runs)
+    if _list_measurable_effects(runs):
         return None
     return (
         explain_no_ablation_pair(runs)
@@ -328,12 +350,12 @@ def no_effect(runs: Runs) -> str | None:
     )
 
 
-def _possible(runs: Runs) -> list[tuple[Effect, str, dict[str, str]]]:
+def _list_measurable_effects(runs: Runs) -> list[tuple[EffectContrast, str, dict[str, str]]]:
     """Lists the effects that the runs allow, each with its axis values and the grid cell of each variant."""
     drawn = set(runs.selected_cells)
-    axis_labels = dict.fromkeys(map(place_of, runs.selected_cells) if runs.axes else [""])
+    axis_labels = dict.fromkeys(map(parse_axis_label, runs.selected_cells) if runs.axes else [""])
     possible = []
-    for effect in _effects_of(runs):
+    for effect in _find_effect_contrasts(runs):
         for axis_label in axis_labels:
             cells = {variant: ", ".join(filter(None, (variant, axis_label))) for variant in effect.weights}
             if drawn.issuperset(cells.values()):
@@ -341,12 +363,12 @@ def _possible(runs: Runs) -> list[tuple[Effect, str, dict[str, str]]]:
     return possible
 
 
-def _outcomes(runs: Runs) -> list[Panel]:
+def _build_outcome_panels(runs: Runs) -> list[MetricPanel]:
     """The outcomes for comparing variants, as panels whose titles state when they are measured."""
-    logged = [panel for panel in (ACCURACY, ENTROPY, kl_panel(runs)) if panel.key in runs.logged]
+    logged = [panel for panel in (ACCURACY_PANEL, ENTROPY_PANEL, choose_kl_panel(runs)) if panel.key in runs.logged]
     logged[1:] = reversed(logged[1:])  # after accuracy, KL comes before entropy
-    late = [Panel(panel.key, f"{panel.title}, late", panel.unit) for panel in logged]
-    evaluated = held_out(runs)
+    late = [MetricPanel(panel.key, f"{panel.title}, late", panel.unit) for panel in logged]
+    evaluated = make_held_out_panel(runs)
     if evaluated is None:
         return late
     key = find_end_accuracy_key(runs, evaluated.key)
@@ -356,11 +378,11 @@ def _outcomes(runs: Runs) -> list[Panel]:
         when = "averaged weights"
     else:
         when = "final"
-    held_out_outcome = Panel(key, f"Held-out, {when}", evaluated.unit, markers=True)
+    held_out_outcome = MetricPanel(key, f"Held-out, {when}", evaluated.unit, markers=True)
     return [held_out_outcome, *late]
 
 
-def _row_labels(table: pd.DataFrame) -> list[str]:
+def _list_row_labels(table: pd.DataFrame) -> list[str]:
     """The rows of the plot from the top: the name of each setting as a heading, then its effects."""
     rows: list[str] = []
     for switch, estimates in table.groupby("switch", sort=False):

@@ -21,8 +21,8 @@ from minrl.analysis.compare.ranking import (
     rank_variants,
     summarize_rankings,
 )
-from minrl.analysis.figures.caption import is_single_import
-from minrl.analysis.figures.style import looks
+from minrl.analysis.figures.caption import is_single_run_import
+from minrl.analysis.figures.style import assign_series_styles
 from minrl.analysis.measures.headlines import choose_headline_endpoints, choose_table_endpoints
 from minrl.analysis.measures.numbers import LARGE_SCALE, TINY_SCALE
 from minrl.analysis.measures.outcomes import compute_late_means, has_single_runs
@@ -32,17 +32,17 @@ from minrl.analysis.runs.tuning import has_tuning_runs
 from minrl.analysis.statistics.means import MIN_UNITS
 
 P = ParamSpec("P")
-MOST_DECIMALS = 8
-SIGNS = f"{PLUS_MINUS} half of the 95% interval"
-TOO_FEW = f"Fewer than {MIN_UNITS} pairs of runs a variant: too few to show a difference"
+MAX_DECIMALS = 8
+PLUS_MINUS_NOTE = f"{PLUS_MINUS} half of the 95% interval"
+TOO_FEW_PAIRS_NOTE = f"Fewer than {MIN_UNITS} pairs of runs a variant: too few to show a difference"
 
 
-def too_few(runs: Runs) -> str:
-    """`TOO_FEW` if no variant has enough runs for an interval, otherwise ""."""
-    return "" if runs.runs["point"].value_counts().max() >= MIN_UNITS else TOO_FEW
+def describe_too_few_runs(runs: Runs) -> str:
+    """`TOO_FEW_PAIRS_NOTE` if no variant has enough runs for an interval, otherwise ""."""
+    return "" if runs.runs["point"].value_counts().max() >= MIN_UNITS else TOO_FEW_PAIRS_NOTE
 
 
-def when_ended(describe: Callable[Concatenate[Runs, P], str]) -> Callable[Concatenate[Runs, P], str]:
+def empty_while_running(describe: Callable[Concatenate[Runs, P], str]) -> Callable[Concatenate[Runs, P], str]:
     """Makes a function return "" while a run is running, because late and final values are not known yet."""
 
     def wrapper(runs: Runs, /, *args: P.args, **kwargs: P.kwargs) -> str:
@@ -51,8 +51,10 @@ def when_ended(describe: Callable[Concatenate[Runs, P], str]) -> Callable[Concat
     return wrapper
 
 
-@when_ended
-def difference_from(runs: Runs, baseline: str, shown: Collection[str] | None = None, unpaired: bool = False) -> str:
+@empty_while_running
+def describe_baseline_differences(
+    runs: Runs, baseline: str, shown: Collection[str] | None = None, unpaired: bool = False
+) -> str:
     """How the other variants differ from `baseline` at the headline endpoints.
 
     shown: names only these variants. They are still corrected for all, as in `minrl compare`.
@@ -60,12 +62,12 @@ def difference_from(runs: Runs, baseline: str, shown: Collection[str] | None = N
     return (
         ""
         if has_tuning_runs(runs)
-        else finding_of(Comparisons([runs], checks=False, unpaired=unpaired), baseline, shown)
+        else describe_main_finding(Comparisons([runs], checks=False, unpaired=unpaired), baseline, shown)
     )
 
 
-def finding_of(comparisons: Comparisons, baseline: str, shown: Collection[str] | None = None) -> str:
-    """`difference_from` for runs whose comparisons exist already."""
+def describe_main_finding(comparisons: Comparisons, baseline: str, shown: Collection[str] | None = None) -> str:
+    """`describe_baseline_differences` for runs whose comparisons exist already."""
     runs = comparisons.runs
     main = rank_at_primary_endpoints(comparisons, baseline)
     rankings = [main[name] for name in map(comparisons.resolve_endpoint, choose_headline_endpoints(runs))]
@@ -74,7 +76,7 @@ def finding_of(comparisons: Comparisons, baseline: str, shown: Collection[str] |
         [entry for entry in ranked if shown is None or entry.difference.of in shown] for ranked in rankings
     ]
     statements = summarize_rankings(
-        list(filter(None, shown_rankings)), variant_names(comparisons.variants), intervals=True
+        list(filter(None, shown_rankings)), get_variant_display_names(comparisons.variants), intervals=True
     )
     if not statements and has_single_runs(runs) and len(comparisons.variants) > 1:
         statements = [SINGLE_RUN_CAVEAT]
@@ -84,22 +86,22 @@ def finding_of(comparisons: Comparisons, baseline: str, shown: Collection[str] |
         description: [difference.counts[0] for difference in tested if difference.method is kind]
         for description, kind in kinds.items()
     }
-    method = [f"{between(sizes, '{:.0f}')} {description}" for description, sizes in counts.items() if sizes]
+    method = [f"{format_value_range(sizes, '{:.0f}')} {description}" for description, sizes in counts.items() if sizes]
     if PLUS_MINUS in text:
-        method.append(SIGNS)
+        method.append(PLUS_MINUS_NOTE)
     if axes := find_averaged_axes(runs):
         method.append(f"means over {' and '.join(axes)}")
     if text and method:
         text += f" ({'; '.join(method)})"
-    return ". ".join(filter(None, [text, *_remarks(comparisons, baseline)]))
+    return ". ".join(filter(None, [text, *_list_comparison_notes(comparisons, baseline)]))
 
 
-def remarks(runs: Runs, baseline: str) -> list[str]:
+def list_imported_run_notes(runs: Runs, baseline: str) -> list[str]:
     """Notes that apply to all comparisons of imported runs, such as the step at which they are compared."""
-    return _remarks(Comparisons([runs], checks=False), baseline) if is_imported(runs) else []
+    return _list_comparison_notes(Comparisons([runs], checks=False), baseline) if is_imported(runs) else []
 
 
-def _remarks(comparisons: Comparisons, baseline: str) -> list[str]:
+def _list_comparison_notes(comparisons: Comparisons, baseline: str) -> list[str]:
     if not is_imported(comparisons.runs):
         return []
     endpoints = choose_table_endpoints(comparisons.runs)
@@ -110,79 +112,80 @@ def _remarks(comparisons: Comparisons, baseline: str) -> list[str]:
     return [note.capitalized for note in exclude_note_kinds(notes, *RUN_NOTE_KINDS)]
 
 
-def variant_names(variants: Collection[str]) -> dict[str, str]:
+def get_variant_display_names(variants: Collection[str]) -> dict[str, str]:
     """The name of each variant in legends."""
-    return {label: style.name for label, style in looks(sorted(variants)).items()}
+    return {label: style.name for label, style in assign_series_styles(sorted(variants)).items()}
 
 
-@when_ended
-def levels(runs: Runs, metrics: Mapping[str, str]) -> str:
+@empty_while_running
+def describe_late_means(runs: Runs, metrics: Mapping[str, str]) -> str:
     """The late values of the variants for each metric in `metrics` (key: description)."""
     by_run = {description: compute_late_means(runs, key) for key, description in metrics.items()}
     by_run = {description: values for description, values in by_run.items() if np.isfinite(values).any()}
     if not by_run:
         return ""
     listing = "; ".join(
-        f"{description} {by_variant(runs, mean_by_point(runs, values))}" for description, values in by_run.items()
+        f"{description} {format_values_or_range(runs, mean_by_grid_cell(runs, values))}"
+        for description, values in by_run.items()
     )
     num_missing = max(int((~np.isfinite(values)).sum()) for values in by_run.values())
     missing_note = f"without {num_missing} of {len(runs.runs)} that ended before" if num_missing else ""
-    method = ", ".join(filter(None, (means_of(runs), missing_note)))
+    method = ", ".join(filter(None, (describe_averaging(runs), missing_note)))
     return f"{'Scores' if runs.has_one_step else 'Late in training'}: {listing}" + (f" ({method})" if method else "")
 
 
-def by_variant(runs: Runs, values: pd.Series[float]) -> str:
+def format_values_or_range(runs: Runs, values: pd.Series[float]) -> str:
     """Formats one value per grid cell: both with their names if there are two, otherwise as a range."""
     if len(values) != 2:
-        return between(values)
-    names = names_of(runs)
+        return format_value_range(values)
+    names = get_legend_names(runs)
     order = [cell for cell in names if cell in values.index]
-    numbers = written(*(values[cell] for cell in order))
+    numbers = format_with_same_decimals(*(values[cell] for cell in order))
     return ", ".join(f"{names[cell]} {number}" for cell, number in zip(order, numbers, strict=True))
 
 
-def means_of(runs: Runs) -> str:
-    """Explains the numbers of `by_variant`: ``means over runs, lowest to highest variant``."""
+def describe_averaging(runs: Runs) -> str:
+    """Explains the numbers of `format_values_or_range`: ``means over runs, lowest to highest variant``."""
     parts = []
-    if not is_single_import(runs):
+    if not is_single_run_import(runs):
         parts.append("means over runs")
     if len(runs.selected_cells) > 2:
         parts.append("lowest to highest variant")
     return ", ".join(parts)
 
 
-def names_of(runs: Runs) -> dict[str, str]:
+def get_legend_names(runs: Runs) -> dict[str, str]:
     """Returns the legend names of grid cells and variants, in the order of the legend."""
-    cell_names = {label: style.name for label, style in looks(runs.points).items()}
-    return cell_names | variant_names(set(runs.runs["variant"]))
+    cell_names = {label: style.name for label, style in assign_series_styles(runs.points).items()}
+    return cell_names | get_variant_display_names(set(runs.runs["variant"]))
 
 
-def mean_by_point(runs: Runs, values: pd.Series[float]) -> pd.Series[float]:
+def mean_by_grid_cell(runs: Runs, values: pd.Series[float]) -> pd.Series[float]:
     """Averages `values` [runs] within each grid cell, without those that are not finite."""
     by_cell: pd.Series[float] = pd.Series(values.to_numpy(), index=runs.runs["point"].to_numpy(), dtype=float)
     return by_cell[np.isfinite(by_cell)].groupby(level=0, sort=False).mean()
 
 
-def between(values: Sequence[float] | pd.Series[float], number_format: str = "") -> str:
+def format_value_range(values: Sequence[float] | pd.Series[float], number_format: str = "") -> str:
     """Formats the range as ``0.390 to 0.411``, or as one number if both ends round to it."""
     ends = min(values), max(values)
-    low, high = (number_format.format(end) for end in ends) if number_format else written(*ends)
+    low, high = (number_format.format(end) for end in ends) if number_format else format_with_same_decimals(*ends)
     return low if low == high else f"{low} to {high}"
 
 
-def written(*values: float) -> list[str]:
+def format_with_same_decimals(*values: float) -> list[str]:
     """The numbers with three decimals, or more if the smallest one needs them. All have the same number of decimals."""
     magnitudes = [abs(value) for value in values if value and np.isfinite(value)]
     if magnitudes and max(magnitudes) < TINY_SCALE / 10:
-        return [with_minus(f"{value:.2e}") for value in values]
+        return [use_unicode_minus(f"{value:.2e}") for value in values]
     digits = 2 if magnitudes and LARGE_SCALE <= min(magnitudes) <= max(magnitudes) < 1000 else 3
-    visible = [magnitude for magnitude in magnitudes if round(magnitude, MOST_DECIMALS) > 0]
+    visible = [magnitude for magnitude in magnitudes if round(magnitude, MAX_DECIMALS) > 0]
     while any(round(magnitude, digits) == 0 for magnitude in visible):
         digits += 1
     number_format = ",.0f" if any(magnitude >= 1000 for magnitude in magnitudes) and digits == 3 else f".{digits}f"
-    return [with_minus(f"{value:{number_format}}") for value in values]
+    return [use_unicode_minus(f"{value:{number_format}}") for value in values]
 
 
-def with_minus(text: str) -> str:
+def use_unicode_minus(text: str) -> str:
     """Replaces hyphens by minus signs, which are as wide as plus signs."""
     return text.replace("-", "\N{MINUS SIGN}")

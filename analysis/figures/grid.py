@@ -12,13 +12,13 @@ from typing import Any
 
 import pandas as pd
 
-Spec = dict[str, Any]  # a figure or a part of it, in Plotly's format
-_WITH_UNDERSCORE = ("error_x", "error_y")
-_BEFORE_SECOND_AXIS = 0.94  # the share of the width that panels with two y axes use
+PlotlyDict = dict[str, Any]  # a figure or a part of it, in Plotly's format
+_NAMES_WITH_UNDERSCORE = ("error_x", "error_y")
+_WIDTH_WITH_SECONDARY_Y = 0.94  # the share of the width that panels with two y axes use
 
 
 @dataclass(frozen=True)
-class GridCell:
+class SubplotAxes:
     """A panel's row and column, counted from 1, and its axis ids (``x2``). `second` is the y axis on its right."""
 
     row: int
@@ -29,18 +29,18 @@ class GridCell:
 
 
 @dataclass
-class Grid:
+class SubplotGrid:
     """The traces, layout and panels of a figure.
 
     Properties may be nested, or joined by underscores: ``title_text="k"``. None removes a property.
     """
 
-    data: list[Spec] = field(default_factory=list)
-    layout: Spec = field(default_factory=dict)
-    cells: dict[tuple[int, int], GridCell] = field(default_factory=dict)
+    data: list[PlotlyDict] = field(default_factory=list)
+    layout: PlotlyDict = field(default_factory=dict)
+    cells: dict[tuple[int, int], SubplotAxes] = field(default_factory=dict)
 
     @property
-    def spec(self) -> Spec:
+    def spec(self) -> PlotlyDict:
         return {"data": self.data, "layout": self.layout}
 
     def add_panels(
@@ -54,7 +54,7 @@ class Grid:
         tall_first: bool = False,
     ) -> None:
         """Adds the axes, like Plotly's `make_subplots`. tall_first: the first column is one panel of full height."""
-        total_width = (_BEFORE_SECOND_AXIS if secondary_y else 1) - horizontal_spacing * (len(column_widths) - 1)
+        total_width = (_WIDTH_WITH_SECONDARY_Y if secondary_y else 1) - horizontal_spacing * (len(column_widths) - 1)
         widths = [total_width * width / sum(column_widths) for width in column_widths]
         height = (1 - vertical_spacing * (rows - 1)) / rows
         positions = [
@@ -62,77 +62,77 @@ class Grid:
         ]
         y_axes_per_panel = 2 if secondary_y else 1
         for index, (row, col) in enumerate(positions):
-            x = axis_name("x", index + 1)
-            y = axis_name("y", index * y_axes_per_panel + 1)
-            secondary_axis = axis_name("y", 2 * index + 2) if secondary_y else None
-            self.cells[row + 1, col + 1] = GridCell(row + 1, col + 1, x, y, secondary_axis)
+            x = format_axis_id("x", index + 1)
+            y = format_axis_id("y", index * y_axes_per_panel + 1)
+            secondary_axis = format_axis_id("y", 2 * index + 2) if secondary_y else None
+            self.cells[row + 1, col + 1] = SubplotAxes(row + 1, col + 1, x, y, secondary_axis)
             left = sum(widths[:col]) + col * horizontal_spacing
             top = 1 - row * (height + vertical_spacing)
             bottom = 0.0 if tall_first and not col else max(0.0, top - height)
-            self.layout[axis_key(x)] = {"anchor": y, "domain": [left, min(1.0, left + widths[col])]}
+            self.layout[axis_layout_key(x)] = {"anchor": y, "domain": [left, min(1.0, left + widths[col])]}
             shared = {"matches": self.cells[row + 1, 1].y, "showticklabels": False} if shared_yaxes and col else {}
-            self.layout[axis_key(y)] = {"anchor": x, "domain": [bottom, top], **shared}
+            self.layout[axis_layout_key(y)] = {"anchor": x, "domain": [bottom, top], **shared}
             if secondary_axis:
-                self.layout[axis_key(secondary_axis)] = {"anchor": x, "overlaying": y, "side": "right"}
+                self.layout[axis_layout_key(secondary_axis)] = {"anchor": x, "overlaying": y, "side": "right"}
 
-    def add_trace(self, trace: Spec, row: int = 1, col: int = 1, secondary_y: bool = False) -> None:
+    def add_trace(self, trace: PlotlyDict, row: int = 1, col: int = 1, secondary_y: bool = False) -> None:
         cell = self.cells[row, col]
         self.data.append(trace | {"xaxis": cell.x, "yaxis": cell.second if secondary_y else cell.y})
 
-    def add_vline(self, x: float, line: Spec, row: int, col: int) -> None:
+    def add_vline(self, x: float, line: PlotlyDict, row: int, col: int) -> None:
         cell = self.cells[row, col]
         position = {"xref": cell.x, "x0": x, "x1": x, "yref": f"{cell.y} domain", "y0": 0, "y1": 1}
         self.layout.setdefault("shapes", []).append({"type": "line", "line": line, **position})
 
     def update_layout(self, **properties: Any) -> None:
-        update(self.layout, properties)
+        merge_properties(self.layout, properties)
 
     def update_xaxes(self, row: int | None = None, col: int | None = None, **properties: Any) -> None:
         for cell in self._select_subplots(row, col):
-            update(self.layout[axis_key(cell.x)], properties)
+            merge_properties(self.layout[axis_layout_key(cell.x)], properties)
 
     def update_yaxes(
         self, row: int | None = None, col: int | None = None, secondary_y: bool = False, **properties: Any
     ) -> None:
         for cell in self._select_subplots(row, col):
-            update(self.layout[axis_key(str(cell.second if secondary_y else cell.y))], properties)
+            merge_properties(self.layout[axis_layout_key(str(cell.second if secondary_y else cell.y))], properties)
 
-    def _select_subplots(self, row: int | None, col: int | None) -> list[GridCell]:
+    def _select_subplots(self, row: int | None, col: int | None) -> list[SubplotAxes]:
         if row is not None and col is not None:
             return [self.cells[row, col]]
         return [cell for cell in self.cells.values() if row in (None, cell.row) and col in (None, cell.col)]
 
 
-def scatter(**properties: Any) -> Spec:
+def make_scatter_trace(**properties: Any) -> PlotlyDict:
     """A trace like Plotly's `Scatter`."""
-    return update({"type": "scatter"}, properties)
+    return merge_properties({"type": "scatter"}, properties)
 
 
-def bar(**properties: Any) -> Spec:
+def make_bar_trace(**properties: Any) -> PlotlyDict:
     """A trace like Plotly's `Bar`."""
-    return update({"type": "bar"}, properties)
+    return merge_properties({"type": "bar"}, properties)
 
 
-def update(target: Spec, properties: Mapping[str, Any]) -> Spec:
+def merge_properties(target: PlotlyDict, properties: Mapping[str, Any]) -> PlotlyDict:
     """Merges the properties into `target`, and returns it. Columns of a table become arrays."""
     for name, value in properties.items():
-        if "_" in name and name not in _WITH_UNDERSCORE:
+        if "_" in name and name not in _NAMES_WITH_UNDERSCORE:
             name, _, inner = name.partition("_")
             value = {inner: value}
         if value is None:
             target.pop(name, None)
         elif isinstance(value, dict):
-            update(target.setdefault(name, {}), value)
+            merge_properties(target.setdefault(name, {}), value)
         else:
             target[name] = value.to_numpy() if isinstance(value, pd.Series | pd.DataFrame | pd.Index) else value
     return target
 
 
-def axis_name(letter: str, number: int) -> str:
+def format_axis_id(letter: str, number: int) -> str:
     """``x`` for the first x axis, ``x2`` for the second."""
     return f"{letter}{number if number > 1 else ''}"
 
 
-def axis_key(name: str) -> str:
+def axis_layout_key(name: str) -> str:
     """The key of an axis in the layout: ``xaxis2`` for ``x2``."""
     return f"{name[0]}axis{name[1:]}"

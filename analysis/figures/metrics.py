@@ -1,25 +1,35 @@
-"""Draws figures with one metric in each panel: `learning_curves`, `ablation`, and the metrics that a user names."""
+"""Draws figures with one metric in each panel: `draw_learning_curves`, `draw_ablation_curves`, and the metrics that
+a user names.
+"""
 
 from __future__ import annotations
 
 from collections.abc import Sequence
 from dataclasses import replace
 
-from minrl.analysis.figures.canvas import Drawing, Heading
-from minrl.analysis.figures.differences import reference
-from minrl.analysis.figures.findings import by_variant, levels, mean_by_point, means_of, remarks, when_ended, written
-from minrl.analysis.figures.needs import Needs
+from minrl.analysis.figures.canvas import Drawing, FigureHeading
+from minrl.analysis.figures.differences import choose_baseline
+from minrl.analysis.figures.findings import (
+    describe_averaging,
+    describe_late_means,
+    empty_while_running,
+    format_values_or_range,
+    format_with_same_decimals,
+    list_imported_run_notes,
+    mean_by_grid_cell,
+)
+from minrl.analysis.figures.needs import FigureRequirements
 from minrl.analysis.figures.panels import (
-    ACCURACY,
-    ENTROPY,
-    curve_panels,
-    describe_measured,
-    held_out,
-    kl_panel,
-    metric_panel,
-    names_of_levels,
-    smoothing,
-    studied_panels,
+    ACCURACY_PANEL,
+    ENTROPY_PANEL,
+    choose_kl_panel,
+    choose_smoothing_window,
+    describe_measured_responses,
+    draw_curve_panels,
+    get_metric_descriptions,
+    list_imported_metric_panels,
+    make_held_out_panel,
+    make_metric_panel,
 )
 from minrl.analysis.measures.benchmarks import with_benchmark_mean
 from minrl.analysis.measures.endpoints import HELD_OUT_PREFIX, get_endpoint
@@ -32,72 +42,80 @@ from minrl.analysis.runs.scoring import list_scored_sample_notes
 from minrl.core.errors import ConfigError, nearest
 
 # The paper's reward axis is (1 + mean of the -1/+1 reward) / 2, which equals the share correct.
-REWARD = replace(ACCURACY, title="Reward (training accuracy)")
+REWARD_PANEL = replace(ACCURACY_PANEL, title="Reward (training accuracy)")
 
 
-def learning_curves(runs: Runs, x: XAxis) -> Drawing:
+def draw_learning_curves(runs: Runs, x: XAxis) -> Drawing:
     """Training accuracy, held-out accuracy if there is one, entropy and KL. Imported runs have their own metrics."""
     if is_imported(runs):
-        panels = studied_panels(runs)
+        panels = list_imported_metric_panels(runs)
         first_metric = {panels[0].key: panels[0].title} if panels else {}
-        findings = [levels(runs, first_metric), *remarks(runs, reference(runs))]
+        findings = [describe_late_means(runs, first_metric), *list_imported_run_notes(runs, choose_baseline(runs))]
         columns = 3 if len(panels) > 4 and not any(panel.unit for panel in panels) else min(2, len(panels))
-        heading = Heading("Learning curves", ". ".join(filter(None, findings)))
-        return curve_panels("learning_curves", runs, x, panels, columns, [], heading)
-    panels = [ACCURACY]
-    if held_out_panel := held_out(runs):
+        heading = FigureHeading("Learning curves", ". ".join(filter(None, findings)))
+        return draw_curve_panels("learning_curves", runs, x, panels, columns, [], heading)
+    panels = [ACCURACY_PANEL]
+    if held_out_panel := make_held_out_panel(runs):
         panels.append(held_out_panel)
-    panels += [ENTROPY, kl_panel(runs)]
-    heading = Heading("Learning curves", _held_out_change(runs))
-    return curve_panels("learning_curves", runs, x, panels, 2, [describe_measured(runs)], heading)
+    panels += [ENTROPY_PANEL, choose_kl_panel(runs)]
+    heading = FigureHeading("Learning curves", _describe_held_out_change(runs))
+    return draw_curve_panels("learning_curves", runs, x, panels, 2, [describe_measured_responses(runs)], heading)
 
 
-def no_curves(runs: Runs) -> str | None:
+def curves_skip_reason(runs: Runs) -> str | None:
     """Why there are no learning curves; None if there are."""
-    return None if is_imported(runs) and studied_panels(runs) else Needs((ACCURACY.key,))(runs)
+    return (
+        None
+        if is_imported(runs) and list_imported_metric_panels(runs)
+        else FigureRequirements((ACCURACY_PANEL.key,))(runs)
+    )
 
 
-@when_ended
-def _held_out_change(runs: Runs) -> str:
+@empty_while_running
+def _describe_held_out_change(runs: Runs) -> str:
     """How much held-out accuracy has changed."""
-    held_out_panel = held_out(runs)
+    held_out_panel = make_held_out_panel(runs)
     if held_out_panel is None:
-        return levels(runs, {ACCURACY.key: "training accuracy"})
+        return describe_late_means(runs, {ACCURACY_PANEL.key: "training accuracy"})
     before = read_step_0_values(runs, held_out_panel.key).dropna()
     after = compute_late_means(runs, held_out_panel.key)
     if before.empty or after.isna().all():
         return ""
-    last = by_variant(runs, mean_by_point(runs, after))
-    return f"Held-out accuracy: {written(before.mean())[0]} before training, late in training {last} ({means_of(runs)})"
+    last = format_values_or_range(runs, mean_by_grid_cell(runs, after))
+    return f"Held-out accuracy: {format_with_same_decimals(before.mean())[0]} before training, late in training {last} ({describe_averaging(runs)})"
 
 
-def ablation(runs: Runs, x: XAxis) -> Drawing:
+def draw_ablation_curves(runs: Runs, x: XAxis) -> Drawing:
     """Reward, KL and entropy, as in the paper's figure 4. Smoothed, because seven raw curves would be unreadable."""
-    heading = Heading("Reward, KL and entropy of every variant", levels(runs, names_of_levels(runs)))
-    panels = [REWARD, kl_panel(runs), ENTROPY]
-    window, smoothing_note = smoothing(runs)
-    return curve_panels("ablation", runs, x, panels, 3, [smoothing_note, describe_measured(runs)], heading, window)
+    heading = FigureHeading(
+        "Reward, KL and entropy of every variant", describe_late_means(runs, get_metric_descriptions(runs))
+    )
+    panels = [REWARD_PANEL, choose_kl_panel(runs), ENTROPY_PANEL]
+    window, smoothing_note = choose_smoothing_window(runs)
+    return draw_curve_panels(
+        "ablation", runs, x, panels, 3, [smoothing_note, describe_measured_responses(runs)], heading, window
+    )
 
 
-def metric_panels(runs: Runs, x: XAxis, metric_keys: Sequence[str]) -> Drawing:
+def draw_metric_curves(runs: Runs, x: XAxis, metric_keys: Sequence[str]) -> Drawing:
     """One panel per metric. Raises `ConfigError`, with similar names, for a metric that no run has logged."""
     runs = with_benchmark_mean(runs)
     logged = runs.logged
-    metric_keys = [key if key in logged else _key_of(runs, key) for key in metric_keys]
+    metric_keys = [key if key in logged else _resolve_metric_key(runs, key) for key in metric_keys]
     for key in metric_keys:
         if key not in logged:
             suggestion = nearest(key, logged, most=3)
             sections = ", ".join(sorted({f"{name.partition('/')[0]}/*" for name in logged}))
             raise ConfigError(f"sweep {runs.sweep!r} has logged no metric {key!r}{suggestion}; it has {sections}")
-    panels = [metric_panel(runs, key) for key in metric_keys]
-    heading = Heading("Logged metrics", levels(runs, {panel.key: panel.title for panel in panels}))
+    panels = [make_metric_panel(runs, key) for key in metric_keys]
+    heading = FigureHeading("Logged metrics", describe_late_means(runs, {panel.key: panel.title for panel in panels}))
     notes = list_scored_sample_notes(runs) if any(panel.key.startswith("rollout/") for panel in panels) else []
-    return curve_panels("metrics", runs, x, panels, min(2, len(panels)), notes, heading)
+    return draw_curve_panels("metrics", runs, x, panels, min(2, len(panels)), notes, heading)
 
 
-def _key_of(runs: Runs, name: str) -> str:
+def _resolve_metric_key(runs: Runs, name: str) -> str:
     """The metric for a name that `minrl compare --metric` accepts, or `name` itself."""
     key = get_endpoint(resolve_metric_name(name, runs, map_imported_metric_names([runs]))).key
-    if key == HELD_OUT_PREFIX and (held_out_panel := held_out(runs)):
+    if key == HELD_OUT_PREFIX and (held_out_panel := make_held_out_panel(runs)):
         return held_out_panel.key
     return key if key in runs.logged else name

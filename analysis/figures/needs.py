@@ -7,7 +7,7 @@ from dataclasses import dataclass
 from fnmatch import fnmatchcase
 
 from minrl.analysis.figures.canvas import Drawing
-from minrl.analysis.figures.style import canonical
+from minrl.analysis.figures.style import normalize_variant_name
 from minrl.analysis.measures.benchmarks import with_benchmark_mean
 from minrl.analysis.measures.x_axis import XAxis
 from minrl.analysis.runs import Runs, is_imported
@@ -17,7 +17,7 @@ from minrl.analysis.runs.slices import select_fullest_axis_values
 
 
 @dataclass(frozen=True)
-class Needs:
+class FigureRequirements:
     """What a figure needs from the runs. A call returns why they cannot be drawn, or None if they can.
 
     metrics: shell patterns, each of which must match a logged metric.
@@ -32,7 +32,7 @@ class Needs:
     axes: bool = True
 
     def __call__(self, runs: Runs) -> str | None:
-        if len(present := labels_of(runs, self.variants)) < self.least and self.variants:
+        if len(present := find_preset_labels(runs, self.variants)) < self.least and self.variants:
             available = f"only {', '.join(present)}" if present else "none"
             return f"it needs {self.least} of {', '.join(self.variants)}; the runs have {available}"
         if runs.axes and not self.axes:
@@ -47,12 +47,12 @@ class Needs:
         return (
             runs
             if self.axes or not runs.axes
-            else select_fullest_axis_values(runs, list(labels_of(runs, self.variants).values()))
+            else select_fullest_axis_values(runs, list(find_preset_labels(runs, self.variants).values()))
         )
 
 
 @dataclass(frozen=True)
-class _Drawable:
+class _FigureDefinition:
     """The function that draws a figure, and the one that returns why some runs cannot be drawn.
 
     Base models are pooled first, so that no figure confuses them with variants. Captions mention their number.
@@ -66,11 +66,11 @@ class _Drawable:
         return self.needs(self._select_runs(runs))
 
     def _select_runs(self, runs: Runs) -> Runs:
-        pooled = prepared(runs)
-        return self.needs.restrict_axis_values(pooled) if isinstance(self.needs, Needs) else pooled
+        pooled = pool_runs_for_figures(runs)
+        return self.needs.restrict_axis_values(pooled) if isinstance(self.needs, FigureRequirements) else pooled
 
 
-class Figure(_Drawable):
+class CurveFigure(_FigureDefinition):
     """A figure of curves. Called with runs and x, it returns the drawing, or None (see `missing`)."""
 
     def __call__(self, runs: Runs, x: XAxis) -> Drawing | None:
@@ -78,21 +78,21 @@ class Figure(_Drawable):
         return None if self.needs(selected) else self.draw(selected, x)
 
 
-class Summary(_Drawable):
-    """Like `Figure`, for final results, which have no x."""
+class SummaryFigure(_FigureDefinition):
+    """Like `CurveFigure`, for final results, which have no x."""
 
     def __call__(self, runs: Runs) -> Drawing | None:
         selected = self._select_runs(runs)
         return None if self.needs(selected) else self.draw(selected)
 
 
-def prepared(runs: Runs) -> Runs:
+def pool_runs_for_figures(runs: Runs) -> Runs:
     """The runs with their base models pooled. Imported runs get the mean of their benchmarks."""
     pooled = pool_sweeps([runs])
     return with_benchmark_mean(pooled) if is_imported(pooled) else pooled
 
 
-def labels_of(runs: Runs, presets: Sequence[str]) -> dict[str, str]:
+def find_preset_labels(runs: Runs, presets: Sequence[str]) -> dict[str, str]:
     """The sweep's label for each of `presets` that is present, in this order."""
-    labels = {canonical(str(variant)): str(variant) for variant in runs.runs["variant"].unique()}
+    labels = {normalize_variant_name(str(variant)): str(variant) for variant in runs.runs["variant"].unique()}
     return {preset: labels[preset] for preset in presets if preset in labels}

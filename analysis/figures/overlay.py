@@ -4,93 +4,103 @@ from __future__ import annotations
 
 import pandas as pd
 
-from minrl.analysis.figures.canvas import Drawing, Heading, add_legend, finish_x, sheet
-from minrl.analysis.figures.caption import caption
-from minrl.analysis.figures.findings import levels
-from minrl.analysis.figures.grid import Grid, Spec
-from minrl.analysis.figures.needs import labels_of
+from minrl.analysis.figures.canvas import Drawing, FigureHeading, add_legend, configure_shared_x_axis, make_subplot_grid
+from minrl.analysis.figures.caption import build_caption
+from minrl.analysis.figures.findings import describe_late_means
+from minrl.analysis.figures.grid import PlotlyDict, SubplotGrid
+from minrl.analysis.figures.needs import find_preset_labels
 from minrl.analysis.figures.panels import (
-    ACCURACY,
-    ENTROPY,
-    Panel,
-    curve_line,
-    curves_by_point,
-    drawn_looks,
-    kl_panel,
-    names_of_levels,
-    other_kl,
-    smoothing,
+    ACCURACY_PANEL,
+    ENTROPY_PANEL,
+    MetricPanel,
+    choose_kl_panel,
+    choose_smoothing_window,
+    get_metric_descriptions,
+    get_series_styles,
+    list_unplotted_kl_keys,
+    make_mean_line_trace,
+    split_curves_by_series,
 )
-from minrl.analysis.figures.ranges import axis_range, ends_of, mark_beyond
+from minrl.analysis.figures.ranges import add_off_axis_arrows, find_metric_axis_limits, pad_axis_range
 from minrl.analysis.measures.curves import compute_mean_curves
 from minrl.analysis.measures.x_axis import XAxis
 from minrl.analysis.runs import Runs
 from minrl.analysis.runs.scoring import list_scored_sample_notes
 
-MOST = 3  # series that can be distinguished if each has two lines in a panel
+MAX_SERIES = 3  # series that can be distinguished if each has two lines in a panel
 PAPER_PAIR = ("raftpp", "grpo")
-SECOND_DASH = "dot"
-TITLES = ("Accuracy and entropy", "Accuracy and KL to the base")
-TWO_AXES: Spec = {"secondary_y": True, "horizontal_spacing": 0.17, "right": 24}  # arguments for `sheet`
-SECOND_AXIS: Spec = {"secondary_y": True, "showgrid": False, "rangemode": "tozero", "tickmode": "auto"}
+SECONDARY_DASH = "dot"
+OVERLAY_TITLES = ("Accuracy and entropy", "Accuracy and KL to the base")
+DUAL_AXIS_LAYOUT: PlotlyDict = {
+    "secondary_y": True,
+    "horizontal_spacing": 0.17,
+    "right": 24,
+}  # arguments for `make_subplot_grid`
+SECONDARY_AXIS_STYLE: PlotlyDict = {"secondary_y": True, "showgrid": False, "rangemode": "tozero", "tickmode": "auto"}
 
 
-def overlay(runs: Runs, x: XAxis) -> Drawing:
+def draw_dual_axis_overlay(runs: Runs, x: XAxis) -> Drawing:
     """Draws two panels against `x`. With more than three series, it shows only the paper's pair: RAFT++ and GRPO."""
-    runs = _at_most_three(runs)
-    styles = drawn_looks(runs)
-    window, smoothing_note = smoothing(runs)
+    runs = _select_paper_pair_if_crowded(runs)
+    styles = get_series_styles(runs)
+    window, smoothing_note = choose_smoothing_window(runs)
     note = "Solid: training accuracy, left axis; dotted: entropy or KL, right axis"
     legend_names = [style.name for style in styles.values()]
-    heading = Heading("Accuracy with entropy and KL", levels(runs, names_of_levels(runs)))
-    text = caption(runs, note, smoothing_note, *list_scored_sample_notes(runs), band=False)
-    figure = sheet(TITLES, 2, 310, legend_names, text, heading, **TWO_AXES)
-    data = overlay_panels(figure, runs, x, ACCURACY, kl_panel(runs))
-    finish_x(figure, data, x.label)
+    heading = FigureHeading("Accuracy with entropy and KL", describe_late_means(runs, get_metric_descriptions(runs)))
+    text = build_caption(runs, note, smoothing_note, *list_scored_sample_notes(runs), band=False)
+    figure = make_subplot_grid(OVERLAY_TITLES, 2, 310, legend_names, text, heading, **DUAL_AXIS_LAYOUT)
+    data = add_dual_axis_panels(figure, runs, x, ACCURACY_PANEL, choose_kl_panel(runs))
+    configure_shared_x_axis(figure, data, x.label)
     add_legend(figure, styles, dash="solid")
-    not_shown = tuple(compute_mean_curves(runs, key, x, window) for key in other_kl(runs, [kl_panel(runs)]))
+    not_shown = tuple(
+        compute_mean_curves(runs, key, x, window) for key in list_unplotted_kl_keys(runs, [choose_kl_panel(runs)])
+    )
     return Drawing("overlay", figure, data, not_shown)
 
 
-def too_many(runs: Runs) -> str | None:
+def overlay_skip_reason(runs: Runs) -> str | None:
     """Why there is no overlay; None if there is one.
 
     There is none with more than three series, unless the paper's pair can be selected, and none if two series have the
     same colour, because here the dash shows the axis.
     """
-    styles = drawn_looks(_at_most_three(runs))
-    if len(styles) > MOST:
-        return f"it shows at most {MOST} curves; choose them with --variants, e.g. --variants raftpp,grpo"
+    styles = get_series_styles(_select_paper_pair_if_crowded(runs))
+    if len(styles) > MAX_SERIES:
+        return f"it shows at most {MAX_SERIES} curves; choose them with --variants, e.g. --variants raftpp,grpo"
     if len({style.colour for style in styles.values()}) < len(styles):
         return f"it tells curves apart by colour alone, and of {', '.join(styles)} two have the same"
     return None
 
 
-def overlay_panels(figure: Grid, runs: Runs, x: XAxis, accuracy: Panel, kl: Panel) -> pd.DataFrame:
+def add_dual_axis_panels(
+    figure: SubplotGrid, runs: Runs, x: XAxis, accuracy: MetricPanel, kl: MetricPanel
+) -> pd.DataFrame:
     """Draws the two panels of the first row. `accuracy` is smoothed too, unless it is measured only every few steps."""
-    styles = drawn_looks(runs)
-    window, _ = smoothing(runs)
+    styles = get_series_styles(runs)
+    window, _ = choose_smoothing_window(runs)
     accuracies = compute_mean_curves(runs, accuracy.key, x, 1 if accuracy.markers else window)
     tables = [accuracies]
-    for column, panel in enumerate((ENTROPY, kl), start=1):
+    for column, panel in enumerate((ENTROPY_PANEL, kl), start=1):
         table = compute_mean_curves(runs, panel.key, x, window)
-        for series, curve in curves_by_point(accuracies, styles).items():
-            figure.add_trace(curve_line(curve, styles[series], series, "solid", accuracy.markers), 1, column)
-        for series, curve in curves_by_point(table, styles).items():
-            figure.add_trace(curve_line(curve, styles[series], series, SECOND_DASH), 1, column, secondary_y=True)
+        for series, curve in split_curves_by_series(accuracies, styles).items():
+            figure.add_trace(make_mean_line_trace(curve, styles[series], series, "solid", accuracy.markers), 1, column)
+        for series, curve in split_curves_by_series(table, styles).items():
+            figure.add_trace(
+                make_mean_line_trace(curve, styles[series], series, SECONDARY_DASH), 1, column, secondary_y=True
+            )
         figure.update_yaxes(title_text=f"Accuracy, {accuracy.unit}", row=1, col=column)
-        figure.update_yaxes(title_text=f"{panel.title}, {panel.unit}", **SECOND_AXIS, row=1, col=column)
-        if limits := ends_of(runs, panel.key, table):
-            y_range = axis_range(limits, from_zero=True)
+        figure.update_yaxes(title_text=f"{panel.title}, {panel.unit}", **SECONDARY_AXIS_STYLE, row=1, col=column)
+        if limits := find_metric_axis_limits(runs, panel.key, table):
+            y_range = pad_axis_range(limits, from_zero=True)
             figure.update_yaxes(range=y_range, secondary_y=True, row=1, col=column)
             without_band = table.assign(low=table["mean"], high=table["mean"])
-            mark_beyond(figure, without_band, styles, y_range, 1, column, secondary_y=True)
+            add_off_axis_arrows(figure, without_band, styles, y_range, 1, column, secondary_y=True)
         tables.append(table)
     return pd.concat(tables, ignore_index=True)
 
 
-def _at_most_three(runs: Runs) -> Runs:
-    if len(runs.selected_cells) <= MOST:
+def _select_paper_pair_if_crowded(runs: Runs) -> Runs:
+    if len(runs.selected_cells) <= MAX_SERIES:
         return runs
-    pair = labels_of(runs, PAPER_PAIR)
+    pair = find_preset_labels(runs, PAPER_PAIR)
     return runs.select(list(pair.values())) if len(pair) == len(PAPER_PAIR) else runs

@@ -10,11 +10,11 @@ from html import escape
 from html.parser import HTMLParser
 from pathlib import Path
 
-from minrl.analysis.figures.canvas import Heading
-from minrl.analysis.figures.grid import Spec
+from minrl.analysis.figures.canvas import FigureHeading
+from minrl.analysis.figures.grid import PlotlyDict
 from minrl.core.files import write_atomically
 
-PLOTLY = "plotly.min.js"
+PLOTLY_JS_FILE = "plotly.min.js"
 # Dark mode inverts figures, and then restores the hue of each variant. On narrow screens the figure scrolls, not the
 # page.
 STYLE = """
@@ -24,11 +24,11 @@ body { font: 15px/1.45 Helvetica, Arial, "Liberation Sans", sans-serif; margin: 
 .scrolls { overflow-x: auto; }
 .scrolls > * { filter: var(--figure); }
 """
-_WITHOUT_PLOTLY = (
-    f"This figure is drawn by <code>{PLOTLY}</code>, which is in the folder where it was made: copy both, "
+_NO_PLOTLY_MESSAGE = (
+    f"This figure is drawn by <code>{PLOTLY_JS_FILE}</code>, which is in the folder where it was made: copy both, "
     "or take the picture. <code>minrl report</code> writes all of a sweep into one file."
 )
-INDEX = "index.html"
+INDEX_FILE = "index.html"
 _INDEX_STYLE = """
 body { max-width: 1100px; margin: 1.5rem auto; padding: 0 1rem; }
 h2 { font-size: 1.05rem; margin: 2rem 0 .2rem; }
@@ -42,41 +42,46 @@ _DEFAULT_HEIGHT = 620  # in pixels, for figures from earlier versions
 _MARGINS = 40  # of a figure's page, in pixels
 
 
-def figure_page(figure: Spec, heading: Heading) -> str:
-    """An interactive page. Its head has the finding and the height, which `head_of` reads for the index."""
+def render_figure_html(figure: PlotlyDict, heading: FigureHeading) -> str:
+    """An interactive page.
+
+    Its head has the finding and the height, which `read_heading_and_height` reads for the index.
+    """
     from plotly.io import to_html
 
     head = [
         f'<meta name=description content="{escape(heading.finding)}">',
         f"<meta name=height content={figure['layout']['height']}>",
         f"<style>{STYLE}</style>",
-        f'<script src="{PLOTLY}"></script>',
+        f'<script src="{PLOTLY_JS_FILE}"></script>',
     ]
     config = {"displaylogo": False, "responsive": False}
     plot = to_html(figure, config, full_html=False, include_plotlyjs=False, validate=False)
     label = escape(" ".join(filter(None, (heading.title, heading.finding))))
     body = [
         f'<div class=scrolls tabindex=0 role=group aria-label="{label}">{plot}</div>',
-        f"<p id=alone><b>{escape(heading.title)}</b><br>{escape(heading.finding)}<br>{_WITHOUT_PLOTLY}</p>",
+        f"<p id=alone><b>{escape(heading.title)}</b><br>{escape(heading.finding)}<br>{_NO_PLOTLY_MESSAGE}</p>",
         "<script>document.querySelector('Plotly' in window ? '#alone' : '.scrolls').remove()</script>",
     ]
-    return _document(heading.title, head, body)
+    return _render_html_document(heading.title, head, body)
 
 
-def _document(title: str, head: Sequence[str], body: Sequence[str]) -> str:
+def _render_html_document(title: str, head: Sequence[str], body: Sequence[str]) -> str:
     start = f"<meta charset=utf-8><meta name=viewport content='width=device-width'><title>{escape(title)}</title>"
     return f"<!doctype html><html lang=en><head>{start}{''.join(head)}</head><body>{''.join(body)}</body></html>\n"
 
 
-def head_of(page: Path) -> tuple[Heading, int | None]:
-    """The heading of a page from `figure_page`, and its figure's height in pixels; empty and None for other pages."""
+def read_heading_and_height(page: Path) -> tuple[FigureHeading, int | None]:
+    """The heading of a page from `render_figure_html`, and its figure's height in pixels; empty and None for other
+    pages.
+    """
     with page.open(encoding="utf-8") as file:
-        parser = _Head()
+        parser = _PageMetadataParser()
         parser.feed(file.read(10_000))
-    return Heading(parser.title, parser.finding), int(parser.height) if parser.height.isdecimal() else None
+    return FigureHeading(parser.title, parser.finding), int(parser.height) if parser.height.isdecimal() else None
 
 
-class _Head(HTMLParser):
+class _PageMetadataParser(HTMLParser):
     title = finding = height = ""
 
     def handle_starttag(self, tag: str, attrs: list[tuple[str, str | None]]) -> None:
@@ -91,9 +96,9 @@ class _Head(HTMLParser):
             self.title = data.strip()
 
 
-def write_index(folder: Path, title: str, order: Sequence[str]) -> Path:
+def write_index_page(folder: Path, title: str, order: Sequence[str]) -> Path:
     """Writes a page with all figures in `folder`, also earlier ones. Those in `order` come first. Returns its path."""
-    names = sorted(file.stem for file in folder.glob("*.html") if file.name != INDEX)
+    names = sorted(file.stem for file in folder.glob("*.html") if file.name != INDEX_FILE)
     names.sort(
         key=lambda name: next((index for index, figure in enumerate(order) if name.startswith(figure)), len(order))
     )
@@ -102,17 +107,17 @@ def write_index(folder: Path, title: str, order: Sequence[str]) -> Path:
     body = [
         f"<h1>{escape(title)}</h1>",
         f"<p>Tables: {links}</p>" if links else "",
-        *(_index_entry(folder, name) for name in names),
+        *(_render_index_entry(folder, name) for name in names),
     ]
-    write_atomically(folder / INDEX, _document(title, [f"<style>{STYLE}{_INDEX_STYLE}</style>"], body))
-    return folder / INDEX
+    write_atomically(folder / INDEX_FILE, _render_html_document(title, [f"<style>{STYLE}{_INDEX_STYLE}</style>"], body))
+    return folder / INDEX_FILE
 
 
-def _index_entry(folder: Path, name: str) -> str:
+def _render_index_entry(folder: Path, name: str) -> str:
     """Shows an image if there is one, because a page with fifteen interactive figures takes seconds to load."""
     title = name.replace("_", " ")
     page = f"{escape(name)}.html"
-    heading, height = head_of(folder / f"{name}.html")
+    heading, height = read_heading_and_height(folder / f"{name}.html")
     finding = heading.finding
     picture = f'<a href="{page}"><img src="{escape(name)}.png" alt="{escape(finding or title)}" loading="lazy"></a>'
     frame_height = (height or _DEFAULT_HEIGHT) + _MARGINS

@@ -9,11 +9,18 @@ from itertools import islice
 import numpy as np
 import pandas as pd
 
-from minrl.analysis.figures.canvas import Drawing, Heading, add_legend, finish_x, point_trace, sheet
-from minrl.analysis.figures.caption import caption
-from minrl.analysis.figures.grid import Grid, Spec, scatter
-from minrl.analysis.figures.ranges import axis_range, ends_of, mark_beyond
-from minrl.analysis.figures.style import Look, looks
+from minrl.analysis.figures.canvas import (
+    Drawing,
+    FigureHeading,
+    add_legend,
+    configure_shared_x_axis,
+    make_series_trace,
+    make_subplot_grid,
+)
+from minrl.analysis.figures.caption import build_caption
+from minrl.analysis.figures.grid import PlotlyDict, SubplotGrid, make_scatter_trace
+from minrl.analysis.figures.ranges import add_off_axis_arrows, find_metric_axis_limits, pad_axis_range
+from minrl.analysis.figures.style import SeriesStyle, assign_series_styles
 from minrl.analysis.measures.benchmarks import BENCHMARK_MEAN, find_benchmark_metrics
 from minrl.analysis.measures.curves import compute_mean_curves
 from minrl.analysis.measures.endpoints import HELD_OUT_PREFIX, get_endpoint
@@ -27,12 +34,12 @@ from minrl.analysis.statistics.means import Array
 from minrl.core import keys
 from minrl.core.escapes import for_figure
 
-SHARE = "share correct"
+ACCURACY_UNIT = "share correct"
 Curve = Mapping[str, Array]  # x, mean, low, high and seeds [steps]
 
 
 @dataclass(frozen=True)
-class Panel:
+class MetricPanel:
     """One metric with its title and unit.
 
     markers: for a metric that is measured only every few steps. points: shows only these grid cells, if set.
@@ -47,197 +54,210 @@ class Panel:
     @property
     def range_mode(self) -> str:
         """Entropy and KL start at zero. For accuracy this would only compress the curves."""
-        return "normal" if self.unit in (SHARE, "") else "tozero"
+        return "normal" if self.unit in (ACCURACY_UNIT, "") else "tozero"
 
 
-ACCURACY = Panel(keys.REWARD_ACCURACY, "Training accuracy", SHARE)
-ENTROPY = Panel(keys.ROLLOUT_ENTROPY, "Entropy", "nats per token")
-KL = Panel(keys.ROLLOUT_KL_K3, "KL to the base", "nats per token (k3)")
+ACCURACY_PANEL = MetricPanel(keys.REWARD_ACCURACY, "Training accuracy", ACCURACY_UNIT)
+ENTROPY_PANEL = MetricPanel(keys.ROLLOUT_ENTROPY, "Entropy", "nats per token")
+KL_K3_PANEL = MetricPanel(keys.ROLLOUT_KL_K3, "KL to the base", "nats per token (k3)")
 # Figures show k1, as claims do, because a single spike of k3 in one run can dominate a mean over ten. k3 is only for
 # runs without k1, and for the paper's own curves.
-KL_K1 = Panel(keys.ROLLOUT_KL_K1, KL.title, "nats per token (k1)")
+KL_K1_PANEL = MetricPanel(keys.ROLLOUT_KL_K1, KL_K3_PANEL.title, "nats per token (k1)")
 # Names of these metrics in findings.
-LEVELS = {ACCURACY.key: "training accuracy", ENTROPY.key: "entropy", KL.key: "KL to the base"}
+METRIC_DESCRIPTIONS = {
+    ACCURACY_PANEL.key: "training accuracy",
+    ENTROPY_PANEL.key: "entropy",
+    KL_K3_PANEL.key: "KL to the base",
+}
 _BAND_HOVER = "  (%{customdata[0]:.4g} to %{customdata[1]:.4g}, seeds: %{customdata[2]})"
-MOST_COMPARED = 4  # panels side by side
-FEW_STEPS = 20  # a curve with at most so many values gets markers, and is not smoothed
-_DENSE = 0.5  # share of the steps; a metric that is logged less often gets markers
-MOST_BANDS = 4  # curves with bands in a panel; more bands would merge into a grey block
-SMOOTHING = 5  # steps, for figures whose raw curves would be unreadable
-LATE = "the mean over the last quarter of the steps"
+MAX_COMPARISON_PANELS = 4  # panels side by side
+MAX_SPARSE_STEPS = 20  # a curve with at most so many values gets markers, and is not smoothed
+_MIN_DENSE_SHARE = 0.5  # share of the steps; a metric that is logged less often gets markers
+MAX_BANDS = 4  # curves with bands in a panel; more bands would merge into a grey block
+SMOOTHING_WINDOW = 5  # steps, for figures whose raw curves would be unreadable
+LATE_MEAN_TEXT = "the mean over the last quarter of the steps"
 
 
-def describe_measured(runs: Runs) -> str:
+def describe_measured_responses(runs: Runs) -> str:
     """For captions: the responses on which the metrics of training were measured."""
     if sample := describe_scored_sample(runs):
         return f"Training accuracy is over all responses, before any filter. Entropy and KL come from {sample}"
     return "Training accuracy, entropy and KL are over all sampled responses, before any filter"
 
 
-def smoothing(runs: Runs) -> tuple[int, str]:
+def choose_smoothing_window(runs: Runs) -> tuple[int, str]:
     """The window of running means, and the note for the caption. A window as long as the runs would flatten them."""
-    if runs.metrics["step"].max() <= SMOOTHING:
+    if runs.metrics["step"].max() <= SMOOTHING_WINDOW:
         return 1, "Curves are not smoothed"
-    return SMOOTHING, f"Every seed's curve is a centred running mean over {SMOOTHING} steps"
+    return SMOOTHING_WINDOW, f"Every seed's curve is a centred running mean over {SMOOTHING_WINDOW} steps"
 
 
-def curve_panels(
+def draw_curve_panels(
     name: str,
     runs: Runs,
     x: XAxis,
-    panels: Sequence[Panel],
+    panels: Sequence[MetricPanel],
     columns: int,
     notes: Sequence[str],
-    heading: Heading,
+    heading: FigureHeading,
     window: int = 1,
 ) -> Drawing:
     """Draws one line per grid cell in each panel, with a band over seeds, and one legend for all panels."""
-    styles = drawn_looks(runs)
+    styles = get_series_styles(runs)
     tables = []
     for panel in panels:
         table = compute_mean_curves(runs, panel.key, x, 1 if panel.markers else window)
         tables.append(table if panel.points is None else table[table["point"].isin(panel.points)])
     titles = [for_figure(panel.title) for panel in panels]
     legend_names = [style.name for style in styles.values()]
-    figure = sheet(titles, columns, 270, legend_names, curves_caption(runs, tables, *notes), heading)
+    figure = make_subplot_grid(titles, columns, 270, legend_names, build_curves_caption(runs, tables, *notes), heading)
     for (row, column), panel, table in zip(figure.cells, panels, tables, strict=False):
-        add_panel(figure, runs, table, panel, row, column)
+        add_metric_panel(figure, runs, table, panel, row, column)
     data = pd.concat(tables, ignore_index=True).drop_duplicates(ignore_index=True)
-    finish_x(figure, data, x.label)
+    configure_shared_x_axis(figure, data, x.label)
     add_legend(figure, styles)
     return Drawing(
-        name, figure, data, tuple(compute_mean_curves(runs, key, x, window) for key in other_kl(runs, panels))
+        name,
+        figure,
+        data,
+        tuple(compute_mean_curves(runs, key, x, window) for key in list_unplotted_kl_keys(runs, panels)),
     )
 
 
 def _has_bands(table: pd.DataFrame) -> bool:
     """Whether a panel with this table from `compute_mean_curves` has few enough curves for bands."""
-    return table["point"].nunique() <= MOST_BANDS
+    return table["point"].nunique() <= MAX_BANDS
 
 
-def curves_caption(runs: Runs, tables: Sequence[pd.DataFrame], *notes: str) -> str:
-    """`caption` for panels with these tables from `compute_mean_curves`.
+def build_curves_caption(runs: Runs, tables: Sequence[pd.DataFrame], *notes: str) -> str:
+    """`build_caption` for panels with these tables from `compute_mean_curves`.
 
     It explains their bands, or how to get them.
     """
     if any(not _has_bands(table) and (table["seeds"] > 1).any() for table in tables):
-        choice = f"up to {MOST_BANDS} variants with --variants"
+        choice = f"up to {MAX_BANDS} variants with --variants"
         if runs.axes:
             choice += ", and values of axes with --at"
-        notes = (f"Panels with more than {MOST_BANDS} curves have no bands: to see them, choose {choice}", *notes)
-    return caption(runs, *notes, band=any(_has_bands(table) for table in tables if not table.empty))
+        notes = (f"Panels with more than {MAX_BANDS} curves have no bands: to see them, choose {choice}", *notes)
+    return build_caption(runs, *notes, band=any(_has_bands(table) for table in tables if not table.empty))
 
 
-def add_panel(figure: Grid, runs: Runs, table: pd.DataFrame, panel: Panel, row: int, column: int) -> None:
+def add_metric_panel(
+    figure: SubplotGrid, runs: Runs, table: pd.DataFrame, panel: MetricPanel, row: int, column: int
+) -> None:
     """Draws `table`, the curves of the panel's metric. The y range ignores outlying runs."""
-    styles = drawn_looks(runs)
+    styles = get_series_styles(runs)
     add_curves(figure, table, styles, row, column, panel.markers)
     figure.update_yaxes(title_text=panel.unit, rangemode=panel.range_mode, row=row, col=column)
     if not _has_bands(table):
         table = table.assign(low=table["mean"], high=table["mean"])
-    if limits := ends_of(runs, panel.key, table):
-        y_range = axis_range(limits, panel.range_mode == "tozero")
+    if limits := find_metric_axis_limits(runs, panel.key, table):
+        y_range = pad_axis_range(limits, panel.range_mode == "tozero")
         figure.update_yaxes(range=y_range, row=row, col=column)
-        mark_beyond(figure, table, styles, y_range, row, column)
+        add_off_axis_arrows(figure, table, styles, y_range, row, column)
 
 
-def drawn_looks(runs: Runs) -> dict[str, Look]:
+def get_series_styles(runs: Runs) -> dict[str, SeriesStyle]:
     """Returns the style of each selected grid cell, in the order of the legend. Names are escaped for HTML."""
     selected = set(runs.selected_cells)
     return {
         series: replace(style, name=for_figure(style.name))
-        for series, style in looks(runs.points).items()
+        for series, style in assign_series_styles(runs.points).items()
         if series in selected
     }
 
 
-def held_out(runs: Runs) -> Panel | None:
+def make_held_out_panel(runs: Runs) -> MetricPanel | None:
     """Makes the panel of average@k over all held-out problems, for the largest k; None if nothing was evaluated."""
     key, k = find_held_out_keys(runs).get(keys.VAL_ALL, ("", 0))
-    return Panel(key, f"Held-out accuracy (average@{k})", SHARE, markers=True) if key else None
+    return MetricPanel(key, f"Held-out accuracy (average@{k})", ACCURACY_UNIT, markers=True) if key else None
 
 
-def kl_panel(runs: Runs) -> Panel:
+def choose_kl_panel(runs: Runs) -> MetricPanel:
     """Chooses the k1 estimator, as comparisons and claims do, unless more variants logged k3. TRL has no k1."""
-    if KL_K1.key not in runs.logged:
-        return KL
-    with_k1, with_k3 = (runs.metrics["point"][runs.metrics["key"] == panel.key].nunique() for panel in (KL_K1, KL))
-    return KL if with_k3 > with_k1 else KL_K1
+    if KL_K1_PANEL.key not in runs.logged:
+        return KL_K3_PANEL
+    with_k1, with_k3 = (
+        runs.metrics["point"][runs.metrics["key"] == panel.key].nunique() for panel in (KL_K1_PANEL, KL_K3_PANEL)
+    )
+    return KL_K3_PANEL if with_k3 > with_k1 else KL_K1_PANEL
 
 
-def other_kl(runs: Runs, panels: Sequence[Panel]) -> list[str]:
+def list_unplotted_kl_keys(runs: Runs, panels: Sequence[MetricPanel]) -> list[str]:
     """The key of k3 if the panels show KL by k1. CSV files hold both, because users' scripts read either."""
-    return [KL.key] if KL_K1 in panels and KL.key in runs.logged else []
+    return [KL_K3_PANEL.key] if KL_K1_PANEL in panels and KL_K3_PANEL.key in runs.logged else []
 
 
-def names_of_levels(runs: Runs) -> dict[str, str]:
+def get_metric_descriptions(runs: Runs) -> dict[str, str]:
     """The names of accuracy, entropy and KL in findings, by metric."""
-    return {kl_panel(runs).key if key == KL.key else key: name for key, name in LEVELS.items()}
+    return {
+        choose_kl_panel(runs).key if key == KL_K3_PANEL.key else key: name for key, name in METRIC_DESCRIPTIONS.items()
+    }
 
 
-def compared(runs: Runs) -> list[Panel]:
+def select_comparison_panels(runs: Runs) -> list[MetricPanel]:
     """The logged metrics for comparing variants: held-out accuracy, training accuracy, entropy and KL.
 
-    Imported runs have the first of their `studied_panels`, with the mean in place of the benchmarks. Metrics that only
-    one variant has are left out.
+    Imported runs have the first of their `list_imported_metric_panels`, with the mean in place of the benchmarks.
+    Metrics that only one variant has are left out.
     """
     if is_imported(runs):
         benchmark_keys = find_benchmark_metrics(runs).values() if BENCHMARK_MEAN in runs.logged else ()
-        panels = [panel for panel in studied_panels(runs) if panel.key not in benchmark_keys]
+        panels = [panel for panel in list_imported_metric_panels(runs) if panel.key not in benchmark_keys]
         metric_keys, variants = runs.metrics["key"], runs.metrics["variant"]
         shared = (panel for panel in panels if variants[metric_keys == panel.key].nunique() > 1)
-        return list(islice(shared, MOST_COMPARED)) or panels[:MOST_COMPARED]
-    return _standard_panels(runs)
+        return list(islice(shared, MAX_COMPARISON_PANELS)) or panels[:MAX_COMPARISON_PANELS]
+    return _list_standard_panels(runs)
 
 
-def studied_panels(runs: Runs) -> list[Panel]:
+def list_imported_metric_panels(runs: Runs) -> list[MetricPanel]:
     """Panels for the metrics that `minrl compare` shows for imported runs. The headline comes first."""
-    standard = {panel.key: panel for panel in _standard_panels(runs)}
+    standard = {panel.key: panel for panel in _list_standard_panels(runs)}
     main_keys = [get_endpoint(name).key for name in choose_headline_endpoints(runs)]
     other_keys = [get_endpoint(name).key for name in choose_table_endpoints(runs)]
-    held_out_panel = held_out(runs)
+    held_out_panel = make_held_out_panel(runs)
     main_keys = [held_out_panel.key if held_out_panel and key == HELD_OUT_PREFIX else key for key in main_keys]
     ordered = dict.fromkeys([*main_keys, *find_benchmark_metrics(runs).values(), *standard, *other_keys])
-    return [standard.get(key) or metric_panel(runs, key) for key in ordered if key in runs.logged]
+    return [standard.get(key) or make_metric_panel(runs, key) for key in ordered if key in runs.logged]
 
 
-def metric_panel(runs: Runs, key: str) -> Panel:
+def make_metric_panel(runs: Runs, key: str) -> MetricPanel:
     """A panel for any metric, with the name that its benchmark or its trainer gives it."""
     sets = find_benchmark_metrics(runs)
     titles = {metric: name for name, metric in (*map_imported_metric_names([runs]).items(), *sets.items())}
     titles[BENCHMARK_MEAN] = f"Mean of {len(sets)} benchmarks"
     steps = runs.metrics["step"]
     logged_steps = steps[runs.metrics["key"] == key].nunique()
-    is_sparse = bool(logged_steps < _DENSE * steps.nunique() or logged_steps <= FEW_STEPS)
-    return Panel(key, titles.get(key, key), "", markers=is_sparse)
+    is_sparse = bool(logged_steps < _MIN_DENSE_SHARE * steps.nunique() or logged_steps <= MAX_SPARSE_STEPS)
+    return MetricPanel(key, titles.get(key, key), "", markers=is_sparse)
 
 
-def _standard_panels(runs: Runs) -> list[Panel]:
-    held_out_panel = held_out(runs)
-    logged = [panel for panel in (ACCURACY, ENTROPY, kl_panel(runs)) if panel.key in runs.logged]
+def _list_standard_panels(runs: Runs) -> list[MetricPanel]:
+    held_out_panel = make_held_out_panel(runs)
+    logged = [panel for panel in (ACCURACY_PANEL, ENTROPY_PANEL, choose_kl_panel(runs)) if panel.key in runs.logged]
     if held_out_panel:
         return [held_out_panel, *logged]
     return logged
 
 
 def add_curves(
-    figure: Grid, data: pd.DataFrame, styles: Mapping[str, Look], row: int, column: int, markers: bool
+    figure: SubplotGrid, data: pd.DataFrame, styles: Mapping[str, SeriesStyle], row: int, column: int, markers: bool
 ) -> None:
     """Draws a line for each series of `styles` in `data`, a table of mean curves, and bands if there are few.
 
     Bands are drawn first, so that they do not cover lines.
     """
-    series_curves = curves_by_point(data, styles)
+    series_curves = split_curves_by_series(data, styles)
     if _has_bands(data):
         for series, curve in series_curves.items():
             banded = {name: values[~np.isnan(curve["low"])] for name, values in curve.items()}
             if (banded["seeds"] > 1).any():
-                figure.add_trace(_band(banded, styles[series].to_rgba(0.16), series), row, column)
+                figure.add_trace(_make_band_trace(banded, styles[series].to_rgba(0.16), series), row, column)
     for series, curve in series_curves.items():
-        figure.add_trace(curve_line(curve, styles[series], series, styles[series].dash, markers), row, column)
+        figure.add_trace(make_mean_line_trace(curve, styles[series], series, styles[series].dash, markers), row, column)
 
 
-def curves_by_point(data: pd.DataFrame, order: Iterable[str]) -> dict[str, Curve]:
+def split_curves_by_series(data: pd.DataFrame, order: Iterable[str]) -> dict[str, Curve]:
     """Splits a table of mean curves into arrays for each series. They are much faster to index than a data frame."""
     row_series = data["point"].to_numpy()
     columns = {name: data[name].to_numpy(dtype=float) for name in ("x", "mean", "low", "high", "seeds")}
@@ -247,12 +267,12 @@ def curves_by_point(data: pd.DataFrame, order: Iterable[str]) -> dict[str, Curve
     }
 
 
-def curve_line(curve: Curve, style: Look, series: str, dash: str, markers: bool = False) -> Spec:
+def make_mean_line_trace(curve: Curve, style: SeriesStyle, series: str, dash: str, markers: bool = False) -> PlotlyDict:
     """Makes the trace of one series' mean over seeds. Hovering shows the band's limits and the number of seeds."""
     hover = "%{y:.4g}"
     if curve["seeds"].max() > 1:
         hover += _BAND_HOVER
-    return point_trace(
+    return make_series_trace(
         style,
         series,
         x=curve["x"],
@@ -260,19 +280,19 @@ def curve_line(curve: Curve, style: Look, series: str, dash: str, markers: bool 
         customdata=np.column_stack([curve["low"], curve["high"], curve["seeds"]]),
         cliponaxis=False,
         hovertemplate=hover,
-        **line_style(style, dash, markers),
+        **make_line_options(style, dash, markers),
     )
 
 
-def line_style(style: Look, dash: str, markers: bool) -> Spec:
+def make_line_options(style: SeriesStyle, dash: str, markers: bool) -> PlotlyDict:
     """The properties of a trace that draw it as a curve."""
     line = {"color": style.colour, "dash": dash, "width": 1.9}
     marker = {"size": 6, "symbol": style.symbol}
     return {"mode": "lines+markers" if markers else "lines", "line": line, "marker": marker}
 
 
-def _band(curve: Curve, colour: str, series: str) -> Spec:
-    return scatter(
+def _make_band_trace(curve: Curve, colour: str, series: str) -> PlotlyDict:
+    return make_scatter_trace(
         x=np.concatenate([curve["x"], curve["x"][::-1]]),
         y=np.concatenate([curve["high"], curve["low"][::-1]]),
         fill="toself",

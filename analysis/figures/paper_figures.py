@@ -11,37 +11,57 @@ from dataclasses import replace
 
 import pandas as pd
 
-from minrl.analysis.figures.canvas import TITLED_GAP, Drawing, Heading, add_legend, finish_x, sheet
-from minrl.analysis.figures.caption import caption
-from minrl.analysis.figures.differences import reference
-from minrl.analysis.figures.dots import SHARES, add_dots, add_single_runs, cut_off, name_rows
-from minrl.analysis.figures.findings import difference_from, levels
-from minrl.analysis.figures.grid import Grid, Spec, update
-from minrl.analysis.figures.metrics import REWARD
-from minrl.analysis.figures.needs import labels_of
-from minrl.analysis.figures.overlay import PAPER_PAIR, SECOND_AXIS, SECOND_DASH, TITLES, TWO_AXES, overlay_panels
-from minrl.analysis.figures.panels import (
-    ACCURACY,
-    ENTROPY,
-    KL,
-    LATE,
-    SHARE,
-    add_curves,
-    add_panel,
-    curve_line,
-    curve_panels,
-    curves_by_point,
-    curves_caption,
-    describe_measured,
-    drawn_looks,
-    held_out,
-    kl_panel,
-    names_of_levels,
-    other_kl,
-    smoothing,
+from minrl.analysis.figures.canvas import (
+    TITLED_ROW_GAP,
+    Drawing,
+    FigureHeading,
+    add_legend,
+    configure_shared_x_axis,
+    make_subplot_grid,
 )
-from minrl.analysis.figures.paper import ARXIV, LLAMA, QWEN, digitised_curves, table_1
-from minrl.analysis.figures.style import Look, looks, variant_of
+from minrl.analysis.figures.caption import build_caption
+from minrl.analysis.figures.differences import choose_baseline
+from minrl.analysis.figures.dots import (
+    SHARE_BOUNDS,
+    add_dots_with_error_bars,
+    add_run_markers,
+    describe_clipped_intervals,
+    set_category_y_axis,
+)
+from minrl.analysis.figures.findings import describe_baseline_differences, describe_late_means
+from minrl.analysis.figures.grid import PlotlyDict, SubplotGrid, merge_properties
+from minrl.analysis.figures.metrics import REWARD_PANEL
+from minrl.analysis.figures.needs import find_preset_labels
+from minrl.analysis.figures.overlay import (
+    DUAL_AXIS_LAYOUT,
+    OVERLAY_TITLES,
+    PAPER_PAIR,
+    SECONDARY_AXIS_STYLE,
+    SECONDARY_DASH,
+    add_dual_axis_panels,
+)
+from minrl.analysis.figures.panels import (
+    ACCURACY_PANEL,
+    ACCURACY_UNIT,
+    ENTROPY_PANEL,
+    KL_K3_PANEL,
+    LATE_MEAN_TEXT,
+    add_curves,
+    add_metric_panel,
+    build_curves_caption,
+    choose_kl_panel,
+    choose_smoothing_window,
+    describe_measured_responses,
+    draw_curve_panels,
+    get_metric_descriptions,
+    get_series_styles,
+    list_unplotted_kl_keys,
+    make_held_out_panel,
+    make_mean_line_trace,
+    split_curves_by_series,
+)
+from minrl.analysis.figures.paper import ARXIV, LLAMA, QWEN, read_digitised_curves, read_paper_table_1
+from minrl.analysis.figures.style import SeriesStyle, assign_series_styles, parse_variant_name
 from minrl.analysis.measures.benchmarks import find_benchmark_metrics, is_mean_of_sets
 from minrl.analysis.measures.curves import CURVE_COLUMNS, compute_mean_curves
 from minrl.analysis.measures.outcomes import (
@@ -71,27 +91,27 @@ FIGURE_4_VARIANTS = (
     "reinforce_rej_std",
 )
 # The panel for each metric of the digitised curves.
-_FIGURE_3_PANELS = {"entropy": ENTROPY, "kl_loss": KL}
-_FIGURE_4_PANELS = {"train_accuracy": REWARD, "kl_loss": KL, "entropy": ENTROPY}
+_FIGURE_3_PANELS = {"entropy": ENTROPY_PANEL, "kl_loss": KL_K3_PANEL}
+_FIGURE_4_PANELS = {"train_accuracy": REWARD_PANEL, "kl_loss": KL_K3_PANEL, "entropy": ENTROPY_PANEL}
 _FIGURE_4_LIMITS = (
     "its reward is smoothed over 20 steps; its entropies show the order of methods, not a level in nats; a curve that "
     "ends early left the plotted range"
 )
-SHORT = {QWEN: "Qwen2.5-Math-7B", LLAMA: "LLaMA-3.2-3B"}
+SHORT_MODEL_NAMES = {QWEN: "Qwen2.5-Math-7B", LLAMA: "LLaMA-3.2-3B"}
 _SYMBOLS = {LLAMA: "square", QWEN: "diamond"}
 # Values of the column `source` in a drawing's table.
-RUNS, FINAL, PAPER, TABLE_1 = "runs", "final", "paper, digitised", "paper, table 1"
+SOURCE_RUNS, SOURCE_FINAL, SOURCE_PAPER, SOURCE_TABLE_1 = "runs", "final", "paper, digitised", "paper, table 1"
 
 
-def paper_figure_1(runs: Runs, x: XAxis) -> Drawing:
+def draw_paper_figure_1(runs: Runs, x: XAxis) -> Drawing:
     """Held-out accuracy: curves on the left. On the right, the end of each run with a t interval, and table 1."""
-    labels = labels_of(runs, FIGURE_1_VARIANTS)
+    labels = find_preset_labels(runs, FIGURE_1_VARIANTS)
     all_runs = runs
     runs = runs.select(list(labels.values()))
-    styles, panel = drawn_looks(runs), held_out(runs)
+    styles, panel = get_series_styles(runs), make_held_out_panel(runs)
     assert panel is not None  # figures are drawn only if their requirements are met
     key = find_end_accuracy_key(all_runs, panel.key)
-    table = compute_mean_curves(runs, panel.key, x).assign(source=RUNS)
+    table = compute_mean_curves(runs, panel.key, x).assign(source=SOURCE_RUNS)
     if key == panel.key:
         final_title = "Late in training"
     elif is_averaged_weights_key(key):
@@ -99,35 +119,45 @@ def paper_figure_1(runs: Runs, x: XAxis) -> Drawing:
     else:
         final_title = "Final evaluation"
     titles = [panel.title, final_title, "Paper, table 1: average of three sets"]
-    notes = [f"{final_title}: {LATE if key == panel.key else describe_final_evaluation(key)}, one mark for each run"]
+    notes = [
+        f"{final_title}: {LATE_MEAN_TEXT if key == panel.key else describe_final_evaluation(key)}, one mark for each run"
+    ]
     if runs.runs["point"].duplicated().any():
         notes[0] += ", mean and half width of the 95% t interval over runs"
     values = runs.runs[["point"]].assign(
         value=compute_late_means(runs, key).to_numpy(), base=list_base_seed_per_run(runs)
     )
-    final = _final(values, styles)
-    notes += cut_off(final["low"], final["high"])
+    final = _compute_final_intervals(values, styles)
+    notes += describe_clipped_intervals(final["low"], final["high"])
     num_sets = len(find_benchmark_metrics(runs))
     if num_sets and is_mean_of_sets(runs):
         notes.append(f"Accuracy is the mean over {num_sets} held-out sets, as in the paper")
     elif num_sets:
         notes.append(f"Accuracy pools the problems of {num_sets} held-out sets, whereas the paper averages over sets")
-    notes.append(f"Paper: table 1 of {ARXIV}, average@16, one run a method, {SHORT[LLAMA]} and {SHORT[QWEN]}")
+    notes.append(
+        f"Paper: table 1 of {ARXIV}, average@16, one run a method, {SHORT_MODEL_NAMES[LLAMA]} and {SHORT_MODEL_NAMES[QWEN]}"
+    )
     legend_names = [style.name for style in styles.values()]
-    text = curves_caption(runs, [table], *notes)
-    finding = difference_from(all_runs, reference(runs), labels.values()) if x is XAxis.step else ""
-    heading = Heading("Held-out accuracy (the paper's figure 1)", finding)
-    grid: Spec = {"column_widths": [0.62, 0.38], "horizontal_spacing": 0.25, "tall_first": True}
-    figure = sheet(titles, 2, 190, legend_names, text, heading, shared_x=False, row_gap=TITLED_GAP, **grid)
+    text = build_curves_caption(runs, [table], *notes)
+    finding = describe_baseline_differences(all_runs, choose_baseline(runs), labels.values()) if x is XAxis.step else ""
+    heading = FigureHeading("Held-out accuracy (the paper's figure 1)", finding)
+    grid: PlotlyDict = {"column_widths": [0.62, 0.38], "horizontal_spacing": 0.25, "tall_first": True}
+    figure = make_subplot_grid(
+        titles, 2, 190, legend_names, text, heading, shared_x=False, row_gap=TITLED_ROW_GAP, **grid
+    )
     add_curves(figure, table, styles, 1, 1, panel.markers)
     figure.update_xaxes(title_text=x.label, range=[0, 1.01 * table["x"].max()], row=1, col=1)
     figure.update_yaxes(title_text=panel.unit, nticks=10, row=1, col=1)
-    tables = [table, _add_final(figure, values, styles, final).assign(key=key), _add_table_1(figure)]
+    tables = [
+        table,
+        _add_final_results_panel(figure, values, styles, final).assign(key=key),
+        _add_table_1_panel(figure),
+    ]
     add_legend(figure, styles)
     return Drawing("paper_figure_1", figure, pd.concat(tables, ignore_index=True))
 
 
-def _final(values: pd.DataFrame, styles: Mapping[str, Look]) -> pd.DataFrame:
+def _compute_final_intervals(values: pd.DataFrame, styles: Mapping[str, SeriesStyle]) -> pd.DataFrame:
     """Computes each grid cell's mean and t interval from its runs. The columns are point, value, low, high and n."""
     parts = {series: values[values["point"] == series] for series in styles}
     rows = [
@@ -136,7 +166,9 @@ def _final(values: pd.DataFrame, styles: Mapping[str, Look]) -> pd.DataFrame:
     return pd.DataFrame(rows, columns=["point", "value", "low", "high", "n"])
 
 
-def _add_final(figure: Grid, values: pd.DataFrame, styles: Mapping[str, Look], final: pd.DataFrame) -> pd.DataFrame:
+def _add_final_results_panel(
+    figure: SubplotGrid, values: pd.DataFrame, styles: Mapping[str, SeriesStyle], final: pd.DataFrame
+) -> pd.DataFrame:
     """Draws the final results of all runs at the top right, with their numbers. Returns the rows for the table."""
     label = {}
     for series, mean, _, high, _ in final.itertuples(index=False, name=None):
@@ -144,17 +176,17 @@ def _add_final(figure: Grid, values: pd.DataFrame, styles: Mapping[str, Look], f
             "" if math.isnan(high) else f" ± {high - mean:.3f}"
         )
     means, run_values = (table.assign(label=table["point"].map(label)) for table in (final, values))
-    add_single_runs(figure, run_values, [styles[series].colour for series in values["point"]], 1, 2)
-    add_dots(figure, means, [style.colour for style in styles.values()], 1, 2, bounds=SHARES)
-    name_rows(figure, list(label.values()), 1, 2)
+    add_run_markers(figure, run_values, [styles[series].colour for series in values["point"]], 1, 2)
+    add_dots_with_error_bars(figure, means, [style.colour for style in styles.values()], 1, 2, bounds=SHARE_BOUNDS)
+    set_category_y_axis(figure, list(label.values()), 1, 2)
     figure.update_xaxes(title_text="share correct", nticks=5, row=1, col=2)
-    return final.rename(columns={"value": "mean", "n": "seeds"}).assign(source=FINAL)
+    return final.rename(columns={"value": "mean", "n": "seeds"}).assign(source=SOURCE_FINAL)
 
 
-def _add_table_1(figure: Grid) -> pd.DataFrame:
+def _add_table_1_panel(figure: SubplotGrid) -> pd.DataFrame:
     """Draws the averages of table 1 at the bottom right, with their numbers. Returns the rows for the table."""
-    table = table_1().dropna(subset=["variant"])
-    variant_styles = looks(FIGURE_1_VARIANTS)
+    table = read_paper_table_1().dropna(subset=["variant"])
+    variant_styles = assign_series_styles(FIGURE_1_VARIANTS)
     average = {(row["variant"], row["model"]): f"{row['average']:.3f}" for row in table.to_dict("records")}
     label = {
         variant: f"{_short_name(style)}  " + " | ".join(average.get((variant, model), "-") for model in _SYMBOLS)
@@ -165,128 +197,144 @@ def _add_table_1(figure: Grid) -> pd.DataFrame:
         part = table[table["model"] == model]
         dots = pd.DataFrame({"label": part["variant"].map(label), "value": part["average"], "n": 1})
         colours = [variant_styles[variant].colour for variant in part["variant"]]
-        add_dots(figure, dots.assign(low=float("nan"), high=float("nan")), colours, 2, 2, symbol)
-    name_rows(figure, [heading, *label.values()], 2, 2)
+        add_dots_with_error_bars(figure, dots.assign(low=float("nan"), high=float("nan")), colours, 2, 2, symbol)
+    set_category_y_axis(figure, [heading, *label.values()], 2, 2)
     figure.update_xaxes(title_text="share correct (average@16)", nticks=6, row=2, col=2)
     plotted = pd.DataFrame({"point": table["variant"], "key": table["model"] + ": average", "mean": table["average"]})
-    return plotted.assign(seeds=1, source=TABLE_1)
+    return plotted.assign(seeds=1, source=SOURCE_TABLE_1)
 
 
-def _short_name(style: Look) -> str:
+def _short_name(style: SeriesStyle) -> str:
     return style.name.partition(" (")[0]
 
 
-def paper_figure_2(runs: Runs, x: XAxis) -> Drawing:
+def draw_paper_figure_2(runs: Runs, x: XAxis) -> Drawing:
     """The effect of ratio and clipping on RAFT's reward, and of clip-higher on RAFT++'s reward and entropy."""
-    runs = runs.select(list(labels_of(runs, FIGURE_2_VARIANTS).values()))
-    left, right = (tuple(labels_of(runs, group).values()) for group in (_RATIO_AND_CLIP, _CLIP_HIGHER))
+    runs = runs.select(list(find_preset_labels(runs, FIGURE_2_VARIANTS).values()))
+    left, right = (tuple(find_preset_labels(runs, group).values()) for group in (_RATIO_AND_CLIP, _CLIP_HIGHER))
     panels = [
-        replace(ACCURACY, title="Ratio and clip: reward", points=left),
-        replace(ACCURACY, title="Clip-higher: reward", points=right),
-        replace(ENTROPY, title="Clip-higher: entropy", points=right),
+        replace(ACCURACY_PANEL, title="Ratio and clip: reward", points=left),
+        replace(ACCURACY_PANEL, title="Clip-higher: reward", points=right),
+        replace(ENTROPY_PANEL, title="Clip-higher: entropy", points=right),
     ]
-    finding = levels(runs, {ACCURACY.key: "training accuracy", ENTROPY.key: "entropy"})
-    heading = Heading("What ratio and clip do to RAFT (the paper's figure 2)", finding)
-    window, smoothing_note = smoothing(runs)
-    return curve_panels(
-        "paper_figure_2", runs, x, panels, 3, [smoothing_note, describe_measured(runs)], heading, window
+    finding = describe_late_means(runs, {ACCURACY_PANEL.key: "training accuracy", ENTROPY_PANEL.key: "entropy"})
+    heading = FigureHeading("What ratio and clip do to RAFT (the paper's figure 2)", finding)
+    window, smoothing_note = choose_smoothing_window(runs)
+    return draw_curve_panels(
+        "paper_figure_2", runs, x, panels, 3, [smoothing_note, describe_measured_responses(runs)], heading, window
     )
 
 
-def paper_figure_3(runs: Runs, x: XAxis) -> Drawing:
+def draw_paper_figure_3(runs: Runs, x: XAxis) -> Drawing:
     """RAFT++ and GRPO: accuracy, with entropy and KL on a second axis. If x is the step, the paper's models follow."""
-    labels = labels_of(runs, PAPER_PAIR)
+    labels = find_preset_labels(runs, PAPER_PAIR)
     runs = runs.select(list(labels.values()))
-    styles, accuracy = drawn_looks(runs), held_out(runs) or ACCURACY
+    styles, accuracy = get_series_styles(runs), make_held_out_panel(runs) or ACCURACY_PANEL
     models = [QWEN, LLAMA] if x is XAxis.step else []
-    titles = [f"Paper, {SHORT[model]}: accuracy and {name}" for model in models for name in ("entropy", "KL loss")]
+    titles = [
+        f"Paper, {SHORT_MODEL_NAMES[model]}: accuracy and {name}" for model in models for name in ("entropy", "KL loss")
+    ]
     notes = [f"Solid: {accuracy.title.lower()}, left axis; dotted: entropy or KL, right axis"]
     notes += list_scored_sample_notes(runs)
     if models:
-        notes.append(f"{_source(3)}; the entropies of {SHORT[LLAMA]} show the order of methods, not a level in nats")
+        notes.append(
+            f"{_describe_paper_source(3)}; the entropies of {SHORT_MODEL_NAMES[LLAMA]} show the order of methods, not a level in nats"
+        )
     legend_names = [style.name for style in styles.values()]
-    text = caption(runs, *notes, band=False)
-    heading = Heading("RAFT++ and GRPO (the paper's figure 3)", levels(runs, names_of_levels(runs)))
-    figure = sheet([*TITLES, *titles], 2, 230, legend_names, text, heading, row_gap=TITLED_GAP, **TWO_AXES)
-    tables = [overlay_panels(figure, runs, x, accuracy, kl_panel(runs)).assign(source=RUNS)]
-    finish_x(figure, tables[0], x.label, panels=2)
+    text = build_caption(runs, *notes, band=False)
+    heading = FigureHeading(
+        "RAFT++ and GRPO (the paper's figure 3)", describe_late_means(runs, get_metric_descriptions(runs))
+    )
+    figure = make_subplot_grid(
+        [*OVERLAY_TITLES, *titles], 2, 230, legend_names, text, heading, row_gap=TITLED_ROW_GAP, **DUAL_AXIS_LAYOUT
+    )
+    tables = [add_dual_axis_panels(figure, runs, x, accuracy, choose_kl_panel(runs)).assign(source=SOURCE_RUNS)]
+    configure_shared_x_axis(figure, tables[0], x.label, panels=2)
     for row, model in enumerate(models, start=2):
         tables.append(_add_paper_overlay(figure, row, model, labels, styles))
-        _finish_paper_row(figure, row, tables[-1])
+        _configure_paper_x_axes(figure, row, tables[-1])
     add_legend(figure, styles, dash="solid")
-    not_shown = tuple(compute_mean_curves(runs, key, x).assign(source=RUNS) for key in other_kl(runs, [kl_panel(runs)]))
+    not_shown = tuple(
+        compute_mean_curves(runs, key, x).assign(source=SOURCE_RUNS)
+        for key in list_unplotted_kl_keys(runs, [choose_kl_panel(runs)])
+    )
     return Drawing("paper_figure_3", figure, pd.concat(tables, ignore_index=True), not_shown)
 
 
 def _add_paper_overlay(
-    figure: Grid, row: int, model: str, labels: Mapping[str, str], styles: Mapping[str, Look]
+    figure: SubplotGrid, row: int, model: str, labels: Mapping[str, str], styles: Mapping[str, SeriesStyle]
 ) -> pd.DataFrame:
-    accuracy = _paper_curves(3, model, "accuracy", labels)
+    accuracy = _read_paper_curves(3, model, "accuracy", labels)
     tables = [accuracy]
     for column, (metric, panel) in enumerate(_FIGURE_3_PANELS.items(), start=1):
-        tables.append(_paper_curves(3, model, metric, labels))
+        tables.append(_read_paper_curves(3, model, metric, labels))
         _add_paper_curves(figure, accuracy, styles, row, column, "solid")
-        _add_paper_curves(figure, tables[-1], styles, row, column, SECOND_DASH, secondary_y=True)
-        figure.update_yaxes(title_text=f"Average@16, {SHARE}", row=row, col=column)
+        _add_paper_curves(figure, tables[-1], styles, row, column, SECONDARY_DASH, secondary_y=True)
+        figure.update_yaxes(title_text=f"Average@16, {ACCURACY_UNIT}", row=row, col=column)
         title = f"{panel.title}, as plotted" if metric == "entropy" else f"KL loss, {panel.unit}"
-        figure.update_yaxes(title_text=title, **SECOND_AXIS, row=row, col=column)
+        figure.update_yaxes(title_text=title, **SECONDARY_AXIS_STYLE, row=row, col=column)
     return pd.concat(tables, ignore_index=True)
 
 
-def paper_figure_4(runs: Runs, x: XAxis) -> Drawing:
+def draw_paper_figure_4(runs: Runs, x: XAxis) -> Drawing:
     """Reward, KL and entropy of Reinforce with one change each. If x is the step, the paper's curves follow."""
-    labels = labels_of(runs, FIGURE_4_VARIANTS)
+    labels = find_preset_labels(runs, FIGURE_4_VARIANTS)
     runs = runs.select(list(labels.values()))
-    styles = drawn_looks(runs)
+    styles = get_series_styles(runs)
     with_paper = x is XAxis.step
-    panels = _FIGURE_4_PANELS | {"kl_loss": kl_panel(runs)}
-    window, smoothing_note = smoothing(runs)
+    panels = _FIGURE_4_PANELS | {"kl_loss": choose_kl_panel(runs)}
+    window, smoothing_note = choose_smoothing_window(runs)
     run_curves = {
-        metric: compute_mean_curves(runs, panel.key, x, window).assign(source=RUNS) for metric, panel in panels.items()
+        metric: compute_mean_curves(runs, panel.key, x, window).assign(source=SOURCE_RUNS)
+        for metric, panel in panels.items()
     }
-    notes = [smoothing_note, describe_measured(runs)]
+    notes = [smoothing_note, describe_measured_responses(runs)]
     titles = [panel.title for panel in panels.values()]
     if with_paper:
-        notes.append(f"{_source(4)}; {_FIGURE_4_LIMITS}")
-        titles += [f"Paper, {SHORT[LLAMA]}: {name}" for name in ("reward", "KL loss", "entropy")]
-    heading = Heading("Reinforce with one change each (the paper's figure 4)", levels(runs, names_of_levels(runs)))
+        notes.append(f"{_describe_paper_source(4)}; {_FIGURE_4_LIMITS}")
+        titles += [f"Paper, {SHORT_MODEL_NAMES[LLAMA]}: {name}" for name in ("reward", "KL loss", "entropy")]
+    heading = FigureHeading(
+        "Reinforce with one change each (the paper's figure 4)",
+        describe_late_means(runs, get_metric_descriptions(runs)),
+    )
     legend_names = [style.name for style in styles.values()]
-    text = curves_caption(runs, list(run_curves.values()), *notes)
-    figure = sheet(titles, 3, 250, legend_names, text, heading, row_gap=TITLED_GAP)
+    text = build_curves_caption(runs, list(run_curves.values()), *notes)
+    figure = make_subplot_grid(titles, 3, 250, legend_names, text, heading, row_gap=TITLED_ROW_GAP)
     tables = []
     for column, (metric, panel) in enumerate(panels.items(), start=1):
         tables.append(run_curves[metric])
-        add_panel(figure, runs, tables[-1], panel, 1, column)
+        add_metric_panel(figure, runs, tables[-1], panel, 1, column)
         if with_paper:
-            tables.append(_paper_curves(4, LLAMA, metric, labels))
+            tables.append(_read_paper_curves(4, LLAMA, metric, labels))
             _add_paper_curves(figure, tables[-1], styles, 2, column)
             unit = "as plotted" if metric == "entropy" else _FIGURE_4_PANELS[metric].unit
             figure.update_yaxes(title_text=unit, rangemode=panel.range_mode, row=2, col=column)
     data = pd.concat(tables, ignore_index=True)
-    finish_x(figure, data[data["source"] == RUNS], x.label, panels=3)
+    configure_shared_x_axis(figure, data[data["source"] == SOURCE_RUNS], x.label, panels=3)
     if with_paper:
-        _finish_paper_row(figure, 2, data[data["source"] != RUNS])
+        _configure_paper_x_axes(figure, 2, data[data["source"] != SOURCE_RUNS])
     add_legend(figure, styles)
     not_shown = tuple(
-        compute_mean_curves(runs, key, x, window).assign(source=RUNS) for key in other_kl(runs, [kl_panel(runs)])
+        compute_mean_curves(runs, key, x, window).assign(source=SOURCE_RUNS)
+        for key in list_unplotted_kl_keys(runs, [choose_kl_panel(runs)])
     )
     return Drawing("paper_figure_4", figure, data, not_shown)
 
 
-def _paper_curves(figure: int, model: str, metric: str, labels: Mapping[str, str]) -> pd.DataFrame:
+def _read_paper_curves(figure: int, model: str, metric: str, labels: Mapping[str, str]) -> pd.DataFrame:
     """Digitised curves in the format of `measures.curves.curves`. The key contains model and metric.
 
     low and high equal the mean. labels: the user's label for each preset. Only these variants are returned.
     """
-    table = digitised_curves(figure)
+    table = read_digitised_curves(figure)
     table = table[(table["model"] == model) & (table["metric"] == metric) & table["variant"].isin(labels)]
     value = table["value"]
     plotted = pd.DataFrame({"point": table["variant"].map(labels), "key": f"{model}: {metric}", "x": table["step"]})
-    plotted = plotted.assign(mean=value, low=value, high=value, seeds=1, source=PAPER)
+    plotted = plotted.assign(mean=value, low=value, high=value, seeds=1, source=SOURCE_PAPER)
     return plotted[[*CURVE_COLUMNS, "source"]].astype({"x": "float64"}).reset_index(drop=True)
 
 
-def _source(figure: int) -> str:
+def _describe_paper_source(figure: int) -> str:
     """The note about the paper's panels in a caption."""
     return (
         f'Panels marked "paper": figure {figure} of {ARXIV}, with one run a method and its own steps and scale. A '
@@ -295,26 +343,26 @@ def _source(figure: int) -> str:
 
 
 def _add_paper_curves(
-    figure: Grid,
+    figure: SubplotGrid,
     data: pd.DataFrame,
-    styles: Mapping[str, Look],
+    styles: Mapping[str, SeriesStyle],
     row: int,
     column: int,
     dash: str | None = None,
     **axis: bool,
 ) -> None:
     """Draws thin lines with markers at the digitised points. Each variant looks like its first entry in the legend."""
-    by_variant: dict[str, Look] = {}
+    by_variant: dict[str, SeriesStyle] = {}
     for series, style in styles.items():
-        by_variant.setdefault(variant_of(series), style)
-    for variant, curve in curves_by_point(data, by_variant).items():
+        by_variant.setdefault(parse_variant_name(series), style)
+    for variant, curve in split_curves_by_series(data, by_variant).items():
         style = by_variant[variant]
-        line = curve_line(curve, style, variant, dash or style.dash, markers=True)
-        update(line, {"line_width": 1.4, "marker_size": 3.5, "hovertemplate": "%{y:.4g} (paper)"})
+        line = make_mean_line_trace(curve, style, variant, dash or style.dash, markers=True)
+        merge_properties(line, {"line_width": 1.4, "marker_size": 3.5, "hovertemplate": "%{y:.4g} (paper)"})
         figure.add_trace(line, row, column, **axis)
 
 
-def _finish_paper_row(figure: Grid, row: int, data: pd.DataFrame) -> None:
+def _configure_paper_x_axes(figure: SubplotGrid, row: int, data: pd.DataFrame) -> None:
     """Gives the row's x axes a common range and title, which do not follow those of the user's runs."""
-    axis: Spec = {"range": [0, 1.02 * data["x"].max()], "matches": figure.cells[row, 1].x, "showticklabels": True}
+    axis: PlotlyDict = {"range": [0, 1.02 * data["x"].max()], "matches": figure.cells[row, 1].x, "showticklabels": True}
     figure.update_xaxes(title_text="training step (paper)", **axis, row=row)

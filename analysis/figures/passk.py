@@ -7,13 +7,18 @@ import re
 
 import pandas as pd
 
-from minrl.analysis.figures.canvas import Drawing, Heading, add_legend, point_trace, sheet
-from minrl.analysis.figures.caption import caption
-from minrl.analysis.figures.dots import SHARES, cut_off, reaches
-from minrl.analysis.figures.findings import by_variant, means_of, when_ended, written
-from minrl.analysis.figures.grid import Spec
-from minrl.analysis.figures.panels import LATE, drawn_looks
-from minrl.analysis.figures.style import GREY, Look
+from minrl.analysis.figures.canvas import Drawing, FigureHeading, add_legend, make_series_trace, make_subplot_grid
+from minrl.analysis.figures.caption import build_caption
+from minrl.analysis.figures.dots import SHARE_BOUNDS, compute_error_bar_lengths, describe_clipped_intervals
+from minrl.analysis.figures.findings import (
+    describe_averaging,
+    empty_while_running,
+    format_values_or_range,
+    format_with_same_decimals,
+)
+from minrl.analysis.figures.grid import PlotlyDict
+from minrl.analysis.figures.panels import LATE_MEAN_TEXT, get_series_styles
+from minrl.analysis.figures.style import GREY, SeriesStyle
 from minrl.analysis.measures.outcomes import (
     compute_late_means,
     covers_all_problems,
@@ -25,43 +30,45 @@ from minrl.analysis.runs import Runs
 from minrl.analysis.statistics.intervals import t_interval
 from minrl.core import keys
 
-BASE = Look("base model (step 0)", GREY, "dot")
+BASE_MODEL_STYLE = SeriesStyle("base model (step 0)", GREY, "dot")
 _MARGIN = 0.05  # margin beyond the first and the last k, in decades
-_PASS = re.compile(r"val/(?P<set>[^/]+)/pass_at_(?P<k>\d+)")
+_PASS_AT_K_KEY = re.compile(r"val/(?P<set>[^/]+)/pass_at_(?P<k>\d+)")
 
 
-def pass_at_k(runs: Runs) -> Drawing:
+def draw_pass_at_k(runs: Runs) -> Drawing:
     """One panel per held-out set with pass@k: k on a logarithmic axis, and a t interval over runs at each point."""
-    styles = drawn_looks(runs)
-    sets = _pass_keys(runs)
-    data = pd.concat([_points(runs, name, by_k) for name, by_k in sets.items()], ignore_index=True)
+    styles = get_series_styles(runs)
+    sets = _find_pass_at_k_keys(runs)
+    data = pd.concat([_compute_pass_at_k_intervals(runs, name, by_k) for name, by_k in sets.items()], ignore_index=True)
     has_several_seeds = data["seeds"].max() > 1
-    method = f"For each run {LATE}" + ("; their mean with its 95% t interval" if has_several_seeds else "")
+    method = f"For each run {LATE_MEAN_TEXT}" + ("; their mean with its 95% t interval" if has_several_seeds else "")
     notes = [
         f"{method}; dotted: the base model, before training",
         "pass@1 is average@k, its unbiased estimate",
-        *cut_off(data["low"], data["high"]),
+        *describe_clipped_intervals(data["low"], data["high"]),
     ]
     titles = [{keys.VAL_ALL: "All held-out problems"}.get(name, name.replace("_", " ").capitalize()) for name in sets]
-    legend_names = [BASE.name, *(style.name for style in styles.values())]
+    legend_names = [BASE_MODEL_STYLE.name, *(style.name for style in styles.values())]
     columns = min(3, len(sets))
-    heading = Heading("Problems solved in k tries", _finding(runs, data))
-    figure = sheet(titles, columns, 330, legend_names, caption(runs, *notes, band=False), heading, shared_x=False)
+    heading = FigureHeading("Problems solved in k tries", _describe_pass_at_k_change(runs, data))
+    figure = make_subplot_grid(
+        titles, columns, 330, legend_names, build_caption(runs, *notes, band=False), heading, shared_x=False
+    )
     for name, (row, column) in zip(sets, figure.cells, strict=False):
         rows = data[data["set"] == name]
-        for series, style in {"": BASE, **styles}.items():
-            figure.add_trace(_line(rows[rows["point"] == series], style, series), row, column)
+        for series, style in {"": BASE_MODEL_STYLE, **styles}.items():
+            figure.add_trace(_make_error_bar_trace(rows[rows["point"] == series], style, series), row, column)
         ks = sorted(set(rows["k"]))
         limits = [math.log10(ks[0]) - _MARGIN, math.log10(ks[-1]) + _MARGIN]
         figure.update_xaxes(title_text="k", type="log", tickvals=ks, ticktext=ks, range=limits, row=row, col=column)
         y_title = "pass@k, share of problems" if column == 1 else None
         figure.update_yaxes(title_text=y_title, rangemode="nonnegative", row=row, col=column)
-    add_legend(figure, {"": BASE, **styles})
+    add_legend(figure, {"": BASE_MODEL_STYLE, **styles})
     return Drawing("pass_at_k", figure, data)
 
 
-@when_ended
-def _finding(runs: Runs, data: pd.DataFrame) -> str:
+@empty_while_running
+def _describe_pass_at_k_change(runs: Runs, data: pd.DataFrame) -> str:
     """How much training has improved pass@k over all problems, for the largest k."""
     first_set = data[data["set"] == data["set"].iloc[0]]
     at_max_k = first_set[first_set["k"] == first_set["k"].max()].dropna(subset=["mean"])
@@ -70,19 +77,19 @@ def _finding(runs: Runs, data: pd.DataFrame) -> str:
     if before.empty or after.empty:
         return ""
     set_suffix = "" if first_set["set"].iloc[0] == keys.VAL_ALL else f" on {first_set['set'].iloc[0]}"
-    base, max_k = written(before.iloc[0])[0], at_max_k["k"].iloc[0]
-    late = by_variant(runs, after)
-    return f"pass@{max_k}{set_suffix}: {base} before training, late in training {late} ({means_of(runs)})"
+    base, max_k = format_with_same_decimals(before.iloc[0])[0], at_max_k["k"].iloc[0]
+    late = format_values_or_range(runs, after)
+    return f"pass@{max_k}{set_suffix}: {base} before training, late in training {late} ({describe_averaging(runs)})"
 
 
-def unsolved(runs: Runs) -> str | None:
+def pass_at_k_skip_reason(runs: Runs) -> str | None:
     """Why there is no curve: only one response per problem was sampled, or none was ever solved. Otherwise None."""
-    if not any(_PASS.fullmatch(key) for key in runs.logged):
+    if not any(_PASS_AT_K_KEY.fullmatch(key) for key in runs.logged):
         return "no run has logged val/*/pass_at_*"
-    return None if _pass_keys(runs) else "no run has ever solved a held-out problem"
+    return None if _find_pass_at_k_keys(runs) else "no run has ever solved a held-out problem"
 
 
-def _pass_keys(runs: Runs) -> dict[str, dict[int, str]]:
+def _find_pass_at_k_keys(runs: Runs) -> dict[str, dict[int, str]]:
     """For each held-out set, the metric for each k. Sets in which no run ever solved a problem are left out.
 
     So is a set that has the same problems as the set of all.
@@ -90,7 +97,7 @@ def _pass_keys(runs: Runs) -> dict[str, dict[int, str]]:
     sets: dict[str, dict[int, str]] = {}
     solved = runs.metrics.loc[runs.metrics["value"] > 0, "key"].unique()
     for key in sorted(map(str, solved)):
-        if match := _PASS.fullmatch(key):
+        if match := _PASS_AT_K_KEY.fullmatch(key):
             sets.setdefault(match["set"], {})[int(match["k"])] = key
     sets = {name: by_k for name, by_k in sets.items() if not covers_all_problems(runs, name, sets)}
     averages = find_held_out_keys(runs)
@@ -101,7 +108,7 @@ def _pass_keys(runs: Runs) -> dict[str, dict[int, str]]:
     }
 
 
-def _points(runs: Runs, name: str, by_k: dict[int, str]) -> pd.DataFrame:
+def _compute_pass_at_k_intervals(runs: Runs, name: str, by_k: dict[int, str]) -> pd.DataFrame:
     """Columns set, point ("" for the base model), k, key, mean, low, high, seeds."""
     rows, indices_by_cell = [], runs.runs.groupby("point").indices
     for k, key in by_k.items():
@@ -115,9 +122,9 @@ def _points(runs: Runs, name: str, by_k: dict[int, str]) -> pd.DataFrame:
     return pd.DataFrame(rows)
 
 
-def _line(rows: pd.DataFrame, style: Look, series: str) -> Spec:
-    upper, lower = reaches(rows["mean"], rows["low"], rows["high"], SHARES)
-    return point_trace(
+def _make_error_bar_trace(rows: pd.DataFrame, style: SeriesStyle, series: str) -> PlotlyDict:
+    upper, lower = compute_error_bar_lengths(rows["mean"], rows["low"], rows["high"], SHARE_BOUNDS)
+    return make_series_trace(
         style,
         series,
         x=rows["k"],

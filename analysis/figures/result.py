@@ -14,75 +14,88 @@ import pandas as pd
 
 from minrl.analysis.compare.comparisons import Comparisons
 from minrl.analysis.figures.canvas import (
-    LINE,
-    WIDTH,
+    LINE_SPACING,
+    SCREEN_WIDTH,
     Drawing,
-    Heading,
-    Medium,
-    base_layout,
-    inner_height,
-    paged,
-    set_texts,
-    text_width,
-    wrapped,
+    FigureHeading,
+    OutputSize,
+    estimate_text_width,
+    get_plot_area_height,
+    lay_out_heading_and_caption,
+    make_base_layout,
+    split_into_pages,
+    wrap_to_pixel_width,
 )
-from minrl.analysis.figures.caption import caption
-from minrl.analysis.figures.differences import reference
-from minrl.analysis.figures.findings import with_minus
-from minrl.analysis.figures.grid import Grid, Spec, axis_key, axis_name
-from minrl.analysis.figures.result_data import Result, ResultPanel, VariantRow, in_percent, result_of
-from minrl.analysis.figures.style import BLUE, FAINT_INK, GREY, GRID, INK, VERMILLION
+from minrl.analysis.figures.caption import build_caption
+from minrl.analysis.figures.differences import choose_baseline
+from minrl.analysis.figures.findings import use_unicode_minus
+from minrl.analysis.figures.grid import PlotlyDict, SubplotGrid, axis_layout_key, format_axis_id
+from minrl.analysis.figures.result_data import (
+    ResultFigureData,
+    ResultPanel,
+    VariantRow,
+    build_result_figure_data,
+    convert_shares_to_percent,
+)
+from minrl.analysis.figures.style import BLUE, GREY, GRID_COLOUR, MUTED_COLOUR, TEXT_COLOUR, VERMILLION
 from minrl.analysis.measures.headlines import choose_table_endpoints
 from minrl.analysis.runs import Runs
 from minrl.core.escapes import as_plotly_text
 
-SCREEN = Medium(WIDTH, font=14)
+SCREEN_SIZE = OutputSize(SCREEN_WIDTH, font=14)
 COLOURS = {"above": BLUE, "below": VERMILLION, "": GREY}
 SYMBOLS = {"complete": "circle", "collapsed": "triangle-down", "failed": "x", "unused": "circle-open"}
 _ROW_COLUMNS = ["mean", "effect", "low", "high", "p"]
 COLUMNS = ["key", "endpoint", "variant", "run_id", "seed", "value", "kind", "against", *_ROW_COLUMNS]
 COLUMNS += ["significant", "runs"]
 # Lengths in units of the font size.
-_TICKS, _GAP = 2.6, 0.8  # space below a panel, and between its parts
-_NARROWEST = 9  # the least width of a panel with its numbers
-_WIDE = 50  # from this width on, a figure has space for means and for both ends of intervals
+_TICK_SPACE, _GAP = 2.6, 0.8  # space below a panel, and between its parts
+_MIN_PANEL_WIDTH = 9  # the least width of a panel with its numbers
+_MIN_WIDE_LAYOUT = 50  # from this width on, a figure has space for means and for both ends of intervals
 
-_MANY = 8  # more rows than this get less space between them
-_NAME_LINES = 3
+_MAX_SPACIOUS_ROWS = 8  # more rows than this get less space between them
+_MAX_NAME_LINES = 3
 
 
-def no_result(runs: Runs) -> str | None:
+def result_skip_reason(runs: Runs) -> str | None:
     """Why there is no result to draw; None if there is one."""
     if not runs.logged or not choose_table_endpoints(runs):
         return "no run has logged a metric"
     return "no run has finished" if (runs.runs["state"] == "running").all() else None
 
 
-def result(runs: Runs, against: str | None = None) -> Drawing:
-    """The main endpoint, and below it each benchmark. against: the baseline, by default `reference`."""
-    content = result_of(Comparisons([runs], checks=False), reference(runs, against))
+def draw_result_figure(runs: Runs, against: str | None = None) -> Drawing:
+    """The main endpoint, and below it each benchmark. against: the baseline, by default `choose_baseline`."""
+    content = build_result_figure_data(Comparisons([runs], checks=False), choose_baseline(runs, against))
     notes = [note.capitalized for note in content.notes]
-    text = caption(runs, content.key, *notes, band=False, paired=True, unfinished=not notes)
+    text = build_caption(runs, content.key, *notes, band=False, paired=True, unfinished=not notes)
     is_compared = any(row.is_baseline for row in content.panels[0].rows)
     title = f"Result: every run, and the difference from {content.against_name}" if is_compared else "Result: every run"
-    figure = Grid(**result_figures(content, SCREEN)[0])
-    lines = round(figure.layout["margin"]["t"] / LINE / SCREEN.font)
-    figure.update_layout(meta={**vars(Heading(title, content.finding)), "caption": text, "entries": [], "lines": lines})
-    set_texts(figure, WIDTH, inner_height(figure))
-    return Drawing("result", figure, _table(content), printed=partial(result_figures, in_percent(content)))
+    figure = SubplotGrid(**lay_out_result_pages(content, SCREEN_SIZE)[0])
+    lines = round(figure.layout["margin"]["t"] / LINE_SPACING / SCREEN_SIZE.font)
+    figure.update_layout(
+        meta={**vars(FigureHeading(title, content.finding)), "caption": text, "entries": [], "lines": lines}
+    )
+    lay_out_heading_and_caption(figure, SCREEN_WIDTH, get_plot_area_height(figure))
+    return Drawing(
+        "result",
+        figure,
+        _result_to_frame(content),
+        printed=partial(lay_out_result_pages, convert_shares_to_percent(content)),
+    )
 
 
-def result_figures(content: Result, medium: Medium) -> list[Spec]:
+def lay_out_result_pages(content: ResultFigureData, medium: OutputSize) -> list[PlotlyDict]:
     """The panels without finding and caption: one figure, or several if one would be taller than the medium."""
     layout = _ResultLayout(content, medium)
     main, *others = content.panels
-    max_columns = max(1, min(3, int(layout.right_of_names / (_NARROWEST * medium.font))))
+    max_columns = max(1, min(3, int(layout.right_of_names / (_MIN_PANEL_WIDTH * medium.font))))
     num_columns = math.ceil(len(others) / math.ceil(len(others) / max_columns)) if others else 1
     groups = [_PanelGroup([main], 1, is_main=True)]
     groups += [
         _PanelGroup(others[start : start + num_columns], num_columns) for start in range(0, len(others), num_columns)
     ]
-    pages = paged(groups, lambda page: sum(map(layout.height, page)) <= medium.height)
+    pages = split_into_pages(groups, lambda page: sum(map(layout.height, page)) <= medium.height)
     return [layout.figure(page) for page in pages]
 
 
@@ -96,7 +109,7 @@ class _PanelGroup:
 
 
 @dataclass(frozen=True)
-class _Column:
+class _NumberColumn:
     """Numbers next to a panel: lines of plain text for the heading and for each row."""
 
     heading: Sequence[str]
@@ -105,7 +118,7 @@ class _Column:
 
     def width(self, font: float) -> float:
         lines = [*self.heading, *(line for cell in self.cells for line in cell)]
-        return max((text_width(line, font) for line in lines), default=0.0) + _GAP * font
+        return max((estimate_text_width(line, font) for line in lines), default=0.0) + _GAP * font
 
 
 class _ResultLayout:
@@ -114,30 +127,30 @@ class _ResultLayout:
     It does not use the layouts of `canvas` and `printing`, because row heights and panel widths depend on the texts.
     """
 
-    def __init__(self, content: Result, medium: Medium) -> None:
+    def __init__(self, content: ResultFigureData, medium: OutputSize) -> None:
         self.against_name = content.against_name
         self.medium = medium
         self.font = medium.font
-        self.is_wide = medium.width >= _WIDE * self.font
+        self.is_wide = medium.width >= _MIN_WIDE_LAYOUT * self.font
         self.rows = content.panels[0].rows
         name_width = medium.width * (0.27 if self.is_wide else 0.36)
-        self.names = _names([row.name for row in self.rows], name_width, self.font)
+        self.names = _wrap_variant_names([row.name for row in self.rows], name_width, self.font)
         self.marks = [
-            [line for part in row.mark.split(", ") for line in wrapped(part, name_width, self.font)]
+            [line for part in row.mark.split(", ") for line in wrap_to_pixel_width(part, name_width, self.font)]
             for row in self.rows
         ]
-        widest = max(text_width(line, self.font) for lines in (*self.names, *self.marks) for line in lines)
+        widest = max(estimate_text_width(line, self.font) for lines in (*self.names, *self.marks) for line in lines)
         self.edge, self.right = (3, 3) if medium.is_print else (14, 38)  # a screen has the mode bar on the right
         self.left = self.edge + widest + _GAP * self.font
         self.right_of_names = medium.width - self.left - self.right
 
     def height(self, group: _PanelGroup) -> float:
-        return self._header_height(group) + sum(self._compute_row_heights(group)) + _TICKS * self.font
+        return self._header_height(group) + sum(self._compute_row_heights(group)) + _TICK_SPACE * self.font
 
-    def figure(self, groups: Sequence[_PanelGroup]) -> Spec:
-        top, bottom = self._header_height(groups[0]), _TICKS * self.font
+    def figure(self, groups: Sequence[_PanelGroup]) -> PlotlyDict:
+        top, bottom = self._header_height(groups[0]), _TICK_SPACE * self.font
         height = math.ceil(sum(map(self.height, groups)))
-        layout = base_layout(self.font) | {"annotations": [], "showlegend": False, "hovermode": "closest"}
+        layout = make_base_layout(self.font) | {"annotations": [], "showlegend": False, "hovermode": "closest"}
         layout |= {"width": self.medium.width, "height": height}
         layout["margin"] = {"l": self.left, "r": self.right, "t": top, "b": bottom, "autoexpand": False}
         spec = {"data": [], "layout": layout}
@@ -158,16 +171,16 @@ class _ResultLayout:
         return spec
 
     def _add_panel(
-        self, spec: Spec, group: _PanelGroup, panel: ResultPanel, panel_index: int, domain: list[float]
+        self, spec: PlotlyDict, group: _PanelGroup, panel: ResultPanel, panel_index: int, domain: list[float]
     ) -> None:
         """Adds a panel, with a y axis in pixels, an x axis for the dots, and an x axis in pixels for the numbers."""
         layout = spec["layout"]
         font = self.font
         heights = self._compute_row_heights(group)
         number = 1 + sum(key.startswith("yaxis") for key in layout)
-        y = axis_name("y", number)
-        x = axis_name("x", 2 * number - 1)
-        x_text = axis_name("x", 2 * number)
+        y = format_axis_id("y", number)
+        x = format_axis_id("x", 2 * number - 1)
+        x_text = format_axis_id("x", 2 * number)
         row_centres = [end - height / 2 for end, height in zip(accumulate(heights), heights, strict=True)]
         slot_width = self.right_of_names / group.across
         numbers_width = max(
@@ -178,8 +191,8 @@ class _ResultLayout:
         start, split, end = (
             min(1.0, (panel_index * slot_width + edge) / self.right_of_names) for edge in (0, width, slot_width)
         )
-        scale = _scale(panel, width, font)
-        layout[axis_key(y)] = {
+        scale = _choose_range_and_ticks(panel, width, font)
+        layout[axis_layout_key(y)] = {
             "domain": domain,
             "anchor": x,
             "range": [sum(heights), 0],
@@ -192,17 +205,26 @@ class _ResultLayout:
             "showgrid": False,
             "ticklabelstandoff": round(font / 3),
         }
-        layout[axis_key(x)] = {"domain": [start, split], "anchor": y, "gridcolor": GRID, "tickangle": 0, **scale}
+        layout[axis_layout_key(x)] = {
+            "domain": [start, split],
+            "anchor": y,
+            "gridcolor": GRID_COLOUR,
+            "tickangle": 0,
+            **scale,
+        }
         hidden = {"anchor": y, "visible": False, "fixedrange": True}
-        layout[axis_key(x_text)] = {"domain": [split, end], "range": [0, slot_width - width], **hidden}
+        layout[axis_layout_key(x_text)] = {"domain": [split, end], "range": [0, slot_width - width], **hidden}
         size = min(0.95 * font, 0.5 * min(heights), max(0.5 * font, width / 18))
-        traces = [*_guides(panel, row_centres, scale["range"], sum(heights)), *_marks(panel, row_centres, size, width)]
+        traces = [
+            *_make_guide_line_traces(panel, row_centres, scale["range"], sum(heights)),
+            *_make_run_and_mean_traces(panel, row_centres, size, width),
+        ]
         spec["data"] += [trace | {"xaxis": x, "yaxis": y} for trace in traces]
         above = {"yref": f"{y} domain", "y": 1, "yanchor": "bottom", "xanchor": "left", "align": "left"}
         above |= {"showarrow": False, "borderpad": 0, "borderwidth": 0, "yshift": font / 4}
         shift = self.edge - self.left if group.is_main else 0
         title = {
-            "text": f"<b>{_joined(self._wrap_panel_title(group, panel))}</b>",
+            "text": f"<b>{_join_plotly_lines(self._wrap_panel_title(group, panel))}</b>",
             "xref": f"{x} domain",
             "x": 0,
             "xshift": shift,
@@ -210,54 +232,66 @@ class _ResultLayout:
         layout["annotations"].append(above | title)
         x_offset = _GAP * font
         for column in self._build_number_columns(group, panel):
-            spec["data"].append(_numbers(column, panel.rows, x_offset, row_centres) | {"xaxis": x_text, "yaxis": y})
+            spec["data"].append(
+                _make_number_column_trace(column, panel.rows, x_offset, row_centres) | {"xaxis": x_text, "yaxis": y}
+            )
             if column.heading:
-                layout["annotations"].append(above | {"text": _joined(column.heading), "xref": x_text, "x": x_offset})
+                layout["annotations"].append(
+                    above | {"text": _join_plotly_lines(column.heading), "xref": x_text, "x": x_offset}
+                )
             x_offset += column.width(font)
 
-    def _build_number_columns(self, group: _PanelGroup, panel: ResultPanel) -> list[_Column]:
+    def _build_number_columns(self, group: _PanelGroup, panel: ResultPanel) -> list[_NumberColumn]:
         """Builds the numbers next to a panel. The main panel has intervals, and means if they fit."""
         word = "mean" if any(len(row.dots) > 1 for row in panel.rows) else "value"
         means_heading = [word] if group.is_main else []
-        means = _Column(means_heading, [[row.mean_text] for row in panel.rows], False)
+        means = _NumberColumn(means_heading, [[row.mean_text] for row in panel.rows], False)
         if not any(row.difference for row in panel.rows):
             return [means]
         if not group.is_main:
-            return [_Column([], [[_starred(row) if row.effect is not None else ""] for row in panel.rows], True)]
+            return [
+                _NumberColumn(
+                    [],
+                    [[_format_starred_difference(row) if row.effect is not None else ""] for row in panel.rows],
+                    True,
+                )
+            ]
         heading = f"minus {self.against_name}"
         if self.is_wide:
             if any(row.p is not None for row in panel.rows):
                 heading += " (95%\N{NO-BREAK SPACE}interval)"
-            cells = [[_starred(row, row.interval)] for row in panel.rows]
+            cells = [[_format_starred_difference(row, row.interval)] for row in panel.rows]
         else:
             cells = [
-                [_starred(row, row.margin)] if row.margin else list(filter(None, (_starred(row), row.interval)))
+                [_format_starred_difference(row, row.margin)]
+                if row.margin
+                else list(filter(None, (_format_starred_difference(row), row.interval)))
                 for row in panel.rows
             ]
-        width = max((15 if self.is_wide else 8) * self.font, _Column([], cells, True).width(self.font))
-        differences = _Column(wrapped(heading, width, self.font), cells, True)
+        width = max((15 if self.is_wide else 8) * self.font, _NumberColumn([], cells, True).width(self.font))
+        differences = _NumberColumn(wrap_to_pixel_width(heading, width, self.font), cells, True)
         return [means, differences] if self.is_wide else [differences]
 
     def _wrap_panel_title(self, group: _PanelGroup, panel: ResultPanel) -> list[str]:
         width = self.right_of_names / group.across - _GAP * self.font
         if not group.is_main:
-            return wrapped(panel.title, width, self.font, bold=True)
+            return wrap_to_pixel_width(panel.title, width, self.font, bold=True)
         width += (
             self.left - self.edge - sum(column.width(self.font) for column in self._build_number_columns(group, panel))
         )
         title = f"{panel.title} ({panel.unit})" if panel.unit else panel.title
-        return wrapped(title, width, self.font, bold=True)
+        return wrap_to_pixel_width(title, width, self.font, bold=True)
 
     def _header_height(self, group: _PanelGroup) -> float:
         texts = [self._wrap_panel_title(group, panel) for panel in group.panels]
         texts += [list(column.heading) for column in self._build_number_columns(group, group.panels[0])]
-        return (LINE * max(map(len, texts)) + 0.5) * self.font
+        return (LINE_SPACING * max(map(len, texts)) + 0.5) * self.font
 
     def _format_row_labels(self, group: _PanelGroup) -> list[str]:
         """Formats the name of each row, with its note on incomplete or unused runs below."""
-        faint = f'<br><span style="color:{FAINT_INK}">{{}}</span>'
+        faint = f'<br><span style="color:{MUTED_COLOUR}">{{}}</span>'
         return [
-            _joined(name) + "".join(faint.format(as_plotly_text(line)) for line in mark)
+            _join_plotly_lines(name) + "".join(faint.format(as_plotly_text(line)) for line in mark)
             for name, mark in zip(self.names, self._get_status_lines(group), strict=True)
         ]
 
@@ -268,7 +302,7 @@ class _ResultLayout:
         return [[] for _ in self.marks]
 
     def _compute_row_heights(self, group: _PanelGroup) -> list[float]:
-        is_compact = not group.is_main or len(self.rows) > _MANY
+        is_compact = not group.is_main or len(self.rows) > _MAX_SPACIOUS_ROWS
         space = 0.2 if is_compact else 0.8
         if not self.medium.is_print:
             space += 0.3 if is_compact else 0.9
@@ -277,48 +311,54 @@ class _ResultLayout:
             max(len(name) + len(mark), *map(len, numbers))
             for name, mark, *numbers in zip(self.names, self._get_status_lines(group), *cells, strict=True)
         ]
-        return [(LINE * count + space) * self.font for count in lines]
+        return [(LINE_SPACING * count + space) * self.font for count in lines]
 
 
-def _names(names: Sequence[str], width: float, font: float) -> list[list[str]]:
+def _wrap_variant_names(names: Sequence[str], width: float, font: float) -> list[list[str]]:
     """The lines of each name. Very long names lose their middle lines, unless they could then be confused."""
-    wrapped_names = [wrapped(name, width, font) or [""] for name in names]
+    wrapped_names = [wrap_to_pixel_width(name, width, font) or [""] for name in names]
     short = [
-        [lines[0], f"{lines[1][:-1]}\N{HORIZONTAL ELLIPSIS}", lines[-1]] if len(lines) > _NAME_LINES else lines
+        [lines[0], f"{lines[1][:-1]}\N{HORIZONTAL ELLIPSIS}", lines[-1]] if len(lines) > _MAX_NAME_LINES else lines
         for lines in wrapped_names
     ]
     return [lines if short.count(lines) == 1 else full for lines, full in zip(short, wrapped_names, strict=True)]
 
 
-def _guides(panel: ResultPanel, row_centres: Sequence[float], x_range: Sequence[float], height: float) -> list[Spec]:
+def _make_guide_line_traces(
+    panel: ResultPanel, row_centres: Sequence[float], x_range: Sequence[float], height: float
+) -> list[PlotlyDict]:
     """A faint line along each row, and a dotted one at the baseline's mean."""
     along = {
         "x": [*x_range, None] * len(row_centres),
         "y": [y for centre in row_centres for y in (centre, centre, None)],
     }
-    lines: list[Spec] = [along | {"line": {"color": "#F2F2F2", "width": 1}}]
-    dotted = {"y": [0, height], "line": {"color": FAINT_INK, "width": 1, "dash": "dot"}}
+    lines: list[PlotlyDict] = [along | {"line": {"color": "#F2F2F2", "width": 1}}]
+    dotted = {"y": [0, height], "line": {"color": MUTED_COLOUR, "width": 1, "dash": "dot"}}
     lines += [dotted | {"x": [row.mean] * 2} for row in panel.rows if row.is_baseline and row.mean is not None]
     return [trace | {"type": "scatter", "mode": "lines", "hoverinfo": "skip", "name": "guides"} for trace in lines]
 
 
-def _marks(panel: ResultPanel, row_centres: Sequence[float], size: float, width: float) -> list[Spec]:
+def _make_run_and_mean_traces(
+    panel: ResultPanel, row_centres: Sequence[float], size: float, width: float
+) -> list[PlotlyDict]:
     """A trace with the runs, and one with the means."""
     values = [dot.value for row in panel.rows for dot in row.dots]
     dot_width = size * (max(values, default=0) - min(values, default=0)) / width
     placed = [
         (row, dot, centre + lane * 0.45 * size)
         for row, centre in zip(panel.rows, row_centres, strict=True)
-        for dot, lane in zip(row.dots, _lanes([dot.value for dot in row.dots], dot_width), strict=True)
+        for dot, lane in zip(row.dots, _assign_swarm_offsets([dot.value for dot in row.dots], dot_width), strict=True)
     ]
     is_complete = [dot.kind == "complete" for _, dot, _ in placed]
     runs = {
         "name": "runs",
         "x": values,
         "y": [y for *_, y in placed],
-        "hovertext": [_hover(f"{row.name}, {dot.text}") for row, dot, _ in placed],
+        "hovertext": [_wrap_hover_text(f"{row.name}, {dot.text}") for row, dot, _ in placed],
         "marker": {
-            "color": [COLOURS[row.side] if dot.kind in ("complete", "unused") else INK for row, dot, _ in placed],
+            "color": [
+                COLOURS[row.side] if dot.kind in ("complete", "unused") else TEXT_COLOUR for row, dot, _ in placed
+            ],
             "symbol": [SYMBOLS[dot.kind] for _, dot, _ in placed],
             "opacity": [0.6 if complete else 1 for complete in is_complete],
             "size": size,
@@ -329,13 +369,13 @@ def _marks(panel: ResultPanel, row_centres: Sequence[float], size: float, width:
         "name": "means",
         "x": [row.mean for row, _ in rows_with_mean],
         "y": [centre for _, centre in rows_with_mean],
-        "hovertext": [_hover(f"{row.name}, mean: {row.mean_text}") for row, _ in rows_with_mean],
-        "marker": {"symbol": "line-ns", "size": 1.35 * size, "line": {"width": size / 5, "color": INK}},
+        "hovertext": [_wrap_hover_text(f"{row.name}, mean: {row.mean_text}") for row, _ in rows_with_mean],
+        "marker": {"symbol": "line-ns", "size": 1.35 * size, "line": {"width": size / 5, "color": TEXT_COLOUR}},
     }
     return [trace | {"type": "scatter", "mode": "markers", "hoverinfo": "text"} for trace in (runs, means)]
 
 
-def _lanes(values: Sequence[float], dot_width: float) -> list[int]:
+def _assign_swarm_offsets(values: Sequence[float], dot_width: float) -> list[int]:
     """Returns each dot's vertical offset: 0 for the middle of its row, and -1 or 1 where dots would overlap."""
     last_in_lane = dict.fromkeys((0, -1, 1), -math.inf)
     lanes = [0] * len(values)
@@ -346,7 +386,9 @@ def _lanes(values: Sequence[float], dot_width: float) -> list[int]:
     return lanes
 
 
-def _numbers(column: _Column, rows: Sequence[VariantRow], x_offset: float, row_centres: Sequence[float]) -> Spec:
+def _make_number_column_trace(
+    column: _NumberColumn, rows: Sequence[VariantRow], x_offset: float, row_centres: Sequence[float]
+) -> PlotlyDict:
     return {
         "type": "scatter",
         "mode": "text",
@@ -356,12 +398,14 @@ def _numbers(column: _Column, rows: Sequence[VariantRow], x_offset: float, row_c
         "x": [x_offset] * len(rows),
         "y": row_centres,
         "textposition": "middle right",
-        "text": list(map(_joined, column.cells)),
-        "textfont": {"color": [COLOURS[row.side] if row.side and column.is_difference else INK for row in rows]},
+        "text": list(map(_join_plotly_lines, column.cells)),
+        "textfont": {
+            "color": [COLOURS[row.side] if row.side and column.is_difference else TEXT_COLOUR for row in rows]
+        },
     }
 
 
-def _scale(panel: ResultPanel, width: float, font: float) -> Spec:
+def _choose_range_and_ticks(panel: ResultPanel, width: float, font: float) -> PlotlyDict:
     """A range with all runs, and as many round ticks as fit. Plotly would leave a narrow panel with only one."""
     values = [dot.value for row in panel.rows for dot in row.dots] or [0.0, 1.0]
     margin = (max(values) - min(values)) * max(0.04, font / width) or abs(values[0]) / 10 or 1.0
@@ -369,42 +413,42 @@ def _scale(panel: ResultPanel, width: float, font: float) -> Spec:
     if not any(values):  # such as a benchmark that no run solves
         low = -margin / 25
     power = 10.0 ** math.floor(math.log10(high - low) - 1)
-    tick_options: Spec = {}
+    tick_options: PlotlyDict = {}
     for step in (power * factor for factor in (1, 2, 5, 10, 20, 50)):
         ticks = [step * multiple for multiple in range(math.ceil(low / step), math.floor(high / step) + 1)]
         if len(ticks) < 2:  # the outer ticks of the previous step have enough space
             tick_options = {name: [entries[0], entries[-1]] for name, entries in tick_options.items()}
             break
-        tick_options = {"tickvals": ticks, "ticktext": _tick_labels(ticks, step)}
-        needed = max(text_width(text, font) for text in tick_options["ticktext"]) + max(0.7 * font, width / 20)
+        tick_options = {"tickvals": ticks, "ticktext": _format_tick_labels(ticks, step)}
+        needed = max(estimate_text_width(text, font) for text in tick_options["ticktext"]) + max(0.7 * font, width / 20)
         if needed <= width * step / (high - low):
             break
     return {"range": [low, high], "fixedrange": True, **tick_options}
 
 
-def _tick_labels(ticks: Sequence[float], step: float) -> list[str]:
+def _format_tick_labels(ticks: Sequence[float], step: float) -> list[str]:
     """The labels of ticks, with as many digits as their distance `step` needs."""
     largest, decimals = max(map(abs, ticks)), max(0, -math.floor(math.log10(step) + 1e-9))
     form = f".{decimals}f" if 1e-3 <= largest < 1e7 else f".{math.ceil(math.log10(largest / step))}e"
-    return [with_minus(f"{tick:{form}}") for tick in ticks]
+    return [use_unicode_minus(f"{tick:{form}}") for tick in ticks]
 
 
-def _starred(row: VariantRow, interval: str = "") -> str:
+def _format_starred_difference(row: VariantRow, interval: str = "") -> str:
     text = f"{row.difference} {interval}".strip()
     if row.side:
         text += "*"
     return text
 
 
-def _joined(lines: Sequence[str]) -> str:
+def _join_plotly_lines(lines: Sequence[str]) -> str:
     return "<br>".join(map(as_plotly_text, lines))
 
 
-def _hover(text: str) -> str:
-    return _joined(textwrap.wrap(text, 70))
+def _wrap_hover_text(text: str) -> str:
+    return _join_plotly_lines(textwrap.wrap(text, 70))
 
 
-def _table(content: Result) -> pd.DataFrame:
+def _result_to_frame(content: ResultFigureData) -> pd.DataFrame:
     """One row for each dot, with the numbers of its variant. A variant without a dot has a row without a run."""
     records: list[dict[str, Any]] = []
     for panel in content.panels:

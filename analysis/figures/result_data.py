@@ -30,8 +30,8 @@ from minrl.analysis.compare.ranking import (
     rank_variants,
     rank_variants_by_endpoint,
 )
-from minrl.analysis.figures.findings import finding_of, variant_names, with_minus
-from minrl.analysis.figures.style import looks, place_of, spaced
+from minrl.analysis.figures.findings import describe_main_finding, get_variant_display_names, use_unicode_minus
+from minrl.analysis.figures.style import add_spaces_around_equals, assign_series_styles, parse_axis_label
 from minrl.analysis.measures.benchmarks import BENCHMARK_MEAN
 from minrl.analysis.measures.endpoints import SHARE
 from minrl.analysis.measures.headlines import (
@@ -51,33 +51,33 @@ from minrl.analysis.runs.replicates import BASE_SEED, list_base_seeds
 from minrl.analysis.runs.tuning import has_tuning_runs
 from minrl.core import keys
 
-Kind = Literal["complete", "collapsed", "failed", "unused"]
-Side = Literal["above", "below", ""]
+DotKind = Literal["complete", "collapsed", "failed", "unused"]
+SignificantSide = Literal["above", "below", ""]
 DIGITS = 3
-_SYMBOLS = {
+_SYMBOL_LEGEND = {
     "collapsed": "triangle: collapsed run",
     "failed": "cross: failed run, at its last values",
     "unused": "open circle: run that the difference does not use",
 }
-_SPREADS = {
+_INTERVAL_LEGEND = {
     "repeats": "Repeats: 95% of the repeats of one variant differ by less than this",
     "problems": "Problems: half of the 95% interval over problems, for these two models",
 }
 
 
 @dataclass(frozen=True)
-class Dot:
+class RunDot:
     """One finished run. seed: None if an imported run has none. text: describes it in one line."""
 
     run_id: str
     seed: int | None
     value: float
-    kind: Kind
+    kind: DotKind
     text: str
     name: str = ""
     facts: tuple[str, ...] = ()
 
-    def with_value(self, value: float, written_value: str) -> Dot:
+    def with_value(self, value: float, written_value: str) -> RunDot:
         """The dot with this value, and with a `text` of its name, the value and its facts."""
         text = ", ".join([written_value, *self.facts])
         return replace(self, value=value, text=f"{self.name}: {text}" if self.name else text)
@@ -97,7 +97,7 @@ class VariantRow:
 
     label: str
     name: str
-    dots: tuple[Dot, ...]
+    dots: tuple[RunDot, ...]
     mean: float | None
     mean_text: str
     mark: str = ""
@@ -106,7 +106,7 @@ class VariantRow:
     low: float | None = None
     high: float | None = None
     p: float | None = None
-    side: Side = ""
+    side: SignificantSide = ""
     difference: str = ""
     interval: str = ""
     margin: str = ""
@@ -126,7 +126,7 @@ class ResultPanel:
 
 
 @dataclass(frozen=True)
-class Result:
+class ResultFigureData:
     """Everything that the figure `result` shows.
 
     Attributes:
@@ -143,27 +143,35 @@ class Result:
     notes: tuple[ComparisonNote, ...]
 
 
-def result_of(comparisons: Comparisons, against: str) -> Result:
+def build_result_figure_data(comparisons: Comparisons, against: str) -> ResultFigureData:
     """The result at equal steps, with the variant `against` as the baseline."""
     runs = comparisons.runs
-    names = variant_names(comparisons.variants)
+    names = get_variant_display_names(comparisons.variants)
     is_compared = len(names) > 1 and not has_tuning_runs(runs)
-    by_endpoint = _rankings(comparisons, against, is_compared)
+    by_endpoint = _rank_variants_by_endpoint(comparisons, against, is_compared)
     main = set(map(comparisons.resolve_endpoint, choose_headline_endpoints(runs)))
     panels = []
     for endpoint, ranked in by_endpoint.items():
         measured = comparisons.get_endpoint_definition(endpoint)
-        rows = _ranked_rows(comparisons, endpoint, ranked, names) if is_compared else _point_rows(comparisons, endpoint)
+        rows = (
+            _build_ranked_rows(comparisons, endpoint, ranked, names)
+            if is_compared
+            else _build_grid_cell_rows(comparisons, endpoint)
+        )
         panels.append(ResultPanel(endpoint, measured.words, measured.unit, endpoint in main, tuple(rows)))
     if panels:
         order = {row.label: index for index, row in enumerate(panels[0].rows)}
         panels = [replace(panel, rows=tuple(sorted(panel.rows, key=lambda row: order[row.label]))) for panel in panels]
     notes = merge_difference_notes([entry.difference for ranked in by_endpoint.values() for entry in ranked])
-    finding = _unfinished(runs) or (finding_of(comparisons, against) if is_compared and panels else "")
-    return Result(against, names[against], tuple(panels), finding, _key(panels, names[against]), tuple(notes))
+    finding = _describe_running_progress(runs) or (
+        describe_main_finding(comparisons, against) if is_compared and panels else ""
+    )
+    return ResultFigureData(
+        against, names[against], tuple(panels), finding, _describe_markers(panels, names[against]), tuple(notes)
+    )
 
 
-def in_percent(result: Result) -> Result:
+def convert_shares_to_percent(result: ResultFigureData) -> ResultFigureData:
     """The panels of shares in percent, like the table for a paper. The finding and the notes stay as they are."""
     shares = [
         panel for panel in result.panels if panel.unit == SHARE and all(abs(row.mean or 0) <= 1 for row in panel.rows)
@@ -173,17 +181,17 @@ def in_percent(result: Result) -> Result:
     panels = []
     for panel in result.panels:
         if panel in shares:
-            rows = tuple(_row_in_percent(row, decimals) for row in panel.rows)
+            rows = tuple(_convert_row_to_percent(row, decimals) for row in panel.rows)
             panels.append(replace(panel, unit="%", rows=rows))
         else:
             panels.append(panel)
     return replace(result, panels=tuple(panels))
 
 
-def _row_in_percent(row: VariantRow, decimals: int) -> VariantRow:
+def _convert_row_to_percent(row: VariantRow, decimals: int) -> VariantRow:
     def format_percent(value: float | None, sign: str = "") -> str:
         # Scaling a Decimal is exact, so the percentage rounds as the share does.
-        return "" if value is None else with_minus(f"{Decimal(value).scaleb(2):{sign}.{decimals}f}")
+        return "" if value is None else use_unicode_minus(f"{Decimal(value).scaleb(2):{sign}.{decimals}f}")
 
     texts = {"mean_text": format_percent(row.mean), "difference": format_percent(row.effect, "+") or row.difference}
     if row.low is not None:
@@ -199,7 +207,9 @@ def _row_in_percent(row: VariantRow, decimals: int) -> VariantRow:
     return VariantRow(**(vars(row) | texts | numbers | {"dots": dots}))
 
 
-def _rankings(comparisons: Comparisons, against: str, is_compared: bool) -> dict[str, list[AdjustedDifference]]:
+def _rank_variants_by_endpoint(
+    comparisons: Comparisons, against: str, is_compared: bool
+) -> dict[str, list[AdjustedDifference]]:
     """The differences at each endpoint of the figure, corrected in the same groups as in `minrl compare`."""
     runs = comparisons.runs
     if not runs.logged:
@@ -230,17 +240,17 @@ def _rankings(comparisons: Comparisons, against: str, is_compared: bool) -> dict
     )  # the main endpoints stay first and keep their values
 
 
-def _ranked_rows(
+def _build_ranked_rows(
     comparisons: Comparisons, endpoint: str, ranked: Sequence[AdjustedDifference], names: Mapping[str, str]
 ) -> list[VariantRow]:
     """The rows in the order of `ranked`, with the baseline before the first variant that is below it."""
     first = ranked[0].difference
     run_accounts = [run for entry in ranked for run in entry.difference.accounts]
-    dots = _dots(comparisons, endpoint, first.against, run_accounts)
+    dots = _build_run_dots(comparisons, endpoint, first.against, run_accounts)
     scale = comparisons.display_scale(endpoint)
 
     def make_row(variant: str) -> VariantRow:
-        return _row(variant, names[variant], [dot for dot, _ in dots[variant]], scale)
+        return _make_variant_row(variant, names[variant], [dot for dot, _ in dots[variant]], scale)
 
     rows = [_with_difference(make_row(entry.difference.of), entry) for entry in ranked]
     mark = accounts.summarize_run_issues(first.accounts, first.against, partners=False)
@@ -249,27 +259,31 @@ def _ranked_rows(
     return rows
 
 
-def _point_rows(comparisons: Comparisons, endpoint: str) -> list[VariantRow]:
+def _build_grid_cell_rows(comparisons: Comparisons, endpoint: str) -> list[VariantRow]:
     """Builds a row for each grid cell, highest mean first."""
     runs, scale = comparisons.runs, comparisons.display_scale(endpoint)
-    dots = list(chain.from_iterable(_dots(comparisons, endpoint).values()))
+    dots = list(chain.from_iterable(_build_run_dots(comparisons, endpoint).values()))
     status_by_run = find_endpoint_statuses(comparisons.histories, comparisons.get_endpoint_definition(endpoint))
     rows = []
-    for cell, style in looks(runs.selected_cells).items():
+    for cell, style in assign_series_styles(runs.selected_cells).items():
         cell_dots = [dot for dot, dot_cell in dots if dot_cell == cell]
         collapsed = sum(dot.kind == "collapsed" for dot in cell_dots)
         marks = [
             format_status_counts(status_by_run[run] for run in runs.runs["run_id"][runs.runs["point"] == cell]),
             f"{collapsed} {accounts.COLLAPSED}" if collapsed else "",
         ]
-        rows.append(replace(_row(cell, style.name, cell_dots, scale), mark=", ".join(filter(None, marks))))
+        rows.append(replace(_make_variant_row(cell, style.name, cell_dots, scale), mark=", ".join(filter(None, marks))))
     return sorted(rows, key=lambda row: inf if row.mean is None else -row.mean)
 
 
-def _row(label: str, name: str, dots: Sequence[Dot], scale: float) -> VariantRow:
+def _make_variant_row(label: str, name: str, dots: Sequence[RunDot], scale: float) -> VariantRow:
     mean = sum(dot.value for dot in dots) / len(dots) if dots else None
     return VariantRow(
-        label, name, tuple(dots), mean, "" if mean is None else with_minus(format_metric_value(mean, scale, DIGITS))
+        label,
+        name,
+        tuple(dots),
+        mean,
+        "" if mean is None else use_unicode_minus(format_metric_value(mean, scale, DIGITS)),
     )
 
 
@@ -281,7 +295,7 @@ def _with_difference(row: VariantRow, ranked: AdjustedDifference) -> VariantRow:
     row = replace(
         row,
         effect=difference.effect,
-        difference=with_minus(format_in_metric_scale(difference, difference.effect, DIGITS)),
+        difference=use_unicode_minus(format_in_metric_scale(difference, difference.effect, DIGITS)),
     )
     if not difference.is_tested:
         text = format_fallback_interval(difference, DIGITS)
@@ -290,16 +304,16 @@ def _with_difference(row: VariantRow, ranked: AdjustedDifference) -> VariantRow:
         return replace(row, interval=f"({text})", half=difference.half_width, spread=fallback_interval_kind(difference))
     ends = (difference.low, difference.high, difference.half_width)
     low, high, half = (format_in_metric_scale(difference, value, DIGITS, "") for value in ends)
-    side: Side = ""
+    side: SignificantSide = ""
     if ranked.is_clear:
         side = "above" if difference.effect > 0 else "below"
     row = replace(row, low=difference.low, high=difference.high, p=ranked.p, side=side, half=difference.half_width)
-    return replace(row, interval=with_minus(f"({low} to {high})"), margin=f"{PLUS_MINUS} {half}")
+    return replace(row, interval=use_unicode_minus(f"({low} to {high})"), margin=f"{PLUS_MINUS} {half}")
 
 
-def _dots(
+def _build_run_dots(
     comparisons: Comparisons, endpoint: str, against: str | None = None, run_accounts: Sequence[RunUsage] = ()
-) -> dict[str, list[tuple[Dot, str]]]:
+) -> dict[str, list[tuple[RunDot, str]]]:
     """Returns a dot and grid cell for each run with a value, by variant. `run_accounts` come from the comparisons."""
     runs = comparisons.runs
     scale = comparisons.display_scale(endpoint)
@@ -308,9 +322,9 @@ def _dots(
     unused = {str(run.run_id) for run in run_accounts} - {str(run.run_id) for run in run_accounts if run.used}
     compared_collapses = {str(run.run_id): run.collapse for run in run_accounts if run.collapse}
     collapses = compared_collapses if run_accounts else comparisons.collapses.by_run
-    names = _run_names(runs)
+    names = _get_run_seeds_and_labels(runs)
     cell_by_run = dict(zip(runs.runs["run_id"], map(str, runs.runs["point"]), strict=True))
-    by_variant: dict[str, list[tuple[Dot, str]]] = {variant: [] for variant in comparisons.variants}
+    by_variant: dict[str, list[tuple[RunDot, str]]] = {variant: [] for variant in comparisons.variants}
     for variant, dots in by_variant.items():
         for run, value in comparisons.values(variant, endpoint, against).items():
             if not isfinite(value):
@@ -318,7 +332,7 @@ def _dots(
             seed, name = names[str(run)]
             collapse = collapses.get(str(run))
             status = status_by_run[str(run)]
-            kind: Kind
+            kind: DotKind
             if collapse:
                 kind = "collapsed"
             elif status in FAILED_STATUSES:
@@ -334,14 +348,17 @@ def _dots(
                 facts.append(f"{accounts.COLLAPSED} ({collapse.words})")
             if run in unused:
                 facts.append("not used in the difference")
-            dot = Dot(str(run), seed, float(value), kind, "", name, tuple(facts))
+            dot = RunDot(str(run), seed, float(value), kind, "", name, tuple(facts))
             dots.append(
-                (dot.with_value(dot.value, with_minus(format_metric_value(value, scale, DIGITS))), cell_by_run[run])
+                (
+                    dot.with_value(dot.value, use_unicode_minus(format_metric_value(value, scale, DIGITS))),
+                    cell_by_run[run],
+                )
             )
     return by_variant
 
 
-def _run_names(runs: Runs) -> dict[str, tuple[int | None, str]]:
+def _get_run_seeds_and_labels(runs: Runs) -> dict[str, tuple[int | None, str]]:
     """The seed of each run, and what distinguishes it within its variant: ``n = 8, base 1, seed 3``."""
     table = runs.runs
     seedless = find_seedless_run_ids(runs)
@@ -349,12 +366,12 @@ def _run_names(runs: Runs) -> dict[str, tuple[int | None, str]]:
     names = {}
     for index, (run, cell, seed) in enumerate(zip(table["run_id"], table["point"], table["seed"], strict=True)):
         base = f"base {table[BASE_SEED].iloc[index]}" if has_bases else ""
-        parts = [spaced(place_of(str(cell))), base, "" if run in seedless else f"seed {seed}"]
+        parts = [add_spaces_around_equals(parse_axis_label(str(cell))), base, "" if run in seedless else f"seed {seed}"]
         names[str(run)] = None if run in seedless else int(seed), ", ".join(filter(None, parts))
     return names
 
 
-def _unfinished(runs: Runs) -> str:
+def _describe_running_progress(runs: Runs) -> str:
     """The text in place of the finding while runs are running; otherwise ""."""
     state = runs.runs["state"]
     if not (state == "running").any():
@@ -362,7 +379,7 @@ def _unfinished(runs: Runs) -> str:
     return f"{state.isin(keys.ENDED).sum()} of {len(state) + len(runs.missing)} runs have finished: no finding yet"
 
 
-def _key(panels: Sequence[ResultPanel], against: str) -> str:
+def _describe_markers(panels: Sequence[ResultPanel], against: str) -> str:
     """Explains the marks that these panels have, and no others."""
     rows = [row for panel in panels for row in panel.rows]
     kinds = {dot.kind for row in rows for dot in row.dots}
@@ -371,14 +388,16 @@ def _key(panels: Sequence[ResultPanel], against: str) -> str:
         parts.append("line: mean")
     if any(row.is_baseline and row.dots for row in rows):
         parts.append(f"dotted line: {against}")
-    parts += [description for kind, description in _SYMBOLS.items() if kind in kinds]
+    parts += [description for kind, description in _SYMBOL_LEGEND.items() if kind in kinds]
     sentences = ["; ".join(parts)]
     if any(row.effect is not None for row in rows):
         numbers = f"Numbers: difference from {against}"
         if any(row.p is not None for row in rows):
             numbers += ", with its 95% interval"
         sentences.append(numbers)
-    sentences += [description for kind, description in _SPREADS.items() if any(row.spread == kind for row in rows)]
+    sentences += [
+        description for kind, description in _INTERVAL_LEGEND.items() if any(row.spread == kind for row in rows)
+    ]
     if any(row.side or (row.low or 0) * (row.high or 0) > 0 for row in rows):
         sentences.append("Star and colour: significant after Holm's correction (5%); the intervals are not corrected")
     return ". ".join(sentences)

@@ -7,33 +7,33 @@ from typing import Any
 import pandas as pd
 
 from minrl.analysis.compare.comparisons import Comparisons
-from minrl.analysis.figures.canvas import TITLED_GAP, Drawing, Heading, sheet
-from minrl.analysis.figures.caption import caption
-from minrl.analysis.figures.differences import reference
-from minrl.analysis.figures.dots import labels_width, name_rows
-from minrl.analysis.figures.findings import difference_from
-from minrl.analysis.figures.grid import bar
-from minrl.analysis.figures.style import INK, looks
+from minrl.analysis.figures.canvas import TITLED_ROW_GAP, Drawing, FigureHeading, make_subplot_grid
+from minrl.analysis.figures.caption import build_caption
+from minrl.analysis.figures.differences import choose_baseline
+from minrl.analysis.figures.dots import estimate_label_margin, set_category_y_axis
+from minrl.analysis.figures.findings import describe_baseline_differences
+from minrl.analysis.figures.grid import make_bar_trace
+from minrl.analysis.figures.style import TEXT_COLOUR, assign_series_styles
 from minrl.analysis.measures.benchmarks import find_benchmark_metrics, find_untrained_variant
 from minrl.analysis.measures.headlines import choose_primary_endpoints, choose_table_endpoints
 from minrl.analysis.measures.numbers import format_metric_value
 from minrl.analysis.runs import Runs, is_imported
 from minrl.core.escapes import for_figure
 
-_ROW = 26  # pixels
-_COLUMNS = 3
+_ROW_HEIGHT = 26  # pixels
+_MAX_COLUMNS = 3
 
 
-def no_scores(runs: Runs) -> str | None:
+def scores_skip_reason(runs: Runs) -> str | None:
     """Why there is no such figure; None if there is one."""
     if is_imported(runs) and (runs.has_one_step or find_benchmark_metrics(runs)):
         return None
     return "it is for imported final scores and benchmarks"
 
 
-def scores(runs: Runs, against: str | None = None) -> Drawing:
+def draw_score_bars(runs: Runs, against: str | None = None) -> Drawing:
     """One panel per benchmark or metric, with a bar for each variant and a line at the baseline."""
-    comparisons, against = Comparisons([runs], checks=False), reference(runs, against)
+    comparisons, against = Comparisons([runs], checks=False), choose_baseline(runs, against)
     endpoints = list(
         dict.fromkeys(
             map(
@@ -42,14 +42,20 @@ def scores(runs: Runs, against: str | None = None) -> Drawing:
             )
         )
     )
-    styles = dict(sorted(looks(comparisons.variants).items(), key=lambda item: item[0] != find_untrained_variant(runs)))
+    styles = dict(
+        sorted(
+            assign_series_styles(comparisons.variants).items(), key=lambda item: item[0] != find_untrained_variant(runs)
+        )
+    )
     labels = [style.name for style in styles.values()]
-    text = caption(runs, f"Dashed line: {styles[against].name}", band=False)
-    num_columns = min(_COLUMNS, len(endpoints)) if len(endpoints) != _COLUMNS + 1 else 2
-    grid: dict[str, Any] = {"shared_x": False, "horizontal_spacing": 0.04, "left": labels_width(labels)}
+    text = build_caption(runs, f"Dashed line: {styles[against].name}", band=False)
+    num_columns = min(_MAX_COLUMNS, len(endpoints)) if len(endpoints) != _MAX_COLUMNS + 1 else 2
+    grid: dict[str, Any] = {"shared_x": False, "horizontal_spacing": 0.04, "left": estimate_label_margin(labels)}
     titles = [for_figure(comparisons.get_endpoint_definition(name).words) for name in endpoints]
-    heading = Heading("Scores of every variant", difference_from(runs, against))
-    figure = sheet(titles, num_columns, _ROW * max(3, len(styles)), [], text, heading, row_gap=TITLED_GAP, **grid)
+    heading = FigureHeading("Scores of every variant", describe_baseline_differences(runs, against))
+    figure = make_subplot_grid(
+        titles, num_columns, _ROW_HEIGHT * max(3, len(styles)), [], text, heading, row_gap=TITLED_ROW_GAP, **grid
+    )
     tables = []
     for name, (row, column) in zip(endpoints, figure.cells, strict=False):
         means = pd.Series({variant: comparisons.variant_mean(variant, name) for variant in styles})
@@ -61,10 +67,12 @@ def scores(runs: Runs, against: str | None = None) -> Drawing:
             "marker_color": [style.colour for style in styles.values()],
         }
         bar_options = {"orientation": "h", "textposition": "auto", "insidetextanchor": "start", "hoverinfo": "x+y"}
-        figure.add_trace(bar(**bars, **bar_options, showlegend=False), row, column)
-        name_rows(figure, labels, row, column, shown=column == 1)
+        figure.add_trace(make_bar_trace(**bars, **bar_options, showlegend=False), row, column)
+        set_category_y_axis(figure, labels, row, column, shown=column == 1)
         if pd.notna(means[against]):
-            figure.add_vline(x=means[against], line={"color": INK, "width": 1, "dash": "dash"}, row=row, col=column)
+            figure.add_vline(
+                x=means[against], line={"color": TEXT_COLOUR, "width": 1, "dash": "dash"}, row=row, col=column
+            )
         key = comparisons.get_endpoint_definition(name).key
         tables.append(pd.DataFrame({"variant": means.index, "key": key, "mean": means.to_numpy()}))
     figure.update_yaxes(showgrid=False)

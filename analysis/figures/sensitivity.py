@@ -5,11 +5,18 @@ from __future__ import annotations
 import numpy as np
 import pandas as pd
 
-from minrl.analysis.figures.canvas import TITLED_GAP, Drawing, Heading, add_legend, point_trace, sheet
-from minrl.analysis.figures.caption import caption
-from minrl.analysis.figures.grid import Spec
-from minrl.analysis.figures.panels import ACCURACY, LATE, SHARE, held_out
-from minrl.analysis.figures.style import Look, looks
+from minrl.analysis.figures.canvas import (
+    TITLED_ROW_GAP,
+    Drawing,
+    FigureHeading,
+    add_legend,
+    make_series_trace,
+    make_subplot_grid,
+)
+from minrl.analysis.figures.caption import build_caption
+from minrl.analysis.figures.grid import PlotlyDict
+from minrl.analysis.figures.panels import ACCURACY_PANEL, ACCURACY_UNIT, LATE_MEAN_TEXT, make_held_out_panel
+from minrl.analysis.figures.style import SeriesStyle, assign_series_styles
 from minrl.analysis.measures.outcomes import (
     compute_late_means,
     describe_final_evaluation,
@@ -22,45 +29,51 @@ from minrl.analysis.runs.slices import find_averaged_axes
 from minrl.analysis.statistics.intervals import t_interval
 from minrl.core import keys
 
-_APART = 0.012  # distance between the variants' intervals at one value, as a share of the panel
-_WIDEST = 0.25  # largest width of the intervals at one value, as a share of the distance between values
+_DODGE_STEP = 0.012  # distance between the variants' intervals at one value, as a share of the panel
+_MAX_DODGE_WIDTH = 0.25  # largest width of the intervals at one value, as a share of the distance between values
 
 
-def sensitivity(runs: Runs) -> Drawing:
+def draw_setting_sensitivity(runs: Runs) -> Drawing:
     """One panel per axis. Its values are evenly spaced, so that a grid of learning rates looks as on a log scale."""
-    styles = looks(tuple(dict.fromkeys(map(str, runs.runs["variant"]))))
+    styles = assign_series_styles(tuple(dict.fromkeys(map(str, runs.runs["variant"]))))
     axes = find_averaged_axes(runs)
-    table = _table(runs)
-    held_out_panel = held_out(runs)
+    table = _compute_accuracy_by_setting(runs)
+    held_out_panel = make_held_out_panel(runs)
     key = find_end_accuracy_key(runs, held_out_panel.key) if held_out_panel else ""
-    evaluation_note = describe_final_evaluation(key) if key.startswith(keys.AFTER_TRAINING) else LATE
+    evaluation_note = describe_final_evaluation(key) if key.startswith(keys.AFTER_TRAINING) else LATE_MEAN_TEXT
     metric_note = f"{'Held-out' if held_out_panel else 'Training'} accuracy: {evaluation_note}"
     has_intervals = bool(table["high"].notna().any())
     intervals = "Vertical lines are 95% t intervals of the mean, which include differences between base models"
     note = f"{metric_note}. {intervals if has_intervals else 'There are too few seeds for intervals'}"
-    heading = Heading(f"Does the order of the variants depend on {' or '.join(axes)}?")
+    heading = FigureHeading(f"Does the order of the variants depend on {' or '.join(axes)}?")
     legend_names = [style.name for style in styles.values()]
-    text = caption(runs, note, band=False)
+    text = build_caption(runs, note, band=False)
     columns = min(2, len(axes))
     title = "Held-out accuracy" if held_out_panel else "Training accuracy"
-    figure = sheet([title] * len(axes), columns, 300, legend_names, text, heading, shared_x=False, row_gap=TITLED_GAP)
+    figure = make_subplot_grid(
+        [title] * len(axes), columns, 300, legend_names, text, heading, shared_x=False, row_gap=TITLED_ROW_GAP
+    )
     for (axis, values), (row, column) in zip(axes.items(), figure.cells, strict=False):
         names = list(map(format_setting_value, values))
-        dodge_step = min(_APART * len(names), _WIDEST / len(styles)) if has_intervals else 0
+        dodge_step = min(_DODGE_STEP * len(names), _MAX_DODGE_WIDTH / len(styles)) if has_intervals else 0
         for index, (variant, style) in enumerate(styles.items()):
             subset = table[(table["axis"] == axis) & (table["variant"] == variant)]
             shift = (index - (len(styles) - 1) / 2) * dodge_step
             figure.add_trace(
-                _line(variant, subset, [names.index(value) + shift for value in subset["value"]], style), row, column
+                _make_error_bar_trace(
+                    variant, subset, [names.index(value) + shift for value in subset["value"]], style
+                ),
+                row,
+                column,
             )
         figure.update_xaxes(title_text=axis, tickvals=list(range(len(names))), ticktext=names, row=row, col=column)
-        figure.update_yaxes(title_text=SHARE if column == 1 else None, row=row, col=column)
+        figure.update_yaxes(title_text=ACCURACY_UNIT if column == 1 else None, row=row, col=column)
     add_legend(figure, styles)
     return Drawing("sensitivity", figure, table)
 
 
-def _line(variant: str, subset: pd.DataFrame, x: list[float], style: Look) -> Spec:
-    return point_trace(
+def _make_error_bar_trace(variant: str, subset: pd.DataFrame, x: list[float], style: SeriesStyle) -> PlotlyDict:
+    return make_series_trace(
         style,
         variant,
         x=x,
@@ -75,11 +88,11 @@ def _line(variant: str, subset: pd.DataFrame, x: list[float], style: Look) -> Sp
     )
 
 
-def _table(runs: Runs) -> pd.DataFrame:
+def _compute_accuracy_by_setting(runs: Runs) -> pd.DataFrame:
     """Columns axis, value, variant (text), mean, low, high (accuracy), n (seeds)."""
-    held_out_panel = held_out(runs)
+    held_out_panel = make_held_out_panel(runs)
     final = compute_late_means(
-        runs, find_end_accuracy_key(runs, held_out_panel.key) if held_out_panel else ACCURACY.key
+        runs, find_end_accuracy_key(runs, held_out_panel.key) if held_out_panel else ACCURACY_PANEL.key
     )
     table = runs.runs[["variant", "seed", *runs.axes]].assign(
         base=list_base_seed_per_run(runs), accuracy=np.asarray(final)
@@ -98,10 +111,10 @@ def _table(runs: Runs) -> pd.DataFrame:
     return pd.DataFrame(rows)
 
 
-def no_axis(runs: Runs) -> str | None:
+def sensitivity_skip_reason(runs: Runs) -> str | None:
     """Why there is nothing to draw; None if a variant has runs at several values of an axis."""
     if not find_averaged_axes(runs):
         return "the sweep varies no setting besides its variants: add axes, such as optim.lr"
-    if held_out(runs) is None and ACCURACY.key not in runs.logged:
-        return f"no run has logged {ACCURACY.key}"
+    if make_held_out_panel(runs) is None and ACCURACY_PANEL.key not in runs.logged:
+        return f"no run has logged {ACCURACY_PANEL.key}"
     return None

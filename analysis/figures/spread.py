@@ -6,63 +6,86 @@ from collections.abc import Sequence
 
 import pandas as pd
 
-from minrl.analysis.figures.canvas import Drawing, Heading, add_legend, finish_x, point_trace, sheet
-from minrl.analysis.figures.caption import caption
-from minrl.analysis.figures.findings import by_variant, when_ended
-from minrl.analysis.figures.panels import Panel, compared, drawn_looks, held_out, line_style
-from minrl.analysis.figures.ranges import by_point
+from minrl.analysis.figures.canvas import (
+    Drawing,
+    FigureHeading,
+    add_legend,
+    configure_shared_x_axis,
+    make_series_trace,
+    make_subplot_grid,
+)
+from minrl.analysis.figures.caption import build_caption
+from minrl.analysis.figures.findings import empty_while_running, format_values_or_range
+from minrl.analysis.figures.panels import (
+    MetricPanel,
+    get_series_styles,
+    make_held_out_panel,
+    make_line_options,
+    select_comparison_panels,
+)
+from minrl.analysis.figures.ranges import split_by_grid_cell
 from minrl.analysis.measures.curves import compute_run_curves
 from minrl.analysis.measures.x_axis import XAxis
 from minrl.analysis.runs import Runs
 from minrl.core.escapes import for_figure
 
-FEWEST = 3  # runs
-NOTE = (
+MIN_RUNS_FOR_SD = 3  # runs
+CAPTION_NOTE = (
     "Lines: standard deviation between the runs of a variant. It includes the noise of sampling, and in training that "
     "of the step's problems. With ten runs, its 95% interval is 0.7 to 1.8 times its value"
 )
 
 
-def too_few(runs: Runs) -> str | None:
+def seed_spread_skip_reason(runs: Runs) -> str | None:
     """Why there is no spread to draw; None if there is."""
-    if not compared(runs):
+    if not select_comparison_panels(runs):
         return "no run has logged accuracy, entropy or KL"
-    return None if runs.runs.groupby("point").size().max() >= FEWEST else f"it needs {FEWEST} seeds of a variant"
+    return (
+        None
+        if runs.runs.groupby("point").size().max() >= MIN_RUNS_FOR_SD
+        else f"it needs {MIN_RUNS_FOR_SD} seeds of a variant"
+    )
 
 
-def seed_spread(runs: Runs, x: XAxis) -> Drawing:
+def draw_seed_spread(runs: Runs, x: XAxis) -> Drawing:
     """Draws the standard deviation between seeds, with one panel per metric and one line per grid cell."""
-    styles, panels = drawn_looks(runs), compared(runs)
-    text = caption(runs, NOTE, band=False, paired=True)
-    heading = Heading("Spread between seeds", _finding(runs))
+    styles, panels = get_series_styles(runs), select_comparison_panels(runs)
+    text = build_caption(runs, CAPTION_NOTE, band=False, paired=True)
+    heading = FigureHeading("Spread between seeds", _describe_final_sd(runs))
     titles = [for_figure(panel.title) for panel in panels]
     legend_names = [style.name for style in styles.values()]
-    figure = sheet(titles, 2, 270, legend_names, text, heading)
-    data = spreads(runs, panels, x)
+    figure = make_subplot_grid(titles, 2, 270, legend_names, text, heading)
+    data = compute_sd_across_seeds(runs, panels, x)
     for panel, (row, column) in zip(panels, figure.cells, strict=False):
-        for series, curve in by_point(data[data["key"] == panel.key]).items():
+        for series, curve in split_by_grid_cell(data[data["key"] == panel.key]).items():
             if (style := styles.get(series)) is not None:
-                line_options = line_style(style, style.dash, panel.markers)
+                line_options = make_line_options(style, style.dash, panel.markers)
                 line_options |= {"customdata": curve["seeds"], "hovertemplate": "%{y:.4f}  (seeds: %{customdata})"}
-                figure.add_trace(point_trace(style, series, x=curve["x"], y=curve["sd"], **line_options), row, column)
+                figure.add_trace(
+                    make_series_trace(style, series, x=curve["x"], y=curve["sd"], **line_options), row, column
+                )
         figure.update_yaxes(title_text=panel.unit, rangemode="tozero", row=row, col=column)
-    finish_x(figure, data, x.label)
+    configure_shared_x_axis(figure, data, x.label)
     add_legend(figure, styles)
     return Drawing("seed_spread", figure, data)
 
 
-def spreads(runs: Runs, panels: Sequence[Panel], x: XAxis) -> pd.DataFrame:
-    """Columns point, key, x, mean, sd and seeds, wherever at least `FEWEST` runs have a value."""
+def compute_sd_across_seeds(runs: Runs, panels: Sequence[MetricPanel], x: XAxis) -> pd.DataFrame:
+    """Columns point, key, x, mean, sd and seeds, wherever at least `MIN_RUNS_FOR_SD` runs have a value."""
     per_run = pd.concat(compute_run_curves(runs, panel.key, x) for panel in panels).astype({"value": float})
     table = per_run.groupby(["point", "key", "x"], sort=False)["value"].agg(mean="mean", sd="std", seeds="count")
-    enough: pd.DataFrame = table[table["seeds"] >= FEWEST]
+    enough: pd.DataFrame = table[table["seeds"] >= MIN_RUNS_FOR_SD]
     return enough.reset_index().sort_values("x", kind="stable", ignore_index=True)
 
 
-@when_ended
-def _finding(runs: Runs) -> str:
-    held_out_panel = held_out(runs)
+@empty_while_running
+def _describe_final_sd(runs: Runs) -> str:
+    held_out_panel = make_held_out_panel(runs)
     if held_out_panel is None:
         return ""
-    spread = spreads(runs, [held_out_panel], XAxis.step).groupby("point", sort=False)["sd"].last()
-    return "" if spread.empty else f"Standard deviation of held-out accuracy at the end: {by_variant(runs, spread)}"
+    spread = compute_sd_across_seeds(runs, [held_out_panel], XAxis.step).groupby("point", sort=False)["sd"].last()
+    return (
+        ""
+        if spread.empty
+        else f"Standard deviation of held-out accuracy at the end: {format_values_or_range(runs, spread)}"
+    )

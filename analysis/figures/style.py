@@ -17,16 +17,16 @@ from itertools import cycle, product
 BLACK, ORANGE, SKY, GREEN = "#000000", "#E69F00", "#56B4E9", "#009E73"
 BLUE, VERMILLION, PURPLE, GREY = "#0072B2", "#D55E00", "#CC79A7", "#7F7F7F"
 INDIGO, WINE = "#332288", "#882255"
-_AXIS = re.compile(r"((?:^|, )[\w./]+)=")
+_AXIS_ASSIGNMENT = re.compile(r"((?:^|, )[\w./]+)=")
 DASHES = ("solid", "dash", "dot", "dashdot", "longdash", "longdashdot")
 SYMBOLS = ("circle", "diamond", "square", "triangle-up", "cross", "x")  # the symbol for each dash
 
-FONT = "Helvetica, Arial, Liberation Sans, DejaVu Sans, sans-serif"
-INK, FAINT_INK, GRID = "#222222", "#666666", "#E6E6E6"
+FONT_FAMILY = "Helvetica, Arial, Liberation Sans, DejaVu Sans, sans-serif"
+TEXT_COLOUR, MUTED_COLOUR, GRID_COLOUR = "#222222", "#666666", "#E6E6E6"
 
 # The name in legends, colour and dash of each label, in the order of legends. A variant looks like this unless one
 # before it has taken the colour.
-_PRESETS = {
+_PRESET_STYLES = {
     "raft": ("RAFT", ORANGE, "solid"),
     "raft_sum": ("RAFT (plain sum)", ORANGE, "dot"),
     "raftpp_no_clip": ("RAFT++ without clip", INDIGO, "dash"),
@@ -85,11 +85,11 @@ _ALIASES = {
 }
 _COLOURS = (BLUE, VERMILLION, GREEN, SKY, PURPLE, ORANGE, BLACK, INDIGO, WINE, GREY)
 # Pairs that are closer than 15 in CIELAB with protanopia or deuteranopia, on a light or a dark page.
-_ALIKE = ({SKY, PURPLE}, {GREEN, PURPLE}, {GREEN, GREY}, {PURPLE, GREY}, {BLUE, INDIGO}, {BLACK, WINE})
+_CONFUSABLE_COLOURS = ({SKY, PURPLE}, {GREEN, PURPLE}, {GREEN, GREY}, {PURPLE, GREY}, {BLUE, INDIGO}, {BLACK, WINE})
 
 
 @dataclass(frozen=True)
-class Look:
+class SeriesStyle:
     """The legend name, colour and dash of a series. A series is usually one grid cell of a sweep."""
 
     name: str
@@ -107,7 +107,7 @@ class Look:
         return f"rgba({red},{green},{blue},{opacity})"
 
 
-def looks(cells: Sequence[str]) -> dict[str, Look]:
+def assign_series_styles(cells: Sequence[str]) -> dict[str, SeriesStyle]:
     """Assigns a style to each grid cell of a sweep, in the order of the legend. Pass all cells, drawn or not.
 
     All styles differ as long as there are enough combinations of colour and dash. If the sweep has axes, the colour
@@ -115,66 +115,79 @@ def looks(cells: Sequence[str]) -> dict[str, Look]:
     combinations of values than dashes, the first cell of each variant gets the variant's style, and the others are
     treated like further variants.
     """
-    return dict(_looks(tuple(cells)))
+    return dict(_assign_styles_cached(tuple(cells)))
 
 
 @lru_cache(maxsize=32)  # the dashboard requests the looks of the same points repeatedly
-def _looks(cells: Sequence[str]) -> Mapping[str, Look]:
-    variants = sorted(dict.fromkeys(map(variant_of, cells)), key=_rank)
-    axis_labels = list(dict.fromkeys(place_of(cell) for cell in cells))
-    ordered = sorted(cells, key=lambda cell: (_rank(variant_of(cell)), axis_labels.index(place_of(cell))))
+def _assign_styles_cached(cells: Sequence[str]) -> Mapping[str, SeriesStyle]:
+    variants = sorted(dict.fromkeys(map(parse_variant_name, cells)), key=_legend_sort_key)
+    axis_labels = list(dict.fromkeys(parse_axis_label(cell) for cell in cells))
+    ordered = sorted(
+        cells, key=lambda cell: (_legend_sort_key(parse_variant_name(cell)), axis_labels.index(parse_axis_label(cell)))
+    )
     by_dash = 1 < len(axis_labels) <= len(DASHES) and 1 < len(variants) <= len(_COLOURS)
-    variant_styles = _variant_looks(variants)
+    variant_styles = _assign_variant_styles(variants)
     if by_dash:
         cell_styles = {
-            cell: replace(variant_styles[variant_of(cell)], dash=DASHES[axis_labels.index(place_of(cell))])
+            cell: replace(
+                variant_styles[parse_variant_name(cell)], dash=DASHES[axis_labels.index(parse_axis_label(cell))]
+            )
             for cell in ordered
         }
     else:
-        first_cells = {variant_of(cell): cell for cell in reversed(ordered)}
+        first_cells = {parse_variant_name(cell): cell for cell in reversed(ordered)}
         labels = {}
         for cell in ordered:
-            variant = variant_of(cell)
+            variant = parse_variant_name(cell)
             labels[cell] = variant if first_cells[variant] == cell else cell
-        label_styles = _variant_looks(list(labels.values()))
+        label_styles = _assign_variant_styles(list(labels.values()))
         cell_styles = {cell: label_styles[label] for cell, label in labels.items()}
-    names = {cell: (variant_styles[variant_of(cell)].name, spaced(place_of(cell))) for cell in ordered}
+    names = {
+        cell: (variant_styles[parse_variant_name(cell)].name, add_spaces_around_equals(parse_axis_label(cell)))
+        for cell in ordered
+    }
     return {cell: replace(style, name=", ".join(filter(None, names[cell]))) for cell, style in cell_styles.items()}
 
 
-def _variant_looks(variants: Sequence[str]) -> dict[str, Look]:
+def _assign_variant_styles(variants: Sequence[str]) -> dict[str, SeriesStyle]:
     """Assigns a style to each of `variants`, which must be in the order of the legend."""
-    exact_last = sorted(variants, key=lambda variant: variant == canonical(variant))
+    exact_last = sorted(variants, key=lambda variant: variant == normalize_variant_name(variant))
     # If a preset has several spellings, only one gets its look.
-    label_by_preset = {canonical(variant): variant for variant in exact_last}
-    presets = {variant: Look(*_PRESETS[name]) for name, variant in label_by_preset.items() if name in _PRESETS}
+    label_by_preset = {normalize_variant_name(variant): variant for variant in exact_last}
+    presets = {
+        variant: SeriesStyle(*_PRESET_STYLES[name])
+        for name, variant in label_by_preset.items()
+        if name in _PRESET_STYLES
+    }
     presets = {label: style for label, style in presets.items() if style.name == label or style.name not in variants}
-    assigned: dict[str, Look] = {}
+    assigned: dict[str, SeriesStyle] = {}
     for variant in filter(presets.__contains__, variants):
         style, used_styles = presets[variant], assigned.values()
         if style.colour not in {other.colour for other in used_styles}:
-            is_distinct = style.dash not in _dashes_like(style.colour, used_styles)
-            assigned[variant] = style if is_distinct else replace(style, dash=_free_dash(style.colour, used_styles))
+            is_distinct = style.dash not in _dashes_of_similar_colours(style.colour, used_styles)
+            assigned[variant] = (
+                style if is_distinct else replace(style, dash=_choose_least_used_dash(style.colour, used_styles))
+            )
     combinations = cycle(product(DASHES, _COLOURS))
     for variant in variants:
         if variant not in assigned:
             if len(assigned) < 2 * len(DASHES) * len(_COLOURS):
-                colour = _free_colour(assigned.values(), presets.get(variant))
-                dash = _free_dash(colour, assigned.values())
+                colour = _choose_least_used_colour(assigned.values(), presets.get(variant))
+                dash = _choose_least_used_dash(colour, assigned.values())
             else:  # looks repeat anyway, and the search would take quadratic time
                 dash, colour = next(combinations)
-            assigned[variant] = Look(presets[variant].name if variant in presets else variant, colour, dash)
+            assigned[variant] = SeriesStyle(presets[variant].name if variant in presets else variant, colour, dash)
     return assigned
 
 
-def _free_colour(used_styles: Collection[Look], preset: Look | None) -> str:
+def _choose_least_used_colour(used_styles: Collection[SeriesStyle], preset: SeriesStyle | None) -> str:
     """The least used colour that has a dash to distinguish it.
 
     Of those it is the preset's own, because presets of one colour are rarely in one figure. Otherwise it is the one
     that is least like the others.
     """
     colours = Counter(style.colour for style in used_styles)
-    similar_dashes = {colour: _dashes_like(colour, used_styles) for colour in _COLOURS}
+    similar_dashes = {colour: _dashes_of_similar_colours(colour, used_styles) for colour in _COLOURS}
     preset_colour = None if preset is None else preset.colour
     return min(
         _COLOURS,
@@ -187,46 +200,48 @@ def _free_colour(used_styles: Collection[Look], preset: Look | None) -> str:
     )
 
 
-def _free_dash(colour: str, used_styles: Collection[Look]) -> str:
+def _choose_least_used_dash(colour: str, used_styles: Collection[SeriesStyle]) -> str:
     """The dash that is least used with this colour, then with colours like it, then with any colour."""
     same = [style.dash for style in used_styles if style.colour == colour]
-    similar_dashes = _dashes_like(colour, used_styles)
+    similar_dashes = _dashes_of_similar_colours(colour, used_styles)
     dashes = Counter(style.dash for style in used_styles)
     return min(DASHES, key=lambda dash: (same.count(dash), similar_dashes.count(dash), dashes[dash]))
 
 
-def _dashes_like(colour: str, used_styles: Collection[Look]) -> list[str]:
+def _dashes_of_similar_colours(colour: str, used_styles: Collection[SeriesStyle]) -> list[str]:
     """Lists the dashes that are used with this colour, or with one that some readers confuse with it."""
-    return [style.dash for style in used_styles if style.colour == colour or {colour, style.colour} in _ALIKE]
+    return [
+        style.dash for style in used_styles if style.colour == colour or {colour, style.colour} in _CONFUSABLE_COLOURS
+    ]
 
 
-def canonical(variant: str) -> str:
+def normalize_variant_name(variant: str) -> str:
     """The preset for a variant's label, whatever its spelling: ``remove-both`` is ``reinforce_rej``."""
     normalized = variant.replace("/", "_").replace("-", "_").replace(".", "_").lower()
     return _ALIASES.get(normalized, normalized)
 
 
-def is_built_in(variant: str) -> bool:
+def is_built_in_variant(variant: str) -> bool:
     """Whether this is the label of a method that minrl's sweeps or presets have."""
-    return variant in _PRESETS or variant in _ALIASES
+    return variant in _PRESET_STYLES or variant in _ALIASES
 
 
-def _rank(variant: str) -> tuple[int, str]:
-    order = list(_PRESETS)
-    name = canonical(variant)
+def _legend_sort_key(variant: str) -> tuple[int, str]:
+    order = list(_PRESET_STYLES)
+    name = normalize_variant_name(variant)
     return (order.index(name) if name in order else len(order), variant)
 
 
-def variant_of(cell: str) -> str:
+def parse_variant_name(cell: str) -> str:
     """Returns the variant in a grid cell's label: ``grpo`` for ``grpo, n=8``."""
     return cell.partition(", ")[0]
 
 
-def spaced(axis_label: str) -> str:
+def add_spaces_around_equals(axis_label: str) -> str:
     """``n = 8`` for ``n=8``. The axis value itself does not change."""
-    return _AXIS.sub(r"\1 = ", axis_label)
+    return _AXIS_ASSIGNMENT.sub(r"\1 = ", axis_label)
 
 
-def place_of(cell: str) -> str:
+def parse_axis_label(cell: str) -> str:
     """Returns the axis values in a grid cell's label: ``n=8`` for ``grpo, n=8``; "" without axes."""
     return cell.partition(", ")[2]

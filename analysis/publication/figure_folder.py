@@ -8,16 +8,16 @@ from pathlib import Path
 from typing import Any
 
 from minrl.analysis.compare.user_names import apply_user_choices, find_metric, find_variant, find_variants
-from minrl.analysis.figures import all_figures, draw_all
+from minrl.analysis.figures import draw_all_figures, get_figure_definitions
 from minrl.analysis.figures.canvas import Drawing
-from minrl.analysis.figures.files import browser, write_drawings
-from minrl.analysis.figures.metrics import metric_panels
-from minrl.analysis.figures.page import write_index
+from minrl.analysis.figures.files import find_browser, write_drawings
+from minrl.analysis.figures.metrics import draw_metric_curves
+from minrl.analysis.figures.page import write_index_page
 from minrl.analysis.measures.x_axis import XAxis
-from minrl.analysis.publication.tables.final import final_markdown, with_names
-from minrl.analysis.publication.tables.late import late_report
-from minrl.analysis.publication.tables.levels import final_table
-from minrl.analysis.publication.tables.spread import spread_markdown
+from minrl.analysis.publication.tables.final import add_model_and_task_columns, render_final_scores_markdown
+from minrl.analysis.publication.tables.late import build_late_means_report
+from minrl.analysis.publication.tables.levels import compute_final_scores
+from minrl.analysis.publication.tables.spread import render_seed_spread_markdown
 from minrl.analysis.runs import Runs, is_imported, slices
 from minrl.analysis.runs.comparability import check_comparable, list_varied_settings
 from minrl.analysis.runs.names import build_setup_columns
@@ -25,7 +25,7 @@ from minrl.core.errors import ConfigError
 from minrl.core.files import write_atomically
 from minrl.core.text_table import to_csv
 
-FORMATS = ("png", "svg", "pdf")
+IMAGE_FORMATS = ("png", "svg", "pdf")
 
 
 @dataclass(frozen=True)
@@ -39,7 +39,7 @@ class DrawnFigures:
     left_out: Mapping[str, str]
 
 
-def draw(
+def draw_sweep_figures(
     runs: Runs,
     variants: Sequence[str] | None,
     against: str | None,
@@ -60,13 +60,13 @@ def draw(
             raise ConfigError(f"--against {against} is not among --variants {','.join(labels)}: add it there")
         runs = runs.select(labels)
     check_comparable(runs, list_varied_settings([runs]), accept_differences)
-    metric_drawings = [metric_panels(runs, x, [find_metric(runs, name) for name in metrics])] if metrics else []
+    metric_drawings = [draw_metric_curves(runs, x, [find_metric(runs, name) for name in metrics])] if metrics else []
     [runs] = apply_user_choices([runs], None, metrics, accept_differences)
-    drawings, skip_reasons = draw_all(runs, x, against=against)
+    drawings, skip_reasons = draw_all_figures(runs, x, against=against)
     return DrawnFigures(runs, x, against, [*drawings, *metric_drawings], skip_reasons)
 
 
-def folders_of(sweeps: Sequence[Runs], runs_dir: Path, out: Path | None) -> list[Path]:
+def choose_output_folders(sweeps: Sequence[Runs], runs_dir: Path, out: Path | None) -> list[Path]:
     """Returns a folder for each sweep. An archive's figures do not overwrite those of a sweep with the same name."""
     folders = []
     for runs in sweeps:
@@ -85,12 +85,14 @@ def folders_of(sweeps: Sequence[Runs], runs_dir: Path, out: Path | None) -> list
     return folders
 
 
-def write(drawn: DrawnFigures, folder: Path, formats: Sequence[str], width: int | str | None) -> dict[str, Any]:
+def write_figure_folder(
+    drawn: DrawnFigures, folder: Path, formats: Sequence[str], width: int | str | None
+) -> dict[str, Any]:
     """Writes figures, tables and their index page, and pictures if there is a browser. Returns names and paths."""
     runs, drawings = drawn.runs, drawn.drawings
     if isinstance(width, str) and set(formats) <= {"png"}:
         formats = [*formats, "pdf"]
-    pictures = list(dict.fromkeys(formats)) if formats and browser() is not None else []
+    pictures = list(dict.fromkeys(formats)) if formats and find_browser() is not None else []
     suffix = "" if drawn.x is XAxis.step else f"_by_{drawn.x}"
     figures_by_size_note: dict[str, list[str]] = {}
     files = write_drawings(
@@ -101,21 +103,21 @@ def write(drawn: DrawnFigures, folder: Path, formats: Sequence[str], width: int 
         width,
         lambda name, text: figures_by_size_note.setdefault(text, []).append(name),
     )
-    markdown, table = late_report(runs)
+    markdown, table = build_late_means_report(runs)
     against = drawn.against if drawn.against in set(runs.runs["variant"]) else None
     tables = {
         "late_means.md": markdown,
         "late_means.csv": to_csv(table.assign(**build_setup_columns(runs.runs))),
-        "final.md": final_markdown(runs, against=against),
-        "final.csv": to_csv(with_names(final_table(runs), runs)),
+        "final.md": render_final_scores_markdown(runs, against=against),
+        "final.csv": to_csv(add_model_and_task_columns(compute_final_scores(runs), runs)),
     }
-    if spread := spread_markdown(runs):
+    if spread := render_seed_spread_markdown(runs):
         tables["seed_spread.md"] = spread
     for name, content in tables.items():
         write_atomically(folder / name, content.encode())
     return {
         "sweep": runs.sweep,
-        "page": str(write_index(folder, runs.sweep, list(all_figures()))),
+        "page": str(write_index_page(folder, runs.sweep, list(get_figure_definitions()))),
         "figures": [drawing.name for drawing in drawings],
         "findings": {drawing.name: drawing.heading.finding for drawing in drawings},
         "pictures": pictures,

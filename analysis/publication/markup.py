@@ -10,12 +10,12 @@ from minrl.core.escapes import for_markdown
 from minrl.core.terminal import escape_controls
 
 # GitHub finds mentions, issue numbers, emoji and addresses after it has parsed the text. A comment splits them.
-_LINKED = re.compile(
+_AUTOLINK_START = re.compile(
     r"(?<![A-Za-z0-9])@(?=\w)|@(?=[\w-]+\.[A-Za-z])|#(?=\d)|GH-(?=\d)|:(?=//|[\w+-]+:)|\bwww(?=\.)", re.IGNORECASE
 )
-_BLOCK = re.compile(r"^(\d+(?=[.)](?: |$))|(?=#|[-+]+(?: |$)))")  # starts a list, a heading or a rule
+_BLOCK_START = re.compile(r"^(\d+(?=[.)](?: |$))|(?=#|[-+]+(?: |$)))")  # starts a list, a heading or a rule
 
-_ASCII = {
+_ASCII_ESCAPES = {
     **{char: f"\\{char}" for char in "_%&#${}"},
     **{char: f"{{{char}}}" for char in "[]*"},  # after \\ they would be its arguments
     "\\": r"\textbackslash{}",
@@ -48,7 +48,7 @@ _MATH = {
     "\N{MICRO SIGN}": "mu",
 }
 _COMMANDS = {
-    **_ASCII,
+    **_ASCII_ESCAPES,
     **{char: f"\\{name}{{}}" for char, name in _LETTERS.items()},
     **{char: f"$\\{name}$" for char, name in _MATH.items()},
     "\N{MINUS SIGN}": "$-$",
@@ -57,35 +57,37 @@ _COMMANDS = {
 }
 _LIGATURE = "-',"  # two of them become another character
 
-UNICODE = r"\minrlunicode"
-_DEFINITION = (
+UNICODE_MACRO = r"\minrlunicode"
+_MACRO_DEFINITION = (
     "% pdflatex prints code points for letters that it lacks. XeLaTeX and LuaLaTeX print the letters of your font.\n"
-    rf"\providecommand{{{UNICODE}}}[2]{{\ifdefined\Umathchar#1\else#2\fi}}%"
+    rf"\providecommand{{{UNICODE_MACRO}}}[2]{{\ifdefined\Umathchar#1\else#2\fi}}%"
 )
 
 
-def for_github(text: str) -> str:
+def escape_github_markdown(text: str) -> str:
     """Escapes Markdown, and keeps the text from starting a list, a formula or a link, or mentioning a user."""
-    escaped = _LINKED.sub(r"\g<0><!-- -->", for_markdown(text)).replace("$", r"<span>\$</span>")
-    return _BLOCK.sub(r"\1\\", escaped, count=1)
+    escaped = _AUTOLINK_START.sub(r"\g<0><!-- -->", for_markdown(text)).replace("$", r"<span>\$</span>")
+    return _BLOCK_START.sub(r"\1\\", escaped, count=1)
 
 
-def for_latex(text: str) -> str:
+def escape_latex(text: str) -> str:
     """Escapes text for LaTeX. It needs no package, but pass the whole file to `prepend_latex_macros`."""
     normalized = unicodedata.normalize("NFC", escape_controls(" ".join(text.split())))
     translations = [
-        (char, f"{char}{{}}" if char == next_char and char in _LIGATURE else _character(char))
+        (char, f"{char}{{}}" if char == next_char and char in _LIGATURE else _char_to_latex(char))
         for char, next_char in zip(normalized, f"{normalized[1:]} ", strict=False)
     ]
     parts = []
     for has_command, group in groupby(translations, key=lambda pair: bool(pair[1])):
         characters, commands = zip(*group, strict=True)
         code_points = " ".join(f"U+{ord(char):04X}" for char in characters)
-        parts.append("".join(commands) if has_command else f"{UNICODE}{{{''.join(characters)}}}{{[{code_points}]}}")
+        parts.append(
+            "".join(commands) if has_command else f"{UNICODE_MACRO}{{{''.join(characters)}}}{{[{code_points}]}}"
+        )
     return "".join(parts)
 
 
-def _character(character: str) -> str:
+def _char_to_latex(character: str) -> str:
     """The LaTeX for one character; "" if pdflatex has none without further packages."""
     if character in _COMMANDS or character.isascii():
         return _COMMANDS.get(character, character)
@@ -94,6 +96,6 @@ def _character(character: str) -> str:
     return f"\\{_ACCENTS[accents[0]]}{{{letter}}}" if is_latin else ""
 
 
-def with_definitions(latex: str) -> str:
+def prepend_latex_macros(latex: str) -> str:
     """Prepends the definition of the macro for Unicode letters, if the text uses it."""
-    return f"{_DEFINITION}\n{latex}" if UNICODE in latex else latex
+    return f"{_MACRO_DEFINITION}\n{latex}" if UNICODE_MACRO in latex else latex

@@ -22,8 +22,8 @@ from minrl.analysis.measures.histories import complete_metric_key
 from minrl.analysis.measures.spent import pivot_metric_by_step
 from minrl.analysis.measures.statuses import FAILED_STATUSES
 from minrl.analysis.measures.x_axis import XAxis
-from minrl.analysis.publication.paper_table import correction
-from minrl.analysis.publication.results import Results, sentence
+from minrl.analysis.publication.paper_table import describe_holm_correction
+from minrl.analysis.publication.results import PublicationResults, format_as_sentence
 from minrl.analysis.runs import IMPORTED, Runs, find_seedless_run_ids
 from minrl.analysis.runs.comparability import has_mixed_code
 from minrl.analysis.runs.frames import format_setting_value
@@ -33,7 +33,7 @@ from minrl.analysis.statistics.means import MIN_BASES_FOR_RECIPE, MIN_UNITS
 from minrl.core import keys
 from minrl.core.values import plural
 
-_METHODS = {
+_TEST_DESCRIPTIONS = {
     ComparisonMethod.paired: "we paired runs by seed, and used a two-sided paired t test",
     ComparisonMethod.welch: "we used a two-sided Welch's t test, without pairing the runs",
     ComparisonMethod.repeats: (
@@ -45,77 +45,87 @@ _METHODS = {
     ),
     ComparisonMethod.numbers: "we report differences without a test, because the runs do not show how much a repeat would differ",
 }
-_OF_EVALUATIONS = {"accuracy": "{}", "shots": "{}-shot", "limit": "limit {}"}  # settings that evaluation tools record
+_EVAL_FORMATS = {"accuracy": "{}", "shots": "{}-shot", "limit": "limit {}"}  # settings that evaluation tools record
 
 
-def methods_of(results: Results) -> str:
+def build_methods_paragraph(results: PublicationResults) -> str:
     """The paragraph as plain text. Raises `ConfigError` if no variant can be compared with the baseline."""
-    sections = (_design, _seeds, _budget, _endpoints, _tests, _tuning, _failures, _cautions, _not_recorded)
+    sections = (
+        _describe_study_design,
+        _describe_seeds,
+        _describe_training_budget,
+        _describe_endpoints,
+        _describe_statistical_tests,
+        _describe_tuning,
+        _describe_failed_runs,
+        _describe_caveats,
+        _describe_unrecorded_details,
+    )
     return " ".join(text for describe_section in sections for text in describe_section(results))
 
 
-def _trained(results: Results) -> pd.DataFrame:
+def _select_trained_runs(results: PublicationResults) -> pd.DataFrame:
     """The rows of the run table without the untrained model, by run_id."""
     table = results.comparisons.runs.runs.set_index("run_id")
     return table[table["variant"] != (results.untrained or "")]
 
 
-def _trained_by_minrl(results: Results) -> pd.DataFrame:
-    """The rows of `_trained` from minrl's trainer. The settings of other runs are only defaults."""
-    table, histories = _trained(results), results.comparisons.histories
+def _select_minrl_runs(results: PublicationResults) -> pd.DataFrame:
+    """The rows of `_select_trained_runs` from minrl's trainer. The settings of other runs are only defaults."""
+    table, histories = _select_trained_runs(results), results.comparisons.histories
     return table[~(histories.is_custom | histories.is_imported)[table.index].to_numpy(dtype=bool)]
 
 
-def _named(results: Results, variants: Iterable[object]) -> str:
+def _join_variant_names(results: PublicationResults, variants: Iterable[object]) -> str:
     wanted = set(variants)
     return join_with_conjunction(name for variant, name in results.names.items() if variant in wanted)
 
 
-def _subject(results: Results, table: pd.DataFrame) -> str:
+def _each_run_phrase(results: PublicationResults, table: pd.DataFrame) -> str:
     """``Each run``, or ``Each run of A and B`` if the table has only some of the variants."""
-    is_all = set(table["variant"]) == set(_trained(results)["variant"])
-    return "Each run" if is_all else f"Each run of {_named(results, table['variant'])}"
+    is_all = set(table["variant"]) == set(_select_trained_runs(results)["variant"])
+    return "Each run" if is_all else f"Each run of {_join_variant_names(results, table['variant'])}"
 
 
-def _each_variant(results: Results) -> str:
+def _each_variant_phrase(results: PublicationResults) -> str:
     return "each variant" if results.untrained is None else "each trained variant"
 
 
-def _values(table: pd.DataFrame, key: str) -> str:
+def _format_distinct_values(table: pd.DataFrame, key: str) -> str:
     """The distinct values of a setting: ``4``, or ``4 or 8``; "" unless every run has recorded one."""
     if key not in table or table.empty or table[key].isna().any():
         return ""
     return join_with_conjunction(dict.fromkeys(map(format_setting_value, table[key].sort_values())), "or")
 
 
-def _design(results: Results) -> Iterator[str]:
+def _describe_study_design(results: PublicationResults) -> Iterator[str]:
     comparisons = results.comparisons
     names = results.names
-    minrl_runs = _trained_by_minrl(results)
+    minrl_runs = _select_minrl_runs(results)
     others = [variant for variant in names if variant != results.against]
-    yield f"We compared {_named(results, others)} with the baseline {names[results.against]}."
+    yield f"We compared {_join_variant_names(results, others)} with the baseline {names[results.against]}."
     if results.untrained is not None:
         yield f"The variant {names[results.untrained]} is the untrained model."
     if omitted := {str(name) for runs in comparisons.sources for name in runs.runs["variant"]} - set(names):
         yield f"This comparison leaves out {plural(len(omitted), 'other variant')} of the study."
-    used = [f"the {name} {text}" for name in ("model", "task") if (text := _described(minrl_runs, name))]
+    used = [f"the {name} {text}" for name in ("model", "task") if (text := _join_column_values(minrl_runs, name))]
     if used:
-        yield f"{_subject(results, minrl_runs)} used {', and '.join(used)}."
-    table, histories = _trained(results), comparisons.histories
+        yield f"{_each_run_phrase(results, minrl_runs)} used {', and '.join(used)}."
+    table, histories = _select_trained_runs(results), comparisons.histories
     origins = {"used a custom trainer": histories.is_custom, "was imported from files": histories.is_imported}
     for origin, has_origin in origins.items():
         if len(part := table[has_origin[table.index].to_numpy(dtype=bool)]):
-            yield f"{_subject(results, part)} {origin}."
+            yield f"{_each_run_phrase(results, part)} {origin}."
     yield from results.selection_notes
 
 
-def _described(table: pd.DataFrame, name: str) -> str:
+def _join_column_values(table: pd.DataFrame, name: str) -> str:
     return join_with_conjunction(sorted(set(table[name].dropna())), "or") if name in table else ""
 
 
-def _seeds(results: Results) -> Iterator[str]:
+def _describe_seeds(results: PublicationResults) -> Iterator[str]:
     runs = results.comparisons.runs
-    table = _trained(results)
+    table = _select_trained_runs(results)
     seedless = find_seedless_run_ids(runs)
     groups = dict[str, list[str]]()
     if seedless and table["variant"].is_unique:  # single runs have been given one seed, so that they form pairs
@@ -126,14 +136,17 @@ def _seeds(results: Results) -> Iterator[str]:
         seed_note = "" if seedless & set(rows.index) else f" ({noun} {format_seed_ranges(seeds)})"
         groups.setdefault(plural(len(rows), "run") + seed_note, []).append(str(variant))
     if len(groups) == 1 and len(next(iter(groups.values()))) == len(set(results.names) - {results.untrained}):
-        yield f"{_each_variant(results).capitalize()} has {next(iter(groups))}."
+        yield f"{_each_variant_phrase(results).capitalize()} has {next(iter(groups))}."
     else:
         counts = []
         for count, variants in groups.items():
             preposition = "of each of" if len(variants) > 1 else "of"
-            counts.append(f"{count} {preposition} {_named(results, variants)}")
+            counts.append(f"{count} {preposition} {_join_variant_names(results, variants)}")
         yield f"The study has {'; '.join(counts)}."
-    if _values(_trained_by_minrl(results), BASE_SEED) and (num_bases := len(list_base_seeds(runs))) != 1:
+    if (
+        _format_distinct_values(_select_minrl_runs(results), BASE_SEED)
+        and (num_bases := len(list_base_seeds(runs))) != 1
+    ):
         start = (
             "Each seed has its own base model"
             if has_base_model_per_seed(runs)
@@ -144,26 +157,28 @@ def _seeds(results: Results) -> Iterator[str]:
         yield f"{start}. Paired runs share their base model, and intervals apply to {scope}."
 
 
-def _budget(results: Results) -> Iterator[str]:
+def _describe_training_budget(results: PublicationResults) -> Iterator[str]:
     comparisons = results.comparisons
-    minrl_runs = _trained_by_minrl(results)
-    if steps := _values(minrl_runs, "trainer.steps"):
-        prompts, responses = (_values(minrl_runs, key) for key in ("rollout.prompts_per_step", "rollout.n"))
+    minrl_runs = _select_minrl_runs(results)
+    if steps := _format_distinct_values(minrl_runs, "trainer.steps"):
+        prompts, responses = (
+            _format_distinct_values(minrl_runs, key) for key in ("rollout.prompts_per_step", "rollout.n")
+        )
         batch = ""
         if prompts and responses:
             batch = f", with {prompts} prompts per step and {responses} responses per prompt"
         varies = ", depending on its settings" if " or " in steps + batch else ""
-        yield f"{_subject(results, minrl_runs)} had a budget of {steps} training steps{batch}{varies}."
+        yield f"{_each_run_phrase(results, minrl_runs)} had a budget of {steps} training steps{batch}{varies}."
         if "algorithm.rejected" in minrl_runs and len(
             dynamic := minrl_runs[minrl_runs["algorithm.rejected"] == "resample"]
         ):
-            yield f"Dynamic sampling resamples prompts for {_named(results, dynamic['variant'])}."
-        yield from _tokens(comparisons.runs, minrl_runs)
-    others = _trained(results).drop(index=minrl_runs.index)
+            yield f"Dynamic sampling resamples prompts for {_join_variant_names(results, dynamic['variant'])}."
+        yield from _describe_generated_tokens(comparisons.runs, minrl_runs)
+    others = _select_trained_runs(results).drop(index=minrl_runs.index)
     if len(others) and not comparisons.runs.has_one_step:
         last = comparisons.histories.last[others.index].dropna()
         if len(last):
-            yield f"{_subject(results, others)} has values up to step {_span(last)}."
+            yield f"{_each_run_phrase(results, others)} has values up to step {_format_min_to_max(last)}."
     if comparisons.budget is not XAxis.step:
         yield (
             f"We compared runs{comparisons.budget.at_equal}: at the largest amount that the compared runs have all "
@@ -171,17 +186,17 @@ def _budget(results: Results) -> Iterator[str]:
         )
 
 
-def _tokens(runs: Runs, minrl_runs: pd.DataFrame) -> Iterator[str]:
+def _describe_generated_tokens(runs: Runs, minrl_runs: pd.DataFrame) -> Iterator[str]:
     spent = pivot_metric_by_step(runs, keys.PERF_GENERATED_TOKENS).max().reindex(minrl_runs.index)
     if spent.notna().all():
-        yield f"A run generated {_span(spent, ',')} tokens in training."
+        yield f"A run generated {_format_min_to_max(spent, ',')} tokens in training."
 
 
-def _span(values: pd.Series[float], separator: str = "") -> str:
+def _format_min_to_max(values: pd.Series[float], separator: str = "") -> str:
     return " to ".join(dict.fromkeys(f"{value:{separator}.0f}" for value in (values.min(), values.max())))
 
 
-def _endpoints(results: Results) -> Iterator[str]:
+def _describe_endpoints(results: PublicationResults) -> Iterator[str]:
     comparisons = results.comparisons
     main = results.main
     columns = results.columns
@@ -191,14 +206,14 @@ def _endpoints(results: Results) -> Iterator[str]:
         others = [column for column in others if column.endpoint not in results.benchmark_names]
     if main:
         verb = "endpoint is" if len(main) == 1 else "endpoints are"
-        yield f"The main {verb} {join_with_conjunction(_endpoint(results, column) for column in main)}."
+        yield f"The main {verb} {join_with_conjunction(_describe_endpoint(results, column) for column in main)}."
     if others:
         verb = "also report" if main else "report"
-        yield f"We {verb} {join_with_conjunction(_endpoint(results, column) for column in others)}."
+        yield f"We {verb} {join_with_conjunction(_describe_endpoint(results, column) for column in others)}."
     if has_mean:
-        benchmark_list = join_with_conjunction(_benchmark(results, name) for name in comparisons.benchmarks)
+        benchmark_list = join_with_conjunction(_describe_benchmark(results, name) for name in comparisons.benchmarks)
         yield f"The benchmarks are {benchmark_list}. Each has the same weight in the mean."
-    yield from _evaluation(results, (main or columns)[0])
+    yield from _describe_evaluation_size(results, (main or columns)[0])
     if sample := describe_scored_sample(comparisons.runs):
         yield f"Entropy and KL during training were measured on {sample}."
     budget_name = "steps" if comparisons.budget is XAxis.step else "budget"
@@ -207,7 +222,7 @@ def _endpoints(results: Results) -> Iterator[str]:
             yield f"{word.capitalize()} values are means over the {quarter} quarter of the {budget_name}."
 
 
-def _endpoint(results: Results, column: EndpointColumn) -> str:
+def _describe_endpoint(results: PublicationResults, column: EndpointColumn) -> str:
     """Describes an endpoint, with the name that another tool logged it under."""
     comparisons = results.comparisons
     measured = comparisons.get_endpoint_definition(column.endpoint)
@@ -219,55 +234,67 @@ def _endpoint(results: Results, column: EndpointColumn) -> str:
     return text
 
 
-def _benchmark(results: Results, name: str) -> str:
+def _describe_benchmark(results: PublicationResults, name: str) -> str:
     table = results.comparisons.runs.runs
-    settings = [form.format(text) for key, form in _OF_EVALUATIONS.items() if (text := _values(table, f"{key}.{name}"))]
+    settings = [
+        form.format(text)
+        for key, form in _EVAL_FORMATS.items()
+        if (text := _format_distinct_values(table, f"{key}.{name}"))
+    ]
     return name + (f" ({', '.join(settings)})" if settings else "")
 
 
-def _evaluation(results: Results, column: EndpointColumn) -> Iterator[str]:
+def _describe_evaluation_size(results: PublicationResults, column: EndpointColumn) -> Iterator[str]:
     """The size of the evaluation, which only minrl's trainer records."""
-    runs, minrl_runs = results.comparisons.runs, _trained_by_minrl(results)
+    runs, minrl_runs = results.comparisons.runs, _select_minrl_runs(results)
     key = complete_metric_key(results.comparisons.get_endpoint_definition(column.endpoint).key, runs.logged)
     match = re.fullmatch(rf"\w+/{keys.VAL_ALL}/\w+_at_(\d+)", key)
-    if match is None or len(minrl_runs) < len(_trained(results)):
+    if match is None or len(minrl_runs) < len(_select_trained_runs(results)):
         return
     is_final = key.startswith(keys.AFTER_TRAINING)
     if is_final:
         minrl_runs = minrl_runs.assign(heldout=runs.final_problems.reindex(minrl_runs.index)).dropna(subset="heldout")
-    problems = f"each of {n} held-out problems" if (n := _values(minrl_runs, "heldout")) else "each held-out problem"
+    problems = (
+        f"each of {n} held-out problems"
+        if (n := _format_distinct_values(minrl_runs, "heldout"))
+        else "each held-out problem"
+    )
     when = "The evaluation after training" if is_final else "Each evaluation during training"
     yield f"{when} sampled {plural(int(match[1]), 'response')} to {problems}."
 
 
-def _tests(results: Results) -> Iterator[str]:
+def _describe_statistical_tests(results: PublicationResults) -> Iterator[str]:
     compared = [difference for difference in results.differences if difference.n and difference.untested is None]
     groups: dict[ComparisonMethod, list[PairedDifference]] = {}
     for difference in compared:
         groups.setdefault(difference.method, []).append(difference)
     for method, members in groups.items():
-        yield sentence(f"{_where(results, members, compared) if len(groups) > 1 else ''}{_METHODS[method]}")
+        yield format_as_sentence(
+            f"{_describe_test_scope(results, members, compared) if len(groups) > 1 else ''}{_TEST_DESCRIPTIONS[method]}"
+        )
     if any(difference.is_tested for difference in compared):
-        yield f"We call a difference significant at the 5% level{correction(results)}."
+        yield f"We call a difference significant at the 5% level{describe_holm_correction(results)}."
         looks = results.comparisons.looks.sizes
         yield "Confidence intervals have a level of 95%, and are not corrected for multiple comparisons."
         if len(looks) > 1:
             yield f"Tests and intervals are corrected for analyses planned after {join_with_conjunction(looks)} seeds (Pocock)."
 
 
-def _where(results: Results, members: list[PairedDifference], compared: list[PairedDifference]) -> str:
+def _describe_test_scope(
+    results: PublicationResults, members: list[PairedDifference], compared: list[PairedDifference]
+) -> str:
     """Names the variants that used a test, as ``for A and B, ``. Adds endpoints if a variant used several tests."""
     by_endpoints: dict[str, list[str]] = {}
     for variant in dict.fromkeys(difference.of for difference in members):
         endpoints = [difference.endpoint for difference in members if difference.of == variant]
         is_all = len(endpoints) == sum(difference.of == variant for difference in compared)
         by_endpoints.setdefault("" if is_all else f" in {join_with_conjunction(endpoints)}", []).append(variant)
-    return f"for {' and for '.join(_named(results, variants) + scope for scope, variants in by_endpoints.items())}, "
+    return f"for {' and for '.join(_join_variant_names(results, variants) + scope for scope, variants in by_endpoints.items())}, "
 
 
-def _tuned(results: Results) -> list[tuple[Mapping[str, Any], pd.DataFrame]]:
+def _list_tuning_records(results: PublicationResults) -> list[tuple[Mapping[str, Any], pd.DataFrame]]:
     """The record of `minrl tune` in each source that has one, with the compared runs of this source."""
-    table = _trained(results)
+    table = _select_trained_runs(results)
     records = [
         ((runs.plan or {}).get("tuned"), table[table.index.isin(runs.runs["run_id"])])
         for runs in results.comparisons.sources
@@ -275,11 +302,11 @@ def _tuned(results: Results) -> list[tuple[Mapping[str, Any], pd.DataFrame]]:
     return [(record, rows) for record, rows in records if record and len(rows)]
 
 
-def _tuning(results: Results) -> Iterator[str]:
-    for record, rows in _tuned(results):
+def _describe_tuning(results: PublicationResults) -> Iterator[str]:
+    for record, rows in _list_tuning_records(results):
         search_space = record["over"]
         seeds = record.get("seeds")
-        is_all = set(rows["variant"]) == set(_trained(results)["variant"])
+        is_all = set(rows["variant"]) == set(_select_trained_runs(results)["variant"])
         grid = " and ".join(
             f"{key} over {join_with_conjunction(map(format_setting_value, values))}"
             for key, values in search_space.items()
@@ -288,7 +315,7 @@ def _tuning(results: Results) -> Iterator[str]:
         if seeds:
             noun = "seeds" if len(seeds) > 1 else "seed"
             seed_note = f", on separate runs with {noun} {format_seed_ranges(seeds)}"
-        variants = _each_variant(results) if is_all else _named(results, rows["variant"])
+        variants = _each_variant_phrase(results) if is_all else _join_variant_names(results, rows["variant"])
         yield f"For {variants}, we tuned {grid}{seed_note}."
         for key in search_space:
             if key in rows:
@@ -297,12 +324,12 @@ def _tuning(results: Results) -> Iterator[str]:
                     by_value.setdefault(
                         join_with_conjunction(dict.fromkeys(map(format_setting_value, part[key])), "or"), []
                     ).append(str(variant))
-                chosen = [f"{value} for {_named(results, names)}" for value, names in by_value.items()]
+                chosen = [f"{value} for {_join_variant_names(results, names)}" for value, names in by_value.items()]
                 text = "; ".join(chosen) if len(chosen) > 1 else f"{next(iter(by_value))} for all of them"
                 yield f"The chosen {key} is {text}."
 
 
-def _failures(results: Results) -> Iterator[str]:
+def _describe_failed_runs(results: PublicationResults) -> Iterator[str]:
     """Names every run that is left out, is not complete or has collapsed."""
     differences, names = results.differences, results.names
     by_endpoint: dict[str, list[ComparisonNote]] = {}
@@ -317,7 +344,7 @@ def _failures(results: Results) -> Iterator[str]:
     if not_compared := {difference.of for difference in differences} - {
         difference.of for difference in differences if difference.n
     }:
-        yield f"We could not compare {_named(results, not_compared)} with the baseline."
+        yield f"We could not compare {_join_variant_names(results, not_compared)} with the baseline."
     runs = [run for difference in differences for run in difference.accounts]
     if all(run.used for run in runs):
         yield "The analysis leaves out none of these runs."
@@ -329,10 +356,10 @@ def _failures(results: Results) -> Iterator[str]:
         for run in difference.accounts
     ):
         yield "A difference is significant only if it remains so when failed runs count against it."
-    yield from _collapses(results)
+    yield from _describe_collapsed_runs(results)
 
 
-def _collapses(results: Results) -> Iterator[str]:
+def _describe_collapsed_runs(results: PublicationResults) -> Iterator[str]:
     column = (results.main or results.columns)[0]
     runs = [run for difference in results.differences for run in difference.accounts]
     effects = [
@@ -345,11 +372,11 @@ def _collapses(results: Results) -> Iterator[str]:
         yield "Collapsed runs stay in the analysis."
     elif any(run.collapse for run in runs):
         return
-    elif collapses.falls or (collapses.is_checked and not _trained(results)["point"].is_unique):
+    elif collapses.falls or (collapses.is_checked and not _select_trained_runs(results)["point"].is_unique):
         criteria = []
         if collapses.falls:
             criteria.append("its own peak")
-        if not _trained(results)["point"].is_unique:
+        if not _select_trained_runs(results)["point"].is_unique:
             criteria.append("the other runs of its variant")
         yield f"No complete run collapsed, that is, ended far below {' or '.join(criteria)}."
     if effects:
@@ -358,35 +385,35 @@ def _collapses(results: Results) -> Iterator[str]:
         yield f"Without them, the difference in {column.ranked[0].difference.endpoint} is {join_with_conjunction(effects)}{half}."
 
 
-def _cautions(results: Results) -> Iterator[str]:
+def _describe_caveats(results: PublicationResults) -> Iterator[str]:
     if results.accepts_differences:
         yield "We allowed runs to differ in further settings."
     if has_mixed_code(results.comparisons.runs):
         yield "Different versions of the training code made the runs."
     for line in list_stored_import_warnings(results.comparisons.sources):
-        yield sentence(f"The import of the runs gave a warning: {line}")
+        yield format_as_sentence(f"The import of the runs gave a warning: {line}")
 
 
-def _not_recorded(results: Results) -> Iterator[str]:
+def _describe_unrecorded_details(results: PublicationResults) -> Iterator[str]:
     """What authors must add from their own records."""
     runs = results.comparisons.runs
-    table = _trained(results)
-    minrl_runs = _trained_by_minrl(results)
+    table = _select_trained_runs(results)
+    minrl_runs = _select_minrl_runs(results)
     others = table.drop(index=minrl_runs.index)
     plan = (runs.plan or {}).get(IMPORTED) or {}
     is_renumbered = plan.get("has_seeds", True) and table["variant"].is_unique  # single runs with different seeds
     missing = []
     if find_seedless_run_ids(runs) and not is_renumbered:
         missing.append("the seeds")
-    missing += [f"the {name}" for name in ("model", "task") if len(others) or not _described(minrl_runs, name)]
-    if len(others) or not _values(minrl_runs, "trainer.steps"):
+    missing += [f"the {name}" for name in ("model", "task") if len(others) or not _join_column_values(minrl_runs, name)]
+    if len(others) or not _format_distinct_values(minrl_runs, "trainer.steps"):
         missing.append("the training budget" if runs.has_one_step else "the number of samples in a step")
     if len(others) and not any(difference.over_problems for difference in results.differences):
         missing.append("the size of the evaluation")
     if missing:
-        scope = f" for {_named(results, others['variant'])}" if len(others) and len(minrl_runs) else ""
+        scope = f" for {_join_variant_names(results, others['variant'])}" if len(others) and len(minrl_runs) else ""
         yield f"Not recorded by minrl{scope}: {join_with_conjunction(missing)}."
-    tuned = {variant for _, part in _tuned(results) for variant in part["variant"]}
+    tuned = {variant for _, part in _list_tuning_records(results) for variant in part["variant"]}
     if untuned := set(table["variant"]) - tuned:
-        scope = f" for {_named(results, untuned)}" if tuned else ""
+        scope = f" for {_join_variant_names(results, untuned)}" if tuned else ""
         yield f"No tuning of hyperparameters is recorded{scope}."

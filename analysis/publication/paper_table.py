@@ -21,15 +21,15 @@ from minrl.analysis.measures.headlines import classify_metric, is_accuracy
 from minrl.analysis.measures.numbers import LARGE_SCALE, format_metric_value
 from minrl.analysis.measures.outcomes import is_averaged_weights_key
 from minrl.analysis.measures.x_axis import XAxis
-from minrl.analysis.publication.results import Results, sentence
+from minrl.analysis.publication.results import PublicationResults, format_as_sentence
 from minrl.analysis.runs import find_seedless_run_ids
 from minrl.analysis.runs.replicates import has_base_model_per_seed, list_base_seeds
 from minrl.analysis.statistics.means import MIN_UNITS
 
 DASH = "\N{EN DASH}"
-TESTS = {ComparisonMethod.paired: "paired t test", ComparisonMethod.welch: "Welch's t test"}
-_REPEATS = "No test: 95% of repeated runs would differ by less than this."
-_PROBLEMS = "No test: 95% interval over problems, for these two models only."
+TEST_NAMES = {ComparisonMethod.paired: "paired t test", ComparisonMethod.welch: "Welch's t test"}
+_REPEATS_FOOTNOTE = "No test: 95% of repeated runs would differ by less than this."
+_PROBLEMS_FOOTNOTE = "No test: 95% interval over problems, for these two models only."
 
 
 @dataclass(frozen=True)
@@ -74,7 +74,7 @@ class PaperTable:
 
 
 @dataclass(frozen=True)
-class _Digits:
+class _NumberFormatter:
     """How a column writes numbers. decimals: None for those of `format_metric_value`. is_share: it is written in
     percent.
     """
@@ -93,7 +93,7 @@ class _Digits:
 
 
 @dataclass
-class _Footnotes:
+class _FootnoteLetters:
     """Gives equal texts the same letter."""
 
     letters: dict[str, str] = field(default_factory=dict)
@@ -103,34 +103,39 @@ class _Footnotes:
         return self.letters.setdefault(text, ascii_lowercase[index] * (rounds + 1)) if text else ""
 
 
-def table_of(results: Results) -> PaperTable:
+def build_paper_table(results: PublicationResults) -> PaperTable:
     """Builds the table and its caption. Raises `ConfigError` if no variant can be compared with the baseline."""
     columns = results.columns
-    footnotes = _Footnotes()
-    formatters = _digits(results)
+    footnotes = _FootnoteLetters()
+    formatters = _choose_number_formats(results)
     status_notes = summarize_row_issues(columns)
     rows = []
     for variant, name in results.names.items():
         letter = footnotes.assign_letter(f"Runs: {status_notes[variant]}." if variant in status_notes else "")
         cells = [
-            _cell(results, variant, column, formatter, footnotes)
+            _build_table_cell(results, variant, column, formatter, footnotes)
             for column, formatter in zip(columns, formatters, strict=True)
         ]
-        rows.append(TableRow(name, letter, _count(results, variant), cells))
+        rows.append(TableRow(name, letter, _format_seed_count(results, variant), cells))
     runs = results.comparisons.runs
     count_heading = (
         "Runs"
         if find_seedless_run_ids(runs) or (len(list_base_seeds(runs)) > 1 and not has_base_model_per_seed(runs))
         else "Seeds"
     )
-    headings = [_heading(results, column, formatter) for column, formatter in zip(columns, formatters, strict=True)]
-    caption = " ".join([_title(results, formatters), *_legend(results, rows), *_limits(results)])
+    headings = [
+        _format_column_heading(results, column, formatter)
+        for column, formatter in zip(columns, formatters, strict=True)
+    ]
+    caption = " ".join(
+        [_format_table_title(results, formatters), *_describe_cell_contents(results, rows), *_describe_caveats(results)]
+    )
     return PaperTable(
         count_heading, headings, rows, caption, {letter: text for text, letter in footnotes.letters.items()}
     )
 
 
-def _digits(results: Results) -> list[_Digits]:
+def _choose_number_formats(results: PublicationResults) -> list[_NumberFormatter]:
     """Scores are in percent with one decimal, or with two if an interval would otherwise look like none."""
     formats = []
     for column in results.columns:
@@ -144,42 +149,49 @@ def _digits(results: Results) -> list[_Digits]:
         half_widths = [ranked.difference.half_width * factor for ranked in column.ranked]
         formats.append((first.scale, is_percent, is_share, is_percent and any(0 < half < 0.1 for half in half_widths)))
     decimals = 2 if any(is_narrow for *_, is_narrow in formats) else 1
-    return [_Digits(scale, decimals if is_percent else None, is_share) for scale, is_percent, is_share, _ in formats]
+    return [
+        _NumberFormatter(scale, decimals if is_percent else None, is_share)
+        for scale, is_percent, is_share, _ in formats
+    ]
 
 
-def _ranked(column: EndpointColumn, variant: str) -> AdjustedDifference | None:
+def _find_variant_result(column: EndpointColumn, variant: str) -> AdjustedDifference | None:
     return next((entry for entry in column.ranked if entry.difference.of == variant), None)
 
 
-def _cell(
-    results: Results, variant: str, column: EndpointColumn, format_number: _Digits, footnotes: _Footnotes
+def _build_table_cell(
+    results: PublicationResults,
+    variant: str,
+    column: EndpointColumn,
+    format_number: _NumberFormatter,
+    footnotes: _FootnoteLetters,
 ) -> TableCell:
     mean = format_number(results.comparisons.variant_mean(variant, column.endpoint, results.against))
     sd = format_number(float(results.values(variant, column).std())) if mean else ""
-    ranked = _ranked(column, variant)
+    ranked = _find_variant_result(column, variant)
     if ranked is None and results.comparisons.budget is not XAxis.step:  # each pair of runs has its own level
         return TableCell(difference="baseline")
     if ranked is None or not ranked.difference.n:
         return TableCell(mean, sd)
     difference = ranked.difference
-    mark = "*" if ranked.is_clear else footnotes.assign_letter(_footnote(ranked))
+    mark = "*" if ranked.is_clear else footnotes.assign_letter(_choose_footnote_text(ranked))
     return TableCell(mean, sd, format_number(difference.effect, "+"), format_number(difference.half_width), mark)
 
 
-def _footnote(ranked: AdjustedDifference) -> str:
+def _choose_footnote_text(ranked: AdjustedDifference) -> str:
     difference = ranked.difference
     if ranked.is_in_doubt:
         return f"Not significant, because the difference depends on {difference.doubt}."
     if difference.untested is not None:
         return f"No test: {difference.failure.reason if difference.failure else difference.untested}."
     if difference.over_problems:
-        return _PROBLEMS
+        return _PROBLEMS_FOOTNOTE
     if isfinite(difference.repeat_range):
-        return _REPEATS
+        return _REPEATS_FOOTNOTE
     return ""
 
 
-def _count(results: Results, variant: str) -> str:
+def _format_seed_count(results: PublicationResults, variant: str) -> str:
     """The number of seeds with a value, or its range over the columns that have any."""
     if results.comparisons.budget is XAxis.step:
         counts = {len(results.values(variant, column)) for column in results.columns}
@@ -194,21 +206,21 @@ def _count(results: Results, variant: str) -> str:
     return str(low) if low == high else f"{low}{DASH}{high}"
 
 
-def _words(column: EndpointColumn) -> str:
-    return _definition(column).words
+def _get_endpoint_description(column: EndpointColumn) -> str:
+    return _get_endpoint(column).words
 
 
-def _definition(column: EndpointColumn) -> Endpoint:
+def _get_endpoint(column: EndpointColumn) -> Endpoint:
     return column.ranked[0].difference.definition
 
 
-def _has_benchmarks(results: Results) -> bool:
+def _has_benchmarks(results: PublicationResults) -> bool:
     return bool(results.benchmark_names) and set(results.benchmark_names) <= {
         column.endpoint for column in results.columns
     }
 
 
-def _heading(results: Results, column: EndpointColumn, formatter: _Digits) -> str:
+def _format_column_heading(results: PublicationResults, column: EndpointColumn, formatter: _NumberFormatter) -> str:
     if _has_benchmarks(results) and column.endpoint in (BENCHMARK_MEAN, *results.benchmark_names):
         return results.benchmark_names.get(column.endpoint, "Mean")
     unit = column.ranked[0].difference.unit
@@ -216,14 +228,14 @@ def _heading(results: Results, column: EndpointColumn, formatter: _Digits) -> st
         unit = "%"
     elif unit == SHARE:
         unit = ""
-    description = _words(column)  # the name of a logged metric stays as it is
-    is_described = _definition(column).when or _definition(column) in ENDPOINTS.values()
+    description = _get_endpoint_description(column)  # the name of a logged metric stays as it is
+    is_described = _get_endpoint(column).when or _get_endpoint(column) in ENDPOINTS.values()
     if is_described:
         description = description[0].upper() + description[1:]
     return f"{description} ({unit})" if unit else description
 
 
-def _title(results: Results, formatters: Sequence[_Digits]) -> str:
+def _format_table_title(results: PublicationResults, formatters: Sequence[_NumberFormatter]) -> str:
     compared = f"compared with {results.names[results.against]}{results.comparisons.budget.at_equal}"
     if not _has_benchmarks(results):
         return f"Variants {compared}."
@@ -237,22 +249,22 @@ def _title(results: Results, formatters: Sequence[_Digits]) -> str:
         unit = f" ({join_with_conjunction(shares)} in percent)"
     else:
         unit = ""
-    first = _definition(pairs[0][0])
+    first = _get_endpoint(pairs[0][0])
     description = first.with_description(
         first.when, "scores of averaged weights" if is_averaged_weights_key(first.key) else "scores"
     ).words
-    title = sentence(f"{description} on {len(pairs)} benchmarks{unit}, {compared}")
+    title = format_as_sentence(f"{description} on {len(pairs)} benchmarks{unit}, {compared}")
     if any(column.endpoint == BENCHMARK_MEAN for column in results.columns):
         title += " The mean gives each benchmark the same weight."
     return title
 
 
-def _legend(results: Results, rows: Sequence[TableRow]) -> Iterator[str]:
+def _describe_cell_contents(results: PublicationResults, rows: Sequence[TableRow]) -> Iterator[str]:
     """Explains what the cells have, and nothing else."""
     cells = [cell for row in rows for cell in row.cells]
     tests = [
         name
-        for method, name in TESTS.items()
+        for method, name in TEST_NAMES.items()
         if any(difference.is_tested and difference.method is method for difference in results.differences)
     ]
     level = "mean over runs (standard deviation)" if any(cell.spread for cell in cells) else "value"
@@ -264,7 +276,7 @@ def _legend(results: Results, rows: Sequence[TableRow]) -> Iterator[str]:
     )
     yield f"Each variant has {first}its difference from {results.names[results.against]}{interval}."
     if tests:
-        yield f"*: significant at 5%{correction(results)}."
+        yield f"*: significant at 5%{describe_holm_correction(results)}."
         if any(difference.n and difference.method is ComparisonMethod.numbers for difference in results.differences):
             yield f"A test needs {MIN_UNITS} runs on each side."
     elif all(difference.untested is None for difference in results.differences if difference.n):
@@ -275,7 +287,7 @@ def _legend(results: Results, rows: Sequence[TableRow]) -> Iterator[str]:
         yield f"{DASH}: no value."
 
 
-def correction(results: Results) -> str:
+def describe_holm_correction(results: PublicationResults) -> str:
     """Returns the phrase that follows the significance level, such as `` after Holm's correction for ...``."""
     joint = [column for column in results.columns if column.family > 1]
     separate = [column for column in results.columns if column.family == 1]
@@ -285,7 +297,7 @@ def correction(results: Results) -> str:
         scope = (
             "on the benchmarks and their mean"
             if _has_benchmarks(results)
-            else f"in {join_with_conjunction(map(_words, joint))}"
+            else f"in {join_with_conjunction(map(_get_endpoint_description, joint))}"
         )
         others = ", and separately for each other endpoint" if separate else ""
         return f" after Holm's correction for all {size} comparisons {scope}{others}"
@@ -299,7 +311,7 @@ def correction(results: Results) -> str:
     return text
 
 
-def _limits(results: Results) -> Iterator[str]:
+def _describe_caveats(results: PublicationResults) -> Iterator[str]:
     """What readers must know about the measures and the runs."""
     comparisons, differences = results.comparisons, results.differences
     if comparisons.budget is not XAxis.step:

@@ -12,7 +12,7 @@ from minrl.analysis.compare.beside import EndpointColumn, compare_with_baseline
 from minrl.analysis.compare.comparisons import Comparisons
 from minrl.analysis.compare.difference import PairedDifference
 from minrl.analysis.compare.ranking import rank_variants_by_endpoint
-from minrl.analysis.figures.style import looks
+from minrl.analysis.figures.style import assign_series_styles
 from minrl.analysis.measures.benchmarks import BENCHMARK_MEAN, find_untrained_variant
 from minrl.analysis.measures.x_axis import XAxis
 from minrl.analysis.runs.frames import format_setting_value
@@ -22,7 +22,7 @@ from minrl.analysis.runs.untrained import UNTRAINED_VARIANT, has_untrained
 
 
 @dataclass(frozen=True)
-class Results:
+class PublicationResults:
     """Every variant minus the baseline `against`.
 
     metrics: those that the user has named. warnings: about the sources. seeds: those that the user has selected.
@@ -83,7 +83,7 @@ class Results:
         """The name that figures give each variant. The untrained model is first, then the baseline, then the best."""
         ranked = [entry.difference.of for entry in self.terminal_columns[0].ranked]
         variants = list(dict.fromkeys(name for name in (self.untrained, self.against, *ranked) if name is not None))
-        styles = looks(variants)
+        styles = assign_series_styles(variants)
         names = {variant: styles[variant].name for variant in variants}
         return names if len(set(names.values())) == len(names) else dict(zip(variants, variants, strict=True))
 
@@ -119,6 +119,6 @@ class Results:
         return sentences
 
 
-def sentence(text: str) -> str:
+def format_as_sentence(text: str) -> str:
     """Capitalizes the first letter, and ends the text with a full stop."""
     return f"{text[:1].upper()}{text[1:].removesuffix('.')}."

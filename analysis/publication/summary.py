@@ -21,15 +21,15 @@ from minrl.analysis.compare.notes import NoteKind
 from minrl.analysis.compare.record import JsonRecord
 from minrl.analysis.compare.require import parse_requirement
 from minrl.analysis.measures.x_axis import XAxis
-from minrl.analysis.publication.markup import for_github
-from minrl.analysis.publication.paper_table import correction
-from minrl.analysis.publication.results import Results
+from minrl.analysis.publication.markup import escape_github_markdown
+from minrl.analysis.publication.paper_table import describe_holm_correction
+from minrl.analysis.publication.results import PublicationResults
 from minrl.analysis.runs.tuning import describe_tuned_settings
 from minrl.core.text_table import Styled, TextTable
 
-MOST_NOTES = 5  # further ones are folded
-_GATE = {0: "passed", 3: "failed", 4: "undecided"}
-_VERDICTS = {
+MAX_VISIBLE_NOTES = 5  # further ones are folded
+_GATE_LABELS = {0: "passed", 3: "failed", 4: "undecided"}
+_VERDICT_LABELS = {
     "shown": "shown",
     "opposite": "the opposite is shown",
     "alarm": "alarm",
@@ -40,7 +40,7 @@ _VERDICTS = {
 }
 
 
-def summary_of(results: Results) -> str:
+def render_comparison_summary(results: PublicationResults) -> str:
     """The finding, the table, what readers must know about the runs, and the next step."""
     comparisons = results.comparisons
     columns = results.columns
@@ -59,18 +59,18 @@ def summary_of(results: Results) -> str:
     if comparisons.budget is XAxis.step:
         legend = "First row: the baseline's level. Below: differences from it"
     if any(difference.is_tested for difference in results.differences):
-        legend += f", {PLUS_MINUS} half of the 95% interval. *: significant at 5%{correction(results)}"
-    return _document(
+        legend += f", {PLUS_MINUS} half of the 95% interval. *: significant at 5%{describe_holm_correction(results)}"
+    return _render_summary_markdown(
         f"{comparisons.runs.sweep}: compared with {results.against}",
         " ".join(summarize_headlines(results.terminal_columns, names)),
-        _table(head, rows, f"l{'r' * len(columns)}l"),
+        _render_markdown_table(head, rows, f"l{'r' * len(columns)}l"),
         notes,
         format_next_step_lines(comparisons, main),
         [f"{legend}.", *describe_test_methods(results.differences), describe_tuned_settings(comparisons.runs)],
     )
 
 
-def gate_summary(gate: Gate) -> str:
+def render_gate_summary(gate: Gate) -> str:
     """The verdict, a row for each requirement, the reasons, and the next step."""
     record = gate.record
     first = gate.differences[0]
@@ -91,7 +91,7 @@ def gate_summary(gate: Gate) -> str:
             for difference in compared
             if (line := describe_unchecked(difference.conditions))
         ),
-        *(_alarm(entry, difference) for entry, difference in pairs),
+        *(_describe_alarm_threshold(entry, difference) for entry, difference in pairs),
         *(f"warning: {line}" for line in record["warnings"]),
     ]
     next_steps = []
@@ -103,19 +103,19 @@ def gate_summary(gate: Gate) -> str:
             "The test is one-sided at 5%, so it can decide although the two-sided interval includes the margin."
         )
     legend.append(f"Exit code {gate.exit_code}.")
-    return _document(
-        f"Gate {_GATE[gate.exit_code]}: {first.of} compared with {first.against}",
+    return _render_summary_markdown(
+        f"Gate {_GATE_LABELS[gate.exit_code]}: {first.of} compared with {first.against}",
         "",
-        _table(head, [_requirement(*pair) for pair in pairs], "llr"),
+        _render_markdown_table(head, [_format_requirement_row(*pair) for pair in pairs], "llr"),
         notes,
         next_steps,
         legend,
     )
 
 
-def _requirement(record: JsonRecord, difference: PairedDifference) -> list[str]:
+def _format_requirement_row(record: JsonRecord, difference: PairedDifference) -> list[str]:
     """Formats a requirement's row. With incomplete runs it has no difference, which would have survivorship bias."""
-    row = [f"{record['requirement']}{difference.budget.at_equal}", _VERDICTS[record["verdict"]]]
+    row = [f"{record['requirement']}{difference.budget.at_equal}", _VERDICT_LABELS[record["verdict"]]]
     if record["incomplete"] or difference.failure:
         return [*row, "-", "-", "-"]
     bounds = (format_in_metric_scale(difference, bound) for bound in (difference.low, difference.high))
@@ -128,7 +128,7 @@ def _requirement(record: JsonRecord, difference: PairedDifference) -> list[str]:
     return [*row, f"{format_in_metric_scale(difference, difference.effect)} {difference.unit}", interval or "-", runs]
 
 
-def _alarm(record: JsonRecord, difference: PairedDifference) -> str | None:
+def _describe_alarm_threshold(record: JsonRecord, difference: PairedDifference) -> str | None:
     if record["alarm_at"] is None:
         return None
     side = "below" if parse_requirement(record["requirement"]).at_least else "above"
@@ -136,12 +136,12 @@ def _alarm(record: JsonRecord, difference: PairedDifference) -> str | None:
     return f"{record['requirement']}: these runs are too few to pass. The alarm is raised {side} {limit}."
 
 
-def _table(head: Sequence[str], rows: Sequence[Sequence[str]], align: str) -> str:
-    first, *others = ([Styled(for_github(cell), "markdown") for cell in line] for line in (head, *rows))
+def _render_markdown_table(head: Sequence[str], rows: Sequence[Sequence[str]], align: str) -> str:
+    first, *others = ([Styled(escape_github_markdown(cell), "markdown") for cell in line] for line in (head, *rows))
     return TextTable(first, others, align).markdown()
 
 
-def _document(
+def _render_summary_markdown(
     title: str,
     finding: str,
     table: str,
@@ -150,21 +150,21 @@ def _document(
     legend: Iterable[str | None],
 ) -> str:
     """Joins the parts of a summary. `table` is Markdown; the other parts are plain text and are escaped."""
-    items = [f"- {for_github(line)}" for line in dict.fromkeys(notes) if line]
-    heading = f"### {for_github(title)}".removesuffix("#")
+    items = [f"- {escape_github_markdown(line)}" for line in dict.fromkeys(notes) if line]
+    heading = f"### {escape_github_markdown(title)}".removesuffix("#")
     if title.endswith("#"):
         heading += r"\#"
     folded = ""
-    if extra_notes := items[MOST_NOTES:]:
+    if extra_notes := items[MAX_VISIBLE_NOTES:]:
         listing = "\n".join(extra_notes)
         folded = f"<details><summary>Further notes: {len(extra_notes)}</summary>\n\n{listing}\n\n</details>"
     blocks = [
         heading,
-        for_github(finding),
+        escape_github_markdown(finding),
         table,
-        "\n".join(items[:MOST_NOTES]),
+        "\n".join(items[:MAX_VISIBLE_NOTES]),
         folded,
-        for_github(" ".join(filter(None, next_steps))),
-        f"<sub>{for_github(' '.join(filter(None, legend)))}</sub>",
+        escape_github_markdown(" ".join(filter(None, next_steps))),
+        f"<sub>{escape_github_markdown(' '.join(filter(None, legend)))}</sub>",
     ]
     return "\n\n".join(filter(None, blocks)) + "\n"

@@ -21,13 +21,13 @@ from minrl.dashboards.documents.figure import figure
 from minrl.dashboards.documents.history import history
 from minrl.dashboards.documents.overview import overview
 from minrl.dashboards.documents.samples import samples
-from minrl.dashboards.documents.session import Session
+from minrl.dashboards.documents.session import DashboardSession
 from minrl.dashboards.documents.settings import settings
 from minrl.dashboards.documents.solved import changes, solved
 from minrl.dashboards.documents.summary import summary
 
 Document = dict[str, Any]
-PAGE = Path(__file__).parents[1] / "page"  # the files of the page that shows the documents
+PAGE_DIR = Path(__file__).parents[1] / "page"  # the files of the page that shows the documents
 
 DOCUMENTS: Mapping[str, Callable[..., Document]] = {
     document.__name__: document
@@ -50,7 +50,7 @@ DOCUMENTS: Mapping[str, Callable[..., Document]] = {
 }
 
 
-def answer(session: Session, name: str, params: Mapping[str, str]) -> Document:
+def build_document(session: DashboardSession, name: str, params: Mapping[str, str]) -> Document:
     """The document `name` with these text parameters. Raises `ConfigError` for unknown names and parameters."""
     if name not in DOCUMENTS:
         raise ConfigError(f"there is no document {name!r}{nearest(name, list(DOCUMENTS))}")
@@ -67,5 +67,5 @@ def answer(session: Session, name: str, params: Mapping[str, str]) -> Document:
     return build(session, **params)
 
 
-def as_json(document: Any) -> str:
+def to_compact_json(document: Any) -> str:
     return json.dumps(document, allow_nan=False, separators=(",", ":"))

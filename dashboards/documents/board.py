@@ -16,17 +16,17 @@ from minrl.analysis.runs import Runs
 from minrl.analysis.runs.completeness import get_trial_states
 from minrl.core import keys
 from minrl.core.errors import ConfigError, DamagedError
-from minrl.dashboards.documents.session import Session
+from minrl.dashboards.documents.session import DashboardSession
 from minrl.sweeps.planning.ledger import TrialRow, TrialState, list_sweep_names, read_ledger
 from minrl.sweeps.planning.trials import read_plan
 from minrl.sweeps.progress.history import format_utc_time
 from minrl.sweeps.progress.logged_warnings import find_run_warnings
 
-Cell = dict[str, Any]
-GONE = "its process has ended: run the sweep again to resume from the last checkpoint"
+TrialCell = dict[str, Any]
+INTERRUPTED_REASON = "its process has ended: run the sweep again to resume from the last checkpoint"
 
 
-def board(session: Session) -> dict[str, Any]:
+def board(session: DashboardSession) -> dict[str, Any]:
     """Returns the state of all trials. Each entry of `sweeps` has name, submitted (text), seeds and rows.
 
     Each row has a point, and a cell for each seed, which is None if this trial is not planned. A cell has standing,
@@ -39,23 +39,35 @@ def board(session: Session) -> dict[str, Any]:
     except ConfigError as error:
         problem = str(error)
     names = list_sweep_names(session.runs_dir)
-    boards = [_from_directories(session, name, sources.get(name)) for name in session.live_sweep_names if name in names]
-    boards += [_from_runs(runs) for name, runs in sources.items() if name not in {sweep["name"] for sweep in boards}]
+    boards = [
+        _build_board_from_ledger(session, name, sources.get(name)) for name in session.live_sweep_names if name in names
+    ]
+    boards += [
+        _build_board_from_runs(runs)
+        for name, runs in sources.items()
+        if name not in {sweep["name"] for sweep in boards}
+    ]
     if not boards and problem is not None:
         raise ConfigError(problem)
     return {"sweeps": boards, "problem": problem}
 
 
-def _from_directories(session: Session, name: str, runs: Runs | None) -> dict[str, Any]:
+def _build_board_from_ledger(session: DashboardSession, name: str, runs: Runs | None) -> dict[str, Any]:
     rows = read_ledger(session.runs_dir / name)
-    alarms_by_trial = alarms(runs) if runs is not None else {}
-    cells = [(row.label, row.seed, _cell(row, session, alarms_by_trial.get(row.trial_id, []))) for row in rows]
-    return {"name": name, "submitted": format_utc_time(_submitted(session, name)), **_grid(cells)}
+    alarms_by_trial = find_trial_alarms(runs) if runs is not None else {}
+    cells = [
+        (row.label, row.seed, _build_trial_cell(row, session, alarms_by_trial.get(row.trial_id, []))) for row in rows
+    ]
+    return {
+        "name": name,
+        "submitted": format_utc_time(_read_submission_time(session, name)),
+        **_arrange_cells_by_seed(cells),
+    }
 
 
-def _cell(row: TrialRow, session: Session, trial_alarms: Sequence[str]) -> Cell:
+def _build_trial_cell(row: TrialRow, session: DashboardSession, trial_alarms: Sequence[str]) -> TrialCell:
     running = row.standing is TrialState.running
-    reason = row.reason or (GONE if row.standing is TrialState.interrupted else None)
+    reason = row.reason or (INTERRUPTED_REASON if row.standing is TrialState.interrupted else None)
     # For example the path of a corrupted file: exported pages are shared, and must not contain local paths.
     if reason is not None:
         reason = reason.replace(f"{session.runs_dir}{os.sep}", "")
@@ -71,11 +83,11 @@ def _cell(row: TrialRow, session: Session, trial_alarms: Sequence[str]) -> Cell:
     }
 
 
-def _from_runs(runs: Runs) -> dict[str, Any]:
+def _build_board_from_runs(runs: Runs) -> dict[str, Any]:
     """Builds the board from logged runs, for archives and for stores whose trial folders are elsewhere."""
     if runs.runs["trial_id"].isna().any():  # imported runs have none
         runs = replace(runs, runs=runs.runs.assign(trial_id=runs.runs["trial_id"].fillna(runs.runs["run_id"])))
-    alarms_by_trial = alarms(runs)
+    alarms_by_trial = find_trial_alarms(runs)
     held_out = find_held_out_keys(runs).get(keys.VAL_ALL)
     accuracy_rows = runs.metrics[
         runs.metrics["key"]
@@ -89,11 +101,11 @@ def _from_runs(runs: Runs) -> dict[str, Any]:
         cell = {
             "standing": row["standing"],
             "step": row["step"],
-            "steps": _known(row["steps"]),
+            "steps": _nan_to_none(row["steps"]),
             "doing": None,
-            "accuracy": _known(value),
+            "accuracy": _nan_to_none(value),
             "seconds_left": None,
-            "reason": _known(row["reason"]),
+            "reason": _nan_to_none(row["reason"]),
             "alarms": alarms_by_trial.get(str(row["trial_id"]), []),
         }
         cells.append((str(row["point"]), int(row["seed"]), cell))
@@ -101,13 +113,13 @@ def _from_runs(runs: Runs) -> dict[str, Any]:
     return {
         "name": runs.sweep,
         "submitted": format_utc_time(started.timestamp() if pd.notna(started) else 0),
-        **_grid(cells),
+        **_arrange_cells_by_seed(cells),
     }
 
 
-def _grid(cells: Sequence[tuple[str, int, Cell]]) -> dict[str, Any]:
+def _arrange_cells_by_seed(cells: Sequence[tuple[str, int, TrialCell]]) -> dict[str, Any]:
     seeds = sorted({seed for _, seed, _ in cells})
-    rows: dict[str, dict[int, Cell]] = {}
+    rows: dict[str, dict[int, TrialCell]] = {}
     for label, seed, cell in cells:
         rows.setdefault(label, {})[seed] = cell
     return {
@@ -116,11 +128,11 @@ def _grid(cells: Sequence[tuple[str, int, Cell]]) -> dict[str, Any]:
     }
 
 
-def _known(value: Any) -> Any:
+def _nan_to_none(value: Any) -> Any:
     return None if value is None or pd.isna(value) else value
 
 
-def _submitted(session: Session, name: str) -> float:
+def _read_submission_time(session: DashboardSession, name: str) -> float:
     """Seconds since the epoch; 0 if the plan cannot be read."""
     try:
         return float((read_plan(session.runs_dir / name) or {}).get("submitted_at", 0))
@@ -132,33 +144,38 @@ def _submitted(session: Session, name: str) -> float:
 # Finds problems in a run's newest steps that users should look at.
 
 
-NEWEST = 5  # steps that must all show the problem
-BEFORE = 20  # steps before these, whose median is the normal value
-JUMP = 4.0  # times the normal value
-LEAST_JUMP = 0.05  # nats; smaller changes are noise of a policy that has hardly changed
+RECENT_STEPS = 5  # steps that must all show the problem
+HISTORY_STEPS = 20  # steps before these, whose median is the normal value
+JUMP_FACTOR = 4.0  # times the normal value
+MIN_JUMP = 0.05  # nats; smaller changes are noise of a policy that has hardly changed
 
-_JUMPING = {keys.ROLLOUT_ENTROPY: "entropy", keys.ROLLOUT_KL_K1: "KL to the base"}
-_FINITE = (keys.ACTOR_PG_LOSS, keys.ACTOR_GRAD_NORM, keys.TRAINED_ENTROPY)
+_JUMP_METRICS = {keys.ROLLOUT_ENTROPY: "entropy", keys.ROLLOUT_KL_K1: "KL to the base"}
+_MUST_BE_FINITE = (keys.ACTOR_PG_LOSS, keys.ACTOR_GRAD_NORM, keys.TRAINED_ENTROPY)
 
 
-def alarms(runs: Runs) -> dict[str, list[str]]:
+def find_trial_alarms(runs: Runs) -> dict[str, list[str]]:
     """A short description of each problem, by trial id. Trials without problems are left out."""
-    metric_keys, warnings = (*_JUMPING, *_FINITE), find_run_warnings(runs)
+    metric_keys, warnings = (*_JUMP_METRICS, *_MUST_BE_FINITE), find_run_warnings(runs)
     curves = runs.metrics[runs.metrics["key"].isin(metric_keys)].groupby(["run_id", "key"], observed=True)["value"]
     values: dict[str, dict[str, pd.Series[float]]] = {}
     for (run_id, key), curve in curves:
         values.setdefault(str(run_id), {})[str(key)] = curve
     trials = runs.runs[["run_id", "trial_id"]].to_numpy()
-    alarms_by_trial = {trial: [*warnings.get(run_id, ()), *_of(values.get(run_id, {}))] for run_id, trial in trials}
+    alarms_by_trial = {
+        trial: [*warnings.get(run_id, ()), *_describe_metric_anomalies(values.get(run_id, {}))]
+        for run_id, trial in trials
+    }
     return {str(trial): messages for trial, messages in alarms_by_trial.items() if messages}
 
 
-def _of(values: Mapping[str, pd.Series[float]]) -> Iterator[str]:
-    newest = {key: curve.iloc[-NEWEST:] for key, curve in values.items()}
-    for key in _FINITE:
+def _describe_metric_anomalies(values: Mapping[str, pd.Series[float]]) -> Iterator[str]:
+    newest = {key: curve.iloc[-RECENT_STEPS:] for key, curve in values.items()}
+    for key in _MUST_BE_FINITE:
         if key in newest and not np.isfinite(newest[key].iloc[-1]):
             yield f"{key} is not finite"
-    for key, description in _JUMPING.items():
-        earlier_median = values[key].iloc[-NEWEST - BEFORE : -NEWEST].abs().median() if key in values else np.nan
-        if np.isfinite(earlier_median) and newest[key].median() > max(JUMP * earlier_median, LEAST_JUMP):
+    for key, description in _JUMP_METRICS.items():
+        earlier_median = (
+            values[key].iloc[-RECENT_STEPS - HISTORY_STEPS : -RECENT_STEPS].abs().median() if key in values else np.nan
+        )
+        if np.isfinite(earlier_median) and newest[key].median() > max(JUMP_FACTOR * earlier_median, MIN_JUMP):
             yield f"{description} jumped from {earlier_median:.2g} to {newest[key].median():.2g} nats"

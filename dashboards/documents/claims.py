@@ -12,7 +12,7 @@ from minrl.analysis.claims.verdicts import verdict_heading_for_models
 from minrl.analysis.runs.names import list_table_setups
 from minrl.core.commands import with_commands
 from minrl.core.errors import ConfigError, nearest
-from minrl.dashboards.documents.session import Session, Snapshot
+from minrl.dashboards.documents.session import DashboardSession, RunsSnapshot
 
 COLUMNS = [
     "claim",
@@ -31,7 +31,7 @@ COLUMNS = [
 ]
 
 
-def claims(session: Session, file: str | None = None) -> dict[str, Any]:
+def claims(session: DashboardSession, file: str | None = None) -> dict[str, Any]:
     """The verdict on each claim.
 
     rows: claim, statement, verdict, shown (the verdict for readers), sentence, next_step (a part of it),
@@ -44,9 +44,10 @@ def claims(session: Session, file: str | None = None) -> dict[str, Any]:
     if file is not None and file not in list_sweep_claims_files():
         raise ConfigError(f"no claims {file!r} come with minrl{nearest(file, list(list_sweep_claims_files()))}")
     snapshot = session.get_snapshot()
-    rows = judged(snapshot, file)
+    rows = build_verdict_rows(snapshot, file)
     rows = [
-        row | {name: _for_reader(row[name], session, snapshot) for name in ("sentence", "next_step")} for row in rows
+        row | {name: _adapt_command_paths(row[name], session, snapshot) for name in ("sentence", "next_step")}
+        for row in rows
     ]
     return {
         "rows": rows,
@@ -55,7 +56,7 @@ def claims(session: Session, file: str | None = None) -> dict[str, Any]:
     }
 
 
-def _for_reader(text: str, session: Session, snapshot: Snapshot) -> str:
+def _adapt_command_paths(text: str, session: DashboardSession, snapshot: RunsSnapshot) -> str:
     """Adds the runs folder and store to the commands in `text`. An exported page names archives without folders."""
     if not session.sent:
         return with_commands(text, session.runs_dir, session.tracking_uri)
@@ -64,12 +65,14 @@ def _for_reader(text: str, session: Session, snapshot: Snapshot) -> str:
     return text
 
 
-def judged(snapshot: Snapshot, file: str | None = None) -> list[dict[str, Any]]:
+def build_verdict_rows(snapshot: RunsSnapshot, file: str | None = None) -> list[dict[str, Any]]:
     """The rows of `claims`."""
     table = snapshot.verdicts(file)
     rows = table[COLUMNS].rename(columns={"p_holm": "p", "label": "shown"}).to_dict("records")
-    return [{str(key): None if pd.isna(value) else _plain(value) for key, value in row.items()} for row in rows]
+    return [
+        {str(key): None if pd.isna(value) else _to_python_scalar(value) for key, value in row.items()} for row in rows
+    ]
 
 
-def _plain(value: Any) -> Any:
+def _to_python_scalar(value: Any) -> Any:
     return value.item() if hasattr(value, "item") else value

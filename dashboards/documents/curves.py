@@ -9,73 +9,75 @@ import numpy as np
 import pandas as pd
 
 from minrl.analysis.compare.curves import average_difference_curves, pair_runs_with_baseline, subtract_paired_curves
-from minrl.analysis.figures.differences import reference
+from minrl.analysis.figures.differences import choose_baseline
 from minrl.analysis.measures.curves import compute_mean_curves, iter_curves_by_cell
 from minrl.analysis.measures.x_axis import XAxis
 from minrl.analysis.runs import Runs
 from minrl.analysis.runs.replicates import BASE_SEED, list_base_seeds
 from minrl.core.errors import ConfigError, nearest
-from minrl.dashboards.documents.overview import seen_runs
-from minrl.dashboards.documents.plain import rounded, thinned, whole
-from minrl.dashboards.documents.session import Session
+from minrl.dashboards.documents.overview import get_displayed_runs
+from minrl.dashboards.documents.plain import downsample_indices, parse_int_parameter, round_for_json
+from minrl.dashboards.documents.session import DashboardSession
 
 Lines = list[dict[str, Any]]
-BAND = ("x", "mean", "low", "high", "seeds")
+BAND_COLUMNS = ("x", "mean", "low", "high", "seeds")
 
 
-def curves(session: Session, metric: str, x: str = "step", window: str = "1") -> dict[str, Any]:
+def curves(session: DashboardSession, metric: str, x: str = "step", window: str = "1") -> dict[str, Any]:
     """Returns the mean curve of each grid cell.
 
     Each entry of `lines` has point (the cell) and the lists x, mean, low, high and seeds. The last four are the mean,
     minimum, maximum and number of seeds.
     """
-    runs = seen_runs(session.get_snapshot())
-    axis = _asked(runs, metric, x)
-    return {"lines": _lines(compute_mean_curves(runs, metric, axis, whole(window, "window", 1)))}
+    runs = get_displayed_runs(session.get_snapshot())
+    axis = _check_metric_and_parse_axis(runs, metric, x)
+    return {
+        "lines": _serialize_curves(compute_mean_curves(runs, metric, axis, parse_int_parameter(window, "window", 1)))
+    }
 
 
-def seeds(session: Session, metric: str, x: str = "step", window: str = "1") -> dict[str, Any]:
+def seeds(session: DashboardSession, metric: str, x: str = "step", window: str = "1") -> dict[str, Any]:
     """Returns the curve of each run.
 
     Each entry of `lines` has point (the grid cell), seed, base (None with one base model), and the lists x and mean.
     """
-    runs = seen_runs(session.get_snapshot())
-    axis = _asked(runs, metric, x)
+    runs = get_displayed_runs(session.get_snapshot())
+    axis = _check_metric_and_parse_axis(runs, metric, x)
     run_ids = runs.runs["run_id"].tolist()
     seed_by_run = dict(zip(run_ids, runs.runs["seed"].tolist(), strict=True))
     base_by_run = (
         dict(zip(run_ids, runs.runs[BASE_SEED].tolist(), strict=True)) if len(list_base_seeds(runs)) > 1 else {}
     )
     lines: Lines = []
-    for cell, table in iter_curves_by_cell(runs, metric, axis, whole(window, "window", 1)):
+    for cell, table in iter_curves_by_cell(runs, metric, axis, parse_int_parameter(window, "window", 1)):
         values = table.to_numpy(float).T
-        steps, rounded_values = rounded(table.index), rounded(values)
+        steps, rounded_values = round_for_json(table.index), round_for_json(values)
         for run_id, run_values, run_rounded in zip(table.columns, values, rounded_values, strict=True):
             logged = np.flatnonzero(~np.isnan(run_values))
-            if len(indices := logged[thinned(run_values[logged])]):
+            if len(indices := logged[downsample_indices(run_values[logged])]):
                 labels = {"point": cell, "seed": seed_by_run[run_id], "base": base_by_run.get(run_id)}
                 lines.append({**labels, "x": steps[indices].tolist(), "mean": run_rounded[indices].tolist()})
     return {"lines": lines}
 
 
 def differences(
-    session: Session, metric: str, against: str | None = None, x: str = "step", window: str = "1"
+    session: DashboardSession, metric: str, against: str | None = None, x: str = "step", window: str = "1"
 ) -> dict[str, Any]:
     """Returns mean curves, like `curves`, of each run minus the run of `against` with the same seed and base model.
 
     low and high are the 95% interval of the mean at this x alone, None for fewer than three pairs. seeds is the number
     of pairs. against: the variant's label.
     """
-    runs = seen_runs(session.get_snapshot())
-    axis = _asked(runs, metric, x)
-    baseline = reference(runs, against)
+    runs = get_displayed_runs(session.get_snapshot())
+    axis = _check_metric_and_parse_axis(runs, metric, x)
+    baseline = choose_baseline(runs, against)
     pair_differences = subtract_paired_curves(
-        runs, pair_runs_with_baseline(runs, baseline), metric, axis, whole(window, "window", 1)
+        runs, pair_runs_with_baseline(runs, baseline), metric, axis, parse_int_parameter(window, "window", 1)
     )
-    return {"lines": _lines(average_difference_curves(pair_differences, runs.looks)), "against": baseline}
+    return {"lines": _serialize_curves(average_difference_curves(pair_differences, runs.looks)), "against": baseline}
 
 
-def _asked(runs: Runs, metric: str, x: str) -> XAxis:
+def _check_metric_and_parse_axis(runs: Runs, metric: str, x: str) -> XAxis:
     if metric not in runs.logged:
         raise ConfigError(f"no run has logged {metric!r}{nearest(metric, runs.logged, most=3)}")
     if x not in list(XAxis):
@@ -83,13 +85,13 @@ def _asked(runs: Runs, metric: str, x: str) -> XAxis:
     return XAxis(x)
 
 
-def _lines(table: pd.DataFrame, columns: Sequence[str] = BAND) -> Lines:
+def _serialize_curves(table: pd.DataFrame, columns: Sequence[str] = BAND_COLUMNS) -> Lines:
     values = np.array([table[name].to_numpy(float) for name in columns])
-    rounded_values, means = rounded(values), values[columns.index("mean")]
+    rounded_values, means = round_for_json(values), values[columns.index("mean")]
     codes, cells = pd.factorize(table["point"])
     lines: Lines = []
     for code, cell in enumerate(cells):
         indices = np.flatnonzero(codes == code)
-        downsampled = rounded_values[:, indices[thinned(means[indices])]].tolist()
+        downsampled = rounded_values[:, indices[downsample_indices(means[indices])]].tolist()
         lines.append({"point": str(cell), **dict(zip(columns, downsampled, strict=True))})
     return lines

@@ -7,15 +7,15 @@ from typing import Any
 
 from plotly.io import to_json
 
-from minrl.analysis.figures import FIGURES, SUMMARIES, suits
-from minrl.analysis.figures.needs import Figure, Summary
+from minrl.analysis.figures import FIGURES, SUMMARIES, is_figure_applicable
+from minrl.analysis.figures.needs import CurveFigure, SummaryFigure
 from minrl.analysis.measures.x_axis import XAxis
 from minrl.analysis.runs import Runs
 from minrl.core.errors import ConfigError, nearest
-from minrl.dashboards.documents.session import Session
+from minrl.dashboards.documents.session import DashboardSession
 
 # Only figures that show something else than curves, which have their own views.
-OFFERED = {
+FIGURE_TITLES = {
     "updates": "Which responses do the work",
     "effects": "What one part does",
     "sensitivity": "Sensitivity to a setting",
@@ -27,27 +27,27 @@ OFFERED = {
 }
 
 
-def offered(runs: Runs) -> list[str]:
-    """The figures of `OFFERED` that are meant for these runs."""
-    return [name for name in OFFERED if suits(name, runs)]
+def list_applicable_figures(runs: Runs) -> list[str]:
+    """The figures of `FIGURE_TITLES` that are meant for these runs."""
+    return [name for name in FIGURE_TITLES if is_figure_applicable(name, runs)]
 
 
-def figure(session: Session, name: str | None = None) -> dict[str, Any]:
+def figure(session: DashboardSession, name: str | None = None) -> dict[str, Any]:
     """One figure in Plotly's format: data, layout.
 
     Without a name, figures: name, title, missing (why it cannot be drawn).
     """
     runs = session.get_snapshot().runs
-    figures: dict[str, Figure | Summary] = {**FIGURES, **SUMMARIES}
+    figures: dict[str, CurveFigure | SummaryFigure] = {**FIGURES, **SUMMARIES}
     if name is None:
         return {
             "figures": [
-                {"name": figure_id, "title": OFFERED[figure_id], "missing": figures[figure_id].skip_reason(runs)}
-                for figure_id in offered(runs)
+                {"name": figure_id, "title": FIGURE_TITLES[figure_id], "missing": figures[figure_id].skip_reason(runs)}
+                for figure_id in list_applicable_figures(runs)
             ]
         }
-    if name not in OFFERED:
-        raise ConfigError(f"there is no figure {name!r} here{nearest(name, list(OFFERED))}")
+    if name not in FIGURE_TITLES:
+        raise ConfigError(f"there is no figure {name!r} here{nearest(name, list(FIGURE_TITLES))}")
     drawing = FIGURES[name](runs, XAxis.step) if name in FIGURES else SUMMARIES[name](runs)
     if drawing is None:
         raise ConfigError(f"no {name}: {figures[name].skip_reason(runs)}")

@@ -6,11 +6,11 @@ from collections import Counter
 from statistics import fmean
 from typing import Any
 
-from minrl.dashboards.documents.session import Session
+from minrl.dashboards.documents.session import DashboardSession
 from minrl.sweeps.progress.history import SubmittedSweep, list_submitted_sweeps
 
 
-def history(session: Session) -> dict[str, Any]:
+def history(session: DashboardSession) -> dict[str, Any]:
     """Returns `sweeps`, newest first. Each has name, submitted (text), about, notes, states, accuracy, shown, problem.
 
     states: the number of trials by state. accuracy: of the worst and the best variant, as means over seeds; None if
@@ -18,13 +18,13 @@ def history(session: Session) -> dict[str, Any]:
     """
     return {
         "sweeps": [
-            _told(sweep, sweep.name in session.live_sweep_names)
+            _summarize_sweep(sweep, sweep.name in session.live_sweep_names)
             for sweep in list_submitted_sweeps(session.runs_dir, glance=True)
         ]
     }
 
 
-def _told(sweep: SubmittedSweep, is_shown: bool) -> dict[str, Any]:
+def _summarize_sweep(sweep: SubmittedSweep, is_shown: bool) -> dict[str, Any]:
     accuracies: dict[str, list[float]] = {}
     for row in sweep.rows:
         if (accuracy := row.accuracy) is not None:

@@ -5,26 +5,26 @@ from __future__ import annotations
 from collections.abc import Collection
 from typing import Any
 
-from minrl.analysis.figures.caption import caption
-from minrl.analysis.figures.differences import reference
-from minrl.analysis.figures.findings import too_few
-from minrl.analysis.figures.style import looks
+from minrl.analysis.figures.caption import build_caption
+from minrl.analysis.figures.differences import choose_baseline
+from minrl.analysis.figures.findings import describe_too_few_runs
+from minrl.analysis.figures.style import assign_series_styles
 from minrl.analysis.measures.outcomes import has_single_runs
 from minrl.analysis.measures.x_axis import XAxis
 from minrl.analysis.runs import Runs, is_imported
 from minrl.analysis.runs.names import describe_run_setup
-from minrl.dashboards.documents.figure import offered
-from minrl.dashboards.documents.panels import health, sections
-from minrl.dashboards.documents.session import Session, Snapshot
+from minrl.dashboards.documents.figure import list_applicable_figures
+from minrl.dashboards.documents.panels import build_health_sections, build_metric_sections
+from minrl.dashboards.documents.session import DashboardSession, RunsSnapshot
 
-COMPARED = 2  # number of panels in each of the first two sections that have differences
+NUM_DIFFERENCE_PANELS = 2  # number of panels in each of the first two sections that have differences
 FEW_CURVES = 4  # more curves in a chart need more smoothing
 # The window of the default smoothing, by the least number of logged steps. A report has only these windows.
 SMOOTHING_OF_FEW = {40: 5}
 SMOOTHING_OF_MANY = {15: 5, 100: 15}
 
 
-def overview(session: Session) -> dict[str, Any]:
+def overview(session: DashboardSession) -> dict[str, Any]:
     """What the page needs before it draws anything.
 
     title; of (models and tasks); caption; version; running (whether any run is); finished (the number of runs).
@@ -35,14 +35,14 @@ def overview(session: Session) -> dict[str, Any]:
     single: whether each variant is one imported run. without: parts of views that have nothing to show.
     """
     snapshot = session.get_snapshot()
-    runs = seen_runs(snapshot)
-    main_sections = sections(runs, runs.logged)
+    runs = get_displayed_runs(snapshot)
+    main_sections = build_metric_sections(runs, runs.logged)
     variant_by_cell = runs.runs.drop_duplicates("point").set_index("point")["variant"]
     panel_metrics = {panel["metric"] for section in main_sections for panel in section["panels"]}
     panels = [section["panels"] for section in main_sections]
-    compared_sections = panels[:1] if is_imported(runs) else [section[:COMPARED] for section in panels[:2]]
+    compared_sections = panels[:1] if is_imported(runs) else [section[:NUM_DIFFERENCE_PANELS] for section in panels[:2]]
     counts = runs.runs["point"].value_counts()
-    health_sections = health(runs.logged)
+    health_sections = build_health_sections(runs.logged)
     with_spikes = {
         panel["metric"] for section in health_sections for panel in section["panels"]
     }  # which must stay visible
@@ -50,11 +50,11 @@ def overview(session: Session) -> dict[str, Any]:
     return {
         "title": session.title,
         "of": describe_run_setup(runs),
-        "caption": caption(runs, band=False),
+        "caption": build_caption(runs, band=False),
         "version": snapshot.version,
         "running": bool((runs.runs["state"] == "running").any()),
         "finished": int((runs.runs["state"] == "done").sum()),
-        "smoothing": _smoothing(runs, noisy),
+        "smoothing": _choose_smoothing_windows(runs, noisy),
         "points": [
             {
                 "id": cell,
@@ -64,7 +64,7 @@ def overview(session: Session) -> dict[str, Any]:
                 "dash": style.dash,
                 "runs": int(counts[cell]),
             }
-            for cell, style in looks(runs.points).items()
+            for cell, style in assign_series_styles(runs.points).items()
             if cell in counts
         ],
         "sections": main_sections,
@@ -72,14 +72,14 @@ def overview(session: Session) -> dict[str, Any]:
         "health": health_sections,
         "others": [key for key in runs.logged if key not in panel_metrics],
         "x": [{"id": str(axis), "label": axis.label} for axis in XAxis if axis.key is None or axis.key in runs.logged],
-        "against": reference(runs),
-        "too_few": too_few(runs),
+        "against": choose_baseline(runs),
+        "too_few": describe_too_few_runs(runs),
         "single": is_imported(runs) and has_single_runs(runs),
-        "without": [*snapshot.empty_views, *_empty_views(snapshot)],
+        "without": [*snapshot.empty_views, *_list_empty_views(snapshot)],
     }
 
 
-def _smoothing(runs: Runs, metrics: Collection[str]) -> dict[str, int]:
+def _choose_smoothing_windows(runs: Runs, metrics: Collection[str]) -> dict[str, int]:
     rule = SMOOTHING_OF_MANY if runs.runs["point"].nunique() > FEW_CURVES else SMOOTHING_OF_FEW
     logged = runs.metrics.loc[runs.metrics["key"].isin(metrics), ["key", "step"]]
     return {
@@ -89,22 +89,25 @@ def _smoothing(runs: Runs, metrics: Collection[str]) -> dict[str, int]:
     }
 
 
-def seen_runs(snapshot: Snapshot) -> Runs:
+def get_displayed_runs(snapshot: RunsSnapshot) -> Runs:
     """The runs of the page. Imported ones have the mean of their benchmarks, and their base model."""
     return snapshot.comparisons.runs if is_imported(snapshot.runs) else snapshot.runs
 
 
-def seen_against(snapshot: Snapshot) -> str:
+def get_default_baseline(snapshot: RunsSnapshot) -> str:
     """The default baseline."""
-    return reference(seen_runs(snapshot))
+    return choose_baseline(get_displayed_runs(snapshot))
 
 
-def _empty_views(snapshot: Snapshot) -> list[str]:
+def _list_empty_views(snapshot: RunsSnapshot) -> list[str]:
     runs = snapshot.runs
     if not is_imported(runs):
         return []
     has_data = dict.fromkeys(("curves", "differences"), not runs.has_one_step)
     has_data |= dict.fromkeys(("board", "claims"), not has_single_runs(runs))
-    has_data |= {"figures": bool(offered(runs)), "health": has_data["curves"] and bool(health(runs.logged))}
+    has_data |= {
+        "figures": bool(list_applicable_figures(runs)),
+        "health": has_data["curves"] and bool(build_health_sections(runs.logged)),
+    }
     has_data["settings"] = not snapshot.settings.empty
     return [view for view, is_filled in has_data.items() if not is_filled]

@@ -10,23 +10,23 @@ from numpy.typing import ArrayLike
 
 from minrl.core.errors import ConfigError
 
-DIGITS = 6
-MOST_POINTS = 1000  # per curve, because charts do not have more pixels
-EXACT = (-22, 22)  # powers of ten that a float holds exactly
+SIGNIFICANT_DIGITS = 6
+MAX_CURVE_LENGTH = 1000  # per curve, because charts do not have more pixels
+EXACT_EXPONENTS = (-22, 22)  # powers of ten that a float holds exactly
 
 
-def numbers(values: ArrayLike) -> list[float | None]:
-    """`rounded` as a list."""
-    result: list[float | None] = rounded(values).tolist()
+def to_json_numbers(values: ArrayLike) -> list[float | None]:
+    """`round_for_json` as a list."""
+    result: list[float | None] = round_for_json(values).tolist()
     return result
 
 
-def rounded(values: ArrayLike) -> npt.NDArray[np.object_]:
+def round_for_json(values: ArrayLike) -> npt.NDArray[np.object_]:
     """Rounds to six digits, which is more than a chart can show. None for missing or infinite values, 0 below 1e-22."""
     array = np.asarray(values, dtype=float)
     finite = np.isfinite(array)
     with np.errstate(all="ignore"):
-        decimals = np.clip(DIGITS - 1 - np.floor(np.log10(np.abs(array))), *EXACT)
+        decimals = np.clip(SIGNIFICANT_DIGITS - 1 - np.floor(np.log10(np.abs(array))), *EXACT_EXPONENTS)
         # A whole number divided or multiplied by an exact power of ten gives exactly the float that its decimal text
         # would.
         power = 10.0 ** np.abs(decimals)
@@ -36,12 +36,12 @@ def rounded(values: ArrayLike) -> npt.NDArray[np.object_]:
     return result
 
 
-def thinned(values: ArrayLike) -> npt.NDArray[np.intp]:
+def downsample_indices(values: ArrayLike) -> npt.NDArray[np.intp]:
     """Selects at most `MAX_CURVE_LENGTH` indices of a curve [steps]: both ends, and each bucket's extremes."""
     array = np.asarray(values, dtype=float)
-    if len(array) <= MOST_POINTS:
+    if len(array) <= MAX_CURVE_LENGTH:
         return np.arange(len(array))
-    max_buckets = MOST_POINTS // 2 - 1
+    max_buckets = MAX_CURVE_LENGTH // 2 - 1
     bucket_size = math.ceil(len(array) / max_buckets)
     buckets = np.pad(array, (0, -len(array) % bucket_size), constant_values=np.nan).reshape(-1, bucket_size)
     bucket_starts = bucket_size * np.arange(len(buckets))
@@ -50,7 +50,7 @@ def thinned(values: ArrayLike) -> npt.NDArray[np.intp]:
     return np.unique(np.minimum([0, *lowest, *highest, len(array) - 1], len(array) - 1))
 
 
-def whole(text: str, name: str, minimum: int = 0) -> int:
+def parse_int_parameter(text: str, name: str, minimum: int = 0) -> int:
     """Converts a parameter to a whole number. Raises `ConfigError` if it is not one."""
     if not text.isascii() or not text.isdigit() or len(text) > 12 or int(text) < minimum:
         raise ConfigError(f"{name}={text!r} must be a whole number from {minimum} on")

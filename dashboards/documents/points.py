@@ -9,13 +9,13 @@ from math import isfinite, isnan
 from minrl.analysis.compare.difference import PLUS_MINUS, PairedDifference, fallback_interval_kind
 from minrl.analysis.compare.methods import describe_collapse_effects
 from minrl.analysis.compare.points import format_in_points, get_display_unit, percentage_point_size
-from minrl.analysis.figures.result_data import Dot, ResultPanel, VariantRow
+from minrl.analysis.figures.result_data import ResultPanel, RunDot, VariantRow
 
 PERCENT = "%"
 
 
 @dataclass(frozen=True)
-class Notation:
+class EndpointFormatter:
     """Writes all numbers of one endpoint in the same unit. Metrics other than accuracies keep theirs.
 
     example: the comparison that decides on the unit.
@@ -24,9 +24,9 @@ class Notation:
     example: PairedDifference
 
     @classmethod
-    def from_differences(cls, differences: Iterable[PairedDifference]) -> Notation:
+    def from_differences(cls, differences: Iterable[PairedDifference]) -> EndpointFormatter:
         """Chooses the unit from the comparison with the largest values, because small percentages look like shares."""
-        return cls(max(differences, key=_largest_value))
+        return cls(max(differences, key=_max_abs_run_value))
 
     @property
     def is_points(self) -> bool:
@@ -63,26 +63,28 @@ class Notation:
         return f"{effect} ({margin})" if (margin := self.format_fallback_interval(difference)) else effect
 
 
-def _largest_value(difference: PairedDifference) -> float:
+def _max_abs_run_value(difference: PairedDifference) -> float:
     return max((abs(value) for value in difference.by_run.values() if isfinite(value)), default=0.0)
 
 
-def panel_in_points(panel: ResultPanel, formatter: Notation) -> ResultPanel:
+def convert_panel_to_percent(panel: ResultPanel, formatter: EndpointFormatter) -> ResultPanel:
     """A panel of accuracies with its values in percent and its differences in points. Other panels stay as they are."""
     point_size = percentage_point_size(formatter.example)
     if point_size is None:
         return panel
-    return replace(panel, unit=PERCENT, rows=tuple(_row_in_points(row, formatter, point_size) for row in panel.rows))
+    return replace(
+        panel, unit=PERCENT, rows=tuple(_convert_row_to_percent(row, formatter, point_size) for row in panel.rows)
+    )
 
 
-def _row_in_points(row: VariantRow, formatter: Notation, point_size: float) -> VariantRow:
+def _convert_row_to_percent(row: VariantRow, formatter: EndpointFormatter, point_size: float) -> VariantRow:
     def format_value(value: float | None, sign: str = "") -> str:
-        return "" if value is None else _with_minus(formatter.format_number(value, sign))
+        return "" if value is None else _use_unicode_minus(formatter.format_number(value, sign))
 
     def to_points(value: float | None) -> float | None:
         return None if value is None else value / point_size
 
-    def dot_in_percent(dot: Dot) -> Dot:
+    def dot_in_percent(dot: RunDot) -> RunDot:
         return dot.with_value(dot.value / point_size, format_value(dot.value) + PERCENT)
 
     interval = row.interval and f"({row.spread} {PLUS_MINUS} {format_value(row.half)})"
@@ -101,11 +103,11 @@ def _row_in_points(row: VariantRow, formatter: Notation, point_size: float) -> V
     )
 
 
-def _with_minus(text: str) -> str:
+def _use_unicode_minus(text: str) -> str:
     return text.replace("-", "\N{MINUS SIGN}")
 
 
-def collapses_in_points(differences: Sequence[PairedDifference]) -> list[str]:
+def describe_collapses_in_points(differences: Sequence[PairedDifference]) -> list[str]:
     """`describe_collapse_effects` with the differences of accuracies in points."""
-    formatter = Notation.from_differences(differences)
+    formatter = EndpointFormatter.from_differences(differences)
     return describe_collapse_effects(differences, formatter.format_difference, " points" if formatter.is_points else "")

@@ -32,21 +32,23 @@ from minrl.analysis.statistics.means import MIN_UNITS
 from minrl.core import keys
 from minrl.core.commands import command
 from minrl.core.installation import program
-from minrl.dashboards.documents.points import Notation
-from minrl.dashboards.documents.session import Session, Snapshot
+from minrl.dashboards.documents.points import EndpointFormatter
+from minrl.dashboards.documents.session import DashboardSession, RunsSnapshot
 from minrl.sweeps.file.spec import list_built_in_sweeps
 from minrl.sweeps.planning.ledger import TrialState
 from minrl.sweeps.progress.conclusion import suggest_add_seeds_command
 from minrl.trainer.config.base_evaluation import NO_BASE_EVALUATION
 
-NOTE = (
+TABLE_NOTE = (
     "Means over finished runs. \N{PLUS-MINUS SIGN} half of the 95% interval of the difference. *: significant after "
     "correction for {} (Holm, 5%)."
 )
-PROVISIONAL = "In brackets: the newest evaluation of variants without a finished run."
+PROVISIONAL_NOTE = "In brackets: the newest evaluation of variants without a finished run."
 
 
-def rows(snapshot: Snapshot, column: EndpointColumn | None, against: str, names: Mapping[str, str]) -> dict[str, Any]:
+def build_main_result_table(
+    snapshot: RunsSnapshot, column: EndpointColumn | None, against: str, names: Mapping[str, str]
+) -> dict[str, Any]:
     """The headline of every variant before and after training, and its difference from `against` in `column`.
 
     title, variants, head, rows (text), note, method (the note without the signs of the table). `against` comes first,
@@ -56,22 +58,22 @@ def rows(snapshot: Snapshot, column: EndpointColumn | None, against: str, names:
     runs = comparisons.runs
     ranked = column.ranked if column else ()
     variants = dict.fromkeys([against, *(entry.difference.of for entry in ranked), *comparisons.variants])
-    formatter = Notation.from_differences(entry.difference for entry in ranked) if ranked else None
-    differences = _starred_sizes(ranked, formatter) if formatter else {}
+    formatter = EndpointFormatter.from_differences(entry.difference for entry in ranked) if ranked else None
+    differences = _format_starred_differences(ranked, formatter) if formatter else {}
     endpoint = comparisons.resolve_endpoint(
         column.endpoint if column else next(iter(choose_headline_endpoints(runs)), END_SCORE)
     )
     evaluated = find_held_out_keys(runs).get(keys.VAL_ALL) if endpoint in ("score", *FINAL_EVAL_ENDPOINTS) else None
     measured = comparisons.get_endpoint_definition(endpoint)
     scale = comparisons.display_scale(endpoint)
-    before, newest = _before_and_newest(runs, evaluated[0] if evaluated else measured.key)
-    final_bases = _read_final_bases(comparisons, endpoint)
+    before, newest = _initial_and_latest_means(runs, evaluated[0] if evaluated else measured.key)
+    final_bases = _read_final_base_scores(comparisons, endpoint)
     before = {**before, **{variant: value for variant, value in final_bases.items() if value is not None}}
     is_final = is_imported(runs) and runs.has_one_step
     has_before = not is_imported(runs) or (bool(before.keys() - {find_untrained_variant(runs)}) and not is_final)
     format_mean = formatter.format_mean if formatter else lambda value: format_metric_value(value, scale, 3)
     after = {
-        variant: _after(
+        variant: _format_final_or_latest(
             comparisons.variant_mean(variant, endpoint, against if ranked else None), newest.get(variant), format_mean
         )
         for variant in variants
@@ -108,19 +110,21 @@ def rows(snapshot: Snapshot, column: EndpointColumn | None, against: str, names:
         unit = ", points" if formatter.is_points else ""
         head.append(f"minus {names[against]}{unit}")
 
-    notes = [PROVISIONAL] if any(text.startswith("(") for text in after.values()) else []
+    notes = [PROVISIONAL_NOTE] if any(text.startswith("(") for text in after.values()) else []
     if has_before and any(value is None and variant in before for variant, value in final_bases.items()):
         notes.append(NO_BASE_EVALUATION)
     notes += describe_test_methods([entry.difference for entry in ranked], names)
     notes += list_unchecked_notes(entry.difference for entry in ranked)
     method = " ".join(notes)
     if column and any(entry.difference.is_tested for entry in ranked):
-        notes.insert(0, NOTE.format("all variants and columns" if column.family > 1 else "the number of variants"))
+        notes.insert(
+            0, TABLE_NOTE.format("all variants and columns" if column.family > 1 else "the number of variants")
+        )
     texts = {"title": title, "note": " ".join(notes), "method": method}
     return {**texts, "variants": list(variants), "head": head, "rows": lines}
 
 
-def _starred_sizes(ranked: Sequence[AdjustedDifference], formatter: Notation) -> dict[str, str]:
+def _format_starred_differences(ranked: Sequence[AdjustedDifference], formatter: EndpointFormatter) -> dict[str, str]:
     """The difference of each variant as text, with a star if it is significant."""
     sizes = {}
     for entry in ranked:
@@ -131,7 +135,7 @@ def _starred_sizes(ranked: Sequence[AdjustedDifference], formatter: Notation) ->
     return sizes
 
 
-def _read_final_bases(comparisons: Comparisons, endpoint: str) -> dict[str, float | None]:
+def _read_final_base_scores(comparisons: Comparisons, endpoint: str) -> dict[str, float | None]:
     """The base model's value for each variant whose `endpoint` is from the final evaluation; None if it has none."""
     runs = comparisons.runs
     means: dict[str, float | None] = {}
@@ -143,42 +147,42 @@ def _read_final_bases(comparisons: Comparisons, endpoint: str) -> dict[str, floa
     return means
 
 
-def _before_and_newest(runs: Runs, key: str) -> tuple[Mapping[str, float], Mapping[str, float]]:
+def _initial_and_latest_means(runs: Runs, key: str) -> tuple[Mapping[str, float], Mapping[str, float]]:
     """The mean of the metric `key` at step 0 and at the last step of each run, by variant."""
     metric_rows = runs.metrics.loc[runs.metrics["key"] == key, ["run_id", "variant", "step", "value"]]
     last = metric_rows.drop_duplicates("run_id", keep="last")
-    return _means(metric_rows[metric_rows["step"] == 0]), _means(last)
+    return _mean_by_variant(metric_rows[metric_rows["step"] == 0]), _mean_by_variant(last)
 
 
-def _means(metric_rows: pd.DataFrame) -> dict[str, float]:
+def _mean_by_variant(metric_rows: pd.DataFrame) -> dict[str, float]:
     means = metric_rows.groupby("variant", observed=True)["value"].mean()
     return {str(variant): float(value) for variant, value in means.items()}
 
 
-def _after(mean: float, newest: float | None, format_value: Callable[[float], str]) -> str:
+def _format_final_or_latest(mean: float, newest: float | None, format_value: Callable[[float], str]) -> str:
     """The mean over finished runs. If there are none, the newest value in brackets."""
     return f"({format_value(newest)})" if math.isnan(mean) and newest is not None else format_value(mean)
 
 
-def states(snapshot: Snapshot) -> dict[str, str]:
+def describe_variant_progress(snapshot: RunsSnapshot) -> dict[str, str]:
     """``5 runs done``, or ``3 of 5 runs done, 2 running``, by variant."""
     counts: dict[str, Counter[str]] = {}
     for runs in snapshot.sources:
-        for variant, state in _standings(runs):
+        for variant, state in _list_trial_states(runs):
             counts.setdefault(variant, Counter())[state] += 1
-    return {variant: _state(state_counts) for variant, state_counts in counts.items()}
+    return {variant: _format_state_counts(state_counts) for variant, state_counts in counts.items()}
 
 
-def stated_statuses(snapshot: Snapshot) -> dict[str, set[str]]:
-    """By variant, the statuses of runs that `states` covers."""
+def collect_reported_statuses(snapshot: RunsSnapshot) -> dict[str, set[str]]:
+    """By variant, the statuses of runs that `describe_variant_progress` covers."""
     statuses: dict[str, set[str]] = {}
     for runs in snapshot.sources:
-        for variant, state in _standings(runs):
+        for variant, state in _list_trial_states(runs):
             statuses.setdefault(variant, {CompletionStatus.unfinished}).add(state)
     return statuses
 
 
-def _standings(runs: Runs) -> list[tuple[str, str]]:
+def _list_trial_states(runs: Runs) -> list[tuple[str, str]]:
     """The variant and state of every planned trial. While trials are running, those without a run are waiting."""
     table = get_trial_states(runs)
     trial_states = table["standing"].astype(str)
@@ -187,7 +191,7 @@ def _standings(runs: Runs) -> list[tuple[str, str]]:
     return list(zip(table["variant"].astype(str), trial_states, strict=True))
 
 
-def _state(state_counts: Counter[str]) -> str:
+def _format_state_counts(state_counts: Counter[str]) -> str:
     done, total = state_counts[RunState.done], state_counts.total()
     runs = "run" if total == 1 else "runs"
     if done == total:
@@ -196,10 +200,12 @@ def _state(state_counts: Counter[str]) -> str:
     return ", ".join([f"{done} of {total} {runs} done", *others])
 
 
-def next_step(snapshot: Snapshot, session: Session, ranked: Sequence[AdjustedDifference]) -> dict[str, str] | None:
+def suggest_next_command(
+    snapshot: RunsSnapshot, session: DashboardSession, ranked: Sequence[AdjustedDifference]
+) -> dict[str, str] | None:
     """The most useful next step: command, what (its description). None if there is nothing left to do."""
-    suggestion = _of_sweep(snapshot, session, ranked) or (
-        _of_pair(session, ranked) if has_standard_endpoints(snapshot.runs) else None
+    suggestion = _suggest_sweep_command(snapshot, session, ranked) or (
+        _suggest_compare_command(session, ranked) if has_standard_endpoints(snapshot.runs) else None
     )
     if suggestion is None:
         return None
@@ -209,13 +215,15 @@ def next_step(snapshot: Snapshot, session: Session, ranked: Sequence[AdjustedDif
     return {"command": f"{'minrl' if session.sent else program()} {arguments}", "what": description}
 
 
-def _of_sweep(snapshot: Snapshot, session: Session, ranked: Sequence[AdjustedDifference]) -> tuple[str, str] | None:
+def _suggest_sweep_command(
+    snapshot: RunsSnapshot, session: DashboardSession, ranked: Sequence[AdjustedDifference]
+) -> tuple[str, str] | None:
     """How to follow, resume or extend the sweep. None for several sweeps, and without a sweep file."""
-    file = _file(snapshot, session)
+    file = _find_sweep_file(snapshot, session)
     if file is None:
         return None
     [source] = snapshot.sources
-    trial_states = [state for _, state in _standings(source)]
+    trial_states = [state for _, state in _list_trial_states(source)]
     num_left = sum(state not in keys.ENDED for state in trial_states)
     if RunState.running in trial_states:
         return f"status {shlex.quote(source.sweep)} --watch", "shows the time left"
@@ -234,7 +242,7 @@ def _of_sweep(snapshot: Snapshot, session: Session, ranked: Sequence[AdjustedDif
     return None
 
 
-def _file(snapshot: Snapshot, session: Session) -> str | None:
+def _find_sweep_file(snapshot: RunsSnapshot, session: DashboardSession) -> str | None:
     """The page's only sweep, as an argument of `minrl sweep`. None if there is none."""
     if (
         len(session.given) != 1
@@ -251,7 +259,7 @@ def _file(snapshot: Snapshot, session: Session) -> str | None:
     return next((name for name in (session.given[0], recorded_file) if name and Path(name).is_file()), None)
 
 
-def _of_pair(session: Session, ranked: Sequence[AdjustedDifference]) -> tuple[str, str] | None:
+def _suggest_compare_command(session: DashboardSession, ranked: Sequence[AdjustedDifference]) -> tuple[str, str] | None:
     """How to compare the variant with the largest difference in detail."""
     compared = [entry for entry in ranked if entry.difference.n]
     if not compared:

@@ -17,15 +17,15 @@ from minrl.analysis.runs.replicates import BASE_SEED
 from minrl.analysis.runs.samples import SAMPLES_FOLDER, read_samples
 from minrl.core import keys
 from minrl.core.errors import ConfigError
-from minrl.dashboards.documents.plain import numbers, whole
-from minrl.dashboards.documents.session import Session, Snapshot
+from minrl.dashboards.documents.plain import parse_int_parameter, to_json_numbers
+from minrl.dashboards.documents.session import DashboardSession, RunsSnapshot
 
 CORRECT = "correct"
-LISTS = ("logprobs", "entropies", "ref_logprobs")  # one number for each token
-Counts = Mapping[tuple[str, str], float]  # (problem, point): share of correct responses
+PER_TOKEN_COLUMNS = ("logprobs", "entropies", "ref_logprobs")  # one number for each token
+AccuracyByProblem = Mapping[tuple[str, str], float]  # (problem, point): share of correct responses
 
 
-def samples(session: Session, step: str | None = None, seed: str | None = None) -> dict[str, Any]:
+def samples(session: DashboardSession, step: str | None = None, seed: str | None = None) -> dict[str, Any]:
     """Recorded responses at one step, for one seed.
 
     steps, seeds: all that were recorded. step, seed: the shown ones; by default the last step and the first seed.
@@ -38,7 +38,7 @@ def samples(session: Session, step: str | None = None, seed: str | None = None) 
     """
     snapshot = session.get_snapshot()
     seeds = sorted({int(value) for value in snapshot.runs.runs["seed"]})
-    steps = sorted({step for steps in _steps(snapshot) for step in steps})
+    steps = sorted({step for steps in _list_recorded_steps(snapshot) for step in steps})
     if not steps:
         hint = (
             "`minrl export --samples` writes an archive that has them"
@@ -46,8 +46,8 @@ def samples(session: Session, step: str | None = None, seed: str | None = None) 
             else "they come with a trial's first evaluation"
         )
         raise ConfigError(f"no responses are recorded here: {hint}")
-    selected_step = steps[-1] if step is None else whole(step, "step")
-    selected_seed = seeds[0] if seed is None else whole(seed, "seed")
+    selected_step = steps[-1] if step is None else parse_int_parameter(step, "step")
+    selected_seed = seeds[0] if seed is None else parse_int_parameter(seed, "seed")
     heldout = snapshot.runs.runs["heldout"].max()
     return {
         "steps": steps,
@@ -55,33 +55,40 @@ def samples(session: Session, step: str | None = None, seed: str | None = None) 
         "step": selected_step,
         "seed": selected_seed,
         "heldout": None if pd.isna(heldout) else int(heldout),
-        "problems": _problems(snapshot, selected_seed, selected_step, steps[0]),
+        "problems": _group_responses_by_problem(snapshot, selected_seed, selected_step, steps[0]),
     }
 
 
 @lru_cache(maxsize=1)  # a report asks for the last step several times
-def _problems(snapshot: Snapshot, seed: int, step: int, first_step: int) -> list[dict[str, Any]]:
-    table, initial_accuracy = _table(snapshot, seed, step), _solved(_table(snapshot, seed, first_step))
+def _group_responses_by_problem(snapshot: RunsSnapshot, seed: int, step: int, first_step: int) -> list[dict[str, Any]]:
+    table, initial_accuracy = (
+        _read_responses(snapshot, seed, step),
+        _compute_accuracy_by_problem(_read_responses(snapshot, seed, first_step)),
+    )
     problems: dict[str, dict[str, Any]] = {}
-    for row in _rounded(table).to_dict("records"):  # one pass, because a data frame for each group takes seconds
+    for row in _round_float_columns(table).to_dict(
+        "records"
+    ):  # one pass, because a data frame for each group takes seconds
         problem_id, cell = str(row["problem_id"]), str(row["point"])
-        new_problem = {"id": problem_id, "prompt": _prompt(row), "answer": str(row["answer"]), "groups": {}}
+        new_problem = {"id": problem_id, "prompt": _format_prompt(row), "answer": str(row["answer"]), "groups": {}}
         groups = problems.setdefault(problem_id, new_problem)["groups"]
         new_group: dict[str, Any] = {"point": cell, "before": initial_accuracy.get((problem_id, cell)), "responses": []}
-        groups.setdefault(cell, new_group)["responses"].append(_response(row))
+        groups.setdefault(cell, new_group)["responses"].append(_serialize_response(row))
     return [{**problem, "groups": list(problem["groups"].values())} for problem in problems.values()]
 
 
 @lru_cache(maxsize=1)
-def _steps(snapshot: Snapshot) -> Sequence[Sequence[int]]:
+def _list_recorded_steps(snapshot: RunsSnapshot) -> Sequence[Sequence[int]]:
     """All steps with recorded responses, for each sweep."""
     return [list_recorded_steps(SAMPLES_FOLDER, runs) for runs in snapshot.sources]
 
 
 @lru_cache(maxsize=2)  # the first step is needed together with every other step
-def _table(snapshot: Snapshot, seed: int, step: int) -> pd.DataFrame:
+def _read_responses(snapshot: RunsSnapshot, seed: int, step: int) -> pd.DataFrame:
     """Reads the responses, each with its grid cell. A trial that two sweeps share counts once."""
-    recorded = [runs for runs, steps in zip(snapshot.sources, _steps(snapshot), strict=True) if step in steps]
+    recorded = [
+        runs for runs, steps in zip(snapshot.sources, _list_recorded_steps(snapshot), strict=True) if step in steps
+    ]
     tables = []
     for runs in recorded or snapshot.sources:
         responses = read_samples([runs], [seed], step)
@@ -90,23 +97,23 @@ def _table(snapshot: Snapshot, seed: int, step: int) -> pd.DataFrame:
     return pd.concat(tables, ignore_index=True).drop_duplicates(["point", "base", "problem_id", "sample_index"])
 
 
-def _solved(table: pd.DataFrame) -> Counts:
+def _compute_accuracy_by_problem(table: pd.DataFrame) -> AccuracyByProblem:
     shares: Any = table["verdict"].eq(CORRECT).groupby([table["problem_id"], table["point"]]).mean()
     return {(str(problem), str(cell)): float(share) for (problem, cell), share in shares.items()}
 
 
-def _rounded(table: pd.DataFrame) -> pd.DataFrame:
+def _round_float_columns(table: pd.DataFrame) -> pd.DataFrame:
     """Rounds the floats for JSON. One call per column is much faster than one per row."""
-    columns: dict[str, Sequence[Any]] = {name: numbers(table[name]) for name in ("reward", "advantage")}
-    for name in set(LISTS) & set(table):
-        lists = [np.asarray(_listed(values), dtype=float) for values in table[name]]
+    columns: dict[str, Sequence[Any]] = {name: to_json_numbers(table[name]) for name in ("reward", "advantage")}
+    for name in set(PER_TOKEN_COLUMNS) & set(table):
+        lists = [np.asarray(_sequence_or_empty(values), dtype=float) for values in table[name]]
         offsets = np.cumsum([0, *map(len, lists)]).tolist()
-        flat_values = numbers(np.concatenate([np.empty(0), *lists]))
+        flat_values = to_json_numbers(np.concatenate([np.empty(0), *lists]))
         columns[name] = [flat_values[start:end] for start, end in pairwise(offsets)]
     return table.assign(**{name: pd.Series(column, table.index, object) for name, column in columns.items()})
 
 
-def _prompt(row: Mapping[Any, Any]) -> str:
+def _format_prompt(row: Mapping[Any, Any]) -> str:
     """The question, after the system message and the earlier turns if there are any."""
     if not isinstance(earlier := row.get("earlier_messages"), str):
         return str(row["prompt"])
@@ -117,11 +124,11 @@ def _prompt(row: Mapping[Any, Any]) -> str:
     return "\n\n".join([*before, f"user: {row['prompt']}"])
 
 
-def _response(row: Mapping[Any, Any]) -> dict[str, Any]:
+def _serialize_response(row: Mapping[Any, Any]) -> dict[str, Any]:
     """Converts a row from `_round_float_columns` to the page's format."""
-    pieces = _listed(row.get("pieces"))
+    pieces = _sequence_or_empty(row.get("pieces"))
     token_texts = list(map(str, pieces)) if len(pieces) == len(row["logprobs"]) else []
-    turns = _turns(row.get("turns"))
+    turns = _parse_turns(row.get("turns"))
     return {
         "text": row["response"],
         "verdict": row["verdict"],
@@ -129,24 +136,24 @@ def _response(row: Mapping[Any, Any]) -> dict[str, Any]:
         "kept": bool(row["kept"]),
         "pieces": token_texts,
         **{name: row[name] for name in ("reward", "advantage")},
-        "score": numbers([row["score"]])[0] if row.get("score") is not None else None,
-        "parts": {name: numbers([value])[0] for name, value in keys.parts_in(row).items()},
-        **{name: row.get(name, []) if token_texts else [] for name in LISTS},
+        "score": to_json_numbers([row["score"]])[0] if row.get("score") is not None else None,
+        "parts": {name: to_json_numbers([value])[0] for name, value in keys.parts_in(row).items()},
+        **{name: row.get(name, []) if token_texts else [] for name in PER_TOKEN_COLUMNS},
         **({"turns": turns} if turns else {}),
     }
 
 
-def _turns(recorded: object) -> list[dict[str, Any]]:
+def _parse_turns(recorded: object) -> list[dict[str, Any]]:
     """Parses the JSON of a multi-turn episode; empty for one turn. Invalid JSON from an archive is shown as text."""
     if not isinstance(recorded, str):
         return []
     try:
-        return [_turn(turn) for turn in json.loads(recorded)]
+        return [_serialize_turn(turn) for turn in json.loads(recorded)]
     except (ValueError, TypeError, KeyError, OverflowError, RecursionError):
         return [{"text": recorded, "forced": "", "tokens": 0, "calls": [], "reply": None}]
 
 
-def _turn(turn: Mapping[str, Any]) -> dict[str, Any]:
+def _serialize_turn(turn: Mapping[str, Any]) -> dict[str, Any]:
     calls = [
         {"name": str(call["name"]), "result": str(call["result"]), "error": str(call["error"] or "")}
         for call in turn["calls"]
@@ -160,6 +167,6 @@ def _turn(turn: Mapping[str, Any]) -> dict[str, Any]:
     }
 
 
-def _listed(value: Any) -> Sequence[Any]:
+def _sequence_or_empty(value: Any) -> Sequence[Any]:
     """Returns the sequence, or an empty one if a file of an earlier version lacks the column."""
     return value if hasattr(value, "__len__") else []

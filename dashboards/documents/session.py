@@ -17,7 +17,7 @@ from minrl.analysis.claims.judge import evaluate_claims_with_advice
 from minrl.analysis.compare.comparisons import Comparisons
 from minrl.analysis.compare.user_names import apply_user_choices
 from minrl.analysis.imports.opening import ResolvedSources
-from minrl.analysis.publication.verdicts.files import verdict_frame
+from minrl.analysis.publication.verdicts.files import build_verdict_frame
 from minrl.analysis.runs import Runs, is_imported
 from minrl.analysis.runs.archive import ARCHIVE_SUFFIX, read_archive
 from minrl.analysis.runs.load import load_sweep_runs
@@ -31,13 +31,13 @@ from minrl.core.addresses import default_uri
 from minrl.core.errors import ConfigError
 from minrl.sweeps.planning.ledger import list_sweep_names, require_sweep
 
-REST_S = 1.0  # seconds between two readings, which is the maximum delay of a new step
-OLD_S = 5.0  # seconds after that time; older data are not shown, because nobody has requested them for a while
-REST_FACTOR = 10  # waits at least this many times longer than reading takes, to leave the machine to the trials
+MIN_REFRESH_S = 1.0  # seconds between two readings, which is the maximum delay of a new step
+MAX_STALE_S = 5.0  # seconds after that time; older data are not shown, because nobody has requested them for a while
+IDLE_FACTOR = 10  # waits at least this many times longer than reading takes, to leave the machine to the trials
 
 
 @dataclass(frozen=True, eq=False)
-class Snapshot:
+class RunsSnapshot:
     """The sweeps at one reading. `version` increases with each reading that found something new."""
 
     sources: tuple[Runs, ...]
@@ -76,13 +76,13 @@ class Snapshot:
         """The verdicts on the built-in claims of this name, by default on those of the sweep."""
         if file not in self._verdicts:
             catalogue = load_claims(find_claims_file(file, [source.sweep for source in self.sources]))
-            self._verdicts[file] = verdict_frame(
+            self._verdicts[file] = build_verdict_frame(
                 evaluate_claims_with_advice(self.sources, catalogue, self.accept_differences)
             )
         return self._verdicts[file]
 
 
-class Session:
+class DashboardSession:
     """The sources that a user has named. Sweeps come from `runs_dir` and `tracking_uri`, as in `open_sources`.
 
     given: the result of `find_sources`, or names of sweeps and archives.
@@ -112,12 +112,12 @@ class Session:
         self.tracking_uri = tracking_uri or default_uri(runs_dir)
         self._archives: dict[str, list[Runs]] = {}
         self._caches: defaultdict[str, MemoryHistoryCache] = defaultdict(MemoryHistoryCache)
-        self._snapshot: Snapshot | None = None
+        self._snapshot: RunsSnapshot | None = None
         self._fingerprint: object = None
         self._next_refresh_time = 0.0
         self._lock = threading.Lock()  # requests come from several threads
 
-    def get_snapshot(self) -> Snapshot:
+    def get_snapshot(self) -> RunsSnapshot:
         """The newest data.
 
         If it is time to read again, this happens in the background, and the current data are returned. Only if they are
@@ -127,7 +127,7 @@ class Session:
         snapshot, now = self._snapshot, time.monotonic()
         if self.sent and snapshot is not None:
             return snapshot  # all parts of a file show the same runs
-        if snapshot is None or now >= self._next_refresh_time + OLD_S:
+        if snapshot is None or now >= self._next_refresh_time + MAX_STALE_S:
             with self._lock:
                 if self._snapshot is None or time.monotonic() >= self._next_refresh_time:
                     self._refresh_snapshot()
@@ -154,9 +154,9 @@ class Session:
             if not set(self.live_sweep_names) or not set(self.live_sweep_names) <= set(list_sweep_names(self.runs_dir)):
                 raise
 
-    def open_other_sweep(self, name: str) -> Session:
+    def open_other_sweep(self, name: str) -> DashboardSession:
         """Another sweep of the same runs folder. Raises `ConfigError` if there is none with this name."""
-        return Session([require_sweep(name, self.runs_dir)], self.runs_dir, self.tracking_uri)
+        return DashboardSession([require_sweep(name, self.runs_dir)], self.runs_dir, self.tracking_uri)
 
     @property
     def live_sweep_names(self) -> list[str]:
@@ -185,10 +185,10 @@ class Session:
         if self._snapshot is None or fingerprint != self._fingerprint:
             version = 1 if self._snapshot is None else self._snapshot.version + 1
             selected = apply_user_choices(sources, self._against, self._metrics, self._accept_differences)
-            self._snapshot = Snapshot(tuple(selected), version, self._accept_differences)
+            self._snapshot = RunsSnapshot(tuple(selected), version, self._accept_differences)
             self._fingerprint = fingerprint
         elapsed = time.monotonic() - start_time
-        self._next_refresh_time = time.monotonic() + max(REST_S, REST_FACTOR * elapsed)
+        self._next_refresh_time = time.monotonic() + max(MIN_REFRESH_S, IDLE_FACTOR * elapsed)
 
     def _load_source(self, source: str) -> list[Runs]:
         archive, sweep = parse_archive_source(source, self.runs_dir)

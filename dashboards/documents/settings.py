@@ -8,13 +8,13 @@ from typing import Any
 import yaml
 
 from minrl.analysis.runs import is_imported
-from minrl.dashboards.documents.session import Session
+from minrl.dashboards.documents.session import DashboardSession
 
 # The keys of a sweep file that determine its trials.
-WRITTEN = ("name", "scale", "overrides", "variants", "axes", "seeds")
+SWEEP_FILE_KEYS = ("name", "scale", "overrides", "variants", "axes", "seeds")
 
 
-def settings(session: Session) -> dict[str, Any]:
+def settings(session: DashboardSession) -> dict[str, Any]:
     """The settings of all variants, and how they were run.
 
     variants; rows: key, values (one per variant); shared: settings that are the same in all variants, with their value;
@@ -39,16 +39,16 @@ def settings(session: Session) -> dict[str, Any]:
             }
             for record in provenance_counts
         ],
-        "packages": list(packages(runs.environments)),
+        "packages": list(list_package_versions(runs.environments)),
         "files": [
-            {"sweep": source.sweep, "content": _sweep_file(source.plan)}
+            {"sweep": source.sweep, "content": _plan_to_sweep_yaml(source.plan)}
             for source in snapshot.sources
             if source.plan and not is_imported(source)
         ],
     }
 
 
-def packages(environments: Iterable[Mapping[str, Any]]) -> Iterator[dict[str, Any]]:
+def list_package_versions(environments: Iterable[Mapping[str, Any]]) -> Iterator[dict[str, Any]]:
     """Python and packages with the versions of all runs. Those with different versions come first."""
     run_versions = [
         {"Python": str(environment.get("python", "?")), **environment.get("versions", {})}
@@ -62,6 +62,6 @@ def packages(environments: Iterable[Mapping[str, Any]]) -> Iterator[dict[str, An
         yield {"name": name, "versions": versions}
 
 
-def _sweep_file(plan: Mapping[str, Any]) -> str:
-    content = {key: plan[key] for key in WRITTEN if plan.get(key)}
+def _plan_to_sweep_yaml(plan: Mapping[str, Any]) -> str:
+    content = {key: plan[key] for key in SWEEP_FILE_KEYS if plan.get(key)}
     return str(yaml.safe_dump(content, sort_keys=False, default_flow_style=None, width=100))

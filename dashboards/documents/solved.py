@@ -14,24 +14,26 @@ from minrl.analysis.runs.frames import format_grid_cells
 from minrl.analysis.runs.replicates import BASE_SEED
 from minrl.analysis.runs.samples import read_solved_problems
 from minrl.core.errors import ConfigError
-from minrl.dashboards.documents.plain import numbers
-from minrl.dashboards.documents.session import Session, Snapshot
+from minrl.dashboards.documents.plain import to_json_numbers
+from minrl.dashboards.documents.session import DashboardSession, RunsSnapshot
 
 
-def solved(session: Session, point: str) -> dict[str, Any]:
+def solved(session: DashboardSession, point: str) -> dict[str, Any]:
     """Returns each problem's accuracy over time: `steps`, and `problems` with id, difficulty and shares.
 
     shares has the share of correct responses for each step, over all seeds; None if the problem was not evaluated.
     """
-    table = _recorded(session.get_snapshot(), point)
+    table = _read_correct_counts(session.get_snapshot(), point)
     counts = table.groupby(["problem_id", "difficulty", "step"], sort=False)[["correct", "responses"]].sum()
     shares = (counts["correct"] / counts["responses"]).unstack("step").sort_index(axis=1)
     rows = zip(shares.index, shares.to_numpy(), strict=True)
-    problems = [{"id": str(name), "difficulty": str(level), "shares": numbers(row)} for (name, level), row in rows]
+    problems = [
+        {"id": str(name), "difficulty": str(level), "shares": to_json_numbers(row)} for (name, level), row in rows
+    ]
     return {"steps": [int(step) for step in shares.columns], "problems": problems}
 
 
-def changes(session: Session, point: str, beside: str | None = None) -> dict[str, Any]:
+def changes(session: DashboardSession, point: str, beside: str | None = None) -> dict[str, Any]:
     """Finds the problems whose accuracy changed by more than sampling noise.
 
     It compares the last evaluation with the first one, or with the last one of the grid cell `beside`. `better` and
@@ -39,15 +41,17 @@ def changes(session: Session, point: str, beside: str | None = None) -> dict[str
     """
     snapshot = session.get_snapshot()
     if beside is None:
-        changed = find_changes_over_training(_recorded(snapshot, point))
+        changed = find_changes_over_training(_read_correct_counts(snapshot, point))
     else:
-        changed = find_changes_between_variants(_last(snapshot, point), _last(snapshot, beside))
+        changed = find_changes_between_variants(
+            _sum_last_evaluation(snapshot, point), _sum_last_evaluation(snapshot, beside)
+        )
     return {"better": list(changed.better), "worse": list(changed.worse), "note": changed.note}
 
 
 @lru_cache(maxsize=9)  # a file has the changes for all pairs of up to eight points
-def _recorded(snapshot: Snapshot, cell: str) -> pd.DataFrame:
-    parts = [part for runs in snapshot.sources if len((part := _of_point(runs, cell)).runs)]
+def _read_correct_counts(snapshot: RunsSnapshot, cell: str) -> pd.DataFrame:
+    parts = [part for runs in snapshot.sources if len((part := _select_grid_cell_runs(runs, cell)).runs)]
     if not parts:
         raise ConfigError(f"there is no variant {cell!r}")
     table = pd.concat([read_solved_problems([part], step="all") for part in parts], ignore_index=True)
@@ -56,15 +60,15 @@ def _recorded(snapshot: Snapshot, cell: str) -> pd.DataFrame:
 
 
 @lru_cache(maxsize=9)
-def _last(snapshot: Snapshot, cell: str) -> pd.DataFrame:
+def _sum_last_evaluation(snapshot: RunsSnapshot, cell: str) -> pd.DataFrame:
     """Sums the counts of the last evaluation over runs. A report compares them with every other grid cell's."""
-    table = _recorded(snapshot, cell)
+    table = _read_correct_counts(snapshot, cell)
     last = table[table["step"] == table["step"].max()]
     sums: pd.DataFrame = last.groupby(["step", "problem_id"], sort=False)[["correct", "responses"]].sum()
     return sums.reset_index()
 
 
-def _of_point(runs: Runs, cell: str) -> Runs:
+def _select_grid_cell_runs(runs: Runs, cell: str) -> Runs:
     """Selects a grid cell's rows in the run table, but not in the metrics, which may have millions of rows."""
     names = runs.runs["point"]
     if BASE_SEED in runs.axes:

@@ -22,13 +22,18 @@ from minrl.analysis.compare.beside import (
 from minrl.analysis.compare.dependence import format_equal_token_caveat
 from minrl.analysis.compare.difference import PairedDifference
 from minrl.analysis.compare.ranking import SINGLE_RUN_CAVEAT, AdjustedDifference, are_single_runs, summarize_rankings
-from minrl.analysis.figures.findings import variant_names
-from minrl.analysis.figures.result_data import Result, result_of
+from minrl.analysis.figures.findings import get_variant_display_names
+from minrl.analysis.figures.result_data import ResultFigureData, build_result_figure_data
 from minrl.analysis.measures.benchmarks import BENCHMARK_MEAN
 from minrl.analysis.measures.outcomes import find_end_accuracy_keys
-from minrl.analysis.publication.results import sentence
-from minrl.analysis.publication.tables.benchmarks import Differences, TableText, as_text, benchmark_differences
-from minrl.analysis.publication.tables.levels import final_table
+from minrl.analysis.publication.results import format_as_sentence
+from minrl.analysis.publication.tables.benchmarks import (
+    BenchmarkDifferences,
+    FormattedScoreTable,
+    compute_benchmark_differences,
+    format_score_table,
+)
+from minrl.analysis.publication.tables.levels import compute_final_scores
 from minrl.analysis.runs import drafts, is_imported
 from minrl.analysis.runs.comparability import find_config_mismatch, has_mixed_code, list_varied_settings
 from minrl.analysis.runs.completeness import describe_unfinished_trials
@@ -36,19 +41,23 @@ from minrl.analysis.runs.tuning import has_tuning_runs
 from minrl.core import keys
 from minrl.core.errors import ConfigError
 from minrl.core.values import few
-from minrl.dashboards.documents.claims import judged
-from minrl.dashboards.documents.overview import seen_against
-from minrl.dashboards.documents.points import Notation, collapses_in_points, panel_in_points
-from minrl.dashboards.documents.result import next_step, stated_statuses, states
-from minrl.dashboards.documents.result import rows as answer_rows
-from minrl.dashboards.documents.session import Session, Snapshot
+from minrl.dashboards.documents.claims import build_verdict_rows
+from minrl.dashboards.documents.overview import get_default_baseline
+from minrl.dashboards.documents.points import EndpointFormatter, convert_panel_to_percent, describe_collapses_in_points
+from minrl.dashboards.documents.result import (
+    build_main_result_table,
+    collect_reported_statuses,
+    describe_variant_progress,
+    suggest_next_command,
+)
+from minrl.dashboards.documents.session import DashboardSession, RunsSnapshot
 from minrl.sweeps.progress.logged_warnings import find_run_warnings
 from minrl.sweeps.progress.table import group_trials_by_warning
 
-TESTED = ("supported", "contradicted", "no relevant difference", "does not fully hold", "undecided")
+TESTED_VERDICTS = ("supported", "contradicted", "no relevant difference", "does not fully hold", "undecided")
 
 
-def summary(session: Session) -> dict[str, Any]:
+def summary(session: DashboardSession) -> dict[str, Any]:
     """Returns the content of the summary view.
 
     result: the data of the result figure. Accuracies are in percent, and differences in points.
@@ -61,56 +70,64 @@ def summary(session: Session) -> dict[str, Any]:
     end, by set. Both have head, rows (text) and note, or are None. not_shown: a line on the other metrics, or None.
     """
     snapshot = session.get_snapshot()
-    document = _of(snapshot)
-    ranked = _ranked(snapshot)
-    progress = states(snapshot)
+    document = _build_cached_summary(snapshot)
+    ranked = _get_main_ranking(snapshot)
+    progress = describe_variant_progress(snapshot)
     answer = document["answer"]
-    status_notes = summarize_row_issues(_columns(snapshot)[:1], stated_statuses(snapshot)) if ranked else {}
+    status_notes = (
+        summarize_row_issues(_get_comparison_columns(snapshot)[:1], collect_reported_statuses(snapshot))
+        if ranked
+        else {}
+    )
     rows = zip(answer["variants"], answer["rows"], strict=True)
     lines = [
         [*row, ", ".join(filter(None, (progress.get(variant), status_notes.get(variant))))] for variant, row in rows
     ]
     table = {**answer, "head": [*answer["head"], "state"], "rows": lines}
-    return {**document, "answer": {**table, "next": next_step(snapshot, session, ranked)}}
+    return {**document, "answer": {**table, "next": suggest_next_command(snapshot, session, ranked)}}
 
 
 @lru_cache(maxsize=1)  # the first view of finished sweeps, and the slowest document
-def _of(snapshot: Snapshot) -> dict[str, Any]:
-    warnings = list(_warnings(snapshot))
+def _build_cached_summary(snapshot: RunsSnapshot) -> dict[str, Any]:
+    warnings = list(_list_warnings(snapshot))
     try:
-        tested = [claim for claim in judged(snapshot) if claim["verdict"] in TESTED]
+        tested = [claim for claim in build_verdict_rows(snapshot) if claim["verdict"] in TESTED_VERDICTS]
     except ConfigError as error:
         tested = []
         is_draft = bool(drafts.list_open_questions(snapshot.sources))  # its first warning says so
         if not is_draft:
             warnings.append(f"Claims could not be tested: {_first_line(error)}")
-    columns = _columns(snapshot)
-    names = variant_names(snapshot.comparisons.variants)
-    result = _in_points(snapshot, result_of(snapshot.comparisons, seen_against(snapshot)))
-    warnings += dict.fromkeys(_run_notes(columns, result))
+    columns = _get_comparison_columns(snapshot)
+    names = get_variant_display_names(snapshot.comparisons.variants)
+    result = _convert_result_to_percent(
+        snapshot, build_result_figure_data(snapshot.comparisons, get_default_baseline(snapshot))
+    )
+    warnings += dict.fromkeys(_list_run_notes(columns, result))
     if not columns and len(snapshot.comparisons.variants) > 1:
-        warnings.append(f"Variants could not be compared: {_compared(snapshot)[1]}.")
-    if columns and (token_caveat := format_equal_token_caveat(snapshot.comparisons, seen_against(snapshot), names)):
+        warnings.append(f"Variants could not be compared: {_try_compare_with_baseline(snapshot)[1]}.")
+    if columns and (
+        token_caveat := format_equal_token_caveat(snapshot.comparisons, get_default_baseline(snapshot), names)
+    ):
         warnings.insert(0, token_caveat)
-    answer = answer_rows(snapshot, columns[0] if columns else None, seen_against(snapshot), names)
+    answer = build_main_result_table(snapshot, columns[0] if columns else None, get_default_baseline(snapshot), names)
     plotted_endpoints = {panel.endpoint for panel in result.panels if any(row.is_baseline for row in panel.rows)}
     hint = "choose with `minrl compare --metric`" if snapshot.runs.has_one_step else "see the curves"
     return {
         "result": asdict(result),
         "answer": answer,
-        "findings": list(_findings(columns, names, tested)),
+        "findings": list(_describe_findings(columns, names, tested)),
         "mind": warnings,
-        "parts": _parts(snapshot, columns),
-        "beside": _beside(snapshot, names, plotted_endpoints, answer["method"]),
+        "parts": _build_ablation_table(snapshot, columns),
+        "beside": _build_other_metrics_table(snapshot, names, plotted_endpoints, answer["method"]),
         "not_shown": describe_hidden_metrics(snapshot.comparisons, [column.endpoint for column in columns], hint)
         if columns
         else None,
-        "verdicts": sorted(tested, key=lambda claim: TESTED.index(claim["verdict"])),
-        "results": _results(snapshot, columns, plotted_endpoints),
+        "verdicts": sorted(tested, key=lambda claim: TESTED_VERDICTS.index(claim["verdict"])),
+        "results": _build_held_out_table(snapshot, columns, plotted_endpoints),
     }
 
 
-def _parts(snapshot: Snapshot, columns: Sequence[EndpointColumn]) -> dict[str, Any] | None:
+def _build_ablation_table(snapshot: RunsSnapshot, columns: Sequence[EndpointColumn]) -> dict[str, Any] | None:
     ablation = measure_ablation(snapshot.comparisons, columns[0]) if columns else None
     if ablation is None:
         return None
@@ -125,52 +142,52 @@ def _parts(snapshot: Snapshot, columns: Sequence[EndpointColumn]) -> dict[str, A
     }
 
 
-def _in_points(snapshot: Snapshot, result: Result) -> Result:
+def _convert_result_to_percent(snapshot: RunsSnapshot, result: ResultFigureData) -> ResultFigureData:
     """Converts accuracies to percent. Panels without a baseline have no differences, and keep their unit."""
     panels = []
     for panel in result.panels:
         others = [row.label for row in panel.rows if not row.is_baseline]
         if len(others) < len(panel.rows):
-            formatter = Notation.from_differences(
+            formatter = EndpointFormatter.from_differences(
                 snapshot.comparisons.try_compare(variant, result.against, panel.endpoint) for variant in others
             )
-            panels.append(panel_in_points(panel, formatter))
+            panels.append(convert_panel_to_percent(panel, formatter))
         else:
             panels.append(panel)
     return replace(result, panels=tuple(panels))
 
 
-def _run_notes(columns: Sequence[EndpointColumn], result: Result) -> list[str]:
-    sentences = [f"{note.capitalized}." for note in merge_difference_notes(_differences(*columns))]
+def _list_run_notes(columns: Sequence[EndpointColumn], result: ResultFigureData) -> list[str]:
+    sentences = [f"{note.capitalized}." for note in merge_difference_notes(_list_differences(*columns))]
     if columns:
-        sentences += map(sentence, collapses_in_points(_differences(columns[0])))
+        sentences += map(format_as_sentence, describe_collapses_in_points(_list_differences(columns[0])))
     return sentences + [f"{note.capitalized}." for note in result.notes]
 
 
-def _differences(*columns: EndpointColumn) -> list[PairedDifference]:
+def _list_differences(*columns: EndpointColumn) -> list[PairedDifference]:
     return [entry.difference for column in columns for entry in column.ranked]
 
 
 @lru_cache(maxsize=1)
-def _compared(snapshot: Snapshot) -> tuple[Sequence[EndpointColumn], str]:
+def _try_compare_with_baseline(snapshot: RunsSnapshot) -> tuple[Sequence[EndpointColumn], str]:
     """The columns, or the reason why there is nothing to compare."""
     try:
-        return compare_with_baseline(snapshot.comparisons, seen_against(snapshot)), ""
+        return compare_with_baseline(snapshot.comparisons, get_default_baseline(snapshot)), ""
     except ConfigError as error:
         return [], _first_line(error)
 
 
-def _columns(snapshot: Snapshot) -> Sequence[EndpointColumn]:
-    return _compared(snapshot)[0]
+def _get_comparison_columns(snapshot: RunsSnapshot) -> Sequence[EndpointColumn]:
+    return _try_compare_with_baseline(snapshot)[0]
 
 
-def _ranked(snapshot: Snapshot) -> Sequence[AdjustedDifference]:
+def _get_main_ranking(snapshot: RunsSnapshot) -> Sequence[AdjustedDifference]:
     """The differences at the headline endpoint."""
-    columns = _columns(snapshot)
+    columns = _get_comparison_columns(snapshot)
     return columns[0].ranked if columns else []
 
 
-def _findings(
+def _describe_findings(
     columns: Sequence[EndpointColumn], names: Mapping[str, str], tested: Sequence[Mapping[str, Any]]
 ) -> Iterator[str]:
     if columns and not columns[0].is_headline:
@@ -187,7 +204,7 @@ def _findings(
         if column.endpoint in others and not column.is_headline:
             yield summarize_rankings([column.ranked], names, sizes=False)[0]
     if tested:
-        ordered = sorted(tested, key=lambda claim: TESTED.index(claim["verdict"]))
+        ordered = sorted(tested, key=lambda claim: TESTED_VERDICTS.index(claim["verdict"]))
         counts = Counter(
             claim["verdict"] if claim["verdict"] == ClaimStatus.undecided else claim["shown"] for claim in ordered
         )
@@ -195,18 +212,18 @@ def _findings(
         yield f"Claims of papers, on these runs: {kinds}."
 
 
-def _beside(
-    snapshot: Snapshot, names: Mapping[str, str], plotted_endpoints: Collection[str], method: str
+def _build_other_metrics_table(
+    snapshot: RunsSnapshot, names: Mapping[str, str], plotted_endpoints: Collection[str], method: str
 ) -> dict[str, Any] | None:
     """The columns that neither a picture nor the answer shows. Its note leaves out the lines that `method` has."""
-    columns = _columns(snapshot)
+    columns = _get_comparison_columns(snapshot)
     others = [column for column in columns[1:] if column.endpoint not in plotted_endpoints]
     if not others:
         return None
-    against = seen_against(snapshot)
+    against = get_default_baseline(snapshot)
     status_notes = summarize_row_issues(columns)
-    variants = [against, *(difference.of for difference in _differences(columns[0]))]
-    headings, cells = zip(*(_column(column, against) for column in others), strict=True)
+    variants = [against, *(difference.of for difference in _list_differences(columns[0]))]
+    headings, cells = zip(*(_format_difference_column(column, against) for column in others), strict=True)
     head = ["variant", *headings]
     if status_notes:
         head.append(RUN_ISSUES_HEADING)
@@ -225,9 +242,9 @@ def _beside(
     }
 
 
-def _column(column: EndpointColumn, against: str) -> tuple[str, dict[str, str]]:
+def _format_difference_column(column: EndpointColumn, against: str) -> tuple[str, dict[str, str]]:
     """The heading, and the cells by variant: the baseline's mean, and the differences of the others."""
-    formatter = Notation.from_differences(_differences(column))
+    formatter = EndpointFormatter.from_differences(_list_differences(column))
     cells = {
         entry.difference.of: formatter.format_difference(entry.difference) + (" *" if entry.is_clear else "  ")
         for entry in column.ranked
@@ -236,7 +253,7 @@ def _column(column: EndpointColumn, against: str) -> tuple[str, dict[str, str]]:
     return heading, {against: f"{formatter.format_mean(column.level)}  ", **cells}
 
 
-def _warnings(snapshot: Snapshot) -> Iterator[str]:
+def _list_warnings(snapshot: RunsSnapshot) -> Iterator[str]:
     yield from drafts.format_draft_heading(snapshot.sources)
     warnings_by_run = find_run_warnings(snapshot.runs)
     trials = snapshot.runs.runs[["run_id", "point", "seed"]].itertuples(index=False)
@@ -253,8 +270,8 @@ def _warnings(snapshot: Snapshot) -> Iterator[str]:
         yield f"{first} and {second} differ in settings that no sweep file varies: {settings}."
 
 
-def _results(
-    snapshot: Snapshot, columns: Sequence[EndpointColumn], plotted_endpoints: Collection[str]
+def _build_held_out_table(
+    snapshot: RunsSnapshot, columns: Sequence[EndpointColumn], plotted_endpoints: Collection[str]
 ) -> dict[str, Any] | None:
     """Every variant on each held-out set or benchmark. first: whether this is the main result.
 
@@ -267,16 +284,18 @@ def _results(
         and len([name for name in find_end_accuracy_keys(runs) if not name.startswith(keys.LEVEL)]) < 2
     ):
         return None
-    table = final_table(runs, comparisons.histories)
+    table = compute_final_scores(runs, comparisons.histories)
     table = table[table["set"].isin(comparisons.benchmarks) | ~table["set"].str.startswith(keys.LEVEL)]
     set_differences = (
-        benchmark_differences(comparisons, seen_against(snapshot)) if columns and not has_tuning_runs(runs) else {}
+        compute_benchmark_differences(comparisons, get_default_baseline(snapshot))
+        if columns and not has_tuning_runs(runs)
+        else {}
     )
     with_difference = BENCHMARK_MEAN not in plotted_endpoints or bool(runs.axes)
-    text = as_text(table, runs, set_differences, with_difference=with_difference)
+    text = format_score_table(table, runs, set_differences, with_difference=with_difference)
     if set_differences and with_difference:
         grid_cells = list(table.drop_duplicates(["method", "point"])["point"].astype(str))
-        text = _with_points(text, grid_cells, set_differences)
+        text = _show_difference_in_points(text, grid_cells, set_differences)
     return {
         "title": "Every variant on each benchmark" if is_imported(runs) else "Held-out accuracy at the end, by set",
         "head": ["variant", *text.head[1:]],
@@ -286,20 +305,22 @@ def _results(
     }
 
 
-def _difference_column(table: TableText) -> int:
+def _find_difference_column(table: FormattedScoreTable) -> int:
     """The last column, except for that of the runs."""
     last = len(table.head) - 1
     return last - 1 if table.head[last] == "runs" else last
 
 
-def _with_points(table: TableText, grid_cells: Sequence[str], differences: Differences) -> TableText:
+def _show_difference_in_points(
+    table: FormattedScoreTable, grid_cells: Sequence[str], differences: BenchmarkDifferences
+) -> FormattedScoreTable:
     """Rewrites the difference of the benchmarks' mean in percentage points. `grid_cells` has one entry per row."""
-    index = _difference_column(table)
+    index = _find_difference_column(table)
     mean = next(name for _, name in differences)
     mean_differences = {
         grid_cell: ranked.difference for (grid_cell, name), ranked in differences.items() if name == mean
     }
-    formatter = Notation.from_differences(mean_differences.values())
+    formatter = EndpointFormatter.from_differences(mean_differences.values())
     unit = ", points" if formatter.is_points else ""
     column = [table.head[index] + unit]
     column += [

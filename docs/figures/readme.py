@@ -13,7 +13,7 @@ from layout import GRID, lay_out
 from plotly.subplots import make_subplots
 
 from benchmarks.all_wrong import ACCURACY, ARCHIVE, LENGTH, effect, late, points, read
-from minrl.analysis.figures.images import Image, render
+from minrl.analysis.figures.images import ImageRequest, render_images
 
 ROWS = {
     "constant": "<b>constant</b><br>over a fixed length",
@@ -57,6 +57,6 @@ def figure() -> go.Figure:
 
 
 if __name__ == "__main__":
-    [png] = render([Image(figure().to_dict(), "png", 1.6)])
+    [png] = render_images([ImageRequest(figure().to_dict(), "png", 1.6)])
     picture = PIL.Image.open(io.BytesIO(png)).convert("RGB")
     picture.quantize(128, PIL.Image.Quantize.FASTOCTREE).save(Path(__file__).with_suffix(".png"), optimize=True)

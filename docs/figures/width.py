@@ -8,7 +8,7 @@ from layout import GRID, lay_out
 from scipy.stats import t
 
 from minrl.analysis.compare.comparisons import Comparisons
-from minrl.analysis.figures.images import Image, render
+from minrl.analysis.figures.images import ImageRequest, render_images
 from minrl.analysis.runs.archive import read_archive
 
 ROOT = Path(__file__).parents[2]
@@ -65,5 +65,5 @@ def figure() -> go.Figure:
 
 
 if __name__ == "__main__":
-    [png] = render([Image(figure().to_dict(), "png", 2)])
+    [png] = render_images([ImageRequest(figure().to_dict(), "png", 2)])
     (ROOT / "docs" / "figures" / "width.png").write_bytes(png)

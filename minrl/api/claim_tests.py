@@ -63,9 +63,9 @@ class ClaimResults:
         - half_width_3, half_width_5, half_width_10: half of the 95% interval that they would give for that test.
         - seeds_advised, next_step: what to run next.
         """
-        from minrl.analysis.publication.verdicts.files import verdict_frame
+        from minrl.analysis.publication.verdicts.files import build_verdict_frame
 
-        return verdict_frame(self.verdicts)
+        return build_verdict_frame(self.verdicts)
 
     def save(self, out: PathLike | None = None) -> list[Path]:
         """Writes claims.html, claims.md, claims.csv and claims.json.
@@ -79,10 +79,12 @@ class ClaimResults:
         Raises:
             ConfigError: If ``out`` is a file.
         """
-        from minrl.analysis.publication.verdicts.files import write
+        from minrl.analysis.publication.verdicts.files import write_verdict_files
 
         check_folder(folder := optional_path(out))
-        return write(self.verdicts, self.catalogue.title, folder or self._named.runs_dir / "claims" / self._named.label)
+        return write_verdict_files(
+            self.verdicts, self.catalogue.title, folder or self._named.runs_dir / "claims" / self._named.label
+        )
 
     def __repr__(self) -> str:
         return f"<ClaimResults {self.catalogue.title}: {plural(len(self.verdicts), 'claim')}>"
@@ -142,10 +144,10 @@ def verdicts(
     ``ids`` selects claims. Their p-values are still corrected for all claims of the question. The other arguments and
     the errors are as in `Study.test_claims`.
     """
-    from minrl.analysis.publication.verdicts.files import verdict_frame
+    from minrl.analysis.publication.verdicts.files import build_verdict_frame
 
     results = _test(study, claims, accept_differences, budget, about, confirm, unpaired)
-    return verdict_frame(_with_ids(results.verdicts, ids))
+    return build_verdict_frame(_with_ids(results.verdicts, ids))
 
 
 def claims(
@@ -164,7 +166,7 @@ def claims(
     Raises:
         ConfigError: If all ids are unknown, or runs differ in more settings than a claim names.
     """
-    from minrl.analysis.publication.verdicts.page import fragment
+    from minrl.analysis.publication.verdicts.page import render_verdicts_fragment
 
     all_verdicts = _test(study, claims, budget=budget).verdicts
     known_ids = {verdict.claim.id for verdict in all_verdicts}
@@ -173,7 +175,7 @@ def claims(
             f"the claims file has no claim {format_seed_ranges(sorted(missing_ids))}, so the page shows the others"
         )
         ids = known_ids & set(ids)
-    return Html(fragment(_with_ids(all_verdicts, ids)))
+    return Html(render_verdicts_fragment(_with_ids(all_verdicts, ids)))
 
 
 def answer_question(study: StudyRuns, question: str, claims: str | Path | None = None) -> Html:
@@ -192,11 +194,11 @@ def answer_question(study: StudyRuns, question: str, claims: str | Path | None =
     Raises:
         ConfigError: If the question is unknown, or runs differ in more settings than a claim names.
     """
-    from minrl.analysis.publication.verdicts.answers import check_question, render_answer
+    from minrl.analysis.publication.verdicts.answers import check_question, render_answer_html
 
     check_question(question)
     results = _test(study, claims)
-    return Html(render_answer(question, results.verdicts, results.catalogue.roles))
+    return Html(render_answer_html(question, results.verdicts, results.catalogue.roles))
 
 
 def _test(

@@ -15,12 +15,12 @@ from minrl.analysis.compare.contrast import has_detail_view
 from minrl.analysis.compare.gate import Gate
 from minrl.analysis.compare.require import parse_requirement
 from minrl.analysis.figures import METRIC_KEYS
-from minrl.analysis.figures.printing import check_width
+from minrl.analysis.figures.printing import check_figure_width
 from minrl.analysis.imports.opening import ReadOptions, is_baseline_file, read_study_file_baseline
 from minrl.analysis.measures.endpoints import KEY_PATTERNS
 from minrl.analysis.measures.spent import COST_METRICS
 from minrl.analysis.measures.x_axis import XAxis
-from minrl.analysis.publication.files import check_files
+from minrl.analysis.publication.files import check_output_files
 from minrl.analysis.runs import ALL_KEYS
 from minrl.analysis.runs.slices import parse_assignments
 from minrl.api.arguments import check_folder
@@ -141,7 +141,7 @@ class CompareRequest(SelectedRuns):
             raise ConfigError(f"--save-baseline only stores runs: use --{first} in a second command")
         if self.require and (others := [kind for kind in self.files if kind != "summary"]):
             raise ConfigError(f"a gate has only a --summary: for --{others[0]}, leave out --require")
-        check_files(self.files, self.runs.names, "--")
+        check_output_files(self.files, self.runs.names, "--")
 
 
 @dataclass(frozen=True)
@@ -305,7 +305,7 @@ def run_figures(request: FiguresRequest, notes: Notes) -> list[dict[str, Any]]:
     variants = None if request.variants is None else list(filter(None, map(str.strip, request.variants.split(","))))
     if variants == []:
         raise ConfigError(f"--variants {request.variants!r} names none: write it like --variants raftpp,grpo")
-    check_width(request.size)
+    check_figure_width(request.size)
     sources = request.runs.find(notes)
     study = read_study(sources, notes, ALL_KEYS if request.metric else METRIC_KEYS)
     for line in incomplete_lines(study._sources):

@@ -16,11 +16,11 @@ from minrl.analysis.compare.comparisons import Comparisons, PairedDifference, Si
 from minrl.analysis.compare.gate import Gate, require_single_candidate
 from minrl.analysis.compare.require import evaluate_requirements, parse_requirement
 from minrl.analysis.compare.user_names import find_side, select_present_variants
-from minrl.analysis.figures.differences import reference
+from minrl.analysis.figures.differences import choose_baseline
 from minrl.analysis.imports.opening import is_baseline_file
 from minrl.analysis.measures.x_axis import parse_budget
 from minrl.analysis.publication.tables import views
-from minrl.analysis.publication.tables.benchmarks import benchmark_frame
+from minrl.analysis.publication.tables.benchmarks import build_benchmark_frame
 from minrl.analysis.runs import Runs, get_import_metadata, slices
 from minrl.analysis.runs.axis_labels import any_name_has_axis_value, label_by_axes, varies_only_axes
 from minrl.analysis.runs.drafts import require_no_open_questions
@@ -121,10 +121,10 @@ def table(
     study = _with_axis_labels(study, of, against)
     side, baseline = _find_sides(study, of, against)
     if side is not None and baseline is None:
-        baseline = reference(slices.select_by_settings(study._pooled, at or {}))
+        baseline = choose_baseline(slices.select_by_settings(study._pooled, at or {}))
     variants = None if baseline is None else list_compared_variants(study._sources, side, baseline)
     estimator, warnings = comparisons(study, variants, at, accept_differences, budget, unpaired)
-    baseline = baseline or reference(estimator.runs)
+    baseline = baseline or choose_baseline(estimator.runs)
     return DifferenceTable(estimator, side, baseline, several(metrics), warnings, study, accept_differences)
 
 
@@ -330,7 +330,7 @@ def view(study: StudyRuns, name: str, metric: str | None = None, at: Mapping[str
     Raises:
         ConfigError: If the name is unknown, or the runs lack what the table needs.
     """
-    return views.view(Comparisons(study._sources, at=at, warns=True), name, metric)
+    return views.build_table_view(Comparisons(study._sources, at=at, warns=True), name, metric)
 
 
 def benchmarks(
@@ -349,7 +349,7 @@ def benchmarks(
     Raises:
         ConfigError: If there are fewer than two benchmarks. The errors of `Study.compare` also apply.
     """
-    return benchmark_frame(study._sources, against, at, accept_differences)
+    return build_benchmark_frame(study._sources, against, at, accept_differences)
 
 
 def comparisons(

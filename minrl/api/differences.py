@@ -92,7 +92,7 @@ class DifferenceTable:
     def publication(self) -> Publication:
         """Returns `Study.publication` for this table. Raises `ConfigError` for a draft or a contrast."""
         from minrl.analysis.publication.publication import Publication  # only here, so that commands start faster
-        from minrl.analysis.publication.results import Results
+        from minrl.analysis.publication.results import PublicationResults
 
         require_no_open_questions(
             self.comparisons.sources, "a text for a paper", metrics=self.metrics, needs_headline=not self.metrics
@@ -100,7 +100,9 @@ class DifferenceTable:
         check_no_contrast(self.of, self.against)
         warnings, seeds = self._study.warnings, self._study._seeds
         return Publication(
-            Results(self.comparisons, str(self.against), self.metrics, warnings, seeds, self._accepts_differences)
+            PublicationResults(
+                self.comparisons, str(self.against), self.metrics, warnings, seeds, self._accepts_differences
+            )
         )
 
     def __repr__(self) -> str:

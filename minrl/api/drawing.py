@@ -10,13 +10,18 @@ import pandas as pd
 import plotly.graph_objects as go
 
 from minrl.analysis.compare.user_names import find_variant, find_variants, require_logged_metric, select_variants_at
-from minrl.analysis.figures import WITH_BASELINE, all_figures
-from minrl.analysis.figures.metrics import metric_panels
-from minrl.analysis.figures.needs import Figure
-from minrl.analysis.figures.printing import check_width
-from minrl.analysis.figures.style import is_built_in
+from minrl.analysis.figures import FIGURES_WITH_BASELINE, get_figure_definitions
+from minrl.analysis.figures.metrics import draw_metric_curves
+from minrl.analysis.figures.needs import CurveFigure
+from minrl.analysis.figures.printing import check_figure_width
+from minrl.analysis.figures.style import is_built_in_variant
 from minrl.analysis.measures.curves import compute_mean_curves
-from minrl.analysis.publication.figure_folder import FORMATS, draw, folders_of, write
+from minrl.analysis.publication.figure_folder import (
+    IMAGE_FORMATS,
+    choose_output_folders,
+    draw_sweep_figures,
+    write_figure_folder,
+)
 from minrl.analysis.runs import slices
 from minrl.analysis.runs.drafts import require_no_open_questions
 from minrl.analysis.runs.pool import align_single_run_seeds, pool_sweeps
@@ -85,14 +90,16 @@ def figure(
         >>> figure.write_html("entropy.html")
     """
     against = against and find_variant(study._sources, against)
-    figures_by_name = all_figures(against)
+    figures_by_name = get_figure_definitions(against)
     if name not in figures_by_name:
         name = require_logged_metric(study._pooled, name, list(figures_by_name))
-    if against is not None and name not in WITH_BASELINE:
-        raise ConfigError(f"against={against!r} is for {', '.join(WITH_BASELINE)}, not for {name!r}: leave it out")
+    if against is not None and name not in FIGURES_WITH_BASELINE:
+        raise ConfigError(
+            f"against={against!r} is for {', '.join(FIGURES_WITH_BASELINE)}, not for {name!r}: leave it out"
+        )
     axis = x_axis_named(x)
     labels = find_variants(study._sources, variants)
-    study._pooled.check_variants([label for label in labels or () if not is_built_in(label)])
+    study._pooled.check_variants([label for label in labels or () if not is_built_in_variant(label)])
     slices.require_recorded_settings(study._pooled, [key for key in at or () if key not in default_settings()])
     if labels and against:
         labels = [*labels, against]
@@ -101,9 +108,9 @@ def figure(
     except ConfigError as error:
         return NoFigure(escape(f"No {name}: {error}.", quote=False))
     if name not in figures_by_name:
-        return metric_panels(runs, axis, [name]).figure
+        return draw_metric_curves(runs, axis, [name]).figure
     draw_figure = figures_by_name[name]
-    drawing = draw_figure(runs, axis) if isinstance(draw_figure, Figure) else draw_figure(runs)
+    drawing = draw_figure(runs, axis) if isinstance(draw_figure, CurveFigure) else draw_figure(runs)
     if drawing is None:
         return NoFigure(escape(f"No {name}: {figures_by_name[name].skip_reason(runs)}.", quote=False))
     return drawing.figure
@@ -137,7 +144,9 @@ def figures(
     """
     runs = pool_sweeps(study._sources, accept_differences)
     variant_names = None if variants is None else several(variants)
-    figure_set = draw(runs, variant_names, against, x_axis_named(x), at or {}, several(metrics), accept_differences)
+    figure_set = draw_sweep_figures(
+        runs, variant_names, against, x_axis_named(x), at or {}, several(metrics), accept_differences
+    )
     if figure_set.left_out:
         study._notes.add(f"no {', '.join(figure_set.left_out)}: figure(NAME) gives the reason")
     return {drawing.name: drawing.figure for drawing in figure_set.drawings}
@@ -180,18 +189,23 @@ def save_figures(
     """
     formats = several(formats)
     variant_names = None if variants is None else several(variants)
-    check_width(width)
+    check_figure_width(width)
     if isinstance(width, str):
         require_no_open_questions(study._sources, "a figure for a paper")
-    if unknown := [name for name in formats if name not in FORMATS]:
-        raise ConfigError(f"unknown format {unknown[0]!r}: choose from {', '.join(FORMATS)}")
+    if unknown := [name for name in formats if name not in IMAGE_FORMATS]:
+        raise ConfigError(f"unknown format {unknown[0]!r}: choose from {', '.join(IMAGE_FORMATS)}")
     sweeps = (
         [pool_sweeps(study._sources, accept_differences)] if pool else list(map(align_single_run_seeds, study._sources))
     )
     # All are drawn before the first file is written, so that an unknown variant or metric leaves no files.
     figure_sets = [
-        draw(runs, variant_names, against, x_axis_named(x), at or {}, several(metrics), accept_differences)
+        draw_sweep_figures(
+            runs, variant_names, against, x_axis_named(x), at or {}, several(metrics), accept_differences
+        )
         for runs in sweeps
     ]
-    folders = folders_of(sweeps, study._named.runs_dir, optional_path(out))
-    return [write(figure_set, folder, formats, width) for figure_set, folder in zip(figure_sets, folders, strict=True)]
+    folders = choose_output_folders(sweeps, study._named.runs_dir, optional_path(out))
+    return [
+        write_figure_folder(figure_set, folder, formats, width)
+        for figure_set, folder in zip(figure_sets, folders, strict=True)
+    ]

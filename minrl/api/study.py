@@ -218,16 +218,18 @@ class Study(StudyRuns):
         Returns:
             The path of the file.
         """
-        from minrl.dashboards.documents.session import Session  # only here, because they take a second to import
-        from minrl.dashboards.report import report_file, write_page
+        from minrl.dashboards.documents.session import (
+            DashboardSession,  # only here, because they take a second to import
+        )
+        from minrl.dashboards.report import choose_report_path, write_html_report
 
         sources = self._named
         if self._seeds is not None:  # reading the sources again would bring back the other seeds
             sources = ResolvedSources((), sources.runs_dir, sources.tracking_uri, baselines=self._sources)
-        session = Session(
+        session = DashboardSession(
             sources, sources.runs_dir, sources.tracking_uri, accept_differences, against, several(metrics)
         )
-        write_page(session, file := report_file(session, optional_path(out)))
+        write_html_report(session, file := choose_report_path(session, optional_path(out)))
         return file
 
     def export(

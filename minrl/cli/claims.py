@@ -89,7 +89,7 @@ def claims_command(
     Prints yes, no or unclear for each tested claim. --details and the files
     claims.html, .md, .csv and .json have every test, and the full verdicts.
     """
-    from minrl.analysis.publication.verdicts.terminal import closing, overview
+    from minrl.analysis.publication.verdicts.terminal import render_next_step, render_verdict_overview
     from minrl.api.commands import ClaimsRequest, check_claims, run_claims
     from minrl.api.json_files import json_text
 
@@ -108,11 +108,11 @@ def claims_command(
         elif details:
             _print_details(results, verdicts)
         else:
-            console.print(overview(verdicts, console.width), soft_wrap=True)
+            console.print(render_verdict_overview(verdicts, console.width), soft_wrap=True)
         for line in incomplete_lines:
             notes.add(line)
     details_hint = "More: --details" if is_brief else ""
-    if not as_json and (next_step := closing(verdicts, details_hint)):
+    if not as_json and (next_step := render_next_step(verdicts, details_hint)):
         console.print(next_step, soft_wrap=True)
     paths = results.save(out)
     if not is_brief or out is not None:
@@ -138,14 +138,14 @@ def _with_location(verdicts: Sequence[ClaimVerdict], location: Location) -> list
 
 def _print_details(results: ClaimResults, with_location: Sequence[ClaimVerdict]) -> None:
     from minrl.analysis.claims.sensitivity import build_sensitivity_tables
-    from minrl.analysis.publication.verdicts.terminal import legend, terminal_table
+    from minrl.analysis.publication.verdicts.terminal import format_verdict_legend, render_verdict_table
 
     console = open_console()
     console.print(results.catalogue.title, style="bold")
-    console.print(terminal_table(with_location, console.width), "", crop=False)
+    console.print(render_verdict_table(with_location, console.width), "", crop=False)
     for table in build_sensitivity_tables(results.verdicts, results.catalogue):
         console.print(table, "", sep="\n")
-    console.print(legend(results.verdicts), style="dim")
+    console.print(format_verdict_legend(results.verdicts), style="dim")
 
 
 def _print_paths(paths: Sequence[Path], to_stderr: bool) -> None:

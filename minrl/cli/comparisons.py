@@ -44,7 +44,7 @@ def print_switches(comparisons: Comparisons, markdown: bool, metrics: Sequence[s
         compare_single_changes,
         format_contrast_legend,
     )
-    from minrl.analysis.figures.differences import reference
+    from minrl.analysis.figures.differences import choose_baseline
     from minrl.analysis.measures.headlines import choose_headline_endpoints, choose_primary_endpoints
     from minrl.analysis.measures.outcomes import has_single_runs
     from minrl.analysis.runs import is_imported
@@ -60,7 +60,7 @@ def print_switches(comparisons: Comparisons, markdown: bool, metrics: Sequence[s
             console.print(f"{no_pairs_reason}; so here is every variant minus one:\n")
         print_all(
             comparisons,
-            compare_with_baseline(comparisons, reference(comparisons.runs), metrics),
+            compare_with_baseline(comparisons, choose_baseline(comparisons.runs), metrics),
             markdown,
             bool(metrics),
         )
@@ -69,7 +69,10 @@ def print_switches(comparisons: Comparisons, markdown: bool, metrics: Sequence[s
         pair.together for pair in list_ablation_pairs(comparisons.runs)
     ):  # as with unrelated methods
         print_all(
-            comparisons, compare_with_baseline(comparisons, reference(comparisons.runs)), markdown, are_named=False
+            comparisons,
+            compare_with_baseline(comparisons, choose_baseline(comparisons.runs)),
+            markdown,
+            are_named=False,
         )
     pairs, left_out = compare_single_changes(comparisons)
     console.print(f"Variants that differ in one part, by {pairs[0][1].endpoint}:")
@@ -150,17 +153,21 @@ def _print_benchmarks(
     """Prints every variant on every benchmark, with the notes on runs that the table of `columns` lacks."""
     from minrl.analysis.compare.beside import list_table_notes
     from minrl.analysis.publication.tables.benchmarks import (
-        as_text,
-        benchmark_differences,
-        benchmark_notes,
-        benchmark_table,
+        compute_benchmark_differences,
+        compute_benchmark_scores,
+        format_score_table,
+        list_benchmark_run_notes,
     )
     from minrl.core.terminal import open_console
 
     runs = comparisons.runs
-    differences = benchmark_differences(comparisons, against)
-    text = as_text(
-        benchmark_table(comparisons), runs, differences, {point: point for point in runs.points}, intervals=False
+    differences = compute_benchmark_differences(comparisons, against)
+    text = format_score_table(
+        compute_benchmark_scores(comparisons),
+        runs,
+        differences,
+        {point: point for point in runs.points},
+        intervals=False,
     )
     console = open_console()
     if markdown:
@@ -177,7 +184,7 @@ def _print_benchmarks(
     lines = (
         []
         if has_run_notes
-        else [line for line in benchmark_notes(differences) if line not in list_table_notes(columns)]
+        else [line for line in list_benchmark_run_notes(differences) if line not in list_table_notes(columns)]
     )
     for line in filter(None, [*lines, text.note]):
         _print_lines(line, markdown, "dim" if line == text.note else "")
@@ -211,17 +218,17 @@ def _fitting(columns: Sequence[EndpointColumn], names: Mapping[str, str], width:
 
 def draw_two(comparisons: Comparisons, against: str, folder: Path, png: bool) -> None:
     """Writes the figure of two variants, if they have curves to subtract, and prints the path of each file."""
-    from minrl.analysis.figures.differences import differences, no_difference
-    from minrl.analysis.figures.files import NO_BROWSER, browser, write_drawings
+    from minrl.analysis.figures.differences import difference_skip_reason, draw_difference_curves
+    from minrl.analysis.figures.files import NO_BROWSER_MESSAGE, find_browser, write_drawings
 
-    if no_difference(comparisons.runs, against) is not None:
+    if difference_skip_reason(comparisons.runs, against) is not None:
         return
-    drawing = differences(comparisons.runs, comparisons.budget, against, comparisons.unpaired)
-    with_png = png and browser() is not None
+    drawing = draw_difference_curves(comparisons.runs, comparisons.budget, against, comparisons.unpaired)
+    with_png = png and find_browser() is not None
     for path in write_drawings([drawing], folder, "", ["png"] if with_png else []):
         typer.echo(str(path))
     if png and not with_png:
-        typer.echo(NO_BROWSER)
+        typer.echo(NO_BROWSER_MESSAGE)
 
 
 def print_two(comparisons: Comparisons, columns: Sequence[EndpointColumn], markdown: bool) -> None:

@@ -45,27 +45,29 @@ def dashboard_command(
 
     from minrl.api.runs_request import warn_of_imports
     from minrl.core.terminal import open_console
-    from minrl.dashboards.documents.session import Session
-    from minrl.dashboards.ports import HOST, free_port
-    from minrl.dashboards.report import write_page
-    from minrl.dashboards.server import application
+    from minrl.dashboards.documents.session import DashboardSession
+    from minrl.dashboards.ports import HOST, find_free_port
+    from minrl.dashboards.report import write_html_report
+    from minrl.dashboards.server import make_dashboard_app
 
     runs_dir, tracking_uri = location.runs_dir, location.tracking_uri
     sources = found_sources(
         "dashboard", sweeps or [_newest(runs_dir)], reading.to_read_options(), runs_dir, tracking_uri
     )
-    session = Session(sources, runs_dir, tracking_uri)
+    session = DashboardSession(sources, runs_dir, tracking_uri)
     warn_of_imports(session.static_runs, PrintedNotes())
     console = open_console()
     if export is not None:
-        write_page(session, export)
+        write_html_report(session, export)
         console.print(f"{export}, {export.stat().st_size / 1e6:.1f} MB", soft_wrap=True)
         return
     session.require_sweeps()
-    server_port = free_port(port, DEFAULT_PORT)
+    server_port = find_free_port(port, DEFAULT_PORT)
     console.print(f"{session.title} is shown at http://{HOST}:{server_port} (Ctrl-C ends it)", soft_wrap=True)
     # The application logs its own errors. For a request that Ctrl-C interrupts, uvicorn would print forty lines.
-    uvicorn.run(application(session), host=HOST, port=server_port, log_level="critical", timeout_graceful_shutdown=1)
+    uvicorn.run(
+        make_dashboard_app(session), host=HOST, port=server_port, log_level="critical", timeout_graceful_shutdown=1
+    )
 
 
 def _newest(runs_dir: Path) -> str:

@@ -118,7 +118,7 @@ def figures_command(
 
 def _print_folder(manifest: Mapping[str, Any], asked_for_pictures: bool) -> None:
     """Prints the results of `Study.save_figures`."""
-    from minrl.analysis.figures.files import NO_BROWSER
+    from minrl.analysis.figures.files import NO_BROWSER_MESSAGE
 
     if finding := next(filter(None, manifest["findings"].values()), ""):
         typer.echo(f"{finding}.")
@@ -127,7 +127,7 @@ def _print_folder(manifest: Mapping[str, Any], asked_for_pictures: bool) -> None
     typer.echo(f"{plural(len(manifest['figures']), 'figure')}, each as page, numbers{pictures}; {num_tables} tables")
     typer.echo(f"look at {manifest['page']}")
     if asked_for_pictures and not manifest["pictures"]:
-        typer.echo(NO_BROWSER)
+        typer.echo(NO_BROWSER_MESSAGE)
     if first_pdf := next((file for file in manifest["files"] if file.endswith(".pdf")), None):
         typer.echo(f"PDF files: {first_pdf} and the others in its folder")
     for line in manifest["notes"]:

@@ -34,7 +34,7 @@ def literature_command(
     from minrl.analysis.claims.literature import evaluate_paper_claims
     from minrl.analysis.measures.endpoints import KEY_PATTERNS
     from minrl.analysis.measures.spent import COST_METRICS
-    from minrl.analysis.publication.verdicts.literature import literature_html, literature_markdown
+    from minrl.analysis.publication.verdicts.literature import render_literature_html, render_literature_markdown
     from minrl.analysis.runs.drafts import require_no_open_questions
     from minrl.api.arguments import check_folder
     from minrl.api.runs_request import read_runs
@@ -51,8 +51,8 @@ def literature_command(
     folder = out or runs_dir / "claims"
     folder.mkdir(parents=True, exist_ok=True)
     for path, text in (
-        (folder / "literature.html", literature_html(paper_verdicts)),
-        (folder / "literature.md", literature_markdown(paper_verdicts)),
+        (folder / "literature.html", render_literature_html(paper_verdicts)),
+        (folder / "literature.md", render_literature_markdown(paper_verdicts)),
     ):
         write_atomically(path, text)
         typer.echo(str(path))

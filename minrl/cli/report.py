@@ -37,8 +37,8 @@ def report_command(
     """
     from minrl.api.runs_request import warn_of_imports
     from minrl.core.errors import ConfigError
-    from minrl.dashboards.documents.session import Session
-    from minrl.dashboards.report import report_file, write_page
+    from minrl.dashboards.documents.session import DashboardSession
+    from minrl.dashboards.report import choose_report_path, write_html_report
 
     if log:
         require_full("minrl report --log")
@@ -46,14 +46,16 @@ def report_command(
     tracking_uri = location.tracking_uri
     metrics = main_result.metric or ()
     sources = found_sources("report", sweeps, reading.to_read_options(metrics), runs_dir, tracking_uri)
-    session = Session(sources, runs_dir, tracking_uri, main_result.accept_differences, main_result.against, metrics)
+    session = DashboardSession(
+        sources, runs_dir, tracking_uri, main_result.accept_differences, main_result.against, metrics
+    )
     if log and len(session.live_sweep_names) < len(sweeps):
         raise ConfigError("--log: archives and files have no run in MLflow; name sweeps alone, or leave --log out")
     notes = PrintedNotes()
     notes.add_draft(session.static_runs[: len(session.static_runs) - len(sources.others)])
     warn_of_imports(session.static_runs, notes)
-    path = report_file(session, out)
-    write_page(session, path)
+    path = choose_report_path(session, out)
+    write_html_report(session, path)
     typer.echo(str(path))
     if log:
         from minrl.trainer.records.tracking.parent import (

@@ -22,7 +22,7 @@ from minrl.cli.options import RunsDir, TrackingUri
 from minrl.core.addresses import default_uri, public, sqlite_file
 from minrl.core.errors import ConfigError
 from minrl.core.terminal import open_console
-from minrl.dashboards.ports import HOST, free_port
+from minrl.dashboards.ports import HOST, find_free_port
 from minrl.sweeps.planning.ledger import find_newest_sweep, list_sweep_names, reject_archive
 
 DEFAULT_PORT = 5000
@@ -63,7 +63,7 @@ def ui_command(
         _tell(console, f"The store is a server with its own pages: {public(uri).rstrip('/')}/{page}")
         return
     _check_store(uri)
-    server_port = free_port(port, DEFAULT_PORT)
+    server_port = find_free_port(port, DEFAULT_PORT)
     with _server(uri, server_port) as server:
         page = _page(uri, sweep, runs_dir, console)  # while the server starts
         address = f"http://{HOST}:{server_port}"

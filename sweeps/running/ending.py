@@ -54,7 +54,7 @@ def compare_sweep_variants(sweep: str, runs_dir: Path, uri: str | None) -> Sweep
     from minrl.analysis.compare.brief import build_brief
     from minrl.analysis.compare.comparisons import Comparisons
     from minrl.analysis.compare.ranking import rank_variants
-    from minrl.analysis.figures.differences import reference
+    from minrl.analysis.figures.differences import choose_baseline
     from minrl.analysis.measures.ends import FINAL_EVAL_ENDPOINTS, STEADY_SCORE
     from minrl.analysis.runs.axis_labels import label_by_axes, varies_only_axes
     from minrl.analysis.runs.source import open_sources
@@ -67,7 +67,7 @@ def compare_sweep_variants(sweep: str, runs_dir: Path, uri: str | None) -> Sweep
         if len(variants) < 2 or len(runs.points) > len(variants):
             return None
         comparisons = Comparisons([runs])
-        baseline = reference(runs)
+        baseline = choose_baseline(runs)
         ranked = rank_variants(comparisons, baseline, STEADY_SCORE)
         if not any(entry.difference.n for entry in ranked):
             return None

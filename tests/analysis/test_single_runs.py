@@ -13,17 +13,17 @@ from minrl.analysis.compare.beside import compare_with_baseline
 from minrl.analysis.compare.comparisons import Comparisons
 from minrl.analysis.compare.notes import ComparisonNote, NoteKind
 from minrl.analysis.compare.ranking import SINGLE_RUN_CAVEAT
-from minrl.analysis.figures import draw_all
-from minrl.analysis.figures.differences import reference
+from minrl.analysis.figures import draw_all_figures
+from minrl.analysis.figures.differences import choose_baseline
 from minrl.analysis.measures.headlines import choose_headline_endpoints
 from minrl.analysis.measures.x_axis import XAxis
-from minrl.analysis.publication.tables.final import final_markdown
-from minrl.analysis.publication.tables.late import late_report
+from minrl.analysis.publication.tables.final import render_final_scores_markdown
+from minrl.analysis.publication.tables.late import build_late_means_report
 from minrl.analysis.runs import Runs
 from minrl.cli.comparisons import draw_two, print_all, print_two
 from minrl.core.errors import ConfigError
-from minrl.dashboards.documents import answer
-from minrl.dashboards.documents.session import Session, Snapshot
+from minrl.dashboards.documents import build_document
+from minrl.dashboards.documents.session import DashboardSession, RunsSnapshot
 from tests.analysis.single import imported
 
 OF_SEEDS = re.compile(r"interval|Holm|\bpairs?\b|\bseeds? \d|\d seeds?\b|±|significant", re.IGNORECASE)
@@ -41,8 +41,8 @@ def final() -> Runs:
     return imported({"ours": {"accuracy": 55}, "Baseline": {"accuracy": 50}})
 
 
-def shown(runs: Runs, folder: Path, monkeypatch: pytest.MonkeyPatch) -> Session:
-    page, seen = Session(["study.zip"], folder), Snapshot((runs,), 1)
+def shown(runs: Runs, folder: Path, monkeypatch: pytest.MonkeyPatch) -> DashboardSession:
+    page, seen = DashboardSession(["study.zip"], folder), RunsSnapshot((runs,), 1)
     monkeypatch.setattr(page, "get_snapshot", lambda: seen)
     return page
 
@@ -50,8 +50,8 @@ def shown(runs: Runs, folder: Path, monkeypatch: pytest.MonkeyPatch) -> Session:
 @pytest.mark.parametrize("runs", [curves(), final()])
 def test_every_view_has_the_difference_and_one_limit(runs: Runs, capsys, tmp_path: Path, monkeypatch) -> None:
     print_all(every := Comparisons([runs]), compare_with_baseline(every, "Baseline"), False, False)
-    summary = answer(shown(runs, tmp_path, monkeypatch), "summary", {})
-    drawings, missing = draw_all(runs, XAxis.step)
+    summary = build_document(shown(runs, tmp_path, monkeypatch), "summary", {})
+    drawings, missing = draw_all_figures(runs, XAxis.step)
     texts = [
         " ".join(capsys.readouterr().out.split()),
         str(
@@ -71,15 +71,15 @@ def test_every_view_has_the_difference_and_one_limit(runs: Runs, capsys, tmp_pat
         assert text.count(SINGLE_RUN_CAVEAT) == 1
         assert not OF_SEEDS.search(text)
         assert not (runs.has_one_step and "late" in text.lower())
-    assert not OF_SEEDS.search(final_markdown(runs) + late_report(runs)[0])
+    assert not OF_SEEDS.search(render_final_scores_markdown(runs) + build_late_means_report(runs)[0])
     assert not missing
 
 
 def test_figures_have_the_metrics_of_the_runs_and_no_empty_panel(tmp_path: Path, capsys) -> None:
-    drawn = {each.name: set(each.data["key"]) for each in draw_all(curves(), XAxis.step)[0]}
+    drawn = {each.name: set(each.data["key"]) for each in draw_all_figures(curves(), XAxis.step)[0]}
     assert drawn.pop("result") == {"eval_acc"}
     assert drawn == {"differences": {"eval_acc", "kl_div"}, "learning_curves": {"eval_acc", "kl_div", "aux_loss"}}
-    assert [each.name for each in draw_all(final(), XAxis.step)[0]] == ["result", "scores"]
+    assert [each.name for each in draw_all_figures(final(), XAxis.step)[0]] == ["result", "scores"]
     two = Comparisons([curves()], ["ours", "Baseline"])
     print_two(two, compare_with_baseline(two, "Baseline"), markdown=False)
     draw_two(two, "Baseline", tmp_path, png=False)
@@ -92,11 +92,11 @@ def test_remarks_of_comparisons_reach_figures_tables_and_the_page(tmp_path: Path
     remarks = (ComparisonNote(NoteKind.steps, ["ours"], "up to step 77", "compared"),)
     monkeypatch.setattr(comparisons, "compute_unit_differences", lambda *args: replace(usual(*args), remarks=remarks))
     runs = curves()
-    texts = [each.heading.finding for each in draw_all(runs, XAxis.step)[0]]
+    texts = [each.heading.finding for each in draw_all_figures(runs, XAxis.step)[0]]
     texts += [
-        final_markdown(runs),
-        late_report(runs)[0],
-        *answer(shown(runs, tmp_path, monkeypatch), "summary", {})["mind"][:1],
+        render_final_scores_markdown(runs),
+        build_late_means_report(runs)[0],
+        *build_document(shown(runs, tmp_path, monkeypatch), "summary", {})["mind"][:1],
     ]
     assert [text.count("to step 77") for text in texts] == [1] * 6
 
@@ -112,7 +112,7 @@ def test_remarks_of_comparisons_reach_figures_tables_and_the_page(tmp_path: Path
     ],
 )
 def test_the_default_baseline(variants: list[str], base: str | None, baseline: str) -> None:
-    assert reference(imported({name: {"acc": 0.5} for name in variants}, base=base)) == baseline
+    assert choose_baseline(imported({name: {"acc": 0.5} for name in variants}, base=base)) == baseline
 
 
 @pytest.mark.parametrize(

@@ -8,10 +8,10 @@ import pytest
 
 from minrl import open_study
 from minrl.analysis.claims.claims_file import load_claims
-from minrl.analysis.publication.verdicts.files import write
+from minrl.analysis.publication.verdicts.files import write_verdict_files
 from minrl.analysis.runs.archive import read_archive
 from minrl.core.errors import ConfigError
-from minrl.dashboards.documents.session import Session
+from minrl.dashboards.documents.session import DashboardSession
 from minrl.sweeps.file.spec import load_spec
 from minrl.sweeps.planning.trials import expand_to_trials
 from minrl.trainer.config.compose import compose
@@ -47,7 +47,7 @@ def test_a_claims_file_with_margins(tmp_path: Path, capsys: pytest.CaptureFixtur
 
 def test_verdicts_that_replace_underpowered_ones(tmp_path: Path, capsys: pytest.CaptureFixture[str]) -> None:
     (tmp_path / "claims.csv").write_text("claim,verdict\n1,underpowered\n")
-    write([], "", tmp_path)
+    write_verdict_files([], "", tmp_path)
     assert "underpowered is now called undecided" in capsys.readouterr().err
 
 
@@ -55,7 +55,7 @@ def test_verdicts_on_runs_that_differ_in_more_than_a_claim_asks(stored: Stored, 
     """What `minrl report --accept-differences` allows."""
     claims = tmp_path / "claims.yaml"
     claims.write_text(CLAIMS.replace("raft,", "raftpp,").replace("algorithm.*", "optim.lr"))
-    assert Session(["fin"], stored.folder / "runs", accept_differences=True).get_snapshot().accept_differences
+    assert DashboardSession(["fin"], stored.folder / "runs", accept_differences=True).get_snapshot().accept_differences
     study = open_study("fin", stored.folder / "runs")
     with pytest.raises(ConfigError, match="differ in more than"):
         study.verdicts(claims=claims)

@@ -13,14 +13,14 @@ import pytest
 import uvicorn
 
 from minrl.analysis.figures.images import OFFLINE_OPTIONS
-from minrl.dashboards.documents.session import Session
+from minrl.dashboards.documents.session import DashboardSession
 from minrl.dashboards.ports import HOST
-from minrl.dashboards.server import application
+from minrl.dashboards.server import make_dashboard_app
 
 if TYPE_CHECKING:
     from playwright.sync_api import Browser
 
-Serve = Callable[[Session], AbstractContextManager[str]]
+Serve = Callable[[DashboardSession], AbstractContextManager[str]]
 
 
 @pytest.fixture(scope="module")  # while it is open this thread has an event loop, which other tests want to start
@@ -43,9 +43,9 @@ def serve() -> Serve:
 
 
 @contextmanager
-def _serve(shown: Session) -> Iterator[str]:
+def _serve(shown: DashboardSession) -> Iterator[str]:
     with socket.create_server((HOST, 0)) as listening:  # a port that nobody else can take before the server has it
-        server = uvicorn.Server(uvicorn.Config(application(shown), log_level="error"))
+        server = uvicorn.Server(uvicorn.Config(make_dashboard_app(shown), log_level="error"))
         thread = threading.Thread(target=server.run, args=([listening],))
         thread.start()
         try:

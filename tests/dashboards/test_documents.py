@@ -16,10 +16,10 @@ from minrl.api.opening import SHIPPED
 from minrl.api.study import Study
 from minrl.core import keys
 from minrl.core.errors import ConfigError
-from minrl.dashboards.documents import DOCUMENTS, answer
-from minrl.dashboards.documents.board import _from_runs, alarms
-from minrl.dashboards.documents.session import Session
-from minrl.dashboards.documents.settings import packages
+from minrl.dashboards.documents import DOCUMENTS, build_document
+from minrl.dashboards.documents.board import _build_board_from_runs, find_trial_alarms
+from minrl.dashboards.documents.session import DashboardSession
+from minrl.dashboards.documents.settings import list_package_versions
 from minrl.sweeps.file.spec import SweepSpec
 from minrl.sweeps.planning.trials import build_plan, expand_to_trials, write_plan
 from minrl.sweeps.progress.imported import build_archive_trial_rows
@@ -27,9 +27,9 @@ from minrl.trainer.trial.display.no_signal import find_no_signal_warnings
 
 
 @pytest.fixture(scope="module")
-def shown() -> Session:
+def shown() -> DashboardSession:
     """Seven variants with five seeds each."""
-    return Session([f"{SHIPPED}:paper_ablation"], Path("nowhere"))
+    return DashboardSession([f"{SHIPPED}:paper_ablation"], Path("nowhere"))
 
 
 def line_of(document: dict[str, Any], point: str, **told: Any) -> dict[str, Any]:
@@ -39,8 +39,8 @@ def line_of(document: dict[str, Any], point: str, **told: Any) -> dict[str, Any]
     return dict(found)
 
 
-def test_the_overview_has_twelve_panels_of_what_was_logged(shown: Session) -> None:
-    told = answer(shown, "overview", {})
+def test_the_overview_has_twelve_panels_of_what_was_logged(shown: DashboardSession) -> None:
+    told = build_document(shown, "overview", {})
     panels = [panel["metric"] for section in told["sections"] for panel in section["panels"]]
     logged = set(shown.get_snapshot().runs.metrics["key"].unique())
     assert len(panels) == 12
@@ -51,8 +51,8 @@ def test_the_overview_has_twelve_panels_of_what_was_logged(shown: Session) -> No
     assert len({(point["colour"], point["dash"]) for point in told["points"]}) == 7
 
 
-def test_curves_are_those_of_a_notebook(shown: Session) -> None:
-    told = answer(shown, "curves", {"metric": keys.REWARD_ACCURACY, "window": "5", "x": "trained_tokens"})
+def test_curves_are_those_of_a_notebook(shown: DashboardSession) -> None:
+    told = build_document(shown, "curves", {"metric": keys.REWARD_ACCURACY, "window": "5", "x": "trained_tokens"})
     table = Study(shown.get_snapshot().sources).curves(keys.REWARD_ACCURACY, x="trained_tokens", window=5)
     assert len(told["lines"]) == 7
     for line in told["lines"]:
@@ -61,10 +61,10 @@ def test_curves_are_those_of_a_notebook(shown: Session) -> None:
             assert line[name] == pytest.approx(part[name].tolist(), rel=1e-5)
 
 
-def test_a_difference_is_the_mean_of_those_of_equal_seeds(shown: Session) -> None:
+def test_a_difference_is_the_mean_of_those_of_equal_seeds(shown: DashboardSession) -> None:
     asked = {"metric": keys.ROLLOUT_KL_K1}
-    single = answer(shown, "seeds", asked)
-    found = line_of(answer(shown, "differences", {**asked, "against": "reinforce"}), "grpo")
+    single = build_document(shown, "seeds", asked)
+    found = line_of(build_document(shown, "differences", {**asked, "against": "reinforce"}), "grpo")
     pairs = [[line_of(single, point, seed=seed)["mean"][20] for point in ("grpo", "reinforce")] for seed in range(5)]
     assert found["x"][20] == line_of(single, "grpo", seed=0)["x"][20]
     assert found["mean"][20] == pytest.approx(np.mean([one - other for one, other in pairs]), rel=1e-4)
@@ -72,8 +72,8 @@ def test_a_difference_is_the_mean_of_those_of_equal_seeds(shown: Session) -> Non
     assert set(found["seeds"]) == {5}
 
 
-def test_the_board_of_an_archive_has_a_cell_a_trial(shown: Session) -> None:
-    (sweep,) = answer(shown, "board", {})["sweeps"]
+def test_the_board_of_an_archive_has_a_cell_a_trial(shown: DashboardSession) -> None:
+    (sweep,) = build_document(shown, "board", {})["sweeps"]
     assert sweep["seeds"] == [0, 1, 2, 3, 4]
     cells = [cell for row in sweep["rows"] for cell in row["cells"]]
     assert len(cells) == 35
@@ -82,8 +82,8 @@ def test_the_board_of_an_archive_has_a_cell_a_trial(shown: Session) -> None:
 
 
 @pytest.mark.long
-def test_a_summary_tells_what_is_clear_and_judges_what_was_tested(shown: Session) -> None:
-    told = answer(shown, "summary", {})
+def test_the_summary_has_significant_findings_and_tested_claims(shown: DashboardSession) -> None:
+    told = build_document(shown, "summary", {})
     assert told["findings"][0] == "In late held-out accuracy, none of 6 variants is clearly different from GRPO."
     assert told["mind"] == []
     assert [row[0] for row in told["results"]["rows"]][:3] == ["Base", "GRPO", "Reinforce"]
@@ -111,8 +111,8 @@ def test_a_summary_tells_what_is_clear_and_judges_what_was_tested(shown: Session
     )
 
 
-def test_two_variants_in_numbers_are_those_of_compare(shown: Session) -> None:
-    told = answer(shown, "contrast", {"of": "reinforce"})
+def test_the_contrast_matches_compare(shown: DashboardSession) -> None:
+    told = build_document(shown, "contrast", {"of": "reinforce"})
     row = next(row for row in told["rows"] if row["endpoint"] == "late entropy")
     found = Study(shown.get_snapshot().sources).compare("reinforce", "grpo", "entropy_late")
     assert [row[name] for name in ("effect", "low", "high")] == pytest.approx(
@@ -121,14 +121,14 @@ def test_two_variants_in_numbers_are_those_of_compare(shown: Session) -> None:
     assert told["rows"][0]["unit"] == "points"
     assert "95% interval" not in told["sentence"]  # the table has it
     assert [each["key"] for each in told["settings"]] == ["algorithm.baseline", "algorithm.normalize"]
-    told = answer(shown, "contrast", {"of": "reinforce", "budget": "generated_tokens"})
+    told = build_document(shown, "contrast", {"of": "reinforce", "budget": "generated_tokens"})
     found = Study(shown.get_snapshot().sources).compare("reinforce", "grpo", "entropy_late", budget="generated_tokens")
     [row] = [row for row in told["rows"] if row["endpoint"] == "late entropy"]
     assert row["effect"] == pytest.approx(found.effect, 1e-5)
 
 
-def test_settings_are_those_in_which_variants_differ(shown: Session) -> None:
-    told = answer(shown, "settings", {})
+def test_settings_are_those_in_which_variants_differ(shown: DashboardSession) -> None:
+    told = build_document(shown, "settings", {})
     rows = {row["key"]: dict(zip(told["variants"], row["values"], strict=True)) for row in told["rows"]}
     assert rows["algorithm.keep_all_wrong"]["reinforce_rej"] == "false"
     assert rows["algorithm.keep_all_wrong"]["reinforce"] == "true"
@@ -140,19 +140,19 @@ def test_packages_whose_versions_differ_come_first() -> None:
         {"python": "3.11.7", "versions": {"torch": "2.13.0"}},
         {"python": "3.11.7", "versions": {"torch": "2.12.0", "ray": "2"}},
     ]
-    assert [*packages(made)] == [
+    assert [*list_package_versions(made)] == [
         {"name": "torch", "versions": ["2.12.0", "2.13.0"]},
         {"name": "ray", "versions": ["2", "none"]},
         {"name": "Python", "versions": ["3.11.7"]},
     ]
 
 
-def test_every_document_is_json_without_nan(shown: Session) -> None:
+def test_every_document_is_json_without_nan(shown: DashboardSession) -> None:
     metric = {"metric": keys.ACTOR_PG_LOSS}
     asked = {"curves": metric, "seeds": metric, "differences": metric, "contrast": {"of": "reinforce"}}
     without = {"samples", "solved", "changes"}  # which this archive was written without
     for name in DOCUMENTS.keys() - without:
-        json.dumps(answer(shown, name, asked.get(name, {})), allow_nan=False)
+        json.dumps(build_document(shown, name, asked.get(name, {})), allow_nan=False)
 
 
 @pytest.mark.parametrize(
@@ -173,9 +173,11 @@ def test_every_document_is_json_without_nan(shown: Session) -> None:
         ("figure", {"name": "effect"}, "did you mean 'effects'"),
     ],
 )
-def test_what_there_is_not_is_one_line(shown: Session, name: str, asked: dict[str, str], told: str) -> None:
+def test_an_invalid_request_gives_a_one_line_error(
+    shown: DashboardSession, name: str, asked: dict[str, str], told: str
+) -> None:
     with pytest.raises(ConfigError, match=told) as refused:
-        answer(shown, name, asked)
+        build_document(shown, name, asked)
     assert "\n" not in str(refused.value)
 
 
@@ -206,45 +208,45 @@ def runs_with(**histories: list[float]) -> Runs:
         ({"rollout__kl_k1": [0.1] * 20 + [0.1, 0.1, 0.1, 9.0, 9.0]}, None),
     ],
 )
-def test_an_alarm_is_what_lasts(histories: dict[str, list[float]], told: str | None) -> None:
-    assert alarms(runs_with(**histories)) == ({} if told is None else {"t": [told]})
+def test_only_lasting_anomalies_raise_an_alarm(histories: dict[str, list[float]], told: str | None) -> None:
+    assert find_trial_alarms(runs_with(**histories)) == ({} if told is None else {"t": [told]})
 
 
 @pytest.mark.parametrize(("key", "values"), [("batch/kept_frac", [0.5, *[0.0] * 10]), (CUT_OFF, [0.95] * 3)])
 def test_alarms_include_the_warnings_of_the_commands(key: str, values: list[float]) -> None:
     [warning] = find_no_signal_warnings([{key: value} for value in values], {})
-    assert alarms(runs_with(**{key: values})) == {"t": [warning]}
+    assert find_trial_alarms(runs_with(**{key: values})) == {"t": [warning]}
 
 
 def test_only_the_run_whose_responses_never_end_has_a_warning(tmp_path: Path) -> None:
     """In its last ten steps, nearly all are cut off. Other runs recover from more than 80%."""
-    shown = Session([str(SHIPPED.with_name("real_model.zip"))], tmp_path)
+    shown = DashboardSession([str(SHIPPED.with_name("real_model.zip"))], tmp_path)
     [runs] = shown.get_snapshot().sources
     [row] = [row for row in build_archive_trial_rows(runs) if row.warnings]
     assert row.name == "reinforce_remove_all_wrong, seed 0"
-    assert f"{row.name}: {row.warnings[0]}." in answer(shown, "summary", {})["mind"]
+    assert f"{row.name}: {row.warnings[0]}." in build_document(shown, "summary", {})["mind"]
     imported = replace(
         runs, runs=runs.runs.assign(trial_id=runs.runs["trial_id"].where(runs.runs["seed"] < 0)), plan=None
     )
     for each in (runs, imported):
-        cells = [cell for line in _from_runs(each)["rows"] for cell in line["cells"]]
+        cells = [cell for line in _build_board_from_runs(each)["rows"] for cell in line["cells"]]
         assert sum(row.warnings[0] in cell["alarms"] for cell in cells) == 1
 
 
-def test_what_an_archive_lacks_is_said_without_its_folder(shown: Session) -> None:
+def test_errors_about_an_archive_omit_its_folder(shown: DashboardSession) -> None:
     """An exported page holds these words, and is sent to others."""
     with pytest.raises(ConfigError, match=f"the archive {SHIPPED.name} holds no record") as error:
-        answer(shown, "solved", {"point": "grpo"})
+        build_document(shown, "solved", {"point": "grpo"})
     assert str(SHIPPED.parent) not in str(error.value)
 
 
-def test_a_damaged_file_is_named_within_the_runs_folder_alone(tmp_path: Path) -> None:
+def test_a_corrupted_file_is_named_relative_to_the_runs_folder(tmp_path: Path) -> None:
     spec = SweepSpec(source="", name="small", variants={"grpo": ("algorithm=grpo",)}, seeds=(0,))
     (trial,) = planned = expand_to_trials(spec)
     write_plan(tmp_path / "small", build_plan(spec, planned, "code"))
     folder = tmp_path / "small" / trial.directory
     folder.mkdir()
     (folder / "status.json").write_text("{")
-    (sweep,) = answer(Session(["small"], tmp_path), "board", {})["sweeps"]
+    (sweep,) = build_document(DashboardSession(["small"], tmp_path), "board", {})["sweeps"]
     reason = sweep["rows"][0]["cells"][0]["reason"]
     assert reason.startswith(f"small/{trial.directory}/status.json is damaged")

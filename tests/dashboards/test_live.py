@@ -14,7 +14,7 @@ import pytest
 
 from minrl.core.addresses import default_uri
 from minrl.dashboards.documents import session
-from minrl.dashboards.documents.session import Session
+from minrl.dashboards.documents.session import DashboardSession
 from minrl.sweeps.file.spec import SweepSpec
 from minrl.sweeps.planning.ledger import TrialState, read_ledger
 from minrl.sweeps.planning.trials import build_plan, expand_to_trials, write_plan
@@ -78,7 +78,7 @@ def sweep(tmp_path_factory: pytest.TempPathFactory, initialised_database: Path) 
     prepare_mlflow_store(default_uri(runs))
     with pytest.MonkeyPatch.context() as patched:
         patched.setattr(mirror, "FLUSH_SECONDS", 0.0)  # no later step would send what waits
-        patched.setattr(session, "REST_FACTOR", 1.0)  # on a busy machine a reading alone takes seconds
+        patched.setattr(session, "IDLE_FACTOR", 1.0)  # on a busy machine a reading alone takes seconds
         sweep = Sweep(runs / "live")
         while sweep.step() < 7:
             pass
@@ -88,7 +88,7 @@ def sweep(tmp_path_factory: pytest.TempPathFactory, initialised_database: Path) 
 
 @pytest.fixture(scope="module")
 def page(sweep: Sweep, serve: Serve, browser: Browser) -> Iterator[Page]:
-    with serve(Session(["live"], sweep.folder.parent)) as address, opened(browser) as page:
+    with serve(DashboardSession(["live"], sweep.folder.parent)) as address, opened(browser) as page:
         page.goto(address)
         yield page
 
@@ -99,7 +99,7 @@ def test_the_board_fills(page: Page) -> None:
     assert "2 running" in page.locator(".board").inner_text()
 
 
-def test_a_curve_grows_within_three_looks_after_a_step(page: Page, sweep: Sweep) -> None:
+def test_a_new_step_appears_within_three_polls(page: Page, sweep: Sweep) -> None:
     """Counted, not timed: a look takes a second, and longer only where the machine has other work."""
     page.get_by_role("link", name="Training", exact=True).click()
     page.wait_for_selector(".chart .scatterlayer")
@@ -122,7 +122,7 @@ def test_a_group_opens_and_its_tokens_are_shaded(page: Page) -> None:
 
 
 @pytest.mark.thorough
-def test_what_somebody_is_at_outlives_new_steps(page: Page, sweep: Sweep) -> None:
+def test_the_view_state_survives_new_steps(page: Page, sweep: Sweep) -> None:
     """The response that keys go through, half a word that is searched for once it is whole, a list that was opened."""
     page.get_by_role("link", name="Responses", exact=True).click()
     page.wait_for_selector(".problems > div")
@@ -177,7 +177,7 @@ def test_problems_have_a_map(page: Page) -> None:
     page.wait_for_selector(f"text=/^8 problems · learned: {learnt} · forgotten: /")
 
 
-def test_a_trial_that_was_killed_is_told_of(page: Page, sweep: Sweep) -> None:
+def test_a_killed_trial_is_reported(page: Page, sweep: Sweep) -> None:
     """As it is seen from outside: the status names a process, which runs and is killed."""
     page.get_by_role("link", name="Runs", exact=True).click()
     status = sweep.first().status()

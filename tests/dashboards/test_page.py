@@ -12,7 +12,7 @@ import pytest
 from axe_playwright_python.sync_playwright import Axe
 
 from minrl.api.opening import SHIPPED
-from minrl.dashboards.documents.session import Session
+from minrl.dashboards.documents.session import DashboardSession
 from minrl.sweeps.file.spec import SweepSpec
 from minrl.sweeps.planning.trials import build_plan, expand_to_trials, write_plan
 from minrl.sweeps.progress.history import add_note
@@ -40,7 +40,7 @@ LARGEST = 15_000_000  # bytes of a page of all shipped runs of a sweep
 
 
 @pytest.fixture(scope="module")
-def shown(tmp_path_factory: pytest.TempPathFactory) -> Session:
+def shown(tmp_path_factory: pytest.TempPathFactory) -> DashboardSession:
     """An archive beside a runs folder, in which a sweep was planned and noted."""
     runs = tmp_path_factory.mktemp("runs")
     spec = SweepSpec(source="", name="earlier", variants={"grpo": ("algorithm=grpo",)}, seeds=(0,), about="Is it so?")
@@ -48,11 +48,11 @@ def shown(tmp_path_factory: pytest.TempPathFactory) -> Session:
     add_note(
         runs / "earlier", "A note that is long enough to need several lines where a page is as narrow as a telephone."
     )
-    return Session([f"{SHIPPED}:paper_ablation"], runs)
+    return DashboardSession([f"{SHIPPED}:paper_ablation"], runs)
 
 
 @pytest.fixture(scope="module")
-def served(shown: Session, serve: Serve) -> Iterator[str]:
+def served(shown: DashboardSession, serve: Serve) -> Iterator[str]:
     with serve(shown) as address:
         yield address
 
@@ -98,7 +98,7 @@ def test_every_view_of_a_server_can_be_read(browser: Browser, served: str) -> No
 
 
 @pytest.mark.thorough
-def test_a_telephone_has_nothing_beside_the_page_and_in_the_dark_it_can_be_read(browser: Browser, served: str) -> None:
+def test_the_page_fits_a_phone_and_is_readable_in_dark_mode(browser: Browser, served: str) -> None:
     axe = Axe()
     with opened(browser, color_scheme="dark") as page:
         for view in VIEWS:
@@ -213,7 +213,7 @@ def _serious(axe: Axe, page: Page) -> list[tuple[str, str]]:
 
 
 @pytest.mark.thorough
-def test_a_variant_that_is_hidden_is_hidden_everywhere_and_the_address_says_so(browser: Browser, served: str) -> None:
+def test_hiding_a_variant_updates_all_charts_and_the_url(browser: Browser, served: str) -> None:
     with opened(browser) as page:
         look_at(page, served, "curves")
         drawn = "document.querySelector('.chart').querySelectorAll('.trace').length"

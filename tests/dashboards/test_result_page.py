@@ -12,7 +12,7 @@ import pytest
 from minrl.analysis.imports.opening import ReadOptions
 from minrl.api.opening import SHIPPED
 from minrl.cli.sources import found_sources
-from minrl.dashboards.documents.session import Session
+from minrl.dashboards.documents.session import DashboardSession
 from tests.dashboards.browsing import look_at, opened
 
 if TYPE_CHECKING:
@@ -27,10 +27,10 @@ NAME = "<b id=made>ours</b> & " + "a_very_long_name_" * 4
 BENCHMARKS = ("aime24", "amc23", "math500", "minerva_math", "olympiadbench", "gsm8k")
 
 
-def imported(folder: Path, lines: list[str]) -> Session:
+def imported(folder: Path, lines: list[str]) -> DashboardSession:
     file = folder / "scores.csv"
     file.write_text("\n".join(lines))
-    return Session(found_sources("report", [str(file)], ReadOptions(), folder, None), folder)
+    return DashboardSession(found_sources("report", [str(file)], ReadOptions(), folder, None), folder)
 
 
 def fits(page: Page) -> bool:
@@ -79,7 +79,7 @@ def test_single_runs_have_a_picture_for_each_benchmark(tmp_path: Path, browser: 
 def test_cells_of_claims_are_short_and_each_command_is_shown_once(
     tmp_path: Path, browser: Browser, serve: Serve
 ) -> None:
-    shown = Session([str(SHIPPED.with_name("hard_word_problems.zip"))], tmp_path)
+    shown = DashboardSession([str(SHIPPED.with_name("hard_word_problems.zip"))], tmp_path)
     with serve(shown) as address, opened(browser, viewport={"width": 1280, "height": 800}) as page:
         assert look_at(page, address, "claims") is None
         heights = page.locator(".claims tbody tr").evaluate_all("all => all.map(it => it.offsetHeight)")

@@ -11,9 +11,9 @@ import pytest
 from starlette.testclient import TestClient
 
 from minrl.api.opening import SHIPPED
-from minrl.dashboards.documents.session import Session
+from minrl.dashboards.documents.session import DashboardSession
 from minrl.dashboards.ports import HOST
-from minrl.dashboards.server import application
+from minrl.dashboards.server import make_dashboard_app
 from minrl.sweeps.file.spec import SweepSpec
 from minrl.sweeps.planning.trials import build_plan, expand_to_trials, write_plan
 from tests.ports import free_port, wait_for_port
@@ -24,8 +24,8 @@ HERE = "http://127.0.0.1:8800"
 
 @pytest.fixture(scope="module")
 def client() -> TestClient:
-    shown = Session([str(SHIPPED.with_name("real_model.zip"))], Path("nowhere"))
-    return TestClient(application(shown), HERE, raise_server_exceptions=False)
+    shown = DashboardSession([str(SHIPPED.with_name("real_model.zip"))], Path("nowhere"))
+    return TestClient(make_dashboard_app(shown), HERE, raise_server_exceptions=False)
 
 
 def test_a_document_is_json(client: TestClient) -> None:
@@ -34,7 +34,7 @@ def test_a_document_is_json(client: TestClient) -> None:
     assert "smollm2_135m" in found.json()["of"]
 
 
-def test_a_problem_is_told_as_one(client: TestClient) -> None:
+def test_an_invalid_request_returns_its_problem(client: TestClient) -> None:
     found = client.get("/documents/curves", params={"metric": "<b>x</b>"})
     assert found.status_code == 422
     assert found.headers["content-type"] == "application/json"
@@ -48,21 +48,21 @@ def test_the_page_may_load_nothing_from_elsewhere(client: TestClient) -> None:
         assert "script-src 'self';" in policy
 
 
-def test_under_another_name_nobody_is_answered(client: TestClient) -> None:
+def test_other_host_names_are_rejected(client: TestClient) -> None:
     """A page from elsewhere whose name leads to this machine."""
     assert client.get("/documents/overview", headers={"host": "example.org"}).status_code == 400
 
 
 @pytest.mark.parametrize("path", ["/page/../server.py", "/page/%2e%2e/server.py", "/page//etc/passwd"])
-def test_no_file_beside_the_page_is_given(client: TestClient, path: str) -> None:
+def test_files_outside_the_page_folder_are_not_served(client: TestClient, path: str) -> None:
     assert client.get(path).status_code == 404
 
 
-def test_another_sweep_of_the_folder_lies_beside(client: TestClient, tmp_path: Path) -> None:
+def test_other_sweeps_of_the_runs_folder_are_served(client: TestClient, tmp_path: Path) -> None:
     spec = SweepSpec(source="", name="other", variants={"grpo": ("algorithm=grpo",)}, seeds=(0,), about="Is it so?")
     write_plan(tmp_path / "other", build_plan(spec, expand_to_trials(spec), "code"))
-    shown = Session([str(SHIPPED.with_name("real_model.zip"))], tmp_path)
-    client = TestClient(application(shown), HERE, raise_server_exceptions=False)
+    shown = DashboardSession([str(SHIPPED.with_name("real_model.zip"))], tmp_path)
+    client = TestClient(make_dashboard_app(shown), HERE, raise_server_exceptions=False)
     (past,) = client.get("/documents/history").json()["sweeps"]
     assert (past["name"], past["about"], past["states"], past["shown"]) == ("other", "Is it so?", {"planned": 1}, False)
     assert "minrl" in client.get("/sweeps/other/").text
@@ -71,14 +71,14 @@ def test_another_sweep_of_the_folder_lies_beside(client: TestClient, tmp_path: P
 
 
 @pytest.mark.parametrize("name", ["none", "%2e%2e", "x.zip", "%2Fetc"])
-def test_nothing_else_can_be_opened_by_its_name(client: TestClient, name: str) -> None:
+def test_only_sweeps_of_the_runs_folder_can_be_opened(client: TestClient, name: str) -> None:
     found = client.get(f"/sweeps/{name}/documents/board")
     assert found.status_code in (404, 422)
     assert "sweeps" not in found.text or "no sweep" in found.text
 
 
 @pytest.mark.long
-def test_ctrl_c_ends_it_without_a_word_whatever_is_asked(tmp_path: Path) -> None:
+def test_ctrl_c_stops_the_server_silently_during_requests(tmp_path: Path) -> None:
     port = free_port()
     server = start_minrl(["dashboard", f"{SHIPPED}:paper_ablation", "--port", str(port)], tmp_path)
     wait_for_port(port)

@@ -23,7 +23,7 @@ from minrl.cli.ui import ui_command
 from minrl.core import keys
 from minrl.core.addresses import default_uri
 from minrl.core.errors import ConfigError
-from minrl.dashboards.ports import free_port
+from minrl.dashboards.ports import find_free_port
 from minrl.sweeps.planning.trials import write_plan
 from minrl.trainer.config.compose import compose
 from minrl.trainer.records.directory import LifecycleState, TrialIdentity, TrialRecord, TrialStatus
@@ -137,7 +137,7 @@ def test_a_browser_opens_at_the_sweeps_curves_by_variant(store_uri: str, tmp_pat
     assert text.index("by variant\n") < text.index(f"grpo ({FIRST_ROW[0]})") < text.index("\nactor\n")
 
 
-def test_a_sweep_that_the_store_does_not_have_is_named_with_what_sends_it(store_uri: str, tmp_path: Path) -> None:
+def test_a_sweep_missing_from_the_store_suggests_sync(store_uri: str, tmp_path: Path) -> None:
     result = CliRunner().invoke(_app(), ["lost", "--runs-dir", str(tmp_path)])
     assert isinstance(result.exception, ConfigError)
     assert "no trial of a sweep 'lost': `minrl sync` sends it" in str(result.exception)
@@ -151,7 +151,7 @@ def test_a_missing_store_is_named_with_what_to_run_first(tmp_path: Path) -> None
 
 
 @pytest.mark.usefixtures("store_uri")
-def test_a_port_that_was_asked_for_and_is_taken_is_refused(tmp_path: Path) -> None:
+def test_a_requested_port_in_use_is_rejected(tmp_path: Path) -> None:
     with socket.socket() as taken:
         taken.bind(("127.0.0.1", 0))
         taken.listen()
@@ -161,15 +161,15 @@ def test_a_port_that_was_asked_for_and_is_taken_is_refused(tmp_path: Path) -> No
     assert f"port {port} is taken" in str(result.exception)
 
 
-def test_without_a_wish_the_next_free_port_is_taken() -> None:
+def test_the_default_is_the_next_free_port() -> None:
     with socket.socket() as taken:
         taken.bind(("127.0.0.1", 0))
         taken.listen()
         port = taken.getsockname()[1]
-        assert free_port(None, port) > port
+        assert find_free_port(None, port) > port
 
 
-def test_a_store_that_is_a_server_has_pages_of_its_own() -> None:
+def test_ui_prints_the_address_of_a_remote_store() -> None:
     result = CliRunner().invoke(_app(), ["--tracking-uri", "http://tracking.example:5000"])
     assert result.exit_code == 0
     assert "http://tracking.example:5000" in result.output

@@ -8,7 +8,7 @@ from pathlib import Path
 
 import pytest
 
-from minrl.analysis.figures.images import browser
+from minrl.analysis.figures.images import find_browser
 from tests.network import record_attempts
 from tests.sweeps.conftest import COMMAND, SECOND_LONG, WriteSpec
 
@@ -58,10 +58,10 @@ def test_a_sweep_and_its_ui_contact_no_host(tmp_path: Path, write_spec: WriteSpe
 
 @pytest.mark.parametrize("proxy", ["", pytest.param("http://192.0.2.3:3128", marks=pytest.mark.thorough)])
 def test_figures_contact_no_host(proxy: str, tmp_path: Path) -> None:
-    if browser() is None:
+    if find_browser() is None:
         pytest.skip("there is no Chromium")
     command = [*COMMAND, "figures", "real_model.zip", "--out", "figures"]
-    assert record_attempts(command, tmp_path, BROWSER_PATH=browser(), http_proxy=proxy, https_proxy=proxy) == set()
+    assert record_attempts(command, tmp_path, BROWSER_PATH=find_browser(), http_proxy=proxy, https_proxy=proxy) == set()
     assert list((tmp_path / "figures").rglob("*.png"))
 
 

@@ -7,7 +7,7 @@ from dataclasses import replace
 import pytest
 import yaml
 
-from minrl.analysis.figures.paper import table_1
+from minrl.analysis.figures.paper import read_paper_table_1
 from minrl.sweeps.file.spec import SPECS_DIR, list_built_in_sweeps, load_spec
 from minrl.sweeps.planning.trials import expand_to_trials
 from minrl.trainer.config.preset_files import list_presets
@@ -86,7 +86,7 @@ def test_a_built_in_file_is_bound_to_no_scale(name: str) -> None:
 
 def test_table_1_has_the_rows_of_the_papers_table_1_in_its_order() -> None:
     paper = ["RAFT", "RAFT++", "Iterative DPO", "Reinforce", "GRPO", "PPO", "Reinforce-Rej"]
-    rows = table_1().query("model == 'Qwen2.5-Math-7B-base' and method != 'Base'")["method"].tolist()
+    rows = read_paper_table_1().query("model == 'Qwen2.5-Math-7B-base' and method != 'Base'")["method"].tolist()
     assert rows == paper
     shipped = ["raft", "raftpp", "dpo", "reinforce", "grpo", "ppo", "reinforce_rej"]
     assert list(load_spec(SPECS_DIR / "table1.yaml").variants) == shipped

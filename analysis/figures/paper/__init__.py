@@ -14,7 +14,7 @@ QWEN, LLAMA = "Qwen2.5-Math-7B-base", "LLaMA-3.2-3B-instruct"
 ARXIV = "arXiv 2504.11343 v2"
 
 # The preset for each method of the paper. The base model has none.
-VARIANTS = {
+PRESET_BY_METHOD = {
     "RAFT": "raft",
     "RAFT++": "raftpp",
     "Iterative DPO": "dpo",
@@ -38,7 +38,7 @@ TABLE_1_SETS = {
 _FOLDER = Path(__file__).parent
 
 
-def digitised_curves(figure: int) -> pd.DataFrame:
+def read_digitised_curves(figure: int) -> pd.DataFrame:
     """The curves of figure 3 or 4: columns model, method, variant, metric (str), step (int64), value (float64).
 
     Metrics of figure 3 are `accuracy` (average@16 over three held-out sets, converted from percent to a share),
@@ -46,14 +46,14 @@ def digitised_curves(figure: int) -> pd.DataFrame:
     """
     table = pd.read_csv(_FOLDER / f"figure{figure}.csv").astype({"step": "int64", "value": "float64"})
     table.loc[table["metric"] == "accuracy", "value"] /= 100
-    table.insert(2, "variant", table["method"].map(VARIANTS))
+    table.insert(2, "variant", table["method"].map(PRESET_BY_METHOD))
     return table
 
 
-def table_1() -> pd.DataFrame:
+def read_paper_table_1() -> pd.DataFrame:
     """Table 1: columns model, method, variant (missing for the base) and `TABLE_1_SETS`, average@16 as shares."""
     table = pd.read_csv(_FOLDER / "table1.csv")
-    table.insert(2, "variant", table["method"].map(VARIANTS))
+    table.insert(2, "variant", table["method"].map(PRESET_BY_METHOD))
     sets = list(TABLE_1_SETS)
     table[sets] = (table[sets] / 100).round(4)
     return table

@@ -13,25 +13,25 @@ from minrl.analysis.compare.beside import LATE_MEAN, list_all_variants, merge_di
 from minrl.analysis.compare.comparisons import Comparisons
 from minrl.analysis.compare.difference import PLUS_MINUS, format_effect_with_error
 from minrl.analysis.compare.ranking import AdjustedDifference, apply_holm_correction
-from minrl.analysis.figures.differences import reference
+from minrl.analysis.figures.differences import choose_baseline
 from minrl.analysis.measures.benchmarks import BENCHMARK_MEAN, choose_mean_heading, find_untrained_variant
 from minrl.analysis.measures.numbers import compute_display_scale, format_metric_value
 from minrl.analysis.measures.outcomes import describe_final_evaluation, find_end_accuracy_keys
-from minrl.analysis.publication.tables.levels import final_table, has_final_base
+from minrl.analysis.publication.tables.levels import compute_final_scores, has_final_base_evaluation
 from minrl.analysis.runs import Runs, is_imported
 from minrl.analysis.runs.untrained import has_untrained
 from minrl.core import keys
 from minrl.core.errors import ConfigError
 from minrl.trainer.config.base_evaluation import NO_BASE_EVALUATION
 
-DIFFERENCE = ["against", "effect", "effect_low", "effect_high", "p", "n", "significant"]
+DIFFERENCE_COLUMNS = ["against", "effect", "effect_low", "effect_high", "p", "n", "significant"]
 
 Row = Mapping[Hashable, Any]
-Differences = Mapping[tuple[str, str], AdjustedDifference]  # by point and benchmark
+BenchmarkDifferences = Mapping[tuple[str, str], AdjustedDifference]  # by point and benchmark
 
 
 @dataclass(frozen=True)
-class TableText:
+class FormattedScoreTable:
     """A table as text. The first cell of a row is its name."""
 
     head: list[str]
@@ -39,16 +39,19 @@ class TableText:
     note: str
 
 
-def benchmark_table(comparisons: Comparisons) -> pd.DataFrame:
-    """The rows of `final_table` for the benchmarks and their mean. Raises `ConfigError` without several benchmarks."""
+def compute_benchmark_scores(comparisons: Comparisons) -> pd.DataFrame:
+    """The rows of `compute_final_scores` for the benchmarks and their mean.
+
+    Raises `ConfigError` without several benchmarks.
+    """
     if not comparisons.benchmarks:
         raise ConfigError("these runs have fewer than two benchmarks or held-out sets")
-    table = final_table(comparisons.runs, comparisons.histories)
+    table = compute_final_scores(comparisons.runs, comparisons.histories)
     is_benchmark = table["set"].isin([*comparisons.benchmarks, choose_mean_heading(comparisons.benchmarks)])
     return table[is_benchmark & ((table["point"] != "") | (not has_untrained(comparisons.runs)))].reset_index(drop=True)
 
 
-def benchmark_differences(comparisons: Comparisons, against: str) -> Differences:
+def compute_benchmark_differences(comparisons: Comparisons, against: str) -> BenchmarkDifferences:
     """Subtracts the baseline at the same axis values from each grid cell, with Holm's correction for the table."""
     runs, sets = comparisons.runs, comparisons.benchmarks
     endpoints = {choose_mean_heading(sets): BENCHMARK_MEAN, **sets} if sets else {}
@@ -63,19 +66,23 @@ def benchmark_differences(comparisons: Comparisons, against: str) -> Differences
     return dict(zip(differences, apply_holm_correction(list(differences.values())), strict=True))
 
 
-def benchmark_frame(
+def build_benchmark_frame(
     sources: Sequence[Runs], against: str | None = None, at: Mapping[str, Any] | None = None, accept: bool = False
 ) -> pd.DataFrame:
-    """`benchmark_table` with the columns `DIFFERENCE`, which are empty for the baseline and for step 0."""
+    """`compute_benchmark_scores` with the columns `DIFFERENCE_COLUMNS`, which are empty for the baseline and for
+    step 0.
+    """
     comparisons = Comparisons(sources, list_all_variants(sources, against) if against else None, at, accept)
-    against = reference(comparisons.runs, against)
-    table = benchmark_table(comparisons)
-    differences = benchmark_differences(comparisons, against)
-    rows = [_record(differences.get(cell), against) for cell in zip(table["point"], table["set"], strict=True)]
-    return table.join(pd.DataFrame(rows, columns=DIFFERENCE))
+    against = choose_baseline(comparisons.runs, against)
+    table = compute_benchmark_scores(comparisons)
+    differences = compute_benchmark_differences(comparisons, against)
+    rows = [
+        _difference_to_row(differences.get(cell), against) for cell in zip(table["point"], table["set"], strict=True)
+    ]
+    return table.join(pd.DataFrame(rows, columns=DIFFERENCE_COLUMNS))
 
 
-def _record(ranked: AdjustedDifference | None, against: str) -> tuple[object, ...]:
+def _difference_to_row(ranked: AdjustedDifference | None, against: str) -> tuple[object, ...]:
     if ranked is None:
         return against, nan, nan, nan, nan, 0, False
     difference = ranked.difference
@@ -83,20 +90,20 @@ def _record(ranked: AdjustedDifference | None, against: str) -> tuple[object, ..
     return against, difference.effect, *test, difference.n, ranked.is_clear
 
 
-def benchmark_notes(differences: Differences) -> list[str]:
+def list_benchmark_run_notes(differences: BenchmarkDifferences) -> list[str]:
     """What readers must know about the runs behind these differences."""
     return list(merge_difference_notes([entry.difference for entry in differences.values()]))
 
 
-def as_text(
+def format_score_table(
     table: pd.DataFrame,
     runs: Runs,
-    ranked: Differences,
+    ranked: BenchmarkDifferences,
     names: Mapping[str, str] | None = None,
     intervals: bool = True,
     with_difference: bool = True,
-) -> TableText:
-    """Rows of `final_table` with one column for each set, and with stars and the mean's difference.
+) -> FormattedScoreTable:
+    """Rows of `compute_final_scores` with one column for each set, and with stars and the mean's difference.
 
     names: by point; by default the column method. intervals: whether levels get half of their interval.
     with_difference: adds the column with the mean's difference.
@@ -112,7 +119,7 @@ def as_text(
         cells = {row["set"]: row for row in method_rows.to_dict("records")}
         row = [str(method) if names is None else names.get(str(grid_cell), str(method))]
         for name in sets:
-            text = _with_interval(cells[name], scale, intervals)
+            text = _format_mean_with_interval(cells[name], scale, intervals)
             if has_stars:
                 entry = ranked.get((str(grid_cell), name))
                 text += " *" if entry and entry.is_clear else "  "
@@ -121,23 +128,23 @@ def as_text(
             mean_difference = ranked.get((str(grid_cell), mean_column))
             row.append(format_effect_with_error(mean_difference.difference) if mean_difference else "")
         if has_runs:
-            row.append(_run_count(method_rows))
+            row.append(_format_run_count(method_rows))
         rows.append(row)
     with_k = not is_imported(runs) or len({k for name, k in sets.items() if name != mean_column} - {0}) > 1
-    head = [_heading(name, k if with_k and name != mean_column else 0, runs) for name, k in sets.items()]
+    head = [_format_column_heading(name, k if with_k and name != mean_column else 0, runs) for name, k in sets.items()]
     if mean_column is not None and with_difference:
         head.append(f"{mean_column} minus {against}")
     if has_runs:
         head.append("runs")
-    note = _note(table, runs, against if has_stars else "", intervals, with_difference)
-    return TableText(["method", *head], rows, note)
+    note = _build_table_note(table, runs, against if has_stars else "", intervals, with_difference)
+    return FormattedScoreTable(["method", *head], rows, note)
 
 
-def _heading(name: str, k: int, runs: Runs) -> str:
+def _format_column_heading(name: str, k: int, runs: Runs) -> str:
     return (name if is_imported(runs) else name.replace("_", " ")) + (f", average@{k}" if k else "")
 
 
-def _note(table: pd.DataFrame, runs: Runs, against: str, intervals: bool, with_difference: bool) -> str:
+def _build_table_note(table: pd.DataFrame, runs: Runs, against: str, intervals: bool, with_difference: bool) -> str:
     """Explains the table's numbers. `against` is the baseline if the table has stars, otherwise ""."""
     notes = []
     if table["runs"].max() > 1:
@@ -158,7 +165,7 @@ def _note(table: pd.DataFrame, runs: Runs, against: str, intervals: bool, with_d
         notes.append(f"Trained models had {describe_final_evaluation(final_keys[0])}.")
         if has_base_row:
             same = "The base model had the same problems and number of responses."
-            notes.append(same if has_final_base(runs) else NO_BASE_EVALUATION)
+            notes.append(same if has_final_base_evaluation(runs) else NO_BASE_EVALUATION)
     elif not runs.has_one_step:
         notes.append(f"Trained models: {LATE_MEAN}.")
     largest = table.groupby("set")["mean"].max()
@@ -168,14 +175,16 @@ def _note(table: pd.DataFrame, runs: Runs, against: str, intervals: bool, with_d
     return " ".join(notes)
 
 
-def _run_count(method_rows: pd.DataFrame) -> str:
-    """``10``, or ``10 (2 diverged)``, for the rows of one method in `final_table`."""
+def _format_run_count(method_rows: pd.DataFrame) -> str:
+    """``10``, or ``10 (2 diverged)``, for the rows of one method in `compute_final_scores`."""
     status_note = "; ".join(filter(None, dict.fromkeys(method_rows["not_complete"])))
     return f"{method_rows['runs'].max()}{f' ({status_note})' if status_note else ''}"
 
 
-def _with_interval(row: Row, scale: float, interval: bool) -> str:
-    """``0.500 ± 0.248``: the mean and half of the interval from a row of `final_table`; a dash if there is none."""
+def _format_mean_with_interval(row: Row, scale: float, interval: bool) -> str:
+    """``0.500 ± 0.248``: the mean and half of the interval from a row of `compute_final_scores`; a dash if there is
+    none.
+    """
     half_width = row["high"] - row["mean"] if interval else nan
     return format_metric_value(row["mean"], scale, 3) + (
         "" if isnan(half_width) else f" {PLUS_MINUS} {format_metric_value(half_width, scale, 3)}"

@@ -7,10 +7,10 @@ from collections.abc import Mapping
 import numpy as np
 import pandas as pd
 
-from minrl.analysis.figures.caption import is_single_import
-from minrl.analysis.figures.differences import reference
-from minrl.analysis.figures.findings import remarks
-from minrl.analysis.figures.panels import studied_panels
+from minrl.analysis.figures.caption import is_single_run_import
+from minrl.analysis.figures.differences import choose_baseline
+from minrl.analysis.figures.findings import list_imported_run_notes
+from minrl.analysis.figures.panels import list_imported_metric_panels
 from minrl.analysis.measures.benchmarks import BENCHMARK_MEAN
 from minrl.analysis.measures.endpoints import HELD_OUT_PREFIX, METRIC_PREFIX, get_endpoint
 from minrl.analysis.measures.numbers import LARGE_SCALE, TINY_SCALE, compute_display_scale, format_metric_value
@@ -26,7 +26,7 @@ from minrl.core.escapes import for_markdown
 from minrl.core.text_table import TextTable
 
 
-def late_means(runs: Runs, key: str) -> pd.DataFrame:
+def tabulate_late_means(runs: Runs, key: str) -> pd.DataFrame:
     """The mean of the metric `key` over the last quarter of each run's steps.
 
     One row per point in the order of `Runs.drawn`, and one column per seed (``base 1, seed 0`` if the runs start from
@@ -44,7 +44,7 @@ def late_means(runs: Runs, key: str) -> pd.DataFrame:
     return table.assign(mean=table.mean(axis=1), IQM=[interquartile_mean(row[np.isfinite(row)]) for row in values])
 
 
-def to_markdown(table: pd.DataFrame, marked: Mapping[str, str] | None = None) -> str:
+def render_means_markdown(table: pd.DataFrame, marked: Mapping[str, str] | None = None) -> str:
     """Renders the table as Markdown, with dashes for missing values. `marked` has notes by grid cell."""
     rows = []
     scale = compute_display_scale(table.to_numpy().ravel(), is_score=False)
@@ -57,7 +57,7 @@ def to_markdown(table: pd.DataFrame, marked: Mapping[str, str] | None = None) ->
     return TextTable(["variant", *map(str, table.columns)], rows, "lr").markdown()
 
 
-def _headings(runs: Runs) -> dict[str, str]:
+def _get_metric_headings(runs: Runs) -> dict[str, str]:
     """The main metrics of a sweep that its runs have logged, with a heading for each."""
     headings = {
         keys.REWARD_ACCURACY: "training accuracy",
@@ -74,26 +74,30 @@ def _headings(runs: Runs) -> dict[str, str]:
     standard = held_out | {key: heading for key, heading in headings.items() if key in logged}
     if not is_imported(runs):
         return standard
-    imported = {panel.key: for_markdown(panel.title) for panel in studied_panels(runs) if panel.key != BENCHMARK_MEAN}
+    imported = {
+        panel.key: for_markdown(panel.title)
+        for panel in list_imported_metric_panels(runs)
+        if panel.key != BENCHMARK_MEAN
+    }
     return imported | standard
 
 
-def late_report(runs: Runs) -> tuple[str, pd.DataFrame]:
+def build_late_means_report(runs: Runs) -> tuple[str, pd.DataFrame]:
     """The late means of the main metrics as Markdown, and as columns metric, point, seeds, mean, IQM, not_complete."""
-    headings = _headings(runs)
-    tables = {key: late_means(runs, key) for key in headings}
+    headings = _get_metric_headings(runs)
+    tables = {key: tabulate_late_means(runs, key) for key in headings}
     description = describe_table_setup(runs.runs)
     title = "scores" if is_imported(runs) and runs.has_one_step else "means over the last quarter of the steps"
     text = [f"# {runs.sweep}: {title}"]
     if description:
         text.append(f"Runs of {description}.")
     text += [f"{note}." for note in list_scored_sample_notes(runs)]
-    text += [for_markdown(f"{line}.") for line in remarks(runs, reference(runs))]
+    text += [for_markdown(f"{line}.") for line in list_imported_run_notes(runs, choose_baseline(runs))]
     marked = {key: describe_incomplete_cells(runs, get_endpoint(METRIC_PREFIX + key)) for key in tables}
-    is_single = is_single_import(runs)
+    is_single = is_single_run_import(runs)
     for key, heading in headings.items():
         table = tables[key][["mean"]].rename(columns={"mean": "value"}) if is_single else tables[key]
-        text.append(f"## {heading}\n\n{to_markdown(table, marked=marked[key])}")
+        text.append(f"## {heading}\n\n{render_means_markdown(table, marked=marked[key])}")
     if not tables:
         return "\n\n".join(text) + "\n", pd.DataFrame(columns=["metric", "point"])
     frames = [table.rename_axis("point").reset_index().assign(metric=key) for key, table in tables.items()]

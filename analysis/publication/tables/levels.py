@@ -10,7 +10,7 @@ from typing import Any
 
 import pandas as pd
 
-from minrl.analysis.figures.style import looks, variant_of
+from minrl.analysis.figures.style import assign_series_styles, parse_variant_name
 from minrl.analysis.measures.benchmarks import (
     BENCHMARK_MEAN,
     choose_mean_heading,
@@ -35,21 +35,21 @@ from minrl.analysis.runs.untrained import read_base_evaluation
 from minrl.analysis.statistics.intervals import t_interval
 from minrl.core import keys
 
-BASE = "Base"
+BASE_MODEL_LABEL = "Base"
 ARCHITECTURE = "model.architecture"
 COLUMNS = ["method", "point", "set", "k", "mean", "low", "high", "runs", "not_complete"]
-_NOTHING = (nan, nan, nan, 0)  # mean, low, high and runs of a method without values
+_EMPTY_INTERVAL = (nan, nan, nan, 0)  # mean, low, high and runs of a method without values
 
 
 @dataclass(frozen=True)
-class _Set:
+class _HeldOutSetKeys:
     """The metric keys of a column, during training and at the end. A mean of benchmarks has one for each benchmark."""
 
     during: Sequence[str]
     end: Sequence[str]
 
 
-def final_table(runs: Runs, histories: RunHistories | None = None) -> pd.DataFrame:
+def compute_final_scores(runs: Runs, histories: RunHistories | None = None) -> pd.DataFrame:
     """The accuracy of each method on each held-out set or benchmark: one row per method and set, with `COLUMNS`.
 
     set: several benchmarks are followed by their mean, which is calculated for each run that has all of them.
@@ -62,22 +62,24 @@ def final_table(runs: Runs, histories: RunHistories | None = None) -> pd.DataFra
     low, high: the 95% t interval of the mean; NaN for fewer than three units. Units are those of claims, because runs
     on one base model are not independent (`analysis.statistics.means`).
 
-    The base model comes first: its final evaluation (`has_final_base`), else step 0, or the untrained variant of an
-    import. Base models of different architectures have separate rows. histories: those of `runs`, which saves reading
-    them again.
+    The base model comes first: its final evaluation (`has_final_base_evaluation`), else step 0, or the untrained
+    variant of an import. Base models of different architectures have separate rows. histories: those of `runs`, which
+    saves reading them again.
     """
     runs = with_benchmark_mean(runs)
     rows = []
     histories = histories or RunHistories(runs)
     indices_by_cell, base = runs.runs.groupby("point").indices, find_untrained_variant(runs)
-    styles = sorted(looks(runs.points).items(), key=lambda item: variant_of(item[0]) != base)
-    is_base_final = has_final_base(runs)
-    for name, set_keys in _sets(runs).items():
+    styles = sorted(assign_series_styles(runs.points).items(), key=lambda item: parse_variant_name(item[0]) != base)
+    is_base_final = has_final_base_evaluation(runs)
+    for name, set_keys in _find_keys_by_set(runs).items():
         base_keys = set_keys.end if is_base_final else set_keys.during
-        final = _mean([compute_late_means(runs, key, histories) for key in set_keys.end]).set_axis(
+        final = _elementwise_mean([compute_late_means(runs, key, histories) for key in set_keys.end]).set_axis(
             pd.Index(list_base_seed_per_run(runs))
         )
-        values = {} if base or (is_imported(runs) and runs.has_one_step) else _bases(runs, base_keys)
+        values = (
+            {} if base or (is_imported(runs) and runs.has_one_step) else _base_scores_by_architecture(runs, base_keys)
+        )
         status_notes = describe_incomplete_cells(
             runs, get_endpoint(METRIC_PREFIX + (set_keys.end[0] if len(set_keys.end) == 1 else BENCHMARK_MEAN))
         )
@@ -85,11 +87,13 @@ def final_table(runs: Runs, histories: RunHistories | None = None) -> pd.DataFra
             if cell in indices_by_cell:  # the runs of the untrained variant are copies of one evaluation
                 cell_scores = final.iloc[indices_by_cell[cell]]
                 values[style.name, cell] = (
-                    cell_scores.dropna().drop_duplicates() if variant_of(cell) == base else cell_scores
+                    cell_scores.dropna().drop_duplicates() if parse_variant_name(cell) == base else cell_scores
                 )
         for (method, cell), scores in values.items():
-            mean, low, high, n = t_interval(scores.tolist(), bases=scores.index.tolist()) if len(scores) else _NOTHING
-            k = _k(set_keys.end if cell else base_keys)
+            mean, low, high, n = (
+                t_interval(scores.tolist(), bases=scores.index.tolist()) if len(scores) else _EMPTY_INTERVAL
+            )
+            k = _parse_common_k(set_keys.end if cell else base_keys)
             rows.append((method, cell, name, k, mean, low, high, n, status_notes.get(cell, "")))
     table = pd.DataFrame(rows, columns=COLUMNS)
     if is_imported(runs) and table.loc[table["point"] == "", "mean"].isna().all():
@@ -97,15 +101,17 @@ def final_table(runs: Runs, histories: RunHistories | None = None) -> pd.DataFra
     return table
 
 
-def has_final_base(runs: Runs) -> bool:
-    """Whether `final_table` shows the final evaluation, and all its runs have that of their base model, too."""
+def has_final_base_evaluation(runs: Runs) -> bool:
+    """Whether `compute_final_scores` shows the final evaluation, and all its runs have that of their base model,
+    too.
+    """
     final_keys = [key for key, _ in find_end_accuracy_keys(runs).values() if key.startswith(keys.AFTER_TRAINING)]
     return bool(final_keys) and all(read_base_evaluation(runs, key) is not None for key in final_keys)
 
 
-def _sets(runs: Runs) -> dict[str, _Set]:
+def _find_keys_by_set(runs: Runs) -> dict[str, _HeldOutSetKeys]:
     during, ends = find_held_out_keys(runs), find_end_accuracy_keys(runs)
-    held_out = {name: _Set([during[name][0]], [key]) for name, (key, _) in ends.items()}
+    held_out = {name: _HeldOutSetKeys([during[name][0]], [key]) for name, (key, _) in ends.items()}
     benchmark_keys, final = find_benchmark_metrics(runs), find_final_benchmark_metrics(runs)
     if not benchmark_keys:
         main = (
@@ -113,9 +119,9 @@ def _sets(runs: Runs) -> dict[str, _Set]:
             if is_imported(runs) and not held_out
             else []
         )
-        return held_out | {key: _Set([key], [key]) for key in main if key in runs.logged}
-    sets = {name: _Set([key], [final[name]]) for name, key in benchmark_keys.items()}
-    sets[choose_mean_heading(benchmark_keys)] = _Set(list(benchmark_keys.values()), list(final.values()))
+        return held_out | {key: _HeldOutSetKeys([key], [key]) for key in main if key in runs.logged}
+    sets = {name: _HeldOutSetKeys([key], [final[name]]) for name, key in benchmark_keys.items()}
+    sets[choose_mean_heading(benchmark_keys)] = _HeldOutSetKeys(list(benchmark_keys.values()), list(final.values()))
     others = {
         name: set_keys for name, set_keys in held_out.items() if set_keys.during[0] not in benchmark_keys.values()
     }
@@ -123,33 +129,33 @@ def _sets(runs: Runs) -> dict[str, _Set]:
     return first | sets | {name: set_keys for name, set_keys in others.items() if name not in sets}
 
 
-def _mean(parts: Sequence[pd.Series[Any]]) -> pd.Series[Any]:
+def _elementwise_mean(parts: Sequence[pd.Series[Any]]) -> pd.Series[Any]:
     return pd.concat(parts, axis=1).mean(axis=1, skipna=False)
 
 
-def _k(metrics: Sequence[str]) -> int:
+def _parse_common_k(metrics: Sequence[str]) -> int:
     ks = {int(match[1]) if (match := re.search(rf"/{keys.AVERAGE_AT}(\d+)$", key)) else 0 for key in metrics}
     return ks.pop() if len(ks) == 1 else 0
 
 
-def _bases(runs: Runs, metrics: Sequence[str]) -> dict[tuple[str, str], pd.Series[Any]]:
+def _base_scores_by_architecture(runs: Runs, metrics: Sequence[str]) -> dict[tuple[str, str], pd.Series[Any]]:
     """The mean of these metrics for each base model, by (method, point)."""
     families = runs.runs.get(ARCHITECTURE)
-    parts: Mapping[str, Runs] = {BASE: runs}
+    parts: Mapping[str, Runs] = {BASE_MODEL_LABEL: runs}
     if families is not None and families.nunique() > 1:
         name = ARCHITECTURE.rpartition(".")[2]
         parts = {
-            f"{BASE}, {name} = {family}": replace(runs, runs=runs.runs[families == family])
+            f"{BASE_MODEL_LABEL}, {name} = {family}": replace(runs, runs=runs.runs[families == family])
             for family in families.dropna().unique()
         }
-    return {(method, ""): _measure_bases(part, metrics) for method, part in parts.items()}
+    return {(method, ""): _collect_base_model_scores(part, metrics) for method, part in parts.items()}
 
 
-def _measure_bases(runs: Runs, metrics: Sequence[str]) -> pd.Series[Any]:
+def _collect_base_model_scores(runs: Runs, metrics: Sequence[str]) -> pd.Series[Any]:
     """One value for each measurement, by base model. A final evaluation that runs share counts once."""
     final = [values for key in metrics if (values := read_base_evaluation(runs, key)) is not None]
     if len(final) < len(metrics):
-        return _mean([read_step_0_values(runs, key) for key in metrics]).droplevel("seed")
-    by_run = _mean(final).reindex(runs.runs["run_id"])
+        return _elementwise_mean([read_step_0_values(runs, key) for key in metrics]).droplevel("seed")
+    by_run = _elementwise_mean(final).reindex(runs.runs["run_id"])
     table = pd.DataFrame({"base": list_base_seed_per_run(runs), "value": by_run.to_numpy()})
     return table.dropna(subset="value").drop_duplicates().set_index("base")["value"]

@@ -6,33 +6,38 @@ import math
 
 import numpy as np
 
-from minrl.analysis.figures.panels import held_out
-from minrl.analysis.figures.spread import FEWEST, spreads
-from minrl.analysis.figures.style import looks
+from minrl.analysis.figures.panels import make_held_out_panel
+from minrl.analysis.figures.spread import MIN_RUNS_FOR_SD, compute_sd_across_seeds
+from minrl.analysis.figures.style import assign_series_styles
 from minrl.analysis.measures.x_axis import XAxis
-from minrl.analysis.publication.tables.final import heading_lines
+from minrl.analysis.publication.tables.final import format_markdown_header
 from minrl.analysis.runs import Runs
 from minrl.core.text_table import TextTable
 
-MOST_STEPS = 8  # columns; seed_spread.csv has all steps
+MAX_STEP_COLUMNS = 8  # columns; seed_spread.csv has all steps
 
 
-def spread_markdown(runs: Runs) -> str | None:
+def render_seed_spread_markdown(runs: Runs) -> str | None:
     """Renders a row per variant and a column per evaluation; None if too few seeds have held-out accuracy."""
-    panel = held_out(runs)
-    if panel is None or (by_step := spreads(runs, [panel], XAxis.step)).empty:
+    panel = make_held_out_panel(runs)
+    if panel is None or (by_step := compute_sd_across_seeds(runs, [panel], XAxis.step)).empty:
         return None
     table = by_step.pivot_table(index="point", columns="x", values="sd")
-    column_indices = np.linspace(0, len(table.columns) - 1, min(len(table.columns), MOST_STEPS)).round().astype(int)
+    column_indices = (
+        np.linspace(0, len(table.columns) - 1, min(len(table.columns), MAX_STEP_COLUMNS)).round().astype(int)
+    )
     table = table.iloc[:, column_indices]
     seeds = by_step.groupby("point")["seeds"].agg(["min", "max"])
-    lines = heading_lines(runs, "standard deviation of held-out accuracy between seeds")
+    lines = format_markdown_header(runs, "standard deviation of held-out accuracy between seeds")
     rows = []
-    for grid_cell, style in looks(runs.points).items():
+    for grid_cell, style in assign_series_styles(runs.points).items():
         if grid_cell in table.index:
             cells = ["-" if math.isnan(sd) else f"{sd:.3f}" for sd in table.loc[grid_cell].to_numpy()]
             count = "-".join(map(str, dict.fromkeys(seeds.loc[grid_cell])))
             rows.append([style.name, *cells, count])
     lines.append(TextTable(["method", *(f"step {step:.0f}" for step in table.columns), "runs"], rows, "lr").markdown())
-    lines += ["", f"It includes the noise of sampling the responses. A dash: fewer than {FEWEST} runs have this step."]
+    lines += [
+        "",
+        f"It includes the noise of sampling the responses. A dash: fewer than {MIN_RUNS_FOR_SD} runs have this step.",
+    ]
     return "\n".join(lines) + "\n"

@@ -45,7 +45,7 @@ class View:
         return "\n".join(self.lines)
 
 
-def view(comparisons: Comparisons, name: str, metric: str | None = None) -> View:
+def build_table_view(comparisons: Comparisons, name: str, metric: str | None = None) -> View:
     """Builds the table `name` from the complete runs, and lists the other runs below it.
 
     Raises `ConfigError` if the runs lack what the view needs.
@@ -67,7 +67,7 @@ def view(comparisons: Comparisons, name: str, metric: str | None = None) -> View
     return View(table.frame, lines)
 
 
-def _complete(comparisons: Comparisons, **values: np.ndarray) -> pd.DataFrame:
+def _tabulate_complete_runs(comparisons: Comparisons, **values: np.ndarray) -> pd.DataFrame:
     """Tabulates `values`, each [runs], for the complete runs. Copies of the untrained model count once."""
     runs, status = comparisons.runs, find_run_statuses(comparisons.histories)
     table = runs.runs[["run_id", "variant", "point", *runs.axes]].set_index("run_id")
@@ -76,7 +76,7 @@ def _complete(comparisons: Comparisons, **values: np.ndarray) -> pd.DataFrame:
     return table[np.array([status[run] is CompletionStatus.complete for run in table.index]) & ~is_copy]
 
 
-def _curves(comparisons: Comparisons, metric: str) -> tuple[str, np.ndarray, np.ndarray]:
+def _get_metric_curves(comparisons: Comparisons, metric: str) -> tuple[str, np.ndarray, np.ndarray]:
     """The endpoint that has a curve, its steps, and its values [runs, steps]."""
     name = comparisons.resolve_endpoint(metric)
     name = "score" if name in (*END_SCORE_ALIASES, "final_score", "averaged_score") else name
@@ -86,7 +86,7 @@ def _curves(comparisons: Comparisons, metric: str) -> tuple[str, np.ndarray, np.
     return name, logged.steps, logged.values
 
 
-def _ends(comparisons: Comparisons, endpoint: str) -> np.ndarray:
+def _compute_late_means(comparisons: Comparisons, endpoint: str) -> np.ndarray:
     """Returns the late mean of each run over the steps of its variant, [runs]."""
     histories = comparisons.histories
     measured = comparisons.get_endpoint_definition(endpoint)
@@ -97,7 +97,7 @@ def _ends(comparisons: Comparisons, endpoint: str) -> np.ndarray:
     return np.array([by_run[run] for run in histories.run_ids])
 
 
-def _text(comparisons: Comparisons, endpoint: str, value: float, sign: str = "") -> str:
+def _format_endpoint_value(comparisons: Comparisons, endpoint: str, value: float, sign: str = "") -> str:
     if not np.isfinite(value):
         return "-"
     is_share = comparisons.get_endpoint_definition(endpoint).is_share
@@ -108,7 +108,7 @@ def _text(comparisons: Comparisons, endpoint: str, value: float, sign: str = "")
     )
 
 
-def _title(comparisons: Comparisons, endpoint: str, of_curve: bool = False) -> str:
+def _format_endpoint_title(comparisons: Comparisons, endpoint: str, of_curve: bool = False) -> str:
     measured = comparisons.get_endpoint_definition(endpoint)
     description = measured.curve_words if of_curve else measured.words
     if measured.is_share:
@@ -118,12 +118,12 @@ def _title(comparisons: Comparisons, endpoint: str, of_curve: bool = False) -> s
     return description
 
 
-def _gain(comparisons: Comparisons, metric: str) -> View:
-    name, steps, values = _curves(comparisons, metric)
+def _build_gain_view(comparisons: Comparisons, metric: str) -> View:
+    name, steps, values = _get_metric_curves(comparisons, metric)
     if steps[0] != 0:
         raise ConfigError(f"no run has {metric} at step 0: compare the variants with the untrained model by --against")
-    table = _complete(comparisons, start=values[:, 0], end=_ends(comparisons, name))
-    records, format_value = [], partial(_text, comparisons, name)
+    table = _tabulate_complete_runs(comparisons, start=values[:, 0], end=_compute_late_means(comparisons, name))
+    records, format_value = [], partial(_format_endpoint_value, comparisons, name)
     for cell, cell_runs in table.groupby("point", sort=False):
         gains = (cell_runs["end"] - cell_runs["start"]).dropna()
         is_tested = len(gains) >= MIN_UNITS and not drafts.list_open_questions(
@@ -138,7 +138,7 @@ def _gain(comparisons: Comparisons, metric: str) -> View:
         half = f"{PLUS_MINUS} {format_value(high - gain)}" if low < high else ""
         rows.append([str(cell), str(n), format_value(start), format_value(end), format_value(gain, "+"), half])
     num_missing = int((table["end"] - table["start"]).isna().sum())
-    lines = [f"Gain from step 0: {_title(comparisons, name, of_curve=True)}", *aligned(rows, "lrrrrl")]
+    lines = [f"Gain from step 0: {_format_endpoint_title(comparisons, name, of_curve=True)}", *aligned(rows, "lrrrrl")]
     if frame["low"].notna().any():
         lines.append(f"{PLUS_MINUS}: 95% interval over runs, not corrected for the other rows.")
     if num_missing:
@@ -146,14 +146,16 @@ def _gain(comparisons: Comparisons, metric: str) -> View:
     return View(frame, lines)
 
 
-def _best(comparisons: Comparisons, metric: str) -> View:
-    name, steps, values = _curves(comparisons, metric)
+def _build_best_checkpoint_view(comparisons: Comparisons, metric: str) -> View:
+    name, steps, values = _get_metric_curves(comparisons, metric)
     measured = comparisons.get_endpoint_definition(name)
     if not (sign := infer_better_direction(measured)):
         raise ConfigError(f"it is not known whether higher or lower {metric} is better: state it in a study file")
     best_indices = np.where(np.isnan(values), -np.inf, sign * values).argmax(axis=1)
-    best, end = values[np.arange(len(best_indices)), best_indices], _ends(comparisons, name)
-    table = _complete(comparisons, best=best, step=np.where(np.isnan(best), np.nan, steps[best_indices]), end=end)
+    best, end = values[np.arange(len(best_indices)), best_indices], _compute_late_means(comparisons, name)
+    table = _tabulate_complete_runs(
+        comparisons, best=best, step=np.where(np.isnan(best), np.nan, steps[best_indices]), end=end
+    )
     aggregations = {
         "runs": ("best", "count"),
         "best": ("best", "mean"),
@@ -161,29 +163,31 @@ def _best(comparisons: Comparisons, metric: str) -> View:
         "end": ("end", "mean"),
     }
     frame = table.groupby("point", sort=False).agg(**aggregations).reset_index()
-    format_value = partial(_text, comparisons, name)
+    format_value = partial(_format_endpoint_value, comparisons, name)
     rows = [
         [str(cell), str(n), format_value(top), f"{step:g}", format_value(end)]
         for cell, n, top, step, end in frame.itertuples(index=False)
     ]
-    title = f"Best checkpoint of each run: {_title(comparisons, name, of_curve=True)}"
+    title = f"Best checkpoint of each run: {_format_endpoint_title(comparisons, name, of_curve=True)}"
     return View(frame, [title, *aligned([["", "runs", "best", "median step", "late"], *rows], "lrrrr"), _BEST_WARNING])
 
 
-def _conditions(comparisons: Comparisons, metric: str) -> View:
+def _build_conditions_view(comparisons: Comparisons, metric: str) -> View:
     """A column for each benchmark or condition, or else for each value of the axes."""
     name, axes = comparisons.resolve_endpoint(metric), comparisons.runs.axes
     if name == BENCHMARK_MEAN:
         endpoints = comparisons.benchmarks | {choose_mean_heading(comparisons.benchmarks): BENCHMARK_MEAN}
-        values = {f"_{index}": _ends(comparisons, endpoint) for index, endpoint in enumerate(endpoints.values())}
+        values = {
+            f"_{index}": _compute_late_means(comparisons, endpoint) for index, endpoint in enumerate(endpoints.values())
+        }
         frame = (
-            _complete(comparisons, **values)
+            _tabulate_complete_runs(comparisons, **values)
             .groupby("point", sort=False)[list(values)]
             .mean()
             .set_axis(list(endpoints), axis=1)
         )
     elif axes:
-        table = _complete(comparisons, value=_ends(comparisons, name))
+        table = _tabulate_complete_runs(comparisons, value=_compute_late_means(comparisons, name))
         axis_labels = [
             ", ".join(f"{axis}={format_setting_value(row[axis])}" for axis in axes) for _, row in table.iterrows()
         ]
@@ -195,10 +199,17 @@ def _conditions(comparisons: Comparisons, metric: str) -> View:
         )
     else:
         raise ConfigError(f"{metric} has only one condition: name a benchmark, condition or axis in a study file")
-    rows = [[str(cell), *(_text(comparisons, name, value) for value in means)] for cell, means in frame.iterrows()]
+    rows = [
+        [str(cell), *(_format_endpoint_value(comparisons, name, value) for value in means)]
+        for cell, means in frame.iterrows()
+    ]
     lines = aligned([["", *map(str, frame.columns)], *rows], "l" + "r" * len(frame.columns))
-    title = f"Means over runs, without a test: {_title(comparisons, name)}"
+    title = f"Means over runs, without a test: {_format_endpoint_title(comparisons, name)}"
     return View(frame.rename_axis(index="point", columns=None).reset_index(allow_duplicates=True), [title, *lines])
 
 
-VIEWS: Mapping[str, Callable[[Comparisons, str], View]] = {"gain": _gain, "conditions": _conditions, "best": _best}
+VIEWS: Mapping[str, Callable[[Comparisons, str], View]] = {
+    "gain": _build_gain_view,
+    "conditions": _build_conditions_view,
+    "best": _build_best_checkpoint_view,
+}

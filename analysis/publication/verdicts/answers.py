@@ -26,13 +26,13 @@ from minrl.analysis.claims.verdicts import (
 from minrl.analysis.compare.request import Direction, HypothesisKind
 from minrl.analysis.measures.endpoints import SHARE
 from minrl.analysis.measures.ends import FINAL_EVAL_ENDPOINTS
-from minrl.analysis.publication.verdicts.page import STYLE, badge, prose
+from minrl.analysis.publication.verdicts.page import VERDICT_CSS, render_badge, sentence_to_html
 from minrl.core.errors import ConfigError
 
-ACCURACIES = (*FINAL_EVAL_ENDPOINTS, "score", "accuracy_late")  # at the end of training; held-out comes first
+ACCURACY_ENDPOINTS = (*FINAL_EVAL_ENDPOINTS, "score", "accuracy_late")  # at the end of training; held-out comes first
 
 
-class Outcome(Enum):
+class AblationOutcome(Enum):
     """What the runs show about the effect of a change on accuracy. A small effect is within the test's margin."""
 
     small = auto()
@@ -43,44 +43,46 @@ class Outcome(Enum):
     unclear = auto()
 
 
-HELPS = {
-    Outcome.small: "{} makes no relevant difference",
-    Outcome.gain: "{} raises {accuracy}",
-    Outcome.loss: "{} lowers {accuracy}",
-    Outcome.no_gain: "{} brings no relevant gain",
-    Outcome.no_loss: "{} does no relevant harm, but a gain is not shown",
-    Outcome.unclear: "it is unclear whether {} helps",
+HELPS_WORDING = {
+    AblationOutcome.small: "{} makes no relevant difference",
+    AblationOutcome.gain: "{} raises {accuracy}",
+    AblationOutcome.loss: "{} lowers {accuracy}",
+    AblationOutcome.no_gain: "{} brings no relevant gain",
+    AblationOutcome.no_loss: "{} does no relevant harm, but a gain is not shown",
+    AblationOutcome.unclear: "it is unclear whether {} helps",
 }
-IS_ENOUGH = {
-    Outcome.small: "{} is enough to match GRPO",
-    Outcome.gain: "{} is enough, and even beats GRPO",
-    Outcome.loss: "{} falls short of GRPO",
-    Outcome.no_gain: "it is unclear whether {} is enough",
-    Outcome.no_loss: "{} is enough to match GRPO",
-    Outcome.unclear: "it is unclear whether {} is enough",
+IS_ENOUGH_WORDING = {
+    AblationOutcome.small: "{} is enough to match GRPO",
+    AblationOutcome.gain: "{} is enough, and even beats GRPO",
+    AblationOutcome.loss: "{} falls short of GRPO",
+    AblationOutcome.no_gain: "it is unclear whether {} is enough",
+    AblationOutcome.no_loss: "{} is enough to match GRPO",
+    AblationOutcome.unclear: "it is unclear whether {} is enough",
 }
 
 
 @dataclass(frozen=True)
-class Ablation:
+class AblationQuestion:
     """A change, the variants with and without it, and the words for its outcomes."""
 
     change: str
     variant: str
     baseline: str
-    wording: Mapping[Outcome, str]
+    wording: Mapping[AblationOutcome, str]
 
 
 QUESTIONS = {
-    "positive_only": [Ablation("training on correct samples alone", "raftpp", "grpo", IS_ENOUGH)],
+    "positive_only": [AblationQuestion("training on correct samples alone", "raftpp", "grpo", IS_ENOUGH_WORDING)],
     "filtering": [
-        Ablation("dropping all-wrong groups", "reinforce_remove_all_wrong", "reinforce", HELPS),
-        Ablation("dropping all-correct groups", "reinforce_remove_all_correct", "reinforce", HELPS),
-        Ablation("dropping both kinds of groups", "reinforce_rej", "reinforce", HELPS),
+        AblationQuestion("dropping all-wrong groups", "reinforce_remove_all_wrong", "reinforce", HELPS_WORDING),
+        AblationQuestion("dropping all-correct groups", "reinforce_remove_all_correct", "reinforce", HELPS_WORDING),
+        AblationQuestion("dropping both kinds of groups", "reinforce_rej", "reinforce", HELPS_WORDING),
     ],
     "normalization": [
-        Ablation("dividing by the standard deviation", "reinforce_rej_std", "reinforce_rej", HELPS),
-        Ablation("subtracting the mean in addition to filtering", "reinforce_mean_zero", "reinforce_rej", HELPS),
+        AblationQuestion("dividing by the standard deviation", "reinforce_rej_std", "reinforce_rej", HELPS_WORDING),
+        AblationQuestion(
+            "subtracting the mean in addition to filtering", "reinforce_mean_zero", "reinforce_rej", HELPS_WORDING
+        ),
     ],
 }
 
@@ -99,7 +101,7 @@ def check_question(question: str) -> None:
         raise ConfigError(f"unknown question {question!r}: choose one of {', '.join(QUESTIONS)}")
 
 
-def render_answer(question: str, verdicts: Sequence[ClaimVerdict], roles: Mapping[str, str]) -> str:
+def render_answer_html(question: str, verdicts: Sequence[ClaimVerdict], roles: Mapping[str, str]) -> str:
     """The answer, the differences behind it, the table of claims and their caveats, as HTML for another page.
 
     verdicts: on all claims of the file. roles: its variant for each role.
@@ -110,21 +112,21 @@ def render_answer(question: str, verdicts: Sequence[ClaimVerdict], roles: Mappin
     for ablation in QUESTIONS[question]:
         tests = _choose_tests(ablation, verdicts, roles)
         claim_ids |= {test.verdict.claim.id for test in tests}
-        clauses += [_write_clause(ablation, test) for test in tests if test.finding.measured is not None]
+        clauses += [_describe_outcome(ablation, test) for test in tests if test.finding.measured is not None]
         no_test = f"not tested (no claim compares the accuracy of {ablation.variant} and {ablation.baseline})"
         for text in [_describe_evidence(test) for test in tests] or [no_test]:
-            evidence.append(f"<li>{ablation.change.capitalize()}: {prose(text)}.</li>")
+            evidence.append(f"<li>{ablation.change.capitalize()}: {sentence_to_html(text)}.</li>")
     claims = [verdict for verdict in verdicts if verdict.claim.id in claim_ids]
     parts = [
-        f"<p style='font-size: 1.2em'><b>{escape(_write_headline(clauses, claims))}</b></p>",
+        f"<p style='font-size: 1.2em'><b>{escape(_format_headline(clauses, claims))}</b></p>",
         f"<ul>{''.join(evidence)}</ul>",
         _render_table(claims),
-        f"<p class=faint>{'<br>'.join(map(prose, brief.list_claim_caveats(claims)))}</p>",
+        f"<p class=faint>{'<br>'.join(map(sentence_to_html, brief.list_claim_caveats(claims)))}</p>",
     ]
-    return f"<style>.claims {{ {STYLE} }}</style><div class=claims>{''.join(parts)}</div>"
+    return f"<style>.claims {{ {VERDICT_CSS} }}</style><div class=claims>{''.join(parts)}</div>"
 
 
-def _write_headline(clauses: Sequence[str], claims: Sequence[ClaimVerdict]) -> str:
+def _format_headline(clauses: Sequence[str], claims: Sequence[ClaimVerdict]) -> str:
     if not clauses:
         return describe_no_learning(claims) or "These runs cannot answer this question."
     scope = "On the toy task" if are_toy_models(kind for claim in claims for kind in claim.kinds) else "In these runs"
@@ -132,14 +134,16 @@ def _write_headline(clauses: Sequence[str], claims: Sequence[ClaimVerdict]) -> s
     return " ".join([f"{scope}, {first}.", *(f"{clause[0].upper()}{clause[1:]}." for clause in others)])
 
 
-def _write_clause(ablation: Ablation, test: AblationTest) -> str:
+def _describe_outcome(ablation: AblationQuestion, test: AblationTest) -> str:
     request = test.finding.request
     accuracy = "training accuracy" if request.endpoint == "accuracy_late" else "held-out accuracy"
     settings = "".join(f" at {key} = {value}" for key, value in request.at.items())
     return ablation.wording[_decide_outcome(test)].format(ablation.change, accuracy=accuracy) + settings
 
 
-def _choose_tests(ablation: Ablation, verdicts: Sequence[ClaimVerdict], roles: Mapping[str, str]) -> list[AblationTest]:
+def _choose_tests(
+    ablation: AblationQuestion, verdicts: Sequence[ClaimVerdict], roles: Mapping[str, str]
+) -> list[AblationTest]:
     """One test, or one for each value of a setting that the runs vary. The choice never depends on the results."""
     wanted = [[ablation.variant], [ablation.baseline]]
     tests = []
@@ -147,36 +151,36 @@ def _choose_tests(ablation: Ablation, verdicts: Sequence[ClaimVerdict], roles: M
         for finding in verdict.findings:
             request = finding.request
             sides = [[roles[role] for role in side] for side in (request.of, request.against)]
-            if request.endpoint in ACCURACIES and sorted(sides) == sorted(wanted):
+            if request.endpoint in ACCURACY_ENDPOINTS and sorted(sides) == sorted(wanted):
                 tests.append(AblationTest(verdict, finding, is_reversed=sides != wanted))
     at_settings = [test for test in tests if test.finding.request.at and test.finding.measured is not None]
     if len(at_settings) > 1:
         return at_settings
-    return sorted(tests, key=_rank_test)[:1]
+    return sorted(tests, key=_test_sort_key)[:1]
 
 
-def _rank_test(test: AblationTest) -> tuple[bool, int, bool]:
+def _test_sort_key(test: AblationTest) -> tuple[bool, int, bool]:
     request = test.finding.request
-    return test.finding.measured is None, ACCURACIES.index(request.endpoint), bool(request.at)
+    return test.finding.measured is None, ACCURACY_ENDPOINTS.index(request.endpoint), bool(request.at)
 
 
-def _decide_outcome(test: AblationTest) -> Outcome:
-    low, high = _bound_effect(test.verdict, test.finding)
+def _decide_outcome(test: AblationTest) -> AblationOutcome:
+    low, high = _compute_effect_bounds(test.verdict, test.finding)
     if test.is_reversed:
         low, high = -high, -low
     margin = test.finding.request.relevant or 0.0
     if -margin <= low and high <= margin:
-        return Outcome.small
+        return AblationOutcome.small
     if low > 0:
-        return Outcome.gain
+        return AblationOutcome.gain
     if high < 0:
-        return Outcome.loss
+        return AblationOutcome.loss
     if high <= margin:
-        return Outcome.no_gain
-    return Outcome.no_loss if low >= -margin else Outcome.unclear
+        return AblationOutcome.no_gain
+    return AblationOutcome.no_loss if low >= -margin else AblationOutcome.unclear
 
 
-def _bound_effect(verdict: ClaimVerdict, finding: ClaimFinding) -> tuple[float, float]:
+def _compute_effect_bounds(verdict: ClaimVerdict, finding: ClaimFinding) -> tuple[float, float]:
     """The test's joint interval, narrowed by what the claim's verdict shows. So the answer agrees with the table."""
     assert finding.measured is not None
     request = finding.request
@@ -185,11 +189,11 @@ def _bound_effect(verdict: ClaimVerdict, finding: ClaimFinding) -> tuple[float, 
     is_decided = verdict.status not in (ClaimStatus.undecided, ClaimStatus.not_tested)
     if verdict.status is ClaimStatus.supported or (is_decided and finding is verdict.deciding):
         status = verdict.status
-    low, high = _bounds_of_status(finding, status)
+    low, high = _bounds_implied_by_status(finding, status)
     return max(low, corrected.low), min(high, corrected.high)
 
 
-def _bounds_of_status(finding: ClaimFinding, status: ClaimStatus) -> tuple[float, float]:
+def _bounds_implied_by_status(finding: ClaimFinding, status: ClaimStatus) -> tuple[float, float]:
     request = finding.request
     margin = request.relevant or 0.0
     positive, negative = (math.ulp(0), math.inf), (-math.inf, -math.ulp(0))
@@ -213,9 +217,9 @@ def _describe_evidence(test: AblationTest) -> str:
     outcome = _decide_outcome(test)
     if math.isnan(low):
         return f"{text}, from too few runs for an interval"
-    if outcome not in (Outcome.gain, Outcome.loss) and request.relevant is not None:
+    if outcome not in (AblationOutcome.gain, AblationOutcome.loss) and request.relevant is not None:
         text += f" (margin {format_in_unit(request.relevant, SHARE)})"
-    if outcome not in (Outcome.gain, Outcome.loss, Outcome.small) and (low > 0 or high < 0):
+    if outcome not in (AblationOutcome.gain, AblationOutcome.loss, AblationOutcome.small) and (low > 0 or high < 0):
         text += ". This interval excludes 0, but the corrected one does not"
     if test.verdict.status is ClaimStatus.not_tested and test.verdict.marks:  # the caveats cover only tested claims
         text += f" ({test.verdict.marks})"
@@ -225,7 +229,7 @@ def _describe_evidence(test: AblationTest) -> str:
 def _render_table(claims: Sequence[ClaimVerdict]) -> str:
     """The rows of `minrl claims`; "" if no claim is tested."""
     rows = [
-        f"<tr><td>{badge(verdict.status, brief.format_yes_no_unclear(verdict))}</td><td class=n>{verdict.claim.id}</td>"
+        f"<tr><td>{render_badge(verdict.status, brief.format_yes_no_unclear(verdict))}</td><td class=n>{verdict.claim.id}</td>"
         f"<td style='text-align: left'>{escape(brief.format_claim_statement(verdict))}</td>"
         f"<td class=n>{escape(brief.format_finding_effect(verdict.deciding))}</td></tr>"
         for verdict in brief.select_tested_verdicts(claims)

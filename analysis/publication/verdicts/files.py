@@ -1,4 +1,4 @@
-"""Writes verdicts to files. HTML comes from `page`; Markdown, CSV and JSON are made here."""
+"""Writes verdicts to files. HTML comes from `render_verdicts_page`; Markdown, CSV and JSON are made here."""
 
 from __future__ import annotations
 
@@ -40,15 +40,15 @@ from minrl.analysis.claims.verdicts import (
 from minrl.analysis.compare.accounts import describe_collapsed_runs, describe_incomplete_runs, describe_sparse_runs
 from minrl.analysis.compare.estimator import Doubt
 from minrl.analysis.compare.more_seeds import NEW_SEED_COUNTS
-from minrl.analysis.publication.verdicts.page import page
+from minrl.analysis.publication.verdicts.page import render_verdicts_page
 from minrl.analysis.runs.names import format_setup_columns
 from minrl.analysis.statistics.means import as_float
 from minrl.core.escapes import for_markdown
 from minrl.core.files import write_atomically
 from minrl.core.text_table import BREAK, Cell, Styled, TextTable, to_csv
 
-CHANCES = {f"chance_{num_seeds}": num_seeds for num_seeds in NEW_SEED_COUNTS}  # the power of this many new seeds
-HALF_WIDTHS = {f"half_width_{num_seeds}": num_seeds for num_seeds in NEW_SEED_COUNTS}  # of their 95% interval
+POWER_COLUMNS = {f"chance_{num_seeds}": num_seeds for num_seeds in NEW_SEED_COUNTS}  # the power of this many new seeds
+HALF_WIDTH_COLUMNS = {f"half_width_{num_seeds}": num_seeds for num_seeds in NEW_SEED_COUNTS}  # of their 95% interval
 VERDICT_COLUMNS = [
     "claim",
     "statement",
@@ -67,33 +67,35 @@ VERDICT_COLUMNS = [
     "units_needed_at_most",
     "label",
     "shown",
-    *CHANCES,
+    *POWER_COLUMNS,
     "seeds_advised",
     "next_step",
     "stated_difference",
-    *HALF_WIDTHS,
+    *HALF_WIDTH_COLUMNS,
 ]
 
 
-def frame(verdicts: Sequence[ClaimVerdict]) -> pd.DataFrame:
+def build_claim_tests_frame(verdicts: Sequence[ClaimVerdict]) -> pd.DataFrame:
     """One row per comparison, including those that do not decide. The columns of the claim are repeated."""
-    table = pd.DataFrame([row for verdict in verdicts for row in _records(verdict)])
+    table = pd.DataFrame([row for verdict in verdicts for row in _build_test_records(verdict)])
     # Added last, so that the columns of earlier releases keep their places whichever row has them first.
     return table.join(
-        pd.DataFrame([_precision(verdict) for verdict in verdicts for _ in (*verdict.findings, *verdict.beside)])
+        pd.DataFrame(
+            [_build_precision_columns(verdict) for verdict in verdicts for _ in (*verdict.findings, *verdict.beside)]
+        )
     )
 
 
-def verdict_frame(verdicts: Sequence[ClaimVerdict]) -> pd.DataFrame:
+def build_verdict_frame(verdicts: Sequence[ClaimVerdict]) -> pd.DataFrame:
     """One row per claim, with its deciding test. `Study.verdicts` documents the columns."""
-    table = pd.DataFrame([_deciding(verdict) for verdict in verdicts], columns=VERDICT_COLUMNS)
+    table = pd.DataFrame([_build_verdict_record(verdict) for verdict in verdicts], columns=VERDICT_COLUMNS)
     return table.astype(
         dict.fromkeys(("units_needed", "units_needed_at_most", "seeds_advised"), "Int64")
-        | dict.fromkeys((*CHANCES, "stated_difference", *HALF_WIDTHS), "float64")
+        | dict.fromkeys((*POWER_COLUMNS, "stated_difference", *HALF_WIDTH_COLUMNS), "float64")
     )
 
 
-def _deciding(verdict: ClaimVerdict) -> dict[str, Any]:
+def _build_verdict_record(verdict: ClaimVerdict) -> dict[str, Any]:
     deciding = verdict.deciding
     low, high = deciding.interval
     return {
@@ -108,44 +110,44 @@ def _deciding(verdict: ClaimVerdict) -> dict[str, Any]:
         "unit": deciding.request.measured.unit,
         "n": deciding.n,
         "about": None if deciding.measured is None else str(deciding.measured.about),
-        **_p_and_units_needed(verdict),
-        **_for_readers(verdict),
-        **_precision(verdict),
+        **_p_and_sample_size_columns(verdict),
+        **_build_advice_columns(verdict),
+        **_build_precision_columns(verdict),
     }
 
 
-def _for_readers(verdict: ClaimVerdict) -> dict[str, Any]:
+def _build_advice_columns(verdict: ClaimVerdict) -> dict[str, Any]:
     """What the claim shows, and what more seeds would add."""
     outlook = verdict.outlook
     power_by_seeds = {option.seeds: option.chance for option in outlook.options} if outlook and outlook.claims else {}
     return {
         "label": format_verdict_headline(verdict),
         "shown": " ".join(f"{evidence.text}." for evidence in list_joint_evidence(verdict)),
-        **{name: power_by_seeds.get(num_seeds) for name, num_seeds in CHANCES.items()},
+        **{name: power_by_seeds.get(num_seeds) for name, num_seeds in POWER_COLUMNS.items()},
         "seeds_advised": None if outlook is None else outlook.seeds,
         "next_step": describe_claim_next_step(verdict),
     }
 
 
-def _precision(verdict: ClaimVerdict) -> dict[str, float | None]:
+def _build_precision_columns(verdict: ClaimVerdict) -> dict[str, float | None]:
     """The difference that the power refers to, and the half widths with new seeds, in the unit of the weakest test."""
     options = verdict.outlook.options if verdict.outlook and verdict.outlook.claims else ()
     half_widths = {option.seeds: option.half_width for option in options}
     stated = options[0].difference if options else None
     return {
         "stated_difference": stated,
-        **{name: half_widths.get(num_seeds) for name, num_seeds in HALF_WIDTHS.items()},
+        **{name: half_widths.get(num_seeds) for name, num_seeds in HALF_WIDTH_COLUMNS.items()},
     }
 
 
-def _joint(verdict: ClaimVerdict, finding: ClaimFinding) -> dict[str, Any]:
+def _build_joint_interval_columns(verdict: ClaimVerdict, finding: ClaimFinding) -> dict[str, Any]:
     """What a test shows after correction; None for tests that do not decide, and without an interval."""
     joint = verdict.joint(finding) if any(finding is other for other in verdict.findings) else JointInterval()
     values = (joint.low, joint.high, str(joint.status)) if math.isfinite(joint.high - joint.low) else (None,) * 3
     return dict(zip(("joint_low", "joint_high", "jointly"), values, strict=True))
 
 
-def _outlook(verdict: ClaimVerdict) -> dict[str, Any] | None:
+def _seed_forecast_to_dict(verdict: ClaimVerdict) -> dict[str, Any] | None:
     outlook = verdict.outlook
     if outlook is None:
         return None
@@ -162,36 +164,42 @@ def _outlook(verdict: ClaimVerdict) -> dict[str, Any] | None:
     }
 
 
-def _p_and_units_needed(verdict: ClaimVerdict) -> dict[str, Any]:
+def _p_and_sample_size_columns(verdict: ClaimVerdict) -> dict[str, Any]:
     min_units, max_units = verdict.needed or (None, None)
     return {"p_corrected": verdict.p, "p_holm": verdict.p, "units_needed": min_units, "units_needed_at_most": max_units}
 
 
-def _records(verdict: ClaimVerdict) -> list[dict[str, Any]]:
+def _build_test_records(verdict: ClaimVerdict) -> list[dict[str, Any]]:
     claim = verdict.claim
     shared = {
         "claim": claim.id,
         "statement": claim.statement,
         "question": claim.question,
         "verdict": str(verdict.status),
-        **_p_and_units_needed(verdict),
+        **_p_and_sample_size_columns(verdict),
         "depends_on_diverged_runs": verdict.without_carrying is not None or verdict.doubt is Doubt.failed_runs,
         "claims_in_question": verdict.family,
     }
-    former, added = build_former_claim_columns(verdict), _for_readers(verdict)
+    former, added = build_former_claim_columns(verdict), _build_advice_columns(verdict)
     rows = []
     for role, findings in (("decides", verdict.findings), ("beside", verdict.beside)):
         for finding in findings:
-            row = shared | {"role": role} | _record(finding) | _model_and_task(verdict, finding)
-            rows.append(row | former | build_former_test_columns(finding) | added | _joint(verdict, finding))
+            row = shared | {"role": role} | _finding_to_record(finding) | _model_and_task_columns(verdict, finding)
+            rows.append(
+                row
+                | former
+                | build_former_test_columns(finding)
+                | added
+                | _build_joint_interval_columns(verdict, finding)
+            )
     return rows
 
 
-def _model_and_task(verdict: ClaimVerdict, finding: ClaimFinding) -> dict[str, str]:
+def _model_and_task_columns(verdict: ClaimVerdict, finding: ClaimFinding) -> dict[str, str]:
     return format_setup_columns(verdict.kinds, final=finding.request.endpoint.startswith(("final", "averaged")))
 
 
-def _record(finding: ClaimFinding) -> dict[str, Any]:
+def _finding_to_record(finding: ClaimFinding) -> dict[str, Any]:
     comparison, measured = finding.request, finding.measured
     low, high = finding.interval
     record = {
@@ -207,7 +215,7 @@ def _record(finding: ClaimFinding) -> dict[str, Any]:
         "low": low,
         "high": high,
         "n": finding.n,
-        "by_base": json.dumps(_by_base(finding)),
+        "by_base": json.dumps(_get_effects_by_base_model(finding)),
         "left_out": "; ".join(finding.pairs.lost),
         "over_few_steps": "; ".join(describe_sparse_runs(finding.pairs.accounts)),
         "not_complete": "; ".join(describe_incomplete_runs(finding.pairs.accounts)),
@@ -233,30 +241,35 @@ def _record(finding: ClaimFinding) -> dict[str, Any]:
     }
 
 
-def _by_base(finding: ClaimFinding) -> dict[str, float]:
+def _get_effects_by_base_model(finding: ClaimFinding) -> dict[str, float]:
     return finding.pairs.by_base if finding.pairs.weights else {}
 
 
-def as_json(verdicts: Sequence[ClaimVerdict]) -> str:
+def verdicts_to_json(verdicts: Sequence[ClaimVerdict]) -> str:
     """All verdicts with all their numbers, as JSON. Numbers that are not finite become null."""
-    return json.dumps([_finite(_nested(verdict)) for verdict in verdicts], indent=1, ensure_ascii=False) + "\n"
+    return (
+        json.dumps(
+            [_replace_non_finite(_verdict_to_dict(verdict)) for verdict in verdicts], indent=1, ensure_ascii=False
+        )
+        + "\n"
+    )
 
 
-def _nested(verdict: ClaimVerdict) -> dict[str, Any]:
+def _verdict_to_dict(verdict: ClaimVerdict) -> dict[str, Any]:
     claim = {key: value for key, value in asdict(verdict.claim).items() if key not in ("tests", "beside")}
     pairs = verdict.deciding.pairs
     units = [{"base": base, "seed": seed} for base, seed in zip(pairs.bases, pairs.seeds, strict=True)]
     return (
         claim
-        | _p_and_units_needed(verdict)
+        | _p_and_sample_size_columns(verdict)
         | build_former_claim_columns(verdict)
-        | _for_readers(verdict)
-        | _precision(verdict)
+        | _build_advice_columns(verdict)
+        | _build_precision_columns(verdict)
         | {
             "verdict": str(verdict.status),
             "sentence": describe_verdict(verdict),
             "units_needed_if_reevaluated": verdict.needed_if_reevaluated,
-            "outlook": _outlook(verdict),
+            "outlook": _seed_forecast_to_dict(verdict),
             "commands": [command for command, _ in list_timed_commands(verdict)],
             "confirms": verdict.confirms,
             "by_value": {
@@ -270,15 +283,18 @@ def _nested(verdict: ClaimVerdict) -> dict[str, Any]:
             "depends_on": verdict.doubt,
             "sweeps": list(verdict.sweeps),
             "tuned": list(verdict.tuned),
-            **_model_and_task(verdict, verdict.deciding),
+            **_model_and_task_columns(verdict, verdict.deciding),
             "units": units,
-            "tests": [_with_differences(finding) | _joint(verdict, finding) for finding in verdict.findings],
-            "beside": [_with_differences(finding) for finding in verdict.beside],
+            "tests": [
+                _finding_to_detailed_dict(finding) | _build_joint_interval_columns(verdict, finding)
+                for finding in verdict.findings
+            ],
+            "beside": [_finding_to_detailed_dict(finding) for finding in verdict.beside],
         }
     )
 
 
-def _with_differences(finding: ClaimFinding) -> dict[str, Any]:
+def _finding_to_detailed_dict(finding: ClaimFinding) -> dict[str, Any]:
     pairs = finding.pairs
     units = [
         {"base": base, "seed": seed, "difference": float(value)}
@@ -289,27 +305,27 @@ def _with_differences(finding: ClaimFinding) -> dict[str, Any]:
         {"name": condition.name, "state": str(condition.state), "reason": str(condition) or None}
         for condition in pairs.conditions
     ]
-    added = {"by_base": _by_base(finding), "units": units, "conditions": conditions}
-    return _record(finding) | build_former_test_columns(finding) | added
+    added = {"by_base": _get_effects_by_base_model(finding), "units": units, "conditions": conditions}
+    return _finding_to_record(finding) | build_former_test_columns(finding) | added
 
 
-def _finite(value: Any) -> Any:
+def _replace_non_finite(value: Any) -> Any:
     if isinstance(value, dict):
-        return {str(key): _finite(item) for key, item in value.items()}
+        return {str(key): _replace_non_finite(item) for key, item in value.items()}
     if isinstance(value, list | tuple):
-        return [_finite(item) for item in value]
+        return [_replace_non_finite(item) for item in value]
     return None if isinstance(value, float) and not math.isfinite(value) else value
 
 
-def write(verdicts: Sequence[ClaimVerdict], title: str, folder: Path) -> list[Path]:
+def write_verdict_files(verdicts: Sequence[ClaimVerdict], title: str, folder: Path) -> list[Path]:
     """Writes claims.html (with this title), claims.md, claims.csv and claims.json, and returns their paths."""
     folder.mkdir(parents=True, exist_ok=True)
     note_former_verdicts(folder / "claims.csv")
     contents = {
-        "html": page(verdicts, title),
-        "md": markdown(verdicts),
-        "csv": to_csv(frame(verdicts)),
-        "json": as_json(verdicts),
+        "html": render_verdicts_page(verdicts, title),
+        "md": render_verdicts_markdown(verdicts),
+        "csv": to_csv(build_claim_tests_frame(verdicts)),
+        "json": verdicts_to_json(verdicts),
     }
     paths = [folder / f"claims.{extension}" for extension in contents]
     for path, content in zip(paths, contents.values(), strict=True):
@@ -317,7 +333,7 @@ def write(verdicts: Sequence[ClaimVerdict], title: str, folder: Path) -> list[Pa
     return paths
 
 
-def markdown(verdicts: Sequence[ClaimVerdict]) -> str:
+def render_verdicts_markdown(verdicts: Sequence[ClaimVerdict]) -> str:
     """The models and tasks of the runs, one row per claim with all of its tests, then what undecided claims show."""
     description = describe_tested_runs(verdicts)
     introduction = filter(None, (description and f"Runs of {description}.", format_verdicts_preface(verdicts)))
@@ -328,29 +344,29 @@ def markdown(verdicts: Sequence[ClaimVerdict]) -> str:
         "Test: difference (95% interval)",
         "Corrected p",
     ]
-    table = TextTable([*head, FORECAST_HEADING.capitalize()], list(map(_row, verdicts)))
+    table = TextTable([*head, FORECAST_HEADING.capitalize()], list(map(_format_verdict_row, verdicts)))
     undecided = [
-        f"- Claim {verdict.claim.id}: {_prose(explain_verdict(verdict))}"
+        f"- Claim {verdict.claim.id}: {_sentence_to_markdown(explain_verdict(verdict))}"
         for verdict in verdicts
         if verdict.status is ClaimStatus.undecided
     ]
     return "\n\n".join(filter(None, [*introduction, table.markdown(), "\n".join(undecided)])) + "\n"
 
 
-def _prose(text: str) -> str:
+def _sentence_to_markdown(text: str) -> str:
     """A sentence as Markdown, with commands as code."""
     parts = re.split("(`minrl [^`\n]+`[.,]?)", text)
     return " ".join(filter(None, (part if index % 2 else for_markdown(part) for index, part in enumerate(parts))))
 
 
-def with_commands(text: str) -> Cell:
+def style_commands_as_code(text: str) -> Cell:
     """A sentence for the cell of a table, with commands as code."""
     parts = re.split("`(minrl [^`\n]+)`", text)
     return tuple(Styled(part, "code") if index % 2 else part for index, part in enumerate(parts))
 
 
-def _row(verdict: ClaimVerdict) -> list[Cell]:
-    lines = [_test(finding) for finding in verdict.findings if finding.n]
+def _format_verdict_row(verdict: ClaimVerdict) -> list[Cell]:
+    lines = [_format_test_result(finding) for finding in verdict.findings if finding.n]
     lines += [note for note in (verdict.marks, *note_welch_and_collapses(verdict)) if lines and note]
     tests: list[str | Styled] = [part for line in lines for part in (BREAK, line)][1:]
     label = (Styled(verdict.label, "bold"), f", {done}" if (done := describe_partial_support(verdict)) else "")
@@ -364,5 +380,5 @@ def _row(verdict: ClaimVerdict) -> list[Cell]:
     ]
 
 
-def _test(finding: ClaimFinding) -> str:
+def _format_test_result(finding: ClaimFinding) -> str:
     return f"{finding.request.words}: {format_finding_value(finding.effect, finding, signed=True)} ({format_finding_interval(finding)})"

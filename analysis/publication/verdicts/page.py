@@ -27,12 +27,12 @@ from minrl.analysis.claims.verdicts import (
     verdict_column_heading,
 )
 
-PAGE_STYLE = """
+PAGE_CSS = """
 body { font: 15px/1.45 Helvetica, Arial, "Liberation Sans", sans-serif; color: #222; max-width: 66em;
   margin: 2em auto; padding: 0 1em; }
 @media print { body { margin: 0; max-width: none; font-size: 11px; } table { font-size: 9.5px; } }
 """
-STYLE = """
+VERDICT_CSS = """
 table { border-collapse: collapse; width: 100%; margin: .5em 0 1em; font-size: 13px;
   font-variant-numeric: tabular-nums; }
 th, td { text-align: left; vertical-align: top; padding: .25em .6em .25em 0; border-bottom: 1px solid #e6e6e6; }
@@ -51,39 +51,41 @@ h3 { font-size: 13px; margin: .8em 0 0; color: #666; }
 .not-tested, .faint { color: #666; }
 a { color: inherit; }
 """
-PLOT = (150, 16)  # width and height of an interval's plot, in pixels
+PLOT_SIZE = (150, 16)  # width and height of an interval's plot, in pixels
 
 
-def page(verdicts: Sequence[ClaimVerdict], title: str) -> str:
+def render_verdicts_page(verdicts: Sequence[ClaimVerdict], title: str) -> str:
     """A summary table, then a section for each claim with all tests and what is missing."""
     sweeps = ", ".join(dict.fromkeys(sweep for verdict in verdicts for sweep in verdict.sweeps))
     setup = describe_tested_runs(verdicts)
     body = [
         f"<h1>{escape(title)}</h1>",
-        f"<p>Sweeps: {escape(sweeps)}.{f' Runs of {escape(setup)}.' if setup else ''} {count_verdicts(verdicts)}.</p>",
+        f"<p>Sweeps: {escape(sweeps)}.{f' Runs of {escape(setup)}.' if setup else ''} {describe_verdict_counts(verdicts)}.</p>",
         f"<p class=faint>{escape(PROTOCOL)}</p>",
-        _summary(verdicts),
-        *map(_section, verdicts),
+        _render_summary_table(verdicts),
+        *map(_render_claim_section, verdicts),
     ]
-    return document(title, body)
+    return render_html_document(title, body)
 
 
-def document(title: str, body: Sequence[str], style: str = "") -> str:
+def render_html_document(title: str, body: Sequence[str], style: str = "") -> str:
     """A complete page. title: plain text. style: CSS in addition to that of verdicts."""
     head = f"<meta charset=utf-8><meta name=viewport content='width=device-width'><title>{escape(title)}</title>"
-    head += f"<style>{PAGE_STYLE}{STYLE}{style}</style>"
+    head += f"<style>{PAGE_CSS}{VERDICT_CSS}{style}</style>"
     return f"<!doctype html><html lang=en><head>{head}</head><body>{''.join(body)}</body></html>\n"
 
 
-def fragment(verdicts: Sequence[ClaimVerdict]) -> str:
+def render_verdicts_fragment(verdicts: Sequence[ClaimVerdict]) -> str:
     """The summary and a section for each tested claim, with their CSS, for use in another page."""
     setup = describe_tested_runs(verdicts)
     intro = f"<p>Runs of {escape(setup)}.</p>" if setup else ""
-    sections = "".join(_section(verdict) for verdict in verdicts if verdict.status is not ClaimStatus.not_tested)
-    return f"<style>.claims {{ {STYLE} }}</style><div class=claims>{intro}{_summary(verdicts)}{sections}</div>"
+    sections = "".join(
+        _render_claim_section(verdict) for verdict in verdicts if verdict.status is not ClaimStatus.not_tested
+    )
+    return f"<style>.claims {{ {VERDICT_CSS} }}</style><div class=claims>{intro}{_render_summary_table(verdicts)}{sections}</div>"
 
 
-def count_verdicts(verdicts: Sequence[ClaimVerdict]) -> str:
+def describe_verdict_counts(verdicts: Sequence[ClaimVerdict]) -> str:
     """``4 supported, 2 contradicted``, or for claims of papers ``4 same direction, 2 opposite direction``."""
     return ", ".join(text for _, text in format_verdict_counts(verdicts))
 
@@ -98,10 +100,10 @@ PROTOCOL = (
 )
 
 
-def _summary(verdicts: Sequence[ClaimVerdict]) -> str:
+def _render_summary_table(verdicts: Sequence[ClaimVerdict]) -> str:
     rows = [
         f"<tr><td class=n>{v.claim.id}</td><td><a href='#claim-{v.claim.id}'>{escape(v.claim.statement)}</a>"
-        f"{_shown(v)}</td><td>{badge(v.status, v.label, describe_partial_support(v))}{_marks(v)}</td>"
+        f"{_render_evidence(v)}</td><td>{render_badge(v.status, v.label, describe_partial_support(v))}{_render_run_notes(v)}</td>"
         f"<td class=n>{'-' if v.status is ClaimStatus.not_tested else v.deciding.n}</td>"
         f"<td class=n>{format_p_value(v.p)}</td><td class=n>{escape(format_forecast_cell(v))}</td></tr>"
         for v in verdicts
@@ -112,7 +114,7 @@ def _summary(verdicts: Sequence[ClaimVerdict]) -> str:
     return f"{note}<table><thead>{head}</thead><tbody>{''.join(rows)}</tbody></table>"
 
 
-def _shown(verdict: ClaimVerdict) -> str:
+def _render_evidence(verdict: ClaimVerdict) -> str:
     """A line for each test that `list_joint_evidence` lists. Those without a result are faint."""
     return "".join(
         f"<br><span{'' if item.joint.has_result else ' class=faint'}>\N{BULLET} {escape(item.text)}</span>"
@@ -120,25 +122,25 @@ def _shown(verdict: ClaimVerdict) -> str:
     )
 
 
-def _marks(verdict: ClaimVerdict) -> str:
+def _render_run_notes(verdict: ClaimVerdict) -> str:
     is_marked = verdict.marks and verdict.status is not ClaimStatus.not_tested
     return f"<br><span class=faint>{escape(verdict.marks)}</span>" if is_marked else ""
 
 
-def prose(text: str) -> str:
+def sentence_to_html(text: str) -> str:
     """A sentence as HTML, with commands as code."""
     return re.sub("`([^`]+)`", r"<code>\1</code>", escape(text))
 
 
-def badge(status: ClaimStatus, label: str, progress: str = "") -> str:
-    """A verdict with its colour, and what an undecided claim has shown. It needs the CSS in `STYLE`."""
+def render_badge(status: ClaimStatus, label: str, progress: str = "") -> str:
+    """A verdict with its colour, and what an undecided claim has shown. It needs the CSS in `VERDICT_CSS`."""
     text = ", ".join(filter(None, (label, progress)))
     return f"<span class='badge {status.replace(' ', '-')}{' partly' if progress else ''}'>{text}</span>"
 
 
-def _section(verdict: ClaimVerdict) -> str:
+def _render_claim_section(verdict: ClaimVerdict) -> str:
     claim = verdict.claim
-    result = badge(verdict.status, verdict.label, describe_partial_support(verdict))
+    result = render_badge(verdict.status, verdict.label, describe_partial_support(verdict))
     details = [claim.where] if claim.where else []
     if claim.question:
         details.append(f"question: {claim.question.replace('_', ' ')}")
@@ -150,20 +152,20 @@ def _section(verdict: ClaimVerdict) -> str:
         )
     details += [f"{role}: {k} of {n} runs diverged" for role, (k, n) in verdict.diverged.items() if k]
     details += [f"{role}: {k} of {n} runs were stopped" for role, (k, n) in verdict.stopped.items() if k]
-    secondary_tests = f"<h3>Beside</h3>{_findings(verdict.beside)}" if verdict.beside else ""
+    secondary_tests = f"<h3>Beside</h3>{_render_tests_table(verdict.beside)}" if verdict.beside else ""
     return (
         f"<section id=claim-{claim.id}><h2>{claim.id}. {escape(claim.statement)} {result}</h2>"
-        f"<p>{prose(describe_verdict(verdict))}<br><span class=faint>{escape('; '.join(details))}.</span></p>"
-        f"{_findings(verdict.findings)}{secondary_tests}</section>"
+        f"<p>{sentence_to_html(describe_verdict(verdict))}<br><span class=faint>{escape('; '.join(details))}.</span></p>"
+        f"{_render_tests_table(verdict.findings)}{secondary_tests}</section>"
     )
 
 
-def _findings(findings: Sequence[ClaimFinding]) -> str:
+def _render_tests_table(findings: Sequence[ClaimFinding]) -> str:
     head = "<tr><th>test<th class=n>effect<th class=n>95% interval<th><th class=n>n<th class=n>p<th>alone</tr>"
-    return f"<table><thead>{head}</thead><tbody>{''.join(map(_row, findings))}</tbody></table>"
+    return f"<table><thead>{head}</thead><tbody>{''.join(map(_render_test_row, findings))}</tbody></table>"
 
 
-def _row(finding: ClaimFinding) -> str:
+def _render_test_row(finding: ClaimFinding) -> str:
     comparison = finding.request
     description = escape(comparison.words)
     if comparison.picture:
@@ -184,7 +186,7 @@ def _row(finding: ClaimFinding) -> str:
     cells = [
         format_finding_value(finding.effect, finding, signed=True),
         format_finding_interval(finding),
-        _plot(finding),
+        _render_interval_svg(finding),
         describe_sample_size(finding, is_short=True),
         format_p_value(finding.p_two_sided) if tested else "-",
     ]
@@ -193,7 +195,7 @@ def _row(finding: ClaimFinding) -> str:
     return f"<tr><td>{description}{remarks_html}{numbers}<td>{finding.status if tested else ''}</tr>"
 
 
-def _plot(finding: ClaimFinding) -> str:
+def _render_interval_svg(finding: ClaimFinding) -> str:
     """The interval as SVG on its own scale: zero as a line, the relevant difference as dashes, the effect as a dot."""
     low, high = finding.interval
     relevant = finding.request.relevant
@@ -202,7 +204,7 @@ def _plot(finding: ClaimFinding) -> str:
     axis_limit = 1.1 * max(abs(value) for value in values) if all(map(math.isfinite, values)) else 0.0
     if not axis_limit:
         return ""
-    width, height = PLOT
+    width, height = PLOT_SIZE
     middle = height / 2
     x = {value: width / 2 * (1 + value / axis_limit) for value in (0.0, *values)}
     lines = [f"<path d='M{x[0.0]:.1f} 0V{height}' stroke='#999'/>"]

@@ -38,9 +38,9 @@ from minrl.analysis.compare.notes import ComparisonNote
 from minrl.core.text_table import aligned
 from minrl.core.values import plural
 
-WIDE = 120  # columns of a terminal that leave space for p-values
+MIN_WIDTH_FOR_P = 120  # columns of a terminal that leave space for p-values
 INDENT = 4
-COLOURS = {
+STATUS_COLOURS = {
     ClaimStatus.supported: "green",
     ClaimStatus.contradicted: "red",
     ClaimStatus.irrelevant: "cyan",
@@ -48,40 +48,40 @@ COLOURS = {
     ClaimStatus.undecided: "yellow",
     ClaimStatus.not_tested: "dim",
 }
-MARKS = {
+STATUS_SYMBOLS = {
     ClaimStatus.supported: "\N{CHECK MARK}",
     ClaimStatus.contradicted: "\N{BALLOT X}",
     ClaimStatus.irrelevant: "\N{ALMOST EQUAL TO}",
     ClaimStatus.undecided: "?",
 }
-NOTE = (
+LEGEND_NOTE = (
     "If no run collapses, the chance of any wrong verdict in one question is at most 5% (Bonferroni). effect: mean "
     "difference between runs, with its 95% interval. n: pairs of runs, or runs on the smaller side. "
-    f"{' '.join(MARKS.values())}: this test alone holds, fails, finds no relevant difference, or is undecided. "
+    f"{' '.join(STATUS_SYMBOLS.values())}: this test alone holds, fails, finds no relevant difference, or is undecided. "
     "The row of a test is not corrected for the number of claims, and its p is two-sided. Intervals in sentences are "
     "joint: all of one question hold together with 95%."
 )
 
 # Headings and widths of the columns after a test. The text before them gets the remaining width.
 _TEST_COLUMNS = (("holds if", 14), ("effect", 8), ("95% interval", 19), ("n", 3))
-_P = ("p", 7)
-_NARROWEST = 30  # columns for a statement
+_P_COLUMN = ("p", 7)
+_MIN_STATEMENT_WIDTH = 30  # columns for a statement
 Columns = Sequence[tuple[str, int]]
 
 
-def overview(verdicts: Sequence[ClaimVerdict], width: int) -> Text:
+def render_verdict_overview(verdicts: Sequence[ClaimVerdict], width: int) -> Text:
     """The answer, a row for each tested claim, and the caveats. Print it with ``soft_wrap=True``."""
     tested = brief.select_tested_verdicts(verdicts)
     cells = [
         [brief.format_yes_no_unclear(verdict), str(verdict.claim.id), "", brief.format_finding_effect(verdict.deciding)]
         for verdict in tested
     ]
-    statement_width = max(width - max(map(len, aligned(cells, "lrll")), default=0) - 2, _NARROWEST)
+    statement_width = max(width - max(map(len, aligned(cells, "lrll")), default=0) - 2, _MIN_STATEMENT_WIDTH)
     rows, styles = [], []
     for verdict, (word, claim, _, difference) in zip(tested, cells, strict=True):
         first, *others = wrap(brief.format_claim_statement(verdict), statement_width, break_on_hyphens=False) or [""]
         rows += [[word, claim, first, difference], *(["", "", line, ""] for line in others)]
-        styles += [COLOURS[verdict.status]] * (1 + len(others))
+        styles += [STATUS_COLOURS[verdict.status]] * (1 + len(others))
     table = [Text(line) for line in aligned(rows, "lrll")]
     for line, row, style in zip(table, rows, styles, strict=True):
         line.stylize(style, 0, len(row[0]))
@@ -90,7 +90,7 @@ def overview(verdicts: Sequence[ClaimVerdict], width: int) -> Text:
     )
 
 
-def closing(verdicts: Sequence[ClaimVerdict], more: str = "") -> Text:
+def render_next_step(verdicts: Sequence[ClaimVerdict], more: str = "") -> Text:
     """Renders the next step, `more`, and each command on one line for copying. Print it with ``soft_wrap=True``."""
     step, commands = brief.suggest_study_next_step(verdicts)
     lines = [Text(" ".join(filter(None, (step and f"Next: {step}", more))))]
@@ -100,28 +100,28 @@ def closing(verdicts: Sequence[ClaimVerdict], more: str = "") -> Text:
     return Text("\n").join(lines)
 
 
-def legend(verdicts: Sequence[ClaimVerdict]) -> str:
-    """The lines below `terminal_table`."""
-    return f"{tests}. {NOTE}" if (tests := name_test_methods(verdicts)) else NOTE
+def format_verdict_legend(verdicts: Sequence[ClaimVerdict]) -> str:
+    """The lines below `render_verdict_table`."""
+    return f"{tests}. {LEGEND_NOTE}" if (tests := name_test_methods(verdicts)) else LEGEND_NOTE
 
 
-def terminal_table(verdicts: Sequence[ClaimVerdict], width: int) -> Group:
+def render_verdict_table(verdicts: Sequence[ClaimVerdict], width: int) -> Group:
     """All claims with their tests in `width` columns, at least 80. p-values are shown if they fit."""
-    is_wide = width >= WIDE
+    is_wide = width >= MIN_WIDTH_FOR_P
     columns = _claim_columns(verdicts, is_wide)
     names = [Text(name, style="bold") for name, _ in _test_columns(is_wide)]
     parts = [
-        *_above(verdicts),
-        _head(columns),
-        _line(Text("test", style="bold"), names, _test_columns(is_wide), INDENT),
+        *_render_preface(verdicts),
+        _render_header_row(columns),
+        _render_row(Text("test", style="bold"), names, _test_columns(is_wide), INDENT),
     ]
     parts.append(Rule(style="dim"))
     for verdict in verdicts:
-        parts += [*_lines(verdict, columns, is_wide), ""]
-    return Group(*parts, _counts(verdicts))
+        parts += [*_render_claim_details(verdict, columns, is_wide), ""]
+    return Group(*parts, _render_verdict_counts(verdicts))
 
 
-def _above(verdicts: Sequence[ClaimVerdict]) -> list[RenderableType]:
+def _render_preface(verdicts: Sequence[ClaimVerdict]) -> list[RenderableType]:
     description = describe_tested_runs(verdicts)
     lines = [
         Text(line, style="italic")
@@ -131,13 +131,13 @@ def _above(verdicts: Sequence[ClaimVerdict]) -> list[RenderableType]:
     return [*lines, ""] if lines else []
 
 
-def _head(columns: Columns) -> RenderableType:
+def _render_header_row(columns: Columns) -> RenderableType:
     names = [Text(name, style="bold") for name, _ in columns]
-    return _line(Text("#".rjust(INDENT - 2) + "  claim", style="bold"), names, columns, 0)
+    return _render_row(Text("#".rjust(INDENT - 2) + "  claim", style="bold"), names, columns, 0)
 
 
-def _counts(verdicts: Sequence[ClaimVerdict]) -> Text:
-    counts = [Text(text, style=COLOURS[status]) for status, text in format_verdict_counts(verdicts)]
+def _render_verdict_counts(verdicts: Sequence[ClaimVerdict]) -> Text:
+    counts = [Text(text, style=STATUS_COLOURS[status]) for status, text in format_verdict_counts(verdicts)]
     return Text.assemble(f"{plural(len(verdicts), 'claim')}: ", Text(", ").join(counts))
 
 
@@ -145,58 +145,62 @@ def _claim_columns(verdicts: Sequence[ClaimVerdict], is_wide: bool) -> Columns:
     """Headings and widths of the columns after a claim."""
     name = verdict_column_heading(verdicts)
     results = (name, max(len(text) for text in (name, *map(format_verdict_headline, verdicts))))
-    return (results, ("p corr.", _P[1])) if is_wide else (results,)
+    return (results, ("p corr.", _P_COLUMN[1])) if is_wide else (results,)
 
 
 def _test_columns(is_wide: bool) -> Columns:
-    return (*_TEST_COLUMNS, _P) if is_wide else _TEST_COLUMNS
+    return (*_TEST_COLUMNS, _P_COLUMN) if is_wide else _TEST_COLUMNS
 
 
-def _claim_line(verdict: ClaimVerdict, columns: Columns) -> RenderableType:
+def _render_claim_row(verdict: ClaimVerdict, columns: Columns) -> RenderableType:
     claim = verdict.claim
-    cells = [Text(format_verdict_headline(verdict), style=COLOURS[verdict.status]), Text(format_corrected_p(verdict))][
-        : len(columns)
-    ]
-    return _line(Text(claim.statement, style="bold"), cells, columns, INDENT, Text(f"{claim.id:>{INDENT - 2}}", "bold"))
+    cells = [
+        Text(format_verdict_headline(verdict), style=STATUS_COLOURS[verdict.status]),
+        Text(format_corrected_p(verdict)),
+    ][: len(columns)]
+    return _render_row(
+        Text(claim.statement, style="bold"), cells, columns, INDENT, Text(f"{claim.id:>{INDENT - 2}}", "bold")
+    )
 
 
-def _lines(verdict: ClaimVerdict, columns: Columns, is_wide: bool) -> Iterator[RenderableType]:
+def _render_claim_details(verdict: ClaimVerdict, columns: Columns, is_wide: bool) -> Iterator[RenderableType]:
     tested = verdict.status is not ClaimStatus.not_tested
-    yield _claim_line(verdict, columns)
+    yield _render_claim_row(verdict, columns)
     pictured = [finding for finding in verdict.beside if finding.request.picture]
     for finding in (*verdict.findings, *pictured):
         if finding.n:
-            yield _test_line(finding, is_wide)
+            yield _render_test_row(finding, is_wide)
             if finding.bases_differ:
-                yield Padding(_note(_by_base(finding), "magenta"), (0, 0, 0, 2))
+                yield Padding(_render_indented_note(_describe_effects_by_base(finding), "magenta"), (0, 0, 0, 2))
     if not tested:
-        yield _note(f"{'; '.join(verdict.missing)}: run {verdict.to_run}", "dim")
+        yield _render_indented_note(f"{'; '.join(verdict.missing)}: run {verdict.to_run}", "dim")
     yield from (
-        _note(f"{MARKS[evidence.joint.status]} {evidence.text}.", "") for evidence in list_joint_evidence(verdict)
+        _render_indented_note(f"{STATUS_SYMBOLS[evidence.joint.status]} {evidence.text}.", "")
+        for evidence in list_joint_evidence(verdict)
     )
     if tested and verdict.marks:
-        yield _note(verdict.marks, "magenta")
-    for note in _notes(verdict):
-        yield _note(note, "magenta")
+        yield _render_indented_note(verdict.marks, "magenta")
+    for note in _list_verdict_notes(verdict):
+        yield _render_indented_note(note, "magenta")
 
 
-def _test_line(finding: ClaimFinding, is_wide: bool) -> RenderableType:
+def _render_test_row(finding: ClaimFinding, is_wide: bool) -> RenderableType:
     comparison = finding.request
     text = f"{comparison.endpoint_words}: {comparison.pair}"
     if comparison.picture:
         text = f"the picture: {text}"
     cells = [
-        Text(f"{comparison.wanted} {MARKS[finding.status]}", style="dim"),
+        Text(f"{comparison.wanted} {STATUS_SYMBOLS[finding.status]}", style="dim"),
         Text(format_finding_value(finding.effect, finding, signed=True)),
         Text(format_finding_interval(finding)),
         Text(str(finding.n)),
     ]
     if is_wide:
         cells.append(Text(format_p_value(finding.p_two_sided)))
-    return _line(Text(text, style="dim"), cells, _test_columns(is_wide), INDENT)
+    return _render_row(Text(text, style="dim"), cells, _test_columns(is_wide), INDENT)
 
 
-def _line(
+def _render_row(
     text: Text, cells: Sequence[Text], columns: Sequence[tuple[str, int]], indent: int, lead: Text | None = None
 ) -> RenderableType:
     """A row with `text` at column `indent`, `lead` before them, and the cells at the right edge."""
@@ -213,18 +217,18 @@ def _line(
     return row
 
 
-def _note(text: str, style: str) -> RenderableType:
+def _render_indented_note(text: str, style: str) -> RenderableType:
     return Padding(Text(text, style=style), (0, 0, 0, INDENT))
 
 
-def _by_base(finding: ClaimFinding) -> str:
+def _describe_effects_by_base(finding: ClaimFinding) -> str:
     means = ", ".join(
         f"{format_finding_value(mean, finding, True)} on base {base}" for base, mean in finding.pairs.by_base.items()
     )
     return f"the bases differ: {means}"
 
 
-def _notes(verdict: ClaimVerdict) -> list[str]:
+def _list_verdict_notes(verdict: ClaimVerdict) -> list[str]:
     """What readers must know about a verdict, one line each."""
     if verdict.status is ClaimStatus.not_tested:
         return []

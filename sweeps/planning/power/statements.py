@@ -13,7 +13,7 @@ import pandas as pd
 from minrl.analysis.claims.catalogue import Claim, ClaimCatalogue
 from minrl.analysis.claims.claims_file import list_sweep_claims_files, load_claims
 from minrl.analysis.claims.decision import decide_claims
-from minrl.analysis.figures.paper import LLAMA, QWEN, digitised_curves, table_1
+from minrl.analysis.figures.paper import LLAMA, QWEN, read_digitised_curves, read_paper_table_1
 from minrl.analysis.measures.ends import STEADY_SCORE
 from minrl.analysis.statistics.means import estimate_mean
 from minrl.core import keys
@@ -41,7 +41,7 @@ def load_paper_endpoints(model: str) -> pd.DataFrame:
     Figure 4 shows only Llama, and only training accuracy. A variant that table 1 lacks gets the accuracy of
     Reinforce-Rej, plus its difference from Reinforce-Rej in that figure.
     """
-    table = table_1().dropna(subset=["variant"])
+    table = read_paper_table_1().dropna(subset=["variant"])
     accuracy = table[table["model"] == model].set_index("variant")["average"]
     training = _load_late_curve_values(4, LLAMA, "train_accuracy")
     from_figure = accuracy["reinforce_rej"] + training.sub(training["reinforce_rej"], axis=0).mean()
@@ -58,7 +58,7 @@ def load_paper_endpoints(model: str) -> pd.DataFrame:
 
 def _load_late_curve_values(figure: int, model: str, metric: str) -> pd.DataFrame:
     """The digitised points in the last quarter of a figure: [steps, variants]."""
-    points = digitised_curves(figure)
+    points = read_digitised_curves(figure)
     points = points[(points["model"] == model) & (points["metric"] == metric)]
     late: pd.DataFrame = points[points["step"] > (1 - keys.LATE_SHARE) * points["step"].max()]
     return late.pivot(index="step", columns="variant", values="value")

@@ -9,8 +9,8 @@ from pathlib import Path
 
 import pandas as pd
 
-from minrl.analysis.figures.files import browser, write_drawings
-from minrl.analysis.figures.updates import updates_drawing
+from minrl.analysis.figures.files import find_browser, write_drawings
+from minrl.analysis.figures.updates import draw_update_contributions
 from minrl.analysis.runs.explanation import ALL_RESPONSES, FOLDER, Explanation, UpdateSimilarity
 from minrl.core.durations import duration
 from minrl.core.errors import ConfigError
@@ -230,5 +230,7 @@ def _list_unobservable(source: SourceCheckpoint, name: str, baseline: str) -> li
 
 
 def _save_explanation(explanation: Explanation, folder: Path) -> Explanation:
-    figure_files = write_drawings([updates_drawing(explanation)], folder, pictures=("png",) if browser() else ())
+    figure_files = write_drawings(
+        [draw_update_contributions(explanation)], folder, pictures=("png",) if find_browser() else ()
+    )
     return replace(explanation, files=(explanation.save(folder), *figure_files))

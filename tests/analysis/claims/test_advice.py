@@ -15,8 +15,8 @@ from minrl.analysis.claims.decision import ClaimStatus
 from minrl.analysis.claims.judge import evaluate_claims
 from minrl.analysis.claims.sentences import describe_verdict
 from minrl.analysis.claims.verdicts import ClaimVerdict
-from minrl.analysis.publication.verdicts.page import page
-from minrl.analysis.publication.verdicts.terminal import overview, terminal_table
+from minrl.analysis.publication.verdicts.page import render_verdicts_page
+from minrl.analysis.publication.verdicts.terminal import render_verdict_overview, render_verdict_table
 
 if TYPE_CHECKING:
     from tests.analysis.conftest import Planted
@@ -85,9 +85,9 @@ def test_an_older_plan_and_runs_without_one_are_no_reason_to_train_the_toy(plant
 def test_model_task_and_problems_stand_on_the_page_and_the_terminal(planted: Planted) -> None:
     verdicts = list(judged(planted, MINE, **OF).values())
     words = "Runs of qwen-0.5b; math (math500), 500 held-out problems"
-    assert words in page(verdicts, "Claims")
+    assert words in render_verdicts_page(verdicts, "Claims")
     console = Console(width=80, record=True)
-    console.print(terminal_table(verdicts, 80))
+    console.print(render_verdict_table(verdicts, 80))
     lines = console.export_text().splitlines()
     assert lines[0].strip() == words
     assert max(map(len, lines)) <= 80
@@ -96,7 +96,7 @@ def test_model_task_and_problems_stand_on_the_page_and_the_terminal(planted: Pla
 def test_an_overview_has_a_line_for_each_tested_claim_and_counts_the_others(planted: Planted) -> None:
     verdicts = list(judged(planted, MINE, **OF).values())
     console = Console(width=80, record=True)
-    console.print(overview(verdicts, 80))
+    console.print(render_verdict_overview(verdicts, 80))
     lines = console.export_text().splitlines()
     tested = [each for each in verdicts if each.status is not ClaimStatus.not_tested]
     assert max(map(len, lines)) <= 80

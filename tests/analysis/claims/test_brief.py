@@ -15,7 +15,7 @@ import pytest
 
 from minrl.analysis.claims import brief
 from minrl.analysis.claims.claims_file import load_claims
-from minrl.analysis.publication.verdicts.files import as_json, frame
+from minrl.analysis.publication.verdicts.files import build_claim_tests_frame, verdicts_to_json
 from minrl.core import keys
 from tests.analysis.claims.test_shown import BETTER, CLOSE, TRAINS, WIDE, judged, study
 from tests.analysis.conftest import SCORE
@@ -81,14 +81,14 @@ def test_a_condition_that_fails_is_shown_and_written(planted: Planted) -> None:
     points = runs.metrics
     in_percent = points["value"].mask((points["variant"] == "mine") & (points["key"] == SCORE), points["value"] * 100)
     [verdict] = judged(replace(runs, metrics=points.assign(value=in_percent)), (BETTER,))
-    [test] = json.loads(as_json([verdict]))[0]["tests"]
+    [test] = json.loads(verdicts_to_json([verdict]))[0]["tests"]
     [failed] = [each for each in test["conditions"] if each["state"] == "fails"]
     assert failed["name"] == "same measure"
     assert brief.list_claim_caveats([verdict]) == [f"Claim 1: not tested, because {failed['reason']}."]
 
 
 def test_new_columns_come_last(planted: Planted) -> None:
-    table = frame(judged(study(planted, 1.0), (replace(BETTER, of=("absent",)),), (WIDE,)))
+    table = build_claim_tests_frame(judged(study(planted, 1.0), (replace(BETTER, of=("absent",)),), (WIDE,)))
     assert [*table.columns[-4:]] == ["stated_difference", "half_width_3", "half_width_5", "half_width_10"]
     assert table["stated_difference"].isna().tolist() == [True, False]
 

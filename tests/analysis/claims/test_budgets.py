@@ -19,7 +19,7 @@ from minrl.analysis.measures.x_axis import XAxis
 from minrl.analysis.runs import Runs
 from minrl.analysis.runs.load import load_sweep_runs
 from minrl.core import keys
-from minrl.dashboards.documents.session import Session
+from minrl.dashboards.documents.session import DashboardSession
 from minrl.dashboards.documents.summary import summary
 from minrl.sweeps.running.ending import compare_sweep_variants
 
@@ -54,7 +54,7 @@ def test_the_first_result_reports_a_dependence_on_the_budget(empty_store: Store)
     first_result = compare_sweep_variants("costs", empty_store.runs_dir, empty_store.uri)
     assert first_result is not None
     assert "At equal generated tokens instead of steps, the result changes for dear." in first_result.lines
-    shown, cost = summary(Session(["costs"], empty_store.runs_dir))["mind"]
+    shown, cost = summary(DashboardSession(["costs"], empty_store.runs_dir))["mind"]
     assert shown in first_result.lines
     assert "times the generated tokens" in cost
 

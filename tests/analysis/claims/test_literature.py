@@ -11,7 +11,7 @@ from minrl.analysis.claims.claims_file import list_paper_claims_files
 from minrl.analysis.claims.decision import ClaimStatus, format_verdict_label
 from minrl.analysis.claims.judge import evaluate_claims
 from minrl.analysis.claims.literature import PaperVerdicts, evaluate_paper_claims, load_disagreements
-from minrl.analysis.publication.verdicts.literature import literature_html, literature_markdown
+from minrl.analysis.publication.verdicts.literature import render_literature_html, render_literature_markdown
 from minrl.analysis.runs.source import open_sources
 from minrl.cli.claims import claims_command
 from minrl.cli.literature import literature_command
@@ -46,7 +46,7 @@ def test_claims_that_contradict_one_another_stand_side_by_side(judged: Mapping[s
 
 
 def test_both_pages_say_the_same(judged: Mapping[str, PaperVerdicts]) -> None:
-    html, markdown = literature_html(judged), literature_markdown(judged)
+    html, markdown = render_literature_html(judged), render_literature_markdown(judged)
     for each in judged.values():
         for statement in each.statements.values():
             assert f"| {statement.claim.statement} (" in markdown
@@ -70,7 +70,7 @@ def test_a_custom_sweep_tests_the_claims_of_all_papers_about_its_variants(plante
     with_grpo, with_dapo = judged["minimal_recipe"].statements.values()
     assert with_grpo.status is ClaimStatus.contradicted
     assert with_dapo.explanation_text == "Not run: `minrl sweep minimal_recipe`."
-    assert "`minrl claims mine --claims minimal_recipe`" in literature_markdown(judged)
+    assert "`minrl claims mine --claims minimal_recipe`" in render_literature_markdown(judged)
 
 
 def test_a_claim_is_tested_on_its_own_sweep_and_corrected_for_its_whole_question(planted: Planted) -> None:
@@ -109,7 +109,7 @@ def test_tuned_runs_take_precedence_and_the_row_says_what_tuning_has_changed(pla
     assert (with_grpo.status, with_grpo.is_tuned) == (ClaimStatus.contradicted, True)
     assert with_grpo.explanation_text.endswith('Without tuning, the verdict is "same direction".')
     assert (with_dapo.status, with_dapo.is_tuned) == (ClaimStatus.supported, False)
-    for page in (literature_markdown(judged), literature_html(judged)):
+    for page in (render_literature_markdown(judged), render_literature_html(judged)):
         assert page.count("(tuned)") == 2, "in its paper's table, and where papers disagree"
         assert "minrl claims ranking_tuned --claims minimal_recipe" in page
 
@@ -140,6 +140,6 @@ def test_a_sweep_in_an_archive_is_tested_on_the_claims_with_its_name(tmp_path: P
 def test_the_command_reads_the_metrics_of_all_budgets(tmp_path: Path) -> None:
     sweeps = ["recipe.zip:minimal_recipe"]  # DAPO samples and trains more in a step than Lite PPO
     literature_command(sweeps, tmp_path, tmp_path)
-    with_all_metrics = literature_markdown(evaluate_paper_claims(open_sources(sweeps, tmp_path)))
+    with_all_metrics = render_literature_markdown(evaluate_paper_claims(open_sources(sweeps, tmp_path)))
     assert "sampled responses, the verdict is" in with_all_metrics
     assert (tmp_path / "literature.md").read_text() == with_all_metrics

@@ -12,7 +12,7 @@ from minrl.analysis.claims.judge import evaluate_claims, evaluate_claims_with_ad
 from minrl.analysis.claims.movement import are_still_like_base
 from minrl.analysis.claims.sentences import describe_no_learning
 from minrl.analysis.figures.paper import QWEN
-from minrl.analysis.publication.verdicts.files import write
+from minrl.analysis.publication.verdicts.files import write_verdict_files
 from minrl.core import keys
 
 STATEMENTS = load_claims(find_claims_file("paper_small"))
@@ -29,7 +29,7 @@ def test_runs_that_learned_nothing_decide_nothing_and_every_view_says_so(tmp_pat
     assert all(verdict.has_not_moved and verdict.status == "not tested" for verdict in verdicts)
     assert brief.summarize_verdicts(verdicts) == describe_no_learning(verdicts)
     assert brief.list_claim_caveats(verdicts) == []
-    for path in write(verdicts, "title", tmp_path):
+    for path in write_verdict_files(verdicts, "title", tmp_path):
         assert "moved from the base model" in path.read_text()
 
 

@@ -13,7 +13,7 @@ from minrl.analysis.claims.sensitivity import build_sensitivity_tables
 from minrl.analysis.claims.sentences import describe_verdict
 from minrl.analysis.compare.comparisons import Comparisons
 from minrl.analysis.compare.dependence import build_axis_value_tables
-from minrl.analysis.figures.sensitivity import no_axis, sensitivity
+from minrl.analysis.figures.sensitivity import draw_setting_sensitivity, sensitivity_skip_reason
 from minrl.analysis.runs import Runs
 from minrl.analysis.runs.pool import pool_sweeps
 from tests.analysis.conftest import SCORE
@@ -65,15 +65,18 @@ def test_a_verdict_shows_at_which_values_the_claim_holds(sources: list[Runs]) ->
 
 def test_the_figure_has_a_line_for_each_variant(sources: list[Runs]) -> None:
     runs = pool_sweeps(sources)
-    drawing = sensitivity(replace(runs, runs=runs.runs.assign(git_commit="0123456", git_dirty=False)))
+    drawing = draw_setting_sensitivity(replace(runs, runs=runs.runs.assign(git_commit="0123456", git_dirty=False)))
     final = runs.metrics[(runs.metrics["key"] == SCORE) & (runs.metrics["step"] == 20)]
     means = final.groupby(["variant", "optim.lr"], observed=True)["value"].mean()
     assert drawing.data["mean"].tolist() == pytest.approx(means.tolist())
     assert set(drawing.data["n"]) == {5}
     lines = [trace for trace in drawing.figure.data if trace.error_y.array is not None]
     assert [len(line.x) for line in lines] == [3, 3]
-    assert no_axis(runs) is None
-    assert no_axis(sources[0]) == "the sweep varies no setting besides its variants: add axes, such as optim.lr"
+    assert sensitivity_skip_reason(runs) is None
+    assert (
+        sensitivity_skip_reason(sources[0])
+        == "the sweep varies no setting besides its variants: add axes, such as optim.lr"
+    )
 
 
 @pytest.mark.parametrize(("seeds", "farthest", "expected"), [(3, 0.125, "95% t intervals"), (2, 0, "too few seeds")])
@@ -82,6 +85,8 @@ def test_points_stay_near_their_value_and_the_caption_names_only_drawn_intervals
 ) -> None:
     variants = {f"v{number}": {} for number in range(13)}
     runs = pool_sweeps([planted(variants, range(seeds), sweep=f"at {rate}", axes={"optim.lr": rate}) for rate in GAINS])
-    figure = sensitivity(replace(runs, runs=runs.runs.assign(git_commit="0123456", git_dirty=False))).figure
+    figure = draw_setting_sensitivity(
+        replace(runs, runs=runs.runs.assign(git_commit="0123456", git_dirty=False))
+    ).figure
     assert max(abs(trace.x[0]) for trace in figure.data if trace.error_y.array is not None) <= farthest
     assert expected in " ".join(each.text for each in figure.layout.annotations).replace("<br>", " ")

@@ -19,8 +19,8 @@ from minrl.analysis.claims.outlook import list_timed_commands
 from minrl.analysis.claims.sentences import describe_verdict
 from minrl.analysis.claims.shown import describe_partial_support, list_joint_evidence
 from minrl.analysis.claims.verdicts import ClaimVerdict
-from minrl.analysis.publication.verdicts.files import as_json, markdown, verdict_frame
-from minrl.analysis.publication.verdicts.page import page
+from minrl.analysis.publication.verdicts.files import build_verdict_frame, render_verdicts_markdown, verdicts_to_json
+from minrl.analysis.publication.verdicts.page import render_verdicts_page
 from minrl.analysis.runs import Runs
 from minrl.analysis.runs.pool import pool_sweeps
 from minrl.analysis.runs.slices import select_by_seeds
@@ -72,7 +72,12 @@ def test_a_clear_direction_differs_from_no_signal_in_all_outputs(planted: Plante
     [evidence] = list_joint_evidence(clear)
     assert (evidence.joint.low, evidence.joint.high) == pytest.approx((4 * SE - half, 4 * SE + half))
     assert "mine is above grpo" in evidence.text
-    for written in (page([clear], ""), markdown([clear]), as_json([clear]), verdict_frame([clear]).to_csv()):
+    for written in (
+        render_verdicts_page([clear], ""),
+        render_verdicts_markdown([clear]),
+        verdicts_to_json([clear]),
+        build_verdict_frame([clear]).to_csv(),
+    ):
         assert evidence.text in written
         assert describe_partial_support(clear) in written
 
@@ -117,12 +122,12 @@ def test_only_claims_whose_margin_new_seeds_can_resolve_are_confirmed(planted: P
         ("minrl claims ours_confirm_10-19", ""),
     ]
     assert hopeless.more_seeds is None
-    [entry] = json.loads(as_json([hopeful]))
+    [entry] = json.loads(verdicts_to_json([hopeful]))
     assert entry["chance_3"] < entry["chance_5"] < entry["chance_10"] == pytest.approx(power(0.03), abs=0.001)
     assert (entry["stated_difference"], entry["half_width_10"]) == pytest.approx((0.03, 2.2622 * SE), rel=0.001)
     assert entry["outlook"]["variants"] == ["grpo", "mine"]
     assert "± 2.1 points" in entry["next_step"]
-    assert "chance" not in entry["sentence"] + markdown([hopeful]).lower()
+    assert "chance" not in entry["sentence"] + render_verdicts_markdown([hopeful]).lower()
 
 
 def test_claims_that_are_confirmed_together_share_the_error_rate(planted: Planted) -> None:
@@ -133,7 +138,7 @@ def test_claims_that_are_confirmed_together_share_the_error_rate(planted: Plante
 
 
 def test_the_power_of_a_claim_is_that_of_its_weakest_test(planted: Planted) -> None:
-    [row] = verdict_frame(judged(study(planted, 3.0, 3.0), (WIDE, TRAINS))).to_dict("records")
+    [row] = build_verdict_frame(judged(study(planted, 3.0, 3.0), (WIDE, TRAINS))).to_dict("records")
     assert (row["stated_difference"], row["chance_10"]) == pytest.approx((0.01, power(0.01)), abs=0.001)
     assert "in late training accuracy" in row["next_step"]
 
@@ -199,8 +204,8 @@ def test_runs_with_other_seeds_get_welchs_test(planted: Planted) -> None:
     [verdict] = evaluate_claims(sides, catalogue((BETTER,)), confirm=[1])
     assert verdict.status is ClaimStatus.supported
     assert verdict.p == pytest.approx(scipy.stats.ttest_ind(*values, equal_var=False).pvalue)
-    assert "Welch" in markdown([verdict])
-    [test] = json.loads(as_json([verdict]))[0]["tests"]
+    assert "Welch" in render_verdicts_markdown([verdict])
+    [test] = json.loads(verdicts_to_json([verdict]))[0]["tests"]
     assert (test["method"], test["n"], test["units"]) == ("welch", 4, [])
 
 

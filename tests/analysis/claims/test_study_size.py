@@ -20,7 +20,7 @@ from minrl.analysis.compare.values import UnitDifferences
 from minrl.analysis.compare.width import WidthAnalyzer, WidthBreakdown
 from minrl.analysis.measures.cost import estimate_seed_cost
 from minrl.analysis.measures.evaluation_time import FINAL_EVAL_TIME_RATIO
-from minrl.analysis.publication.verdicts.terminal import closing, overview
+from minrl.analysis.publication.verdicts.terminal import render_next_step, render_verdict_overview
 from minrl.analysis.runs import Runs
 from minrl.analysis.runs.slices import select_by_seeds
 from minrl.analysis.statistics.components import VarianceComponents
@@ -138,7 +138,7 @@ def test_two_seeds_are_too_few_to_plan_a_sample_size(runs: Runs) -> None:
     assert verdict.needed is None
     assert verdict.more_seeds == "`minrl sweep ours.yaml --add-seeds 2-5` for about 8 min"
     console = Console(width=200, record=True)
-    console.print(overview([verdict], 80), closing([verdict]), sep="\n")
+    console.print(render_verdict_overview([verdict], 80), render_next_step([verdict]), sep="\n")
     printed = console.export_text()
     assert "for a first test (claim 1).\n  minrl sweep ours.yaml --add-seeds 2-5" in printed
     assert printed.startswith("2 seeds")

@@ -12,8 +12,8 @@ from minrl import ConfigError, open_study
 from minrl.analysis.compare.comparisons import compare_variants
 from minrl.analysis.compare.conditions import ALL_RUNS, ONE_VALUE, SAME_MEASURE, SAME_PROBLEMS, SAME_STEPS
 from minrl.analysis.statistics.rounding import are_tied_before_rounding
-from minrl.dashboards.documents import answer
-from minrl.dashboards.documents.session import Session
+from minrl.dashboards.documents import build_document
+from minrl.dashboards.documents.session import DashboardSession
 from tests.analysis.conftest import SCORE
 from tests.analysis.single import imported
 
@@ -145,7 +145,7 @@ def test_every_view_gives_the_reason_and_no_star(tmp_path):
     [verdict] = study.verdicts(claims=claims).to_dict("records")
     assert (verdict["verdict"], study.compare_all("old")["significant"].any()) == ("not tested", False)
     texts = [study.brief("old").answer, publication.table("md"), publication.summary(), publication.methods("txt")]
-    texts += [verdict["sentence"], str(answer(Session(study._named, tmp_path), "summary", {}))]
+    texts += [verdict["sentence"], str(build_document(DashboardSession(study._named, tmp_path), "summary", {}))]
     assert [reason.partition(" (")[0] in text for text in texts] == [True] * 6
 
 

@@ -9,7 +9,7 @@ import pytest
 from minrl import ConfigError, open_study
 from minrl.analysis.compare.estimator import Doubt
 from minrl.analysis.compare.provenance import Provenance, read_provenance
-from minrl.analysis.publication.summary import gate_summary
+from minrl.analysis.publication.summary import render_gate_summary
 from tests.analysis.compare.test_conditions import FAILING, GATE, NEW, OLD, curves, table
 
 
@@ -99,7 +99,7 @@ def test_a_withheld_verdict_lists_all_its_reasons():
     broken = {"status": ["ok", "ok", "ok", "OOM"], "accuracy": [0.01, *NEW[1:]]}
     study = open_study(table(old | {"status": "ok"}, new | broken))
     gate = study.require(GATE, "new", "old")
-    for text in (repr(gate), gate_summary(gate), repr(study.brief("old")), repr(study.compare("new", "old"))):
+    for text in (repr(gate), render_gate_summary(gate), repr(study.brief("old")), repr(study.compare("new", "old"))):
         assert [reason for reason in (*old, "collapsed", "seed 3") if reason not in text] == []
     assert study.compare("new", "old", accept_differences=True).is_tested
 

@@ -22,9 +22,9 @@ from minrl.analysis.compare.beside import (
 from minrl.analysis.compare.comparisons import Comparisons, NoPairError, compare_variants
 from minrl.analysis.compare.estimator import Doubt
 from minrl.analysis.compare.ranking import rank_variants, summarize_rankings
-from minrl.analysis.figures.caption import caption
-from minrl.analysis.figures.findings import difference_from
-from minrl.analysis.publication.tables.final import final_markdown
+from minrl.analysis.figures.caption import build_caption
+from minrl.analysis.figures.findings import describe_baseline_differences
+from minrl.analysis.publication.tables.final import render_final_scores_markdown
 from minrl.analysis.runs import IMPORTED, Runs
 from minrl.core import keys
 from minrl.core.errors import ConfigError
@@ -76,9 +76,9 @@ def test_a_variant_whose_runs_all_diverged_comes_last_and_has_no_star(planted: P
     head, rows = format_difference_rows(compare_with_baseline(Comparisons([runs]), "old")[:1], NAMES)
     assert (head[-1], rows[-1][0], rows[-1][-1]) == ("runs", "new", "10 diverged")
     assert "*" not in rows[-1][1]
-    assert "failed runs" in difference_from(runs, "old")
-    assert "new: 10 diverged" in caption(runs)
-    assert "10 (10 diverged)" in final_markdown(runs, paper=False)
+    assert "failed runs" in describe_baseline_differences(runs, "old")
+    assert "new: 10 diverged" in build_caption(runs)
+    assert "10 (10 diverged)" in render_final_scores_markdown(runs, paper=False)
 
 
 def test_p_is_that_of_a_t_test_with_0_for_the_diverged_run(planted: Planted) -> None:

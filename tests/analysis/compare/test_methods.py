@@ -11,7 +11,7 @@ from minrl.analysis.compare.beside import build_difference_frame, compare_with_b
 from minrl.analysis.compare.comparisons import Comparisons, compare_variants
 from minrl.analysis.compare.estimator import Doubt
 from minrl.analysis.compare.ranking import apply_holm_correction
-from minrl.analysis.figures.differences import differences
+from minrl.analysis.figures.differences import draw_difference_curves
 from minrl.analysis.measures.x_axis import XAxis
 from minrl.analysis.runs.pool import pool_sweeps
 from minrl.api.opening import open_study
@@ -190,7 +190,7 @@ def test_the_figure_has_the_interval_of_the_table(planted):
     sources = apart(planted)
     difference, drawn = (
         compare_variants(sources, "new", "old"),
-        differences(pool_sweeps(sources), XAxis.step, "old").data,
+        draw_difference_curves(pool_sweeps(sources), XAxis.step, "old").data,
     )
     last = drawn[(drawn["key"] == SCORE) & (drawn["x"] == 20)].iloc[0]
     assert [*last[["mean", "low", "high"]]] == pytest.approx([difference.effect, difference.low, difference.high])

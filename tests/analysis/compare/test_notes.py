@@ -9,8 +9,8 @@ import pytest
 from minrl import import_runs, open_study
 from minrl.analysis.compare.notes import NO_TEST_NOTE_KINDS, RUN_NOTE_KINDS, ComparisonNote, NoteKind
 from minrl.analysis.compare.values import UnitDifferences
-from minrl.dashboards.documents import answer
-from minrl.dashboards.documents.session import Session
+from minrl.dashboards.documents import build_document
+from minrl.dashboards.documents.session import DashboardSession
 from tests.analysis.compare.test_measured import curves
 
 CLAIMS = """
@@ -34,7 +34,7 @@ STATED_OTHERWISE = {
 
 def all_views(minrl, tmp_path, rows):
     runs = tmp_path / "runs"
-    study, session = import_runs(rows, "mine", runs), Session(["mine"], runs)
+    study, session = import_runs(rows, "mine", runs), DashboardSession(["mine"], runs)
     (tmp_path / "claims.yaml").write_text(CLAIMS)
 
     def printed(command, *flags):
@@ -61,8 +61,10 @@ def all_views(minrl, tmp_path, rows):
         "python": repr(study.compare("new", "old")),
         "data frame": study.compare_all("old").to_csv(),
         "figure": str(study.figure("result", against="old").layout.meta["caption"]),
-        "dashboard": json.dumps(answer(session, "summary", {})["mind"]),
-        "two variants in the dashboard": json.dumps(answer(session, "contrast", {"of": "new", "against": "old"})),
+        "dashboard": json.dumps(build_document(session, "summary", {})["mind"]),
+        "two variants in the dashboard": json.dumps(
+            build_document(session, "contrast", {"of": "new", "against": "old"})
+        ),
     }
 
 

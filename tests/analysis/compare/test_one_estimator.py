@@ -9,14 +9,14 @@ from pathlib import Path
 import pytest
 
 from minrl.analysis.figures import SUMMARIES
-from minrl.analysis.figures.differences import reference
-from minrl.analysis.figures.findings import variant_names
-from minrl.analysis.publication.tables.final import final_table
+from minrl.analysis.figures.differences import choose_baseline
+from minrl.analysis.figures.findings import get_variant_display_names
+from minrl.analysis.publication.tables.final import compute_final_scores
 from minrl.analysis.runs.archive import BUILT_IN_ARCHIVES_DIR
 from minrl.analysis.runs.manifest import read_manifest
 from minrl.api.opening import open_study
-from minrl.dashboards.documents import answer
-from minrl.dashboards.documents.session import Session
+from minrl.dashboards.documents import build_document
+from minrl.dashboards.documents.session import DashboardSession
 from tests.conftest import Minrl
 
 PM = "\N{PLUS-MINUS SIGN}"
@@ -59,9 +59,9 @@ def in_points(cell: str) -> str:
 )
 def test_all_views_agree(sweep: str, minrl: Minrl, tmp_path: Path) -> None:
     study = open_study(sweep, tmp_path)
-    shown = Session([sweep], tmp_path)
+    shown = DashboardSession([sweep], tmp_path)
     runs = shown.get_snapshot().runs
-    against, labels = reference(runs), {str(name): str(name) for name in runs.runs["variant"]}
+    against, labels = choose_baseline(runs), {str(name): str(name) for name in runs.runs["variant"]}
     table = study.beside(against)
     rows = table[table["endpoint"] == table["endpoint"].iloc[0]].set_index("of")
     assert set(rows.index) == labels.keys() - {against}
@@ -83,9 +83,9 @@ def test_all_views_agree(sweep: str, minrl: Minrl, tmp_path: Path) -> None:
 
     finding = study.figure("differences", against=against).layout.meta["finding"]
     assert finding.startswith(f"In {rows['endpoint'].iloc[0]}, ")
-    assert named(finding, variant_names(labels)) == starred
+    assert named(finding, get_variant_display_names(labels)) == starred
 
-    summary = answer(shown, "summary", {})
+    summary = build_document(shown, "summary", {})
     assert [row[3] for row in summary["answer"]["rows"][1:]] == [*map(in_points, cells(12).values())]
     pictured = {row["label"]: row for row in summary["result"]["panels"][0]["rows"]}
     for of, cell in cells(12).items():
@@ -97,7 +97,7 @@ def test_all_views_agree(sweep: str, minrl: Minrl, tmp_path: Path) -> None:
         alone = study.compare(of, against)
         assert (alone.effect, alone.low, alone.high) == pytest.approx((row.effect, row.low, row.high))
     if not runs.axes:
-        levels = final_table(runs).query("set == 'all'").set_index("point")["mean"]
+        levels = compute_final_scores(runs).query("set == 'all'").set_index("point")["mean"]
         assert [levels[of] - levels[against] for of in rows.index] == pytest.approx(rows["effect"].tolist())
 
 
@@ -116,7 +116,9 @@ def test_runs_of_two_trainers_have_one_difference(minrl: Minrl, tmp_path: Path) 
 
 def test_the_figure_of_effects_has_the_intervals_of_a_comparison() -> None:
     study = open_study("tiny.zip:positive_only_base1")
-    drawing = SUMMARIES["effects"](Session(["tiny.zip:positive_only_base1"], Path("nowhere")).get_snapshot().runs)
+    drawing = SUMMARIES["effects"](
+        DashboardSession(["tiny.zip:positive_only_base1"], Path("nowhere")).get_snapshot().runs
+    )
     drawn = drawing.data.set_index(["outcome", "effect"]).loc["val/all/average_at_4", "clip-higher - RAFT++"]
     difference = study.compare("raftpp_clip_higher", "raftpp")
     assert drawn[["mean", "low", "high"]].tolist() == pytest.approx(

@@ -8,9 +8,9 @@ from typing import TYPE_CHECKING
 import pytest
 
 from minrl.analysis.compare.curves import average_difference_curves, pair_runs_with_baseline, subtract_paired_curves
-from minrl.analysis.figures import FIGURES, METRIC_KEYS, all_figures
-from minrl.analysis.figures.canvas import broken
-from minrl.analysis.figures.differences import reference
+from minrl.analysis.figures import FIGURES, METRIC_KEYS, get_figure_definitions
+from minrl.analysis.figures.canvas import wrap_row_label
+from minrl.analysis.figures.differences import choose_baseline
 from minrl.analysis.measures.x_axis import XAxis
 from minrl.analysis.runs import Runs
 from minrl.analysis.runs.load import load_sweep_runs
@@ -40,7 +40,7 @@ def loaded(shared_store: Store) -> Runs:
     return load_sweep_runs(shared_store.uri, "own", METRIC_KEYS)
 
 
-def test_a_mean_is_over_the_pairs_that_are_there_and_has_a_paired_t_interval_from_three_on(loaded: Runs) -> None:
+def test_means_use_the_available_pairs_and_intervals_need_three(loaded: Runs) -> None:
     drawing = FIGURES["differences"](loaded, XAxis.step)
     assert drawing is not None
     table = drawing.data[drawing.data["point"] == "mine"].set_index("x")
@@ -85,7 +85,7 @@ def test_every_row_of_the_table_is_drawn_and_nothing_else(x: XAxis, store: Store
     assert [axis.title.text for axis in drawing.figure.select_xaxes() if axis.title.text] == [x.label] * 4
 
 
-def test_compared_runs_share_base_and_place_on_the_axes(planted: Planted) -> None:
+def test_paired_runs_share_base_model_and_axis_values(planted: Planted) -> None:
     small = planted({"grpo": {}, "mine": {ACCURACY: 0.1}}, range(3), axes={"rollout.n": 4})
     assert len(pair_runs_with_baseline(small, "grpo")) == 3
     for key, values in {"model.base_seed": [0, 1] * 3, "rollout.n": [4, 8] * 3}.items():
@@ -94,7 +94,7 @@ def test_compared_runs_share_base_and_place_on_the_axes(planted: Planted) -> Non
         assert "shares base model and values of axes" in str(FIGURES["differences"].skip_reason(apart))
 
 
-def test_at_equal_tokens_two_runs_that_learn_as_much_a_token_do_not_differ(empty_store: Store) -> None:
+def test_equally_token_efficient_runs_do_not_differ_at_equal_tokens(empty_store: Store) -> None:
     for variant, tokens in (("grpo", 100.0), ("mine", 200.0)):
         spent = {step: tokens * step for step in range(1, 9)}
         learned = {step: value / 10_000 for step, value in spent.items()}
@@ -109,18 +109,18 @@ def test_at_equal_tokens_two_runs_that_learn_as_much_a_token_do_not_differ(empty
     assert average_difference_curves(by_tokens)["low"].isna().all()
 
 
-def test_the_reference_is_the_one_asked_for_else_grpo_else_the_first_of_the_sweep_file(planted: Planted) -> None:
+def test_the_baseline_defaults_to_grpo_then_to_the_first_variant(planted: Planted) -> None:
     runs = planted({"b": {}, "grpo": {}, "a": {}}, [0])
-    assert reference(runs) == "grpo"
-    assert reference(runs, "a") == "a"
+    assert choose_baseline(runs) == "grpo"
+    assert choose_baseline(runs, "a") == "a"
     others = runs.select(["a", "b"])
     planned = {"trials": [{"variant": "grpo"}, {"variant": "b"}, {"variant": "a"}]}
-    assert reference(Runs("s", others.runs, others.metrics, (), others.points, plan=planned)) == "b"
+    assert choose_baseline(Runs("s", others.runs, others.metrics, (), others.points, plan=planned)) == "b"
     with pytest.raises(ConfigError, match=r"sweep 'planted' has no variant 'grp' \(did you mean 'grpo'\?\)"):
-        all_figures("grp")["differences"](runs, XAxis.step)
+        get_figure_definitions("grp")["differences"](runs, XAxis.step)
 
 
-def test_the_title_names_the_reference_and_the_caption_what_has_no_pair(empty_store: Store) -> None:
+def test_the_title_names_the_baseline_and_the_caption_unpaired_variants(empty_store: Store) -> None:
     for variant, n in (("grpo", 4), ("mine", 4), ("mine", 8)):
         empty_store.trial("s", variant, 0, flat(0.4), axes={"rollout.n": n}, **{keys.TAG_TRIAL_ID: f"{variant}-{n}"})
     drawing = FIGURES["differences"](load_sweep_runs(empty_store.uri, "s"), XAxis.step)
@@ -146,4 +146,4 @@ def test_one_variant_alone_has_no_difference(store: Store) -> None:
     ],
 )
 def test_a_rows_name_is_broken_between_words(name: str, lines: list[str]) -> None:
-    assert broken(name) == lines
+    assert wrap_row_label(name) == lines

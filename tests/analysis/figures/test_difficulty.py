@@ -1,4 +1,4 @@
-"""The figure `difficulty`, against numbers worked by hand."""
+"""The figure `draw_effect_by_difficulty`, against numbers worked by hand."""
 
 from __future__ import annotations
 
@@ -9,9 +9,9 @@ import plotly.graph_objects as go
 import pytest
 
 from minrl.analysis.compare.comparisons import compare_variants
-from minrl.analysis.figures import METRIC_KEYS, SUMMARIES, all_figures, suits
-from minrl.analysis.figures.difficulty import difficulty
-from minrl.analysis.figures.printing import MEDIA, printed
+from minrl.analysis.figures import METRIC_KEYS, SUMMARIES, get_figure_definitions, is_figure_applicable
+from minrl.analysis.figures.difficulty import draw_effect_by_difficulty
+from minrl.analysis.figures.printing import PRINT_SIZES, lay_out_for_print
 from minrl.analysis.runs.load import load_sweep_runs
 from minrl.core import keys
 from minrl.core.errors import ConfigError
@@ -73,26 +73,26 @@ def test_each_difference_stands_at_the_share_that_the_baseline_has_measured(runs
 
 
 def test_another_baseline_has_its_own_shares(runs):
-    data = all_figures("reinforce")["difficulty"](runs).data
+    data = get_figure_definitions("reinforce")["difficulty"](runs).data
     assert data["all_wrong"][:3].tolist() == pytest.approx([0.15, 0.55, 0.85])
     assert data["mean"][:3].tolist() == pytest.approx([-0.1, 0.0, 0.2])
 
 
 def test_another_study_adds_its_own_point_and_changes_no_other(runs, shared_store):
     other = study(shared_store, "other", {"only": (0.3, 0.05)}, axis=None)
-    alone, both = difficulty(runs), difficulty(runs, others={"Another model": other})
+    alone, both = draw_effect_by_difficulty(runs), draw_effect_by_difficulty(runs, others={"Another model": other})
     is_added = both.data["place"] == "Another model"
     assert both.data[~is_added].reset_index(drop=True).equals(alone.data)
     assert both.data[is_added].iloc[0][["all_wrong", "mean"]].tolist() == pytest.approx([0.3, 0.05])
     assert "Another model" in [note.text for note in both.figure.layout.annotations]
     assert both.heading == alone.heading
     with pytest.raises(ConfigError, match="grpo"):
-        difficulty(runs, others={"Another model": other.select(["reinforce"])})
+        draw_effect_by_difficulty(runs, others={"Another model": other.select(["reinforce"])})
 
 
 def test_two_seeds_have_no_interval_and_places_without_a_pair_are_named(shared_store):
     without = [("grpo", "college"), ("reinforce", "school")]
-    drawing = difficulty(study(shared_store, "few", seeds=2, without=without))
+    drawing = draw_effect_by_difficulty(study(shared_store, "few", seeds=2, without=without))
     assert drawing.data["low"].isna().all()
     assert not drawing.data["significant"].any()
     assert list(drawing.figure.data[0].y) == pytest.approx([-0.205])
@@ -115,12 +115,12 @@ def test_an_axis_must_change_the_difficulty(shared_store, name, axis, levels):
 
 
 def test_without_axes_the_figure_is_not_reported_as_missing(runs):
-    assert suits("difficulty", runs)
-    assert not suits("difficulty", replace(runs, axes=()))
+    assert is_figure_applicable("difficulty", runs)
+    assert not is_figure_applicable("difficulty", replace(runs, axes=()))
 
 
-@pytest.mark.parametrize("width", MEDIA)
-def test_it_fits_into_a_paper(runs, width):
-    [part], notes = printed(difficulty(runs), width)
+@pytest.mark.parametrize("width", PRINT_SIZES)
+def test_the_difficulty_figure_fits_the_print_size(runs, width):
+    [part], notes = lay_out_for_print(draw_effect_by_difficulty(runs), width)
     assert not notes
     assert sum(trace.showlegend is False for trace in go.Figure(part).data) == 2

@@ -13,8 +13,8 @@ import pytest
 
 from minrl.analysis.figures import FIGURES, METRIC_KEYS
 from minrl.analysis.figures.canvas import Drawing
-from minrl.analysis.figures.caption import caption
-from minrl.analysis.figures.style import looks
+from minrl.analysis.figures.caption import build_caption
+from minrl.analysis.figures.style import assign_series_styles
 from minrl.analysis.measures.x_axis import XAxis
 from minrl.analysis.runs import Runs
 from minrl.analysis.runs.load import load_sweep_runs
@@ -64,7 +64,7 @@ def test_a_figure_draws_every_row_of_its_table_and_nothing_else(name: str, x: XA
 
 
 @pytest.mark.parametrize("name", FIGURES)
-def test_two_seeds_have_no_interval_and_no_word_of_one(name: str, draw: Draw) -> None:
+def test_no_interval_is_drawn_or_mentioned_with_two_seeds(name: str, draw: Draw) -> None:
     drawing = draw(name, XAxis.step)
     assert drawing is None or not re.search(r"\bnan\b", drawing.figure.to_json(), re.IGNORECASE)
 
@@ -144,41 +144,44 @@ def test_shares_of_groups_add_up_to_one(draw: Draw) -> None:
     assert drawing.data.groupby(["point", "x"])["mean"].sum().tolist() == pytest.approx([1.0] * 8)
 
 
-def test_every_preset_has_a_name_and_a_look_of_its_own() -> None:
-    assigned = looks(list_presets("algorithm"))
+def test_every_preset_has_a_distinct_name_and_style() -> None:
+    assigned = assign_series_styles(list_presets("algorithm"))
     assert all(look.name != label for label, look in assigned.items())
     assert len({(look.colour, look.dash) for look in assigned.values()}) == len(assigned)
 
 
 def test_the_seven_variants_of_figure_4_have_seven_colours_and_read_like_the_paper() -> None:
-    assigned = looks(FIGURE_4)
+    assigned = assign_series_styles(FIGURE_4)
     assert len({look.colour for look in assigned.values()}) == 7
-    assert assigned["remove_all_wrong"] == looks(["reinforce_remove_all_wrong"])["reinforce_remove_all_wrong"]
+    assert (
+        assigned["remove_all_wrong"]
+        == assign_series_styles(["reinforce_remove_all_wrong"])["reinforce_remove_all_wrong"]
+    )
     assert assigned["remove_all_wrong"].name == "Reinforce + remove all wrong"
 
 
-def test_labels_of_the_users_own_take_free_looks_in_any_order() -> None:
-    assigned = looks(["mine", "grpo", "yours"])
-    assert assigned == looks(["yours", "mine", "grpo"])
+def test_custom_labels_get_unused_styles_in_any_order() -> None:
+    assigned = assign_series_styles(["mine", "grpo", "yours"])
+    assert assigned == assign_series_styles(["yours", "mine", "grpo"])
     assert len({look.colour for look in assigned.values()}) == 3
-    assert assigned["grpo"] == looks(["grpo"])["grpo"]
+    assert assigned["grpo"] == assign_series_styles(["grpo"])["grpo"]
 
 
-def test_one_variant_at_several_places_has_a_colour_for_each_and_many_places_run_out_of_nothing() -> None:
-    assert len({look.colour for look in looks([f"grpo, n={n}" for n in (4, 8, 16)]).values()}) == 3
-    many = looks([f"{variant}, n={n}" for variant in ("grpo", "rloo") for n in range(8)])
+def test_one_variant_gets_a_colour_per_axis_value_and_styles_never_run_out() -> None:
+    assert len({look.colour for look in assign_series_styles([f"grpo, n={n}" for n in (4, 8, 16)]).values()}) == 3
+    many = assign_series_styles([f"{variant}, n={n}" for variant in ("grpo", "rloo") for n in range(8)])
     assert len({(look.colour, look.dash) for look in many.values()}) == 16
-    assert len(looks([str(number) for number in range(100)])) == 100
+    assert len(assign_series_styles([str(number) for number in range(100)])) == 100
 
 
 def test_with_axes_colour_tells_the_variant_and_dash_the_value() -> None:
-    assigned = looks(["grpo, n=4", "grpo, n=8", "rloo, n=4"])
+    assigned = assign_series_styles(["grpo, n=4", "grpo, n=8", "rloo, n=4"])
     assert assigned["grpo, n=8"].name == "GRPO, n = 8"
     assert assigned["grpo, n=4"].colour == assigned["grpo, n=8"].colour
     assert assigned["grpo, n=4"].dash == assigned["rloo, n=4"].dash != assigned["grpo, n=8"].dash
 
 
-def test_a_variant_looks_the_same_whoever_is_drawn_beside_it(pair: Runs) -> None:
+def test_a_style_does_not_depend_on_the_selected_variants(pair: Runs) -> None:
     alone = FIGURES["ablation"](pair.select(["raftpp"]), XAxis.step)
     both = FIGURES["ablation"](pair, XAxis.step)
     assert alone is not None
@@ -197,7 +200,7 @@ def test_axes_carry_units(draw: Draw) -> None:
 
 
 def test_the_caption_names_sweep_seeds_band_and_commit(pair: Runs) -> None:
-    text = caption(pair)
+    text = build_caption(pair)
     assert text == "Sweep pair (scale tiny). Mean over seeds 0-1, band: lowest to highest seed. Commit 0123456."
 
 
@@ -205,7 +208,7 @@ def test_the_caption_reports_unfinished_trials_and_uncommitted_code(pair: Runs) 
     pair = replace(pair, runs=pair.runs.copy())
     pair.runs.loc[0, "state"] = "running"
     pair.runs.loc[1, "git_dirty"] = True
-    text = caption(pair)
+    text = build_caption(pair)
     assert "not complete: GRPO: 1 not finished" in text
     assert text.endswith("Commit 0123456 (dirty).")
 
@@ -222,8 +225,8 @@ def test_the_overlay_is_left_out_where_it_would_hold_too_many_curves(store: Stor
     assert FIGURES["overlay"](four, XAxis.step) is None
 
 
-def test_two_spellings_of_one_preset_are_drawn_apart() -> None:
-    assigned = looks(["reinforce_rej", "reinforce-rej", "grpo"])
+def test_two_spellings_of_one_preset_get_different_styles() -> None:
+    assigned = assign_series_styles(["reinforce_rej", "reinforce-rej", "grpo"])
     assert len({look.name for look in assigned.values()}) == 3
     assert len({(look.colour, look.dash) for look in assigned.values()}) == 3
-    assert assigned["reinforce_rej"] == looks(["reinforce_rej"])["reinforce_rej"]
+    assert assigned["reinforce_rej"] == assign_series_styles(["reinforce_rej"])["reinforce_rej"]

@@ -1,4 +1,4 @@
-"""A `Grid` has the same axes and properties as Plotly's own figure."""
+"""A `SubplotGrid` has the same axes and properties as Plotly's own figure."""
 
 from __future__ import annotations
 
@@ -8,7 +8,7 @@ import plotly.graph_objects as go
 import pytest
 from plotly.subplots import make_subplots
 
-from minrl.analysis.figures.grid import Grid, scatter
+from minrl.analysis.figures.grid import SubplotGrid, make_scatter_trace
 
 
 @pytest.mark.long
@@ -23,10 +23,10 @@ from minrl.analysis.figures.grid import Grid, scatter
 )
 def test_panels_are_placed_and_changed_as_by_plotly(ours: dict[str, Any], theirs: dict[str, Any]) -> None:
     sizes: dict[str, Any] = {"column_widths": [3, 1], "horizontal_spacing": 0.1, "vertical_spacing": 0.2}
-    grid, expected = Grid(), make_subplots(2, 2, **sizes, **theirs)
+    grid, expected = SubplotGrid(), make_subplots(2, 2, **sizes, **theirs)
     grid.add_panels(2, **sizes, **ours)
     for figure in (grid, expected):
-        figure.add_trace(scatter(x=[1], y=[2], error_x={"array": [1]}, marker_size=3), 2, 2)
+        figure.add_trace(make_scatter_trace(x=[1], y=[2], error_x={"array": [1]}, marker_size=3), 2, 2)
         figure.update_xaxes(title_text="k", range=[0, 1], col=2)
         figure.update_xaxes(title={"standoff": 4}, range=None, row=2, col=2)
     actual, wanted = (each.layout.to_plotly_json() for each in (go.Figure(grid.spec), expected))

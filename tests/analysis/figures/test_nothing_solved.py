@@ -7,10 +7,10 @@ from typing import TYPE_CHECKING
 
 import pytest
 
-from minrl.analysis.figures import draw_all
+from minrl.analysis.figures import draw_all_figures
 from minrl.analysis.measures.x_axis import XAxis
-from minrl.analysis.publication.tables.final import final_markdown, final_table
-from minrl.analysis.publication.tables.late import late_report
+from minrl.analysis.publication.tables.final import compute_final_scores, render_final_scores_markdown
+from minrl.analysis.publication.tables.late import build_late_means_report
 from minrl.analysis.runs.load import load_sweep_runs
 from minrl.core import keys
 
@@ -33,9 +33,9 @@ def test_where_no_problem_was_ever_solved_all_but_pass_at_k_is_drawn(
         for variant in ("grpo", "raftpp"):
             shared_store.trial(f"none_{seeds}", variant, seed, history(0.1) | right)
     runs = load_sweep_runs(shared_store.uri, f"none_{seeds}")
-    drawn, missing = draw_all(runs, XAxis.step)
+    drawn, missing = draw_all_figures(runs, XAxis.step)
     assert {"differences", "learning_curves", "divergence", "frontier"} <= {drawing.name for drawing in drawn}
     assert missing["pass_at_k"] == "no run has ever solved a held-out problem"
-    assert final_markdown(runs)
-    assert len(final_table(runs))
-    assert late_report(runs)[0]
+    assert render_final_scores_markdown(runs)
+    assert len(compute_final_scores(runs))
+    assert build_late_means_report(runs)[0]

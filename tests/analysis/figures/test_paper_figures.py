@@ -12,11 +12,11 @@ from minrl.analysis.figures.paper import LLAMA, QWEN
 from minrl.analysis.figures.paper_figures import (
     FIGURE_2_VARIANTS,
     FIGURE_4_VARIANTS,
-    PAPER,
-    RUNS,
-    paper_figure_2,
-    paper_figure_3,
-    paper_figure_4,
+    SOURCE_PAPER,
+    SOURCE_RUNS,
+    draw_paper_figure_2,
+    draw_paper_figure_3,
+    draw_paper_figure_4,
 )
 from minrl.analysis.measures.x_axis import XAxis
 from minrl.analysis.runs import Runs
@@ -78,7 +78,7 @@ def test_figure_2_needs_three_of_its_variants_and_separates_its_groups(shared_st
 def test_figure_3_has_held_out_accuracy_and_the_papers_two_models(pair: Runs) -> None:
     drawing = FIGURES["paper_figure_3"](pair, XAxis.step)
     assert drawing is not None
-    runs, paper = (drawing.data[drawing.data["source"] == source] for source in (RUNS, PAPER))
+    runs, paper = (drawing.data[drawing.data["source"] == source] for source in (SOURCE_RUNS, SOURCE_PAPER))
     assert set(runs["key"]) == {HELD_OUT, keys.ROLLOUT_ENTROPY, keys.ROLLOUT_KL_K3}
     expected = {f"{model}: {metric}" for model in (QWEN, LLAMA) for metric in ("accuracy", "entropy", "kl_loss")}
     assert set(paper["key"]) == expected
@@ -86,14 +86,14 @@ def test_figure_3_has_held_out_accuracy_and_the_papers_two_models(pair: Runs) ->
 
 
 def test_the_papers_curves_are_left_out_unless_x_is_the_step(pair: Runs) -> None:
-    assert set(paper_figure_3(pair, XAxis.generated_tokens).data["source"]) == {RUNS}
+    assert set(draw_paper_figure_3(pair, XAxis.generated_tokens).data["source"]) == {SOURCE_RUNS}
 
 
 def test_figure_4_shows_the_variants_of_the_paper_alone_whatever_their_labels(ablation: Runs) -> None:
     drawing = FIGURES["paper_figure_4"](ablation, XAxis.step)
     assert drawing is not None
     assert set(drawing.data["point"]) == {"grpo", "reinforce", "remove_both"}
-    paper = drawing.data[(drawing.data["source"] == PAPER) & (drawing.data["point"] == "remove_both")]
+    paper = drawing.data[(drawing.data["source"] == SOURCE_PAPER) & (drawing.data["point"] == "remove_both")]
     assert paper.loc[paper["key"] == f"{LLAMA}: train_accuracy", "mean"].iloc[-1] == 0.388
     colours = {t.name: t.line.color for t in drawing.figure.data if t.name and t.line.color}
     assert colours["Reinforce-Rej (remove both)"] == "#0072B2"
@@ -111,7 +111,7 @@ def test_the_caption_names_the_source_of_the_papers_curves(ablation: Runs) -> No
 @pytest.mark.parametrize("others", [FIGURE_2_VARIANTS, ("raft",)])
 def test_a_variant_has_one_look_in_all_panels_and_its_own_colour(planted, others):
     runs = planted({name: {} for name in (*others, *FIGURE_4_VARIANTS)}, seeds=[0])
-    lines = [trace for trace in paper_figure_4(runs, XAxis.step).figure.data if trace.name and trace.line.color]
+    lines = [trace for trace in draw_paper_figure_4(runs, XAxis.step).figure.data if trace.name and trace.line.color]
     assert len({(trace.name, trace.line.color, trace.line.dash) for trace in lines}) == 7
     assert len({trace.line.color for trace in lines}) == 7
 
@@ -121,5 +121,5 @@ def test_a_run_of_few_steps_is_not_smoothed_into_a_flat_line(planted, monkeypatc
     runs = planted({"raft": {}, "raftpp": {}}, seeds=[0])
     runs.metrics["value"] = runs.metrics["step"] / 10
     chosen = f"point == 'raftpp' and key == '{keys.ROLLOUT_ENTROPY}'"
-    drawn = paper_figure_2(runs, XAxis.step).data.query(chosen)["mean"]
+    drawn = draw_paper_figure_2(runs, XAxis.step).data.query(chosen)["mean"]
     assert drawn.tolist() == [0.1, 0.2, 0.3]

@@ -13,9 +13,9 @@ import numpy as np
 import plotly.graph_objects as go
 import pytest
 
-from minrl.analysis.figures import FIGURES, SUMMARIES, draw_all
-from minrl.analysis.figures.files import browser, write_drawings
-from minrl.analysis.figures.printing import MEDIA, printed
+from minrl.analysis.figures import FIGURES, SUMMARIES, draw_all_figures
+from minrl.analysis.figures.files import find_browser, write_drawings
+from minrl.analysis.figures.printing import PRINT_SIZES, lay_out_for_print
 from minrl.analysis.measures.x_axis import XAxis
 from minrl.analysis.runs import Runs
 from minrl.api.study import Study
@@ -42,26 +42,26 @@ def six_benchmarks(variants: int, steps: int = 1) -> Runs:
 
 @pytest.mark.long
 def test_every_trace_is_printed_once_within_the_size_of_a_page(planted: Planted) -> None:
-    drawings, _ = draw_all(planted({"grpo": {}, "raftpp": {}, "reinforce": {}}, seeds=range(3)), XAxis.step)
+    drawings, _ = draw_all_figures(planted({"grpo": {}, "raftpp": {}, "reinforce": {}}, seeds=range(3)), XAxis.step)
     assert len(drawings) > 10
-    for drawing, width in itertools.product(drawings[1:], MEDIA):
-        parts, notes = printed(drawing, width)
+    for drawing, width in itertools.product(drawings[1:], PRINT_SIZES):
+        parts, notes = lay_out_for_print(drawing, width)
         traces = [trace for part in parts for trace in part["data"] if trace.get("showlegend") is False]
         assert len(traces) == sum(trace.showlegend is False for trace in drawing.figure.data), drawing.name
         for part in parts:
             go.Figure(part)  # raises for an unknown property or value
-            assert part["layout"]["height"] <= MEDIA[width].height
-            assert part["layout"]["width"] == MEDIA[width].width or "too wide" in notes[0]
+            assert part["layout"]["height"] <= PRINT_SIZES[width].height
+            assert part["layout"]["width"] == PRINT_SIZES[width].width or "too wide" in notes[0]
 
 
 @pytest.mark.long
 def test_a_tall_figure_continues_in_parts_and_a_note_reports_it() -> None:
     drawing = SUMMARIES["result"](six_benchmarks(25))
     assert drawing is not None
-    parts, notes = printed(drawing, "column")
+    parts, notes = lay_out_for_print(drawing, "column")
     assert len(parts) > 1
     assert len(notes) == 1
-    assert all(part["layout"]["height"] <= MEDIA["column"].height for part in parts)
+    assert all(part["layout"]["height"] <= PRINT_SIZES["column"].height for part in parts)
     assert sum(len(trace["x"]) for part in parts for trace in part["data"] if trace["name"] == "runs") == 25 * 3 * 7
 
 
@@ -93,7 +93,7 @@ def faults(pdf: Path, inches: float) -> list[str]:
 @pytest.mark.long
 @pytest.mark.parametrize(("width", "inches"), [("column", 3.25), ("page", 6.75)])
 def test_pdfs_have_their_real_width_and_readable_type(width: str, inches: float, tmp_path: Path) -> None:
-    if browser() is None or not shutil.which("pdftotext"):
+    if find_browser() is None or not shutil.which("pdftotext"):
         pytest.skip("needs Chrome or Chromium, and Poppler")
     runs = six_benchmarks(4, steps=4)
     short = SUMMARIES["result"](imported({"grpo": {"accuracy": 0.5}, "ours": {"accuracy": 0.6}}))

@@ -5,7 +5,7 @@ from __future__ import annotations
 import pandas as pd
 import pytest
 
-from minrl.analysis.figures.ranges import usual_ends, within
+from minrl.analysis.figures.ranges import find_inlier_limits, tighten_axis_limits
 
 
 def _table(far: float, seeds: int) -> pd.DataFrame:
@@ -14,11 +14,11 @@ def _table(far: float, seeds: int) -> pd.DataFrame:
     return pd.DataFrame([*calm, {"point": "c", "mean": far, "low": far - 10, "high": far + 10, "seeds": seeds}])
 
 
-def test_a_run_far_off_does_not_set_the_ends() -> None:
-    assert usual_ends([0, 0.1, 0, 0], [1, 1, 0.9, 50]) == (0, 1)
-    assert usual_ends([0, 0.1, 0, 0], [1, 1, 0.9, 5]) is None, "near enough for all to be read on one axis"
-    assert usual_ends([0, 0, 0], [0, 0, 50]) is None, "where nothing moves, nothing tells what is far"
-    assert usual_ends([0, 0, 0], [6e-12, 5e-12, 0.001]) is None, "nor does rounding"
+def test_an_outlier_does_not_set_the_axis_limits() -> None:
+    assert find_inlier_limits([0, 0.1, 0, 0], [1, 1, 0.9, 50]) == (0, 1)
+    assert find_inlier_limits([0, 0.1, 0, 0], [1, 1, 0.9, 5]) is None, "near enough for all to be read on one axis"
+    assert find_inlier_limits([0, 0, 0], [0, 0, 50]) is None, "where nothing moves, nothing tells what is far"
+    assert find_inlier_limits([0, 0, 0], [6e-12, 5e-12, 0.001]) is None, "nor does rounding"
 
 
 @pytest.mark.parametrize(
@@ -30,4 +30,4 @@ def test_a_run_far_off_does_not_set_the_ends() -> None:
     ],
 )
 def test_the_mean_of_several_runs_stays_on_the_axis(far: float, seeds: int, ends: tuple[float, float]) -> None:
-    assert within((0, 1), _table(far, seeds)) == ends
+    assert tighten_axis_limits((0, 1), _table(far, seeds)) == ends

@@ -1,4 +1,4 @@
-"""The figure `result`: every run, the numbers of `minrl compare`, and its place as the first figure."""
+"""The figure `draw_result_figure`: every run, the numbers of `minrl compare`, and its place as the first figure."""
 
 from __future__ import annotations
 
@@ -9,9 +9,9 @@ import plotly.graph_objects as go
 import pytest
 
 from minrl.analysis.figures import SUMMARIES
-from minrl.analysis.figures.canvas import text_width, wrapped
-from minrl.analysis.figures.printing import printed
-from minrl.analysis.figures.result import result
+from minrl.analysis.figures.canvas import estimate_text_width, wrap_to_pixel_width
+from minrl.analysis.figures.printing import lay_out_for_print
+from minrl.analysis.figures.result import draw_result_figure
 from minrl.api.study import Study
 from minrl.core.errors import ConfigError
 from tests.analysis.conftest import SCORE, Planted
@@ -25,7 +25,7 @@ def numbers(figure: go.Figure) -> list[str]:
 
 
 def test_every_run_is_a_dot_in_the_row_of_its_variant(planted: Planted) -> None:
-    drawing = result(planted(TWO, seeds=range(10), stopped={("grpo", 4): 12}))
+    drawing = draw_result_figure(planted(TWO, seeds=range(10), stopped={("grpo", 4): 12}))
     [dots], axis = drawing.figure.select_traces({"name": "runs"}), drawing.figure.layout.yaxis
     assert list(dots.x) == drawing.data["value"].tolist()
     rows = [min((0, 1), key=lambda row: abs(axis.tickvals[row] - y)) for y in dots.y]
@@ -49,7 +49,7 @@ def test_the_baseline_can_be_chosen(planted: Planted) -> None:
         study.figure("learning_curves", against="raftpp")
 
 
-def test_it_is_the_first_figure_and_scores_remain(tmp_path: Path) -> None:
+def test_result_is_the_first_figure_and_scores_is_still_drawn(tmp_path: Path) -> None:
     runs = imported({"grpo": {"a": 30.0, "b": 50.0}, "ours": {"a": 28.0, "b": 60.0}}, benchmarks={"A": "a", "B": "b"})
     [written] = Study([runs]).save_figures(tmp_path)
     assert written["figures"] == ["result", "scores"]
@@ -60,7 +60,7 @@ def test_it_is_the_first_figure_and_scores_remain(tmp_path: Path) -> None:
 def test_names_stay_text_and_long_ones_stay_different() -> None:
     long = "a_very_long_name_" * 6 + "{}" + "_that_goes_on" * 6
     names = ["<b>50%{x}</b>", long.format(1), long.format(2)]
-    figure = result(imported({name: {"accuracy": 0.5} for name in names})).figure
+    figure = draw_result_figure(imported({name: {"accuracy": 0.5} for name in names})).figure
     assert len({*figure.layout.yaxis.ticktext}) == 3
     assert "&lt;b&gt;50&#37;{x}&lt;/b&gt;" in figure.layout.yaxis.ticktext
     assert figure.layout.margin.l < figure.layout.width / 3
@@ -68,21 +68,21 @@ def test_names_stay_text_and_long_ones_stay_different() -> None:
 
 @pytest.mark.parametrize("values", [(0.0, 0.0), (0.5, 0.5), (1e-7, 3e-7), (-2.0, 1e9), (0.40441, 0.40442)])
 def test_the_axis_has_different_ticks_for_any_values(values: tuple[float, float]) -> None:
-    axis = result(imported({"a": {"loss": values[0]}, "b": {"loss": values[1]}})).figure.layout.xaxis
+    axis = draw_result_figure(imported({"a": {"loss": values[0]}, "b": {"loss": values[1]}})).figure.layout.xaxis
     assert axis.range[0] < min(values) <= max(values) < axis.range[1]
     assert len({*axis.ticktext}) == len(axis.ticktext) >= 2
 
 
 def test_an_accuracy_of_zero_has_no_negative_ticks() -> None:
-    axis = result(imported({"a": {"accuracy": 0.0}, "b": {"accuracy": 0.0}})).figure.layout.xaxis
+    axis = draw_result_figure(imported({"a": {"accuracy": 0.0}, "b": {"accuracy": 0.0}})).figure.layout.xaxis
     assert min(axis.tickvals) == 0
 
 
 @pytest.mark.parametrize("seeds", [2, 5])
 def test_a_paper_gets_percent_and_the_csv_keeps_shares(planted: Planted, seeds: int) -> None:
     runs = planted(TWO, seeds=range(seeds), noise=0.01)
-    drawing, difference = result(runs), Study([runs]).compare("raftpp", "grpo")
-    [part], _ = printed(drawing, "column")
+    drawing, difference = draw_result_figure(runs), Study([runs]).compare("raftpp", "grpo")
+    [part], _ = lay_out_for_print(drawing, "column")
     [dots] = go.Figure(part).select_traces({"name": "runs"})
     assert list(dots.x) == pytest.approx((100 * drawing.data["value"]).tolist())
     assert drawing.data["value"].max() < 1
@@ -93,19 +93,21 @@ def test_a_paper_gets_percent_and_the_csv_keeps_shares(planted: Planted, seeds: 
 
 def test_a_narrow_panel_has_two_ticks() -> None:
     scores = {name: dict.fromkeys("abcdef", value) for name, value in (("a_name_" * 9, 11.8), ("grpo", 17.1))}
-    [part], _ = printed(result(imported(scores, benchmarks={key: key for key in "abcdef"})), "column")
+    [part], _ = lay_out_for_print(
+        draw_result_figure(imported(scores, benchmarks={key: key for key in "abcdef"})), "column"
+    )
     ticks = [axis["tickvals"] for key, axis in part["layout"].items() if key.startswith("xaxis") and "tickvals" in axis]
     assert len(ticks) == 7
     assert min(map(len, ticks)) == 2
 
 
-def test_there_is_none_before_a_run_has_finished(planted: Planted) -> None:
+def test_the_result_figure_needs_a_finished_run(planted: Planted) -> None:
     runs = planted(TWO, seeds=[0])
     assert SUMMARIES["result"](replace(runs, runs=runs.runs.assign(state="running"))) is None
 
 
 def test_wrapped_text_loses_no_letter() -> None:
     text = "Qwen2.5_Math/7B with " + "W" * 40
-    lines = wrapped(text, 100, 10)
+    lines = wrap_to_pixel_width(text, 100, 10)
     assert "".join(lines).replace(" ", "") == text.replace(" ", "")
-    assert max(text_width(line, 10) for line in lines) <= 100
+    assert max(estimate_text_width(line, 10) for line in lines) <= 100

@@ -9,8 +9,8 @@ import pytest
 
 from minrl.analysis.compare.beside import compare_with_baseline
 from minrl.analysis.compare.comparisons import Comparisons
-from minrl.analysis.figures.findings import difference_from
-from minrl.analysis.figures.result_data import Result, result_of
+from minrl.analysis.figures.findings import describe_baseline_differences
+from minrl.analysis.figures.result_data import ResultFigureData, build_result_figure_data
 from minrl.analysis.runs import Runs
 from minrl.analysis.runs.pool import pool_sweeps
 from tests.analysis.conftest import SCORE, Planted
@@ -19,8 +19,8 @@ from tests.analysis.single import imported
 THREE = {"grpo": {}, "raftpp": {SCORE: 0.05}, "reinforce": {SCORE: -0.05}}
 
 
-def result(runs: Runs, against: str = "grpo") -> Result:
-    content = result_of(Comparisons([runs], checks=False), against)
+def result(runs: Runs, against: str = "grpo") -> ResultFigureData:
+    content = build_result_figure_data(Comparisons([runs], checks=False), against)
     json.dumps(asdict(content), allow_nan=False)
     return content
 
@@ -37,7 +37,7 @@ def test_rows_have_the_numbers_of_compare(planted: Planted) -> None:
         assert [dot.seed for dot in row.dots] == [0, 1, 2, 3, 4]
     assert baseline.is_baseline
     assert baseline.mean == pytest.approx(column.level)
-    assert content.finding == difference_from(runs, "grpo")
+    assert content.finding == describe_baseline_differences(runs, "grpo")
 
 
 def test_failed_runs_are_marked_and_named(planted: Planted) -> None:

@@ -7,7 +7,7 @@ import pytest
 
 from minrl.analysis.figures import FIGURES, METRIC_KEYS
 from minrl.analysis.measures.x_axis import XAxis
-from minrl.analysis.publication.tables.spread import spread_markdown
+from minrl.analysis.publication.tables.spread import render_seed_spread_markdown
 from minrl.analysis.runs.load import load_sweep_runs
 from minrl.core import keys
 from tests.analysis.conftest import SCORE
@@ -20,7 +20,7 @@ def pair(store):
 
 def test_two_seeds_are_too_few(pair):
     assert FIGURES["seed_spread"].skip_reason(pair) == "it needs 3 seeds of a variant"
-    assert spread_markdown(pair) is None
+    assert render_seed_spread_markdown(pair) is None
 
 
 @pytest.fixture(scope="module")
@@ -54,7 +54,7 @@ def test_the_table_by_hand(planted):
     logged = runs.metrics[runs.metrics["key"] == SCORE]
     logged = logged.assign(value=logged["seed"] * logged["step"] / 100)
     ended = (logged["variant"] == "grpo") & (logged["seed"] == 2) & (logged["step"] > 10)
-    lines = spread_markdown(replace(runs, metrics=logged[~ended])).splitlines()
+    lines = render_seed_spread_markdown(replace(runs, metrics=logged[~ended])).splitlines()
     assert "| method | step 0 | step 5 | step 10 | step 15 | step 20 | runs |" in lines
     assert "| RAFT++ | 0.000 | 0.050 | 0.100 | 0.150 | 0.200 | 3 |" in lines
     assert "| GRPO | 0.000 | 0.050 | 0.100 | - | - | 3 |" in lines

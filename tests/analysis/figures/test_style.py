@@ -11,7 +11,7 @@ import numpy as np
 import pytest
 
 from minrl.analysis.figures.page import STYLE
-from minrl.analysis.figures.style import looks
+from minrl.analysis.figures.style import assign_series_styles
 from minrl.trainer.config.preset_files import list_presets
 
 # Machado, Oliveira and Fernandes (2009), severity 1: what is left of linear RGB without one kind of cone.
@@ -53,23 +53,23 @@ def studies() -> list[Sequence[str]]:
 
 def test_up_to_ten_variants_have_different_colours() -> None:
     for variants in studies():
-        assert len({look.colour for look in looks(variants).values()}) == min(10, len(variants))
+        assert len({look.colour for look in assign_series_styles(variants).values()}) == min(10, len(variants))
 
 
 @pytest.mark.parametrize(("cones", "dark"), EYES)
 def test_two_variants_differ_in_colour_or_else_in_dash(cones: str, dark: bool) -> None:
     for variants in studies():
-        for one, other in itertools.combinations(looks(variants).values(), 2):
+        for one, other in itertools.combinations(assign_series_styles(variants).values(), 2):
             assert one.dash != other.dash or distance(one.colour, other.colour, cones, dark) > APART, (one, other)
 
 
 @pytest.mark.parametrize(("cones", "dark"), EYES)
 def test_every_colour_stands_out_from_the_page(cones: str, dark: bool) -> None:
-    for look in looks([f"mine{number}" for number in range(10)]).values():
+    for look in assign_series_styles([f"mine{number}" for number in range(10)]).values():
         assert distance(look.colour, "#FFFFFF", cones, dark) > 2 * APART
 
 
 def test_a_preset_keeps_its_look_unless_an_earlier_one_has_its_colour() -> None:
-    assigned = looks([*SMOLLM2, "raft", "remove_all_correct", "rloo", "mine"])
-    assert all(assigned[variant] == looks([variant])[variant] for variant in (*SMOLLM2, "raft"))
+    assigned = assign_series_styles([*SMOLLM2, "raft", "remove_all_correct", "rloo", "mine"])
+    assert all(assigned[variant] == assign_series_styles([variant])[variant] for variant in (*SMOLLM2, "raft"))
     assert assigned["remove_all_correct"].colour != assigned["raft"].colour

@@ -9,9 +9,9 @@ from typing import TYPE_CHECKING
 import pytest
 
 from minrl.analysis.compare.comparisons import compare_variants
-from minrl.analysis.figures import FIGURES, METRIC_KEYS, SUMMARIES, all_figures
-from minrl.analysis.figures.divergence import COLLAPSED, DIVERGED, divergence_table
-from minrl.analysis.figures.effects import EFFECTS, effect_tables, measure_effects
+from minrl.analysis.figures import FIGURES, METRIC_KEYS, SUMMARIES, get_figure_definitions
+from minrl.analysis.figures.divergence import COLLAPSED, DIVERGED, compute_failure_rates
+from minrl.analysis.figures.effects import KNOWN_EFFECTS, build_effect_tables, measure_effects
 from minrl.analysis.figures.plane import MEAN, PATH, RUN
 from minrl.analysis.measures.x_axis import XAxis
 from minrl.analysis.runs import Runs
@@ -53,7 +53,7 @@ def filtered(loaded: Runs) -> Runs:
 
 
 def test_an_effect_is_paired_by_seed_and_has_a_paired_t_interval(filtered: Runs) -> None:
-    table, pairs = effect_tables(measure_effects(filtered))
+    table, pairs = build_effect_tables(measure_effects(filtered))
     accuracy = table[table["outcome"] == keys.REWARD_ACCURACY].iloc[0]
     assert (accuracy["switch"], accuracy["point"], accuracy["n"]) == ("Filter", "reinforce_rej", 3)
     assert accuracy["value"] == pytest.approx(0.2)
@@ -68,9 +68,9 @@ def test_figures_and_compare_have_the_same_interval_where_looks_were_planned(fil
     looked = replace(filtered, plan={"looks": [3, 4, 6]})
     expected = compare_variants([looked], "reinforce_rej", "reinforce", "accuracy_late")
     assert expected.high - 0.2 > 1.1 * T_3 * 0.1 / math.sqrt(3)
-    table, _ = effect_tables(measure_effects(looked))
+    table, _ = build_effect_tables(measure_effects(looked))
     effect = table[table["outcome"] == keys.REWARD_ACCURACY].iloc[0]
-    drawing = all_figures("reinforce")["differences"](looked, XAxis.step)
+    drawing = get_figure_definitions("reinforce")["differences"](looked, XAxis.step)
     assert drawing is not None
     curve = drawing.data[(drawing.data["key"] == keys.REWARD_ACCURACY) & drawing.data["seeds"].eq(3)].iloc[-1]
     for drawn in (effect, curve):
@@ -79,7 +79,7 @@ def test_figures_and_compare_have_the_same_interval_where_looks_were_planned(fil
 
 def test_pairs_never_cross_bases(filtered: Runs) -> None:
     filtered.runs[BASE_SEED] = [1 if variant == "reinforce" else 0 for variant in filtered.runs["variant"]]
-    table, pairs = effect_tables(measure_effects(filtered))
+    table, pairs = build_effect_tables(measure_effects(filtered))
     assert table["n"].tolist() == [0] * 4
     assert pairs.empty
 
@@ -94,7 +94,7 @@ def test_the_forest_plot_shows_every_effect_once_a_panel_under_its_switch(filter
 
 
 def test_every_switch_compares_two_presets() -> None:
-    assert {preset for effect in EFFECTS for preset in effect.weights} <= set(list_presets("algorithm"))
+    assert {preset for effect in KNOWN_EFFECTS for preset in effect.weights} <= set(list_presets("algorithm"))
 
 
 def test_two_switches_and_all_four_combinations_give_factorial_effects(empty_store: Store) -> None:
@@ -102,14 +102,14 @@ def test_two_switches_and_all_four_combinations_give_factorial_effects(empty_sto
     for variant, accuracy in cells.items():
         for seed in (0, 1):
             empty_store.trial("s", variant, seed, {keys.REWARD_ACCURACY: {1: accuracy + 0.01 * seed}})
-    table, _ = effect_tables(measure_effects(load_sweep_runs(empty_store.uri, "s")))
+    table, _ = build_effect_tables(measure_effects(load_sweep_runs(empty_store.uri, "s")))
     effects = table[table["switch"] == "Factorial: filter, baseline"].set_index("effect")["value"]
     # (0.4 + 0.9)/2 - (0.1 + 0.2)/2; (0.2 + 0.9)/2 - (0.1 + 0.4)/2; ((0.9 - 0.2) - (0.4 - 0.1))/2
     expected = {"remove both": 0.5, "batch mean": 0.3, "remove both x batch mean": 0.2}
     assert effects.to_dict() == pytest.approx(expected)
 
 
-def test_two_variants_of_the_users_own_that_differ_in_one_setting_are_an_effect(empty_store: Store) -> None:
+def test_custom_variants_that_differ_in_one_setting_give_an_effect(empty_store: Store) -> None:
     for variant, accuracy in {"mine": 0.4, "yours": 0.3}.items():
         for seed in (0, 1):
             run = empty_store.trial("s", variant, seed, history(accuracy + 0.1 * seed))
@@ -128,7 +128,7 @@ def test_a_variant_of_a_presets_name_with_further_settings_is_no_known_effect(fi
     rates = [1e-3 if variant == "reinforce" else 2e-3 for variant in filtered.runs["variant"]]
     filters = [variant == "reinforce" for variant in filtered.runs["variant"]]
     other_rate = replace(filtered, runs=filtered.runs.assign(**{"optim.lr": rates}))
-    assert set(effect_tables(measure_effects(other_rate))[0]["switch"]) == {
+    assert set(build_effect_tables(measure_effects(other_rate))[0]["switch"]) == {
         "optim.lr: 0.001 \N{RIGHTWARDS ARROW} 0.002"
     }
     both = replace(other_rate, runs=other_rate.runs.assign(**{"algorithm.keep_all_wrong": filters}))
@@ -172,7 +172,7 @@ def test_entropy_against_accuracy_has_entropy_along_x(filtered: Runs) -> None:
     assert drawing.figure.layout.xaxis.title.text == "Entropy, nats per token"
 
 
-def test_pass_at_1_is_average_at_k_and_the_base_stands_beside(filtered: Runs) -> None:
+def test_pass_at_1_is_average_at_k_and_the_base_model_is_shown(filtered: Runs) -> None:
     drawing = SUMMARIES["pass_at_k"](filtered)
     assert drawing is not None
     table = drawing.data.set_index(["point", "k"])["mean"]
@@ -195,7 +195,7 @@ def test_diverged_and_collapsed_runs_are_counted_and_open_ones_are_not(shared_st
     shared_store.trial("broken", "reinforce", 1, broken)
     shared_store.trial("broken", "reinforce", 2, short, **{keys.TAG_STATE: "diverged"})
     shared_store.trial("broken", "reinforce", 3, short, **{keys.TAG_STATE: "running"})
-    table = divergence_table(load_sweep_runs(shared_store.uri, "broken")).set_index("what")
+    table = compute_failure_rates(load_sweep_runs(shared_store.uri, "broken")).set_index("what")
     assert table.loc[DIVERGED, ["hits", "seeds"]].tolist() == [1, 3]
     assert table.loc[COLLAPSED, ["hits", "seeds"]].tolist() == [2, 3]
     assert table.loc[DIVERGED, "low"] > 0
@@ -212,7 +212,7 @@ def test_a_summary_names_its_sweep_and_seeds_or_says_what_is_missing(name: str, 
     assert any("Sweep sizes" in str(note.text) for note in drawing.figure.layout.annotations)
 
 
-def test_a_figure_that_is_not_drawn_says_why_in_one_line(store: Store) -> None:
+def test_a_skipped_figure_has_a_one_line_reason(store: Store) -> None:
     pair, sizes = (load_sweep_runs(store.uri, name, METRIC_KEYS) for name in ("pair", "sizes"))
     assert FIGURES["paper_figure_4"](pair, XAxis.step) is None
     assert str(FIGURES["paper_figure_4"].skip_reason(pair)).endswith("the runs have only grpo")

@@ -8,8 +8,8 @@ from pathlib import Path
 
 import pytest
 
-from minrl.analysis.figures.canvas import broken
-from minrl.analysis.figures.style import looks
+from minrl.analysis.figures.canvas import wrap_row_label
+from minrl.analysis.figures.style import assign_series_styles
 from minrl.analysis.imports.cells import resolve_variant_name
 from tests.conftest import Minrl
 
@@ -63,8 +63,8 @@ def test_names_stay_text_in_markdown_and_terminals(minrl: Minrl, tmp_path: Path)
 
 
 def test_names_stay_apart_and_intact_in_figures() -> None:
-    assert len({look.name for look in looks(["dr-grpo", "dr_grpo", "GRPO", "grpo"]).values()}) == 4
-    assert "".join(broken("a" * 15 + "&lt;%{y}")) == "a" * 15 + "&lt;%{y}"
+    assert len({look.name for look in assign_series_styles(["dr-grpo", "dr_grpo", "GRPO", "grpo"]).values()}) == 4
+    assert "".join(wrap_row_label("a" * 15 + "&lt;%{y}")) == "a" * 15 + "&lt;%{y}"
 
 
 @pytest.mark.parametrize(

@@ -17,10 +17,10 @@ from minrl.analysis.compare.baselines import save_baseline
 from minrl.analysis.compare.beside import compare_with_baseline, summarize_row_issues
 from minrl.analysis.compare.comparisons import Comparisons, compare_variants
 from minrl.analysis.compare.contrast import compare_at_all_endpoints, summarize_contrast
-from minrl.analysis.figures.findings import difference_from
+from minrl.analysis.figures.findings import describe_baseline_differences
 from minrl.analysis.measures.outcomes import find_end_accuracy_key
 from minrl.analysis.measures.x_axis import XAxis
-from minrl.analysis.publication.verdicts.files import frame
+from minrl.analysis.publication.verdicts.files import build_claim_tests_frame
 from minrl.analysis.runs import Runs
 from minrl.core import keys
 from minrl.core.errors import ConfigError
@@ -94,7 +94,7 @@ def test_each_test_of_a_claim_names_the_evaluation_that_it_read(runs: Runs) -> N
     roles = {name: name for name in ("grpo", "mine", "far")}
     catalogue = ClaimCatalogue(roles, {}, {"": ""}, (Claim(1, "They are equal.", tuple(tests)),))
     [verdict] = evaluate_claims([evaluated(runs, ["mine", "grpo"])], catalogue)
-    table = frame([verdict])
+    table = build_claim_tests_frame([verdict])
     assert list(table["endpoint"]) == ["final_score", "score"]
     assert [words.partition(":")[0] for words in table["comparison"]] == [
         "final held-out accuracy",
@@ -103,8 +103,8 @@ def test_each_test_of_a_claim_names_the_evaluation_that_it_read(runs: Runs) -> N
 
 
 def test_the_heading_of_a_figure_names_the_final_evaluation_because_its_curves_do_not_show_it(runs: Runs) -> None:
-    assert difference_from(runs, "grpo").startswith("In late held-out accuracy, ")
-    heading = difference_from(evaluated(runs, ["grpo", "mine", "far"]), "grpo")
+    assert describe_baseline_differences(runs, "grpo").startswith("In late held-out accuracy, ")
+    heading = describe_baseline_differences(evaluated(runs, ["grpo", "mine", "far"]), "grpo")
     assert heading.startswith("In final held-out accuracy, mine (+0.1")
 
 
@@ -161,7 +161,7 @@ def test_tables_and_figures_lead_with_averaged_weights(runs: Runs) -> None:
     summary = compare_at_all_endpoints(Comparisons([after], ["mine", "grpo"]), "mine", "grpo")
     assert summarize_contrast(summary).startswith(f"mine is above grpo in {OF_AVERAGED} by 0.3")
     assert summary["end_score"].endpoint == "final held-out accuracy"
-    assert difference_from(after, "grpo").startswith(f"In {OF_AVERAGED}, mine (+0.3")
+    assert describe_baseline_differences(after, "grpo").startswith(f"In {OF_AVERAGED}, mine (+0.3")
     assert (find_end_accuracy_key(after, SCORE), find_end_accuracy_key(after, SCORE, "end_score")) == (AVERAGED, FINAL)
 
 
@@ -191,7 +191,10 @@ def test_a_claim_reads_averaged_weights_only_if_it_asks_for_them(runs: Runs) -> 
     tests = [ComparisonRequest(name, ("mine",), ("grpo",), HypothesisKind.equivalence, relevant=0.01) for name in names]
     catalogue = ClaimCatalogue({name: name for name in ALL}, {}, {"": ""}, (Claim(1, "They are equal.", tuple(tests)),))
     final = evaluated(runs, ALL)
-    read = [list(frame(evaluate_claims([each], catalogue))["endpoint"]) for each in (averaged(final), final, runs)]
+    read = [
+        list(build_claim_tests_frame(evaluate_claims([each], catalogue))["endpoint"])
+        for each in (averaged(final), final, runs)
+    ]
     assert read == [["averaged_score", "final_score"], ["final_score"] * 2, ["score"] * 2]
     assert tests[0].at_budget(XAxis.generated_tokens).endpoint == "score"
 

@@ -24,7 +24,7 @@ def write(folder, **variants) -> None:
     (folder / "scores.csv").write_text("\n".join(["variant,seed,accuracy", *rows]))
 
 
-def test_the_files_have_the_texts_of_python_and_leave_the_output_as_it_is(minrl, tmp_path) -> None:
+def test_the_files_match_the_python_api_and_do_not_change_the_output(minrl, tmp_path) -> None:
     write(tmp_path, old=OLD, new=NEW, same=OLD[::-1])
     options = ("compare", "scores.csv", "--against", "old", "--csv", "all.csv", "--details")
     done = minrl(*options, "--table", "paper/main.tex", "--methods", "methods.md", "--summary", "summary.md")
@@ -39,7 +39,7 @@ def test_the_files_have_the_texts_of_python_and_leave_the_output_as_it_is(minrl,
     assert all(cell in done.stdout for row in rows for cell in row)
 
 
-def test_the_files_are_written_although_the_reader_of_the_output_has_gone(minrl, tmp_path, monkeypatch) -> None:
+def test_the_files_are_written_despite_a_broken_pipe(minrl, tmp_path, monkeypatch) -> None:
     def closed(*_: object) -> None:
         raise typer.Exit(1)
 

@@ -9,7 +9,7 @@ import subprocess
 import numpy as np
 import pytest
 
-from minrl.analysis.publication.markup import for_github
+from minrl.analysis.publication.markup import escape_github_markdown
 from minrl.api.study import Study
 from tests.analysis.publication.reading import NAMES, Page, compiled
 from tests.analysis.single import imported
@@ -32,13 +32,13 @@ def study_of(variants: list[str], benchmarks: list[str], seeds: int = 3) -> Stud
 @pytest.mark.parametrize("name", NAMES)
 def test_a_name_is_text_at_the_start_of_a_line_and_of_a_list_item(name: str) -> None:
     for before, tags in (("", {"p"}), ("- ", {"ul", "li"})):
-        page = Page(before + for_github(name))
+        page = Page(before + escape_github_markdown(name))
         assert (page.text.strip(), {*page.tags} - {"span"}) == (name, tags)
         assert not [text for text in page.texts if re.search(r"@\w|#\d|\$.+\$|://|www\.|:\w+:", text)]
 
 
 def test_pass_at_k_is_no_mention() -> None:
-    assert for_github("pass@1") == "pass@1"
+    assert escape_github_markdown("pass@1") == "pass@1"
 
 
 @pytest.mark.long

@@ -9,7 +9,7 @@ from typing import TYPE_CHECKING
 import pandas as pd
 import pytest
 
-from minrl.analysis.figures.caption import caption
+from minrl.analysis.figures.caption import build_caption
 from minrl.analysis.runs.archive import read_archive
 from minrl.analysis.runs.archiving import write_archive
 from minrl.analysis.runs.load import load_sweep_runs
@@ -40,7 +40,7 @@ def test_held_out_count_reaches_captions_and_archives(empty_store: Store, tmp_pa
     store.trial("counted", "grpo", 0, {"reward/accuracy": {1: 0.5}}, **{keys.TAG_HELDOUT: "40"})
     runs = load_sweep_runs(store.uri, "counted")
     runs = replace(runs, runs=runs.runs.assign(task="parity:Parity", model="qwen"))
-    assert caption(runs).startswith(
+    assert build_caption(runs).startswith(
         "Sweep counted (scale tiny): qwen; parity:Parity, 40 held-out problems. One seed (0)."
     )
     assert build_setup_columns(runs.runs) == {"model": "qwen", "task": "parity:Parity", "heldout_problems": "40"}

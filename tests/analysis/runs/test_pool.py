@@ -9,10 +9,10 @@ from typing import Any
 import pandas as pd
 import pytest
 
-from minrl.analysis.figures.caption import caption
+from minrl.analysis.figures.caption import build_caption
 from minrl.analysis.measures.curves import compute_mean_curves
 from minrl.analysis.measures.histories import RunHistories
-from minrl.analysis.publication.tables.late import late_means
+from minrl.analysis.publication.tables.late import tabulate_late_means
 from minrl.analysis.runs import Runs
 from minrl.analysis.runs.frames import format_grid_cell
 from minrl.analysis.runs.pool import pool_sweeps
@@ -85,13 +85,16 @@ def test_base_models_are_pooled_into_one_curve_with_a_caption() -> None:
     assert list_base_seeds(both) == [0, 1]
     drawn = compute_mean_curves(both, keys.REWARD_ACCURACY)
     assert drawn[["point", "mean", "low", "high", "seeds"]].values.tolist() == [["grpo", 5.5, 0, 11, 4]]
-    assert "Sweeps a and b (scale tiny). Mean over 4 runs, base models 0-1 and seeds 0-1, band: lowest" in caption(both)
+    assert (
+        "Sweeps a and b (scale tiny). Mean over 4 runs, base models 0-1 and seeds 0-1, band: lowest"
+        in build_caption(both)
+    )
 
 
 def test_where_each_seed_has_its_own_base_the_caption_says_that() -> None:
     per_seed = sweep("a", [{"variant": "grpo", "seed": seed, "model.base_seed": seed} for seed in range(3)])
-    assert "Mean over seeds 0-2, each with its own base model, band: lowest to highest seed" in caption(per_seed)
-    assert list(late_means(per_seed, keys.REWARD_ACCURACY)) == ["seed 0", "seed 1", "seed 2", "mean", "IQM"]
+    assert "Mean over seeds 0-2, each with its own base model, band: lowest to highest seed" in build_caption(per_seed)
+    assert list(tabulate_late_means(per_seed, keys.REWARD_ACCURACY)) == ["seed 0", "seed 1", "seed 2", "mean", "IQM"]
 
 
 def test_a_base_seed_axis_of_one_sweep_becomes_replicates_too() -> None:
@@ -106,7 +109,7 @@ def test_a_base_seed_axis_of_one_sweep_becomes_replicates_too() -> None:
 def test_variant_that_lacks_a_base_model_is_reported() -> None:
     first = sweep("a", trials("grpo", range(1)) + trials("raftpp", range(1)))
     second = sweep("b", trials("grpo", range(1), **{"model.base_seed": 1}))
-    assert "not every variant has runs on every base" in caption(pool_sweeps([first, second]))
+    assert "not every variant has runs on every base" in build_caption(pool_sweeps([first, second]))
 
 
 def test_an_axis_that_one_sweep_lacks_is_read_from_its_configuration() -> None:

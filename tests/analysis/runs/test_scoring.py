@@ -5,11 +5,11 @@ from dataclasses import replace
 import pytest
 
 from minrl.analysis.compare.comparisons import Comparisons
-from minrl.analysis.figures.panels import describe_measured
-from minrl.analysis.publication.methods import methods_of
-from minrl.analysis.publication.results import Results
-from minrl.analysis.publication.tables.late import late_report
-from minrl.dashboards.documents.panels import sections
+from minrl.analysis.figures.panels import describe_measured_responses
+from minrl.analysis.publication.methods import build_methods_paragraph
+from minrl.analysis.publication.results import PublicationResults
+from minrl.analysis.publication.tables.late import build_late_means_report
+from minrl.dashboards.documents.panels import build_metric_sections
 
 
 @pytest.mark.parametrize(
@@ -24,10 +24,10 @@ from minrl.dashboards.documents.panels import sections
 def test_every_view_names_the_sample(scored, sample, planted):
     runs = planted({"grpo": {}, "raft": {}}, range(1))
     runs = replace(runs, runs=runs.runs.assign(**{"rollout.score_problems": scored, "rollout.prompts_per_step": 64}))
-    titles = " ".join(section["title"] for section in sections(runs, runs.logged))
-    texts = [describe_measured(runs), late_report(runs)[0], titles]
+    titles = " ".join(section["title"] for section in build_metric_sections(runs, runs.logged))
+    texts = [describe_measured_responses(runs), build_late_means_report(runs)[0], titles]
     if len(set(scored)) == 1:  # a comparison rejects runs that differ in this setting
-        texts.append(methods_of(Results(Comparisons([runs]), "grpo")))
+        texts.append(build_methods_paragraph(PublicationResults(Comparisons([runs]), "grpo")))
     for text in texts:
         if sample is None:
             assert "random sample" not in text

@@ -7,7 +7,7 @@ import pytest
 
 from minrl.analysis.claims.decision import ClaimStatus
 from minrl.analysis.claims.judge import evaluate_claims
-from minrl.analysis.publication.verdicts.files import markdown
+from minrl.analysis.publication.verdicts.files import render_verdicts_markdown
 from minrl.analysis.runs.settings import list_ablation_pairs
 from minrl.analysis.runs.tuning import describe_tuned_settings
 from minrl.core.errors import ConfigError
@@ -59,5 +59,5 @@ def test_a_tuned_variant_is_not_compared_with_an_untuned_one(planted: Planted) -
 
 def test_verdicts_say_that_their_variants_were_tuned(planted: Planted) -> None:
     runs = planted({"reinforce": {}, "raftpp": {}}, model="gpt2", task="sums", heldout=96)
-    assert "; optim.lr_scale tuned for each variant." in markdown(evaluate_claims([as_tuned(runs)]))
-    assert "tuned" not in markdown(evaluate_claims([runs]))
+    assert "; optim.lr_scale tuned for each variant." in render_verdicts_markdown(evaluate_claims([as_tuned(runs)]))
+    assert "tuned" not in render_verdicts_markdown(evaluate_claims([runs]))

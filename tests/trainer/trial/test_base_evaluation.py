@@ -9,13 +9,13 @@ import pytest
 from rich.console import Console
 
 from minrl.analysis.figures import METRIC_KEYS
-from minrl.analysis.publication.tables.final import final_markdown, with_names
-from minrl.analysis.publication.tables.levels import final_table
+from minrl.analysis.publication.tables.final import add_model_and_task_columns, render_final_scores_markdown
+from minrl.analysis.publication.tables.levels import compute_final_scores
 from minrl.analysis.runs import ALL_KEYS
 from minrl.analysis.runs.archiving import write_archive
 from minrl.analysis.runs.load import load_trials
-from minrl.dashboards.documents import answer
-from minrl.dashboards.documents.session import Session
+from minrl.dashboards.documents import build_document
+from minrl.dashboards.documents.session import DashboardSession
 from minrl.sweeps.planning.ledger import TrialRow, TrialState
 from minrl.sweeps.progress.table import build_sweep_summary_table
 from minrl.trainer.config.base_evaluation import NO_BASE_EVALUATION
@@ -143,24 +143,24 @@ def show_answer(record):
     archive = record.path.parent / "exported.zip"
     runs = load_trials([record.path], ALL_KEYS)
     write_archive(archive, [replace(runs, folders=dict.fromkeys(runs.runs["run_id"], record.path))])
-    return answer(Session([str(archive)], archive.parent), "summary", {})["answer"]
+    return build_document(DashboardSession([str(archive)], archive.parent), "summary", {})["answer"]
 
 
 def test_tables_show_the_base_evaluation_or_note_that_measurements_differ(train):
     record, other = train("a"), train("b", "seed=1")
     accuracy = base_metrics(record)[ACCURACY]
     runs = load_trials([record.path, other.path], METRIC_KEYS)
-    row = with_names(final_table(runs), runs).iloc[0]
+    row = add_model_and_task_columns(compute_final_scores(runs), runs).iloc[0]
     assert (row["method"], row["k"], row["runs"], int(row["heldout_problems"])) == ("Base", 8, 1, 10)
     assert row["mean"] == pytest.approx(accuracy)
     assert summarise(record).splitlines()[2].split()[2] == f"{accuracy:.3f}"
-    assert NO_BASE_EVALUATION not in final_markdown(runs) + summarise(record)
+    assert NO_BASE_EVALUATION not in render_final_scores_markdown(runs) + summarise(record)
     page = show_answer(record)
     assert page["rows"][0][1] == f"{accuracy:.3f}"
     assert NO_BASE_EVALUATION not in page["method"]
 
     earlier = {key: value for key, value in read_final_metrics(record).items() if key not in base_metrics(record)}
     write_final_metrics(record, MetricLine(2, 0, earlier), read_final_eval_settings(record))
-    assert NO_BASE_EVALUATION in final_markdown(load_trials([record.path, other.path], METRIC_KEYS))
+    assert NO_BASE_EVALUATION in render_final_scores_markdown(load_trials([record.path, other.path], METRIC_KEYS))
     assert NO_BASE_EVALUATION in summarise(record)
     assert NO_BASE_EVALUATION in show_answer(record)["method"]

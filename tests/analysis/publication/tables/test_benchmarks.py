@@ -15,7 +15,7 @@ from minrl.analysis.compare.ranking import rank_variants
 from minrl.analysis.measures.benchmarks import find_benchmark_metrics
 from minrl.analysis.measures.ends import END_SCORE
 from minrl.analysis.measures.headlines import choose_headline_endpoints
-from minrl.analysis.publication.tables.final import final_markdown
+from minrl.analysis.publication.tables.final import render_final_scores_markdown
 from minrl.analysis.runs import Runs
 from minrl.analysis.runs.archive import BUILT_IN_ARCHIVES_DIR, read_archive
 from minrl.api.study import Study
@@ -41,7 +41,7 @@ def test_levels_mean_and_the_untrained_variant() -> None:
     mean = table[table["set"] == "mean"].set_index("point")
     assert mean["mean"].to_dict() == {"qwen": 32, "grpo": 48, "dapo": 55}
     assert mean["effect"].dropna().to_dict() == {"qwen": -16, "dapo": 7}
-    assert "| DAPO | 80.00 | 30.00 | 55.00 | +7.00 |" in final_markdown(runs)
+    assert "| DAPO | 80.00 | 30.00 | 55.00 | +7.00 |" in render_final_scores_markdown(runs)
     assert (
         len(
             summarize_headlines(compare_with_baseline(Comparisons([runs]), "grpo"), {name: name for name in mean.index})
@@ -107,7 +107,7 @@ def test_a_sweep_keeps_its_headline_and_uses_its_final_evaluation() -> None:
     assert table[point, "mean"] == pytest.approx(np.mean(parts))
 
 
-def test_one_set_is_no_table() -> None:
+def test_a_benchmark_table_needs_two_sets() -> None:
     with pytest.raises(ConfigError):
         Study([imported({"grpo": {A: 0.1}, "dapo": {A: 0.2}})]).benchmarks()
 
@@ -132,7 +132,7 @@ def p_values(values: np.ndarray) -> np.ndarray:
     return stats.ttest_1samp(np.concatenate([gaps, gaps.mean(axis=-1, keepdims=True)], axis=-1), 0, axis=-2).pvalue
 
 
-def test_at_most_one_of_twenty_tables_without_an_effect_has_a_star() -> None:
+def test_the_family_wise_error_rate_is_at_most_5_percent() -> None:
     """SciPy tests 4000 tables. minrl must agree with it on tables with and without a star."""
     values = np.random.default_rng(0).normal(0.5, 0.02, (4000, 2, 5, 6))
     p = p_values(values)

@@ -8,7 +8,7 @@ from typing import TYPE_CHECKING
 import numpy as np
 import pytest
 
-from minrl.analysis.publication.tables.final import final_markdown, final_table
+from minrl.analysis.publication.tables.final import compute_final_scores, render_final_scores_markdown
 from minrl.analysis.runs.archive import BUILT_IN_ARCHIVES_DIR, read_archive
 from minrl.analysis.runs.load import load_sweep_runs
 from minrl.analysis.runs.pool import pool_sweeps
@@ -29,8 +29,8 @@ def evaluated(shared_store: Store) -> Store:
     return shared_store
 
 
-def test_the_interval_is_students_over_runs(evaluated: Store) -> None:
-    table = final_table(load_sweep_runs(evaluated.uri, "s")).set_index(["point", "set"])
+def test_the_interval_is_a_t_interval_over_runs(evaluated: Store) -> None:
+    table = compute_final_scores(load_sweep_runs(evaluated.uri, "s")).set_index(["point", "set"])
     grpo = table.loc[("grpo", "all")]
     assert (grpo["method"], grpo["k"], grpo["runs"]) == ("GRPO", 4, 3)
     assert grpo["mean"] == pytest.approx(0.5)
@@ -41,18 +41,18 @@ def test_the_interval_is_students_over_runs(evaluated: Store) -> None:
 
 
 def test_the_markdown_has_a_column_a_set_and_the_papers_table_below(evaluated: Store) -> None:
-    text = final_markdown(load_sweep_runs(evaluated.uri, "s"))
+    text = render_final_scores_markdown(load_sweep_runs(evaluated.uri, "s"))
     assert "| method | all, average@4 | hard, average@4 | runs |" in text
     assert "| GRPO | 0.500 ± 0.248 | 0.200 ± 0.000 | 3 |" in text
     assert "| RAFT++ | 0.700 | - | 1 (1 without a value) |" in text
     assert "| Qwen2.5-Math-7B-base | Reinforce-Rej | 0.819 | 0.442 | 0.431 | 0.564 |" in text
-    assert "Reinforce-Rej" not in final_markdown(load_sweep_runs(evaluated.uri, "s"), paper=False)
+    assert "Reinforce-Rej" not in render_final_scores_markdown(load_sweep_runs(evaluated.uri, "s"), paper=False)
 
 
 def test_the_markdown_warns_if_base_and_methods_have_different_evaluations(evaluated: Store) -> None:
     [with_final] = read_archive(BUILT_IN_ARCHIVES_DIR / "word_problems.zip")
-    assert "final evaluation" in final_markdown(with_final)
-    assert "final evaluation" not in final_markdown(load_sweep_runs(evaluated.uri, "s"))
+    assert "final evaluation" in render_final_scores_markdown(with_final)
+    assert "final evaluation" not in render_final_scores_markdown(load_sweep_runs(evaluated.uri, "s"))
 
 
 def test_each_family_of_models_has_its_own_base(shared_store: Store) -> None:
@@ -61,7 +61,7 @@ def test_each_family_of_models_has_its_own_base(shared_store: Store) -> None:
         for seed in (0, 1):
             ends = {everything: {0: start, 8: start + 0.5}}
             shared_store.trial("families", "grpo", seed, ends, axes={"model.architecture": family})
-    rows = final_table(load_sweep_runs(shared_store.uri, "families")).set_index("method")["mean"].to_dict()
+    rows = compute_final_scores(load_sweep_runs(shared_store.uri, "families")).set_index("method")["mean"].to_dict()
     assert rows == {
         "Base, architecture = llama": pytest.approx(0.3),
         "Base, architecture = qwen2": pytest.approx(0.1),
@@ -89,12 +89,12 @@ def test_a_table_has_the_units_of_claims(shared_store: Store) -> None:
             end = {everything: {0: 0.1, 8: 0.4 + 0.1 * base + 0.01 * seed}}
             shared_store.trial("bases", "grpo", seed, end, axes={"model.base_seed": base})
     runs = pool_sweeps([load_sweep_runs(shared_store.uri, "bases")])
-    row = final_table(runs).set_index("point").loc["grpo"]
+    row = compute_final_scores(runs).set_index("point").loc["grpo"]
     assert row["high"] - row["mean"] == pytest.approx(2.776445 * 0.158114 / math.sqrt(5), rel=1e-4)
     scope = "The runs start from 5 base models. The intervals apply to any base model trained the same way."
-    assert scope in final_markdown(runs)
+    assert scope in render_final_scores_markdown(runs)
 
 
-def test_a_sweep_without_evaluations_says_so(shared_store: Store) -> None:
+def test_missing_evaluations_are_reported(shared_store: Store) -> None:
     shared_store.trial("silent", "grpo", 0, {keys.REWARD_ACCURACY: {1: 0.5}})
-    assert "no run was evaluated" in final_markdown(load_sweep_runs(shared_store.uri, "silent"))
+    assert "no run was evaluated" in render_final_scores_markdown(load_sweep_runs(shared_store.uri, "silent"))

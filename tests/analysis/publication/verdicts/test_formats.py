@@ -16,9 +16,9 @@ from typer.testing import CliRunner, Result
 
 from minrl.analysis.claims.judge import evaluate_claims
 from minrl.analysis.claims.verdicts import ClaimVerdict
-from minrl.analysis.publication.verdicts.files import as_json, frame
-from minrl.analysis.publication.verdicts.page import page
-from minrl.analysis.publication.verdicts.terminal import terminal_table
+from minrl.analysis.publication.verdicts.files import build_claim_tests_frame, verdicts_to_json
+from minrl.analysis.publication.verdicts.page import render_verdicts_page
+from minrl.analysis.publication.verdicts.terminal import render_verdict_table
 from minrl.analysis.runs.source import make_results_file_name
 from minrl.cli.claims import claims_command
 from minrl.core import keys
@@ -37,7 +37,7 @@ def claims(store: Store, *arguments: str) -> Result:
     return CliRunner().invoke(app, given, env={"COLUMNS": "120"})
 
 
-def test_a_sweep_is_judged_and_four_files_are_written(store: Store, tmp_path: Path) -> None:
+def test_claims_writes_four_files(store: Store, tmp_path: Path) -> None:
     done = claims(store, "pair", "--out", str(tmp_path / "out"))
     assert done.exit_code == 0, done.output
     assert "RAFT++ ends close to GRPO." in done.output
@@ -67,7 +67,7 @@ def test_the_text_of_a_claim_stays_text_in_every_file(store: Store, tmp_path: Pa
     assert [cell for cell in cells if cell.startswith("=")] == []
 
 
-def test_verdicts_on_other_sweeps_lie_beside_and_not_in_their_place(store: Store) -> None:
+def test_verdicts_on_other_sweeps_are_not_overwritten(store: Store) -> None:
     done = claims(store, "pair")
     assert done.exit_code == 0, done.output
     assert (store.runs_dir / "claims" / "pair" / "claims.html").is_file()
@@ -91,7 +91,7 @@ def test_wrong_input_writes_nothing(store: Store, tmp_path: Path) -> None:
     assert not (tmp_path / "out").exists()
 
 
-def test_a_file_in_the_place_of_the_folder_is_refused(store: Store, tmp_path: Path) -> None:
+def test_a_file_as_output_folder_is_rejected(store: Store, tmp_path: Path) -> None:
     (tmp_path / "out").touch()
     done = claims(store, "pair", "--out", str(tmp_path / "out"))
     assert "is a file: give a folder to write to" in str(done.exception)
@@ -107,7 +107,7 @@ def world(planted: Planted) -> list[ClaimVerdict]:
 @pytest.mark.parametrize("width", [80, 100, 140])
 def test_the_table_fits_its_terminal(width: int, world: list[ClaimVerdict]) -> None:
     console = Console(width=width, file=io.StringIO())
-    console.print(terminal_table(world, width))
+    console.print(render_verdict_table(world, width))
     lines = console.file.getvalue().splitlines()  # type: ignore[attr-defined]
     assert max(map(len, lines)) <= width
     text = " ".join(" ".join(lines).split())
@@ -119,7 +119,7 @@ def test_the_table_fits_its_terminal(width: int, world: list[ClaimVerdict]) -> N
 
 
 def test_the_page_needs_no_network_and_holds_every_claim(world: list[ClaimVerdict]) -> None:
-    html = page(world, "Claims <of> a paper")
+    html = render_verdicts_page(world, "Claims <of> a paper")
     assert "<h1>Claims &lt;of&gt; a paper</h1>" in html
     assert not re.findall(r"(?:src|href)=['\"](?!#)", html)
     assert "http" not in html
@@ -127,19 +127,19 @@ def test_the_page_needs_no_network_and_holds_every_claim(world: list[ClaimVerdic
     assert "nan" not in html.lower().replace("finance", "")
 
 
-def test_the_table_of_numbers_has_a_row_a_comparison(world: list[ClaimVerdict]) -> None:
-    rows = list(csv.DictReader(io.StringIO(frame(world).to_csv(index=False))))
+def test_the_frame_has_one_row_per_comparison(world: list[ClaimVerdict]) -> None:
+    rows = list(csv.DictReader(io.StringIO(build_claim_tests_frame(world).to_csv(index=False))))
     assert len(rows) == sum(len(verdict.findings) + len(verdict.beside) for verdict in world)
     first = next(row for row in rows if row["claim"] == "2")
     assert (first["verdict"], first["role"], first["n"]) == ("supported", "decides", "5")
     assert float(first["effect"]) == pytest.approx(0.03, abs=0.01)
 
 
-def test_json_has_no_value_that_is_not_json(world: list[ClaimVerdict]) -> None:
+def test_json_has_no_nan_or_infinity(world: list[ClaimVerdict]) -> None:
     def refuse(constant: str) -> None:
         raise AssertionError(constant)
 
-    entries = json.loads(as_json(world), parse_constant=refuse)
+    entries = json.loads(verdicts_to_json(world), parse_constant=refuse)
     assert entries[1]["tests"][0]["units"][0].keys() == {"base", "seed", "difference"}
     assert entries[2]["diverged"]["GRPO"] == {"runs": 5, "diverged": 1}
     assert entries[0]["p_holm"] is None
