@@ -17,8 +17,8 @@ from pathlib import Path
 from typing import Any
 
 from minrl.core import keys
-from minrl.core.addresses import default_uri
-from minrl.core.files import write_sealed
+from minrl.core.addresses import default_tracking_uri
+from minrl.core.files import write_checksummed_json
 from minrl.sweeps.planning.ledger import read_ledger
 from minrl.sweeps.planning.trials import read_plan
 from minrl.trainer.records.directory import MIRROR_FILE, TrialRecord
@@ -46,7 +46,7 @@ Row = Mapping[str, Any]
 
 def fill_store(runs_dir: Path, sweep: str) -> None:
     """Adds all trials of the sweep to the store of `runs_dir`."""
-    uri, rows = default_uri(runs_dir), read_ledger(runs_dir / sweep)
+    uri, rows = default_tracking_uri(runs_dir), read_ledger(runs_dir / sweep)
     prepare_mlflow_store(uri)
     parent = ensure_sweep_run(uri, sweep, read_plan(runs_dir / sweep) or {})
     first, *others = (TrialRecord(row.path) for row in rows)
@@ -95,4 +95,4 @@ def _rows(record: TrialRecord, parent: str, uri: str, run: Row, tags: Row) -> It
         target = record.path.parents[1] / ARTIFACTS_DIR / run_id / "artifacts" / file.relative_to(record.path)
         target.parent.mkdir(parents=True, exist_ok=True)
         os.link(file, target)
-    write_sealed(record.path / MIRROR_FILE, {"record": mark, "run_id": run_id, "uri": uri})
+    write_checksummed_json(record.path / MIRROR_FILE, {"record": mark, "run_id": run_id, "uri": uri})

@@ -77,8 +77,8 @@ def _write_trial(record: TrialRecord, trial: PlannedTrial, steps: int) -> None:
         (record.path / "samples" / f"step_{step}.parquet").write_bytes(_samples(step))
     last = {key: value for key, value in lines[-1].metrics.items() if not key.startswith("val/")}
     accuracy = noise.gauss(0.35, 0.02)
-    final = {keys.final(keys.VAL_ALL, keys.average_at(FINAL_K)): accuracy}
-    final[keys.final(keys.VAL_ALL, keys.PROBLEMS)] = PROBLEMS
+    final = {keys.final_key(keys.VAL_ALL, keys.average_at(FINAL_K)): accuracy}
+    final[keys.final_key(keys.VAL_ALL, keys.PROBLEMS)] = PROBLEMS
     write_final_evaluation(
         record, MetricLine(steps, lines[-1].timestamp_ms + 1000, final), {"k": FINAL_K}, _groups(noise, FINAL_K)
     )

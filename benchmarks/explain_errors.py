@@ -12,7 +12,7 @@ from pathlib import Path
 
 import numpy as np
 
-from minrl.core.text_table import aligned
+from minrl.core.text_table import align_columns
 from minrl.sweeps.studies.explain import estimates
 from minrl.sweeps.studies.explain.run import GradientLab, build_explanation
 from minrl.sweeps.studies.explain.source import choose_baseline_variant, find_source_checkpoint, load_spec_to_explain
@@ -39,7 +39,7 @@ def main() -> None:
         lines.append(
             [name, f"{np.mean([estimates.compute_sign_flip_p_value(*each) <= estimates.ALPHA for each in sides]):.1%}"]
         )
-    print("\n".join(aligned(lines, "lr")))
+    print("\n".join(align_columns(lines, "lr")))
 
     small = replace(lab, weights=FEW_WEIGHTS)
     exact = build_explanation(spec.name, baseline, lab, pool[:BATCHES]).table

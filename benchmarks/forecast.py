@@ -33,7 +33,7 @@ import minrl
 from minrl.analysis.runs import Runs
 from minrl.analysis.runs.archive import read_archive
 from minrl.analysis.runs.explanation import ENTROPY, LENGTH
-from minrl.core.text_table import aligned
+from minrl.core.text_table import align_columns
 from minrl.sweeps.planning.trials import format_override
 from minrl.sweeps.studies.explain import estimates
 from minrl.sweeps.studies.explain.batches import BatchGradients, compute_score_function_slopes
@@ -201,7 +201,7 @@ def table(rows: pd.DataFrame) -> list[str]:
     once = (costs["forecast_s"] + costs["trial_s"]).sum()
     each = (costs["variants"] * costs["trial_s"]).sum()
     return [
-        *aligned(lines, "llrrrrr"),
+        *align_columns(lines, "llrrrrr"),
         f"GRPO and its forecasts took {once:.0f} s; one run each would take {each:.0f} s.",
     ]
 

@@ -17,7 +17,7 @@ from pathlib import Path
 from typing import cast
 
 from minrl.core.allocator import keep_freed_memory
-from minrl.core.text_table import aligned
+from minrl.core.text_table import align_columns
 from minrl.trainer.config import TrialConfig
 from minrl.trainer.config.compose import compose
 from minrl.trainer.engines.distributed.launch import LocalLauncher
@@ -72,7 +72,7 @@ def main(arguments: Sequence[str] | None = None) -> int:
     keep_freed_memory()
     comparisons = list(compare_batches(config, ensure_base_model(config, options.runs_dir / ".bases"), options.batches))
     rows = [format_row(number, comparison) for number, comparison in enumerate(comparisons, 1)]
-    print("\n".join(aligned([HEADING, *rows], "rrrrrlr")))
+    print("\n".join(align_columns([HEADING, *rows], "rrrrrlr")))
     passed = sum(it.worst.share_of_limit <= 1 and it.logprob_difference <= it.logprob_limit for it in comparisons)
     print(f"{passed} of {len(comparisons)} batches pass")
     return int(passed < len(comparisons))

@@ -25,7 +25,7 @@ from pathlib import Path
 from unittest.mock import patch
 
 from minrl.core.errors import ConfigError
-from minrl.core.text_table import Cell, Styled, TextTable
+from minrl.core.text_table import Cell, StyledText, TextTable
 from minrl.trainer.rewards.answers.processes import GraderProcessPool
 from minrl.trainer.tasks.environments import DETERMINISTIC_ENV, gym_items
 from minrl.trainer.tasks.environments.gym_audit import AUDIT_FILE
@@ -196,7 +196,7 @@ def reason(tried: Tried) -> str | None:
 
 def table(found: Sequence[Tried], unusable: Mapping[str, str]) -> str:
     """Two tables in Markdown: datasets that are not usable, and remarks on the others."""
-    reasons: list[list[Cell]] = [[Styled(name, "code"), why] for name, why in unusable.items()]
+    reasons: list[list[Cell]] = [[StyledText(name, "code"), why] for name, why in unusable.items()]
     head = ["Dataset", "An item, ms", "Nonsense", "Another item's answer", "A changed answer", ""]
     rows: list[list[Cell]] = []
     for each in found:
@@ -204,7 +204,7 @@ def table(found: Sequence[Tried], unusable: Mapping[str, str]) -> str:
             others, changed = (f"{paid} of {asked}" if paid else "" for paid, asked in (each.others, each.changed))
             slow = f"{1000 * each.seconds:.0f}" if each.seconds >= TOLD_S else ""
             nonsense = f"{each.nonsense:.2f}" if each.nonsense else ""
-            rows.append([Styled(each.name, "code"), slow, nonsense, others, changed, remark])
+            rows.append([StyledText(each.name, "code"), slow, nonsense, others, changed, remark])
     return f"{TextTable(['Dataset', 'Not usable, for'], reasons).markdown()}\n\n{TextTable(head, rows).markdown()}"
 
 

@@ -20,7 +20,7 @@ from minrl.core.text_table import TextTable
 STEPS, EVERY, SEEDS = 50, 10, 10
 NOISE = 0.01  # of one evaluation
 FACTORS = (1, 1.5, 2, 2.5, 3, 4, 8)
-SCORE = keys.val(keys.VAL_ALL, keys.average_at(4))
+SCORE = keys.val_key(keys.VAL_ALL, keys.average_at(4))
 
 
 def equal_curves(factor: float, rng: np.random.Generator, noise: float = NOISE, every: int = EVERY) -> Runs:

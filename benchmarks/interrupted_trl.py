@@ -44,7 +44,7 @@ CURVES = {
     "reward": keys.REWARD_MEAN,
     "entropy": keys.ROLLOUT_ENTROPY,
     "grad_norm": keys.ACTOR_GRAD_NORM,
-    "eval_rewards/accuracy_reward/mean": keys.val(keys.VAL_ALL, keys.average_at(1)),
+    "eval_rewards/accuracy_reward/mean": keys.val_key(keys.VAL_ALL, keys.average_at(1)),
 }
 TRAIN = (
     "python -m torch.distributed.run --nproc_per_node 2 trl_train.py --model tiny --learning_rate 1e-3 "
@@ -172,7 +172,7 @@ def check(trial: Path, rows: list[list[Cell]]) -> bool:
     finals = [
         value
         for key, value in read_final_metrics(record).items()
-        if key == keys.final(keys.VAL_ALL, keys.average_at(1))
+        if key == keys.final_key(keys.VAL_ALL, keys.average_at(1))
     ]
     state = status.state if status else None
     equal = sum(ours.get(point) == value for point, value in theirs.items())

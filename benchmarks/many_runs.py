@@ -25,7 +25,7 @@ from pathlib import Path
 from benchmarks.machine import this_machine
 from benchmarks.page import replace_part, table
 from benchmarks.peer.turns import ROOT, environment
-from minrl.core.text_table import Cell, Styled
+from minrl.core.text_table import Cell, StyledText
 
 COMMANDS = {
     "sweep --dry-run": ("sweep", "FILE", "--dry-run"),
@@ -112,7 +112,7 @@ def costs_table(found: Costs, unit: str) -> str:
     rows: list[list[Cell]] = []
     for name in found[sizes[0]]:
         costs = [found[size][name] for size in sizes]
-        row: list[Cell] = [Styled(f"minrl {name}", "code"), *map(_told, costs)]
+        row: list[Cell] = [StyledText(f"minrl {name}", "code"), *map(_told, costs)]
         if grown:
             row.append(_growth(*costs[-2:]))
         rows.append(row)

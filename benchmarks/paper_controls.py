@@ -24,7 +24,7 @@ from minrl.analysis.claims.catalogue import Claim, ClaimCatalogue, ComparisonReq
 from minrl.analysis.claims.claims_file import find_claims_file, load_claims
 from minrl.analysis.claims.judge import evaluate_claims
 from minrl.analysis.figures.paper import LLAMA
-from minrl.core.text_table import aligned
+from minrl.core.text_table import align_columns
 from minrl.sweeps.planning.power.statements import PAPER_STATEMENTS, choose_nearest_paper_model
 
 Curves = Mapping[str, TrueCurves]
@@ -99,7 +99,7 @@ def main() -> None:
                     word, seeds = run_control(curves, catalogue, claim, scale)
                     cells.setdefault(kind, []).append(f"{word} ({seeds})")
             rows += [[name, str(claim.id), kind, *results] for kind, results in cells.items()]
-    print("\n".join(aligned(rows, "lrl" + "l" * len(SCALES))))
+    print("\n".join(align_columns(rows, "lrl" + "l" * len(SCALES))))
 
 
 if __name__ == "__main__":

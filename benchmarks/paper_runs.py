@@ -218,7 +218,10 @@ def _draw_metrics(
         keys.REWARD_ACCURACY: (steps, training),
         keys.ROLLOUT_ENTROPY: (steps, sample_level(true.entropy)),
         keys.ROLLOUT_KL_K1: (steps, rng.normal(kl, np.sqrt(2 * kl / scored_tokens))),  # k1 has a variance of 2 KL
-        keys.val(keys.VAL_ALL, keys.average_at(evaluation.k)): (evaluated, sample_accuracy(held_out, curve_responses)),
-        keys.val(keys.VAL_ALL, keys.pass_at(evaluation.k)): (evaluated, sample_accuracy(held_out, curve_responses)),
-        keys.final(keys.VAL_ALL, keys.average_at(evaluation.final_k)): (steps[-1:], final),
+        keys.val_key(keys.VAL_ALL, keys.average_at(evaluation.k)): (
+            evaluated,
+            sample_accuracy(held_out, curve_responses),
+        ),
+        keys.val_key(keys.VAL_ALL, keys.pass_at(evaluation.k)): (evaluated, sample_accuracy(held_out, curve_responses)),
+        keys.final_key(keys.VAL_ALL, keys.average_at(evaluation.final_k)): (steps[-1:], final),
     }

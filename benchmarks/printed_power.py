@@ -17,7 +17,7 @@ from minrl.analysis.claims.judge import evaluate_claims
 from minrl.analysis.runs import Runs
 from minrl.analysis.runs.archive import load_built_in_runs
 from minrl.analysis.statistics.means import Array
-from minrl.core.text_table import aligned
+from minrl.core.text_table import align_columns
 from minrl.sweeps.planning.power.noise import RATIO_SD, TRAINING_SD, assume_seed_noise, measure_seed_noise
 from minrl.sweeps.planning.power.statements import (
     choose_nearest_paper_model,
@@ -85,13 +85,13 @@ def main() -> None:
         assert runs is not None
         difference, rate = detection_rate(runs)
         rows.append([sweep, f"{100 * difference:.1f}", f"{rate:.0%}"])
-    print("\n".join(aligned(rows, "lrr")), end="\n\n")
+    print("\n".join(align_columns(rows, "lrr")), end="\n\n")
     rows = [["scale", "seeds", "effects", "noise", "1: printed / simulated", "2", "3", "4"]]
     for design, end in product(DESIGNS, (LOW, HIGH)):
         pairs = zip(printed_chances(*design, end), simulated_rates(*design, end), strict=True)
         cells = [f"{printed:.0%} / {rate:.0%}" for printed, rate in pairs]
         rows.append([*map(str, design), "low" if end == LOW else "high", *cells])
-    print("\n".join(aligned(rows, "lrrlrrrr")))
+    print("\n".join(align_columns(rows, "lrrlrrrr")))
 
 
 if __name__ == "__main__":

@@ -27,7 +27,7 @@ from minrl.analysis.runs import ALL_KEYS, Runs
 from minrl.analysis.runs.source import open_sources
 from minrl.analysis.statistics.means import Array
 from minrl.core import keys
-from minrl.core.seeds import derive, parse_seeds
+from minrl.core.seeds import derive_seed, parse_seeds
 from minrl.core.text_table import TextTable
 from minrl.trainer.config.compose import compose
 from minrl.trainer.config.sampling import MIN_PROBLEMS_PER_CALL
@@ -75,7 +75,7 @@ def accuracy(parts: TrialComponents, number: int) -> tuple[float, float, float]:
     """
     begun, config = time.process_time(), parts.config
     problems = parts.task.heldout()
-    seed = derive(final_evaluation_seed(config.seed), "evaluate", number)
+    seed = derive_seed(final_evaluation_seed(config.seed), "evaluate", number)
     k = 32
     rows = []
     for start in range(0, len(problems), MIN_PROBLEMS_PER_CALL):
@@ -153,8 +153,8 @@ def ends_of_sweep(runs: Runs) -> dict[str, End]:
     """The two ends that the trainer evaluates. The averaged weights take half of the final evaluation's time."""
     last, averaged = both_ends(runs).values()
     seconds = runs.metrics.groupby("key", observed=True)["value"].sum()
-    half = seconds[keys.timing("final")] / 2
-    trial = seconds[keys.timing("step")] + seconds[keys.timing("evaluate")] + half
+    half = seconds[keys.timing_key("final")] / 2
+    trial = seconds[keys.timing_key("step")] + seconds[keys.timing_key("evaluate")] + half
     return {"last policy": End(last, 0.0), "averaged weights": End(averaged, half / trial)}
 
 

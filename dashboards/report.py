@@ -16,7 +16,7 @@ from plotly.offline import get_plotlyjs
 
 from minrl.core.errors import ConfigError
 from minrl.core.files import write_atomically
-from minrl.core.terminal import followed, progress_bar
+from minrl.core.terminal import progress_bar, with_progress_bar
 from minrl.dashboards.documents import PAGE_DIR, build_document, to_compact_json
 from minrl.dashboards.documents.figure import FIGURE_TITLES
 from minrl.dashboards.documents.session import DashboardSession
@@ -43,7 +43,7 @@ def write_html_report(session: DashboardSession, file: Path) -> None:
     session.sent = True
     with progress_bar("reading runs"):
         requests = list(_list_document_requests(session))
-    tracked_requests = followed(requests, "writing the page")
+    tracked_requests = with_progress_bar(requests, "writing the page")
     documents = {
         format_document_address(name, params): _build_compressed_document(session, name, params)
         for name, params in tracked_requests

@@ -110,13 +110,13 @@ def initialised_database(tmp_path_factory: pytest.TempPathFactory) -> Path:
 @pytest.fixture
 def store_uri(initialised_database: Path, tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> str:
     """A real SQLite store of the test's own at ``tmp_path / "mlflow.db"``, ready to be written to."""
-    from minrl.core.addresses import default_uri
+    from minrl.core.addresses import default_tracking_uri
     from minrl.trainer.records.tracking.store import prepare_mlflow_store
 
     monkeypatch.delenv("MLFLOW_TRACKING_URI", raising=False)
     shutil.copy(initialised_database, tmp_path / "mlflow.db")
-    prepare_mlflow_store(default_uri(tmp_path))
-    return default_uri(tmp_path)
+    prepare_mlflow_store(default_tracking_uri(tmp_path))
+    return default_tracking_uri(tmp_path)
 
 
 def pytest_configure() -> None:

@@ -75,7 +75,7 @@ def test_a_user_without_a_name_has_a_home() -> None:
 
 @pytest.mark.long
 @pytest.mark.parametrize(("flags", "encoding"), [((), "utf-8"), (("-E",), "ANSI_X3.4-1968")])
-def test_files_are_in_utf_8_where_the_machine_speaks_another_encoding(flags: tuple[str, ...], encoding: str) -> None:
+def test_files_use_utf_8_in_any_locale(flags: tuple[str, ...], encoding: str) -> None:
     """The command starts itself anew, once: an interpreter that is told to ignore its environment stays as it is."""
     script = "import locale, minrl.cli.main as m; m.app = lambda **_: print(locale.getpreferredencoding(0)); m.main()"
     other = {"LC_ALL": "C", "PYTHONUTF8": "0", "PYTHONCOERCECLOCALE": "0"}
@@ -102,7 +102,7 @@ def test_an_error_of_a_disk_or_a_service_is_shown_with_its_text(
 
     monkeypatch.setattr(main, "app", fail)
     with pytest.raises(SystemExit):
-        main._run()
+        main._run_app_and_report_errors()
     assert capsys.readouterr().err == f"error: {line}\n"
 
 
@@ -117,7 +117,7 @@ def test_every_command_has_help_with_an_example(minrl: Minrl, command: str) -> N
 @pytest.mark.parametrize("command", COMMANDS)
 def test_help_has_no_brackets_that_rich_would_leave_out(command: str) -> None:
     """pip install 'minrl[models]' would be printed as 'minrl'."""
-    found = main._load(command)
+    found = main._import_command(command)
     commands = [found, *getattr(found, "commands", {}).values()]
     texts = [each.help or "" for each in (*commands, *(option for each in commands for option in each.params))
              if hasattr(each, "help")]  # fmt: skip
@@ -142,7 +142,7 @@ def test_help_has_no_brackets_that_rich_would_leave_out(command: str) -> None:
         (["model", "fetch", "smolm2"], "did you mean 'smollm2_135m'?"),
     ],
 )
-def test_a_mistake_is_told_in_one_line_and_nothing_is_written(
+def test_invalid_input_prints_one_line_and_writes_nothing(
     minrl: Minrl, tmp_path: Path, arguments: list[str], says: str
 ) -> None:
     result = minrl(*arguments)
@@ -153,7 +153,7 @@ def test_a_mistake_is_told_in_one_line_and_nothing_is_written(
     assert list(tmp_path.iterdir()) == []
 
 
-def test_an_unknown_command_names_the_nearest(minrl: Minrl) -> None:
+def test_an_unknown_command_gets_a_suggestion(minrl: Minrl) -> None:
     result = minrl("trian")
     assert result.returncode == 2
     assert "Did you mean 'train'?" in result.stderr
@@ -168,7 +168,7 @@ def test_scripts_import_public_names_from_the_command(name: str) -> None:
 def test_help_has_no_boxes_and_no_names_of_types(minrl: Minrl, command: str) -> None:
     text = minrl(command, "--help").stdout
     assert re.findall(r"<(?:bool|str|int|float|list|path)|\[x[<>]|[│╭]", text) == []
-    shown = main._load(command)
+    shown = main._import_command(command)
     assert [
         flag for each in shown.params if not each.hidden for flag in each.opts if "--" in flag and flag not in text
     ] == []

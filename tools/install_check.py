@@ -17,7 +17,7 @@ from pathlib import Path
 from minrl.core import machine_check
 from minrl.core.errors import UnsuitableMachineError
 from minrl.core.host import read_host_memory
-from minrl.core.machine_check import GIB, LOCKED_CUDA, Finding, format_bytes
+from minrl.core.machine_check import GIB, LOCKED_CUDA, MachineFinding, format_bytes
 
 PYTHONS = ("3.11", "3.12", "3.13", "3.14")
 THIS_PYTHON = f"{sys.version_info.major}.{sys.version_info.minor}"
@@ -32,21 +32,21 @@ HAS_LOCKED_CUDA = (
 )
 
 
-def find_python_problems(venv: Path, needs_headers: bool) -> Iterator[Finding]:
+def find_python_problems(venv: Path, needs_headers: bool) -> Iterator[MachineFinding]:
     """`make` runs this with the Python of `venv` if that exists, and otherwise with the one that would create it."""
     exists = (venv / "bin" / "python").exists()
     if THIS_PYTHON not in PYTHONS:
         remove = f"remove {venv}, then " if exists else ""
-        yield Finding(
+        yield MachineFinding(
             "python",
             f"minrl needs Python {PYTHONS[0]} to {PYTHONS[-1]}, and {sys.executable} is {THIS_PYTHON}: "
             f"{remove}{_suggest_python(needs_headers)}",
         )
     elif not exists or find_spec("pip") is None:
         if exists:
-            yield Finding("pip", f"the environment {venv} has no pip: remove it")
+            yield MachineFinding("pip", f"the environment {venv} has no pip: remove it")
         if find_spec("ensurepip") is None:
-            yield Finding(
+            yield MachineFinding(
                 "venv",
                 f"Python {THIS_PYTHON} cannot create an environment: install its module ensurepip "
                 f"(Debian, Ubuntu: python{THIS_PYTHON}-venv)",
@@ -70,15 +70,17 @@ def _succeeds(python: str, code: str) -> bool:
     return True
 
 
-def find_gpu_environment_problems(venv: Path) -> Iterator[Finding]:
+def find_gpu_environment_problems(venv: Path) -> Iterator[MachineFinding]:
     if sys.platform != "linux":
-        yield Finding("system", f"vLLM for CUDA needs Linux, and this system is {sys.platform}: use a Linux machine")
+        yield MachineFinding(
+            "system", f"vLLM for CUDA needs Linux, and this system is {sys.platform}: use a Linux machine"
+        )
         return
     gpus = len(machine_check.query_gpus("name"))
     driver = machine_check.read_driver_version()
     if not gpus:  # normal on a login node, and while an image is built
         text = "nvidia-smi reports no GPU here: to train on this machine, check its NVIDIA driver"
-        yield Finding("gpus", text, is_fatal=False)
+        yield MachineFinding("gpus", text, is_fatal=False)
     if driver is not None and not _succeeds(sys.executable, HAS_LOCKED_CUDA):
         yield from machine_check.find_old_driver(driver, LOCKED_CUDA)
     yield from machine_check.find_compiler_problems("vLLM", "DeepSpeed", "vLLM" if THIS_PYTHON in PYTHONS else "")
@@ -89,10 +91,10 @@ def find_gpu_environment_problems(venv: Path) -> Iterator[Finding]:
     memory = read_host_memory().limit
     if memory < MIN_MEMORY_BYTES:
         text = f"this machine allows {format_bytes(memory)} of host memory: a 1.5B model may need a larger machine"
-        yield Finding("memory", text, is_fatal=False)
+        yield MachineFinding("memory", text, is_fatal=False)
 
 
-def _find_small_disks(venv: Path) -> Iterator[Finding]:
+def _find_small_disks(venv: Path) -> Iterator[MachineFinding]:
     """uv links the files of its cache into the environment if both are on one disk, and otherwise copies them."""
     caches = os.environ.get("XDG_CACHE_HOME") or os.path.expanduser("~/.cache")
     cache = Path(os.environ.get("UV_CACHE_DIR") or Path(caches, "uv"))
@@ -102,7 +104,7 @@ def _find_small_disks(venv: Path) -> Iterator[Finding]:
     for variables, folder in places.items():
         free = machine_check.read_free_bytes(folder)
         if free < ENVIRONMENT_BYTES:
-            yield Finding(
+            yield MachineFinding(
                 "disk",
                 f"the packages need {format_bytes(ENVIRONMENT_BYTES)}, and the disk of {folder} has "
                 f"{format_bytes(free)} left: choose a larger disk with {variables}",

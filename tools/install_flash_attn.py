@@ -18,7 +18,7 @@ from torch.utils import cpp_extension
 
 from minrl.core.errors import MachineError, UnsuitableMachineError
 from minrl.core.host import available_cores, read_host_memory
-from minrl.core.machine_check import GIB, Finding, find_compiler_problems, raise_if_fatal
+from minrl.core.machine_check import GIB, MachineFinding, find_compiler_problems, raise_if_fatal
 from minrl.trainer.config.machine import MIN_CAPABILITY_BFLOAT16
 
 JOB_BYTES = 9 * GIB  # assumed peak of one compiler job
@@ -40,15 +40,15 @@ for actual, expected in ((flash, plain.transpose(0, 1)), gradients):
 """
 
 
-def find_build_problems(requirement: str) -> Iterator[Finding]:
+def find_build_problems(requirement: str) -> Iterator[MachineFinding]:
     if not torch.cuda.is_available() or torch.cuda.get_device_capability(0) < MIN_CAPABILITY_BFLOAT16:
-        yield Finding("gpus", "flash-attn needs an Ampere GPU or a later one, and PyTorch finds none here")
+        yield MachineFinding("gpus", "flash-attn needs an Ampere GPU or a later one, and PyTorch finds none here")
     if requirement.endswith(".whl"):
         return
     yield from find_compiler_problems(cxx_for="flash-attn", headers_for="flash-attn")
     needed, found = torch.version.cuda, _read_nvcc_version()
     if needed and (found is None or found.split(".")[0] != needed.split(".")[0]):
-        yield Finding(
+        yield MachineFinding(
             "nvcc",
             f"flash-attn needs nvcc of CUDA {needed}, and this machine has {found or 'none'}: install that CUDA "
             "toolkit, and set CUDA_HOME to its folder",

@@ -100,8 +100,8 @@ def end_step(tracker: StepTracker, progress: TrialProgress) -> dict[str, float]:
         keys.PERF_GENERATED_TOKENS: float(progress.generated_tokens),
         keys.PERF_TRAINED_TOKENS: float(progress.trained_tokens),
         keys.PERF_WALL_TIME: progress.wall_time_s,
-        **{keys.timing(phase): seconds for phase, seconds in clock.seconds.items()},
-        keys.timing("step"): clock.total,
+        **{keys.timing_key(phase): seconds for phase, seconds in clock.seconds.items()},
+        keys.timing_key("step"): clock.total,
     }
 
 

@@ -13,7 +13,7 @@ from enum import Flag, StrEnum, auto
 from functools import cached_property
 from typing import TYPE_CHECKING, Any, NamedTuple, Self
 
-from minrl.core.errors import ConfigError, nearest
+from minrl.core.errors import ConfigError, did_you_mean
 from minrl.core.positional import PickledByPosition
 
 if TYPE_CHECKING:
@@ -81,7 +81,7 @@ class Graded(PickledByPosition):
         part_weights = weights or {}
         for name in part_weights:
             if name not in parts:
-                raise ConfigError(f"unknown part {name!r} of the score in the weights{nearest(name, list(parts))}")
+                raise ConfigError(f"unknown part {name!r} of the score in the weights{did_you_mean(name, list(parts))}")
         return cls(verdict, sum(value * part_weights.get(name, 1.0) for name, value in parts.items()), parts)
 
 

@@ -26,7 +26,7 @@ from minrl.analysis.compare.notes import RUN_NOTE_KINDS, exclude_note_kinds
 from minrl.analysis.compare.request import format_log_ratio
 from minrl.analysis.measures.endpoints import LOG_RATIO, SHARE
 from minrl.analysis.runs.replicates import format_seed_ranges
-from minrl.core.values import plural
+from minrl.core.values import pluralize
 
 YES, NO, UNCLEAR = "yes", "no", "unclear"
 _MAX_LISTED_REMEDIES = 2
@@ -53,7 +53,7 @@ def summarize_verdicts(verdicts: Sequence[ClaimVerdict]) -> str:
         not finding.is_welch and len(set(finding.pairs.counts)) == 1 and len(finding.pairs.by_base) in (1, finding.n)
         for finding in findings
     )
-    runs = plural(counts[-1], "seed" if is_seeds else "run")
+    runs = pluralize(counts[-1], "seed" if is_seeds else "run")
     if len(counts) > 1:
         runs = f"{counts[0]} to {runs}"
     if not is_seeds:
@@ -70,7 +70,7 @@ def summarize_verdicts(verdicts: Sequence[ClaimVerdict]) -> str:
     is_stricter = any(verdict.is_open and verdict.deciding.status is not ClaimStatus.undecided for verdict in rows)
     correction_text = ", after correction for related claims" if is_stricter else ""
     legend = f"accuracy in points, {PLUS_MINUS} 95%" if has_points else f"{PLUS_MINUS} 95%"
-    return f"{runs} decide {decided} of {plural(len(rows), 'claim')}{correction_text} ({legend})."
+    return f"{runs} decide {decided} of {pluralize(len(rows), 'claim')}{correction_text} ({legend})."
 
 
 def format_claim_statement(verdict: ClaimVerdict) -> str:

@@ -25,9 +25,9 @@ from minrl.analysis.measures.x_axis import XAxis, parse_budget
 from minrl.analysis.runs.tuning import TUNED_SUFFIX
 from minrl.analysis.statistics.means import Array
 from minrl.core import former
-from minrl.core.errors import ConfigError, nearest
-from minrl.core.files import local_path
-from minrl.core.former import metric
+from minrl.core.errors import ConfigError, did_you_mean
+from minrl.core.files import parse_user_path
+from minrl.core.former import current_metric_name
 from minrl.core.values import read_yaml
 from minrl.trainer.config import default_settings
 from minrl.trainer.config.metrics import describe_unknown_metric
@@ -51,11 +51,13 @@ def find_claims_file(name: str | Path | None, sweeps: Sequence[str] = ()) -> Pat
     if name is None:
         sweep = strip_confirmation_suffix(sweeps[0]).removesuffix(TUNED_SUFFIX) if len(sweeps) == 1 else ""
         return built_in.get(sweep, CLAIMS_FILE)
-    path = local_path(name, "--claims")
+    path = parse_user_path(name, "--claims")
     if path.is_file():
         return path
     if str(name) not in built_in:
-        raise ConfigError(f"no claims file {name}{nearest(str(name), list(built_in))}; built-in: {', '.join(built_in)}")
+        raise ConfigError(
+            f"no claims file {name}{did_you_mean(str(name), list(built_in))}; built-in: {', '.join(built_in)}"
+        )
     return built_in[str(name)]
 
 
@@ -119,7 +121,7 @@ class _ClaimsParser:
             for name, entry in _require_mapping(content.get("endpoints", {}), f"{path}: endpoints").items()
         }
         self._relevant = {
-            metric(name): self._parse_relevant_difference(metric(name), entry)
+            current_metric_name(name): self._parse_relevant_difference(current_metric_name(name), entry)
             for name, entry in _require_mapping(content["relevant"], f"{path}: relevant").items()
         }
 
@@ -160,7 +162,7 @@ class _ClaimsParser:
 
     def _parse_test(self, entry: Any, location: str) -> ComparisonRequest:
         entry = _require_mapping(entry, location, ("endpoint", "of", "against", "test"), TEST_KEYS)
-        endpoint = metric(str(entry["endpoint"]))
+        endpoint = current_metric_name(str(entry["endpoint"]))
         self._check_endpoint(endpoint, f"{location}: endpoint")
         _check_known(entry["test"], list(HypothesisKind), f"{location}: test")
         kind = HypothesisKind(entry["test"])
@@ -314,7 +316,7 @@ def _load_custom_endpoint(entry: dict[str, Any], folder: Path, location: str) ->
         raise ConfigError(f"{location}: measure must be module:function, e.g. mine:rises, not {name!r}")
     if not path.is_file():
         raise ConfigError(f"{location}: measure {name!r}: there is no {module}.py next to the claims file")
-    metric = former.metric(str(entry["metric"]))
+    metric = former.current_metric_name(str(entry["metric"]))
     if (unknown := describe_unknown_metric(metric)) is not None:
         raise ConfigError(f"{location}: metric: {unknown}")
     measure = _execute_file(path, location).get(function)

@@ -13,7 +13,7 @@ from typing import Any
 from minrl.analysis.claims.catalogue import HypothesisKind
 from minrl.analysis.claims.verdicts import ClaimFinding, ClaimVerdict
 from minrl.analysis.statistics.means import ALPHA, as_float
-from minrl.core.former import hint
+from minrl.core.former import print_note_once
 from minrl.core.values import read_yaml
 
 SECTIONS = {"roles", "reference", "questions", "claims"}  # those files had to have all of them
@@ -32,7 +32,9 @@ def upgrade_claims_format(content: Any, path: Path, built_in: Path) -> Any:
     """
     if not isinstance(content, dict) or "relevant" in content or not content.keys() >= SECTIONS:
         return content
-    hint(f"{path} has the format of an earlier release; `relevant` now sets the smallest difference that matters")
+    print_note_once(
+        f"{path} has the format of an earlier release; `relevant` now sets the smallest difference that matters"
+    )
     defaults = read_yaml(built_in)["relevant"]
     return {**content, "relevant": {**_FORMER_RELEVANT, **defaults, **_find_smallest_margins(content["claims"])}}
 
@@ -61,7 +63,9 @@ def build_former_test_columns(finding: ClaimFinding) -> dict[str, Any]:
 def note_former_verdicts(file: Path) -> None:
     """Explains a former verdict if `file`, which is about to be overwritten, contains it."""
     if file.is_file() and "underpowered" in file.read_text(encoding="utf-8"):
-        hint("the verdict underpowered is now called undecided, or no relevant difference where that is shown")
+        print_note_once(
+            "the verdict underpowered is now called undecided, or no relevant difference where that is shown"
+        )
 
 
 def _find_smallest_margins(claims: Any) -> dict[str, dict[str, Any]]:

@@ -16,7 +16,7 @@ from minrl.analysis.compare.request import format_log_ratio
 from minrl.analysis.measures.endpoints import LOG_RATIO, STEPS
 from minrl.analysis.statistics.means import InferenceScope, as_float
 from minrl.analysis.statistics.skewness import is_skewed
-from minrl.core.values import plural
+from minrl.core.values import pluralize
 
 FEW_PAIRS = 5  # with fewer pairs, a verdict mentions that it assumes normally distributed differences
 
@@ -221,7 +221,7 @@ def describe_sample_size(finding: ClaimFinding, is_short: bool = False) -> str:
     bases = f"{num_bases} bases" if is_short else f"{num_bases} base models"
     if num_bases > 1 and num_bases == finding.n:
         return bases
-    seeds = str(finding.n) if is_short else plural(finding.n, "seed")
+    seeds = str(finding.n) if is_short else pluralize(finding.n, "seed")
     return f"{seeds} on {bases}" if num_bases > 1 else seeds
 
 

@@ -20,8 +20,8 @@ from minrl.analysis.compare.notes import NoteKind
 from minrl.analysis.compare.points import format_in_points, get_display_unit
 from minrl.analysis.compare.ranking import AdjustedDifference, apply_holm_correction
 from minrl.analysis.runs.settings import AblationPair, list_ablation_pairs
-from minrl.core.text_table import TextTable, aligned
-from minrl.core.values import few, settings
+from minrl.core.text_table import TextTable, align_columns
+from minrl.core.values import format_axis_values, join_truncated
 
 MAX_PAIRS = 12  # with more, as in a full factorial design, a part gets its mean effect over all its pairs
 MAX_OTHER_VARIANTS = 2  # such as the complete method next to its single parts
@@ -79,7 +79,10 @@ class AblationTable:
     def legend(self) -> list[str]:
         """The settings of larger parts, reversals, and the variants without a row."""
         larger = {tuple(effect.changes.items()): effect for effect in reversed(self.effects) if len(effect.changes) > 1}
-        lines = [f"{effect.label} sets {few(_format_assignments(effect), 6)}." for effect in reversed(larger.values())]
+        lines = [
+            f"{effect.label} sets {join_truncated(_format_assignments(effect), 6)}."
+            for effect in reversed(larger.values())
+        ]
         differences = [effect.ranked.difference for effect in self.effects]
         notes = [note for difference in differences for note in difference.notes]
         lines += [f"{note}." for note in notes if note.kind in (NoteKind.reversal, NoteKind.uneven)]
@@ -91,7 +94,7 @@ class AblationTable:
     def lines(self) -> list[str]:
         columns = self.columns
         rows = [list(columns), *zip(*columns.values(), strict=True)]
-        return [self.title, *aligned(rows, "l" * len(columns)), *self.legend]
+        return [self.title, *align_columns(rows, "l" * len(columns)), *self.legend]
 
     def __repr__(self) -> str:
         return "\n".join(self.lines)
@@ -178,7 +181,7 @@ def _as_side(variants: Sequence[str]) -> Side:
 
 def _format_assignments(effect: PartEffect) -> list[str]:
     """Formats the part's settings as ``["normalize=none"]``, with names as short as possible."""
-    names = [text.partition("=")[0] for text in settings(dict.fromkeys(effect.changes, 0))]
+    names = [text.partition("=")[0] for text in format_axis_values(dict.fromkeys(effect.changes, 0))]
     return [f"{name}={value}" for name, value in zip(names, effect.changes.values(), strict=True)]
 
 

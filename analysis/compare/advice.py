@@ -23,7 +23,7 @@ from minrl.analysis.compare.ranking import AdjustedDifference
 from minrl.analysis.measures.statuses import FAILED_STATUSES, CompletionStatus
 from minrl.analysis.runs.untrained import UNTRAINED_VARIANT
 from minrl.analysis.statistics.means import MIN_UNITS
-from minrl.core.values import plural
+from minrl.core.values import pluralize
 
 TEST_SEPARATELY = "Test them alone, with --only-seeds."
 
@@ -107,7 +107,7 @@ def describe_needed_repeats(difference: PairedDifference) -> str:
 
 
 def _format_repeat_count(number: int) -> str:
-    return {1: "once", 2: "twice"}.get(number, plural(number, "time"))
+    return {1: "once", 2: "twice"}.get(number, pluralize(number, "time"))
 
 
 def choose_most_urgent_step(comparisons: Comparisons, ranked: Sequence[AdjustedDifference]) -> NextStep | None:

@@ -49,11 +49,11 @@ from minrl.analysis.statistics.means import MIN_UNITS
 from minrl.core import keys
 from minrl.core.errors import ConfigError
 from minrl.core.files import write_atomically
-from minrl.core.values import few, plural
+from minrl.core.values import join_truncated, pluralize
 
 _STUDY_FILE_KEYS = ("study_files", "main", "stated")  # what a study file adds to the plan
 _CHECKED_METRICS = (
-    keys.final(keys.VAL_ALL, keys.PROBLEMS),  # this and the next decide which final score is compared
+    keys.final_key(keys.VAL_ALL, keys.PROBLEMS),  # this and the next decide which final score is compared
     keys.AVERAGE_POWER,
     keys.GROUP_OTHER_PROBLEMS,
     ACC_METRIC,
@@ -98,9 +98,9 @@ def save_baseline(comparisons: Comparisons, variant: str, path: Path, metrics: S
     write_atomically(
         path, re.sub(r"\[\n[-\d\s,.e+nul]+\]", lambda match: json.dumps(json.loads(match[0])), text) + "\n"
     )
-    saved = f"Saved {plural(len(runs.runs), 'run')} of {variant} as the baseline {path.stem} in {path}"
+    saved = f"Saved {pluralize(len(runs.runs), 'run')} of {variant} as the baseline {path.stem} in {path}"
     return [
-        f"{saved}: {few(saved_keys, 6)}.",
+        f"{saved}: {join_truncated(saved_keys, 6)}.",
         *_describe_suitable_margins(comparisons, variant, endpoints[0], len(runs.runs)),
     ]
 
@@ -163,7 +163,7 @@ def _check_baseline_runs(runs: Runs, statuses: Mapping[str, CompletionStatus], v
         raise ConfigError(f"{variant} has runs at several values of {', '.join(runs.axes)}: choose one with --at")
     by_seed = pd.Series([statuses[run] for run in runs.runs["run_id"]], runs.runs["seed"])
     if len(incomplete := by_seed[by_seed.isin([*FAILED_STATUSES, CompletionStatus.unfinished])]):
-        runs_text = few([f"seed {seed} ({condition})" for seed, condition in incomplete.items()], 5)
+        runs_text = join_truncated([f"seed {seed} ({condition})" for seed, condition in incomplete.items()], 5)
         raise ConfigError(f"{_INCOMPLETE} {variant} has {runs_text}: repeat them, or use --only-seeds")
     provenances = [read_provenance(runs)[run] for run in runs.runs["run_id"]]
     if reported := next(
@@ -227,7 +227,7 @@ def _describe_suitable_margins(comparisons: Comparisons, variant: str, endpoint:
             sd * np.sqrt(1 / num_new_runs + 1 / num_runs),
             num_runs - 1 if num_new_runs < MIN_UNITS else min(num_new_runs, num_runs) - 1,
         )
-        return f"{format_metric_value(fit.margin, scale, 3)} with {plural(num_new_runs, 'new run')}"
+        return f"{format_metric_value(fit.margin, scale, 3)} with {pluralize(num_new_runs, 'new run')}"
 
     excess = f"{describe_margin(1)}, {describe_margin(2)}"
     lines.append(f"The gate detects a regression in 80% of jobs if it exceeds the margin by {excess}.")

@@ -90,7 +90,7 @@ def _list_curve_keys(runs: ComparedRuns) -> list[str]:
         if not key.startswith(keys.AFTER_TRAINING):
             curves.append(key)
         elif match := SET_ACCURACY.fullmatch(key):
-            curves.append(keys.val(match["set"], keys.AVERAGE_AT))
+            curves.append(keys.val_key(match["set"], keys.AVERAGE_AT))
         else:
             curves.append(HELD_OUT_PREFIX)
     return curves

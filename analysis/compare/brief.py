@@ -23,8 +23,8 @@ from minrl.analysis.measures.statuses import CompletionStatus
 from minrl.analysis.measures.x_axis import XAxis
 from minrl.analysis.runs import drafts
 from minrl.analysis.statistics.means import MIN_UNITS
-from minrl.core.text_table import aligned
-from minrl.core.values import few, plural
+from minrl.core.text_table import align_columns
+from minrl.core.values import join_truncated, pluralize
 
 AVERAGED_WEIGHTS_NOTE = "The evaluation after training uses weights averaged over the late steps, to lower the noise."
 _MAX_NAMED = 3  # variants in the answer
@@ -113,12 +113,12 @@ def _format_draft_table(column: EndpointColumn) -> list[str]:
     rows = []
     for difference in differences[:_MAX_DRAFT_ROWS]:
         effect = format_in_points(difference, difference.effect) if difference.n else "-"
-        rows.append([difference.of, effect, plural(difference.counts[0], "run")])
+        rows.append([difference.of, effect, pluralize(difference.counts[0], "run")])
     if len(differences) > _MAX_DRAFT_ROWS:
         rows.append([f"({len(differences) - _MAX_DRAFT_ROWS} more)", "", ""])
     relation = _describe_subtraction(first)
     title = f"{_capitalize_title(column.words, first)}, {relation} {first.against}{level}, not tested"
-    return [title, *aligned(rows, "lrl")]
+    return [title, *align_columns(rows, "lrl")]
 
 
 # --- the answer -------------------------------------------------------------------------------------------------------
@@ -195,7 +195,7 @@ def _format_variant_names(differences: Sequence[PairedDifference]) -> str:
     return (
         join_with_conjunction(_format_side_name(difference, 0) for difference in differences)
         if count <= _MAX_NAMED
-        else plural(count, "variant")
+        else pluralize(count, "variant")
     )
 
 
@@ -214,7 +214,7 @@ def _describe_sample_size(differences: Sequence[PairedDifference]) -> str:
     text = f"{span} seeds" if are_pairs else f"{span} runs"
     collapsed = len({run.run_id for difference in differences for run in difference.accounts if run.collapse})
     if collapsed:
-        text += f" with {plural(collapsed, 'collapse')}"
+        text += f" with {pluralize(collapsed, 'collapse')}"
     ends = [difference.until for difference in differences if difference.until is not None]
     if not ends:
         return text
@@ -247,7 +247,7 @@ def _format_table(column: EndpointColumn) -> list[str]:
     ]
     if len(shown) < len(column.ranked):
         rows.insert(_MAX_ROWS // 2, [f"({len(column.ranked) - _MAX_ROWS} more)", "", "", ""])
-    return [title, *aligned(rows, "lrll")]
+    return [title, *align_columns(rows, "lrll")]
 
 
 def _format_title(column: EndpointColumn, first: PairedDifference, is_ratio: bool) -> str:
@@ -302,7 +302,7 @@ def _format_row_remark(ranked: AdjustedDifference, column: EndpointColumn) -> st
     elif difference.is_tested:
         verdict = ranked.verdict or (f"depends on {difference.doubt}" if ranked.is_in_doubt else "unclear")
     elif difference.n > 1 and difference.has_pairs:
-        verdict = f"by seed: {few([format_in_points(difference, value) for value in difference.units['difference']], MIN_UNITS)}"
+        verdict = f"by seed: {join_truncated([format_in_points(difference, value) for value in difference.units['difference']], MIN_UNITS)}"
     elif isfinite(difference.half_width):
         noise_source = "other problems" if difference.over_problems else f"repeats of {difference.repeated}"
         verdict = f"no test; {noise_source} could move it by {format_in_points(difference, difference.half_width, '')}"
@@ -338,7 +338,7 @@ def _list_caveats(main: Sequence[EndpointColumn], stated_reason: str | None) -> 
         if names_its_variants or len(rows) == len({difference.of for difference in differences}):
             yield f"{note.capitalized}."
         else:
-            yield f"{few(list(rows), _MAX_NAMED)}: {note}."
+            yield f"{join_truncated(list(rows), _MAX_NAMED)}: {note}."
     if any(map(_has_unpaired_seeds, differences)):
         yield "--unpaired also uses the runs without a partner."
 
@@ -392,9 +392,9 @@ def _summarize_other_metrics(columns: Sequence[EndpointColumn]) -> str | None:
         ]:
             name = "KL" if column.definition.subject == KL_TO_BASE else column.definition.curve_words
             parts.append(f"{name} is {join_with_conjunction(phrases)}")
-    return f"Also: {few(parts, _MAX_NAMED, '; ')}." if parts else None
+    return f"Also: {join_truncated(parts, _MAX_NAMED, '; ')}." if parts else None
 
 
 def _format_variants_suffix(differences: Sequence[PairedDifference], rows: int) -> str:
-    variants = _format_variant_names(differences) if len(differences) == 1 else plural(len(differences), "variant")
+    variants = _format_variant_names(differences) if len(differences) == 1 else pluralize(len(differences), "variant")
     return "" if rows == 1 else f" for {variants}"

@@ -15,7 +15,7 @@ from minrl.analysis.measures.histories import RunHistories, complete_metric_key
 from minrl.analysis.measures.metric_words import split_into_word_set
 from minrl.analysis.measures.shared_steps import RunMeasurement
 from minrl.analysis.runs import Runs
-from minrl.core.values import few
+from minrl.core.values import join_truncated
 from minrl.trainer.config.measurement import NOT_SET, TOOL_PARAMS_PREFIX
 
 _MAX_LISTED_SETTINGS = 6  # in a message, which counts the others
@@ -121,7 +121,7 @@ class ComparedRuns:
 
     def format_by_side(self, of: Iterable[object], against: Iterable[object]) -> str:
         """The values of both sides as text: ``new: 30; old: 200``."""
-        values = (few(list(map(str, dict.fromkeys(side))), 3) for side in (of, against))
+        values = (join_truncated(list(map(str, dict.fromkeys(side))), 3) for side in (of, against))
         return "; ".join(f"{name}: {text}" for name, text in zip(self.names, values, strict=True))
 
     def describe_setting_mismatch(self, is_relevant: Callable[[str], bool]) -> str | None:
@@ -143,7 +143,7 @@ class ComparedRuns:
                 and set(map(_normalize_setting, of)) != set(map(_normalize_setting, against))
             ):
                 texts.append(f"{name} ({self.format_by_side(of, against)})")
-        return few(texts, _MAX_LISTED_SETTINGS) or None
+        return join_truncated(texts, _MAX_LISTED_SETTINGS) or None
 
     @cached_property
     def varying_settings(self) -> list[str]:
@@ -167,7 +167,7 @@ class ComparedRuns:
                 if any(len({last[run] for run in group if run in last}) > 1 for group in self.groups):
                     by_side = ([last[run] for run in side if run in last] for side in self.sides)
                     texts.append(f"{name} ({self.format_by_side(*by_side)})")
-        return few(texts, _MAX_LISTED_SETTINGS) or None
+        return join_truncated(texts, _MAX_LISTED_SETTINGS) or None
 
     @cached_property
     def are_planned(self) -> bool:

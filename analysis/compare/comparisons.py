@@ -57,7 +57,7 @@ from minrl.analysis.runs.comparability import list_varied_settings
 from minrl.analysis.runs.pool import pool_sweeps
 from minrl.analysis.runs.tuning import has_tuning_runs, reject_tuning_runs
 from minrl.analysis.runs.untrained import UNTRAINED_VARIANT, add_untrained_variant
-from minrl.core.errors import ConfigError, nearest
+from minrl.core.errors import ConfigError, did_you_mean
 
 __all__ = ["Comparisons", "NoPairError", "PairedDifference", "compare_variants"]
 
@@ -288,7 +288,7 @@ class Comparisons:
             if endpoint in PAIR_ENDPOINTS:
                 raise ConfigError(f"{endpoint!r} has no value for a single run: test it in a claims file")
             known_names = [*ENDPOINTS, *runs.logged, *METRIC_ALIASES, *self.names, *self.benchmarks]
-            suggestion = nearest(endpoint, known_names, most=3)
+            suggestion = did_you_mean(endpoint, known_names, most=3)
             hint = f"{suggestion}; endpoints: {', '.join(ENDPOINTS)}"
             raise ConfigError(f"{endpoint!r} is neither an endpoint nor a metric of these runs{hint}")
         definition = with_declared_unit(self._build_benchmark_mean() if is_mean else get_endpoint(endpoint), runs)

@@ -25,7 +25,7 @@ from minrl.analysis.runs import UNTRAINED_SUFFIX, drafts
 from minrl.analysis.runs.frames import format_setting_value
 from minrl.analysis.runs.slices import find_averaged_axes
 from minrl.analysis.statistics.means import MIN_UNITS
-from minrl.core.values import few
+from minrl.core.values import join_truncated
 
 SAME_MEASURE, SAME_PROBLEMS, SAME_STEPS = "same measure", "same problems", "same steps"
 UNAMBIGUOUS_IMPORT = "one reading of the files"
@@ -153,7 +153,7 @@ def _find_repeated_or_odd_values(runs: ComparedRuns) -> Iterator[Condition]:
         if axis in pool.axes:
             table = pool.runs[pool.runs["run_id"].isin([*runs.sides[0], *runs.sides[1]])]
             if values := list(map(format_setting_value, find_averaged_axes(replace(pool, runs=table)).get(axis, ()))):
-                reason = f"each seed has several values, for {axis} = {few(values, 4)}"
+                reason = f"each seed has several values, for {axis} = {join_truncated(values, 4)}"
                 remedy = f"choose one with --at {axis}={values[-1]}, or ask for their mean with --axis {axis}"
                 yield Condition(ONE_VALUE, ConditionState.fails, reason, remedy, f"several of {axis}")
     for side, name in enumerate(runs.names):

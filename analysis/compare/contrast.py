@@ -34,7 +34,7 @@ from minrl.analysis.runs.settings import AblationPair, explain_no_ablation_pair,
 from minrl.analysis.runs.untrained import has_untrained
 from minrl.analysis.statistics.means import ALPHA
 from minrl.core.errors import ConfigError
-from minrl.core.text_table import Cell, Styled, TextTable
+from minrl.core.text_table import Cell, StyledText, TextTable
 
 # The rows of the table for minrl's trainer. For other runs, their headlines come first.
 TABLE_ROWS = (
@@ -236,7 +236,7 @@ def build_narrow_changes_table(by_switch: Sequence[tuple[AblationPair, PairedDif
     rows: list[Sequence[Cell]] = []
     for pair, difference in by_switch:
         rows.append([f"{pair.of} - {pair.against}", *_format_statistics(difference)])
-        rows.append([Styled(pair.change, "dim")])
+        rows.append([StyledText(pair.change, "dim")])
         if difference.marks:
             rows.append([difference.marks])
     return TextTable(["variants and setting", *_STATISTICS_HEADINGS], rows, "lr")

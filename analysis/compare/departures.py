@@ -11,7 +11,7 @@ from minrl.analysis.compare.notes import ComparisonNote, NoteKind
 from minrl.analysis.measures.endpoints import FINAL_PREFIX, HELD_OUT_PREFIX
 from minrl.analysis.measures.x_axis import XAxis
 from minrl.core import keys
-from minrl.core.values import few
+from minrl.core.values import join_truncated
 
 # The metrics that record such a change, each with the text for its mean over the steps.
 _DATA_CHANGE_TEXTS = {
@@ -31,9 +31,7 @@ def build_training_notes(runs: ComparedRuns, budget: XAxis) -> Iterator[Comparis
             advice = "; also compare at equal tokens, with --budget generated_tokens" if budget is XAxis.step else ""
             yield ComparisonNote(NoteKind.other_data, variants, f"{name} {' and '.join(changes)}{advice}")
         if starts := _list_fork_origins(runs, side):
-            text = (
-                f"{name} continues {few(starts, 3)} of the same seed, so these runs are not independent of each other"
-            )
+            text = f"{name} continues {join_truncated(starts, 3)} of the same seed, so these runs are not independent of each other"
             yield ComparisonNote(NoteKind.fork, variants, text)
     if _have_identical_curves(runs):
         text = "{} has the same runs as {}, so the change between them had no effect".format(*runs.names)

@@ -18,7 +18,7 @@ from minrl.analysis.measures.x_axis import XAxis
 from minrl.analysis.runs.frames import format_setting_value
 from minrl.analysis.runs.slices import find_averaged_axes
 from minrl.core.text_table import TextTable
-from minrl.core.values import few
+from minrl.core.values import join_truncated
 
 # The endpoints that are compared across budgets. The final evaluation exists only at equal steps, so its noise would
 # look like a change.
@@ -48,7 +48,7 @@ def format_equal_token_caveat(comparisons: Comparisons, against: str, names: Map
     variants = [names[result.difference.of] for result, _ in _find_equal_token_changes(comparisons, against)]
     if not variants:
         return None
-    return f"At equal generated tokens instead of steps, the result changes for {few(variants, 3)}."
+    return f"At equal generated tokens instead of steps, the result changes for {join_truncated(variants, 3)}."
 
 
 def rank_costly_at_equal_tokens(

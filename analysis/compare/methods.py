@@ -9,7 +9,7 @@ from minrl.analysis.compare.conditions import describe_unchecked
 from minrl.analysis.compare.difference import PairedDifference, format_effect_with_error
 from minrl.analysis.compare.estimator import ComparisonMethod
 from minrl.analysis.statistics.means import MIN_UNITS
-from minrl.core.values import few
+from minrl.core.values import join_truncated
 
 
 def describe_test_methods(differences: Iterable[PairedDifference], names: Mapping[str, str] | None = None) -> list[str]:
@@ -44,11 +44,11 @@ def _describe_method_scope(
 ) -> str:
     variants = list(dict.fromkeys(member.of for member in members))
     endpoints = list(dict.fromkeys(member.endpoint for member in members))
-    variant_names = few([names.get(name, name) for name in variants], 4)
+    variant_names = join_truncated([names.get(name, name) for name in variants], 4)
     if sum(difference.of in variants for difference in all_differences) == len(members):
         return variant_names
     covers_endpoints = sum(difference.endpoint in endpoints for difference in all_differences) == len(members)
-    return few(endpoints, 2) if covers_endpoints else f"{variant_names} in {few(endpoints, 2)}"
+    return join_truncated(endpoints, 2) if covers_endpoints else f"{variant_names} in {join_truncated(endpoints, 2)}"
 
 
 def _describe_method(

@@ -22,7 +22,7 @@ from minrl.analysis.measures.endpoints import LOG_RATIO
 from minrl.analysis.statistics.looks import ONE_LOOK, PlannedLooks
 from minrl.analysis.statistics.means import ALPHA, MIN_UNITS, MeanEstimate, as_float
 from minrl.analysis.statistics.power import equivalence_test_power, t_test_power
-from minrl.core.durations import rough_duration
+from minrl.core.durations import format_rough_duration
 
 NEW_SEED_COUNTS = (3, 5, 10)  # the numbers of new seeds that minrl considers
 MIN_USEFUL_POWER = 0.5  # new seeds are advised only if they have at least this power
@@ -136,7 +136,7 @@ def describe_seed_forecasts(
     options: Sequence[SeedForecast], widths: Sequence[str], seeds_label: str = "new seeds"
 ) -> str:
     """``10 new seeds (2.7 h) would give about ± 2.0 points``, or ``3, 5 or 10 new seeds ...`` with a width for each."""
-    times = [rough_duration(option.seconds) for option in options if option.seconds]
+    times = [format_rough_duration(option.seconds) for option in options if option.seconds]
     time = (
         f" ({join_with_conjunction(times, 'or')})"
         if any(round((option.seconds or 0) / 60) for option in options)

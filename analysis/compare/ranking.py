@@ -15,8 +15,8 @@ from minrl.analysis.compare.methods import describe_collapsed_variants
 from minrl.analysis.measures.headlines import choose_primary_endpoints
 from minrl.analysis.statistics.holm import holm_adjust
 from minrl.analysis.statistics.means import ALPHA, MIN_UNITS
-from minrl.core.limits import VARIANTS, LimitError
-from minrl.core.values import few
+from minrl.core.limits import MAX_VARIANTS, LimitError
+from minrl.core.values import join_truncated
 
 SINGLE_RUN_CAVEAT = "One run for each variant cannot show whether a difference is more than chance"
 FEW_RUNS_CAVEAT = f"Fewer than {MIN_UNITS} runs of a variant cannot show whether a difference is more than chance"
@@ -73,9 +73,9 @@ def rank_variants_by_endpoint(
 ) -> dict[str, list[AdjustedDifference]]:
     """The `rank_variants` at each endpoint, corrected for all variants and endpoints together."""
     others = [of] if of else [name for name in comparisons.variants if name not in list_side_variants(against)]
-    if len(others) > VARIANTS:
+    if len(others) > MAX_VARIANTS:
         raise LimitError(
-            f"{len(others) + 1:,} variants are above the limit of {VARIANTS:,} in one table. Compare two with "
+            f"{len(others) + 1:,} variants are above the limit of {MAX_VARIANTS:,} in one table. Compare two with "
             "--of and --against, or name the column of variants with --variant if these are problems or runs"
         )
     ranked = iter(
@@ -246,7 +246,7 @@ def _describe_gaps_beyond_noise(ranked: Sequence[AdjustedDifference], names: Map
             listing = (
                 join_with_conjunction(beyond_noise)
                 if len(beyond_noise) <= _MAX_NAMED + 1
-                else few(beyond_noise, _MAX_NAMED)
+                else join_truncated(beyond_noise, _MAX_NAMED)
             )
             verb = "differs" if len(beyond_noise) == 1 else "differ"
             parts.append(f"{listing} {verb} by more than {noise_text}")

@@ -56,7 +56,7 @@ from minrl.analysis.measures.statuses import CompletionStatus, find_endpoint_sta
 from minrl.analysis.statistics.means import ALPHA, MIN_UNITS, Array, MeanEstimate, as_float
 from minrl.analysis.statistics.power import TARGET_POWER, power_at_noncentrality, required_noncentrality
 from minrl.core.errors import ConfigError
-from minrl.core.values import plural
+from minrl.core.values import pluralize
 
 _SUSPICIOUS_MARGIN = 25  # points; such a margin was probably meant as 0.25 points
 _TRAINING_METRIC = re.compile(r"(\w+/)?(loss|grad_norm|reward)(/mean)?")  # logged until training breaks down
@@ -253,7 +253,7 @@ def _check_run_count(difference: PairedDifference, expected: int | None) -> list
     count = sum(run.run_id is not None for run in _list_new_runs(difference))
     if expected is not None and count > expected:  # old runs could hide a missing one
         raise ConfigError(f"--expect-runs {expected}, but {of} has {count} runs: remove the runs of earlier jobs")
-    return [] if expected in (None, count) else [f"{of} has {plural(count, 'run')} instead of {expected}"]
+    return [] if expected in (None, count) else [f"{of} has {pluralize(count, 'run')} instead of {expected}"]
 
 
 def _find_incomplete_new_runs(
@@ -496,7 +496,7 @@ def list_requirement_warnings(result: RequirementResult) -> list[str]:
             remedy = "More runs detect smaller regressions"
         texts.append(f"the margin is small for the spread of {against} (standard deviation {sd}): {effect}. {remedy}.")
     if not result.is_counted and not result.flaws and difference.counts[0] < difference.counts[1]:
-        runs = plural(difference.counts[0], "run")
+        runs = pluralize(difference.counts[0], "run")
         texts.append(f"{of} has {runs}. A run that crashed without a log is noticed only with --expect-runs.")
     return texts
 

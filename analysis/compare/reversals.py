@@ -24,7 +24,7 @@ from minrl.analysis.measures.endpoints import LOG_RATIO
 from minrl.analysis.runs.frames import to_python_scalar
 from minrl.analysis.statistics.looks import ONE_LOOK
 from minrl.analysis.statistics.means import ALPHA, MeanEstimate, as_float, choose_inference_scope, estimate_mean
-from minrl.core.values import settings
+from minrl.core.values import format_axis_values
 
 UNEVEN_ALPHA = 0.02  # with it, both findings together stay below 5% (`benchmarks/reversals.py`)
 MAX_NAMED_SLICES = 5
@@ -101,7 +101,9 @@ def _list_slicings(axes: Sequence[str], sides: ValuesBySide) -> Iterator[dict[st
     for indices in combinations:
         slices: dict[str, set[PairKey]] = {}
         for pair_key in pair_keys:
-            name = " and ".join(settings({axes[index]: to_python_scalar(pair_key.axes[index]) for index in indices}))
+            name = " and ".join(
+                format_axis_values({axes[index]: to_python_scalar(pair_key.axes[index]) for index in indices})
+            )
             slices.setdefault(name, set()).add(pair_key)
         if len(slices) > 1:
             yield slices

@@ -152,7 +152,7 @@ def note_setting_assumptions(runs: ComparedRuns) -> Iterator[ComparisonNote]:
 _REWARD, _REWARD_WEIGHTS, _REWARD_PARAMS = "task.reward", "task.reward_weights", "task.reward_params"
 _CORRECT_BY, _CORRECT_FROM = "task.correct_by", "task.correct_from"
 _BY_SCORE, _BY_ACC = keys.SCORE, "acc"
-ACC_METRIC = keys.reward(keys.score_of(_BY_ACC))  # logged if a reward function returns `acc`
+ACC_METRIC = keys.reward_key(keys.score_part_name(_BY_ACC))  # logged if a reward function returns `acc`
 
 
 def _check_same_correctness(runs: ComparedRuns) -> Condition:

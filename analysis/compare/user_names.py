@@ -14,7 +14,7 @@ from minrl.analysis.runs import Runs, is_imported, slices
 from minrl.analysis.runs.axis_labels import any_name_has_axis_value, find_label, label_by_axes
 from minrl.analysis.runs.untrained import UNTRAINED_VARIANT
 from minrl.core import former
-from minrl.core.errors import ConfigError, nearest
+from minrl.core.errors import ConfigError, did_you_mean
 from minrl.core.seeds import parse_seeds
 
 log = logging.getLogger(__name__)
@@ -68,8 +68,8 @@ def find_metric(runs: Runs, name: str) -> str:
     names = map_imported_metric_names([runs])
     if names.get(name) in runs.logged:
         return names[name]
-    endpoint = former.metric(resolve_endpoint_alias(name, runs.logged, names))
-    return next((key for key in runs.logged if is_logged(endpoint, [key])), former.metric(name))
+    endpoint = former.current_metric_name(resolve_endpoint_alias(name, runs.logged, names))
+    return next((key for key in runs.logged if is_logged(endpoint, [key])), former.current_metric_name(name))
 
 
 def require_logged_metric(runs: Runs, name: str, figures: Sequence[str] = ()) -> str:
@@ -78,7 +78,9 @@ def require_logged_metric(runs: Runs, name: str, figures: Sequence[str] = ()) ->
         return key
     problem = "neither a figure nor a metric" if figures else "no metric"
     hint = f"; figures: {', '.join(figures)}" if figures else ""
-    raise ConfigError(f"{name!r} is {problem} of these runs{nearest(name, [*figures, *runs.logged], most=3)}{hint}")
+    raise ConfigError(
+        f"{name!r} is {problem} of these runs{did_you_mean(name, [*figures, *runs.logged], most=3)}{hint}"
+    )
 
 
 def select_variants_at(runs: Runs, variants: Sequence[str] | None, values: Mapping[str, Any]) -> Runs:

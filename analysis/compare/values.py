@@ -75,7 +75,7 @@ from minrl.analysis.statistics.means import (
 )
 from minrl.analysis.statistics.rounding import are_tied_before_rounding, find_tie_resolution
 from minrl.analysis.statistics.unpaired import is_confounded_by_base
-from minrl.core.values import plural
+from minrl.core.values import pluralize
 
 _LAST_STEP_ALPHA = 0.01  # low, so that noise at the last step rarely puts a result in doubt
 
@@ -788,6 +788,6 @@ def _build_unpaired_samples(
 def _advise_more_evaluations(variant: str, step: float, x: XAxis) -> Condition:
     """Advises four evaluations up to this step, so that one of them falls into the last quarter."""
     every = max(1, int(step / 4))
-    frequency = "after every step" if every == 1 else f"at least every {plural(every, 'step')}"
+    frequency = "after every step" if every == 1 else f"at least every {pluralize(every, 'step')}"
     reason = f"{variant} is compared{x.at_equal} near step {step:.0f}, between distant evaluations"
     return conditions.make_sparse_eval_failure(reason, f"evaluate it {frequency} (evaluation.every={every})")

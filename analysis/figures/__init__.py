@@ -41,7 +41,7 @@ from minrl.analysis.measures.outcomes import has_single_runs
 from minrl.analysis.measures.x_axis import XAxis
 from minrl.analysis.runs import Runs, is_imported
 from minrl.core import keys
-from minrl.core.terminal import followed
+from minrl.core.terminal import with_progress_bar
 
 # Metrics that the figures need, as patterns for `analysis.runs.load.load_sweep_runs`.
 METRIC_KEYS = (
@@ -53,7 +53,7 @@ METRIC_KEYS = (
     "val/*/pass_at_*",
     "final/*/average_at_*",
     "final/*/pass_at_*",
-    keys.final(keys.VAL_ALL, keys.PROBLEMS),
+    keys.final_key(keys.VAL_ALL, keys.PROBLEMS),
     keys.BATCH_FURTHER_PROMPTS,
     "averaged/*/average_at_*",
     "base_final/*/average_at_*",
@@ -157,7 +157,7 @@ def draw_all_figures(runs: Runs, x: XAxis, against: str | None = None) -> tuple[
     }
     drawings = {
         name: figure(runs, x) if isinstance(figure, CurveFigure) else figure(runs)
-        for name, figure in followed(figures.items(), "drawing figures")
+        for name, figure in with_progress_bar(figures.items(), "drawing figures")
         if is_figure_applicable(name, runs)
     }
     skip_reasons = {

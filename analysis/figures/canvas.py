@@ -17,7 +17,7 @@ import plotly.graph_objects as go
 
 from minrl.analysis.figures.grid import PlotlyDict, SubplotGrid, axis_layout_key, make_scatter_trace, merge_properties
 from minrl.analysis.figures.style import FONT_FAMILY, GRID_COLOUR, MUTED_COLOUR, TEXT_COLOUR, SeriesStyle
-from minrl.core.escapes import as_plotly_text
+from minrl.core.escapes import escape_plotly
 
 SCREEN_WIDTH = 1080  # pixels; fits two columns of a paper at twice the resolution, or the window of a laptop
 _LEFT_MARGIN, _LEGEND_ROW_HEIGHT, _ROW_GAP = 66, 21, 62
@@ -246,7 +246,7 @@ def lay_out_heading_and_caption(figure: SubplotGrid, width: int, plot_height: in
     for name, (y, shift) in positions.items():
         if lines[name]:
             size, _, colour = _TEXT_STYLES[name]
-            text = "<br>".join(as_plotly_text(line) for line in lines[name])
+            text = "<br>".join(escape_plotly(line) for line in lines[name])
             text = f"<b>{text}</b>" if name == "title" else text
             texts.append({"name": name, "text": text, "y": y, "yshift": shift, "font": {"size": size, "color": colour}})
     figure.layout["annotations"] = [*others, *(left_aligned | text for text in texts)]
@@ -309,7 +309,7 @@ def wrap_row_label(name: str) -> list[str]:
     settings = re.findall(r"\S+ = \S+", name)
     for setting in (setting for setting in settings if len(setting) <= _ROW_LABEL_CHARS):
         name = name.replace(setting, setting.replace(" ", "\N{NO-BREAK SPACE}"))
-    return list(map(as_plotly_text, textwrap.wrap(name, _ROW_LABEL_CHARS, break_on_hyphens=False)))
+    return list(map(escape_plotly, textwrap.wrap(name, _ROW_LABEL_CHARS, break_on_hyphens=False)))
 
 
 def make_series_trace(style: SeriesStyle, series: str | None, **properties: Any) -> PlotlyDict:

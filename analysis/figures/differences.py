@@ -63,8 +63,8 @@ from minrl.analysis.measures.x_axis import XAxis
 from minrl.analysis.runs import Runs, get_import_metadata, is_imported
 from minrl.analysis.runs.replicates import list_base_seeds
 from minrl.analysis.statistics.means import MIN_UNITS
-from minrl.core.escapes import for_figure
-from minrl.core.values import plural
+from minrl.core.escapes import safe_figure_label
+from minrl.core.values import pluralize
 
 DEFAULT_BASELINE = "grpo"  # most methods are changes of GRPO
 _CONTROL_WORDS = {"baseline", "control", "vanilla"}
@@ -110,7 +110,7 @@ def draw_difference_curves(runs: Runs, x: XAxis, against: str | None = None, unp
     status_notes, row_names = describe_incomplete_cells(runs), {}
     for series, style in styles.items():
         noun = "run" if series in unmatched else "pair"
-        count = "" if is_single_run_import(runs) else plural(pair_counts[series], noun)
+        count = "" if is_single_run_import(runs) else pluralize(pair_counts[series], noun)
         lines = [count]
         if series in status_notes:
             lines += status_notes[series].split(", ")
@@ -201,7 +201,9 @@ def _select_comparable_panels(runs: Runs, pairs: pd.DataFrame) -> list[MetricPan
 def _wrap_column_title(panel: MetricPanel, columns: int) -> str:
     """Wraps the title of an imported metric, which has no unit and can be wider than a panel."""
     return (
-        panel.title if panel.unit else "<br>".join(map(for_figure, textwrap.wrap(panel.title, _TITLE_CHARS // columns)))
+        panel.title
+        if panel.unit
+        else "<br>".join(map(safe_figure_label, textwrap.wrap(panel.title, _TITLE_CHARS // columns)))
     )
 
 

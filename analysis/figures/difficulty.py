@@ -36,8 +36,8 @@ from minrl.analysis.runs.scoring import list_scored_sample_notes
 from minrl.analysis.runs.slices import find_averaged_axes
 from minrl.analysis.runs.tuning import has_tuning_runs
 from minrl.core import keys
-from minrl.core.escapes import as_plotly_text
-from minrl.core.values import few, plural
+from minrl.core.escapes import escape_plotly
+from minrl.core.values import join_truncated, pluralize
 
 MIN_SHARE_RANGE = 0.05  # an axis must change the share by this much to show anything about difficulty
 # These settings change how a model learns. If they move the share, it is their effect, and no property of the problems.
@@ -221,7 +221,7 @@ def _add_panel(
             "y1": 1,
         }
         fill = {"fillcolor": MUTED_COLOUR, "opacity": 0.13, "line": {"width": 0}, "layer": "below"}
-        label = {"text": as_plotly_text(name), "x": share, "y": 1, "yanchor": "top", "showarrow": False}
+        label = {"text": escape_plotly(name), "x": share, "y": 1, "yanchor": "top", "showarrow": False}
         side = {"xanchor": "left", "xshift": 14} if share < 0.75 else {"xanchor": "right", "xshift": -14}
         figure.layout["shapes"] = [*figure.layout.get("shapes", ()), axes | band | fill]
         figure.layout["annotations"].append(axes | label | side | {"font": {"size": 12, "color": MUTED_COLOUR}})
@@ -237,7 +237,7 @@ def _make_error_bar_trace(
         x=rows["all_wrong"] + shift,
         y=rows["mean"],
         error_y={"array": rows["high"] - rows["mean"], "width": 0, "thickness": 1.5, "color": style.colour},
-        customdata=rows.assign(place=rows["place"].map(as_plotly_text))[["place", "all_wrong", "low", "high", "n"]],
+        customdata=rows.assign(place=rows["place"].map(escape_plotly))[["place", "all_wrong", "low", "high", "n"]],
         mode=mode,
         line={"color": style.colour, "dash": style.dash, "width": 1.8},
         marker={"symbol": symbols, "size": size, "color": style.colour, "line": {"width": 1.5, "color": style.colour}},
@@ -259,11 +259,11 @@ def _build_caption_notes(
         )
     if unmeasured := list(dict.fromkeys(mark.place for mark in marks if isnan(mark.share))):
         notes.append(
-            f"Not drawn, because no run of {baseline} has its share there: {few(unmeasured, _MAX_LISTED_NAMES)}"
+            f"Not drawn, because no run of {baseline} has its share there: {join_truncated(unmeasured, _MAX_LISTED_NAMES)}"
         )
     unpaired = [mark for mark in marks if not isnan(mark.share) and not mark.ranked.difference.n]
     if lacking := [f"{mark.ranked.difference.of} at {mark.place}" for mark in unpaired]:
-        notes.append(f"Not drawn for lack of runs: {few(lacking, _MAX_LISTED_NAMES, '; ')}")
+        notes.append(f"Not drawn for lack of runs: {join_truncated(lacking, _MAX_LISTED_NAMES, '; ')}")
     notes += list_scored_sample_notes(runs)
     return notes
 
@@ -272,7 +272,7 @@ def _describe_other_studies(others: Mapping[str, Runs], marks: Sequence[_Differe
     """A note on each further study. It names the endpoint, because an older study may have no averaged weights."""
     endpoints = {mark.place: mark.ranked.difference.endpoint for mark in marks}
     return [
-        f"{name} (large marks): sweep {runs.sweep}, {plural(runs.runs['seed'].nunique(), 'seed')}, "
+        f"{name} (large marks): sweep {runs.sweep}, {pluralize(runs.runs['seed'].nunique(), 'seed')}, "
         + endpoints.get(name, "no variant in common")
         for name, runs in others.items()
     ]
@@ -293,7 +293,7 @@ def _describe_easiest_and_hardest(
     for condition, share in {extreme.place: extreme.share for extreme in extremes}.items():
         significant = [mark.ranked.difference for mark in tested if mark.place == condition and mark.ranked.is_clear]
         listing = (
-            few(
+            join_truncated(
                 [f"{names[difference.of]} {format_effect_with_error(difference)}" for difference in significant],
                 _MAX_LISTED_NAMES,
             )

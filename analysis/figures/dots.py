@@ -10,7 +10,7 @@ from typing import Any
 import pandas as pd
 
 from minrl.analysis.figures.grid import SubplotGrid, make_scatter_trace
-from minrl.core.escapes import LONGEST_LABEL, for_figure
+from minrl.core.escapes import MAX_LABEL_CHARS, safe_figure_label
 
 _MARKERS = {"mode": "markers", "showlegend": False, "cliponaxis": False}
 SHARE_BOUNDS, UNBOUNDED = (0.0, 1.0), (-math.inf, math.inf)
@@ -55,7 +55,7 @@ def add_dots_with_error_bars(
 
 def _format_hover_label(label: str) -> str:
     """The full text of a label that is shortened on the axis."""
-    return f"<br>{escape(label, quote=False)}" if len(label) > LONGEST_LABEL else ""
+    return f"<br>{escape(label, quote=False)}" if len(label) > MAX_LABEL_CHARS else ""
 
 
 def compute_error_bar_lengths(
@@ -80,14 +80,14 @@ def add_run_markers(figure: SubplotGrid, values: pd.DataFrame, colours: Sequence
 
 def estimate_label_margin(labels: Iterable[str]) -> int:
     """The left margin in pixels that these labels need."""
-    widths = [min(len(label), LONGEST_LABEL) * (_BOLD_FACTOR if label.startswith("<b>") else 1) for label in labels]
+    widths = [min(len(label), MAX_LABEL_CHARS) * (_BOLD_FACTOR if label.startswith("<b>") else 1) for label in labels]
     return max(_MIN_LABEL_WIDTH, round(_CHAR_WIDTH * max(widths)))
 
 
 def _format_tick_label(label: str) -> str:
     """A label as text. ``<b>`` around the whole label comes from the figure itself and marks a heading."""
     is_heading = label.startswith("<b>") and label.endswith("</b>")
-    return f"<b>{for_figure(label[3:-4])}</b>" if is_heading else for_figure(label)
+    return f"<b>{safe_figure_label(label[3:-4])}</b>" if is_heading else safe_figure_label(label)
 
 
 def set_category_y_axis(figure: SubplotGrid, labels: Sequence[str], row: int, column: int, shown: bool = True) -> None:

@@ -49,7 +49,7 @@ from minrl.analysis.runs.settings import (
 from minrl.analysis.runs.tuning import has_tuning_runs
 from minrl.analysis.statistics.factorial import FactorLevels, build_factorial_contrasts
 from minrl.analysis.statistics.means import MIN_UNITS
-from minrl.core.values import few
+from minrl.core.values import join_truncated
 
 _ROW_HEIGHT = 23  # pixels
 _MAX_CHANGE_NAME_LENGTH = 50  # letters; a longer list of settings is left out of the finding
@@ -210,7 +210,7 @@ def draw_effects_forest_plot(runs: Runs) -> Drawing:
         notes.append("Factorial: main effects over both values of the other setting, and their interaction")
     shown_variants = {variant for row in measured for variant in row.effect.weights}
     if others := [variant for variant in runs.variants if variant not in shown_variants]:
-        notes.append(f"Not shown, because not one part away from another variant: {few(others, 8)}")
+        notes.append(f"Not shown, because not one part away from another variant: {join_truncated(others, 8)}")
     rows = _list_row_labels(table)
     titles = [outcome.title for outcome in outcomes]
     text = build_caption(runs, *notes, band=False, paired=True)

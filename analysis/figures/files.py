@@ -22,8 +22,8 @@ from minrl.analysis.figures.images import (
 from minrl.analysis.figures.page import PLOTLY_JS_FILE, render_figure_html
 from minrl.analysis.figures.printing import lay_out_for_print
 from minrl.core.files import write_atomically
-from minrl.core.terminal import followed
-from minrl.core.text_table import to_csv
+from minrl.core.terminal import with_progress_bar
+from minrl.core.text_table import frame_to_csv
 
 NO_BROWSER_MESSAGE = (
     "no pictures: no Chrome or Chromium found; install one with `apt-get install chromium` or `plotly_get_chrome`"
@@ -56,9 +56,9 @@ def write_drawings(
     with ThreadPoolExecutor(1) as executor:
         rendered = executor.submit(render_images, list(images.values()))
         write_atomically(folder / PLOTLY_JS_FILE, get_plotlyjs().encode())
-        for drawing in followed(drawings, "writing figures"):
+        for drawing in with_progress_bar(drawings, "writing figures"):
             texts = {"html": render_figure_html(drawing.grid.spec, drawing.heading)}
-            texts["csv"] = to_csv(pd.concat([drawing.data, *drawing.not_shown]))
+            texts["csv"] = frame_to_csv(pd.concat([drawing.data, *drawing.not_shown]))
             if pictures and isinstance(width, str):
                 texts["txt"] = _format_caption_file(drawing)
             for extension, text in texts.items():

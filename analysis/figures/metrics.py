@@ -39,7 +39,7 @@ from minrl.analysis.measures.outcomes import compute_late_means, read_step_0_val
 from minrl.analysis.measures.x_axis import XAxis
 from minrl.analysis.runs import Runs, is_imported
 from minrl.analysis.runs.scoring import list_scored_sample_notes
-from minrl.core.errors import ConfigError, nearest
+from minrl.core.errors import ConfigError, did_you_mean
 
 # The paper's reward axis is (1 + mean of the -1/+1 reward) / 2, which equals the share correct.
 REWARD_PANEL = replace(ACCURACY_PANEL, title="Reward (training accuracy)")
@@ -104,7 +104,7 @@ def draw_metric_curves(runs: Runs, x: XAxis, metric_keys: Sequence[str]) -> Draw
     metric_keys = [key if key in logged else _resolve_metric_key(runs, key) for key in metric_keys]
     for key in metric_keys:
         if key not in logged:
-            suggestion = nearest(key, logged, most=3)
+            suggestion = did_you_mean(key, logged, most=3)
             sections = ", ".join(sorted({f"{name.partition('/')[0]}/*" for name in logged}))
             raise ConfigError(f"sweep {runs.sweep!r} has logged no metric {key!r}{suggestion}; it has {sections}")
     panels = [make_metric_panel(runs, key) for key in metric_keys]

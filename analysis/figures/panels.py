@@ -32,7 +32,7 @@ from minrl.analysis.runs import Runs, is_imported
 from minrl.analysis.runs.scoring import describe_scored_sample
 from minrl.analysis.statistics.means import Array
 from minrl.core import keys
-from minrl.core.escapes import for_figure
+from minrl.core.escapes import safe_figure_label
 
 ACCURACY_UNIT = "share correct"
 Curve = Mapping[str, Array]  # x, mean, low, high and seeds [steps]
@@ -108,7 +108,7 @@ def draw_curve_panels(
     for panel in panels:
         table = compute_mean_curves(runs, panel.key, x, 1 if panel.markers else window)
         tables.append(table if panel.points is None else table[table["point"].isin(panel.points)])
-    titles = [for_figure(panel.title) for panel in panels]
+    titles = [safe_figure_label(panel.title) for panel in panels]
     legend_names = [style.name for style in styles.values()]
     figure = make_subplot_grid(titles, columns, 270, legend_names, build_curves_caption(runs, tables, *notes), heading)
     for (row, column), panel, table in zip(figure.cells, panels, tables, strict=False):
@@ -161,7 +161,7 @@ def get_series_styles(runs: Runs) -> dict[str, SeriesStyle]:
     """Returns the style of each selected grid cell, in the order of the legend. Names are escaped for HTML."""
     selected = set(runs.selected_cells)
     return {
-        series: replace(style, name=for_figure(style.name))
+        series: replace(style, name=safe_figure_label(style.name))
         for series, style in assign_series_styles(runs.points).items()
         if series in selected
     }

@@ -25,7 +25,7 @@ from minrl.analysis.figures.canvas import (
 )
 from minrl.analysis.figures.grid import PlotlyDict, SubplotGrid, axis_layout_key
 from minrl.core.errors import ConfigError
-from minrl.core.escapes import as_plotly_text
+from minrl.core.escapes import escape_plotly
 
 INCH = 96  # pixels
 FONT_SIZE = 10  # pixels, which are 7.5 pt
@@ -348,7 +348,7 @@ def _wrap_plotly_text(text: str, width: float, bold: bool = False) -> str:
     all_lines = []
     for line in text.split("<br>"):
         bold = bold or line.startswith("<b>")
-        lines = map(as_plotly_text, wrap_to_pixel_width(_strip_markup(line), width, FONT_SIZE, bold))
+        lines = map(escape_plotly, wrap_to_pixel_width(_strip_markup(line), width, FONT_SIZE, bold))
         all_lines += [f"<b>{piece}</b>" if bold else piece for piece in lines]
         bold = bold and "</b>" not in line
     return "<br>".join(all_lines)

@@ -40,7 +40,7 @@ from minrl.analysis.figures.result_data import (
 from minrl.analysis.figures.style import BLUE, GREY, GRID_COLOUR, MUTED_COLOUR, TEXT_COLOUR, VERMILLION
 from minrl.analysis.measures.headlines import choose_table_endpoints
 from minrl.analysis.runs import Runs
-from minrl.core.escapes import as_plotly_text
+from minrl.core.escapes import escape_plotly
 
 SCREEN_SIZE = OutputSize(SCREEN_WIDTH, font=14)
 COLOURS = {"above": BLUE, "below": VERMILLION, "": GREY}
@@ -291,7 +291,7 @@ class _ResultLayout:
         """Formats the name of each row, with its note on incomplete or unused runs below."""
         faint = f'<br><span style="color:{MUTED_COLOUR}">{{}}</span>'
         return [
-            _join_plotly_lines(name) + "".join(faint.format(as_plotly_text(line)) for line in mark)
+            _join_plotly_lines(name) + "".join(faint.format(escape_plotly(line)) for line in mark)
             for name, mark in zip(self.names, self._get_status_lines(group), strict=True)
         ]
 
@@ -441,7 +441,7 @@ def _format_starred_difference(row: VariantRow, interval: str = "") -> str:
 
 
 def _join_plotly_lines(lines: Sequence[str]) -> str:
-    return "<br>".join(map(as_plotly_text, lines))
+    return "<br>".join(map(escape_plotly, lines))
 
 
 def _wrap_hover_text(text: str) -> str:

@@ -18,7 +18,7 @@ from minrl.analysis.measures.benchmarks import find_benchmark_metrics, find_untr
 from minrl.analysis.measures.headlines import choose_primary_endpoints, choose_table_endpoints
 from minrl.analysis.measures.numbers import format_metric_value
 from minrl.analysis.runs import Runs, is_imported
-from minrl.core.escapes import for_figure
+from minrl.core.escapes import safe_figure_label
 
 _ROW_HEIGHT = 26  # pixels
 _MAX_COLUMNS = 3
@@ -51,7 +51,7 @@ def draw_score_bars(runs: Runs, against: str | None = None) -> Drawing:
     text = build_caption(runs, f"Dashed line: {styles[against].name}", band=False)
     num_columns = min(_MAX_COLUMNS, len(endpoints)) if len(endpoints) != _MAX_COLUMNS + 1 else 2
     grid: dict[str, Any] = {"shared_x": False, "horizontal_spacing": 0.04, "left": estimate_label_margin(labels)}
-    titles = [for_figure(comparisons.get_endpoint_definition(name).words) for name in endpoints]
+    titles = [safe_figure_label(comparisons.get_endpoint_definition(name).words) for name in endpoints]
     heading = FigureHeading("Scores of every variant", describe_baseline_differences(runs, against))
     figure = make_subplot_grid(
         titles, num_columns, _ROW_HEIGHT * max(3, len(styles)), [], text, heading, row_gap=TITLED_ROW_GAP, **grid

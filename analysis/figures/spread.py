@@ -27,7 +27,7 @@ from minrl.analysis.figures.ranges import split_by_grid_cell
 from minrl.analysis.measures.curves import compute_run_curves
 from minrl.analysis.measures.x_axis import XAxis
 from minrl.analysis.runs import Runs
-from minrl.core.escapes import for_figure
+from minrl.core.escapes import safe_figure_label
 
 MIN_RUNS_FOR_SD = 3  # runs
 CAPTION_NOTE = (
@@ -52,7 +52,7 @@ def draw_seed_spread(runs: Runs, x: XAxis) -> Drawing:
     styles, panels = get_series_styles(runs), select_comparison_panels(runs)
     text = build_caption(runs, CAPTION_NOTE, band=False, paired=True)
     heading = FigureHeading("Spread between seeds", _describe_final_sd(runs))
-    titles = [for_figure(panel.title) for panel in panels]
+    titles = [safe_figure_label(panel.title) for panel in panels]
     legend_names = [style.name for style in styles.values()]
     figure = make_subplot_grid(titles, 2, 270, legend_names, text, heading)
     data = compute_sd_across_seeds(runs, panels, x)

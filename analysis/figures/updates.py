@@ -20,7 +20,7 @@ from minrl.analysis.runs.explanation import (
     find_explanation_file,
     read_explanation,
 )
-from minrl.core.values import few
+from minrl.core.values import join_truncated
 
 _PANELS = {
     SHARE: ("Share of the update", "%"),
@@ -57,7 +57,7 @@ def draw_update_contributions(explanation: Explanation) -> Drawing:
         "batches. A run moves less, so compare the rows."
     )
     if hidden := {name: variant["not_shown"] for name, variant in variants.items() if variant["not_shown"]}:
-        caption += f" *Not shown: {few(list(dict.fromkeys(chain.from_iterable(hidden.values()))), 5)}."
+        caption += f" *Not shown: {join_truncated(list(dict.fromkeys(chain.from_iterable(hidden.values()))), 5)}."
     titles = [title for title, _ in _PANELS.values()]
     legend_names = [style.name for style in (*kind_styles.values(), _TOTAL_STYLE)]
     heading = FigureHeading("Which responses do the work?", explanation.sentence)

@@ -5,7 +5,7 @@ from __future__ import annotations
 import re
 from pathlib import Path
 
-from minrl.core.encodings import encoding_of
+from minrl.core.encodings import detect_encoding
 from minrl.core.errors import ConfigError
 
 BASELINE_VERSION = 1
@@ -22,7 +22,7 @@ def has_baseline_format(path: Path) -> bool:
     try:
         with path.open("rb") as file:
             start = file.read(_HEAD_BYTES)
-        text = start.decode(encoding_of(start), errors="ignore")
+        text = start.decode(detect_encoding(start), errors="ignore")
     except (OSError, ConfigError):
         return False  # the readers of other files report the cause
     return re.search(rf'"format"\s*:\s*"{BASELINE_FORMAT}"', text) is not None

@@ -16,14 +16,14 @@ from minrl.analysis.imports.baseline_file import BASELINE_SETUP_COLUMNS, BASELIN
 from minrl.analysis.imports.study import StudyCell, build_imported_study
 from minrl.analysis.runs import Runs
 from minrl.analysis.runs.replicates import BASE_SEED
-from minrl.core.encodings import decoded
+from minrl.core.encodings import decode_text
 from minrl.core.errors import ConfigError
 
 
 def read_baseline(path: Path) -> Runs:
     """The stored runs. Raises `ConfigError` if the file is corrupted, or of a newer release."""
     try:
-        content = json.loads(decoded(path.read_bytes()))
+        content = json.loads(decode_text(path.read_bytes()))
         if content["version"] > BASELINE_VERSION:
             raise ConfigError(f"{path} was written by a newer release of minrl: upgrade minrl to use it")
         has_bases = len({run.get("base_seed") for run in content["runs"]}) > 1

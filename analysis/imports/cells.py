@@ -9,9 +9,9 @@ from collections.abc import Callable, Collection, Iterable, Sequence
 
 from minrl.analysis.imports.groups import group_into_lists
 from minrl.analysis.imports.words import GENERIC_WORDS, split_words
-from minrl.core.tables import name_key
-from minrl.core.terminal import escape_all
-from minrl.core.values import few, kept_as_text, only_spelling, written
+from minrl.core.tables import normalize_column_name
+from minrl.core.terminal import escape_unprintable
+from minrl.core.values import format_scalar, is_lossless_to_format, join_truncated, quote_if_reformatted
 
 _RESERVED_COLUMNS = (
     "model",
@@ -42,8 +42,8 @@ def unify_variant_spellings(runs: VariantsAndSeeds) -> tuple[dict[str, str], lis
         (merged.get(name, name), -1 - index if seed is None else seed) for index, (name, seed) in enumerate(runs)
     ]
     return merged, warnings + [
-        f"{few(list(map(repr, names)), 4)} count as different variants: use one spelling if they are the same"
-        for names in _group_similar_names(respelled, lambda name: name_key(name).rstrip(".,;"))
+        f"{join_truncated(list(map(repr, names)), 4)} count as different variants: use one spelling if they are the same"
+        for names in _group_similar_names(respelled, lambda name: normalize_column_name(name).rstrip(".,;"))
     ]
 
 
@@ -65,7 +65,7 @@ def strip_shared_words(name: str, shared: Collection[str]) -> str:
 
 def sanitize_label(name: str) -> str:
     """The name as it is written, with accents in one form (NFC) and control characters escaped."""
-    return escape_all(unicodedata.normalize("NFC", name).strip()) or "unnamed"
+    return escape_unprintable(unicodedata.normalize("NFC", name).strip()) or "unnamed"
 
 
 def resolve_variant_name(name: str, variants: Collection[str]) -> str:
@@ -97,7 +97,9 @@ def normalize_axis_values(texts: Iterable[str]) -> dict[str, str]:
     first_spellings: dict[str, str] = {}
     labels = {text: sanitize_label(text) for text in texts}
     return {
-        text: first_spellings.setdefault(written(label), label) if only_spelling(label) else kept_as_text(label)
+        text: first_spellings.setdefault(format_scalar(label), label)
+        if is_lossless_to_format(label)
+        else quote_if_reformatted(label)
         for text, label in labels.items()
     }
 

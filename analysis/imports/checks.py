@@ -19,7 +19,7 @@ from minrl.analysis.imports.study import StudyCell
 from minrl.analysis.imports.words import is_accuracy_metric, is_result_metric, split_words
 from minrl.analysis.measures.metric_words import is_time_metric
 from minrl.analysis.runs.replicates import format_seed_ranges
-from minrl.core.values import few
+from minrl.core.values import join_truncated
 
 _PERFORMANCE_METRIC = re.compile(r"_per_|throughput|memory|duration|mfu|perf/", re.IGNORECASE)
 # Settings that differ between all runs: the run's name, folder and state in W&B and Hugging Face.
@@ -106,7 +106,9 @@ def _check_problem_sets(cells: Sequence[StudyCell]) -> Iterable[str]:
     for key in dict.fromkeys(key for cell in cells for key in cell.problems if is_result_metric(key)):
         sets = {cell.problems[key]: cell for cell in reversed(cells) if key in cell.problems}
         if len(sets) > 1:
-            sizes = few([f"{format_run_list([cell])}: {len(ids)}" for ids, cell in sets.items()], MAX_LISTED_NAMES)
+            sizes = join_truncated(
+                [f"{format_run_list([cell])}: {len(ids)}" for ids, cell in sets.items()], MAX_LISTED_NAMES
+            )
             yield f"{key} is a mean over different problems ({sizes}): a difference may come from there"
             return
 
@@ -162,13 +164,13 @@ def _check_unused_columns(cells: Sequence[StudyCell]) -> Iterable[str]:
     for reason, names in by_reason.items():
         if reason == SkipReason.EMPTY:
             noun = "columns" if len(names) > 1 else "column"
-            yield f"left out the {noun} {few(names, 12)}: {reason}"
+            yield f"left out the {noun} {join_truncated(names, 12)}: {reason}"
         elif len(by_reason) < MAX_LISTED_NAMES or any(map(is_result_metric, names)):
             yield f"{reason}: such cells count as missing"
         else:
             unlisted += names
     if unlisted:
-        yield f"cells that are no numbers count as missing in {few(unlisted, MAX_LISTED_NAMES)}"
+        yield f"cells that are no numbers count as missing in {join_truncated(unlisted, MAX_LISTED_NAMES)}"
 
 
 def _check_repeated_steps(cells: Sequence[StudyCell]) -> Iterable[str]:
@@ -187,16 +189,18 @@ def _check_settings(cells: Sequence[StudyCell]) -> tuple[list[str], list[str]]:
             by_variant = {variant: value for variant, value in zip(variants, values, strict=True) if value}
             is_short = max(map(len, values)) <= _MAX_VALUE_CHARS
             if is_short and len(set(by_variant.values())) > 1 and not _values_match_variant_names(by_variant):
-                listed = few([f"{variant} {value}" for variant, value in by_variant.items()], _MAX_LISTED_VALUES)
+                listed = join_truncated(
+                    [f"{variant} {value}" for variant, value in by_variant.items()], _MAX_LISTED_VALUES
+                )
                 between_variants.append(f"{name} ({listed})")
         elif len(set(values)) < len(values) and not _is_one_to_one_with_seeds(values, seeds):
-            within_variant.append(f"{name} ({few(sorted(set(values)), MAX_LISTED_NAMES)})")
+            within_variant.append(f"{name} ({join_truncated(sorted(set(values)), MAX_LISTED_NAMES)})")
     warnings = []
     if within_variant:
-        listed = few(within_variant, MAX_LISTED_NAMES, "; ")
+        listed = join_truncated(within_variant, MAX_LISTED_NAMES, "; ")
         warnings.append(f"runs of one variant differ in {listed}: compare runs that differ in the seed alone")
     if between_variants:
-        listed = few(between_variants, MAX_LISTED_NAMES, "; ")
+        listed = join_truncated(between_variants, MAX_LISTED_NAMES, "; ")
         warnings.append(f"the variants also differ in {listed}: a difference may come from there")
     return variant_settings, warnings
 
@@ -250,8 +254,8 @@ def format_run_list(cells: Sequence[StudyCell]) -> str:
     """Names the runs for a message: ``grpo seeds 0-2, raft seed 1``."""
     by_variant = group_into_lists((cell.variant, cell.seed) for cell in cells)
     if all(cell.is_alone for cell in cells):
-        return few(list(by_variant), MAX_LISTED_NAMES)
+        return join_truncated(list(by_variant), MAX_LISTED_NAMES)
     parts = [
         f"{name} seed{'s' if len(seeds) > 1 else ''} {format_seed_ranges(seeds)}" for name, seeds in by_variant.items()
     ]
-    return few(parts, MAX_LISTED_NAMES)
+    return join_truncated(parts, MAX_LISTED_NAMES)

@@ -23,7 +23,7 @@ from minrl.analysis.imports import LoggedRun
 from minrl.analysis.imports.groups import group_into_lists, group_into_sets
 from minrl.analysis.measures.headlines import MetricCategory, classify_metric
 from minrl.core import keys
-from minrl.core.values import few
+from minrl.core.values import join_truncated
 
 _TRL = {  # also ms-swift and LLaMA-Factory
     "reward": keys.REWARD_MEAN,
@@ -156,7 +156,9 @@ def list_metric_name_warnings(runs: Sequence[LoggedRun]) -> list[str]:
     notes += [*_iter_entropy_warnings(runs), *_iter_reward_warnings(runs, names)]
     k3 = [key for key, name in names.items() if name == keys.ROLLOUT_KL_K3]
     if maybe_k1 := [run.name for run in runs for key in k3 if key in run.metrics and _may_be_k1(run, key)]:
-        notes.append(f"kl is read as the estimator k3, but {few(maybe_k1, 3)} may log k1, as TRL's RLOO trainer does")
+        notes.append(
+            f"kl is read as the estimator k3, but {join_truncated(maybe_k1, 3)} may log k1, as TRL's RLOO trainer does"
+        )
     return notes
 
 
@@ -174,12 +176,12 @@ def _iter_entropy_warnings(runs: Sequence[LoggedRun]) -> Iterator[str]:
 
 def _iter_reward_warnings(runs: Sequence[LoggedRun], names: Mapping[str, str]) -> Iterator[str]:
     if rewards := [key for key, name in names.items() if keys.AVERAGE_AT in name and _is_mean_reward(runs, key)]:
-        yield f"{few(rewards, 2)} is read as accuracy. It is the mean reward: check that rewards are 0 or 1"
+        yield f"{join_truncated(rewards, 2)} is read as accuracy. It is the mean reward: check that rewards are 0 or 1"
     if scores := [key for key, name in names.items() if _VERL_ACC.fullmatch(key) and keys.AVERAGE_AT not in name]:
-        yield f"{few(scores, 2)} is no accuracy: verl has copied the reward, which gives partial credit"
+        yield f"{join_truncated(scores, 2)} is no accuracy: verl has copied the reward, which gives partial credit"
     if filtered := list_post_filter_results(runs):
         yield (
-            f"{few([run.name or run.source for run in runs if _uses_group_filter(run)], 3)} logged training metrics such as "
+            f"{join_truncated([run.name or run.source for run in runs if _uses_group_filter(run)], 3)} logged training metrics such as "
             f"{filtered[0]} after a filter dropped groups: compare held-out results instead"
         )
 
@@ -286,8 +288,8 @@ def _translate_held_out_metrics(
     is_single = all(len(layout_sets) <= 1 for layout_sets in sets) and len(set().union(*sets) - {None}) <= 1
     return {
         layout: {
-            key: keys.val(
-                keys.VAL_ALL if is_single else keys.own_set(groups.get("set") or "default"),
+            key: keys.val_key(
+                keys.VAL_ALL if is_single else keys.task_set_name(groups.get("set") or "default"),
                 keys.average_at(int(groups.get("k") or 1)) if key in shares else keys.SCORE,
             )
             for key, groups in matches.items()

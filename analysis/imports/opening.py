@@ -24,11 +24,11 @@ from minrl.analysis.runs.manifest import is_safe_folder_name
 from minrl.analysis.runs.source import find_imported_archive, make_results_file_name, open_sources, parse_archive_source
 from minrl.analysis.runs.stores.folders import FolderStore
 from minrl.analysis.runs.stores.open import open_store, translate_store_errors
-from minrl.core.addresses import default_uri, public, sqlite_file
-from minrl.core.commands import command as full_command
-from minrl.core.errors import ConfigError, nearest
-from minrl.core.files import local_path, read_json
-from minrl.core.values import few
+from minrl.core.addresses import default_tracking_uri, parse_sqlite_path, redact_credentials
+from minrl.core.commands import format_cli_command
+from minrl.core.errors import ConfigError, did_you_mean
+from minrl.core.files import parse_user_path, read_json
+from minrl.core.values import join_truncated
 from minrl.trainer.records.plan import PLAN_FILE
 
 if TYPE_CHECKING:
@@ -109,7 +109,7 @@ def resolve_sources(
     sweeps = tuple(name for _, name in names if name is not None)
     external = [source for source, name in names if name is None]
     flags = options.arguments()
-    arguments = (*sweeps, *map(public, external), *flags, *baseline_files)
+    arguments = (*sweeps, *map(redact_credentials, external), *flags, *baseline_files)
     opened = ResolvedSources(sweeps, runs_dir, tracking_uri, warnings=tuple(classifier.warnings), arguments=arguments)
     if external:
         name = derive_study_name(external, options)
@@ -124,14 +124,16 @@ def resolve_sources(
         return opened
     from minrl.analysis.imports.baseline_runs import read_baseline  # only here, because it needs the readers
 
-    baselines = tuple(read_baseline(local_path(file, "SOURCE")) for file in dict.fromkeys(baseline_files))
+    baselines = tuple(read_baseline(parse_user_path(file, "SOURCE")) for file in dict.fromkeys(baseline_files))
     return replace(opened, baselines=baselines)
 
 
 def is_baseline_file(source: str) -> bool:
     """Whether a name is that of a file from `minrl compare --save-baseline`."""
     return (
-        source.lower().endswith(".json") and not _is_url(source) and has_baseline_format(local_path(source, "SOURCE"))
+        source.lower().endswith(".json")
+        and not _is_url(source)
+        and has_baseline_format(parse_user_path(source, "SOURCE"))
     )
 
 
@@ -146,13 +148,13 @@ def read_external_sources(
     real_paths = [os.path.realpath(_require_existing_path(source)) if source in paths else source for source in sources]
     for source, real_path in zip(sources, real_paths, strict=True):
         if real_paths.count(real_path) > 1:
-            raise ConfigError(f"{public(source)} is named twice: name it once")
+            raise ConfigError(f"{redact_credentials(source)} is named twice: name it once")
     return read_or_detect_study(sources, options, name, "compare" if command == PYTHON_COMMAND else command, progress)
 
 
 def read_study_file_baseline(sources: Sequence[str]) -> str | None:
     """The baseline of the study files among these sources. Raises `ConfigError` if one is not valid."""
-    paths = (local_path(source, "SOURCE") for source in sources if source and not _is_url(source))
+    paths = (parse_user_path(source, "SOURCE") for source in sources if source and not _is_url(source))
     files = list(filter(None, map(find_study_file, paths)))
     return load_study_files(files, ReadOptions()).baseline if files else None
 
@@ -180,8 +182,8 @@ def derive_study_name(sources: Sequence[str], options: ReadOptions) -> str:
 
 def _shorten_source_name(source: str, experiment: str | None) -> str:
     if _is_url(source):
-        return experiment or re.split("[/?#]", public(source).partition("?")[0].rstrip("/"))[-1]
-    path = Path(os.path.abspath(local_path(source, "SOURCE")))
+        return experiment or re.split("[/?#]", redact_credentials(source).partition("?")[0].rstrip("/"))[-1]
+    path = Path(os.path.abspath(parse_user_path(source, "SOURCE")))
     path = next(
         parent for parent in (path, *path.parents) if "*" not in str(parent) or parent.exists()
     )  # above a pattern
@@ -194,7 +196,7 @@ class _SourceClassifier:
 
     def __init__(self, runs_dir: Path, tracking_uri: str | None, command: str, is_read_anyway: bool) -> None:
         self._runs_dir, self._tracking_uri = runs_dir, tracking_uri
-        self._uri = tracking_uri or default_uri(runs_dir)
+        self._uri = tracking_uri or default_tracking_uri(runs_dir)
         self._command, self._is_read_anyway = command, is_read_anyway
         self.warnings: list[str] = []
 
@@ -204,7 +206,7 @@ class _SourceClassifier:
             raise ConfigError("a name is empty: give a sweep, a file or a folder")
         if _is_url(source):
             return None
-        path = local_path(source, "SOURCE")
+        path = parse_user_path(source, "SOURCE")
         if path.is_file() and find_study_file(path) is not None:
             return None
         if not path.is_dir() and (path.suffix in (".yaml", ".yml") or parse_archive_source(source)[0] is not None):
@@ -222,7 +224,7 @@ class _SourceClassifier:
 
     def _is_in_store(self, name: str) -> bool:
         """Whether the store has a sweep that the runs folder lacks. Raises `ConfigError` if it is no folder either."""
-        is_folder, file = Path(name).exists(), sqlite_file(self._uri)
+        is_folder, file = Path(name).exists(), parse_sqlite_path(self._uri)
         sweeps, searched = [], str(self._runs_dir.absolute())
         if file is None or file.is_file():
             try:
@@ -230,7 +232,7 @@ class _SourceClassifier:
                     store = open_store(self._uri)
                     if store.runs(name, "trial") or store.runs(name, "sweep"):
                         return True
-                    sweeps, searched = [] if is_folder else store.list_sweeps(), public(self._uri)
+                    sweeps, searched = [] if is_folder else store.list_sweeps(), redact_credentials(self._uri)
             except ConfigError as error:
                 if not is_folder:
                     raise ConfigError(f"{name} not found as a file or folder, and {error}") from error
@@ -238,9 +240,9 @@ class _SourceClassifier:
         if is_folder:
             return False
         sweeps = sorted({*sweeps, *_list_sweeps_and_imports(self._runs_dir)})
-        suggestion = nearest(name, sorted({*sweeps, *_list_visible_entries(Path())}), most=3)
+        suggestion = did_you_mean(name, sorted({*sweeps, *_list_visible_entries(Path())}), most=3)
         hint = (
-            f"It has {few(sweeps, 12)}"
+            f"It has {join_truncated(sweeps, 12)}"
             if sweeps
             else "Check the path, or give --runs-dir or --tracking-uri (in Python: runs_dir or tracking_uri)"
         )
@@ -259,14 +261,16 @@ class _SourceClassifier:
             raise ConfigError(f"{source} is a sweep in another runs folder: use {command}")
         if not self._is_read_anyway and (names := _list_studies_if_runs_dir(folder)):
             command = self._format_open_command(names[0], path)
-            raise ConfigError(f"{source} is a runs folder with {few(names, 12)}: name one of them, as in {command}")
+            raise ConfigError(
+                f"{source} is a runs folder with {join_truncated(names, 12)}: name one of them, as in {command}"
+            )
         return None
 
     def _format_open_command(self, name: str, runs_dir: Path) -> str:
         if self._command == PYTHON_COMMAND:
             return f"`{PYTHON_COMMAND}({name!r}, runs_dir={str(runs_dir)!r})`"
         target = [f"{name}{ARCHIVE_SUFFIX}"] if self._command == "export" else []
-        return f"`{full_command(shlex.join([self._command, name, *target]), runs_dir, self._tracking_uri)}`"
+        return f"`{format_cli_command(shlex.join([self._command, name, *target]), runs_dir, self._tracking_uri)}`"
 
 
 def _make_unused_option_error(flags: Sequence[str], sweeps: Sequence[str], runs_dir: Path, command: str) -> ConfigError:
@@ -277,7 +281,7 @@ def _make_unused_option_error(flags: Sequence[str], sweeps: Sequence[str], runs_
         advice = "leave it out, or import the files again with it and --force"
     else:
         advice = "leave it out"
-    return ConfigError(f"{flag} is for reading files of other tools, not for {few(sweeps, 3)}: {advice}")
+    return ConfigError(f"{flag} is for reading files of other tools, not for {join_truncated(sweeps, 3)}: {advice}")
 
 
 def _is_url(source: str) -> bool:
@@ -295,11 +299,11 @@ def _is_glob_or_part(source: str) -> bool:
 
 def _require_existing_path(source: str) -> Path:
     """The path. Raises `ConfigError` if it does not exist, with a similar name for its first missing part."""
-    path = local_path(source, "SOURCE")
+    path = parse_user_path(source, "SOURCE")
     if path.exists() or _is_glob_or_part(source):
         return path
     missing = next((part for part in (path, *path.parents) if part.parent.exists()), path)
-    suggestion = nearest(missing.name, _list_visible_entries(missing.parent))
+    suggestion = did_you_mean(missing.name, _list_visible_entries(missing.parent))
     raise ConfigError(f"{source} not found{suggestion}: give a file or a folder that exists")
 
 

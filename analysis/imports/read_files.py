@@ -34,22 +34,24 @@ from minrl.analysis.imports.study_file.description import (
 )
 from minrl.analysis.imports.study_file.study import read_described_study
 from minrl.analysis.runs import IMPORTED
-from minrl.core.addresses import public
+from minrl.core.addresses import redact_credentials
 from minrl.core.errors import ConfigError
-from minrl.core.files import local_path, write_atomically
-from minrl.core.terminal import escape_all
-from minrl.core.values import plural
+from minrl.core.files import parse_user_path, write_atomically
+from minrl.core.terminal import escape_unprintable
+from minrl.core.values import pluralize
 
 
 def read_or_detect_study(
     sources: Sequence[str], options: ReadOptions, name: str, command: str, progress: FileProgress | None
 ) -> ImportResult:
     """These sources as one study. Advice names `command`. Raises `ConfigError` if they form none."""
-    files = {source: None if "://" in source else find_study_file(local_path(source, "SOURCE")) for source in sources}
+    files = {
+        source: None if "://" in source else find_study_file(parse_user_path(source, "SOURCE")) for source in sources
+    }
     if study_files := [file for file in files.values() if file is not None]:
         if other := next((source for source, file in files.items() if file is None), None):
             raise ConfigError(
-                f"{public(other)} is not part of {study_files[0]}: add it there under sources, or leave it out"
+                f"{redact_credentials(other)} is not part of {study_files[0]}: add it there under sources, or leave it out"
             )
         return read_described_study(load_study_files(study_files, options), name, progress)
     unused = list(dict.fromkeys(filter(None, map(_check_unused_study_file, sources))))
@@ -58,8 +60,8 @@ def read_or_detect_study(
     if not detected.doubts or options.accept_draft:
         return detected
     content = propose_study_file(detected, detected.root)
-    arguments = shlex.join([*map(public, sources), *options.arguments()])
-    doubts = [asdict(doubt) | {"question": escape_all(doubt.question)} for doubt in detected.doubts]
+    arguments = shlex.join([*map(redact_credentials, sources), *options.arguments()])
+    doubts = [asdict(doubt) | {"question": escape_unprintable(doubt.question)} for doubt in detected.doubts]
     draft = {
         "doubts": doubts,
         "description": format_draft_yaml(content, detected),
@@ -73,7 +75,7 @@ def _check_unused_study_file(source: str) -> str | None:
     """A warning if the user has named a file next to a study file. Raises `ConfigError` for one in a subfolder."""
     if "://" in source:
         return None
-    path = local_path(source, "SOURCE")
+    path = parse_user_path(source, "SOURCE")
     if path.is_dir() and (nested := list_nested_study_files(path)):
         raise ConfigError(
             f"{nested[0]} describes a part of {source}: name that file, or write {path / STUDY_FILE_NAME} for all"
@@ -104,7 +106,7 @@ def write_detected_study_file(
     if not (content := propose_study_file(detected, Path(os.path.abspath(target.parent)))):
         raise ConfigError("a study file names only files: use `minrl import` for a server")
     content, described = _choose_loadable_proposal(content, detected, target)
-    comments = [escape_all(doubt.question) for doubt in detected.doubts]
+    comments = [escape_unprintable(doubt.question) for doubt in detected.doubts]
     command = f"`minrl compare {shlex.quote(str(target))}`"
     if _has_same_results(detected, described):
         left_out = _describe_omitted_metrics(detected, described)
@@ -164,7 +166,7 @@ def _describe_omitted_metrics(detected: ImportResult, described: ImportResult) -
     missing = detected_keys - described_keys - set(list_proposed_metrics(detected))
     if not missing:
         return ""
-    return f"It leaves out {plural(len(missing), 'other metric')}: add those that you need under `metrics`. "
+    return f"It leaves out {pluralize(len(missing), 'other metric')}: add those that you need under `metrics`. "
 
 
 def _collect_main_curves(study: ImportedStudy, main: Sequence[str]) -> dict[str, list[list[float]]]:

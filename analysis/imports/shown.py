@@ -7,9 +7,9 @@ from collections.abc import Iterable, Iterator, Sequence
 from minrl.analysis.imports.groups import group_into_lists
 from minrl.analysis.imports.study import ImportedStudy, StudyCell
 from minrl.analysis.runs.replicates import format_seed_ranges
-from minrl.core.terminal import escape_all
+from minrl.core.terminal import escape_unprintable
 from minrl.core.text_table import TextTable
-from minrl.core.values import few, plural
+from minrl.core.values import join_truncated, pluralize
 
 MAX_SEED_COLUMNS = 12  # columns; further seeds are only counted
 MAX_LISTED_NAMES = 12
@@ -44,21 +44,26 @@ def describe_metric_renames(study: ImportedStudy) -> Iterator[str]:
             yield f"{logged_name} is {minrl_name}"
     others = sorted({key for cell in study.cells for key in cell.run.metrics} - study.names.keys())
     if others:
-        yield f"other metrics keep their names: {few(others, MAX_LISTED_NAMES)}"
+        yield f"other metrics keep their names: {join_truncated(others, MAX_LISTED_NAMES)}"
 
 
 def format_import_summary(study: ImportedStudy, details: Iterable[str]) -> list[str]:
     """The lines on how a study was read: a summary, and indented below it the variants and these details."""
-    variants = f"variants: {few(list(dict.fromkeys(cell.variant for cell in study.cells)), MAX_LISTED_NAMES)}"
-    return [escape_all(_describe_run_counts(study)), *(f"  {escape_all(line)}" for line in (variants, *details))]
+    variants = (
+        f"variants: {join_truncated(list(dict.fromkeys(cell.variant for cell in study.cells)), MAX_LISTED_NAMES)}"
+    )
+    return [
+        escape_unprintable(_describe_run_counts(study)),
+        *(f"  {escape_unprintable(line)}" for line in (variants, *details)),
+    ]
 
 
 def _describe_run_counts(study: ImportedStudy) -> str:
     cells = [cell for cell in study.cells if not cell.is_reference]
     count = len(cells) + len({cell.point for cell in study.cells if cell.is_reference})
-    variants = plural(len({cell.variant for cell in study.cells}), "variant")
-    axes = [f"{plural(len({cell.axes.get(axis) for cell in cells}), 'value')} of {axis}" for axis in study.axes]
-    return f"Read {plural(count, 'run')}: {', '.join([variants, *axes, *_describe_seeds(cells), _describe_last_steps(cells)])}."
+    variants = pluralize(len({cell.variant for cell in study.cells}), "variant")
+    axes = [f"{pluralize(len({cell.axes.get(axis) for cell in cells}), 'value')} of {axis}" for axis in study.axes]
+    return f"Read {pluralize(count, 'run')}: {', '.join([variants, *axes, *_describe_seeds(cells), _describe_last_steps(cells)])}."
 
 
 def _describe_seeds(cells: Sequence[StudyCell]) -> list[str]:
@@ -70,7 +75,7 @@ def _describe_seeds(cells: Sequence[StudyCell]) -> list[str]:
         noun = "seeds" if len(seeds) > 1 else "seed"
         parts.append(f"{noun} {format_seed_ranges(seeds)}")
     if num_seedless := sum(not cell.has_seed for cell in cells):
-        parts.append(f"{plural(num_seedless, 'run')} without a seed" if seeds else "no seeds")
+        parts.append(f"{pluralize(num_seedless, 'run')} without a seed" if seeds else "no seeds")
     return parts
 
 

@@ -15,7 +15,7 @@ from minrl.analysis.runs.manifest import is_safe_folder_name
 from minrl.analysis.runs.source import imported_archive_path
 from minrl.analysis.runs.stores.points import MetricHistory
 from minrl.core.errors import ConfigError
-from minrl.core.terminal import followed
+from minrl.core.terminal import with_progress_bar
 
 
 def resolve_import_target(name: str, runs_dir: Path, replace: bool) -> Path:
@@ -56,5 +56,5 @@ def write_imported_study(study: ImportedStudy, target: Path, replace: bool = Tru
     )
     target.parent.mkdir(parents=True, exist_ok=True)
     write_streamed_archive(
-        target, runs, followed(study.iter_histories(), f"writing {study.name}", len(study.table)), replace
+        target, runs, with_progress_bar(study.iter_histories(), f"writing {study.name}", len(study.table)), replace
     )

@@ -19,7 +19,7 @@ from minrl.analysis.measures.evaluation_time import (
 from minrl.analysis.measures.spent import pivot_metric_by_step
 from minrl.analysis.runs import Runs, has_custom_trainer
 from minrl.core import keys
-from minrl.core.durations import rough_duration
+from minrl.core.durations import format_rough_duration
 
 
 @dataclass(frozen=True)
@@ -109,7 +109,9 @@ def find_reevaluation_options(source: Runs) -> tuple[int, int | None] | None:
     k_values = [int(name.removeprefix(FINAL_PREFIX)) for name in source.logged if name.startswith(FINAL_PREFIX)]
     if not k_values or has_custom_trainer(source):
         return None
-    num_problems = source.metrics.loc[source.metrics["key"] == keys.final(keys.VAL_ALL, keys.PROBLEMS), "value"].max()
+    num_problems = source.metrics.loc[
+        source.metrics["key"] == keys.final_key(keys.VAL_ALL, keys.PROBLEMS), "value"
+    ].max()
     planned_k, planned_problems = (source.runs.iloc[0].get(f"evaluation.final_{name}") for name in ("k", "problems"))
     if (
         pd.notna(planned_k)
@@ -130,4 +132,4 @@ def format_duration_suffix(seconds: float) -> str:
 
 def format_approximate_time(seconds: float) -> str:
     """Formats a duration as ``about 50 min``; "" for less than a minute, or if unknown."""
-    return f"about {rough_duration(seconds)}" if round(seconds / 60) else ""
+    return f"about {format_rough_duration(seconds)}" if round(seconds / 60) else ""

@@ -32,12 +32,12 @@ WINDOW_SHARE = keys.LATE_SHARE  # share of the steps that count as early or late
 MIN_WINDOW_COVERAGE = 0.8  # a run with less than this share of a window's steps gets a note
 SMOOTHING_WINDOW = 5  # length of the centred running mean for comparing two single curves step by step
 
-HELD_OUT_PREFIX = keys.val(keys.VAL_ALL, "average_at_")
-PASS_PREFIX = keys.val(keys.VAL_ALL, "pass_at_")
-FINAL_PREFIX = keys.final(keys.VAL_ALL, "average_at_")
-FINAL_PASS_PREFIX = keys.final(keys.VAL_ALL, "pass_at_")
-AVERAGED_PREFIX = keys.averaged(keys.VAL_ALL, "average_at_")
-AVERAGED_PASS_PREFIX = keys.averaged(keys.VAL_ALL, "pass_at_")
+HELD_OUT_PREFIX = keys.val_key(keys.VAL_ALL, "average_at_")
+PASS_PREFIX = keys.val_key(keys.VAL_ALL, "pass_at_")
+FINAL_PREFIX = keys.final_key(keys.VAL_ALL, "average_at_")
+FINAL_PASS_PREFIX = keys.final_key(keys.VAL_ALL, "pass_at_")
+AVERAGED_PREFIX = keys.averaged_key(keys.VAL_ALL, "average_at_")
+AVERAGED_PASS_PREFIX = keys.averaged_key(keys.VAL_ALL, "pass_at_")
 SET_ACCURACY = re.compile(r"(?P<when>val|final|averaged)/(?P<set>[^/]+)/(?P<kind>average|pass)_at_(?P<k>\d+)")
 METRIC_PREFIX = "metric:"  # marks a logged metric that has the name of an endpoint, such as a column "score"
 WRONG_LENGTH = f"{keys.RESPONSE_LENGTH_WRONG}/mean"
@@ -51,10 +51,10 @@ KEY_PATTERNS = (
     f"{PASS_PREFIX}*",
     f"{FINAL_PREFIX}*",
     f"{FINAL_PASS_PREFIX}*",
-    keys.final(keys.VAL_ALL, keys.PROBLEMS),
+    keys.final_key(keys.VAL_ALL, keys.PROBLEMS),
     f"{AVERAGED_PREFIX}*",
     f"{AVERAGED_PASS_PREFIX}*",
-    keys.averaged(keys.VAL_ALL, keys.PROBLEMS),
+    keys.averaged_key(keys.VAL_ALL, keys.PROBLEMS),
     keys.AVERAGE_POWER,
     keys.RESPONSE_LENGTH_MEAN,
 )

@@ -40,7 +40,7 @@ class EndScoreResolver:
         if name not in END_SCORE_ALIASES:
             return name
         if not _all_have_same_value(
-            self._setting_by_run(FINAL_PREFIX, keys.final(keys.VAL_ALL, keys.PROBLEMS)), run_ids
+            self._setting_by_run(FINAL_PREFIX, keys.final_key(keys.VAL_ALL, keys.PROBLEMS)), run_ids
         ):
             return "score"
         if name == STEADY_SCORE and _all_have_same_value(

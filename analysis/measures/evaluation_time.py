@@ -11,7 +11,7 @@ from minrl.core import keys
 # The time per response in the final evaluation, as a share of that during training. The final one samples larger
 # batches and computes no log-probabilities. Measured at scale `tiny`: 0.85 instead of 1.81 ms.
 FINAL_EVAL_TIME_RATIO = 0.5
-_NUM_PROBLEMS_KEY = keys.final(keys.VAL_ALL, keys.PROBLEMS)
+_NUM_PROBLEMS_KEY = keys.final_key(keys.VAL_ALL, keys.PROBLEMS)
 
 
 def infer_num_heldout_problems(runs: Runs) -> float:
@@ -49,7 +49,7 @@ def estimate_response_seconds(runs: Runs) -> float:
     Archives have no logged times by default. The times at which metrics were logged then show how long it took.
     """
     responses = _count_final_responses(runs)
-    logged = _read_last_values(runs, keys.timing("final"))["value"] / responses
+    logged = _read_last_values(runs, keys.timing_key("final"))["value"] / responses
     if logged.notna().any():
         return float(logged.median())
     training_end = _read_last_values(runs, keys.PERF_WALL_TIME)["timestamp"]
@@ -64,7 +64,7 @@ def estimate_response_seconds(runs: Runs) -> float:
 
 def estimate_evaluation_seconds(runs: Runs) -> float:
     """Seconds of one evaluation during training; NaN if unknown."""
-    logged = runs.metrics.loc[runs.metrics["key"] == keys.timing("evaluate"), "value"]
+    logged = runs.metrics.loc[runs.metrics["key"] == keys.timing_key("evaluate"), "value"]
     if len(logged):
         return float(logged.median())
     steps = runs.metrics.loc[runs.metrics["key"] == keys.PERF_WALL_TIME, ["run_id", "step", "value", "timestamp"]]

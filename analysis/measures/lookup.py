@@ -11,7 +11,7 @@ from minrl.analysis.measures.metric_words import METRIC_ALIASES, is_logged, reso
 from minrl.analysis.runs import Runs, has_custom_trainer, is_imported
 from minrl.core import former
 from minrl.core.errors import ConfigError
-from minrl.core.values import few
+from minrl.core.values import join_truncated
 
 _MAX_LISTED = 12  # metrics in a message
 
@@ -23,7 +23,7 @@ def resolve_metric_name(name: str, runs: Runs, names: Mapping[str, str]) -> str:
     Raises `ConfigError` if such a word fits no metric, or several.
     """
     word = name.lower()
-    exact = former.metric(resolve_endpoint_alias(name, runs.logged, names))
+    exact = former.current_metric_name(resolve_endpoint_alias(name, runs.logged, names))
     is_common_word = (
         word in METRIC_ALIASES
         and name not in {*runs.logged, *names}
@@ -47,7 +47,7 @@ def resolve_metric_name(name: str, runs: Runs, names: Mapping[str, str]) -> str:
     if len(matches) == 1:
         return matches[0]
     original_names = {key: original for original, key in names.items()}
-    listing = few(
+    listing = join_truncated(
         [original_names.get(key, key).removeprefix(METRIC_PREFIX) for key in matches or runs.logged], _MAX_LISTED
     )
     raise ConfigError(

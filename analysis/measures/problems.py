@@ -118,9 +118,13 @@ def _select_set_rows(rows: pd.DataFrame, name: str) -> pd.DataFrame:
     """The rows of a held-out set or a level of difficulty, by its name in a key."""
     if name == keys.VAL_ALL:
         return rows
-    column, make_key = ("difficulty", keys.level) if name.startswith(keys.LEVEL) else ("split_set", keys.own_set)
+    column, make_key = (
+        ("difficulty", keys.level_set_name) if name.startswith(keys.LEVEL) else ("split_set", keys.task_set_name)
+    )
     return rows[
-        rows[column].isin([value for value in rows[column].dropna().unique() if keys.accepted(make_key(value)) == name])
+        rows[column].isin(
+            [value for value in rows[column].dropna().unique() if keys.mlflow_safe_name(make_key(value)) == name]
+        )
     ]
 
 

@@ -23,7 +23,7 @@ from minrl.analysis.runs.comparability import check_comparable, list_varied_sett
 from minrl.analysis.runs.names import build_setup_columns
 from minrl.core.errors import ConfigError
 from minrl.core.files import write_atomically
-from minrl.core.text_table import to_csv
+from minrl.core.text_table import frame_to_csv
 
 IMAGE_FORMATS = ("png", "svg", "pdf")
 
@@ -107,9 +107,9 @@ def write_figure_folder(
     against = drawn.against if drawn.against in set(runs.runs["variant"]) else None
     tables = {
         "late_means.md": markdown,
-        "late_means.csv": to_csv(table.assign(**build_setup_columns(runs.runs))),
+        "late_means.csv": frame_to_csv(table.assign(**build_setup_columns(runs.runs))),
         "final.md": render_final_scores_markdown(runs, against=against),
-        "final.csv": to_csv(add_model_and_task_columns(compute_final_scores(runs), runs)),
+        "final.csv": frame_to_csv(add_model_and_task_columns(compute_final_scores(runs), runs)),
     }
     if spread := render_seed_spread_markdown(runs):
         tables["seed_spread.md"] = spread

@@ -11,7 +11,7 @@ from dataclasses import replace
 from minrl.analysis.compare.difference import PLUS_MINUS
 from minrl.analysis.publication.markup import escape_github_markdown, escape_latex, prepend_latex_macros
 from minrl.analysis.publication.paper_table import DASH, PaperTable, TableCell, TableRow
-from minrl.core.text_table import BREAK, Styled, TextTable
+from minrl.core.text_table import LINE_BREAK, StyledText, TextTable
 from minrl.core.text_table import Cell as TextCell
 
 MAX_COLUMNS = 8  # of numbers; further ones continue below
@@ -25,7 +25,7 @@ def render_markdown_table(table: PaperTable) -> str:
     head = [_escape_markdown_cell(heading) for heading in ("Variant", table.counted, *table.headings)]
     rows: list[list[TextCell]] = [
         [
-            Styled(escape_github_markdown(row.name) + _markdown_superscript(row.marks), "markdown"),
+            StyledText(escape_github_markdown(row.name) + _markdown_superscript(row.marks), "markdown"),
             row.count,
             *map(_format_markdown_cell, row.cells),
         ]
@@ -39,8 +39,8 @@ def render_markdown_table(table: PaperTable) -> str:
     )
 
 
-def _escape_markdown_cell(text: str) -> Styled:
-    return Styled(escape_github_markdown(text), "markdown")
+def _escape_markdown_cell(text: str) -> StyledText:
+    return StyledText(escape_github_markdown(text), "markdown")
 
 
 def _markdown_superscript(marks: str) -> str:
@@ -51,15 +51,15 @@ def _markdown_superscript(marks: str) -> str:
     return f"<sup>{marks}</sup>"
 
 
-def _format_markdown_cell(cell: TableCell) -> tuple[str | Styled, ...]:
+def _format_markdown_cell(cell: TableCell) -> tuple[str | StyledText, ...]:
     mean = cell.level + (f" ({cell.spread})" if cell.spread else "")
     difference = (
         cell.difference
         + (f"&nbsp;{PLUS_MINUS}&nbsp;{cell.half}" if cell.half else "")
         + _markdown_superscript(cell.marks)
     )
-    lines = [Styled(line, "markdown") for line in (mean, difference) if line]
-    return tuple(part for line in lines for part in (BREAK, line))[1:] or (DASH,)
+    lines = [StyledText(line, "markdown") for line in (mean, difference) if line]
+    return tuple(part for line in lines for part in (LINE_BREAK, line))[1:] or (DASH,)
 
 
 def render_latex_table(table: PaperTable, label: str) -> str:

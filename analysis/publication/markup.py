@@ -6,7 +6,7 @@ import re
 import unicodedata
 from itertools import groupby
 
-from minrl.core.escapes import for_markdown
+from minrl.core.escapes import escape_markdown
 from minrl.core.terminal import escape_controls
 
 # GitHub finds mentions, issue numbers, emoji and addresses after it has parsed the text. A comment splits them.
@@ -66,7 +66,7 @@ _MACRO_DEFINITION = (
 
 def escape_github_markdown(text: str) -> str:
     """Escapes Markdown, and keeps the text from starting a list, a formula or a link, or mentioning a user."""
-    escaped = _AUTOLINK_START.sub(r"\g<0><!-- -->", for_markdown(text)).replace("$", r"<span>\$</span>")
+    escaped = _AUTOLINK_START.sub(r"\g<0><!-- -->", escape_markdown(text)).replace("$", r"<span>\$</span>")
     return _BLOCK_START.sub(r"\1\\", escaped, count=1)
 
 

@@ -31,7 +31,7 @@ from minrl.analysis.runs.replicates import BASE_SEED, format_seed_ranges, has_ba
 from minrl.analysis.runs.scoring import describe_scored_sample
 from minrl.analysis.statistics.means import MIN_BASES_FOR_RECIPE, MIN_UNITS
 from minrl.core import keys
-from minrl.core.values import plural
+from minrl.core.values import pluralize
 
 _TEST_DESCRIPTIONS = {
     ComparisonMethod.paired: "we paired runs by seed, and used a two-sided paired t test",
@@ -107,7 +107,7 @@ def _describe_study_design(results: PublicationResults) -> Iterator[str]:
     if results.untrained is not None:
         yield f"The variant {names[results.untrained]} is the untrained model."
     if omitted := {str(name) for runs in comparisons.sources for name in runs.runs["variant"]} - set(names):
-        yield f"This comparison leaves out {plural(len(omitted), 'other variant')} of the study."
+        yield f"This comparison leaves out {pluralize(len(omitted), 'other variant')} of the study."
     used = [f"the {name} {text}" for name in ("model", "task") if (text := _join_column_values(minrl_runs, name))]
     if used:
         yield f"{_each_run_phrase(results, minrl_runs)} used {', and '.join(used)}."
@@ -134,7 +134,7 @@ def _describe_seeds(results: PublicationResults) -> Iterator[str]:
         seeds = set(map(int, rows["seed"]))
         noun = "seeds" if len(seeds) > 1 else "seed"
         seed_note = "" if seedless & set(rows.index) else f" ({noun} {format_seed_ranges(seeds)})"
-        groups.setdefault(plural(len(rows), "run") + seed_note, []).append(str(variant))
+        groups.setdefault(pluralize(len(rows), "run") + seed_note, []).append(str(variant))
     if len(groups) == 1 and len(next(iter(groups.values()))) == len(set(results.names) - {results.untrained}):
         yield f"{_each_variant_phrase(results).capitalize()} has {next(iter(groups))}."
     else:
@@ -260,7 +260,7 @@ def _describe_evaluation_size(results: PublicationResults, column: EndpointColum
         else "each held-out problem"
     )
     when = "The evaluation after training" if is_final else "Each evaluation during training"
-    yield f"{when} sampled {plural(int(match[1]), 'response')} to {problems}."
+    yield f"{when} sampled {pluralize(int(match[1]), 'response')} to {problems}."
 
 
 def _describe_statistical_tests(results: PublicationResults) -> Iterator[str]:

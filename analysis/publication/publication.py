@@ -16,7 +16,7 @@ from minrl.analysis.publication.paper_table import build_paper_table
 from minrl.analysis.publication.results import PublicationResults
 from minrl.analysis.publication.summary import render_comparison_summary, render_gate_summary
 from minrl.core.errors import ConfigError
-from minrl.core.files import local_path
+from minrl.core.files import parse_user_path
 from minrl.core.terminal import escape_controls
 
 log = logging.getLogger(__name__)
@@ -63,7 +63,7 @@ class Publication:
         Raises `ConfigError` before it writes any file.
         """
         requested = {"table": table, "methods": methods, "summary": summary}
-        files = {kind: local_path(os.fspath(file), kind) for kind, file in requested.items() if file is not None}
+        files = {kind: parse_user_path(os.fspath(file), kind) for kind, file in requested.items() if file is not None}
         check_output_files(files)
         texts = {kind: self._render_file(kind, path) for kind, path in files.items()}
         for kind, path in files.items():

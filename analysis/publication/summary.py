@@ -25,7 +25,7 @@ from minrl.analysis.publication.markup import escape_github_markdown
 from minrl.analysis.publication.paper_table import describe_holm_correction
 from minrl.analysis.publication.results import PublicationResults
 from minrl.analysis.runs.tuning import describe_tuned_settings
-from minrl.core.text_table import Styled, TextTable
+from minrl.core.text_table import StyledText, TextTable
 
 MAX_VISIBLE_NOTES = 5  # further ones are folded
 _GATE_LABELS = {0: "passed", 3: "failed", 4: "undecided"}
@@ -137,7 +137,7 @@ def _describe_alarm_threshold(record: JsonRecord, difference: PairedDifference) 
 
 
 def _render_markdown_table(head: Sequence[str], rows: Sequence[Sequence[str]], align: str) -> str:
-    first, *others = ([Styled(escape_github_markdown(cell), "markdown") for cell in line] for line in (head, *rows))
+    first, *others = ([StyledText(escape_github_markdown(cell), "markdown") for cell in line] for line in (head, *rows))
     return TextTable(first, others, align).markdown()
 
 

@@ -14,7 +14,7 @@ import pandas as pd
 
 from minrl.analysis.runs.columns import read_columns
 from minrl.core import keys
-from minrl.core.errors import ConfigError, nearest
+from minrl.core.errors import ConfigError, did_you_mean
 
 if TYPE_CHECKING:
     from pathlib import Path
@@ -129,7 +129,7 @@ class Runs:
         existing = self.variants
         for variant in variants:
             if variant not in existing:
-                suggestion = nearest(variant, existing, most=3)
+                suggestion = did_you_mean(variant, existing, most=3)
                 is_pooled = " + " in self.sweep
                 owner, pronoun = (
                     ("the sweeps have", "they have") if is_pooled else (f"sweep {self.sweep!r} has", "it has")
@@ -245,7 +245,7 @@ class Runs:
     @cached_property
     def final_problems(self) -> pd.Series[float]:
         """The number of problems in the final evaluation, by run_id. Runs that have not logged it are left out."""
-        rows = self.metrics[self.metrics["key"] == keys.final(keys.VAL_ALL, keys.PROBLEMS)]
+        rows = self.metrics[self.metrics["key"] == keys.final_key(keys.VAL_ALL, keys.PROBLEMS)]
         counts: pd.Series[float] = rows["value"].groupby(rows["run_id"].astype(str)).last()
         return counts
 

@@ -28,9 +28,9 @@ from minrl.analysis.runs.load import make_unknown_sweep_error
 from minrl.analysis.runs.manifest import ZIP_READ_ERRORS, read_manifest, read_member
 from minrl.analysis.runs.names import add_setup_columns
 from minrl.analysis.runs.stores.points import MetricHistory
-from minrl.core.errors import ConfigError, nearest
-from minrl.core.limits import LimitError, check_unpacked, check_values
-from minrl.core.tables.sizes import POINT, parquet_size
+from minrl.core.errors import ConfigError, did_you_mean
+from minrl.core.limits import LimitError, check_unpacked_size, check_value_count
+from minrl.core.tables.sizes import CELLS_PER_VALUE, measure_parquet_size
 
 ARCHIVE_SUFFIX = ".zip"
 BUILT_IN_ARCHIVES_DIR = Path(__file__).parents[1] / "shipped"  # archives that are part of minrl
@@ -83,7 +83,7 @@ def _open_archive(path: Path) -> zipfile.ZipFile:
         archives = {
             file.name for folder in (path.parent, BUILT_IN_ARCHIVES_DIR) for file in folder.glob(f"*{ARCHIVE_SUFFIX}")
         }
-        suggestion = nearest(path.name, sorted(archives), most=3)
+        suggestion = did_you_mean(path.name, sorted(archives), most=3)
         raise ConfigError(f"archive {path} not found{suggestion}: give one that `minrl export` wrote")
     try:
         return zipfile.ZipFile(path)
@@ -109,15 +109,15 @@ def _read_tables(
     """These tables, one at a time. Raises `LimitError` before unpacking if together they exceed a size limit."""
     sizes = {member.filename: member.file_size for member in archive.infolist()}
     with _translate_read_errors(path, "it"):
-        check_unpacked(sum(sizes.get(name, 0) for name in names))
+        check_unpacked_size(sum(sizes.get(name, 0) for name in names))
     num_cells = text_bytes = 0
     for name in names:
         content = pa.py_buffer(_read_verified_member(path, archive, name, hashes))
         with _translate_read_errors(path, name):
-            size = parquet_size(pa.BufferReader(content), keeps_dictionaries=name.endswith("metrics.parquet"))
+            size = measure_parquet_size(pa.BufferReader(content), keeps_dictionaries=name.endswith("metrics.parquet"))
             num_cells, text_bytes = num_cells + size.cells, text_bytes + size.text_bytes
-            check_values(num_cells // POINT, path.stat().st_size // POINT)
-            check_unpacked(text_bytes)
+            check_value_count(num_cells // CELLS_PER_VALUE, path.stat().st_size // CELLS_PER_VALUE)
+            check_unpacked_size(text_bytes)
             table = pq.ParquetFile(pa.BufferReader(content)).read()  # `read_table` would import pyarrow.dataset
         yield table
 

@@ -33,11 +33,11 @@ from minrl.analysis.runs.samples import AVERAGED_FOLDER, FINAL_FOLDER, SAMPLES_F
 from minrl.analysis.runs.stores.cache import parquet_options, write_parquet
 from minrl.analysis.runs.stores.points import MetricHistory, concat_histories, matches_any_glob
 from minrl.core import keys
-from minrl.core.addresses import public
+from minrl.core.addresses import redact_credentials
 from minrl.core.errors import ConfigError
 from minrl.core.files import atomic_path
 from minrl.core.installation import installed_version
-from minrl.core.terminal import followed
+from minrl.core.terminal import with_progress_bar
 
 RECORDED_PACKAGES = ("mlflow", "numpy", "pandas", "pyarrow")
 _ZSTD_LEVEL = 19  # zstd level: slow, but an archive is written only once
@@ -120,7 +120,8 @@ def _serialize_sweep(
     files = {f"{folder}/runs.parquet": _run_table_to_arrow(runs), f"{folder}/metrics.parquet": metrics.to_arrow()}
     recorded = {f"{folder}/{kind}.parquet": table for kind in kinds if (table := collect_step_tables(kind, runs))}
     members = {
-        name: _to_parquet_bytes(content) for name, content in followed(files.items(), f"compressing {runs.sweep}")
+        name: _to_parquet_bytes(content)
+        for name, content in with_progress_bar(files.items(), f"compressing {runs.sweep}")
     }
     entry = _build_manifest_entry(runs, len(metrics), recorded)
     return entry, members | {name: _list_table_to_parquet(content) for name, content in recorded.items()}
@@ -143,7 +144,7 @@ def _build_manifest_entry(runs: Runs, num_values: int, recorded: Collection[str]
         "trials": len(table),
         "points": num_values,
         # Only the name: archives are shared, so they must not contain paths or logins.
-        "source": public(runs.source).rpartition("/")[2],
+        "source": redact_credentials(runs.source).rpartition("/")[2],
         "git_commits": sorted(set(table["git_commit"].dropna())),
         "git_dirty": bool(table["git_dirty"].any()),
         "code_hashes": sorted(set(table["code_hash"].dropna())),

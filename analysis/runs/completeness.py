@@ -16,7 +16,7 @@ import pandas as pd
 from minrl.analysis.runs import Runs
 from minrl.analysis.runs.frames import format_grid_cell
 from minrl.analysis.runs.replicates import format_seed_ranges
-from minrl.core.values import few
+from minrl.core.values import join_truncated
 
 COLUMNS = ["variant", "point", "seed", "trial_id", "standing", "step", "steps", "last_point", "reason"]
 
@@ -79,7 +79,7 @@ def describe_unfinished_trials(runs: Runs) -> str | None:
         trials = table[table["standing"] == state]
         if state is not RunState.done and len(trials):
             reasons = sorted(set(trials["reason"].dropna())) if state is RunState.stopped else []
-            reason_text = f": {few(reasons, 2, ', ')}" if reasons else ""
+            reason_text = f": {join_truncated(reasons, 2, ', ')}" if reasons else ""
             parts.append(f"{len(trials)} {state} ({_format_cells_and_seeds(trials)}{reason_text})")
     return f"sweep {runs.sweep} is incomplete: of {len(table)} trials {', '.join(parts)}"
 
@@ -90,7 +90,7 @@ def _format_cells_and_seeds(trials: pd.DataFrame) -> str:
     for cell, cell_trials in trials.groupby("point", sort=False):
         seeds = sorted(cell_trials["seed"])
         labels.append(f"{cell} seed{'s' if len(seeds) > 1 else ''} {format_seed_ranges(seeds)}")
-    return few(labels, 4, "; ")
+    return join_truncated(labels, 4, "; ")
 
 
 def _build_run_rows(runs: Runs) -> list[dict[str, Any]]:

@@ -15,8 +15,8 @@ import pandas as pd
 from minrl.analysis.runs import Runs
 from minrl.core.errors import ConfigError
 from minrl.core.files import read_json, write_atomically
-from minrl.core.text_table import aligned
-from minrl.core.values import few
+from minrl.core.text_table import align_columns
+from minrl.core.values import join_truncated
 
 FOLDER, FILE, FORMAT = "explain", "explanation.json", 1
 RESPONSE_KINDS = ("all wrong", "wrong in a mixed group", "correct in a mixed group", "all correct")
@@ -151,7 +151,7 @@ class Explanation:
             f"Length, entropy: the push of {self.baseline} in % per step, and of the others minus it, ± 95%.",
             f"Signal: the share of one step's update that is not noise. On {self.where}.",
         )
-        return "\n".join([self.sentence, "", *aligned(rows, "llrrrrr"), "", *units, *self._format_notes()])
+        return "\n".join([self.sentence, "", *align_columns(rows, "llrrrrr"), "", *units, *self._format_notes()])
 
     def _format_row(self, name: str) -> list[str]:
         cosine, _ = self.value(name, COSINE)
@@ -186,13 +186,13 @@ class Explanation:
     def _format_notes(self) -> Iterator[str]:
         yield from self._describe_length_effect()
         if alike := self._select_variants(UpdateSimilarity.alike):
-            yield f"Seeds are better spent on other variants than {few(alike, 3)}."
+            yield f"Seeds are better spent on other variants than {join_truncated(alike, 3)}."
         names_by_effects: dict[str, list[str]] = {}
         for name, variant in self.variants.items():
             names_by_effects.setdefault(", ".join(variant["not_shown"]), []).append(name)
         for effects, names in names_by_effects.items():
             if effects:
-                yield f"One batch cannot show {effects}, in {few(names, 8)}."
+                yield f"One batch cannot show {effects}, in {join_truncated(names, 8)}."
         for name, reason in self.left_out.items():
             yield f"{name} is left out, because {reason}."
 
@@ -201,7 +201,7 @@ def _format_names_with_verb(names: list[str]) -> str:
     """Formats the start of a sentence: ``a makes``, ``a and b make``."""
     if len(names) == 1:
         return f"{names[0]} makes"
-    return f"{few(names, 3)} make" if len(names) > 3 else f"{', '.join(names[:-1])} and {names[-1]} make"
+    return f"{join_truncated(names, 3)} make" if len(names) > 3 else f"{', '.join(names[:-1])} and {names[-1]} make"
 
 
 def find_explanation_file(runs: Runs) -> Path | None:

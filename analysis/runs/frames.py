@@ -16,7 +16,13 @@ from minrl.analysis.runs.names import SETUP_COLUMNS, add_setup_columns
 from minrl.analysis.runs.stores import StoredRun
 from minrl.analysis.runs.stores.points import MetricHistory
 from minrl.core import keys
-from minrl.core.values import kept_apart, kept_as_text, scalar, settings, written
+from minrl.core.values import (
+    format_axis_values,
+    format_scalar,
+    parse_scalar,
+    quote_colliding_values,
+    quote_if_reformatted,
+)
 from minrl.trainer.config import default_settings
 
 _UNSET_TEXTS = ("", "null", "None")  # how MLflow stores a parameter that is not set
@@ -113,17 +119,17 @@ def _build_run_row(run: StoredRun, axes: Mapping[str, Any]) -> dict[str, Any]:
 def parse_axes_tag(text: str | None) -> dict[str, Any]:
     """The values of the axes from the tag `keys.TAG_AXES`. Earlier versions stored some numbers as text ("1e-6")."""
     values = json.loads(text or "{}")
-    return {name: scalar(value) if isinstance(value, str) and value else value for name, value in values.items()}
+    return {name: parse_scalar(value) if isinstance(value, str) and value else value for name, value in values.items()}
 
 
 def format_grid_cell(variant: str, axes: Mapping[str, Any]) -> str:
     """Names a grid cell by its variant and the value of each axis: ``grpo, n=8``."""
-    return ", ".join([variant, *settings({name: to_python_scalar(value) for name, value in axes.items()})])
+    return ", ".join([variant, *format_axis_values({name: to_python_scalar(value) for name, value in axes.items()})])
 
 
 def format_setting_value(value: Any) -> str:
     """A value as a sweep file would contain it: ``4`` for 4.0, ``null`` for a missing one."""
-    return written(to_python_scalar(value))
+    return format_scalar(to_python_scalar(value))
 
 
 def equals_setting_value(column: pd.Series[Any], value: Any) -> pd.Series[bool]:
@@ -133,7 +139,11 @@ def equals_setting_value(column: pd.Series[Any], value: Any) -> pd.Series[bool]:
 
 def resolve_setting_value(column: pd.Series[Any], value: Any) -> Any:
     """The value to look for: the text ``1.10`` means itself if the column has it as text, and otherwise 1.1."""
-    return text if isinstance(value, str) and equals_setting_value(column, text := kept_as_text(value)).any() else value
+    return (
+        text
+        if isinstance(value, str) and equals_setting_value(column, text := quote_if_reformatted(value)).any()
+        else value
+    )
 
 
 def to_python_scalar(value: Any) -> Any:
@@ -161,7 +171,7 @@ def _build_param_column(runs: Sequence[StoredRun], name: str, default: Any) -> A
     if len(distinct) == 1:
         return _repeat_value(distinct[0], len(runs)).copy()
     index_of = {text: index for index, text in enumerate(distinct)}
-    quoted = kept_apart(list(filter(None, distinct)))
+    quoted = quote_colliding_values(list(filter(None, distinct)))
     distinct = [quoted.get(text or "", text) for text in distinct]
     return _parse_param_texts(distinct).take(np.array([index_of[text] for text in texts]))
 

@@ -17,10 +17,10 @@ from minrl.analysis.runs.stores.folders import FolderStore, read_trials
 from minrl.analysis.runs.stores.open import open_store, translate_store_errors
 from minrl.analysis.runs.stores.points import MetricHistory, add_former_metric_names, concat_histories
 from minrl.core import keys
-from minrl.core.addresses import public, sqlite_file
-from minrl.core.commands import command
-from minrl.core.errors import ConfigError, nearest
-from minrl.core.values import plural
+from minrl.core.addresses import parse_sqlite_path, redact_credentials
+from minrl.core.commands import format_cli_command
+from minrl.core.errors import ConfigError, did_you_mean
+from minrl.core.values import pluralize
 from minrl.trainer.records.plan import PLAN_FILE
 
 ReadProgress = Callable[[int, int], None]  # arguments: runs read so far, runs to read
@@ -49,7 +49,7 @@ def load_sweep_runs(
         history_cache = DiskHistoryCache(cache, store.identity, sweep) if isinstance(cache, Path) else cache
         trials = [run for run in store.runs(sweep, "trial") if run.is_current]
         if not trials:
-            raise make_unknown_sweep_error(sweep, store.list_sweeps(), public(uri))
+            raise make_unknown_sweep_error(sweep, store.list_sweeps(), redact_credentials(uri))
         table, axes = build_run_table(trials)
         by_id = {run.run_id: run for run in trials}
         history = _read_metric_history(
@@ -63,7 +63,7 @@ def load_sweep_runs(
         recorded = _read_environments(store, trials) if environments else ()
     if not len(history):
         status = _format_status_command(sweep, store.identity if isinstance(store, CombinedStore) else uri)
-        raise ConfigError(f"sweep {sweep!r} has {plural(len(table), 'trial')} but no metric yet: see {status}")
+        raise ConfigError(f"sweep {sweep!r} has {pluralize(len(table), 'trial')} but no metric yet: see {status}")
     names = tuple(dict.fromkeys(table["point"]))
     metrics = build_metric_table(history, table, axes)
     folders = store.local if isinstance(store, CombinedStore) else {}
@@ -85,9 +85,9 @@ def load_trials(folders: Sequence[Path], metric_keys: Sequence[str]) -> Runs | N
 
 def _format_status_command(sweep: str, source: str) -> str:
     """The command that shows the sweep. `source` is its runs folder, or the address of a store in it."""
-    folder = file.parent if (file := sqlite_file(source)) is not None else Path(source)
+    folder = file.parent if (file := parse_sqlite_path(source)) is not None else Path(source)
     has_folder = os.path.isdir(folder / sweep)
-    return f"`{command(f'status {sweep}', folder) if has_folder else f'minrl status {sweep}'}`"
+    return f"`{format_cli_command(f'status {sweep}', folder) if has_folder else f'minrl status {sweep}'}`"
 
 
 def make_unknown_sweep_error(sweep: str, sweeps: Sequence[str], source: str) -> ConfigError:
@@ -95,8 +95,10 @@ def make_unknown_sweep_error(sweep: str, sweeps: Sequence[str], source: str) -> 
         return ConfigError(
             f"sweep {sweep!r} has no metric of its newest trials yet: see {_format_status_command(sweep, source)}"
         )
-    suggestion = nearest(sweep, sweeps, most=3)
-    return ConfigError(f"no sweep {sweep!r} in {public(source)}{suggestion}; it has {', '.join(sweeps) or 'none'}")
+    suggestion = did_you_mean(sweep, sweeps, most=3)
+    return ConfigError(
+        f"no sweep {sweep!r} in {redact_credentials(source)}{suggestion}; it has {', '.join(sweeps) or 'none'}"
+    )
 
 
 def _read_metric_history(

@@ -12,8 +12,8 @@ from pathlib import Path
 from typing import Any
 
 from minrl.core.errors import ConfigError
-from minrl.core.limits import LimitError, parsed_json
-from minrl.core.tables.sizes import open_member
+from minrl.core.limits import LimitError, parse_json
+from minrl.core.tables.sizes import open_zip_member
 
 ARCHIVE_FORMAT = 1
 MANIFEST_FILE = "manifest.json"
@@ -38,7 +38,7 @@ def read_manifest(path: Path, archive: zipfile.ZipFile) -> dict[str, Any]:
             raise LimitError(
                 f"it unpacks to more than the limit of {MAX_MANIFEST_BYTES // 2**20} MiB: export fewer sweeps"
             )
-        manifest: dict[str, Any] = parsed_json(read_member(archive, MANIFEST_FILE))
+        manifest: dict[str, Any] = parse_json(read_member(archive, MANIFEST_FILE))
         version = int(manifest["format"])
     except LimitError as error:
         raise LimitError(f"{path}: {MANIFEST_FILE}: {error}") from error
@@ -66,7 +66,7 @@ def read_manifest(path: Path, archive: zipfile.ZipFile) -> dict[str, Any]:
 def read_member(archive: zipfile.ZipFile, name: str) -> bytes:
     """A file of the archive. Unlike `archive.read`, this never unpacks more than the size that the archive states."""
     member = archive.getinfo(name)
-    with open_member(archive, member) as file:
+    with open_zip_member(archive, member) as file:
         return file.read(member.file_size)
 
 

@@ -12,7 +12,7 @@ from minrl.analysis.runs.frames import build_metric_table, build_run_table
 from minrl.analysis.runs.stores import StoredRun
 from minrl.analysis.runs.stores.points import concat_histories
 from minrl.core import keys
-from minrl.core.values import written
+from minrl.core.values import format_scalar
 from minrl.trainer.config import TrialConfig
 from minrl.trainer.config.compose import flatten_config
 
@@ -48,5 +48,5 @@ def _to_stored_run(sweep: str, trial: PlannedRun) -> StoredRun:
         keys.TAG_STATE: "done",
     }
     return StoredRun(
-        trial.trial_id, tags, {key: written(value) for key, value in flatten_config(trial.config).items()}, None
+        trial.trial_id, tags, {key: format_scalar(value) for key, value in flatten_config(trial.config).items()}, None
     )

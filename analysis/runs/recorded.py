@@ -23,8 +23,8 @@ from minrl.analysis.runs.replicates import BASE_SEED
 from minrl.analysis.runs.stores import RunStore, StoredRun
 from minrl.analysis.runs.stores.folders import FolderStore
 from minrl.analysis.runs.stores.open import open_store, translate_store_errors
-from minrl.core.errors import ConfigError, damaged
-from minrl.core.terminal import followed
+from minrl.core.errors import ConfigError, make_damaged_error
+from minrl.core.terminal import with_progress_bar
 
 StepSelector = int | Literal["last", "all"]
 RunColumns = dict[Any, Any]  # the columns of a run table that identify a run
@@ -115,7 +115,7 @@ def collect_step_tables(folder: str, runs: Runs) -> pa.Table | None:
     None if there is nothing.
     """
     with translate_store_errors(runs.source):
-        recorded = followed(
+        recorded = with_progress_bar(
             _iter_table_readers(folder, runs, None), f"reading {folder} of {runs.sweep}", len(runs.runs)
         )
         tables = [
@@ -239,7 +239,9 @@ def _read_parquet_artifact(store: RunStore, run: StoredRun, path: str) -> pa.Tab
         return pq.ParquetFile(io.BytesIO(content), page_checksum_verification=True).read()
     except (pa.ArrowException, OSError) as error:
         if isinstance(store, FolderStore):
-            raise ConfigError(str(damaged(Path(run.artifact_uri, path), "it is no intact Parquet file"))) from error
+            raise ConfigError(
+                str(make_damaged_error(Path(run.artifact_uri, path), "it is no intact Parquet file"))
+            ) from error
         raise ConfigError(
             f"{path} of run {run.run_id} is damaged: remove it from {run.artifact_uri}, and `minrl sync` sends it again"
         ) from error

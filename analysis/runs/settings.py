@@ -22,7 +22,7 @@ from minrl.analysis.runs.comparability import (
 from minrl.analysis.runs.frames import NON_CONFIG_COLUMNS, format_setting_value
 from minrl.analysis.runs.stores.points import matches_any_glob
 from minrl.analysis.runs.tuning import drop_tuned_settings
-from minrl.core.values import few
+from minrl.core.values import join_truncated
 from minrl.trainer.config import default_settings
 
 MAX_FULLY_PAIRED = 12  # with more variants, not all pairs are compared, because their number grows quadratically
@@ -51,7 +51,7 @@ class AblationPair:
     def change(self) -> str:
         """A single setting with both values, or the names of several."""
         if self.together:
-            return few([setting.key.rpartition(".")[2] for setting in self.settings], MAX_NAMED_SETTINGS)
+            return join_truncated([setting.key.rpartition(".")[2] for setting in self.settings], MAX_NAMED_SETTINGS)
         return f"{self.key}: {self.usual} \N{RIGHTWARDS ARROW} {self.value}"
 
     def reverse(self) -> AblationPair:
@@ -190,5 +190,5 @@ def explain_no_ablation_pair(runs: Runs) -> str | None:
     )
     keys_by_pair = {pair: [difference.key for difference in list_differing_settings(settings, *pair)] for pair in pairs}
     (first, second), keys = min(keys_by_pair.items(), key=lambda item: len(item[1]) or len(settings))
-    names = few(keys, MAX_NAMED_SETTINGS) or "none"
+    names = join_truncated(keys, MAX_NAMED_SETTINGS) or "none"
     return f"no two variants differ in one part alone: {first} and {second} differ in {names}"

@@ -18,9 +18,9 @@ from minrl.analysis.runs.frames import (
 )
 from minrl.analysis.runs.pool import gather_metrics
 from minrl.analysis.runs.replicates import BASE_SEED, format_seed_ranges
-from minrl.core.errors import ConfigError, nearest
+from minrl.core.errors import ConfigError, did_you_mean
 from minrl.core.limits import LimitError
-from minrl.core.values import parse_yaml, written
+from minrl.core.values import format_scalar, parse_yaml
 
 log = logging.getLogger(__name__)
 
@@ -58,7 +58,7 @@ def require_recorded_settings(runs: Runs, names: Collection[str]) -> None:
     """Raises `ConfigError` for a setting that no run records."""
     for key in names:
         if key not in runs.runs:
-            suggestion = nearest(key, [name for name in runs.runs.columns if "." in name], most=3)
+            suggestion = did_you_mean(key, [name for name in runs.runs.columns if "." in name], most=3)
             raise ConfigError(f"no run records {key}{suggestion}: the axes are {', '.join(runs.axes) or 'none'}")
 
 
@@ -145,7 +145,7 @@ def parse_assignments(assignments: Sequence[str]) -> dict[str, Any]:
         try:
             parsed = parse_yaml(value)
             values[key] = (
-                parsed if written(value) == value else value
+                parsed if format_scalar(value) == value else value
             )  # 1.10 may be a version, see `resolve_setting_value`
         except LimitError as error:
             raise LimitError(f"{key}: {error}") from error

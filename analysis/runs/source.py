@@ -13,9 +13,9 @@ from pathlib import Path
 from minrl.analysis.runs import ALL_KEYS, IMPORTED, Runs, has_custom_trainer, is_imported
 from minrl.analysis.runs.archive import ARCHIVE_SUFFIX, BUILT_IN_ARCHIVES_DIR, read_archive
 from minrl.analysis.runs.load import ReadProgress, load_sweep_runs
-from minrl.core.addresses import default_uri, public
+from minrl.core.addresses import default_tracking_uri, redact_credentials
 from minrl.core.errors import ConfigError
-from minrl.core.files import local_path
+from minrl.core.files import parse_user_path
 from minrl.core.values import read_yaml
 
 
@@ -46,7 +46,7 @@ def open_sources(
     The store is `tracking_uri`, by default mlflow.db in `runs_dir`. Points are cached in `runs_dir`. Raises
     `ConfigError` if a sweep does not exist, cannot be read, or is named twice.
     """
-    uri = tracking_uri or default_uri(runs_dir)
+    uri = tracking_uri or default_tracking_uri(runs_dir)
 
     def read_source(name: str, patterns: Sequence[str]) -> list[Runs]:
         archive, sweep = parse_archive_source(name, runs_dir)
@@ -62,7 +62,7 @@ def open_sources(
     names = [(runs.source, runs.sweep) for runs in sweeps]
     for name in names:
         if names.count(name) > 1:
-            raise ConfigError(f"sweep {name[1]!r} of {public(name[0])} is named twice: name it once")
+            raise ConfigError(f"sweep {name[1]!r} of {redact_credentials(name[0])} is named twice: name it once")
     return sweeps
 
 
@@ -93,7 +93,7 @@ def find_imported_archive(runs_dir: Path, name: str) -> Path | None:
 
 def _resolve_archive_path(name: str) -> Path:
     """The user's file, or the built-in archive with this name if there is no such file."""
-    path = local_path(name, "FILE")
+    path = parse_user_path(name, "FILE")
     built_in = BUILT_IN_ARCHIVES_DIR / path.name
     return built_in if path.name == name and not path.exists() and built_in.is_file() else path
 
@@ -112,7 +112,7 @@ def make_results_file_name(sources: Sequence[str]) -> str:
 
 def resolve_sweep_name(source: str) -> str:
     """The name in a sweep file, or `source` itself if it is not a file."""
-    path = local_path(source, "SWEEP")
+    path = parse_user_path(source, "SWEEP")
     if path.suffix not in (".yaml", ".yml"):
         return source
     if not path.is_file():

@@ -9,7 +9,7 @@ import pandas as pd
 from minrl.analysis.runs import Runs
 from minrl.analysis.runs.frames import format_setting_value
 from minrl.core.errors import ConfigError
-from minrl.core.values import written
+from minrl.core.values import format_scalar
 
 TUNING_KEY = "evaluation.tuning"
 TUNED_SUFFIX = "_tuned"  # `minrl tune` appends it to the name of a sweep
@@ -45,7 +45,7 @@ def list_tuned_settings(sources: Sequence[Runs]) -> tuple[str, ...]:
 def describe_tuned_settings(runs: Runs) -> str | None:
     """Which settings were tuned for each variant, over which values, and the chosen ones; None if there are none."""
     parts = [
-        f"{key} from {', '.join(map(written, values))}"
+        f"{key} from {', '.join(map(format_scalar, values))}"
         + (f" ({_format_chosen_values(runs, key)})" if key in runs.runs else "")
         for key, values in _get_tuning_grid(runs).items()
     ]

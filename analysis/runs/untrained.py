@@ -29,7 +29,7 @@ def read_base_evaluation(runs: Runs, key: str) -> pd.Series[float] | None:
     """
     if not key.startswith(keys.AFTER_TRAINING):
         return None
-    after, before = (_get_last_value_by_run(runs, name) for name in (key, keys.base_counterpart(key)))
+    after, before = (_get_last_value_by_run(runs, name) for name in (key, keys.to_base_final_key(key)))
     before = before.reindex(after.index)
     return None if before.empty or before.isna().any() else before
 

@@ -19,7 +19,7 @@ from minrl.core import keys
 NEEDS = ("ray", "mlflow", "hydra", "omegaconf")
 VARIANTS = ("grpo", "reinforce", "raftpp", "reinforce_rej")
 AT_A_TIME = 6
-STEP = keys.timing("step")
+STEP = keys.timing_key("step")
 SMALL_TASK = [  # one head of size 32, because vLLM's CPU build supports no smaller ones
     "model.hidden_size=32",
     "model.num_layers=1",

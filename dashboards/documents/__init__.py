@@ -12,7 +12,7 @@ from collections.abc import Callable, Mapping
 from pathlib import Path
 from typing import Any
 
-from minrl.core.errors import ConfigError, nearest
+from minrl.core.errors import ConfigError, did_you_mean
 from minrl.dashboards.documents.board import board
 from minrl.dashboards.documents.claims import claims
 from minrl.dashboards.documents.contrast import contrast
@@ -53,14 +53,14 @@ DOCUMENTS: Mapping[str, Callable[..., Document]] = {
 def build_document(session: DashboardSession, name: str, params: Mapping[str, str]) -> Document:
     """The document `name` with these text parameters. Raises `ConfigError` for unknown names and parameters."""
     if name not in DOCUMENTS:
-        raise ConfigError(f"there is no document {name!r}{nearest(name, list(DOCUMENTS))}")
+        raise ConfigError(f"there is no document {name!r}{did_you_mean(name, list(DOCUMENTS))}")
     build = DOCUMENTS[name]
     defaults = {
         key: parameter.default for key, parameter in inspect.signature(build).parameters.items() if key != "session"
     }
     for key in params:
         if key not in defaults:
-            raise ConfigError(f"the document {name} has no parameter {key!r}{nearest(key, list(defaults))}")
+            raise ConfigError(f"the document {name} has no parameter {key!r}{did_you_mean(key, list(defaults))}")
     for key, default in defaults.items():
         if default is inspect.Parameter.empty and key not in params:
             raise ConfigError(f"the document {name} needs {key}")

@@ -10,8 +10,8 @@ import pandas as pd
 from minrl.analysis.claims.claims_file import list_sweep_claims_files
 from minrl.analysis.claims.verdicts import verdict_heading_for_models
 from minrl.analysis.runs.names import list_table_setups
-from minrl.core.commands import with_commands
-from minrl.core.errors import ConfigError, nearest
+from minrl.core.commands import expand_cli_commands
+from minrl.core.errors import ConfigError, did_you_mean
 from minrl.dashboards.documents.session import DashboardSession, RunsSnapshot
 
 COLUMNS = [
@@ -42,7 +42,7 @@ def claims(session: DashboardSession, file: str | None = None) -> dict[str, Any]
     those of the sweep, or of arXiv 2504.11343.
     """
     if file is not None and file not in list_sweep_claims_files():
-        raise ConfigError(f"no claims {file!r} come with minrl{nearest(file, list(list_sweep_claims_files()))}")
+        raise ConfigError(f"no claims {file!r} come with minrl{did_you_mean(file, list(list_sweep_claims_files()))}")
     snapshot = session.get_snapshot()
     rows = build_verdict_rows(snapshot, file)
     rows = [
@@ -59,7 +59,7 @@ def claims(session: DashboardSession, file: str | None = None) -> dict[str, Any]
 def _adapt_command_paths(text: str, session: DashboardSession, snapshot: RunsSnapshot) -> str:
     """Adds the runs folder and store to the commands in `text`. An exported page names archives without folders."""
     if not session.sent:
-        return with_commands(text, session.runs_dir, session.tracking_uri)
+        return expand_cli_commands(text, session.runs_dir, session.tracking_uri)
     for path in (Path(source.source) for source in snapshot.sources if source.source):
         text = text.replace(f"{path}:", f"{path.name}:")
     return text

@@ -14,7 +14,7 @@ from minrl.analysis.measures.curves import compute_mean_curves, iter_curves_by_c
 from minrl.analysis.measures.x_axis import XAxis
 from minrl.analysis.runs import Runs
 from minrl.analysis.runs.replicates import BASE_SEED, list_base_seeds
-from minrl.core.errors import ConfigError, nearest
+from minrl.core.errors import ConfigError, did_you_mean
 from minrl.dashboards.documents.overview import get_displayed_runs
 from minrl.dashboards.documents.plain import downsample_indices, parse_int_parameter, round_for_json
 from minrl.dashboards.documents.session import DashboardSession
@@ -79,7 +79,7 @@ def differences(
 
 def _check_metric_and_parse_axis(runs: Runs, metric: str, x: str) -> XAxis:
     if metric not in runs.logged:
-        raise ConfigError(f"no run has logged {metric!r}{nearest(metric, runs.logged, most=3)}")
+        raise ConfigError(f"no run has logged {metric!r}{did_you_mean(metric, runs.logged, most=3)}")
     if x not in list(XAxis):
         raise ConfigError(f"x={x!r} is none of {', '.join(XAxis)}")
     return XAxis(x)

@@ -11,7 +11,7 @@ from minrl.analysis.figures import FIGURES, SUMMARIES, is_figure_applicable
 from minrl.analysis.figures.needs import CurveFigure, SummaryFigure
 from minrl.analysis.measures.x_axis import XAxis
 from minrl.analysis.runs import Runs
-from minrl.core.errors import ConfigError, nearest
+from minrl.core.errors import ConfigError, did_you_mean
 from minrl.dashboards.documents.session import DashboardSession
 
 # Only figures that show something else than curves, which have their own views.
@@ -47,7 +47,7 @@ def figure(session: DashboardSession, name: str | None = None) -> dict[str, Any]
             ]
         }
     if name not in FIGURE_TITLES:
-        raise ConfigError(f"there is no figure {name!r} here{nearest(name, list(FIGURE_TITLES))}")
+        raise ConfigError(f"there is no figure {name!r} here{did_you_mean(name, list(FIGURE_TITLES))}")
     drawing = FIGURES[name](runs, XAxis.step) if name in FIGURES else SUMMARIES[name](runs)
     if drawing is None:
         raise ConfigError(f"no {name}: {figures[name].skip_reason(runs)}")

@@ -111,10 +111,10 @@ def build_health_sections(logged: Collection[str]) -> list[dict[str, Any]]:
     """Panels for finding out why training is unstable or slow."""
     phases = sorted(key for key in logged if key.startswith(f"{keys.TIMING}/"))
     times = [MetricPanel(key, f"Time: {key.rpartition('/')[2].replace('_', ' ')}", "seconds a step") for key in phases]
-    parts = sorted(key for key in logged if key.startswith(keys.reward(keys.PART)))
+    parts = sorted(key for key in logged if key.startswith(keys.reward_key(keys.PART)))
     panels_by_title: Sections = {
         "Parts of the reward": [
-            MetricPanel(key, key.removeprefix(keys.reward(keys.PART)), "mean score") for key in parts
+            MetricPanel(key, key.removeprefix(keys.reward_key(keys.PART)), "mean score") for key in parts
         ],
         "Updates": UPDATE_PANELS,
         "Responses": RESPONSE_PANELS,

@@ -30,8 +30,8 @@ from minrl.analysis.runs.completeness import RunState, get_trial_states
 from minrl.analysis.runs.untrained import read_base_evaluation
 from minrl.analysis.statistics.means import MIN_UNITS
 from minrl.core import keys
-from minrl.core.commands import command
-from minrl.core.installation import program
+from minrl.core.commands import format_cli_command
+from minrl.core.installation import minrl_executable
 from minrl.dashboards.documents.points import EndpointFormatter
 from minrl.dashboards.documents.session import DashboardSession, RunsSnapshot
 from minrl.sweeps.file.spec import list_built_in_sweeps
@@ -211,8 +211,8 @@ def suggest_next_command(
         return None
     arguments, description = suggestion
     if session.live_sweep_names and not session.sent:
-        return {"command": command(arguments, session.runs_dir, session.tracking_uri), "what": description}
-    return {"command": f"{'minrl' if session.sent else program()} {arguments}", "what": description}
+        return {"command": format_cli_command(arguments, session.runs_dir, session.tracking_uri), "what": description}
+    return {"command": f"{'minrl' if session.sent else minrl_executable()} {arguments}", "what": description}
 
 
 def _suggest_sweep_command(

@@ -137,7 +137,7 @@ def _serialize_response(row: Mapping[Any, Any]) -> dict[str, Any]:
         "pieces": token_texts,
         **{name: row[name] for name in ("reward", "advantage")},
         "score": to_json_numbers([row["score"]])[0] if row.get("score") is not None else None,
-        "parts": {name: to_json_numbers([value])[0] for name, value in keys.parts_in(row).items()},
+        "parts": {name: to_json_numbers([value])[0] for name, value in keys.extract_score_parts(row).items()},
         **{name: row.get(name, []) if token_texts else [] for name in PER_TOKEN_COLUMNS},
         **({"turns": turns} if turns else {}),
     }

@@ -27,7 +27,7 @@ from minrl.analysis.runs.samples import SAMPLES_FOLDER, SOLVED_FOLDER
 from minrl.analysis.runs.settings import select_studied_settings
 from minrl.analysis.runs.source import parse_archive_source, resolve_sweep_name
 from minrl.analysis.runs.stores.cache import MemoryHistoryCache
-from minrl.core.addresses import default_uri
+from minrl.core.addresses import default_tracking_uri
 from minrl.core.errors import ConfigError
 from minrl.sweeps.planning.ledger import list_sweep_names, require_sweep
 
@@ -109,7 +109,7 @@ class DashboardSession:
         self._accept_differences = accept_differences
         self._against = against
         self._metrics = metrics
-        self.tracking_uri = tracking_uri or default_uri(runs_dir)
+        self.tracking_uri = tracking_uri or default_tracking_uri(runs_dir)
         self._archives: dict[str, list[Runs]] = {}
         self._caches: defaultdict[str, MemoryHistoryCache] = defaultdict(MemoryHistoryCache)
         self._snapshot: RunsSnapshot | None = None

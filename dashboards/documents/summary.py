@@ -40,7 +40,7 @@ from minrl.analysis.runs.completeness import describe_unfinished_trials
 from minrl.analysis.runs.tuning import has_tuning_runs
 from minrl.core import keys
 from minrl.core.errors import ConfigError
-from minrl.core.values import few
+from minrl.core.values import join_truncated
 from minrl.dashboards.documents.claims import build_verdict_rows
 from minrl.dashboards.documents.overview import get_default_baseline
 from minrl.dashboards.documents.points import EndpointFormatter, convert_panel_to_percent, describe_collapses_in_points
@@ -266,7 +266,7 @@ def _list_warnings(snapshot: RunsSnapshot) -> Iterator[str]:
         yield "The runs were made by different versions of the trainer: a difference may come from the code."
     if mismatch := find_config_mismatch(snapshot.runs, list_varied_settings(snapshot.sources)):
         first, second, differing = mismatch
-        settings = few([f"{setting.key} ({setting.first} and {setting.second})" for setting in differing], 3)
+        settings = join_truncated([f"{setting.key} ({setting.first} and {setting.second})" for setting in differing], 3)
         yield f"{first} and {second} differ in settings that no sweep file varies: {settings}."
 
 

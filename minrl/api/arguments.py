@@ -7,50 +7,50 @@ from collections.abc import Iterable, Sequence
 from pathlib import Path
 
 from minrl.analysis.measures.x_axis import XAxis
-from minrl.core.addresses import sqlite_file, sqlite_uri
+from minrl.core.addresses import make_sqlite_uri, parse_sqlite_path
 from minrl.core.errors import ConfigError
-from minrl.core.files import default_runs_directory, output_path, runs_directory
+from minrl.core.files import default_runs_directory, parse_output_path, parse_runs_dir
 
 PathLike = str | os.PathLike[str]
 
 
-def runs_folder(path: PathLike | None) -> Path:
+def resolve_runs_dir(path: PathLike | None) -> Path:
     """Returns the runs folder, which defaults to MINRL_RUNS_DIR, or else ``runs``."""
-    return runs_directory(os.fspath(path or default_runs_directory()))
+    return parse_runs_dir(os.fspath(path or default_runs_directory()))
 
 
-def tracking_address(tracking_uri: str | None) -> str | None:
+def resolve_tracking_uri(tracking_uri: str | None) -> str | None:
     """Returns the MLflow URI, by default MLFLOW_TRACKING_URI. None means the store in the runs folder.
 
     The path of a SQLite file is made absolute, because a notebook may change its directory later.
     """
     uri = tracking_uri or os.environ.get("MLFLOW_TRACKING_URI") or None
-    file = None if uri is None or "?" in uri else sqlite_file(uri)
-    return uri if file is None or file.is_absolute() else sqlite_uri(file.absolute())
+    file = None if uri is None or "?" in uri else parse_sqlite_path(uri)
+    return uri if file is None or file.is_absolute() else make_sqlite_uri(file.absolute())
 
 
-def as_text(numbers: str | int | Iterable[int]) -> str:
+def format_number_list(numbers: str | int | Iterable[int]) -> str:
     """Formats seeds or claim ids as a command-line value, such as ``5,7``."""
     if isinstance(numbers, Iterable) and not isinstance(numbers, str):
         return ",".join(map(str, numbers))
     return str(numbers)
 
 
-def several(names: str | Sequence[str]) -> list[str]:
+def as_string_list(names: str | Sequence[str]) -> list[str]:
     return [names] if isinstance(names, str) else list(names)
 
 
-def optional_path(path: PathLike | None) -> Path | None:
-    return None if path is None else output_path(os.fspath(path))
+def optional_output_path(path: PathLike | None) -> Path | None:
+    return None if path is None else parse_output_path(os.fspath(path))
 
 
-def x_axis_named(name: str) -> XAxis:
+def parse_x_axis(name: str) -> XAxis:
     if name not in list(XAxis):
         raise ConfigError(f"x={name!r} is none of {', '.join(XAxis)}")
     return XAxis(name)
 
 
-def check_folder(out: Path | None) -> None:
+def check_output_folder(out: Path | None) -> None:
     """Raises `ConfigError` if an output folder is a file."""
     if out is not None and out.exists() and not out.is_dir():
         raise ConfigError(f"{out} is a file: give a folder to write to")

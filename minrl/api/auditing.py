@@ -10,14 +10,14 @@ from typing import TYPE_CHECKING
 
 from minrl.api.arguments import PathLike
 from minrl.core.errors import ConfigError
-from minrl.core.files import local_path
-from minrl.core.former import hint
-from minrl.core.installation import require_full
+from minrl.core.files import parse_user_path
+from minrl.core.former import print_note_once
+from minrl.core.installation import require_full_install
 
 if TYPE_CHECKING:
     from minrl.sweeps.studies.audit.result import Audit
 
-TIMEOUT_S = 300.0
+AUDIT_TIMEOUT_S = 300.0
 
 
 def audit(
@@ -25,7 +25,7 @@ def audit(
     expect: PathLike | None = None,
     *,
     sweep: PathLike | None = None,
-    timeout: float = TIMEOUT_S,
+    timeout: float = AUDIT_TIMEOUT_S,
 ) -> Audit:
     """Identifies the algorithm that a training script computes, like ``minrl audit``.
 
@@ -46,7 +46,7 @@ def audit(
     Example:
         >>> result = minrl.audit("python train.py", expect="grpo")  # doctest: +SKIP
     """
-    require_full("minrl.audit", in_new_environment=True)
+    require_full_install("minrl.audit", in_new_environment=True)
     from minrl.sweeps.studies.audit import run  # only here, because it brings PyTorch
 
     try:
@@ -54,19 +54,19 @@ def audit(
     except ValueError as error:
         raise ConfigError(f"the command {command!r} cannot be split into words ({error}): give it as a list") from error
     expected = None if expect is None else run.load_expected_formula(os.fspath(expect))
-    file = None if sweep is None else _new_file(sweep, has_expectation=expected is not None)
+    file = None if sweep is None else _validate_new_sweep_path(sweep, has_expectation=expected is not None)
     result = run.run_audit(argv, expected, timeout)
     if (
         file is not None
         and expected is not None
         and (reason := run.write_audit_sweep(result, expected, file)) is not None
     ):
-        hint(f"{file} is not written, because {reason}")
+        print_note_once(f"{file} is not written, because {reason}")
     return result
 
 
-def _new_file(sweep: PathLike, has_expectation: bool) -> Path:
-    file = local_path(os.fspath(sweep), "--sweep")
+def _validate_new_sweep_path(sweep: PathLike, has_expectation: bool) -> Path:
+    file = parse_user_path(os.fspath(sweep), "--sweep")
     if not has_expectation:
         raise ConfigError("--sweep tests the differences from an expectation: add --expect, such as --expect grpo")
     if file.exists():

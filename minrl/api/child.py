@@ -23,14 +23,14 @@ from pathlib import Path
 from typing import Any, TextIO
 
 from minrl.core.errors import ConfigError, MachineError
-from minrl.core.files import path_of
+from minrl.core.files import path_from_bytes
 from minrl.core.moved import OWN
 from minrl.core.nonfatal import NonfatalStream, protect_output
-from minrl.core.signals import repeat_lost_interrupts, signals_blocked
-from minrl.core.terminal import guarded
+from minrl.core.signals import block_scheduler_signals, resend_lost_interrupts
+from minrl.core.terminal import escape_terminal_output
 from minrl.trainer.custom_code.loading import wrap_custom_code_errors
 
-CALL, RESULT = "call", "result"  # files in a folder that only this user can read
+CALL_FILE, RESULT_FILE = "call", "result"  # files in a folder that only this user can read
 
 
 def call_in_child(function: str, *arguments: Any, path: Sequence[Path] = (), **options: Any) -> Any:
@@ -39,27 +39,30 @@ def call_in_child(function: str, *arguments: Any, path: Sequence[Path] = (), **o
     path: further folders with modules. After Ctrl-C, raises `KeyboardInterrupt` when the process has ended.
     """
     with tempfile.TemporaryDirectory(prefix="minrl-") as folder:
-        Path(folder, CALL).write_bytes(_pickled((function, arguments, options)))
-        exit_code = _run(folder, path)
-        if not Path(folder, RESULT).is_file():
+        Path(folder, CALL_FILE).write_bytes(_pickle_with_byte_paths((function, arguments, options)))
+        exit_code = _run_child_process(folder, path)
+        if not Path(folder, RESULT_FILE).is_file():
             cause = f"by signal {-exit_code}, perhaps out of memory" if exit_code < 0 else f"with exit code {exit_code}"
             raise MachineError(f"minrl's process ended {cause}: see its output above. Call again to resume")
-        result = pickle.loads(Path(folder, RESULT).read_bytes())
+        result = pickle.loads(Path(folder, RESULT_FILE).read_bytes())
     if isinstance(result, Exception):
         raise result
     return result
 
 
-def _pickled(value: Any) -> bytes:
+def _pickle_with_byte_paths(value: Any) -> bytes:
     """Pickles a value with its paths as bytes, because the child uses UTF-8 whatever the caller's locale is."""
     with io.BytesIO() as file:
         pickler = pickle.Pickler(file)
-        pickler.dispatch_table = {**copyreg.dispatch_table, type(Path()): lambda path: (path_of, (os.fsencode(path),))}
+        pickler.dispatch_table = {
+            **copyreg.dispatch_table,
+            type(Path()): lambda path: (path_from_bytes, (os.fsencode(path),)),
+        }
         pickler.dump(value)
         return file.getvalue()
 
 
-def _run(folder: str, module_dirs: Sequence[Path]) -> int:
+def _run_child_process(folder: str, module_dirs: Sequence[Path]) -> int:
     is_checkout = (OWN.parent / "pyproject.toml").is_file()  # which may not be installed
     folders = [os.environ.get("PYTHONPATH", ""), *map(str, module_dirs)]
     if is_checkout:
@@ -84,7 +87,7 @@ def _run(folder: str, module_dirs: Sequence[Path]) -> int:
             start_new_session=True,  # or it would receive a Ctrl-C twice, and the second one does not wait for steps
         ) as process:
             try:
-                _follow(process, streams)
+                _relay_output_until_exit(process, streams)
             finally:
                 os.close(write_fd)
             return process.returncode
@@ -92,7 +95,7 @@ def _run(folder: str, module_dirs: Sequence[Path]) -> int:
         os.close(read_fd)
 
 
-def _follow(process: subprocess.Popen[bytes], streams: tuple[TextIO, TextIO]) -> None:
+def _relay_output_until_exit(process: subprocess.Popen[bytes], streams: tuple[TextIO, TextIO]) -> None:
     """Prints the process's output until it ends. Its own children may keep the pipes open for longer."""
     interrupt: KeyboardInterrupt | None = None
     with selectors.DefaultSelector() as selector:
@@ -104,7 +107,7 @@ def _follow(process: subprocess.Popen[bytes], streams: tuple[TextIO, TextIO]) ->
         while True:
             try:
                 has_ended = process.poll() is not None
-                if not _relay(selector, 0 if has_ended else 0.1) and has_ended:
+                if not _relay_pending_output(selector, 0 if has_ended else 0.1) and has_ended:
                     break
             except KeyboardInterrupt as error:
                 interrupt = error
@@ -113,7 +116,7 @@ def _follow(process: subprocess.Popen[bytes], streams: tuple[TextIO, TextIO]) ->
         raise interrupt
 
 
-def _relay(selector: selectors.BaseSelector, seconds: float) -> bool:
+def _relay_pending_output(selector: selectors.BaseSelector, seconds: float) -> bool:
     """Prints what has arrived within this time. Returns whether there was anything."""
     ready = selector.select(seconds)
     for key, _ in ready:
@@ -125,27 +128,27 @@ def _relay(selector: selectors.BaseSelector, seconds: float) -> bool:
     return bool(ready)
 
 
-def _serve(folder: Path, parent_fd: int) -> None:
+def _execute_pickled_call(folder: Path, parent_fd: int) -> None:
     """Runs in the child: reads the call from `folder`, and writes its result or error there."""
     signal.signal(signal.SIGINT, signal.default_int_handler)  # a job in the background of a shell ignores it
-    repeat_lost_interrupts()
+    resend_lost_interrupts()
     os.set_inheritable(parent_fd, False)
-    with signals_blocked():  # Ray's handler of SIGTERM must not run in this thread
-        threading.Thread(target=_stop_with_caller, args=(parent_fd,), daemon=True).start()
-    function, arguments, options = pickle.loads((folder / CALL).read_bytes())
+    with block_scheduler_signals():  # Ray's handler of SIGTERM must not run in this thread
+        threading.Thread(target=_stop_when_parent_exits, args=(parent_fd,), daemon=True).start()
+    function, arguments, options = pickle.loads((folder / CALL_FILE).read_bytes())
     module, _, name = function.partition(":")
     try:
-        with protect_output(), guarded(), wrap_custom_code_errors():
+        with protect_output(), escape_terminal_output(), wrap_custom_code_errors():
             result = getattr(importlib.import_module(module), name)(*arguments, **options)
     except (ConfigError, MachineError, OSError) as error:
         result = error
     except KeyboardInterrupt:
         sys.exit(128 + signal.SIGINT)
     if folder.is_dir():
-        (folder / RESULT).write_bytes(_pickled(result))
+        (folder / RESULT_FILE).write_bytes(_pickle_with_byte_paths(result))
 
 
-def _stop_with_caller(parent_fd: int) -> None:
+def _stop_when_parent_exits(parent_fd: int) -> None:
     os.read(parent_fd, 1)  # returns when the caller has closed its end
     devnull = os.open(os.devnull, os.O_WRONLY)
     for output in (1, 2):
@@ -154,4 +157,4 @@ def _stop_with_caller(parent_fd: int) -> None:
 
 
 if __name__ == "__main__":
-    _serve(Path(sys.argv[1]), int(sys.argv[2]))
+    _execute_pickled_call(Path(sys.argv[1]), int(sys.argv[2]))

@@ -17,11 +17,11 @@ from minrl.analysis.imports.opening import ResolvedSources
 from minrl.analysis.measures.x_axis import parse_budget
 from minrl.analysis.runs.axis_labels import any_name_has_axis_value, label_by_axes
 from minrl.analysis.runs.replicates import format_seed_ranges
-from minrl.api.arguments import PathLike, check_folder, optional_path
+from minrl.api.arguments import PathLike, check_output_folder, optional_output_path
 from minrl.api.shown import Html
 from minrl.api.study_runs import StudyRuns
 from minrl.core.errors import ConfigError
-from minrl.core.values import plural
+from minrl.core.values import pluralize
 
 if TYPE_CHECKING:
     from minrl.analysis.claims.catalogue import ClaimCatalogue
@@ -81,13 +81,13 @@ class ClaimResults:
         """
         from minrl.analysis.publication.verdicts.files import write_verdict_files
 
-        check_folder(folder := optional_path(out))
+        check_output_folder(folder := optional_output_path(out))
         return write_verdict_files(
             self.verdicts, self.catalogue.title, folder or self._named.runs_dir / "claims" / self._named.label
         )
 
     def __repr__(self) -> str:
-        return f"<ClaimResults {self.catalogue.title}: {plural(len(self.verdicts), 'claim')}>"
+        return f"<ClaimResults {self.catalogue.title}: {pluralize(len(self.verdicts), 'claim')}>"
 
 
 def claim_results(
@@ -125,7 +125,7 @@ def claim_results(
         >>> print(verdicts.loc[12, "verdict"])
         contradicted
     """
-    return _test(study, claims, accept_differences, budget, about, confirm, unpaired, is_thorough=True)
+    return _evaluate_claims(study, claims, accept_differences, budget, about, confirm, unpaired, is_thorough=True)
 
 
 def verdicts(
@@ -146,8 +146,8 @@ def verdicts(
     """
     from minrl.analysis.publication.verdicts.files import build_verdict_frame
 
-    results = _test(study, claims, accept_differences, budget, about, confirm, unpaired)
-    return build_verdict_frame(_with_ids(results.verdicts, ids))
+    results = _evaluate_claims(study, claims, accept_differences, budget, about, confirm, unpaired)
+    return build_verdict_frame(_select_verdicts(results.verdicts, ids))
 
 
 def claims(
@@ -168,14 +168,14 @@ def claims(
     """
     from minrl.analysis.publication.verdicts.page import render_verdicts_fragment
 
-    all_verdicts = _test(study, claims, budget=budget).verdicts
+    all_verdicts = _evaluate_claims(study, claims, budget=budget).verdicts
     known_ids = {verdict.claim.id for verdict in all_verdicts}
     if ids is not None and known_ids & set(ids) and (missing_ids := set(ids) - known_ids):
         study._notes.warn(
             f"the claims file has no claim {format_seed_ranges(sorted(missing_ids))}, so the page shows the others"
         )
         ids = known_ids & set(ids)
-    return Html(render_verdicts_fragment(_with_ids(all_verdicts, ids)))
+    return Html(render_verdicts_fragment(_select_verdicts(all_verdicts, ids)))
 
 
 def answer_question(study: StudyRuns, question: str, claims: str | Path | None = None) -> Html:
@@ -197,11 +197,11 @@ def answer_question(study: StudyRuns, question: str, claims: str | Path | None =
     from minrl.analysis.publication.verdicts.answers import check_question, render_answer_html
 
     check_question(question)
-    results = _test(study, claims)
+    results = _evaluate_claims(study, claims)
     return Html(render_answer_html(question, results.verdicts, results.catalogue.roles))
 
 
-def _test(
+def _evaluate_claims(
     study: StudyRuns,
     claims: str | Path | ClaimCatalogue | None,
     accept_differences: bool = False,
@@ -231,7 +231,7 @@ def _test(
     return ClaimResults(catalogue, study._last_verdicts[1], study._named)
 
 
-def _with_ids(all_verdicts: Sequence[ClaimVerdict], ids: Collection[int] | None) -> list[ClaimVerdict]:
+def _select_verdicts(all_verdicts: Sequence[ClaimVerdict], ids: Collection[int] | None) -> list[ClaimVerdict]:
     """Selects the verdicts with these claim ids, or all for None. Raises `ConfigError` for an unknown id."""
     known_ids = [verdict.claim.id for verdict in all_verdicts]
     if unknown := [claim_id for claim_id in ids or () if claim_id not in known_ids]:

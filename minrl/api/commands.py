@@ -23,23 +23,23 @@ from minrl.analysis.measures.x_axis import XAxis
 from minrl.analysis.publication.files import check_output_files
 from minrl.analysis.runs import ALL_KEYS
 from minrl.analysis.runs.slices import parse_assignments
-from minrl.api.arguments import check_folder
+from minrl.api.arguments import check_output_folder
 from minrl.api.claim_tests import ClaimResults
 from minrl.api.differences import DifferenceTable, check_no_contrast
-from minrl.api.notes import Notes
+from minrl.api.notes import NoteLogger
 from minrl.api.opening import read_study
-from minrl.api.runs_request import RunsRequest, incomplete_lines, note_caveats
+from minrl.api.runs_request import RunsRequest, describe_incomplete_sweeps, report_sweep_caveats
 from minrl.api.study import Study
 from minrl.core import keys
 from minrl.core.errors import ConfigError
-from minrl.core.escapes import for_file_name
+from minrl.core.escapes import safe_file_name
 from minrl.core.files import write_atomically
 from minrl.core.terminal import open_console
-from minrl.core.text_table import to_csv
+from minrl.core.text_table import frame_to_csv
 
 
 @dataclass(frozen=True, kw_only=True)
-class SelectedRuns:
+class RunSelectionOptions:
     """The runs of a command, and the options that `compare` and `claims` share, by their names."""
 
     runs: RunsRequest
@@ -56,7 +56,7 @@ class SelectedRuns:
 
 
 @dataclass(frozen=True, kw_only=True)
-class CompareRequest(SelectedRuns):
+class CompareRequest(RunSelectionOptions):
     """The options of `minrl compare`, by their names."""
 
     of: Sequence[str] = ()
@@ -152,7 +152,7 @@ class TableResult:
     figure_folder: Path | None
 
 
-def run_compare(request: CompareRequest, notes: Notes) -> str | Gate | TableResult | Comparisons:
+def run_compare(request: CompareRequest, notes: NoteLogger) -> str | Gate | TableResult | Comparisons:
     """Compares, and writes all files except the figure. They come first, because a closed pipe may end the output.
 
     Returns the text of a view or of a saved baseline, a gate, or a table. Without a baseline, the details are about
@@ -161,7 +161,7 @@ def run_compare(request: CompareRequest, notes: Notes) -> str | Gate | TableResu
     request = request.with_baseline()
     request.check()
     at = parse_assignments(request.at)
-    study = _read_for_compare(request, notes)
+    study = _read_study_for_compare(request, notes)
     if request.view is not None:
         return "\n\n".join(str(study.view(request.view, name, at)) for name in request.metric or [""])
     of = request.of
@@ -171,7 +171,7 @@ def run_compare(request: CompareRequest, notes: Notes) -> str | Gate | TableResu
     if request.save_baseline is not None:
         return "\n".join(study.save_baseline(request.save_baseline, of, request.metric, at, accept, budget))
     if not request.require:
-        return _run_table(request, study, at)
+        return _build_and_save_table(request, study, at)
     gate = study.require(request.require, of, against, at, accept, budget, request.unpaired, request.expect_runs)
     if request.files:
         from minrl.analysis.publication.publication import Publication  # only here, so that gates start faster
@@ -180,16 +180,16 @@ def run_compare(request: CompareRequest, notes: Notes) -> str | Gate | TableResu
     return gate
 
 
-def _read_for_compare(request: CompareRequest, notes: Notes) -> Study:
+def _read_study_for_compare(request: CompareRequest, notes: NoteLogger) -> Study:
     sources = request.runs.find(notes)
     metric_keys = ALL_KEYS if request.metric or request.require or request.save_baseline else METRIC_KEYS
     announces_draft = not (request.is_brief or request.require or request.files or request.save_baseline)
     study = request.filter_seeds(read_study(sources, notes, metric_keys, announces_draft=announces_draft))
-    note_caveats(study._sources, notes)
+    report_sweep_caveats(study._sources, notes)
     return study
 
 
-def _run_table(request: CompareRequest, study: Study, at: Mapping[str, Any]) -> TableResult | Comparisons:
+def _build_and_save_table(request: CompareRequest, study: Study, at: Mapping[str, Any]) -> TableResult | Comparisons:
     table = study.table(
         request.against,
         of=request.of,
@@ -209,11 +209,11 @@ def _run_table(request: CompareRequest, study: Study, at: Mapping[str, Any]) -> 
     if publication is not None:
         publication.save(**request.files)
     if request.csv is not None:
-        write_atomically(request.csv, to_csv(table.frame))
+        write_atomically(request.csv, frame_to_csv(table.frame))
     is_pair = isinstance(table.of, str) and isinstance(table.against, str)
     if not is_pair or request.metric or not has_detail_view(table.comparisons):
         return TableResult(table, None)
-    pair = for_file_name(f"{table.of}-{table.against}")
+    pair = safe_file_name(f"{table.of}-{table.against}")
     return TableResult(table, request.out or request.runs.runs_dir / "compare" / study._named.label / pair)
 
 
@@ -221,7 +221,7 @@ def _run_table(request: CompareRequest, study: Study, at: Mapping[str, Any]) -> 
 
 
 @dataclass(frozen=True, kw_only=True)
-class ClaimsRequest(SelectedRuns):
+class ClaimsRequest(RunSelectionOptions):
     """The options of `minrl claims`, by their names."""
 
     claims: str | None = None
@@ -231,7 +231,7 @@ class ClaimsRequest(SelectedRuns):
     as_json: bool = False
 
 
-def check_claims(file: str, request: ClaimsRequest) -> None:
+def print_trials_for_claims(file: str, request: ClaimsRequest) -> None:
     """Prints which trials a claims file needs."""
     if request.as_json:
         raise ConfigError("--json needs verdicts, and --check makes none: leave one of them out")
@@ -242,7 +242,7 @@ def check_claims(file: str, request: ClaimsRequest) -> None:
     print_required_trials(file, request.runs.names, request.runs.runs_dir, open_console())
 
 
-def run_claims(request: ClaimsRequest, notes: Notes) -> tuple[ClaimResults, list[str]]:
+def run_claims(request: ClaimsRequest, notes: NoteLogger) -> tuple[ClaimResults, list[str]]:
     """Returns the verdicts, and a line for each incomplete sweep. Writes nothing."""
     from minrl.analysis.claims.claims_file import find_claims_file, load_claims
     from minrl.analysis.claims.declared import parse_claim_ids  # only here, so that the other commands start faster
@@ -250,7 +250,7 @@ def run_claims(request: ClaimsRequest, notes: Notes) -> tuple[ClaimResults, list
 
     if not request.runs.names:
         raise ConfigError("name the sweeps to test, as in `minrl claims demo`")
-    check_folder(request.out)
+    check_output_folder(request.out)
     scope = parse_inference_scope(request.about)
     # The default file depends on the sweep's name, which an archive or a sweep file contains. So it is read later.
     catalogue = None if request.claims is None else load_claims(find_claims_file(request.claims))
@@ -266,7 +266,7 @@ def run_claims(request: ClaimsRequest, notes: Notes) -> tuple[ClaimResults, list
         confirm=confirmed,
         unpaired=request.unpaired,
     )
-    return results, incomplete_lines(study._sources)
+    return results, describe_incomplete_sweeps(study._sources)
 
 
 # --- figures ----------------------------------------------------------------------------------------------------------
@@ -300,7 +300,7 @@ class FiguresRequest:
         return int(self.width) if self.width and self.width.isdecimal() else self.width
 
 
-def run_figures(request: FiguresRequest, notes: Notes) -> list[dict[str, Any]]:
+def run_figures(request: FiguresRequest, notes: NoteLogger) -> list[dict[str, Any]]:
     """Writes the figures, and returns what `Study.save_figures` returns."""
     variants = None if request.variants is None else list(filter(None, map(str.strip, request.variants.split(","))))
     if variants == []:
@@ -308,7 +308,7 @@ def run_figures(request: FiguresRequest, notes: Notes) -> list[dict[str, Any]]:
     check_figure_width(request.size)
     sources = request.runs.find(notes)
     study = read_study(sources, notes, ALL_KEYS if request.metric else METRIC_KEYS)
-    for line in incomplete_lines(study._sources):
+    for line in describe_incomplete_sweeps(study._sources):
         notes.add(line)
     return study.save_figures(
         request.out,

@@ -25,11 +25,11 @@ from minrl.analysis.runs import Runs, get_import_metadata, slices
 from minrl.analysis.runs.axis_labels import any_name_has_axis_value, label_by_axes, varies_only_axes
 from minrl.analysis.runs.drafts import require_no_open_questions
 from minrl.analysis.runs.tuning import describe_tuned_settings
-from minrl.api.arguments import PathLike, several
+from minrl.api.arguments import PathLike, as_string_list
 from minrl.api.differences import DifferenceTable, check_no_contrast
 from minrl.api.study_runs import StudyRuns
 from minrl.core.errors import ConfigError
-from minrl.core.files import local_path
+from minrl.core.files import parse_user_path
 
 if TYPE_CHECKING:
     from minrl.analysis.publication.publication import Publication
@@ -81,7 +81,7 @@ def compare(
     )
     variants = [variant for side in sides for variant in list_side_variants(side)]
     if (runs := select_present_variants(slices.select_by_settings(study._pooled, at or {}), variants)) is not None:
-        _note_scope(study, runs)
+        _report_axes_and_tuning(study, runs)
     return difference
 
 
@@ -119,13 +119,13 @@ def table(
         ...
     """
     study = _with_axis_labels(study, of, against)
-    side, baseline = _find_sides(study, of, against)
+    side, baseline = _resolve_side_names(study, of, against)
     if side is not None and baseline is None:
         baseline = choose_baseline(slices.select_by_settings(study._pooled, at or {}))
     variants = None if baseline is None else list_compared_variants(study._sources, side, baseline)
     estimator, warnings = comparisons(study, variants, at, accept_differences, budget, unpaired)
     baseline = baseline or choose_baseline(estimator.runs)
-    return DifferenceTable(estimator, side, baseline, several(metrics), warnings, study, accept_differences)
+    return DifferenceTable(estimator, side, baseline, as_string_list(metrics), warnings, study, accept_differences)
 
 
 def compare_all(
@@ -202,15 +202,15 @@ def gate(
     Example:
         >>> assert study.require("accuracy >= -0.01", of="raftpp", against="grpo")
     """
-    parsed = [parse_requirement(text) for text in several(requirements)]
-    study = _with_axis_labels(study, of, against or _stated_baseline(study))
-    side, baseline = _find_sides(study, of, against or _stated_baseline(study))
+    parsed = [parse_requirement(text) for text in as_string_list(requirements)]
+    study = _with_axis_labels(study, of, against or _find_study_file_baseline(study))
+    side, baseline = _resolve_side_names(study, of, against or _find_study_file_baseline(study))
     if not parsed or baseline is None:
         raise ConfigError("name a requirement and a baseline, as in require('accuracy >= -0.01', against='grpo')")
     check_no_contrast(side, baseline)
     baseline_name = str(baseline)
     variant_name = str(side or require_single_candidate(study._sources, baseline_name))
-    settled_study = _settled(
+    settled_study = _require_unambiguous_runs(
         study, "a gate", [variant_name, baseline_name], [requirement.metric for requirement in parsed]
     )
     estimator, warnings = comparisons(
@@ -307,13 +307,19 @@ def save_baseline(
     Example:
         >>> advice = study.save_baseline("main.json", "grpo")
     """
-    side, _ = _find_sides(study, of, None)
+    side, _ = _resolve_side_names(study, of, None)
     check_no_contrast(side)
     variant = str(side or require_single_candidate(study._sources, None, "--save-baseline stores"))
     estimator, _ = comparisons(
-        _settled(study, "a baseline file", [variant], several(metrics)), [variant], at, accept_differences, budget
+        _require_unambiguous_runs(study, "a baseline file", [variant], as_string_list(metrics)),
+        [variant],
+        at,
+        accept_differences,
+        budget,
     )
-    return baselines.save_baseline(estimator, variant, local_path(os.fspath(path), "path"), several(metrics))
+    return baselines.save_baseline(
+        estimator, variant, parse_user_path(os.fspath(path), "path"), as_string_list(metrics)
+    )
 
 
 def view(study: StudyRuns, name: str, metric: str | None = None, at: Mapping[str, Any] | None = None) -> views.View:
@@ -362,10 +368,10 @@ def comparisons(
 ) -> tuple[Comparisons, list[str]]:
     """Returns the estimator behind `Study.table` for these variants, and the warnings about its results."""
     estimator = Comparisons(study._sources, variants, at, accept_differences, parse_budget(budget), unpaired=unpaired)
-    return estimator, [*study.warnings, *_note_scope(study, estimator.runs)]
+    return estimator, [*study.warnings, *_report_axes_and_tuning(study, estimator.runs)]
 
 
-def _note_scope(study: StudyRuns, runs: Runs) -> list[str]:
+def _report_axes_and_tuning(study: StudyRuns, runs: Runs) -> list[str]:
     """Notes and returns which axes the differences are averaged over, and which settings were tuned."""
     lines = [line for line in (slices.describe_averaged_axes(runs), describe_tuned_settings(runs)) if line]
     for line in lines:
@@ -375,14 +381,14 @@ def _note_scope(study: StudyRuns, runs: Runs) -> list[str]:
 
 def _with_axis_labels(study: StudyRuns, *sides: str | Sequence[str] | None) -> StudyRuns:
     """The study with a variant for each value of its axes, if a side names one, or if nothing else varies."""
-    names = [name for side in sides if side for name in several(side)]
+    names = [name for side in sides if side for name in as_string_list(side)]
     if not (any_name_has_axis_value(study._sources, names) if names else varies_only_axes(study._sources)):
         return study
     sources = list(map(label_by_axes, study._sources))
     return StudyRuns(sources, study.reading, study.warnings, named=study._named, notes=study._notes, seeds=study._seeds)
 
 
-def _find_sides(
+def _resolve_side_names(
     study: StudyRuns, of: str | Sequence[str] | None, against: str | Sequence[str] | None
 ) -> tuple[Side | None, Side | None]:
     """Resolves both sides to variant names. Raises `ConfigError` for a baseline file that was not opened."""
@@ -398,12 +404,14 @@ def _find_sides(
     raise ConfigError(f"--against {baseline} {cause}: write one with `minrl compare SOURCE --save-baseline FILE`")
 
 
-def _stated_baseline(study: StudyRuns) -> str | None:
+def _find_study_file_baseline(study: StudyRuns) -> str | None:
     plans = map(get_import_metadata, study._sources)
     return next((str(plan["baseline"]) for plan in plans if "study_files" in plan and plan.get("baseline")), None)
 
 
-def _settled(study: StudyRuns, purpose: str, variants: Sequence[str], metrics: Sequence[str]) -> StudyRuns:
+def _require_unambiguous_runs(
+    study: StudyRuns, purpose: str, variants: Sequence[str], metrics: Sequence[str]
+) -> StudyRuns:
     """Returns the runs without their draft mark. Raises `ConfigError` if an ambiguity could change the result."""
     sources = require_no_open_questions(study._sources, purpose, variants, metrics)
     return StudyRuns(sources, study.reading, study.warnings, named=study._named, notes=study._notes)

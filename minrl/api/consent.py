@@ -24,7 +24,7 @@ from minrl.trainer.custom_code.loading import set_code_search_folder
 from minrl.trainer.records.directory import TrialRecord
 
 
-def with_consent(
+def collect_allowed_modules(
     allowed: Sequence[str], names: Iterable[str], runs_dir: Path, trusted_dir: Path | None = None
 ) -> list[str]:
     """Returns `allowed`, plus the modules of `names` ("module:Class") in the current folder that may run.
@@ -49,7 +49,7 @@ def with_consent(
     return modules
 
 
-def allow_recorded(allowed: Sequence[str], records: Iterable[TrialRecord], runs_dir: Path) -> list[str]:
+def collect_allowed_trial_modules(allowed: Sequence[str], records: Iterable[TrialRecord], runs_dir: Path) -> list[str]:
     """Returns `allowed`, plus the modules of these trials' tasks and reward functions that may run.
 
     Code that is not in the current folder is looked for where the trials found it. A record may name any folder, so
@@ -58,7 +58,7 @@ def allow_recorded(allowed: Sequence[str], records: Iterable[TrialRecord], runs_
     records_by_code_name = {
         name: record for record in records if record.exists for name in list_task_code_names(record.config().task)
     }
-    modules = with_consent(allowed, records_by_code_name, runs_dir)
+    modules = collect_allowed_modules(allowed, records_by_code_name, runs_dir)
     for module, record in {name.partition(":")[0]: record for name, record in records_by_code_name.items()}.items():
         folder = record.path / str(record.environment().get(CODE_FOLDER_KEY, "."))
         if is_module_found_from(Path.cwd(), module) or not is_module_found_from(folder, module):

@@ -25,7 +25,7 @@ from minrl.analysis.publication.figure_folder import (
 from minrl.analysis.runs import slices
 from minrl.analysis.runs.drafts import require_no_open_questions
 from minrl.analysis.runs.pool import align_single_run_seeds, pool_sweeps
-from minrl.api.arguments import PathLike, optional_path, several, x_axis_named
+from minrl.api.arguments import PathLike, as_string_list, optional_output_path, parse_x_axis
 from minrl.api.shown import Html, NoFigure
 from minrl.api.study_runs import StudyRuns
 from minrl.core.errors import ConfigError
@@ -55,7 +55,7 @@ def curves(study: StudyRuns, metric: str, x: str = "step", window: int = 1) -> p
         >>> list(study.curves("rollout/entropy", window=5).columns)
         ['point', 'key', 'x', 'mean', 'low', 'high', 'seeds']
     """
-    return compute_mean_curves(study._pooled, require_logged_metric(study._pooled, metric), x_axis_named(x), window)
+    return compute_mean_curves(study._pooled, require_logged_metric(study._pooled, metric), parse_x_axis(x), window)
 
 
 def figure(
@@ -97,7 +97,7 @@ def figure(
         raise ConfigError(
             f"against={against!r} is for {', '.join(FIGURES_WITH_BASELINE)}, not for {name!r}: leave it out"
         )
-    axis = x_axis_named(x)
+    axis = parse_x_axis(x)
     labels = find_variants(study._sources, variants)
     study._pooled.check_variants([label for label in labels or () if not is_built_in_variant(label)])
     slices.require_recorded_settings(study._pooled, [key for key in at or () if key not in default_settings()])
@@ -143,9 +143,9 @@ def figures(
         ConfigError: If a name is unknown, or runs differ in more than their variants.
     """
     runs = pool_sweeps(study._sources, accept_differences)
-    variant_names = None if variants is None else several(variants)
+    variant_names = None if variants is None else as_string_list(variants)
     figure_set = draw_sweep_figures(
-        runs, variant_names, against, x_axis_named(x), at or {}, several(metrics), accept_differences
+        runs, variant_names, against, parse_x_axis(x), at or {}, as_string_list(metrics), accept_differences
     )
     if figure_set.left_out:
         study._notes.add(f"no {', '.join(figure_set.left_out)}: figure(NAME) gives the reason")
@@ -187,8 +187,8 @@ def save_figures(
     Raises:
         ConfigError: If a format or the width is invalid. The errors of `Study.figures` also apply.
     """
-    formats = several(formats)
-    variant_names = None if variants is None else several(variants)
+    formats = as_string_list(formats)
+    variant_names = None if variants is None else as_string_list(variants)
     check_figure_width(width)
     if isinstance(width, str):
         require_no_open_questions(study._sources, "a figure for a paper")
@@ -200,11 +200,11 @@ def save_figures(
     # All are drawn before the first file is written, so that an unknown variant or metric leaves no files.
     figure_sets = [
         draw_sweep_figures(
-            runs, variant_names, against, x_axis_named(x), at or {}, several(metrics), accept_differences
+            runs, variant_names, against, parse_x_axis(x), at or {}, as_string_list(metrics), accept_differences
         )
         for runs in sweeps
     ]
-    folders = choose_output_folders(sweeps, study._named.runs_dir, optional_path(out))
+    folders = choose_output_folders(sweeps, study._named.runs_dir, optional_output_path(out))
     return [
         write_figure_folder(figure_set, folder, formats, width)
         for figure_set, folder in zip(figure_sets, folders, strict=True)

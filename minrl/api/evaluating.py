@@ -9,7 +9,7 @@ from typing import Any
 
 from rich.console import Console
 
-from minrl.api.consent import allow_recorded
+from minrl.api.consent import collect_allowed_trial_modules
 from minrl.core.terminal import open_console
 from minrl.trainer.evaluation.display import (
     describe_evaluation_plan,
@@ -28,7 +28,7 @@ from minrl.trainer.evaluation.run import (
 )
 
 
-def request_of(
+def build_evaluation_request(
     model: str,
     overrides: Sequence[str],
     data: Sequence[str],
@@ -45,7 +45,7 @@ def request_of(
 ) -> EvaluationRequest:
     """Builds a request from the options of `minrl evaluate`. Asks for consent to the trials' custom code."""
     trials = [find_owning_trial(Path(name).expanduser()) for name in (model, against) if name is not None]
-    allowed = allow_recorded(allow_code, filter(None, trials), runs_dir)
+    allowed = collect_allowed_trial_modules(allow_code, filter(None, trials), runs_dir)
     if k is None:
         k = 1 if temperature == 0 else 4
     return EvaluationRequest(
@@ -65,7 +65,7 @@ def request_of(
     )
 
 
-def evaluated(request: EvaluationRequest, console: Console) -> tuple[EvaluationPlan, EvaluationResult]:
+def evaluate_with_progress(request: EvaluationRequest, console: Console) -> tuple[EvaluationPlan, EvaluationResult]:
     """Samples and grades the responses, and shows the settings and the progress."""
     evaluation_plan = plan_evaluation(request)
     for line in describe_evaluation_plan(evaluation_plan):
@@ -75,9 +75,11 @@ def evaluated(request: EvaluationRequest, console: Console) -> tuple[EvaluationP
 
 
 def evaluate_into(out: Path, **options: Any) -> None:
-    """Evaluates with the options of `request_of`, prints the measures, and writes the results to a new folder."""
+    """Evaluates with the options of `build_evaluation_request`, prints the measures, and writes the results to a
+    new folder.
+    """
     console = open_console()
-    evaluation_plan, result = evaluated(request_of(**options), console)
+    evaluation_plan, result = evaluate_with_progress(build_evaluation_request(**options), console)
     print_evaluation_tables(console, evaluation_plan, result)
     for line in list_evaluation_warnings(evaluation_plan, result):
         print(f"warning: {line}", file=sys.stderr)

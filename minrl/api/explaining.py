@@ -10,14 +10,14 @@ from pathlib import Path
 from typing import Any
 
 from minrl.analysis.runs.explanation import Explanation
-from minrl.api.arguments import PathLike, runs_folder
+from minrl.api.arguments import PathLike, resolve_runs_dir
 from minrl.api.child import call_in_child
-from minrl.core.durations import duration
-from minrl.core.files import output_path
-from minrl.core.installation import require_full
+from minrl.core.durations import format_duration
+from minrl.core.files import parse_output_path
+from minrl.core.installation import require_full_install
 from minrl.core.terminal import progress_bar
 
-_LINE_EVERY_S = 30.0
+_PROGRESS_INTERVAL_S = 30.0
 
 
 def explain(
@@ -57,22 +57,22 @@ def explain(
         >>> list(explanation.variants)
         ['reinforce', 'without_all_wrong']
     """
-    require_full("minrl.explain")
+    require_full_install("minrl.explain")
     explanation: Explanation = call_in_child(
-        f"{__name__}:{explained.__name__}",
+        f"{__name__}:{explain_with_progress.__name__}",
         os.fspath(sweep),
-        runs_folder(runs_dir),
+        resolve_runs_dir(runs_dir),
         against,
         model and os.fspath(model),
         seed,
         responses,
-        None if out is None else output_path(os.fspath(out)),
+        None if out is None else parse_output_path(os.fspath(out)),
         [allow_code] if isinstance(allow_code, str) else list(allow_code),
     )
     return explanation
 
 
-def explained(sweep: str, runs_dir: Path, *options: Any) -> Explanation:
+def explain_with_progress(sweep: str, runs_dir: Path, *options: Any) -> Explanation:
     """`explain` in this process, with its progress. options: the other fields of `Request`."""
     from minrl.sweeps.studies.explain import run  # only here, because it brings PyTorch
 
@@ -82,10 +82,10 @@ def explained(sweep: str, runs_dir: Path, *options: Any) -> Explanation:
         def on_batch(done: int, total: int) -> None:
             nonlocal printed
             report(done, total)
-            if not sys.stderr.isatty() and time.monotonic() - printed > _LINE_EVERY_S:  # a log has no bar
+            if not sys.stderr.isatty() and time.monotonic() - printed > _PROGRESS_INTERVAL_S:  # a log has no bar
                 printed = time.monotonic()
                 eta = (
-                    f", about {duration((printed - start_time) / done * (total - done))} left"
+                    f", about {format_duration((printed - start_time) / done * (total - done))} left"
                     if 0 < done < total
                     else ""
                 )

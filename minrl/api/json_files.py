@@ -11,10 +11,10 @@ from minrl.api.arguments import PathLike
 from minrl.api.claim_tests import ClaimResults
 from minrl.api.differences import DifferenceTable
 from minrl.core.errors import ConfigError
-from minrl.core.files import local_path, write_atomically
+from minrl.core.files import parse_user_path, write_atomically
 
 
-def json_text(result: DifferenceTable | Gate | ClaimResults) -> str:
+def format_result_json(result: DifferenceTable | Gate | ClaimResults) -> str:
     """Formats a result as JSON that ends with a line break."""
     if isinstance(result, DifferenceTable | Gate):
         return json.dumps(result.record, indent=1, allow_nan=False) + "\n"
@@ -46,6 +46,6 @@ def save_json(result: DifferenceTable | Gate | ClaimResults, path: PathLike) -> 
         >>> minrl.save_json(study.table("grpo"), "compare.json").name
         'compare.json'
     """
-    file = local_path(os.fspath(path), "path")
-    write_atomically(file, json_text(result))
+    file = parse_user_path(os.fspath(path), "path")
+    write_atomically(file, format_result_json(result))
     return file

@@ -9,12 +9,12 @@ from typing import TYPE_CHECKING
 
 if TYPE_CHECKING:
     from minrl.analysis.runs import Runs
-    from minrl.core.terminal import Progress
+    from minrl.core.terminal import ProgressCallback
 
 log = logging.getLogger(__name__)
 
 
-class Notes:
+class NoteLogger:
     """Logs each line, for Python. Commands have a subclass that prints them."""
 
     def add(self, line: str) -> None:
@@ -33,6 +33,6 @@ class Notes:
 
         self.add_paragraph(drafts.format_draft_heading(sources))
 
-    def progress(self) -> AbstractContextManager[Progress | None]:
+    def progress(self) -> AbstractContextManager[ProgressCallback | None]:
         """A context for reading runs, with a function that shows the progress, or None."""
         return nullcontext()

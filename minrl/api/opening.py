@@ -26,15 +26,15 @@ from minrl.analysis.imports.opening import (
 from minrl.analysis.runs import ALL_KEYS
 from minrl.analysis.runs.archive import BUILT_IN_ARCHIVES_DIR
 from minrl.analysis.runs.manifest import is_safe_folder_name
-from minrl.api.arguments import PathLike, runs_folder, several, tracking_address
-from minrl.api.notes import Notes
-from minrl.api.runs_request import RunsRequest, note_caveats, note_reading, read_runs
+from minrl.api.arguments import PathLike, as_string_list, resolve_runs_dir, resolve_tracking_uri
+from minrl.api.notes import NoteLogger
+from minrl.api.runs_request import RunsRequest, read_runs, report_how_files_were_read, report_sweep_caveats
 from minrl.api.study import Study
 from minrl.core.errors import ConfigError
 
-SHIPPED = BUILT_IN_ARCHIVES_DIR / "tiny.zip"
-FRAME = "data_frame"  # the name of a study that is read from one
-_TEMPORARY = "minrl-frames-"
+BUILT_IN_ARCHIVE = BUILT_IN_ARCHIVES_DIR / "tiny.zip"
+FRAME_STUDY_NAME = "data_frame"  # the name of a study that is read from one
+_TEMP_DIR_PREFIX = "minrl-frames-"
 
 Source = PathLike | pd.DataFrame | pd.Series
 
@@ -90,33 +90,42 @@ def open_study(
         <Study word_problems_tuned: 50 runs of grpo, raftpp, ...>
     """
     options = ReadOptions(
-        variant, seed, pattern, tuple(several(axis)), step, until, newest, experiment, kind, tuple(several(metrics))
+        variant,
+        seed,
+        pattern,
+        tuple(as_string_list(axis)),
+        step,
+        until,
+        newest,
+        experiment,
+        kind,
+        tuple(as_string_list(metrics)),
     )
     options = replace(options, accept_draft=accept_draft)
-    notes = _CleanedNotes()
-    with _as_arguments(sweeps) as arguments:
-        folder, uri = runs_folder(runs_dir), tracking_address(tracking_uri)
-        if runs_dir is None and not os.environ.get("MINRL_RUNS_DIR") and (project := _project_above(arguments)):
+    notes = _TempPathHidingLogger()
+    with _sources_as_cli_arguments(sweeps) as arguments:
+        folder, uri = resolve_runs_dir(runs_dir), resolve_tracking_uri(tracking_uri)
+        if runs_dir is None and not os.environ.get("MINRL_RUNS_DIR") and (project := _find_parent_project(arguments)):
             folder = project / "runs"
-            arguments = [_in_project(name, project) for name in arguments]
+            arguments = [_resolve_in_project(name, project) for name in arguments]
         sources = RunsRequest(PYTHON_COMMAND, arguments, folder, uri, options).find(notes)
-    sources = replace(sources, lines=_cleaned(sources.lines), warnings=_cleaned(sources.warnings))
+    sources = replace(sources, lines=_strip_temp_paths(sources.lines), warnings=_strip_temp_paths(sources.warnings))
     study = read_study(sources, notes, environments=True)
-    note_caveats(study._sources, notes)
+    report_sweep_caveats(study._sources, notes)
     study.runs  # noqa: B018  # raises now if the sources cannot be pooled
     return study
 
 
 def read_study(
     sources: ResolvedSources,
-    notes: Notes,
+    notes: NoteLogger,
     metric_keys: Sequence[str] = ALL_KEYS,
     *,
     announces_draft: bool = True,
     environments: bool = False,
 ) -> Study:
-    """Reads the runs, for `open_study` and for commands. announces_draft: as in `note_reading`."""
-    note_reading(sources, notes, announces_draft)
+    """Reads the runs, for `open_study` and for commands. announces_draft: as in `report_how_files_were_read`."""
+    report_how_files_were_read(sources, notes, announces_draft)
     sweeps = read_runs(sources, metric_keys, notes, environments)
     if announces_draft:
         notes.add_draft(sweeps[: len(sweeps) - len(sources.others)])  # studies that were imported earlier
@@ -180,20 +189,20 @@ def import_runs(
         write_imported_study,
     )
 
-    folder = runs_folder(runs_dir)
+    folder = resolve_runs_dir(runs_dir)
     options = ReadOptions(
-        variant, seed, pattern, tuple(several(axis)), step, until, newest, experiment, kind, (), accept_draft
+        variant, seed, pattern, tuple(as_string_list(axis)), step, until, newest, experiment, kind, (), accept_draft
     )
-    with _as_arguments(sources) as arguments:
+    with _sources_as_cli_arguments(sources) as arguments:
         name = name or derive_study_name(arguments, options)
         target = resolve_import_target(name, folder, force)
         reading = read_external_sources(arguments, options, name, "import")
-    _CleanedNotes().add_paragraph([*reading.lines, *reading.warnings])
+    _TempPathHidingLogger().add_paragraph([*reading.lines, *reading.warnings])
     write_imported_study(reading.study, target, force)
     return open_study(name, folder)
 
 
-def _project_above(names: Sequence[str]) -> Path | None:
+def _find_parent_project(names: Sequence[str]) -> Path | None:
     """The nearest folder above this one whose `runs` has a named sweep, if this one has none of them.
 
     Jupyter runs a notebook in the notebook's own folder, and not where the user has started the sweep.
@@ -211,50 +220,53 @@ def _is_sweep_file(name: str) -> bool:
     return name.endswith((".yaml", ".yml"))
 
 
-def _in_project(name: str, project: Path) -> str:
+def _resolve_in_project(name: str, project: Path) -> str:
     if _is_sweep_file(name) and not os.path.exists(name):
         return str(project / name)
     return name
 
 
 @contextmanager
-def _as_arguments(sources: Source | Sequence[Source]) -> Iterator[list[str]]:
+def _sources_as_cli_arguments(sources: Source | Sequence[Source]) -> Iterator[list[str]]:
     """The sources as a command takes them. Within the block, each data frame is a temporary file."""
     source_list = list(sources) if isinstance(sources, Sequence) and not isinstance(sources, str) else [sources]
     if not source_list:
         raise ConfigError("no sweep is named: give the name of one, a file, a folder, a data frame, or 'shipped'")
-    with tempfile.TemporaryDirectory(prefix=_TEMPORARY) as folder:
+    with tempfile.TemporaryDirectory(prefix=_TEMP_DIR_PREFIX) as folder:
         arguments = []
         for number, source in enumerate(source_list, start=1):
             if isinstance(source, pd.DataFrame | pd.Series):
                 arguments.append(
-                    _written(pd.DataFrame(source), Path(folder, f"{FRAME}_{number}" if len(source_list) > 1 else FRAME))
+                    _write_parquet(
+                        pd.DataFrame(source),
+                        Path(folder, f"{FRAME_STUDY_NAME}_{number}" if len(source_list) > 1 else FRAME_STUDY_NAME),
+                    )
                 )
             elif isinstance(source, str | os.PathLike):
-                arguments.append(str(SHIPPED) if source == "shipped" else source_to_argument(source))
+                arguments.append(str(BUILT_IN_ARCHIVE) if source == "shipped" else source_to_argument(source))
             else:
                 raise ConfigError(f"a {type(source).__name__} is no source: give a name, a path or a pandas data frame")
         try:
             yield arguments
         except ConfigError as error:
-            error.args = _cleaned([str(error)])
+            error.args = _strip_temp_paths([str(error)])
             raise
 
 
-class _CleanedNotes(Notes):
+class _TempPathHidingLogger(NoteLogger):
     """Never names the temporary file of a data frame."""
 
     def add(self, line: str) -> None:
-        super().add(*_cleaned([line]))
+        super().add(*_strip_temp_paths([line]))
 
 
-def _cleaned(lines: Sequence[str]) -> tuple[str, ...]:
+def _strip_temp_paths(lines: Sequence[str]) -> tuple[str, ...]:
     """Removes the temporary paths of data frames from messages. A command with one keeps only its options."""
-    folder = re.escape(os.path.join(tempfile.gettempdir(), _TEMPORARY)) + r"\w+."
+    folder = re.escape(os.path.join(tempfile.gettempdir(), _TEMP_DIR_PREFIX)) + r"\w+."
     return tuple(re.sub(folder, "", re.sub(rf"`[^`]*{folder}[^`]*? (--[^`]*)`", r"`\1`", line)) for line in lines)
 
 
-def _written(frame: pd.DataFrame, file: Path) -> str:
+def _write_parquet(frame: pd.DataFrame, file: Path) -> str:
     """Writes a data frame as Parquet, which keeps its types. A column that it cannot hold becomes text."""
     if frame.columns.name is not None and frame.columns.is_unique and None not in frame.index.names:
         frame = pd.DataFrame({"value": frame.stack()}).dropna()  # undoes a pivot, which says what its columns are

@@ -7,12 +7,19 @@ from collections.abc import Mapping, Sequence
 from pathlib import Path
 from typing import Any
 
-from minrl.api.arguments import PathLike, as_text, optional_path, runs_folder, several, tracking_address
+from minrl.api.arguments import (
+    PathLike,
+    as_string_list,
+    format_number_list,
+    optional_output_path,
+    resolve_runs_dir,
+    resolve_tracking_uri,
+)
 from minrl.api.child import call_in_child
 from minrl.api.starter_folders import write_starter_folder
-from minrl.api.training import Numbers, Settings, as_file, as_overrides
+from minrl.api.training import Numbers, Settings, as_overrides, as_sweep_file
 from minrl.core.errors import ConfigError
-from minrl.core.installation import require_full
+from minrl.core.installation import require_full_install
 from minrl.core.nonfatal import protect_output
 from minrl.core.starter_files import FOLDERS
 from minrl.core.terminal import open_console
@@ -52,14 +59,16 @@ def init(
         'short.yaml'
     """
     if sweep in FOLDERS:
-        return write_starter_folder(sweep, optional_path(out), [*settings, scale, seeds, *several(variants), gpu_hours])
-    require_full("minrl.init")
+        return write_starter_folder(
+            sweep, optional_output_path(out), [*settings, scale, seeds, *as_string_list(variants), gpu_hours]
+        )
+    require_full_install("minrl.init")
     from minrl.sweeps.file.changes import SweepChanges  # only here, because these take a second
     from minrl.sweeps.planning.starting import init_sweep_file
 
-    chosen_seeds = None if seeds is None else as_text(seeds)
-    changes = SweepChanges(scale, chosen_seeds, tuple(several(variants)), tuple(as_overrides(settings)))
-    return init_sweep_file(sweep, changes, optional_path(out), open_console(), gpu_hours)
+    chosen_seeds = None if seeds is None else format_number_list(seeds)
+    changes = SweepChanges(scale, chosen_seeds, tuple(as_string_list(variants)), tuple(as_overrides(settings)))
+    return init_sweep_file(sweep, changes, optional_output_path(out), open_console(), gpu_hours)
 
 
 def prepare_data(
@@ -94,7 +103,7 @@ def prepare_data(
         >>> [folder.name for folder in folders]
         ['gsm8k_test', 'gsm8k_train']
     """
-    require_full("minrl.prepare_data")
+    require_full_install("minrl.prepare_data")
     from minrl.sweeps.file.spec import find_sweep_file, load_spec
     from minrl.sweeps.planning.data import DataOptions, prepare_sweep_datasets  # as above
 
@@ -142,17 +151,17 @@ def rehearse(
         >>> rehearsal.passed, rehearsal.failures
         (True, [])
     """
-    require_full("minrl.rehearse")
+    require_full_install("minrl.rehearse")
     from minrl.api.sweeping import SweepRequest  # as above
 
-    with as_file(spec) as (file, path):
+    with as_sweep_file(spec) as (file, path):
         request = SweepRequest(
             file=file,
-            runs_dir=runs_folder(runs_dir),
-            tracking_uri=tracking_address(tracking_uri),
+            runs_dir=resolve_runs_dir(runs_dir),
+            tracking_uri=resolve_tracking_uri(tracking_uri),
             offline=offline,
             concurrency=concurrency,
-            allow_code=several(allow_code),
+            allow_code=as_string_list(allow_code),
         )
         rehearsal: Rehearsal = call_in_child("minrl.api.sweeping:run_rehearsal", request, path=path)
     return rehearsal

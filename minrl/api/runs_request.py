@@ -12,7 +12,7 @@ from minrl.analysis.measures.outcomes import has_single_runs
 from minrl.analysis.runs import Runs, is_imported
 from minrl.analysis.runs.completeness import describe_unfinished_trials
 from minrl.analysis.runs.frames import SYSTEM_TEXT
-from minrl.api.notes import Notes
+from minrl.api.notes import NoteLogger
 
 
 @dataclass(frozen=True)
@@ -25,13 +25,13 @@ class RunsRequest:
     tracking_uri: str | None
     reading: ReadOptions
 
-    def find(self, notes: Notes) -> ResolvedSources:
+    def find(self, notes: NoteLogger) -> ResolvedSources:
         """Raises `ConfigError` if a source is not found or cannot be read."""
         with notes.progress() as progress:
             return resolve_sources(self.names, self.runs_dir, self.tracking_uri, self.reading, self.command, progress)
 
 
-def note_reading(sources: ResolvedSources, notes: Notes, announces_draft: bool = True) -> None:
+def report_how_files_were_read(sources: ResolvedSources, notes: NoteLogger, announces_draft: bool = True) -> None:
     """Notes how files were read. announces_draft: False if the result itself shows a draft, or rejects it."""
     if announces_draft:
         notes.add_draft(sources.others)
@@ -41,21 +41,21 @@ def note_reading(sources: ResolvedSources, notes: Notes, announces_draft: bool =
 
 
 def read_runs(
-    sources: ResolvedSources, metric_keys: Sequence[str], notes: Notes, environments: bool = False
+    sources: ResolvedSources, metric_keys: Sequence[str], notes: NoteLogger, environments: bool = False
 ) -> list[Runs]:
     """The runs of all sources. Notes the warnings that imported runs keep."""
     with notes.progress() as progress:
         sweeps = sources.runs(metric_keys, progress, environments)
-    warn_of_imports(sweeps, notes)
+    report_import_warnings(sweeps, notes)
     return sweeps
 
 
-def warn_of_imports(sweeps: Sequence[Runs], notes: Notes) -> None:
+def report_import_warnings(sweeps: Sequence[Runs], notes: NoteLogger) -> None:
     for line in list_stored_import_warnings(sweeps):
         notes.warn(line)
 
 
-def with_seeds(sweeps: Sequence[Runs], seeds: str | None, notes: Notes) -> list[Runs]:
+def filter_runs_by_seeds(sweeps: Sequence[Runs], seeds: str | None, notes: NoteLogger) -> list[Runs]:
     """Keeps only the runs with these seeds; None keeps all. Raises `ConfigError` if there are none."""
     if seeds is None:
         return list(sweeps)
@@ -65,16 +65,16 @@ def with_seeds(sweeps: Sequence[Runs], seeds: str | None, notes: Notes) -> list[
     return selected
 
 
-def incomplete_lines(sweeps: Sequence[Runs]) -> list[str]:
+def describe_incomplete_sweeps(sweeps: Sequence[Runs]) -> list[str]:
     """A line for each sweep that lacks trials. Single imported runs have no seeds to name; tables mark their rows."""
     lines = (describe_unfinished_trials(runs) for runs in sweeps if not (is_imported(runs) and has_single_runs(runs)))
     return [line for line in lines if line is not None]
 
 
-def note_caveats(sweeps: Sequence[Runs], notes: Notes) -> None:
+def report_sweep_caveats(sweeps: Sequence[Runs], notes: NoteLogger) -> None:
     """Notes which trials a sweep lacks, and whether chat templates add different system texts to the same prompts."""
     for runs in sweeps:
-        for line in incomplete_lines([runs]):
+        for line in describe_incomplete_sweeps([runs]):
             notes.add(line)
         if SYSTEM_TEXT in runs.runs and runs.runs[SYSTEM_TEXT].nunique() > 1:
             variants = runs.runs.groupby(SYSTEM_TEXT)["variant"].unique()

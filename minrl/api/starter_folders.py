@@ -10,10 +10,10 @@ from pathlib import Path
 from tempfile import TemporaryDirectory
 
 from minrl.core.errors import ConfigError
-from minrl.core.installation import install_extra
+from minrl.core.installation import format_extra_install_command
 from minrl.core.starter_files import read_starter_files
 from minrl.core.terminal import open_console
-from minrl.core.values import plural
+from minrl.core.values import pluralize
 
 
 def write_starter_folder(name: str, out: Path | None, sweep_options: Iterable[object] = ()) -> Path:
@@ -41,7 +41,7 @@ def write_starter_folder(name: str, out: Path | None, sweep_options: Iterable[ob
             Path(scratch, name).rename(folder)
     except OSError as error:
         raise ConfigError(f"cannot write {folder} ({error.strerror}): name another folder with --out") from error
-    summary = f"wrote {folder}: {plural(len(files), 'file')}\n{_describe_next_step(name, folder)}"
+    summary = f"wrote {folder}: {pluralize(len(files), 'file')}\n{_describe_next_step(name, folder)}"
     open_console().print(summary, soft_wrap=True, markup=False)
     return folder
 
@@ -51,5 +51,5 @@ def _describe_next_step(name: str, folder: Path) -> str:
         return f"Next: read {folder / 'README.md'}"
     commands = [f"jupyter lab {shlex.quote(str(folder))}"]
     if find_spec("jupyterlab") is None:
-        commands.insert(0, install_extra("notebooks"))
+        commands.insert(0, format_extra_install_command("notebooks"))
     return "\n  ".join(["Next:", *commands])

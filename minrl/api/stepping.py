@@ -9,7 +9,7 @@ from typing import Any, Self
 import pandas as pd
 import torch
 
-from minrl.api.arguments import PathLike, runs_folder
+from minrl.api.arguments import PathLike, resolve_runs_dir
 from minrl.api.training import Settings, as_overrides
 from minrl.core.errors import ConfigError
 from minrl.core.terminal import open_console
@@ -31,7 +31,9 @@ from minrl.trainer.trial.preflight import check_data_and_warn, make_local_prefli
 
 log = logging.getLogger(__name__)
 
-_IN_A_NOTEBOOK = "algorithm.step=minrl.trainer.loop:default_step"  # the caller takes the place of a step function
+_DEFAULT_STEP_OVERRIDE = (
+    "algorithm.step=minrl.trainer.loop:default_step"  # the caller takes the place of a step function
+)
 
 
 class OpenStep(Step):
@@ -148,8 +150,8 @@ def open_step(*settings: Settings, runs_dir: PathLike | None = None) -> OpenStep
         ...     groups = step.assign(step.sample())
         ...     metrics = step.update(groups)
     """
-    config = compose([_IN_A_NOTEBOOK, *as_overrides(settings)])
-    folder = runs_folder(runs_dir)
+    config = compose([_DEFAULT_STEP_OVERRIDE, *as_overrides(settings)])
+    folder = resolve_runs_dir(runs_dir)
     setting = next(iter(find_trunk_references(config)), None)
     if setting is not None:
         raise ConfigError(f"{setting} names another trial, which only training can use: give the folder of its policy")

@@ -21,14 +21,14 @@ from minrl.analysis.runs.completeness import get_trial_states
 from minrl.analysis.runs.recorded import StepSelector
 from minrl.analysis.runs.samples import read_samples
 from minrl.api import claim_tests, comparing, drawing
-from minrl.api.arguments import PathLike, as_text, optional_path, several
-from minrl.api.runs_request import with_seeds
+from minrl.api.arguments import PathLike, as_string_list, format_number_list, optional_output_path
+from minrl.api.runs_request import filter_runs_by_seeds
 from minrl.api.shown import Html
 from minrl.api.study_runs import StudyRuns
 from minrl.core import former
 from minrl.core.errors import ConfigError
-from minrl.core.files import local_path
-from minrl.core.values import few, plural
+from minrl.core.files import parse_user_path
+from minrl.core.values import join_truncated, pluralize
 
 
 class Study(StudyRuns):
@@ -74,7 +74,7 @@ class Study(StudyRuns):
     def __repr__(self) -> str:
         runs = self.runs
         names = ", ".join(source.sweep for source in self._sources)
-        return f"<Study {names}: {plural(len(runs), 'run')} of {few(list(dict.fromkeys(runs['variant'])), 8)}>"
+        return f"<Study {names}: {pluralize(len(runs), 'run')} of {join_truncated(list(dict.fromkeys(runs['variant'])), 8)}>"
 
     @property
     def runs(self) -> pd.DataFrame:
@@ -195,7 +195,7 @@ class Study(StudyRuns):
             >>> len(study.with_seeds(range(3)).runs)
             15
         """
-        selected = with_seeds(self._sources, text := as_text(seeds), self._notes)
+        selected = filter_runs_by_seeds(self._sources, text := format_number_list(seeds), self._notes)
         return Study(selected, self.reading, self.warnings, named=self._named, notes=self._notes, seeds=text)
 
     def report(
@@ -227,9 +227,9 @@ class Study(StudyRuns):
         if self._seeds is not None:  # reading the sources again would bring back the other seeds
             sources = ResolvedSources((), sources.runs_dir, sources.tracking_uri, baselines=self._sources)
         session = DashboardSession(
-            sources, sources.runs_dir, sources.tracking_uri, accept_differences, against, several(metrics)
+            sources, sources.runs_dir, sources.tracking_uri, accept_differences, against, as_string_list(metrics)
         )
-        write_html_report(session, file := choose_report_path(session, optional_path(out)))
+        write_html_report(session, file := choose_report_path(session, optional_output_path(out)))
         return file
 
     def export(
@@ -252,12 +252,12 @@ class Study(StudyRuns):
         Example:
             >>> manifest = study.export("rollouts.zip", keys="rollout/*")
         """
-        check_archive(target := local_path(os.fspath(path), "path"), force)
-        patterns = None if keys is None else [former.metric(key) for key in several(keys)]
+        check_archive_path(target := parse_user_path(os.fspath(path), "path"), force)
+        patterns = None if keys is None else [former.current_metric_name(key) for key in as_string_list(keys)]
         return write_archive(target, self._sources, patterns, samples, force)
 
 
-def check_archive(path: Path, force: bool) -> None:
+def check_archive_path(path: Path, force: bool) -> None:
     """Raises `ConfigError` if an archive may not be written to `path`."""
     if path.suffix != ARCHIVE_SUFFIX:
         raise ConfigError(f"{path} must end in {ARCHIVE_SUFFIX}")

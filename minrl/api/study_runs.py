@@ -9,8 +9,8 @@ from typing import TYPE_CHECKING, Any
 from minrl.analysis.imports.opening import ResolvedSources
 from minrl.analysis.runs import Runs
 from minrl.analysis.runs.pool import pool_sweeps
-from minrl.api.arguments import runs_folder
-from minrl.api.notes import Notes
+from minrl.api.arguments import resolve_runs_dir
+from minrl.api.notes import NoteLogger
 
 if TYPE_CHECKING:
     from minrl.analysis.claims.verdicts import ClaimVerdict
@@ -26,7 +26,7 @@ class StudyRuns:
         warnings: Sequence[str] = (),
         *,
         named: ResolvedSources | None = None,
-        notes: Notes | None = None,
+        notes: NoteLogger | None = None,
         seeds: str | None = None,
     ) -> None:
         """Keeps runs that were already read.
@@ -42,8 +42,8 @@ class StudyRuns:
         self._sources = tuple(sources)
         self.reading = tuple(reading)
         self.warnings = tuple(warnings)
-        self._named = named or ResolvedSources((), runs_folder(None), baselines=self._sources)
-        self._notes, self._seeds = notes or Notes(), seeds
+        self._named = named or ResolvedSources((), resolve_runs_dir(None), baselines=self._sources)
+        self._notes, self._seeds = notes or NoteLogger(), seeds
         self._last_verdicts: tuple[tuple[Any, ...], list[ClaimVerdict]] | None = None  # with their arguments
 
     @cached_property

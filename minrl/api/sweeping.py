@@ -6,10 +6,10 @@ from collections.abc import Mapping, Sequence
 from dataclasses import dataclass, replace
 from pathlib import Path
 
-from minrl.api.consent import with_consent
-from minrl.core.addresses import default_uri
+from minrl.api.consent import collect_allowed_modules
+from minrl.core.addresses import default_tracking_uri
 from minrl.core.errors import ConfigError
-from minrl.core.former import hint
+from minrl.core.former import print_note_once
 from minrl.core.seeds import parse_seeds
 from minrl.core.terminal import open_console
 from minrl.sweeps.file.changes import NO_CHANGES, SweepChanges, apply_sweep_changes
@@ -52,12 +52,14 @@ class SweepRequest:
         if self.changes != NO_CHANGES:
             spec, notes = apply_sweep_changes(spec, self.changes)
             for note in notes:
-                hint(note)
+                print_note_once(note)
         allowed = [*self.allow_code, *spec.allowed_code]
         submission = Submission(
-            spec=replace(spec, allowed_code=tuple(with_consent(allowed, spec.code_names, runs_dir, spec.folder))),
+            spec=replace(
+                spec, allowed_code=tuple(collect_allowed_modules(allowed, spec.code_names, runs_dir, spec.folder))
+            ),
             runs_dir=runs_dir,
-            uri=None if self.offline else self.tracking_uri or default_uri(runs_dir),
+            uri=None if self.offline else self.tracking_uri or default_tracking_uri(runs_dir),
             added_seeds=parse_seeds(self.add_seeds) if self.add_seeds else (),
             address=self.address,
             concurrency=self.concurrency,
@@ -86,7 +88,7 @@ class SweepRequest:
             return read_spec_from_archive(self.file, runs_dir)
         spec = load_spec(find_sweep_file(self.file))
         if spec.is_built_in and Path(f"{self.file}.yaml").is_file():
-            hint(f"{self.file} is the built-in sweep: for your file, write {self.file}.yaml")
+            print_note_once(f"{self.file} is the built-in sweep: for your file, write {self.file}.yaml")
         return spec
 
 
@@ -98,7 +100,7 @@ def run_sweep(request: SweepRequest) -> tuple[str, int]:
         raise ConfigError("--machine needs --dry-run: it plans a sweep for another machine")
     submission = request.build_submission()
     if request.changes != NO_CHANGES and submission.spec.program is None and request.confirm is None:
-        submission = _from_own_file(request, submission)
+        submission = _write_changed_sweep_file(request, submission)
     request.check_consent(submission.spec)
     if request.until_decided is not None:
         from minrl.sweeps.studies.claims.deciding import submit_until_decided  # only here, because it needs pandas
@@ -112,17 +114,19 @@ def run_sweep(request: SweepRequest) -> tuple[str, int]:
     return submission.spec.name, submit_sweep(submission, open_console())
 
 
-def _from_own_file(request: SweepRequest, submission: Submission) -> Submission:
+def _write_changed_sweep_file(request: SweepRequest, submission: Submission) -> Submission:
     """Writes the changed sweep to a file, because the commands that minrl suggests later must name this very sweep."""
     missing: list[str] = []
     trials = submission.plan_trials(missing)
     check_machine(submission, trials, missing=missing)  # a mistake must leave no file
     file = write_changed_sweep_file(load_spec(find_sweep_file(request.file)), submission.spec)
-    hint(f"the sweep with these changes is in {file}")
-    return replace(submission, spec=replace(submission.spec, source=str(file), allowed_code=_own_code(submission.spec)))
+    print_note_once(f"the sweep with these changes is in {file}")
+    return replace(
+        submission, spec=replace(submission.spec, source=str(file), allowed_code=_list_allowed_modules(submission.spec))
+    )
 
 
-def _own_code(spec: SweepSpec) -> tuple[str, ...]:
+def _list_allowed_modules(spec: SweepSpec) -> tuple[str, ...]:
     """The allowed modules, and the built-in ones that this process has already imported from their own folder."""
     return (*spec.allowed_code, *(module.stem for module in list_built_in_modules(spec)))
 
@@ -137,7 +141,9 @@ def run_rehearsal(request: SweepRequest) -> Rehearsal:
     return rehearse_sweep(request.build_submission(), open_console())
 
 
-def first_tuning(request: SweepRequest, over: Mapping[str, Sequence[Scalar]] | None, seeds: str) -> Submission:
+def build_tuning_submission(
+    request: SweepRequest, over: Mapping[str, Sequence[Scalar]] | None, seeds: str
+) -> Submission:
     """The sweep with which a tuning starts or resumes. over: by default three learning rates."""
     from minrl.sweeps.studies.tuning.search import DEFAULT_LR_GRID, build_initial_grid, build_tuning_sweep  # as above
 

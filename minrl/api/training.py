@@ -16,15 +16,15 @@ from typing import Any
 import pandas as pd
 import yaml
 
-from minrl.api.arguments import PathLike, as_text, runs_folder, tracking_address
+from minrl.api.arguments import PathLike, format_number_list, resolve_runs_dir, resolve_tracking_uri
 from minrl.api.child import call_in_child
 from minrl.api.opening import open_study
 from minrl.api.study import Study
 from minrl.core.errors import ConfigError, TrialError
-from minrl.core.files import is_module_name, local_path, output_path, write_atomically
-from minrl.core.installation import require_full
+from minrl.core.files import is_module_name, parse_output_path, parse_user_path, write_atomically
+from minrl.core.installation import require_full_install
 from minrl.core.moved import own_module
-from minrl.core.values import read_yaml, scalar
+from minrl.core.values import parse_scalar, read_yaml
 from minrl.sweeps.file.spec import CUSTOM_CODE_KEYS, LABEL_PATTERN
 from minrl.sweeps.planning.trials import format_override
 from minrl.trainer.config import TrialConfig
@@ -35,7 +35,7 @@ from minrl.trainer.records.reevaluation import read_all_metric_lines
 
 Numbers = str | int | Iterable[int]
 Settings = str | Sequence[str] | Mapping[str, Any]
-FROM_PYTHON = "_from_python.yaml"  # ends the name of the sweep file that is written for a dict
+GENERATED_SWEEP_SUFFIX = "_from_python.yaml"  # ends the name of the sweep file that is written for a dict
 
 
 @dataclass(frozen=True)
@@ -161,32 +161,32 @@ def sweep(
     Example:
         >>> study = minrl.sweep("demo", concurrency=2)  # doctest: +SKIP
     """
-    require_full("minrl.sweep")
+    require_full_install("minrl.sweep")
     from minrl.api.sweeping import SweepRequest  # only here, because it takes a second
 
-    folder, uri = runs_folder(runs_dir), tracking_address(tracking_uri)
-    with as_file(spec) as (file, path):
+    folder, uri = resolve_runs_dir(runs_dir), resolve_tracking_uri(tracking_uri)
+    with as_sweep_file(spec) as (file, path):
         request = SweepRequest(
             file=file,
             runs_dir=folder,
             tracking_uri=uri,
             offline=offline,
-            add_seeds=None if add_seeds is None else as_text(add_seeds),
-            confirm=None if confirm is None else as_text(confirm),
-            until_decided=None if until_decided is None else as_text(until_decided),
-            max_seeds=_at_least(2, max_seeds, "max_seeds"),
+            add_seeds=None if add_seeds is None else format_number_list(add_seeds),
+            confirm=None if confirm is None else format_number_list(confirm),
+            until_decided=None if until_decided is None else format_number_list(until_decided),
+            max_seeds=_require_at_least(2, max_seeds, "max_seeds"),
             claims=None if claims is None else os.fspath(claims),
-            concurrency=_at_least(1, concurrency, "concurrency"),
+            concurrency=_require_at_least(1, concurrency, "concurrency"),
             address=address,
             storage=storage or os.environ.get("MINRL_STORAGE"),
             rerun_changed=rerun_changed,
             notify=notify or os.environ.get("MINRL_NOTIFY"),
-            allow_code=_texts(allow_code),
+            allow_code=_as_path_strings(allow_code),
             allow_command=allow_command or isinstance(spec, Mapping),
-            reuse=_texts(reuse),
+            reuse=_as_path_strings(reuse),
         )
         name, exit_code = call_in_child("minrl.api.sweeping:run_sweep", request, path=path)
-    _check_end(exit_code, name)
+    _check_sweep_exit_code(exit_code, name)
     return open_study(folder / name, folder, uri)
 
 
@@ -232,33 +232,34 @@ def tune(
         >>> tuning = minrl.tune("demo", {"optim.lr": [1e-4, 3e-4]})  # doctest: +SKIP
         >>> study = minrl.sweep(tuning.file)  # doctest: +SKIP
     """
-    require_full("minrl.tune")
+    require_full_install("minrl.tune")
     from minrl.api.sweeping import SweepRequest  # only here, because they take a second
     from minrl.sweeps.studies.tuning.grid import parse_tuning_values
 
-    folder, uri = runs_folder(runs_dir), tracking_address(tracking_uri)
+    folder, uri = resolve_runs_dir(runs_dir), resolve_tracking_uri(tracking_uri)
     grid = {
-        key: choices if isinstance(choices, list) else [choices] for key, choices in _plain(over or {}, "over").items()
+        key: choices if isinstance(choices, list) else [choices]
+        for key, choices in _to_yaml_types(over or {}, "over").items()
     }
     values = (
         parse_tuning_values([f"{key}={','.join(map(str, choices))}" for key, choices in grid.items()]) if over else None
     )
-    with as_file(spec) as (file, path):
+    with as_sweep_file(spec) as (file, path):
         request = SweepRequest(
             file=file,
             runs_dir=folder,
             tracking_uri=uri,
             offline=offline,
-            concurrency=_at_least(1, concurrency, "concurrency"),
+            concurrency=_require_at_least(1, concurrency, "concurrency"),
             address=address,
-            allow_code=_texts(allow_code),
+            allow_code=_as_path_strings(allow_code),
             allow_command=allow_command or isinstance(spec, Mapping),
-            reuse=_texts(reuse),
+            reuse=_as_path_strings(reuse),
         )
         name, tuned_file, exit_code = call_in_child(
-            "minrl.api.sweeping:run_tuning", request, values, as_text(seeds), path=path
+            "minrl.api.sweeping:run_tuning", request, values, format_number_list(seeds), path=path
         )
-    _check_end(exit_code, name)
+    _check_sweep_exit_code(exit_code, name)
     study = open_study(folder / name, folder, uri)
     if not tuned_file.is_file() or study.status()["state"].isin(("missing", "running", "interrupted")).any():
         raise TrialError(f"{name} has unfinished trials: call again to resume")
@@ -295,11 +296,11 @@ def train(
         >>> trial.state, trial.metrics.index.tolist()
         ('done', [0, 1, 2])
     """
-    require_full("minrl.train")
+    require_full_install("minrl.train")
     overrides = as_overrides(settings)
-    options = name, runs_folder(runs_dir), tracking_address(tracking_uri), offline
+    options = name, resolve_runs_dir(runs_dir), resolve_tracking_uri(tracking_uri), offline
     path, exit_code = call_in_child(
-        "minrl.trainer.trial.single:train_single_trial", overrides, *options, path=_folders(overrides)
+        "minrl.trainer.trial.single:train_single_trial", overrides, *options, path=_find_custom_code_dirs(overrides)
     )
     record = TrialRecord(path.absolute())
     status = record.status()
@@ -359,24 +360,24 @@ def evaluate(
         >>> evaluation
         <Evaluation: accuracy ..., 5 problems, 2 responses each>
     """
-    require_full("minrl.evaluate")
+    require_full_install("minrl.evaluate")
     overrides = as_overrides(settings)
     with tempfile.TemporaryDirectory(prefix="minrl-") as scratch:
-        check_output_folder(folder := Path(scratch, "results") if out is None else output_path(os.fspath(out)))
+        check_output_folder(folder := Path(scratch, "results") if out is None else parse_output_path(os.fspath(out)))
         call_in_child(
             "minrl.api.evaluating:evaluate_into",
             folder,
-            path=_folders(overrides),
+            path=_find_custom_code_dirs(overrides),
             model=os.fspath(model),
             overrides=overrides,
-            data=_texts(data),
+            data=_as_path_strings(data),
             against=None if against is None else os.fspath(against),
             k=k,
             problems=problems,
             seed=seed,
             max_response_length=max_response_length,
-            runs_dir=runs_folder(runs_dir),
-            allow_code=_texts(allow_code),
+            runs_dir=resolve_runs_dir(runs_dir),
+            allow_code=_as_path_strings(allow_code),
             temperature=temperature,
             top_p=top_p,
             single_turn=single_turn,
@@ -386,7 +387,7 @@ def evaluate(
 
 
 @contextmanager
-def as_file(spec: PathLike | Mapping[str, Any]) -> Iterator[tuple[str, list[Path]]]:
+def as_sweep_file(spec: PathLike | Mapping[str, Any]) -> Iterator[tuple[str, list[Path]]]:
     """The sweep file, and the folders of modules that a dict names. A mistake in a dict leaves the file as it was."""
     if not isinstance(spec, Mapping):
         if not isinstance(spec, str | os.PathLike):
@@ -395,11 +396,11 @@ def as_file(spec: PathLike | Mapping[str, Any]) -> Iterator[tuple[str, list[Path
             )
         yield os.fspath(spec), []
         return
-    content = _plain(spec, "the sweep")
+    content = _to_yaml_types(spec, "the sweep")
     name = str(content.get("name"))
-    file = local_path(f"{name[:80] if LABEL_PATTERN.fullmatch(name) else 'sweep'}{FROM_PYTHON}", "name")
-    text = yaml.safe_dump(_with_lists(content), sort_keys=False, allow_unicode=True, width=10_000)
-    path = _folders(text.splitlines())
+    file = parse_user_path(f"{name[:80] if LABEL_PATTERN.fullmatch(name) else 'sweep'}{GENERATED_SWEEP_SUFFIX}", "name")
+    text = yaml.safe_dump(_convert_settings_to_lists(content), sort_keys=False, allow_unicode=True, width=10_000)
+    path = _find_custom_code_dirs(text.splitlines())
     previous_content = file.read_bytes() if file.is_file() else None
     write_atomically(file, text)
     try:
@@ -413,7 +414,7 @@ def as_file(spec: PathLike | Mapping[str, Any]) -> Iterator[tuple[str, list[Path
         raise
 
 
-def _with_lists(content: dict[str, Any]) -> dict[str, Any]:
+def _convert_settings_to_lists(content: dict[str, Any]) -> dict[str, Any]:
     """Converts settings given as dicts or strings to the lists of a sweep file. A custom trainer's stay."""
     if "command" in content:
         return content
@@ -428,7 +429,7 @@ def _with_lists(content: dict[str, Any]) -> dict[str, Any]:
     return converted
 
 
-_SETTING = re.compile(
+_OVERRIDE_PATTERN = re.compile(
     r"(algorithm|engine|evaluation|model|optim|resources|rollout|scale|seed|task|tracking|trainer)[\w./]*=[^'\"]+"
 )
 
@@ -437,59 +438,59 @@ def as_overrides(settings: Iterable[Settings]) -> list[str]:
     """All settings as ``key=value``."""
     overrides: list[str] = []
     for setting in settings:
-        plain = _plain(setting, "settings")
+        plain = _to_yaml_types(setting, "settings")
         if isinstance(plain, dict):
-            overrides += (line for key, value in plain.items() for line in _lines(key, value))
+            overrides += (line for key, value in plain.items() for line in _flatten_to_overrides(key, value))
         elif isinstance(plain, list):
             overrides += map(str, plain)
         else:
             words = str(plain).split()  # as on a command line, if each word is a setting
-            overrides += words if words and all(map(_SETTING.fullmatch, words)) else [str(plain)]
+            overrides += words if words and all(map(_OVERRIDE_PATTERN.fullmatch, words)) else [str(plain)]
     return overrides
 
 
-def _lines(key: str, value: Any) -> list[str]:
+def _flatten_to_overrides(key: str, value: Any) -> list[str]:
     """Returns one ``key=value`` for each setting, also in a section such as ``{"optim": {"lr": 1e-5}}``."""
-    if not (isinstance(value, dict) and _is_section(key)):
-        return [f"{key}={_value(value)}"]
-    return [line for name, item in value.items() for line in _lines(f"{key}.{name}", item)]
+    if not (isinstance(value, dict) and _is_config_section(key)):
+        return [f"{key}={_format_override_value(value)}"]
+    return [line for name, item in value.items() for line in _flatten_to_overrides(f"{key}.{name}", item)]
 
 
-def _is_section(key: str) -> bool:
+def _is_config_section(key: str) -> bool:
     section: object = TrialConfig()
     for name in str(key).split("."):
         section = getattr(section, name, None)
     return is_dataclass(section)
 
 
-def _value(value: Any) -> str:
+def _format_override_value(value: Any) -> str:
     """A value as an override takes it. Text stays text, and needs no quotes if it is a name or a path."""
     if isinstance(value, dict):
-        return "{" + ", ".join(f"{key}: {_value(item)}" for key, item in value.items()) + "}"
+        return "{" + ", ".join(f"{key}: {_format_override_value(item)}" for key, item in value.items()) + "}"
     if isinstance(value, list):
-        return f"[{', '.join(map(_value, value))}]"
-    if isinstance(value, str) and re.fullmatch(r"[A-Za-z_/][\w./:-]*", value) and scalar(value) == value:
+        return f"[{', '.join(map(_format_override_value, value))}]"
+    if isinstance(value, str) and re.fullmatch(r"[A-Za-z_/][\w./:-]*", value) and parse_scalar(value) == value:
         return value
     return format_override("", value).removeprefix("=")
 
 
-def _plain(value: Any, label: str) -> Any:
+def _to_yaml_types(value: Any, label: str) -> Any:
     """Converts ranges and arrays to lists, paths to strings, and NumPy's numbers to Python's."""
     if isinstance(value, Mapping):
-        return {_plain(key, label): _plain(item, f"{label}: {key}") for key, item in value.items()}
+        return {_to_yaml_types(key, label): _to_yaml_types(item, f"{label}: {key}") for key, item in value.items()}
     if isinstance(value, str | os.PathLike):
         return str(os.fspath(value))
     value = value.tolist() if hasattr(value, "tolist") and not isinstance(value, type) else value
     if value is None or isinstance(value, bool | int | float):
         return value
     if isinstance(value, Iterable) and not isinstance(value, bytes | set | frozenset):
-        return [_plain(item, label) for item in value]
+        return [_to_yaml_types(item, label) for item in value]
     if callable(value):
         raise ConfigError(f"{label} is a function or class: trials run in other processes, so write 'module:name'")
     raise ConfigError(f"{label} is a {type(value).__name__}: write a text, a number, a list or a dict")
 
 
-def _folders(lines: Iterable[str]) -> list[Path]:
+def _find_custom_code_dirs(lines: Iterable[str]) -> list[Path]:
     """The folders of custom code that these settings name and the caller can import, such as that of its script."""
     keys = "|".join(map(re.escape, CUSTOM_CODE_KEYS))
     folders = []
@@ -513,17 +514,17 @@ def _folders(lines: Iterable[str]) -> list[Path]:
     return folders
 
 
-def _texts(paths: PathLike | Sequence[PathLike]) -> list[str]:
+def _as_path_strings(paths: PathLike | Sequence[PathLike]) -> list[str]:
     return [os.fspath(path) for path in ([paths] if isinstance(paths, str | os.PathLike) else paths)]
 
 
-def _at_least(minimum: int, number: int | None, name: str) -> int | None:
+def _require_at_least(minimum: int, number: int | None, name: str) -> int | None:
     if number is not None and number < minimum:
         raise ConfigError(f"{name}={number} must be at least {minimum}")
     return number
 
 
-def _check_end(exit_code: int, name: str) -> None:
+def _check_sweep_exit_code(exit_code: int, name: str) -> None:
     if exit_code:
         outcome = "has failed trials" if exit_code == 1 else "was stopped"
         raise TrialError(

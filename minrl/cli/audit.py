@@ -40,7 +40,7 @@ def audit_command(
     Exit codes: 0 it matches, 3 it differs, 4 it is not explained, 2 it did not run.
     """
     from minrl.api.auditing import audit
-    from minrl.core.installation import program
+    from minrl.core.installation import minrl_executable
 
     try:
         result = audit(command or [], expect, sweep=sweep, timeout=timeout)
@@ -49,5 +49,5 @@ def audit_command(
         raise typer.Exit(130) from None
     print(result.to_json() if as_json else result)
     if sweep is not None and sweep.is_file() and not as_json:
-        print(f"\nTo test whether the differences matter: {program()} sweep {shlex.quote(str(sweep))}")
+        print(f"\nTo test whether the differences matter: {minrl_executable()} sweep {shlex.quote(str(sweep))}")
     raise typer.Exit(result.exit_code)

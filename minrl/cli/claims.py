@@ -11,18 +11,18 @@ from typing import TYPE_CHECKING, Annotated
 import typer
 
 from minrl.cli.notes import PrintedNotes
-from minrl.cli.option_groups import values_of, with_option_groups
-from minrl.cli.options import Location, out_option
-from minrl.cli.result_options import AsJson, Selection
-from minrl.cli.sources import Reading, Sweeps, runs_request
-from minrl.core.commands import command
+from minrl.cli.option_groups import options_to_kwargs, with_option_groups
+from minrl.cli.options import LocationOptions, make_out_option
+from minrl.cli.result_options import AsJson, RunSelectionFlags
+from minrl.cli.sources import LogImportOptions, SourcesArgument, build_runs_request
+from minrl.core.commands import format_cli_command
 from minrl.core.terminal import open_console
 
 if TYPE_CHECKING:
     from minrl.analysis.claims.verdicts import ClaimVerdict
     from minrl.api.claim_tests import ClaimResults
 
-Out = Annotated[Path | None, out_option("Output folder; default: in claims/ of the runs folder.")]
+Out = Annotated[Path | None, make_out_option("Output folder; default: in claims/ of the runs folder.")]
 Check = Annotated[
     str | None,
     typer.Option(
@@ -67,16 +67,16 @@ class ClaimOptions:
 
 @with_option_groups
 def claims_command(
-    sweeps: Sweeps = (),  # type: ignore[assignment]  # typer passes a list; checking a file needs no sweeps
+    sweeps: SourcesArgument = (),  # type: ignore[assignment]  # typer passes a list; checking a file needs no sweeps
     out: Out = None,
     *,
     claims: ClaimOptions,
     check: Check = None,
-    selection: Selection,
+    selection: RunSelectionFlags,
     details: Details = False,
     as_json: AsJson = False,
-    location: Location,
-    reading: Reading,
+    location: LocationOptions,
+    reading: LogImportOptions,
 ) -> None:
     """Test claims about methods on your runs.
 
@@ -90,21 +90,21 @@ def claims_command(
     claims.html, .md, .csv and .json have every test, and the full verdicts.
     """
     from minrl.analysis.publication.verdicts.terminal import render_next_step, render_verdict_overview
-    from minrl.api.commands import ClaimsRequest, check_claims, run_claims
-    from minrl.api.json_files import json_text
+    from minrl.api.commands import ClaimsRequest, print_trials_for_claims, run_claims
+    from minrl.api.json_files import format_result_json
 
-    runs = runs_request("claims", sweeps, location, reading.to_read_options())
-    request = ClaimsRequest(runs=runs, out=out, as_json=as_json, **values_of(claims, selection))
+    runs = build_runs_request("claims", sweeps, location, reading.to_read_options())
+    request = ClaimsRequest(runs=runs, out=out, as_json=as_json, **options_to_kwargs(claims, selection))
     if check is not None:
-        check_claims(check, request)
+        print_trials_for_claims(check, request)
         return
     is_brief = not (as_json or details)
     console = open_console()
     with PrintedNotes(are_held=is_brief, to_stderr=as_json) as notes:
         results, incomplete_lines = run_claims(request, notes)
-        verdicts = _with_location(results.verdicts, location)
+        verdicts = _add_location_to_commands(results.verdicts, location)
         if as_json:
-            typer.echo(json_text(results), nl=False)
+            typer.echo(format_result_json(results), nl=False)
         elif details:
             _print_details(results, verdicts)
         else:
@@ -119,13 +119,15 @@ def claims_command(
         _print_paths(paths, to_stderr=as_json)
 
 
-def _with_location(verdicts: Sequence[ClaimVerdict], location: Location) -> list[ClaimVerdict]:
+def _add_location_to_commands(verdicts: Sequence[ClaimVerdict], location: LocationOptions) -> list[ClaimVerdict]:
     """Adds the user's runs folder and MLflow store to the commands that the verdicts suggest."""
     from minrl.analysis.claims.commands import CommandSequence, SuggestedCommand
 
     def add_location(commands: CommandSequence) -> CommandSequence:
         steps = [
-            SuggestedCommand(command(line.removeprefix("minrl "), location.runs_dir, location.tracking_uri), seconds)
+            SuggestedCommand(
+                format_cli_command(line.removeprefix("minrl "), location.runs_dir, location.tracking_uri), seconds
+            )
             for line, seconds in commands.steps
         ]
         return CommandSequence(steps, commands.before)

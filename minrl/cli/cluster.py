@@ -7,20 +7,20 @@ from typing import Annotated
 
 import typer
 
-from minrl.cli.help import Command, application
+from minrl.cli.help import PlainHelpCommand, make_typer_app
 
 Address = Annotated[
     str, typer.Option(envvar="RAY_ADDRESS", help="Job server of the Ray cluster, usually http://HEAD:8265.")
 ]
-Sweep = Annotated[str, typer.Argument(help="Name of the sweep.")]
+SweepName = Annotated[str, typer.Argument(help="Name of the sweep.")]
 
 
-submit_app = application()
+submit_app = make_typer_app()
 
 
 @submit_app.command(
     "submit",
-    cls=Command,
+    cls=PlainHelpCommand,
     context_settings={
         "allow_extra_args": True,  # options for `minrl sweep`, which reads them on the cluster
         "ignore_unknown_options": True,
@@ -77,7 +77,7 @@ def submit_command(
         raise typer.Exit(exit_code)
 
 
-def logs_command(sweep: Sweep, address: Address) -> None:
+def logs_command(sweep: SweepName, address: Address) -> None:
     """Show the output of a submitted sweep until it ends. Ctrl-C does not stop the sweep.
 
     [bold]minrl logs my_ablation --address http://head:8265[/]

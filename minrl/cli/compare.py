@@ -9,27 +9,33 @@ from typing import TYPE_CHECKING, Annotated, Any, ClassVar
 
 import typer
 
-from minrl.cli.comparisons import draw_two, print_all, print_brief, print_switches, print_two
+from minrl.cli.comparisons import (
+    print_all_differences,
+    print_brief,
+    print_pair_details,
+    print_single_change_pairs,
+    write_difference_figure,
+)
 from minrl.cli.notes import PrintedNotes
-from minrl.cli.option_groups import values_of, with_option_groups
-from minrl.cli.options import Location, out_option
-from minrl.cli.result_options import AsJson, At, Metric, Png, Selection
-from minrl.cli.sources import Reading, Sweeps, runs_request
-from minrl.core.files import local_path
+from minrl.cli.option_groups import options_to_kwargs, with_option_groups
+from minrl.cli.options import LocationOptions, make_out_option
+from minrl.cli.result_options import AsJson, AtOption, Metric, Png, RunSelectionFlags
+from minrl.cli.sources import LogImportOptions, SourcesArgument, build_runs_request
+from minrl.core.files import parse_user_path
 
 if TYPE_CHECKING:
     from minrl.analysis.compare.gate import Gate
     from minrl.api.commands import CompareRequest, TableResult
 
 
-def _file(flag: str, help_text: str, metavar: str = "FILE", panel: str | None = None) -> Any:
+def _make_file_option(flag: str, help_text: str, metavar: str = "FILE", panel: str | None = None) -> Any:
     def parser(path: str) -> Path:
-        return local_path(path, name=flag)
+        return parse_user_path(path, name=flag)
 
     return typer.Option(flag, parser=parser, metavar=metavar, help=help_text, show_default=False, rich_help_panel=panel)
 
 
-Of = Annotated[
+OfOption = Annotated[
     list[str] | None,
     typer.Option(
         metavar="VARIANT",
@@ -37,7 +43,7 @@ Of = Annotated[
         show_default=False,
     ),
 ]
-Against = Annotated[
+AgainstOption = Annotated[
     list[str] | None,
     typer.Option(
         metavar="VARIANT",
@@ -75,35 +81,41 @@ ExpectRuns = Annotated[
         show_default=False,
     ),
 ]
-Out = Annotated[Path | None, out_option("Folder for the figure; default: in compare/ of the runs folder.")]
+Out = Annotated[Path | None, make_out_option("Folder for the figure; default: in compare/ of the runs folder.")]
 Markdown = Annotated[bool, typer.Option("--markdown", help="Print the details, with tables in Markdown.")]
-Csv = Annotated[Path | None, _file("--csv", "Also write the table of all variants as CSV; needs --against.")]
-_STORE = "Store the runs of --of in a small file, for a later --against. It has the main result and --metric."
-SaveBaseline = Annotated[Path | None, _file("--save-baseline", _STORE, "FILE.json")]
-
-_for_readers = partial(_file, panel="For a paper or a pull request")
-Table = Annotated[Path | None, _for_readers("--table", "Write the table with its caption: .tex (booktabs) or .md.")]
-Methods = Annotated[
-    Path | None, _for_readers("--methods", "Write a paragraph for the methods section: .tex, .md or .txt.")
+Csv = Annotated[
+    Path | None, _make_file_option("--csv", "Also write the table of all variants as CSV; needs --against.")
 ]
-_SUMMARISE = "Write a short summary in Markdown, also of a gate. It is appended to $GITHUB_STEP_SUMMARY."
-Summary = Annotated[Path | None, _for_readers("--summary", _SUMMARISE)]
+_SAVE_BASELINE_HELP = (
+    "Store the runs of --of in a small file, for a later --against. It has the main result and --metric."
+)
+SaveBaseline = Annotated[Path | None, _make_file_option("--save-baseline", _SAVE_BASELINE_HELP, "FILE.json")]
+
+_make_publication_option = partial(_make_file_option, panel="For a paper or a pull request")
+TableOption = Annotated[
+    Path | None, _make_publication_option("--table", "Write the table with its caption: .tex (booktabs) or .md.")
+]
+MethodsOption = Annotated[
+    Path | None, _make_publication_option("--methods", "Write a paragraph for the methods section: .tex, .md or .txt.")
+]
+_SUMMARY_HELP = "Write a short summary in Markdown, also of a gate. It is appended to $GITHUB_STEP_SUMMARY."
+SummaryOption = Annotated[Path | None, _make_publication_option("--summary", _SUMMARY_HELP)]
 
 
 @dataclass(frozen=True)
-class Question:
+class CompareFlags:
     """What to compare."""
 
-    of: Of = None
-    against: Against = None
+    of: OfOption = None
+    against: AgainstOption = None
     metric: Metric = None
     require: Require = None
     expect_runs: ExpectRuns = None
-    at: At = None
+    at: AtOption = None
 
 
 @dataclass(frozen=True)
-class Output:
+class OutputOptions:
     """What to print and write."""
 
     heading: ClassVar[str] = "Output"
@@ -115,14 +127,19 @@ class Output:
     out: Out = None
     png: Png = False  # off by default, because starting a browser takes longer than everything else
     save_baseline: SaveBaseline = None
-    table: Table = None
-    methods: Methods = None
-    summary: Summary = None
+    table: TableOption = None
+    methods: MethodsOption = None
+    summary: SummaryOption = None
 
 
 @with_option_groups
 def compare_command(
-    sweeps: Sweeps, question: Question, selection: Selection, output: Output, location: Location, reading: Reading
+    sweeps: SourcesArgument,
+    question: CompareFlags,
+    selection: RunSelectionFlags,
+    output: OutputOptions,
+    location: LocationOptions,
+    reading: LogImportOptions,
 ) -> None:
     """Compare variants, with the strongest statement that their runs allow.
 
@@ -141,8 +158,8 @@ def compare_command(
     from minrl.analysis.compare.gate import Gate
     from minrl.api.commands import CompareRequest, TableResult, run_compare
 
-    runs = runs_request("compare", sweeps, location, reading.to_read_options(question.metric))
-    request = CompareRequest(runs=runs, **values_of(question, selection, output))
+    runs = build_runs_request("compare", sweeps, location, reading.to_read_options(question.metric))
+    request = CompareRequest(runs=runs, **options_to_kwargs(question, selection, output))
     with PrintedNotes(are_held=request.is_brief, to_stderr=request.markdown or request.as_json) as notes:
         result = run_compare(request, notes)
         if isinstance(result, Gate):
@@ -153,14 +170,14 @@ def compare_command(
         elif isinstance(result, str):
             typer.echo(result)
         else:
-            print_switches(result, request.markdown, request.metric)
+            print_single_change_pairs(result, request.markdown, request.metric)
 
 
 def _print_gate(gate: Gate, request: CompareRequest) -> None:
-    from minrl.api.json_files import json_text
+    from minrl.api.json_files import format_result_json
 
     if request.as_json:
-        typer.echo(json_text(gate), nl=False)
+        typer.echo(format_result_json(gate), nl=False)
     else:
         typer.echo(gate.text(request.details or request.markdown))
     for path in request.files.values():
@@ -168,19 +185,19 @@ def _print_gate(gate: Gate, request: CompareRequest) -> None:
 
 
 def _print_table(result: TableResult, request: CompareRequest, notes: PrintedNotes) -> None:
-    from minrl.api.json_files import json_text
+    from minrl.api.json_files import format_result_json
 
     table = result.table
     if request.as_json:
-        typer.echo(json_text(table), nl=False)
+        typer.echo(format_result_json(table), nl=False)
     elif request.is_brief:
         print_brief(table.brief, notes.flush)
     elif result.figure_folder is not None:
-        print_two(table.comparisons, table.columns, request.markdown)
+        print_pair_details(table.comparisons, table.columns, request.markdown)
     else:
-        print_all(table.comparisons, table.columns, request.markdown, bool(request.metric))
+        print_all_differences(table.comparisons, table.columns, request.markdown, bool(request.metric))
     if result.figure_folder is not None and not request.as_json:
-        draw_two(table.comparisons, str(table.against), result.figure_folder, request.png)
+        write_difference_figure(table.comparisons, str(table.against), result.figure_folder, request.png)
     if request.csv is not None:
         typer.echo(str(request.csv))
     for path in request.files.values():

@@ -10,7 +10,7 @@ from typing import TYPE_CHECKING
 import typer
 
 from minrl.analysis.measures.x_axis import XAxis
-from minrl.core.escapes import for_markdown
+from minrl.core.escapes import escape_markdown
 from minrl.core.text_table import TextTable
 
 if TYPE_CHECKING:
@@ -19,7 +19,7 @@ if TYPE_CHECKING:
     from minrl.analysis.compare.comparisons import Comparisons
     from minrl.analysis.compare.ranking import AdjustedDifference
 
-WIDEST = 250  # characters; in files and pipes, each row is one line
+PIPE_WIDTH = 250  # characters; in files and pipes, each row is one line
 
 
 def print_brief(brief: Brief, print_notes: Callable[[], None]) -> None:
@@ -35,7 +35,7 @@ def print_brief(brief: Brief, print_notes: Callable[[], None]) -> None:
     print_text(f"{next_step}More: --details")
 
 
-def print_switches(comparisons: Comparisons, markdown: bool, metrics: Sequence[str] | None) -> None:
+def print_single_change_pairs(comparisons: Comparisons, markdown: bool, metrics: Sequence[str] | None) -> None:
     """Prints the pairs of variants that differ in one part. Without any, prints all differences from the baseline."""
     from minrl.analysis.compare.beside import compare_with_baseline
     from minrl.analysis.compare.contrast import (
@@ -58,7 +58,7 @@ def print_switches(comparisons: Comparisons, markdown: bool, metrics: Sequence[s
     if (no_pairs_reason is not None or not can_show_pairs) and len(comparisons.variants) > 1:
         if no_pairs_reason is not None and not is_imported(comparisons.runs):
             console.print(f"{no_pairs_reason}; so here is every variant minus one:\n")
-        print_all(
+        print_all_differences(
             comparisons,
             compare_with_baseline(comparisons, choose_baseline(comparisons.runs), metrics),
             markdown,
@@ -68,7 +68,7 @@ def print_switches(comparisons: Comparisons, markdown: bool, metrics: Sequence[s
     if no_pairs_reason is None and all(
         pair.together for pair in list_ablation_pairs(comparisons.runs)
     ):  # as with unrelated methods
-        print_all(
+        print_all_differences(
             comparisons,
             compare_with_baseline(comparisons, choose_baseline(comparisons.runs)),
             markdown,
@@ -77,16 +77,18 @@ def print_switches(comparisons: Comparisons, markdown: bool, metrics: Sequence[s
     pairs, left_out = compare_single_changes(comparisons)
     console.print(f"Variants that differ in one part, by {pairs[0][1].endpoint}:")
     table = build_changes_table(pairs)
-    if console.is_terminal and not markdown and open_console(width=WIDEST).measure(table).maximum > console.width:
+    if console.is_terminal and not markdown and open_console(width=PIPE_WIDTH).measure(table).maximum > console.width:
         table = build_narrow_changes_table(pairs)
-    _print(table, markdown)
+    _print_table(table, markdown)
     _print_lines(format_contrast_legend([difference for _, difference in pairs]), markdown, "dim")
     for line in left_out:
         _print_lines(line, markdown)
-    _print_not_shown(comparisons, choose_headline_endpoints(comparisons.runs)[:1], markdown)
+    _print_omitted_metrics(comparisons, choose_headline_endpoints(comparisons.runs)[:1], markdown)
 
 
-def print_all(comparisons: Comparisons, columns: Sequence[EndpointColumn], markdown: bool, are_named: bool) -> None:
+def print_all_differences(
+    comparisons: Comparisons, columns: Sequence[EndpointColumn], markdown: bool, are_named: bool
+) -> None:
     """Prints every variant minus the baseline, in detail. `are_named` means that the user chose the columns."""
     from minrl.analysis.compare.beside import (
         build_difference_tables,
@@ -103,16 +105,20 @@ def print_all(comparisons: Comparisons, columns: Sequence[EndpointColumn], markd
     has_no_contrasts = all(len(side) == 1 for difference in differences for side in difference.sides)
     names = {name: name for name in (against, *comparisons.variants, *(difference.of for difference in differences))}
     console = open_console()
-    width = WIDEST if markdown or not console.is_terminal else console.width
+    width = PIPE_WIDTH if markdown or not console.is_terminal else console.width
     has_benchmarks = (
         bool(comparisons.benchmarks) and has_no_contrasts and not are_named and comparisons.budget is XAxis.step
     )
     benchmarks_first = columns[0].endpoint == BENCHMARK_MEAN
     if has_benchmarks and benchmarks_first:
         _print_benchmarks(comparisons, against, markdown, columns)
-    tables = build_difference_tables(columns, names, len(columns)) if markdown else _fitting(columns, names, width)
+    tables = (
+        build_difference_tables(columns, names, len(columns))
+        if markdown
+        else _build_tables_that_fit(columns, names, width)
+    )
     for table in tables:
-        _print(table, markdown)
+        _print_table(table, markdown)
         console.print()
     _print_lines("\n".join(summarize_headlines(columns, names)), markdown, "bold")
     for line in filter(
@@ -129,21 +135,21 @@ def print_all(comparisons: Comparisons, columns: Sequence[EndpointColumn], markd
     shown_endpoints = [column.endpoint for column in columns]
     if has_benchmarks:
         shown_endpoints.extend(comparisons.benchmarks.values())
-    _print_not_shown(comparisons, shown_endpoints, markdown)
+    _print_omitted_metrics(comparisons, shown_endpoints, markdown)
     console.print()
     if has_benchmarks and not benchmarks_first:
         _print_benchmarks(comparisons, against, markdown, columns)
     if has_no_contrasts:
         _print_ablation(comparisons, columns[0], markdown)
-        _by_value(comparisons, against, columns[0].endpoint, markdown)
-        _print_noise(comparisons, [difference.of for difference in differences if difference.is_tested], against)
+        _print_axis_value_tables(comparisons, against, columns[0].endpoint, markdown)
+        _print_noise_note(comparisons, [difference.of for difference in differences if difference.is_tested], against)
 
 
 def _print_ablation(comparisons: Comparisons, main: EndpointColumn, markdown: bool) -> None:
     from minrl.analysis.compare.ablation import measure_ablation
 
     if ablation := measure_ablation(comparisons, main):
-        _print(ablation.table, markdown)
+        _print_table(ablation.table, markdown)
         _print_lines("\n".join([*ablation.legend, ""]), markdown)
 
 
@@ -171,14 +177,14 @@ def _print_benchmarks(
     )
     console = open_console()
     if markdown:
-        width = 100 * WIDEST
+        width = 100 * PIPE_WIDTH
     elif console.is_terminal:
         width = console.width - 1
     else:
-        width = WIDEST
-    for column_indices in _parts([text.head, *text.rows], width):
+        width = PIPE_WIDTH
+    for column_indices in _split_columns_to_fit([text.head, *text.rows], width):
         head, *rows = ([line[index] for index in (0, *column_indices)] for line in (text.head, *text.rows))
-        _print(TextTable(head, rows, "lr"), markdown)
+        _print_table(TextTable(head, rows, "lr"), markdown)
         console.print()
     has_run_notes = any(column.family > 1 for column in columns)
     lines = (
@@ -192,7 +198,7 @@ def _print_benchmarks(
         console.print()
 
 
-def _parts(rows: Sequence[Sequence[str]], width: int) -> list[list[int]]:
+def _split_columns_to_fit(rows: Sequence[Sequence[str]], width: int) -> list[list[int]]:
     """Groups the column indices from 1 on, so that each group fits in `width` together with column 0."""
     widths = [max(map(len, column)) + 2 for column in zip(*rows, strict=True)]
     groups: list[list[int]] = [[]]
@@ -203,12 +209,12 @@ def _parts(rows: Sequence[Sequence[str]], width: int) -> list[list[int]]:
     return groups
 
 
-def _fitting(columns: Sequence[EndpointColumn], names: Mapping[str, str], width: int) -> list[TextTable]:
+def _build_tables_that_fit(columns: Sequence[EndpointColumn], names: Mapping[str, str], width: int) -> list[TextTable]:
     """Splits the columns into as few tables as possible that each fit in `width` characters."""
     from minrl.analysis.compare.beside import build_difference_tables
     from minrl.core.terminal import open_console
 
-    wide_console = open_console(width=100 * WIDEST)
+    wide_console = open_console(width=100 * PIPE_WIDTH)
     for max_columns in range(len(columns), 1, -1):
         tables = build_difference_tables(columns, names, max_columns)
         if all(wide_console.measure(table).maximum <= width for table in tables):
@@ -216,7 +222,7 @@ def _fitting(columns: Sequence[EndpointColumn], names: Mapping[str, str], width:
     return build_difference_tables(columns, names, 1)
 
 
-def draw_two(comparisons: Comparisons, against: str, folder: Path, png: bool) -> None:
+def write_difference_figure(comparisons: Comparisons, against: str, folder: Path, png: bool) -> None:
     """Writes the figure of two variants, if they have curves to subtract, and prints the path of each file."""
     from minrl.analysis.figures.differences import difference_skip_reason, draw_difference_curves
     from minrl.analysis.figures.files import NO_BROWSER_MESSAGE, find_browser, write_drawings
@@ -231,7 +237,7 @@ def draw_two(comparisons: Comparisons, against: str, folder: Path, png: bool) ->
         typer.echo(NO_BROWSER_MESSAGE)
 
 
-def print_two(comparisons: Comparisons, columns: Sequence[EndpointColumn], markdown: bool) -> None:
+def print_pair_details(comparisons: Comparisons, columns: Sequence[EndpointColumn], markdown: bool) -> None:
     """Prints how two variants differ in their settings and at each endpoint."""
     from minrl.analysis.compare.contrast import (
         build_endpoints_table,
@@ -249,7 +255,7 @@ def print_two(comparisons: Comparisons, columns: Sequence[EndpointColumn], markd
     from minrl.core.terminal import open_console
 
     if not has_standard_endpoints(comparisons.runs):
-        print_all(comparisons, columns, markdown, False)
+        print_all_differences(comparisons, columns, markdown, False)
         return
     variant = columns[0].ranked[0].difference.of
     against = columns[0].ranked[0].difference.against
@@ -262,20 +268,20 @@ def print_two(comparisons: Comparisons, columns: Sequence[EndpointColumn], markd
         else f"{variant} and {against} have equal settings"
     )
     if changed_settings:
-        _print(build_settings_table(changed_settings, variant, against), markdown)
+        _print_table(build_settings_table(changed_settings, variant, against), markdown)
     else:
         _print_lines(f"{same_settings_note}.", markdown)
     console.print()
-    _print(build_endpoints_table(by_endpoint), markdown)
+    _print_table(build_endpoints_table(by_endpoint), markdown)
     _print_lines(f"\n{summarize_contrast(by_endpoint)}", markdown, "bold")
     for line in filter(None, (describe_equal_token_changes(comparisons, against), *list_contrast_notes(by_endpoint))):
         _print_lines(line, markdown)
     _print_next_step(comparisons, apply_holm_correction(list(by_endpoint.values())[:1]), markdown)
     _print_lines(f"\n{format_contrast_legend(list(by_endpoint.values()))}", markdown, "dim")
-    _print_not_shown(comparisons, list(by_endpoint), markdown)
+    _print_omitted_metrics(comparisons, list(by_endpoint), markdown)
     console.print()
-    _by_value(comparisons, against, next(iter(by_endpoint)), markdown)
-    _print_noise(comparisons, [variant] if by_endpoint[next(iter(by_endpoint))].is_tested else [], against)
+    _print_axis_value_tables(comparisons, against, next(iter(by_endpoint)), markdown)
+    _print_noise_note(comparisons, [variant] if by_endpoint[next(iter(by_endpoint))].is_tested else [], against)
 
 
 def _print_next_step(comparisons: Comparisons, ranked: Sequence[AdjustedDifference], markdown: bool) -> None:
@@ -285,37 +291,37 @@ def _print_next_step(comparisons: Comparisons, ranked: Sequence[AdjustedDifferen
         _print_lines(line, markdown)
 
 
-def _by_value(comparisons: Comparisons, against: str, endpoint: str, markdown: bool) -> None:
+def _print_axis_value_tables(comparisons: Comparisons, against: str, endpoint: str, markdown: bool) -> None:
     from minrl.analysis.compare.dependence import build_axis_value_tables
     from minrl.core.terminal import open_console
 
     for table in build_axis_value_tables(comparisons, against, endpoint):
-        _print(table, markdown)
+        _print_table(table, markdown)
         open_console().print()
 
 
-def _print_not_shown(comparisons: Comparisons, endpoints: Sequence[str], markdown: bool) -> None:
+def _print_omitted_metrics(comparisons: Comparisons, endpoints: Sequence[str], markdown: bool) -> None:
     from minrl.analysis.compare.beside import describe_hidden_metrics
 
     if (line := describe_hidden_metrics(comparisons, list(map(comparisons.resolve_endpoint, endpoints)))) is not None:
         _print_lines(line, markdown, "dim")
 
 
-def _print_noise(comparisons: Comparisons, variants: Sequence[str], against: str) -> None:
+def _print_noise_note(comparisons: Comparisons, variants: Sequence[str], against: str) -> None:
     from minrl.core.terminal import open_console
 
     if (line := comparisons.describe_evaluation_noise(variants, against)) is not None:
         open_console().print(line)
 
 
-def _print(table: TextTable, markdown: bool) -> None:
+def _print_table(table: TextTable, markdown: bool) -> None:
     from minrl.core.terminal import open_console
 
     console = open_console()
     if markdown:
         console.print(f"\n{table.markdown(padded=True)}\n", soft_wrap=True)
     else:
-        (console if console.is_terminal else open_console(width=WIDEST)).print(table)
+        (console if console.is_terminal else open_console(width=PIPE_WIDTH)).print(table)
 
 
 def _print_lines(text: str, markdown: bool, style: str = "") -> None:
@@ -323,4 +329,4 @@ def _print_lines(text: str, markdown: bool, style: str = "") -> None:
     from minrl.core.terminal import open_console
 
     for line in text.split("\n"):
-        open_console().print(for_markdown(line) if markdown else line, style=style)
+        open_console().print(escape_markdown(line) if markdown else line, style=style)

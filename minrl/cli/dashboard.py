@@ -9,8 +9,8 @@ import typer
 
 from minrl.cli.notes import PrintedNotes
 from minrl.cli.option_groups import with_option_groups
-from minrl.cli.options import Location
-from minrl.cli.sources import Reading, found_sources
+from minrl.cli.options import LocationOptions
+from minrl.cli.sources import LogImportOptions, find_and_report_sources
 
 DEFAULT_PORT = 8800
 
@@ -29,8 +29,8 @@ def dashboard_command(
         int | None, typer.Option(min=1, max=65535, help="Port; default: 8800 or the next free one.")
     ] = None,
     *,
-    location: Location,
-    reading: Reading,
+    location: LocationOptions,
+    reading: LogImportOptions,
 ) -> None:
     """Show sweeps in the browser, during and after training.
 
@@ -43,7 +43,7 @@ def dashboard_command(
     """
     import uvicorn
 
-    from minrl.api.runs_request import warn_of_imports
+    from minrl.api.runs_request import report_import_warnings
     from minrl.core.terminal import open_console
     from minrl.dashboards.documents.session import DashboardSession
     from minrl.dashboards.ports import HOST, find_free_port
@@ -51,11 +51,11 @@ def dashboard_command(
     from minrl.dashboards.server import make_dashboard_app
 
     runs_dir, tracking_uri = location.runs_dir, location.tracking_uri
-    sources = found_sources(
-        "dashboard", sweeps or [_newest(runs_dir)], reading.to_read_options(), runs_dir, tracking_uri
+    sources = find_and_report_sources(
+        "dashboard", sweeps or [_find_default_sweep(runs_dir)], reading.to_read_options(), runs_dir, tracking_uri
     )
     session = DashboardSession(sources, runs_dir, tracking_uri)
-    warn_of_imports(session.static_runs, PrintedNotes())
+    report_import_warnings(session.static_runs, PrintedNotes())
     console = open_console()
     if export is not None:
         write_html_report(session, export)
@@ -70,7 +70,7 @@ def dashboard_command(
     )
 
 
-def _newest(runs_dir: Path) -> str:
+def _find_default_sweep(runs_dir: Path) -> str:
     """The newest sweep, or the trials of `minrl train` if there is no sweep."""
     from minrl.core.keys import SINGLE
     from minrl.sweeps.planning.ledger import find_newest_sweep, list_sweep_names

@@ -7,10 +7,10 @@ from typing import Annotated
 
 import typer
 
-from minrl.cli.help import Command, application
+from minrl.cli.help import PlainHelpCommand, make_typer_app
 from minrl.core.errors import ConfigError
 
-data_app = application()
+data_app = make_typer_app()
 
 
 @data_app.callback()
@@ -22,7 +22,7 @@ def data() -> None:
     """
 
 
-@data_app.command("prepare", cls=Command)
+@data_app.command("prepare", cls=PlainHelpCommand)
 def prepare_command(
     name: Annotated[
         str,
@@ -115,7 +115,7 @@ def prepare_command(
     questions with two answers, questions of the --exclude sets, and prompts that
     are too long. manifest.json counts them. Prepare held-out sets first.
     """
-    from minrl.core.files import local_path
+    from minrl.core.files import parse_user_path
     from minrl.core.terminal import open_console
     from minrl.sweeps.file.spec import find_sweep_file, list_built_in_sweeps, load_spec
     from minrl.trainer.data.cleaning.counts import MAX_LOST_SHARE
@@ -143,9 +143,9 @@ def prepare_command(
     request = PrepareRequest(
         name=name,
         source=source[-1],
-        out=local_path(out, "--out"),
+        out=parse_user_path(out, "--out"),
         split=split,
-        exclude=[local_path(folder, "--exclude") for folder in exclude or []],
+        exclude=[parse_user_path(folder, "--exclude") for folder in exclude or []],
         tokenizer=tokenizer,
         max_prompt_tokens=max_prompt_tokens,
         processes=processes,

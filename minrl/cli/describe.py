@@ -10,12 +10,12 @@ from typing import Annotated
 import typer
 
 from minrl.cli.option_groups import with_option_groups
-from minrl.cli.options import out_option
-from minrl.cli.sources import Reading
+from minrl.cli.options import make_out_option
+from minrl.cli.sources import LogImportOptions
 from minrl.core.errors import ConfigError
 
 
-class Kind(StrEnum):
+class SchemaKind(StrEnum):
     """The files that have a JSON schema."""
 
     study = "study"
@@ -27,14 +27,14 @@ def describe_command(
     sources: Annotated[
         list[str], typer.Argument(metavar="SOURCE...", help="Files or folders of logged runs.", show_default=False)
     ] = (),  # type: ignore[assignment]  # typer passes a list; a schema needs no sources
-    out: Annotated[Path | None, out_option("Default: study.yaml next to the files.")] = None,
+    out: Annotated[Path | None, make_out_option("Default: study.yaml next to the files.")] = None,
     force: Annotated[bool, typer.Option("--force", help="Replace the study file.")] = False,
     schema: Annotated[
-        Kind | None,
+        SchemaKind | None,
         typer.Option(help="Print a JSON schema for editors: study or sweep.", show_default=False),
     ] = None,
     *,
-    reading: Reading,
+    reading: LogImportOptions,
 ) -> None:
     """Save how minrl reads your files as a study file, which you can edit.
 
@@ -50,7 +50,9 @@ def describe_command(
         from minrl.analysis.imports.study_file.description import build_study_file_schema
         from minrl.sweeps.file.schema import build_sweep_schema
 
-        typer.echo(json.dumps(build_study_file_schema() if schema is Kind.study else build_sweep_schema(), indent=1))
+        typer.echo(
+            json.dumps(build_study_file_schema() if schema is SchemaKind.study else build_sweep_schema(), indent=1)
+        )
         return
     from minrl.analysis.imports.read_files import write_detected_study_file
 

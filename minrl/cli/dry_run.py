@@ -7,8 +7,8 @@ from collections.abc import Mapping, Sequence
 from rich.console import Console
 
 from minrl.core.nonfatal import warn_on_error
-from minrl.core.terminal import escape_all
-from minrl.core.values import plural
+from minrl.core.terminal import escape_unprintable
+from minrl.core.values import pluralize
 from minrl.sweeps.planning.commands import format_training_command
 from minrl.sweeps.planning.estimate.machine_plan import print_machine_plan
 from minrl.sweeps.planning.estimate.needs import print_disk_needs, print_estimates, print_memory_needs, print_warning
@@ -30,7 +30,7 @@ from minrl.trainer.trial.forecast.estimate import TrialEstimate
 from minrl.trainer.trial.preflight import first_problem_and_prompt
 
 
-def print_plan(submission: Submission, console: Console, machine: str | None = None) -> None:
+def print_sweep_plan(submission: Submission, console: Console, machine: str | None = None) -> None:
     """Prints how many trials there are and what they need, then their states, settings and detailed estimates.
 
     machine: another machine than this one, such as ``8xH100``. Raises `ConfigError` if it is unknown.
@@ -42,7 +42,7 @@ def print_plan(submission: Submission, console: Console, machine: str | None = N
     rows = submission.read_rows(trials)
     has_custom_trainer = submission.spec.program is not None
     with warn_on_error("the description of the sweep"):
-        title = f"{submission.spec.name}: {plural(len(rows), 'trial')}, {format_state_counts(rows)}"
+        title = f"{submission.spec.name}: {pluralize(len(rows), 'trial')}, {format_state_counts(rows)}"
         console.print(title, style="bold")
         description = "; ".join(
             filter(None, (describe_setup(trials), "" if has_custom_trainer else f"scale {submission.spec.scale}"))
@@ -66,10 +66,10 @@ def print_plan(submission: Submission, console: Console, machine: str | None = N
             print_warning(f"not on this machine: {finding.text}" if finding.is_fatal else finding.text, console)
     needs: Mapping[TrialEstimate, Sequence[str]] = {}
     with warn_on_error("the estimate of memory and disk space"):
-        needs = _print_needs(trials, to_run, submission, missing, target_machine, console)
+        needs = _print_resource_estimates(trials, to_run, submission, missing, target_machine, console)
     if to_run:
         with warn_on_error("the power estimate"):
-            _print_power(trials, submission, console)
+            _print_power_analysis(trials, submission, console)
     with warn_on_error("the table of trials"):
         console.print(render_status_matrix(rows, console.width))
         print_differing_settings(find_differing_settings(trials), console)
@@ -77,12 +77,12 @@ def print_plan(submission: Submission, console: Console, machine: str | None = N
         print_estimates(needs, console)
     with warn_on_error("the example of a trial"):
         if has_custom_trainer:
-            _print_command(next(iter(to_run), trials[0]), submission, console)
+            _print_trial_command(next(iter(to_run), trials[0]), submission, console)
         else:
-            _print_prompt(next(iter(to_run), trials[0]), console)
+            _print_example_prompt(next(iter(to_run), trials[0]), console)
 
 
-def _print_prompt(trial: PlannedTrial, console: Console) -> None:
+def _print_example_prompt(trial: PlannedTrial, console: Console) -> None:
     """Prints one whole prompt as the model will see it, and its reference. Control characters are escaped."""
     example = first_problem_and_prompt(trial.config)
     if example is None:
@@ -92,13 +92,15 @@ def _print_prompt(trial: PlannedTrial, console: Console) -> None:
     if text is None:
         template_note = "without the chat template, which is not available here"
         text = "\n".join(f"{message['role']}: {message['content']}" for message in problem.messages)
-    console.out(escape_all(f"a prompt of {trial.identity.run_name}, {template_note}:"), style="italic", highlight=False)
-    console.out(escape_all(text, but="\n"), highlight=False)
+    console.out(
+        escape_unprintable(f"a prompt of {trial.identity.run_name}, {template_note}:"), style="italic", highlight=False
+    )
+    console.out(escape_unprintable(text, but="\n"), highlight=False)
     if problem.answer:
-        console.out(escape_all(f"its reference answer: {problem.answer}"), highlight=False)
+        console.out(escape_unprintable(f"its reference answer: {problem.answer}"), highlight=False)
 
 
-def _print_command(trial: PlannedTrial, submission: Submission, console: Console) -> None:
+def _print_trial_command(trial: PlannedTrial, submission: Submission, console: Console) -> None:
     """Prints the command of one trial as the shell gets it, without line breaks that would spoil a copy."""
     identity = trial.identity
     path = (submission.sweep_dir / trial.directory).resolve()
@@ -106,7 +108,7 @@ def _print_command(trial: PlannedTrial, submission: Submission, console: Console
     console.out(format_training_command(trial.config, identity.variant, path))
 
 
-def _print_needs(
+def _print_resource_estimates(
     trials: Sequence[PlannedTrial],
     to_run: Sequence[PlannedTrial],
     submission: Submission,
@@ -126,11 +128,11 @@ def _print_needs(
         num_concurrent = compute_local_concurrency(to_run[0].config, concurrency)
         print_disk_needs(to_run, needs, min(num_concurrent, len(to_run)), console)
         with warn_on_error("the time estimate"):
-            _print_time_here(to_run, needs, submission, console)
+            _print_local_time_and_cost(to_run, needs, submission, console)
     return needs
 
 
-def _print_time_here(
+def _print_local_time_and_cost(
     to_run: Sequence[PlannedTrial], needs: VariantsByEstimate, submission: Submission, console: Console
 ) -> None:
     """Prints how long the trials take on this machine, and what their GPUs cost."""
@@ -147,7 +149,7 @@ def _print_time_here(
         console.print("no estimate of the cost: no trial reserves a GPU of known speed")
 
 
-def _print_power(trials: Sequence[PlannedTrial], submission: Submission, console: Console) -> None:
+def _print_power_analysis(trials: Sequence[PlannedTrial], submission: Submission, console: Console) -> None:
     """Prints what the seeds can show. With similar runs, it adds how many seeds would decide the sweep's claims."""
     from minrl.sweeps.planning.power.noise import find_similar_runs  # only here, because pandas is slow to import
     from minrl.sweeps.planning.power.summary import print_power_analysis

@@ -11,7 +11,7 @@ import typer
 
 from minrl.cli.options import AllowCode, Overrides, RunsDir
 from minrl.core.errors import ConfigError
-from minrl.core.files import output_path
+from minrl.core.files import parse_output_path
 from minrl.trainer.evaluation.output_folder import check_output_folder
 
 if TYPE_CHECKING:
@@ -65,7 +65,7 @@ def evaluate_command(
     out: Annotated[
         Path | None,
         typer.Option(
-            parser=output_path,
+            parser=parse_output_path,
             metavar="PATH",
             help="New folder for responses.parquet and summary.json.",
             show_default=False,
@@ -89,11 +89,11 @@ def evaluate_command(
 
     Settings (key=value) change those of the trial. Ctrl-C stops without writing.
     """
-    _check(show, out, as_json)
+    _check_output_options(show, out, as_json)
     try:
-        from minrl.api.evaluating import request_of
+        from minrl.api.evaluating import build_evaluation_request
 
-        request = request_of(
+        request = build_evaluation_request(
             model,
             overrides or [],
             data or [],
@@ -108,13 +108,13 @@ def evaluate_command(
             top_p,
             single_turn,
         )
-        _evaluate(request, show, out, as_json)
+        _evaluate_and_report(request, show, out, as_json)
     except KeyboardInterrupt:
         print("stopped: nothing was written", file=sys.stderr)
         raise typer.Exit(130) from None
 
 
-def _check(show: int, out: Path | None, as_json: bool) -> None:
+def _check_output_options(show: int, out: Path | None, as_json: bool) -> None:
     """Raises `ConfigError` for mistakes that can be found without PyTorch, which takes seconds to load."""
     if show < 0:
         raise ConfigError(f"--show {show} cannot be shown: give 0 or more")
@@ -124,21 +124,21 @@ def _check(show: int, out: Path | None, as_json: bool) -> None:
         check_output_folder(out)
 
 
-def _evaluate(request: EvaluationRequest, show: int, out: Path | None, as_json: bool) -> None:
-    from minrl.api.evaluating import evaluated
-    from minrl.cli.responses import show_responses
+def _evaluate_and_report(request: EvaluationRequest, show: int, out: Path | None, as_json: bool) -> None:
+    from minrl.api.evaluating import evaluate_with_progress
+    from minrl.cli.responses import print_example_responses
     from minrl.core.terminal import open_console
     from minrl.trainer.evaluation.display import list_evaluation_warnings, print_evaluation_tables
     from minrl.trainer.evaluation.results import build_evaluation_summary, write_results
 
     console = open_console(stderr=as_json)
-    plan, result = evaluated(request, console)
+    plan, result = evaluate_with_progress(request, console)
     if as_json:
         print(json.dumps(build_evaluation_summary(plan, result), indent=1))
     else:
         print_evaluation_tables(console, plan, result)
     if show:
-        show_responses(console, plan, result, show)
+        print_example_responses(console, plan, result, show)
     for line in list_evaluation_warnings(plan, result):
         print(f"warning: {line}", file=sys.stderr)
     if out is not None:

@@ -9,7 +9,7 @@ from typing import Annotated
 import typer
 
 from minrl.cli.options import AllowCode, RunsDir
-from minrl.core.files import output_path
+from minrl.core.files import parse_output_path
 
 
 def explain_command(
@@ -28,7 +28,7 @@ def explain_command(
     out: Annotated[
         Path | None,
         typer.Option(
-            parser=output_path,
+            parser=parse_output_path,
             metavar="PATH",
             help="Folder for the files; default: in the sweep's.",
             show_default=False,
@@ -46,10 +46,10 @@ def explain_command(
     It needs one trial or model, and trains nothing. It shows how alike the updates
     are, and which responses push length and entropy up or down.
     """
-    from minrl.api.explaining import explained
+    from minrl.api.explaining import explain_with_progress
 
     try:
-        explanation = explained(sweep, runs_dir, against, model, seed, responses, out, allow_code or [])
+        explanation = explain_with_progress(sweep, runs_dir, against, model, seed, responses, out, allow_code or [])
     except KeyboardInterrupt:
         print("stopped: nothing was written", file=sys.stderr)
         raise typer.Exit(130) from None

@@ -9,10 +9,10 @@ import typer
 
 from minrl.cli.notes import PrintedNotes
 from minrl.cli.option_groups import with_option_groups
-from minrl.cli.options import Location
-from minrl.cli.sources import Reading, found_sources
+from minrl.cli.options import LocationOptions
+from minrl.cli.sources import LogImportOptions, find_and_report_sources
 from minrl.core.errors import ConfigError
-from minrl.core.files import local_path
+from minrl.core.files import parse_user_path
 
 
 @with_option_groups
@@ -37,8 +37,8 @@ def export_command(
     ] = False,
     force: Annotated[bool, typer.Option("--force", help="Replace the archive if it exists.")] = False,
     *,
-    location: Location,
-    reading: Reading,
+    location: LocationOptions,
+    reading: LogImportOptions,
 ) -> None:
     """Write sweeps to one archive, to share or keep.
 
@@ -50,22 +50,22 @@ def export_command(
     """
     from minrl.analysis.runs import ALL_KEYS
     from minrl.analysis.runs.archive import ARCHIVE_SUFFIX
-    from minrl.api.runs_request import incomplete_lines, read_runs
-    from minrl.api.study import Study, check_archive
+    from minrl.api.runs_request import describe_incomplete_sweeps, read_runs
+    from minrl.api.study import Study, check_archive_path
 
     *sources, archive_name = given
-    target = local_path(archive_name, "FILE")
+    target = parse_user_path(archive_name, "FILE")
     if target.suffix != ARCHIVE_SUFFIX or not sources:
         example = " ".join([*given, f"{Path(given[0]).stem}{ARCHIVE_SUFFIX}"])
         raise ConfigError(f"the archive to write is named last: minrl export {example}")
-    check_archive(target, force)  # before the runs are read
+    check_archive_path(target, force)  # before the runs are read
     patterns = None if keys is None else [pattern.strip() for pattern in keys.split(",") if pattern.strip()]
-    resolved_sources = found_sources(
+    resolved_sources = find_and_report_sources(
         "export", sources, reading.to_read_options(), location.runs_dir, location.tracking_uri
     )
     sweeps = read_runs(resolved_sources, ALL_KEYS, PrintedNotes(), environments=True)
     manifest = Study(sweeps).export(target, keys=patterns, samples=samples, force=force)
-    for line in incomplete_lines(sweeps):
+    for line in describe_incomplete_sweeps(sweeps):
         typer.echo(line)
     for entry in manifest["sweeps"]:
         typer.echo(f"{entry['name']}: {entry['trials']} trials, {entry['points']:,} points")

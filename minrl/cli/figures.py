@@ -13,11 +13,11 @@ import typer
 
 from minrl.analysis.measures.x_axis import XAxis
 from minrl.cli.notes import PrintedNotes
-from minrl.cli.option_groups import values_of, with_option_groups
-from minrl.cli.options import Location, out_option
-from minrl.cli.result_options import AsJson, At, MainResult, Png
-from minrl.cli.sources import Reading, Sweeps, runs_request
-from minrl.core.values import plural
+from minrl.cli.option_groups import options_to_kwargs, with_option_groups
+from minrl.cli.options import LocationOptions, make_out_option
+from minrl.cli.result_options import AsJson, AtOption, MainResultOptions, Png
+from minrl.cli.sources import LogImportOptions, SourcesArgument, build_runs_request
+from minrl.core.values import pluralize
 
 
 class VectorFormat(StrEnum):
@@ -29,12 +29,12 @@ class VectorFormat(StrEnum):
 class FigureOptions:
     """What to draw, and the files to write."""
 
-    out: Annotated[Path | None, out_option("Output folder; default: figures/ in the sweep's folder.")] = None
+    out: Annotated[Path | None, make_out_option("Output folder; default: figures/ in the sweep's folder.")] = None
     x: Annotated[XAxis, typer.Option("--x", metavar="AXIS", help=f"Horizontal axis: {', '.join(XAxis)}.")] = XAxis.step
     variants: Annotated[
         str | None, typer.Option(help="Draw only these variants, e.g. [bold]raftpp,grpo[/].", show_default=False)
     ] = None
-    at: At = None
+    at: AtOption = None
     pool: Annotated[bool, typer.Option("--pool", help="Draw several sweeps as one.")] = False
     png: Png = True
     formats: Annotated[
@@ -58,13 +58,13 @@ class FigureOptions:
 
 @with_option_groups
 def figures_command(
-    sweeps: Sweeps,
+    sweeps: SourcesArgument,
     *,
-    main_result: MainResult,
+    main_result: MainResultOptions,
     options: FigureOptions,
     as_json: AsJson = False,
-    location: Location,
-    reading: Reading,
+    location: LocationOptions,
+    reading: LogImportOptions,
 ) -> None:
     """Draw the result and the curves of a sweep as HTML, CSV and PNG.
 
@@ -106,17 +106,17 @@ def figures_command(
     """
     from minrl.api.commands import FiguresRequest, run_figures
 
-    runs = runs_request("figures", sweeps, location, reading.to_read_options(main_result.metric))
-    request = FiguresRequest(runs=runs, **values_of(main_result, options))
+    runs = build_runs_request("figures", sweeps, location, reading.to_read_options(main_result.metric))
+    request = FiguresRequest(runs=runs, **options_to_kwargs(main_result, options))
     folders = run_figures(request, PrintedNotes(to_stderr=as_json))
     if as_json:
         typer.echo(json.dumps(folders, indent=1))
         return
     for manifest in folders:
-        _print_folder(manifest, bool(request.picture_formats) or isinstance(request.size, str))
+        _print_saved_figures(manifest, bool(request.picture_formats) or isinstance(request.size, str))
 
 
-def _print_folder(manifest: Mapping[str, Any], asked_for_pictures: bool) -> None:
+def _print_saved_figures(manifest: Mapping[str, Any], asked_for_pictures: bool) -> None:
     """Prints the results of `Study.save_figures`."""
     from minrl.analysis.figures.files import NO_BROWSER_MESSAGE
 
@@ -124,7 +124,7 @@ def _print_folder(manifest: Mapping[str, Any], asked_for_pictures: bool) -> None
         typer.echo(f"{finding}.")
     pictures = " and picture" if manifest["pictures"] else ""
     num_tables = sum(file.endswith(".md") for file in manifest["files"])
-    typer.echo(f"{plural(len(manifest['figures']), 'figure')}, each as page, numbers{pictures}; {num_tables} tables")
+    typer.echo(f"{pluralize(len(manifest['figures']), 'figure')}, each as page, numbers{pictures}; {num_tables} tables")
     typer.echo(f"look at {manifest['page']}")
     if asked_for_pictures and not manifest["pictures"]:
         typer.echo(NO_BROWSER_MESSAGE)

@@ -11,8 +11,8 @@ import typer
 from minrl.cli.notes import PrintedNotes
 from minrl.cli.option_groups import with_option_groups
 from minrl.cli.options import RunsDir
-from minrl.cli.sources import Reading
-from minrl.core.commands import command
+from minrl.cli.sources import LogImportOptions
+from minrl.core.commands import format_cli_command
 
 
 @with_option_groups
@@ -33,7 +33,7 @@ def import_command(
     force: Annotated[bool, typer.Option("--force", help="Replace a study of this name.")] = False,
     runs_dir: RunsDir = Path("runs"),
     *,
-    reading: Reading,
+    reading: LogImportOptions,
 ) -> None:
     """Keep runs of other trainers as a study under a name.
 
@@ -69,4 +69,6 @@ def import_command(
         console.print("Dry run: nothing was written.")
         return
     write_imported_study(files.study, target, force)
-    console.print(f"Imported as {title}. Next: {command(f'compare {shlex.quote(title)}', runs_dir)}", soft_wrap=True)
+    console.print(
+        f"Imported as {title}. Next: {format_cli_command(f'compare {shlex.quote(title)}', runs_dir)}", soft_wrap=True
+    )

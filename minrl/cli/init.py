@@ -9,28 +9,28 @@ import typer
 
 from minrl.api.starter_folders import write_starter_folder
 from minrl.cli.option_groups import with_option_groups
-from minrl.cli.options import Changing, SweepSettings, out_option
+from minrl.cli.options import SweepOverrideOptions, SweepSettings, make_out_option
 from minrl.cli.sweep import print_built_in_sweeps
-from minrl.core.installation import require_full
+from minrl.core.installation import require_full_install
 from minrl.core.starter_files import FOLDERS
 from minrl.core.terminal import open_console
 
-Sweep = Annotated[
+TemplateName = Annotated[
     str | None,
     typer.Argument(help="A built-in sweep, `notebooks`, `examples` or `docs`; without it, lists sweeps and scales."),
 ]
 Out = Annotated[
-    Path | None, out_option("The file or folder to write. A sweep gets the name of its file; default: SWEEP.yaml.")
+    Path | None, make_out_option("The file or folder to write. A sweep gets the name of its file; default: SWEEP.yaml.")
 ]
 GpuHours = Annotated[float | None, typer.Option(metavar="N", help="Choose the number of seeds for this budget.")]
 
 
 @with_option_groups
 def init_command(
-    sweep: Sweep = None,
+    sweep: TemplateName = None,
     settings: SweepSettings = None,
     *,
-    changing: Changing,
+    changing: SweepOverrideOptions,
     gpu_hours: GpuHours = None,
     out: Out = None,
 ) -> None:
@@ -51,18 +51,18 @@ def init_command(
             sweep, out, [*(settings or ()), changing.scale, changing.seeds, changing.variants, gpu_hours]
         )
         return
-    require_full("minrl init")
+    require_full_install("minrl init")
     from minrl.sweeps.file.changes import SweepChanges
     from minrl.sweeps.planning.starting import init_sweep_file
 
     if sweep is None:
-        _print_choices()
+        _print_sweeps_and_scales()
         return
     changes = SweepChanges.from_options(settings, changing.scale, changing.seeds, changing.variants)
     init_sweep_file(sweep, changes, out, open_console(), gpu_hours=gpu_hours)
 
 
-def _print_choices() -> None:
+def _print_sweeps_and_scales() -> None:
     from rich.text import Text
 
     from minrl.sweeps.planning.starting import read_scale_descriptions

@@ -9,17 +9,17 @@ import typer
 
 from minrl.cli.notes import PrintedNotes
 from minrl.cli.option_groups import with_option_groups
-from minrl.cli.options import Location, out_option
-from minrl.cli.sources import Reading, Sweeps, found_sources
+from minrl.cli.options import LocationOptions, make_out_option
+from minrl.cli.sources import LogImportOptions, SourcesArgument, find_and_report_sources
 
 
 @with_option_groups
 def literature_command(
-    sweeps: Sweeps,
-    out: Annotated[Path | None, out_option("Output folder; default: claims/ in the runs folder.")] = None,
+    sweeps: SourcesArgument,
+    out: Annotated[Path | None, make_out_option("Output folder; default: claims/ in the runs folder.")] = None,
     *,
-    location: Location,
-    reading: Reading,
+    location: LocationOptions,
+    reading: LogImportOptions,
 ) -> None:
     """Compare claims of eleven papers with your runs, on one page.
 
@@ -36,13 +36,13 @@ def literature_command(
     from minrl.analysis.measures.spent import COST_METRICS
     from minrl.analysis.publication.verdicts.literature import render_literature_html, render_literature_markdown
     from minrl.analysis.runs.drafts import require_no_open_questions
-    from minrl.api.arguments import check_folder
+    from minrl.api.arguments import check_output_folder
     from minrl.api.runs_request import read_runs
     from minrl.core.files import write_atomically
 
-    check_folder(out)
+    check_output_folder(out)
     runs_dir, tracking_uri = location.runs_dir, location.tracking_uri
-    sources = found_sources(
+    sources = find_and_report_sources(
         "literature", sweeps, reading.to_read_options(), runs_dir, tracking_uri, announces_draft=False
     )
     paper_verdicts = evaluate_paper_claims(

@@ -21,19 +21,19 @@ from typing import Annotated, Any, NoReturn
 
 import typer
 
-from minrl.cli.help import HELP_FLAGS, Command, Group, application
+from minrl.cli.help import HELP_FLAGS, PlainHelpCommand, PlainHelpGroup, make_typer_app
 
-_FIRST = "Start here"
+_START = "Start here"
 _RESULTS = "More on results"
 _SWEEPS = "Manage sweeps"
 # command: its module and function, its panel, and its line in `minrl --help`
 COMMANDS = {
-    "init": ("init:init_command", _FIRST, "Write a sweep file from a built-in sweep."),
-    "sweep": ("sweep:sweep_command", _FIRST, "Train every variant of a sweep file with every seed."),
-    "compare": ("compare:compare_command", _FIRST, "Compare variants: of a sweep, or of your logs."),
-    "report": ("report:report_command", _FIRST, "Write the results as one HTML file, to read or send."),
-    "dashboard": ("dashboard:dashboard_command", _FIRST, "Follow a running sweep in the browser."),
-    "figures": ("figures:figures_command", _FIRST, "Draw figures as PNG, PDF and HTML, with their data."),
+    "init": ("init:init_command", _START, "Write a sweep file from a built-in sweep."),
+    "sweep": ("sweep:sweep_command", _START, "Train every variant of a sweep file with every seed."),
+    "compare": ("compare:compare_command", _START, "Compare variants: of a sweep, or of your logs."),
+    "report": ("report:report_command", _START, "Write the results as one HTML file, to read or send."),
+    "dashboard": ("dashboard:dashboard_command", _START, "Follow a running sweep in the browser."),
+    "figures": ("figures:figures_command", _START, "Draw figures as PNG, PDF and HTML, with their data."),
     "explain": ("explain:explain_command", _RESULTS, "Compare the variants' updates, from one run."),
     "audit": ("audit:audit_command", _RESULTS, "Find out which algorithm your trainer computes."),
     "claims": ("claims:claims_command", _RESULTS, "Test the claims of a claims file on your runs."),
@@ -59,7 +59,7 @@ COMMANDS = {
     "data": ("data:data_app", "Models and data", "Prepare datasets."),
 }
 # The other commands need the full installation.
-ON_RESULTS = (
+SKINNY_COMMANDS = (
     "init",  # for the notebooks; it asks for the full installation before it writes a sweep
     "describe",
     "status",
@@ -72,20 +72,22 @@ ON_RESULTS = (
     "export",
     "dashboard",
 )
-_SHORT = ("figures", "compare", "claims", "literature", "report")  # they read runs once, and end
-_TRAINING = ("init", "sweep", "tune", "work", "train", "reevaluate")  # they continue if their output fails
+_SHORT_LIVED_COMMANDS = ("figures", "compare", "claims", "literature", "report")  # they read runs once, and end
+_TRAINING_COMMANDS = ("init", "sweep", "tune", "work", "train", "reevaluate")  # they continue if their output fails
 
 
-class LazyGroup(Group):
+class LazyGroup(PlainHelpGroup):
     """Lists all commands from `COMMANDS` alone and imports a command's package when that command is called."""
 
     def resolve_command(self, ctx: Any, args: list[str]) -> Any:
         name, placeholder, rest = super().resolve_command(ctx, args)
-        if name in COMMANDS and name not in ON_RESULTS and not set(HELP_FLAGS) & set(rest):
-            from minrl.core.installation import require_full  # here, as packages are imported when a command runs
+        if name in COMMANDS and name not in SKINNY_COMMANDS and not set(HELP_FLAGS) & set(rest):
+            from minrl.core.installation import (
+                require_full_install,  # here, as packages are imported when a command runs
+            )
 
-            require_full(f"minrl {name}", in_new_environment=name == "audit")
-        return name, (_load(name) if name in COMMANDS else placeholder), rest
+            require_full_install(f"minrl {name}", in_new_environment=name == "audit")
+        return name, (_import_command(name) if name in COMMANDS else placeholder), rest
 
     def make_context(self, *arguments: Any, **options: Any) -> Any:
         with _plain_usage_errors():
@@ -114,13 +116,13 @@ def _plain_usage_errors() -> Iterator[None]:
         raise typer.Exit(2) from None
 
 
-app = application(
+app = make_typer_app(
     LazyGroup,
     epilog="Try [bold]minrl compare FOLDER[/] on your logs, or [bold]minrl sweep demo[/] to train a toy model.",
 )
 
 
-def _version(is_requested: bool) -> None:
+def _print_version_and_exit(is_requested: bool) -> None:
     if is_requested:
         import minrl
 
@@ -129,9 +131,9 @@ def _version(is_requested: bool) -> None:
 
 
 @app.callback()
-def front_door(
+def root_callback(
     version: Annotated[
-        bool, typer.Option("--version", callback=_version, is_eager=True, help="Show the version.")
+        bool, typer.Option("--version", callback=_print_version_and_exit, is_eager=True, help="Show the version.")
     ] = False,
 ) -> None:
     """Run ablation studies of reinforcement learning for language models.
@@ -141,56 +143,56 @@ def front_door(
     """
 
 
-def _listed(name: str, panel: str, summary: str) -> None:
+def _register_placeholder(name: str, panel: str, summary: str) -> None:
     def placeholder() -> NoReturn:
         raise AssertionError(f"{name} is resolved by LazyGroup")
 
     app.command(name, help=summary, rich_help_panel=panel)(placeholder)
 
 
-def _load(name: str) -> Any:
+def _import_command(name: str) -> Any:
     """Imports a command from its module. Typer turns an application with one function into a command, not a group."""
     module, _, attribute = COMMANDS[name][0].partition(":")
     command: Any = getattr(importlib.import_module(f"minrl.cli.{module}"), attribute)
     if isinstance(command, typer.Typer):  # a group of commands
         return typer.main.get_command(command)
-    single_command_app = application()
-    single_command_app.command(name, cls=Command)(command)
+    single_command_app = make_typer_app()
+    single_command_app.command(name, cls=PlainHelpCommand)(command)
     return typer.main.get_command(single_command_app)
 
 
 for _name, (_, _panel, _summary) in COMMANDS.items():
-    _listed(_name, _panel, _summary)
+    _register_placeholder(_name, _panel, _summary)
 
 
-OF_A_PATH = (FileExistsError, NotADirectoryError, IsADirectoryError, PermissionError)  # the user's path is wrong
-OF_A_DISK = (errno.ENOSPC, errno.EDQUOT, errno.EFBIG, errno.EROFS)  # the disk is full or read-only
+PATH_ERRORS = (FileExistsError, NotADirectoryError, IsADirectoryError, PermissionError)  # the user's path is wrong
+DISK_ERRNOS = (errno.ENOSPC, errno.EDQUOT, errno.EFBIG, errno.EROFS)  # the disk is full or read-only
 
 
 def main() -> None:
     """Runs the command line. Exit codes: 0 success, 1 failure, 2 invalid input, 128 + N after signal N."""
-    from minrl.core.signals import repeat_lost_interrupts  # here, as packages are imported when a command runs
+    from minrl.core.signals import resend_lost_interrupts  # here, as packages are imported when a command runs
 
-    repeat_lost_interrupts()
+    resend_lost_interrupts()
     encoding = locale.getpreferredencoding(False).lower()
     if encoding not in ("utf-8", "utf8") and os.environ.get("PYTHONUTF8") != "1":  # files are in UTF-8 on every machine
         _restart_in_utf8()
     if os.path.expanduser("~") == "~":  # no HOME, and a user without a name
         os.environ["HOME"] = "/"  # as container runtimes set it; MLflow raises without one
     from minrl.core.nonfatal import protect_output  # as above
-    from minrl.core.terminal import guarded
+    from minrl.core.terminal import escape_terminal_output
 
     command = sys.argv[1] if len(sys.argv) > 1 else None
     with (
-        protect_output() if command in _TRAINING else nullcontext(),
-        guarded(),
-        _collecting_rarely() if command in _SHORT else nullcontext(),
+        protect_output() if command in _TRAINING_COMMANDS else nullcontext(),
+        escape_terminal_output(),
+        _reduce_garbage_collection() if command in _SHORT_LIVED_COMMANDS else nullcontext(),
     ):
-        _run()
+        _run_app_and_report_errors()
 
 
 @contextmanager
-def _collecting_rarely() -> Iterator[None]:
+def _reduce_garbage_collection() -> Iterator[None]:
     """Makes the garbage collector run rarely, and skip existing objects at exit.
 
     Imports create many objects and little garbage. Scanning them slows a short command.
@@ -220,7 +222,7 @@ def _add_manual_hint(message: str) -> str:
     return f"{message}. `minrl init docs` writes the manual" if page and not os.path.isfile(page[0]) else message
 
 
-def _run() -> None:
+def _run_app_and_report_errors() -> None:
     from minrl.trainer.custom_code.loading import wrap_custom_code_errors  # needs only the standard library
 
     try:
@@ -228,11 +230,11 @@ def _run() -> None:
             app(prog_name="minrl")
     except ValueError as error:
         # Not above, because `minrl --help` needs none of the packages.
-        from minrl.core.errors import ConfigError, UnsuitableMachineError, brief
+        from minrl.core.errors import ConfigError, UnsuitableMachineError, truncate_message
 
         if not isinstance(error, ConfigError):
             raise
-        text = str(error) if isinstance(error, UnsuitableMachineError) else brief(str(error))
+        text = str(error) if isinstance(error, UnsuitableMachineError) else truncate_message(str(error))
         print(f"error: {_add_manual_hint(text)}", file=sys.stderr)
         sys.exit(2)
     except RuntimeError as error:
@@ -243,8 +245,8 @@ def _run() -> None:
         print(f"error: {_add_manual_hint(str(error))}", file=sys.stderr)
         sys.exit(1)
     except OSError as error:
-        if not isinstance(error, OF_A_PATH) and error.errno not in OF_A_DISK:
+        if not isinstance(error, PATH_ERRORS) and error.errno not in DISK_ERRNOS:
             raise
         parts = [str(part) for part in (error.strerror, error.filename) if part]  # a cloud service gives only a text
         print(f"error: {': '.join(parts) or error}", file=sys.stderr)
-        sys.exit(2 if isinstance(error, OF_A_PATH) else 1)
+        sys.exit(2 if isinstance(error, PATH_ERRORS) else 1)

@@ -10,14 +10,14 @@ from typing import TYPE_CHECKING
 
 import typer
 
-from minrl.api.notes import Notes
-from minrl.core.terminal import Progress, progress_bar
+from minrl.api.notes import NoteLogger
+from minrl.core.terminal import ProgressCallback, progress_bar
 
 if TYPE_CHECKING:
     from minrl.analysis.runs import Runs
 
 
-class PrintedNotes(Notes):
+class PrintedNotes(NoteLogger):
     """Prints notes to stdout and warnings to stderr.
 
     Args:
@@ -50,7 +50,7 @@ class PrintedNotes(Notes):
                 [*questions, *drafts.format_draft_study_files(sources), f"Next: {drafts.format_draft_advice(sources)}."]
             )
 
-    def progress(self) -> AbstractContextManager[Progress | None]:
+    def progress(self) -> AbstractContextManager[ProgressCallback | None]:
         return progress_bar("reading runs")
 
     def _print_or_buffer(self, text: str, to_stderr: bool) -> None:

@@ -12,7 +12,7 @@ from dataclasses import fields, is_dataclass
 from functools import wraps
 from typing import Annotated, Any, get_args, get_type_hints
 
-_KIND = inspect.Parameter.POSITIONAL_OR_KEYWORD
+_PARAMETER_KIND = inspect.Parameter.POSITIONAL_OR_KEYWORD
 
 
 def with_option_groups(command: Callable[..., None]) -> Callable[..., None]:
@@ -23,7 +23,9 @@ def with_option_groups(command: Callable[..., None]) -> Callable[..., None]:
     }
     parameters = []
     for name, parameter in declared.items():
-        parameters += _parameters(groups[name]) if name in groups else [parameter.replace(kind=_KIND)]
+        parameters += (
+            _fields_to_parameters(groups[name]) if name in groups else [parameter.replace(kind=_PARAMETER_KIND)]
+        )
     signature = inspect.Signature(parameters)
 
     @wraps(command)
@@ -40,16 +42,21 @@ def with_option_groups(command: Callable[..., None]) -> Callable[..., None]:
     return call
 
 
-def _parameters(group: Any) -> list[inspect.Parameter]:
+def _fields_to_parameters(group: Any) -> list[inspect.Parameter]:
     hints = get_type_hints(group, include_extras=True)
     heading = getattr(group, "heading", None)
     return [
-        inspect.Parameter(field.name, _KIND, default=field.default, annotation=_under(heading, hints[field.name]))
+        inspect.Parameter(
+            field.name,
+            _PARAMETER_KIND,
+            default=field.default,
+            annotation=_with_help_heading(heading, hints[field.name]),
+        )
         for field in fields(group)
     ]
 
 
-def _under(heading: str | None, annotation: Any) -> Any:
+def _with_help_heading(heading: str | None, annotation: Any) -> Any:
     """Returns the option's annotation with this help heading, unless it already has one."""
     value_type, option = get_args(annotation)
     if heading is None or option.rich_help_panel is not None:
@@ -59,6 +66,6 @@ def _under(heading: str | None, annotation: Any) -> Any:
     return Annotated[value_type, option]
 
 
-def values_of(*groups: object) -> dict[str, Any]:
+def options_to_kwargs(*groups: object) -> dict[str, Any]:
     """The options of these groups as keyword arguments. Those that are None are left to the callee's defaults."""
     return {name: value for group in groups for name, value in vars(group).items() if value is not None}

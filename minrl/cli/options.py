@@ -9,12 +9,12 @@ from typing import Annotated, Any, ClassVar
 import typer
 
 from minrl.core.errors import ConfigError
-from minrl.core.files import is_module_name, output_path, runs_directory
+from minrl.core.files import is_module_name, parse_output_path, parse_runs_dir
 
 
-def out_option(text: str) -> Any:
+def make_out_option(text: str) -> Any:
     """The option --out, with this help."""
-    return typer.Option(parser=output_path, metavar="PATH", help=text, show_default=False)
+    return typer.Option(parser=parse_output_path, metavar="PATH", help=text, show_default=False)
 
 
 Overrides = Annotated[
@@ -23,11 +23,11 @@ Overrides = Annotated[
 ]
 RunsDir = Annotated[
     Path,
-    typer.Option(envvar="MINRL_RUNS_DIR", parser=runs_directory, metavar="PATH", help="Folder of all runs."),
+    typer.Option(envvar="MINRL_RUNS_DIR", parser=parse_runs_dir, metavar="PATH", help="Folder of all runs."),
 ]
 
 
-def module(text: str) -> str:
+def parse_module_name(text: str) -> str:
     """Checks a value of --allow-code. Raises `ConfigError` if it names no module or Python file."""
     if not (is_module_name(text) or text.endswith(".py")):
         raise ConfigError(
@@ -39,7 +39,7 @@ def module(text: str) -> str:
 AllowCode = Annotated[
     list[str] | None,
     typer.Option(
-        parser=module,
+        parser=parse_module_name,
         metavar="MODULE",
         help="Allow the file to run this Python module or file; repeatable.",
         show_default=False,
@@ -52,7 +52,7 @@ TrackingUri = Annotated[
     ),
 ]
 Offline = Annotated[bool, typer.Option("--offline", help="Do not use MLflow.")]
-Storage = Annotated[
+StorageUri = Annotated[
     str | None,
     typer.Option(
         envvar="MINRL_STORAGE",
@@ -91,7 +91,7 @@ DryRun = Annotated[
 
 
 @dataclass(frozen=True)
-class Location:
+class LocationOptions:
     """Where the runs are."""
 
     heading: ClassVar[str] = "Where the runs are"
@@ -100,7 +100,7 @@ class Location:
 
 
 @dataclass(frozen=True)
-class Scheduling:
+class SchedulingOptions:
     """Where the trials of a sweep run, how many at a time, and which need not run."""
 
     heading: ClassVar[str] = "Scheduling"
@@ -118,17 +118,17 @@ class Scheduling:
 
 
 @dataclass(frozen=True)
-class Reporting:
+class ReportingOptions:
     """Where the results and the end of a sweep are sent."""
 
     heading: ClassVar[str] = "Storage and reporting"
-    storage: Storage = None
+    storage: StorageUri = None
     offline: Offline = False
     notify: Notify = None
 
 
 @dataclass(frozen=True)
-class Consent:
+class PermissionOptions:
     """What a sweep file may run."""
 
     heading: ClassVar[str] = "Permissions"
@@ -143,7 +143,7 @@ SweepSettings = Annotated[
 
 
 @dataclass(frozen=True)
-class Changing:
+class SweepOverrideOptions:
     """What replaces the values of a sweep file."""
 
     heading: ClassVar[str] = "Change the sweep"

@@ -43,8 +43,8 @@ def reevaluate_command(
     to resume. Exit codes: 0 success, 1 a trial could not be evaluated, 2 invalid
     input, 130 after Ctrl-C, 143 after SIGTERM.
     """
-    from minrl.api.consent import allow_recorded
-    from minrl.core.addresses import default_uri
+    from minrl.api.consent import collect_allowed_trial_modules
+    from minrl.core.addresses import default_tracking_uri
     from minrl.core.errors import ConfigError
     from minrl.core.terminal import open_console
     from minrl.sweeps.planning.ledger import read_ledger, require_sweep
@@ -56,13 +56,15 @@ def reevaluate_command(
 
     console = open_console()
     records = [TrialRecord(row.path) for row in read_ledger(runs_dir / require_sweep(sweep, runs_dir))]
-    allowed_code = allow_recorded(allow_code or [], records, runs_dir)
+    allowed_code = collect_allowed_trial_modules(allow_code or [], records, runs_dir)
     size = EvaluationSize(k, problems, tuple(overrides or ()))
     if storage and address:
         raise ConfigError("--storage evaluates on this machine: leave out --address")
     object_storage = ObjectStorage(storage) if storage else None
     exit_code = reevaluate_sweep(sweep, size, runs_dir, console, concurrency, address, allowed_code, object_storage)
     if exit_code < 2 and not offline:
-        exit_code = max(exit_code, sync_to_mlflow([sweep], runs_dir, tracking_uri or default_uri(runs_dir), console))
+        exit_code = max(
+            exit_code, sync_to_mlflow([sweep], runs_dir, tracking_uri or default_tracking_uri(runs_dir), console)
+        )
     if exit_code:
         raise typer.Exit(exit_code)

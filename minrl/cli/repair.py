@@ -8,13 +8,13 @@ from typing import Annotated
 import typer
 
 from minrl.cli.options import RunsDir, TrackingUri
-from minrl.core.files import runs_directory
+from minrl.core.files import parse_runs_dir
 
 
 def doctor_command(
     runs: Annotated[
         Path | None,
-        typer.Argument(parser=runs_directory, metavar="[RUNS]", help="Runs folder."),
+        typer.Argument(parser=parse_runs_dir, metavar="[RUNS]", help="Runs folder."),
     ] = None,
     fix: Annotated[bool, typer.Option("--fix", help="Apply the suggested repairs.")] = False,
     runs_dir: RunsDir = Path("runs"),
@@ -81,12 +81,12 @@ def sync_command(
 
     Exit codes: 0 complete, 1 something is still missing, 2 invalid input.
     """
-    from minrl.core.addresses import default_uri
+    from minrl.core.addresses import default_tracking_uri
     from minrl.core.terminal import open_console
     from minrl.sweeps.running.repair.syncing import sync_to_mlflow
 
     exit_code = sync_to_mlflow(
-        sweeps or (), runs_dir, tracking_uri or default_uri(runs_dir), open_console(), policy or ()
+        sweeps or (), runs_dir, tracking_uri or default_tracking_uri(runs_dir), open_console(), policy or ()
     )
     if exit_code:
         raise typer.Exit(exit_code)

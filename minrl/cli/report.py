@@ -9,23 +9,23 @@ import typer
 
 from minrl.cli.notes import PrintedNotes
 from minrl.cli.option_groups import with_option_groups
-from minrl.cli.options import Location, out_option
-from minrl.cli.result_options import MainResult
-from minrl.cli.sources import Reading, Sweeps, found_sources
-from minrl.core.installation import require_full
+from minrl.cli.options import LocationOptions, make_out_option
+from minrl.cli.result_options import MainResultOptions
+from minrl.cli.sources import LogImportOptions, SourcesArgument, find_and_report_sources
+from minrl.core.installation import require_full_install
 
 
 @with_option_groups
 def report_command(
-    sweeps: Sweeps,
-    out: Annotated[Path | None, out_option("Output file; default: in reports/ of the runs folder.")] = None,
+    sweeps: SourcesArgument,
+    out: Annotated[Path | None, make_out_option("Output file; default: in reports/ of the runs folder.")] = None,
     log: Annotated[
         bool, typer.Option("--log", help="Also store the page, and the output of `minrl figures`, in MLflow.")
     ] = False,
     *,
-    main_result: MainResult,
-    location: Location,
-    reading: Reading,
+    main_result: MainResultOptions,
+    location: LocationOptions,
+    reading: LogImportOptions,
 ) -> None:
     """Write the dashboard of one or more sweeps as one HTML file.
 
@@ -35,17 +35,17 @@ def report_command(
 
     Several sources are pooled. The file opens without a network.
     """
-    from minrl.api.runs_request import warn_of_imports
+    from minrl.api.runs_request import report_import_warnings
     from minrl.core.errors import ConfigError
     from minrl.dashboards.documents.session import DashboardSession
     from minrl.dashboards.report import choose_report_path, write_html_report
 
     if log:
-        require_full("minrl report --log")
+        require_full_install("minrl report --log")
     runs_dir = location.runs_dir
     tracking_uri = location.tracking_uri
     metrics = main_result.metric or ()
-    sources = found_sources("report", sweeps, reading.to_read_options(metrics), runs_dir, tracking_uri)
+    sources = find_and_report_sources("report", sweeps, reading.to_read_options(metrics), runs_dir, tracking_uri)
     session = DashboardSession(
         sources, runs_dir, tracking_uri, main_result.accept_differences, main_result.against, metrics
     )
@@ -53,7 +53,7 @@ def report_command(
         raise ConfigError("--log: archives and files have no run in MLflow; name sweeps alone, or leave --log out")
     notes = PrintedNotes()
     notes.add_draft(session.static_runs[: len(session.static_runs) - len(sources.others)])
-    warn_of_imports(session.static_runs, notes)
+    report_import_warnings(session.static_runs, notes)
     path = choose_report_path(session, out)
     write_html_report(session, path)
     typer.echo(str(path))

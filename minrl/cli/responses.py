@@ -8,16 +8,16 @@ from itertools import chain, zip_longest
 from rich.console import Console
 from rich.text import Text
 
-from minrl.core.terminal import escape_all
+from minrl.core.terminal import escape_unprintable
 from minrl.trainer.evaluation.run import EvaluationPlan, EvaluationResult
 from minrl.trainer.rollout import Group, Rollout, Verdict
 
-LONGEST = 600  # characters of the longest text that is shown completely
-COLOURS = {Verdict.correct: "green", Verdict.wrong: "red"}
-ENDINGS = {"stop": "", "turns": ", out of turns"}  # by finish reason
+MAX_TEXT_LENGTH = 600  # characters of the longest text that is shown completely
+VERDICT_COLOURS = {Verdict.correct: "green", Verdict.wrong: "red"}
+FINISH_REASON_LABELS = {"stop": "", "turns": ", out of turns"}  # by finish reason
 
 
-def show_responses(console: Console, plan: EvaluationPlan, result: EvaluationResult, count: int) -> None:
+def print_example_responses(console: Console, plan: EvaluationPlan, result: EvaluationResult, count: int) -> None:
     """Prints `count` responses of each model, from different problems if possible."""
     for subject, groups in zip(plan.subjects, result.groups, strict=True):
         # The named parts of the score, if the task returns any.
@@ -26,43 +26,45 @@ def show_responses(console: Console, plan: EvaluationPlan, result: EvaluationRes
             for group in groups
             for rollout, scores in zip(group.rollouts, group.parts, strict=False)
         }
-        for rollout, verdict in chosen(groups, count):
+        for rollout, verdict in select_example_responses(groups, count):
             problem = rollout.problem
-            finish_label = ENDINGS.get(rollout.finish_reason, ", cut off")
+            finish_label = FINISH_REASON_LABELS.get(rollout.finish_reason, ", cut off")
             head = Text(f"\n{subject.name}  {problem.id} [{rollout.sample_index}]  ")
-            head.append(str(verdict), COLOURS.get(verdict, "yellow"))
+            head.append(str(verdict), VERDICT_COLOURS.get(verdict, "yellow"))
             for name, value in score_parts.get(id(rollout), {}).items():
-                head.append(f"  {escape_all(name)} {value:g}")
-            head.append(f"  reference {shortened(problem.answer)}  {len(rollout.response_ids)} tokens{finish_label}")
+                head.append(f"  {escape_unprintable(name)} {value:g}")
+            head.append(
+                f"  reference {shorten_and_escape(problem.answer)}  {len(rollout.response_ids)} tokens{finish_label}"
+            )
             console.print(head)
             if problem.system is not None:
-                console.print(Text(shortened(problem.system), "dim italic"))
+                console.print(Text(shorten_and_escape(problem.system), "dim italic"))
             for role, content in problem.turns:
-                console.print(Text(shortened(f"{role}: {content}"), "dim"))
-            console.print(Text(shortened(problem.prompt), "dim"))
-            _show_turns(console, rollout)
+                console.print(Text(shorten_and_escape(f"{role}: {content}"), "dim"))
+            console.print(Text(shorten_and_escape(problem.prompt), "dim"))
+            _print_turns(console, rollout)
 
 
-def _show_turns(console: Console, rollout: Rollout) -> None:
+def _print_turns(console: Console, rollout: Rollout) -> None:
     for turn in rollout.as_episode().turns:
-        console.print(Text(shortened(turn.text)))
+        console.print(Text(shorten_and_escape(turn.text)))
         for call in turn.calls:
-            console.print(Text(shortened(f"{call.name or 'tool'}: {call.result}"), "dim"))
+            console.print(Text(shorten_and_escape(f"{call.name or 'tool'}: {call.result}"), "dim"))
         if turn.reply is not None:
-            console.print(Text(shortened(f"task: {turn.reply}"), "dim"))
+            console.print(Text(shorten_and_escape(f"task: {turn.reply}"), "dim"))
 
 
-def chosen(groups: Sequence[Group], count: int) -> list[tuple[Rollout, Verdict]]:
+def select_example_responses(groups: Sequence[Group], count: int) -> list[tuple[Rollout, Verdict]]:
     """Selects `count` responses, alternating between correct and wrong ones while there are both.
 
     A problem's second response comes after all first ones.
     """
-    correct, wrong = (list(_of(groups, is_correct)) for is_correct in (True, False))
+    correct, wrong = (list(_filter_by_correctness(groups, is_correct)) for is_correct in (True, False))
     interleaved = chain.from_iterable(zip_longest(correct, wrong))
     return [pair for pair in interleaved if pair is not None][:count]
 
 
-def _of(groups: Sequence[Group], is_correct: bool) -> Iterator[tuple[Rollout, Verdict]]:
+def _filter_by_correctness(groups: Sequence[Group], is_correct: bool) -> Iterator[tuple[Rollout, Verdict]]:
     by_problem = [
         [
             pair
@@ -75,9 +77,9 @@ def _of(groups: Sequence[Group], is_correct: bool) -> Iterator[tuple[Rollout, Ve
         yield from (pair for pair in layer if pair is not None)
 
 
-def shortened(text: str) -> str:
+def shorten_and_escape(text: str) -> str:
     """The start and the end of a long text. Characters that control the terminal are escaped."""
-    if len(text) > LONGEST:
-        half = LONGEST // 2
+    if len(text) > MAX_TEXT_LENGTH:
+        half = MAX_TEXT_LENGTH // 2
         text = f"{text[:half]} [... {len(text) - 2 * half:,} characters ...] {text[-half:]}"
-    return escape_all(text, but="\n")
+    return escape_unprintable(text, but="\n")

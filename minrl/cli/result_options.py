@@ -9,7 +9,7 @@ import typer
 
 from minrl.analysis.measures.x_axis import BUDGETS, XAxis, parse_budget
 
-At = Annotated[
+AtOption = Annotated[
     list[str] | None,
     typer.Option(
         "--at",
@@ -67,7 +67,7 @@ AcceptDifferences = Annotated[
 
 
 @dataclass(frozen=True)
-class Selection:
+class RunSelectionFlags:
     """Which runs and values a test uses."""
 
     heading: ClassVar[str] = "Runs and values of the test"
@@ -78,7 +78,7 @@ class Selection:
 
 
 @dataclass(frozen=True)
-class MainResult:
+class MainResultOptions:
     """Which differences the figures and pages show."""
 
     against: Baseline = None

@@ -10,70 +10,80 @@ from typing import TYPE_CHECKING, Annotated, Any
 import typer
 
 from minrl.cli.notes import PrintedNotes
-from minrl.cli.option_groups import values_of
-from minrl.cli.options import Location
+from minrl.cli.option_groups import options_to_kwargs
+from minrl.cli.options import LocationOptions
 
 if TYPE_CHECKING:
     from minrl.analysis.imports.opening import ReadOptions, ResolvedSources
     from minrl.api.runs_request import RunsRequest
 
-SOURCES = (
+SOURCES_HELP = (
     "Files or folders of logged runs, study files, [bold]wandb:TEAM/PROJECT[/], an MLflow server, names of sweeps or "
     "imported studies, sweep files, or archives ([bold]toy.zip[/], or [bold]toy.zip:demo[/] for one of its sweeps)."
 )
-Sweeps = Annotated[list[str], typer.Argument(metavar="SOURCE...", help=SOURCES, show_default=False)]
+SourcesArgument = Annotated[list[str], typer.Argument(metavar="SOURCE...", help=SOURCES_HELP, show_default=False)]
 
 
-def _option(flag: str, metavar: str | None, help_text: str, **kwargs: Any) -> Any:
+def _make_import_option(flag: str, metavar: str | None, help_text: str, **kwargs: Any) -> Any:
     panel = "Reading runs of other tools"
     return typer.Option(flag, metavar=metavar, help=help_text, show_default=False, rich_help_panel=panel, **kwargs)
 
 
 @dataclass(frozen=True)
-class Reading:
+class LogImportOptions:
     """How to read the files of other tools. The fields are named like those of `ReadOptions`."""
 
-    variant: Annotated[str | None, _option("--variant", "NAME", "Column, key, parameter or tag with the variant.")] = (
-        None
-    )
-    seed: Annotated[str | None, _option("--seed", "NAME", "Column, key, parameter or tag with the seed.")] = None
+    variant: Annotated[
+        str | None, _make_import_option("--variant", "NAME", "Column, key, parameter or tag with the variant.")
+    ] = None
+    seed: Annotated[
+        str | None, _make_import_option("--seed", "NAME", "Column, key, parameter or tag with the seed.")
+    ] = None
     pattern: Annotated[
         str | None,
-        _option("--pattern", "TEXT", "How runs are named: [bold]'{variant}-s{seed}'[/]; {any} stands for the rest."),
+        _make_import_option(
+            "--pattern", "TEXT", "How runs are named: [bold]'{variant}-s{seed}'[/]; {any} stands for the rest."
+        ),
     ] = None
     axes: Annotated[
-        list[str] | None, _option("--axis", "NAME", "Setting that varies in every variant; repeatable.")
+        list[str] | None, _make_import_option("--axis", "NAME", "Setting that varies in every variant; repeatable.")
     ] = None
-    step: Annotated[str | None, _option("--step", "NAME", "Column or key with the step.")] = None
-    until: Annotated[int | None, _option("--until", "STEP", "Leave out later steps.", min=0)] = None
+    step: Annotated[str | None, _make_import_option("--step", "NAME", "Column or key with the step.")] = None
+    until: Annotated[int | None, _make_import_option("--until", "STEP", "Leave out later steps.", min=0)] = None
     newest: Annotated[
-        bool, _option("--newest", None, "Of several runs with one variant and seed, take the newest.")
+        bool, _make_import_option("--newest", None, "Of several runs with one variant and seed, take the newest.")
     ] = False
     experiment: Annotated[
-        str | None, _option("--experiment", "NAME", "Experiment of an MLflow store with several.")
+        str | None, _make_import_option("--experiment", "NAME", "Experiment of an MLflow store with several.")
     ] = None
     kind: Annotated[
         str | None,
-        _option("--kind", "KIND", "Read only this kind of files, such as wandb, trainer_state, tensorboard or table."),
+        _make_import_option(
+            "--kind", "KIND", "Read only this kind of files, such as wandb, trainer_state, tensorboard or table."
+        ),
     ] = None
     accept_draft: Annotated[
-        bool, _option("--accept-draft", None, "The reading is right, although the files allow another.")
+        bool, _make_import_option("--accept-draft", None, "The reading is right, although the files allow another.")
     ] = False
 
     def to_read_options(self, metrics: Sequence[str] | None = None) -> ReadOptions:
         """Converts these options. The columns in `metrics` (--metric) are read as metrics, whatever their names."""
         from minrl.analysis.imports.opening import ReadOptions
 
-        return ReadOptions(**values_of(self) | {"axes": tuple(self.axes or ()), "metrics": tuple(metrics or ())})
+        return ReadOptions(
+            **options_to_kwargs(self) | {"axes": tuple(self.axes or ()), "metrics": tuple(metrics or ())}
+        )
 
 
-def runs_request(command: str, names: Sequence[str], location: Location, options: ReadOptions) -> RunsRequest:
+def build_runs_request(
+    command: str, names: Sequence[str], location: LocationOptions, options: ReadOptions
+) -> RunsRequest:
     from minrl.api.runs_request import RunsRequest
 
     return RunsRequest(command, names, location.runs_dir, location.tracking_uri, options)
 
 
-def found_sources(
+def find_and_report_sources(
     command: str,
     names: Sequence[str],
     options: ReadOptions,
@@ -82,9 +92,9 @@ def found_sources(
     announces_draft: bool = True,
 ) -> ResolvedSources:
     """Finds the sources and prints how the files were read, for commands that read the runs themselves."""
-    from minrl.api.runs_request import RunsRequest, note_reading
+    from minrl.api.runs_request import RunsRequest, report_how_files_were_read
 
     notes = PrintedNotes()
     sources = RunsRequest(command, names, runs_dir, tracking_uri, options).find(notes)
-    note_reading(sources, notes, announces_draft)
+    report_how_files_were_read(sources, notes, announces_draft)
     return sources

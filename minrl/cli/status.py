@@ -8,7 +8,7 @@ from typing import Annotated
 import typer
 
 from minrl.cli.options import RunsDir, StoredSweep
-from minrl.core.installation import require_full
+from minrl.core.installation import require_full_install
 
 
 def status_command(
@@ -37,7 +37,7 @@ def status_command(
 
     from minrl.analysis.runs import IMPORTED
     from minrl.analysis.runs.source import parse_archive_source
-    from minrl.cli.status_tables import print_archive, print_sweep, print_sweeps, watch_sweep
+    from minrl.cli.status_tables import print_archive_status, print_sweep_history, print_sweep_status, watch_sweep
     from minrl.core.errors import ConfigError
     from minrl.core.terminal import open_console
     from minrl.sweeps.planning.ledger import list_sweep_names, make_no_sweep_error, read_ledger
@@ -45,7 +45,7 @@ def status_command(
 
     console = open_console()
     if address is not None:
-        require_full("minrl status --address")
+        require_full_install("minrl status --address")
         from minrl.sweeps.ray_tune.clusters.jobs import connect_to_job_server, run_status_on_cluster
 
         if sweep is None or watch:
@@ -53,7 +53,7 @@ def status_command(
         flags = [name for name, is_set in {"--trials": trials, "--json": as_json}.items() if is_set]
         raise typer.Exit(run_status_on_cluster(connect_to_job_server(address), sweep, flags, console))
     if sweep is not None and parse_archive_source(sweep, runs_dir)[0] is not None:
-        print_archive(sweep, runs_dir, trials, as_json, console)
+        print_archive_status(sweep, runs_dir, trials, as_json, console)
         return
     if sweep is None and storage is not None:
         raise ConfigError("--storage needs a sweep's name")
@@ -70,9 +70,9 @@ def status_command(
         records = [{"sweep": name, **row.to_dict()} for name in names for row in read_ledger(runs_dir / name)]
         print(json.dumps(records, indent=1))
     elif shared_folder is None and names:
-        print_sweeps(runs_dir, console)
+        print_sweep_history(runs_dir, console)
     elif shared_folder is not None and (not watch or watch_sweep(shared_folder, console)):
-        print_sweep(shared_folder.path, trials, console)
+        print_sweep_status(shared_folder.path, trials, console)
 
 
 def note_command(

@@ -9,7 +9,7 @@ from pathlib import Path
 
 from rich.console import Console
 
-from minrl.core.text_table import Cell, Styled, TextTable
+from minrl.core.text_table import Cell, StyledText, TextTable
 from minrl.sweeps.planning.ledger import CachedLedger, TrialRow, read_ledger
 from minrl.sweeps.planning.trials import read_plan
 from minrl.sweeps.progress.history import list_submitted_sweeps
@@ -21,23 +21,23 @@ from minrl.sweeps.running.repair.leftovers import is_sweep_running
 from minrl.sweeps.storage.shared_folder import SharedFolder
 
 
-def print_sweeps(runs_dir: Path, console: Console) -> None:
+def print_sweep_history(runs_dir: Path, console: Console) -> None:
     """Prints all sweeps, newest first, with their purpose and notes."""
     rows: list[list[Cell]] = []
     for sweep in list_submitted_sweeps(runs_dir):
-        trials = Styled(sweep.problem, "red") if sweep.problem else format_state_counts(sweep.rows)
+        trials = StyledText(sweep.problem, "red") if sweep.problem else format_state_counts(sweep.rows)
         rows.append([sweep.date, sweep.name, trials, "\n".join(filter(None, [sweep.about, *sweep.notes]))])
     console.print(TextTable(["submitted", "sweep", "trials", "notes"], rows))
 
 
-def print_sweep(sweep_dir: Path, trials: bool, console: Console) -> None:
+def print_sweep_status(sweep_dir: Path, trials: bool, console: Console) -> None:
     """Prints a table of variants and seeds, or one line per trial with `trials`, and further details below."""
     rows, plan = read_ledger(sweep_dir), read_plan(sweep_dir) or {}
-    print_rows(sweep_dir.name, plan.get("of", ""), rows, trials, console)
+    print_trial_rows(sweep_dir.name, plan.get("of", ""), rows, trials, console)
 
 
-def print_archive(source: str, runs_dir: Path, trials: bool, as_json: bool, console: Console) -> None:
-    """Prints the sweeps of an archive, or an imported study, like `print_sweep` or as JSON."""
+def print_archive_status(source: str, runs_dir: Path, trials: bool, as_json: bool, console: Console) -> None:
+    """Prints the sweeps of an archive, or an imported study, like `print_sweep_status` or as JSON."""
     from minrl.analysis.runs.names import describe_table_setup  # only here, because pandas takes a second to import
     from minrl.analysis.runs.source import find_imported_archive, open_sources
     from minrl.sweeps.progress.imported import build_archive_trial_rows
@@ -49,10 +49,10 @@ def print_archive(source: str, runs_dir: Path, trials: bool, as_json: bool, cons
         return
     for runs in sweeps:
         description = "imported" if find_imported_archive(runs_dir, source) else describe_table_setup(runs.runs)
-        print_rows(runs.sweep, description, build_archive_trial_rows(runs), trials, console)
+        print_trial_rows(runs.sweep, description, build_archive_trial_rows(runs), trials, console)
 
 
-def print_rows(name: str, description: str, rows: Sequence[TrialRow], trials: bool, console: Console) -> None:
+def print_trial_rows(name: str, description: str, rows: Sequence[TrialRow], trials: bool, console: Console) -> None:
     """Prints the trials of a sweep, or the runs of an imported study. `description` names their models and tasks."""
     console.print(f"{name}: {format_state_counts(rows)}", style="bold")
     if description:

@@ -9,13 +9,13 @@ import typer
 
 from minrl.cli.options import RunsDir, StoredSweep
 
-BY_USER = "requested by the user"
+DEFAULT_STOP_REASON = "requested by the user"
 
 
 def stop_command(
     sweep: Annotated[str, typer.Argument(help="Name of the sweep.")],
     trial: Annotated[str | None, typer.Option(metavar="NAME", help="Stop only this trial, e.g. grpo-seed0.")] = None,
-    reason: Annotated[str, typer.Option(metavar="TEXT", help="Shown next to the stopped trial.")] = BY_USER,
+    reason: Annotated[str, typer.Option(metavar="TEXT", help="Shown next to the stopped trial.")] = DEFAULT_STOP_REASON,
     undo: Annotated[bool, typer.Option("--undo", help="Let a stopped trial continue.")] = False,
     runs_dir: RunsDir = Path("runs"),
     address: Annotated[

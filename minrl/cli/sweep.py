@@ -7,12 +7,20 @@ from typing import Annotated, ClassVar
 
 import typer
 
-from minrl.cli.option_groups import values_of, with_option_groups
-from minrl.cli.options import Changing, Consent, DryRun, Location, Reporting, Scheduling, SweepSettings
+from minrl.cli.option_groups import options_to_kwargs, with_option_groups
+from minrl.cli.options import (
+    DryRun,
+    LocationOptions,
+    PermissionOptions,
+    ReportingOptions,
+    SchedulingOptions,
+    SweepOverrideOptions,
+    SweepSettings,
+)
 from minrl.core.errors import ConfigError
 from minrl.core.terminal import open_console
 
-File = Annotated[
+SweepFileArgument = Annotated[
     str | None, typer.Argument(help="Sweep file, or name of a built-in sweep; without it, lists the built-in sweeps.")
 ]
 Rehearse = Annotated[
@@ -45,7 +53,7 @@ class SweepOptions:
 
 
 @dataclass(frozen=True)
-class MoreSeeds:
+class ExtraSeedOptions:
     """Seeds beyond those of the file."""
 
     heading: ClassVar[str] = "More seeds"
@@ -80,18 +88,18 @@ class MoreSeeds:
 
 @with_option_groups
 def sweep_command(
-    file: File = None,
+    file: SweepFileArgument = None,
     settings: SweepSettings = None,
     dry_run: DryRun = False,
     rehearse: Rehearse = False,
     *,
-    changing: Changing,
+    changing: SweepOverrideOptions,
     options: SweepOptions,
-    more_seeds: MoreSeeds,
-    scheduling: Scheduling,
-    location: Location,
-    reporting: Reporting,
-    consent: Consent,
+    more_seeds: ExtraSeedOptions,
+    scheduling: SchedulingOptions,
+    location: LocationOptions,
+    reporting: ReportingOptions,
+    consent: PermissionOptions,
     reuse_stale: ReuseStale = False,
 ) -> None:
     """Train every variant of a sweep file with every seed.
@@ -118,16 +126,16 @@ def sweep_command(
         print_built_in_sweeps()
         return
     changes = SweepChanges.from_options(settings, changing.scale, changing.seeds, changing.variants)
-    values = values_of(options, more_seeds, scheduling, location, reporting, consent)
+    values = options_to_kwargs(options, more_seeds, scheduling, location, reporting, consent)
     request = SweepRequest(file=file, changes=changes, **values)
     if rehearse and dry_run:
         raise ConfigError("--dry-run trains nothing, and --rehearse trains a little: give one of them")
     if rehearse:
         raise typer.Exit(0 if run_rehearsal(request).passed else 1)
     if dry_run:
-        from minrl.cli.dry_run import print_plan
+        from minrl.cli.dry_run import print_sweep_plan
 
-        print_plan(request.build_submission(), open_console(), request.machine)
+        print_sweep_plan(request.build_submission(), open_console(), request.machine)
         return
     _, exit_code = run_sweep(request)
     if exit_code:

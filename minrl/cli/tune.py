@@ -6,8 +6,8 @@ from typing import Annotated
 
 import typer
 
-from minrl.cli.option_groups import values_of, with_option_groups
-from minrl.cli.options import Consent, DryRun, Location, Scheduling
+from minrl.cli.option_groups import options_to_kwargs, with_option_groups
+from minrl.cli.options import DryRun, LocationOptions, PermissionOptions, SchedulingOptions
 
 
 @with_option_groups
@@ -25,9 +25,9 @@ def tune_command(
     seeds: Annotated[str, typer.Option(help="Seeds for tuning, which the sweep file must not have.")] = "1000-1001",
     dry_run: DryRun = False,
     *,
-    scheduling: Scheduling,
-    location: Location,
-    consent: Consent,
+    scheduling: SchedulingOptions,
+    location: LocationOptions,
+    consent: PermissionOptions,
 ) -> None:
     """Find the best learning rate for each variant of a sweep file.
 
@@ -42,15 +42,15 @@ def tune_command(
     built-in sweep, it also copies the Python modules that the sweep names. Run the
     same command again to resume. Exit codes are those of `minrl sweep`.
     """
-    from minrl.api.sweeping import SweepRequest, first_tuning, run_tuning
-    from minrl.cli.dry_run import print_plan
+    from minrl.api.sweeping import SweepRequest, build_tuning_submission, run_tuning
+    from minrl.cli.dry_run import print_sweep_plan
     from minrl.core.terminal import open_console
     from minrl.sweeps.studies.tuning.grid import parse_tuning_values
 
-    request = SweepRequest(file=file, **values_of(scheduling, location, consent))
+    request = SweepRequest(file=file, **options_to_kwargs(scheduling, location, consent))
     values = parse_tuning_values(over) if over else None
     if dry_run:
-        print_plan(first_tuning(request, values, seeds), open_console())
+        print_sweep_plan(build_tuning_submission(request, values, seeds), open_console())
         return
     *_, exit_code = run_tuning(request, values, seeds)
     if exit_code:

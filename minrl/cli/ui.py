@@ -19,7 +19,7 @@ import typer
 from rich.console import Console
 
 from minrl.cli.options import RunsDir, TrackingUri
-from minrl.core.addresses import default_uri, public, sqlite_file
+from minrl.core.addresses import default_tracking_uri, parse_sqlite_path, redact_credentials
 from minrl.core.errors import ConfigError
 from minrl.core.terminal import open_console
 from minrl.dashboards.ports import HOST, find_free_port
@@ -29,14 +29,14 @@ DEFAULT_PORT = 5000
 START_TIMEOUT_S = 120.0
 STOP_TIMEOUT_S = 10.0
 # Without job execution, the server has two processes and needs 0.5 GB instead of ten and 1.5 GB.
-ENVIRONMENT = {
+SERVER_ENV = {
     "PYTHONWARNINGS": "ignore",
     "MLFLOW_SERVER_ENABLE_JOB_EXECUTION": "false",
     "MLFLOW_DISABLE_TELEMETRY": "true",
     "MLFLOW_MODEL_CATALOG_URI": "",  # otherwise its pages on model providers download a catalog
 }
 # Not passed as an argument, because all users of the machine can see arguments, including passwords.
-STORE = "MLFLOW_BACKEND_STORE_URI"
+STORE_URI_ENV_VAR = "MLFLOW_BACKEND_STORE_URI"
 
 
 def ui_command(
@@ -57,25 +57,27 @@ def ui_command(
     """
     reject_archive(sweep or "")
     console = open_console()
-    uri = tracking_uri or default_uri(runs_dir)
+    uri = tracking_uri or default_tracking_uri(runs_dir)
     if uri.startswith(("http://", "https://")):
-        page = _page(uri, sweep, runs_dir, console)
-        _tell(console, f"The store is a server with its own pages: {public(uri).rstrip('/')}/{page}")
+        page = _find_sweep_url_path(uri, sweep, runs_dir, console)
+        _print_unwrapped(
+            console, f"The store is a server with its own pages: {redact_credentials(uri).rstrip('/')}/{page}"
+        )
         return
     _check_store(uri)
     server_port = find_free_port(port, DEFAULT_PORT)
-    with _server(uri, server_port) as server:
-        page = _page(uri, sweep, runs_dir, console)  # while the server starts
+    with _run_mlflow_server(uri, server_port) as server:
+        page = _find_sweep_url_path(uri, sweep, runs_dir, console)  # while the server starts
         address = f"http://{HOST}:{server_port}"
         _wait_until_up(server, address)
-        _tell(console, f"MLflow's pages: {address}/{page}")
-        _tell(console, f"They show {public(uri)} until Ctrl-C.")
+        _print_unwrapped(console, f"MLflow's pages: {address}/{page}")
+        _print_unwrapped(console, f"They show {redact_credentials(uri)} until Ctrl-C.")
         server.wait()
     if server.returncode not in (0, -signal.SIGTERM, -signal.SIGKILL):
         raise ConfigError(f"MLflow's server stopped with exit code {server.returncode}: see its output above")
 
 
-def _page(uri: str, sweep: str | None, runs_dir: Path, console: Console) -> str:
+def _find_sweep_url_path(uri: str, sweep: str | None, runs_dir: Path, console: Console) -> str:
     """The path after the server's address that opens the sweep; "" if the store is not readable.
 
     Raises `ConfigError` if the store lacks a sweep that the user named.
@@ -90,19 +92,21 @@ def _page(uri: str, sweep: str | None, runs_dir: Path, console: Console) -> str:
     try:
         page, num_trials = prepare_sweep_page(uri, sweep_name)
     except store_error_types() as error:
-        _tell(console, f"MLflow cannot show the sweep: {format_store_error(error, uri)}")
+        _print_unwrapped(console, f"MLflow cannot show the sweep: {format_store_error(error, uri)}")
         return ""
     if sweep and not num_trials:
-        raise ConfigError(f"the MLflow store {public(uri)} has no trial of a sweep {sweep!r}: `minrl sync` sends it")
+        raise ConfigError(
+            f"the MLflow store {redact_credentials(uri)} has no trial of a sweep {sweep!r}: `minrl sync` sends it"
+        )
     if num_trials > RUNS_PER_PAGE:
-        _tell(
+        _print_unwrapped(
             console,
             f"MLflow draws {RUNS_PER_PAGE} of the {num_trials} trials until you click `Load more` below their list.",
         )
     return page
 
 
-def _tell(console: Console, text: str) -> None:
+def _print_unwrapped(console: Console, text: str) -> None:
     """Prints on one line, even on a narrow terminal, so that addresses can be copied."""
     console.print(text, soft_wrap=True)
 
@@ -112,7 +116,7 @@ def _check_store(uri: str) -> None:
 
     Also updates the paths of artifacts if the store was moved.
     """
-    file = sqlite_file(uri)
+    file = parse_sqlite_path(uri)
     if file is None:
         return
     if not file.is_file():
@@ -131,28 +135,31 @@ def _check_store(uri: str) -> None:
 
 
 @contextmanager
-def _server(uri: str, port: int) -> Iterator[subprocess.Popen[bytes]]:
+def _run_mlflow_server(uri: str, port: int) -> Iterator[subprocess.Popen[bytes]]:
     """Runs MLflow's server in its own process group, which is ended after Ctrl-C or SIGTERM."""
     command = [sys.executable, "-m", "mlflow", "server", "--host", HOST, "--port", str(port)]
     command += ["--workers", "1", "--uvicorn-opts", "--log-level warning"]
     server = subprocess.Popen(
-        command, env={**os.environ, **ENVIRONMENT, STORE: uri}, stdout=subprocess.DEVNULL, start_new_session=True
+        command,
+        env={**os.environ, **SERVER_ENV, STORE_URI_ENV_VAR: uri},
+        stdout=subprocess.DEVNULL,
+        start_new_session=True,
     )
-    previous_handler = signal.signal(signal.SIGTERM, _interrupt)
+    previous_handler = signal.signal(signal.SIGTERM, _raise_keyboard_interrupt)
     try:
         yield server
     except KeyboardInterrupt:
         pass  # the usual way to end it
     finally:
-        _end(server)
+        _terminate_process_group(server)
         signal.signal(signal.SIGTERM, previous_handler)
 
 
-def _interrupt(_signal: int, _frame: FrameType | None) -> None:
+def _raise_keyboard_interrupt(_signal: int, _frame: FrameType | None) -> None:
     raise KeyboardInterrupt
 
 
-def _end(server: subprocess.Popen[bytes]) -> None:
+def _terminate_process_group(server: subprocess.Popen[bytes]) -> None:
     """Ends all processes of the server's group: first with SIGTERM, then with SIGKILL."""
     for signal_number, timeout in ((signal.SIGTERM, STOP_TIMEOUT_S), (signal.SIGKILL, STOP_TIMEOUT_S)):
         deadline = time.monotonic() + timeout

@@ -6,16 +6,16 @@ from typing import Annotated
 
 import typer
 
-from minrl.cli.option_groups import values_of, with_option_groups
-from minrl.cli.options import Consent, Location, Reporting
+from minrl.cli.option_groups import options_to_kwargs, with_option_groups
+from minrl.cli.options import LocationOptions, PermissionOptions, ReportingOptions
 
 
 @with_option_groups
 def work_command(
     file: Annotated[str, typer.Argument(help="Sweep file, or name of a built-in sweep.")],
-    location: Location,
-    reporting: Reporting,
-    consent: Consent,
+    location: LocationOptions,
+    reporting: ReportingOptions,
+    consent: PermissionOptions,
 ) -> None:
     """Train free trials of a sweep, one at a time, next to other workers.
 
@@ -44,7 +44,7 @@ def work_command(
     from minrl.core.terminal import open_console
     from minrl.sweeps.running.workers.worker import run_worker
 
-    request = SweepRequest(file=file, **values_of(location, reporting, consent))
+    request = SweepRequest(file=file, **options_to_kwargs(location, reporting, consent))
     submission = request.build_submission()
     request.check_consent(submission.spec)
     exit_code = run_worker(submission, open_console())

@@ -10,28 +10,28 @@ from typing import Any
 from urllib.parse import parse_qsl, quote, quote_plus, unquote, unquote_plus
 
 # In a search for runs in MLflow. A page of a thousand, with all metrics and settings, can exceed the time limit.
-RUNS_A_PAGE = 100
+RUNS_PER_PAGE = 100
 # Options of database drivers whose values are not secret.
-_PLAIN_OPTIONS = ("charset", "connect_timeout", "driver", "mode", "sslmode", "timeout", "uri")
-_ADDRESS = re.compile(r"\b[A-Za-z][\w+.-]*://[^\s'\"<>]+")
+_NON_SECRET_OPTIONS = ("charset", "connect_timeout", "driver", "mode", "sslmode", "timeout", "uri")
+_URI = re.compile(r"\b[A-Za-z][\w+.-]*://[^\s'\"<>]+")
 # SQLite's messages for a file that is not a database, for a damaged one, and for tables that were never finished.
-_BROKEN = re.compile(
+_SQLITE_CORRUPTION = re.compile(
     r"malformed|not a database|(table|index) \S+ already exists|duplicate column|no such (table|column)|has no column",
     re.IGNORECASE,
 )
 
-_OF_SERVERS = {
+_SERVER_ERROR_FIXES = {
     "Invalid Host header": "start it with `mlflow server --allowed-hosts 'HOST:*'` (HOST as in the address)",
     "CERTIFICATE_VERIFY_FAILED": "set MLFLOW_TRACKING_SERVER_CERT_PATH to the certificate of its authority",
 }
 
 
-def default_uri(runs_dir: Path) -> str:
+def default_tracking_uri(runs_dir: Path) -> str:
     """The address of the default store: a SQLite file next to the runs."""
-    return sqlite_uri(runs_dir.resolve() / "mlflow.db")
+    return make_sqlite_uri(runs_dir.resolve() / "mlflow.db")
 
 
-def sqlite_uri(file: Path) -> str:
+def make_sqlite_uri(file: Path) -> str:
     """The address with which SQLAlchemy opens this file, whatever characters its path has.
 
     A path with a ``%`` or a ``?`` is percent-encoded, and its address names the driver. After a plain ``sqlite:///``,
@@ -43,20 +43,20 @@ def sqlite_uri(file: Path) -> str:
     return f"sqlite+pysqlite:///{path.replace('%', '%25').replace('?', '%3F')}"
 
 
-def sqlite_file(uri: str) -> Path | None:
+def parse_sqlite_path(uri: str) -> Path | None:
     """The file of ``sqlite:///relative`` or ``sqlite:////absolute``; None for other stores and for one in memory."""
     path, _, options = uri.partition("://")[2].partition("?")
-    if kind(uri) != "sqlite" or "uri=true" in options.lower() or path in ("", "/", "/:memory:"):
+    if uri_scheme(uri) != "sqlite" or "uri=true" in options.lower() or path in ("", "/", "/:memory:"):
         return None
     return Path(unquote(path.removeprefix("/")))
 
 
-def kind(uri: str) -> str:
+def uri_scheme(uri: str) -> str:
     """The database or protocol: ``postgresql`` for ``postgresql+psycopg://host/database``."""
     return uri.partition("://")[0].split("+")[0]
 
 
-def certificates() -> dict[str, Any]:
+def get_tls_options() -> dict[str, Any]:
     """Arguments for `requests`, so that it checks a server's certificate like MLflow's own client."""
     insecure = os.environ.get("MLFLOW_TRACKING_INSECURE_TLS", "").lower() in ("true", "1")
     return {
@@ -65,16 +65,16 @@ def certificates() -> dict[str, Any]:
     }
 
 
-def remedy(uri: str, error_message: str) -> str | None:
+def suggest_store_fix(uri: str, error_message: str) -> str | None:
     """Suggests a fix for an error of an MLflow store. Returns None if no fix is known.
 
     Fixes are known for a corrupted or incomplete SQLite file, and for a server that rejects its own host name or has a
     private certificate.
     """
-    if kind(uri) in ("http", "https"):
-        return next((fix for text, fix in _OF_SERVERS.items() if text in error_message), None)
-    file = sqlite_file(uri)
-    if file is None or not _BROKEN.search(error_message):
+    if uri_scheme(uri) in ("http", "https"):
+        return next((fix for text, fix in _SERVER_ERROR_FIXES.items() if text in error_message), None)
+    file = parse_sqlite_path(uri)
+    if file is None or not _SQLITE_CORRUPTION.search(error_message):
         return None
     return (
         f"move {file} away and run the same `minrl sweep` again, or `minrl sync`: everything is sent again from the "
@@ -85,7 +85,7 @@ def remedy(uri: str, error_message: str) -> str | None:
 # --- secrets ----------------------------------------------------------------------------------------------------------
 
 
-def public(uri: str) -> str:
+def redact_credentials(uri: str) -> str:
     """The address without login, options and fragment, because each can contain a secret."""
     scheme, separator, rest = uri.partition("://")
     if not separator:
@@ -102,19 +102,19 @@ def public(uri: str) -> str:
     return f"{scheme}://{host}{slash}{path}"
 
 
-def without_secrets(text: str, uri: str) -> str:
+def redact_secrets_in_text(text: str, uri: str) -> str:
     """Removes the secrets of `uri`, in any URL encoding, and those of all other URIs from a text.
 
     For error messages.
     """
-    text = text.replace(uri, public(uri))
-    forms = {form for secret in _secrets(uri) for form in _forms(secret)}
+    text = text.replace(uri, redact_credentials(uri))
+    forms = {form for secret in _find_secrets(uri) for form in _list_url_encodings(secret)}
     for form in sorted(forms, key=len, reverse=True):
         text = text.replace(form, "***")
-    return _ADDRESS.sub(lambda match: public(match.group()), text)
+    return _URI.sub(lambda match: redact_credentials(match.group()), text)
 
 
-def _secrets(uri: str) -> Iterator[str]:
+def _find_secrets(uri: str) -> Iterator[str]:
     """Yields the secrets in a URI: the password, a login that is a token, and the values of options.
 
     It also yields the parts of the password, because a library may split it wrongly.
@@ -126,14 +126,14 @@ def _secrets(uri: str) -> Iterator[str]:
         if colon:
             yield password
             yield from (piece for piece in re.split("[@/?#:]", password) if len(piece) > 2)
-        elif at_sign and kind(uri) in ("http", "https"):
+        elif at_sign and uri_scheme(uri) in ("http", "https"):
             yield user
         rest = after_login if at_sign else rest
     for name, value in parse_qsl(rest.partition("?")[2].partition("#")[0]):
-        if name.lower() not in _PLAIN_OPTIONS:
+        if name.lower() not in _NON_SECRET_OPTIONS:
             yield value
 
 
-def _forms(secret: str) -> set[str]:
+def _list_url_encodings(secret: str) -> set[str]:
     decoded = {secret, unquote(secret), unquote_plus(secret)}
     return {form for text in decoded for form in (text, quote(text), quote(text, safe=""), quote_plus(text))} - {""}

@@ -12,26 +12,26 @@ MIB = 2**20
 
 def keep_freed_memory() -> None:
     """Keeps freed tensors for the next pass. Otherwise the system clears their pages again each time."""
-    _call("mallopt", M_MMAP_THRESHOLD, 32 * MIB)  # the largest that it takes
-    _call("mallopt", M_TRIM_THRESHOLD, 512 * MIB)
+    _call_libc("mallopt", M_MMAP_THRESHOLD, 32 * MIB)  # the largest that it takes
+    _call_libc("mallopt", M_TRIM_THRESHOLD, 512 * MIB)
 
 
-def return_freed_memory() -> None:
+def stop_keeping_freed_memory() -> None:
     """From now on, freed tensors go back to the system at once."""
-    _call("mallopt", M_MMAP_THRESHOLD, MIB)
-    _call("mallopt", M_TRIM_THRESHOLD, MIB)
-    give_back()
+    _call_libc("mallopt", M_MMAP_THRESHOLD, MIB)
+    _call_libc("mallopt", M_TRIM_THRESHOLD, MIB)
+    release_memory()
 
 
-def give_back() -> None:
+def release_memory() -> None:
     """Returns free heap memory to the operating system.
 
     The C library keeps freed tensors of up to 32 MB, in pieces between those in use. After a trial with 135 M
     parameters, this was two gigabytes, which the next trial did not reuse.
     """
-    _call("malloc_trim", 0)
+    _call_libc("malloc_trim", 0)
 
 
-def _call(function: str, *arguments: int) -> None:
+def _call_libc(function: str, *arguments: int) -> None:
     with contextlib.suppress(OSError, AttributeError):
         getattr(ctypes.CDLL(None), function)(*arguments)

@@ -7,7 +7,7 @@ import re
 from collections.abc import Sequence
 from pathlib import Path
 
-LONGEST = 1200  # characters of an error message
+MAX_MESSAGE_CHARS = 1200  # characters of an error message
 
 
 class ConfigError(ValueError):
@@ -27,12 +27,12 @@ class MachineError(RuntimeError):
 
 
 class DamagedError(MachineError):
-    """A file that minrl wrote, `path`, is empty, cut off or changed. `damaged` creates this error."""
+    """A file that minrl wrote, `path`, is empty, cut off or changed. `make_damaged_error` creates this error."""
 
     path: Path
 
 
-def damaged(path: Path, reason: str) -> DamagedError:
+def make_damaged_error(path: Path, reason: str) -> DamagedError:
     error = DamagedError(f"{path} is damaged ({reason}): run `minrl doctor --fix` to repair it")
     error.path = path
     return error
@@ -62,7 +62,7 @@ class DivergedError(ArithmeticError):
     """A loss, a gradient or an updated weight is not finite, so training cannot continue."""
 
 
-def nearest(word: str, candidates: Sequence[str], most: int = 1) -> str:
+def did_you_mean(word: str, candidates: Sequence[str], most: int = 1) -> str:
     """Suggests the nearest candidates, as in `` (did you mean 'x'?)``. Empty if none is near."""
     matches = difflib.get_close_matches(word, candidates, n=most, cutoff=0.5)
     if not matches:  # a name without its section: lr for optim.lr, grad_norm for actor/grad_norm
@@ -70,6 +70,6 @@ def nearest(word: str, candidates: Sequence[str], most: int = 1) -> str:
     return f" (did you mean {' or '.join(map(repr, matches))}?)" if matches else ""
 
 
-def brief(text: str) -> str:
+def truncate_message(text: str) -> str:
     """Cuts the middle out of a long message. Its start (what is wrong) and its end (what to do) remain."""
-    return text if len(text) <= LONGEST else f"{text[: LONGEST - 300]} ... {text[-200:]}"
+    return text if len(text) <= MAX_MESSAGE_CHARS else f"{text[: MAX_MESSAGE_CHARS - 300]} ... {text[-200:]}"

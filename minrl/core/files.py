@@ -18,17 +18,17 @@ from keyword import iskeyword
 from pathlib import Path
 from typing import Any
 
-from minrl.core.errors import ConfigError, damaged
+from minrl.core.errors import ConfigError, make_damaged_error
 
-FORMAT = 4  # version of the runs folder; raise it if earlier releases would misread what this one writes
-SEAL = "crc32"  # the last entry of an object with a checksum
+RUNS_FORMAT_VERSION = 4  # version of the runs folder; raise it if earlier releases would misread what this one writes
+CHECKSUM_KEY = "crc32"  # the last entry of an object with a checksum
 
-REOPENED = 5  # attempts; a file is replaced at most a few times a second
+MAX_STALE_RETRIES = 5  # attempts; a file is replaced at most a few times a second
 
-_NOT_IN_AN_ADDRESS = re.compile(r"[\x00-\x1f\x7f\ud800-\udfff]")
+_INVALID_IN_URI = re.compile(r"[\x00-\x1f\x7f\ud800-\udfff]")
 
 
-def local_path(text: str | Path, name: str) -> Path:
+def parse_user_path(text: str | Path, name: str) -> Path:
     """The path that a user wrote, with ``~`` expanded; it need not exist.
 
     Raises `ConfigError` for an impossible path: an unknown user's home, a name that is too long, a folder without
@@ -43,7 +43,7 @@ def local_path(text: str | Path, name: str) -> Path:
     return path
 
 
-def path_of(name: bytes) -> Path:
+def path_from_bytes(name: bytes) -> Path:
     return Path(os.fsdecode(name))
 
 
@@ -52,13 +52,13 @@ def default_runs_directory() -> str:
     return os.environ.get("MINRL_RUNS_DIR") or "runs"
 
 
-def runs_directory(text: str | Path) -> Path:
+def parse_runs_dir(text: str | Path) -> Path:
     """The folder in ``--runs-dir`` or MINRL_RUNS_DIR, for all commands.
 
-    Raises `ConfigError` like `local_path`, and for a path that cannot be part of the address of MLflow's store.
+    Raises `ConfigError` like `parse_user_path`, and for a path that cannot be part of the address of MLflow's store.
     """
-    path = local_path(text, "--runs-dir")
-    invalid = _NOT_IN_AN_ADDRESS.search(str(path.absolute()))
+    path = parse_user_path(text, "--runs-dir")
+    invalid = _INVALID_IN_URI.search(str(path.absolute()))
     if invalid is not None:
         raise ConfigError(
             f"--runs-dir={str(path)!r}: MLflow's store cannot be in a folder with {invalid[0]!r} in its name: choose "
@@ -67,9 +67,9 @@ def runs_directory(text: str | Path) -> Path:
     return path
 
 
-def output_path(text: str | Path) -> Path:
+def parse_output_path(text: str | Path) -> Path:
     """The path in ``--out``, for all commands."""
-    return local_path(text, "--out")
+    return parse_user_path(text, "--out")
 
 
 def is_module_name(text: str) -> bool:
@@ -95,7 +95,7 @@ def read_bytes(path: Path) -> bytes:
 
     On NFS, reading a file that was replaced after it was opened raises ESTALE. It is then opened again.
     """
-    for _ in range(REOPENED):
+    for _ in range(MAX_STALE_RETRIES):
         try:
             return path.read_bytes()
         except OSError as error:
@@ -111,13 +111,13 @@ def read_json(path: Path) -> dict[str, Any]:
     return content
 
 
-def write_sealed(path: Path, content: Mapping[str, Any]) -> None:
-    """Like `write_json`, with a checksum for `read_sealed`."""
-    write_json(path, {**content, SEAL: _checksum(content)})
+def write_checksummed_json(path: Path, content: Mapping[str, Any]) -> None:
+    """Like `write_json`, with a checksum for `read_checksummed_json`."""
+    write_json(path, {**content, CHECKSUM_KEY: _checksum(content)})
 
 
-def read_sealed(path: Path) -> dict[str, Any]:
-    """The object that `write_sealed` wrote. Raises `DamagedError`, with the path, if the file has changed.
+def read_checksummed_json(path: Path) -> dict[str, Any]:
+    """The object that `write_checksummed_json` wrote. Raises `DamagedError`, with the path, if the file has changed.
 
     Earlier versions wrote no checksum, and their objects are accepted. Raises `ConfigError` for an object in the format
     of a newer release.
@@ -125,10 +125,10 @@ def read_sealed(path: Path) -> dict[str, Any]:
     try:
         content = read_json(path)
     except ValueError as error:  # includes UnicodeDecodeError
-        raise damaged(path, "it is empty" if path.stat().st_size == 0 else "it is no JSON object") from error
-    if SEAL in content and content.pop(SEAL) != _checksum(content):
-        raise damaged(path, "its checksum does not match")
-    if isinstance(version := content.get("format"), int) and version > FORMAT:
+        raise make_damaged_error(path, "it is empty" if path.stat().st_size == 0 else "it is no JSON object") from error
+    if CHECKSUM_KEY in content and content.pop(CHECKSUM_KEY) != _checksum(content):
+        raise make_damaged_error(path, "its checksum does not match")
+    if isinstance(version := content.get("format"), int) and version > RUNS_FORMAT_VERSION:
         raise ConfigError(f"{path} was written by a newer release of minrl: upgrade minrl to use this folder")
     return content
 
@@ -146,7 +146,7 @@ def write_atomically(path: Path, content: str | bytes) -> None:
         temporary.write_bytes(content.encode() if isinstance(content, str) else content)
 
 
-def as_made_here(folder: Path) -> None:
+def reset_file_permissions(folder: Path) -> None:
     """Gives the files in `folder` the permissions of a new file there.
 
     safetensors 0.8 and later writes files that only their owner can read.
@@ -164,7 +164,7 @@ def as_made_here(folder: Path) -> None:
 
 
 @contextmanager
-def disk_errors(folder: Path) -> Iterator[None]:
+def translate_disk_errors(folder: Path) -> Iterator[None]:
     """Raises `OSError` if the disk is full while the block writes a model. safetensors and tokenizers do not."""
     try:
         yield
@@ -175,7 +175,7 @@ def disk_errors(folder: Path) -> Iterator[None]:
         raise OSError(int(match[1]), os.strerror(int(match[1])), str(folder)) from error
 
 
-def _beside(path: Path) -> Path:
+def _temporary_path(path: Path) -> Path:
     """The temporary name of this process for `path`. Processes in containers on several hosts often have equal ids."""
     return path.with_name(f".{path.name}.{socket.gethostname()}.{os.getpid()}.tmp")
 
@@ -188,7 +188,7 @@ def atomic_path(path: Path, replace: bool = True) -> Iterator[Path]:
     `path` exists by then, so that only one of several writers succeeds.
     """
     path.parent.mkdir(parents=True, exist_ok=True)
-    temporary = _beside(path)
+    temporary = _temporary_path(path)
     try:
         yield temporary
         with open(temporary, "r+b") as file:  # Windows syncs only files that are open for writing
@@ -196,12 +196,12 @@ def atomic_path(path: Path, replace: bool = True) -> Iterator[Path]:
         if replace:
             os.replace(temporary, path)
         else:
-            _create(temporary, path)
+            _link_exclusively(temporary, path)
     finally:
         temporary.unlink(missing_ok=True)
 
 
-def _create(temporary: Path, path: Path) -> None:
+def _link_exclusively(temporary: Path, path: Path) -> None:
     try:
         os.link(temporary, path)
     except FileExistsError:
@@ -225,7 +225,7 @@ def atomic_folder(path: Path) -> Iterator[Path]:
 
     An empty folder at `path` is replaced. One with files in it raises `OSError`, unless the caller removes it first.
     """
-    temporary = _beside(path)
+    temporary = _temporary_path(path)
     shutil.rmtree(temporary, ignore_errors=True)
     try:
         temporary.mkdir(parents=True)

@@ -14,20 +14,20 @@ from minrl.core.keys import FORMER
 _printed: set[str] = set()
 
 
-def hint(line: str) -> None:
+def print_note_once(line: str) -> None:
     """Prints the line once per process, on stderr, because a program may read stdout."""
     if line not in _printed:
         _printed.add(line)
         print(f"note: {line}", file=sys.stderr)
 
 
-def metric(name: str) -> str:
+def current_metric_name(name: str) -> str:
     """The current name of a metric that the user has named."""
     if name in FORMER:
-        hint(f"the metric {name} is now called {FORMER[name]}")
+        print_note_once(f"the metric {name} is now called {FORMER[name]}")
     return FORMER.get(name, name)
 
 
-def metrics(values: Mapping[str, float]) -> dict[str, float]:
+def rename_former_metrics(values: Mapping[str, float]) -> dict[str, float]:
     """Replaces former metric names in the keys by the current ones."""
-    return {metric(name): value for name, value in values.items()}
+    return {current_metric_name(name): value for name, value in values.items()}

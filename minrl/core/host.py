@@ -10,8 +10,8 @@ import os
 from pathlib import Path
 from typing import NamedTuple
 
-OWN_GROUPS = Path("/proc/self/cgroup")
-GROUPS = Path("/sys/fs/cgroup")
+PROCESS_CGROUPS = Path("/proc/self/cgroup")
+CGROUP_ROOT = Path("/sys/fs/cgroup")
 MEMINFO = Path("/proc/meminfo")
 # For cgroup v2 and v1: the file with the limit, the file with the usage, and the prefix of the keys in memory.stat.
 MEMORY_FILES = (("memory.max", "memory.current", ""), ("memory.limit_in_bytes", "memory.usage_in_bytes", "total_"))
@@ -29,7 +29,7 @@ class HostMemory(NamedTuple):
 def read_host_memory() -> HostMemory:
     """The memory of this machine, within the limits of this process's control groups and their parents."""
     limit, available = _read_machine_memory()
-    for group in _control_groups("memory"):
+    for group in _list_cgroup_folders("memory"):
         for limit_file, usage_file, prefix in MEMORY_FILES:
             group_limit = _read_number(group / limit_file)
             if group_limit is None:
@@ -47,7 +47,7 @@ def available_cores() -> int:
     A container with a limit of two cores on a node with 64 sees all 64, and may run on each.
     """
     cores = len(os.sched_getaffinity(0)) if hasattr(os, "sched_getaffinity") else os.cpu_count() or 1
-    return max(1, int(min([cores, *map(_read_cpu_limit, _control_groups("cpu"))])))
+    return max(1, int(min([cores, *map(_read_cpu_limit, _list_cgroup_folders("cpu"))])))
 
 
 def _read_machine_memory() -> HostMemory:
@@ -63,16 +63,16 @@ def _read_machine_memory() -> HostMemory:
     return HostMemory(memory.total, memory.available)
 
 
-def _control_groups(controller: str) -> list[Path]:
+def _list_cgroup_folders(controller: str) -> list[Path]:
     """The folders of this process's control groups, and of their parents."""
     folders: list[Path] = []
-    for line in _read_text(OWN_GROUPS).splitlines():
+    for line in _read_text(PROCESS_CGROUPS).splitlines():
         _, controllers, path = line.split(":", 2)  # version 2 has a single group, without controllers
         if controllers and controller not in controllers.split(","):
             continue
         # Inside a container, the group's path may be that of the host. Then only the topmost folder exists, which is
         # the container's own group.
-        group = (GROUPS / controller if controllers else GROUPS) / path.strip("/")
+        group = (CGROUP_ROOT / controller if controllers else CGROUP_ROOT) / path.strip("/")
         folders += (group, *group.parents)[: len(Path(path).parts)]
     return folders
 

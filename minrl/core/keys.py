@@ -273,83 +273,83 @@ _REFUSED = re.compile(r"[^A-Za-z0-9_. -]")
 _LONGEST = 100  # characters of a set's name; MLflow allows 250 for a whole key
 
 
-def val(split_set: str, name: str) -> str:
+def val_key(split_set: str, name: str) -> str:
     """The key ``val/<set>/<name>`` of a held-out metric, e.g. ``val_key("all", average_at(4))``.
 
     Tasks choose the names of sets and difficulties. If MLflow would reject one, it is changed and gets a hash, so that
     it stays unique.
     """
-    return f"val/{accepted(split_set)}/{name}"
+    return f"val/{mlflow_safe_name(split_set)}/{name}"
 
 
-def final(split_set: str, name: str) -> str:
+def final_key(split_set: str, name: str) -> str:
     """The key ``final/<set>/<name>`` of a metric of the evaluation after training."""
-    return f"final/{accepted(split_set)}/{name}"
+    return f"final/{mlflow_safe_name(split_set)}/{name}"
 
 
-def averaged(split_set: str, name: str) -> str:
+def averaged_key(split_set: str, name: str) -> str:
     """The key ``averaged/<set>/<name>`` of a metric of the averaged weights."""
-    return f"averaged/{accepted(split_set)}/{name}"
+    return f"averaged/{mlflow_safe_name(split_set)}/{name}"
 
 
-def base_final(split_set: str, name: str) -> str:
+def base_final_key(split_set: str, name: str) -> str:
     """The key ``base_final/<set>/<name>`` of a metric of the base model."""
-    return f"base_final/{accepted(split_set)}/{name}"
+    return f"base_final/{mlflow_safe_name(split_set)}/{name}"
 
 
-def base_counterpart(key: str) -> str:
+def to_base_final_key(key: str) -> str:
     """The base model's metric that corresponds to this metric of the final evaluation."""
     return f"base_final/{key.partition('/')[2]}"
 
 
-def accepted(name: str) -> str:
+def mlflow_safe_name(name: str) -> str:
     """The name as part of a key that MLflow accepts: unchanged if possible, else changed but unique."""
-    return name if _is_plain(name) else _marked(name)
+    return name if _is_valid_in_mlflow(name) else _sanitize_with_hash(name)
 
 
-def own_set(name: str) -> str:
+def task_set_name(name: str) -> str:
     """The name under which a task's held-out set appears in metric keys.
 
     ``all`` and ``level_<difficulty>`` are renamed, because these names have a fixed meaning.
     """
-    return _marked(f"set_{name}") if name == VAL_ALL or name.startswith(LEVEL) else name
+    return _sanitize_with_hash(f"set_{name}") if name == VAL_ALL or name.startswith(LEVEL) else name
 
 
-def level(difficulty: str) -> str:
+def level_set_name(difficulty: str) -> str:
     """The set name under which the problems of one difficulty appear in metric keys."""
     return f"{LEVEL}{difficulty}"
 
 
-def _is_plain(name: str) -> bool:
+def _is_valid_in_mlflow(name: str) -> bool:
     return name not in ("", ".", "..") and len(name) <= _LONGEST and not _REFUSED.search(name)
 
 
-def _marked(name: str) -> str:
+def _sanitize_with_hash(name: str) -> str:
     return f"{_REFUSED.sub('_', name)[:_LONGEST]}-{hashlib.sha256(name.encode()).hexdigest()[:8]}"
 
 
-def late(key: str, grid_cell: str) -> str:
+def late_mean_key(key: str, grid_cell: str) -> str:
     """The key, on a sweep's parent run, of a metric's late mean in one grid cell, averaged over seeds."""
-    return f"late/{key}/{accepted(grid_cell)}"
+    return f"late/{key}/{mlflow_safe_name(grid_cell)}"
 
 
-def score_of(part: str) -> str:
+def score_part_name(part: str) -> str:
     """The name for the mean of a part of the score, e.g. ``score_judge``."""
-    return f"{PART}{accepted(part)}"
+    return f"{PART}{mlflow_safe_name(part)}"
 
 
-def parts_in(sample: Mapping[Any, Any]) -> dict[str, float]:
+def extract_score_parts(sample: Mapping[Any, Any]) -> dict[str, float]:
     """The parts of a recorded sample's score, by name. Missing ones (None or NaN) are left out."""
     parts = {name.removeprefix(PART): value for name, value in sample.items() if str(name).startswith(PART)}
     return {name: value for name, value in parts.items() if value is not None and value == value}
 
 
-def varied(name: str) -> str:
-    """The key for the share of groups in which ``reward``, ``score`` or ``score_<part>`` varies."""
+def group_varied_key(name: str) -> str:
+    """The key for the share of groups in which ``reward_key``, ``score`` or ``score_<part>`` varies."""
     return f"group/varied/{name}"
 
 
-def reward(name: str) -> str:
+def reward_key(name: str) -> str:
     return f"reward/{name}"
 
 
@@ -366,27 +366,27 @@ def pass_at(k: int) -> str:
     return f"pass_at_{k}"
 
 
-def pass_sizes(k: int) -> list[int]:
+def pass_at_k_values(k: int) -> list[int]:
     """The values of k for which an evaluation of k samples per problem logs `pass_at`: 2, 4, 8, ... and k."""
     return sorted({k, *(2**power for power in range(1, k.bit_length()))})
 
 
-def actor(name: str) -> str:
+def actor_key(name: str) -> str:
     """The key of a custom loss's metric."""
-    return f"actor/{accepted(name)}"
+    return f"actor/{mlflow_safe_name(name)}"
 
 
-def batch(name: str) -> str:
+def batch_key(name: str) -> str:
     """The key of a custom advantage function's metric."""
-    return f"batch/{accepted(name)}"
+    return f"batch/{mlflow_safe_name(name)}"
 
 
-def method(name: str) -> str:
+def method_key(name: str) -> str:
     """The key of a custom step function's metric."""
-    return f"method/{accepted(name)}"
+    return f"method/{mlflow_safe_name(name)}"
 
 
-def timing(phase: str) -> str:
+def timing_key(phase: str) -> str:
     return f"{TIMING}/{phase}"
 
 

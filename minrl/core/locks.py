@@ -18,13 +18,18 @@ except ImportError:  # on Windows, where minrl only reads results
 else:
     HAS_LOCKS = True
 
-_UNSUPPORTED = (errno.ENOLCK, errno.ENOTSUP, errno.ENOSYS, errno.EINVAL)  # Lustre with noflock, NFS without lockd
+_UNSUPPORTED_ERRNOS = (
+    errno.ENOLCK,
+    errno.ENOTSUP,
+    errno.ENOSYS,
+    errno.EINVAL,
+)  # Lustre with noflock, NFS without lockd
 MOUNTS = Path("/proc/self/mountinfo")
 # Mount options with which `flock` succeeds, but other machines do not see the lock (Lustre, GFS2, NFS, SMB).
-_LOCAL = ("localflock", "localflocks", "nolock", "local_lock=all", "local_lock=flock", "nobrl")
+_LOCAL_LOCK_OPTIONS = ("localflock", "localflocks", "nolock", "local_lock=all", "local_lock=flock", "nobrl")
 
 
-def lock(file: int | IO[str], wait: bool, shared: bool = False) -> bool:
+def acquire_file_lock(file: int | IO[str], wait: bool, shared: bool = False) -> bool:
     """Locks an open file for this process. Returns False if the file system has no locks.
 
     shared: only excludes processes that do not share the lock.
@@ -36,13 +41,13 @@ def lock(file: int | IO[str], wait: bool, shared: bool = False) -> bool:
     try:
         fcntl.flock(file, (fcntl.LOCK_SH if shared else fcntl.LOCK_EX) | (0 if wait else fcntl.LOCK_NB))
     except OSError as error:
-        if error.errno in _UNSUPPORTED:
+        if error.errno in _UNSUPPORTED_ERRNOS:
             return False
         raise
     return True
 
 
-def local_lock_option(folder: Path) -> str | None:
+def find_local_lock_option(folder: Path) -> str | None:
     """The mount option that limits locks in `folder` to one machine; None if there is none, or outside Linux."""
     device = folder.stat().st_dev
     try:
@@ -53,27 +58,27 @@ def local_lock_option(folder: Path) -> str | None:
     mount_options = (
         fields[-1].split(",") for fields in mounts if fields[2] == f"{os.major(device)}:{os.minor(device)}"
     )
-    return next((option for options in mount_options for option in options if option in _LOCAL), None)
+    return next((option for options in mount_options for option in options if option in _LOCAL_LOCK_OPTIONS), None)
 
 
 @contextmanager
-def locked(path: Path, wait: bool = True, shared: bool = False) -> Iterator[IO[str]]:
-    """Holds the lock on `path` during the block, and yields the open file. Raises the errors of `lock`.
+def hold_file_lock(path: Path, wait: bool = True, shared: bool = False) -> Iterator[IO[str]]:
+    """Holds the lock on `path` during the block, and yields the open file. Raises the errors of `acquire_file_lock`.
 
     Creates the file and its folder if necessary. If the file system has no locks, this excludes only processes of the
     same user on the same machine. On Windows it excludes none.
     """
     path.parent.mkdir(parents=True, exist_ok=True)
     with open(path, "a+") as file:  # over NFS, a shared lock needs a file that can be read
-        if lock(file, wait, shared) or not HAS_LOCKS:
+        if acquire_file_lock(file, wait, shared) or not HAS_LOCKS:
             yield file
             return
-        with open(_on_this_machine(path), "w") as substitute:
-            lock(substitute, wait, shared)
+        with open(_local_lock_path(path), "w") as substitute:
+            acquire_file_lock(substitute, wait, shared)
             yield file
 
 
-def _on_this_machine(path: Path) -> Path:
+def _local_lock_path(path: Path) -> Path:
     """The file on a local disk whose lock replaces that of `path`."""
     folder = Path(tempfile.gettempdir(), f"minrl-locks-{os.getuid()}")
     folder.mkdir(mode=0o700, exist_ok=True)

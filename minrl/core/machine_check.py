@@ -17,7 +17,7 @@ from collections.abc import Iterable, Iterator
 from pathlib import Path
 from typing import NamedTuple
 
-from minrl.core.errors import UnsuitableMachineError, brief
+from minrl.core.errors import UnsuitableMachineError, truncate_message
 
 GIB = 2**30
 TIMEOUT_S = 3.0  # for each program that a check runs
@@ -29,7 +29,7 @@ MIN_SHARED_BYTES = GIB // 2  # Docker's default of 64 MiB often fails, and the u
 COMPILERS = {"C": ("CC", ("gcc", "clang")), "C++": ("CXX", ("c++", "g++"))}  # where Triton and PyTorch look
 
 
-class Finding(NamedTuple):
+class MachineFinding(NamedTuple):
     """A problem of the machine. If it is not fatal, it is a warning."""
 
     topic: str
@@ -37,12 +37,12 @@ class Finding(NamedTuple):
     is_fatal: bool = True
 
 
-def raise_if_fatal(findings: Iterable[Finding]) -> list[str]:
+def raise_if_fatal(findings: Iterable[MachineFinding]) -> list[str]:
     """Raises `UnsuitableMachineError` with all findings if one is fatal. Otherwise returns the warnings."""
     unique = sorted(dict.fromkeys(findings), key=lambda finding: not finding.is_fatal)
     if not any(finding.is_fatal for finding in unique):
         return [finding.text for finding in unique]
-    lines = [brief(finding.text if finding.is_fatal else f"warning: {finding.text}") for finding in unique]
+    lines = [truncate_message(finding.text if finding.is_fatal else f"warning: {finding.text}") for finding in unique]
     if len(lines) > 1:
         lines.insert(0, f"this machine has {len(lines)} problems:")
     raise UnsuitableMachineError("\n- ".join(lines))
@@ -71,21 +71,21 @@ def read_driver_version() -> str | None:
     return version[0] if version else None
 
 
-def find_old_driver(driver: str, cuda: int) -> Iterator[Finding]:
+def find_old_driver(driver: str, cuda: int) -> Iterator[MachineFinding]:
     """Yields a finding if the NVIDIA driver is too old for this major version of CUDA.
 
     An older PyTorch is no remedy, because vLLM links to CUDA itself.
     """
     min_driver = MIN_DRIVERS.get(cuda, 0)
     if int(driver.split(".")[0]) < min_driver:
-        yield Finding(
+        yield MachineFinding(
             "driver",
             f"CUDA {cuda} cannot run on NVIDIA driver {driver}: update the driver to {min_driver} or later. "
             "A container uses its host's driver, so it needs another host",
         )
 
 
-def find_compiler_problems(c_for: str = "", cxx_for: str = "", headers_for: str = "") -> Iterator[Finding]:
+def find_compiler_problems(c_for: str = "", cxx_for: str = "", headers_for: str = "") -> Iterator[MachineFinding]:
     """Runs the compilers. Each argument names what needs the tool, and is empty if nothing does."""
     include = Path(sysconfig.get_path("include", "posix_prefix"))
     has_headers = (include / "Python.h").is_file()
@@ -96,26 +96,30 @@ def find_compiler_problems(c_for: str = "", cxx_for: str = "", headers_for: str 
         chosen = os.environ.get(variable)
         default = next(filter(shutil.which, names), None)
         try:
-            error = _preprocess(chosen or default, language, "stdlib.h")
+            error = _find_include_error(chosen or default, language, "stdlib.h")
             if error is None:
                 if headers_for and not has_headers:  # CPATH may name their folder
-                    has_headers = _preprocess(chosen or default, language, "Python.h") is None
+                    has_headers = _find_include_error(chosen or default, language, "Python.h") is None
                 continue
             remedies = [f"unset {variable}"] if chosen else []
-            if not chosen or _preprocess(default, language, "stdlib.h") is not None:
+            if not chosen or _find_include_error(default, language, "stdlib.h") is not None:
                 remedies.append("install gcc and g++ (Debian, Ubuntu: build-essential)")
-            yield Finding(language, f"{needed_by} needs a {language} compiler, and {error}: {', and '.join(remedies)}")
+            yield MachineFinding(
+                language, f"{needed_by} needs a {language} compiler, and {error}: {', and '.join(remedies)}"
+            )
         except subprocess.TimeoutExpired:
-            yield Finding(language, f"the {language} compiler did not answer in time, so it is not checked", False)
+            yield MachineFinding(
+                language, f"the {language} compiler did not answer in time, so it is not checked", False
+            )
     if headers_for and not has_headers:
-        yield Finding(
+        yield MachineFinding(
             "headers",
             f"{headers_for} needs Python.h, which is not in {include}: install Python's headers "
             f"(Debian, Ubuntu: python3.{sys.version_info.minor}-dev)",
         )
 
 
-def _preprocess(compiler: str | None, language: str, header: str) -> str | None:
+def _find_include_error(compiler: str | None, language: str, header: str) -> str | None:
     """Why the compiler cannot read the header; None if it can."""
     if compiler is None:
         return "none was found"
@@ -132,14 +136,14 @@ def _preprocess(compiler: str | None, language: str, header: str) -> str | None:
     return f"{compiler!r} fails ({reason})"
 
 
-def find_small_shared_memory() -> Iterator[Finding]:
+def find_small_shared_memory() -> Iterator[MachineFinding]:
     """Yields a warning if /dev/shm is too small for a trial on several GPUs.
 
     It is not fatal, because NCCL's need depends on how the GPUs are connected.
     """
     free = read_free_bytes(SHARED_MEMORY) if SHARED_MEMORY.is_dir() else 0
     if free < MIN_SHARED_BYTES and os.environ.get("NCCL_SHM_DISABLE") != "1":
-        yield Finding(
+        yield MachineFinding(
             "shared memory",
             f"{SHARED_MEMORY} has {format_bytes(free)} left, so NCCL may fail in a trial on several GPUs: "
             "start the container with --shm-size=2g",
@@ -149,15 +153,15 @@ def find_small_shared_memory() -> Iterator[Finding]:
 
 def read_free_bytes(folder: Path) -> float:
     """The free space for a folder, which need not exist. Infinite if its file system reports no size."""
-    usage = shutil.disk_usage(_nearest_folder(folder))
+    usage = shutil.disk_usage(_nearest_existing_folder(folder))
     return usage.free if usage.free or usage.total else float("inf")
 
 
 def is_same_disk(first: Path, second: Path) -> bool:
-    return _nearest_folder(first).stat().st_dev == _nearest_folder(second).stat().st_dev
+    return _nearest_existing_folder(first).stat().st_dev == _nearest_existing_folder(second).stat().st_dev
 
 
-def _nearest_folder(path: Path) -> Path:
+def _nearest_existing_folder(path: Path) -> Path:
     return next(folder for folder in (path.absolute(), *path.absolute().parents) if os.path.isdir(folder))
 
 

@@ -14,13 +14,13 @@ from contextlib import AbstractContextManager, ExitStack, contextmanager, redire
 from types import TracebackType
 from typing import IO, Any, TextIO, TypeVar, cast
 
-from minrl.core.errors import ConfigError, MachineError, brief
+from minrl.core.errors import ConfigError, MachineError, truncate_message
 
 T = TypeVar("T")
 STRICT_VARIABLE = "MINRL_STRICT"  # if it is 1, bugs in estimates and displays raise. The tests set it
 
 _reported: set[str] = set()  # the parts that have failed, and the causes
-_redirecting = threading.RLock()
+_redirect_lock = threading.RLock()
 _protected_blocks = 0
 
 
@@ -70,7 +70,9 @@ def _warn_once(part: str, cause: str, location: str = "") -> None:
     if part in _reported or cause in _reported:
         return
     _reported.update((part, cause))
-    line = f"warning: {part} failed, and minrl continues without it: {brief(' '.join(cause.split()))}{location}"
+    line = (
+        f"warning: {part} failed, and minrl continues without it: {truncate_message(' '.join(cause.split()))}{location}"
+    )
     print(line, file=NonfatalStream(sys.stderr), flush=True)
 
 
@@ -139,7 +141,7 @@ class NonfatalStream:
         A closed pipe stays replaced, so that new processes can print, too. A full disk may have space again later.
         """
         descriptor = self._stream.fileno()
-        with _redirecting, open(os.devnull, "wb") as devnull:
+        with _redirect_lock, open(os.devnull, "wb") as devnull:
             original = os.dup(descriptor)
             try:
                 os.dup2(devnull.fileno(), descriptor)

@@ -51,7 +51,7 @@ class PickledByPosition:
         cls.__setstate__ = cls.__setstate__  # type: ignore[method-assign]
 
     def __setstate__(self: Any, values: Sequence[Any]) -> None:
-        names = _name_values(self.__class__, len(values))
+        names = _infer_pickled_fields(self.__class__, len(values))
         for name, value in zip(names, values, strict=True):
             object.__setattr__(self, name, value)
         if len(names) < len(self.__dataclass_fields__):
@@ -62,7 +62,7 @@ class PickledByPosition:
 
 
 @cache
-def _name_values(cls: Any, count: int) -> tuple[str, ...]:
+def _infer_pickled_fields(cls: Any, count: int) -> tuple[str, ...]:
     """The fields that the class had when it was pickled with `count` values."""
     current = tuple(field.name for field in fields(cls))
     if count == len(current):

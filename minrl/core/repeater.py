@@ -7,7 +7,7 @@ from collections.abc import Callable
 from typing import Self
 
 
-class Repeater:
+class PeriodicThread:
     """Calls a function after each pause of `every_s` seconds, from `start` to `stop` or while a `with` block runs.
 
     An exception ends the thread, and Python prints it. The thread does not keep the process alive.

@@ -11,11 +11,11 @@ import re
 
 from minrl.core.errors import ConfigError
 
-LARGEST_SEED = 2**63 - 1
-MOST_SEEDS = 10_000  # in one list
+MAX_SEED = 2**63 - 1
+MAX_NUM_SEEDS = 10_000  # in one list
 
 
-def derive(seed: int, *names: str | int) -> int:
+def derive_seed(seed: int, *names: str | int) -> int:
     """A 63-bit seed that depends only on `seed` and `names`."""
     text = "\x1f".join([str(seed), *map(str, names)])
     return int.from_bytes(hashlib.sha256(text.encode()).digest()[:8], "big") >> 1
@@ -27,9 +27,9 @@ def parse_seeds(text: str) -> tuple[int, ...]:
     for part in text.split(","):
         match = re.fullmatch(r"\s*(\d{1,20})(?:\s*-\s*(\d{1,20}))?\s*", part)
         first, last = (0, -1) if match is None else (int(match[1]), int(match[2] or match[1]))
-        if not first <= last <= LARGEST_SEED:
+        if not first <= last <= MAX_SEED:
             raise ConfigError(f"{text!r} is not a list of seeds: write for example 5,7 or 5-9")
-        if last - first >= MOST_SEEDS:
-            raise ConfigError(f"{text!r} are more than {MOST_SEEDS:,} seeds: write for example 5-9")
+        if last - first >= MAX_NUM_SEEDS:
+            raise ConfigError(f"{text!r} are more than {MAX_NUM_SEEDS:,} seeds: write for example 5-9")
         seeds += range(first, last + 1)
     return tuple(dict.fromkeys(seeds))

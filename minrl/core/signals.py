@@ -3,7 +3,7 @@
 Ctrl-C sends SIGINT. systemd, Slurm and `timeout` send SIGTERM, and a closed terminal sends SIGHUP. Slurm can send
 SIGUSR1 some time before the limit (``#SBATCH --signal``). Schedulers send signals to the process, to its group, or to
 all processes that it has started. So processes that a step needs until its end are started within
-`signals_blocked`.
+`block_scheduler_signals`.
 """
 
 from __future__ import annotations
@@ -18,12 +18,12 @@ from contextlib import contextmanager, suppress
 from types import FrameType
 
 # Windows has only the first. Commands on results import this module there, but do not handle these signals.
-BY_SCHEDULERS = tuple(getattr(signal, name) for name in ("SIGTERM", "SIGHUP", "SIGUSR1") if hasattr(signal, name))
-REQUESTS = (signal.SIGINT, *BY_SCHEDULERS)
-ONE_REQUEST_S = 1.0  # `timeout` signals the process and its group, so two signals within a second count as one
+SCHEDULER_SIGNALS = tuple(getattr(signal, name) for name in ("SIGTERM", "SIGHUP", "SIGUSR1") if hasattr(signal, name))
+STOP_SIGNALS = (signal.SIGINT, *SCHEDULER_SIGNALS)
+DEBOUNCE_S = 1.0  # `timeout` signals the process and its group, so two signals within a second count as one
 
 
-class StopSignals:
+class StopSignalHandler:
     """Stores the first stop signal in `number` and calls `first`. A later one raises `KeyboardInterrupt`."""
 
     def __init__(self, first: Callable[[], None] = lambda: None) -> None:
@@ -40,7 +40,7 @@ class StopSignals:
 
     def install(self) -> None:
         """Handles the signals. Call it again after code that may have replaced a handler."""
-        for number in REQUESTS:
+        for number in STOP_SIGNALS:
             previous = signal.getsignal(number)
             if number == signal.SIGHUP and previous == signal.SIG_IGN:  # by nohup, to outlive the terminal
                 continue
@@ -61,7 +61,7 @@ class StopSignals:
             if number == signal.SIGHUP:
                 self._redirect_to_devnull()
             self._on_first_signal()
-        elif now - self._received_at > ONE_REQUEST_S:
+        elif now - self._received_at > DEBOUNCE_S:
             raise KeyboardInterrupt
 
     def _redirect_to_devnull(self) -> None:
@@ -75,7 +75,7 @@ class StopSignals:
         os.close(devnull)
 
 
-def repeat_lost_interrupts() -> None:
+def resend_lost_interrupts() -> None:
     """Sends a Ctrl-C again that arrived during a finalizer, because Python drops exceptions there."""
     previous_hook = sys.unraisablehook
 
@@ -84,12 +84,12 @@ def repeat_lost_interrupts() -> None:
             previous_hook(lost)
             return
         with suppress(RuntimeError):  # Python is ending and starts no thread, which is what the user wanted
-            threading.Timer(0.01, _interrupt).start()
+            threading.Timer(0.01, _send_sigint).start()
 
     sys.unraisablehook = hook
 
 
-def _interrupt() -> None:
+def _send_sigint() -> None:
     if sys.platform == "win32":  # where `os.kill` ends the process at once
         signal.raise_signal(signal.SIGINT)
     else:
@@ -97,13 +97,13 @@ def _interrupt() -> None:
 
 
 @contextmanager
-def signals_blocked() -> Iterator[None]:
+def block_scheduler_signals() -> Iterator[None]:
     """Processes that are started in the block, and their children, never receive a scheduler's stop signals.
 
     This process receives them only after the block, so keep it short. The protected processes end by themselves or by
     SIGKILL.
     """
-    previous_mask = signal.pthread_sigmask(signal.SIG_BLOCK, BY_SCHEDULERS)
+    previous_mask = signal.pthread_sigmask(signal.SIG_BLOCK, SCHEDULER_SIGNALS)
     try:
         yield
     finally:

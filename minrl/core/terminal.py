@@ -1,7 +1,7 @@
 r"""Prints text from users, data and models without executing the control sequences in it.
 
 A problem's id, a note or an exception may contain sequences that clear the screen, write to the clipboard or reverse a
-line. `guarded` prints them escaped (``\x1b``), wherever in the program they come from. This includes
+line. `escape_terminal_output` prints them escaped (``\x1b``), wherever in the program they come from. This includes
 colours: minrl's own are styles of `open_console`, and never part of a text.
 """
 
@@ -25,9 +25,9 @@ if TYPE_CHECKING:
     from rich.text import Text
 
 T = TypeVar("T")
-Progress = Callable[[int, int], None]  # arguments: how many are done, of how many
+ProgressCallback = Callable[[int, int], None]  # arguments: how many are done, of how many
 
-_HIDDEN = r"\r(?!\n)|[\x00-\x08\x0b\x0c\x0e-\x1f\x7f-\x9f\u200e\u200f\u202a-\u202e\u2066-\u2069\ud800-\udfff]"
+_CONTROL_CHARS = r"\r(?!\n)|[\x00-\x08\x0b\x0c\x0e-\x1f\x7f-\x9f\u200e\u200f\u202a-\u202e\u2066-\u2069\ud800-\udfff]"
 _COLOURS = r"\x1b\[[\d;]*m"
 _REDRAWING = r"\r|\x1b\[\?25[lh]|\x1b\[\d*[AK]"
 _TQDM = r"\A\r|\A(?:\x1b\[A)+\Z"  # progress bars of downloads, which move the cursor in separate writes
@@ -35,15 +35,17 @@ _TQDM = r"\A\r|\A(?:\x1b\[A)+\Z"  # progress bars of downloads, which move the c
 
 def escape_controls(text: str, allowed: str = "") -> str:
     r"""Escapes control characters as ``\x1b``. Sequences that match the regular expression `allowed` stay."""
-    return re.sub(f"({allowed or '(?!)'})|{_HIDDEN}", lambda match: match[1] or _named(match[0]), text)
+    return re.sub(
+        f"({allowed or '(?!)'})|{_CONTROL_CHARS}", lambda match: match[1] or _escape_character(match[0]), text
+    )
 
 
-def escape_all(text: str, but: str = "") -> str:
+def escape_unprintable(text: str, but: str = "") -> str:
     """`text` with all unprintable characters escaped, including colours. Characters in `but` stay."""
     return "".join(char if char.isprintable() or char in but else repr(char)[1:-1] for char in text)
 
 
-def _named(character: str) -> str:
+def _escape_character(character: str) -> str:
     return f"\\x{ord(character):02x}" if ord(character) < 256 else f"\\u{ord(character):04x}"
 
 
@@ -72,7 +74,7 @@ def _console_class() -> type[Console]:
             return super().render_str(escape_controls(text), **options)
 
         def render(self, renderable: RenderableType, options: ConsoleOptions | None = None) -> Iterable[Segment]:
-            _escape_texts(renderable)
+            _escape_renderable(renderable)
             for segment in super().render(renderable, options):
                 yield segment if segment.control else segment._replace(text=escape_controls(segment.text))
 
@@ -80,14 +82,14 @@ def _console_class() -> type[Console]:
             """A live display has just installed streams that would turn sequences into colours. It removes them."""
             super().push_render_hook(hook)
             if isinstance(sys.stdout, FileProxy):
-                sys.stdout = _Guarded(sys.stdout)
+                sys.stdout = _EscapingStream(sys.stdout)
             if isinstance(sys.stderr, FileProxy):
-                sys.stderr = _Guarded(sys.stderr, _TQDM)
+                sys.stderr = _EscapingStream(sys.stderr, _TQDM)
 
     return EscapingConsole
 
 
-def _escape_texts(renderable: object) -> None:
+def _escape_renderable(renderable: object) -> None:
     """Escapes a `Text`, or those in a table, in place. Styles stay on their characters."""
     from rich.table import Table  # here, for the same reason
     from rich.text import Span, Text
@@ -95,7 +97,7 @@ def _escape_texts(renderable: object) -> None:
     if isinstance(renderable, Table):
         for column in renderable.columns:
             for cell in (column.header, *column.cells, column.footer):
-                _escape_texts(cell)
+                _escape_renderable(cell)
     elif isinstance(renderable, Text) and (escaped := escape_controls(plain := renderable.plain)) != plain:
         spans = [
             Span(len(escape_controls(plain[:start])), len(escape_controls(plain[:end])), style)
@@ -105,7 +107,7 @@ def _escape_texts(renderable: object) -> None:
 
 
 @contextmanager
-def progress_bar(description: str) -> Iterator[Progress]:
+def progress_bar(description: str) -> Iterator[ProgressCallback]:
     """Shows what a command is doing, on the terminal of standard error, and removes it after the block.
 
     Yields a function that reports how far it is. Elsewhere, such as in a pipe, nothing is shown. Print nothing within
@@ -125,7 +127,7 @@ def progress_bar(description: str) -> Iterator[Progress]:
         yield lambda done, total: bar.update(task, completed=done, total=total, far=f"{done:,} of {total:,}")
 
 
-def followed(items: Iterable[T], description: str, total: int | None = None) -> Iterator[T]:
+def with_progress_bar(items: Iterable[T], description: str, total: int | None = None) -> Iterator[T]:
     """Yields the items, and shows the progress with `progress_bar`. `total` is their number if they have no length."""
     num_items = len(items) if isinstance(items, Sized) else total
     with progress_bar(description) as report:
@@ -135,7 +137,7 @@ def followed(items: Iterable[T], description: str, total: int | None = None) -> 
             yield item
 
 
-class _Guarded:
+class _EscapingStream:
     """A stream that escapes text with `escape_controls`, and otherwise behaves like the one that it wraps."""
 
     def __init__(self, stream: IO[str] | FileProxy, allowed: str = "") -> None:
@@ -143,12 +145,12 @@ class _Guarded:
         self._encoding = getattr(stream, "encoding", None)
 
     @property
-    def rich_proxied_file(self) -> _Guarded:
+    def rich_proxied_file(self) -> _EscapingStream:
         """The stream that rich's consoles write to instead of this one. Only it lets colours through."""
         stream: Any = self._stream
         while hasattr(stream, "rich_proxied_file"):
-            stream = stream._stream if isinstance(stream, _Guarded) else stream.rich_proxied_file
-        return _Guarded(stream, f"{_COLOURS}|{_REDRAWING}" if stream.isatty() else _COLOURS)
+            stream = stream._stream if isinstance(stream, _EscapingStream) else stream.rich_proxied_file
+        return _EscapingStream(stream, f"{_COLOURS}|{_REDRAWING}" if stream.isatty() else _COLOURS)
 
     def write(self, text: str) -> int:
         escaped = escape_controls(text, self._allowed)
@@ -168,10 +170,10 @@ class _Guarded:
 
 
 @contextmanager
-def guarded() -> Iterator[None]:
+def escape_terminal_output() -> Iterator[None]:
     """Applies `escape_controls` to all that the block prints, and to the traceback of an error that ends it."""
     streams = sys.stdout, sys.stderr
-    sys.stdout, sys.stderr = _Guarded(sys.stdout), _Guarded(sys.stderr, _TQDM)
+    sys.stdout, sys.stderr = _EscapingStream(sys.stdout), _EscapingStream(sys.stderr, _TQDM)
     try:
         yield
     except Exception:

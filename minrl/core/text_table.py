@@ -12,8 +12,8 @@ from collections.abc import Iterable, Sequence
 from dataclasses import dataclass
 from typing import TYPE_CHECKING, Any
 
-from minrl.core.escapes import for_markdown, for_spreadsheet
-from minrl.core.terminal import escape_all, escape_controls
+from minrl.core.escapes import escape_markdown, escape_spreadsheet_cell
+from minrl.core.terminal import escape_controls, escape_unprintable
 
 if TYPE_CHECKING:
     import pandas as pd
@@ -22,7 +22,7 @@ if TYPE_CHECKING:
 
 
 @dataclass(frozen=True)
-class Styled:
+class StyledText:
     """Text with a style: "bold", "code", or one that only a terminal shows, such as "dim" or "red".
 
     The style "markdown" marks text that already is Markdown. Never use it for text from users.
@@ -32,8 +32,8 @@ class Styled:
     style: str
 
 
-BREAK = Styled("\n", "break")  # a new line also in Markdown, where other newlines become spaces
-Cell = str | float | Styled | tuple[str | Styled, ...]
+LINE_BREAK = StyledText("\n", "break")  # a new line also in Markdown, where other newlines become spaces
+Cell = str | float | StyledText | tuple[str | StyledText, ...]
 
 
 @dataclass(frozen=True)
@@ -56,13 +56,13 @@ class TextTable:
         from rich.table import Table
 
         table = Table(
-            title=_for_terminal(Styled(self.title, "table.title")) if self.title else None,
+            title=_to_rich_text(StyledText(self.title, "table.title")) if self.title else None,
             title_justify="left",
             box=box.HEAVY_HEAD if self.framed else None,
             pad_edge=self.framed,
             show_header=any(self.head),
         )
-        head, *rows = (list(map(_for_terminal, line)) for line in self._padded_rows())
+        head, *rows = (list(map(_to_rich_text, line)) for line in self._padded_rows())
         for heading, is_right in zip(head, self._right_aligned_flags(), strict=True):
             table.add_column(heading, justify="right" if is_right else "left", overflow="fold")
         for row in rows:
@@ -74,7 +74,7 @@ class TextTable:
 
     def markdown(self, padded: bool = False) -> str:
         """GitHub-flavoured Markdown, without a final newline. padded: columns also line up in the source."""
-        lines = [list(map(_for_markdown, line)) for line in self._padded_rows()]
+        lines = [list(map(_to_markdown_cell, line)) for line in self._padded_rows()]
         widths = [max(map(len, column)) if padded else 0 for column in zip(*lines, strict=True)]
         columns = list(zip(widths, self._right_aligned_flags(), strict=True))
         rule = "|".join(_markdown_rule(width, is_right, padded) for width, is_right in columns)
@@ -85,12 +85,12 @@ class TextTable:
             )
             for line in lines
         )
-        title = [for_markdown(self.title), ""] if self.title else []
+        title = [escape_markdown(self.title), ""] if self.title else []
         return "\n".join([*title, f"| {head} |", f"|{rule}|", *(f"| {row} |" for row in rows)])
 
     def csv(self) -> str:
         """CSV that is safe to open in any spreadsheet. It has neither title nor styles."""
-        return _csv(map(_for_csv, line) for line in self._padded_rows())
+        return _format_csv(map(_to_csv_cell, line) for line in self._padded_rows())
 
     def _padded_rows(self) -> list[Sequence[Cell]]:
         """The head and the rows, all of one length."""
@@ -102,11 +102,11 @@ class TextTable:
         return [side == "r" for side in self.align.ljust(len(self.head), self.align[-1])[: len(self.head)]]
 
 
-def aligned(rows: Sequence[Sequence[str]], align: str) -> list[str]:
+def align_columns(rows: Sequence[Sequence[str]], align: str) -> list[str]:
     """Rows as lines of plain text, without the columns that are empty. align: "l" or "r" for each column."""
     from rich.cells import cell_len
 
-    cells = [list(map(escape_all, row)) for row in rows]
+    cells = [list(map(escape_unprintable, row)) for row in rows]
     widths = [max(map(cell_len, column)) for column in zip(*cells, strict=True)]
 
     def pad(cell: str, width: int, side: str) -> str:
@@ -119,45 +119,45 @@ def aligned(rows: Sequence[Sequence[str]], align: str) -> list[str]:
     return ["  ".join(line).rstrip() for line in lines]
 
 
-def to_csv(frame: pd.DataFrame) -> str:
+def frame_to_csv(frame: pd.DataFrame) -> str:
     """Formats a data frame as CSV that is safe in spreadsheets, without its index. Missing values are empty."""
-    columns = (_cells(column) for _, column in frame.items())
-    return _csv([map(_for_csv, frame.columns), *zip(*columns, strict=True)])
+    columns = (_column_to_csv_cells(column) for _, column in frame.items())
+    return _format_csv([map(_to_csv_cell, frame.columns), *zip(*columns, strict=True)])
 
 
-def _cells(column: pd.Series[Any]) -> list[object]:
+def _column_to_csv_cells(column: pd.Series[Any]) -> list[object]:
     # Python's numbers are faster to write, but would show more digits of a float32.
     values = list(column.array) if str(column.dtype).lower() in ("float16", "float32") else column.tolist()
     for index in column.isna().to_numpy().nonzero()[0]:
         values[index] = ""
-    return values if column.dtype.kind in "biuf" else list(map(_for_csv, values))
+    return values if column.dtype.kind in "biuf" else list(map(_to_csv_cell, values))
 
 
-def _csv(lines: Iterable[Iterable[object]]) -> str:
+def _format_csv(lines: Iterable[Iterable[object]]) -> str:
     file = io.StringIO()
     csv.writer(file, lineterminator="\n").writerows(lines)
     return file.getvalue()
 
 
-def _for_csv(cell: object) -> object:
-    if isinstance(cell, (Styled, tuple)):
-        cell = "".join(part.text for part in _parts(cell))
-    return for_spreadsheet(cell)
+def _to_csv_cell(cell: object) -> object:
+    if isinstance(cell, (StyledText, tuple)):
+        cell = "".join(part.text for part in _split_styled_parts(cell))
+    return escape_spreadsheet_cell(cell)
 
 
-def _parts(cell: Cell) -> list[Styled]:
+def _split_styled_parts(cell: Cell) -> list[StyledText]:
     parts = cell if isinstance(cell, tuple) else (cell,)
-    return [part if isinstance(part, Styled) else Styled(str(part), "") for part in parts]
+    return [part if isinstance(part, StyledText) else StyledText(str(part), "") for part in parts]
 
 
-def _for_terminal(cell: Cell) -> Text:
+def _to_rich_text(cell: Cell) -> Text:
     from rich.text import Text
 
-    return Text.assemble(*((escape_controls(part.text), part.style) for part in _parts(cell)))
+    return Text.assemble(*((escape_controls(part.text), part.style) for part in _split_styled_parts(cell)))
 
 
-def _for_markdown(cell: Cell) -> str:
-    return "".join(map(_markdown_part, _parts(cell))).strip()
+def _to_markdown_cell(cell: Cell) -> str:
+    return "".join(map(_format_markdown_part, _split_styled_parts(cell))).strip()
 
 
 def _markdown_rule(width: int, is_right: bool, padded: bool) -> str:
@@ -167,8 +167,8 @@ def _markdown_rule(width: int, is_right: bool, padded: bool) -> str:
     return "-" * dashes + colon
 
 
-def _markdown_part(part: Styled) -> str:
-    if part == BREAK:
+def _format_markdown_part(part: StyledText) -> str:
+    if part == LINE_BREAK:
         return "<br>"
     text = re.sub(r"\s", " ", part.text)
     if part.style == "markdown":
@@ -180,6 +180,6 @@ def _markdown_part(part: Styled) -> str:
         space = " " if "`" in words else ""
         return fence + space + escape_controls(words).replace("|", r"\|") + space + fence
     if part.style == "bold":
-        return text.replace(words, f"**{for_markdown(words)}**")
+        return text.replace(words, f"**{escape_markdown(words)}**")
     words = words.removesuffix(" *").rstrip()  # the star of a significant difference; after a space it is no markup
-    return text.replace(words, for_markdown(words), 1)
+    return text.replace(words, escape_markdown(words), 1)

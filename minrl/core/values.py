@@ -18,11 +18,11 @@ from typing import Any
 
 import yaml
 
-from minrl.core.encodings import decoded, encodable
+from minrl.core.encodings import decode_text, fix_surrogates
 from minrl.core.errors import ConfigError
-from minrl.core.limits import NESTING, LimitError, check_values, too_deep
+from minrl.core.limits import MAX_NESTING, LimitError, check_value_count, make_nesting_error
 
-_WORDS = {"": None, "~": None, "null": None, "true": True, "false": False}  # also as Null and NULL
+_KEYWORDS = {"": None, "~": None, "null": None, "true": True, "false": False}  # also as Null and NULL
 _INT = re.compile(r"[-+]?[0-9]+|0o[0-7]+|0x[0-9a-fA-F]+")
 _FLOAT = re.compile(r"[-+]?(\.[0-9]+|[0-9]+(\.[0-9]*)?)([eE][-+]?[0-9]+)?")
 _NOT_FINITE = re.compile(r"([-+]?)\.(inf|Inf|INF)|\.(nan|NaN|NAN)")
@@ -38,21 +38,21 @@ _SPACE = "[\u00a0\u2000-\u200a\u202f\u3000]"
 # Indentation, the dash of a list, a plain key, and a list or mapping in brackets without quotes.
 _STRUCTURE = re.compile(r"^(?:[^\S\n]|-(?=\s))*(?:[\w./@+-]+:[^\S\n]+)?(?:[\[{][^'\"\n]*$)?", re.MULTILINE)
 _FENCE = re.compile(r"(?:\A *|^)(?:```|~~~)[`~\w]*", re.MULTILINE)  # a later, indented one may be part of a prompt
-_WHOLE = 1e21  # smaller floats without a fraction are written as integers
+_MAX_FLOAT_AS_INT = 1e21  # smaller floats without a fraction are written as integers
 
 
-class Unquoted(str):
+class UnquotedScalar(str):
     """A value that a YAML file has without quotes, as it is written there: ``1e-6``, ``True``, ``grpo``."""
 
 
 def read_yaml(path: Path, as_text: bool = False) -> Any:
-    """The content of a file, with all keys as text. With `as_text`, values without quotes are `Unquoted`.
+    """The content of a file, with all keys as text. With `as_text`, values without quotes are `UnquotedScalar`.
 
     Raises `ConfigError` with file and line if it is not YAML, and for duplicate keys, of which YAML would keep the
     last.
     """
     try:
-        return parse_yaml(decoded(path.read_bytes()), as_text)
+        return parse_yaml(decode_text(path.read_bytes()), as_text)
     except OSError as error:
         raise ConfigError(f"{path} cannot be read: {error.strerror}") from error
     except ConfigError as error:
@@ -62,7 +62,7 @@ def read_yaml(path: Path, as_text: bool = False) -> Any:
 def parse_yaml(text: str, as_text: bool = False) -> Any:
     """The content of a YAML text. Like `read_yaml`, but an error names only the line."""
     try:
-        return yaml.load(_with_plain_spaces(text), Loader=_TextLoader if as_text else _Loader)
+        return yaml.load(_replace_no_break_spaces(text), Loader=_UnquotedScalarLoader if as_text else _Yaml12Loader)
     except yaml.MarkedYAMLError as error:
         if fence := _FENCE.search(text):
             number = text.count("\n", 0, fence.start()) + 1
@@ -83,19 +83,19 @@ def parse_yaml(text: str, as_text: bool = False) -> Any:
             "not YAML: a value is not of the kind that its tag (!!...) names: leave the tag out"
         ) from error
     except RecursionError:
-        raise too_deep() from None
+        raise make_nesting_error() from None
 
 
-def _with_plain_spaces(text: str) -> str:
+def _replace_no_break_spaces(text: str) -> str:
     """Text from a web page has no-break spaces. In the structure, they become spaces; values keep them."""
     return _STRUCTURE.sub(lambda match: re.sub(_SPACE, " ", match[0]), text) if re.search(_SPACE, text) else text
 
 
-def scalar(text: str) -> str | int | float | bool | None:
+def parse_scalar(text: str) -> str | int | float | bool | None:
     """Parses an unquoted YAML scalar such as ``4``, ``1e-6``, ``true`` or ``null``. Other text stays text."""
     word = text.lower() if text in (text.lower(), text.upper(), text.capitalize()) else text
-    if word in _WORDS:
-        return _WORDS[word]
+    if word in _KEYWORDS:
+        return _KEYWORDS[word]
     if _INT.fullmatch(text) and len(text) < 1000:  # Python rejects longer ones
         return int(text, 0) if text[:2] in ("0o", "0x") else int(text)
     if _FLOAT.fullmatch(text):
@@ -105,71 +105,75 @@ def scalar(text: str) -> str | int | float | bool | None:
     return text
 
 
-def written(value: object) -> str:
+def format_scalar(value: object) -> str:
     """Formats a value canonically, as in an override: ``4`` for 4, 4.0 and "4.0", ``null`` for None and NaN.
 
     Two values are equal if their texts are.
     """
     if isinstance(value, str) and value:  # an empty text stays a text and does not become null
-        value = scalar(value)
+        value = parse_scalar(value)
     if value is None or isinstance(value, bool):
         return {None: "null", True: "true", False: "false"}[value]
     if isinstance(value, float):
         if math.isnan(value):
             return "null"
-        if value.is_integer() and abs(value) < _WHOLE:
+        if value.is_integer() and abs(value) < _MAX_FLOAT_AS_INT:
             return str(int(value))
     return str(value)
 
 
-def only_spelling(text: str) -> bool:
-    """Whether `written` changes at most the spelling of a number, boolean or null.
+def is_lossless_to_format(text: str) -> bool:
+    """Whether `format_scalar` changes at most the spelling of a number, boolean or null.
 
     That holds for ``1e-6``, ``1.0``, ``0.50`` and ``True``. It loses more of texts that may be versions or ids:
     ``1.10``, ``0042``, ``0x1F``, ``12e4567``.
     """
-    if written(text) == text or scalar(text) is None or isinstance(scalar(text), bool):
+    if format_scalar(text) == text or parse_scalar(text) is None or isinstance(parse_scalar(text), bool):
         return True
-    return bool(_USUAL_NUMBER.fullmatch(text)) and Decimal(text) == Decimal(written(text))
+    return bool(_USUAL_NUMBER.fullmatch(text)) and Decimal(text) == Decimal(format_scalar(text))
 
 
-def kept_as_text(text: str) -> str:
+def quote_if_reformatted(text: str) -> str:
     """Quotes an axis value that `format_scalar` would change, so that ``1.10`` does not become 1.1."""
-    return text if written(text) == text else f"'{text}'"
+    return text if format_scalar(text) == text else f"'{text}'"
 
 
-def kept_apart(texts: Collection[str]) -> dict[str, str]:
+def quote_colliding_values(texts: Collection[str]) -> dict[str, str]:
     """Maps each text that would collide with another, as ``1.10`` does with ``1.1``, to its quoted form."""
-    counts = Counter(map(written, set(texts)))
-    return {text: kept_as_text(text) for text in texts if counts[written(text)] > 1 and not only_spelling(text)}
+    counts = Counter(map(format_scalar, set(texts)))
+    return {
+        text: quote_if_reformatted(text)
+        for text in texts
+        if counts[format_scalar(text)] > 1 and not is_lossless_to_format(text)
+    }
 
 
-def settings(values: Mapping[str, object]) -> list[str]:
+def format_axis_values(values: Mapping[str, object]) -> list[str]:
     """Formats the values of a sweep's axes with the shortest unique names: ``["n=4", "lr_scale=0.3"]``.
 
     Different combinations of values always have different texts.
     """
-    names = _shortened(values)
-    return [f"{names[key]}={_quoted(written(value))}" for key, value in values.items()]
+    names = _shorten_dotted_names(values)
+    return [f"{names[key]}={_quote_if_ambiguous(format_scalar(value))}" for key, value in values.items()]
 
 
-def plural(count: int, noun: str) -> str:
+def pluralize(count: int, noun: str) -> str:
     """Formats a count with its noun: ``1 trial``, ``8 trials``."""
     return f"{count} {noun}{'' if count == 1 else 's'}"
 
 
-def few(names: Sequence[str], max_shown: int, separator: str = ", ") -> str:
+def join_truncated(names: Sequence[str], max_shown: int, separator: str = ", ") -> str:
     """Joins the first names and counts the others: ``a, b and 3 more``."""
     num_hidden = len(names) - max_shown
     return separator.join(names[:max_shown]) + (f" and {num_hidden} more" if num_hidden > 0 else "")
 
 
-def _quoted(text: str) -> str:
+def _quote_if_ambiguous(text: str) -> str:
     """The text in quotes if it could be taken for several settings."""
     return json.dumps(text, ensure_ascii=False) if re.search('[,="]', text) else text
 
 
-def _shortened(names: Collection[str]) -> dict[str, str]:
+def _shorten_dotted_names(names: Collection[str]) -> dict[str, str]:
     """Each dotted name shortened to its last parts, as long as it stays unique: lr for optim.lr."""
 
     def shorten(name: str) -> str:
@@ -180,7 +184,7 @@ def _shortened(names: Collection[str]) -> dict[str, str]:
     return {name: shorten(name) for name in names}
 
 
-class _Loader(yaml.SafeLoader):
+class _Yaml12Loader(yaml.SafeLoader):
     def __init__(self, text: str) -> None:
         super().__init__(text)
         self._length, self._depth = len(text), 0
@@ -189,8 +193,8 @@ class _Loader(yaml.SafeLoader):
     def compose_node(self, parent: Any, index: Any) -> yaml.Node | None:
         """Checks the limits. An alias counts as all that it stands for, because a few aliases can make billions."""
         line = self.peek_event().start_mark.line + 1  # type: ignore[no-untyped-call]
-        if self._depth > NESTING:
-            raise LimitError(f"line {line}: {too_deep()}")
+        if self._depth > MAX_NESTING:
+            raise LimitError(f"line {line}: {make_nesting_error()}")
         is_alias = self.check_event(yaml.AliasEvent)
         self._depth += 1
         node = super().compose_node(parent, index)
@@ -200,15 +204,15 @@ class _Loader(yaml.SafeLoader):
             sizes = [self._sizes.get(id(child), (0, 1)) for child in children]
             levels = 1 + max((depth for depth, _ in sizes), default=0)
             values = 1 + sum(count for _, count in sizes)
-            if is_alias or levels > NESTING:  # an alias of an unfinished node is inside of itself
-                raise LimitError(f"line {line}: {too_deep()}")
-            check_values(values, self._length)
+            if is_alias or levels > MAX_NESTING:  # an alias of an unfinished node is inside of itself
+                raise LimitError(f"line {line}: {make_nesting_error()}")
+            check_value_count(values, self._length)
             self._sizes[id(node)] = levels, values
         return node
 
     def resolve(self, kind: type[yaml.Node], value: Any, implicit: Any) -> str:
         if kind is yaml.ScalarNode and implicit[0]:  # without quotes
-            return "tag:yaml.org,2002:merge" if value == "<<" else _PLAIN
+            return "tag:yaml.org,2002:merge" if value == "<<" else _PLAIN_TAG
         tag: str = super().resolve(kind, value, implicit)  # type: ignore[no-untyped-call]
         return tag
 
@@ -232,13 +236,15 @@ class _Loader(yaml.SafeLoader):
         return {key.value: self.construct_object(value, deep=deep) for key, value in node.value}
 
 
-_PLAIN = "!plain"
-_Loader.add_constructor(_PLAIN, lambda loader, node: scalar(node.value))
-_Loader.add_constructor("tag:yaml.org,2002:str", lambda loader, node: encodable(node.value))
+_PLAIN_TAG = "!plain"
+_Yaml12Loader.add_constructor(_PLAIN_TAG, lambda loader, node: parse_scalar(node.value))
+_Yaml12Loader.add_constructor("tag:yaml.org,2002:str", lambda loader, node: fix_surrogates(node.value))
 
 
-class _TextLoader(_Loader):
+class _UnquotedScalarLoader(_Yaml12Loader):
     pass
 
 
-_TextLoader.add_constructor(_PLAIN, lambda loader, node: Unquoted(node.value) if node.value else None)
+_UnquotedScalarLoader.add_constructor(
+    _PLAIN_TAG, lambda loader, node: UnquotedScalar(node.value) if node.value else None
+)

@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Sequence
 from dataclasses import dataclass, replace
 
-from minrl.core.errors import ConfigError, nearest
+from minrl.core.errors import ConfigError, did_you_mean
 from minrl.core.seeds import parse_seeds
 from minrl.sweeps.file.spec import SweepSpec
 from minrl.trainer.config.compose import compose, override_key
@@ -97,7 +97,9 @@ def _select_variants(spec: SweepSpec, labels: Sequence[str]) -> SweepSpec:
     for label in labels:
         if label not in spec.variants:
             known = list(spec.variants)
-            raise ConfigError(f"{spec.name} has no variant {label!r}{nearest(label, known)}; it has {', '.join(known)}")
+            raise ConfigError(
+                f"{spec.name} has no variant {label!r}{did_you_mean(label, known)}; it has {', '.join(known)}"
+            )
     needed_labels = spec.list_needed_variants(labels)
     variants = {label: overrides for label, overrides in spec.variants.items() if label in needed_labels}
     return replace(spec, variants=variants, priority=tuple(label for label in spec.priority if label in needed_labels))

@@ -8,8 +8,8 @@ from dataclasses import replace
 from pathlib import Path
 from typing import Any
 
-from minrl.core.errors import ConfigError, nearest
-from minrl.core.values import Unquoted, only_spelling, scalar, written
+from minrl.core.errors import ConfigError, did_you_mean
+from minrl.core.values import UnquotedScalar, format_scalar, is_lossless_to_format, parse_scalar
 from minrl.sweeps.file.values import parse_duration
 from minrl.trainer.config.external_trainer import (
     BUILT_IN_PLACEHOLDERS,
@@ -81,8 +81,8 @@ class NumberSetting(str):
 
 def format_command_setting(name: str, value: object) -> str:
     """Returns ``name=value``, and keeps the value's spelling."""
-    is_number = isinstance(value, Unquoted) and written(value) != value and only_spelling(value)
-    setting = f"{name}={value if isinstance(value, str) else written(value)}"
+    is_number = isinstance(value, UnquotedScalar) and format_scalar(value) != value and is_lossless_to_format(value)
+    setting = f"{name}={value if isinstance(value, str) else format_scalar(value)}"
     return NumberSetting(setting) if is_number else setting
 
 
@@ -99,7 +99,7 @@ def bind_command_values(program: ProgramConfig, settings: Mapping[str, str]) -> 
             raise ConfigError(f"{name} is set by minrl: choose another name")
         if name not in used_fields:
             raise ConfigError(
-                f"the command does not use {name}{nearest(name, sorted(used_fields))}: add {{{name}}} to it"
+                f"the command does not use {name}{did_you_mean(name, sorted(used_fields))}: add {{{name}}} to it"
             )
     for command in (program.command, program.resume):
         check_placeholder_names(command or "", settings)
@@ -108,14 +108,14 @@ def bind_command_values(program: ProgramConfig, settings: Mapping[str, str]) -> 
 
 
 def _null_to_none(value: Any) -> Any:
-    return None if isinstance(value, Unquoted) and scalar(value) is None else value
+    return None if isinstance(value, UnquotedScalar) and parse_scalar(value) is None else value
 
 
 def _parse_settings(settings: Any, key_path: str) -> list[Any]:
     if _null_to_none(settings) is None:
         return []
     if isinstance(settings, list):  # a number in it is no setting
-        return [scalar(entry) if isinstance(entry, Unquoted) else entry for entry in settings]
+        return [parse_scalar(entry) if isinstance(entry, UnquotedScalar) else entry for entry in settings]
     if not isinstance(settings, dict):
         raise ConfigError(f"{key_path} must map the command's settings to values, {EXAMPLE}, not {settings!r}")
     return [
@@ -139,7 +139,7 @@ def _parse_nested_scalars(node: Any) -> Any:
         return {str(key): _parse_nested_scalars(value) for key, value in node.items()}
     if isinstance(node, list):
         return list(map(_parse_nested_scalars, node))
-    return scalar(node) if isinstance(node, Unquoted) else node
+    return parse_scalar(node) if isinstance(node, UnquotedScalar) else node
 
 
 def _parse_log_source(value: Any) -> str | None:

@@ -12,10 +12,10 @@ from dataclasses import dataclass, field, replace
 from pathlib import Path
 from typing import Any
 
-from minrl.core.encodings import decoded
-from minrl.core.errors import ConfigError, nearest
-from minrl.core.files import local_path
-from minrl.core.seeds import LARGEST_SEED
+from minrl.core.encodings import decode_text
+from minrl.core.errors import ConfigError, did_you_mean
+from minrl.core.files import parse_user_path
+from minrl.core.seeds import MAX_SEED
 from minrl.core.seeds import parse_seeds as parse_seeds  # scripts import it from here
 from minrl.core.values import read_yaml
 from minrl.sweeps.file.command import parse_command_settings, parse_program_config
@@ -194,7 +194,7 @@ def list_built_in_modules(spec: SweepSpec) -> list[Path]:
 
 def read_sweep_description(file: Path) -> str:
     """The first sentence of the comment at the beginning of a sweep file; "" without a comment."""
-    lines = itertools.takewhile(lambda line: line.startswith("#"), decoded(file.read_bytes()).splitlines())
+    lines = itertools.takewhile(lambda line: line.startswith("#"), decode_text(file.read_bytes()).splitlines())
     comment = " ".join(line.removeprefix("#").strip() for line in lines)
     # The sentence does not end after "Dr." in "Dr. GRPO".
     return re.split(r"(?<=[A-Za-z@1)]{3}\.|.{3}\?) (?=[A-Z\"])", comment)[0]
@@ -202,13 +202,13 @@ def read_sweep_description(file: Path) -> str:
 
 def find_sweep_file(name: str) -> Path:
     """The file for `name`: a path, or the name of a built-in sweep. Raises `ConfigError` if there is none."""
-    path = local_path(name, "FILE")
+    path = parse_user_path(name, "FILE")
     if path.is_file():
         return path
     if name in list_built_in_sweeps():
         return SPECS_DIR / f"{name}.yaml"
     sibling_files = [str(file) for file in path.parent.glob("*.y*ml")] if path.parent.is_dir() else []
-    hint = nearest(str(path), sibling_files) or nearest(name, list_built_in_sweeps())
+    hint = did_you_mean(str(path), sibling_files) or did_you_mean(name, list_built_in_sweeps())
     raise ConfigError(f"no sweep file {name!r}{hint}: give a path, or one of {', '.join(list_built_in_sweeps())}")
 
 
@@ -231,7 +231,7 @@ def _build_spec(content: Any, source: str) -> SweepSpec:
         raise ConfigError(f"a sweep file is a mapping with the keys {', '.join(known)}")
     for key in content:
         if key not in known:
-            raise ConfigError(f"unknown key {key!r}{nearest(key, known)}; known: {', '.join(known)}")
+            raise ConfigError(f"unknown key {key!r}{did_you_mean(key, known)}; known: {', '.join(known)}")
     for key in REQUIRED_KEYS:
         if key not in content:
             raise ConfigError(f"{key} is missing: a sweep needs {', '.join(REQUIRED_KEYS)}")
@@ -320,7 +320,7 @@ def _describe_top_level_key(key: str) -> str:
 
 
 def _parse_seed_list(value: Any) -> tuple[int, ...]:
-    is_valid = isinstance(value, list) and all(type(seed) is int and 0 <= seed <= LARGEST_SEED for seed in value)
+    is_valid = isinstance(value, list) and all(type(seed) is int and 0 <= seed <= MAX_SEED for seed in value)
     require_valid_value(is_valid, "seeds", value)
     if not value:
         raise ConfigError("seeds is empty: write at least one, e.g. seeds: [0, 1, 2]")
@@ -346,5 +346,5 @@ def _parse_priority(value: Any, variants: Mapping[str, Any]) -> tuple[str, ...]:
     require_valid_value(value is None or isinstance(value, list), "priority", value)
     for label in value or ():
         if str(label) not in variants:
-            raise ConfigError(f"priority: there is no variant {label!r}{nearest(str(label), list(variants))}")
+            raise ConfigError(f"priority: there is no variant {label!r}{did_you_mean(str(label), list(variants))}")
     return tuple(map(str, value or ()))

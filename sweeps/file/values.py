@@ -7,8 +7,8 @@ from collections.abc import Mapping, Sequence
 from dataclasses import dataclass, field
 from typing import Any
 
-from minrl.core.errors import ConfigError, nearest
-from minrl.core.values import scalar
+from minrl.core.errors import ConfigError, did_you_mean
+from minrl.core.values import parse_scalar
 
 MAX_MAGNITUDE = 1e12
 DEFAULT_RETRIES = 3
@@ -58,7 +58,7 @@ def parse_number_mapping(value: Any, key: str, known: tuple[str, ...]) -> dict[s
     require_valid_value(value is None or isinstance(value, dict), key, value)
     for name, number in (value or {}).items():
         if name not in known:
-            raise ConfigError(f"{key}: unknown key {name!r}{nearest(name, known)}; known: {', '.join(known)}")
+            raise ConfigError(f"{key}: unknown key {name!r}{did_you_mean(name, known)}; known: {', '.join(known)}")
         if not is_bounded_number(number) or number < 0:
             raise ConfigError(f"{key}.{name} must be a number from 0 on, e.g. 1.5, not {number!r}")
     return {name: float(number) for name, number in (value or {}).items()}
@@ -114,7 +114,7 @@ def parse_stop_rules(value: Any) -> StopRules:
     below: dict[str, float] = {}
     for metric, bound in (value or {}).items():
         is_lower_limit = isinstance(bound, str) and bound.startswith("<")
-        number: Any = scalar(bound[1:].strip()) if is_lower_limit else bound
+        number: Any = parse_scalar(bound[1:].strip()) if is_lower_limit else bound
         if not is_bounded_number(number):
             raise ConfigError(
                 f"stop: {metric} must be a number to reach, e.g. 0.95, or to fall below, e.g. < 0.01, not {bound!r}"
@@ -131,7 +131,7 @@ def parse_duration(value: Any, key: str) -> float | None:
     if value is None:
         return None
     if isinstance(value, str) and (match := re.fullmatch(r"(\S+) (h|min|s)", value)):
-        value = {TIME_UNITS[match[2]]: scalar(match[1])}
+        value = {TIME_UNITS[match[2]]: parse_scalar(match[1])}
     require_valid_value(isinstance(value, dict), key, value)
     seconds = sum(
         SECONDS_PER_UNIT[unit] * number

@@ -10,7 +10,7 @@ import typer
 
 from minrl.core.errors import ConfigError
 from minrl.core.files import write_atomically
-from minrl.core.terminal import escape_all
+from minrl.core.terminal import escape_unprintable
 from minrl.sweeps.file.command import format_command_setting
 from minrl.sweeps.file.spec import SPECS_DIR, SweepSpec
 from minrl.trainer.config.external_trainer import list_command_placeholders
@@ -47,8 +47,10 @@ def confirm_command(spec: SweepSpec) -> None:
     """Shows the command and asks. Raises `ConfigError` unless the answer is yes."""
     source, program = spec.source, spec.program
     assert program is not None
-    commands = [escape_all(command) for command in (program.command, program.resume, program.evaluate) if command]
-    code = [escape_all(value) for value in _list_executable_settings(spec)]
+    commands = [
+        escape_unprintable(command) for command in (program.command, program.resume, program.evaluate) if command
+    ]
+    code = [escape_unprintable(value) for value in _list_executable_settings(spec)]
     if not (sys.stdin.isatty() and sys.stderr.isatty()):
         values = f" with {', '.join(code)}" if code else ""
         raise ConfigError(f"{source} runs the command `{commands[0]}`{values}: add {ALLOW_COMMAND} if you trust it")

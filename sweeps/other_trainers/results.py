@@ -17,7 +17,7 @@ from minrl.analysis.imports.detection.detect import detect_study
 from minrl.analysis.imports.options import ReadOptions
 from minrl.core import keys
 from minrl.core.errors import ConfigError
-from minrl.core.values import few
+from minrl.core.values import join_truncated
 from minrl.trainer.records.directory import FINAL_DIR, MetricLine, TrialRecord
 from minrl.trainer.records.reevaluation import write_final_metrics
 from minrl.trainer.records.solve_counts import SCHEMA, write_solve_count_table
@@ -38,7 +38,7 @@ def record_evaluation_results(record: TrialRecord, folder: Path, step: int, requ
     except ConfigError as error:
         raise ConfigError(f"evaluate has ended, and minrl found no results in {{results}}: {error}") from error
     if len(study.cells) > 1:
-        names = few([cell.variant for cell in study.cells], 4)
+        names = join_truncated([cell.variant for cell in study.cells], 4)
         raise ConfigError(f"{folder} has the results of {len(study.cells)} models ({names}): evaluate only one")
     logged = study.runs().metrics.drop_duplicates("key", keep="last")
     values = {str(key): float(value) for key, value in zip(logged["key"], logged["value"], strict=True)}
@@ -54,10 +54,10 @@ def record_evaluation_results(record: TrialRecord, folder: Path, step: int, requ
         log.warning("the results for each problem are not kept: each benchmark needs an accuracy for every problem")
     if sets and keys.VAL_ALL not in sets:
         sizes = None if solved is None else [(solved["split_set"] == name).sum() for name in sets]
-        overall = keys.final(keys.VAL_ALL, keys.average_at(min(int(match["k"]) for match in sets.values())))
+        overall = keys.final_key(keys.VAL_ALL, keys.average_at(min(int(match["k"]) for match in sets.values())))
         metrics[overall] = float(np.average([values[match[0]] for match in sets.values()], weights=sizes))
     if solved is not None:
-        metrics[keys.final(keys.VAL_ALL, keys.PROBLEMS)] = float(len(solved))
+        metrics[keys.final_key(keys.VAL_ALL, keys.PROBLEMS)] = float(len(solved))
         (record.path / FINAL_DIR).mkdir(exist_ok=True)
         write_solve_count_table(
             record.path / FINAL_DIR / f"step_{step}.parquet", pa.Table.from_pandas(solved, SCHEMA, preserve_index=False)

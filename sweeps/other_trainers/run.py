@@ -13,7 +13,7 @@ from contextlib import suppress
 from pathlib import Path
 
 from minrl.core.errors import ConfigError, RankDiedError
-from minrl.core.signals import REQUESTS
+from minrl.core.signals import STOP_SIGNALS
 from minrl.sweeps.other_trainers.logs import MetricsByStep, TrainerLogReader, merge_resumed_metrics
 from minrl.sweeps.other_trainers.process import RunningCommand, start_trial_command, wait_for_previous_attempt
 from minrl.sweeps.other_trainers.results import record_evaluation_results
@@ -49,7 +49,7 @@ POLL_S = 0.5
 READ_EVERY_S = 2.0  # if reading the logs is slow, wait twenty times as long as it takes
 DEFAULT_GRACE_S = 30.0  # for a command that must end for good, if the sweep has no `grace`
 # The exit codes of a command that a signal from outside has ended, or of its guard.
-SIGNAL_EXIT_CODES = {code for number in (signal.SIGKILL, *REQUESTS) for code in (128 + number, -number)}
+SIGNAL_EXIT_CODES = {code for number in (signal.SIGKILL, *STOP_SIGNALS) for code in (128 + number, -number)}
 MAX_RESUME_ATTEMPTS = 2  # tries, because the first may fail for a passing reason, such as a GPU that is not free yet
 ABANDONED_DIR = "abandoned"  # keeps the files of an attempt that could not be resumed
 TRAINED_KEY = "trained"  # in environment.json

@@ -9,7 +9,7 @@ from collections.abc import Iterable, Mapping, Sequence
 from dataclasses import replace
 from pathlib import Path
 
-from minrl.core.values import Unquoted, kept_as_text, only_spelling, scalar, written
+from minrl.core.values import UnquotedScalar, format_scalar, is_lossless_to_format, parse_scalar, quote_if_reformatted
 from minrl.sweeps.file.command import NumberSetting, bind_command_values, format_command_setting
 from minrl.sweeps.file.values import StopRules
 from minrl.sweeps.planning.named_files import hash_command_files
@@ -108,17 +108,19 @@ def label_axis_values(values: Sequence[Scalar]) -> list[tuple[Scalar, Scalar]]:
     Numbers that differ only in their spelling count as text here, so that they are different trials.
     """
     texts = {value for value in values if isinstance(value, str)}
-    spelling_counts = Counter(map(written, texts))
-    ambiguous = {text for text in texts if spelling_counts[written(text)] > 1 and written(text) != text}
+    spelling_counts = Counter(map(format_scalar, texts))
+    ambiguous = {text for text in texts if spelling_counts[format_scalar(text)] > 1 and format_scalar(text) != text}
     pairs: list[tuple[Scalar, Scalar]] = []
     for value in values:
         if not isinstance(value, str):
             pairs.append((value, value))
-        elif isinstance(value, Unquoted) and value not in ambiguous and only_spelling(value):
-            pairs.append((value, scalar(value)))
+        elif isinstance(value, UnquotedScalar) and value not in ambiguous and is_lossless_to_format(value):
+            pairs.append((value, parse_scalar(value)))
         else:
-            name = kept_as_text(str(value))
-            while name in {kept_as_text(other) for other in texts - {value}} and (name == value or value[0] == "'"):
+            name = quote_if_reformatted(str(value))
+            while name in {quote_if_reformatted(other) for other in texts - {value}} and (
+                name == value or value[0] == "'"
+            ):
                 name = f"'{name}'"
             pairs.append((str(value), name))
     return pairs
@@ -134,7 +136,7 @@ def normalize_config_for_id(config: TrialConfig, settings: Iterable[str]) -> Tri
     values = select_training_values(program)
     for name, last_override in {override.partition("=")[0]: override for override in settings}.items():
         if isinstance(last_override, NumberSetting) and name in values:
-            values[name] = written(values[name])
+            values[name] = format_scalar(values[name])
     field_values = {"port": "0", **values, "seed": str(config.seed), "variant": "a", "dir": "/"}
     if not all(
         _survives_legacy_quoting(field.place, field_values[field.name])

@@ -9,8 +9,8 @@ from pathlib import Path
 
 from rich.console import Console
 
-from minrl.core.errors import ConfigError, nearest
-from minrl.core.files import local_path
+from minrl.core.errors import ConfigError, did_you_mean
+from minrl.core.files import parse_user_path
 from minrl.sweeps.file.spec import SweepSpec
 from minrl.sweeps.planning.trials import list_task_configs
 from minrl.trainer.custom_code.task_loading import data_path_parameters, data_paths
@@ -120,15 +120,15 @@ def _resolve_source_options(datasets: Sequence[RequiredDataset], sources: Sequen
     folders = []
     for source in sources:
         name, is_pair, path = source.partition("=")
-        if local_path(source, "--source").is_dir():
-            folders.append(local_path(source, "--source"))
+        if parse_user_path(source, "--source").is_dir():
+            folders.append(parse_user_path(source, "--source"))
         elif not is_pair:
             raise ConfigError(f"--source {source} is no folder: for one set, write --source SET=PATH")
         elif name not in names and repositories.count(name) == 1:
             paths_by_name[names[repositories.index(name)]] = path
         elif name not in names:
             raise ConfigError(
-                f"--source {source}: no set {name!r}{nearest(name, names)}; the sweep has {', '.join(names)}"
+                f"--source {source}: no set {name!r}{did_you_mean(name, names)}; the sweep has {', '.join(names)}"
             )
         else:
             paths_by_name[name] = path
@@ -180,7 +180,7 @@ def _describe_source_mismatch(dataset: RequiredDataset, is_given: bool) -> str |
     if dataset.has_usual_source and not is_given:
         kind = find_mismatched_dataset(dataset)
         return None if kind is None else f"has {kind} from {recorded_source}, but the task needs {dataset.kind}"
-    path = local_path(dataset.source, "--source")
+    path = parse_user_path(dataset.source, "--source")
     has_same_name = path.resolve() == Path(recorded_source).resolve()
     is_same = has_same_name
     if path.exists():

@@ -9,7 +9,7 @@ from collections.abc import Collection, Sequence
 from dataclasses import replace
 
 from minrl.core.nonfatal import warn_on_error
-from minrl.core.values import written
+from minrl.core.values import format_scalar
 from minrl.sweeps.file.spec import SweepSpec
 from minrl.sweeps.planning.trials import expand_to_trials
 from minrl.trainer.config import TrialConfig
@@ -82,7 +82,7 @@ def _choose_less_recomputation(spec: SweepSpec, user_keys: Collection[str]) -> l
     trials = expand_to_trials(replace(spec, seeds=spec.seeds[:1]), missing=[])
     with warn_on_error("the estimate of GPU memory"):
         settings = choose_recomputation([trial.config for trial in trials])
-        return [f"{key}={written(value)}" for key, value in settings.items()]
+        return [f"{key}={format_scalar(value)}" for key, value in settings.items()]
     return []
 
 

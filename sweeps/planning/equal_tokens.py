@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Iterator, Sequence
 
-from minrl.core.values import few
+from minrl.core.values import join_truncated
 from minrl.sweeps.planning.trials import PlannedTrial
 from minrl.trainer.config import TrialConfig
 from minrl.trainer.config.choices import Rejected
@@ -34,7 +34,7 @@ def describe_sparse_evaluations(trials: Sequence[PlannedTrial]) -> Iterator[str]
             intervals.append(max(1, int(max_interval / 2)))
     if ratios:
         yield (
-            f"{few(list(ratios), 3)} may sample {max(ratios.values()):.3g} times as much as the cheapest trial, and "
+            f"{join_truncated(list(ratios), 3)} may sample {max(ratios.values()):.3g} times as much as the cheapest trial, and "
             f"the evaluations are then too sparse for a test at equal tokens: set evaluation.every={min(intervals)}"
         )
 

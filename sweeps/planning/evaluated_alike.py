@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Iterator, Sequence
 
-from minrl.core.values import few, written
+from minrl.core.values import format_scalar, join_truncated
 from minrl.sweeps.planning.trials import PlannedTrial
 from minrl.trainer.config.compose import flatten_config
 from minrl.trainer.config.measurement import (
@@ -24,7 +24,8 @@ def describe_evaluation_mismatches(trials: Sequence[PlannedTrial]) -> Iterator[s
     built_in_trials = [trial for trial in first_seed_trials if trial.config.program.command is None]
     variants = [trial.identity.variant for trial in built_in_trials]
     settings = [
-        {name: written(value) for name, value in flatten_config(trial.config).items()} for trial in built_in_trials
+        {name: format_scalar(value) for name, value in flatten_config(trial.config).items()}
+        for trial in built_in_trials
     ]
     for quantity in SAMPLING_PARAMETERS:
         values = [effective_sampling_values(flat_config)[quantity] for flat_config in settings]
@@ -41,7 +42,7 @@ def describe_evaluation_mismatches(trials: Sequence[PlannedTrial]) -> Iterator[s
                 differing.append(name)
     if differing:
         yield (
-            f"the variants would be evaluated with another {few(differing, 3)}: give all the same, or compare them "
+            f"the variants would be evaluated with another {join_truncated(differing, 3)}: give all the same, or compare them "
             "with --accept-differences"
         )
 
@@ -59,4 +60,4 @@ def _format_examples(by_variant: dict[str, str]) -> str:
     examples: dict[str, str] = {}
     for variant, value in by_variant.items():
         examples.setdefault(value, variant)
-    return few([f"{variant}: {value}" for value, variant in examples.items()], 4, "; ")
+    return join_truncated([f"{variant}: {value}" for value, variant in examples.items()], 4, "; ")

@@ -12,9 +12,9 @@ from shlex import quote
 from typing import Any
 
 from minrl.core import keys
-from minrl.core.errors import ConfigError, DamagedError, nearest
+from minrl.core.errors import ConfigError, DamagedError, did_you_mean
 from minrl.core.nonfatal import warn_on_error
-from minrl.core.values import settings
+from minrl.core.values import format_axis_values
 from minrl.sweeps.planning.trials import PLAN_FILE, read_plan
 from minrl.trainer.records.directory import (
     CODE_WARNINGS,
@@ -85,7 +85,7 @@ class TrialRow:
     @property
     def label(self) -> str:
         """The variant with the values of the sweep's axes, as in figures and tables."""
-        return ", ".join([self.variant, *settings(self.axes)])
+        return ", ".join([self.variant, *format_axis_values(self.axes)])
 
     @property
     def accuracy(self) -> float | None:
@@ -149,7 +149,7 @@ def require_sweep(name: str, runs_dir: Path) -> str:
     if not names:
         raise make_no_sweep_error(runs_dir)
     if name not in names:
-        raise ConfigError(f"no sweep {name!r} in {runs_dir}{nearest(name, names)}; there: {', '.join(names)}")
+        raise ConfigError(f"no sweep {name!r} in {runs_dir}{did_you_mean(name, names)}; there: {', '.join(names)}")
     return name
 
 

@@ -9,11 +9,11 @@ from pathlib import Path
 
 from rich.console import Console
 
-from minrl.core.durations import duration
-from minrl.core.errors import ConfigError, nearest
+from minrl.core.durations import format_duration
+from minrl.core.errors import ConfigError, did_you_mean
 from minrl.core.files import default_runs_directory
 from minrl.core.nonfatal import warn_on_error
-from minrl.core.values import plural
+from minrl.core.values import pluralize
 from minrl.sweeps.file.changes import SweepChanges, apply_sweep_changes
 from minrl.sweeps.file.spec import SPECS_DIR, SweepSpec, list_built_in_sweeps, load_spec, parse_sweep_name
 from minrl.sweeps.file.writing import format_commented_sweep, write_new_sweep_file
@@ -45,7 +45,9 @@ def init_sweep_file(
     Raises `ConfigError` before it writes anything if the sweep would be invalid, or if a file would be replaced.
     """
     if name not in list_built_in_sweeps():
-        raise ConfigError(f"no built-in sweep {name!r}{nearest(name, list_built_in_sweeps())}: `minrl init` lists them")
+        raise ConfigError(
+            f"no built-in sweep {name!r}{did_you_mean(name, list_built_in_sweeps())}: `minrl init` lists them"
+        )
     file = out or Path(f"{name}.yaml")
     if file.suffix not in (".yaml", ".yml"):
         raise ConfigError(f"--out {file} must be a file that ends with .yaml")
@@ -62,9 +64,7 @@ def init_sweep_file(
     except ConfigError as error:
         raise ConfigError(str(error).replace(spec.source, f"{name} at scale {spec.scale}")) from error
     written_files = write_new_sweep_file(file, format_commented_sweep(original, spec, notes), original)
-    counts = (
-        f"{plural(len(spec.variants), 'variant')}, {plural(len(spec.seeds), 'seed')}, {plural(len(trials), 'trial')}"
-    )
+    counts = f"{pluralize(len(spec.variants), 'variant')}, {pluralize(len(spec.seeds), 'seed')}, {pluralize(len(trials), 'trial')}"
     console.print(f"wrote {', '.join(map(str, written_files))}: {counts}", soft_wrap=True)
     for note in notes:
         print_warning(note, console)
@@ -112,7 +112,7 @@ def _print_cost(spec: SweepSpec, trials: Sequence[PlannedTrial], console: Consol
         ]
     else:
         lines = [
-            f"estimate: {totals.describe_gpu_hours(spec.price)}; about {duration(totals.seconds)} on {totals.machine}; "
+            f"estimate: {totals.describe_gpu_hours(spec.price)}; about {format_duration(totals.seconds)} on {totals.machine}; "
             f"{format_byte_size(totals.disk_bytes)} of disk space",
             FORECAST_NOTE,
         ]

@@ -16,9 +16,9 @@ from functools import partial
 from pathlib import Path
 from typing import Any
 
-from minrl.core.errors import ConfigError, MissingError, nearest
-from minrl.core.files import FORMAT
-from minrl.core.values import written
+from minrl.core.errors import ConfigError, MissingError, did_you_mean
+from minrl.core.files import RUNS_FORMAT_VERSION
+from minrl.core.values import format_scalar
 from minrl.sweeps.file.command import format_command_setting
 from minrl.sweeps.file.spec import SPECS_DIR, Scalar, SweepSpec
 from minrl.sweeps.file.values import MAX_TRIALS
@@ -220,7 +220,9 @@ def _resolve_variant_references(spec: SweepSpec, cells: list[_GridCellConfigs]) 
     def resolve_config(cell: _GridCellConfigs, seed: int, dependents: tuple[str, ...] = ()) -> TrialConfig:
         def resolve_trunk(label: str) -> TrialConfig:
             if label not in spec.variants:
-                raise ConfigError(f"there is no variant {label!r}{nearest(label, list(spec.variants))} to start from")
+                raise ConfigError(
+                    f"there is no variant {label!r}{did_you_mean(label, list(spec.variants))} to start from"
+                )
             if label in (*dependents, cell.variant):
                 raise ConfigError(f"{label} would need itself: name a variant that does not depend on it")
             return resolve_config(cells_by_key[find_trunk_key(label, cell)], seed, (*dependents, cell.variant))
@@ -317,7 +319,7 @@ def collect_base_model_configs(trials: Iterable[PlannedTrial]) -> dict[str, Tria
 def format_override(key: str, value: Scalar) -> str:
     """An axis value as an override. Text is quoted, so that "4" does not become a number, except names of presets."""
     if not isinstance(value, str) or key in PRESET_GROUPS:
-        return f"{key}={written(value)}"
+        return f"{key}={format_scalar(value)}"
     escaped = re.sub(r"(\\*)('|$)", lambda match: match[1] * 2 + ("\\'" if match[2] else ""), value)
     return f"{key}='{escaped}'"
 
@@ -333,7 +335,9 @@ def find_differing_settings(trials: Sequence[PlannedTrial]) -> dict[str, dict[st
     }
     names = sorted({key for row in rows.values() for key in row} - {TRUNKS_KEY})
     differing = [key for key in names if len({repr(row.get(key)) for row in rows.values()}) > 1]
-    format_setting = written if trials[0].config.program.command is None else str  # a command gets its values as text
+    format_setting = (
+        format_scalar if trials[0].config.program.command is None else str
+    )  # a command gets its values as text
     return {label: {key: format_setting(row.get(key)) for key in differing} for label, row in rows.items()}
 
 
@@ -368,7 +372,7 @@ def build_plan(spec: SweepSpec, trials: Sequence[PlannedTrial], code_hash: str) 
         "added_seeds": sorted({trial.identity.seed for trial in trials} - set(spec.seeds)),
         "submitted_at": time.time(),
         "code_hash": code_hash,
-        "format": FORMAT,
+        "format": RUNS_FORMAT_VERSION,
         "trials": build_plan_entries(trials),
         **({"tuned": spec.tuned.to_dict()} if spec.tuned else {}),
     }

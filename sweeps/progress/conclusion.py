@@ -14,9 +14,9 @@ from rich.console import Console
 from rich.text import Text
 
 from minrl.core import keys
-from minrl.core.commands import command
+from minrl.core.commands import format_cli_command
 from minrl.core.nonfatal import warn_on_error
-from minrl.core.text_table import Cell, Styled, TextTable
+from minrl.core.text_table import Cell, StyledText, TextTable
 from minrl.sweeps.planning.ledger import FINISHED_STATES, TrialRow, TrialState
 from minrl.sweeps.planning.trials import PlannedTrial, find_differing_settings
 from minrl.sweeps.progress.late import HELD_OUT_PREFIX, LateMeansByLabel, compute_late_means
@@ -71,7 +71,7 @@ def print_sweep_summary(
     sweep = rows[0].path.parent.name
     console.print(f"{sweep}: {format_state_counts(rows)}", style="bold")
     with warn_on_error("the table of results"):
-        final = (row.metrics.get(keys.final(keys.VAL_ALL, keys.PROBLEMS)) for row in rows)
+        final = (row.metrics.get(keys.final_key(keys.VAL_ALL, keys.PROBLEMS)) for row in rows)
         console.print(append_final_problem_count(description, final), style="dim", soft_wrap=True)
         console.print(build_sweep_summary_table(rows, outcome))
     print_trial_details(rows, console)
@@ -155,7 +155,7 @@ def suggest_next_commands(
 
 def print_next_commands(steps: Iterable[tuple[str, str]], runs_dir: Path, uri: str | None, console: Console) -> None:
     """Prints each command on one line, so that it can be copied."""
-    commands = {command(arguments, runs_dir, uri): purpose for arguments, purpose in steps}
+    commands = {format_cli_command(arguments, runs_dir, uri): purpose for arguments, purpose in steps}
     width = max(map(len, commands))
     console.print("next:")
     for text, purpose in commands.items():
@@ -187,7 +187,7 @@ def build_mlflow_summary(
     """
     late = compute_late_means(rows)
     means = {
-        keys.late(key, label): statistics.fmean(values)
+        keys.late_mean_key(key, label): statistics.fmean(values)
         for label, metrics in late.items()
         for key, values in metrics.items()
     }
@@ -229,7 +229,7 @@ def _build_means_row(
     seeds = str(max(map(len, metrics.values()), default=0)) + (f" ({mark})" if mark else "")
     cells = [f"{statistics.fmean(metrics[key]):.3f}" if key in metrics else "-" for key in logged]
     return [
-        Styled(escape_markup(label), "markdown"),
+        StyledText(escape_markup(label), "markdown"),
         seeds,
         *cells,
     ]  # `escape_markup` also prevents mentions and bare links

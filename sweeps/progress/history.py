@@ -7,7 +7,7 @@ from dataclasses import dataclass
 from datetime import UTC, datetime
 from pathlib import Path
 
-from minrl.core.encodings import encodable
+from minrl.core.encodings import fix_surrogates
 from minrl.core.errors import ConfigError, DamagedError
 from minrl.sweeps.planning.ledger import TrialRow, list_sweep_names, read_trial_rows
 from minrl.sweeps.planning.trials import read_plan
@@ -72,7 +72,7 @@ def read_notes(folder: Path) -> list[str]:
 
 def add_note(folder: Path, text: str) -> None:
     """Appends a note with today's date. Raises `ConfigError` if it is empty."""
-    note = " ".join(encodable(text).split())
+    note = " ".join(fix_surrogates(text).split())
     if not note:
         raise ConfigError('the note is empty: write for example "no gain from longer responses"')
     existing = (

@@ -16,7 +16,7 @@ if TYPE_CHECKING:
 
     from minrl.analysis.runs import Runs
 
-HELD_OUT_PREFIX = keys.val(keys.VAL_ALL, keys.AVERAGE_AT)
+HELD_OUT_PREFIX = keys.val_key(keys.VAL_ALL, keys.AVERAGE_AT)
 SUMMARY_METRICS = (keys.REWARD_ACCURACY, keys.ROLLOUT_ENTROPY, keys.ROLLOUT_KL_K1)
 
 LateMeansByLabel = dict[str, dict[str, list[float]]]  # grid cell -> metric -> one mean per trial

@@ -12,8 +12,8 @@ from collections.abc import Sequence
 from contextlib import suppress
 from http.client import HTTPException
 
-from minrl.core.addresses import public
-from minrl.core.escapes import for_chat
+from minrl.core.addresses import redact_credentials
+from minrl.core.escapes import escape_chat_message
 from minrl.core.nonfatal import warn_on_error
 from minrl.sweeps.planning.ledger import TrialRow, TrialState
 from minrl.sweeps.progress.table import format_state_counts
@@ -52,13 +52,13 @@ def send_notification(target: str | None, sweep: str, text: str) -> None:
 
 def _post_to_webhook(address: str, text: str) -> str | None:
     """Returns an error message, or None."""
-    content = json.dumps({"text": for_chat(text)}).encode()
+    content = json.dumps({"text": escape_chat_message(text)}).encode()
     request = urllib.request.Request(address, content, {"Content-Type": "application/json"})
     try:
         with urllib.request.urlopen(request, timeout=NOTIFY_TIMEOUT_S):
             return None
     except (OSError, ValueError, HTTPException) as error:  # includes the errors of urllib
-        return f"{public(address)} does not take it ({error})"
+        return f"{redact_credentials(address)} does not take it ({error})"
 
 
 def _run_notify_command(command: str, sweep: str, text: str) -> str | None:

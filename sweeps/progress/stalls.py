@@ -6,7 +6,7 @@ import math
 from collections.abc import Sequence
 
 from minrl.core import keys
-from minrl.core.durations import duration
+from minrl.core.durations import format_duration
 from minrl.sweeps.planning.ledger import TrialRow, TrialState
 
 MIN_STALL_S = 300.0
@@ -30,7 +30,9 @@ class StallDetector:
             waited_s = now - self._phase_started_at[phase]
             if waited_s > _compute_stall_timeout_s(row):
                 self._phase_started_at[phase] = math.inf
-                lines.append(f"{row.name} may hang: it has reported nothing for {duration(waited_s)} ({row.doing})")
+                lines.append(
+                    f"{row.name} may hang: it has reported nothing for {format_duration(waited_s)} ({row.doing})"
+                )
         return lines
 
 

@@ -11,9 +11,9 @@ from rich.console import Console, Group
 from rich.text import Text
 
 from minrl.core import keys
-from minrl.core.durations import duration
-from minrl.core.text_table import Cell, Styled, TextTable
-from minrl.core.values import few
+from minrl.core.durations import format_duration
+from minrl.core.text_table import Cell, StyledText, TextTable
+from minrl.core.values import join_truncated
 from minrl.sweeps.planning.ledger import FINISHED_STATES, TrialRow, TrialState
 from minrl.sweeps.progress.late import SUMMARY_METRICS, measure_summary_endpoints
 from minrl.sweeps.progress.matrix import STATE_COLOURS, compute_fraction_done, format_metric, mean_or_none
@@ -35,12 +35,12 @@ def build_trial_table(rows: Sequence[TrialRow]) -> TextTable:
         cells: list[Cell] = [
             row.label,
             row.seed,
-            Styled(_describe_state(row), STATE_COLOURS.get(row.standing, "dim")),
+            StyledText(_describe_state(row), STATE_COLOURS.get(row.standing, "dim")),
             row.progress,
             *(format_metric(row.metrics.get(key)) for key in SUMMARY_METRICS),
         ]
         if row.standing is TrialState.running:
-            cells.append(duration(row.seconds_left))
+            cells.append(format_duration(row.seconds_left))
         lines.append(cells)
     return TextTable(headings, lines, "lrlr")
 
@@ -116,7 +116,7 @@ def describe_trials_not_done(rows: Sequence[TrialRow]) -> dict[str, str]:
 
 def _compute_base_model_accuracy(rows: Sequence[TrialRow]) -> float | None:
     """The mean accuracy of the trials' base models in the final evaluation; None unless all trials have it."""
-    prefix = keys.base_final(keys.VAL_ALL, keys.AVERAGE_AT)
+    prefix = keys.base_final_key(keys.VAL_ALL, keys.AVERAGE_AT)
     values = [value for row in rows for key, value in row.metrics.items() if key.startswith(prefix)]
     return mean_or_none(values) if len(values) == len(rows) else None
 
@@ -217,14 +217,14 @@ def _describe_progress(row: TrialRow) -> str:
     """``step 12/50, 1 min left``, or the trial's current activity before its first step and in long steps."""
     if not row.step or _describe_state(row) == row.doing:
         return row.doing or "starting"
-    left = duration(row.seconds_left)
+    left = format_duration(row.seconds_left)
     return f"step {row.progress}" + (f", {left} left" if left else "")
 
 
 def _describe_restarts(rows: Sequence[TrialRow]) -> list[Text]:
     """A single line for all, because a machine that fails can affect many trials."""
     names = [row.name + (f", {row.died} times" if row.died > 1 else "") for row in rows]
-    return [Text(f"resumed after a process had died: {few(names, MAX_LISTED_TRIALS, '; ')}")] if rows else []
+    return [Text(f"resumed after a process had died: {join_truncated(names, MAX_LISTED_TRIALS, '; ')}")] if rows else []
 
 
 def _describe_step_and_reason(row: TrialRow) -> str:
@@ -243,7 +243,7 @@ def group_trials_by_warning(warnings: Iterable[tuple[str, Sequence[str]]]) -> di
     for name, lines in warnings:
         for line in lines:
             names.setdefault(line, []).append(name)
-    return {line: few(trial_names, 2, "; ") for line, trial_names in names.items()}
+    return {line: join_truncated(trial_names, 2, "; ") for line, trial_names in names.items()}
 
 
 def print_trial_details(rows: Sequence[TrialRow], console: Console) -> None:

@@ -13,9 +13,9 @@ from rich.console import Console, Group, RenderableType
 from rich.live import Live
 from rich.text import Text
 
-from minrl.core.durations import duration
+from minrl.core.durations import format_duration
 from minrl.core.errors import DamagedError
-from minrl.core.files import read_sealed, write_sealed
+from minrl.core.files import read_checksummed_json, write_checksummed_json
 from minrl.core.nonfatal import open_display, warn_on_error
 from minrl.sweeps.planning.estimate.pace import estimate_seconds_left
 from minrl.sweeps.planning.ledger import FINISHED_OR_FAILED, TrialRow, TrialState
@@ -67,7 +67,7 @@ class SweepProgress:
         """Saves the inputs of the time estimate, so that other processes show the same remaining time."""
         self._done_before = compute_fraction_done(self.rows())
         timing = {"at_a_time": self._concurrency, "since": self._since, "expected": self._expected}
-        write_sealed(sweep_dir / PROGRESS_FILE, {**timing, "done_before": self._done_before})
+        write_checksummed_json(sweep_dir / PROGRESS_FILE, {**timing, "done_before": self._done_before})
 
     def rows(self, now: bool = False) -> list[TrialRow]:
         if now or self._read_at < 0 or time.monotonic() - self._read_at >= 1.0:
@@ -94,7 +94,7 @@ class SweepProgress:
         with warn_on_error("the estimate of the remaining time"):
             seconds_left = self._estimate_seconds_left(rows)
         return format_progress_headline(
-            rows, self._sweep, f"about {duration(seconds_left)} left" if seconds_left else ""
+            rows, self._sweep, f"about {format_duration(seconds_left)} left" if seconds_left else ""
         )
 
     def _estimate_seconds_left(self, rows: Sequence[TrialRow]) -> float | None:
@@ -116,7 +116,7 @@ class SweepProgress:
 def load_progress_timing(sweep_dir: Path) -> dict[str, Any]:
     """The arguments of `SweepProgress` in the process that runs the sweep; empty if it has not stored any."""
     try:
-        return read_sealed(sweep_dir / PROGRESS_FILE)
+        return read_checksummed_json(sweep_dir / PROGRESS_FILE)
     except (FileNotFoundError, DamagedError):
         return {}
 
@@ -158,7 +158,7 @@ class LiveView:
 
     def _build_table(self) -> RenderableType:
         rows = self._progress.rows()
-        waited = f"{self._activity}, for {duration(time.monotonic() - self._since)}" if self._activity else ""
+        waited = f"{self._activity}, for {format_duration(time.monotonic() - self._since)}" if self._activity else ""
         detail_lines = format_trial_details(rows)
         below = detail_lines[:MAX_DETAIL_LINES]
         if len(detail_lines) > MAX_DETAIL_LINES:

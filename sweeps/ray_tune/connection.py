@@ -23,8 +23,8 @@ from ray.job_config import JobConfig
 
 from minrl.core.errors import ConfigError, MachineError
 from minrl.core.host import available_cores
-from minrl.core.installation import install_command
-from minrl.core.signals import signals_blocked
+from minrl.core.installation import format_install_command
+from minrl.core.signals import block_scheduler_signals
 from minrl.sweeps.ray_tune.usage_stats import disable_usage_stats
 from minrl.sweeps.storage.stopping import StopRequest
 from minrl.trainer.config import TrialConfig
@@ -90,7 +90,7 @@ def _init_ray(address: str | None, stop: StopRequest, trials: Sequence[TrialConf
     # After a signal, trials still finish their step. This needs Ray's daemons, so they must not receive SIGTERM. Ray
     # also replaces this process's handler of SIGTERM, so signals are delayed until `stop.install`. SIGINT is delayed
     # too, because a process whose `ray.init` was interrupted crashes when it exits.
-    with stop.defer_signals(), signals_blocked():
+    with stop.defer_signals(), block_scheduler_signals():
         _reset_auth_token_cache()
         try:
             if address is None:
@@ -201,7 +201,7 @@ def _check_loopback() -> None:
     if exposed:
         raise MachineError(
             f"Ray {ray.__version__} listens on {exposed[0]}, where other machines could run code in it, so minrl has "
-            f"stopped it. Run {install_command(TESTED_RAY)}, or start Ray yourself and give its --address"
+            f"stopped it. Run {format_install_command(TESTED_RAY)}, or start Ray yourself and give its --address"
         )
 
 

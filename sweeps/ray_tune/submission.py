@@ -12,10 +12,10 @@ from typing import TYPE_CHECKING
 
 from rich.console import Console
 
-from minrl.core.addresses import sqlite_file
+from minrl.core.addresses import parse_sqlite_path
 from minrl.core.nonfatal import warn_on_error
-from minrl.core.signals import signals_blocked
-from minrl.core.values import plural
+from minrl.core.signals import block_scheduler_signals
+from minrl.core.values import pluralize
 from minrl.sweeps.planning.estimate.gpu_sharing import choose_gpu_reservations
 from minrl.sweeps.planning.estimate.needs import print_setting_warnings
 from minrl.sweeps.planning.estimate.pace import compute_local_concurrency
@@ -83,7 +83,7 @@ def submit_sweep(submission: Submission, console: Console) -> int:
     try:
         with ExitStack() as stack:
             # The display's thread must not receive SIGTERM either: Ray's handler would end this process.
-            with signals_blocked(), console.status("starting Ray"):
+            with block_scheduler_signals(), console.status("starting Ray"):
                 to_train = [trial for trial in trials if trial.identity.trial_id not in archived]
                 stack.enter_context(_start_ray_early(submission, to_train, stop))
             if submission.uri is not None:
@@ -138,7 +138,7 @@ def _submit_locked(
     description = ""
     with warn_on_error("the description of the sweep"):
         description = describe_setup(trials)
-    counts = f"{plural(len(trials), 'trial')}, {len(trials) - len(to_run)} done before, {len(to_run)} to run"
+    counts = f"{pluralize(len(trials), 'trial')}, {len(trials) - len(to_run)} done before, {len(to_run)} to run"
     console.print(f"{submission.spec.name}: {counts}")
     console.print(description, soft_wrap=True)
     tracking = register_sweep(submission, trials, description)
@@ -257,7 +257,7 @@ def _run_trials(
 
     # several machines must not write to the same SQLite file
     is_remote = submission.address is not None or submission.storage is not None
-    driver_tracking = tracking if is_remote and tracking and sqlite_file(tracking.uri) else None
+    driver_tracking = tracking if is_remote and tracking and parse_sqlite_path(tracking.uri) else None
     trial_tracking = None if driver_tracking else tracking
     jobs = [
         build_trial_job(submission, trial, trial_tracking, stop.file, gpus[trial.identity.trial_id]) for trial in to_run

@@ -10,10 +10,10 @@ from collections.abc import Callable, Iterator, Sequence
 from contextlib import AbstractContextManager, contextmanager, nullcontext, suppress
 from pathlib import Path
 
-from minrl.core.addresses import sqlite_file
+from minrl.core.addresses import parse_sqlite_path
 from minrl.core.errors import ConfigError, DamagedError
-from minrl.core.locks import local_lock_option, lock
-from minrl.core.repeater import Repeater
+from minrl.core.locks import acquire_file_lock, find_local_lock_option
+from minrl.core.repeater import PeriodicThread
 from minrl.trainer.records.directory import MIRROR_FILE, TrialRecord
 from minrl.trainer.records.tracking.mirror import MlflowMirror
 from minrl.trainer.records.tracking.store import MlflowTarget
@@ -24,14 +24,14 @@ MIRROR_INTERVAL_S = 5.0
 @contextmanager
 def lock_sqlite_store(uri: str | None) -> Iterator[None]:
     """Holds a lock, so that only one worker writes to MLflow's SQLite file. A server needs no lock."""
-    file = sqlite_file(uri) if uri else None
+    file = parse_sqlite_path(uri) if uri else None
     if file is None:
         yield
         return
     file.parent.mkdir(parents=True, exist_ok=True)
-    option = local_lock_option(file.parent)
+    option = find_local_lock_option(file.parent)
     with open(file.with_name(f".{file.name}.turn"), "a") as lock_handle:
-        if option or not lock(lock_handle, wait=True):
+        if option or not acquire_file_lock(lock_handle, wait=True):
             lacking = f"file locks between machines (it is mounted with {option})" if option else "file locks"
             raise ConfigError(
                 f"{file.parent} has no {lacking}, which workers need to share {file.name}: set --tracking-uri to an "
@@ -61,7 +61,7 @@ def mirror_trials_to_mlflow(
                 with store_lock():
                     mirror.send_new_records()
 
-    repeater = Repeater(send_all_trials, MIRROR_INTERVAL_S, "sends trials to MLflow")
+    repeater = PeriodicThread(send_all_trials, MIRROR_INTERVAL_S, "sends trials to MLflow")
     with repeater:
         yield
 

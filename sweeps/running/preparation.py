@@ -10,12 +10,12 @@ from typing import TYPE_CHECKING, Any
 
 from rich.console import Console
 
-from minrl.core.durations import duration
+from minrl.core.durations import format_duration
 from minrl.core.errors import ConfigError, MissingError
 from minrl.core.host import available_cores
-from minrl.core.machine_check import Finding, raise_if_fatal
+from minrl.core.machine_check import MachineFinding, raise_if_fatal
 from minrl.core.nonfatal import warn_on_error
-from minrl.core.terminal import escape_all
+from minrl.core.terminal import escape_unprintable
 from minrl.sweeps.file.spec import SweepSpec
 from minrl.sweeps.planning.equal_tokens import describe_sparse_evaluations
 from minrl.sweeps.planning.estimate.needs import estimate_local_seconds, print_warning
@@ -143,7 +143,7 @@ class Submission:
 
                 lines += explain_archive_misses(self.reuse, trials)
             for line in lines:
-                console.out(escape_all(line), highlight=False)
+                console.out(escape_unprintable(line), highlight=False)
 
     def estimate_seconds(self, trials: Sequence[PlannedTrial]) -> float | None:
         """How long these trials will take on this machine, from earlier trials; None if unknown, as on a cluster."""
@@ -154,7 +154,7 @@ class Submission:
         """``it takes about 5 min here``, for `plan_trials` that take this many `estimate_seconds`."""
         missing = find_missing_base_models(collect_base_model_configs(trials), self.bases_dir)
         condition = ", once its base models are trained" if missing else ""
-        return f"it takes about {duration(seconds)} here{condition}"
+        return f"it takes about {format_duration(seconds)} here{condition}"
 
     def has_to_run(self, row: TrialRow) -> bool:
         return row.standing not in FINISHED_STATES or (self.rerun_changed and bool(row.other_code))
@@ -171,14 +171,14 @@ def check_machine(
                 "machines cannot share through --storage: use a runs folder that all of them can read"
             )
     findings = list(find_machine_problems(submission, trials))
-    findings += [Finding("missing", f"{submission.spec.source}: {text}") for text in missing]
+    findings += [MachineFinding("missing", f"{submission.spec.source}: {text}") for text in missing]
     warnings = raise_if_fatal(findings)
     if console is not None:
         for text in warnings:
             print_warning(text, console)
 
 
-def find_machine_problems(submission: Submission, trials: Sequence[PlannedTrial]) -> Iterator[Finding]:
+def find_machine_problems(submission: Submission, trials: Sequence[PlannedTrial]) -> Iterator[MachineFinding]:
     """What this machine lacks for the trials that have to run. A cluster's nodes are checked separately."""
     rows = submission.read_rows(trials)
     remaining = [trial for trial, row in zip(trials, rows, strict=True) if submission.has_to_run(row)]
@@ -221,14 +221,14 @@ def plan_workload(submission: Submission, trials: Sequence[PlannedTrial]) -> Wor
     )
 
 
-def _find_too_few_cores(submission: Submission, trials: Sequence[PlannedTrial]) -> Iterator[Finding]:
+def _find_too_few_cores(submission: Submission, trials: Sequence[PlannedTrial]) -> Iterator[MachineFinding]:
     cores = available_cores()
     largest = max(trials, key=lambda trial: trial.config.resources.cpus * trial.config.engine.ranks)
     cpus, ranks = largest.config.resources.cpus, largest.config.engine.ranks
     if cpus * ranks > cores:
         suffix = f" for each of {ranks} ranks" if ranks > 1 else ""
         share = cores / max(trial.config.engine.ranks for trial in trials)
-        yield Finding(
+        yield MachineFinding(
             "cores",
             f"{submission.spec.source}: {largest.identity.run_name} reserves resources.cpus={cpus:g}{suffix}, but this "
             f"machine has {cores}: set resources: {{cpus: {math.floor(share) or math.floor(100 * share) / 100:g}}}",
@@ -269,7 +269,7 @@ def check_sweep_data(submission: Submission, trials: Sequence[PlannedTrial], con
     for config in {repr(trial.config.task): trial.config for trial in trials}.values():
         notes += describe_undeclared_files(config)
     for note in dict.fromkeys(notes):
-        print_warning(escape_all(note), console)
+        print_warning(escape_unprintable(note), console)
 
 
 def handle_outdated_trials(to_run: Sequence[TrialRow], submission: Submission, console: Console) -> None:

@@ -25,9 +25,9 @@ from minrl.analysis.runs.source import parse_archive_source
 from minrl.analysis.runs.stores.points import matches_any_glob
 from minrl.core import keys
 from minrl.core.errors import ConfigError
-from minrl.core.files import FORMAT
-from minrl.core.former import hint
-from minrl.core.values import few, plural
+from minrl.core.files import RUNS_FORMAT_VERSION
+from minrl.core.former import print_note_once
+from minrl.core.values import join_truncated, pluralize
 from minrl.sweeps.planning.trials import PlannedTrial
 from minrl.sweeps.storage.other_cleaning import (
     format_cleaning_advice,
@@ -93,7 +93,7 @@ def adopt_archived_cleaning(archives: Sequence[str], trials: list[PlannedTrial])
     choices = [("", trials), *replan_for_each_cleaning(trials, _list_cleanings(stored))]
     cleaning, chosen = max(choices, key=lambda choice: len(_match_trials(stored, choice[1])))
     if cleaning:
-        hint(
+        print_note_once(
             f"this sweep uses {cleaning}, so that all its trials have the same rows of the data files as those in "
             f"{', '.join(archives)}"
         )
@@ -116,7 +116,7 @@ def explain_archive_misses(archives: Sequence[str], trials: Sequence[PlannedTria
         reason = reasons.get(trial.identity.trial_id) or _explain_absence(stored, trial)
         names.setdefault(reason, []).append(trial.identity.run_name)
     return [
-        f"{plural(len(run_names), 'trial')} not reused from {', '.join(archives)} ({few(run_names, 2)}): {reason}"
+        f"{pluralize(len(run_names), 'trial')} not reused from {', '.join(archives)} ({join_truncated(run_names, 2)}): {reason}"
         for reason, run_names in names.items()
     ]
 
@@ -160,7 +160,7 @@ def _explain_not_reusable(row: Mapping[Any, Any], trial: PlannedTrial) -> str | 
     power = "evaluation.average_power"  # a trial without an average is compared by its last policy
     names = LENGTH_AND_EVALUATION if pd.isna(row.get(power)) else (*LENGTH_AND_EVALUATION, power)
     if differences := _compare_settings(row, flatten_config(trial.config), names):
-        return f"the archive has {few(differences, 3)}"
+        return f"the archive has {join_truncated(differences, 3)}"
     change = describe_version_changes(row, config_to_dict(trial.config))
     return change and f"the archive is from another version of the trainer ({change})"
 
@@ -180,7 +180,7 @@ def _explain_absence(stored: Sequence[ArchivedTrial], trial: PlannedTrial) -> st
         (_compare_settings({**default_settings(), **row}, settings, names) for row in candidates), key=len
     )
     if differences:
-        return f"the most similar trial in the archive has {few(differences, 3)}"
+        return f"the most similar trial in the archive has {join_truncated(differences, 3)}"
     if trial.config.program.command is None and (reason := _explain_not_reusable(candidates[0], trial)):
         return reason
     reason = "the settings are equal, so the data, the model's files or the custom code differ"
@@ -303,7 +303,7 @@ def _build_environment(archived: ArchivedTrial, trial: PlannedTrial, solved: Map
         BASE_WEIGHTS_KEY: row.get(keys.PARAM_BASE_WEIGHTS),
         HELDOUT_COUNT_KEY: next(map(len, solved.values()), None),
         PROGRAM_KEY: command_fingerprint(program) if program.command is not None else None,
-        "format": FORMAT,
+        "format": RUNS_FORMAT_VERSION,
         RESTORED_FROM_KEY: Path(archived.runs.source).name,
     }
     return {name: value for name, value in content.items() if value is not None}

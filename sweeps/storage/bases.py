@@ -16,8 +16,8 @@ from typing import Self
 from minrl.core.errors import ConfigError
 from minrl.core.host import available_cores
 from minrl.core.nonfatal import protect_output
-from minrl.core.signals import REQUESTS
-from minrl.core.values import plural
+from minrl.core.signals import STOP_SIGNALS
+from minrl.core.values import pluralize
 from minrl.trainer.config import TrialConfig, is_pretrained
 
 POLL_S = 0.2
@@ -96,7 +96,7 @@ def describe_base_models(bases: Mapping[str, TrialConfig], bases_dir: Path) -> s
     if not bases:
         return None
     missing = len(find_missing_base_models(bases, bases_dir))
-    return f"{plural(len(bases), 'base model')}, {missing or 'none'} of them to train"
+    return f"{pluralize(len(bases), 'base model')}, {missing or 'none'} of them to train"
 
 
 def wait_for_base_model(folder: Path, should_stop: Callable[[], bool]) -> bool:
@@ -119,7 +119,7 @@ def _receive_progress(receiver: Connection) -> float | str | None:
 @protect_output()
 def _train_base_model(name: str, config: TrialConfig, bases_dir: Path, sender: Connection) -> None:
     """Trains a base model. Sends the share of completed steps repeatedly, then None, or an error message."""
-    for signal_number in REQUESTS:  # the driver receives them too, and then ends this process
+    for signal_number in STOP_SIGNALS:  # the driver receives them too, and then ends this process
         signal.signal(signal_number, signal.SIG_IGN)
     from minrl.trainer.trial.base_models.ensure import (
         ensure_base_model,  # only in this process, because the driver needs no torch

@@ -24,8 +24,8 @@ from fsspec.core import url_to_fs
 from fsspec.implementations.local import LocalFileSystem
 
 from minrl.core.errors import ConfigError, MachineError
-from minrl.core.installation import install_command
-from minrl.core.repeater import Repeater
+from minrl.core.installation import format_install_command
+from minrl.core.repeater import PeriodicThread
 
 RETRY_TIMEOUT_S = 300.0  # how long to wait for a server that does not answer
 MIN_BACKOFF_S, MAX_BACKOFF_S = 0.2, 15.0
@@ -63,7 +63,7 @@ class ObjectStorage:
             fs.pipe_file(f"{root}/{name}", b"")
         except ImportError as error:
             package = getattr(error.__cause__, "name", None) or str(error)
-            raise ConfigError(f"--storage {self.uri} needs {package}: {install_command(package)}") from None
+            raise ConfigError(f"--storage {self.uri} needs {package}: {format_install_command(package)}") from None
         except Exception as error:  # each service has its own errors
             raise ConfigError(f"--storage {self.uri} cannot be written to ({_format_error(error)})") from None
         try:
@@ -248,7 +248,7 @@ class BackgroundUploader:
         """Starts the thread. It pushes at least every `every_s` seconds, so that others see the trial's heartbeat."""
         self._synced_folder = copy
         self._push_error: Exception | None = None
-        self._repeater = Repeater(self._push, every_s, "sends a trial to its storage")
+        self._repeater = PeriodicThread(self._push, every_s, "sends a trial to its storage")
         self._repeater.start()
 
     def request_push(self) -> None:

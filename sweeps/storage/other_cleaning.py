@@ -11,7 +11,7 @@ from dataclasses import replace
 from pathlib import Path
 
 from minrl.core.errors import DamagedError
-from minrl.core.values import plural
+from minrl.core.values import pluralize
 from minrl.sweeps.file.spec import SweepSpec
 from minrl.sweeps.planning.ledger import list_sweep_names
 from minrl.sweeps.planning.trials import PlannedTrial, read_plan
@@ -73,7 +73,7 @@ def describe_cleaning_mismatches(trials: Sequence[PlannedTrial], sweep_dir: Path
         changed = [trial for trial in replanned if trial.identity.trial_id not in planned]
         if rows := find_reusable_trials(changed, runs_dir, but=sweep_dir.name):
             sweeps = ", ".join(sorted({row.path.parent.name for row in rows.values()}))
-            yield f"{plural(len(rows), 'trial')} not reused from {sweeps}: {format_cleaning_advice(cleaning)}"
+            yield f"{pluralize(len(rows), 'trial')} not reused from {sweeps}: {format_cleaning_advice(cleaning)}"
 
 
 def format_cleaning_advice(cleaning: str) -> str:

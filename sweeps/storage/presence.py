@@ -13,7 +13,7 @@ from uuid import uuid4
 
 from minrl.core.errors import MachineError
 from minrl.core.files import write_json
-from minrl.core.repeater import Repeater
+from minrl.core.repeater import PeriodicThread
 from minrl.sweeps.storage.shared_folder import WORKERS_DIR, SharedFolder
 from minrl.trainer.records.owner import HEARTBEAT_S, HEARTBEAT_TIMEOUT_S, is_process_alive
 
@@ -38,7 +38,7 @@ class WorkerPresence:
         self.folder = shared.path / WORKERS_DIR / self.name
         self._shared = shared
         self._disconnected_since: float | None = None
-        self._heartbeat = Repeater(self._send_heartbeat, HEARTBEAT_S, "heartbeat of the worker")
+        self._heartbeat = PeriodicThread(self._send_heartbeat, HEARTBEAT_S, "heartbeat of the worker")
 
     def __enter__(self) -> Self:
         process = {"host": socket.gethostname(), "pid": os.getpid(), "since": time.time()}

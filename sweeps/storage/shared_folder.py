@@ -19,7 +19,7 @@ from uuid import uuid4
 
 from minrl.core.errors import ConfigError, MachineError
 from minrl.core.files import read_json, write_json
-from minrl.core.repeater import Repeater
+from minrl.core.repeater import PeriodicThread
 from minrl.sweeps.planning.ledger import require_sweep
 from minrl.sweeps.planning.trials import PLAN_FILE
 from minrl.sweeps.storage.objects import ObjectStorage, SyncedFolder, get_object_mtime
@@ -176,7 +176,7 @@ class ObjectStorageFolder(SharedFolder):
             except (MachineError, OSError) as error:  # the disk may be full for a moment
                 log.warning("%s", error)
 
-        repeater = Repeater(refresh_or_warn, SYNC_INTERVAL_S, "fetches records of trials")
+        repeater = PeriodicThread(refresh_or_warn, SYNC_INTERVAL_S, "fetches records of trials")
         repeater.start()
         try:
             yield

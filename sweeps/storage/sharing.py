@@ -13,7 +13,7 @@ from pathlib import Path
 from threading import Event, Thread
 
 from minrl.core.errors import DamagedError
-from minrl.core.files import link_or_copy, write_sealed
+from minrl.core.files import link_or_copy, write_checksummed_json
 from minrl.sweeps.planning.ledger import FINISHED_STATES, TrialRow, list_sweep_names, read_trial_rows
 from minrl.sweeps.planning.trials import PlannedTrial, read_plan
 from minrl.trainer.records.base_model import find_recorded_base_id
@@ -100,7 +100,7 @@ def _copy_trial_folder(source: Path, target: Path, trial: PlannedTrial) -> None:
     shutil.copytree(
         source, staging_dir, copy_function=link_or_copy, ignore=shutil.ignore_patterns(MIRROR_FILE, HEARTBEAT_FILE)
     )
-    write_sealed(staging_dir / "trial.json", asdict(trial.identity))
+    write_checksummed_json(staging_dir / "trial.json", asdict(trial.identity))
     record = TrialRecord(staging_dir)
     record.write_environment({**record.environment(), "taken_from": source.parent.name})
     staging_dir.rename(target)

@@ -8,7 +8,7 @@ from contextlib import contextmanager, suppress
 from pathlib import Path
 
 from minrl.core.files import read_bytes
-from minrl.core.signals import StopSignals
+from minrl.core.signals import StopSignalHandler
 
 STOP_FILE = ".stop"
 
@@ -38,7 +38,7 @@ class StopRequest:
         self.file = sweep_dir / STOP_FILE
         self.trials_run = False
         self.grace_over = False
-        self._signals = StopSignals(self._on_first_signal)
+        self._signals = StopSignalHandler(self._on_first_signal)
         self._deadline = None if budget_s is None else time.monotonic() + budget_s
         self._grace_s = grace_s
         self._signalled_at = 0.0

@@ -9,7 +9,7 @@ from types import TracebackType
 from typing import Self
 
 from minrl.core.errors import MachineError
-from minrl.core.repeater import Repeater
+from minrl.core.repeater import PeriodicThread
 from minrl.sweeps.storage.objects import ObjectStorage, SyncedFolder
 from minrl.sweeps.storage.stopping import STOP_FILE, is_sweep_stop_requested
 from minrl.sweeps.storage.trial import BASES_DIR, STOP_OBJECT, download_base_model, has_base_model, upload_base_model
@@ -41,7 +41,7 @@ class StorageSync:
         self._bases_to_upload: set[str] = set()
         self._stopped: set[str] = set()  # trials whose stop request is already in the storage
         self._is_stop_sent = False  # the same for the whole sweep
-        self._repeater = Repeater(self._sync_once, SYNC_INTERVAL_S, "synchronises the sweep with its storage")
+        self._repeater = PeriodicThread(self._sync_once, SYNC_INTERVAL_S, "synchronises the sweep with its storage")
 
     def download(self) -> None:
         """Fetches results of earlier submissions, for example from another machine or after the driver was killed.

@@ -12,7 +12,7 @@ from pathlib import Path
 
 from rich.console import Console
 
-from minrl.core.durations import duration
+from minrl.core.durations import format_duration
 from minrl.core.errors import ConfigError
 from minrl.sweeps.planning.ledger import TrialRow, TrialState, read_ledger, require_sweep
 from minrl.sweeps.running.repair.leftovers import lock_sweep
@@ -169,10 +169,10 @@ def _run_evaluation_jobs(
                 num_done += 1
                 num_errors += _report_job_result(row, future, console)
             seconds_left = (time.monotonic() - started_at) / num_done * (len(jobs) - num_done) if num_done else None
-            eta = "" if seconds_left is None else f", about {duration(seconds_left)} left"
+            eta = "" if seconds_left is None else f", about {format_duration(seconds_left)} left"
             status.update(f"{num_done} of {len(jobs)} trials evaluated{eta}")
     console.print(
-        f"{len(jobs) - num_errors} trials evaluated in {duration(time.monotonic() - started_at)}", soft_wrap=True
+        f"{len(jobs) - num_errors} trials evaluated in {format_duration(time.monotonic() - started_at)}", soft_wrap=True
     )
     return num_errors
 

@@ -95,7 +95,7 @@ def made_up(level: float) -> dict[str, dict[int, float]]:
         keys.PERF_TRAINED_TOKENS: {step: 50.0 * step for step in steps},
         keys.PERF_WALL_TIME: {step: 2.0 * step for step in steps},
         keys.ACTOR_LR: {step: 2e-4 for step in steps},
-        keys.val(keys.VAL_ALL, keys.average_at(4)): {0: level, Store.steps: level + 0.4},
+        keys.val_key(keys.VAL_ALL, keys.average_at(4)): {0: level, Store.steps: level + 0.4},
     }
 
 
@@ -132,7 +132,7 @@ def store(tmp_path_factory: pytest.TempPathFactory, initialised_database: Path) 
 
 
 ACCURACY, ENTROPY, KL = keys.REWARD_ACCURACY, keys.ROLLOUT_ENTROPY, keys.ROLLOUT_KL_K1
-SCORE, PASS = keys.val(keys.VAL_ALL, keys.average_at(4)), keys.val(keys.VAL_ALL, keys.pass_at(4))
+SCORE, PASS = keys.val_key(keys.VAL_ALL, keys.average_at(4)), keys.val_key(keys.VAL_ALL, keys.pass_at(4))
 
 
 class Planted:

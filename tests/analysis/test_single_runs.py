@@ -20,7 +20,7 @@ from minrl.analysis.measures.x_axis import XAxis
 from minrl.analysis.publication.tables.final import render_final_scores_markdown
 from minrl.analysis.publication.tables.late import build_late_means_report
 from minrl.analysis.runs import Runs
-from minrl.cli.comparisons import draw_two, print_all, print_two
+from minrl.cli.comparisons import print_all_differences, print_pair_details, write_difference_figure
 from minrl.core.errors import ConfigError
 from minrl.dashboards.documents import build_document
 from minrl.dashboards.documents.session import DashboardSession, RunsSnapshot
@@ -49,7 +49,7 @@ def shown(runs: Runs, folder: Path, monkeypatch: pytest.MonkeyPatch) -> Dashboar
 
 @pytest.mark.parametrize("runs", [curves(), final()])
 def test_every_view_has_the_difference_and_one_limit(runs: Runs, capsys, tmp_path: Path, monkeypatch) -> None:
-    print_all(every := Comparisons([runs]), compare_with_baseline(every, "Baseline"), False, False)
+    print_all_differences(every := Comparisons([runs]), compare_with_baseline(every, "Baseline"), False, False)
     summary = build_document(shown(runs, tmp_path, monkeypatch), "summary", {})
     drawings, missing = draw_all_figures(runs, XAxis.step)
     texts = [
@@ -81,8 +81,8 @@ def test_figures_have_the_metrics_of_the_runs_and_no_empty_panel(tmp_path: Path,
     assert drawn == {"differences": {"eval_acc", "kl_div"}, "learning_curves": {"eval_acc", "kl_div", "aux_loss"}}
     assert [each.name for each in draw_all_figures(final(), XAxis.step)[0]] == ["result", "scores"]
     two = Comparisons([curves()], ["ours", "Baseline"])
-    print_two(two, compare_with_baseline(two, "Baseline"), markdown=False)
-    draw_two(two, "Baseline", tmp_path, png=False)
+    print_pair_details(two, compare_with_baseline(two, "Baseline"), markdown=False)
+    write_difference_figure(two, "Baseline", tmp_path, png=False)
     assert (tmp_path / "differences.html").is_file()
     assert "+1.00e-06" in capsys.readouterr().out
 

@@ -114,7 +114,7 @@ def test_a_metric_is_compared_by_its_late_mean_in_its_unit(study: Study) -> None
     by_key = study.compare("raftpp", "grpo", ACCURACY)
     by_name = study.compare("raftpp", "grpo", "accuracy_late")
     assert (by_key.effect, by_key.low, by_key.unit) == (by_name.effect, by_name.low, by_name.unit)
-    assert study.compare("raftpp", "grpo", keys.val("all", "pass_at_4")).unit == "share correct"
+    assert study.compare("raftpp", "grpo", keys.val_key("all", "pass_at_4")).unit == "share correct"
     assert study.compare("raftpp", "grpo", keys.ROLLOUT_ENTROPY).unit == "nats"
 
 

@@ -8,10 +8,10 @@ import sys
 
 import pytest
 
-from minrl.api.arguments import tracking_address
+from minrl.api.arguments import resolve_tracking_uri
 from minrl.api.training import as_overrides
-from minrl.cli.options import module
-from minrl.core.addresses import sqlite_file
+from minrl.cli.options import parse_module_name
+from minrl.core.addresses import parse_sqlite_path
 from minrl.core.errors import ConfigError, MachineError
 from minrl.core.values import parse_yaml
 from minrl.trainer.config.compose import compose
@@ -59,9 +59,9 @@ def test_a_file_without_rows_is_rejected_and_a_total_is_named(tmp_path, capsys):
     assert "'Total'" in capsys.readouterr().err
 
 
-def test_a_relative_store_stays_where_it_was_named(tmp_path, monkeypatch):
+def test_a_relative_sqlite_uri_becomes_absolute(tmp_path, monkeypatch):
     monkeypatch.chdir(tmp_path)
-    assert sqlite_file(tracking_address("sqlite:///notes.db")) == tmp_path / "notes.db"
+    assert parse_sqlite_path(resolve_tracking_uri("sqlite:///notes.db")) == tmp_path / "notes.db"
 
 
 def test_a_path_reaches_the_new_process_whatever_the_locale(tmp_path):
@@ -79,7 +79,7 @@ assert call_in_child('probe:inside', folder, path=[Path.cwd()]) == folder
 
 
 def test_a_file_may_be_allowed_as_messages_advise():
-    assert module("../my-rewards.py") == "../my-rewards.py"
+    assert parse_module_name("../my-rewards.py") == "../my-rewards.py"
 
 
 def test_vllm_sleeps_only_on_its_own_gpu():

@@ -70,7 +70,7 @@ def test_a_data_frame_gives_the_paired_t_test(scores: pd.DataFrame, shape: str) 
         (lambda frame: [], "no sweep"),
     ],
 )
-def test_what_is_no_table_of_runs_is_rejected(scores: pd.DataFrame, wrong, cause: str) -> None:
+def test_invalid_sources_are_rejected(scores: pd.DataFrame, wrong, cause: str) -> None:
     with pytest.raises(ConfigError, match=cause) as raised:
         open_study(wrong(scores))
     assert "minrl-" not in str(raised.value)
@@ -84,7 +84,7 @@ def test_no_line_names_the_temporary_file(scores: pd.DataFrame, caplog: pytest.L
 
 
 @pytest.mark.parametrize(("margin", "code"), [(-0.01, 0), (0.05, 4), (0.2, 3)])
-def test_a_gate_is_that_of_the_command(scores: pd.DataFrame, minrl, margin: float, code: int) -> None:
+def test_require_matches_the_cli_gate(scores: pd.DataFrame, minrl, margin: float, code: int) -> None:
     scores.to_csv("scores.csv", index=False)
     asked = f"accuracy >= {margin}"
     gate = open_study("scores.csv").require(asked, against="old")

@@ -52,7 +52,7 @@ def here(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
 @pytest.mark.parametrize(
     "text", ["a b", "4", "1e-4", "null", "true", "it's", "a,b", "[x]", "x=y", "a/b.c", "\u00e9", ""]
 )
-def test_a_text_in_a_dict_stays_that_text(text: str) -> None:
+def test_string_settings_keep_their_value_and_type(text: str) -> None:
     assert compose(as_overrides([{"task.params.levels": {"a": text}, "task": "own"}])).task.params["levels"] == {
         "a": text
     }
@@ -68,7 +68,7 @@ def test_settings_have_three_forms() -> None:
     ("variants", "cause"),
     [({"a": {"algorithm.loss": len}}, "module:name"), ({"a": ["algorithm.loss=__main__:f"]}, "__main__")],
 )
-def test_code_of_the_caller_cannot_be_sent(variants: dict, cause: str) -> None:
+def test_callables_and_code_in_main_are_rejected(variants: dict, cause: str) -> None:
     with pytest.raises(ConfigError, match=cause):
         minrl.sweep({"name": "s", "variants": variants, "seeds": [0]})
     assert os.listdir() == []

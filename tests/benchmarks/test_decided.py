@@ -13,7 +13,7 @@ from minrl.core import keys
 from minrl.core.errors import ConfigError
 from tests.analysis.conftest import SCORE, Planted
 
-FINAL, PROBLEMS = (keys.final(keys.VAL_ALL, name) for name in (keys.average_at(32), keys.PROBLEMS))
+FINAL, PROBLEMS = (keys.final_key(keys.VAL_ALL, name) for name in (keys.average_at(32), keys.PROBLEMS))
 
 
 @pytest.fixture
@@ -30,9 +30,9 @@ def sweep() -> Runs:
     val = metrics[metrics["key"] == SCORE]
     last = val[val["step"] == Planted.steps]
     added = [
-        val.assign(key=keys.timing("evaluate"), value=60.0),
+        val.assign(key=keys.timing_key("evaluate"), value=60.0),
         last.assign(key=keys.PERF_WALL_TIME, value=1500.0),
-        last.assign(key=keys.timing("final"), value=600.0),
+        last.assign(key=keys.timing_key("final"), value=600.0),
         last.assign(key=PROBLEMS, value=256.0),
         last.assign(key=FINAL, value=0.4 - 0.1 * last["variant"].eq("raft")),
     ]
@@ -57,6 +57,6 @@ def test_equal_time_is_enough_for_fewer_seeds_with_a_final_evaluation(sweep: Run
 
 
 def test_a_sweep_without_final_evaluations_is_named(sweep: Runs) -> None:
-    during = sweep.metrics[~sweep.metrics["key"].isin([FINAL, PROBLEMS, keys.timing("final")])]
+    during = sweep.metrics[~sweep.metrics["key"].isin([FINAL, PROBLEMS, keys.timing_key("final")])]
     with pytest.raises(ConfigError, match="minrl reevaluate no_ratio"):
         report([replace(sweep, metrics=during)])

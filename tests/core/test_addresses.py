@@ -8,14 +8,21 @@ from urllib.parse import quote, quote_plus
 import pytest
 import sqlalchemy
 
-from minrl.core.addresses import default_uri, public, remedy, sqlite_file, sqlite_uri, without_secrets
+from minrl.core.addresses import (
+    default_tracking_uri,
+    make_sqlite_uri,
+    parse_sqlite_path,
+    redact_credentials,
+    redact_secrets_in_text,
+    suggest_store_fix,
+)
 
 
 @pytest.mark.parametrize("name", ["runs", "a?b", "a%20b", "a b", "a#b", "a:b", "a@b", "100%", "ä+&=;'b", "a%3Fb?c#d"])
-def test_sqlalchemy_opens_the_file_that_an_address_was_made_of(tmp_path: Path, name: str) -> None:
+def test_sqlalchemy_opens_the_file_of_a_sqlite_uri(tmp_path: Path, name: str) -> None:
     (tmp_path / name).mkdir()
-    uri = default_uri(tmp_path / name)
-    assert sqlite_file(uri) == tmp_path / name / "mlflow.db"
+    uri = default_tracking_uri(tmp_path / name)
+    assert parse_sqlite_path(uri) == tmp_path / name / "mlflow.db"
     with sqlalchemy.create_engine(uri).begin() as connection:
         connection.execute(sqlalchemy.text("CREATE TABLE here (x INTEGER)"))
     assert [path.relative_to(tmp_path).as_posix() for path in tmp_path.rglob("*")] == [name, f"{name}/mlflow.db"]
@@ -35,8 +42,8 @@ def test_sqlalchemy_opens_the_file_that_an_address_was_made_of(tmp_path: Path, n
         ("postgresql://me@host/db", None),
     ],
 )
-def test_the_file_of_an_address(uri: str, path: str | None) -> None:
-    assert sqlite_file(uri) == (Path(path) if path else None)
+def test_parse_sqlite_path(uri: str, path: str | None) -> None:
+    assert parse_sqlite_path(uri) == (Path(path) if path else None)
 
 
 @pytest.mark.parametrize(
@@ -57,12 +64,12 @@ def test_the_file_of_an_address(uri: str, path: str | None) -> None:
         ("toy.zip", "toy.zip"),
     ],
 )
-def test_what_is_shown_of_an_address(uri: str, shown: str) -> None:
-    assert public(uri) == shown
+def test_redact_credentials(uri: str, shown: str) -> None:
+    assert redact_credentials(uri) == shown
 
 
 @pytest.mark.parametrize("secret", ["topsecret", "p@ss/w?rd#1", "päss word+&"])
-def test_a_secret_leaves_a_text_in_every_form(secret: str) -> None:
+def test_a_secret_is_redacted_in_every_encoding(secret: str) -> None:
     coded = quote(secret, safe="")
     for uri in (f"http://me:{coded}@host:5000", f"postgresql://me@host/db?password={coded}", f"http://{coded}@host"):
         for form in (
@@ -73,7 +80,7 @@ def test_a_secret_leaves_a_text_in_every_form(secret: str) -> None:
             uri,
             f"http://x:{coded}@elsewhere/y?token={coded}",
         ):
-            told = without_secrets(f"request to {form} failed: no route", uri)
+            told = redact_secrets_in_text(f"request to {form} failed: no route", uri)
             assert secret not in told
             assert coded not in told
             assert told.startswith("request to ")
@@ -82,16 +89,16 @@ def test_a_secret_leaves_a_text_in_every_form(secret: str) -> None:
 
 def test_a_password_that_was_taken_for_a_host_is_hidden_too() -> None:
     said = 'could not translate host name "secret@db.example" to address'
-    assert "secret" not in without_secrets(said, "postgresql://me:top@secret@db.example/runs")
+    assert "secret" not in redact_secrets_in_text(said, "postgresql://me:top@secret@db.example/runs")
 
 
 def test_options_of_a_driver_are_no_secrets() -> None:
     said = "timed out after 60 s"
-    assert without_secrets(said, "sqlite:////data/mlflow.db?timeout=60") == said
+    assert redact_secrets_in_text(said, "sqlite:////data/mlflow.db?timeout=60") == said
 
 
-def test_only_a_damaged_file_is_to_be_moved_away() -> None:
-    uri = sqlite_uri(Path("/data/a?b/mlflow.db"))
-    assert "/data/a?b/mlflow.db" in str(remedy(uri, "database disk image is malformed"))
-    assert remedy(uri, "database is locked") is None
-    assert remedy("postgresql://host/db", 'relation "runs" already exists') is None
+def test_moving_the_store_is_suggested_only_if_corrupted() -> None:
+    uri = make_sqlite_uri(Path("/data/a?b/mlflow.db"))
+    assert "/data/a?b/mlflow.db" in str(suggest_store_fix(uri, "database disk image is malformed"))
+    assert suggest_store_fix(uri, "database is locked") is None
+    assert suggest_store_fix("postgresql://host/db", 'relation "runs" already exists') is None

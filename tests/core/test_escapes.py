@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import pytest
 
-from minrl.core.escapes import for_chat, for_figure, for_markdown, for_spreadsheet
+from minrl.core.escapes import escape_chat_message, escape_markdown, escape_spreadsheet_cell, safe_figure_label
 
 
 @pytest.mark.parametrize(
@@ -18,7 +18,7 @@ from minrl.core.escapes import for_chat, for_figure, for_markdown, for_spreadshe
     ],
 )
 def test_a_cell_of_markdown_stays_one_cell_of_text(text: str, cell: str) -> None:
-    assert for_markdown(text) == cell
+    assert escape_markdown(text) == cell
 
 
 def test_text_is_no_formula_in_a_spreadsheet_and_numbers_stay_numbers() -> None:
@@ -30,16 +30,16 @@ def test_text_is_no_formula_in_a_spreadsheet_and_numbers_stay_numbers() -> None:
         "-3": "-3",
         "+1.5e-3": "+1.5e-3",
     }
-    assert {value: for_spreadsheet(value) for value in values} == values
+    assert {value: escape_spreadsheet_cell(value) for value in values} == values
 
 
-def test_a_message_to_a_chat_calls_nobody_and_holds_no_control_character() -> None:
-    assert for_chat("<!channel> a & b\0") == r"&lt;!channel&gt; a &amp; b\x00"
+def test_chat_mentions_and_control_characters_are_escaped() -> None:
+    assert escape_chat_message("<!channel> a & b\0") == r"&lt;!channel&gt; a &amp; b\x00"
 
 
 def test_a_label_of_a_figure_is_text_and_short() -> None:
-    assert for_figure("<b>x</b>") == "&lt;b&gt;x&lt;/b&gt;"
-    long = for_figure("first " + "word " * 40 + "last")
+    assert safe_figure_label("<b>x</b>") == "&lt;b&gt;x&lt;/b&gt;"
+    long = safe_figure_label("first " + "word " * 40 + "last")
     assert len(long) <= 60
     assert long.startswith("first")
     assert long.endswith("last")

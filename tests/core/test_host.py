@@ -26,12 +26,12 @@ V1 = "5:memory:/pod\n4:cpuacct,cpu:/docker/77\n1:name=systemd:/\n0::/\n"
         (V1, {"cpu/docker/77/cpu.cfs_quota_us": "300000\n", "cpu/docker/77/cpu.cfs_period_us": "100000\n"}, 3),
     ],
 )
-def test_cores_are_those_that_there_is_time_for(
+def test_cores_follow_the_cgroup_cpu_limit(
     groups: str, files: dict[str, str], cores: int, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     monkeypatch.setattr(os, "sched_getaffinity", lambda process: range(64), raising=False)
-    monkeypatch.setattr(host, "GROUPS", tmp_path / "groups")
-    monkeypatch.setattr(host, "OWN_GROUPS", tmp_path / "own")
+    monkeypatch.setattr(host, "CGROUP_ROOT", tmp_path / "groups")
+    monkeypatch.setattr(host, "PROCESS_CGROUPS", tmp_path / "own")
     (tmp_path / "own").write_text(groups)
     for name, content in files.items():
         file = tmp_path / "groups" / name
@@ -41,7 +41,7 @@ def test_cores_are_those_that_there_is_time_for(
 
 
 def test_without_control_groups_all_cores_count(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr(host, "OWN_GROUPS", tmp_path / "none")
+    monkeypatch.setattr(host, "PROCESS_CGROUPS", tmp_path / "none")
     assert available_cores() == (len(os.sched_getaffinity(0)) if hasattr(os, "sched_getaffinity") else os.cpu_count())
 
 
@@ -65,8 +65,8 @@ V1_MEMORY = {
     ],
 )
 def test_memory_is_within_the_containers_limit(tmp_path, monkeypatch, groups, files, expected):
-    monkeypatch.setattr(host, "GROUPS", tmp_path)
-    monkeypatch.setattr(host, "OWN_GROUPS", tmp_path / "own")
+    monkeypatch.setattr(host, "CGROUP_ROOT", tmp_path)
+    monkeypatch.setattr(host, "PROCESS_CGROUPS", tmp_path / "own")
     monkeypatch.setattr(host, "MEMINFO", tmp_path / "meminfo")
     meminfo = "MemTotal: 8 kB\nMemFree: 1 kB\nMemAvailable: 4 kB"
     for name, content in {"own": groups, "meminfo": meminfo, **files}.items():

@@ -15,12 +15,12 @@ import pytest
 from minrl.core import installation
 from minrl.core.errors import MissingError
 from minrl.core.installation import (
-    install_command,
-    install_extra,
+    format_extra_install_command,
+    format_install_command,
     installed_commit,
     installed_version,
-    program,
-    require_full,
+    minrl_executable,
+    require_full_install,
 )
 
 METADATA = """Metadata-Version: 2.4
@@ -40,7 +40,7 @@ COMMIT = "1f3a" * 10
 @pytest.fixture
 def installed(tmp_path: Path, monkeypatch: pytest.MonkeyPatch):
     """Makes minrl look as if it was installed from there, into an environment that is activated."""
-    monkeypatch.setattr(installation, "_installer", lambda: "pip install")
+    monkeypatch.setattr(installation, "_pip_install_prefix", lambda: "pip install")
 
     def install(origin: dict[str, object] | None, sources: Path = tmp_path, metadata: str = METADATA) -> None:
         record = sources / "minrl-0.1.0.dist-info"
@@ -48,7 +48,7 @@ def installed(tmp_path: Path, monkeypatch: pytest.MonkeyPatch):
         (record / "METADATA").write_text(metadata)
         if origin is not None:
             (record / "direct_url.json").write_text(json.dumps(origin))
-        monkeypatch.setattr(installation, "_distribution", lambda: Distribution.at(record))
+        monkeypatch.setattr(installation, "_find_minrl_distribution", lambda: Distribution.at(record))
 
     return install
 
@@ -57,7 +57,7 @@ def test_an_extra_comes_from_the_same_source(installed, tmp_path: Path) -> None:
     folder = tmp_path / "my work"
     folder.mkdir()
     installed({"url": folder.as_uri(), "dir_info": {"editable": True}}, tmp_path / "site")
-    assert install_extra("models") == f"pip install -e '{folder}[models]'"
+    assert format_extra_install_command("models") == f"pip install -e '{folder}[models]'"
 
 
 @pytest.mark.parametrize(
@@ -75,21 +75,21 @@ def test_an_extra_comes_from_the_same_source(installed, tmp_path: Path) -> None:
 )
 def test_each_kind_of_source_is_named_as_pip_takes_it(installed, tmp_path: Path, origin, named: str) -> None:
     installed({**origin, "url": origin["url"].format(there=tmp_path.as_uri())}, tmp_path / "site")
-    assert shlex.split(install_extra("models")) == ["pip", "install", named.format(path=tmp_path)]
+    assert shlex.split(format_extra_install_command("models")) == ["pip", "install", named.format(path=tmp_path)]
 
 
 @pytest.mark.parametrize("origin", [None, {"url": "file:///no/longer/minrl.whl", "archive_info": {}}])
 def test_without_the_source_the_packages_are_named(installed, origin: dict[str, object] | None) -> None:
     """minrl is on no public index: a command with its name alone would find nothing, or another project."""
     installed(origin)
-    assert install_extra("models") == "pip install 'accelerate>=1.10' 'gguf>=0.17'"
+    assert format_extra_install_command("models") == "pip install 'accelerate>=1.10' 'gguf>=0.17'"
 
 
 def test_a_package_comes_with_its_extra_or_by_its_name(installed) -> None:
     installed(None)
-    assert install_command("gguf") == install_extra("models")
-    assert install_command("pytest") == "pip install pytest"
-    assert install_command("adlfs") == "pip install adlfs"
+    assert format_install_command("gguf") == format_extra_install_command("models")
+    assert format_install_command("pytest") == "pip install pytest"
+    assert format_install_command("adlfs") == "pip install adlfs"
 
 
 SKINNY = """Metadata-Version: 2.4
@@ -108,10 +108,10 @@ FROM_GIT = {
 SOURCE = f"git+https://example.org/minrl.git@{COMMIT}#subdirectory=skinny"
 
 
-def test_the_small_installation_names_the_rest(installed) -> None:
+def test_skinny_install_suggests_the_full_extra(installed) -> None:
     installed(FROM_GIT, metadata=SKINNY.format("not-installed"))
     with pytest.raises(MissingError, match="minrl sweep") as raised:
-        require_full("minrl sweep")
+        require_full_install("minrl sweep")
     assert shlex.split(str(raised.value).partition(": ")[2]) == ["pip", "install", f"minrl-skinny[full] @ {SOURCE}"]
     assert installed_version() == "0.7.0"
 
@@ -119,7 +119,7 @@ def test_the_small_installation_names_the_rest(installed) -> None:
 @pytest.mark.parametrize("metadata", [METADATA, SKINNY.format("numpy")], ids=["minrl", "with the extra"])
 def test_a_full_installation_lacks_nothing(installed, metadata: str) -> None:
     installed(FROM_GIT, metadata=metadata)
-    assert require_full("minrl sweep") is None
+    assert require_full_install("minrl sweep") is None
 
 
 @pytest.mark.parametrize(("lacks", "extras"), [("not-installed", "wandb"), ("numpy", "full,wandb")])
@@ -133,14 +133,14 @@ def test_a_tool_of_uv_gets_a_new_environment(installed, tmp_path, monkeypatch, l
     (tmp_path / "archive-v0" / "x").mkdir(parents=True)
     (tmp_path / marker).touch()
     monkeypatch.setattr(sys, "prefix", str(tmp_path / "archive-v0" / "x"))
-    assert install_command("wandb") == command.format(f"'minrl-skinny[{extras}] @ {SOURCE}'")
+    assert format_install_command("wandb") == command.format(f"'minrl-skinny[{extras}] @ {SOURCE}'")
 
 
 def test_sources_without_an_installation_are_a_checkout(monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr(installation, "_distribution", lambda: None)
-    monkeypatch.setattr(installation, "_installer", lambda: "pip install")
+    monkeypatch.setattr(installation, "_find_minrl_distribution", lambda: None)
+    monkeypatch.setattr(installation, "_pip_install_prefix", lambda: "pip install")
     root = Path(__file__).parents[2]
-    assert shlex.split(install_extra("models")) == ["pip", "install", "-e", f"{root}[models]"]
+    assert shlex.split(format_extra_install_command("models")) == ["pip", "install", "-e", f"{root}[models]"]
 
 
 def test_the_command_is_for_the_environment_that_runs(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
@@ -151,22 +151,24 @@ def test_the_command_is_for_the_environment_that_runs(tmp_path: Path, monkeypatc
     monkeypatch.setattr(sys, "prefix", str(python.parent.parent))
     monkeypatch.setattr(installation, "PathFinder", SimpleNamespace(find_spec=lambda name: SimpleNamespace()))
     monkeypatch.setattr("shutil.which", lambda name: "/usr/bin/pip")
-    assert install_command("adlfs") == f"'{python}' -m pip install adlfs"
+    assert format_install_command("adlfs") == f"'{python}' -m pip install adlfs"
     monkeypatch.setattr("shutil.which", lambda name: str(python.with_name("pip")))
-    assert install_command("adlfs") == "pip install adlfs"
+    assert format_install_command("adlfs") == "pip install adlfs"
 
     # uv puts no pip into its environments.
     monkeypatch.setattr(installation, "PathFinder", SimpleNamespace(find_spec=lambda name: None))
     monkeypatch.delenv("VIRTUAL_ENV", raising=False)
-    assert install_command("adlfs") == f"uv pip install --python '{python}' adlfs"
+    assert format_install_command("adlfs") == f"uv pip install --python '{python}' adlfs"
     monkeypatch.setenv("VIRTUAL_ENV", str(python.parent.parent))
-    assert install_command("adlfs") == "uv pip install adlfs"
+    assert format_install_command("adlfs") == "uv pip install adlfs"
 
 
 @pytest.mark.long
 def test_setuptools_can_be_imported_after_looking_for_pip(environment: dict[str, str]) -> None:
     """vLLM and DeepSpeed import it."""
-    code = "from minrl.core.installation import install_command; install_command('adlfs'); import setuptools"
+    code = (
+        "from minrl.core.installation import format_install_command; format_install_command('adlfs'); import setuptools"
+    )
     done = subprocess.run([sys.executable, "-c", code], env=environment, capture_output=True, text=True)
     assert (done.returncode, done.stderr) == (0, "")
 
@@ -184,12 +186,12 @@ def test_minrl_is_named_as_the_shell_finds_it(tmp_path: Path, monkeypatch: pytes
     own.parent.mkdir(parents=True)
     monkeypatch.setattr(sys, "executable", str(own.with_name("python")))
     monkeypatch.chdir(tmp_path)
-    assert program() == "minrl", "run from its sources"
+    assert minrl_executable() == "minrl", "run from its sources"
     own.touch(0o755)
     monkeypatch.setenv("PATH", "/nowhere")
-    assert program() == ".venv/bin/minrl"
+    assert minrl_executable() == ".venv/bin/minrl"
     (tmp_path / "elsewhere").mkdir()
     monkeypatch.chdir(tmp_path / "elsewhere")
-    assert program() == str(own)
+    assert minrl_executable() == str(own)
     monkeypatch.setenv("PATH", str(own.parent))
-    assert program() == "minrl"
+    assert minrl_executable() == "minrl"

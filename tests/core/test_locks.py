@@ -14,7 +14,7 @@ import pytest
 
 from minrl.core import locks
 from minrl.core.errors import ConfigError
-from minrl.core.locks import local_lock_option, lock, locked
+from minrl.core.locks import acquire_file_lock, find_local_lock_option, hold_file_lock
 from minrl.sweeps.running.central_mirror import lock_sqlite_store
 from minrl.sweeps.running.repair.leftovers import SweepRunningError, lock_sweep, lock_sweep_shared
 from minrl.trainer.records.cached_folders import ensure_cached_folder
@@ -42,18 +42,18 @@ def shared(request: pytest.FixtureRequest, tmp_path: Path, monkeypatch: pytest.M
 
 
 def test_a_lock_excludes_others_until_the_block_ends(shared: Path) -> None:
-    with locked(shared / "new" / "lock"):
-        with pytest.raises(BlockingIOError), locked(shared / "new" / "lock", wait=False):
+    with hold_file_lock(shared / "new" / "lock"):
+        with pytest.raises(BlockingIOError), hold_file_lock(shared / "new" / "lock", wait=False):
             pass
-        with locked(shared / "other", wait=False):
+        with hold_file_lock(shared / "other", wait=False):
             pass
-    with locked(shared / "new" / "lock", wait=False) as file:
+    with hold_file_lock(shared / "new" / "lock", wait=False) as file:
         assert Path(file.name) == shared / "new" / "lock"
 
 
 def test_a_file_system_without_locks_is_reported(shared: Path, request: pytest.FixtureRequest) -> None:
     with open(shared / "lock", "w") as file:
-        assert lock(file, wait=True) == ("noflock" not in request.node.name)
+        assert acquire_file_lock(file, wait=True) == ("noflock" not in request.node.name)
 
 
 def test_a_sweep_is_submitted_once_at_a_time(shared: Path) -> None:
@@ -73,7 +73,7 @@ def test_workers_share_a_sweep_but_not_with_a_driver(shared: Path) -> None:
         pass
 
 
-def test_a_base_model_is_made_and_a_trial_owned(shared: Path) -> None:
+def test_base_models_and_trials_can_be_locked(shared: Path) -> None:
     made = ensure_cached_folder(shared / "base", "base model", lambda folder: (folder / "x").touch())
     assert (made / "x").exists()
     with lock_trial_dir(shared / "trial"):
@@ -102,7 +102,7 @@ def test_workers_do_not_share_sqlite_where_locks_hold_on_one_machine_only(
         f"21 1 {major}:{minor} / /shared\\040runs rw,relatime shared:7 - {mount}\n"
     )
     monkeypatch.setattr(locks, "MOUNTS", tmp_path / "mounts")
-    assert local_lock_option(tmp_path) == option
+    assert find_local_lock_option(tmp_path) == option
     with (
         pytest.raises(ConfigError, match=option) if option else nullcontext(),
         lock_sqlite_store(f"sqlite:///{tmp_path}/mlflow.db"),

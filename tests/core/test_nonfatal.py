@@ -63,7 +63,7 @@ def test_each_part_and_each_cause_warns_once(capsys):
     assert "third" in second
 
 
-def test_interrupts_and_errors_of_the_work_pass():
+def test_interrupts_and_errors_of_the_work_are_raised():
     @contextmanager
     def fail_to_close():
         yield

@@ -7,7 +7,7 @@ import time
 
 import pytest
 
-from minrl.core.repeater import Repeater
+from minrl.core.repeater import PeriodicThread
 
 NEVER_S = 3600.0
 
@@ -21,7 +21,7 @@ def test_it_repeats_until_the_call_stops_it() -> None:
             repeater.stop()
             stopped.set()
 
-    repeater = Repeater(call, 0.001, "test")
+    repeater = PeriodicThread(call, 0.001, "test")
     with repeater:
         assert stopped.wait(30)
         time.sleep(0.02)
@@ -30,7 +30,7 @@ def test_it_repeats_until_the_call_stops_it() -> None:
 
 def test_the_end_neither_waits_for_a_pause_nor_calls_again() -> None:
     calls = []
-    with Repeater(lambda: calls.append(1), NEVER_S, "test"):
+    with PeriodicThread(lambda: calls.append(1), NEVER_S, "test"):
         pass
     assert calls == []
 
@@ -44,7 +44,7 @@ def test_a_woken_call_ends_before_an_interrupt_leaves_the_block() -> None:
         ended.set()
 
     def interrupted() -> None:
-        with Repeater(call, NEVER_S, "test") as repeater:
+        with PeriodicThread(call, NEVER_S, "test") as repeater:
             repeater.wake()
             assert begun.wait(30)
             raise KeyboardInterrupt

@@ -9,7 +9,7 @@ import pytest
 
 LOST_AT_FIRST = """
 import signal, time
-from minrl.core.signals import repeat_lost_interrupts
+from minrl.core.signals import resend_lost_interrupts
 
 class Finalized:
     def __del__(self):

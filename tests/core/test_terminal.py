@@ -17,7 +17,7 @@ from rich.table import Table
 from rich.text import Text
 from tqdm import tqdm
 
-from minrl.core.terminal import followed, guarded, open_console
+from minrl.core.terminal import escape_terminal_output, open_console, with_progress_bar
 
 ROOT = Path(__file__).parents[2]
 ODD = {
@@ -35,8 +35,8 @@ ODD = {
 
 
 @pytest.mark.parametrize("text", ODD)
-def test_control_sequences_are_printed_spelt_out(text: str, capsys: pytest.CaptureFixture[str]) -> None:
-    with guarded():
+def test_control_sequences_are_escaped(text: str, capsys: pytest.CaptureFixture[str]) -> None:
+    with escape_terminal_output():
         print(text, end="")
     assert capsys.readouterr().out == ODD[text]
 
@@ -44,7 +44,7 @@ def test_control_sequences_are_printed_spelt_out(text: str, capsys: pytest.Captu
 def test_a_table_is_as_wide_as_its_escaped_text_and_keeps_its_styles(capsys: pytest.CaptureFixture[str]) -> None:
     table = Table("a\x1b[31m", "b", box=None, pad_edge=False, header_style="")
     table.add_row(Text.assemble("\x1b[31m\x1b[31m", ("x", "green")), "y")
-    with guarded():
+    with escape_terminal_output():
         open_console(force_terminal=True, no_color=False, color_system="standard").print(table)
     assert capsys.readouterr().out.splitlines() == [
         r"a\x1b[31m          b",
@@ -54,13 +54,13 @@ def test_a_table_is_as_wide_as_its_escaped_text_and_keeps_its_styles(capsys: pyt
 
 def test_a_stream_without_unicode_is_guarded_too() -> None:
     stream = io.TextIOWrapper(io.BytesIO(), encoding="ascii")
-    with redirect_stdout(stream), guarded():
+    with redirect_stdout(stream), escape_terminal_output():
         typer.echo("caf\u00e9\x1b[31m", color=True)
     assert stream.buffer.getvalue() == rb"caf\xe9\x1b[31m" + b"\n"
 
 
 def test_the_bar_of_a_download_is_redrawn(capsys: pytest.CaptureFixture[str]) -> None:
-    with guarded(), tqdm(total=1, position=1, desc="a\x1b[31m") as bar:
+    with escape_terminal_output(), tqdm(total=1, position=1, desc="a\x1b[31m") as bar:
         bar.update()
     shown = capsys.readouterr().err
     assert "\x1b[A" in shown
@@ -98,7 +98,7 @@ import logging, sys, typer
 from rich.live import Live
 from rich.panel import Panel
 from rich.text import Text
-from minrl.core.terminal import guarded, open_console
+from minrl.core.terminal import escape_terminal_output, open_console
 
 def say(when):
     for way, write in {
@@ -107,7 +107,7 @@ def say(when):
     }.items():
         write(f"{when} {way} " + sys.argv[1])
 
-with guarded():
+with escape_terminal_output():
     console = open_console()
     say("before")
     with Live(Text("live " + sys.argv[1], "green"), console=console, transient=True):
@@ -119,7 +119,7 @@ BLINKING, ESCAPED = "\x1b[5;35mx\x1b[77A", r"\x1b[5;35mx\x1b[77A"
 
 
 @pytest.mark.long
-def test_no_way_to_a_terminal_lets_sequences_through(tmp_path: Path) -> None:
+def test_all_terminal_output_is_escaped(tmp_path: Path) -> None:
     shown = on_a_terminal(tmp_path, "-c", WAYS, BLINKING)
     ways = product(("before", "during", "after"), ("print", "echo", "error", "log", "console", "out", "panel"))
     assert [way for way in (*map(" ".join, ways), "crash") if f"{way} {ESCAPED}" not in shown] == []
@@ -157,7 +157,7 @@ def test_help_has_colours(tmp_path: Path) -> None:
 
 
 @pytest.mark.parametrize("text", ["runs [old]", "[/old]", "a claim with [/b]", "[bold]x[/bold]"])
-def test_brackets_are_text(text: str, capsys: pytest.CaptureFixture[str]) -> None:
+def test_brackets_are_not_read_as_markup(text: str, capsys: pytest.CaptureFixture[str]) -> None:
     open_console().print(text)
     assert capsys.readouterr().out == f"{text}\n"
 
@@ -165,10 +165,10 @@ def test_brackets_are_text(text: str, capsys: pytest.CaptureFixture[str]) -> Non
 def test_progress_is_shown_on_a_terminal_only(
     monkeypatch: pytest.MonkeyPatch, capsys: pytest.CaptureFixture[str]
 ) -> None:
-    assert [*followed("ab", "reading [old]")] == ["a", "b"]
+    assert [*with_progress_bar("ab", "reading [old]")] == ["a", "b"]
     assert capsys.readouterr() == ("", "")
     monkeypatch.setenv("FORCE_COLOR", "1")  # rich then takes any stream for a terminal
-    assert [*followed(iter("ab"), "reading [old]", total=2)] == ["a", "b"]
+    assert [*with_progress_bar(iter("ab"), "reading [old]", total=2)] == ["a", "b"]
     out, shown = capsys.readouterr()
     assert out == ""
     assert "reading [old]" in shown

@@ -11,7 +11,7 @@ import pytest
 from markdown_it import MarkdownIt
 from rich.console import Console
 
-from minrl.core.text_table import BREAK, Styled, TextTable, to_csv
+from minrl.core.text_table import LINE_BREAK, StyledText, TextTable, frame_to_csv
 
 ODD = [
     *("a | b", r"a \| b", "`code`", "**bold**", "_slanted_", "~~gone~~", "a * b *", "[red]x[/red]", ":smile:"),
@@ -19,7 +19,7 @@ ODD = [
     *("two\nlines", "\x1b[2Jclear", "\u202ereversed"),
 ]
 VISIBLE = {"\x1b[2Jclear": r"\x1b[2Jclear", "\u202ereversed": r"\u202ereversed"}
-TABLE = TextTable(["name", "mean", "note"], [["grpo", "+0.5 *", Styled("ok", "bold")], ["raft_pp", 12]], "lrl")
+TABLE = TextTable(["name", "mean", "note"], [["grpo", "+0.5 *", StyledText("ok", "bold")], ["raft_pp", 12]], "lrl")
 
 
 def printed(table: TextTable, width: int = 80) -> list[str]:
@@ -52,7 +52,7 @@ def test_each_form_has_the_same_cells() -> None:
 
 
 @pytest.mark.parametrize("text", ODD)
-def test_text_stays_text(text: str) -> None:
+def test_markup_in_cells_is_escaped(text: str) -> None:
     table, visible = TextTable([text, "x" * 20], [[text, "y"]], title=text), VISIBLE.get(text, text)
     assert all("\n".join(printed(table)).count(line) == 3 for line in visible.split("\n"))
     one_line = [("text", visible.replace("\n", " "))]
@@ -62,7 +62,7 @@ def test_text_stays_text(text: str) -> None:
 
 
 def test_parts_of_a_cell_keep_their_styles_in_markdown() -> None:
-    table = TextTable(["head"], [[("run ", Styled("a | `b`", "code"), BREAK, "<br>")]])
+    table = TextTable(["head"], [[("run ", StyledText("a | `b`", "code"), LINE_BREAK, "<br>")]])
     assert parsed(table)[1] == [("text", "run "), ("code_inline", "a | `b`"), ("html_inline", "<br>"), ("text", "<br>")]
 
 
@@ -84,5 +84,5 @@ def test_a_frame_has_the_values_that_pandas_writes() -> None:
         }
     )
     for part in (frame, frame[:0]):
-        assert to_csv(part) == part.to_csv(index=False, lineterminator="\n")
-    assert to_csv(pd.DataFrame({"=x": [-1.5], "variant": ["+3-1"]})) == "'=x,variant\n-1.5,'+3-1\n"
+        assert frame_to_csv(part) == part.to_csv(index=False, lineterminator="\n")
+    assert frame_to_csv(pd.DataFrame({"=x": [-1.5], "variant": ["+3-1"]})) == "'=x,variant\n-1.5,'+3-1\n"

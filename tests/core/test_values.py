@@ -11,7 +11,7 @@ from typing import Any
 import pytest
 
 from minrl.core.errors import ConfigError
-from minrl.core.values import parse_yaml, plural, read_yaml, settings, written
+from minrl.core.values import format_axis_values, format_scalar, parse_yaml, pluralize, read_yaml
 
 # What PyYAML, which reads YAML 1.1, makes of them: 5400, 90, 8, 1000, False, True, a text, a date
 TRAPS = {
@@ -44,7 +44,7 @@ PLAIN = {
 
 
 @pytest.mark.parametrize(("text", "value"), (TRAPS | PLAIN).items())
-def test_a_word_means_what_yaml_1_2_says(text: str, value: object) -> None:
+def test_scalars_follow_yaml_1_2(text: str, value: object) -> None:
     [found] = parse_yaml(f"- {text}")
     assert (found, type(found)) == (value, type(value))
 
@@ -75,7 +75,7 @@ def test_anchors_and_merged_mappings_work_and_no_key_is_lost() -> None:
         ("a: !!python/name:os.system x", "not YAML: line 1"),
     ],
 )
-def test_what_is_wrong_is_one_line_that_names_the_place(text: str, told: str, tmp_path: Path) -> None:
+def test_a_yaml_error_is_one_line_with_its_location(text: str, told: str, tmp_path: Path) -> None:
     file = tmp_path / "mine.yaml"
     file.write_text(text)
     with pytest.raises(ConfigError, match=told) as refused:
@@ -96,36 +96,36 @@ def test_what_is_wrong_is_one_line_that_names_the_place(text: str, told: str, tm
     ],
 )
 def test_values_that_mean_the_same_have_one_text(text: str, values: list[object]) -> None:
-    assert {written(value) for value in values} == {text}
+    assert {format_scalar(value) for value in values} == {text}
 
 
-def test_a_number_is_read_again_from_its_text() -> None:
+def test_numbers_round_trip() -> None:
     draw = random.Random(0)
     for _ in range(300):
         number = draw.choice([draw.uniform(-9, 9), draw.randint(-9, 9)]) * 10.0 ** draw.randint(-30, 30)
-        assert float(written(number)) == number
-        assert written(repr(number)) == written(number)
+        assert float(format_scalar(number)) == number
+        assert format_scalar(repr(number)) == format_scalar(number)
 
 
 def test_axes_are_named_by_the_last_part_that_tells_them_apart() -> None:
-    assert settings({"rollout.n": 4.0, "optim.lr_scale": 0.3}) == ["n=4", "lr_scale=0.3"]
-    assert settings({"optim.lr": 1, "model.base.lr": 2}) == ["optim.lr=1", "base.lr=2"]
-    assert settings({"task.params.n": 1, "n": 2, "task.n": 3}) == ["params.n=1", "n=2", "task.n=3"]
+    assert format_axis_values({"rollout.n": 4.0, "optim.lr_scale": 0.3}) == ["n=4", "lr_scale=0.3"]
+    assert format_axis_values({"optim.lr": 1, "model.base.lr": 2}) == ["optim.lr=1", "base.lr=2"]
+    assert format_axis_values({"task.params.n": 1, "n": 2, "task.n": 3}) == ["params.n=1", "n=2", "task.n=3"]
 
 
-def test_no_two_points_have_the_same_texts() -> None:
+def test_grid_cells_have_distinct_labels() -> None:
     odd: list[Any] = ["a", "a, m=a", 'a", m="a', "a,m=a", "a-m=a", "a-m", 1, 0.5, None, True, "", '"', "\\"]
     for between in (", ", "-"):  # as a figure has them, and a folder
-        told = [between.join(settings({"x.n": one, "y.m": two})) for one, two in itertools.product(odd, odd)]
+        told = [between.join(format_axis_values({"x.n": one, "y.m": two})) for one, two in itertools.product(odd, odd)]
         assert len(set(told)) == len(odd) ** 2
 
 
-def test_an_escaped_character_is_one_and_half_of_one_is_replaced() -> None:
+def test_surrogate_pairs_are_joined_and_lone_ones_replaced() -> None:
     assert parse_yaml(r'{a: "\ud83d\ude00", b: "\ud800x"}') == {"a": "\U0001f600", "b": "\ufffdx"}
 
 
 def test_one_trial_is_singular() -> None:
-    assert [plural(number, "trial") for number in (0, 1, 2)] == ["0 trials", "1 trial", "2 trials"]
+    assert [pluralize(number, "trial") for number in (0, 1, 2)] == ["0 trials", "1 trial", "2 trials"]
 
 
 @pytest.mark.parametrize("text", ["```yaml\na: 1\n```", "~~~\na: 1\n~~~", "Try this\n\n```\na: 1\n```", "a: 1\n```\n"])

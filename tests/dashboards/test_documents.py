@@ -12,7 +12,7 @@ import pandas as pd
 import pytest
 
 from minrl.analysis.runs import Runs
-from minrl.api.opening import SHIPPED
+from minrl.api.opening import BUILT_IN_ARCHIVE
 from minrl.api.study import Study
 from minrl.core import keys
 from minrl.core.errors import ConfigError
@@ -29,7 +29,7 @@ from minrl.trainer.trial.display.no_signal import find_no_signal_warnings
 @pytest.fixture(scope="module")
 def shown() -> DashboardSession:
     """Seven variants with five seeds each."""
-    return DashboardSession([f"{SHIPPED}:paper_ablation"], Path("nowhere"))
+    return DashboardSession([f"{BUILT_IN_ARCHIVE}:paper_ablation"], Path("nowhere"))
 
 
 def line_of(document: dict[str, Any], point: str, **told: Any) -> dict[str, Any]:
@@ -220,7 +220,7 @@ def test_alarms_include_the_warnings_of_the_commands(key: str, values: list[floa
 
 def test_only_the_run_whose_responses_never_end_has_a_warning(tmp_path: Path) -> None:
     """In its last ten steps, nearly all are cut off. Other runs recover from more than 80%."""
-    shown = DashboardSession([str(SHIPPED.with_name("real_model.zip"))], tmp_path)
+    shown = DashboardSession([str(BUILT_IN_ARCHIVE.with_name("real_model.zip"))], tmp_path)
     [runs] = shown.get_snapshot().sources
     [row] = [row for row in build_archive_trial_rows(runs) if row.warnings]
     assert row.name == "reinforce_remove_all_wrong, seed 0"
@@ -235,9 +235,9 @@ def test_only_the_run_whose_responses_never_end_has_a_warning(tmp_path: Path) ->
 
 def test_errors_about_an_archive_omit_its_folder(shown: DashboardSession) -> None:
     """An exported page holds these words, and is sent to others."""
-    with pytest.raises(ConfigError, match=f"the archive {SHIPPED.name} holds no record") as error:
+    with pytest.raises(ConfigError, match=f"the archive {BUILT_IN_ARCHIVE.name} holds no record") as error:
         build_document(shown, "solved", {"point": "grpo"})
-    assert str(SHIPPED.parent) not in str(error.value)
+    assert str(BUILT_IN_ARCHIVE.parent) not in str(error.value)
 
 
 def test_a_corrupted_file_is_named_relative_to_the_runs_folder(tmp_path: Path) -> None:

@@ -12,7 +12,7 @@ from typing import TYPE_CHECKING
 
 import pytest
 
-from minrl.core.addresses import default_uri
+from minrl.core.addresses import default_tracking_uri
 from minrl.dashboards.documents import session
 from minrl.dashboards.documents.session import DashboardSession
 from minrl.sweeps.file.spec import SweepSpec
@@ -48,7 +48,7 @@ class Sweep:
         overrides = (*SECOND_LONG, "trainer.steps=5000", "evaluation.every=5")
         variants = {"grpo": ("algorithm=grpo",), "raft": ("algorithm=raft",)}
         spec = SweepSpec(source="", name=folder.name, variants=variants, seeds=(0,), overrides=overrides)
-        trials, uri = expand_to_trials(spec), default_uri(folder.parent)
+        trials, uri = expand_to_trials(spec), default_tracking_uri(folder.parent)
         plan = build_plan(spec, trials, current_results_version())
         write_plan(folder, plan)
         tracking = MlflowTarget(uri, ensure_sweep_run(uri, spec.name, plan))
@@ -75,7 +75,7 @@ def sweep(tmp_path_factory: pytest.TempPathFactory, initialised_database: Path) 
     """Two evaluations and some steps after its begin."""
     runs = tmp_path_factory.mktemp("runs")
     shutil.copy(initialised_database, runs / "mlflow.db")
-    prepare_mlflow_store(default_uri(runs))
+    prepare_mlflow_store(default_tracking_uri(runs))
     with pytest.MonkeyPatch.context() as patched:
         patched.setattr(mirror, "FLUSH_SECONDS", 0.0)  # no later step would send what waits
         patched.setattr(session, "IDLE_FACTOR", 1.0)  # on a busy machine a reading alone takes seconds

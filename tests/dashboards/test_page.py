@@ -11,7 +11,7 @@ from typing import TYPE_CHECKING
 import pytest
 from axe_playwright_python.sync_playwright import Axe
 
-from minrl.api.opening import SHIPPED
+from minrl.api.opening import BUILT_IN_ARCHIVE
 from minrl.dashboards.documents.session import DashboardSession
 from minrl.sweeps.file.spec import SweepSpec
 from minrl.sweeps.planning.trials import build_plan, expand_to_trials, write_plan
@@ -48,7 +48,7 @@ def shown(tmp_path_factory: pytest.TempPathFactory) -> DashboardSession:
     add_note(
         runs / "earlier", "A note that is long enough to need several lines where a page is as narrow as a telephone."
     )
-    return DashboardSession([f"{SHIPPED}:paper_ablation"], runs)
+    return DashboardSession([f"{BUILT_IN_ARCHIVE}:paper_ablation"], runs)
 
 
 @pytest.fixture(scope="module")
@@ -61,7 +61,7 @@ def served(shown: DashboardSession, serve: Serve) -> Iterator[str]:
 def file(tmp_path_factory: pytest.TempPathFactory) -> Path:
     """The page that `minrl report` writes, among those of the runs folder."""
     runs = tmp_path_factory.mktemp("exported")
-    done = run_minrl(["report", f"{SHIPPED}:paper_ablation", "--runs-dir", str(runs)], runs, os.environ)
+    done = run_minrl(["report", f"{BUILT_IN_ARCHIVE}:paper_ablation", "--runs-dir", str(runs)], runs, os.environ)
     assert done.returncode == 0, done.stderr
     (page,) = (runs / "reports").iterdir()
     assert done.stdout.strip() == str(page)

@@ -8,7 +8,7 @@ from pathlib import Path
 import pytest
 
 import minrl
-from minrl.api.opening import SHIPPED
+from minrl.api.opening import BUILT_IN_ARCHIVE
 
 
 def run(monkeypatch: pytest.MonkeyPatch, *arguments: object) -> int:
@@ -22,13 +22,13 @@ def run(monkeypatch: pytest.MonkeyPatch, *arguments: object) -> int:
 def test_a_page_is_not_written_over_a_folder(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch, capsys: pytest.CaptureFixture[str]
 ) -> None:
-    assert run(monkeypatch, SHIPPED, "--out", tmp_path) == 2
+    assert run(monkeypatch, BUILT_IN_ARCHIVE, "--out", tmp_path) == 2
     assert f"{tmp_path} is a folder: give the file to write" in capsys.readouterr().err
 
 
 def test_a_sweep_that_does_not_exist_writes_no_page(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch, capsys: pytest.CaptureFixture[str]
 ) -> None:
-    assert run(monkeypatch, f"{SHIPPED}:factoral", "--out", tmp_path / "page.html") == 2
+    assert run(monkeypatch, f"{BUILT_IN_ARCHIVE}:factoral", "--out", tmp_path / "page.html") == 2
     assert "did you mean 'factorial' or 'factorial_base1'?" in capsys.readouterr().err
     assert list(tmp_path.iterdir()) == []

@@ -10,8 +10,8 @@ from typing import TYPE_CHECKING
 import pytest
 
 from minrl.analysis.imports.opening import ReadOptions
-from minrl.api.opening import SHIPPED
-from minrl.cli.sources import found_sources
+from minrl.api.opening import BUILT_IN_ARCHIVE
+from minrl.cli.sources import find_and_report_sources
 from minrl.dashboards.documents.session import DashboardSession
 from tests.dashboards.browsing import look_at, opened
 
@@ -30,7 +30,7 @@ BENCHMARKS = ("aime24", "amc23", "math500", "minerva_math", "olympiadbench", "gs
 def imported(folder: Path, lines: list[str]) -> DashboardSession:
     file = folder / "scores.csv"
     file.write_text("\n".join(lines))
-    return DashboardSession(found_sources("report", [str(file)], ReadOptions(), folder, None), folder)
+    return DashboardSession(find_and_report_sources("report", [str(file)], ReadOptions(), folder, None), folder)
 
 
 def fits(page: Page) -> bool:
@@ -79,7 +79,7 @@ def test_single_runs_have_a_picture_for_each_benchmark(tmp_path: Path, browser: 
 def test_cells_of_claims_are_short_and_each_command_is_shown_once(
     tmp_path: Path, browser: Browser, serve: Serve
 ) -> None:
-    shown = DashboardSession([str(SHIPPED.with_name("hard_word_problems.zip"))], tmp_path)
+    shown = DashboardSession([str(BUILT_IN_ARCHIVE.with_name("hard_word_problems.zip"))], tmp_path)
     with serve(shown) as address, opened(browser, viewport={"width": 1280, "height": 800}) as page:
         assert look_at(page, address, "claims") is None
         heights = page.locator(".claims tbody tr").evaluate_all("all => all.map(it => it.offsetHeight)")

@@ -10,7 +10,7 @@ from urllib.request import urlopen
 import pytest
 from starlette.testclient import TestClient
 
-from minrl.api.opening import SHIPPED
+from minrl.api.opening import BUILT_IN_ARCHIVE
 from minrl.dashboards.documents.session import DashboardSession
 from minrl.dashboards.ports import HOST
 from minrl.dashboards.server import make_dashboard_app
@@ -24,7 +24,7 @@ HERE = "http://127.0.0.1:8800"
 
 @pytest.fixture(scope="module")
 def client() -> TestClient:
-    shown = DashboardSession([str(SHIPPED.with_name("real_model.zip"))], Path("nowhere"))
+    shown = DashboardSession([str(BUILT_IN_ARCHIVE.with_name("real_model.zip"))], Path("nowhere"))
     return TestClient(make_dashboard_app(shown), HERE, raise_server_exceptions=False)
 
 
@@ -61,7 +61,7 @@ def test_files_outside_the_page_folder_are_not_served(client: TestClient, path: 
 def test_other_sweeps_of_the_runs_folder_are_served(client: TestClient, tmp_path: Path) -> None:
     spec = SweepSpec(source="", name="other", variants={"grpo": ("algorithm=grpo",)}, seeds=(0,), about="Is it so?")
     write_plan(tmp_path / "other", build_plan(spec, expand_to_trials(spec), "code"))
-    shown = DashboardSession([str(SHIPPED.with_name("real_model.zip"))], tmp_path)
+    shown = DashboardSession([str(BUILT_IN_ARCHIVE.with_name("real_model.zip"))], tmp_path)
     client = TestClient(make_dashboard_app(shown), HERE, raise_server_exceptions=False)
     (past,) = client.get("/documents/history").json()["sweeps"]
     assert (past["name"], past["about"], past["states"], past["shown"]) == ("other", "Is it so?", {"planned": 1}, False)
@@ -80,7 +80,7 @@ def test_only_sweeps_of_the_runs_folder_can_be_opened(client: TestClient, name: 
 @pytest.mark.long
 def test_ctrl_c_stops_the_server_silently_during_requests(tmp_path: Path) -> None:
     port = free_port()
-    server = start_minrl(["dashboard", f"{SHIPPED}:paper_ablation", "--port", str(port)], tmp_path)
+    server = start_minrl(["dashboard", f"{BUILT_IN_ARCHIVE}:paper_ablation", "--port", str(port)], tmp_path)
     wait_for_port(port)
     asked = [f"http://{HOST}:{port}/documents/curves?metric=actor/lr&window={window}" for window in range(1, 400)]
     with ThreadPoolExecutor(len(asked)) as several:

@@ -18,10 +18,10 @@ import typer
 from mlflow import MlflowClient
 from typer.testing import CliRunner
 
-from minrl.cli.dashboard import _newest
+from minrl.cli.dashboard import _find_default_sweep
 from minrl.cli.ui import ui_command
 from minrl.core import keys
-from minrl.core.addresses import default_uri
+from minrl.core.addresses import default_tracking_uri
 from minrl.core.errors import ConfigError
 from minrl.dashboards.ports import find_free_port
 from minrl.sweeps.planning.trials import write_plan
@@ -87,7 +87,7 @@ def test_it_serves_the_store_and_leaves_nothing_behind_when_ended(initialised_da
     runs = tmp_path / "which? 100%20"
     runs.mkdir()
     shutil.copy(initialised_database, runs / "mlflow.db")
-    prepare_mlflow_store(default_uri(runs))
+    prepare_mlflow_store(default_tracking_uri(runs))
     with _served(runs, signal.SIGTERM) as address:
         with urllib.request.urlopen(address, timeout=60) as page:
             assert b"<title>MLflow" in page.read()
@@ -177,8 +177,8 @@ def test_ui_prints_the_address_of_a_remote_store() -> None:
 
 def test_trials_of_minrl_train_are_shown_if_there_is_no_sweep(tmp_path: Path) -> None:
     with pytest.raises(ConfigError, match="no sweep in"):
-        _newest(tmp_path)
+        _find_default_sweep(tmp_path)
     (tmp_path / "single").mkdir()
-    assert _newest(tmp_path) == "single"
+    assert _find_default_sweep(tmp_path) == "single"
     write_plan(tmp_path / "later", {"trials": []})
-    assert _newest(tmp_path) == "later"
+    assert _find_default_sweep(tmp_path) == "later"

@@ -8,7 +8,7 @@ from pathlib import Path
 from mlflow import MlflowClient
 
 from minrl.core import keys
-from minrl.core.addresses import default_uri
+from minrl.core.addresses import default_tracking_uri
 from minrl.sweeps.planning.ledger import TrialState, read_ledger
 from minrl.trainer.records.directory import TrialRecord
 
@@ -33,7 +33,7 @@ def _numbers(trial: Path) -> list[tuple[int, dict[str, float]]]:
 
 def assert_mirror_is_whole(runs_dir: Path) -> None:
     """One run a trial, and in it each point of metrics.jsonl once."""
-    client = MlflowClient(tracking_uri=default_uri(runs_dir))
+    client = MlflowClient(tracking_uri=default_tracking_uri(runs_dir))
     experiment = client.get_experiment_by_name(keys.EXPERIMENT)
     assert experiment is not None
     for row in read_ledger(runs_dir / "small"):

@@ -23,7 +23,7 @@ from minrl.trainer.records.directory import TrialRecord
 from tests.analysis.runs.stores.readers import assert_equal_readers
 from tests.sweeps.without_ray import recorded, run_jobs
 
-SCORE = keys.val(keys.VAL_ALL, keys.average_at(4))
+SCORE = keys.val_key(keys.VAL_ALL, keys.average_at(4))
 
 Minrl = Callable[..., tuple[int, str]]
 WriteSpec = Callable[..., Path]

@@ -13,7 +13,7 @@ import yaml
 from mlflow import MlflowClient
 
 from minrl.core import keys
-from minrl.core.addresses import default_uri
+from minrl.core.addresses import default_tracking_uri
 from minrl.sweeps.planning.ledger import TrialState, read_ledger
 from minrl.trainer.records.directory import TrialRecord
 from tests.in_process import run_minrl
@@ -128,7 +128,7 @@ def test_trials_fail_or_resume_by_themselves_and_a_sweep_finds_tasks_next_to_its
     assert "failed: always, seed 0: its process died, 2 times: it crashed or was killed" in printed
     assert "(raylet)" not in printed + done.stderr
 
-    client = MlflowClient(tracking_uri=default_uri(tmp_path / "runs"))
+    client = MlflowClient(tracking_uri=default_tracking_uri(tmp_path / "runs"))
     experiment = client.get_experiment_by_name(keys.EXPERIMENT)
     assert experiment is not None
     found = client.search_runs([experiment.experiment_id], f"tags.`{keys.TAG_KIND}` = 'trial'")

@@ -17,7 +17,7 @@ from torch import Tensor
 from transformers import get_scheduler
 
 from minrl.core import keys
-from minrl.core.seeds import derive
+from minrl.core.seeds import derive_seed
 from minrl.trainer.algorithm.advantage import compute_advantages
 from minrl.trainer.algorithm.mini_batches import MiniBatch
 from minrl.trainer.config import AlgorithmConfig, TrialConfig
@@ -198,7 +198,7 @@ def test_samples_are_those_of_the_step_whatever_the_variant(stage: Stage, tiny_c
         parts, progress = stage.parts(tiny_config(*SCORED, f"algorithm={name}", "seed=3")), TrialProgress()
         for step in (1, 2):
             train_step(step, parts, progress, silent)
-    expected = [(parts.order.batch(step), 2, derive(3, "rollout", step)) for step in (1, 2)]
+    expected = [(parts.order.batch(step), 2, derive_seed(3, "rollout", step)) for step in (1, 2)]
     assert stage.asked == [*expected, *expected]
     assert expected[0][0] != expected[1][0]
 
@@ -234,7 +234,7 @@ def test_random_choices_within_a_group_change_with_the_step(step: int, stage: St
         )
         for row in SAMPLED
     ]
-    credits = compute_advantages(groups, config.algorithm, derive(3, "assign", step))
+    credits = compute_advantages(groups, config.algorithm, derive_seed(3, "assign", step))
     expected = [
         length
         for row, credit in zip(SAMPLED, credits, strict=True)
@@ -264,7 +264,7 @@ def test_tokens_and_seconds_add_up_over_steps(stage: Stage, tiny_config: Compose
     first, second = (train_step(step, parts, progress, silent) for step in (1, 2))
     seconds = {"sample": 4.0, "verify": 2.0, "score": 8.0, "update": 33.0, "step": 47.0}
     for metrics in (first, second):
-        assert {name: metrics[keys.timing(name)] for name in seconds} == seconds
+        assert {name: metrics[keys.timing_key(name)] for name in seconds} == seconds
         assert metrics[keys.PERF_TOKENS_PER_S] == TOKENS / 47
     # Of the first update the two of zero advantage run through no pass; of the second, all of zero, the shortest does.
     trained = 3 + 4 + 5
@@ -383,7 +383,7 @@ def test_the_time_of_a_step_covers_all_its_work(stage: Stage, tiny_config: Compo
 
     parts, progress, before = stage.parts(tiny_config(*SCORED, "algorithm=grpo")), TrialProgress(), stage.now
     metrics = train_step(1, parts, progress, wait, after=wait)
-    assert metrics[keys.timing("step")] == progress.wall_time_s == stage.now - before
+    assert metrics[keys.timing_key("step")] == progress.wall_time_s == stage.now - before
 
 
 @pytest.mark.parametrize(("reward", "trained"), [("pm1", 4), ("score", 8)])

@@ -24,7 +24,7 @@ from itertools import count, cycle, islice
 from pathlib import Path
 
 from benchmarks.machine import this_machine
-from minrl.core.text_table import Cell, Styled, TextTable
+from minrl.core.text_table import Cell, StyledText, TextTable
 from tests.command import SERVER
 from tools.chaos.kinds import KINDS, available
 from tools.chaos.rounds import ENDS, WRONG, one_round, prepare
@@ -37,9 +37,9 @@ def table(ended: Counter[tuple[str, str]], kinds: Sequence[str]) -> str:
     rows: list[list[Cell]] = []
     for kind in kinds:
         counts = [ended[kind, end] for end in ENDS]
-        rows.append([Styled(KINDS[kind].told, "markdown"), sum(counts), *counts])
+        rows.append([StyledText(KINDS[kind].told, "markdown"), sum(counts), *counts])
     sums = [sum(ended[kind, end] for kind in kinds) for end in ENDS]
-    rows.append([Styled("together", "bold"), sum(sums), *sums])
+    rows.append([StyledText("together", "bold"), sum(sums), *sums])
     return TextTable(["What is done to a run", "rounds", *ENDS], rows, "lr").markdown()
 
 

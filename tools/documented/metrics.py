@@ -26,7 +26,7 @@ def _rows(section: str) -> list[tuple[str, ...]]:
     if section in ("final", "base_final"):
         return [(f"`{section}/<set>/{name}`", text) for name, text in keys.FINAL.items()]
     if section == keys.TIMING:
-        return [(f"`{keys.timing(phase)}`", text) for phase, text in keys.PHASES.items()]
+        return [(f"`{keys.timing_key(phase)}`", text) for phase, text in keys.PHASES.items()]
     known = texts("minrl/core/keys.py")
     named = [(name, value) for name, value in vars(keys).items() if name.isupper() and isinstance(value, str)]
     rows: list[tuple[str, ...]] = []

@@ -8,7 +8,7 @@ from functools import cache
 from itertools import pairwise
 from pathlib import Path
 
-from minrl.core.text_table import Styled, TextTable
+from minrl.core.text_table import StyledText, TextTable
 
 ROOT = Path(__file__).parents[2]
 
@@ -53,5 +53,5 @@ def linked(text: str) -> str:
 
 def table(head: tuple[str, ...], rows: list[tuple[str, ...]]) -> str:
     """A table of cells that are written in Markdown, as the texts in the source are."""
-    first, *others = ([Styled(cell, "markdown") for cell in line] for line in (head, *rows))
+    first, *others = ([StyledText(cell, "markdown") for cell in line] for line in (head, *rows))
     return TextTable(first, others).markdown()

@@ -19,7 +19,7 @@ from statistics import fmean, stdev
 from typing import TYPE_CHECKING, TypeVar
 
 from minrl.core.errors import ConfigError
-from minrl.core.seeds import derive
+from minrl.core.seeds import derive_seed
 from minrl.trainer.algorithm.custom_functions import compute_custom_advantages
 from minrl.trainer.algorithm.preference_pairs import choose_preference_pairs
 from minrl.trainer.config import AlgorithmConfig
@@ -103,13 +103,13 @@ def apply_random_rewards(group: Group, algorithm: AlgorithmConfig, seed: int) ->
     """
     if algorithm.random_reward is None:
         return group
-    rng = random.Random(derive(seed, "random reward", group.problem.id))
+    rng = random.Random(derive_seed(seed, "random reward", group.problem.id))
     drawn = [rng.random() < algorithm.random_reward for _ in group.verdicts]
     return replace(
         group,
         verdicts=tuple(Verdict.correct if is_correct else Verdict.wrong for is_correct in drawn),
         scores=tuple(map(float, drawn)),
-        greedy=group.greedy and apply_random_rewards(group.greedy, algorithm, derive(seed, "greedy")),
+        greedy=group.greedy and apply_random_rewards(group.greedy, algorithm, derive_seed(seed, "greedy")),
         parts=(),
         unscored=frozenset(),
     )

@@ -11,7 +11,7 @@ from dataclasses import dataclass
 from pathlib import Path
 from typing import Any
 
-from minrl.core.errors import ConfigError, nearest
+from minrl.core.errors import ConfigError, did_you_mean
 from minrl.trainer.algorithm import COMPARES_RESPONSES_ATTR, NEEDS_GREEDY_ATTR, AdvantageInputs
 from minrl.trainer.config import AlgorithmConfig
 from minrl.trainer.config.preset_files import list_presets
@@ -166,7 +166,7 @@ def bind_function_params(
     takes_kwargs = any(parameter.kind is parameter.VAR_KEYWORD for parameter in parameters)
     for key in params:
         if key not in by_name and not takes_kwargs:
-            raise ConfigError(f"unknown key '{setting}_params.{key}' for {name}{nearest(key, list(by_name))}")
+            raise ConfigError(f"unknown key '{setting}_params.{key}' for {name}{did_you_mean(key, list(by_name))}")
     arguments = {key: value for key, value in settings.items() if key in by_name} | dict(params)
     for key, parameter in by_name.items():
         if parameter.default is parameter.empty and key not in arguments:

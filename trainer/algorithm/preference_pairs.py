@@ -11,7 +11,7 @@ from __future__ import annotations
 import random
 from collections.abc import Sequence
 
-from minrl.core.seeds import derive
+from minrl.core.seeds import derive_seed
 from minrl.trainer.rollout import Group, Verdict
 
 
@@ -21,7 +21,7 @@ def choose_preference_pairs(groups: Sequence[Group], seed: int) -> list[tuple[in
     Example: verdicts (correct, wrong, correct, unparsable) give (0, 1), (0, 3), (2, 1) or (2, 3) with equal
     probability. The choice depends on `seed`, the group's index in the step and its own verdicts, not on other groups.
     """
-    return [_choose_pair(group, random.Random(derive(seed, "pair", index))) for index, group in enumerate(groups)]
+    return [_choose_pair(group, random.Random(derive_seed(seed, "pair", index))) for index, group in enumerate(groups)]
 
 
 def _choose_pair(group: Group, rng: random.Random) -> tuple[int, int] | None:

@@ -104,7 +104,7 @@ def _check_advantage(algorithm: AlgorithmConfig, sizes: list[int]) -> None:
         advantages, metrics = _call_reporting_errors(
             function, lambda: compute_custom_advantages(groups, rewards, greedy, algorithm), context
         )  # noqa: B023
-        _check_metric_names(function, map(keys.batch, {name for logged in metrics for name in logged}))
+        _check_metric_names(function, map(keys.batch_key, {name for logged in metrics for name in logged}))
         if n == sizes[0] and n > 1 and not any(map(any, advantages)):
             raise ConfigError(f"{function.given} gives every response the advantage 0, so nothing would be learned")
 
@@ -112,7 +112,7 @@ def _check_advantage(algorithm: AlgorithmConfig, sizes: list[int]) -> None:
 def _check_loss(function: CustomFunction) -> None:
     batch = _make_test_batch()
     terms = _call_reporting_errors(function, lambda: call_loss_function(function, batch))
-    _check_metric_names(function, map(keys.actor, average_custom_metrics({name: 1.0 for name in terms.totals})))
+    _check_metric_names(function, map(keys.actor_key, average_custom_metrics({name: 1.0 for name in terms.totals})))
     loss = terms.loss
     gradient = _call_reporting_errors(function, lambda: _compute_logprob_gradient(loss, batch))
     if not (loss.isfinite().all() and gradient.isfinite().all()):

@@ -13,9 +13,9 @@ from functools import cache
 from typing import TYPE_CHECKING, Any, cast, get_type_hints
 
 from minrl.core import former
-from minrl.core.encodings import encodable
-from minrl.core.errors import ConfigError, nearest
-from minrl.core.limits import check_setting
+from minrl.core.encodings import fix_surrogates
+from minrl.core.errors import ConfigError, did_you_mean
+from minrl.core.limits import check_override_nesting
 from minrl.trainer.config.backslashes import check_no_lost_backslash
 from minrl.trainer.config.model import LORA_LR_FACTOR
 from minrl.trainer.config.preset_files import PRESET_GROUPS, compose_presets, list_presets, warn_if_legacy_preset
@@ -69,7 +69,7 @@ def apply_overrides(config: TrialConfig, overrides: Sequence[str]) -> TrialConfi
     from omegaconf import OmegaConf
     from omegaconf.errors import OmegaConfBaseException
 
-    overrides = list(map(encodable, overrides))
+    overrides = list(map(fix_surrogates, overrides))
     for override in overrides:
         _check_override_key(override)
     from_presets = _to_trial_config(
@@ -169,7 +169,7 @@ def _compose_dict_config(overrides: Sequence[str]) -> DictConfig:
     from omegaconf import OmegaConf
     from omegaconf.errors import OmegaConfBaseException
 
-    overrides = list(map(encodable, overrides))
+    overrides = list(map(fix_surrogates, overrides))
     for override in overrides:
         _check_override_key(override)
     choices = {
@@ -203,7 +203,7 @@ def _compose_dict_config(overrides: Sequence[str]) -> DictConfig:
 def _migrate_fetched_model(model: DictConfig) -> None:
     """Sets `model.path` if the user has set `model.fetched`, its former name."""
     if model.fetched in HUB_NAMES and model.path is None:
-        former.hint(f"model.fetched={model.fetched} is now model.path={HUB_NAMES[model.fetched]}")
+        former.print_note_once(f"model.fetched={model.fetched} is now model.path={HUB_NAMES[model.fetched]}")
         model.path, model.fetched = HUB_NAMES[model.fetched], None
 
 
@@ -236,8 +236,8 @@ def _with_seed(content: DictConfig, config: TrialConfig, seed: int) -> TrialConf
 
 def _rename_former_stop_metrics(config: TrialConfig) -> TrialConfig:
     trainer = config.trainer
-    stop_at = former.metrics(trainer.stop_at)
-    stop_below = former.metrics(trainer.stop_below)
+    stop_at = former.rename_former_metrics(trainer.stop_at)
+    stop_below = former.rename_former_metrics(trainer.stop_below)
     return replace(config, trainer=replace(trainer, stop_at=stop_at, stop_below=stop_below))
 
 
@@ -338,7 +338,7 @@ def _check_override_key(override: str) -> None:
 
     Hydra's own error fills a page.
     """
-    check_setting(override)
+    check_override_nesting(override)
     _check_no_interpolation(override, f"override {override!r}")
     if (quoted := override.partition("=")[0]) != (bare := re.sub("['\"]", "", quoted)):
         raise ConfigError(f"override {override!r}: write the key without quotes, {bare}=...")
@@ -361,7 +361,7 @@ def _check_override_key(override: str) -> None:
         _check_preset_exists(key, override.split("=", 1)[1])
     elif not is_free_form(key) and key not in _all_setting_keys():
         raise ConfigError(
-            f"unknown key {key!r}{suggest_key_for_alias(key) or nearest(key, [*PRESET_GROUPS, *_all_setting_keys()])}"
+            f"unknown key {key!r}{suggest_key_for_alias(key) or did_you_mean(key, [*PRESET_GROUPS, *_all_setting_keys()])}"
         )
 
 
@@ -394,7 +394,7 @@ def _with_force_add_prefix(override: str) -> str:
 def _check_preset_exists(group: str, name: str) -> None:
     if name not in list_presets(group):
         known = list_presets(group)
-        raise ConfigError(f"unknown {group} {name!r}{nearest(name, known)}; known: {', '.join(known)}")
+        raise ConfigError(f"unknown {group} {name!r}{did_you_mean(name, known)}; known: {', '.join(known)}")
     warn_if_legacy_preset(group, name)
 
 

@@ -11,7 +11,7 @@ from dataclasses import dataclass, field
 from functools import cache
 from pathlib import Path
 
-from minrl.core.errors import ConfigError, nearest
+from minrl.core.errors import ConfigError, did_you_mean
 from minrl.trainer.config.choices import OPERATIONAL
 from minrl.trainer.config.shell import PLACEHOLDER_CHAR, PlaceholderSlot, QuoteContext
 from minrl.trainer.config.shell_code import analyze_placeholders
@@ -109,7 +109,7 @@ def check_placeholder_names(command: str, values: Collection[str]) -> None:
     for name in list_placeholder_names(command):
         if name not in known:
             raise ConfigError(
-                f"the command names {{{name}}}, which has no value{nearest(name, known)}; known: {', '.join(known)}"
+                f"the command names {{{name}}}, which has no value{did_you_mean(name, known)}; known: {', '.join(known)}"
             )
 
 

@@ -13,11 +13,11 @@ from importlib.util import find_spec
 from pathlib import Path
 
 from minrl.core.errors import ConfigError, MissingError
-from minrl.core.files import local_path
-from minrl.core.installation import install_command, install_extra
+from minrl.core.files import parse_user_path
+from minrl.core.installation import format_extra_install_command, format_install_command
 from minrl.core.machine_check import (
     LOCKED_CUDA,
-    Finding,
+    MachineFinding,
     find_compiler_problems,
     find_old_driver,
     raise_if_fatal,
@@ -46,11 +46,11 @@ def check_vllm_installed(config: TrialConfig) -> None:
         no_sleep = " rollout.sleep=false" if config.rollout.sleep else ""
         raise MissingError(
             f"rollout.backend=vllm needs vLLM, which is not installed: set rollout=transformers{no_sleep}, or on a "
-            f"machine with a GPU run {install_extra('gpu')}"
+            f"machine with a GPU run {format_extra_install_command('gpu')}"
         )
 
 
-def find_missing_compilers(configs: Sequence[TrialConfig]) -> Iterator[Finding]:
+def find_missing_compilers(configs: Sequence[TrialConfig]) -> Iterator[MachineFinding]:
     """Reports missing compilers and headers. Triton, DeepSpeed and torch.compile need them at their first start."""
     c_for = cxx_for = headers_for = ""
     for config in configs:
@@ -73,7 +73,7 @@ def check_peft_installed(config: TrialConfig) -> None:
     if config.model.lora_rank and find_spec("peft") is None:
         raise MissingError(
             f"model.lora_rank={config.model.lora_rank} needs the package peft, which is not installed: "
-            f"run {install_command('peft')}, or set model.lora_rank=0"
+            f"run {format_install_command('peft')}, or set model.lora_rank=0"
         )
 
 
@@ -81,7 +81,7 @@ def check_wandb_installed(config: TrialConfig) -> None:
     """Raises `MissingError` if a trial logs to W&B and its client is missing."""
     if config.tracking.wandb and find_spec("wandb") is None:
         raise MissingError(
-            f"tracking.wandb=true needs the package wandb, which is not installed: run {install_command('wandb')}"
+            f"tracking.wandb=true needs the package wandb, which is not installed: run {format_install_command('wandb')}"
         )
 
 
@@ -219,7 +219,7 @@ def find_local_model_folder(path: str | None) -> Path | None:
     """
     if path is None:
         return None
-    folder = local_path(path, "model.path")
+    folder = parse_user_path(path, "model.path")
     if folder.is_dir():
         if (folder / "policy" / "config.json").is_file():
             raise ConfigError(

@@ -11,9 +11,9 @@ from fnmatch import fnmatchcase
 from functools import cache
 from typing import NamedTuple
 
-from minrl.core.values import written
+from minrl.core.values import format_scalar
 
-NOT_SET = written(None)
+NOT_SET = format_scalar(None)
 TOOL_PARAMS_PREFIX = "task.tool_params."  # a run that does not record such a setting has not set it
 EPISODE_RULES = ("tools", "tool_params", "stops", "max_turns", "tool_errors", "tool_timeout_s")  # of `TaskConfig`
 
@@ -75,7 +75,7 @@ class SamplingParameter(NamedTuple):
         numbers = [float(value) for value in values]
         nearest_to_one = min(numbers, key=lambda number: abs(number - 1))
         shared = {LENGTH_LIMIT: min(numbers), TURN_LIMIT: max(numbers)}.get(self, nearest_to_one)
-        return f"{self.own}={written(shared)}"
+        return f"{self.own}={format_scalar(shared)}"
 
 
 TEMPERATURE = SamplingParameter("temperature", "evaluation.temperature", "rollout.temperature")

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Iterator
 
-from minrl.core.errors import nearest
+from minrl.core.errors import did_you_mean
 from minrl.trainer.config.choices import OPTIMIZERS, EngineBackend
 from minrl.trainer.config.model import RESERVED_MODEL_NAMES, parse_variant_at_step
 from minrl.trainer.config.schema import TrialConfig
@@ -15,7 +15,7 @@ def find_method_setting_errors(config: TrialConfig) -> Iterator[str]:
     optimizer, start = config.optim.optimizer, config.trainer.start_from
     if optimizer not in OPTIMIZERS and ":" not in optimizer:
         yield (
-            f"unknown optim.optimizer={optimizer}{nearest(optimizer.lower(), OPTIMIZERS)}: write one of "
+            f"unknown optim.optimizer={optimizer}{did_you_mean(optimizer.lower(), OPTIMIZERS)}: write one of "
             f"{', '.join(OPTIMIZERS)}, or module:function"
         )
     if optimizer != "adamw" and config.engine.backend is EngineBackend.deepspeed:

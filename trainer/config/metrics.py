@@ -5,7 +5,7 @@ from __future__ import annotations
 import re
 
 from minrl.core import keys
-from minrl.core.errors import nearest
+from minrl.core.errors import did_you_mean
 
 LENGTH_KEYS_BY_VERDICT = (keys.RESPONSE_LENGTH_CORRECT, keys.RESPONSE_LENGTH_WRONG)  # each has /mean, /p10 and /p90
 _ANY_K = re.compile(r"(average|pass)_at_\d*")
@@ -20,14 +20,20 @@ def describe_unknown_metric(metric: str, k: int | None = None) -> str | None:
     section, _, rest = metric.partition("/")
     split_set, _, measure = rest.rpartition("/")
     if section not in ("val", "final") or not split_set:
-        if metric.startswith((keys.reward(keys.PART), keys.varied(keys.PART))):
+        if metric.startswith((keys.reward_key(keys.PART), keys.group_varied_key(keys.PART))):
             return None
         known = list_training_metrics()
-        return None if metric in known else f"no trial logs {metric!r}{nearest(metric, known)}"
-    measures = [keys.average_at(k or 1), *map(keys.pass_at, keys.pass_sizes(k or 2)), "entropy", "kl_k3", keys.SCORE]
+        return None if metric in known else f"no trial logs {metric!r}{did_you_mean(metric, known)}"
+    measures = [
+        keys.average_at(k or 1),
+        *map(keys.pass_at, keys.pass_at_k_values(k or 2)),
+        "entropy",
+        "kl_k3",
+        keys.SCORE,
+    ]
     if measure in measures or measure.startswith(keys.PART) or (k is None and _ANY_K.fullmatch(measure)):
         return None
-    return f"no trial logs {metric!r}{nearest(metric, [f'{section}/{split_set}/{name}' for name in measures])}"
+    return f"no trial logs {metric!r}{did_you_mean(metric, [f'{section}/{split_set}/{name}' for name in measures])}"
 
 
 def list_training_metrics() -> list[str]:
@@ -39,5 +45,5 @@ def list_training_metrics() -> list[str]:
     return [
         *(key for key in metric_keys if key not in LENGTH_KEYS_BY_VERDICT),
         *lengths,
-        *map(keys.timing, keys.PHASES),
+        *map(keys.timing_key, keys.PHASES),
     ]

@@ -8,7 +8,7 @@ from functools import cache
 from pathlib import Path
 from typing import TYPE_CHECKING
 
-from minrl.core.former import hint
+from minrl.core.former import print_note_once
 from minrl.trainer.config.schema import AlgorithmConfig, TrialConfig
 
 if TYPE_CHECKING:
@@ -35,9 +35,9 @@ def warn_if_legacy_preset(group: str, name: str) -> None:
         return
     file = f"{LEGACY_PRESETS_DIR / group / name}.yaml"
     if name in _list_presets_in(PRESETS_DIR / group):
-        hint(f"{group}={name} is now a built-in preset: to use yours, give {file} another name")
+        print_note_once(f"{group}={name} is now a built-in preset: to use yours, give {file} another name")
     else:
-        hint(f"presets now belong in {PRESETS_DIR / group}: move {file} there")
+        print_note_once(f"presets now belong in {PRESETS_DIR / group}: move {file} there")
 
 
 def _list_presets_in(folder: Path) -> list[str]:

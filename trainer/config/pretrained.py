@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from pathlib import Path
 
-from minrl.core.errors import ConfigError, nearest
+from minrl.core.errors import ConfigError, did_you_mean
 
 HUB_NAMES = {"smollm2_135m": "HuggingFaceTB/SmolLM2-135M-Instruct"}  # short name: name on the Hub
 
@@ -22,7 +22,7 @@ def resolve_hub_name(name: str, setting: str = "model") -> str:
     """
     if name not in HUB_NAMES:
         known = list(HUB_NAMES)
-        raise ConfigError(f"unknown {setting} {name!r}{nearest(name, known)}; known: {', '.join(known)}")
+        raise ConfigError(f"unknown {setting} {name!r}{did_you_mean(name, known)}; known: {', '.join(known)}")
     return HUB_NAMES[name]
 
 

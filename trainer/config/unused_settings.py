@@ -10,7 +10,7 @@ from __future__ import annotations
 from collections.abc import Iterator, Mapping, Sequence
 
 from minrl.core.errors import ConfigError
-from minrl.core.former import hint
+from minrl.core.former import print_note_once
 from minrl.trainer.config.choices import GeneratorBackend, Schedule
 from minrl.trainer.config.compose import override_key
 from minrl.trainer.config.schema import REWARD_SETTINGS, TrialConfig, is_pretrained
@@ -101,7 +101,7 @@ def reject_unused_overrides(overrides: Sequence[str], unused: UnusedSettings) ->
 def warn_unused_overrides(overrides: Sequence[str], unused: UnusedSettings) -> None:
     """Prints a line on stderr for each override that is in `unused`."""
     for line in _describe_unused_overrides(overrides, unused):
-        hint(line)
+        print_note_once(line)
 
 
 def _describe_unused_overrides(overrides: Sequence[str], unused: UnusedSettings) -> Iterator[str]:

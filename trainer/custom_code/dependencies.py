@@ -17,7 +17,7 @@ from types import ModuleType
 from typing import Any
 
 from minrl.core.errors import ConfigError
-from minrl.core.former import hint
+from minrl.core.former import print_note_once
 from minrl.core.moved import OWN, PACKAGES
 from minrl.trainer.config import TrialConfig
 from minrl.trainer.custom_code.file_hashes import hash_files, list_files_recursively
@@ -206,6 +206,6 @@ def _list_parameter_files(setting: str, text: str) -> dict[str, Path]:
     if not os.path.isdir(text) or Path.cwd().is_relative_to(Path(text).resolve()):
         return {}
     if any(islice((name for _, _, names in os.walk(text) for name in names), MAX_FILES, None)):
-        hint(f"{setting}={text} has more than {MAX_FILES:,} files, so minrl does not notice changes in them")
+        print_note_once(f"{setting}={text} has more than {MAX_FILES:,} files, so minrl does not notice changes in them")
         return {}
     return list_files_recursively(Path(text), (".*", "__pycache__"))

@@ -14,7 +14,7 @@ from collections.abc import Callable, Iterator
 from contextlib import contextmanager
 
 from minrl.core.errors import ServiceError
-from minrl.core.repeater import Repeater
+from minrl.core.repeater import PeriodicThread
 from minrl.trainer.custom_code.loading import format_error_location
 
 CHECKS_PER_LIMIT = 10  # within the time limit
@@ -58,7 +58,7 @@ def interrupt_hangs(limit_s: float) -> Iterator[Callable[[], None]]:
     every_s = min(limit_s / CHECKS_PER_LIMIT, 60.0)
     try:
         signal.setitimer(signal.ITIMER_VIRTUAL, every_s, every_s)
-        with Repeater(signal_if_late, every_s, "time limit of grading"):
+        with PeriodicThread(signal_if_late, every_s, "time limit of grading"):
             yield restart
             restart()
     except _Interruption as interruption:

@@ -20,8 +20,8 @@ import numpy as np
 import torch
 
 from minrl.core.errors import ConfigError
-from minrl.core.seeds import derive
-from minrl.core.values import few
+from minrl.core.seeds import derive_seed
+from minrl.core.values import join_truncated
 from minrl.trainer.config import TrialConfig
 from minrl.trainer.custom_code.dependencies import FILE_KEY_PREFIX, hash_parameter_files, loaded_custom_modules
 from minrl.trainer.custom_code.loading import import_custom_object
@@ -40,7 +40,7 @@ _snapshots_at_import: WeakKeyDictionary[ModuleType, VariableSnapshot] = WeakKeyD
 def seed_global_rngs(config: TrialConfig, *purpose: str | int) -> None:
     """Seeds `random`, NumPy and PyTorch for one step or evaluation, so that a resumed trial draws the same numbers."""
     if has_custom_code(config):
-        _set_global_seed(derive(config.seed, "generators", *purpose))
+        _set_global_seed(derive_seed(config.seed, "generators", *purpose))
 
 
 def _set_global_seed(seed: int) -> None:
@@ -113,12 +113,12 @@ class SideEffectMonitor:
         lines = []
         if changed := [name for name, current in self._take_snapshot().items() if self._is_changed(name, current)]:
             lines.append(
-                f"custom code changes {few(changed, 3)}, which no checkpoint has, so a resumed trial may differ. Keep "
+                f"custom code changes {join_truncated(changed, 3)}, which no checkpoint has, so a resumed trial may differ. Keep "
                 "such values in step.state of a step function (algorithm.step), or use functools.cache for a cache"
             )
         elif differs:
             lines.append(
-                f"a step that was taken twice differs in {few(differs, 3)}, so a resumed trial may differ, too. Custom "
+                f"a step that was taken twice differs in {join_truncated(differs, 3)}, so a resumed trial may differ, too. Custom "
                 "code must keep its values in step.state, and draw random numbers from step.rng"
             )
         return lines + [

@@ -23,10 +23,10 @@ from types import ModuleType
 from typing import TYPE_CHECKING, Any
 
 from minrl.core.checkout import search_checkout_last
-from minrl.core.errors import ConfigError, DivergedError, MachineError, RankDiedError, nearest
-from minrl.core.files import is_module_name, local_path
+from minrl.core.errors import ConfigError, DivergedError, MachineError, RankDiedError, did_you_mean
+from minrl.core.files import is_module_name, parse_user_path
 from minrl.core.moved import OWN, PACKAGES, own_module, users_spec
-from minrl.core.signals import REQUESTS
+from minrl.core.signals import STOP_SIGNALS
 from minrl.trainer.custom_code.file_reads import start_recording_file_reads
 
 if TYPE_CHECKING:
@@ -119,7 +119,7 @@ def pythonpath_folders() -> list[Path]:
 def find_module_file(module: str, folder: Path) -> Path | None:
     """The file of ``a.b`` in `folder`: a/b/__init__.py or a/b.py. A named file must be inside it. Imports nothing."""
     if is_python_file_name(module):
-        path = Path(os.path.abspath(folder / local_path(module, "file")))
+        path = Path(os.path.abspath(folder / parse_user_path(module, "file")))
         return path if path.is_relative_to(os.path.abspath(folder)) and path.is_file() else None
     stem = folder.joinpath(*module.split("."))
     return next((file for file in (stem / "__init__.py", stem.with_name(f"{stem.name}.py")) if file.is_file()), None)
@@ -173,7 +173,7 @@ def import_attribute(label: str, module_name: str, attribute: str) -> Any:
     if built_in is None and (source := getattr(module, "__file__", None)):
         _loaded_files.add(source)
     if not hasattr(module, attribute):
-        hint = nearest(attribute, dir(module))
+        hint = did_you_mean(attribute, dir(module))
         raise ConfigError(f"{label}: module {module_name!r} has no {attribute!r}{hint}")
     return getattr(module, attribute)
 
@@ -209,7 +209,7 @@ def list_code_search_folders() -> list[Path]:
 
 def _resolve_source_file(label: str, path: str) -> Path:
     folders = list_code_search_folders()
-    relative = local_path(path, "file")
+    relative = parse_user_path(path, "file")
     file = next((folder / relative for folder in folders if (folder / relative).is_file()), None)
     if file is None:
         raise ConfigError(f"{label}: file {path} not found in {' or '.join(dict.fromkeys(map(str, folders[:2])))}")
@@ -271,7 +271,7 @@ def is_custom_code_failure(error: BaseException) -> bool:
         return False
     if type(error).__name__ == "OutOfMemoryError" or "can't allocate memory" in str(error):  # torch's forms
         return False
-    handlers = {getattr(signal.getsignal(number), "__code__", None) for number in REQUESTS}  # Ray's calls sys.exit
+    handlers = {getattr(signal.getsignal(number), "__code__", None) for number in STOP_SIGNALS}  # Ray's calls sys.exit
     return not any(frame.f_code in handlers for frame, _ in traceback.walk_tb(error.__traceback__))
 
 

@@ -27,8 +27,8 @@ from importlib.metadata import EntryPoint, entry_points
 from pathlib import Path
 from typing import Any
 
-from minrl.core.errors import ConfigError, MissingError, nearest
-from minrl.core.files import local_path
+from minrl.core.errors import ConfigError, MissingError, did_you_mean
+from minrl.core.files import parse_user_path
 from minrl.core.moved import own_module, stored_name
 from minrl.trainer.config import TaskConfig
 from minrl.trainer.custom_code.concurrent_calls import is_async, run_in_event_loop
@@ -56,7 +56,7 @@ def data_paths(config: TaskConfig, parameter: str) -> dict[str, Path]:
     else:
         paths = {Path(str(value)).name: value}
     setting = f"task.params.{parameter}"
-    return {name: local_path(path, setting) for name, path in paths.items() if path and isinstance(path, str)}
+    return {name: parse_user_path(path, setting) for name, path in paths.items() if path and isinstance(path, str)}
 
 
 def load_task(config: TaskConfig) -> Task:
@@ -140,7 +140,7 @@ def _declared_parameters(name: str, attribute: str, example: str) -> tuple[str, 
     takes_any = any(parameter.kind is parameter.VAR_KEYWORD for parameter in parameters.values())
     unknown = [key for key in declared if key not in parameters and not takes_any]
     if unknown:
-        hint = nearest(unknown[0], list(parameters))
+        hint = did_you_mean(unknown[0], list(parameters))
         raise ConfigError(
             f"task.name={name}: its constructor does not take {unknown[0]!r}, which its {attribute} lists{hint}"
         )
@@ -193,7 +193,7 @@ def _import_installed_task(name: str) -> Any:
     known = _task_entry_points()
     if name not in known:
         raise ConfigError(
-            f"unknown task.name={name}{nearest(name, sorted(known))}; installed: {', '.join(sorted(known)) or 'none'} "
+            f"unknown task.name={name}{did_you_mean(name, sorted(known))}; installed: {', '.join(sorted(known)) or 'none'} "
             "(a new entry point counts once its package is installed again); name a custom class as module:Class"
         )
     return import_attribute(f"task.name={name}", known[name].module, known[name].attr)
@@ -215,7 +215,9 @@ def _check_task_params(config: TaskConfig, factory: Any) -> None:
         return
     for key in config.params:
         if key not in parameters:
-            raise ConfigError(f"unknown key 'task.params.{key}' for task {config.name}{nearest(key, list(parameters))}")
+            raise ConfigError(
+                f"unknown key 'task.params.{key}' for task {config.name}{did_you_mean(key, list(parameters))}"
+            )
     for key, parameter in parameters.items():
         if parameter.default is parameter.empty and key not in config.params:
             raise ConfigError(f"task {config.name} needs task.params.{key}: add task.params.{key}=<value>")

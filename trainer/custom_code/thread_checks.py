@@ -11,7 +11,7 @@ from types import ModuleType
 from typing import Any
 
 from minrl.core.errors import ConfigError
-from minrl.core.former import hint
+from minrl.core.former import print_note_once
 from minrl.trainer.custom_code.loading import THREAD_ADVICE, is_thread_error
 
 _attempt = threading.local()
@@ -66,7 +66,7 @@ def watch_alarms() -> Iterator[None]:
             "no thread, or pass parsing_timeout=None and timeout_seconds=None"
         )
     for name in sorted(packages):
-        hint(
+        print_note_once(
             f"{name} sets a time limit with a signal, which fails in a thread: check its results, or set "
             "`threaded = False` and start no thread"
         )

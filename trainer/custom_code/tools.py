@@ -9,7 +9,7 @@ from dataclasses import dataclass, field
 from functools import cached_property, partial
 from typing import Any, Protocol, get_type_hints, runtime_checkable
 
-from minrl.core.errors import ConfigError, nearest
+from minrl.core.errors import ConfigError, did_you_mean
 from minrl.trainer.config import TaskConfig
 from minrl.trainer.custom_code.loading import import_custom_object, split_function_names
 from minrl.trainer.custom_code.return_values import truncate_for_message
@@ -101,7 +101,7 @@ def load_all_tools(task: object, config: TaskConfig) -> list[Tool]:
     for key in config.tool_params:
         if tools and key not in known_keywords:
             raise ConfigError(
-                f"unknown key 'task.tool_params.{key}' for {', '.join(tools)}{nearest(key, known_keywords)}"
+                f"unknown key 'task.tool_params.{key}' for {', '.join(tools)}{did_you_mean(key, known_keywords)}"
             )
     return list(tools.values())
 

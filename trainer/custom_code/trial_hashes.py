@@ -20,7 +20,7 @@ from pathlib import Path
 from typing import Any
 
 from minrl.core.errors import ConfigError, MissingError
-from minrl.core.installation import install_command
+from minrl.core.installation import format_install_command
 from minrl.core.moved import OWN, PACKAGES, own_module
 from minrl.trainer.config import TaskConfig, TrialConfig
 from minrl.trainer.config.schema import custom_function_names
@@ -78,7 +78,7 @@ def task_package_versions(name: str) -> dict[str, str]:
         return {package: version(package) for package in getattr(import_task_class(name), "PACKAGES", ())}
     except PackageNotFoundError as error:
         raise MissingError(
-            f"task {name} needs {error.name}, which is not installed: {install_command(error.name)}"
+            f"task {name} needs {error.name}, which is not installed: {format_install_command(error.name)}"
         ) from error
 
 

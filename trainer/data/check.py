@@ -14,7 +14,7 @@ from pathlib import Path
 from typing import TYPE_CHECKING
 
 from minrl.core.errors import ConfigError
-from minrl.core.former import hint
+from minrl.core.former import print_note_once
 from minrl.trainer.config import ModelConfig, TrialConfig, is_pretrained
 from minrl.trainer.config.hub import download_without_weights, find_cached_model_folder
 from minrl.trainer.config.machine import find_local_model_folder
@@ -65,7 +65,7 @@ def check_data(config: TrialConfig, task: Task, base: Path | None = None) -> Che
     Raises `ConfigError` for a set of the wrong split, for held-out problems that are trained on, for too few problems,
     and for prompts that the model cannot take.
     """
-    report = hint if base is None else log.info
+    report = print_note_once if base is None else log.info
     try:
         data = _check_problems(config, task, base)
     except ConfigError:
@@ -76,7 +76,7 @@ def check_data(config: TrialConfig, task: Task, base: Path | None = None) -> Che
     return replace(data, notes=[*check_columns(config, task, report), *data.notes])
 
 
-def check_columns(config: TrialConfig, task: Task, report: Callable[[str], None] = hint) -> list[str]:
+def check_columns(config: TrialConfig, task: Task, report: Callable[[str], None] = print_note_once) -> list[str]:
     """Reports which columns of the task's datasets are used, and returns warnings about them."""
     if not isinstance(task, TaskWithColumns):
         return []

@@ -12,7 +12,7 @@ from dataclasses import dataclass
 from pathlib import Path
 
 from minrl.core.files import cache_folder, write_json
-from minrl.core.values import plural
+from minrl.core.values import pluralize
 from minrl.trainer.config.schema import EXACT_CLEANING, LOOSE_CLEANING
 from minrl.trainer.data.cleaning.counts import (
     DOUBTFUL_LABEL,
@@ -88,7 +88,7 @@ def read_uncleaned(file: DataFile, is_benchmark: bool, keeps_repeats: bool) -> C
         kept = list(distinct.values())
     if len(kept) == len(file.problems):
         return CleanedFile(kept, [])
-    note = f"left out, repeated question: {plural(len(file.problems) - len(kept), 'row')}"
+    note = f"left out, repeated question: {pluralize(len(file.problems) - len(kept), 'row')}"
     if len(distinct) > len(kept):
         note += f", {len(distinct) - len(kept):,} with another answer"
     return CleanedFile(kept, [f"{note}. With a reward function, task=data keeps all rows"])
@@ -115,7 +115,7 @@ def _clean_without_cache(file: DataFile, expects: str, is_benchmark: bool, proce
         ) or f"left out, {LOSS_REASONS[reason_key]}"
         example = describe_example_row({**rows[0], "place": rows[0]["id"].replace("-", " ")})
         notes.append(
-            f"{reason}: {plural(getattr(cleaning_log.counts, reason_key), 'row')}, such as the answer {example}"
+            f"{reason}: {pluralize(getattr(cleaning_log.counts, reason_key), 'row')}, such as the answer {example}"
         )
     needs_other_grading = cleaning_log.has_many_unreadable(len(file.problems))
     if needs_other_grading:
@@ -125,7 +125,7 @@ def _clean_without_cache(file: DataFile, expects: str, is_benchmark: bool, proce
     if any(row.why == "unparsable_gold" for row in bad_rows):
         notes.append("nearly all answers are numbers. To keep the others, add task.params.expects=expression")
     if cleaning_log.counts.duplicates:
-        notes.append(f"left out, repeated question: {plural(cleaning_log.counts.duplicates, 'row')}")
+        notes.append(f"left out, repeated question: {pluralize(cleaning_log.counts.duplicates, 'row')}")
     if note := describe_frequent_words(kept):
         notes.append(note)
     if is_benchmark:

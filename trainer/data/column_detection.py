@@ -19,9 +19,9 @@ from pathlib import Path
 from typing import Any, NamedTuple
 
 from minrl.core.errors import ConfigError
-from minrl.core.former import hint
-from minrl.core.tables import name_key
-from minrl.core.values import plural
+from minrl.core.former import print_note_once
+from minrl.core.tables import normalize_column_name
+from minrl.core.values import pluralize
 from minrl.trainer.data.cell_text import cell_to_text, format_answer_cell
 from minrl.trainer.models.templated_prompts import is_templated_prompt
 from minrl.trainer.rewards.answers.boxed import MAX_ANSWER_CHARACTERS
@@ -197,7 +197,7 @@ def describe_list_answers(answers: Mapping[str, object]) -> str:
     """Reports the answers that were read as lists. `answers` has their cells by place."""
     row_label, cell = next(iter(answers.items()))
     return (
-        f"the answer is read as a list in {plural(len(answers), 'row')}: in {row_label}, {str(cell)[:80]!r} becomes "
+        f"the answer is read as a list in {pluralize(len(answers), 'row')}: in {row_label}, {str(cell)[:80]!r} becomes "
         f"{(extract_reference(cell) or '')[:80]!r}"
     )
 
@@ -244,14 +244,16 @@ def describe_corrupted_number(text: str) -> str:
 def warn_if_total_row(path: Path, question: str) -> None:
     """Warns if the question of a table's last row is the label of a spreadsheet's sum."""
     if question.strip(" :").casefold() in _TOTAL_ROW_LABELS:
-        hint(f"the last row of {path} has the question {question!r}, and counts as a problem: remove it if it is a sum")
+        print_note_once(
+            f"the last row of {path} has the question {question!r}, and counts as a problem: remove it if it is a sum"
+        )
 
 
 def find_candidate_columns(columns: Sequence[str], groups: Sequence[Sequence[str]]) -> list[str]:
     """Returns the columns that match the first group of names with any match. Several results are ambiguous."""
     for group in groups:
-        keys = {name_key(name) for name in group}
-        if candidates := [column for column in columns if name_key(column) in keys]:
+        keys = {normalize_column_name(name) for name in group}
+        if candidates := [column for column in columns if normalize_column_name(column) in keys]:
             return candidates
     return []
 
@@ -260,7 +262,7 @@ def resolve_column_name(name: str, columns: Sequence[str]) -> str | None:
     """The column with this name, or else the only one that differs just in case or spaces."""
     if name in columns:
         return name
-    candidates = [column for column in columns if name_key(column) == name_key(name)]
+    candidates = [column for column in columns if normalize_column_name(column) == normalize_column_name(name)]
     return candidates[0] if len(candidates) == 1 else None
 
 

@@ -10,7 +10,7 @@ from contextlib import suppress
 from pathlib import Path
 from typing import NamedTuple
 
-from minrl.core.terminal import escape_all
+from minrl.core.terminal import escape_unprintable
 from minrl.trainer.data.cell_text import is_empty_cell
 from minrl.trainer.data.column_detection import (
     MIN_MATCHING_SHARE,
@@ -60,7 +60,7 @@ class ColumnReport(NamedTuple):
     warnings: Sequence[str] = ()
 
     def describe(self) -> str:
-        return escape_all(f"columns of {self.source}: {self.summary}")
+        return escape_unprintable(f"columns of {self.source}: {self.summary}")
 
 
 def read_column_report(folder: Path) -> ColumnReport | None:

@@ -8,8 +8,8 @@ from dataclasses import asdict, dataclass, field, replace
 from itertools import islice
 from typing import Any, NamedTuple
 
-from minrl.core.errors import ConfigError, MissingError, nearest
-from minrl.core.files import local_path
+from minrl.core.errors import ConfigError, MissingError, did_you_mean
+from minrl.core.files import parse_user_path
 from minrl.trainer.data import column_detection
 from minrl.trainer.data.cell_text import is_empty_cell
 from minrl.trainer.data.headers import lacks_header, starts_with_column_name
@@ -89,7 +89,7 @@ class ColumnSettings:
         if self.question is not None:
             raise ConfigError(f"both {self.name('question')} and {setting} are set: leave one out")
         try:
-            text = local_path(str(path), self.name("question_file")).read_text(encoding="utf-8-sig")
+            text = parse_user_path(str(path), self.name("question_file")).read_text(encoding="utf-8-sig")
         except FileNotFoundError:
             raise MissingError(f"{setting} not found") from None
         except (OSError, UnicodeDecodeError):
@@ -287,7 +287,7 @@ class RowReader:
             return self._compile_template(key, text)
         if key == "answer" and text.isdecimal() and self.settings.choices is not None:
             return FieldReader((), lambda row, row_label: text)
-        hint = nearest(text, self.columns) + f". It has {', '.join(self.columns)}"
+        hint = did_you_mean(text, self.columns) + f". It has {', '.join(self.columns)}"
         if not self.settings.has_header:
             hint = ". Name all columns by position, as in {{row[0]}}, or none"
         elif "{" in text:

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Sequence
 
-from minrl.core.seeds import derive
+from minrl.core.seeds import derive_seed
 from minrl.trainer.custom_code.task_protocols import Task
 from minrl.trainer.rollout import Problem
 
@@ -18,7 +18,7 @@ def select_fixed_sample(problems: Sequence[Problem], size: int | None) -> list[P
     """
     if size is None or size >= len(problems):
         return list(problems)
-    ranks = [(derive(0, "problem", problem.id), index) for index, problem in enumerate(problems)]
+    ranks = [(derive_seed(0, "problem", problem.id), index) for index, problem in enumerate(problems)]
     selected = [index for _, index in sorted(ranks)[:size]]
     return [problems[index] for index in sorted(selected)]
 

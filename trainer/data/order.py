@@ -7,7 +7,7 @@ from collections import defaultdict
 from collections.abc import Sequence
 from functools import cached_property, lru_cache
 
-from minrl.core.seeds import derive
+from minrl.core.seeds import derive_seed
 from minrl.trainer.rollout import Problem
 
 
@@ -43,7 +43,7 @@ class ProblemOrder:
         """All problems except those of `batch(step)`, in an order for this step. Used to replace rejected groups."""
         in_batch = set(self._batch_indices(step))
         indices = [index for index in range(len(self.problems)) if index not in in_batch]
-        random.Random(derive(self._seed, "further", step)).shuffle(indices)
+        random.Random(derive_seed(self._seed, "further", step)).shuffle(indices)
         return [self.problems[index] for index in indices]
 
     def _batch_indices(self, step: int) -> list[int]:
@@ -52,5 +52,5 @@ class ProblemOrder:
 
     def _shuffle_epoch(self, epoch: int) -> list[int]:
         order = list(range(len(self.problems)))
-        random.Random(derive(self._seed, "epoch", epoch)).shuffle(order)
+        random.Random(derive_seed(self._seed, "epoch", epoch)).shuffle(order)
         return order

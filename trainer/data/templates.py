@@ -9,7 +9,7 @@ from typing import Any
 from jinja2 import StrictUndefined, TemplateSyntaxError, Undefined, UndefinedError, nodes
 from jinja2.sandbox import ImmutableSandboxedEnvironment
 
-from minrl.core.errors import ConfigError, nearest
+from minrl.core.errors import ConfigError, did_you_mean
 from minrl.trainer.data.cell_text import is_empty_cell
 from minrl.trainer.data.multiple_choice import format_choices, parse_choices
 
@@ -59,7 +59,7 @@ class RowTemplate:
             return self._template.render({ROW_VARIABLE: row, **row})
         except UndefinedError as error:
             names = re.findall(r"'([^']*)'", str(error))
-            hint = nearest(names[-1], self._columns) if names else ""
+            hint = did_you_mean(names[-1], self._columns) if names else ""
             columns = ", ".join(self._columns)
             raise ConfigError(f"{row_label}: in {self._setting}, {error}{hint}. The columns are {columns}") from None
         except Exception as error:  # the user's expressions can raise anything

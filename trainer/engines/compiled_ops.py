@@ -16,7 +16,7 @@ from pathlib import Path
 
 from torch.utils import cpp_extension
 
-from minrl.core.locks import locked
+from minrl.core.locks import hold_file_lock
 
 TORCH_LOCK_FILE = "lock"
 
@@ -43,7 +43,7 @@ def load_deepspeed_ops(offloaded: bool) -> None:
 def build_extension_under_lock(name: str, load: Callable[[], object]) -> None:
     """Calls `load`, which makes torch build the extension `name`, while no other process does."""
     folder = Path(cpp_extension._get_build_directory(name, verbose=False))
-    with locked(folder.parent / "minrl.lock"):
+    with hold_file_lock(folder.parent / "minrl.lock"):
         remove_stale_lock(folder / TORCH_LOCK_FILE)
         load()
 

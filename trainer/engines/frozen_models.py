@@ -14,7 +14,7 @@ import torch
 from torch import Tensor
 from transformers import PreTrainedConfig, PreTrainedModel, PreTrainedTokenizerBase
 
-from minrl.core.errors import ConfigError, nearest
+from minrl.core.errors import ConfigError, did_you_mean
 from minrl.trainer.config import TrialConfig
 from minrl.trainer.config.choices import Attention, Dtype
 from minrl.trainer.config.model import RESERVED_MODEL_NAMES
@@ -96,7 +96,7 @@ class FrozenModels:
         if name not in self._models:
             known = [*RESERVED_MODEL_NAMES, *self._config.model.others]
             raise ConfigError(
-                f"unknown model {name!r}{nearest(str(name), known)}: add model.others.{name}=PATH, or use one of "
+                f"unknown model {name!r}{did_you_mean(str(name), known)}: add model.others.{name}=PATH, or use one of "
                 f"{', '.join(known)}"
             )
         check_context_length(name, self._models[name].config, rollouts)

@@ -42,7 +42,7 @@ def compute_actor_metrics(
         keys.ACTOR_GRAD_NORM: grad_norm,
         keys.ACTOR_LR: lr,
     }
-    metrics |= {keys.actor(name): value for name, value in average_custom_metrics(totals).items()}
+    metrics |= {keys.actor_key(name): value for name, value in average_custom_metrics(totals).items()}
     if algorithm.clip_ratio_low is not None and algorithm.loss is None:  # otherwise nothing is clipped here
         metrics[keys.ACTOR_PG_CLIPFRAC] = totals["clipped"] / totals["tokens"]
     if algorithm.tis_clip is not None:

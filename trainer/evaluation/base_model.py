@@ -10,8 +10,8 @@ from collections.abc import Callable, Sequence
 from pathlib import Path
 
 from minrl.core import keys
-from minrl.core.files import read_sealed, write_sealed
-from minrl.core.seeds import derive
+from minrl.core.files import read_checksummed_json, write_checksummed_json
+from minrl.core.seeds import derive_seed
 from minrl.trainer.config import TrialConfig
 from minrl.trainer.config.base_evaluation import base_evaluation_settings
 from minrl.trainer.evaluation.final import compute_final_metrics
@@ -21,7 +21,9 @@ from minrl.trainer.records.environment import collect_environment, with_code_and
 from minrl.trainer.records.trial_ids import hash_json, task_hash
 from minrl.trainer.rollout import Group, Problem
 
-BASE_MODEL_SEED = derive(0, "base model")  # not a trial's seed, so the result does not depend on which trial ends first
+BASE_MODEL_SEED = derive_seed(
+    0, "base model"
+)  # not a trial's seed, so the result does not depend on which trial ends first
 _METRICS_FILE = "metrics.json"
 
 
@@ -52,11 +54,11 @@ class BaseModelEvaluation:
         def write_metrics(folder: Path) -> None:
             assert self._settings.final_k is not None
             metrics = compute_final_metrics(
-                evaluate(), self._settings.final_k, keys.base_final, self._settings.mean_of_sets
+                evaluate(), self._settings.final_k, keys.base_final_key, self._settings.mean_of_sets
             )
-            write_sealed(folder / _METRICS_FILE, {"metrics": metrics})
+            write_checksummed_json(folder / _METRICS_FILE, {"metrics": metrics})
 
         questions = [repr((problem.id, problem.messages, problem.answer)) for problem in problems]
         folder = self._folder / f"final-{hash_json([self._identity, questions])}"
         ensure_cached_folder(folder, "the base model's final evaluation in", write_metrics)
-        return dict(read_sealed(folder / _METRICS_FILE)["metrics"])
+        return dict(read_checksummed_json(folder / _METRICS_FILE)["metrics"])

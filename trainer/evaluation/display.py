@@ -14,7 +14,7 @@ from rich.console import Group as Shown
 from rich.progress import BarColumn, Progress, TextColumn, TimeElapsedColumn
 from rich.text import Text
 
-from minrl.core.durations import clock
+from minrl.core.durations import format_clock
 from minrl.core.text_table import TextTable
 from minrl.trainer.config.device import runs_on_gpu
 from minrl.trainer.config.sampling import DEFAULT_SAMPLING, eval_sampling_options
@@ -145,7 +145,7 @@ def format_sampling_progress(status: SamplingProgress, seconds: float) -> str:
         parts.append(f"average {status.accuracy:.3f}")
     parts.append(status.doing)
     if 0 < status.done < status.total:
-        parts.append(f"{clock(seconds / status.done * (status.total - status.done))} left")
+        parts.append(f"{format_clock(seconds / status.done * (status.total - status.done))} left")
     return "  ".join(parts)
 
 

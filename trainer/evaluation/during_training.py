@@ -8,7 +8,7 @@ from functools import partial
 from typing import TYPE_CHECKING, TypeVar
 
 from minrl.core import keys
-from minrl.core.seeds import derive
+from minrl.core.seeds import derive_seed
 from minrl.trainer.algorithm.advantage import compute_advantages
 from minrl.trainer.algorithm.kl_reward import compute_kl_penalties
 from minrl.trainer.config import TrialConfig
@@ -74,9 +74,11 @@ def evaluate_heldout(
     is_on_policy = eval_sampling_options(config) == train_sampling_options(config)
     kl_metrics = _entropy_and_kl_metrics(scored, scores, k) if is_on_policy else {}
     metrics = _compute_accuracy_metrics(groups, k) | kl_metrics
-    metrics |= {keys.val(keys.VAL_ALL, name): value for name, value in compute_episode_metrics(groups).items()}
+    metrics |= {keys.val_key(keys.VAL_ALL, name): value for name, value in compute_episode_metrics(groups).items()}
     if config.evaluation.mean_of_sets:
-        metrics |= {keys.val(keys.VAL_ALL, name): value for name, value in macro_average_over_sets(groups, k).items()}
+        metrics |= {
+            keys.val_key(keys.VAL_ALL, name): value for name, value in macro_average_over_sets(groups, k).items()
+        }
     if count < min(len(groups), config.evaluation.record_problems):  # recorded samples need scores, too
         others = [group for group in groups if not any(group is scored_group for scored_group in scored)]
         scored += others[: config.evaluation.record_problems - count]
@@ -98,7 +100,7 @@ def build_evaluation_sample_rows(
     groups = result.scored[: config.evaluation.record_problems]
     count = sum(len(group.rollouts) for group in groups)
     penalty_sums = [penalty.sum().item() for penalty in compute_kl_penalties(result.scores, config.algorithm)[:count]]
-    advantages = compute_advantages(groups, config.algorithm, derive(config.seed, "assign", step), penalty_sums)
+    advantages = compute_advantages(groups, config.algorithm, derive_seed(config.seed, "assign", step), penalty_sums)
     return build_sample_rows(step, groups, advantages, result.scores, partial(decode_each_token, tokenizer))
 
 
@@ -111,12 +113,12 @@ def _compute_accuracy_metrics(groups: Sequence[Group], k: int) -> dict[str, floa
         )
         if (unclosed := unclosed_thinking_share(members)) is not None:
             values[keys.UNCLOSED_THINKING] = unclosed
-        metrics |= {keys.val(name, key): value for key, value in values.items()}
+        metrics |= {keys.val_key(name, key): value for key, value in values.items()}
     by_difficulty: dict[str, list[Group]] = {}
     for group in groups:
-        by_difficulty.setdefault(keys.level(group.problem.difficulty), []).append(group)
+        by_difficulty.setdefault(keys.level_set_name(group.problem.difficulty), []).append(group)
     for name, members in by_difficulty.items():
-        metrics[keys.val(name, keys.average_at(k))] = compute_accuracy_metrics(members, k)[keys.average_at(k)]
+        metrics[keys.val_key(name, keys.average_at(k))] = compute_accuracy_metrics(members, k)[keys.average_at(k)]
     return metrics
 
 
@@ -124,7 +126,7 @@ def _entropy_and_kl_metrics(scored: Sequence[Group], scores: Scores, k: int) -> 
     metrics: dict[str, float] = {}
     for name, rows in _rows_by_heldout_set(scored).items():
         stats = compute_entropy_and_kl(scores, [row * k + i for row in rows for i in range(k)])
-        metrics |= {keys.val(name, "entropy"): stats.entropy, keys.val(name, "kl_k3"): stats.kl_k3}
+        metrics |= {keys.val_key(name, "entropy"): stats.entropy, keys.val_key(name, "kl_k3"): stats.kl_k3}
     return metrics
 
 
@@ -132,5 +134,5 @@ def _rows_by_heldout_set(groups: Sequence[Group]) -> dict[str, list[int]]:
     """The rows of each held-out set, and of all together."""
     sets: dict[str, list[int]] = {}
     for row, group in enumerate(groups):
-        sets.setdefault(keys.own_set(group.problem.split_set), []).append(row)
+        sets.setdefault(keys.task_set_name(group.problem.split_set), []).append(row)
     return {keys.VAL_ALL: list(range(len(groups))), **sets}

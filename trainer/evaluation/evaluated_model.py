@@ -10,8 +10,8 @@ from typing import Any
 
 from transformers import AutoConfig, PreTrainedTokenizerBase
 
-from minrl.core.errors import ConfigError, damaged
-from minrl.core.files import local_path
+from minrl.core.errors import ConfigError, make_damaged_error
+from minrl.core.files import parse_user_path
 from minrl.trainer.config import ModelConfig, TrialConfig
 from minrl.trainer.config.machine import check_adapter_merged, check_models_available
 from minrl.trainer.config.pretrained import HUB_NAMES, fetched_model_folder
@@ -59,7 +59,7 @@ def resolve_evaluated_model(model: str, runs_dir: Path) -> EvaluatedModel:
     `minrl model fetch` puts models with a short name in `runs_dir`. Raises `ConfigError` for an unknown model and for a
     trial without a trained model, and `DamagedError` if the trained model is corrupted.
     """
-    folder = local_path(model, "MODEL")
+    folder = parse_user_path(model, "MODEL")
     if model in HUB_NAMES and not folder.exists():
         fetched = fetched_model_folder(model, runs_dir)
         path = str(fetched) if fetched.exists() else HUB_NAMES[model]
@@ -97,7 +97,7 @@ def require_saved_policy(name: str, trial: TrialRecord, folder: str) -> Evaluate
     check_adapter_merged(policy)
     corrupted = find_checksum_mismatches(trial.path, below=f"{folder}/")
     if corrupted:
-        raise damaged(corrupted[0], "it has changed since the trial wrote it")
+        raise make_damaged_error(corrupted[0], "it has changed since the trial wrote it")
     return EvaluatedModel(name, str(policy), trial)
 
 

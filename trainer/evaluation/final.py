@@ -7,7 +7,7 @@ from collections.abc import Callable, Mapping, Sequence
 from dataclasses import dataclass
 
 from minrl.core import keys
-from minrl.core.seeds import derive
+from minrl.core.seeds import derive_seed
 from minrl.trainer.evaluation.metrics import rows_by_set_and_difficulty
 from minrl.trainer.evaluation.size import EvaluationSize
 from minrl.trainer.records.directory import MetricLine, TrialRecord
@@ -31,7 +31,7 @@ class AveragedWeightsResult:
 
 def final_evaluation_seed(seed: int) -> int:
     """The seed for a trial's final evaluation. Variants share random numbers, and different seeds are independent."""
-    return derive(seed, "reevaluate")
+    return derive_seed(seed, "reevaluate")
 
 
 def save_final_evaluation(
@@ -48,9 +48,9 @@ def save_final_evaluation(
     base: the metrics of the base model in the same evaluation.
     """
     by_set = record.config().evaluation.mean_of_sets
-    metrics = compute_final_metrics(groups, size.k, keys.final, by_set) | {keys.timing("final"): seconds}
+    metrics = compute_final_metrics(groups, size.k, keys.final_key, by_set) | {keys.timing_key("final"): seconds}
     if averaged is not None:
-        metrics |= compute_final_metrics(averaged.groups, size.k, keys.averaged, by_set) | {
+        metrics |= compute_final_metrics(averaged.groups, size.k, keys.averaged_key, by_set) | {
             keys.AVERAGE_POWER: averaged.power
         }
     metrics.update(base or {})
@@ -60,14 +60,17 @@ def save_final_evaluation(
 
 
 def compute_final_metrics(
-    groups: Sequence[Group], k: int, make_key: Callable[[str, str], str] = keys.final, by_set: bool = False
+    groups: Sequence[Group], k: int, make_key: Callable[[str, str], str] = keys.final_key, by_set: bool = False
 ) -> dict[str, float]:
     """The metrics of graded groups of k responses, by set and by difficulty. `make_key` makes their keys.
 
     by_set: the overall metrics are means over the sets (`evaluation.mean_of_sets`).
     """
     subsets = rows_by_set_and_difficulty(groups)
-    sets = {keys.VAL_ALL: range(len(groups)), **{keys.own_set(name): rows for name, rows in subsets["sets"].items()}}
+    sets = {
+        keys.VAL_ALL: range(len(groups)),
+        **{keys.task_set_name(name): rows for name, rows in subsets["sets"].items()},
+    }
     metrics = {make_key(keys.VAL_ALL, keys.PROBLEMS): float(len(groups))}
     for name, rows in sets.items():
         members = [groups[row] for row in rows]
@@ -79,5 +82,5 @@ def compute_final_metrics(
         metrics |= {make_key(keys.VAL_ALL, key): value for key, value in macro_average_over_sets(groups, k).items()}
     for difficulty, rows in subsets["difficulties"].items():
         average = compute_accuracy_metrics([groups[row] for row in rows], k)[keys.average_at(k)]
-        metrics[make_key(keys.level(difficulty), keys.average_at(k))] = average
+        metrics[make_key(keys.level_set_name(difficulty), keys.average_at(k))] = average
     return metrics

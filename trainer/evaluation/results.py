@@ -13,7 +13,7 @@ import pyarrow as pa
 import pyarrow.parquet as pq
 
 from minrl.core import keys
-from minrl.core.files import atomic_folder, local_path, write_json
+from minrl.core.files import atomic_folder, parse_user_path, write_json
 from minrl.trainer.config.compose import config_to_dict
 from minrl.trainer.config.sampling import eval_sampling_options
 from minrl.trainer.data.prepared import read_manifest
@@ -146,7 +146,7 @@ def _iter_heldout_set_hashes(params: Mapping[str, Any]) -> Iterator[tuple[str, s
     if isinstance(heldout, str):
         return
     for path in heldout.values() if isinstance(heldout, Mapping) else heldout:
-        manifest = read_manifest(local_path(str(path), "data"))
+        manifest = read_manifest(parse_user_path(str(path), "data"))
         if manifest is not None and "sha256" in manifest:
             yield str(path), str(manifest["sha256"])
 

@@ -11,7 +11,7 @@ from typing import Any
 import torch
 
 from minrl.core.errors import ConfigError
-from minrl.core.former import hint
+from minrl.core.former import print_note_once
 from minrl.trainer.config import EngineConfig, TrialConfig
 from minrl.trainer.config.compose import override_key
 from minrl.trainer.config.machine import require_vllm_and_compilers
@@ -205,7 +205,9 @@ def plan_evaluation(request: EvaluationRequest) -> EvaluationPlan:
             for source in find_changed_eval_inputs(model.trial, task_config)
         )
         if changed:
-            hint(f"{' and '.join(changed)} changed after {model.name} was trained: results may differ from its own")
+            print_note_once(
+                f"{' and '.join(changed)} changed after {model.name} was trained: results may differ from its own"
+            )
     return EvaluationPlan(
         request, config, models, task, problems, len(heldout), prompt_lengths, length_from, overlap_warnings, rules
     )

@@ -8,7 +8,7 @@ from dataclasses import dataclass, replace
 
 import torch
 
-from minrl.core.seeds import derive
+from minrl.core.seeds import derive_seed
 from minrl.trainer.config import RolloutConfig, TrialConfig
 from minrl.trainer.config.device import pick_device
 from minrl.trainer.config.sampling import MIN_PROBLEMS_PER_CALL, problems_per_sampler_call
@@ -82,7 +82,7 @@ def sample_and_grade_problems(
         for chunk_index, rows in enumerate(_split_into_chunks(prompts, k, config, by_batch)):
             report_progress("sampling")
             per_call = _responses_per_call([prompts[row] for row in rows], k, config.rollout) if by_batch else k
-            chunk_seed = derive(seed, "evaluate", chunk_index if by_batch else 0)
+            chunk_seed = derive_seed(seed, "evaluate", chunk_index if by_batch else 0)
             sampled = _sample_in_several_calls(sampler, [problems[row] for row in rows], k, per_call, chunk_seed)
             report_progress("checking")
             graded.update(
@@ -135,7 +135,7 @@ def _sample_in_several_calls(
         return sampler.sample(problems, k, seed)
     sampled: list[list[Rollout]] = [[] for _ in problems]
     for first in range(0, k, per_call):
-        part = sampler.sample(problems, min(per_call, k - first), derive(seed, "part", first))
+        part = sampler.sample(problems, min(per_call, k - first), derive_seed(seed, "part", first))
         for row, rollouts in enumerate(part):
             sampled[row] += [replace(rollout, sample_index=first + rollout.sample_index) for rollout in rollouts]
     return sampled

@@ -7,7 +7,7 @@ from dataclasses import replace
 from typing import Any
 
 from minrl.core.errors import ConfigError
-from minrl.core.files import local_path
+from minrl.core.files import parse_user_path
 from minrl.trainer.config import TaskConfig, TrialConfig
 from minrl.trainer.config.compose import apply_overrides, compose, override_key
 from minrl.trainer.config.unused_settings import UNUSED_BY_EVALUATE, find_unused_settings, warn_unused_overrides
@@ -136,7 +136,7 @@ def _keep_only_heldout_sets(task: TaskConfig, data: Sequence[str]) -> TaskConfig
     It requires a training set, but an evaluation reads none, and it may be gone. A task without held-out sets stays as
     it is, because it holds out a part of its training set.
     """
-    locations = [local_path(path, "--data").resolve() for path in data]
+    locations = [parse_user_path(path, "--data").resolve() for path in data]
     names = [location.parent.name if location.name == PROBLEMS_FILE else location.name for location in locations]
     sets = dict(zip(names, data, strict=True))
     if len(sets) < len(data):

@@ -14,7 +14,7 @@ import torch
 from torch import Tensor, nn
 from torch.nn import functional
 
-from minrl.core.values import few
+from minrl.core.values import join_truncated
 
 NamedWeights = Iterable[tuple[str, Tensor]]
 
@@ -72,7 +72,11 @@ def check_tensor_names(model: nn.Module, names: Collection[str]) -> None:
     missing = [name for name, tensor in tensors.items() if tensor not in covered]
     unknown = [name for name in names if name not in tensors]
     if missing or unknown:
-        problem = f"lacks {few(missing, 3)}" if missing else f"has the unknown tensors {few(unknown, 3)}"
+        problem = (
+            f"lacks {join_truncated(missing, 3)}"
+            if missing
+            else f"has the unknown tensors {join_truncated(unknown, 3)}"
+        )
         raise RuntimeError(f"a copy of {type(model).__name__} {problem}: please report this as a bug of minrl")
 
 

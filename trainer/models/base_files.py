@@ -12,7 +12,7 @@ from collections.abc import Mapping
 from pathlib import Path
 from typing import Any
 
-from minrl.core.files import disk_errors, read_json
+from minrl.core.files import read_json, translate_disk_errors
 from minrl.trainer.models.loading import inspect_model
 from minrl.trainer.models.weight_files import add_tensors, read_meta_tensors, read_tensors
 
@@ -51,7 +51,7 @@ def copy_base_config(base: Path, policy: Path) -> None:
 def set_saved_dtype(folder: Path, dtype: str) -> None:
     """Records the type of the weights in `folder`. transformers writes that of the model in memory."""
     config = _with_dtype(read_json(folder / CONFIG_FILE), dtype)
-    with disk_errors(folder):
+    with translate_disk_errors(folder):
         (folder / CONFIG_FILE).write_text(json.dumps(config, indent=2) + "\n")
 
 

@@ -20,7 +20,7 @@ from safetensors import SafetensorError
 from transformers import AutoConfig, PreTrainedConfig, PreTrainedModel
 
 from minrl.core.errors import ConfigError
-from minrl.core.values import few
+from minrl.core.values import join_truncated
 from minrl.trainer.models.weight_files import read_meta_tensors
 
 DEQUANTIZABLE_METHODS = ("fp8", "mxfp4")  # transformers expands these without further packages
@@ -150,12 +150,12 @@ def _load_pretrained(
 
 def _check_load_report(path: Path | str, model: PreTrainedModel, report: Mapping[str, Any]) -> None:
     if missing := sorted(report["missing_keys"]):
-        raise _mismatch_error(path, f"lacks {few(missing, 3)}")
+        raise _mismatch_error(path, f"lacks {join_truncated(missing, 3)}")
     if mismatched := report["mismatched_keys"]:
         name, stored, needed = min(mismatched)
         raise _mismatch_error(path, f"has {name} with the shape {list(stored)} instead of {list(needed)}")
     if surplus := sorted(name for name in report["unexpected_keys"] if _is_language_model_tensor(name, model)):
-        raise _mismatch_error(path, f"has no place for {few(surplus, 3)}")
+        raise _mismatch_error(path, f"has no place for {join_truncated(surplus, 3)}")
 
 
 def _mismatch_error(path: Path | str, problem: str) -> ConfigError:

@@ -23,8 +23,8 @@ from transformers import PreTrainedModel
 from transformers.pytorch_utils import Conv1D
 
 from minrl.core.errors import ConfigError
-from minrl.core.seeds import derive
-from minrl.core.values import few
+from minrl.core.seeds import derive_seed
+from minrl.core.values import join_truncated
 from minrl.trainer.config import ModelConfig, TrialConfig
 from minrl.trainer.models.adapter_weights import (
     LoraAdapter,
@@ -51,7 +51,7 @@ def load_training_models(
     if not config.model.lora_rank:
         return load_policy_and_reference(base, dtype, config.engine, device)
     policy = load_policy_for_training(base, dtype, config.engine, device)
-    add_lora_adapters(policy, config.model, derive(config.seed, "lora"))
+    add_lora_adapters(policy, config.model, derive_seed(config.seed, "lora"))
     return policy, None
 
 
@@ -211,7 +211,9 @@ def load_checkpoint_state_dict(model: nn.Module, state: Mapping[str, Tensor]) ->
     mismatched = [name for name, tensor in state.items() if shapes.get(name) != tensor.shape]
     if missing or mismatched:
         problem = (
-            f"lack {few(missing, 3)}" if missing else f"have {few(mismatched, 3)}, for which the model has no place"
+            f"lack {join_truncated(missing, 3)}"
+            if missing
+            else f"have {join_truncated(mismatched, 3)}, for which the model has no place"
         )
         raise ConfigError(f"the trained weights {problem}: use the base model that they were trained from")
     model.load_state_dict(state, strict=False)

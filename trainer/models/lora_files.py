@@ -15,7 +15,7 @@ from safetensors.torch import load_file, save_file
 from torch import Tensor
 from transformers import PreTrainedModel
 
-from minrl.core.files import as_made_here, disk_errors, read_json, write_json
+from minrl.core.files import read_json, reset_file_permissions, translate_disk_errors, write_json
 from minrl.trainer.config import ModelConfig
 from minrl.trainer.config.machine import ADAPTER_DIR
 from minrl.trainer.models.adapter_weights import NamedWeights, get_base_tensors, iter_weight_entries, merge_adapters
@@ -73,7 +73,7 @@ def _offload_merged_weights(
             continue
         on_host[name] = weight.to("cpu", dtype if weight.is_floating_point() else weight.dtype)
         if name in adapted and weight.numel() >= MIN_MAPPED_NUMEL:
-            with disk_errors(scratch):
+            with translate_disk_errors(scratch):
                 torch.save(on_host[name].contiguous(), scratch / name)
             on_host[name] = torch.load(scratch / name, mmap=True, weights_only=True)
     return on_host
@@ -96,7 +96,7 @@ def merge_saved_adapter(folder: Path, base: str | None = None) -> None:
     with tempfile.TemporaryDirectory(dir=folder, prefix=".merged") as temporary:
         _save_merged_model(model, Path(temporary), iter_merged_weights(model), merged_dtype)
         complete_from_base(resolve_model_folder(base), Path(temporary))
-        as_made_here(Path(temporary))
+        reset_file_permissions(Path(temporary))
         written = {file.name: file for file in Path(temporary).iterdir() if file.name != GENERATION_CONFIG_FILE}
         last = written.pop(CONFIG_FILE)  # written last, because it marks a folder as a model
         for file in (*written.values(), last):
@@ -165,7 +165,7 @@ def _save_adapter(model: PreTrainedModel, adapter: Mapping[str, Tensor], folder:
         _PEFT_PREFIX + name.replace(f".{ADAPTER_NAME}.", "."): value.cpu().contiguous()
         for name, value in adapter.items()
     }
-    with disk_errors(folder):
+    with translate_disk_errors(folder):
         settings.save_pretrained(folder)
         save_file(tensors, folder / ADAPTER_WEIGHTS_FILE, {"format": "pt"})
         if list_unmerged_lora_layers(model):

@@ -11,7 +11,7 @@ import torch
 from torch import nn
 from transformers import PreTrainedModel
 
-from minrl.core.values import few
+from minrl.core.values import join_truncated
 from minrl.trainer.config import TrialConfig
 from minrl.trainer.config.choices import Attention
 from minrl.trainer.models.attention import check_flash_support
@@ -101,7 +101,7 @@ def _summarize_tensor_names(names: Iterable[str], other_names: Iterable[str]) ->
     """The largest modules that hold only `names`, such as "model.visual, model.layers.*.mlp.experts"."""
     shared = {prefix for name in other_names for prefix in _list_prefixes(name)}
     groups = {next((prefix for prefix in _list_prefixes(name) if prefix not in shared), name) for name in names}
-    return few(sorted({re.sub(r"\.\d+\.", ".*.", group) for group in groups}), 6)
+    return join_truncated(sorted({re.sub(r"\.\d+\.", ".*.", group) for group in groups}), 6)
 
 
 def _list_prefixes(name: str) -> list[str]:

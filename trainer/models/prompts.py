@@ -11,7 +11,7 @@ from functools import cache
 from pathlib import Path
 from typing import TYPE_CHECKING, Any, NamedTuple
 
-from minrl.core.errors import ConfigError, nearest
+from minrl.core.errors import ConfigError, did_you_mean
 from minrl.trainer.models.config_files import (
     TEMPLATE_DATE,
     RefusedError,
@@ -102,7 +102,7 @@ def check_template_kwargs(text: str | None, kwargs: Mapping[str, Any], model: st
             raise ConfigError(f"{SETTING}.{name} cannot be set, because minrl sets it: leave it out")
         if (variables := find_template_variables(text)) is not None and name not in variables:
             hint = (
-                nearest(name, get_close_matches(name, variables - _RESERVED_VARIABLES, cutoff=2 / 3))
+                did_you_mean(name, get_close_matches(name, variables - _RESERVED_VARIABLES, cutoff=2 / 3))
                 or ": leave it out"
             )
             raise ConfigError(f"the chat template of {model} never reads {SETTING}.{name}{hint}")

@@ -12,7 +12,7 @@ from torch import Tensor
 from transformers import AutoTokenizer, GenerationConfig, PreTrainedModel, PreTrainedTokenizerBase
 from transformers.utils import cached_file
 
-from minrl.core.files import disk_errors
+from minrl.core.files import translate_disk_errors
 from minrl.trainer.models.adapter_weights import check_tensor_names
 from minrl.trainer.models.base_files import CONFIG_FILE, complete_from_base
 
@@ -37,7 +37,7 @@ def save_model(model: PreTrainedModel, folder: Path, weights: Mapping[str, Tenso
     if weights is not None:
         check_tensor_names(model, weights)
     # Needed until tests/upstream/test_transformers.py::test_deepspeed_import fails.
-    with _block_import("deepspeed"), disk_errors(folder), valid_generation_settings(model):
+    with _block_import("deepspeed"), translate_disk_errors(folder), valid_generation_settings(model):
         model.save_pretrained(folder, state_dict=None if weights is None else dict(weights))
 
 
@@ -80,7 +80,7 @@ def copy_base_model_files(base: Path | str, policy: Path) -> None:
     if (base_folder / TEMPLATES_DIR).is_dir():
         shutil.copytree(base_folder / TEMPLATES_DIR, policy / TEMPLATES_DIR)
     if not vocabulary:  # some kinds of tokenizer keep it in other files
-        with disk_errors(policy):
+        with translate_disk_errors(policy):
             tokenizer.save_pretrained(policy)
 
 

@@ -13,7 +13,7 @@ from torch import Tensor
 from transformers.modeling_utils import load_state_dict
 
 from minrl.core.errors import ConfigError
-from minrl.core.files import disk_errors, read_json
+from minrl.core.files import read_json, translate_disk_errors
 from minrl.trainer.models.config_files import read_model_json
 
 WEIGHTS_FILE = "model.safetensors"
@@ -54,7 +54,7 @@ def read_tensors(folder: Path, names: Collection[str]) -> dict[str, Tensor]:
 
 def add_tensors(folder: Path, tensors: Mapping[str, Tensor]) -> None:
     """Adds tensors to a model that is saved in safetensors."""
-    with disk_errors(folder):
+    with translate_disk_errors(folder):
         if (folder / INDEX_FILE).is_file():
             index = read_json(folder / INDEX_FILE)
             save_file(dict(tensors), folder / UNTRAINED_FILE, {"format": "pt"})

@@ -9,7 +9,7 @@ from pathlib import Path
 
 from minrl.core.errors import DamagedError
 from minrl.core.files import atomic_folder
-from minrl.core.locks import locked
+from minrl.core.locks import hold_file_lock
 from minrl.trainer.records.checksums import find_checksum_mismatches, write_checksums
 
 BASE_RESPONSES_DIR = "answers"  # next to the base models: their responses before training, and their final evaluations
@@ -20,7 +20,7 @@ log = logging.getLogger(__name__)
 
 def ensure_cached_folder(folder: Path, description: str, fill: Callable[[Path], None]) -> Path:
     """Returns `folder`, and fills it with `fill` if it is missing or corrupted. `description` names it in a warning."""
-    with locked(folder.with_name(f"{folder.name}.lock")):
+    with hold_file_lock(folder.with_name(f"{folder.name}.lock")):
         if not _verify_or_remove_folder(folder, description):
             try:
                 with atomic_folder(folder) as temporary:

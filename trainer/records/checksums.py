@@ -8,7 +8,7 @@ import zlib
 from collections.abc import Iterable
 from pathlib import Path
 
-from minrl.core.errors import damaged
+from minrl.core.errors import make_damaged_error
 from minrl.core.files import read_bytes, write_atomically
 
 CHECKSUMS_FILE = "SHA256SUMS"
@@ -32,7 +32,7 @@ def find_checksum_mismatches(folder: Path, below: str = "") -> list[Path]:
     except FileNotFoundError:
         return []
     if crc.strip() != str(zlib.crc32(lines.encode())):
-        raise damaged(folder / CHECKSUMS_FILE, "its own checksum does not match")
+        raise make_damaged_error(folder / CHECKSUMS_FILE, "its own checksum does not match")
     matches = [_LINE.fullmatch(line) for line in lines.splitlines()]
     expected = {folder / match[2]: match[1] for match in matches if match and match[2].startswith(below)}
     return [file for file, checksum in expected.items() if _file_sha256(file) != checksum]

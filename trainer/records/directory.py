@@ -31,9 +31,9 @@ from typing import Any
 import yaml
 
 from minrl.core import keys
-from minrl.core.errors import DamagedError, damaged
-from minrl.core.files import read_bytes, read_sealed, write_atomically, write_sealed
-from minrl.core.values import settings
+from minrl.core.errors import DamagedError, make_damaged_error
+from minrl.core.files import read_bytes, read_checksummed_json, write_atomically, write_checksummed_json
+from minrl.core.values import format_axis_values
 from minrl.trainer.config import TrialConfig
 from minrl.trainer.config.compose import config_from_dict, config_to_dict, flatten_config
 from minrl.trainer.config.run_names import RunDescription, build_run_description
@@ -98,12 +98,12 @@ class TrialIdentity:
     @property
     def run_name(self) -> str:
         """A name for people; nothing parses it."""
-        return "-".join([self.variant, *settings(self.axes), f"seed{self.seed}"])
+        return "-".join([self.variant, *format_axis_values(self.axes), f"seed{self.seed}"])
 
     @property
     def point(self) -> str:
         """The variant with the values of its axes: one curve of the sweep, over all seeds."""
-        return ", ".join([self.variant, *settings(self.axes)])
+        return ", ".join([self.variant, *format_axis_values(self.axes)])
 
     @property
     def folder(self) -> str:
@@ -152,9 +152,9 @@ class TrialRecord:
         """Writes the trial's files, trial.json last: if that file is there (`exists`), the others are too."""
         for folder in ("samples", "eval", "checkpoints"):
             (self.path / folder).mkdir(parents=True, exist_ok=True)
-        write_sealed(self.path / "environment.json", environment)
+        write_checksummed_json(self.path / "environment.json", environment)
         self.write_config(config)
-        write_sealed(self.path / "trial.json", asdict(identity))
+        write_checksummed_json(self.path / "trial.json", asdict(identity))
 
     @property
     def exists(self) -> bool:
@@ -173,7 +173,7 @@ class TrialRecord:
             try:
                 self._config = config_from_dict(self.read_config_dict())
             except (ValueError, TypeError) as error:  # written by a version without checksums
-                raise damaged(self.path / "config.yaml", "it holds no configuration") from error
+                raise make_damaged_error(self.path / "config.yaml", "it holds no configuration") from error
         return self._config
 
     def read_config_dict(self) -> dict[str, Any]:
@@ -185,22 +185,22 @@ class TrialRecord:
         file = self.path / "config.yaml"
         text = read_bytes(file)
         if not text or self.environment().get(CONFIG_CRC_KEY, zlib.crc32(text)) != zlib.crc32(text):
-            raise damaged(file, "its checksum does not match")
+            raise make_damaged_error(file, "its checksum does not match")
         return text
 
     def identity(self) -> TrialIdentity:
         file = self.path / "trial.json"
         try:
-            return TrialIdentity(**read_sealed(file))
+            return TrialIdentity(**read_checksummed_json(file))
         except TypeError as error:
-            raise damaged(file, "an entry is missing or unknown") from error
+            raise make_damaged_error(file, "an entry is missing or unknown") from error
 
     def environment(self) -> dict[str, Any]:
-        return read_sealed(self.path / "environment.json")
+        return read_checksummed_json(self.path / "environment.json")
 
     def write_environment(self, environment: Mapping[str, Any]) -> None:
         if environment != self.environment():
-            write_sealed(self.path / "environment.json", environment)
+            write_checksummed_json(self.path / "environment.json", environment)
 
     def write_heldout_count(self, problems: int) -> None:
         """Records the number of held-out problems in evaluations, which is known only once the task has been built."""
@@ -216,15 +216,15 @@ class TrialRecord:
         """The newest status; None before the trial's process has written one."""
         file = self.path / "status.json"
         try:
-            content = read_sealed(file)
+            content = read_checksummed_json(file)
             return TrialStatus(**{**content, "state": LifecycleState(content["state"])})
         except FileNotFoundError:
             return None
         except (KeyError, TypeError, ValueError) as error:
-            raise damaged(file, "an entry is missing or unknown") from error
+            raise make_damaged_error(file, "an entry is missing or unknown") from error
 
     def write_status(self, status: TrialStatus) -> None:
-        write_sealed(self.path / "status.json", asdict(status))
+        write_checksummed_json(self.path / "status.json", asdict(status))
 
     def checkpoint_step(self) -> int | None:
         """The step of the checkpoint that the trial resumes from; None without a checkpoint."""

@@ -14,7 +14,7 @@ from importlib.metadata import PackageNotFoundError, version
 from pathlib import Path
 from typing import Any
 
-from minrl.core.files import FORMAT
+from minrl.core.files import RUNS_FORMAT_VERSION
 from minrl.core.host import available_cores
 from minrl.core.installation import installed_commit
 from minrl.core.moved import OWN
@@ -65,7 +65,7 @@ def collect_environment() -> dict[str, Any]:
         "git_dirty": dirty,
         "code_hash": current_results_version(),
         "episode_version": EPISODE_VERSION,
-        "format": FORMAT,
+        "format": RUNS_FORMAT_VERSION,
     }
 
 

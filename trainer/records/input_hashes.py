@@ -11,7 +11,7 @@ from pathlib import Path
 from typing import Any
 
 from minrl.core.errors import ConfigError
-from minrl.core.files import local_path
+from minrl.core.files import parse_user_path
 from minrl.trainer.config import ModelConfig, TaskConfig, TrialConfig
 from minrl.trainer.config.external_trainer import find_command_files
 from minrl.trainer.config.model import parse_variant_at_step
@@ -122,4 +122,4 @@ def check_inputs_unchanged(config: TrialConfig, recorded: Mapping[str, str]) -> 
 def _paths_in_parameter(config: TrialConfig, key: str) -> Iterator[tuple[str, Path]]:
     """Each path in a parameter, with the setting that names it."""
     for setting, value in iter_nested_strings(config.task.params.get(key), f"task.params.{key}"):
-        yield f"{setting}={value}", local_path(value, setting).resolve()
+        yield f"{setting}={value}", parse_user_path(value, setting).resolve()

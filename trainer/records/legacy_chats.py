@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Mapping
 
-from minrl.core.files import local_path
+from minrl.core.files import parse_user_path
 from minrl.trainer.config import TrialConfig
 from minrl.trainer.custom_code.task_loading import load_task, task_module_name
 
@@ -23,7 +23,7 @@ def has_formerly_dropped_messages(config: TrialConfig) -> bool:
 
             heldout = params.get("eval") or ()
             paths = [params.get("train"), *(heldout.values() if isinstance(heldout, Mapping) else heldout)]
-            files = [local_path(path, "task.params") for path in paths if path and isinstance(path, str)]
+            files = [parse_user_path(path, "task.params") for path in paths if path and isinstance(path, str)]
             return any(has_chat_context(file.resolve()) for file in files if file.exists())
         case "trainer.tasks.environments.reasoning_gym":
             return has_sft and (params.get("system") is not None or params.get("chat") is False)

@@ -17,8 +17,8 @@ from contextlib import contextmanager, suppress
 from pathlib import Path
 
 from minrl.core.errors import ConfigError, DamagedError
-from minrl.core.locks import lock
-from minrl.core.repeater import Repeater
+from minrl.core.locks import acquire_file_lock
+from minrl.core.repeater import PeriodicThread
 from minrl.trainer.records.directory import LifecycleState, TrialRecord, TrialStatus
 
 HEARTBEAT_TIMEOUT_S = 180.0  # an owner on another host counts as gone after this long without a heartbeat
@@ -91,7 +91,7 @@ def _acquire_lock_file(trial: Path) -> tuple[int, bool]:
         except FileNotFoundError:  # the last owner has just removed the folder
             continue
         try:
-            if not lock(file, wait=False):
+            if not acquire_file_lock(file, wait=False):
                 return file, False
             if os.path.samestat(os.fstat(file), os.stat(trial / HEARTBEAT_FILE)):
                 return file, True
@@ -141,7 +141,7 @@ def run_heartbeat(trial: Path, every_s: float = HEARTBEAT_S) -> Iterator[Callabl
                 (trial / HEARTBEAT_FILE).touch()
                 touched_at = time.monotonic()
 
-    with Repeater(beat, min(every_s, POLL_INTERVAL_S), "heartbeat of the trial") as repeater:
+    with PeriodicThread(beat, min(every_s, POLL_INTERVAL_S), "heartbeat of the trial") as repeater:
         repeater.wake()
         yield set_phase
 

@@ -7,7 +7,7 @@ from pathlib import Path
 from typing import Any
 
 from minrl.core.errors import DamagedError
-from minrl.core.files import read_sealed, write_sealed
+from minrl.core.files import read_checksummed_json, write_checksummed_json
 
 PLAN_FILE = "plan.json"
 PLAN_COPY = ".plan.json"
@@ -15,18 +15,18 @@ PLAN_COPY = ".plan.json"
 
 def write_plan(sweep_dir: Path, plan: Mapping[str, Any]) -> None:
     """Writes the plan twice, because only the plan records added seeds and planned interim analyses."""
-    write_sealed(sweep_dir / PLAN_COPY, plan)
-    write_sealed(sweep_dir / PLAN_FILE, plan)
+    write_checksummed_json(sweep_dir / PLAN_COPY, plan)
+    write_checksummed_json(sweep_dir / PLAN_FILE, plan)
 
 
 def read_plan(sweep_dir: Path) -> dict[str, Any] | None:
     """The plan of the newest submission, or None if there was none. Raises `DamagedError`."""
     try:
-        return read_sealed(sweep_dir / PLAN_FILE)
+        return read_checksummed_json(sweep_dir / PLAN_FILE)
     except FileNotFoundError:
         return None
     except DamagedError as error:
         try:
-            return read_sealed(sweep_dir / PLAN_COPY)
+            return read_checksummed_json(sweep_dir / PLAN_COPY)
         except (FileNotFoundError, DamagedError):
             raise error from None

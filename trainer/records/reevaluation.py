@@ -10,7 +10,7 @@ import shutil
 from collections.abc import Mapping, Sequence
 from typing import Any
 
-from minrl.core.files import read_sealed, write_sealed
+from minrl.core.files import read_checksummed_json, write_checksummed_json
 from minrl.trainer.records.directory import AVERAGED_DIR, FINAL_DIR, MIRROR_FILE, MetricLine, TrialRecord
 from minrl.trainer.rollout import Group
 
@@ -56,7 +56,7 @@ def write_final_evaluation(
 def write_final_metrics(record: TrialRecord, line: MetricLine, settings: Mapping[str, Any]) -> None:
     """Writes the metrics and settings of the evaluation, after the file of its problems."""
     content = {"step": line.step, "timestamp_ms": line.timestamp_ms, "metrics": dict(line.metrics)}
-    write_sealed(record.path / FINAL_EVAL_FILE, {**content, "asked": dict(settings)})
+    write_checksummed_json(record.path / FINAL_EVAL_FILE, {**content, "asked": dict(settings)})
 
 
 def delete_final_evaluation(record: TrialRecord) -> None:
@@ -75,6 +75,6 @@ def read_all_metric_lines(record: TrialRecord) -> list[MetricLine]:
 
 def _read_evaluation_file(record: TrialRecord) -> dict[str, Any] | None:
     try:
-        return read_sealed(record.path / FINAL_EVAL_FILE)
+        return read_checksummed_json(record.path / FINAL_EVAL_FILE)
     except FileNotFoundError:
         return None

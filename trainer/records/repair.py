@@ -13,8 +13,8 @@ from collections.abc import Callable, Iterable, Iterator
 from dataclasses import asdict
 from pathlib import Path
 
-from minrl.core.errors import DamagedError, damaged
-from minrl.core.files import write_sealed
+from minrl.core.errors import DamagedError, make_damaged_error
+from minrl.core.files import write_checksummed_json
 from minrl.trainer.config import TrialConfig
 from minrl.trainer.records.checksums import CHECKSUMS_FILE
 from minrl.trainer.records.directory import MIRROR_FILE, LifecycleState, TrialIdentity, TrialRecord
@@ -40,14 +40,14 @@ def find_record_damage(record: TrialRecord) -> Iterator[DamagedError]:
             except DamagedError as error:
                 yield error
             except FileNotFoundError as error:
-                yield damaged(Path(error.filename), "it is gone")
+                yield make_damaged_error(Path(error.filename), "it is gone")
     try:
         status = record.status()
     except DamagedError as error:
         yield error
         return
     if status is not None and status.state is LifecycleState.done and not record.has_steps(status.step):
-        yield damaged(record.path / "metrics.jsonl", "steps are missing")
+        yield make_damaged_error(record.path / "metrics.jsonl", "steps are missing")
 
 
 def repair_trial_record(record: TrialRecord, config: TrialConfig, identity: TrialIdentity) -> None:
@@ -62,7 +62,7 @@ def repair_trial_record(record: TrialRecord, config: TrialConfig, identity: Tria
         log.warning("%s", fault)
     if _is_unreadable(record.identity):
         _rename_as_damaged(record.path / "trial.json")
-        write_sealed(record.path / "trial.json", asdict(identity))
+        write_checksummed_json(record.path / "trial.json", asdict(identity))
     if _is_unreadable(record.config_text):
         _rename_as_damaged(record.path / "config.yaml")
         record.write_config(config)

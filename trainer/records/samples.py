@@ -12,7 +12,7 @@ import pyarrow as pa
 import pyarrow.parquet as pq
 
 from minrl.core import keys
-from minrl.core.errors import damaged
+from minrl.core.errors import make_damaged_error
 from minrl.core.files import atomic_path
 from minrl.trainer.rollout import Problem
 
@@ -129,7 +129,7 @@ def read_parquet_rows(path: Path, columns: Sequence[str] | None = None) -> list[
     except (pa.ArrowException, OSError) as error:
         if isinstance(error, FileNotFoundError):
             raise
-        raise damaged(path, str(error).splitlines()[0]) from error
+        raise make_damaged_error(path, str(error).splitlines()[0]) from error
 
 
 def read_samples(path: Path) -> list[SampleRow]:
@@ -138,11 +138,11 @@ def read_samples(path: Path) -> list[SampleRow]:
     try:
         return [_to_sample_row(row) for row in rows]
     except (KeyError, TypeError) as error:  # column names have no checksum
-        raise damaged(path, f"it has no columns of samples, but {', '.join(rows[0])}") from error
+        raise make_damaged_error(path, f"it has no columns of samples, but {', '.join(rows[0])}") from error
 
 
 def _to_sample_row(row: Mapping[str, Any]) -> SampleRow:
     fields = {name: value for name, value in row.items() if not name.startswith(keys.PART)}
     return SampleRow(
-        **{**fields, **{name: tuple(row.get(name, ())) for name in TOKEN_COLUMNS}}, parts=keys.parts_in(row)
+        **{**fields, **{name: tuple(row.get(name, ())) for name in TOKEN_COLUMNS}}, parts=keys.extract_score_parts(row)
     )

@@ -11,7 +11,7 @@ from pathlib import Path
 from typing import Any
 
 from minrl.core.errors import ConfigError
-from minrl.core.files import local_path
+from minrl.core.files import parse_user_path
 from minrl.core.moved import stored_name
 from minrl.trainer.config import (
     SCHEMA_VERSION,
@@ -407,7 +407,7 @@ def _data_hash(value: str, key: str) -> str:
 
     The path itself if nothing is there, because a plan can be made without the data.
     """
-    path = local_path(value, key)
+    path = parse_user_path(value, key)
     exists = value != "" and (path.is_dir() or path.is_file())
     return hash_path_contents(path.resolve()) if exists else value
 

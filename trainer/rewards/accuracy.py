@@ -29,7 +29,7 @@ def compute_score_metrics(groups: Sequence[Group]) -> dict[str, float]:
     for group in groups:
         for response_parts in group.parts:
             for name, value in response_parts.items():
-                parts.setdefault(keys.score_of(name), []).append(value)
+                parts.setdefault(keys.score_part_name(name), []).append(value)
     means = {name: sum(values) / len(values) for name, values in parts.items()}
     return means if score is None else {keys.SCORE: score, **means}
 
@@ -47,7 +47,7 @@ def compute_pass_at_k_curve(groups: Sequence[Group], k: int) -> dict[str, float]
 
     It shows whether training narrows what the base model could do.
     """
-    return {keys.pass_at(size): _mean_pass_at_k(groups, size) for size in keys.pass_sizes(k)}
+    return {keys.pass_at(size): _mean_pass_at_k(groups, size) for size in keys.pass_at_k_values(k)}
 
 
 def macro_average_over_sets(groups: Sequence[Group], k: int) -> dict[str, float]:

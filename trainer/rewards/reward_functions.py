@@ -13,8 +13,8 @@ from functools import partial
 from statistics import fmean
 from typing import Any, Self
 
-from minrl.core.errors import ConfigError, nearest
-from minrl.core.former import hint
+from minrl.core.errors import ConfigError, did_you_mean
+from minrl.core.former import print_note_once
 from minrl.core.keys import BY_TASK
 from minrl.trainer.config import TaskConfig, TrialConfig
 from minrl.trainer.custom_code.concurrent_calls import SERVICE_HINT, FailedCallError, call_for_each, find_http_status
@@ -72,7 +72,7 @@ def check_reward_functions(task: Task, config: TaskConfig) -> None:
                 config.reward_params,
             )
     if len(functions) > 1 and config.correct_by is None:
-        hint(
+        print_note_once(
             f"a response counts as correct if its `acc`, or else the sum of its rewards, is at least "
             f"{config.correct_from:g}: task.correct_by=NAME lets one function decide"
         )
@@ -113,7 +113,7 @@ def load_reward_functions(config: TaskConfig) -> list[RewardFunction]:
     for key in config.reward_params:
         if not any(reward.takes_var_kwargs or key in reward.keyword_parameters for reward in functions):
             known = [name for reward in functions for name in reward.keyword_parameters]
-            raise ConfigError(f"unknown key 'task.reward_params.{key}' for {config.reward}{nearest(key, known)}")
+            raise ConfigError(f"unknown key 'task.reward_params.{key}' for {config.reward}{did_you_mean(key, known)}")
     return functions
 
 
@@ -162,7 +162,7 @@ def grade_with_reward_functions(
                 f"{', '.join([SCORE_KEY, *scores, *logged])}"
             )
         if value is None and scores and correct_by != BY_TASK:
-            hint(ABSTENTION_NOTE.format(f"{correct_by}, which decides what is correct,"))
+            print_note_once(ABSTENTION_NOTE.format(f"{correct_by}, which decides what is correct,"))
         parts = logged | (scores if len(names) > 1 else {})
         graded.append(Graded(_verdict_from_score(value, config.correct_from), total, parts) if scores else None)
     return graded
@@ -255,7 +255,7 @@ def _parse_reward_result(
         )
     numbers = {str(key): number for key, value in others.items() if is_finite_number(number := to_float_or_nan(value))}
     if texts := [str(key) for key, value in others.items() if str(key) not in numbers and value is not None]:
-        hint(f"only finite numbers are recorded, so not {', '.join(texts)} of {function.given}")
+        print_note_once(f"only finite numbers are recorded, so not {', '.join(texts)} of {function.given}")
     return None if score is None else to_float_or_nan(score), numbers
 
 

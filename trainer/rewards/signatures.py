@@ -22,8 +22,8 @@ from enum import Enum, auto
 from functools import cached_property, partial
 from typing import Any, Protocol, runtime_checkable
 
-from minrl.core.errors import ConfigError, nearest
-from minrl.core.former import hint
+from minrl.core.errors import ConfigError, did_you_mean
+from minrl.core.former import print_note_once
 from minrl.trainer.custom_code.task_protocols import EPISODE_PARAMETER
 from minrl.trainer.rollout import Episode, PlayedTurn, Problem, Rollout
 
@@ -186,17 +186,17 @@ class RewardFunction:
                 raise ConfigError(f"{self.given} has {OPENRLHF_ADVICE}")
             is_column = name in columns and name not in (*params, *VERL_ARGS, "prompt")
             if is_column and parameter.default is not parameter.empty:
-                hint(
+                print_note_once(
                     f"the column {name} of the data replaces the default {name}={parameter.default!r} of {self.given}: "
                     f"task.reward_params.{name}=VALUE sets one value instead"
                 )
             if parameter.default is parameter.empty and name not in available and name not in params:
                 raise ConfigError(
-                    f"{self.given} needs {name!r}{nearest(name, columns)}: add this column to those of the data "
+                    f"{self.given} needs {name!r}{did_you_mean(name, columns)}: add this column to those of the data "
                     f"({', '.join(columns)}), or set task.reward_params.{name}=VALUE"
                 )
             if name in (EPISODE_PARAMETER, EPISODES, *UNSUPPORTED_ARGS) and name not in (*available, *params):
-                hint(
+                print_note_once(
                     f"{self.given} keeps its default {name}={parameter.default!r}, because minrl does not pass this "
                     "argument (docs/reference/rewards.md)"
                 )
@@ -222,7 +222,7 @@ class RewardFunction:
         for name in names:
             is_text = name.startswith("solution_str") or (name == "completions" and isinstance(row.prompt, str))
             if is_text and any(map(_is_multi_turn, rollouts)):
-                hint(
+                print_note_once(
                     f"{name} of {self.given} has the whole episode, so tool output and replies can earn the reward. "
                     "For only the model's last turn, add a parameter response"
                 )
@@ -302,5 +302,7 @@ def _get_ground_truth(row: RewardRow) -> Any:
             f"both {' and '.join(row.answers[:2])} may hold the ground_truth: add task.params.answer=COLUMN"
         )
     if not row.answers:
-        hint(f"{row.source} has no column of answers, so ground_truth is None: task.params.answer=COLUMN names one")
+        print_note_once(
+            f"{row.source} has no column of answers, so ground_truth is None: task.params.answer=COLUMN names one"
+        )
     return row.ground_truth

@@ -10,7 +10,7 @@ from collections.abc import Iterable, Sequence
 from dataclasses import dataclass
 from typing import TYPE_CHECKING
 
-from minrl.core.seeds import derive
+from minrl.core.seeds import derive_seed
 from minrl.trainer.config.sampling import SamplingOptions
 from minrl.trainer.models.prompt_lengths import encode_prompts_within_limit
 from minrl.trainer.rollout import Continuation, Problem, Rollout
@@ -56,7 +56,7 @@ class EpisodeSampler:
                 self._sample_turn(list(enumerate(groups)), seed, sampling)
             turn_number = 1
             while unfinished := _find_unfinished(groups):
-                self._sample_turn(unfinished, derive(seed, "turn", turn_number), sampling)
+                self._sample_turn(unfinished, derive_seed(seed, "turn", turn_number), sampling)
                 turn_number += 1
             return [[context.to_rollout() for context in group] for group in groups]
 

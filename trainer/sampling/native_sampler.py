@@ -14,7 +14,7 @@ import torch
 from torch import Tensor
 from transformers import PreTrainedModel, PreTrainedTokenizerBase
 
-from minrl.core.seeds import derive
+from minrl.core.seeds import derive_seed
 from minrl.trainer.config import RolloutConfig
 from minrl.trainer.config.sampling import SamplingOptions
 from minrl.trainer.models.eos_tokens import decode_response, get_eos_token_ids
@@ -80,7 +80,7 @@ class NativeSampler:
         groups = []
         for problem, prompt, limit in zip(problems, prompts, limits, strict=True):
             check = make_stop_check(self._tokenizer, problem, sampling)
-            seeds = [derive(seed, problem.id + problem.draw, i) for i in range(n)]
+            seeds = [derive_seed(seed, problem.id + problem.draw, i) for i in range(n)]
             groups.append([DecodingResponse(i, prompt, seeds[i], limit, stop_check=check) for i in range(n)])
         scheduler.run(groups)
         return [

@@ -16,7 +16,7 @@ from transformers import (
 )
 
 from minrl.core.errors import DivergedError
-from minrl.core.seeds import derive
+from minrl.core.seeds import derive_seed
 from minrl.trainer.config import RolloutConfig
 from minrl.trainer.config.sampling import DEFAULT_SAMPLING, SamplingOptions
 from minrl.trainer.models.attention import use_padded_attention
@@ -67,7 +67,7 @@ class TransformersSampler:
             if not options.stops:
                 settings.min_new_tokens = settings.max_new_tokens
             checks = [make_stop_check(self._tokenizer, problems[row], options) for row in rows for _ in range(n)]
-            chunk_seed = derive(seed, "chunk", chunk_index)
+            chunk_seed = derive_seed(seed, "chunk", chunk_index)
             responses = self._generate([prompts[row] for row in rows], n, chunk_seed, settings, checks)
             for row in rows:
                 sampled[row] = [self._build_rollout(problems[row], prompts[row], i, *next(responses)) for i in range(n)]

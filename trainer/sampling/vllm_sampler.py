@@ -24,8 +24,8 @@ from torch import Tensor
 from transformers import PretrainedConfig, PreTrainedTokenizerBase
 
 from minrl.core.errors import ConfigError, SyncError
-from minrl.core.seeds import derive
-from minrl.core.values import few
+from minrl.core.seeds import derive_seed
+from minrl.core.values import join_truncated
 from minrl.trainer.config import RolloutConfig
 from minrl.trainer.config.device import update_peak_gpu_memory
 from minrl.trainer.config.sampling import SamplingOptions
@@ -177,7 +177,7 @@ class VllmSampler:
         requests = [{"prompt_token_ids": prompt} for prompt in prompts for _ in range(n)]
         options = sampling or SamplingOptions(self._config.temperature)
         params = [
-            self._build_sampling_params(derive(seed, problem.id + problem.draw, i), options, prompt, problem)
+            self._build_sampling_params(derive_seed(seed, problem.id + problem.draw, i), options, prompt, problem)
             for problem, prompt in zip(problems, prompts, strict=True)
             for i in range(n)
         ]
@@ -229,7 +229,9 @@ class VllmSampler:
             self._llm.reset_prefix_cache()
             differing = self._llm.apply_model(fingerprint.find_mismatched_weights)[0] if self._checks_weights else []
         if differing:
-            raise SyncError(f"after a copy, vLLM has other weights than the trained policy: {few(differing, 3)}")
+            raise SyncError(
+                f"after a copy, vLLM has other weights than the trained policy: {join_truncated(differing, 3)}"
+            )
 
     def _split_off_adapters(
         self, weights: NamedWeights, adapters: dict[str, LoraAdapter]

@@ -10,7 +10,7 @@ from functools import cached_property
 from itertools import accumulate, islice
 
 from minrl.core import keys
-from minrl.core.seeds import derive
+from minrl.core.seeds import derive_seed
 from minrl.trainer.algorithm.advantage import apply_random_rewards, depends_on_verdicts, passes_group_filter
 from minrl.trainer.algorithm.custom_functions import load_advantage_function
 from minrl.trainer.config import TrialConfig, dynamic_sampling
@@ -57,7 +57,7 @@ class RolloutCollector:
         self._parts = components
         self._config = components.config
         self._progress = progress
-        self._reward_seed = derive(components.config.seed, "assign", number)
+        self._reward_seed = derive_seed(components.config.seed, "assign", number)
         self._num_sample_calls = 0
         self.parents = ParentEpisodeIndex()
         self.scores_partially = uses_partial_scoring(components.config)
@@ -82,7 +82,7 @@ class RolloutCollector:
         """Samples the problems that all variants of the seed get in this step, with dynamic sampling if it is set."""
         config = self._config
         problems = self._parts.order.batch(self.number)
-        seed = self._next_seed(sampling) if self.has_batch else derive(config.seed, "rollout", self.number)
+        seed = self._next_seed(sampling) if self.has_batch else derive_seed(config.seed, "rollout", self.number)
         self.has_batch |= sampling != GREEDY
         if config.algorithm.rejected is Rejected.resample and sampling != GREEDY:
             return self._sample_dynamically(problems, n, seed, sampling)
@@ -170,7 +170,7 @@ class RolloutCollector:
     def _next_seed(self, sampling: SamplingOptions | None) -> int:
         if sampling != GREEDY:
             self._num_sample_calls += 1
-        return derive(self._config.seed, "rollout", self.number, self._num_sample_calls)
+        return derive_seed(self._config.seed, "rollout", self.number, self._num_sample_calls)
 
     # --- sampling and grading -----------------------------------------------------------------------------------------
 
@@ -187,7 +187,7 @@ class RolloutCollector:
         with self._time_sampling():
             for call_index, n in enumerate(dict.fromkeys(sizes)):  # a sampler takes one size at a time
                 indices = [index for index, size in enumerate(sizes) if size == n]
-                call_seed = derive(seed, n) if call_index else seed
+                call_seed = derive_seed(seed, n) if call_index else seed
                 new_groups = self._parts.generator.sample(
                     [distinct[index] for index in indices], n, call_seed, *sampling_args
                 )

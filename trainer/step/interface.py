@@ -16,7 +16,7 @@ from torch import Tensor
 
 from minrl.core import keys
 from minrl.core.errors import ConfigError
-from minrl.core.seeds import derive
+from minrl.core.seeds import derive_seed
 from minrl.trainer.algorithm.advantage import compute_advantages
 from minrl.trainer.algorithm.gae import add_gae_advantages
 from minrl.trainer.algorithm.kl_reward import compute_kl_penalties
@@ -107,7 +107,7 @@ class Step:
     @cached_property
     def rng(self) -> random.Random:
         """A random generator that depends only on the trial's seed and the step's number."""
-        return random.Random(derive(self._config.seed, "method", self.number))
+        return random.Random(derive_seed(self._config.seed, "method", self.number))
 
     @property
     def problems(self) -> list[Problem]:
@@ -311,7 +311,7 @@ class Step:
         assert self._parts.rules is not None
         new_problems = list(map(self._collector.parents.link_to_parent, new_problems))
         return attach_to_problems(
-            self._parts.rules, inputs, new_problems, derive(self._config.seed, "given", self.number)
+            self._parts.rules, inputs, new_problems, derive_seed(self._config.seed, "given", self.number)
         )
 
     # --- training -----------------------------------------------------------------------------------------------------
@@ -489,7 +489,7 @@ class Step:
             >>> step.log(retries=3)
         """
         self._tally.log(
-            {keys.method(name): require_float(value, f"the metric {name}") for name, value in numbers.items()}
+            {keys.method_key(name): require_float(value, f"the metric {name}") for name, value in numbers.items()}
         )
 
 

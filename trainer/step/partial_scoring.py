@@ -13,7 +13,7 @@ from dataclasses import replace
 import torch
 
 from minrl.core import keys
-from minrl.core.seeds import derive
+from minrl.core.seeds import derive_seed
 from minrl.trainer.algorithm.mini_batches import MiniBatch, TrainingSample, find_rows_with_gradient
 from minrl.trainer.config import AlgorithmConfig, TrialConfig
 from minrl.trainer.config.required_passes import needs_old_logprobs, needs_reference_model
@@ -27,7 +27,7 @@ KEPT_SAMPLE_METRICS = (keys.TRAINED_ENTROPY, keys.ACTOR_TIS_CLIPFRAC)  # they al
 def select_metric_problems(problems: Sequence[Problem], config: TrialConfig, step: int) -> frozenset[str]:
     """The ids of the problems for entropy and KL. The choice depends only on the seed, the step and the ids."""
     ids = {problem.id for problem in problems}
-    in_random_order = sorted(ids, key=lambda name: derive(config.seed, "measure", step, name))
+    in_random_order = sorted(ids, key=lambda name: derive_seed(config.seed, "measure", step, name))
     return frozenset(in_random_order[: config.rollout.score_problems])
 
 

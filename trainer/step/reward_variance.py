@@ -23,7 +23,7 @@ def reward_variation_metrics(groups: Sequence[Group], advantages: Sequence[Group
         values[keys.GROUP_VARIED_SCORE][group_index] += compress(group.scores or (), scored)
         for parts in group.parts:
             for name, value in parts.items():
-                values[keys.varied(keys.score_of(name))][group_index].append(value)
+                values[keys.group_varied_key(keys.score_part_name(name))][group_index].append(value)
     varied = {
         key: [min(group_values) < max(group_values) for group_values in by_group.values() if len(group_values) > 1]
         for key, by_group in values.items()

@@ -101,7 +101,7 @@ def _pooled_response_metrics(
         length for length, verdict in zip(lengths, verdicts, strict=True) if verdict is not Verdict.correct
     ]
     return {
-        **{keys.reward(name): score for name, score in compute_score_metrics(groups).items()},
+        **{keys.reward_key(name): score for name, score in compute_score_metrics(groups).items()},
         **_entropy_and_kl_metrics(scores),
         keys.REWARD_MEAN: _mean([reward for group_advantages in advantages for reward in group_advantages.rewards]),
         **({keys.REWARD_KL_PENALTY: _mean(penalties)} if penalties else {}),
@@ -184,7 +184,7 @@ def compute_advantage_metrics(
     variance = explained_variance(advantages, values) if values else None
     names = dict.fromkeys(name for group in advantages for name in group.metrics)
     custom = {
-        keys.batch(name): _mean([group.metrics[name] for group in advantages if name in group.metrics])
+        keys.batch_key(name): _mean([group.metrics[name] for group in advantages if name in group.metrics])
         for name in names
     }
     return custom if variance is None else {keys.CRITIC_EXPLAINED_VARIANCE: variance, **custom}

@@ -8,7 +8,7 @@ from dataclasses import replace
 from enum import StrEnum
 from typing import Any
 
-from minrl.core.errors import ConfigError, nearest
+from minrl.core.errors import ConfigError, did_you_mean
 from minrl.trainer.config import AlgorithmConfig, TrialConfig
 from minrl.trainer.config.choices import Schedule
 from minrl.trainer.config.validate import find_algorithm_errors
@@ -55,7 +55,9 @@ def override_algorithm(config: TrialConfig, settings: Mapping[str, Any], allowed
     for name in settings:
         if name not in allowed:
             is_known = hasattr(config.algorithm, name)
-            fault = f"{name} cannot be set here" if is_known else f"unknown setting {name!r}{nearest(name, allowed)}"
+            fault = (
+                f"{name} cannot be set here" if is_known else f"unknown setting {name!r}{did_you_mean(name, allowed)}"
+            )
             raise ConfigError(f"{fault}; this call takes {', '.join(allowed)}")
     values = {
         name: _convert_setting_value(name, value, getattr(config.algorithm, name)) for name, value in settings.items()

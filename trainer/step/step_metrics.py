@@ -11,7 +11,7 @@ from statistics import fmean
 import torch
 
 from minrl.core import keys
-from minrl.core.seeds import derive
+from minrl.core.seeds import derive_seed
 from minrl.trainer.algorithm.advantage import GroupAdvantages, TokenAdvantages
 from minrl.trainer.algorithm.kl_reward import compute_kl_penalties
 from minrl.trainer.algorithm.mini_batches import MiniBatch, TrainingSample
@@ -58,8 +58,8 @@ class StepTracker:
         calls = self._seeds[purpose]
         self._seeds[purpose] += 1
         if calls == 0:
-            return derive(self._config.seed, purpose, self.collector.number)
-        return derive(self._config.seed, purpose, self.collector.number, calls)
+            return derive_seed(self._config.seed, purpose, self.collector.number)
+        return derive_seed(self._config.seed, purpose, self.collector.number, calls)
 
     def log(self, metrics: Mapping[str, float]) -> None:
         """Records metrics. Values that are not finite count as not measured."""

@@ -20,7 +20,7 @@ from dataclasses import dataclass
 from functools import cached_property
 from typing import ClassVar
 
-from minrl.core.seeds import derive
+from minrl.core.seeds import derive_seed
 from minrl.trainer.models.thinking import text_after_thinking
 from minrl.trainer.rollout import Problem, Verdict
 
@@ -141,7 +141,7 @@ class ArithmeticTask:
 
     def _sums_to_show(self, seed: int, direct_share: float) -> Iterator[tuple[tuple[int, ...], bool]]:
         """Endless sums within reach that are not held out, each with whether its answer comes at once."""
-        rng = random.Random(derive(seed, "demonstrations"))
+        rng = random.Random(derive_seed(seed, "demonstrations"))
         levels = {name: level for name, level in self._levels.items() if level.within_reach}
         names = list(levels)
         shares = [level.share for level in levels.values()]
@@ -170,7 +170,7 @@ class ArithmeticTask:
         """`count` different problems, divided among the levels, in mixed order."""
         problems: list[Problem] = []
         for name, level, wanted in self._shares(split, count):
-            rng = random.Random(derive(self.seed, "arithmetic", split, name))
+            rng = random.Random(derive_seed(self.seed, "arithmetic", split, name))
             by_prompt: dict[str, Problem] = {}
             for _ in range(200 * wanted):
                 if len(by_prompt) == wanted:
@@ -181,7 +181,7 @@ class ArithmeticTask:
             if len(by_prompt) < wanted:
                 raise ValueError(_describe_too_few_problems(name, wanted, split))
             problems += by_prompt.values()
-        random.Random(derive(self.seed, "arithmetic", split)).shuffle(problems)
+        random.Random(derive_seed(self.seed, "arithmetic", split)).shuffle(problems)
         return problems
 
 
@@ -214,7 +214,7 @@ def _sample_operands(rng: random.Random, level: Level) -> tuple[int, ...]:
 
 def is_held_out(prompt: str) -> bool:
     """Whether a problem with this text is held out, whatever the task's seed."""
-    return derive(0, "held out", prompt) % HELD_OUT_ONE_IN == 0
+    return derive_seed(0, "held out", prompt) % HELD_OUT_ONE_IN == 0
 
 
 def _build_problem(name: str, level: Level, numbers: Sequence[int]) -> Problem:

@@ -16,7 +16,7 @@ from collections.abc import Iterator
 from dataclasses import dataclass
 from typing import Any, ClassVar
 
-from minrl.core.seeds import derive
+from minrl.core.seeds import derive_seed
 from minrl.trainer.tasks.arithmetic import ArithmeticTask, format_sum_prompt
 
 END_OF_TURN = "<eos>"  # of the toy tokenizer
@@ -44,7 +44,7 @@ class CalculatorTask(ArithmeticTask):
 
         `direct_share` of the first turns are guesses, and half that share of the later ones.
         """
-        rng = random.Random(derive(seed, "guesses"))
+        rng = random.Random(derive_seed(seed, "guesses"))
         for numbers, is_direct in self._sums_to_show(seed, direct_share):
             text = format_sum_prompt(numbers)
             total, *rest = numbers

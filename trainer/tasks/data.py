@@ -11,7 +11,7 @@ from pathlib import Path
 from typing import Any
 
 from minrl.core.errors import ConfigError, MissingError
-from minrl.core.files import local_path
+from minrl.core.files import parse_user_path
 from minrl.core.tables import open_table
 from minrl.trainer.data import column_detection
 from minrl.trainer.data.column_detection import (
@@ -268,7 +268,7 @@ def _choose_columns(
 def _require_data_path(key: str, path: object) -> Path:
     if not isinstance(path, str) or not path:
         raise ConfigError(f"{key}={path!r} must be the path of a data file or of a prepared set")
-    data_path = local_path(path, f"task.params.{key}")
+    data_path = parse_user_path(path, f"task.params.{key}")
     if not data_path.exists():
         raise MissingError(f"task.params.{key}={path} not found")
     return data_path

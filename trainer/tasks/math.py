@@ -21,9 +21,9 @@ from pathlib import Path
 from typing import Any, TypeVar
 
 from minrl.core.errors import ConfigError
-from minrl.core.files import local_path
-from minrl.core.seeds import derive
-from minrl.core.values import plural
+from minrl.core.files import parse_user_path
+from minrl.core.seeds import derive_seed
+from minrl.core.values import pluralize
 from minrl.trainer.config.schema import EXACT_CLEANING
 from minrl.trainer.data.cleaned_files import clean_file, read_uncleaned
 from minrl.trainer.data.cleaning.counts import CleaningLog
@@ -222,7 +222,7 @@ class MathTask:
                     f"the sets {owner} and {problem.split_set} both have a difficulty {problem.difficulty}: "
                     "give one of them another name in eval"
                 )
-        random.Random(derive(0, "math", "heldout")).shuffle(problems)
+        random.Random(derive_seed(0, "math", "heldout")).shuffle(problems)
         return problems
 
     def supervision(self, seed: int) -> Iterator[tuple[Problem, str]]:
@@ -278,7 +278,7 @@ class MathTask:
             row for row in self._rows(path) if self._find(format_as_response(row.answer, self._take)) != row.answer
         ]:
             warnings.append(
-                f"{path}: take={self._take} cannot read the answer of {plural(len(unmatchable), 'row')}, such as "
+                f"{path}: take={self._take} cannot read the answer of {pluralize(len(unmatchable), 'row')}, such as "
                 f"{unmatchable[0].answer[:40]!r} in {unmatchable[0].id}. Set task.params.take=last_tag, and ask "
                 "for <answer> tags in task.params.instruction"
             )
@@ -355,7 +355,7 @@ class MathTask:
         trained = list(drop_heldout_overlap(rows, sets, cleaning_log, self.clean_version or EXACT_CLEANING))
         for name, count in cleaning_log.counts.overlap.items():
             if count:
-                self._notes.append(f"{self._train}: left out, question of {name}: {plural(count, 'row')}")
+                self._notes.append(f"{self._train}: left out, question of {name}: {pluralize(count, 'row')}")
         self._note_lookalikes(trained, sets)
         kept_ids = {row.id for row in trained}
         return [problem for problem in problems if problem.id in kept_ids]
@@ -461,4 +461,4 @@ def _parse_dataset_path(setting: str, path: object) -> Path:
         raise ConfigError(
             f"{setting}={path!r} is not a prepared dataset: give task.params.{setting.replace(' ', '.')}=<folder>"
         )
-    return local_path(path, f"task.params.{setting.replace(' ', '.')}")
+    return parse_user_path(path, f"task.params.{setting.replace(' ', '.')}")

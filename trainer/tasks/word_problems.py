@@ -17,7 +17,7 @@ from dataclasses import dataclass
 from fractions import Fraction
 from typing import ClassVar
 
-from minrl.core.seeds import derive
+from minrl.core.seeds import derive_seed
 from minrl.trainer.models.thinking import text_after_thinking
 from minrl.trainer.rewards.answers.canonical import canonicalize_answer
 from minrl.trainer.rewards.answers.last_number import extract_last_number
@@ -142,7 +142,7 @@ class WordProblemsTask:
     def _first(self, split: str, count: int, held_out: bool, operations: Sequence[int] = ()) -> Sequence[Problem]:
         """The first `count` different problems."""
         by_id: dict[str, Problem] = {}
-        for problem, _ in self._problems(derive(self.seed, "word problems", split), held_out, operations):
+        for problem, _ in self._problems(derive_seed(self.seed, "word problems", split), held_out, operations):
             if len(by_id) == count:
                 break
             by_id.setdefault(problem.id, problem)

@@ -10,7 +10,7 @@ from pathlib import Path
 
 import torch
 
-from minrl.core.seeds import derive
+from minrl.core.seeds import derive_seed
 from minrl.trainer.config import TrialConfig, every_rank_samples, is_pretrained
 from minrl.trainer.config.choices import Baseline, EngineBackend, GeneratorBackend
 from minrl.trainer.config.device import configure_determinism, pick_device
@@ -149,7 +149,7 @@ def _build_torch_engine(config: TrialConfig, base: Path, device: torch.device) -
         if config.engine.gradient_checkpointing:
             enable_gradient_checkpointing(value_model)
         if config.model.lora_rank:
-            add_lora_adapters(value_model, config.model, derive(config.seed, "lora of the critic"))
+            add_lora_adapters(value_model, config.model, derive_seed(config.seed, "lora of the critic"))
         critic = Critic(value_model)
     limit = config.rollout.max_response_length
     temperature = config.rollout.temperature

@@ -8,7 +8,7 @@ from concurrent.futures import Future, ThreadPoolExecutor
 from dataclasses import replace
 from pathlib import Path
 
-from minrl.core.files import as_made_here, atomic_folder
+from minrl.core.files import atomic_folder, reset_file_permissions
 from minrl.trainer.models.saving import copy_base_model_files
 from minrl.trainer.records.checkpoint import TrialProgress, has_checkpoint, save_checkpoint
 from minrl.trainer.records.directory import POLICIES_DIR, TrialRecord
@@ -74,7 +74,7 @@ class CheckpointSaver:
         with atomic_folder(folder) as temporary:
             self._parts.engine.save_policy(temporary, self._config.model.lora_merge)
             copy_base_model_files(self._base, temporary)
-            as_made_here(temporary)
+            reset_file_permissions(temporary)
             shutil.rmtree(folder, ignore_errors=True)
 
     def _is_checkpoint_due(self, step: int, every: int) -> bool:

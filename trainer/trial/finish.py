@@ -17,8 +17,8 @@ import torch
 from transformers import PreTrainedTokenizerBase
 
 from minrl.core import keys
-from minrl.core.allocator import give_back
-from minrl.core.seeds import derive
+from minrl.core.allocator import release_memory
+from minrl.core.seeds import derive_seed
 from minrl.trainer.config import TrialConfig
 from minrl.trainer.config.sampling import problems_per_sampler_call
 from minrl.trainer.custom_code.isolation import seed_global_rngs
@@ -122,10 +122,10 @@ def _sample_and_grade(
     """Evaluates the sampler's current weights. Returns the graded groups (none without a `size`) and the seconds."""
     if size is None:
         return [], 0.0
-    give_back()
+    release_memory()
     started_at = time.perf_counter()
     problems = _select_problems(parts, size)
-    seed = derive(seed, "evaluate", 0)
+    seed = derive_seed(seed, "evaluate", 0)
     sampler = make_evaluation_sampler(parts.generator, parts.config, tokenizer)
     groups: list[Group] = []
     batch_size = problems_per_sampler_call(parts.config, size.k)

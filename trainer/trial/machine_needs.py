@@ -15,7 +15,7 @@ from minrl.core.errors import MissingError
 from minrl.core.host import read_host_memory
 from minrl.core.machine_check import (
     GIB,
-    Finding,
+    MachineFinding,
     find_small_shared_memory,
     format_bytes,
     is_same_disk,
@@ -24,7 +24,7 @@ from minrl.core.machine_check import (
     read_gpu_memory_gib,
 )
 from minrl.core.nonfatal import warn_on_error
-from minrl.core.values import plural, written
+from minrl.core.values import format_scalar, pluralize
 from minrl.trainer.config import TrialConfig
 from minrl.trainer.config.accelerators import NO_BFLOAT16_ADVICE
 from minrl.trainer.config.choices import Attention, Dtype, GeneratorBackend, Offload
@@ -76,12 +76,12 @@ def check_trial_machine(config: TrialConfig, runs_dir: Path) -> None:
         try:
             check(config)
         except MissingError as error:
-            findings.append(Finding("missing", str(error)))
+            findings.append(MachineFinding("missing", str(error)))
     if any(finding.is_fatal for finding in findings):
         raise_if_fatal([*findings, *find_disk_and_memory_problems(Workload([config], runs_dir))])
 
 
-def find_setup_problems(configs: Sequence[TrialConfig]) -> Iterator[Finding]:
+def find_setup_problems(configs: Sequence[TrialConfig]) -> Iterator[MachineFinding]:
     """Checks GPUs, driver and compilers. A custom trainer has its own software, so only its GPUs are counted."""
     built_in = [config for config in configs if config.program.command is None]
     for topic, check, checked, suggest in (
@@ -96,7 +96,7 @@ def find_setup_problems(configs: Sequence[TrialConfig]) -> Iterator[Finding]:
             advice = None
             with warn_on_error("the estimate of memory and disk space"):
                 advice = suggest(checked) if suggest and _fetch_model_configs(checked) else None
-            yield Finding(topic, f"{error}, or {advice}" if advice else str(error))
+            yield MachineFinding(topic, f"{error}, or {advice}" if advice else str(error))
             if topic == "driver":  # no other dtype would help
                 break
     yield from find_missing_compilers(built_in)
@@ -125,7 +125,7 @@ def _suggest_float32(configs: Sequence[TrialConfig]) -> str | None:
     return None
 
 
-def find_disk_and_memory_problems(workload: Workload, on_cluster: bool = False) -> Iterator[Finding]:
+def find_disk_and_memory_problems(workload: Workload, on_cluster: bool = False) -> Iterator[MachineFinding]:
     """Checks disk, /dev/shm and host memory. Trials on a cluster share only the runs folder with this machine."""
     if not workload.configs or workload.configs[0].program.command is not None:
         return
@@ -145,7 +145,7 @@ def find_disk_and_memory_problems(workload: Workload, on_cluster: bool = False) 
 
 def find_disk_shortage(
     workload: Workload, measured_bytes: float | None = None, download_bytes: float = 0.0
-) -> Iterator[Finding]:
+) -> Iterator[MachineFinding]:
     """Yields a finding if the trials do not fit on the disk.
 
     `measured_bytes` is the peak that a rehearsal has measured. It replaces the estimate.
@@ -167,7 +167,7 @@ def find_disk_shortage(
         text += _suggest_disk_savings(
             workload, free, download_bytes + max(0.0, peak - _estimate_peak_disk_bytes(workload))
         )
-    yield Finding("disk", text, is_fatal=workload.must_fit and _min_disk_bytes(workload) - used > free)
+    yield MachineFinding("disk", text, is_fatal=workload.must_fit and _min_disk_bytes(workload) - used > free)
 
 
 def _suggest_disk_savings(workload: Workload, free: float, other_bytes: float) -> str:
@@ -177,7 +177,7 @@ def _suggest_disk_savings(workload: Workload, free: float, other_bytes: float) -
             configs = [with_settings(config, dict(settings)) for config in workload.configs]
             needed = _estimate_peak_disk_bytes(replace(workload, configs=configs)) + other_bytes
             if needed <= free:
-                text = " ".join(f"{key}={written(value)}" for key, value in settings)
+                text = " ".join(f"{key}={format_scalar(value)}" for key, value in settings)
                 return f", or set {text} ({format_bytes(needed)})"
     return ""
 
@@ -228,10 +228,10 @@ def _hub_cache_dir() -> Path:
     return Path(constants.HF_HUB_CACHE)
 
 
-def _find_hub_cache_shortage(download_bytes: float) -> Iterator[Finding]:
+def _find_hub_cache_shortage(download_bytes: float) -> Iterator[MachineFinding]:
     free = read_free_bytes(_hub_cache_dir())
     if download_bytes > free:
-        yield Finding(
+        yield MachineFinding(
             "cache",
             f"the model's download needs about {format_bytes(download_bytes)}, and the disk of {_hub_cache_dir()} has "
             f"{format_bytes(free)} left: choose a larger one with HF_HUB_CACHE",
@@ -239,16 +239,16 @@ def _find_hub_cache_shortage(download_bytes: float) -> Iterator[Finding]:
         )
 
 
-def _find_memory_shortage(workload: Workload) -> Iterator[Finding]:
+def _find_memory_shortage(workload: Workload) -> Iterator[MachineFinding]:
     per_trial, limit = (
         max(map(_estimate_host_bytes, _unique_ignoring_seeds(workload.configs))),
         read_host_memory().limit,
     )
     if workload.together * per_trial > limit:
         remedy = f"add --concurrency {int(limit // per_trial)}" if per_trial <= limit else "use a larger machine"
-        yield Finding(
+        yield MachineFinding(
             "memory",
-            f"{plural(workload.together, 'trial')} at a time may need {format_bytes(workload.together * per_trial)} "
+            f"{pluralize(workload.together, 'trial')} at a time may need {format_bytes(workload.together * per_trial)} "
             f"of host memory, and this machine allows {format_bytes(limit)}: {remedy}",
             is_fatal=False,
         )

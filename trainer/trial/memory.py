@@ -13,7 +13,7 @@ import psutil
 import torch
 
 from minrl.core import keys
-from minrl.core.allocator import give_back, keep_freed_memory, return_freed_memory
+from minrl.core.allocator import keep_freed_memory, release_memory, stop_keeping_freed_memory
 from minrl.core.errors import MachineError
 from minrl.core.host import read_host_memory
 from minrl.trainer.config import TrialConfig
@@ -25,7 +25,7 @@ TIGHT_MEMORY_SHARE = 0.5  # share of the host's memory that a trial holds before
 def free_memory_and_reset_peak(config: TrialConfig) -> None:
     """Frees what an earlier trial has left, and restarts the measurement of the peak. Call it before a trial."""
     gc.collect()
-    give_back()
+    release_memory()
     keep_freed_memory()
     reset_peak_gpu_memory()
     if runs_on_gpu(config):
@@ -37,12 +37,12 @@ def free_memory_and_reset_peak(config: TrialConfig) -> None:
 def release_eagerly_if_low(config: TrialConfig) -> None:
     """If the models fill much of the host's memory, the process gives freed tensors back at once from now on.
 
-    Otherwise the pieces that `give_back` describes add up within one update: to 0.1 GiB for each layer of a model with
-    1.7 B parameters. Giving them back makes an update about a quarter slower.
+    Otherwise the pieces that `release_memory` describes add up within one update: to 0.1 GiB for each layer of a model
+    with 1.7 B parameters. Giving them back makes an update about a quarter slower.
     """
     if runs_on_gpu(config) or _resident_bytes() < TIGHT_MEMORY_SHARE * read_host_memory().limit:
         return
-    return_freed_memory()
+    stop_keeping_freed_memory()
 
 
 def explain_out_of_memory(error: Exception, config: TrialConfig) -> MachineError | None:

@@ -12,7 +12,7 @@ from functools import partial
 from pathlib import Path
 
 from minrl.core.errors import ConfigError, MissingError
-from minrl.core.former import hint
+from minrl.core.former import print_note_once
 from minrl.trainer.algorithm.advantage import NO_SCORES_HINT
 from minrl.trainer.algorithm.custom_functions import load_advantage_function, load_loss_function, load_step_function
 from minrl.trainer.config import ModelConfig, TrialConfig, is_pretrained
@@ -82,7 +82,7 @@ def check_model_trainable(config: TrialConfig, passed: set[str]) -> None:
         for note in check_pretrained_model(
             folder, config, is_download=find_local_model_folder(config.model.path) is None
         ):
-            hint(note)
+            print_note_once(note)
     for path in config.model.others.values():
         if parse_variant_at_step(path) is None and (folder := _find_config_folder(path)) is not None:
             from minrl.trainer.models.model_check import inspect_available_files
@@ -138,7 +138,9 @@ def check_task(config: TrialConfig, passed: set[str] | None = None) -> None:
         raise ConfigError(f"algorithm.reward=score, but task {config.task.name} does not grade: {NO_SCORES_HINT}")
     check_reward_functions(task, config.task)
     if config.task.reward is not None and config.algorithm.reward is not Reward.score:
-        hint(f"algorithm.reward={config.algorithm.reward} trains on right and wrong, not on the scores of task.reward")
+        print_note_once(
+            f"algorithm.reward={config.algorithm.reward} trains on right and wrong, not on the scores of task.reward"
+        )
     if not is_pretrained(config.model) and _needs_language_model(task):
         raise ConfigError(
             f"task {config.task.name} needs a language model, and the toy model only adds numbers: add "

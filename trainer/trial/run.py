@@ -19,10 +19,10 @@ from functools import partial
 from pathlib import Path
 
 from minrl.core import keys
-from minrl.core.allocator import give_back
+from minrl.core.allocator import release_memory
 from minrl.core.errors import ConfigError, DivergedError, MachineError, NewProcessError
 from minrl.core.files import write_json
-from minrl.core.seeds import derive
+from minrl.core.seeds import derive_seed
 from minrl.trainer.config import TrialConfig
 from minrl.trainer.config.compose import config_to_dict
 from minrl.trainer.config.evaluation import weight_averaging_power
@@ -456,9 +456,9 @@ class _TrialRunner:
 
     def _evaluate(self, step: int, parts: TrialComponents, heldout: Sequence[Problem]) -> dict[str, float]:
         timer = PhaseTimer(partial(self._report_phase, step))
-        give_back()  # updates leave free memory in pieces, too small for an evaluation's larger tensors
+        release_memory()  # updates leave free memory in pieces, too small for an evaluation's larger tensors
         with timer("evaluate"):
-            seed = derive(self._config.seed, "evaluate", step)
+            seed = derive_seed(self._config.seed, "evaluate", step)
             seed_global_rngs(self._config, "evaluate", step)
             sampler = make_evaluation_sampler(
                 parts.generator, self._config, self._tokenizer, select_problems_to_score(heldout, parts.config)
@@ -476,7 +476,7 @@ class _TrialRunner:
         write_solve_counts(self._record.path / "eval" / f"step_{step}.parquet", result.groups)
         if self._mirror is not None:
             self._mirror.log_artifacts(file for file in self._record.artifacts() if file.stem == f"step_{step}")
-        return {**result.metrics, keys.timing("evaluate"): timer.total}
+        return {**result.metrics, keys.timing_key("evaluate"): timer.total}
 
     def _report_phase(self, step: int, phase: str) -> None:
         self._set_phase(f"step {step}: {phase}" if step else phase)

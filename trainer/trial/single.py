@@ -10,13 +10,13 @@ from collections.abc import Iterable
 from pathlib import Path
 from typing import TYPE_CHECKING
 
-from minrl.core.addresses import default_uri
-from minrl.core.commands import command
+from minrl.core.addresses import default_tracking_uri
+from minrl.core.commands import format_cli_command
 from minrl.core.errors import ConfigError, SyncError
-from minrl.core.files import local_path
+from minrl.core.files import parse_user_path
 from minrl.core.keys import SINGLE
 from minrl.core.nonfatal import warn_on_error
-from minrl.core.signals import StopSignals
+from minrl.core.signals import StopSignalHandler
 from minrl.core.terminal import open_console
 from minrl.trainer.config import TrialConfig
 from minrl.trainer.config.compose import compose
@@ -79,7 +79,7 @@ def _resolve_trunks(config: TrialConfig, runs_dir: Path) -> TrialConfig:
 
     def load_config(name: str) -> TrialConfig:
         matches = (runs_dir / SINGLE).glob(f"{glob.escape(name)}-seed{config.seed}-*") if "/" not in name else ()
-        folders = (local_path(name, START_FROM_KEY), *sorted(matches))
+        folders = (parse_user_path(name, START_FROM_KEY), *sorted(matches))
         records = [record for record in map(TrialRecord, folders) if record.exists]
         if not records:
             raise ConfigError(f"no trial {name!r} with seed {config.seed} in {runs_dir / SINGLE}: train it first")
@@ -151,7 +151,7 @@ def _train_with_progress(
             print(resume_note, flush=True)
     with open_base_training_display(open_console()) as on_step:
         ensure_base_model(config, runs_dir / ".bases", on_step, base)
-    stop = StopSignals()
+    stop = StopSignalHandler()
     stop.install()
     warned: set[str] = set()
     with open_trial_display(open_console()) as show:
@@ -209,7 +209,7 @@ def _print_summary(status: TrialStatus, record: TrialRecord, runs_dir: Path) -> 
         for line in format_trial_summary(read_all_metric_lines(record)):
             print(line)
     if done:
-        print("next:", command(f"evaluate {shlex.quote(str(record.path))} --show 4", runs_dir))
+        print("next:", format_cli_command(f"evaluate {shlex.quote(str(record.path))} --show 4", runs_dir))
 
 
 def _describe_resume(record: TrialRecord) -> str | None:
@@ -226,7 +226,7 @@ def _describe_resume(record: TrialRecord) -> str | None:
 def _prepare_tracking(uri: str | None, runs_dir: Path) -> MlflowTarget:
     from minrl.trainer.records.tracking.store import MlflowTarget, prepare_mlflow_store
 
-    uri = uri or default_uri(runs_dir)
+    uri = uri or default_tracking_uri(runs_dir)
     prepare_mlflow_store(uri)
     return MlflowTarget(uri, parent_run_id=None)
 

@@ -22,9 +22,9 @@ from minrl.analysis.imports.pieces import FileFamily, ImportNote
 from minrl.analysis.imports.shown import format_import_summary
 from minrl.analysis.imports.study import ImportedStudy
 from minrl.analysis.measures.headlines import choose_headline_endpoints, is_measured_by
-from minrl.core.addresses import public
-from minrl.core.terminal import escape_all
-from minrl.core.values import few, plural
+from minrl.core.addresses import redact_credentials
+from minrl.core.terminal import escape_unprintable
+from minrl.core.values import join_truncated, pluralize
 
 MAX_STORED_SKIPS, MAX_LISTED_FILES, MAX_ALTERNATIVES = 12, 3, 3
 
@@ -56,7 +56,7 @@ def collect_import_notes(selection: FamilySelection, study_notes: Sequence[Impor
         (str(text), _summarize_files(family)) for family in selection.used for text in _list_part_notes(family)
     )
     file_notes = [
-        ImportNote(text if len(files) == len(selection.used) else f"{text}: {few(files, 2)}")
+        ImportNote(text if len(files) == len(selection.used) else f"{text}: {join_truncated(files, 2)}")
         for text, files in by_text.items()
     ]
     return list(
@@ -71,7 +71,11 @@ def serialize_import_choices(notes: Sequence[ImportNote], selection: FamilySelec
         for family, reason in selection.left_out[:MAX_STORED_SKIPS]
     ]
     return [
-        {"choice": escape_all(note.text), "alternative": note.other, "arguments": list(map(escape_all, note.options))}
+        {
+            "choice": escape_unprintable(note.text),
+            "alternative": note.other,
+            "arguments": list(map(escape_unprintable, note.options)),
+        }
         for note in (*notes, *skipped)
     ]
 
@@ -86,16 +90,16 @@ def _describe_main_metric(study: ImportedStudy) -> str:
         for key, metric in cell.run.settings.items()
         if key.startswith("accuracy.")
     }
-    origin = f"; accuracy is {few(list(copied), 8)}" if copied else ""
+    origin = f"; accuracy is {join_truncated(list(copied), 8)}" if copied else ""
     if "benchmarks" in plan:
         logged_names = {minrl_name: name for name, minrl_name in study.names.items()}
         first = next(iter(plan["benchmarks"].values()))
         example = "" if (name := logged_names.get(first, first)) in plan["benchmarks"] else f" (metrics such as {name})"
-        return f"headline: the mean over {few(list(plan['benchmarks']), 8)}{example}{origin}{base}"
+        return f"headline: the mean over {join_truncated(list(plan['benchmarks']), 8)}{example}{origin}{base}"
     main_keys = list_main_metric_keys(study)
     if not any(key.endswith("accuracy") for key in main_keys):
         origin = ""
-    return f"headline: {few(main_keys, 3) or 'none is known to be an accuracy or a reward'}{origin}{base}"
+    return f"headline: {join_truncated(main_keys, 3) or 'none is known to be an accuracy or a reward'}{origin}{base}"
 
 
 def list_main_metric_keys(study: ImportedStudy) -> list[str]:
@@ -117,7 +121,7 @@ def list_main_metric_keys(study: ImportedStudy) -> list[str]:
 def _describe_source_files(families: Sequence[FileFamily]) -> str:
     if len(families) == 1 and len(families[0].parts) == 1 and not families[0].parts[0].title:
         return ""
-    return f"from {few(list(dict.fromkeys(map(_summarize_files, families))), 5)}"
+    return f"from {join_truncated(list(dict.fromkeys(map(_summarize_files, families))), 5)}"
 
 
 def _list_part_notes(family: FileFamily) -> list[str]:
@@ -138,7 +142,7 @@ def _summarize_files(family: FileFamily) -> str:
     """Names the files of a family: ``logs/*/metrics.csv (6 files)``."""
     files, title = _list_files(family), _format_table_suffix(family)
     if not files:
-        return public(family.placed[0].piece.run.source)
+        return redact_credentials(family.placed[0].piece.run.source)
     return _infer_path_glob(files) + title + (f" ({len(files)} files)" if len(files) > 1 else "")
 
 
@@ -179,12 +183,12 @@ def _describe_skipped_files(
                 if len(files) <= MAX_LISTED_FILES
                 else [_infer_path_glob(files) + title]
             )
-            text = f"skipped {_summarize_files(family)}: {reason} ({few(family.variants, 3)})"
+            text = f"skipped {_summarize_files(family)}: {reason} ({join_truncated(family.variants, 3)})"
             yield ImportNote(text, "For these", sources=tuple(sources))
         else:
             by_reason[reason].append(_summarize_files(family))
     for kind, count in Counter(contents.other_kinds.values()).items():
-        text = f"skipped {plural(count, 'file')} of the kind {kind}, as another tool has the runs"
+        text = f"skipped {pluralize(count, 'file')} of the kind {kind}, as another tool has the runs"
         yield ImportNote(text, "For these", ("--kind", kind))
     for file, error in contents.errors.items():
         if isinstance(error, NoNumbersError):
@@ -198,7 +202,7 @@ def _describe_skipped_files(
     for reason, names in by_reason.items():
         names = list(dict.fromkeys(names))
         lists_all = (is_complete and reason != SkipReason.SETTINGS_READ) or reason == SkipReason.OTHER_FILES
-        listed = few(names, len(names) if lists_all else MAX_LISTED_FILES)
+        listed = join_truncated(names, len(names) if lists_all else MAX_LISTED_FILES)
         yield ImportNote(
             f"{reason}: {listed}" if reason == SkipReason.SETTINGS_READ else f"skipped ({reason}): {listed}"
         )
@@ -215,6 +219,6 @@ def _format_note_with_command(note: ImportNote, command: Sequence[str], options:
     if note.sources:
         arguments = [*note.sources, *note.options]
     else:
-        sources = [public(source) if "://" in source else source for source in command[1:]]
+        sources = [redact_credentials(source) if "://" in source else source for source in command[1:]]
         arguments = [*sources, *user_options, *note.options]
     return f"{note.text}. {note.other}: `minrl {command[0]} {shlex.join(arguments)}`"

@@ -35,7 +35,7 @@ from minrl.analysis.measures.evaluation_words import is_training_length
 from minrl.analysis.measures.headlines import MetricCategory, prefer_held_out
 from minrl.core import keys
 from minrl.core.errors import ConfigError
-from minrl.core.values import few
+from minrl.core.values import join_truncated
 
 # Runs with the same number of points count steps in different units if their last steps differ by this factor.
 _UNIT_FACTOR = 8.0
@@ -102,7 +102,9 @@ def _drop_empty_runs(runs: Sequence[JoinedRun], study_warnings: list[str]) -> li
         raise ConfigError(f"{subject} no metric: there is nothing to compare")
     empty = [entry for entry in runs if entry.variant not in measured and entry.seed is None and not entry.run.unused]
     if empty:
-        study_warnings.append(f"left out runs without any metric: {few([entry.run.name for entry in empty], 12)}")
+        study_warnings.append(
+            f"left out runs without any metric: {join_truncated([entry.run.name for entry in empty], 12)}"
+        )
     return [entry for entry in runs if not any(entry is other for other in empty)]
 
 
@@ -256,14 +258,14 @@ def _map_metrics_and_benchmarks(
     )
     names = dict(names)
     for benchmark, key in main_keys.items():
-        minrl_name = keys.val(keys.own_set(benchmark.replace("/", "_")), keys.average_at(1))
+        minrl_name = keys.val_key(keys.task_set_name(benchmark.replace("/", "_")), keys.average_at(1))
         if _is_accuracy(runs, key, measured[key][1]) and minrl_name not in (*logged, *names.values()):
             names[key] = minrl_name
     if not any(_MINRL_ACCURACY.fullmatch(names.get(key, key)) for key in logged):
         main_keys = main_keys or _pick_metric_per_benchmark(_split_benchmark_from_keys(logged), counts, False)
         accuracies = [key for key in logged if _is_accuracy(runs, key, key)]
         if accuracies and not main_keys:
-            names[max(accuracies, key=counts.__getitem__)] = keys.val(keys.VAL_ALL, keys.average_at(1))
+            names[max(accuracies, key=counts.__getitem__)] = keys.val_key(keys.VAL_ALL, keys.average_at(1))
     main_keys = main_keys if _variants_share_metrics(cells, main_keys.values()) else {}
     return names, {benchmark: names.get(key, key) for benchmark, key in main_keys.items()}
 

@@ -24,7 +24,7 @@ from minrl.analysis.imports.words import (
     is_method_name,
     join_with_slashes,
 )
-from minrl.core.values import few
+from minrl.core.values import join_truncated
 
 _EVALUATION_TOOLS = (lm_eval.FORMAT.kind, lighteval.FORMAT.kind, inspect_ai.FORMAT.kind)
 # Settings that differ between any two runs, and so do not describe a variant.
@@ -232,7 +232,7 @@ def drop_single_benchmark_labels(families: Sequence[FileFamily]) -> None:
             if len(sets) == 1:
                 family.only_benchmark = evaluations[0].benchmark
             if len(sets) > 1:
-                tasks = few([f"{variant}: {name}" for name, variant in sets.items()], 3, "; ")
+                tasks = join_truncated([f"{variant}: {name}" for name, variant in sets.items()], 3, "; ")
                 question = f"the files name different tasks ({tasks}). Are the problems the same?"
                 family.doubts.append(ImportDoubt(question))
             family.placed = [replace(entry, benchmark="") for entry in family.placed]

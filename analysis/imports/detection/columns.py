@@ -14,8 +14,8 @@ from minrl.analysis.imports.numbers import is_missing, is_number, may_have_thous
 from minrl.analysis.imports.words import VARIANT_COLUMNS, is_metric_name, is_result_metric
 from minrl.analysis.runs.stores.points import Floats, Ints
 from minrl.core.errors import ConfigError
-from minrl.core.tables import name_key
-from minrl.core.values import few
+from minrl.core.tables import normalize_column_name
+from minrl.core.values import join_truncated
 
 MAX_LISTED_COLUMNS = 12
 _INTEGER_WITH_DECIMALS = re.compile(r"\d+\.0+")  # ``3.0``: spreadsheets write seeds like this
@@ -30,7 +30,7 @@ class SourceFrame:
     def __init__(self, frame: pd.DataFrame, source: str, left_out: Sequence[str] = ()) -> None:
         self.table, self.source, self.left_out = _clean_frame(frame), source, left_out
         self.names = [str(name) for name in self.table.columns]
-        self._by_key = group_into_lists((name_key(name), name) for name in self.names)
+        self._by_key = group_into_lists((normalize_column_name(name), name) for name in self.names)
         self._numbers: dict[str, Floats | None] = {}
         self.in_words: list[str] = []  # the columns that `parse_numbers` has read with `parse_verdict_column`
         self._cells: dict[str, TextColumn] = {}
@@ -46,7 +46,7 @@ class SourceFrame:
         for name in names:
             if name in self.names:
                 return name
-            matching = self._by_key.get(name_key(name), [])
+            matching = self._by_key.get(normalize_column_name(name), [])
             if len(matching) > 1:
                 raise ConfigError(
                     f"{self.source}: {name!r} may be the column {matching[0]!r} or {matching[1]!r}: rename one"
@@ -56,7 +56,7 @@ class SourceFrame:
         return None
 
     def format_column_names(self) -> str:
-        return few(self.names, MAX_LISTED_COLUMNS)
+        return join_truncated(self.names, MAX_LISTED_COLUMNS)
 
     def describe_row(self, index: int) -> str:
         """``row 12`` of the file, for messages."""
@@ -116,7 +116,7 @@ class SourceFrame:
         """The column as text. Words for a missing value count as empty cells, except ``none`` among names."""
         if name not in self._cells:
             codes, values = pd.factorize(self.table[name])
-            exact = name_key(name) in VARIANT_COLUMNS
+            exact = normalize_column_name(name) in VARIANT_COLUMNS
             texts = [_cell_to_text(value, exact) for value in values]
             if any(text is not None and not is_number(text) for text in texts):  # among names, this word is one
                 texts = [

@@ -25,8 +25,8 @@ from minrl.analysis.imports.pieces import ImportDoubt, ImportNote, StepRepair
 from minrl.analysis.imports.study import ImportResult
 from minrl.analysis.imports.words import is_metric_name
 from minrl.analysis.runs import IMPORTED
-from minrl.core.errors import ConfigError, nearest
-from minrl.core.values import few
+from minrl.core.errors import ConfigError, did_you_mean
+from minrl.core.values import join_truncated
 
 _ATTEMPTS_AS_VARIANTS = f"the step counter starts again in one file. Is each attempt a variant (--variant {ATTEMPT})?"
 
@@ -99,8 +99,8 @@ def _check_options_used(contents: SourceContents, selection: FamilySelection, op
     for option, name in (*column_options, ("--step", options.step)):
         if name is not None and not {f"{option} {name}", f"{option} {name}".lower()} & used:
             names = list(dict.fromkeys(key for run in runs for key in (*run.settings, *run.tags, *run.metrics)))
-            hint = f"; there are {few(names, 12)}" if names else ""
-            raise ConfigError(f"{option} {name}: no such column or parameter{nearest(name, names, 3)}{hint}")
+            hint = f"; there are {join_truncated(names, 12)}" if names else ""
+            raise ConfigError(f"{option} {name}: no such column or parameter{did_you_mean(name, names, 3)}{hint}")
 
 
 def read_trainer_logs(path: Path, kind: str | None = None) -> list[LoggedRun]:

@@ -20,7 +20,7 @@ from minrl.analysis.imports.words import (
     is_result_metric,
 )
 from minrl.analysis.runs.stores.points import Floats, Ints
-from minrl.core.tables import name_key
+from minrl.core.tables import normalize_column_name
 
 _INDEX_COLUMN = re.compile(r"rank|idx|index|sample|micro|batch|epoch|worker|gpu|(^|_)(id|i)$|time|date|step")
 ANSWER_COLUMN = re.compile(
@@ -183,11 +183,11 @@ def _select_separating_columns(frame: SourceFrame, roles: ColumnRoles, num_confl
 
 def _may_be_dimension(frame: SourceFrame, roles: ColumnRoles, name: str) -> bool:
     values, is_number = frame.list_unique_values(name), frame.holds_numbers(name)
-    is_position = _INDEX_COLUMN.search(name_key(name)) and not SETTING_NAME.search(name)
+    is_position = _INDEX_COLUMN.search(normalize_column_name(name)) and not SETTING_NAME.search(name)
     if not values or max(map(len, values[:100])) > 120 or is_position:
         return False
     if roles.has_problems:
-        is_label = not is_number and len(values) <= 8 and not ANSWER_COLUMN.match(name_key(name))
+        is_label = not is_number and len(values) <= 8 and not ANSWER_COLUMN.match(normalize_column_name(name))
         return is_label and _is_crossed_with_problems(frame, roles, name)
     is_repeated = len(values) <= len(frame) / 2
     if is_number:

@@ -25,7 +25,7 @@ from minrl.analysis.imports.words import (
     is_metric_name,
     is_result_metric,
 )
-from minrl.core.tables.json_rows import rows_of
+from minrl.core.tables.json_rows import extract_rows
 
 _SCALAR_TYPES = {str, int, float, bool, type(None)}
 _WRAPPER_KEY = re.compile(r"(\w+_)?(data|metrics|results?|summary|stats|values|aggregated?)", re.IGNORECASE)
@@ -46,7 +46,7 @@ def read_json_sheets(file: Path) -> list[Sheet]:
     content = read_json_or_jsonl(file)
     tables = _JsonTableBuilder()
     if isinstance(content, dict) and _is_pandas_json(content):
-        content = list(rows_of(content))
+        content = list(extract_rows(content))
     tables.add(content, "", {})
     parts = {name if len(tables.rows) > 1 else "": rows for name, rows in tables.rows.items()}
     return [Sheet(rows, file, is_log=is_lines, part=name, notes=tables.notes) for name, rows in parts.items()]

@@ -32,7 +32,7 @@ from minrl.analysis.imports.study import ImportedStudy, StudyCell
 from minrl.analysis.imports.words import HELD_OUT_WORDS, get_metric_priority, has_word, is_result_metric
 from minrl.analysis.measures.headlines import may_be_same_result
 from minrl.analysis.runs import IMPORTED
-from minrl.core.values import few
+from minrl.core.values import join_truncated
 
 _DERIVED_NAME = re.compile(r"(improvement|delta|diff|difference|gain|change|comparison)s?|.+[-_ ]vs\.?[-_ ].+", re.I)
 # Such files sum up the study's own runs, or show some of their responses.
@@ -79,7 +79,7 @@ def _check_skipped_results(study: ImportedStudy, selection: FamilySelection) -> 
         )
         if is_lesser and min(map(get_metric_priority, results)) >= best:
             continue
-        question = f"{_format_source(first)} has results of other runs ({few(family.variants, 3)}) than {_format_source(main)}."
+        question = f"{_format_source(first)} has results of other runs ({join_truncated(family.variants, 3)}) than {_format_source(main)}."
         affected = tuple(family.variants) if len(family.variants) == 1 else ()
         yield ImportDoubt(f"{question} Which files are the study?", affected, is_of_headline=is_lesser)
 
@@ -91,7 +91,7 @@ def _check_unreadable_files(contents: SourceContents) -> Iterator[ImportDoubt]:
         unreadable = [file for file in unreadable if is_result_metric(file.stem)]
     if unreadable:
         yield ImportDoubt(
-            f"{few(list(map(format_relative_path, unreadable)), 2)} cannot be read. Are results of the study missing?"
+            f"{join_truncated(list(map(format_relative_path, unreadable)), 2)} cannot be read. Are results of the study missing?"
         )
 
 
@@ -179,7 +179,7 @@ def _check_main_metric(study: ImportedStudy, main: FileFamily) -> Iterator[Impor
     keys = list_main_metric_keys(study)
     has_benchmarks = "benchmarks" in study.plan[IMPORTED]
     if not has_benchmarks and not any(is_result_metric(study.names.get(key, key)) for key in keys):
-        question = f"none of {few(list(variants_by_key), 4)} is known as an accuracy or a reward."
+        question = f"none of {join_truncated(list(variants_by_key), 4)} is known as an accuracy or a reward."
         yield ImportDoubt(f"{question} Which --metric is the result?", is_of_headline=True)
         return
     variants = {cell.variant for cell in study.cells if cell.state == "done" and not cell.is_reference}

@@ -36,7 +36,7 @@ from minrl.analysis.imports.words import (
 )
 from minrl.analysis.measures.headlines import MetricCategory
 from minrl.core.errors import ConfigError
-from minrl.core.values import few
+from minrl.core.values import join_truncated
 
 _MIN_PROBLEMS = 20  # fewer problems are examples to look at, and no evaluation
 
@@ -257,8 +257,8 @@ def _align_family_to_study(
         if not placed:
             return ExclusionReason.OTHER_NAMES
         if unmatched:
-            question = f"only further files have {few(unmatched, 3)}. Are these runs part of the study?"
-            text = f"left out, because only further files have them: {few(unmatched, 6)}"
+            question = f"only further files have {join_truncated(unmatched, 3)}. Are these runs part of the study?"
+            text = f"left out, because only further files have them: {join_truncated(unmatched, 6)}"
             family.notes.append(ImportNote(text))
             if any(map(is_result_metric, family.metrics)):
                 family.doubts.append(ImportDoubt(question, tuple(unmatched)))

@@ -25,8 +25,8 @@ from minrl.analysis.imports.words import (
     split_words,
 )
 from minrl.core.errors import ConfigError
-from minrl.core.terminal import escape_all
-from minrl.core.values import few
+from minrl.core.terminal import escape_unprintable
+from minrl.core.values import join_truncated
 
 _PER_RUN_SETTINGS = ("run_id", "output_dir", "run_name")  # different in every run
 JoinKey = tuple[str, int | None, tuple[tuple[str, str], ...]]  # variant, seed and axes
@@ -115,7 +115,7 @@ def _keep_one_attempt_per_run(
             if sum(entry.run.has_curves for entry in attempts) > 1:
                 copied.append(_format_run_label(pieces[0]))
     if copied:
-        warnings.append(f"logs that agree in every shared value count as one run: {few(copied, 4, '; ')}")
+        warnings.append(f"logs that agree in every shared value count as one run: {join_truncated(copied, 4, '; ')}")
     return chosen
 
 
@@ -153,7 +153,7 @@ def _format_duplicate_hint(first: LoggedRun, second: LoggedRun) -> str:
     ]
     if not differing:
         return "Take the newest with `--newest`, or remove the others"
-    return f"They differ in {few(differing, 5)}: name one with --variant or --axis, or take the newest with `--newest`"
+    return f"They differ in {join_truncated(differing, 5)}: name one with --variant or --axis, or take the newest with `--newest`"
 
 
 def _join_family_runs(
@@ -187,9 +187,12 @@ def _join_family_runs(
                 split = entry.split
             else:
                 split = ""
-            key = escape_all(join_with_slashes(entry.prefix, split, entry.benchmark, metric))
+            key = escape_unprintable(join_with_slashes(entry.prefix, split, entry.benchmark, metric))
             if entry.benchmark:
-                measured[key] = escape_all(entry.benchmark), escape_all(join_with_slashes(entry.prefix, split, metric))
+                measured[key] = (
+                    escape_unprintable(entry.benchmark),
+                    escape_unprintable(join_with_slashes(entry.prefix, split, metric)),
+                )
             _add_metric(runs[run_key], key, entry, metric)
     return runs
 
@@ -247,7 +250,7 @@ def _add_family(study: JoinedRuns, family_runs: Mapping[JoinKey, JoinedRun], fam
     while clashing and not study.keys.isdisjoint(f"{prefix}/{key}" for key in clashing):
         prefix += "+"
     if clashing:
-        listed = few(sorted(clashing), 3)
+        listed = join_truncated(sorted(clashing), 3)
         study.warnings.append(f"two files have different values of {listed}: those of {prefix} begin with {prefix}/")
     for run_key, entry in family_runs.items():
         names = {key: f"{prefix}/{key}" if key in clashing else key for key in entry.keys}
@@ -287,4 +290,4 @@ def _make_family_prefix(family: FileFamily) -> str:
     prefix = "_".join(shared[:3] or [family.parts[0].kind])
     if title := family.parts[0].title:
         prefix += f"_{title}"
-    return escape_all(prefix)
+    return escape_unprintable(prefix)

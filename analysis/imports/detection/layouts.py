@@ -21,7 +21,7 @@ from minrl.analysis.imports.words import (
     is_result_metric,
 )
 from minrl.core.errors import ConfigError
-from minrl.core.tables import name_key
+from minrl.core.tables import normalize_column_name
 
 DEFAULT_METRIC = "value"  # the metric of columns that contain only the name of a run
 _MIN_MAX_SUFFIX = re.compile(r"__(MIN|MAX)$")
@@ -40,7 +40,9 @@ def melt_to_long_form(frame: SourceFrame, by_columns: bool = False) -> tuple[Sou
     """
     if by_columns:
         numeric = [
-            name for name in filter(frame.holds_numbers, frame.names) if name_key(name) not in (*STEP_COLUMNS, "epoch")
+            name
+            for name in filter(frame.holds_numbers, frame.names)
+            if normalize_column_name(name) not in (*STEP_COLUMNS, "epoch")
         ]
         melted: MeltedColumns = {name: (name, DEFAULT_METRIC) for name in numeric}
     elif frame.find_column(("seed",)) is None and (melted := _find_seed_columns(frame)):
@@ -55,7 +57,9 @@ def melt_to_long_form(frame: SourceFrame, by_columns: bool = False) -> tuple[Sou
 def _find_seed_columns(frame: SourceFrame) -> MeltedColumns:
     """Columns such as ``seed 0`` in a table with a row for each variant."""
     others = [
-        name for name in frame.names[1:] if not _SUMMARY.fullmatch(name) and name_key(name) not in VARIANT_COLUMNS
+        name
+        for name in frame.names[1:]
+        if not _SUMMARY.fullmatch(name) and normalize_column_name(name) not in VARIANT_COLUMNS
     ]
     melted = {name: (match[1], DEFAULT_METRIC) for name in others if (match := _SEED_COLUMN.fullmatch(name.strip()))}
     have_seed_prefix = all(name.lower().startswith("seed") for name in melted)
@@ -108,7 +112,9 @@ def _has_min_max_spread(frame: SourceFrame, name: str) -> bool:
 def _find_variant_columns(frame: SourceFrame) -> MeltedColumns:
     """Columns such as ``grpo`` or ``base_accuracy``."""
     numeric = [
-        name for name in frame.names if frame.holds_numbers(name) and name_key(name) not in (*STEP_COLUMNS, "seed")
+        name
+        for name in frame.names
+        if frame.holds_numbers(name) and normalize_column_name(name) not in (*STEP_COLUMNS, "seed")
     ]
     numeric = [name for name in numeric if not _SUMMARY.fullmatch(name) and not name.startswith("_")]
     if _is_transposed(frame, numeric):
@@ -128,7 +134,7 @@ def _is_transposed(frame: SourceFrame, numeric: Sequence[str]) -> bool:
     labels = [] if first in numeric or frame.parse_numbers(first) is not None else frame.list_unique_values(first)
     if 2 * sum(map(is_metric_name, labels)) <= len(labels) and not are_benchmark_names(labels):
         return False
-    if len(numeric) < 2 or (name_key(first) != "metric" and any(map(is_metric_name, numeric))):
+    if len(numeric) < 2 or (normalize_column_name(first) != "metric" and any(map(is_metric_name, numeric))):
         return False
     are_variants = any(map(is_method_name, numeric)) or not are_benchmark_names(labels)
     return frame.find_column((DEFAULT_METRIC,)) is None and max(map(len, labels)) < 100 and are_variants
@@ -168,7 +174,7 @@ def _melt_columns(frame: SourceFrame, column: str, melted: MeltedColumns) -> Sou
     by_value: dict[str, dict[str, str]] = {}
     has_steps = frame.find_column(STEP_COLUMNS) is not None  # otherwise each run may have its own column of steps
     for name, (value, metric) in melted.items():
-        if not has_steps or name_key(metric) not in map(name_key, STEP_COLUMNS):
+        if not has_steps or normalize_column_name(metric) not in map(normalize_column_name, STEP_COLUMNS):
             by_value.setdefault(value, {})[name] = metric
     tables = [_extract_run_rows(frame, shared, names).assign(**{column: value}) for value, names in by_value.items()]
     table = pd.concat(tables)

@@ -28,7 +28,7 @@ from minrl.analysis.imports.words import (
     split_words,
 )
 from minrl.core.errors import ConfigError
-from minrl.core.values import few
+from minrl.core.values import join_truncated
 
 _SEPARATORS = "-_./,: "
 _DATE = r"20\d\d-?[01]\d-?[0-3]\d"
@@ -195,7 +195,7 @@ def _extract_short_seed_or_step(names: Sequence[ParsedRunName], has_steps: bool)
             name.parts, name.step = copy.parts, int(number)
         elif name.seed is None or not any(map(_SEED.search, name.raw)):
             name.parts, name.seed = copy.parts, int(number)
-    examples = few([f"s{number}" for number in next(iter(by_stem.values()), [])], 4)
+    examples = join_truncated([f"s{number}" for number in next(iter(by_stem.values()), [])], 4)
     if as_steps:
         other = _suggest_pattern_option(names, _S_NUMBER, "seed")
         question = f"are {examples} in the names steps, or seeds?"
@@ -337,13 +337,13 @@ def _end_in_steps(names: Sequence[ParsedRunName], by_stem: dict[str, list[int]])
 
 
 def _make_unused_numbers_note(names: Sequence[ParsedRunName], numbers: Sequence[int]) -> ImportNote:
-    examples = f"{few(list(map(str, numbers)), 4)} in the names"
+    examples = f"{join_truncated(list(map(str, numbers)), 4)} in the names"
     options = _suggest_pattern_option(names, _TRAILING_NUMBER, "seed")
     return ImportNote(f"{examples} count as parts of the variants", "If they are seeds", options)
 
 
 def _make_used_numbers_note(names: Sequence[ParsedRunName], numbers: Sequence[int], as_seeds: bool) -> ImportNote:
-    examples = f"{few(list(map(str, numbers)), 4)} in the names"
+    examples = f"{join_truncated(list(map(str, numbers)), 4)} in the names"
     are_repeats = any(name.is_numbered for name in names)
     if are_repeats:
         meaning = "repeats"
@@ -372,7 +372,9 @@ def _extract_repeat_numbers(names: Sequence[ParsedRunName]) -> list[ImportNote]:
         name.parts, name.seed, name.is_numbered = match[1].split("/"), int(match[2]), True
     return [
         ImportNote(
-            f"the numbered runs of {few(sorted(stems), 4)} count as repeats", "If they are not", KEEP_NAMES_OPTION
+            f"the numbered runs of {join_truncated(sorted(stems), 4)} count as repeats",
+            "If they are not",
+            KEEP_NAMES_OPTION,
         )
     ]
 

@@ -44,7 +44,7 @@ from minrl.analysis.imports.words import (
     split_words,
 )
 from minrl.core.errors import ConfigError
-from minrl.core.values import few
+from minrl.core.values import join_truncated
 
 GENERIC_KINDS = ("table", "json", "jsonl", "markdown", "console")  # kinds of files that any script may have written
 _FILE_SUFFIXES = re.compile(
@@ -133,7 +133,8 @@ def _check_split_variants(family: FileFamily, original: Sequence[LabelledPiece],
     name, (first, second, *_) = next(iter(split_variants.items()))
     first_settings, second_settings = ({**entry.run.settings, **entry.piece.dimensions} for entry in (first, second))
     differing = (
-        few([key for key in first_settings if first_settings[key] != second_settings.get(key)], 3) or "their paths"
+        join_truncated([key for key in first_settings if first_settings[key] != second_settings.get(key)], 3)
+        or "their paths"
     )
     if f"--variant {options.variant}" in family.used_options:
         raise ConfigError(

@@ -33,7 +33,7 @@ from minrl.analysis.imports.words import BENCHMARK_NAME, TRAINING_WORDS, get_met
 from minrl.analysis.measures.headlines import prefer_held_out
 from minrl.core import keys
 from minrl.core.errors import ConfigError
-from minrl.core.limits import lines_of
+from minrl.core.limits import iter_file_lines
 
 StudyFileDict = dict[str, Any]  # of a study file
 _KEYS_BY_REPAIR: Mapping[str, StudyFileDict] = {
@@ -303,7 +303,9 @@ def _propose_line_pattern(file: Path, metric: str, has_curves: bool) -> StudyFil
     """The form of the first line with this metric."""
     form = re.compile(rf"(?i)(?:(step['\"]?[\s:=]*)\d+.*?)?({re.escape(metric)}['\"]?\s*[:=]\s*)")
     match = next(
-        filter(None, (form.search(line[:_MAX_SEARCHED_BYTES].decode(errors="replace")) for line in lines_of(file))),
+        filter(
+            None, (form.search(line[:_MAX_SEARCHED_BYTES].decode(errors="replace")) for line in iter_file_lines(file))
+        ),
         None,
     )
     step = f"{match[1]}{{step}}*" if match and match[1] else ""

@@ -35,7 +35,7 @@ from minrl.analysis.imports.words import (
 )
 from minrl.analysis.runs.stores.points import Floats, Ints
 from minrl.core.errors import ConfigError
-from minrl.core.tables import name_key
+from minrl.core.tables import normalize_column_name
 
 ATTEMPT = "attempt"  # for --variant and --seed: how often the step counter has started again
 RUN_PER_COLUMN = "columns"  # for --variant: each column is a run
@@ -164,10 +164,14 @@ def _has_per_problem_rows(frame: SourceFrame, axes: Sequence[str]) -> bool:
 def _is_problem_column(frame: SourceFrame, name: str) -> bool:
     """Whether the column has ids or texts. A few short values, as in ``prompt`` = ``short``, are a setting."""
     values = frame.list_unique_values(name)
-    if name_key(name) in _RESPONSE_COLUMNS and (len(frame) < 10 or not any(" " in value for value in values)):
+    if normalize_column_name(name) in _RESPONSE_COLUMNS and (
+        len(frame) < 10 or not any(" " in value for value in values)
+    ):
         return False  # perhaps the path of an output file
     is_text = max(map(len, values), default=0) > 30 or any(" " in value for value in values)
-    return len(values) > 1 and (len(values) > 5 or is_text or name_key(name).endswith(("id", "idx", "index")))
+    return len(values) > 1 and (
+        len(values) > 5 or is_text or normalize_column_name(name).endswith(("id", "idx", "index"))
+    )
 
 
 def _has_problem_index(frame: SourceFrame) -> bool:
@@ -263,9 +267,9 @@ def _is_run_name_column(frame: SourceFrame, name: str) -> bool:
         steps = frame.parse_numbers(step)
         if steps is not None and np.array_equal(as_steps, steps) and len(frame.list_unique_values(name)) < len(frame):
             return False
-    if name_key(name) in ("checkpoint", "tag"):
+    if normalize_column_name(name) in ("checkpoint", "tag"):
         return _parse_step_column(frame, name) is None and not _has_increasing_steps(frame)
-    return name_key(name) != "id" or frame.parse_numbers(name) is None
+    return normalize_column_name(name) != "id" or frame.parse_numbers(name) is None
 
 
 def _is_method_column(frame: SourceFrame, name: str) -> bool:
@@ -288,7 +292,9 @@ def _is_binary_column(frame: SourceFrame, name: str) -> bool:
 
 def _is_split_column(frame: SourceFrame, name: str) -> bool:
     values = frame.list_unique_values(name)
-    return len(values) < 8 and (are_split_names(values) or values == ["train"] or name_key(name) == "split")
+    return len(values) < 8 and (
+        are_split_names(values) or values == ["train"] or normalize_column_name(name) == "split"
+    )
 
 
 def _assign_step_column(frame: SourceFrame, roles: ColumnRoles, options: ReadOptions) -> None:
@@ -303,7 +309,7 @@ def _assign_step_column(frame: SourceFrame, roles: ColumnRoles, options: ReadOpt
     names = [
         name
         for name in _select_unassigned_columns(frame, STEP_COLUMNS, roles)
-        if not (roles.has_problems and name_key(name) == "steps")
+        if not (roles.has_problems and normalize_column_name(name) == "steps")
     ]
     columns = [(name, steps) for name in names if (steps := _parse_step_column(frame, name)) is not None]
     if columns:
@@ -314,8 +320,8 @@ def _assign_step_column(frame: SourceFrame, roles: ColumnRoles, options: ReadOpt
 
 def _assign_fallback_step_column(frame: SourceFrame, roles: ColumnRoles) -> None:
     """Takes the steps from a column such as ``update`` or ``checkpoint``."""
-    names = [name for name in frame.names if _COUNTER.fullmatch(name_key(name)) and name not in roles.used]
-    names = [name for name in names if not _NO_COUNTER.search(name_key(name))]
+    names = [name for name in frame.names if _COUNTER.fullmatch(normalize_column_name(name)) and name not in roles.used]
+    names = [name for name in names if not _NO_COUNTER.search(normalize_column_name(name))]
     runs = frame.group_rows_by(roles.identity)
     # An epoch is the coarsest counter, and a number that never changes within a run is a setting.
     for name in sorted(names, key=lambda name: "epoch" in name.lower()):
@@ -363,7 +369,7 @@ def _has_thousands_separators(frame: SourceFrame, name: str) -> bool:
 def describe_unread_steps(frame: SourceFrame, roles: ColumnRoles) -> str | None:
     """For a table whose steps could not be read: names a step with a thousands separator, if there is one."""
     for name in _select_unassigned_columns(frame, STEP_COLUMNS, roles):
-        if name_key(name) == "steps":  # it may be a setting or a mean
+        if normalize_column_name(name) == "steps":  # it may be a setting or a mean
             continue
         for index, cell in enumerate(frame.table[name]):
             if may_have_thousands_separator(cell):
@@ -390,17 +396,19 @@ def _select_metric_columns(frame: SourceFrame, roles: ColumnRoles, options: Read
     if roles.value is not None:
         return [roles.value]
     excluded = {
-        *map(name_key, (*SEED_COLUMNS, *VARIANT_COLUMNS, *RUN_NAME_COLUMNS, *STEP_COLUMNS, "epoch")),
+        *map(normalize_column_name, (*SEED_COLUMNS, *VARIANT_COLUMNS, *RUN_NAME_COLUMNS, *STEP_COLUMNS, "epoch")),
         *BOOKKEEPING_COLUMNS,
     }
     unassigned = [name for name in frame.names if name not in roles.used]
 
     def is_metric(name: str) -> bool:
-        if name_key(name) in excluded or name.startswith("_"):
+        if normalize_column_name(name) in excluded or name.startswith("_"):
             return False
         if SETTING_NAME.search(name) and not _is_logged_per_step(frame, roles, name, is_log):
             return False
-        if roles.has_problems and (ANSWER_COLUMN.match(name_key(name)) or name_key(name) in _NON_RESULT_COLUMNS):
+        if roles.has_problems and (
+            ANSWER_COLUMN.match(normalize_column_name(name)) or normalize_column_name(name) in _NON_RESULT_COLUMNS
+        ):
             return False
         if frame.parse_numbers(name) is not None:
             return True
@@ -420,7 +428,7 @@ def _drop_ambiguous_number_columns(frame: SourceFrame, roles: ColumnRoles, optio
 
 def _is_logged_per_step(frame: SourceFrame, roles: ColumnRoles, name: str, is_log: bool) -> bool:
     """Whether a column with the name of a setting is logged at each step, as a scheduled learning rate is."""
-    if roles.steps is None or frame.parse_numbers(name) is None or name_key(name).endswith("seed"):
+    if roles.steps is None or frame.parse_numbers(name) is None or normalize_column_name(name).endswith("seed"):
         return False
     runs = frame.group_rows_by(roles.identity)
     return is_log or count_groups(frame.group_rows_by((name,), runs)) > count_groups(runs)

@@ -39,10 +39,10 @@ from minrl.analysis.imports.groups import group_into_lists
 from minrl.analysis.imports.options import ReadOptions
 from minrl.analysis.imports.pieces import FilePart, RunPiece
 from minrl.core.errors import ConfigError
-from minrl.core.files import local_path
-from minrl.core.limits import VALUES, LimitError
-from minrl.core.tables.sizes import check_text
-from minrl.core.terminal import escape_all
+from minrl.core.files import parse_user_path
+from minrl.core.limits import MAX_VALUES, LimitError
+from minrl.core.tables.sizes import check_text_size
+from minrl.core.terminal import escape_unprintable
 
 Item = TypeVar("Item")
 
@@ -97,8 +97,10 @@ class SourceContents:
     def add(self, part: FilePart) -> None:
         """Raises `LimitError` if the study gets too large."""
         self.values += sum(len(steps) for piece in part.pieces for steps, _ in piece.run.metrics.values())
-        if self.values > VALUES:
-            raise LimitError(f"{part.file}: the study has more than the limit of {VALUES:,} values: give fewer runs")
+        if self.values > MAX_VALUES:
+            raise LimitError(
+                f"{part.file}: the study has more than the limit of {MAX_VALUES:,} values: give fewer runs"
+            )
         pieces = [replace(piece, run=_sanitize_run(piece.run, part)) for piece in part.pieces]
         self.parts.append(replace(part, pieces=pieces))
 
@@ -168,7 +170,7 @@ def source_exists(source: str) -> bool:
 
 
 def _split_path_and_part(source: str) -> tuple[Path, str | None]:
-    path = Path(os.path.abspath(local_path(source, "SOURCE")))
+    path = Path(os.path.abspath(parse_user_path(source, "SOURCE")))
     if "#" in source and not _expand_glob(path):
         return Path(str(path).rpartition("#")[0]), source.rpartition("#")[2]
     return path, None
@@ -394,9 +396,12 @@ def _sanitize_run(run: LoggedRun, part: FilePart) -> LoggedRun:
     """The run without control characters in its names, and with the time of its file if it has none."""
     return replace(
         run,
-        name=escape_all(run.name),
-        settings={escape_all(key): escape_all(value) for key, value in normalize_model_key(run.settings).items()},
-        metrics={escape_all(key): series for key, series in run.metrics.items()},
+        name=escape_unprintable(run.name),
+        settings={
+            escape_unprintable(key): escape_unprintable(value)
+            for key, value in normalize_model_key(run.settings).items()
+        },
+        metrics={escape_unprintable(key): series for key, series in run.metrics.items()},
         started_ms=run.started_ms or (0 if part.file is None else round(1000 * part.file.stat().st_mtime)),
     )
 
@@ -432,7 +437,7 @@ def _read_gzip_log(file: Path) -> list[Sheet]:
         plain = Path(folder, "unpacked.log")
         try:
             with gzip.open(file) as packed, open(plain, "wb") as copy:
-                check_text(packed, is_packed=True, is_lines=True)
+                check_text_size(packed, is_packed=True, is_lines=True)
                 packed.seek(0)
                 shutil.copyfileobj(packed, copy)
         except LimitError as error:

@@ -11,7 +11,7 @@ from minrl.analysis.imports.detection.names import look_like_setting_values
 from minrl.analysis.imports.groups import group_into_sets
 from minrl.analysis.imports.pieces import ImportDoubt
 from minrl.analysis.imports.words import WORD_END, WORD_START
-from minrl.core.values import few
+from minrl.core.values import join_truncated
 
 NameSplit = Mapping[str, tuple[str, str]]  # for each variant, its name without one part, and this part or ""
 SeedsByVariant = Mapping[str, set[int | None]]  # by variant
@@ -44,7 +44,9 @@ def find_name_split_doubt(seeds: SeedsByVariant) -> ImportDoubt | None:
         merged = tuple(name for name, (stem, _) in split.items() if len(parts_by_stem[stem]) > 1)
         if not merged or len(parts_by_stem) < 2:
             continue
-        parts = few(sorted({split[name][1] for name in merged} - {""}, key=lambda part: (len(part), part)), 4)
+        parts = join_truncated(
+            sorted({split[name][1] for name in merged} - {""}, key=lambda part: (len(part), part)), 4
+        )
         if _merging_completes_seeds(split, seeds):
             question = f"without {parts} in their names, the runs are {len(parts_by_stem)} variants with more seeds."
             return ImportDoubt(f"{question} Are these the variants?", merged)
@@ -118,6 +120,8 @@ def _find_same_model_doubt(variants: Sequence[str]) -> ImportDoubt | None:
             by_stem.setdefault((name[: last.start()].rstrip("-_/ ") + name[last.end() :]) or name, {})[last[0]] = name
     for stem, names in by_stem.items():
         if len(names) > 1:
-            question = f"are {few(sorted(names), 3)} in the names variants, or evaluations of one model, {stem}?"
+            question = (
+                f"are {join_truncated(sorted(names), 3)} in the names variants, or evaluations of one model, {stem}?"
+            )
             return ImportDoubt(question, tuple(names.values()))
     return None

@@ -40,8 +40,8 @@ from minrl.analysis.imports.words import (
 from minrl.analysis.runs.problems import hash_prompt_to_id, make_positional_ids
 from minrl.analysis.runs.stores.points import Floats, Ints
 from minrl.core.errors import ConfigError
-from minrl.core.tables import name_key
-from minrl.core.values import few
+from minrl.core.tables import normalize_column_name
+from minrl.core.values import join_truncated
 
 _REPEATS_NOTE = f"rows of one variant count as repeats without seeds; if they follow each other in training, add `--step {ROW_NUMBER}`"
 _MEAN_LABELS = ("mean", "average", "avg", "avg.", "macro_average", "macro_avg")
@@ -82,7 +82,7 @@ def parse_sheet(sheet: Sheet, kind: str, options: ReadOptions) -> FilePart:
     frame = _number_ambiguous_rows(frame, roles, options, is_plain=kind != "markdown" and not sheet.is_counted)
     _accumulate_steps_over_epochs(frame, roles)
     if frame.left_out:
-        roles.notes.append(f"left out columns that belong to no single run: {few(frame.left_out, 6)}")
+        roles.notes.append(f"left out columns that belong to no single run: {join_truncated(frame.left_out, 6)}")
     pieces = list(_RunPieceSplitter(sheet, frame, roles).iter_pieces())
     notes = list(sheet.notes) if roles.step else []
     notes += roles.notes
@@ -208,8 +208,10 @@ def _drop_summary_rows(frame: SourceFrame, roles: ColumnRoles) -> SourceFrame:
 def _find_summary_codes(frame: SourceFrame, roles: ColumnRoles, name: str) -> list[int]:
     """The codes of those values of a column that sum up its other values."""
     codes, texts = frame.get_text_column(name)
-    totals = [code for code, text in enumerate(texts) if name_key(text).partition("_±")[0] in _SUMMARY_LABELS]
-    totals = [code for code in totals if name == roles.benchmark or name_key(texts[code]) != "overall"]
+    totals = [
+        code for code, text in enumerate(texts) if normalize_column_name(text).partition("_±")[0] in _SUMMARY_LABELS
+    ]
+    totals = [code for code in totals if name == roles.benchmark or normalize_column_name(texts[code]) != "overall"]
     if name in (roles.variant, roles.run):
         totals = [code for code in totals if _are_summary_rows(frame, roles, codes == code, ~np.isin(codes, totals))]
     return totals if len(totals) < len(texts) else []
@@ -349,7 +351,9 @@ class _RunPieceSplitter:
                 self.unused[name] = frame.describe_first_non_number(name).replace(frame.source, sheet.file.name)
         skipped = {roles.step, roles.key, roles.value, roles.problem}
         self.settings = [
-            name for name in frame.names if name not in skipped and name_key(name) not in BOOKKEEPING_COLUMNS
+            name
+            for name in frame.names
+            if name not in skipped and normalize_column_name(name) not in BOOKKEEPING_COLUMNS
         ]
         self.settings = [name for name in self.settings if name not in self.values]
 
@@ -528,7 +532,7 @@ class _ProblemRows:
         column = roles.problem or next(others, None)
         self._codes: Ints = frame.get_text_column(column).codes if column else np.full(len(frame), -1)
         texts = frame.list_unique_values(column) if column else []
-        is_text = name_key(column or "") in _PROMPT_COLUMNS or any(map(is_problem_text, texts))
+        is_text = normalize_column_name(column or "") in _PROMPT_COLUMNS or any(map(is_problem_text, texts))
         self._ids = np.array(list(map(hash_prompt_to_id, texts)) if is_text else texts, object)
         self._other_ids = _find_fallback_ids(frame, self._codes) if is_text else None
 
@@ -540,7 +544,7 @@ class _ProblemRows:
         rows: for each metric, the rows that its values are from.
         """
         roles, metrics, rows = self._roles, dict(series), dict(rows)
-        counts = {name_key(name): name for name in series}
+        counts = {normalize_column_name(name): name for name in series}
         correct = next((counts[key] for key in ("n_correct", "num_correct") if key in counts), None)
         total = next((counts[key] for key in ("n_samples", "num_samples", "n", "k") if key in counts), None)
         if correct and total and "accuracy" not in counts:
@@ -592,7 +596,7 @@ class _ProblemRows:
 
 def _can_name_problems(frame: SourceFrame, name: str, form: re.Pattern[str]) -> bool:
     """Whether the column has such a name, and enough different values to name problems."""
-    if not form.fullmatch(name_key(name.rpartition("/")[2])) or (
+    if not form.fullmatch(normalize_column_name(name.rpartition("/")[2])) or (
         form is _PROMPT_COLUMN_REGEX and frame.holds_numbers(name)
     ):
         return False

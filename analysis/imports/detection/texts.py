@@ -11,7 +11,7 @@ from typing import Any
 from minrl.analysis.imports.formats.markdown import NUMBER_REGEX
 from minrl.analysis.imports.formats.sheet import Sheet
 from minrl.analysis.imports.words import HELD_OUT_WORDS, WORD_START, has_word, is_metric_name, is_result_metric
-from minrl.core.limits import lines_of
+from minrl.core.limits import iter_file_lines
 
 _NOISE = re.compile(r"\x1b\[[0-9;]*[A-Za-z]|\d+%\|[^|]*\|[^\]]*\]|\d\d:\d\d:\d\d(?:[.,]\d+)?")
 _STEP = re.compile(WORD_START + r"(?:(?:global[_ ])?step|iter(?:ation)?)[\s:=#]*(\d+)(?![.\d])(?:\s*/\s*\d+)?", re.I)
@@ -63,7 +63,7 @@ def _parse_rows_and_results(file: Path, only_results: bool) -> tuple[list[dict[s
 
 
 def _iter_candidate_lines(file: Path) -> Iterator[str]:
-    for line in lines_of(file):
+    for line in iter_file_lines(file):
         for part in line.decode(errors="replace").split("\r"):
             if len(part) < _MAX_LINE_CHARS and (":" in part or "=" in part) and _VALUE.search(part):
                 yield _NOISE.sub("", part).strip()

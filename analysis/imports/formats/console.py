@@ -14,7 +14,7 @@ from pathlib import Path
 from minrl.analysis.imports.formats.json_rows import UnusedFiles, merge_rows_by_step, select_numeric_fields
 from minrl.analysis.imports.formats.printed_dicts import PrintedDictParser, parse_printed_dict
 from minrl.analysis.imports.formats.sheet import Sheet, SkipReason, ToolFormat
-from minrl.core.limits import lines_of
+from minrl.core.limits import iter_file_lines
 
 SUFFIXES = (".log", ".txt", ".out", ".err", ".stdout", "")
 _TRAINER_MARKERS = (  # each begins with fixed text, which makes the search fast
@@ -60,7 +60,7 @@ def _read_console_logs(files: Sequence[Path]) -> tuple[list[Sheet], UnusedFiles]
 def _iter_decoded_lines(file: Path) -> Iterator[str]:
     decoder = None
     rest = ""
-    for line in lines_of(file):
+    for line in iter_file_lines(file):
         decoder = decoder or codecs.getincrementaldecoder(_detect_encoding(line))("replace")
         *complete, rest = (rest + decoder.decode(line)).split("\n")
         yield from (f"{text}\n" for text in complete)

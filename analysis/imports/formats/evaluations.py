@@ -13,7 +13,7 @@ from statistics import fmean
 from minrl.analysis.imports.formats.json_rows import JsonRow, UnusedFiles
 from minrl.analysis.imports.formats.sheet import Sheet, SkipReason
 from minrl.analysis.imports.groups import common_prefix_length, group_into_lists
-from minrl.core.values import few
+from minrl.core.values import join_truncated
 
 TIMESTAMP_REGEX = r"\d{4}-\d\d-\d\dT\d\d[-:]\d\d[-:]\d\d(?:\.\d+)?"  # in names of files
 _ACCURACY = re.compile(
@@ -91,7 +91,9 @@ def evaluations_to_sheets(
             others = [file for file in newest.response_files if file != newest.file]
             unused |= dict.fromkeys(others, "its mean is not the reported result, which is used")
     for file, benchmarks in older.items():
-        unused[file] = f"a newer or fuller evaluation replaces {f'its {few(benchmarks, 3)}' if file in used else 'it'}"
+        unused[file] = (
+            f"a newer or fuller evaluation replaces {f'its {join_truncated(benchmarks, 3)}' if file in used else 'it'}"
+        )
     return sheets, {file: SkipReason.NO_METRICS for file in files if file not in used} | unused
 
 

@@ -67,8 +67,10 @@ def _read_eval_archive(file: Path) -> JsonRow:
         with zipfile.ZipFile(file) as archive:
             members = {member.filename: member for member in archive.infolist()}
             needed = [members[name] for name in ("header.json", "summaries.json") if name in members]
-            if sum(member.file_size for member in needed) > limits.UNPACKED_BYTES:
-                raise limits.LimitError(f"{file} unpacks to more than the limit of {limits.UNPACKED_BYTES >> 30} GiB")
+            if sum(member.file_size for member in needed) > limits.MAX_UNPACKED_BYTES:
+                raise limits.LimitError(
+                    f"{file} unpacks to more than the limit of {limits.MAX_UNPACKED_BYTES >> 30} GiB"
+                )
             parts = {
                 member.filename: parse_json_bytes(_read_zip_member(file, archive, member), file) for member in needed
             }

@@ -8,7 +8,7 @@ from typing import Any
 
 from minrl.analysis.imports.formats.sheet import Sheet, SkipReason
 from minrl.core.errors import ConfigError
-from minrl.core.limits import LimitError, lines_of, parsed_json
+from minrl.core.limits import LimitError, iter_file_lines, parse_json
 
 JsonRow = dict[str, Any]
 UnusedFiles = dict[Path, str]  # for each file that a format does not use, or uses only in part, the reason
@@ -17,7 +17,7 @@ UnusedFiles = dict[Path, str]  # for each file that a format does not use, or us
 def parse_json_bytes(content: bytes, location: object) -> Any:
     """Parses JSON. Raises `ConfigError`, which names `location`."""
     try:
-        return parsed_json(content)
+        return parse_json(content)
     except LimitError as error:
         raise LimitError(f"{location}: {error}") from None
     except ValueError:
@@ -31,7 +31,7 @@ def read_json_object(file: Path) -> JsonRow:
 
 def read_jsonl_objects(file: Path) -> Iterator[JsonRow]:
     """The objects of JSON lines. Skips an incomplete last line, which a killed run leaves."""
-    for number, line in enumerate(lines_of(file), 1):
+    for number, line in enumerate(iter_file_lines(file), 1):
         if not line.strip():
             continue
         location = f"{file}: line {number}"

@@ -124,8 +124,8 @@ def _read_problem_rows(file: Path, prefix: str) -> list[JsonRow]:
         columns = ["doc.id", "metric"] if "metric" in opened.schema_arrow.names else ["example", "metrics"]
         metadata = opened.metadata
         size = sum(metadata.row_group(group).total_byte_size for group in range(metadata.num_row_groups))
-        if size > limits.UNPACKED_BYTES or metadata.num_rows > limits.VALUES:
-            raise limits.LimitError(f"{file} unpacks to more than the limit of {limits.UNPACKED_BYTES >> 30} GiB")
+        if size > limits.MAX_UNPACKED_BYTES or metadata.num_rows > limits.MAX_VALUES:
+            raise limits.LimitError(f"{file} unpacks to more than the limit of {limits.MAX_UNPACKED_BYTES >> 30} GiB")
         lines = opened.read(columns).to_pylist()
     except (pa.ArrowException, OSError):
         raise ConfigError(f"{file} is not a valid Parquet file: copy it again, or remove it") from None

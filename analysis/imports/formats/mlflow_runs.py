@@ -19,8 +19,8 @@ from minrl.analysis.imports import LoggedRun, MetricCollector, StepSeries, sort_
 from minrl.analysis.runs.stores.open import translate_store_errors
 from minrl.analysis.runs.stores.points import MetricHistory
 from minrl.core import keys
-from minrl.core.addresses import public
-from minrl.core.errors import ConfigError, nearest
+from minrl.core.addresses import redact_credentials
+from minrl.core.errors import ConfigError, did_you_mean
 from minrl.core.values import read_yaml
 
 DATABASE_SUFFIXES = (".db", ".sqlite", ".sqlite3")
@@ -86,13 +86,13 @@ def read_mlflow_server(uri: str, experiment: str | None) -> list[LoggedRun]:
 
     with translate_store_errors(uri):
         store = ServerStore(uri)
-        store.experiment = _choose_experiment(store.experiments(), experiment, public(uri))
+        store.experiment = _choose_experiment(store.experiments(), experiment, redact_credentials(uri))
         stored, runs = store.all_runs(), {}
         for run, history in zip(stored, store.read_histories(stored, ("*",)), strict=True):
             name = run.tags.get(_RUN_NAME) or run.run_id
             started = int(run.started_ms or 0)
             runs[run.run_id] = LoggedRun(
-                name, public(uri), dict(run.params), _history_to_series(history), started, tags=run.tags
+                name, redact_credentials(uri), dict(run.params), _history_to_series(history), started, tags=run.tags
             )
         return _tag_parent_runs(runs)
 
@@ -114,7 +114,7 @@ def _tag_parent_runs(runs: Mapping[str, LoggedRun]) -> list[LoggedRun]:
 def _choose_experiment(experiments: Iterable[str], requested: str | None, source: str) -> str:
     names = sorted(experiments)
     if requested is not None and requested not in names:
-        hint = f"{nearest(requested, names)}; it has {', '.join(names)}"
+        hint = f"{did_you_mean(requested, names)}; it has {', '.join(names)}"
         raise ConfigError(f"{source} has no experiment {requested!r}{hint}")
     if not names:
         raise ConfigError(f"{source} has no experiment with runs")

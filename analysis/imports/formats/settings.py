@@ -7,8 +7,8 @@ from pathlib import Path
 from typing import Any
 
 from minrl.core.errors import ConfigError
-from minrl.core.limits import LimitError, parsed_json
-from minrl.core.values import only_spelling, read_yaml, written
+from minrl.core.limits import LimitError, parse_json
+from minrl.core.values import format_scalar, is_lossless_to_format, read_yaml
 
 MAX_SETTING_CHARS = 300  # characters; longer values are texts, not settings
 _MODEL_ALIASES = ("model", "model_name", "model_name_or_path", "_name_or_path", "model.path", "model/path")
@@ -37,7 +37,7 @@ def flatten_settings(content: Any) -> dict[str, str]:
 def read_settings_file(file: Path) -> dict[str, str]:
     """The settings in a file of JSON or YAML; none if it cannot be read."""
     try:
-        return flatten_settings(parsed_json(file.read_bytes()) if file.suffix.lower() == ".json" else read_yaml(file))
+        return flatten_settings(parse_json(file.read_bytes()) if file.suffix.lower() == ".json" else read_yaml(file))
     except LimitError as error:
         raise LimitError(f"{file}: {error}") from None
     except (ConfigError, ValueError):
@@ -45,8 +45,10 @@ def read_settings_file(file: Path) -> dict[str, str]:
 
 
 def _format_setting(value: object) -> str:
-    exact = isinstance(value, list) or (isinstance(value, str) and not only_spelling(value))  # "1.10" is not 1.1
-    return str(value) if exact else written(value)
+    exact = isinstance(value, list) or (
+        isinstance(value, str) and not is_lossless_to_format(value)
+    )  # "1.10" is not 1.1
+    return str(value) if exact else format_scalar(value)
 
 
 def normalize_model_key(settings: Mapping[str, str]) -> dict[str, str]:

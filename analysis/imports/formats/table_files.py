@@ -12,12 +12,12 @@ import pyarrow as pa
 from pyarrow import csv, parquet
 
 from minrl.analysis.imports.formats.markdown import read_markdown_tables
-from minrl.core.encodings import decoded
+from minrl.core.encodings import decode_text
 from minrl.core.errors import ConfigError
-from minrl.core.limits import LINE_BYTES, NESTING, LimitError, lines_of, parsed_json
-from minrl.core.tables import frame_of, open_table, read_table
+from minrl.core.limits import MAX_LINE_BYTES, MAX_NESTING, LimitError, iter_file_lines, parse_json
+from minrl.core.tables import open_table, read_table, table_to_frame
 from minrl.core.tables.columnar import read_sheets
-from minrl.core.tables.sizes import check_parquet, check_text
+from minrl.core.tables.sizes import check_parquet_size, check_text_size
 
 JSON_SUFFIXES = (".json", ".jsonl", ".ndjson")
 LARGE_FILE_BYTES = 20e6  # bytes; smaller files are read in a few seconds in any format
@@ -31,7 +31,7 @@ def read_file_tables(file: Path, expected: Sequence[str] = ()) -> dict[str, pd.D
         return {sheet.part: pd.DataFrame(sheet.rows) for sheet in sheets}
     first = read_frame(file, expected)
     tables = read_sheets(file) if file.suffix.lower() in (".xlsx", ".xls") else {}
-    return {name: frame_of(table) for name, table in tables.items()} if len(tables) > 1 else {"": first}
+    return {name: table_to_frame(table) for name, table in tables.items()} if len(tables) > 1 else {"": first}
 
 
 def read_frame(path: Path, expected: Sequence[str] = ()) -> pd.DataFrame:
@@ -48,11 +48,11 @@ def _read_with_arrow(path: Path) -> pd.DataFrame | None:
     """Reads the file with Arrow, which needs a tenth of the time and memory. None if the file is not simple enough."""
     try:
         if path.suffix.lower() == ".parquet":
-            check_parquet(path)
+            check_parquet_size(path)
             table = parquet.read_table(path)
         elif path.suffix.lower() in (".csv", ".tsv"):
             with open(path, "rb") as opened:
-                check_text(opened, is_packed=False, is_lines=True)
+                check_text_size(opened, is_packed=False, is_lines=True)
             separator = "\t" if path.suffix.lower() == ".tsv" else ","
             table = csv.read_csv(path, parse_options=csv.ParseOptions(delimiter=separator))
         else:
@@ -70,7 +70,7 @@ def _read_with_arrow(path: Path) -> pd.DataFrame | None:
 def read_json_or_jsonl(file: Path) -> Any:
     """The content of a file of JSON, or the list of its JSON lines. Raises `ConfigError` if it is neither."""
     try:
-        return _read_jsonl(file) if file.suffix.lower() != ".json" else parsed_json(decoded(file.read_bytes()))
+        return _read_jsonl(file) if file.suffix.lower() != ".json" else parse_json(decode_text(file.read_bytes()))
     except LimitError as error:
         raise error if str(error).startswith(str(file)) else LimitError(f"{file}: {error}") from None
     except ValueError:  # the table reader knows more forms, and names the place of a mistake
@@ -90,7 +90,7 @@ def _read_json_fallback(file: Path) -> Any:
     except ValueError:
         pass
     try:
-        return parsed_json(decoded(file.read_bytes()))  # one indented document, whatever the file is called
+        return parse_json(decode_text(file.read_bytes()))  # one indented document, whatever the file is called
     except LimitError:
         raise
     except ValueError:
@@ -99,17 +99,17 @@ def _read_json_fallback(file: Path) -> Any:
 
 def _read_jsonl(file: Path) -> list[Any]:
     """The objects of all lines. An incomplete last line, as from a killed run, is skipped."""
-    if file.stat().st_size <= LINE_BYTES and (bulk_rows := _parse_lines_in_bulk(file.read_bytes().splitlines())):
+    if file.stat().st_size <= MAX_LINE_BYTES and (bulk_rows := _parse_lines_in_bulk(file.read_bytes().splitlines())):
         return bulk_rows
     rows: list[Any] = []
     pending_error = None
-    for number, line in enumerate(lines_of(file), 1):
+    for number, line in enumerate(iter_file_lines(file), 1):
         if line.isspace():
             continue
         if pending_error is not None:
             raise pending_error
         try:
-            rows.append(parsed_json(line))
+            rows.append(parse_json(line))
         except LimitError as error:
             raise LimitError(f"{file}: line {number}: {error}") from None
         except ValueError as error:
@@ -123,7 +123,7 @@ def _read_jsonl(file: Path) -> list[Any]:
 
 def _parse_lines_in_bulk(lines: Sequence[bytes]) -> list[Any]:
     """Parses all lines as one list, which is twice as fast. Returns nothing unless each is a plain object."""
-    if any(line[:1] != b"{" or line.count(b"{") + line.count(b"[") > NESTING for line in lines):
+    if any(line[:1] != b"{" or line.count(b"{") + line.count(b"[") > MAX_NESTING for line in lines):
         return []
     try:
         rows: list[Any] = json.loads(b"[" + b",".join(lines) + b"]")

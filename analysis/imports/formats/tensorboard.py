@@ -16,7 +16,7 @@ from minrl.analysis.imports import LoggedRun, MetricChunk, MetricCollector
 from minrl.analysis.imports.formats.settings import flatten_settings
 from minrl.analysis.runs.stores.points import Ints
 from minrl.core.errors import ConfigError
-from minrl.core.limits import parsed_json
+from minrl.core.limits import parse_json
 
 FILE_GLOB = "*tfevents*"
 # Subfolders within a run: TRL's ``runs/Dec22_10-36-30_host``, and the timestamp folder for hyperparameters.
@@ -122,7 +122,7 @@ def _extract_trainer_arguments(events: Mapping[int, Any]) -> dict[str, str]:
         for value in event.summary.value:
             if value.tag == _ARGUMENTS_TAG:
                 try:
-                    return flatten_settings(parsed_json(value.tensor.string_val[0]))
+                    return flatten_settings(parse_json(value.tensor.string_val[0]))
                 except (IndexError, ValueError):
                     return {}
     return {}

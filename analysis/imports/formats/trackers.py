@@ -22,7 +22,7 @@ from minrl.analysis.imports.groups import group_into_lists
 from minrl.analysis.imports.options import ReadOptions
 from minrl.analysis.imports.pieces import FilePart, RunPiece
 from minrl.core.errors import ConfigError
-from minrl.core.values import few
+from minrl.core.values import join_truncated
 
 KINDS = ("mlflow", "wandb", "trainer_state", "tensorboard")  # in order of preference
 
@@ -57,7 +57,7 @@ def build_tracker_part(
 ) -> FilePart:
     """A part for runs that the tracker has named."""
     parents = [run.name for run in runs if PARENT_TAG in run.tags]
-    notes = [f"left out runs that only group other runs ({few(parents, 3)})"] if parents else []
+    notes = [f"left out runs that only group other runs ({join_truncated(parents, 3)})"] if parents else []
     return FilePart(
         kind, [RunPiece(run) for run in runs if PARENT_TAG not in run.tags], file, notes=notes, counter=counter
     )

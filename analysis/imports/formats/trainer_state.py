@@ -9,7 +9,7 @@ from typing import Any
 
 from minrl.analysis.imports import LoggedRun, MetricCollector
 from minrl.core.errors import ConfigError
-from minrl.core.limits import LimitError, parsed_json
+from minrl.core.limits import LimitError, parse_json
 
 FILE_NAME = "trainer_state.json"
 _CHECKPOINT = re.compile(r"checkpoint-\d+")
@@ -49,7 +49,7 @@ def _read_global_step(file: Path) -> int:
 
 def _load_state_json(file: Path) -> dict[str, Any]:
     try:
-        state: dict[str, Any] = parsed_json(file.read_bytes())
+        state: dict[str, Any] = parse_json(file.read_bytes())
         if all("step" in row for row in state["log_history"]):
             return state
     except LimitError as error:

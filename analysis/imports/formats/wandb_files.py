@@ -16,7 +16,7 @@ from minrl.analysis.imports import LoggedRun, MetricCollector, StepSeries, sort_
 from minrl.analysis.imports.formats.json_rows import JsonRow
 from minrl.analysis.imports.formats.settings import flatten_settings
 from minrl.core.errors import ConfigError
-from minrl.core.limits import NESTING, parsed_json
+from minrl.core.limits import MAX_NESTING, parse_json
 
 FILE_GLOB = "*.wandb"
 # Counters of training steps. W&B's own step counts calls of `log`, and a training step may have several.
@@ -176,5 +176,5 @@ def _decode_items(items: Iterable[Any]) -> dict[str, Any]:
         key = ".".join(part.decode() for part in item.nested_key) or item.key.decode()
         if key:
             text = item.value_json
-            values[key] = parsed_json(text) if len(text) > NESTING else json.loads(text)  # most are single numbers
+            values[key] = parse_json(text) if len(text) > MAX_NESTING else json.loads(text)  # most are single numbers
     return values

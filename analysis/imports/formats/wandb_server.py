@@ -11,7 +11,7 @@ from minrl.analysis.imports import FileProgress, LoggedRun
 from minrl.analysis.imports.formats.settings import flatten_settings
 from minrl.analysis.imports.formats.wandb_files import collect_wandb_history
 from minrl.core.errors import ConfigError
-from minrl.core.installation import install_command
+from minrl.core.installation import format_install_command
 
 SCHEME, _SITE = "wandb:", "https://wandb.ai/"
 _RETRY_DELAYS_S = (1, 5)  # seconds before the second and the third attempt to read a run
@@ -40,7 +40,7 @@ def read_wandb_project(project: str, progress: FileProgress | None, step: str | 
         import wandb  # only here, because few users need it
         from wandb.sdk.lib.service.service_connection import WandbApiFailedError
     except ImportError:
-        raise ConfigError(f"reading from W&B's server needs wandb: {install_command('wandb')}") from None
+        raise ConfigError(f"reading from W&B's server needs wandb: {format_install_command('wandb')}") from None
     retryable_errors = (
         wandb.Error,
         WandbApiFailedError,

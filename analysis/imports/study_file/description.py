@@ -13,9 +13,9 @@ from typing import Any, NamedTuple
 
 from minrl.analysis.imports.options import ROW_NUMBER, ReadOptions
 from minrl.analysis.imports.study_file.templates import list_formula_columns, list_template_columns
-from minrl.core.encodings import decoded
-from minrl.core.errors import ConfigError, nearest
-from minrl.core.values import Unquoted, read_yaml, scalar
+from minrl.core.encodings import decode_text
+from minrl.core.errors import ConfigError, did_you_mean
+from minrl.core.values import UnquotedScalar, parse_scalar, read_yaml
 
 STUDY_FILE_NAME = "study.yaml"
 UNIT_SHARE, UNIT_PERCENT = "share", "percent"
@@ -296,7 +296,7 @@ def _is_study_file(file: Path) -> bool:
         return False
     try:
         with file.open("rb") as opened:
-            text = decoded(opened.read(_MAX_FILE_BYTES))
+            text = decode_text(opened.read(_MAX_FILE_BYTES))
     except OSError as error:
         raise ConfigError(f"{file} cannot be read: {error.strerror}") from error
     lines = _KEY.findall(text)
@@ -363,7 +363,7 @@ def _stringify_scalars(value: Any) -> Any:
         return {str(key): _stringify_scalars(item) for key, item in value.items()}
     if isinstance(value, list):
         return list(map(_stringify_scalars, value))
-    return None if value is None or (isinstance(value, Unquoted) and scalar(value) is None) else str(value)
+    return None if value is None or (isinstance(value, UnquotedScalar) and parse_scalar(value) is None) else str(value)
 
 
 def _apply_option_overrides(content: dict[str, Any], options: ReadOptions) -> dict[str, Any]:
@@ -387,7 +387,7 @@ def _check_keys(content: Any, allowed: Mapping[str, Any], context: str) -> None:
     for key in content:
         if key not in allowed:
             raise ConfigError(
-                f"unknown key {key!r} in {context}{nearest(key, list(allowed))}; known: {', '.join(allowed)}"
+                f"unknown key {key!r} in {context}{did_you_mean(key, list(allowed))}; known: {', '.join(allowed)}"
             )
 
 

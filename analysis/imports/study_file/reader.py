@@ -38,7 +38,7 @@ from minrl.analysis.imports.study_file.templates import (
 from minrl.analysis.runs.problems import hash_prompt_to_id, make_positional_ids
 from minrl.analysis.runs.stores.points import Floats, Ints
 from minrl.core.errors import ConfigError
-from minrl.core.values import few
+from minrl.core.values import join_truncated
 
 NO_STEP = -1
 _KEY_COLUMNS = ["run", "part", "step", "problem", "response"]
@@ -186,7 +186,7 @@ class _StudyDataBuilder:
         groups, first_rows = rows.group_rows_by([roles[role] for role in part_roles])
         if "split" in roles and source.held_out not in roles["split"].texts:
             raise ConfigError(
-                f"held_out: no row has the split {source.held_out!r}, only {few(roles['split'].texts, 8)}"
+                f"held_out: no row has the split {source.held_out!r}, only {join_truncated(roles['split'].texts, 8)}"
             )
         keys = []
         for row in first_rows:
@@ -282,7 +282,7 @@ class _StudyDataBuilder:
             cells = " and ".join(
                 repr(rows.get_text_column(differing[0]).get_text(row)) for row in (first_row, second_row)
             )
-            more = f", and in {few(differing[1:], 4)}" if len(differing) > 1 else ""
+            more = f", and in {join_truncated(differing[1:], 4)}" if len(differing) > 1 else ""
             return ConfigError(
                 f"{conflict}. They differ in {differing[0]} ({cells}){more}: choose rows with `where`, or name the "
                 "column as variant, seed, step, axis, condition or problem"
@@ -398,7 +398,7 @@ def _map_roles_to_columns(source: StudyFileSource, rows: StudyFileRows) -> dict[
     roles = {name: name for name in DEFAULT_ROLE_COLUMNS if name in rows and name not in stated} | dict(source.roles)
     if not roles.get("variant"):
         raise ConfigError(
-            f"variant is missing: name one of the columns {few(rows.names, 12)}, or add {{variant}} to files"
+            f"variant is missing: name one of the columns {join_truncated(rows.names, 12)}, or add {{variant}} to files"
         )
     by_name = {name: name for name in (*source.axes, *source.conditions)}
     return {role: text for role, text in roles.items() if text} | by_name

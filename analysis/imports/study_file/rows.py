@@ -22,11 +22,11 @@ from minrl.analysis.imports.groups import group_into_lists
 from minrl.analysis.imports.options import ReadOptions
 from minrl.analysis.imports.study_file.description import StudyFileSource
 from minrl.analysis.imports.study_file.templates import LINE_WILDCARDS, PATH_WILDCARDS, compile_template, is_literal
-from minrl.core.encodings import decoded
-from minrl.core.errors import ConfigError, nearest
-from minrl.core.limits import check_values, lines_of
-from minrl.core.tables import name_key
-from minrl.core.values import few
+from minrl.core.encodings import decode_text
+from minrl.core.errors import ConfigError, did_you_mean
+from minrl.core.limits import check_value_count, iter_file_lines
+from minrl.core.tables import normalize_column_name
+from minrl.core.values import join_truncated
 
 VALUE_COLUMN = "value"  # the column of a single number in JSON, and of the cells that `columns` moves to rows
 TOOL_FORMATS = {tool.kind: tool for tool in FORMATS if tool.kind != "sidecars"}
@@ -66,7 +66,7 @@ def read_source_tables(
 ) -> list[FileTable]:
     """Reads the files of a source. Raises `ConfigError` if none matches, or if one does not fit the study file."""
     if source.format not in (None, *_FORMATS):
-        raise ConfigError(f"unknown format {source.format!r}{nearest(str(source.format), _FORMATS)}")
+        raise ConfigError(f"unknown format {source.format!r}{did_you_mean(str(source.format), _FORMATS)}")
     files = find_matching_files(source, counts)
     kind = source.format or (None if source.rows else trackers.detect_tracker(next(iter(files))))
     tables: list[FileTable] = []
@@ -79,7 +79,7 @@ def read_source_tables(
                 for table in _read_tool_tables(str(kind), paths, source, counts)
             ]
         if not tables:
-            raise ConfigError(f"files: {few(source.files, 3)} has no file of the format {kind}")
+            raise ConfigError(f"files: {join_truncated(source.files, 3)} has no file of the format {kind}")
     else:
         for done, (file, fields) in enumerate(files.items(), 1):
             tables += [FileTable(file, rows, fields) for rows in _read_file_frames(file, source, counts)]
@@ -87,7 +87,7 @@ def read_source_tables(
             if progress is not None:
                 progress(done, len(files))
     if source.lines is not None and not any(len(table.rows.columns) for table in tables):
-        raise ConfigError(f"lines: no line of {few(source.files, 3)} contains {source.lines!r}")
+        raise ConfigError(f"lines: no line of {join_truncated(source.files, 3)} contains {source.lines!r}")
     return [_rename_and_melt_columns(table, source) for table in tables]
 
 
@@ -112,7 +112,7 @@ def find_matching_files(source: StudyFileSource, counts: ImportCounts) -> dict[P
                 files.setdefault(file, fields)
         if len(files) == before:
             same_suffix = [name for name in unmatched if Path(name).suffix == Path(template).suffix] or unmatched
-            hint = f"; there are {few(same_suffix, 3)}" if same_suffix else ""
+            hint = f"; there are {join_truncated(same_suffix, 3)}" if same_suffix else ""
             further = "further " if before else ""
             raise ConfigError(f"files: {template} matches no {further}file{hint}")
     return dict(sorted(files.items()))
@@ -164,7 +164,7 @@ def _read_matching_lines(file: Path, template: str | None, counts: ImportCounts)
     if file.suffix.lower() == ".gz":
         raise ConfigError(f"lines: {format_relative_path(file)} is compressed: unpack it first")
     matcher = compile_template(template, LINE_WILDCARDS, before=r".*?(?<![^\W\d_](?=\w))", after=".*")
-    lines = decoded(b"".join(lines_of(file))).splitlines()
+    lines = decode_text(b"".join(iter_file_lines(file))).splitlines()
     matches = (
         (number, matcher.match(line) if len(line) < _MAX_LINE_CHARS else None) for number, line in enumerate(lines, 1)
     )
@@ -174,12 +174,12 @@ def _read_matching_lines(file: Path, template: str | None, counts: ImportCounts)
 
 
 def _read_json_rows(file: Path, source: StudyFileSource, counts: ImportCounts) -> pd.DataFrame:
-    documents, used_columns = read_json_documents(file), set(map(name_key, source.referenced_columns))
+    documents, used_columns = read_json_documents(file), set(map(normalize_column_name, source.referenced_columns))
     path = [part.removesuffix("[]") for part in source.rows if part != "[]"]
     by_document = [list(_iter_rows_at_path(document, path, {}, {})) for document in documents]
     if not any(by_document) and path:
         first = documents[0] if documents else None
-        hint = f"; it begins with the keys {few(list(first), 8)}" if isinstance(first, dict) else ""
+        hint = f"; it begins with the keys {join_truncated(list(first), 8)}" if isinstance(first, dict) else ""
         raise ConfigError(f"{format_relative_path(file)} has nothing at rows: {'.'.join(source.rows)}{hint}")
     counts.exclude("rows", sum(not walked for walked in by_document), is_new=True)
     rows = [item for walked in by_document for row in walked for item in _explode_list_columns(row, used_columns, file)]
@@ -212,7 +212,7 @@ def _explode_list_columns(row: JsonRow, used_columns: Collection[str], file: Pat
     """One row for each item, if columns that the study file names hold lists. Other lists are dropped."""
     lists = {name: value for name, value in row.items() if isinstance(value, list)}
     single = {name: value for name, value in row.items() if name not in lists} if lists else row
-    lists = {name: value for name, value in lists.items() if name_key(name) in used_columns}
+    lists = {name: value for name, value in lists.items() if normalize_column_name(name) in used_columns}
     if len(set(map(len, lists.values()))) > 1:
         sizes = ", ".join(f"{name} has {len(value)}" for name, value in lists.items())
         raise ConfigError(
@@ -282,13 +282,13 @@ def _run_to_frame(run: LoggedRun) -> pd.DataFrame:
 def _rename_and_melt_columns(table: FileTable, source: StudyFileSource) -> FileTable:
     """Spells the columns as the study file does, and applies `columns`."""
     rows = table.rows.rename(columns=str)
-    spellings = {name_key(name): name for name in source.referenced_columns}
-    key_counts = Counter(map(name_key, rows.columns))
+    spellings = {normalize_column_name(name): name for name in source.referenced_columns}
+    key_counts = Counter(map(normalize_column_name, rows.columns))
     rows = rows.rename(
         columns={
             column: spellings[key]
             for column in rows.columns
-            if (key := name_key(column)) in spellings
+            if (key := normalize_column_name(column)) in spellings
             and key_counts[key] == 1
             and column not in source.referenced_columns
         }
@@ -299,10 +299,10 @@ def _rename_and_melt_columns(table: FileTable, source: StudyFileSource) -> FileT
         melted = {name: fields for name, fields in matches.items() if fields is not None}
         if not melted:
             raise ConfigError(
-                f"{format_relative_path(table.file)} has no columns like {source.columns}; it has {few(list(rows.columns), 12)}"
+                f"{format_relative_path(table.file)} has no columns like {source.columns}; it has {join_truncated(list(rows.columns), 12)}"
             )
         rest = rows.drop(columns=list(melted))
-        check_values(len(melted) * rest.size, table.file.stat().st_size)
+        check_value_count(len(melted) * rest.size, table.file.stat().st_size)
         parts = [rest.assign(**fields).assign(**{VALUE_COLUMN: rows[name]}) for name, fields in melted.items()]
         rows = pd.concat(parts)
     return FileTable(table.file, rows, {**table.settings, **source.constants})

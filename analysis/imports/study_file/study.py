@@ -29,9 +29,9 @@ from minrl.analysis.measures.evaluation_words import (
     may_affect_score,
 )
 from minrl.core import keys
-from minrl.core.errors import ConfigError, nearest
-from minrl.core.terminal import escape_all
-from minrl.core.values import few, plural
+from minrl.core.errors import ConfigError, did_you_mean
+from minrl.core.terminal import escape_unprintable
+from minrl.core.values import join_truncated, pluralize
 
 _MAX_LISTED = 12
 
@@ -104,7 +104,9 @@ def _select_run_settings(loaded_run: LoadedRun) -> dict[str, str]:
         return is_exact or name.partition(".")[0] in ("max_steps", "shots", "limit")
 
     return {
-        escape_all(name): escape_all(value) for name, value in loaded_run.settings.items() if is_setting(name, value)
+        escape_unprintable(name): escape_unprintable(value)
+        for name, value in loaded_run.settings.items()
+        if is_setting(name, value)
     }
 
 
@@ -112,7 +114,7 @@ def _check_loaded_runs(description: StudyDescription, loaded: LoadedStudyData) -
     variants = list(dict.fromkeys(key.variant for key in loaded.runs))
     for key in ("baseline", "untrained"):
         if (name := getattr(description, key)) not in (None, *variants):
-            hint = f"{nearest(name, variants)}; there are {few(variants, _MAX_LISTED)}"
+            hint = f"{did_you_mean(name, variants)}; there are {join_truncated(variants, _MAX_LISTED)}"
             raise ConfigError(f"{description.file}: {key}: no run has the variant {name!r}{hint}")
     forms = group_into_sets((run.variant, (run.seed is not None, run.repeat is not None)) for run in loaded.runs)
     if mixed := next((name for name, kinds in forms.items() if len(kinds) > 1 or (True, True) in kinds), None):
@@ -136,7 +138,7 @@ def _build_metric_names(loaded: LoadedStudyData) -> dict[MetricKey, str]:
     names = {}
     for key in metric_keys:
         part = key.part if len(parts[key.name, key.split]) > 1 else ""
-        names[key] = escape_all("/".join(filter(None, (key.split, part, key.name))))
+        names[key] = escape_unprintable("/".join(filter(None, (key.split, part, key.name))))
     return names
 
 
@@ -145,8 +147,9 @@ def _is_accuracy(key: MetricKey, metric: StudyFileMetric) -> bool:
 
 
 def _make_accuracy_key(key: MetricKey) -> str:
-    return keys.val(
-        keys.own_set(escape_all(key.part).replace("/", "_")) if key.part else keys.VAL_ALL, keys.average_at(1)
+    return keys.val_key(
+        keys.task_set_name(escape_unprintable(key.part).replace("/", "_")) if key.part else keys.VAL_ALL,
+        keys.average_at(1),
     )
 
 
@@ -209,12 +212,12 @@ def _build_metric_metadata(
     if len(main) > 1:
         by_name[BENCHMARK_MEAN] = get_unit_and_direction(loaded.metrics[first])
     main_entry: dict[str, Any] = (
-        {"benchmarks": {escape_all(part): name for part, name in main.items()}}
+        {"benchmarks": {escape_unprintable(part): name for part, name in main.items()}}
         if len(main) > 1
         else {"main": min(main.values())}
     )
     if len(main) == 1 and min(main):
-        main_entry["only_benchmark"] = escape_all(min(main))
+        main_entry["only_benchmark"] = escape_unprintable(min(main))
     return main_entry | {"stated": {name: metadata for name, metadata in by_name.items() if any(metadata.values())}}
 
 
@@ -227,10 +230,10 @@ def _describe_import(study: ImportedStudy, description: StudyDescription, loaded
     if origin != first.name:
         headline += f" (from {origin})"
     if "benchmarks" in plan:
-        headline += f", the mean over {few(list(plan['benchmarks']), 8)}"
+        headline += f", the mean over {join_truncated(list(plan['benchmarks']), 8)}"
     yield headline
     excluded = "".join(f"; {count:,} excluded by {key}" for key, count in counts.excluded.items())
-    files = plural(len(counts.read), "file")
+    files = pluralize(len(counts.read), "file")
     yield f"as {description.file} describes: {files} with {counts.rows:,} rows, {counts.used:,} used{excluded}"
     yield from _describe_skipped_files(counts)
 
@@ -244,4 +247,4 @@ def _describe_skipped_files(counts: ImportCounts) -> Iterator[str]:
         reason = "not matched by files" if key == UNMATCHED else f"excluded by {key}"
         if len(files) > len(names):
             names.append("...")
-        yield f"{plural(len(files), 'other file')} {reason}: {', '.join(names)}"
+        yield f"{pluralize(len(files), 'other file')} {reason}: {', '.join(names)}"

@@ -16,8 +16,8 @@ from minrl.analysis.imports.numbers import parse_numeric_column
 from minrl.analysis.imports.study_file.rows import FileTable
 from minrl.analysis.imports.study_file.templates import compile_template, fill_template, list_placeholders
 from minrl.analysis.runs.stores.points import Floats, Ints
-from minrl.core.errors import ConfigError, nearest
-from minrl.core.values import few, only_spelling, written
+from minrl.core.errors import ConfigError, did_you_mean
+from minrl.core.values import format_scalar, is_lossless_to_format, join_truncated
 
 _MAX_LISTED = 12
 _MAX_DISTINCT_VALUES = 100  # when columns are sorted by their number of values, larger numbers count as this one
@@ -75,8 +75,8 @@ class StudyFileRows:
         """A column as text. A setting or a placeholder replaces a column of its name. Errors begin with `key`."""
         if name not in self:
             raise ConfigError(
-                f"{key}: no file has the column {name!r}{nearest(name, self.names, most=3)}; they have "
-                f"{few(self.names, _MAX_LISTED)}"
+                f"{key}: no file has the column {name!r}{did_you_mean(name, self.names, most=3)}; they have "
+                f"{join_truncated(self.names, _MAX_LISTED)}"
             )
         if name not in self._cells:
             codes, values = pd.factorize(self._frame.get(name, pd.Series(index=range(len(self)))))
@@ -131,7 +131,9 @@ class StudyFileRows:
             else:
                 codes = codes_by_value.get(_normalize_value(value), [])
             if used.isdisjoint(codes) and key != "exclude":
-                present = few([cells.texts[code] for code in pd.unique(cells.codes) if code >= 0], _MAX_LISTED)
+                present = join_truncated(
+                    [cells.texts[code] for code in pd.unique(cells.codes) if code >= 0], _MAX_LISTED
+                )
                 raise ConfigError(
                     f"{key}: no row has {name} {'null' if value is None else repr(value)}; there are {present}"
                 )
@@ -143,7 +145,7 @@ class StudyFileRows:
         by_code = np.full(len(cells.texts) + 1, -1, np.int64)
         for code in pd.unique(cells.codes):
             if code >= 0:
-                text = written(cells.texts[code].lstrip("0") or "0")
+                text = format_scalar(cells.texts[code].lstrip("0") or "0")
                 if not (text.isascii() and text.isdecimal() and len(text) < 19):
                     alternative = (
                         "name the column as `repeat`" if role == "seed" else f"count the rows with `{role}: row`"
@@ -222,4 +224,4 @@ def _cell_to_text(value: Any) -> str | None:
 
 def _normalize_value(text: str) -> str:
     """Gives equal values one spelling, such as ``1e-6`` and ``0.000001``, or ``True`` and ``true``."""
-    return written(text) if only_spelling(text) else text
+    return format_scalar(text) if is_lossless_to_format(text) else text

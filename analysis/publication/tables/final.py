@@ -17,7 +17,7 @@ from minrl.analysis.runs.names import describe_run_setup, format_setup_columns, 
 from minrl.analysis.runs.replicates import has_base_model_per_seed, list_base_seeds
 from minrl.analysis.runs.tuning import has_tuning_runs
 from minrl.analysis.statistics.means import MIN_BASES_FOR_RECIPE
-from minrl.core.escapes import for_markdown
+from minrl.core.escapes import escape_markdown
 from minrl.core.text_table import TextTable
 
 
@@ -46,8 +46,8 @@ def render_final_scores_markdown(runs: Runs, paper: bool = True, against: str | 
     )
     lines = format_markdown_header(runs, "scores at the end" if is_imported(runs) else "held-out accuracy at the end")
     lines.append(TextTable(text.head, text.rows, "lr").markdown())
-    lines += ["", for_markdown(text.note) if is_imported(runs) else f"Share correct. {text.note}"]
-    lines += [for_markdown(f"{line}.") for line in list_imported_run_notes(runs, against)]
+    lines += ["", escape_markdown(text.note) if is_imported(runs) else f"Share correct. {text.note}"]
+    lines += [escape_markdown(f"{line}.") for line in list_imported_run_notes(runs, against)]
     base_seeds = list_base_seeds(runs)
     if len(base_seeds) > 1:
         generalizes = has_base_model_per_seed(runs) or len(base_seeds) >= MIN_BASES_FOR_RECIPE

@@ -22,7 +22,7 @@ from minrl.analysis.runs.replicates import BASE_SEED, has_base_model_per_seed, l
 from minrl.analysis.runs.scoring import list_scored_sample_notes
 from minrl.analysis.statistics.estimators import interquartile_mean
 from minrl.core import keys
-from minrl.core.escapes import for_markdown
+from minrl.core.escapes import escape_markdown
 from minrl.core.text_table import TextTable
 
 
@@ -75,7 +75,7 @@ def _get_metric_headings(runs: Runs) -> dict[str, str]:
     if not is_imported(runs):
         return standard
     imported = {
-        panel.key: for_markdown(panel.title)
+        panel.key: escape_markdown(panel.title)
         for panel in list_imported_metric_panels(runs)
         if panel.key != BENCHMARK_MEAN
     }
@@ -92,7 +92,7 @@ def build_late_means_report(runs: Runs) -> tuple[str, pd.DataFrame]:
     if description:
         text.append(f"Runs of {description}.")
     text += [f"{note}." for note in list_scored_sample_notes(runs)]
-    text += [for_markdown(f"{line}.") for line in list_imported_run_notes(runs, choose_baseline(runs))]
+    text += [escape_markdown(f"{line}.") for line in list_imported_run_notes(runs, choose_baseline(runs))]
     marked = {key: describe_incomplete_cells(runs, get_endpoint(METRIC_PREFIX + key)) for key in tables}
     is_single = is_single_run_import(runs)
     for key, heading in headings.items():

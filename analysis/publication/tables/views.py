@@ -20,8 +20,8 @@ from minrl.analysis.runs import UNTRAINED_SUFFIX, drafts
 from minrl.analysis.runs.frames import format_setting_value
 from minrl.analysis.statistics.means import MIN_UNITS, as_float, estimate_mean
 from minrl.core.errors import ConfigError
-from minrl.core.text_table import aligned
-from minrl.core.values import few
+from minrl.core.text_table import align_columns
+from minrl.core.values import join_truncated
 
 _BEST_WARNING = (
     "Warning: each best checkpoint was chosen on the same data that scores it. These values are too good, more so for "
@@ -63,7 +63,7 @@ def build_table_view(comparisons: Comparisons, name: str, metric: str | None = N
     ]
     lines = [*drafts.format_draft_heading(comparisons.sources), *table.lines]
     if incomplete:
-        lines.append(f"Left out: {few(incomplete, 6, '; ')}.")
+        lines.append(f"Left out: {join_truncated(incomplete, 6, '; ')}.")
     return View(table.frame, lines)
 
 
@@ -138,7 +138,10 @@ def _build_gain_view(comparisons: Comparisons, metric: str) -> View:
         half = f"{PLUS_MINUS} {format_value(high - gain)}" if low < high else ""
         rows.append([str(cell), str(n), format_value(start), format_value(end), format_value(gain, "+"), half])
     num_missing = int((table["end"] - table["start"]).isna().sum())
-    lines = [f"Gain from step 0: {_format_endpoint_title(comparisons, name, of_curve=True)}", *aligned(rows, "lrrrrl")]
+    lines = [
+        f"Gain from step 0: {_format_endpoint_title(comparisons, name, of_curve=True)}",
+        *align_columns(rows, "lrrrrl"),
+    ]
     if frame["low"].notna().any():
         lines.append(f"{PLUS_MINUS}: 95% interval over runs, not corrected for the other rows.")
     if num_missing:
@@ -169,7 +172,9 @@ def _build_best_checkpoint_view(comparisons: Comparisons, metric: str) -> View:
         for cell, n, top, step, end in frame.itertuples(index=False)
     ]
     title = f"Best checkpoint of each run: {_format_endpoint_title(comparisons, name, of_curve=True)}"
-    return View(frame, [title, *aligned([["", "runs", "best", "median step", "late"], *rows], "lrrrr"), _BEST_WARNING])
+    return View(
+        frame, [title, *align_columns([["", "runs", "best", "median step", "late"], *rows], "lrrrr"), _BEST_WARNING]
+    )
 
 
 def _build_conditions_view(comparisons: Comparisons, metric: str) -> View:
@@ -203,7 +208,7 @@ def _build_conditions_view(comparisons: Comparisons, metric: str) -> View:
         [str(cell), *(_format_endpoint_value(comparisons, name, value) for value in means)]
         for cell, means in frame.iterrows()
     ]
-    lines = aligned([["", *map(str, frame.columns)], *rows], "l" + "r" * len(frame.columns))
+    lines = align_columns([["", *map(str, frame.columns)], *rows], "l" + "r" * len(frame.columns))
     title = f"Means over runs, without a test: {_format_endpoint_title(comparisons, name)}"
     return View(frame.rename_axis(index="point", columns=None).reset_index(allow_duplicates=True), [title, *lines])
 

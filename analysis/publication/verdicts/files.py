@@ -43,9 +43,9 @@ from minrl.analysis.compare.more_seeds import NEW_SEED_COUNTS
 from minrl.analysis.publication.verdicts.page import render_verdicts_page
 from minrl.analysis.runs.names import format_setup_columns
 from minrl.analysis.statistics.means import as_float
-from minrl.core.escapes import for_markdown
+from minrl.core.escapes import escape_markdown
 from minrl.core.files import write_atomically
-from minrl.core.text_table import BREAK, Cell, Styled, TextTable, to_csv
+from minrl.core.text_table import LINE_BREAK, Cell, StyledText, TextTable, frame_to_csv
 
 POWER_COLUMNS = {f"chance_{num_seeds}": num_seeds for num_seeds in NEW_SEED_COUNTS}  # the power of this many new seeds
 HALF_WIDTH_COLUMNS = {f"half_width_{num_seeds}": num_seeds for num_seeds in NEW_SEED_COUNTS}  # of their 95% interval
@@ -324,7 +324,7 @@ def write_verdict_files(verdicts: Sequence[ClaimVerdict], title: str, folder: Pa
     contents = {
         "html": render_verdicts_page(verdicts, title),
         "md": render_verdicts_markdown(verdicts),
-        "csv": to_csv(build_claim_tests_frame(verdicts)),
+        "csv": frame_to_csv(build_claim_tests_frame(verdicts)),
         "json": verdicts_to_json(verdicts),
     }
     paths = [folder / f"claims.{extension}" for extension in contents]
@@ -356,20 +356,20 @@ def render_verdicts_markdown(verdicts: Sequence[ClaimVerdict]) -> str:
 def _sentence_to_markdown(text: str) -> str:
     """A sentence as Markdown, with commands as code."""
     parts = re.split("(`minrl [^`\n]+`[.,]?)", text)
-    return " ".join(filter(None, (part if index % 2 else for_markdown(part) for index, part in enumerate(parts))))
+    return " ".join(filter(None, (part if index % 2 else escape_markdown(part) for index, part in enumerate(parts))))
 
 
 def style_commands_as_code(text: str) -> Cell:
     """A sentence for the cell of a table, with commands as code."""
     parts = re.split("`(minrl [^`\n]+)`", text)
-    return tuple(Styled(part, "code") if index % 2 else part for index, part in enumerate(parts))
+    return tuple(StyledText(part, "code") if index % 2 else part for index, part in enumerate(parts))
 
 
 def _format_verdict_row(verdict: ClaimVerdict) -> list[Cell]:
     lines = [_format_test_result(finding) for finding in verdict.findings if finding.n]
     lines += [note for note in (verdict.marks, *note_welch_and_collapses(verdict)) if lines and note]
-    tests: list[str | Styled] = [part for line in lines for part in (BREAK, line)][1:]
-    label = (Styled(verdict.label, "bold"), f", {done}" if (done := describe_partial_support(verdict)) else "")
+    tests: list[str | StyledText] = [part for line in lines for part in (LINE_BREAK, line)][1:]
+    label = (StyledText(verdict.label, "bold"), f", {done}" if (done := describe_partial_support(verdict)) else "")
     return [
         verdict.claim.id,
         verdict.claim.statement,

@@ -16,7 +16,7 @@ from minrl.analysis.publication.verdicts.page import (
     sentence_to_html,
 )
 from minrl.analysis.runs.tuning import TUNED_SUFFIX
-from minrl.core.text_table import Cell, Styled, TextTable
+from minrl.core.text_table import Cell, StyledText, TextTable
 
 TITLE = "Papers' claims, and these runs"
 _STYLE = "table { table-layout: fixed; } th.v { width: 19em; } code { font-size: 12px; }"
@@ -57,7 +57,11 @@ def render_literature_markdown(papers: Mapping[str, PaperVerdicts]) -> str:
         rows = [
             [
                 f"{statement.claim.statement} ({statement.claim.where})",
-                (Styled(statement.label, "bold"), _format_progress_suffix(statement), _format_tuned_suffix(statement)),
+                (
+                    StyledText(statement.label, "bold"),
+                    _format_progress_suffix(statement),
+                    _format_tuned_suffix(statement),
+                ),
                 style_commands_as_code(statement.explanation_text),
             ]
             for statement in paper.statements.values()

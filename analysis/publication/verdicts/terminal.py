@@ -35,8 +35,8 @@ from minrl.analysis.claims.verdicts import (
 )
 from minrl.analysis.compare.accounts import merge_endpoint_notes
 from minrl.analysis.compare.notes import ComparisonNote
-from minrl.core.text_table import aligned
-from minrl.core.values import plural
+from minrl.core.text_table import align_columns
+from minrl.core.values import pluralize
 
 MIN_WIDTH_FOR_P = 120  # columns of a terminal that leave space for p-values
 INDENT = 4
@@ -76,13 +76,13 @@ def render_verdict_overview(verdicts: Sequence[ClaimVerdict], width: int) -> Tex
         [brief.format_yes_no_unclear(verdict), str(verdict.claim.id), "", brief.format_finding_effect(verdict.deciding)]
         for verdict in tested
     ]
-    statement_width = max(width - max(map(len, aligned(cells, "lrll")), default=0) - 2, _MIN_STATEMENT_WIDTH)
+    statement_width = max(width - max(map(len, align_columns(cells, "lrll")), default=0) - 2, _MIN_STATEMENT_WIDTH)
     rows, styles = [], []
     for verdict, (word, claim, _, difference) in zip(tested, cells, strict=True):
         first, *others = wrap(brief.format_claim_statement(verdict), statement_width, break_on_hyphens=False) or [""]
         rows += [[word, claim, first, difference], *(["", "", line, ""] for line in others)]
         styles += [STATUS_COLOURS[verdict.status]] * (1 + len(others))
-    table = [Text(line) for line in aligned(rows, "lrll")]
+    table = [Text(line) for line in align_columns(rows, "lrll")]
     for line, row, style in zip(table, rows, styles, strict=True):
         line.stylize(style, 0, len(row[0]))
     return Text("\n").join(
@@ -138,7 +138,7 @@ def _render_header_row(columns: Columns) -> RenderableType:
 
 def _render_verdict_counts(verdicts: Sequence[ClaimVerdict]) -> Text:
     counts = [Text(text, style=STATUS_COLOURS[status]) for status, text in format_verdict_counts(verdicts)]
-    return Text.assemble(f"{plural(len(verdicts), 'claim')}: ", Text(", ").join(counts))
+    return Text.assemble(f"{pluralize(len(verdicts), 'claim')}: ", Text(", ").join(counts))
 
 
 def _claim_columns(verdicts: Sequence[ClaimVerdict], is_wide: bool) -> Columns:

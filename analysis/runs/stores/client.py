@@ -15,7 +15,7 @@ from typing import TYPE_CHECKING
 from minrl.analysis.runs.stores import StoredRun, compute_ended_run_stamp
 from minrl.analysis.runs.stores.points import HistoryRow, MetricHistory, build_histories_by_run, matches_any_glob
 from minrl.core import keys
-from minrl.core.addresses import RUNS_A_PAGE, public, without_secrets
+from minrl.core.addresses import RUNS_PER_PAGE, redact_credentials, redact_secrets_in_text
 from minrl.core.errors import ConfigError
 
 if TYPE_CHECKING:
@@ -40,8 +40,8 @@ class ClientStore:
         try:
             self._client: MlflowClient = MlflowClient(uri)
         except MlflowException as error:
-            reason = without_secrets(str(error), uri).partition("\n")[0]
-            raise ConfigError(f"{public(uri)!r} is not a store that MLflow knows: {reason}") from None
+            reason = redact_secrets_in_text(str(error), uri).partition("\n")[0]
+            raise ConfigError(f"{redact_credentials(uri)!r} is not a store that MLflow knows: {reason}") from None
 
     def list_sweeps(self) -> list[str]:
         return sorted(
@@ -90,7 +90,7 @@ class ClientStore:
         token = None
         while True:
             page = self._client.search_runs(
-                [experiment.experiment_id], condition, max_results=RUNS_A_PAGE, page_token=token
+                [experiment.experiment_id], condition, max_results=RUNS_PER_PAGE, page_token=token
             )
             runs += page
             token = page.token
@@ -102,7 +102,7 @@ class ClientStore:
             yield run_id, key, point.step, point.value, point.timestamp
 
     def _warn_unreadable(self, path: str, run: StoredRun, error: Exception) -> None:
-        reason = without_secrets(str(error), self.identity).partition("\n")[0]
+        reason = redact_secrets_in_text(str(error), self.identity).partition("\n")[0]
         log.warning("%s of run %s cannot be read: %s", path, run.run_id, reason)
 
 

@@ -13,9 +13,9 @@ from minrl.analysis.runs.stores.folders import TAG_SENT_TO, FolderStore, newest_
 from minrl.analysis.runs.stores.open import open_store, translate_store_errors
 from minrl.analysis.runs.stores.points import MetricHistory
 from minrl.core import keys
-from minrl.core.addresses import default_uri, public, sqlite_file
+from minrl.core.addresses import default_tracking_uri, parse_sqlite_path, redact_credentials
 from minrl.core.errors import ConfigError
-from minrl.core.values import few, plural
+from minrl.core.values import join_truncated, pluralize
 from minrl.trainer.records.directory import SUPERSEDED_DIR, LifecycleState
 from minrl.trainer.records.tracking.contents import read_mirror_file
 
@@ -31,13 +31,13 @@ def open_sweep_store(sweep: str, runs_dir: Path, uri: str) -> RunStore:
     planned = folders.list_trial_folders(sweep)
     if planned is None:
         return open_store(uri)
-    if uri in (default_uri(runs_dir), os.environ.get("MLFLOW_TRACKING_URI")):
+    if uri in (default_tracking_uri(runs_dir), os.environ.get("MLFLOW_TRACKING_URI")):
         return CombinedStore(folders, sweep, uri)
     store = open_store(uri)
     in_store = {run.tags.get(keys.TAG_TRIAL_ID) for run in store.runs(sweep, "trial") if run.is_current}
     if unsent := [run for run in folders.runs(sweep, "trial") if run.tags[keys.TAG_TRIAL_ID] not in in_store]:
         warn_once(
-            f"{public(uri)} lacks {_describe_trials(unsent)}: leave out --tracking-uri to read {runs_dir / sweep}"
+            f"{redact_credentials(uri)} lacks {_describe_trials(unsent)}: leave out --tracking-uri to read {runs_dir / sweep}"
         )
     return store
 
@@ -64,7 +64,7 @@ class CombinedStore:
         ]  # others may have started a moment ago
         if local and ended:
             reason = f"whose folders in {self._sweep_dir} are missing, corrupted or outdated"
-            warn_once(f"read from {public(uri)}: {_describe_trials(ended)}, {reason}")
+            warn_once(f"read from {redact_credentials(uri)}: {_describe_trials(ended)}, {reason}")
         self._trials = sorted([*local, *remote], key=newest_first_key)
         self.local = {run.run_id: Path(run.artifact_uri) for run in local}
 
@@ -90,7 +90,7 @@ class CombinedStore:
 
     def _read_mlflow_trials(self) -> tuple[RunStore | None, list[StoredRun]]:
         """MLflow's store and all its trials of the sweep. No store if there is none, or if it cannot be read."""
-        file = sqlite_file(self._uri)
+        file = parse_sqlite_path(self._uri)
         if file is not None and not file.is_file():
             return None, []
         try:
@@ -123,7 +123,7 @@ class CombinedStore:
         started_ids = {folder.name.rpartition("-")[2] for folder in self._sweep_dir.iterdir()} if unplanned else ()
         if unplanned := [run for run in unplanned if _get_trial_id(run)[:8] not in started_ids]:
             warn_once(
-                f"left out: {_describe_trials(unplanned)} in {public(self._uri)}, which the plan in {self._sweep_dir} does not "
+                f"left out: {_describe_trials(unplanned)} in {redact_credentials(self._uri)}, which the plan in {self._sweep_dir} does not "
                 "list. To read the sweep as MLflow has it, give another --runs-dir with this --tracking-uri"
             )
         return remote
@@ -155,8 +155,8 @@ def _is_outdated(local: StoredRun, copy: StoredRun | None) -> bool:
 
 def _is_same_store(sent_to: str | None, uri: str) -> bool:
     """Whether a trial was sent to this store. A SQLite file may have moved with the runs folder."""
-    sent_file, current_file = sqlite_file(sent_to or ""), sqlite_file(uri)
-    return sent_to == public(uri) or (
+    sent_file, current_file = parse_sqlite_path(sent_to or ""), parse_sqlite_path(uri)
+    return sent_to == redact_credentials(uri) or (
         sent_file is not None and current_file is not None and sent_file.name == current_file.name
     )
 
@@ -173,4 +173,4 @@ def _describe_trials(runs: Sequence[StoredRun]) -> str:
     """Counts and names the trials: ``2 trials (grpo seed 0; grpo seed 1)``."""
     cells = ((run.tags.get(keys.TAG_POINT) or run.tags[keys.TAG_VARIANT], run.tags[keys.TAG_SEED]) for run in runs)
     names = [f"{name} seed {seed}" for name, seed in sorted(cells)]
-    return f"{plural(len(runs), 'trial')} ({few(names, MAX_NAMED_TRIALS, '; ')})"
+    return f"{pluralize(len(runs), 'trial')} ({join_truncated(names, MAX_NAMED_TRIALS, '; ')})"

@@ -19,7 +19,7 @@ from minrl.analysis.runs.stores import StoredRun
 from minrl.analysis.runs.stores.artifacts import list_local_artifacts, read_local_artifact
 from minrl.analysis.runs.stores.points import MetricHistory, build_run_history
 from minrl.core import keys
-from minrl.core.errors import DamagedError, damaged
+from minrl.core.errors import DamagedError, make_damaged_error
 from minrl.trainer.config.compose import flatten_config_dict
 from minrl.trainer.records import reevaluation
 from minrl.trainer.records.directory import (
@@ -209,7 +209,7 @@ def _read_settings(record: TrialRecord) -> dict[str, Any]:
             for name, value in _parse_config_section(text).items()
         }
     except ValueError as error:  # written by a version without checksums
-        raise damaged(record.path / "config.yaml", "it holds no configuration") from error
+        raise make_damaged_error(record.path / "config.yaml", "it holds no configuration") from error
 
 
 @lru_cache(maxsize=4096)  # parsing takes longer than everything else, and the trials of a sweep share most sections

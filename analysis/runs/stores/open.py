@@ -11,14 +11,14 @@ from collections.abc import Iterator
 from contextlib import contextmanager
 
 from minrl.analysis.runs.stores import RunStore
-from minrl.core.addresses import public, remedy, sqlite_file, without_secrets
+from minrl.core.addresses import parse_sqlite_path, redact_credentials, redact_secrets_in_text, suggest_store_fix
 from minrl.core.errors import ConfigError
-from minrl.core.installation import require_full
+from minrl.core.installation import require_full_install
 
 
 def open_store(uri: str) -> RunStore:
     """A reader for the store. It never creates a missing database, unlike MLflow's client with a SQLite path."""
-    file = sqlite_file(uri)
+    file = parse_sqlite_path(uri)
     if file is not None and not file.is_file():
         raise ConfigError(f"no MLflow store at {file}: run a sweep first, or give --runs-dir or --tracking-uri")
     if file is not None:
@@ -30,7 +30,7 @@ def open_store(uri: str) -> RunStore:
         from minrl.analysis.runs.stores.server import ServerStore
 
         return ServerStore(uri)
-    require_full(f"reading {public(uri)} with MLflow's client")
+    require_full_install(f"reading {redact_credentials(uri)} with MLflow's client")
     from minrl.analysis.runs.stores.client import ClientStore  # MLflow takes seconds to import
 
     return ClientStore(uri)
@@ -42,9 +42,9 @@ def translate_store_errors(uri: str) -> Iterator[None]:
     try:
         yield
     except _list_store_error_types() as error:
-        reason = without_secrets(str(error), uri).partition("\n")[0]
-        advice = remedy(uri, reason)
-        message = f"the MLflow store {public(uri)} cannot be read: {reason}"
+        reason = redact_secrets_in_text(str(error), uri).partition("\n")[0]
+        advice = suggest_store_fix(uri, reason)
+        message = f"the MLflow store {redact_credentials(uri)} cannot be read: {reason}"
         raise ConfigError(f"{message}; {advice}" if advice else message) from None
 
 

@@ -23,9 +23,9 @@ from minrl.analysis.runs.stores import RunStore, StoredRun, compute_ended_run_st
 from minrl.analysis.runs.stores.artifacts import file_uri_to_path, list_local_artifacts, read_local_artifact
 from minrl.analysis.runs.stores.points import HistoryRow, MetricHistory, build_histories_by_run, matches_any_glob
 from minrl.core import keys
-from minrl.core.addresses import RUNS_A_PAGE, certificates, public, remedy
+from minrl.core.addresses import RUNS_PER_PAGE, get_tls_options, redact_credentials, suggest_store_fix
 from minrl.core.errors import ConfigError
-from minrl.core.installation import require_full
+from minrl.core.installation import require_full_install
 
 log = logging.getLogger(__name__)
 
@@ -116,7 +116,7 @@ class ServerStore:
         runs: list[dict[str, Any]] = []
         token = ""
         while True:
-            paging = {"max_results": RUNS_A_PAGE, "page_token": token}
+            paging = {"max_results": RUNS_PER_PAGE, "page_token": token}
             query = {"experiment_ids": [experiment], "filter": condition, **paging}
             page = _parse_json_or_raise(self._send("POST", f"{_API}/runs/search", json=query))
             runs += page.get("runs", [])
@@ -189,20 +189,24 @@ def _make_request_sender(uri: str) -> RequestSender:
 
     def send_anonymously(method: str, route: str, **content: Any) -> requests.Response:
         try:
-            return session.request(method, uri.rstrip("/") + route, timeout=TIMEOUT_S, **certificates(), **content)
+            return session.request(method, uri.rstrip("/") + route, timeout=TIMEOUT_S, **get_tls_options(), **content)
         except requests.exceptions.SSLError as error:
-            advice = remedy(uri, str(error)) or "check its certificate"
-            raise ConfigError(f"the MLflow store {public(uri)} has no trusted certificate: {advice}") from None
+            advice = suggest_store_fix(uri, str(error)) or "check its certificate"
+            raise ConfigError(
+                f"the MLflow store {redact_credentials(uri)} has no trusted certificate: {advice}"
+            ) from None
         except (requests.ConnectionError, requests.Timeout):  # the original messages describe lower network layers
-            raise ConfigError(f"the MLflow store {public(uri)} cannot be read: no server answers there") from None
+            raise ConfigError(
+                f"the MLflow store {redact_credentials(uri)} cannot be read: no server answers there"
+            ) from None
 
     first = send_anonymously("GET", f"{_API}/experiments/get-by-name", params={"experiment_name": ""})
     if first.status_code not in _NEEDS_LOGIN:
         return send_anonymously
-    if advice := remedy(uri, first.text):
-        raise ConfigError(f"the MLflow store {public(uri)} cannot be read: {advice}")
+    if advice := suggest_store_fix(uri, first.text):
+        raise ConfigError(f"the MLflow store {redact_credentials(uri)} cannot be read: {advice}")
 
-    require_full(f"signing in to the MLflow server {public(uri)}")
+    require_full_install(f"signing in to the MLflow server {redact_credentials(uri)}")
     # MLflow takes seconds to import, and is only needed for credentials.
     from mlflow.utils.credentials import get_default_host_creds
     from mlflow.utils.rest_utils import http_request

@@ -11,12 +11,12 @@ from pathlib import Path
 from typing import TYPE_CHECKING
 
 from minrl.core.tables.kinds import open_table
-from minrl.core.tables.table import Table, name_key
+from minrl.core.tables.table import LazyTable, normalize_column_name
 
 if TYPE_CHECKING:
     import pandas as pd
 
-__all__ = ["Table", "frame_of", "name_key", "open_table", "read_table"]
+__all__ = ["LazyTable", "normalize_column_name", "open_table", "read_table", "table_to_frame"]
 
 
 def read_table(path: Path, expected: Sequence[str] = ()) -> pd.DataFrame:
@@ -26,10 +26,10 @@ def read_table(path: Path, expected: Sequence[str] = ()) -> pd.DataFrame:
     to find the header below a title, and the right sheet of a workbook. Raises a one-line `ConfigError` with the path
     if the file is not a table.
     """
-    return frame_of(open_table(path, expected))
+    return table_to_frame(open_table(path, expected))
 
 
-def frame_of(table: Table) -> pd.DataFrame:
+def table_to_frame(table: LazyTable) -> pd.DataFrame:
     """All rows of a table, as `read_table` returns them."""
     import pandas as pd  # here, because commands import this module before they know whether they need a table
 

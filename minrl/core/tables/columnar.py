@@ -10,29 +10,31 @@ import pyarrow as pa
 import pyarrow.parquet as pq
 
 from minrl.core.errors import ConfigError
-from minrl.core.installation import install_command
-from minrl.core.limits import check_values
-from minrl.core.tables.grid import header_row, table_of
-from minrl.core.tables.sizes import check_parquet, check_workbook
-from minrl.core.tables.table import Row, Table, name_key
+from minrl.core.installation import format_install_command
+from minrl.core.limits import check_value_count
+from minrl.core.tables.grid import find_header_row, table_from_cells
+from minrl.core.tables.sizes import check_parquet_size, check_workbook_size
+from minrl.core.tables.table import LazyTable, Row, normalize_column_name
 
-UNREADABLE = (pa.ArrowException, OSError, UnicodeDecodeError)  # raised for damaged files
+ARROW_READ_ERRORS = (pa.ArrowException, OSError, UnicodeDecodeError)  # raised for damaged files
 
 
-def read_parquet(path: Path) -> Table:
-    with _damage("is no Parquet file"):
+def read_parquet(path: Path) -> LazyTable:
+    with _translate_read_errors("is no Parquet file"):
         names = pq.ParquetFile(path, page_checksum_verification=True).schema_arrow.names
 
     def read(columns: Sequence[str]) -> Iterator[tuple[int, Row]]:
-        with _damage("is damaged"):
-            check_parquet(path, columns)
+        with _translate_read_errors("is damaged"):
+            check_parquet_size(path, columns)
             parquet = pq.ParquetFile(path, page_checksum_verification=True)
-            yield from _rows(parquet.iter_batches(batch_size=4096, columns=[name for name in names if name in columns]))
+            yield from _iter_numbered_rows(
+                parquet.iter_batches(batch_size=4096, columns=[name for name in names if name in columns])
+            )
 
-    return Table(list(names), read)
+    return LazyTable(list(names), read)
 
 
-def read_arrow(path: Path) -> Table:
+def read_arrow(path: Path) -> LazyTable:
     """A file written by `save_to_disk` of `datasets`, or a Feather file."""
 
     def read_batches() -> Iterator[pa.RecordBatch]:
@@ -45,8 +47,8 @@ def read_arrow(path: Path) -> Table:
                 yield from pa.ipc.open_stream(file)
 
     def read(columns: Sequence[str]) -> Iterator[tuple[int, Row]]:
-        with _damage("is damaged"):
-            yield from _rows(
+        with _translate_read_errors("is damaged"):
+            yield from _iter_numbered_rows(
                 check_size(batch.select([name for name in names if name in columns]) for batch in read_batches())
             )
 
@@ -54,60 +56,60 @@ def read_arrow(path: Path) -> Table:
         num_values, size = 0, path.stat().st_size
         for batch in selected:
             num_values += batch.num_rows * batch.num_columns
-            check_values(num_values, size)
+            check_value_count(num_values, size)
             yield batch
 
-    with _damage("is no Arrow file"), open(path, "rb") as file:
+    with _translate_read_errors("is no Arrow file"), open(path, "rb") as file:
         is_file = file.read(6) == b"ARROW1"
         file.seek(0)
         names = (pa.ipc.open_file(file) if is_file else pa.ipc.open_stream(file)).schema.names
-    return Table(list(names), read)
+    return LazyTable(list(names), read)
 
 
-def read_workbook(path: Path, expected: Sequence[str] = ()) -> Table:
+def read_workbook(path: Path, expected: Sequence[str] = ()) -> LazyTable:
     """The first sheet with the expected columns, or else the first with any table. Dates stay dates."""
-    sheets = list(_sheets(path).values())
+    sheets = list(_read_sheet_cells(path).values())
     candidates = [sheet for sheet in sheets if _is_table(sheet, expected)] or [sheet for sheet in sheets if sheet]
     if not candidates:
         raise ConfigError("it has no rows")
-    return table_of(candidates[0], expected)
+    return table_from_cells(candidates[0], expected)
 
 
-def read_sheets(path: Path) -> dict[str, Table]:
+def read_sheets(path: Path) -> dict[str, LazyTable]:
     """Every sheet of a workbook that has a table, by its name."""
-    return {name: table_of(cells) for name, cells in _sheets(path).items() if _is_table(cells, ())}
+    return {name: table_from_cells(cells) for name, cells in _read_sheet_cells(path).items() if _is_table(cells, ())}
 
 
-def _sheets(path: Path) -> dict[str, list[list[object]]]:
+def _read_sheet_cells(path: Path) -> dict[str, list[list[object]]]:
     import pandas as pd  # here, because workbooks are rare and pandas takes a second to import
 
-    check_workbook(path)
+    check_workbook_size(path)
     try:
         sheets = pd.read_excel(path, sheet_name=None, header=None, dtype=object, na_filter=False, engine="calamine")
     except ImportError:
-        raise ConfigError(f"an Excel file needs a package: {install_command('python-calamine')}") from None
+        raise ConfigError(f"an Excel file needs a package: {format_install_command('python-calamine')}") from None
     except Exception as error:  # the package has its own exception for each format
         raise ConfigError(f"cannot be read as an Excel file: {' '.join(str(error).split())}") from error
     return {str(name): frame.to_numpy(dtype=object).tolist() for name, frame in sheets.items()}
 
 
 def _is_table(sheet: Sequence[Sequence[object]], expected: Sequence[str]) -> bool:
-    header_index = header_row(sheet, expected)
+    header_index = find_header_row(sheet, expected)
     if header_index is None or header_index + 1 >= len(sheet):
         return False
-    names = {name_key(str(cell)) for cell in sheet[header_index] if cell not in (None, "")}
-    return all(name_key(name) in names for name in expected) if expected else len(names) > 1
+    names = {normalize_column_name(str(cell)) for cell in sheet[header_index] if cell not in (None, "")}
+    return all(normalize_column_name(name) in names for name in expected) if expected else len(names) > 1
 
 
-def _rows(batches: Iterable[pa.RecordBatch]) -> Iterator[tuple[int, Row]]:
+def _iter_numbered_rows(batches: Iterable[pa.RecordBatch]) -> Iterator[tuple[int, Row]]:
     number = 0
     for batch in batches:
-        for row in _exact(batch).to_pylist():
+        for row in _widen_float32(batch).to_pylist():
             number += 1
             yield number, row
 
 
-def _exact(batch: pa.RecordBatch) -> pa.RecordBatch:
+def _widen_float32(batch: pa.RecordBatch) -> pa.RecordBatch:
     """Converts float32 columns to float64 by their printed value, so that 0.1 is not 0.10000000149011612."""
     for index, dtype in enumerate(batch.schema.types):
         if pa.types.is_float32(dtype):
@@ -118,9 +120,9 @@ def _exact(batch: pa.RecordBatch) -> pa.RecordBatch:
 
 
 @contextmanager
-def _damage(message: str) -> Iterator[None]:
+def _translate_read_errors(message: str) -> Iterator[None]:
     try:
         yield
-    except UNREADABLE as error:
+    except ARROW_READ_ERRORS as error:
         reason = (str(error).strip() or type(error).__name__).splitlines()[0]
         raise ConfigError(f"{message}: {reason}") from error

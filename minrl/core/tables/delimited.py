@@ -9,27 +9,27 @@ from collections import Counter
 from collections.abc import Iterator, Sequence
 
 from minrl.core.errors import ConfigError
-from minrl.core.limits import check_values
-from minrl.core.tables.grid import header_row, table_of, table_without_header
-from minrl.core.tables.table import Table, name_key
+from minrl.core.limits import check_value_count
+from minrl.core.tables.grid import find_header_row, table_from_cells, table_without_header
+from minrl.core.tables.table import LazyTable, normalize_column_name
 
 SEPARATORS = (",", "\t", ";", "|")
-SAMPLE = 200  # rows that decide the separator
+SAMPLE_ROWS = 200  # rows that decide the separator
 
-_HINT = re.compile(r"\s*\"?sep=(.)\"?\s*(?:\r\n?|\n)")  # a first line for Excel only
+_SEPARATOR_HINT = re.compile(r"\s*\"?sep=(.)\"?\s*(?:\r\n?|\n)")  # a first line for Excel only
 
 
-def read_delimited(text: str, expected: Sequence[str] = (), has_header: bool = True) -> Table:
+def read_delimited(text: str, expected: Sequence[str] = (), has_header: bool = True) -> LazyTable:
     """The table, with every cell as text. Raises `ConfigError` if the text is not a table."""
     import pandas as pd
 
-    hint = _HINT.match(text)
-    separator = hint[1] if hint else separator_of(text, expected)
+    hint = _SEPARATOR_HINT.match(text)
+    separator = hint[1] if hint else detect_separator(text, expected)
     text = text[hint.end() :] if hint else text
     try:
-        widths = Counter(map(len, _rows(text, separator)))
+        widths = Counter(map(len, _parse_csv_rows(text, separator)))
         width = max(widths, default=0)
-        check_values(width * widths.total(), len(text))  # pandas fills all rows up to the widest
+        check_value_count(width * widths.total(), len(text))  # pandas fills all rows up to the widest
         frame = pd.read_csv(
             io.StringIO(text),
             sep=separator,
@@ -46,26 +46,28 @@ def read_delimited(text: str, expected: Sequence[str] = (), has_header: bool = T
     except (csv.Error, pd.errors.ParserError) as error:
         raise ConfigError(f"not a table: {str(error).strip()}") from error
     cells = frame.to_numpy(dtype=object).tolist()
-    return table_of(cells, expected) if has_header else table_without_header(cells)
+    return table_from_cells(cells, expected) if has_header else table_without_header(cells)
 
 
-def separator_of(text: str, expected: Sequence[str] = ()) -> str:
+def detect_separator(text: str, expected: Sequence[str] = ()) -> str:
     """The separator that fits best.
 
     With it, the header has the most expected names, and the most rows have the same number of cells, more than one.
     """
 
     def score_separator(separator: str) -> tuple[int, int, int]:
-        rows = [row for row, _ in zip(_rows(text, separator), range(SAMPLE), strict=False) if any(row)]
+        rows = [row for row, _ in zip(_parse_csv_rows(text, separator), range(SAMPLE_ROWS), strict=False) if any(row)]
         widths = Counter(len(row) for row in rows if len(row) > 1)
         width, num_rows = widths.most_common(1)[0] if widths else (1, 0)
-        header_index = header_row(rows, expected)
-        header_names = {name_key(cell) for cell in rows[header_index]} if header_index is not None else set()
-        return sum(name_key(name) in header_names for name in expected), num_rows, width
+        header_index = find_header_row(rows, expected)
+        header_names = (
+            {normalize_column_name(cell) for cell in rows[header_index]} if header_index is not None else set()
+        )
+        return sum(normalize_column_name(name) in header_names for name in expected), num_rows, width
 
     return max(SEPARATORS, key=score_separator)
 
 
-def _rows(text: str, separator: str) -> Iterator[list[str]]:
+def _parse_csv_rows(text: str, separator: str) -> Iterator[list[str]]:
     csv.field_size_limit(max(csv.field_size_limit(), len(text)))  # Python's limit is too small for long solutions
     return csv.reader(io.StringIO(text, newline=""), delimiter=separator, skipinitialspace=True)

@@ -7,20 +7,20 @@ from collections.abc import Iterator, Sequence
 from typing import Any
 
 from minrl.core.errors import ConfigError
-from minrl.core.tables.table import Row, Table, name_key
+from minrl.core.tables.table import LazyTable, Row, normalize_column_name
 
 Cells = Sequence[Sequence[Any]]
 
-TOP = 30  # first rows, where the header is searched
+HEADER_SEARCH_ROWS = 30  # first rows, where the header is searched
 UNNAMED = "Unnamed: "  # followed by the column's position, as in pandas
 
 
-def table_of(cells: Cells, expected: Sequence[str] = ()) -> Table:
+def table_from_cells(cells: Cells, expected: Sequence[str] = ()) -> LazyTable:
     """The table in `cells`. Raises `ConfigError` if there is no header, or if a row has more cells than it."""
-    header_index = header_row(cells, expected)
+    header_index = find_header_row(cells, expected)
     if header_index is None:
         raise ConfigError("it has no header row with the names of the columns")
-    names = _names(cells[header_index])
+    names = _parse_column_names(cells[header_index])
     for number, row in enumerate(cells[header_index + 1 :], header_index + 2):
         if any(not _is_empty(cell) for cell in row[len(names) :]):
             raise ConfigError(
@@ -34,33 +34,35 @@ def table_of(cells: Cells, expected: Sequence[str] = ()) -> Table:
         wanted = {name: column_indices[name] for name in columns if name in column_indices}
         for number, row in enumerate(cells[header_index + 1 :], header_index + 2):
             if any(not _is_empty(cell) for cell in row):
-                yield number, {name: _cell(row, index) for name, index in wanted.items()}
+                yield number, {name: _get_cell(row, index) for name, index in wanted.items()}
 
-    return Table(list(column_indices), read)
+    return LazyTable(list(column_indices), read)
 
 
-def table_without_header(cells: Cells) -> Table:
+def table_without_header(cells: Cells) -> LazyTable:
     """The table in which every row is data. The columns are named by their positions, from "0"."""
     column_indices = {str(index): index for index in range(max(map(len, cells), default=0))}
 
     def read(columns: Sequence[str]) -> Iterator[tuple[int, Row]]:
         for number, row in enumerate(cells, 1):
             if any(not _is_empty(cell) for cell in row):
-                yield number, {name: _cell(row, column_indices[name]) for name in columns if name in column_indices}
+                yield number, {name: _get_cell(row, column_indices[name]) for name in columns if name in column_indices}
 
-    return Table(list(column_indices), read)
+    return LazyTable(list(column_indices), read)
 
 
-def header_row(cells: Cells, expected: Sequence[str] = ()) -> int | None:
+def find_header_row(cells: Cells, expected: Sequence[str] = ()) -> int | None:
     """Returns the index of the header row, or None.
 
     The header is the row with the `expected` names, or else the first with as many cells as most rows. A title has
     fewer.
     """
-    first_rows = cells[:TOP]
+    first_rows = cells[:HEADER_SEARCH_ROWS]
     for index, row in enumerate(first_rows):
-        names = {name_key(cell) for cell in row if isinstance(cell, str)}
-        if expected and all(names & {name_key(name), name_key(name.partition(".")[0])} for name in expected):
+        names = {normalize_column_name(cell) for cell in row if isinstance(cell, str)}
+        if expected and all(
+            names & {normalize_column_name(name), normalize_column_name(name.partition(".")[0])} for name in expected
+        ):
             return index
     # The first name may be empty: pandas writes its column of row numbers like this.
     widths = [sum(not _is_empty(cell) for cell in row) + (len(row) > 2 and _is_empty(row[0])) for row in first_rows]
@@ -69,7 +71,7 @@ def header_row(cells: Cells, expected: Sequence[str] = ()) -> int | None:
     return next((index for index, width in enumerate(widths) if width >= usual_width > 0), None)
 
 
-def _names(header: Sequence[Any]) -> list[str]:
+def _parse_column_names(header: Sequence[Any]) -> list[str]:
     """The names of the columns. Columns without a name but with values are named as in pandas."""
     names = ["" if _is_empty(cell) else " ".join(str(cell).split()) for cell in header]
     while names and not names[-1]:
@@ -81,7 +83,7 @@ def _names(header: Sequence[Any]) -> list[str]:
     return names
 
 
-def _cell(row: Sequence[Any], index: int) -> Any:
+def _get_cell(row: Sequence[Any], index: int) -> Any:
     return None if index >= len(row) or _is_empty(row[index]) else row[index]
 
 

@@ -17,8 +17,8 @@ from minrl.core.errors import ConfigError
 if TYPE_CHECKING:
     import pyarrow as pa
 
-CHUNK = 2**20  # bytes that are read at a time
-POINT = 5  # cells of an archive that count as one value: run, metric, step, value and time
+CHUNK_BYTES = 2**20  # bytes that are read at a time
+CELLS_PER_VALUE = 5  # cells of an archive that count as one value: run, metric, step, value and time
 _BLANK = b"\xef\xbb\xbf\xff\xfe\x00 \t\r\n"  # may stand before the first character, in any encoding
 # A cell of a sheet that has content. Empty ones, which only have a style, end with "/>".
 _CELL = re.compile(rb"""[<:]c\s[^<>]{0,200}?\br=["']([A-Z]{1,7})(\d{1,10})["'][^<>]{0,200}(?<!/)>""")
@@ -30,38 +30,38 @@ class ParquetSize(NamedTuple):
     text_bytes: int
 
 
-def check_text(file: io.BufferedIOBase, is_packed: bool, is_lines: bool) -> None:
+def check_text_size(file: io.BufferedIOBase, is_packed: bool, is_lines: bool) -> None:
     """Raises `LimitError` for a long line, and if a compressed file unpacks to too much.
 
     One JSON document may be on a single line of any length. is_lines: the file is named as JSON Lines.
     """
-    chunk = file.read(CHUNK)
+    chunk = file.read(CHUNK_BYTES)
     first = chunk.lstrip(_BLANK)[:1]
     is_document = first == b"[" or (first == b"{" and not is_lines)
     size, line_number, length = 0, 1, 0  # length: of the line that is not finished yet
     while chunk and (is_packed or not is_document):
         size += len(chunk)
         if is_packed:
-            limits.check_unpacked(size)
+            limits.check_unpacked_size(size)
         if not is_document:
             line_ends = [index for index in (chunk.find(b"\n"), chunk.find(b"\r")) if index >= 0]
             length += min(line_ends, default=len(chunk))
-            if length > limits.LINE_BYTES:
-                raise limits.too_long(line_number)
+            if length > limits.MAX_LINE_BYTES:
+                raise limits.make_long_line_error(line_number)
             if line_ends:
                 line_number += chunk.count(b"\n") or chunk.count(b"\r")
                 length = len(chunk) - 1 - max(chunk.rfind(b"\n"), chunk.rfind(b"\r"))
-        chunk = file.read(CHUNK)
+        chunk = file.read(CHUNK_BYTES)
 
 
-def open_member(archive: zipfile.ZipFile, member: zipfile.ZipInfo) -> IO[bytes]:
+def open_zip_member(archive: zipfile.ZipFile, member: zipfile.ZipInfo) -> IO[bytes]:
     """Opens a file in a zip file. Raises `BadZipFile` for bzip2 and LZMA, which Python unpacks without a bound."""
     if member.compress_type not in (zipfile.ZIP_STORED, zipfile.ZIP_DEFLATED):
         raise zipfile.BadZipFile("only the usual compression of zip files, deflate, is supported")
     return archive.open(member)
 
 
-def check_workbook(path: Path) -> None:
+def check_workbook_size(path: Path) -> None:
     """Raises `LimitError` if a workbook unpacks to too much, or if its sheets have too many cells.
 
     The reader fills a sheet up to its last row and column, so one distant cell can make billions.
@@ -70,18 +70,18 @@ def check_workbook(path: Path) -> None:
         return  # the old format is not compressed
     try:
         with zipfile.ZipFile(path) as archive:
-            limits.check_unpacked(sum(member.file_size for member in archive.infolist()))
-            cells = sum(_cells(archive, member) for member in archive.infolist())
+            limits.check_unpacked_size(sum(member.file_size for member in archive.infolist()))
+            cells = sum(_count_sheet_cells(archive, member) for member in archive.infolist())
     except (zipfile.BadZipFile, zlib.error, EOFError, RuntimeError, UnicodeDecodeError) as error:
         raise ConfigError(f"cannot be read as an Excel file: {error}") from error
-    limits.check_values(cells, path.stat().st_size)
+    limits.check_value_count(cells, path.stat().st_size)
 
 
-def _cells(archive: zipfile.ZipFile, member: zipfile.ZipInfo) -> int:
+def _count_sheet_cells(archive: zipfile.ZipFile, member: zipfile.ZipInfo) -> int:
     """Rows times columns of a sheet; 0 for other members. Reading to the end also checks the stated size."""
     rows, letters, rest = 0, {b""}, b""
-    with open_member(archive, member) as file:
-        while chunk := file.read(CHUNK):
+    with open_zip_member(archive, member) as file:
+        while chunk := file.read(CHUNK_BYTES):
             addresses = _CELL.findall(rest + chunk)
             letters.update(column for column, _ in addresses)
             rows = max([rows, *(int(row) for _, row in addresses)])
@@ -90,14 +90,14 @@ def _cells(archive: zipfile.ZipFile, member: zipfile.ZipInfo) -> int:
     return rows * reduce(lambda number, letter: 26 * number + letter - ord("A") + 1, last, 0)
 
 
-def check_parquet(path: Path, columns: Collection[str] | None = None) -> None:
+def check_parquet_size(path: Path, columns: Collection[str] | None = None) -> None:
     """Raises `LimitError` if these columns, by default all, have too many values or too much text."""
-    size = parquet_size(path, columns)
-    limits.check_values(size.cells, path.stat().st_size)
-    limits.check_unpacked(size.text_bytes)
+    size = measure_parquet_size(path, columns)
+    limits.check_value_count(size.cells, path.stat().st_size)
+    limits.check_unpacked_size(size.text_bytes)
 
 
-def parquet_size(
+def measure_parquet_size(
     source: Path | pa.BufferReader, columns: Collection[str] | None = None, keeps_dictionaries: bool = False
 ) -> ParquetSize:
     """The size of these columns after reading. The count of text stops soon after a limit.
@@ -128,17 +128,21 @@ def parquet_size(
                 if chunk.has_dictionary_page and column.path not in unexpanded:  # it holds a repeated text only once
                     max_expanded += values * chunk.total_uncompressed_size
                     text_columns.add(column.path)
-    if max_expanded <= limits.UNPACKED_BYTES or stored_bytes > limits.UNPACKED_BYTES or cells > limits.VALUES * POINT:
+    if (
+        max_expanded <= limits.MAX_UNPACKED_BYTES
+        or stored_bytes > limits.MAX_UNPACKED_BYTES
+        or cells > limits.MAX_VALUES * CELLS_PER_VALUE
+    ):
         return ParquetSize(cells, stored_bytes)
     expanded = 0
-    for batch in _dictionary_batches(source, sorted(text_columns)):
-        expanded += sum(map(_text_bytes, batch.columns))
-        if expanded > limits.UNPACKED_BYTES:
+    for batch in _read_dictionary_batches(source, sorted(text_columns)):
+        expanded += sum(map(_count_text_bytes, batch.columns))
+        if expanded > limits.MAX_UNPACKED_BYTES:
             break
     return ParquetSize(cells, max(stored_bytes, expanded))
 
 
-def _dictionary_batches(source: Path | pa.BufferReader, columns: list[str]) -> Iterator[pa.RecordBatch]:
+def _read_dictionary_batches(source: Path | pa.BufferReader, columns: list[str]) -> Iterator[pa.RecordBatch]:
     """The columns, with their texts as dictionaries.
 
     Each row group has its own dictionary, and pyarrow cannot join these in a nested column. So no batch spans two.
@@ -150,7 +154,7 @@ def _dictionary_batches(source: Path | pa.BufferReader, columns: list[str]) -> I
         yield from file.iter_batches(row_groups=[group], columns=columns)
 
 
-def _text_bytes(array: Any) -> int:
+def _count_text_bytes(array: Any) -> int:
     """The bytes of all texts in an array whose texts are dictionaries."""
     import pyarrow as pa
     import pyarrow.compute as pc
@@ -158,5 +162,5 @@ def _text_bytes(array: Any) -> int:
     if pa.types.is_dictionary(array.type):
         return int(pc.sum(pc.binary_length(array.dictionary).take(array.indices)).as_py() or 0)
     if pa.types.is_struct(array.type):
-        return sum(map(_text_bytes, array.flatten()))
-    return _text_bytes(array.values) if pa.types.is_nested(array.type) else 0
+        return sum(map(_count_text_bytes, array.flatten()))
+    return _count_text_bytes(array.values) if pa.types.is_nested(array.type) else 0

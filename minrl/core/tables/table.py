@@ -13,7 +13,7 @@ Row = Mapping[str, Any]
 
 
 @dataclass(frozen=True)
-class Table:
+class LazyTable:
     """The columns of a table in order, and a function that reads its rows with their numbers in the file, from 1.
 
     `read` starts from the first row at each call. It gets the names of the wanted columns, so formats that store
@@ -28,6 +28,6 @@ class Table:
 
 
 @lru_cache(10_000)
-def name_key(name: str) -> str:
+def normalize_column_name(name: str) -> str:
     """A key that is equal for names that differ only in case, spaces, ``_`` and ``-``."""
     return re.sub(r"[\s_-]+", "_", unicodedata.normalize("NFKC", name).strip().casefold())

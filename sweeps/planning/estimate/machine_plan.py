@@ -8,8 +8,8 @@ from dataclasses import replace
 from functools import partial
 from typing import TYPE_CHECKING
 
-from minrl.core.durations import duration
-from minrl.core.values import plural
+from minrl.core.durations import format_duration
+from minrl.core.values import pluralize
 from minrl.sweeps.file.values import GpuPrice
 from minrl.sweeps.planning.estimate.needs import get_grid_cell_name, print_disk_needs, print_memory_needs, print_warning
 from minrl.sweeps.planning.estimate.pace import compute_makespan
@@ -113,13 +113,13 @@ def _print_time_and_cost(
     if totals.seconds is None:
         console.print("no estimate of the time: some trials do not use a GPU")
         return
-    time_text = duration(compute_makespan(totals.trial_seconds, num_parallel))
+    time_text = format_duration(compute_makespan(totals.trial_seconds, num_parallel))
     cost_text = totals.describe_gpu_hours(price)
     if min(trials_per_gpu, num_parallel) > 1:
-        unshared_time = duration(compute_makespan(totals.trial_seconds, max(1, num_parallel // trials_per_gpu)))
+        unshared_time = format_duration(compute_makespan(totals.trial_seconds, max(1, num_parallel // trials_per_gpu)))
         time_text = f"{time_text} to {unshared_time}, because trials that share a GPU slow each other"
         cost_text = f"at most {cost_text}"
-    to_run = f"{plural(len(remaining), 'trial')} to run {'takes' if len(remaining) == 1 else 'take'}"
+    to_run = f"{pluralize(len(remaining), 'trial')} to run {'takes' if len(remaining) == 1 else 'take'}"
     console.print(f"{to_run} about {time_text}; {cost_text}", soft_wrap=True)
     console.print(FORECAST_NOTE, soft_wrap=True)
 

@@ -8,7 +8,7 @@ from typing import TYPE_CHECKING
 
 from rich.text import Text
 
-from minrl.core.durations import duration
+from minrl.core.durations import format_duration
 from minrl.core.nonfatal import warn_on_error
 from minrl.sweeps.planning.estimate.pace import compute_local_concurrency, compute_makespan, find_measured_speed
 from minrl.sweeps.planning.trials import PlannedTrial
@@ -63,7 +63,7 @@ def print_estimates(needs: Mapping[TrialEstimate, Sequence[str]], console: Conso
         subject = "every trial" if len(needs) == 1 else ", ".join(labels)
         console.print(build_estimate_table(need, f"estimate of {subject}"))
         if need.estimate_seconds is not None:
-            console.print(f"a trial takes about {duration(need.estimate_seconds.trial)}, with its evaluations")
+            console.print(f"a trial takes about {format_duration(need.estimate_seconds.trial)}, with its evaluations")
 
 
 def print_disk_needs(

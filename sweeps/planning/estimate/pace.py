@@ -157,7 +157,7 @@ def _measure_trial_speed(row: TrialRow) -> tuple[float, float, float] | None:
 
 def _sum_timings(record: TrialRecord, names: Sequence[str]) -> float:
     return math.fsum(
-        line.metrics.get(keys.timing(name), 0.0) for line in read_all_metric_lines(record) for name in names
+        line.metrics.get(keys.timing_key(name), 0.0) for line in read_all_metric_lines(record) for name in names
     )
 
 

@@ -6,7 +6,7 @@ from collections.abc import Mapping, Sequence
 from dataclasses import dataclass
 from pathlib import Path
 
-from minrl.core.durations import duration
+from minrl.core.durations import format_duration
 from minrl.sweeps.file.values import GpuPrice
 from minrl.sweeps.planning.estimate.needs import (
     count_expected_heldout,
@@ -129,7 +129,7 @@ def describe_cost(trials: Sequence[PlannedTrial], runs_dir: Path) -> str:
     """
     seconds = estimate_local_seconds(trials, runs_dir)
     if seconds is not None:
-        return f"{duration(seconds)} here"
+        return f"{format_duration(seconds)} here"
     needs = group_variants_by_estimate(trials)
     totals = forecast_sweep_totals(trials, needs)
     if totals.seconds is not None:

@@ -20,7 +20,7 @@ from minrl.analysis.runs.archive import load_built_in_runs
 from minrl.analysis.runs.load import load_sweep_runs
 from minrl.analysis.statistics.means import as_float
 from minrl.core import keys
-from minrl.core.addresses import default_uri
+from minrl.core.addresses import default_tracking_uri
 from minrl.core.errors import ConfigError, MachineError
 from minrl.sweeps.file.spec import SweepSpec
 from minrl.sweeps.planning.estimate.needs import count_expected_heldout
@@ -31,7 +31,7 @@ from minrl.trainer.trial.forecast.compute_time import count_eval_problems
 
 log = logging.getLogger(__name__)
 
-METRICS = (*KEY_PATTERNS, keys.PERF_WALL_TIME, keys.timing("*"))
+METRICS = (*KEY_PATTERNS, keys.PERF_WALL_TIME, keys.timing_key("*"))
 RATIO_ENDPOINTS = ("entropy_ratio", "kl_ratio")
 MIN_DF = 2  # of a measured standard deviation
 
@@ -125,7 +125,7 @@ def find_similar_runs(spec: SweepSpec, runs_dir: Path, uri: str | None = None) -
             plan = read_plan(folder) or {}
             is_same_sweep = folder.name == spec.name and plan.get("scale") == spec.scale
             if is_same_sweep or (spec.program is None and has_same_settings(spec, plan)):
-                yield load_sweep_runs(uri or default_uri(runs_dir), folder.name, METRICS, runs_dir=runs_dir)
+                yield load_sweep_runs(uri or default_tracking_uri(runs_dir), folder.name, METRICS, runs_dir=runs_dir)
         except (ConfigError, MachineError) as error:  # no metric yet, or what `minrl compare` reports
             log.debug("sweep %s shows no noise: %s", folder.name, error)
     built_in = load_built_in_runs(spec.name)

@@ -13,8 +13,8 @@ from minrl.analysis.runs import Runs
 from minrl.analysis.statistics.means import ALPHA, MIN_UNITS, choose_inference_scope, estimate_mean
 from minrl.analysis.statistics.power import TARGET_POWER, min_detectable_difference
 from minrl.core import keys
-from minrl.core.text_table import aligned
-from minrl.core.values import plural
+from minrl.core.text_table import align_columns
+from minrl.core.values import pluralize
 from minrl.sweeps.file.spec import SweepSpec
 from minrl.sweeps.planning.estimate.needs import print_warning
 from minrl.sweeps.planning.power.noise import SeedNoise, assume_seed_noise, has_same_settings, measure_seed_noise
@@ -42,7 +42,8 @@ def print_power_analysis(
     if num_seeds < MIN_UNITS:
         if len(spec.variants) > 1 or spec.axes:
             print_warning(
-                f"{plural(num_seeds, 'seed')} cannot show any difference: a verdict needs at least {MIN_UNITS}", console
+                f"{pluralize(num_seeds, 'seed')} cannot show any difference: a verdict needs at least {MIN_UNITS}",
+                console,
             )
         return None
     noises, source = _choose_noise(trials, similar_runs)
@@ -85,7 +86,7 @@ def _describe_noise(spec: SweepSpec, noises: Sequence[SeedNoise], source: Runs |
     text = f"Noise: a difference varies by {_format_point_range([noise.accuracy_sd for noise in noises])} between seeds"
     if source is None:
         return f"{text}. This range is assumed, until finished runs measure it."
-    finished = plural(int(source.runs["state"].isin(keys.ENDED).sum()), "finished run")
+    finished = pluralize(int(source.runs["state"].isin(keys.ENDED).sum()), "finished run")
     settings = "" if has_same_settings(spec, source.plan or {}) else ", which had other settings"
     return f"{text}, measured in {finished} of {source.sweep}{settings}."
 
@@ -118,7 +119,7 @@ def _describe_statement_power(spec: SweepSpec, model: str, num_seeds: int, noise
     command = f"minrl claims {spec.name}{format_claims_option(catalogue.file, [spec.name])}"
     return [
         f'The chance of a "yes" from `{command}`, if the paper is right:',
-        *(f"  {line}" for line in aligned(rows, "rrrl")),
+        *(f"  {line}" for line in align_columns(rows, "rrrl")),
         f"The effects are those of {model}. Figure 4, behind statements 3 and 4, shows only Llama.",
     ]
 

@@ -18,7 +18,7 @@ from typing import Any
 from ray.job_submission import JobDetails, JobStatus, JobSubmissionClient
 from rich.console import Console
 
-from minrl.core.errors import ConfigError, MachineError, nearest
+from minrl.core.errors import ConfigError, MachineError, did_you_mean
 from minrl.core.files import is_module_name
 from minrl.core.moved import OWN, PACKAGES
 from minrl.sweeps.file.spec import SweepSpec
@@ -177,7 +177,7 @@ def get_newest_job(client: JobSubmissionClient, sweep: str) -> JobDetails:
     jobs = list_newest_jobs(client)
     if sweep not in jobs:
         known = ", ".join(jobs) or "none"
-        raise ConfigError(f"no sweep {sweep!r} was submitted there{nearest(sweep, list(jobs))}; there: {known}")
+        raise ConfigError(f"no sweep {sweep!r} was submitted there{did_you_mean(sweep, list(jobs))}; there: {known}")
     return jobs[sweep]
 
 

@@ -15,14 +15,14 @@ from contextlib import suppress
 
 import psutil
 
-from minrl.core.signals import BY_SCHEDULERS, signals_blocked
+from minrl.core.signals import SCHEDULER_SIGNALS, block_scheduler_signals
 
 
 def main() -> int:
-    for number in BY_SCHEDULERS:
+    for number in SCHEDULER_SIGNALS:
         signal.signal(number, lambda *_: None)  # not SIG_IGN, which the command would inherit
     signal.signal(signal.SIGUSR2, lambda *_: _kill_child_processes())
-    with signals_blocked():
+    with block_scheduler_signals():
         process = subprocess.Popen(sys.argv[1:])
     return process.wait()
 

@@ -14,8 +14,8 @@ from functools import partial
 from pathlib import Path
 
 from minrl.core.errors import ConfigError, DamagedError
-from minrl.core.files import read_sealed
-from minrl.core.terminal import followed
+from minrl.core.files import read_checksummed_json
+from minrl.core.terminal import with_progress_bar
 from minrl.sweeps.planning.trials import PLAN_COPY, PLAN_FILE
 from minrl.sweeps.running.repair.leftovers import SUPERSEDED_DIR, make_superseded_path
 from minrl.sweeps.storage.sharing import STAGING_PREFIX
@@ -52,7 +52,7 @@ def find_file_faults(runs_dir: Path) -> Iterator[FileFault]:
     """Finds the faults of all files in `runs_dir`, sweep by sweep. Changes nothing."""
     for sweep_dir in sorted(path for path in runs_dir.iterdir() if path.is_dir() and not path.name.startswith(".")):
         yield from _find_plan_faults(sweep_dir)
-        trials = followed(sorted(sweep_dir.iterdir()), f"reading {sweep_dir.name}")
+        trials = with_progress_bar(sorted(sweep_dir.iterdir()), f"reading {sweep_dir.name}")
         records = (TrialRecord(path) for path in trials if _is_trial_folder(path))
         yield from [
             fault for record in records for fault in _find_trial_faults(record)
@@ -89,7 +89,7 @@ def _find_plan_faults(sweep_dir: Path) -> Iterator[FileFault]:
 
 def _is_intact(file: Path) -> bool:
     try:
-        read_sealed(file)
+        read_checksummed_json(file)
     except DamagedError:
         return False
     return True

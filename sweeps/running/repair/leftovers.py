@@ -13,8 +13,8 @@ from pathlib import Path
 from rich.console import Console
 
 from minrl.core.errors import ConfigError, DamagedError
-from minrl.core.locks import locked as locked_file
-from minrl.core.values import few
+from minrl.core.locks import hold_file_lock
+from minrl.core.values import join_truncated
 from minrl.sweeps.planning.ledger import TrialRow, TrialState
 from minrl.sweeps.progress.views import ReadRows
 from minrl.sweeps.storage.presence import list_live_workers
@@ -38,7 +38,7 @@ def lock_sweep(sweep_dir: Path) -> Iterator[None]:
     """Allows one submission of a sweep at a time. The operating system releases the lock when the process ends."""
     with ExitStack() as stack:
         try:
-            file = stack.enter_context(locked_file(sweep_dir / SWEEP_LOCK_FILE, wait=False))
+            file = stack.enter_context(hold_file_lock(sweep_dir / SWEEP_LOCK_FILE, wait=False))
         except BlockingIOError:
             holder = "`minrl work`" if list_live_workers(SharedFolder(sweep_dir)) else "another `minrl sweep`"
             raise SweepRunningError(f"{sweep_dir} is being run by {holder}: wait for it, or stop it first") from None
@@ -56,7 +56,7 @@ def lock_sweep_shared(sweep_dir: Path) -> Iterator[None]:
     """Keeps `minrl sweep` from running the sweep within the block, but not other workers."""
     with ExitStack() as stack:
         try:
-            file = stack.enter_context(locked_file(sweep_dir / SWEEP_LOCK_FILE, wait=False, shared=True))
+            file = stack.enter_context(hold_file_lock(sweep_dir / SWEEP_LOCK_FILE, wait=False, shared=True))
         except BlockingIOError:
             raise SweepRunningError(
                 f"{sweep_dir} is being run by `minrl sweep`, which workers cannot join: wait for it, or stop it first"
@@ -119,8 +119,8 @@ def describe_resumed_trials(to_run: Sequence[TrialRow]) -> list[str]:
         else:
             restarting.append(f"{row.name}{failed or ', which was stopped'} before its first checkpoint")
     waiting = f"{len(to_run) - len(started)} not begun yet" if started and len(started) < len(to_run) else ""
-    fresh = "; ".join(filter(None, (few(restarting, MAX_LISTED_TRIALS, "; "), waiting)))
-    lines = {"resuming": few(resuming, MAX_LISTED_TRIALS, "; "), "from the start": fresh}
+    fresh = "; ".join(filter(None, (join_truncated(restarting, MAX_LISTED_TRIALS, "; "), waiting)))
+    lines = {"resuming": join_truncated(resuming, MAX_LISTED_TRIALS, "; "), "from the start": fresh}
     return [f"{heading}: {names}" for heading, names in lines.items() if names]
 
 

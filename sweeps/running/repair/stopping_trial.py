@@ -7,7 +7,7 @@ from collections.abc import Sequence
 from contextlib import suppress
 from dataclasses import replace
 
-from minrl.core.errors import ConfigError, DamagedError, nearest
+from minrl.core.errors import ConfigError, DamagedError, did_you_mean
 from minrl.sweeps.planning.ledger import FINISHED_STATES, TrialRow, TrialState
 from minrl.trainer.records.checksums import CHECKSUMS_FILE
 from minrl.trainer.records.directory import LifecycleState, TrialRecord, TrialStatus
@@ -21,7 +21,9 @@ def find_trial(rows: Sequence[TrialRow], name: str) -> TrialRow:
     names = {get_short_trial_name(row): row for row in rows}
     known = {**names, **{row.path.name: row for row in rows}, **{row.name: row for row in rows}}
     if name not in known:
-        raise ConfigError(f"no trial {name!r}{nearest(name, list(names))}: `minrl status SWEEP --trials` lists them")
+        raise ConfigError(
+            f"no trial {name!r}{did_you_mean(name, list(names))}: `minrl status SWEEP --trials` lists them"
+        )
     return known[name]
 
 

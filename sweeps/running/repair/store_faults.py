@@ -10,10 +10,10 @@ from collections.abc import Iterator
 from functools import partial
 from pathlib import Path
 
-from minrl.core.addresses import default_uri, sqlite_file
+from minrl.core.addresses import default_tracking_uri, parse_sqlite_path
 from minrl.core.errors import DamagedError
 from minrl.core.keys import SINGLE
-from minrl.core.terminal import followed, open_console
+from minrl.core.terminal import open_console, with_progress_bar
 from minrl.sweeps.running.repair.doctor import FileFault
 from minrl.sweeps.running.repair.leftovers import lock_sweep
 from minrl.sweeps.running.repair.syncing import list_syncable_sweeps, list_trial_records, sync_to_mlflow
@@ -35,8 +35,8 @@ def find_mlflow_faults(runs_dir: Path, tracking_uri: str | None) -> Iterator[Fil
     Without `tracking_uri`, the store is the file in `runs_dir`, if there is or was one. Raises `ConfigError` if the
     store does not answer.
     """
-    uri = tracking_uri or default_uri(runs_dir)
-    file = sqlite_file(uri)
+    uri = tracking_uri or default_tracking_uri(runs_dir)
+    file = parse_sqlite_path(uri)
     if tracking_uri is None and file is not None and not file.is_file():
         if any(
             _was_sent_to(file, record)
@@ -78,7 +78,7 @@ def _rebuild_store(uri: str, file: Path, runs_dir: Path) -> None:
 def _was_sent_to(file: Path, record: TrialRecord) -> bool:
     """Whether the trial was sent to this database, possibly before the runs folder was moved."""
     uri = read_mirror_file(record.path).get("uri")
-    sent_to = sqlite_file(str(uri)) if uri else None
+    sent_to = parse_sqlite_path(str(uri)) if uri else None
     if sent_to is None or sent_to.name != file.name:
         return False
     return sent_to.resolve() == file.resolve() or not sent_to.parent.is_dir()
@@ -93,7 +93,7 @@ def _list_records_or_empty(sweep_dir: Path) -> list[TrialRecord]:
 
 def _find_unsynced_trials(sweep_dir: Path, uri: str) -> Iterator[FileFault]:
     tracking = MlflowTarget(uri, None)
-    records = followed(_list_records_or_empty(sweep_dir), f"comparing {sweep_dir.name} with MLflow")
+    records = with_progress_bar(_list_records_or_empty(sweep_dir), f"comparing {sweep_dir.name} with MLflow")
     for gap in find_unsynced_data(tracking, sweep_dir.name, records):
         if gap and not gap.only_newer:
             yield FileFault(

@@ -7,9 +7,9 @@ from pathlib import Path
 
 from rich.console import Console
 
-from minrl.core.errors import ConfigError, nearest
+from minrl.core.errors import ConfigError, did_you_mean
 from minrl.core.keys import SINGLE
-from minrl.core.terminal import followed
+from minrl.core.terminal import with_progress_bar
 from minrl.sweeps.planning.ledger import list_sweep_names, read_ledger, reject_archive
 from minrl.sweeps.planning.trials import read_plan
 from minrl.sweeps.progress.conclusion import get_final_mlflow_state
@@ -45,7 +45,7 @@ def sync_to_mlflow(
         raise ConfigError(f"no sweep in {runs_dir}: run `minrl sweep demo`, or give another --runs-dir")
     for name in names:
         if name not in known:
-            raise ConfigError(f"no sweep {name!r} in {runs_dir}{nearest(name, known)}; there: {', '.join(known)}")
+            raise ConfigError(f"no sweep {name!r} in {runs_dir}{did_you_mean(name, known)}; there: {', '.join(known)}")
     sweeps = list(dict.fromkeys(names or known))
     _check_variants(policies, [runs_dir / name for name in sweeps])
     prepare_mlflow_store(uri)
@@ -84,7 +84,7 @@ def _check_variants(variants: Collection[str], folders: Sequence[Path]) -> None:
     )
     for variant in variants:
         if variant not in known:
-            raise ConfigError(f"no trial is of a variant {variant!r}{nearest(variant, sorted(known))}")
+            raise ConfigError(f"no trial is of a variant {variant!r}{did_you_mean(variant, sorted(known))}")
 
 
 def _list_intact_records(sweep_dir: Path) -> list[TrialRecord]:
@@ -101,9 +101,9 @@ def _sync_sweep(sweep: str, sweep_dir: Path, uri: str, console: Console) -> tupl
     plan, records = read_plan(sweep_dir), list_trial_records(sweep_dir)
     num_corrupted = sum(next(find_record_damage(record), None) is not None for record in records)
     tracking = MlflowTarget(uri, ensure_sweep_run(uri, sweep, plan) if plan is not None else None)
-    compared = find_unsynced_data(tracking, sweep, followed(records, f"comparing {sweep} with MLflow"))
+    compared = find_unsynced_data(tracking, sweep, with_progress_bar(records, f"comparing {sweep} with MLflow"))
     gaps = [gap for gap in compared if gap]
-    for gap in followed(gaps, f"sending {sweep}"):
+    for gap in with_progress_bar(gaps, f"sending {sweep}"):
         if not resend_trial_to_mlflow(tracking, gap):
             break
     unsent = [gap for gap in find_unsynced_data(tracking, sweep, [gap.record for gap in gaps]) if gap] if gaps else []

@@ -15,7 +15,7 @@ from pathlib import Path
 from typing import Any
 
 from minrl.core.files import read_json, write_json
-from minrl.core.locks import locked
+from minrl.core.locks import hold_file_lock
 from minrl.core.machine_check import query_gpus
 from minrl.trainer.records.owner import is_process_alive
 
@@ -91,7 +91,7 @@ def _release_gpus() -> None:
 def _edit_reservations() -> Iterator[list[dict[str, Any]]]:
     """Yields the GPU reservations of running workers under a lock, and saves changes after the block."""
     file = Path(tempfile.gettempdir(), f"minrl-gpus-{os.getuid()}.json")
-    with locked(file.with_suffix(".lock")):
+    with hold_file_lock(file.with_suffix(".lock")):
         stored = read_json(file)["uses"] if file.exists() else []
         reservations = [
             reservation for reservation in stored if is_process_alive(reservation["pid"], reservation["since"])

@@ -13,7 +13,7 @@ from multiprocessing.process import BaseProcess
 from types import TracebackType
 from typing import Self
 
-from minrl.core.signals import REQUESTS
+from minrl.core.signals import STOP_SIGNALS
 from minrl.sweeps.running.job import ERROR_KEY, TrialJob, TrialRunner
 
 PROCESS_DIED_MESSAGE = "its process died: it crashed or was killed, perhaps out of memory"
@@ -53,7 +53,7 @@ class TrialProcess:
             parent_pipe, child_pipe = multiprocessing.Pipe()
             process = multiprocessing.get_context("spawn").Process(target=_serve_jobs, args=(child_pipe,))
             resource_tracker.ensure_running()  # its start would unblock signals
-            previous_mask = signal.pthread_sigmask(signal.SIG_BLOCK, REQUESTS)  # until the process has its handlers
+            previous_mask = signal.pthread_sigmask(signal.SIG_BLOCK, STOP_SIGNALS)  # until the process has its handlers
             try:
                 process.start()
             finally:
@@ -98,9 +98,9 @@ class TrialProcess:
 def _serve_jobs(pipe: Connection) -> None:
     """Trains what the worker sends. Signals to stop are for the worker, which then writes to its stop file."""
     os.setsid()  # away from the terminal's Ctrl-C, which would also end the processes that are started here
-    for signal_number in REQUESTS:
+    for signal_number in STOP_SIGNALS:
         signal.signal(signal_number, lambda *_: None)  # not SIG_IGN, which a custom trainer would inherit
-    signal.pthread_sigmask(signal.SIG_UNBLOCK, REQUESTS)
+    signal.pthread_sigmask(signal.SIG_UNBLOCK, STOP_SIGNALS)
     threading.Thread(target=_exit_when_worker_dies, daemon=True).start()
     while True:
         pipe.send(_run_job(pipe.recv()))

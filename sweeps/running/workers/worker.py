@@ -18,7 +18,7 @@ from typing import Any
 
 from rich.console import Console
 
-from minrl.core.addresses import sqlite_file
+from minrl.core.addresses import parse_sqlite_path
 from minrl.core.errors import DamagedError, MachineError
 from minrl.core.nonfatal import warn_on_error
 from minrl.sweeps.planning.estimate.gpu_sharing import choose_gpu_reservations
@@ -184,7 +184,7 @@ class SweepWorker:
         self._shared = shared
         self._stop, self._console = stop, console
         # Several machines must not write to an SQLite file at the same time, so this process writes there, in turn.
-        self._sqlite_tracking = tracking if tracking is not None and sqlite_file(tracking.uri) else None
+        self._sqlite_tracking = tracking if tracking is not None and parse_sqlite_path(tracking.uri) else None
         gpus = choose_gpu_reservations(trials, False, console)
         self._jobs = {
             trial.identity.trial_id: build_trial_job(

@@ -9,7 +9,7 @@ from functools import cache
 import yaml
 
 from minrl.core.errors import ConfigError
-from minrl.core.values import written
+from minrl.core.values import format_scalar
 from minrl.sweeps.studies.audit.candidates import build_selection_config
 from minrl.sweeps.studies.audit.formula import (
     AdvantageForm,
@@ -102,7 +102,9 @@ def translate_to_settings(formula: GradientFormula, start: str, temperature: flo
     for change in changes:
         proposed = accepted | change
         overrides = [
-            f"algorithm.{key}={written(value)}" for key, value in proposed.items() if value != getattr(original, key)
+            f"algorithm.{key}={format_scalar(value)}"
+            for key, value in proposed.items()
+            if value != getattr(original, key)
         ]
         try:
             algorithm = _compose_algorithm(f"algorithm={start}", *overrides)

@@ -10,9 +10,9 @@ from dataclasses import dataclass, field
 from pathlib import Path
 from typing import Any
 
-from minrl.core.encodings import decoded
+from minrl.core.encodings import decode_text
 from minrl.core.errors import ConfigError
-from minrl.core.text_table import aligned
+from minrl.core.text_table import align_columns
 from minrl.sweeps.studies.audit.checks import SOUND_CHECKS, SOUND_DESCRIPTIONS, describe_checks, read_format_1_checks
 from minrl.sweeps.studies.audit.expectation import ExpectedFormula, merge_fields
 from minrl.sweeps.studies.audit.formula import (
@@ -125,10 +125,10 @@ class Audit:
                 (get_part_label(name), self._describe_part(name), str(self.expected_parts[name]))
                 for name in self.differences
             ]
-            return aligned([("part", "your trainer", str(self.expected)), *rows], "lll")
+            return align_columns([("part", "your trainer", str(self.expected)), *rows], "lll")
         names = [name for name, words in self.parts.items() if words not in (None, SOUND_DESCRIPTIONS.get(name))]
         known = [(get_part_label(name), self._describe_part(name)) for name in names]
-        return aligned([("part", "your trainer"), *known], "ll") if known else []
+        return align_columns([("part", "your trainer"), *known], "ll") if known else []
 
     def _describe_part(self, name: str) -> str:
         """The words for a part. A clip is marked if its distance from 1 is hardly known."""
@@ -151,7 +151,7 @@ class Audit:
 def read_stored_audit(file: Path) -> ExpectedFormula:
     """An earlier audit, from the output of `--json`. Raises `ConfigError` for any other file."""
     try:
-        content = json.loads(decoded(file.read_bytes()))
+        content = json.loads(decode_text(file.read_bytes()))
         if content["kind"] != KIND:
             raise ValueError(content["kind"])
         is_newer = content["format"] > FORMAT

@@ -8,8 +8,8 @@ from collections.abc import Sequence
 from dataclasses import replace
 from pathlib import Path
 
-from minrl.core.errors import ConfigError, nearest
-from minrl.core.files import local_path, write_atomically
+from minrl.core.errors import ConfigError, did_you_mean
+from minrl.core.files import parse_user_path, write_atomically
 from minrl.sweeps.studies.audit import assumptions
 from minrl.sweeps.studies.audit.checks import SOUND_CHECKS, describe_checks, has_finding
 from minrl.sweeps.studies.audit.clues import (
@@ -57,9 +57,9 @@ def load_expected_formula(name: str) -> ExpectedFormula:
     """Loads a preset of `algorithm`, or the file of an earlier audit. Raises `ConfigError` for any other name."""
     known = list_presets("algorithm")
     if name not in known:
-        if (file := local_path(name, "--expect")).is_file():
+        if (file := parse_user_path(name, "--expect")).is_file():
             return read_stored_audit(file)
-        raise ConfigError(f"--expect {name} is neither a preset nor a file{nearest(name, known)}")
+        raise ConfigError(f"--expect {name} is neither a preset nor a file{did_you_mean(name, known)}")
     formula = derive_formula(load_algorithm_preset(name))
     if formula is None:
         raise ConfigError(f"an audit has no formula for the preset {name}: expect another, or leave out --expect")

@@ -11,7 +11,7 @@ from collections.abc import Mapping, Sequence
 from pathlib import Path
 
 from minrl.core.errors import ConfigError
-from minrl.core.terminal import escape_all
+from minrl.core.terminal import escape_unprintable
 from minrl.sweeps.other_trainers.process import start_guarded_command
 from minrl.sweeps.studies.audit import minrl_probe
 from minrl.sweeps.studies.audit.model import write_probe_model
@@ -101,5 +101,5 @@ def _format_output_tail(output: Path) -> str:
     with output.open("rb") as file:
         file.seek(max(0, output.stat().st_size - 8000))
         lines = [line for line in file.read().decode(errors="replace").splitlines() if line.strip()]
-    tail = "".join(f"\n  {escape_all(line)}" for line in lines[-MAX_OUTPUT_LINES:])
+    tail = "".join(f"\n  {escape_unprintable(line)}" for line in lines[-MAX_OUTPUT_LINES:])
     return f". Its last output:{tail[-850:]}" if tail else ""

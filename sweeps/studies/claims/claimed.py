@@ -20,7 +20,7 @@ from minrl.analysis.runs.comparability import list_varied_settings
 from minrl.analysis.runs.planned import PlannedRun, build_planned_runs
 from minrl.analysis.runs.pool import pool_sweeps
 from minrl.analysis.runs.untrained import add_untrained_variant
-from minrl.core.errors import ConfigError, nearest
+from minrl.core.errors import ConfigError, did_you_mean
 from minrl.core.text_table import TextTable
 from minrl.sweeps.file.spec import SweepSpec, find_sweep_file, load_spec
 from minrl.sweeps.planning.estimate.totals import describe_cost
@@ -84,7 +84,7 @@ def _find_claim_trials(claim: Claim, runs: Runs, catalogue: ClaimCatalogue, erro
         try:
             selection = select_runs_for_test(runs, catalogue, claim, test)
             if absent := selection.absent:
-                hint = nearest(absent[0], runs.variants)
+                hint = did_you_mean(absent[0], runs.variants)
                 raise ConfigError(f"there is no trial of {', '.join(absent)}{format_axis_suffix(test.at)}{hint}")
         except ConfigError as error:
             raise ConfigError(f"{error_prefix}, {test.pair}: {error}") from error

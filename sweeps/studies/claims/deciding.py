@@ -29,7 +29,7 @@ from minrl.analysis.measures.evaluation_time import choose_problems_option
 from minrl.analysis.runs import Runs
 from minrl.analysis.runs.source import open_sources
 from minrl.analysis.runs.untrained import UNTRAINED_VARIANT
-from minrl.core.commands import with_commands
+from minrl.core.commands import expand_cli_commands
 from minrl.core.errors import ConfigError
 from minrl.core.nonfatal import warn_on_error
 from minrl.sweeps.file.spec import SweepSpec
@@ -86,7 +86,7 @@ def submit_until_decided(
                 result = describe_verdict(
                     verdict if num_seeds == max_seeds else replace(verdict, more_seeds=None)
                 )  # this loop adds them
-                text = with_commands(
+                text = expand_cli_commands(
                     f"with {num_seeds} seeds, claim {verdict.claim.id}: {result}", submission.runs_dir, submission.uri
                 )
                 console.print(text, soft_wrap=True)

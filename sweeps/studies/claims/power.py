@@ -15,7 +15,7 @@ from minrl.analysis.measures.cost import estimate_seed_cost
 from minrl.analysis.measures.ends import END_SCORE_ALIASES
 from minrl.analysis.runs import Runs
 from minrl.analysis.statistics.power import TARGET_POWER
-from minrl.core.durations import duration
+from minrl.core.durations import format_duration
 from minrl.core.errors import ConfigError
 
 MAX_SUGGESTED_SEEDS = 30  # seeds; a larger study is not suggested
@@ -74,7 +74,7 @@ def _describe_seed_plans(plans: Sequence[SeedPlan]) -> str:
     return (
         f"{TARGET_POWER:.0%} power for the smallest relevant difference in final accuracy needs "
         f"{_format_range(str(seeds[0]), str(seeds[-1]))} seeds{qualifier} with evaluation.final_k={plans[0].responses}: "
-        f"about {_format_range(duration(seconds[0]), duration(seconds[-1]))} at the speed of earlier runs"
+        f"about {_format_range(format_duration(seconds[0]), format_duration(seconds[-1]))} at the speed of earlier runs"
     )
 
 

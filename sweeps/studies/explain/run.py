@@ -12,9 +12,9 @@ import pandas as pd
 from minrl.analysis.figures.files import find_browser, write_drawings
 from minrl.analysis.figures.updates import draw_update_contributions
 from minrl.analysis.runs.explanation import ALL_RESPONSES, FOLDER, Explanation, UpdateSimilarity
-from minrl.core.durations import duration
+from minrl.core.durations import format_duration
 from minrl.core.errors import ConfigError
-from minrl.core.seeds import derive
+from minrl.core.seeds import derive_seed
 from minrl.sweeps.studies.explain import estimates
 from minrl.sweeps.studies.explain.batches import BatchGradients, compute_batch_gradients, get_response_kind_names
 from minrl.sweeps.studies.explain.sketch import GradientProjector
@@ -86,7 +86,7 @@ class GradientLab:
         )
         assert isinstance(self.parts.engine, TorchEngine)
         self.sketch = GradientProjector(
-            self.parts.engine.policy, self._passes, self.weights, derive(config.seed, "sketch")
+            self.parts.engine.policy, self._passes, self.weights, derive_seed(config.seed, "sketch")
         )
         self._variants: dict[str, ExplainedVariant] = {}
         for name, variant in self.source.variants.items():
@@ -100,7 +100,7 @@ class GradientLab:
 
     def make_batch(self, number: int) -> SharedBatch:
         """Makes a batch with its own problems and seed. It has the checkpoint's step, for methods with a schedule."""
-        config = replace(self.parts.config, seed=derive(self.parts.config.seed, "explain", number))
+        config = replace(self.parts.config, seed=derive_seed(self.parts.config.seed, "explain", number))
         order = ProblemOrder(self.parts.order.problems, config.rollout.prompts_per_step, config.seed)
         return SharedBatch(replace(self.parts, config=config, order=order), self.source.step or 1)
 
@@ -168,7 +168,7 @@ def explain_sweep(
     num_batches = choose_num_batches(source.config, request.responses)
     seconds = estimate_sampling_seconds(source, num_batches)
     if seconds is not None and seconds > SLOW_SAMPLING_S:
-        log.warning("sampling %d batches takes an estimated %s on one GPU", num_batches, duration(seconds))
+        log.warning("sampling %d batches takes an estimated %s on one GPU", num_batches, format_duration(seconds))
     batches = list[BatchGradients]()
     lab = GradientLab(source, request.runs_dir, choose_sketch_size(num_batches, len(source.variants)))
     try:

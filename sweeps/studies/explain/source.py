@@ -10,7 +10,7 @@ from pathlib import Path
 import psutil
 import torch
 
-from minrl.core.errors import ConfigError, nearest
+from minrl.core.errors import ConfigError, did_you_mean
 from minrl.sweeps.file.spec import SweepSpec, find_sweep_file, list_built_in_sweeps, load_spec
 from minrl.sweeps.planning.ledger import read_ledger, reject_archive
 from minrl.sweeps.planning.trials import expand_to_trials, read_plan
@@ -73,7 +73,9 @@ def load_spec_to_explain(sweep: str, runs_dir: Path, allow_code: Sequence[str]) 
 
 def choose_baseline_variant(spec: SweepSpec, against: str | None) -> str:
     if against is not None and against not in spec.variants:
-        raise ConfigError(f"--against: {spec.source} has no variant {against!r}{nearest(against, list(spec.variants))}")
+        raise ConfigError(
+            f"--against: {spec.source} has no variant {against!r}{did_you_mean(against, list(spec.variants))}"
+        )
     return against or ("grpo" if "grpo" in spec.variants else next(iter(spec.variants)))
 
 

@@ -7,8 +7,8 @@ from pathlib import Path
 
 from rich.console import Console
 
-from minrl.core.durations import duration
-from minrl.core.values import plural
+from minrl.core.durations import format_duration
+from minrl.core.values import pluralize
 from minrl.sweeps.file.values import GpuPrice
 from minrl.sweeps.planning.estimate.needs import print_warning
 from minrl.sweeps.planning.estimate.totals import FORECAST_NOTE, SweepTotals
@@ -73,11 +73,11 @@ def _format_measurement_rows(trial: RehearsedTrial) -> Iterator[tuple[str, str]]
 def print_totals(totals: SweepTotals, trials: int, is_measured: bool, price: GpuPrice | None, console: Console) -> None:
     needs = []
     if totals.seconds is not None:
-        needs.append(f"about {duration(totals.seconds)} on {totals.machine}")
+        needs.append(f"about {format_duration(totals.seconds)} on {totals.machine}")
     if totals.gpu_hours:
         needs.append(totals.describe_gpu_hours(price))
     needs.append(f"{format_byte_size(totals.disk_bytes)} of disk space")
-    console.print(f"{plural(trials, 'trial')} to run: {'; '.join(needs)}", soft_wrap=True)
+    console.print(f"{pluralize(trials, 'trial')} to run: {'; '.join(needs)}", soft_wrap=True)
     if is_measured:
         console.print(
             "This follows from the first step. If responses grow in training, it takes longer.", soft_wrap=True
@@ -99,4 +99,4 @@ def print_conclusion(rehearsal: Rehearsal, log: Path, seconds: float, console: C
         advice = (
             ". Repeat it on the machine with the GPUs" if any(trial.is_shrunk for trial in rehearsal.trials) else ""
         )
-        console.print(f"the rehearsal passed in {duration(seconds)}{advice}", style="green", soft_wrap=True)
+        console.print(f"the rehearsal passed in {format_duration(seconds)}{advice}", style="green", soft_wrap=True)

@@ -17,7 +17,7 @@ from typing import Any, TextIO
 
 from rich.console import Console
 
-from minrl.core.durations import duration
+from minrl.core.durations import format_duration
 from minrl.core.host import read_host_memory
 from minrl.core.nonfatal import warn_on_error
 from minrl.sweeps.studies.rehearsal.display import print_first_step
@@ -128,7 +128,7 @@ class _StageProcess:
             case "passed":
                 result.checks[value] = time.monotonic() - self._started_at
                 self._started_at = time.monotonic()
-                self._print(f"  ok      {value} ({duration(result.checks[value])})")
+                self._print(f"  ok      {value} ({format_duration(result.checks[value])})")
             case "measured":
                 for name, number in value.items():
                     is_peak = name.endswith("_bytes")

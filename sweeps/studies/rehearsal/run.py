@@ -14,9 +14,9 @@ from rich.console import Console
 
 from minrl.core.errors import ConfigError
 from minrl.core.host import read_host_memory
-from minrl.core.locks import locked
+from minrl.core.locks import hold_file_lock
 from minrl.core.nonfatal import warn_on_error
-from minrl.core.values import plural, written
+from minrl.core.values import format_scalar, pluralize
 from minrl.sweeps.planning.estimate.needs import print_setting_warnings
 from minrl.sweeps.planning.estimate.totals import SweepTotals, forecast_sweep_totals
 from minrl.sweeps.planning.trials import PlannedTrial
@@ -71,7 +71,9 @@ def rehearse_sweep(submission: Submission, console: Console) -> Rehearsal:
     check_machine(submission, [trial for trial in trials if not lacks_gpus(trial.config)], console)
     for config in configs:
         check_task(config)
-    console.print(f"{spec.name}: {plural(len(groups), 'short trial')} for {plural(sum(map(len, groups)), 'variant')}")
+    console.print(
+        f"{spec.name}: {pluralize(len(groups), 'short trial')} for {pluralize(sum(map(len, groups)), 'variant')}"
+    )
     if any(map(lacks_gpus, configs)):
         console.print(
             "this machine lacks the GPUs, so it uses a small stand-in for the model, and small batches", soft_wrap=True
@@ -105,7 +107,7 @@ def rehearse_sweep(submission: Submission, console: Console) -> Rehearsal:
 def _scratch_folder(submission: Submission) -> Iterator[Path]:
     """A folder on the disk of the runs, where no command looks for trials."""
     folder = submission.runs_dir / REHEARSALS_DIR / submission.spec.name
-    with locked(folder.with_name(f"{folder.name}.lock")):
+    with hold_file_lock(folder.with_name(f"{folder.name}.lock")):
         shutil.rmtree(folder, ignore_errors=True)  # of a rehearsal that was killed
         folder.mkdir(parents=True)
         try:
@@ -152,7 +154,7 @@ def _rehearse_with_oom_retries(job: RehearsalJob, log: Path, console: Console) -
         if not changes:
             break
         settings.update(changes)
-        text = " ".join(f"{key}={written(value)}" for key, value in settings.items())
+        text = " ".join(f"{key}={format_scalar(value)}" for key, value in settings.items())
         console.print(f"trying again with {text}", soft_wrap=True)
         attempt = _rehearse_once(replace(job, config=with_settings(job.config, settings)), log, console)
         result.fits_with, result.fails_with = (text, None) if attempt.failure is None else (None, text)
@@ -267,7 +269,7 @@ def _describe_memory_shortage(rehearsed: Sequence[RehearsedTrial], concurrency: 
     needed = concurrency * trial_bytes
     if needed > usable:
         yield (
-            f"with {plural(concurrency, 'trial')} at a time, the sweep needs {format_byte_size(needed)} of host memory, and "
+            f"with {pluralize(concurrency, 'trial')} at a time, the sweep needs {format_byte_size(needed)} of host memory, and "
             f"Ray leaves {format_byte_size(usable)} on this machine: add --concurrency {int(usable // trial_bytes)}"
         )
 

@@ -11,7 +11,7 @@ from collections.abc import Collection, Mapping, Sequence
 from dataclasses import dataclass, replace
 
 from minrl.core.errors import ConfigError
-from minrl.core.values import scalar
+from minrl.core.values import parse_scalar
 from minrl.sweeps.file.spec import Scalar
 
 MAX_ADDED_VALUES = 2  # values beyond each end of the given ones
@@ -92,7 +92,7 @@ def parse_tuning_values(options: Sequence[str]) -> dict[str, tuple[Scalar, ...]]
     for option in options:
         key, _, listed = option.partition("=")
         texts = [text.strip() for text in listed.split(",")]
-        values = tuple(scalar(text) for text in texts if text)
+        values = tuple(parse_scalar(text) for text in texts if text)
         if not key or key in parsed or len(set(values)) < 2 or len(set(values)) < len(values):
             raise ConfigError(f"--over {option!r}: write each setting once, with different values: optim.lr=1e-4,3e-4")
         parsed[key] = values

@@ -23,12 +23,12 @@ from minrl.analysis.measures.spent import pivot_metric_by_step
 from minrl.analysis.runs import ALL_KEYS, Runs, has_custom_trainer
 from minrl.analysis.runs.source import open_source
 from minrl.core import keys
-from minrl.core.commands import command
-from minrl.core.durations import duration
+from minrl.core.commands import format_cli_command
+from minrl.core.durations import format_duration
 from minrl.core.errors import ConfigError
 from minrl.core.nonfatal import warn_on_error
 from minrl.core.text_table import TextTable
-from minrl.core.values import plural, written
+from minrl.core.values import format_scalar, pluralize
 from minrl.sweeps.file.command import format_command_setting
 from minrl.sweeps.file.spec import SPECS_DIR, Scalar, SweepSpec
 from minrl.sweeps.file.values import TuningRecord
@@ -118,7 +118,7 @@ def tune_sweep(submission: Submission, grid: TuningGrid, seeds: Sequence[int], f
         if wider == grid or not _has_valid_trials(build_tuning_sweep(spec, wider, seeds)):
             continue
         for key, values in wider.items():
-            if added := [written(value) for value in values.tried if value not in grid[key].tried]:
+            if added := [format_scalar(value) for value in values.tried if value not in grid[key].tried]:
                 message = f"\na best value is at an end of the grid: all variants are also trained at {key}="
                 console.print(message + ", ".join(added), soft_wrap=True)
         grid, chosen = wider, {}  # a trunk or teacher may have another best value now
@@ -136,7 +136,9 @@ def tune_sweep(submission: Submission, grid: TuningGrid, seeds: Sequence[int], f
     with warn_on_error("the table of best settings"):
         _print_best_settings(grid, chosen, means, console)
     with warn_on_error("the summary of the tuning"):
-        _print_cost(tuned, command(f"sweep {shlex.quote(str(file))}", submission.runs_dir, submission.uri), console)
+        _print_cost(
+            tuned, format_cli_command(f"sweep {shlex.quote(str(file))}", submission.runs_dir, submission.uri), console
+        )
     return 0
 
 
@@ -155,7 +157,7 @@ def _print_best_settings(
     means: Mapping[str, Mapping[TuningCell, float]],
     console: Console,
 ) -> None:
-    rows = [(variant, *map(written, cell), f"{means[variant][cell]:.3f}") for variant, cell in chosen.items()]
+    rows = [(variant, *map(format_scalar, cell), f"{means[variant][cell]:.3f}") for variant, cell in chosen.items()]
     console.print()
     console.print(TextTable(["variant", *(f"best {key}" for key in grid), "accuracy"], rows, "lr"))
     for index, (key, values) in enumerate(grid.items()):
@@ -167,11 +169,11 @@ def _print_best_settings(
 def _print_cost(tuned: TuningRecord, next_command: str, console: Console) -> None:
     tokens = tuned.cost.get("generated_tokens")
     seconds = tuned.cost.get("training_seconds")
-    spent = [plural(int(tuned.cost["trials"]), "trial")]
+    spent = [pluralize(int(tuned.cost["trials"]), "trial")]
     if tokens is not None:
         spent.append(f"{tokens:,} generated tokens")
     if seconds is not None:
-        spent.append(f"{duration(seconds)} of training")
+        spent.append(f"{format_duration(seconds)} of training")
     console.print(f"\ntuning has cost {', '.join(spent)}", soft_wrap=True)
     console.print("to train and compare the tuned variants with new seeds:", soft_wrap=True)
     console.print(Text.assemble("  ", (next_command, "bold")), soft_wrap=True)
@@ -200,10 +202,10 @@ def compute_mean_accuracies(runs: Runs, grid: TuningGrid) -> dict[str, dict[Tuni
     if (missing := table[values != values]).size:
         first = missing.iloc[0]
         raise ConfigError(f"{first['point']} with seed {first['seed']} was not evaluated at its end")
-    tried = {key: {written(value): value for value in values.tried} for key, values in grid.items()}
+    tried = {key: {format_scalar(value): value for value in values.tried} for key, values in grid.items()}
     accuracies: dict[str, dict[TuningCell, list[float]]] = {}
     for row, value in zip(table.to_dict("records"), values, strict=True):
-        cell = tuple(by_text[written(row[key])] for key, by_text in tried.items())
+        cell = tuple(by_text[format_scalar(row[key])] for key, by_text in tried.items())
         accuracies.setdefault(str(row["variant"]), {}).setdefault(cell, []).append(float(value))
     return {
         variant: {cell: sum(per_seed) / len(per_seed) for cell, per_seed in cells.items()}

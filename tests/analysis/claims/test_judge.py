@@ -33,7 +33,7 @@ if TYPE_CHECKING:
 
 pytestmark = pytest.mark.filterwarnings("error::RuntimeWarning")
 ACCURACY, ENTROPY, KL = keys.REWARD_ACCURACY, keys.ROLLOUT_ENTROPY, keys.ROLLOUT_KL_K1
-SCORE = keys.val(keys.VAL_ALL, keys.average_at(4))
+SCORE = keys.val_key(keys.VAL_ALL, keys.average_at(4))
 
 
 CATALOGUE = load_claims()

@@ -87,7 +87,7 @@ def test_fewer_seeds_are_enough_with_a_better_evaluation(runs: Runs) -> None:
 def test_the_cheapest_plan_depends_on_how_long_an_evaluation_takes(seconds: float, responses: int, runs: Runs) -> None:
     """seconds: in which one trial draws 4 responses to each problem after training, in half of the logged time."""
     times = runs.metrics[runs.metrics["key"] == SCORE].assign(
-        key=keys.timing("evaluate"), value=seconds / FINAL_EVAL_TIME_RATIO
+        key=keys.timing_key("evaluate"), value=seconds / FINAL_EVAL_TIME_RATIO
     )
     settings = runs.runs.assign(**{"evaluation.k": 4, "heldout": 96})
     timed = replace(runs, metrics=pd.concat([runs.metrics, times]), runs=settings)

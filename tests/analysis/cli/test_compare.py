@@ -11,7 +11,7 @@ import pandas as pd
 import pytest
 
 import minrl
-from minrl.api.opening import SHIPPED, open_study
+from minrl.api.opening import BUILT_IN_ARCHIVE, open_study
 from minrl.core import keys
 
 if TYPE_CHECKING:
@@ -30,7 +30,7 @@ def test_two_variants_are_compared_in_settings_numbers_a_sentence_and_a_figure(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch, capsys: pytest.CaptureFixture[str]
 ) -> None:
     asked = ["--of", "raftpp", "--against", "raft", "--out", str(tmp_path)]
-    assert compare(monkeypatch, f"{SHIPPED}:positive_only", *asked) == 0
+    assert compare(monkeypatch, f"{BUILT_IN_ARCHIVE}:positive_only", *asked) == 0
     lines = capsys.readouterr().out.splitlines()
     assert lines[0].split() == ["setting", "raftpp", "raft"]
     assert ["algorithm.ratio", "token", "none"] in [line.split() for line in lines]
@@ -47,10 +47,10 @@ def test_a_table_at_another_budget_names_it(
 ) -> None:
     file = tmp_path / "table.csv"
     asked = ["--against", "raft", "--budget", "generated_tokens", "--csv", str(file)]
-    assert compare(monkeypatch, f"{SHIPPED}:positive_only", *asked) == 0
+    assert compare(monkeypatch, f"{BUILT_IN_ARCHIVE}:positive_only", *asked) == 0
     assert capsys.readouterr().out.startswith("minus raft at equal generated tokens ")
     assert pd.read_csv(file)["endpoint"].str.endswith(" at equal generated tokens").all()
-    assert compare(monkeypatch, f"{SHIPPED}:positive_only", "--against", "raft", "--budget", "tokns") == 2
+    assert compare(monkeypatch, f"{BUILT_IN_ARCHIVE}:positive_only", "--against", "raft", "--budget", "tokns") == 2
     assert "'tokns' must be one of" in capsys.readouterr().err
 
 
@@ -58,7 +58,7 @@ def test_a_table_at_another_budget_names_it(
 def test_without_two_names_each_change_of_one_setting_is_one_line(
     monkeypatch: pytest.MonkeyPatch, capsys: pytest.CaptureFixture[str]
 ) -> None:
-    assert compare(monkeypatch, str(SHIPPED), "--at", "rollout.n=8") == 0
+    assert compare(monkeypatch, str(BUILT_IN_ARCHIVE), "--at", "rollout.n=8") == 0
     lines = capsys.readouterr().out.splitlines()
     assert lines[1].split()[0] == "variants"
     number = r"[+-]\d\.\d+"
@@ -69,7 +69,7 @@ def test_without_two_names_each_change_of_one_setting_is_one_line(
 def test_tables_fit_a_terminal(monkeypatch: pytest.MonkeyPatch, capsys: pytest.CaptureFixture[str]) -> None:
     monkeypatch.setenv("FORCE_COLOR", "1")
     monkeypatch.setenv("COLUMNS", "80")
-    assert compare(monkeypatch, str(SHIPPED), "--at", "rollout.n=8") == 0
+    assert compare(monkeypatch, str(BUILT_IN_ARCHIVE), "--at", "rollout.n=8") == 0
     printed = re.sub(r"\x1b\[[\d;]*m", "", capsys.readouterr().out)
     assert max(map(len, printed.splitlines())) <= 80
     assert "group_std" in printed
@@ -78,7 +78,7 @@ def test_tables_fit_a_terminal(monkeypatch: pytest.MonkeyPatch, capsys: pytest.C
 def test_one_name_puts_every_variant_beside_it(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch, capsys: pytest.CaptureFixture[str]
 ) -> None:
-    sweep = f"{SHIPPED}:paper_ablation"
+    sweep = f"{BUILT_IN_ARCHIVE}:paper_ablation"
     found = open_study(sweep)
     file = tmp_path / "new" / "table.csv"
     assert compare(monkeypatch, sweep, "--against", "grpo", "--markdown", "--csv", str(file)) == 0

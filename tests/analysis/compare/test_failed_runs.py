@@ -31,7 +31,7 @@ from minrl.core.errors import ConfigError
 from tests.analysis.conftest import ACCURACY, ENTROPY, KL, SCORE, Planted
 
 NAMES = {name: name for name in ("old", "new", "other")}
-FINAL = keys.final(keys.VAL_ALL, keys.average_at(8))
+FINAL = keys.final_key(keys.VAL_ALL, keys.average_at(8))
 
 
 def with_plan(runs: Runs) -> Runs:

@@ -14,7 +14,7 @@ from minrl.analysis.compare.comparisons import Comparisons, PairedDifference, co
 from minrl.analysis.compare.ranking import FEW_RUNS_CAVEAT, AdjustedDifference, rank_variants, summarize_rankings
 from minrl.analysis.measures.x_axis import XAxis
 from minrl.analysis.runs.source import open_source
-from minrl.api.opening import SHIPPED
+from minrl.api.opening import BUILT_IN_ARCHIVE
 
 NAMES = {"a": "RAFT", "b": "RAFT++", "c": "PPO", "grpo": "GRPO"}
 
@@ -91,7 +91,7 @@ def test_a_table_that_is_split_keeps_the_order_of_its_rows() -> None:
 
 
 def test_a_ranking_keeps_each_difference_and_corrects_p_for_all() -> None:
-    runs = [open_source(f"{SHIPPED}:paper_ablation", Path("nowhere"))]
+    runs = [open_source(f"{BUILT_IN_ARCHIVE}:paper_ablation", Path("nowhere"))]
     rows = rank_variants(Comparisons(runs), "grpo", "kl_late")
     alone = {each.difference.of: compare_variants(runs, each.difference.of, "grpo", "kl_late") for each in rows}
     assert len(rows) == 6

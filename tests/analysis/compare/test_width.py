@@ -40,7 +40,9 @@ def recorded(empty_store: Store, tmp_path: Path) -> Store:
         for variant in ("grpo", "mine"):
             drawn = {step: rng.uniform(size=(PROBLEMS, K)) < 0.5 for step in (7, 8)}
             accuracy = {0: 0.5} | {step: float(correct.mean()) for step, correct in drawn.items()}
-            run_id = empty_store.trial("ours", variant, seed, {keys.val(keys.VAL_ALL, keys.average_at(K)): accuracy})
+            run_id = empty_store.trial(
+                "ours", variant, seed, {keys.val_key(keys.VAL_ALL, keys.average_at(K)): accuracy}
+            )
             for step, correct in drawn.items():
                 file = tmp_path / run_id / f"step_{step}.parquet"
                 write_solve_counts(file, [group(number, row) for number, row in enumerate(correct)])
@@ -76,7 +78,7 @@ def test_the_variance_components_match_the_interval(recorded: Store) -> None:
 def test_runs_without_recorded_responses_get_no_noise_advice(empty_store: Store) -> None:
     for seed in range(3):
         for variant in ("grpo", "mine"):
-            accuracy = {keys.val(keys.VAL_ALL, keys.average_at(K)): {8: 0.1 * seed}}
+            accuracy = {keys.val_key(keys.VAL_ALL, keys.average_at(K)): {8: 0.1 * seed}}
             empty_store.trial("ours", variant, seed, accuracy)
     assert Comparisons([load_sweep_runs(empty_store.uri, "ours")]).describe_evaluation_noise(["mine"], "grpo") is None
 

@@ -53,7 +53,7 @@ def test_means_use_the_available_pairs_and_intervals_need_three(loaded: Runs) ->
 
 
 def test_a_variant_that_diverged_at_step_0_leaves_a_row_without_curves(shared_store: Store) -> None:
-    first = {keys.val("all", keys.average_at(4)): {0: 0.5}}
+    first = {keys.val_key("all", keys.average_at(4)): {0: 0.5}}
     for seed in range(2):
         shared_store.trial("stopped", "grpo", seed, {**first, **flat(0.3)})
         shared_store.trial("stopped", "boom", seed, first, **{keys.TAG_STATE: "diverged"})

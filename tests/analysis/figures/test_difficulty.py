@@ -28,7 +28,7 @@ def history(all_wrong, accuracy, kl=0.1):
     return {
         keys.GROUP_ALL_WRONG: {step: all_wrong if step > 6 else 0.9 for step in steps},
         keys.ROLLOUT_KL_K1: dict.fromkeys(steps, kl),
-        keys.val("all", keys.average_at(4)): {0: 0.1, 8: accuracy},
+        keys.val_key("all", keys.average_at(4)): {0: 0.1, 8: accuracy},
     }
 
 

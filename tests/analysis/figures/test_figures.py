@@ -106,7 +106,7 @@ def test_the_table_holds_the_means_over_seeds(draw: Draw) -> None:
     table = drawing.data[(drawing.data["key"] == keys.REWARD_ACCURACY) & (drawing.data["point"] == "grpo")]
     assert table["mean"].tolist() == pytest.approx([0.3, 0.4, 0.5, 0.6])
     assert table["low"].tolist() == pytest.approx([0.2, 0.3, 0.4, 0.5])
-    assert set(drawing.data["key"]) >= {keys.val(keys.VAL_ALL, keys.average_at(4)), keys.ROLLOUT_KL_K3}
+    assert set(drawing.data["key"]) >= {keys.val_key(keys.VAL_ALL, keys.average_at(4)), keys.ROLLOUT_KL_K3}
 
 
 @pytest.mark.parametrize("x", [XAxis.step, XAxis.generated_tokens])

@@ -26,7 +26,7 @@ def test_where_no_problem_was_ever_solved_all_but_pass_at_k_is_drawn(
     seeds: int, shared_store: Store, history: History
 ) -> None:
     of_all = {
-        keys.val(keys.VAL_ALL, name): dict.fromkeys((0, 4), 0.0) for name in (keys.average_at(4), keys.pass_at(4))
+        keys.val_key(keys.VAL_ALL, name): dict.fromkeys((0, 4), 0.0) for name in (keys.average_at(4), keys.pass_at(4))
     }
     right = {keys.REWARD_ACCURACY: dict.fromkeys(range(1, 5), 0.0), **of_all}
     for seed in range(seeds):

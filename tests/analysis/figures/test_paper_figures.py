@@ -27,7 +27,7 @@ from tests.analysis.conftest import made_up
 if TYPE_CHECKING:
     from tests.analysis.conftest import Store
 
-HELD_OUT = keys.val("all", keys.average_at(4))
+HELD_OUT = keys.val_key("all", keys.average_at(4))
 
 
 @pytest.fixture(scope="module")

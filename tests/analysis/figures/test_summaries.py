@@ -23,7 +23,7 @@ from minrl.trainer.config.preset_files import list_presets
 if TYPE_CHECKING:
     from tests.analysis.conftest import Store
 
-AVERAGE, PASS = (keys.val("all", name) for name in (keys.average_at(4), keys.pass_at(4)))
+AVERAGE, PASS = (keys.val_key("all", name) for name in (keys.average_at(4), keys.pass_at(4)))
 T_3 = 4.302653  # the t quantile at 0.975 with 2 degrees of freedom
 
 

@@ -125,7 +125,7 @@ def test_files_with_only_text_are_listed_without_being_parsed(tmp_path, monkeypa
 
 
 def test_too_many_variants_can_be_compared_in_pairs(tmp_path, monkeypatch) -> None:
-    monkeypatch.setattr(ranking, "VARIANTS", 1)
+    monkeypatch.setattr(ranking, "MAX_VARIANTS", 1)
     runs = read(tmp_path, {"scores.csv": "variant,acc\ngrpo,10\ndapo,20\nraft,30\n"}).study.runs()
     comparisons = Comparisons([runs])
     with pytest.raises(ConfigError, match="--of"):

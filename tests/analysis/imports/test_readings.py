@@ -254,7 +254,7 @@ def test_another_folder_with_a_page_of_minrl_is_named(minrl: Minrl, tmp_path: Pa
 
 
 def test_a_study_with_too_many_values_is_rejected(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr(sources, "VALUES", 7)
+    monkeypatch.setattr(sources, "MAX_VALUES", 7)
     with pytest.raises(LimitError):
         read(write(tmp_path, logs("a", "b")))
 

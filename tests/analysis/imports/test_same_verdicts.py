@@ -7,14 +7,14 @@ from pathlib import Path
 import pytest
 
 from minrl.analysis.runs.archive import read_archive
-from minrl.api.opening import SHIPPED
+from minrl.api.opening import BUILT_IN_ARCHIVE
 from minrl.api.study import Study
 from tests.analysis.imports.reading import read
 
 
 @pytest.mark.parametrize("form", ["a row a step", pytest.param("a row a value", marks=pytest.mark.long)])
 def test_exported_runs_have_equal_differences(tmp_path: Path, form: str) -> None:
-    (runs,) = read_archive(SHIPPED, "positive_only", ["val/all/average_at_*", "rollout/entropy"])
+    (runs,) = read_archive(BUILT_IN_ARCHIVE, "positive_only", ["val/all/average_at_*", "rollout/entropy"])
     runs = runs.select(["grpo", "raftpp"])
     ours, file = Study([runs]), tmp_path / "runs.csv"
     metrics = ours.metrics

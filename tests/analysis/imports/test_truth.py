@@ -11,7 +11,7 @@ from minrl.core import keys
 from tests.analysis.imports.reading import read
 
 DATA = Path(__file__).parent / "data"
-HELD_OUT = keys.val(keys.VAL_ALL, keys.average_at(1))
+HELD_OUT = keys.val_key(keys.VAL_ALL, keys.average_at(1))
 VERL = {"reward": keys.REWARD_MEAN, "entropy": keys.ROLLOUT_ENTROPY, "kl": keys.ACTOR_KL_LOSS, "accuracy": HELD_OUT}
 TRL = VERL | {"kl": keys.ROLLOUT_KL_K3}
 

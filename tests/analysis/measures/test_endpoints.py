@@ -177,7 +177,7 @@ def test_a_run_that_a_stop_rule_ended_is_carried_forward_also_where_diverged_one
 
 
 def test_the_area_of_a_run_does_not_depend_on_how_often_another_was_measured() -> None:
-    score = keys.val(keys.VAL_ALL, keys.average_at(4))
+    score = keys.val_key(keys.VAL_ALL, keys.average_at(4))
     seldom = {score: {0: 0.0, 4: 0.4, 8: 0.4}}
     often = {score: {step: 0.1 for step in range(9)}}
     alone = RunHistories(history({"a": seldom})).measure(ENDPOINTS["score_auc"])
@@ -204,7 +204,7 @@ def test_a_stop_rule_is_carried_on_and_steps_that_were_lost_are_missing() -> Non
 
 
 def test_the_score_is_average_at_the_largest_k() -> None:
-    small, large = (keys.val(keys.VAL_ALL, keys.average_at(k)) for k in (4, 16))
+    small, large = (keys.val_key(keys.VAL_ALL, keys.average_at(k)) for k in (4, 16))
     runs = history({"a": {small: {0: 0.1, 8: 0.2}, large: {0: 0.1, 8: 0.3}}})
     assert RunHistories(runs).measure(ENDPOINTS["score"]).tolist() == [0.3]
 

@@ -29,7 +29,7 @@ from tests.analysis.conftest import SCORE
 if TYPE_CHECKING:
     from tests.analysis.conftest import Planted
 
-FINAL, PROBLEMS = (keys.final(keys.VAL_ALL, name) for name in (keys.average_at(64), keys.PROBLEMS))
+FINAL, PROBLEMS = (keys.final_key(keys.VAL_ALL, name) for name in (keys.average_at(64), keys.PROBLEMS))
 
 
 @pytest.fixture
@@ -126,7 +126,7 @@ def test_final_evaluations_of_different_sizes_are_rejected(planted: Planted) -> 
         compare_variants(sweeps, "mine", "grpo")
 
 
-AVERAGED, ALL = keys.averaged(keys.VAL_ALL, keys.average_at(64)), ("grpo", "mine", "far")
+AVERAGED, ALL = keys.averaged_key(keys.VAL_ALL, keys.average_at(64)), ("grpo", "mine", "far")
 OF_AVERAGED = "held-out accuracy of averaged weights"
 
 

@@ -23,7 +23,7 @@ from tests.analysis.conftest import ACCURACY, SCORE
 if TYPE_CHECKING:
     from tests.analysis.conftest import Planted
 
-FINAL, PROBLEMS = (keys.final(keys.VAL_ALL, name) for name in (keys.average_at(32), keys.PROBLEMS))
+FINAL, PROBLEMS = (keys.final_key(keys.VAL_ALL, name) for name in (keys.average_at(32), keys.PROBLEMS))
 
 
 @pytest.fixture
@@ -55,7 +55,10 @@ def test_timestamps_stand_for_times_that_were_not_logged(runs: Runs) -> None:
 
 def test_logged_times_come_first(runs: Runs) -> None:
     final = runs.metrics[runs.metrics["key"] == FINAL]
-    times = [final.assign(key=keys.timing("final"), value=32.0), final.assign(key=keys.timing("evaluate"), value=6.0)]
+    times = [
+        final.assign(key=keys.timing_key("final"), value=32.0),
+        final.assign(key=keys.timing_key("evaluate"), value=6.0),
+    ]
     timed = replace(runs, metrics=pd.concat([runs.metrics, *times], ignore_index=True))
     assert (estimate_evaluation_seconds(timed), estimate_final_eval_seconds(timed)) == (6, 32)
 

@@ -17,7 +17,7 @@ from minrl.analysis.measures.outcomes import (
 from minrl.analysis.runs import Runs
 from minrl.core import keys
 
-HELD_OUT = keys.val("all", keys.average_at(4))
+HELD_OUT = keys.val_key("all", keys.average_at(4))
 
 
 def runs_of(*histories: Mapping[str, Mapping[int, float]], states: tuple[str, ...] = ()) -> Runs:
@@ -60,7 +60,7 @@ def test_a_finished_run_with_fewer_steps_has_its_own_last_quarter() -> None:
 
 def test_a_held_out_set_is_read_at_its_largest_k_and_all_comes_first() -> None:
     values = {"hard": 0.4, "all": 0.5}
-    history = {keys.val(name, keys.average_at(k)): {0: value} for name, value in values.items() for k in (4, 16)}
+    history = {keys.val_key(name, keys.average_at(k)): {0: value} for name, value in values.items() for k in (4, 16)}
     assert find_held_out_keys(runs_of(history)) == {
         "all": ("val/all/average_at_16", 16),
         "hard": ("val/hard/average_at_16", 16),
@@ -71,7 +71,7 @@ def test_a_set_with_all_problems_is_not_listed_twice() -> None:
     """The only set, and the only level; a level beside problems that have none is a part, and so are two equal sets."""
 
     def held_out(**values: float) -> list[str]:
-        history = {keys.val(name, keys.average_at(4)): {0: 0.1, 4: value} for name, value in values.items()}
+        history = {keys.val_key(name, keys.average_at(4)): {0: 0.1, 4: value} for name, value in values.items()}
         return list(find_held_out_keys(runs_of(history)))
 
     assert held_out(all=0.5, chain_sum=0.5, level_two=0.5) == ["all"]
@@ -80,7 +80,7 @@ def test_a_set_with_all_problems_is_not_listed_twice() -> None:
 
 
 def test_ends_are_compared_by_the_evaluation_after_training_where_all_runs_have_it() -> None:
-    small, large = (keys.final("all", keys.average_at(k)) for k in (8, 64))
+    small, large = (keys.final_key("all", keys.average_at(k)) for k in (8, 64))
     trained: dict[str, dict[int, float]] = {HELD_OUT: {0: 0.1, 8: 0.3}}
     after = {**trained, small: {8: 0.3}, large: {8: 0.3}}
     assert find_end_accuracy_key(runs_of(after, after), HELD_OUT) == large

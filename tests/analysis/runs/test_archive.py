@@ -99,12 +99,12 @@ def test_equal_runs_give_equal_bytes(both: list[Runs], tmp_path: Path, monkeypat
 
 
 def test_timing_metrics_are_omitted_unless_requested(empty_store: Store, tmp_path: Path) -> None:
-    empty_store.trial("s", "grpo", 0, {keys.REWARD_MEAN: {1: 0.5}, keys.timing("sample"): {1: 2.0}})
+    empty_store.trial("s", "grpo", 0, {keys.REWARD_MEAN: {1: 0.5}, keys.timing_key("sample"): {1: 2.0}})
     runs = load_sweep_runs(empty_store.uri, "s")
     write_archive(tmp_path / "toy.zip", [runs])
     assert list(read_archive(tmp_path / "toy.zip")[0].metrics["key"]) == [keys.REWARD_MEAN]
     write_archive(tmp_path / "toy.zip", [runs], ["timing_s/*"])
-    assert list(read_archive(tmp_path / "toy.zip")[0].metrics["key"]) == [keys.timing("sample")]
+    assert list(read_archive(tmp_path / "toy.zip")[0].metrics["key"]) == [keys.timing_key("sample")]
     with pytest.raises(ConfigError, match=r"sweep 's' has no metric that matches rolout/\*"):
         write_archive(tmp_path / "toy.zip", [runs], ["rolout/*"])
 

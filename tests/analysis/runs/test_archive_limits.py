@@ -14,7 +14,7 @@ TINY = BUILT_IN_ARCHIVES_DIR / "tiny.zip"
 
 
 def test_the_unpacked_size_is_checked_before_a_member_is_read(monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr(limits, "UNPACKED_BYTES", 1000)
+    monkeypatch.setattr(limits, "MAX_UNPACKED_BYTES", 1000)
     monkeypatch.setattr(archive, "read_member", None)
     with pytest.raises(LimitError, match=TINY.name):
         read_archive(TINY)
@@ -33,7 +33,7 @@ def test_values_are_counted_before_they_are_read(monkeypatch: pytest.MonkeyPatch
 
 def test_the_values_of_all_sweeps_add_up(monkeypatch: pytest.MonkeyPatch) -> None:
     sweeps = read_archive(TINY)
-    monkeypatch.setattr(limits, "VALUES", sum(len(runs.metrics) for runs in sweeps) - 1)
+    monkeypatch.setattr(limits, "MAX_VALUES", sum(len(runs.metrics) for runs in sweeps) - 1)
     assert all(read_archive(TINY, runs.sweep) for runs in sweeps)
     with pytest.raises(LimitError):
         read_archive(TINY)

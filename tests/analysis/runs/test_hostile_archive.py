@@ -19,7 +19,7 @@ import minrl
 from minrl.analysis.runs.archive import read_archive
 from minrl.analysis.runs.archiving import write_archive
 from minrl.analysis.runs.manifest import MANIFEST_FILE
-from minrl.api.opening import SHIPPED
+from minrl.api.opening import BUILT_IN_ARCHIVE
 from minrl.core.errors import ConfigError
 
 ODD = (None, 1.5, "..", [], {"x": []}, [None], 10**30)
@@ -30,7 +30,7 @@ NAMES = ("..", ".", "../../out", "/tmp/out", "a/b", "a\\b", "C:", "~", "-rf", ""
 def members(tmp_path_factory: pytest.TempPathFactory) -> dict[str, bytes]:
     """Of an archive of one real sweep."""
     path = tmp_path_factory.mktemp("archive") / "toy.zip"
-    write_archive(path, read_archive(SHIPPED.with_name("real_model.zip")), ["reward/accuracy", "val/*"])
+    write_archive(path, read_archive(BUILT_IN_ARCHIVE.with_name("real_model.zip")), ["reward/accuracy", "val/*"])
     with zipfile.ZipFile(path) as archive:
         return {name: archive.read(name) for name in archive.namelist()}
 

@@ -14,14 +14,14 @@ from minrl.analysis.runs.archive import read_archive
 from minrl.analysis.runs.archiving import write_archive
 from minrl.analysis.runs.load import load_sweep_runs
 from minrl.analysis.runs.names import build_setup_columns, describe_table_setup
-from minrl.api.opening import SHIPPED
+from minrl.api.opening import BUILT_IN_ARCHIVE
 from minrl.core import keys
 
 if TYPE_CHECKING:
     from tests.analysis.conftest import Store
 
 
-@pytest.mark.parametrize("archive", [SHIPPED, SHIPPED.with_name("methods.zip")])
+@pytest.mark.parametrize("archive", [BUILT_IN_ARCHIVE, BUILT_IN_ARCHIVE.with_name("methods.zip")])
 def test_old_and_new_archives_describe_their_model_and_task(archive: Path) -> None:
     for runs in read_archive(archive):
         both = "toy Llama, 0.2 M parameters and " if runs.sweep == "families" else ""
@@ -29,7 +29,7 @@ def test_old_and_new_archives_describe_their_model_and_task(archive: Path) -> No
 
 
 def test_built_in_runs_of_a_real_model_describe_their_setup() -> None:
-    [runs] = read_archive(SHIPPED.with_name("real_model.zip"))
+    [runs] = read_archive(BUILT_IN_ARCHIVE.with_name("real_model.zip"))
     assert describe_table_setup(runs.runs) == "smollm2_135m; reasoning-gym (chain_sum), 48 held-out problems"
     assert runs.runs.groupby("variant")["seed"].apply(sorted).tolist() == [[0, 1]] * 5
     assert set(runs.metrics.groupby("run_id")["step"].max()) == {30}

@@ -18,7 +18,7 @@ from minrl.core.errors import ConfigError
 if TYPE_CHECKING:
     from tests.analysis.conftest import Planted
 
-SCORE = keys.val(keys.VAL_ALL, keys.average_at(4))
+SCORE = keys.val_key(keys.VAL_ALL, keys.average_at(4))
 
 
 def learnt(runs: Runs, gain: float) -> Runs:

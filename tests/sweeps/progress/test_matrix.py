@@ -14,7 +14,7 @@ from minrl.sweeps.file.spec import find_sweep_file, list_built_in_sweeps, load_s
 from minrl.sweeps.planning.ledger import TrialRow, TrialState
 from minrl.sweeps.progress.matrix import render_status_matrix, shorten_names_uniquely
 
-HELD_OUT = keys.val(keys.VAL_ALL, keys.average_at(4))
+HELD_OUT = keys.val_key(keys.VAL_ALL, keys.average_at(4))
 
 
 def _row(

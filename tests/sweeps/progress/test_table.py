@@ -107,7 +107,7 @@ def trial(folder: Path, accuracy: float, last: int, final: dict[str, float] | No
     record.create(compose([f"trainer.steps={row.steps}"]), identity, {})
     record.append_metrics(0, {})
     for step in range(1, last + 1):
-        metrics = {keys.val(keys.VAL_ALL, keys.average_at(4)): accuracy, keys.ROLLOUT_ENTROPY: float(step)}
+        metrics = {keys.val_key(keys.VAL_ALL, keys.average_at(4)): accuracy, keys.ROLLOUT_ENTROPY: float(step)}
         record.append_metrics(step, metrics | (final or {} if step == last else {}))
     record.write_status(TrialStatus(LifecycleState(row.standing), last, row.steps, 0.0, 1.0, 1, "elsewhere"))
     return row
@@ -115,7 +115,7 @@ def trial(folder: Path, accuracy: float, last: int, final: dict[str, float] | No
 
 def test_without_a_comparison_the_summary_has_the_same_estimators(tmp_path: Path) -> None:
     """Accuracy of the final evaluation, entropy and KL over the last quarter of the steps."""
-    final = {keys.final(keys.VAL_ALL, keys.average_at(32)): 0.25, keys.ROLLOUT_KL_K1: 1.0}
+    final = {keys.final_key(keys.VAL_ALL, keys.average_at(32)): 0.25, keys.ROLLOUT_KL_K1: 1.0}
     done = trial(tmp_path / "a", 0.5, 8, final, steps=8, standing=TrialState.done)
     assert closing([done]) == [["grpo", "1", "0.250", "7.500", "1.000"]]
 
@@ -153,7 +153,7 @@ def test_the_log_line_of_an_ended_trial_agrees_with_the_summary() -> None:
     """A step's accuracy is that of a few problems it trains on, and is called so where nothing else is known."""
     step = {keys.REWARD_ACCURACY: 0.5, keys.ROLLOUT_ENTROPY: 0.1, keys.ROLLOUT_KL_K1: 0.02}
     ended = replace(ROW, standing=TrialState.done, step=80, metrics=step)
-    evaluated = replace(ended, trial_id="other", metrics={**step, keys.val(keys.VAL_ALL, keys.average_at(4)): 0.25})
+    evaluated = replace(ended, trial_id="other", metrics={**step, keys.val_key(keys.VAL_ALL, keys.average_at(4)): 0.25})
     answers = iter([[replace(ROW), replace(ROW, trial_id="other")], [ended, evaluated]])
     console = Console(file=StringIO(), width=100)
     with make_progress_view(console, SweepProgress(lambda: next(answers), "mine", "a toy")):

@@ -11,7 +11,7 @@ import pytest
 from mlflow import MlflowClient
 
 from minrl.core import keys
-from minrl.core.addresses import default_uri
+from minrl.core.addresses import default_tracking_uri
 from minrl.sweeps.planning.ledger import TrialState, read_ledger
 from minrl.sweeps.running.job import TrialJob
 from minrl.sweeps.storage.stopping import STOP_FILE, is_sweep_stop_requested
@@ -48,7 +48,7 @@ def with_other_code(trial: Path) -> None:
 
 def tags(runs: Path) -> list[dict[str, str]]:
     """Of all trial runs in the store."""
-    client = MlflowClient(tracking_uri=default_uri(runs))
+    client = MlflowClient(tracking_uri=default_tracking_uri(runs))
     experiment = client.get_experiment_by_name(keys.EXPERIMENT)
     assert experiment is not None
     found = client.search_runs([experiment.experiment_id], f"tags.`{keys.TAG_KIND}` = 'trial'")

@@ -8,7 +8,7 @@ from pathlib import Path
 import pytest
 
 from minrl.api import consent
-from minrl.api.consent import with_consent
+from minrl.api.consent import collect_allowed_modules
 from minrl.core.errors import ConfigError
 from minrl.trainer.config import AlgorithmConfig, TaskConfig, TrialConfig
 from minrl.trainer.custom_code.approved_hashes import TASK_CODE_KEY, hash_task_modules
@@ -35,14 +35,14 @@ def test_code_that_a_trial_here_has_run_may_run_again_until_it_changes(here: Pat
     file.write_text(TASK)
     monkeypatch.syspath_prepend(here)
     runs = here / "runs"
-    assert with_consent([], ["ran_before:Own"], runs) == []
+    assert collect_allowed_modules([], ["ran_before:Own"], runs) == []
     ran(runs, hash_task_modules(TaskConfig("ran_before:Own")))
-    assert with_consent(["other"], ["ran_before:Own", "arithmetic"], runs) == ["other", "ran_before"]
+    assert collect_allowed_modules(["other"], ["ran_before:Own", "arithmetic"], runs) == ["other", "ran_before"]
     file.write_text(TASK + "print('changed')\n")
     from minrl.trainer.custom_code import trial_hashes
 
     trial_hashes.module_source_hash.cache_clear()
-    assert with_consent([], ["ran_before:Own"], runs) == []
+    assert collect_allowed_modules([], ["ran_before:Own"], runs) == []
 
 
 def test_a_terminal_asks_once_a_module_and_not_for_one_beside_the_file(here: Path, monkeypatch) -> None:
@@ -54,8 +54,8 @@ def test_a_terminal_asks_once_a_module_and_not_for_one_beside_the_file(here: Pat
     (here / "sweeps" / "beside.py").write_text(TASK)
     (here / "runs").mkdir()
     names = ["good:Own", "good:Other", "bad:Own", "beside:Own", "nowhere:Own"]
-    assert with_consent([], names, here / "runs", here / "sweeps") == ["good"]
-    assert with_consent([], names[:2], here / "runs") == ["good"]
+    assert collect_allowed_modules([], names, here / "runs", here / "sweeps") == ["good"]
+    assert collect_allowed_modules([], names[:2], here / "runs") == ["good"]
     assert asked == ["good.py", "bad.py"]
 
 

@@ -15,7 +15,7 @@ import pyarrow.parquet as pq
 import pytest
 from rich.console import Console
 
-from minrl.cli.responses import chosen, shortened
+from minrl.cli.responses import select_example_responses, shorten_and_escape
 from minrl.trainer.config import ModelConfig
 from minrl.trainer.config.choices import Architecture
 from minrl.trainer.evaluation.display import build_metric_tables, format_sampling_progress
@@ -173,7 +173,10 @@ def test_progress_is_extrapolated_from_what_is_done() -> None:
 
 def test_right_and_wrong_responses_are_shown_in_turn(make_group: Callable[..., Group]) -> None:
     groups = [make_group(0, name="a"), make_group(2, name="b"), make_group(4, name="c")]
-    shown = [(rollout.problem.id, rollout.sample_index, str(verdict)) for rollout, verdict in chosen(groups, 5)]
+    shown = [
+        (rollout.problem.id, rollout.sample_index, str(verdict))
+        for rollout, verdict in select_example_responses(groups, 5)
+    ]
     assert shown == [
         ("b", 0, "correct"),
         ("a", 0, "wrong"),
@@ -181,11 +184,11 @@ def test_right_and_wrong_responses_are_shown_in_turn(make_group: Callable[..., G
         ("b", 2, "wrong"),
         ("b", 1, "correct"),
     ]
-    assert len(chosen(groups[:1], 9)) == 4
+    assert len(select_example_responses(groups[:1], 9)) == 4
 
 
 def test_a_response_cannot_act_on_the_terminal() -> None:
-    assert shortened("\x1b[2J\x1b]0;title\x07 a\rb\x9bA é\n[red]") == (
+    assert shorten_and_escape("\x1b[2J\x1b]0;title\x07 a\rb\x9bA é\n[red]") == (
         "\\x1b[2J\\x1b]0;title\\x07 a\\rb\\x9bA é\n[red]"
     )
-    assert len(shortened("x" * 1_000_000)) < 700
+    assert len(shorten_and_escape("x" * 1_000_000)) < 700

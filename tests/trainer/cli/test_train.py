@@ -17,8 +17,8 @@ import pytest
 from mlflow import MlflowClient
 
 from minrl.core import keys
-from minrl.core.addresses import default_uri
-from minrl.core.installation import program
+from minrl.core.addresses import default_tracking_uri
+from minrl.core.installation import minrl_executable
 from minrl.trainer.records.directory import LifecycleState, MetricLine, TrialRecord
 from minrl.trainer.trial.display.progress import held_out_accuracy
 from minrl.trainer.trial.forecast.estimate import estimate_trial_resources
@@ -61,7 +61,7 @@ def test_a_run_shows_its_steps_and_leaves_a_policy_that_can_be_evaluated(
     assert status is not None
     assert status.state is LifecycleState.done
     assert record.identity().variant == "grpo"
-    client = MlflowClient(default_uri(tmp_path / "runs"))
+    client = MlflowClient(default_tracking_uri(tmp_path / "runs"))
     [mirrored] = client.search_runs([client.get_experiment_by_name(keys.EXPERIMENT).experiment_id])
     assert mirrored.info.status == "FINISHED"
     done, heading, *reached, spent, following = trained.stdout.splitlines()[-7:]
@@ -73,7 +73,7 @@ def test_a_run_shows_its_steps_and_leaves_a_policy_that_can_be_evaluated(
     assert reached[0].split()[2:] == [f"{accuracy:.3f}" for accuracy in (held_out[0], held_out[-1])]
     assert spent.endswith("evaluations included")
     with contextlib.chdir(tmp_path):  # the path of the program depends on the folder that it runs in
-        assert following == f"next: {program()} evaluate {place} --show 4"
+        assert following == f"next: {minrl_executable()} evaluate {place} --show 4"
 
     again = minrl("train", "algorithm=grpo", *quick)
     assert again.returncode == 0

@@ -79,13 +79,13 @@ def test_sets_and_levels_add_up_to_all(evaluation: HeldoutEvaluation) -> None:
     for name in {group.problem.split_set for group in groups}:
         members = [group for group in groups if group.problem.split_set == name]
         expected = sum(group.num_correct for group in members) / (4 * len(members))
-        assert metrics[keys.val(name, average)] == pytest.approx(expected)
-        assert metrics[keys.val(name, keys.pass_at(4))] == pytest.approx(
+        assert metrics[keys.val_key(name, average)] == pytest.approx(expected)
+        assert metrics[keys.val_key(name, keys.pass_at(4))] == pytest.approx(
             sum(group.num_correct > 0 for group in members) / len(members)
         )
-    assert metrics[keys.val("level_one", average)] == metrics[keys.val("within_reach", average)]
-    assert metrics[keys.val("level_far2", average)] == metrics[keys.val("out_of_reach", average)]
-    assert metrics[keys.val("all", average)] == pytest.approx(
+    assert metrics[keys.val_key("level_one", average)] == metrics[keys.val_key("within_reach", average)]
+    assert metrics[keys.val_key("level_far2", average)] == metrics[keys.val_key("out_of_reach", average)]
+    assert metrics[keys.val_key("all", average)] == pytest.approx(
         sum(group.num_correct for group in groups) / (4 * len(groups))
     )
 
@@ -98,8 +98,10 @@ def test_entropy_is_the_mean_over_the_tokens_of_the_set(evaluation: HeldoutEvalu
         for i in range(4)
     ]
     entropies = torch.cat([evaluation.scores.entropies[row] for row in rows])
-    assert evaluation.metrics[keys.val("out_of_reach", "entropy")] == pytest.approx(entropies.mean().item(), abs=1e-6)
-    assert evaluation.metrics[keys.val("all", "kl_k3")] == 0, "the policy still is the base"
+    assert evaluation.metrics[keys.val_key("out_of_reach", "entropy")] == pytest.approx(
+        entropies.mean().item(), abs=1e-6
+    )
+    assert evaluation.metrics[keys.val_key("all", "kl_k3")] == 0, "the policy still is the base"
 
 
 def test_a_subset_that_is_scored_is_spread_evenly_and_changes_no_accuracy(
@@ -111,7 +113,7 @@ def test_a_subset_that_is_scored_is_spread_evenly_and_changes_no_accuracy(
     assert [group.problem for group in some.scored] == [evaluation.groups[row].problem for row in rows]
     assert len(some.scores.logprobs) == 20
     entropies = torch.cat([evaluation.scores.entropies[4 * row + i] for row in rows for i in range(4)])
-    assert some.metrics[keys.val("all", "entropy")] == pytest.approx(entropies.mean().item(), abs=1e-5)
+    assert some.metrics[keys.val_key("all", "entropy")] == pytest.approx(entropies.mean().item(), abs=1e-5)
     unequal = {key for key, value in some.metrics.items() if value != evaluation.metrics[key]}
     assert all(key.endswith(("/entropy", "/kl_k3")) for key in unequal)
     assert measured(10_000).metrics == evaluation.metrics
@@ -132,5 +134,5 @@ def test_scores_are_reported_by_set_where_the_task_grades(make_group: Callable[.
         replace(make_group(1), scores=(1.0, 0.5, 0.0, 0.0)),
         replace(make_group(0), scores=(0.25, 0.25, 0.0, 0.0)),
     ]
-    assert _compute_accuracy_metrics(graded, 4)[keys.val("all", "score")] == pytest.approx(2 / 8)
-    assert keys.val("all", "score") not in _compute_accuracy_metrics([make_group(1)], 4)
+    assert _compute_accuracy_metrics(graded, 4)[keys.val_key("all", "score")] == pytest.approx(2 / 8)
+    assert keys.val_key("all", "score") not in _compute_accuracy_metrics([make_group(1)], 4)

@@ -16,7 +16,7 @@ import pytest
 import torch
 from transformers import AutoTokenizer
 
-from minrl.core.files import as_made_here, disk_errors
+from minrl.core.files import reset_file_permissions, translate_disk_errors
 from minrl.trainer.config import ModelConfig, RolloutConfig
 from minrl.trainer.models.build import build_character_tokenizer, build_model, load_policy, load_tokenizer
 from minrl.trainer.models.saving import copy_base_model_files, save_model
@@ -56,7 +56,7 @@ def test_a_full_disk_is_reported(tmp_path: Path) -> None:
     tokenizer = build_character_tokenizer()
     model = build_model(SHAPE, tokenizer, seed=0)
     for save in (model.save_pretrained, tokenizer.save_pretrained):
-        with pytest.raises(OSError, match="File too large"), files_of_at_most(1024), disk_errors(tmp_path):
+        with pytest.raises(OSError, match="File too large"), files_of_at_most(1024), translate_disk_errors(tmp_path):
             save(tmp_path / "policy")
 
 
@@ -96,7 +96,7 @@ def test_a_saved_model_is_as_readable_as_what_is_written_beside_it(tmp_path: Pat
     before = os.umask(umask)
     try:
         build_model(SHAPE, build_character_tokenizer(), seed=0).save_pretrained(tmp_path)
-        as_made_here(tmp_path)
+        reset_file_permissions(tmp_path)
     finally:
         os.umask(before)
     modes = {path.name: path.stat().st_mode & 0o777 for path in tmp_path.iterdir()}

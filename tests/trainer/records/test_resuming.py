@@ -10,7 +10,7 @@ import pytest
 
 from minrl.core import keys
 from minrl.core.errors import ConfigError
-from minrl.core.files import FORMAT, write_sealed
+from minrl.core.files import RUNS_FORMAT_VERSION, write_checksummed_json
 from minrl.trainer.config import TrialConfig
 from minrl.trainer.config.compose import compose
 from minrl.trainer.config.schema import OptimConfig, default_settings
@@ -178,6 +178,8 @@ def test_resume_applies_user_changes_but_not_changed_presets() -> None:
 def test_a_folder_of_a_newer_release_is_left_alone(tmp_path: Path) -> None:
     config = compose(WRITTEN)
     record = _begin(tmp_path, config)
-    write_sealed(record.path / "environment.json", {**record.environment(), "format": FORMAT + 1})
+    write_checksummed_json(
+        record.path / "environment.json", {**record.environment(), "format": RUNS_FORMAT_VERSION + 1}
+    )
     with pytest.raises(ConfigError, match="was written by a newer release of minrl: upgrade minrl"):
         next(run_locked_trial(config, _identity(config), record.path, tmp_path, None))

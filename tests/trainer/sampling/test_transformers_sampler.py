@@ -9,7 +9,7 @@ import pytest
 import torch
 
 from minrl.core.errors import ConfigError
-from minrl.core.seeds import derive
+from minrl.core.seeds import derive_seed
 from minrl.trainer.config import ModelConfig, RolloutConfig
 from minrl.trainer.models.build import build_character_tokenizer, build_model, load_policy, load_tokenizer
 from minrl.trainer.rollout import Problem, Rollout
@@ -51,7 +51,7 @@ def rollouts(model: Path) -> list[Rollout]:
 
 def test_responses_are_those_of_the_models_own_generate(model: Path, rollouts: list[Rollout]) -> None:
     policy, tokenizer = load_policy(model, torch.float32), load_tokenizer(model)
-    torch.manual_seed(derive(SEED, "chunk", 0))
+    torch.manual_seed(derive_seed(SEED, "chunk", 0))
     prompt = tokenizer([PROBLEM.prompt], return_tensors="pt")
     drawn = policy.generate(
         **prompt, do_sample=True, temperature=1.0, top_k=0, top_p=1.0, max_new_tokens=30, num_return_sequences=N

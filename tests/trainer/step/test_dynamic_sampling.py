@@ -16,7 +16,7 @@ import pytest
 import torch
 
 from minrl.core import keys
-from minrl.core.seeds import derive
+from minrl.core.seeds import derive_seed
 from minrl.trainer.config import TrialConfig
 from minrl.trainer.data.order import ProblemOrder
 from minrl.trainer.loop import begin_step
@@ -81,7 +81,7 @@ def test_rejected_groups_are_replaced_in_order_by_groups_that_pass(step: int, co
         problems = waiting[tried : tried + missing]
         if not problems:
             break
-        assert lab.asked[attempt - 1] == (problems, derive(3, "rollout", step, attempt))
+        assert lab.asked[attempt - 1] == (problems, derive_seed(3, "rollout", step, attempt))
         expected += [problem for problem in problems if problem < MIXED]
         tried += len(problems)
     assert len(lab.asked) == attempt - 1

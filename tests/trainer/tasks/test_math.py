@@ -225,7 +225,7 @@ def test_a_run_on_prepared_data_trains(minrl: Minrl, tmp_path: Path, paths: dict
     (trial,) = (tmp_path / "runs" / "single").iterdir()
     line = TrialRecord(trial).metric_lines()[-1]
     assert line.metrics[keys.VERIFY_UNPARSABLE] == 1.0, "a random policy draws no box"
-    assert keys.val("math500", keys.average_at(4)) in line.metrics
+    assert keys.val_key("math500", keys.average_at(4)) in line.metrics
 
 
 def test_a_tokenizer_without_a_chat_template_is_reported_in_one_line(

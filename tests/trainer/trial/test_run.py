@@ -142,7 +142,7 @@ def test_a_finished_trial_leaves_its_record_and_its_last_state(undisturbed: Tria
     assert status is not None
     assert (status.state, status.step, status.steps) == (LifecycleState.done, 5, 5)
     assert [step for step, _ in numbers(undisturbed)] == [0, 1, 2, 3, 4, 5]
-    evaluated = [step for step, metrics in numbers(undisturbed) if keys.val("all", keys.average_at(4)) in metrics]
+    evaluated = [step for step, metrics in numbers(undisturbed) if keys.val_key("all", keys.average_at(4)) in metrics]
     assert evaluated == [0, 3, 5]
     assert sorted(p.name for p in (undisturbed.path / "samples").iterdir()) == [f"step_{k}.parquet" for k in evaluated]
     rows = read_samples(undisturbed.path / "samples" / "step_5.parquet")
@@ -437,7 +437,7 @@ def test_one_response_a_problem_is_enough_to_evaluate(
     """Its samples are recorded with what the algorithm makes of them: a group of one is its own mean."""
     config = tiny_config("trainer.steps=1", "evaluation.k=1", f"algorithm={algorithm}")
     record = run(config, tmp_path / "trial", bases_dir)
-    assert keys.val("all", keys.average_at(1)) in record.metric_lines()[-1].metrics
+    assert keys.val_key("all", keys.average_at(1)) in record.metric_lines()[-1].metrics
     assert {row.advantage for row in read_samples(record.path / "samples" / "step_1.parquet")} <= {0.0, None}
 
 
@@ -448,7 +448,7 @@ def test_a_run_stops_as_done_once_its_bound_is_reached(tmp_path: Path, tiny_conf
     assert status is not None
     assert (status.state, status.step) == (LifecycleState.done, 1)
     assert status.reason == "stop_at: actor/grad_norm reached 0.0"
-    assert keys.val("all", keys.average_at(4)) in record.metric_lines()[-1].metrics
+    assert keys.val_key("all", keys.average_at(4)) in record.metric_lines()[-1].metrics
     assert policy(record)
 
 
@@ -537,11 +537,11 @@ def test_the_peak_is_that_of_this_process_since_the_trial_began() -> None:
 @pytest.mark.skipif(platform.libc_ver()[0] != "glibc", reason="another C library")
 def test_freed_tensors_between_others_go_back_to_the_system() -> None:
     code = (
-        "import re, torch; from minrl.core.allocator import give_back\n"
+        "import re, torch; from minrl.core.allocator import release_memory\n"
         "def held(): return int(re.search(r'VmRSS:\\s+(\\d+)', open('/proc/self/status').read())[1]) / 1024\n"
         "torch.ones(7 * 2**20)  # once 28 MB have been freed, such sizes are kept\n"
         "tensors = [torch.ones(2**20) for _ in range(128)]; del tensors[::2]\n"
-        "before = held(); give_back(); print(before - held())"
+        "before = held(); release_memory(); print(before - held())"
     )
     done = subprocess.run([sys.executable, "-c", code], capture_output=True, text=True, check=True)
     assert float(done.stdout) > 200, "of the 256 MiB that were freed"

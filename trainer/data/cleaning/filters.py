@@ -6,7 +6,7 @@ import re
 from collections import Counter
 from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
 
-from minrl.core.values import plural
+from minrl.core.values import pluralize
 from minrl.trainer.config.schema import EXACT_CLEANING, LOOSE_CLEANING
 from minrl.trainer.data.cleaning.counts import CleaningLog
 from minrl.trainer.data.cleaning.matching import QuestionIndex, group_duplicates
@@ -179,5 +179,5 @@ def describe_kept_duplicates(benchmark: Sequence[PreparedProblem]) -> list[str]:
     if not repeats:
         return []
     return [
-        f"kept, repeated question: {plural(len(repeats), 'row')}, such as {repeats[0].id}. Each counts as a problem"
+        f"kept, repeated question: {pluralize(len(repeats), 'row')}, such as {repeats[0].id}. Each counts as a problem"
     ]

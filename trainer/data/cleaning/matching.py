@@ -13,7 +13,7 @@ import unicodedata
 from collections.abc import Iterable, Mapping, Sequence
 from functools import cached_property, lru_cache
 
-from minrl.core.values import plural
+from minrl.core.values import pluralize
 from minrl.trainer.config.schema import EXACT_CLEANING, LOOSE_CLEANING
 from minrl.trainer.data.prepared import PreparedProblem, make_leak_keys
 from minrl.trainer.rewards.answers.canonical import canonicalize_answer
@@ -102,7 +102,7 @@ def describe_lookalikes(
         if (name := index.find_lookalike(problem)) is not None:
             ids.setdefault(name, []).append(problem.id)
     return [
-        f"kept, like a question of {name} except for spacing, case or system message: {plural(len(rows), 'row')}, "
+        f"kept, like a question of {name} except for spacing, case or system message: {pluralize(len(rows), 'row')}, "
         f"such as {rows[0]}. If they are the same problems, remove them to prevent a leak"
         for name, rows in ids.items()
     ]

@@ -10,7 +10,7 @@ from typing import Any
 
 from rich.console import Console
 
-from minrl.core.terminal import escape_all
+from minrl.core.terminal import escape_unprintable
 from minrl.core.text_table import TextTable
 from minrl.trainer.data.cleaning.counts import DOUBTFUL_LABEL, RowCounts, count_dropped_by_reason, describe_example_row
 from minrl.trainer.data.cleaning.filters import is_placeholder
@@ -50,7 +50,7 @@ def _print_summary(console: Console, manifest: Mapping[str, Any], out: Path) -> 
         rows["readable, other notations not tested"] = counts.untested
     lines = [(reason, f"{number:,}") for reason, number in rows.items()]
     console.print(f"{manifest['set']} from {manifest['source']}: {describe_split(manifest)}", soft_wrap=True)
-    console.out(escape_all(f"columns: {manifest['column_summary']}"), highlight=False)
+    console.out(escape_unprintable(f"columns: {manifest['column_summary']}"), highlight=False)
     console.print(TextTable(["", ""], lines, "lr", framed=True))
     unreadable = dict.fromkeys(map(describe_example_row, manifest["rows"].get("unparsable_gold", [])))
     for text in list(unreadable)[:MAX_PRINTED_ANSWERS]:

@@ -12,9 +12,9 @@ from pathlib import Path
 from typing import Any
 
 from minrl.core.errors import ConfigError
-from minrl.core.files import local_path
-from minrl.core.former import hint
-from minrl.core.values import plural
+from minrl.core.files import parse_user_path
+from minrl.core.former import print_note_once
+from minrl.core.values import pluralize
 from minrl.trainer.config.hub import is_hub_name, is_in_hub_cache, why_not_on_hub
 from minrl.trainer.config.schema import EXACT_CLEANING
 from minrl.trainer.data.cleaning.counts import MAX_LOST_SHARE, CleaningLog, RowCounts
@@ -116,7 +116,7 @@ def prepare_dataset(
     name, columns = find_columns(request.name, spec, source, request.own)
     if name != request.name:
         spec = PUBLISHED_DATASETS[name]
-        hint(f"{source.name} is read as {name}, the version of {request.name} in {spec.hub}")
+        print_note_once(f"{source.name} is read as {name}, the version of {request.name} in {spec.hub}")
         request = replace(request, name=name)
     report = columns.report(request.own if spec.is_own else None)
     for warning in report.warnings:  # now, because they can explain an error below
@@ -137,21 +137,23 @@ def prepare_dataset(
     if spec.is_sorted or len({problem.id for problem in kept}) < len(kept):
         kept = list(_with_hashed_ids(kept))
     for warning in describe_kept_duplicates(kept) + describe_lookalikes(kept, heldout_sets if spec.is_own else {}):
-        hint(f"{source.name}: {warning}")
+        print_note_once(f"{source.name}: {warning}")
     if kept and spec.is_own:
         warn_if_total_row(Path(source.name), kept[-1].prompt)
         if spec.expects != NUMBER and uses_decimal_commas([problem.answer for problem in kept]):
-            hint(f"answers in {source.name} such as 1,5 are read as lists: if these are decimal commas, write 1.5")
+            print_note_once(
+                f"answers in {source.name} such as 1,5 are read as lists: if these are decimal commas, write 1.5"
+            )
     if spec.sizes and cleaning_log.counts.read > max(spec.sizes):
         raise ConfigError(
             f"{request.name} is published with {max(spec.sizes):,} rows at most, {source.name} has "
             f"{cleaning_log.counts.read:,}: is it another set? One that has no name here is prepared as {CUSTOM_DATASET}"
         )
     if note := describe_frequent_words(kept):
-        hint(f"in {source.name}, {note}")
+        print_note_once(f"in {source.name}, {note}")
     source = _infer_split_from_size(source, spec, request, cleaning_log.counts.read)
     if spec.is_own and cleaning_log.has_many_unreadable(cleaning_log.counts.read):
-        hint(
+        print_note_once(
             f"many answers of {source.name} are not readable: for multiple choice, add --choices. For other texts, "
             "train on the file itself, with task.params.checker=exact or a reward function (task.reward)"
         )
@@ -210,7 +212,7 @@ def _read_excluded_problems(path: Path, settings: ColumnSettings) -> list[Prepar
         try:
             return read_data_file(path, settings=settings).problems
         except ConfigError as error:
-            hint(f"the held-out file {path} is read by the usual column names ({error})")
+            print_note_once(f"the held-out file {path} is read by the usual column names ({error})")
     return read_data_file(path).problems if is_raw_data_file(path) else read_prepared_dataset(path)
 
 
@@ -252,13 +254,13 @@ def _iter_problems(
         else:
             yield problem
     if unpacked:
-        hint(f"{source.name}: {describe_list_answers(unpacked)}")
+        print_note_once(f"{source.name}: {describe_list_answers(unpacked)}")
     allowed = 0 if spec.keep_all or request.keep_all else request.allow_loss * cleaning_log.counts.read
     if malformed > allowed:
         remedy = ". For lists and nested columns, use --choices, or a template in --question"
         raise ConfigError(first_error + (remedy if spec.is_own else ": is it another set?"))
     if malformed:
-        hint(f"left out {plural(malformed, 'row')} with a value of a wrong type, such as {first_error}")
+        print_note_once(f"left out {pluralize(malformed, 'row')} with a value of a wrong type, such as {first_error}")
 
 
 def _make_unusable_row(row: Row, mapping: ColumnMapping, id: str) -> UnusableRow:
@@ -269,7 +271,7 @@ def _make_unusable_row(row: Row, mapping: ColumnMapping, id: str) -> UnusableRow
 
 def _make_token_counter(name: str) -> Callable[[PreparedProblem], int]:
     """Counts a question's tokens as the task `math` asks it by default: with its instruction, in the chat template."""
-    if not local_path(name, "--tokenizer").is_dir() and not is_in_hub_cache(name, "tokenizer_config.json"):
+    if not parse_user_path(name, "--tokenizer").is_dir() and not is_in_hub_cache(name, "tokenizer_config.json"):
         reason = why_not_on_hub("models", name) if is_hub_name(name) else "this cannot be the name of one"
         if reason is not None:
             raise ConfigError(f"--tokenizer {name} is neither a folder nor a model of the hub ({reason})")

@@ -12,7 +12,7 @@ from dataclasses import dataclass, replace
 from pathlib import Path
 from typing import Any
 
-from minrl.core.errors import ConfigError, MissingError, nearest
+from minrl.core.errors import ConfigError, MissingError, did_you_mean
 from minrl.trainer.config import TaskConfig
 from minrl.trainer.config.schema import EXACT_CLEANING
 from minrl.trainer.custom_code.task_loading import canonical_task_name, data_path_parameters, data_paths
@@ -204,7 +204,7 @@ def _check_data_entry(name: str, entry: Any) -> None:
     for key, value in entry.items():
         if key not in DATA_ENTRY_KEYS:
             raise ConfigError(
-                f"unknown key '{setting}.{key}'{nearest(key, list(DATA_ENTRY_KEYS))}; known: {', '.join(DATA_ENTRY_KEYS)}"
+                f"unknown key '{setting}.{key}'{did_you_mean(key, list(DATA_ENTRY_KEYS))}; known: {', '.join(DATA_ENTRY_KEYS)}"
             )
         kind, meaning = DATA_ENTRY_KEYS[key]
         if not isinstance(value, kind) or not _is_valid_entry_value(key, value):

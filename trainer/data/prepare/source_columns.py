@@ -7,7 +7,7 @@ from dataclasses import dataclass, replace
 from itertools import islice
 
 from minrl.core.errors import ConfigError
-from minrl.core.former import hint
+from minrl.core.former import print_note_once
 from minrl.trainer.data.column_detection import find_system_column, resolve_column_name
 from minrl.trainer.data.column_report import ColumnReport, build_column_report, summarize_columns
 from minrl.trainer.data.columns import RowReader, describe_missing_header, fill_default_columns
@@ -35,7 +35,7 @@ class SourceColumns:
             content = self.reader.read(row_label, row)
             if content.fault and not has_fault:
                 has_fault = True
-                hint(f"{content.fault}. Such rows count as rows without an answer")
+                print_note_once(f"{content.fault}. Such rows count as rows without an answer")
             yield (
                 row_label,
                 {**row, self.reading.question[0]: content.question, str(self.reading.answer): content.answer},

@@ -13,9 +13,9 @@ from pathlib import Path
 from typing import Any
 
 from minrl.core.errors import ConfigError
-from minrl.core.files import local_path, read_json
-from minrl.core.installation import install_extra
-from minrl.core.tables import Table, open_table
+from minrl.core.files import parse_user_path, read_json
+from minrl.core.installation import format_extra_install_command
+from minrl.core.tables import LazyTable, open_table
 from minrl.trainer.config.hub import is_hub_name, why_not_on_hub
 from minrl.trainer.data.column_detection import expand_nested_columns, format_row_preview, get_cell, resolve_column_name
 from minrl.trainer.data.prepare.published_datasets import DatasetSpec
@@ -70,13 +70,13 @@ class DatasetSource:
                 yield f"{prefix}row {number}", {column: get_cell(row, name) for column, name in names.items()}
 
 
-def _top_level_columns(columns: Sequence[str], table: Table) -> list[str]:
+def _top_level_columns(columns: Sequence[str], table: LazyTable) -> list[str]:
     """The columns of a file that contain `columns`: ``reward_model`` for ``reward_model.ground_truth``."""
     names = [_column_name_in_table(table, name) for name in columns]
     return list(dict.fromkeys(name if name in table.columns else name.partition(".")[0] for name in names))
 
 
-def _column_name_in_table(table: Table, column: str) -> str:
+def _column_name_in_table(table: LazyTable, column: str) -> str:
     """The column's name in this file, because files of one set may write it in upper or lower case."""
     return column if "." in column else resolve_column_name(column, table.columns) or column
 
@@ -90,7 +90,7 @@ def open_dataset_source(
     train or test.
     """
     wanted = split or spec.split
-    path = local_path(name, "--source")
+    path = parse_user_path(name, "--source")
     if path.exists():
         files: Sequence[Path] = _select_subset_files(path, _list_data_files(path), spec.config)
         splits = {_parse_split_from_path(_relative_path(file, path)) for file in files}
@@ -203,7 +203,7 @@ def _open_hub_dataset(name: str, spec: DatasetSpec, split: str) -> DatasetSource
     except ImportError:
         raise ConfigError(
             f"--source {name} is no file or folder here, and a hub dataset needs a package that is not installed: "
-            f"{install_extra('data')}"
+            f"{format_extra_install_command('data')}"
         ) from None
     _require_on_hub(name)
     try:

@@ -20,7 +20,7 @@ from typing import Protocol
 import torch
 
 from minrl.core.errors import ConfigError
-from minrl.core.signals import REQUESTS
+from minrl.core.signals import STOP_SIGNALS
 from minrl.trainer.config import TrialConfig
 from minrl.trainer.config.device import runs_on_gpu
 
@@ -103,7 +103,7 @@ def read_rank_config() -> RankConfig:
 
     It ignores signals: a terminal's Ctrl-C also reaches rank 0, which then ends it properly.
     """
-    for signal_number in REQUESTS:
+    for signal_number in STOP_SIGNALS:
         signal.signal(signal_number, signal.SIG_IGN)
     threading.Thread(target=exit_when_parent_dies, args=(int(sys.argv[1]),), daemon=True).start()
     rank_config = pickle.load(sys.stdin.buffer)

@@ -13,7 +13,7 @@ from typing import Any, NamedTuple
 
 from minrl.core import keys
 from minrl.core.errors import DamagedError
-from minrl.core.files import read_sealed
+from minrl.core.files import read_checksummed_json
 from minrl.trainer.config.compose import flatten_config, flatten_config_dict
 from minrl.trainer.config.run_names import build_run_description
 from minrl.trainer.records.directory import (
@@ -192,6 +192,6 @@ def read_mirror_file(path: Path) -> dict[str, object]:
     Empty if the trial was never sent or the file is damaged: then a new run is created.
     """
     try:
-        return read_sealed(path / MIRROR_FILE)
+        return read_checksummed_json(path / MIRROR_FILE)
     except (FileNotFoundError, DamagedError):
         return {}

@@ -17,8 +17,8 @@ from pathlib import Path
 from urllib.parse import unquote, urlparse
 
 from minrl.core import keys
-from minrl.core.addresses import sqlite_uri
-from minrl.core.locks import locked
+from minrl.core.addresses import make_sqlite_uri
+from minrl.core.locks import hold_file_lock
 
 ARTIFACTS_DIR = "mlartifacts"  # next to the database
 DEFAULT_LOCATION_TAG = (
@@ -32,10 +32,10 @@ _JOURNAL_SUFFIXES = ("-journal", "-wal", "-shm")
 def prepare_database(file: Path) -> None:
     """Creates the file and its folder, or updates an existing file. Only one process at a time does this.
 
-    Raises the errors of SQLite and MLflow. For a damaged file, `core.addresses.remedy` returns what to do.
+    Raises the errors of SQLite and MLflow. For a damaged file, `core.addresses.suggest_store_fix` returns what to do.
     """
     file = file.resolve()
-    with locked(file.with_name(f".{file.name}.lock")):
+    with hold_file_lock(file.with_name(f".{file.name}.lock")):
         if not has_current_schema(file):
             _migrate_database(file)
         _update_artifact_locations(file)
@@ -84,7 +84,7 @@ def _migrate_database(file: Path) -> None:
             old.backup(copy)
     else:
         _rename_stale_journals(file)
-    engine = sqlalchemy.create_engine(sqlite_uri(new))
+    engine = sqlalchemy.create_engine(make_sqlite_uri(new))
     try:
         _initialize_tables(engine)
     finally:

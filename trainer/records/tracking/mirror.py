@@ -20,8 +20,8 @@ from pathlib import Path
 from typing import TYPE_CHECKING
 
 from minrl.core import keys
-from minrl.core.addresses import public
-from minrl.core.files import write_sealed
+from minrl.core.addresses import redact_credentials
+from minrl.core.files import write_checksummed_json
 from minrl.trainer.records.directory import MIRROR_FILE, LifecycleState, MetricLine, TrialRecord
 from minrl.trainer.records.reevaluation import read_all_metric_lines
 from minrl.trainer.records.tracking.contents import (
@@ -238,8 +238,8 @@ class MlflowMirror:
         return self._find_run_id(experiment, record_id) or str(run.info.run_id)
 
     def _write_mirror_file(self, record_id: str, run_id: str | None) -> None:
-        content = {"record": record_id, "run_id": run_id, "uri": public(self._tracking.uri)}
-        write_sealed(self._record.path / MIRROR_FILE, content)
+        content = {"record": record_id, "run_id": run_id, "uri": redact_credentials(self._tracking.uri)}
+        write_checksummed_json(self._record.path / MIRROR_FILE, content)
 
     def _send_settings(self) -> None:
         """Sends tags, and parameters that the run lacks: MLflow cannot change one, and a crash may have left only some.

@@ -18,7 +18,7 @@ from pathlib import Path
 from typing import TYPE_CHECKING, Any
 
 from minrl.core import keys
-from minrl.core.addresses import public, sqlite_file
+from minrl.core.addresses import parse_sqlite_path, redact_credentials
 from minrl.trainer.records.directory import TrialRecord
 from minrl.trainer.records.reevaluation import read_all_metric_lines
 from minrl.trainer.records.repair import find_record_damage
@@ -97,7 +97,7 @@ def find_unsynced_data(
     one of `store_errors` if the store does not answer, and `DamagedStoreError` for a database that must be updated
     first.
     """
-    client, file = _connect_if_exists(tracking.uri), sqlite_file(tracking.uri)
+    client, file = _connect_if_exists(tracking.uri), parse_sqlite_path(tracking.uri)
     runs = _fetch_runs_by_record(client, sweep) if client is not None else {}
     unsynced = []
     # Opened once for all trials, because SQLite reads the definitions of all tables each time.
@@ -113,12 +113,12 @@ def find_unsynced_data(
 
 def _connect_if_exists(uri: str) -> MlflowClient | None:
     """A client for the store. None if its SQLite file does not exist, because MLflow would create it."""
-    file = sqlite_file(uri)
+    file = parse_sqlite_path(uri)
     import_mlflow(uri)
     if file is not None and not file.is_file():
         return None
     if file is not None and not has_current_schema(file):
-        raise DamagedStoreError(f"the MLflow store {public(uri)} is not up to date: run `minrl sync`")
+        raise DamagedStoreError(f"the MLflow store {redact_credentials(uri)} is not up to date: run `minrl sync`")
     check_store_reachable(uri)
     return connect_to_mlflow(uri)
 
@@ -159,7 +159,7 @@ def _compare_with_store(
         if client is not None
         else _compare_newest_values(run, points)
     )
-    files = _unsynced_files(client, run, record, sqlite_file(tracking.uri)) if client is not None else ()
+    files = _unsynced_files(client, run, record, parse_sqlite_path(tracking.uri)) if client is not None else ()
     settings = tuple(_unsynced_settings(run, record, end, parent))
     duplicates = len(live_runs) - 1
     only_newer = not (num_missing or files or duplicates or has_conflict) and all(

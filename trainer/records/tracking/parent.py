@@ -15,7 +15,7 @@ from pathlib import Path
 from typing import TYPE_CHECKING, Any
 
 from minrl.core import keys
-from minrl.core.addresses import public, remedy
+from minrl.core.addresses import redact_credentials, suggest_store_fix
 from minrl.core.errors import ConfigError
 from minrl.trainer.records.directory import LifecycleState, TrialRecord
 from minrl.trainer.records.tracking.mirror import UPLOAD_FAILED_WARNING, MlflowMirror, resend_trial_to_mlflow
@@ -78,7 +78,7 @@ def ensure_sweep_run(uri: str, sweep: str, plan: Mapping[str, Any]) -> str:
         _send_json(client, uri, run_id, plan, "plan.json")
         _tag_unplanned_trials(client, experiment, sweep, {str(trial["trial_id"]) for trial in plan.get("trials", ())})
     except store_error_types() as error:
-        advice = remedy(uri, str(error))
+        advice = suggest_store_fix(uri, str(error))
         message = f"the MLflow store rejects the run of sweep {sweep!r} ({format_store_error(error, uri)})"
         raise ConfigError(f"{message}: {advice}" if advice else message) from None
     return run_id
@@ -142,7 +142,7 @@ def finish_sweep_run(uri: str, run_id: str, states: Mapping[str, str], results: 
         client.set_terminated(run_id, status)
         _send_json(client, uri, run_id, states, "states.json")
     except store_error_types() as error:
-        advice = remedy(uri, str(error)) or "run the same command again to send them"
+        advice = suggest_store_fix(uri, str(error)) or "run the same command again to send them"
         log.warning("MLflow lacks the sweep's final states (%s): %s", format_store_error(error, uri), advice)
 
 
@@ -161,7 +161,9 @@ def log_sweep_artifacts(uri: str, sweep: str, files: Iterable[Path], folder: str
             else None
         )
         if run is None:
-            raise ConfigError(f"the MLflow store {public(uri)} has no run of a sweep {sweep!r}: `minrl sync` sends it")
+            raise ConfigError(
+                f"the MLflow store {redact_credentials(uri)} has no run of a sweep {sweep!r}: `minrl sync` sends it"
+            )
         for file in files:
             with wrap_file_store_errors():
                 client.log_artifact(run.info.run_id, str(file), folder)
@@ -213,7 +215,7 @@ def sync_sweep_to_mlflow(tracking: MlflowTarget, sweep: str, records: Iterable[T
             if unsynced and not resend_trial_to_mlflow(tracking, unsynced):
                 return  # the store does not answer, and each further trial would cost seconds
     except store_error_types() as error:
-        advice = remedy(tracking.uri, str(error)) or "run the same command again to send it"
+        advice = suggest_store_fix(tracking.uri, str(error)) or "run the same command again to send it"
         log.warning(
             "MLflow lacks the finished trials of sweep %s (%s): %s",
             sweep,

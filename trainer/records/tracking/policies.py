@@ -15,7 +15,7 @@ from pathlib import Path
 from typing import TYPE_CHECKING
 
 from minrl.core import keys
-from minrl.core.errors import damaged
+from minrl.core.errors import make_damaged_error
 from minrl.trainer.config.machine import check_adapter_merged
 from minrl.trainer.records.checksums import find_checksum_mismatches
 from minrl.trainer.records.directory import LifecycleState, TrialRecord
@@ -59,7 +59,7 @@ def _log_policy(client: MlflowClient, record: TrialRecord) -> bool:
         client.delete_logged_model(model.model_id)  # an earlier upload was interrupted
     check_adapter_merged(record.path / "policy")
     if changed_files := find_checksum_mismatches(record.path, below="policy/"):
-        raise damaged(changed_files[0], "its content has changed")
+        raise make_damaged_error(changed_files[0], "its content has changed")
     params = {key: run.data.tags[tag] for key, tag in MODEL_TABLE_TAGS.items() if tag in run.data.tags}
     model = client.create_logged_model(experiment, name, run.info.run_id, params=params)
     with tempfile.TemporaryDirectory() as folder:

@@ -20,7 +20,15 @@ from typing import TYPE_CHECKING
 from urllib.parse import urlsplit
 
 from minrl.core import keys
-from minrl.core.addresses import RUNS_A_PAGE, certificates, kind, public, remedy, sqlite_file, without_secrets
+from minrl.core.addresses import (
+    RUNS_PER_PAGE,
+    get_tls_options,
+    parse_sqlite_path,
+    redact_credentials,
+    redact_secrets_in_text,
+    suggest_store_fix,
+    uri_scheme,
+)
 from minrl.core.errors import ConfigError
 from minrl.trainer.records.tracking.database import DEFAULT_LOCATION_TAG, default_artifact_uri, prepare_database
 
@@ -70,11 +78,11 @@ def import_mlflow(uri: str) -> None:
     for name, value in _ENVIRONMENT.items():
         os.environ.setdefault(name, value)
     os.environ[_SUPPRESS_URLS_ENV_VAR] = "true"
-    if sqlite_file(uri) is not None:
+    if parse_sqlite_path(uri) is not None:
         os.environ.setdefault(*_NO_POOLING_ENV)
     import mlflow
 
-    if kind(uri) in DATABASE_SCHEMES:
+    if uri_scheme(uri) in DATABASE_SCHEMES:
         import mlflow.store.tracking.sqlalchemy_store  # noqa: F401
     for name in _SILENCED_LOGGERS:
         logging.getLogger(name).setLevel(logging.CRITICAL)
@@ -106,11 +114,11 @@ def check_store_reachable(uri: str) -> None:
     if uri.startswith(("http://", "https://")):
         import requests
 
-        requests.get(uri, timeout=PROBE_TIMEOUT_S, stream=True, **certificates()).close()
+        requests.get(uri, timeout=PROBE_TIMEOUT_S, stream=True, **get_tls_options()).close()
         return
     import sqlalchemy
 
-    sqlite = sqlite_file(uri) is not None
+    sqlite = parse_sqlite_path(uri) is not None
     timeout = {"timeout" if sqlite else "connect_timeout": PROBE_TIMEOUT_S}
     engine = sqlalchemy.create_engine(uri, connect_args=timeout)
     try:
@@ -135,7 +143,7 @@ def prepare_mlflow_store(uri: str) -> None:
 
 def prepare_sqlite_store(uri: str) -> None:
     """Creates or updates a SQLite file, and corrects its paths if it was moved. Does nothing for other stores."""
-    file = sqlite_file(uri)
+    file = parse_sqlite_path(uri)
     if file is not None:
         import_mlflow(uri)
         prepare_database(file)
@@ -153,16 +161,20 @@ def explain_store_errors(uri: str) -> Iterator[None]:
     except ConfigError:
         raise
     except ModuleNotFoundError as error:
-        raise ConfigError(f"tracking URI {public(uri)}: install the Python package {error.name!r} to use it") from None
+        raise ConfigError(
+            f"tracking URI {redact_credentials(uri)}: install the Python package {error.name!r} to use it"
+        ) from None
     except store_error_types() as error:
-        advice, reason = remedy(uri, str(error)), format_store_error(error, uri)
-        if advice and sqlite_file(uri) is not None:
-            raise DamagedStoreError(f"the MLflow store {public(uri)} is damaged ({reason}): {advice}") from None
+        advice, reason = suggest_store_fix(uri, str(error)), format_store_error(error, uri)
+        if advice and parse_sqlite_path(uri) is not None:
+            raise DamagedStoreError(
+                f"the MLflow store {redact_credentials(uri)} is damaged ({reason}): {advice}"
+            ) from None
         if not advice and (proxy := _find_proxy(uri)):
             host = urlsplit(uri).hostname
-            advice = f"the request went to the proxy {public(proxy)}. If the server is nearer, add {host} to no_proxy"
+            advice = f"the request went to the proxy {redact_credentials(proxy)}. If the server is nearer, add {host} to no_proxy"
         advice = advice or "start it, choose another with --tracking-uri, or run trials without one, with --offline"
-        raise ConfigError(f"the MLflow store {public(uri)} does not answer ({reason}): {advice}") from None
+        raise ConfigError(f"the MLflow store {redact_credentials(uri)} does not answer ({reason}): {advice}") from None
 
 
 def _find_proxy(uri: str) -> str | None:
@@ -180,7 +192,7 @@ def get_or_create_experiment(client: MlflowClient, uri: str) -> str:
 
     experiment = client.get_experiment_by_name(keys.EXPERIMENT)
     if experiment is None:
-        file = sqlite_file(uri)
+        file = parse_sqlite_path(uri)
         location, tags = (default_artifact_uri(file), dict([DEFAULT_LOCATION_TAG])) if file else (None, None)
         try:
             return str(client.create_experiment(keys.EXPERIMENT, artifact_location=location, tags=tags))
@@ -203,7 +215,7 @@ def search_runs_by_tags(client: MlflowClient, experiment: str, tags: Mapping[str
         page = client.search_runs(
             [experiment],
             filter_string=query,
-            max_results=RUNS_A_PAGE,
+            max_results=RUNS_PER_PAGE,
             order_by=["attributes.start_time DESC"],
             page_token=token,
         )
@@ -251,20 +263,20 @@ def format_store_error(error: Exception, uri: str) -> str:
     stripped = (line.strip() for line in str(error).splitlines())
     lines = [line for line in stripped if line and not line.startswith("(raised as a result")] or [type(error).__name__]
     reason = re.search(r"\[Errno -?\d+\] ([^'\")]+)|(timed out|timeout=\S+?\))", lines[0])
-    text = without_secrets(reason.group(0) if reason else lines[0], uri)
+    text = redact_secrets_in_text(reason.group(0) if reason else lines[0], uri)
     return text if len(text) <= MAX_ERROR_LENGTH else text[: MAX_ERROR_LENGTH - 3] + "..."
 
 
 def _check_tracking_uri(uri: str) -> None:
     scheme, separator, _ = uri.partition("://")
     if scheme == "file" or (not separator and ":" not in uri):
-        shown = public(uri)
+        shown = redact_credentials(uri)
         raise ConfigError(
             f"tracking URI {shown!r} names MLflow's file store, which it no longer supports: {URI_ADVICE}"
         )
-    is_supported = scheme in ("http", "https") or (kind(uri) in DATABASE_SCHEMES and _is_valid_database_url(uri))
-    if not separator or not is_supported or (kind(uri) == "sqlite" and sqlite_file(uri) is None):
-        raise ConfigError(f"tracking URI {public(uri)!r} is not understood: {URI_ADVICE}")
+    is_supported = scheme in ("http", "https") or (uri_scheme(uri) in DATABASE_SCHEMES and _is_valid_database_url(uri))
+    if not separator or not is_supported or (uri_scheme(uri) == "sqlite" and parse_sqlite_path(uri) is None):
+        raise ConfigError(f"tracking URI {redact_credentials(uri)!r} is not understood: {URI_ADVICE}")
 
 
 def _is_valid_database_url(uri: str) -> bool:

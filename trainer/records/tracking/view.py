@@ -16,7 +16,7 @@ from typing import TYPE_CHECKING, Any
 from urllib.parse import urlencode
 
 from minrl.core import keys
-from minrl.core.values import settings
+from minrl.core.values import format_axis_values
 from minrl.trainer.records.tracking.store import (
     check_store_reachable,
     connect_to_mlflow,
@@ -52,7 +52,7 @@ def prepare_sweep_page(uri: str, sweep: str | None) -> tuple[str, int]:
 
 
 def sweep_page_path(experiment: str, sweep: str | None) -> str:
-    view = {"viewStateShareKey": keys.accepted(sweep)} if sweep else {}
+    view = {"viewStateShareKey": keys.mlflow_safe_name(sweep)} if sweep else {}
     mode = {"compareRunsMode": "CHART", "workflowType": "machine_learning"}  # MLflow's default is its mode for GenAI
     return f"#/experiments/{experiment}/runs?{urlencode({**view, **mode})}"
 
@@ -69,7 +69,7 @@ def save_sweep_view(client: MlflowClient, experiment: str, sweep: str) -> int:
     if not trials:
         return 0
     _migrate_tags(client, trials)
-    tag = keys.TAG_VIEW + keys.accepted(sweep)
+    tag = keys.TAG_VIEW + keys.mlflow_safe_name(sweep)
     state = _to_json_with_sections(_build_view_state(sweep, trials), trials)
     old_view = json.loads(client.get_experiment(experiment).tags.get(tag, "{}"))
     if old_view.get("state") != state:
@@ -87,7 +87,7 @@ def _migrate_tags(client: MlflowClient, trials: Sequence[Run]) -> None:
     for run in trials:
         tags = run.data.tags
         if keys.TAG_POINT not in tags:
-            axes = settings(json.loads(tags.get(keys.TAG_AXES, "{}")))
+            axes = format_axis_values(json.loads(tags.get(keys.TAG_AXES, "{}")))
             client.set_tag(run.info.run_id, keys.TAG_POINT, ", ".join([tags[keys.TAG_VARIANT], *axes]))
         if keys.TAG_PLANNED in tags:
             client.delete_tag(run.info.run_id, keys.TAG_PLANNED)
@@ -128,7 +128,7 @@ def _build_view_state(sweep: str, trials: Sequence[Run]) -> dict[str, Any]:
 
 def _held_out_metrics(trials: Sequence[Run]) -> list[str]:
     k_values = sorted({int(run.data.params.get("evaluation.k", 0)) for run in trials} - {0})
-    return [keys.val(keys.VAL_ALL, keys.average_at(k)) for k in k_values]
+    return [keys.val_key(keys.VAL_ALL, keys.average_at(k)) for k in k_values]
 
 
 def _choose_kl_metric(trials: Sequence[Run]) -> str:

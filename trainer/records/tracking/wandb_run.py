@@ -17,7 +17,7 @@ from pathlib import Path
 from typing import TYPE_CHECKING, Any
 
 from minrl.core.errors import DamagedError
-from minrl.core.files import read_sealed, write_sealed
+from minrl.core.files import read_checksummed_json, write_checksummed_json
 from minrl.trainer.records.directory import LifecycleState, MetricLine, TrialRecord
 from minrl.trainer.records.reevaluation import read_final_metrics
 from minrl.trainer.records.tracking.contents import read_run_settings, read_samples_table
@@ -138,10 +138,10 @@ class WandbRun:
     def _get_or_create_run_id(self) -> str:
         file = self._record.path / RUN_ID_FILE
         try:
-            return str(read_sealed(file)["run"])
+            return str(read_checksummed_json(file)["run"])
         except (FileNotFoundError, DamagedError):
             run_id = uuid.uuid4().hex[:16]
-            write_sealed(file, {"run": run_id})
+            write_checksummed_json(file, {"run": run_id})
             return run_id
 
     def _run_config(self) -> Mapping[str, Any]:

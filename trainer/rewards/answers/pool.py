@@ -10,7 +10,7 @@ from types import TracebackType
 from typing import Self
 
 from minrl.core.errors import MissingError
-from minrl.core.installation import install_command
+from minrl.core.installation import format_install_command
 from minrl.trainer.rewards.answers import Reference
 from minrl.trainer.rewards.answers.boxed import MAX_ANSWER_CHARACTERS
 from minrl.trainer.rewards.answers.processes import GraderProcessPool, WorkerScript
@@ -93,5 +93,5 @@ def require_math_verify() -> None:
     if importlib.util.find_spec("math_verify") is None:
         raise MissingError(
             "checking mathematical answers needs Math-Verify, which is not installed: "
-            f"{install_command('math-verify[antlr4_9_3]')}"
+            f"{format_install_command('math-verify[antlr4_9_3]')}"
         )

@@ -12,7 +12,7 @@ from contextlib import contextmanager
 from dataclasses import replace
 
 from minrl.core.errors import ConfigError
-from minrl.core.seeds import derive
+from minrl.core.seeds import derive_seed
 from minrl.trainer.custom_code.open_episodes import close_episodes
 from minrl.trainer.models.eos_tokens import decode_transcript, first_turn_tokens
 from minrl.trainer.models.prompts import encode_response_prefix, find_open_thinking_tag
@@ -46,7 +46,7 @@ class EpisodeContext:
         self._rules = rules
         self._prompt = tuple(prompt)
         self._max_turns = max_turns or rules.max_turns
-        self._own_seed = derive(seed, "episode", problem.id + problem.draw, sample_index)
+        self._own_seed = derive_seed(seed, "episode", problem.id + problem.draw, sample_index)
         self.sample_index = sample_index
         self.tokens = self._prompt
         self.max_tokens = len(prompt) + response_limit

@@ -15,8 +15,8 @@ from importlib.metadata import version
 from pathlib import Path
 from typing import Any
 
-from minrl.core.errors import ConfigError, MissingError, nearest
-from minrl.core.installation import install_command
+from minrl.core.errors import ConfigError, MissingError, did_you_mean
+from minrl.core.installation import format_install_command
 
 AUDIT_FILE = Path(__file__).with_name("gym_audit.json")
 RESERVED_SETTINGS = ("seed", "size")  # settings of a dataset that the task sets itself
@@ -36,7 +36,7 @@ def load_gym_audit() -> dict[str, Any]:
 def require_gym_version() -> str:
     """The version of reasoning-gym. Raises `MissingError` if it is not installed, or if another version was audited."""
     audited = load_gym_audit()["version"]
-    install = install_command("reasoning-gym")
+    install = format_install_command("reasoning-gym")
     if importlib.util.find_spec("reasoning_gym") is None:
         raise MissingError(f"this task needs reasoning-gym, which is not installed: {install}")
     installed = version("reasoning-gym")
@@ -54,7 +54,7 @@ def check_dataset_name(name: object, key: str) -> str:
     if name in unusable:
         raise ConfigError(f"{key}: {name} of reasoning-gym is not usable: {unusable[name]}")
     if name not in usable:
-        suggestion = nearest(str(name), usable)
+        suggestion = did_you_mean(str(name), usable)
         page = "docs/reference/environments.md"
         raise ConfigError(f"{key}: reasoning-gym has no dataset {name!r}{suggestion}; {page} lists them")
     return str(name)
@@ -73,7 +73,7 @@ def check_dataset_config(name: str, config: object, key: str) -> dict[str, Any]:
         if setting in RESERVED_SETTINGS:
             raise ConfigError(f"{key}.{setting}: the task gives it: set task.params.seed, or numbers of problems")
         if setting not in known:
-            hint = nearest(str(setting), known)
+            hint = did_you_mean(str(setting), known)
             raise ConfigError(f"{key}.{setting}: {name} has no such setting{hint}; it has {', '.join(known)}")
     try:
         settings = config_class(**config)

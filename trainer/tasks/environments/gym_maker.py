@@ -85,11 +85,11 @@ def _iter_distinct_items(part: Mapping[str, Any]) -> Iterator[dict[str, Any] | N
     import numpy as np  # here, like the library that needs it
     from reasoning_gym.factory import create_dataset  # here, because errors in it are reported
 
-    from minrl.core.seeds import derive  # here, because `main` must set the path first
+    from minrl.core.seeds import derive_seed  # here, because `main` must set the path first
 
     seen_questions, block, num_new = set(part["refused"]), 0, BLOCK_SIZE
     while num_new >= BLOCK_SIZE * MIN_NEW_SHARE:
-        seed = derive(part["seed"], part["name"], block) % 2**31
+        seed = derive_seed(part["seed"], part["name"], block) % 2**31
         dataset = create_dataset(part["name"], **part["config"], seed=seed, size=BLOCK_SIZE)
         num_new = 0
         for index in range(BLOCK_SIZE):

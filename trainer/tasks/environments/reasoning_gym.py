@@ -20,7 +20,7 @@ from pathlib import Path
 from typing import Any
 
 from minrl.core.errors import ConfigError
-from minrl.core.seeds import derive
+from minrl.core.seeds import derive_seed
 from minrl.trainer.rewards.answers import ExtractionRule
 from minrl.trainer.rewards.answers.extraction import extract_answer, format_as_response
 from minrl.trainer.rewards.answers.processes import GraderProcessPool, WorkerScript
@@ -125,7 +125,7 @@ class ReasoningGymTask:
         The datasets have no solutions, so all responses are direct.
         """
         problems = self.train()
-        rng = random.Random(derive(seed, "demonstrations"))
+        rng = random.Random(derive_seed(seed, "demonstrations"))
         while True:
             problem = rng.choice(problems)
             yield problem, format_as_response(problem.answer, self._take)
@@ -153,7 +153,7 @@ class ReasoningGymTask:
         items = self._made(split)
         for item in items:
             self._check_form(item)
-        random.Random(derive(self._seed, "reasoning_gym", split)).shuffle(items)
+        random.Random(derive_seed(self._seed, "reasoning_gym", split)).shuffle(items)
         return [self._problem(item) for item in items]
 
     def _made(self, split: str) -> list[GymItem]:
@@ -162,7 +162,7 @@ class ReasoningGymTask:
             GymRequest(
                 name,
                 self._configs[name],
-                derive(self._seed, "reasoning_gym", split),
+                derive_seed(self._seed, "reasoning_gym", split),
                 share,
                 tuple(item.question for item in excluded if item.name == name),
             )

@@ -21,9 +21,9 @@ from importlib.metadata import Distribution, distributions
 from pathlib import Path
 from typing import Any
 
-from minrl.core.errors import ConfigError, MissingError, nearest
-from minrl.core.installation import install_command
-from minrl.core.seeds import derive
+from minrl.core.errors import ConfigError, MissingError, did_you_mean
+from minrl.core.installation import format_install_command
+from minrl.core.seeds import derive_seed
 from minrl.trainer.custom_code.loading import add_code_folders_to_sys_path, find_module_file
 from minrl.trainer.rewards.answers.processes import GraderProcessPool, WorkerScript
 from minrl.trainer.rollout import CallError, Episode, Graded, PlayedTurn, Problem, ToolCall, Turn, Verdict
@@ -124,7 +124,7 @@ class VerifiersTask:
         Their set is ``eval`` with `eval_arguments`, and ``split`` if they are a part of all.
         """
         problems = [self._problem(row, "split" if self._request.splits else "eval") for row in self._rows[1]]
-        random.Random(derive(0, "verifiers", "heldout")).shuffle(problems)
+        random.Random(derive_seed(0, "verifiers", "heldout")).shuffle(problems)
         return problems
 
     def verify(self, problem: Problem, response: str) -> Graded:
@@ -190,7 +190,7 @@ class VerifiersTask:
                 f"{self._request.label} has no field 'answer' in its rows, so there is no right reply to show: "
                 "give model.path"
             )
-        rng = random.Random(derive(seed, "demonstrations"))
+        rng = random.Random(derive_seed(seed, "demonstrations"))
         while True:
             problem = rng.choice(problems)
             yield problem, self._demonstration.replace(ANSWER_SLOT, problem.answer)
@@ -285,7 +285,7 @@ ENVIRONMENT_NAME = re.compile(
 def require_environment(name: object) -> None:
     """Raises `MissingError` if verifiers is missing, and `ConfigError` for an invalid name or a missing environment."""
     if importlib.util.find_spec("verifiers") is None:
-        raise MissingError(f"this task needs verifiers, which is not installed: {install_command('verifiers')}")
+        raise MissingError(f"this task needs verifiers, which is not installed: {format_install_command('verifiers')}")
     if not isinstance(name, str) or not ENVIRONMENT_NAME.fullmatch(name):
         raise ConfigError(
             f"environment={name!r} names none: write an installed environment's name, or module:Class of a taskset"
@@ -294,7 +294,7 @@ def require_environment(name: object) -> None:
         known = list_installed_environments()
         raise ConfigError(
             f"environment={name} is not installed, there is no module {environment_module_name(name)!r}"
-            f"{nearest(name, known)}; installed: {', '.join(known) or 'none'}"
+            f"{did_you_mean(name, known)}; installed: {', '.join(known) or 'none'}"
         )
 
 

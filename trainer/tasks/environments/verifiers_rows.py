@@ -15,7 +15,7 @@ from pathlib import Path
 from typing import Any
 
 from minrl.core.errors import ConfigError
-from minrl.core.seeds import derive
+from minrl.core.seeds import derive_seed
 from minrl.trainer.tasks.environments import DETERMINISTIC_ENV
 
 LOAD_SCRIPT = Path(__file__).with_name("verifiers_load.py")
@@ -103,7 +103,7 @@ def _split_train_heldout(
     prompt_counts = Counter(row.asked for row in rows)
     candidates = [row for row in rows if prompt_counts[row.asked] == 1]
     _require_enough_rows(request, "heldout_problems", len(candidates), wanted)
-    random.Random(derive(0, "verifiers", "split")).shuffle(candidates)
+    random.Random(derive_seed(0, "verifiers", "split")).shuffle(candidates)
     heldout_ids = {row.id for row in candidates[:wanted]}
     return [row for row in rows if row.id not in heldout_ids], [row for row in rows if row.id in heldout_ids]
 

@@ -16,8 +16,8 @@ from transformers import PreTrainedModel, PreTrainedTokenizerBase
 
 from minrl.core.allocator import keep_freed_memory
 from minrl.core.errors import ConfigError
-from minrl.core.files import as_made_here, disk_errors, write_json
-from minrl.core.seeds import derive
+from minrl.core.files import reset_file_permissions, translate_disk_errors, write_json
+from minrl.core.seeds import derive_seed
 from minrl.trainer.config import EngineConfig, SftRecipe, TrialConfig, needs_base_training
 from minrl.trainer.config.choices import Attention
 from minrl.trainer.config.device import pick_device
@@ -84,7 +84,7 @@ def _train_base_model(config: TrialConfig, pretrained: Path | None, folder: Path
     finally:
         torch.set_num_threads(threads)
         close_task(task)
-    as_made_here(folder)
+    reset_file_permissions(folder)
     write_json(folder / "report.json", report)
 
 
@@ -104,7 +104,7 @@ def _train_and_save_toy(config: TrialConfig, task: Task, folder: Path, on_step: 
     # These settings are only for sampling here, because a toy model has no others.
     model.generation_config = build_generation_config(config.rollout, [tokenizer.eos_token_id], tokenizer.pad_token_id)
     save_model(model, folder)
-    with disk_errors(folder):
+    with translate_disk_errors(folder):
         tokenizer.save_pretrained(folder)
     report = build_base_model_report(model, tokenizer, folder, task, task.heldout(), config)
     if key is not None:
@@ -141,9 +141,9 @@ def _fine_tune_and_save(
 def iter_sft_examples(task: Task, name: str, seed: int) -> Iterator[tuple[Problem, str]]:
     """An endless stream of problems with responses to learn. Raises `ConfigError` for a task without any."""
     if isinstance(task, SupervisedTask):
-        return task.supervision(derive(seed, "sft"))
+        return task.supervision(derive_seed(seed, "sft"))
     if isinstance(task, DemonstratedTask):
-        demonstrations = task.demonstrations(derive(seed, "sft"), 0.0)
+        demonstrations = task.demonstrations(derive_seed(seed, "sft"), 0.0)
         return ((Problem(prompt, prompt, "", "", ""), response) for prompt, response in demonstrations)
     raise ConfigError(
         f"task {name} has nothing to fine-tune on: set model.sft.steps=0, or give the task a supervision() method"
@@ -200,7 +200,7 @@ def build_base_model_report(
     folder: where the model is saved.
     """
     sampler = EpisodeSampler(_build_report_sampler(model, tokenizer, config), EpisodeRules(config, task, folder))
-    sampled = sampler.sample(problems, REPORT_GROUP_SIZE, derive(config.model.base_seed, "report"))
+    sampled = sampler.sample(problems, REPORT_GROUP_SIZE, derive_seed(config.model.base_seed, "report"))
     groups = grade_rollouts(task, sampled, replace(config.task, reward=None))  # all rewards share a base model
     by_difficulty: dict[str, list[Group]] = {}
     for group in groups:

@@ -14,7 +14,7 @@ from pathlib import Path
 
 from minrl.core.errors import DamagedError
 from minrl.core.files import read_json
-from minrl.core.seeds import derive
+from minrl.core.seeds import derive_seed
 from minrl.trainer.config import TrialConfig
 from minrl.trainer.records.checksums import find_checksum_mismatches
 from minrl.trainer.records.result_versions import toy_training_version
@@ -27,8 +27,8 @@ TRAINING_HASH_KEY = "training"  # key in report.json
 def hash_toy_training(config: TrialConfig, task: ArithmeticTask) -> str:
     """A hash of the model's settings, the device, the version of the training, and all demonstrations it may read."""
     recipe, seed = config.model.base, config.model.base_seed
-    skill = islice(task.demonstrations(derive(seed, "skill"), 0.0), recipe.skill_steps * recipe.batch_size)
-    habit = task.demonstrations(derive(seed, "habit"), recipe.direct_share)
+    skill = islice(task.demonstrations(derive_seed(seed, "skill"), 0.0), recipe.skill_steps * recipe.batch_size)
+    habit = task.demonstrations(derive_seed(seed, "habit"), recipe.direct_share)
     examples_hash = hashlib.sha256()
     for example in (*skill, *islice(habit, recipe.habit_steps * recipe.batch_size)):
         examples_hash.update(repr(example).encode())

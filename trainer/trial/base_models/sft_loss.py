@@ -8,7 +8,7 @@ from collections.abc import Sequence
 import torch
 from transformers import PreTrainedModel, PreTrainedTokenizerBase
 
-from minrl.core.former import hint
+from minrl.core.former import print_note_once
 from minrl.trainer.custom_code.open_episodes import close_episodes
 from minrl.trainer.models.collate import collate_for_model
 from minrl.trainer.models.cpu_bfloat16 import speed_up_cpu_bfloat16
@@ -48,7 +48,9 @@ def encode_with_prefixes(rules: EpisodeRules, examples: Sequence[tuple[Problem, 
     contexts = {}
     for index, (problem, text) in enumerate(examples):
         if isinstance(problem.prefix, str) and problem.prefix and text.startswith(problem.prefix):
-            hint("examples for fine-tuning that begin with their problem's prefix are trained on as they are")
+            print_note_once(
+                "examples for fine-tuning that begin with their problem's prefix are trained on as they are"
+            )
         elif problem.prefix:
             contexts[index] = EpisodeContext(rules, problem, rollouts[index].prompt_ids, sys.maxsize, seed)
     with start_episodes(rules, list(contexts.values())):

@@ -18,7 +18,7 @@ from torch import Tensor
 from torch.nn import Parameter
 from transformers import PreTrainedModel, PreTrainedTokenizerBase
 
-from minrl.core.seeds import derive
+from minrl.core.seeds import derive_seed
 from minrl.trainer.config import BaseRecipe, TrialConfig
 from minrl.trainer.config.device import pick_device
 from minrl.trainer.custom_code.task_protocols import DemonstratedTask
@@ -41,7 +41,7 @@ def train_toy_base(
     """
     tokenizer = build_character_tokenizer()
     seed = config.model.base_seed
-    model = build_model(config.model, tokenizer, derive(seed, "base weights")).to(pick_device(config))
+    model = build_model(config.model, tokenizer, derive_seed(seed, "base weights")).to(pick_device(config))
     _train_both_phases(model, tokenizer, task, config.model.base, seed, on_step)
     return model, tokenizer
 
@@ -59,8 +59,10 @@ def _train_both_phases(
     The learning rate is constant after a linear warm-up for the skill, and decays linearly for the habit.
     """
     optimizer = ToyOptimizer(model)
-    skill = _iter_batches(tokenizer, task.demonstrations(derive(seed, "skill"), 0.0), recipe.batch_size)
-    habit = _iter_batches(tokenizer, task.demonstrations(derive(seed, "habit"), recipe.direct_share), recipe.batch_size)
+    skill = _iter_batches(tokenizer, task.demonstrations(derive_seed(seed, "skill"), 0.0), recipe.batch_size)
+    habit = _iter_batches(
+        tokenizer, task.demonstrations(derive_seed(seed, "habit"), recipe.direct_share), recipe.batch_size
+    )
 
     def train_on_batch(batch: Sequence[Rollout], lr_scale: float) -> float:
         loss = sft_forward_backward(model, batch, _split_by_length(batch))

@@ -36,7 +36,7 @@ NO_THINKING = "model.chat_template_kwargs.enable_thinking=false"
 _UNCLOSED = keys.VERIFY_UNCLOSED_THINKING
 _CUT_OFF = keys.RESPONSE_LENGTH_CLIP_RATIO
 _FAILURE_KEYS = (_UNCLOSED, _CUT_OFF, keys.VERIFY_TIMEOUT, keys.VERIFY_UNPARSABLE)  # a cause comes before its effects
-_VARIED_PREFIX = keys.varied("")
+_VARIED_PREFIX = keys.group_varied_key("")
 _TRL_GROUPS = ("frac_reward_zero_std", "train/frac_reward_zero_std")
 _TRL_PART = re.compile(r"(?:train/)?rewards/(.+)/std")
 _VERL_SCORES = ("critic/score/min", "critic/score/max")

@@ -12,7 +12,7 @@ from rich.progress import BarColumn, Progress, ProgressColumn, Task, TextColumn
 from rich.text import Text
 
 from minrl.core import keys
-from minrl.core.durations import clock
+from minrl.core.durations import format_clock
 from minrl.core.nonfatal import open_display, warn_on_error
 from minrl.trainer.records.directory import MetricLine, TrialStatus
 
@@ -25,8 +25,8 @@ STEP_COLUMNS = (  # heading, metric, format
 )
 
 EVAL_COLUMNS = (  # shown for step 0
-    ("entropy", keys.val(keys.VAL_ALL, "entropy"), ".3f"),
-    ("KL (k3)", keys.val(keys.VAL_ALL, "kl_k3"), ".4f"),
+    ("entropy", keys.val_key(keys.VAL_ALL, "entropy"), ".3f"),
+    ("KL (k3)", keys.val_key(keys.VAL_ALL, "kl_k3"), ".4f"),
 )
 PROGRESS_DISPLAY = "the progress display"
 LINE_EVERY_S = 60.0  # in a log, within a long step
@@ -88,7 +88,7 @@ class _LogLineDisplay:
         now = time.monotonic()
         if now - self._printed_at >= LINE_EVERY_S:
             self._printed_at = now
-            print(f"  step {step}: {phase} after {clock(now - self._step_started_at)}", flush=True)
+            print(f"  step {step}: {phase} after {format_clock(now - self._step_started_at)}", flush=True)
 
 
 class _ProgressBarDisplay:
@@ -112,7 +112,7 @@ class _PhaseColumn(ProgressColumn):
 
     def render(self, task: Task) -> Text:
         seconds = time.monotonic() - task.fields["since"]
-        return Text(f"{task.fields['doing']} {clock(seconds)}" if task.fields["doing"] and seconds >= 1 else "")
+        return Text(f"{task.fields['doing']} {format_clock(seconds)}" if task.fields["doing"] and seconds >= 1 else "")
 
 
 @contextmanager
@@ -164,14 +164,14 @@ def format_step_line(status: TrialStatus, seconds_left: float | None) -> str:
     held_out = [] if accuracy is None else [f"{heading} {accuracy:.3f}"]
     values = [f"{heading} {_format_metric(status.metrics, key, spec)}" for heading, key, spec in columns]
     insert_at = 2 if columns is STEP_COLUMNS else 0
-    left = [] if seconds_left is None else [f"{clock(seconds_left)} left"]
+    left = [] if seconds_left is None else [f"{format_clock(seconds_left)} left"]
     parts = [*values[:insert_at], *held_out, *values[insert_at:], *_describe_skipped_updates(status.metrics), *left]
     return "  ".join([f"step {status.step}/{status.steps}", *parts])
 
 
 def held_out_accuracy(metrics: Mapping[str, float]) -> float | None:
     """Average@k over all held-out problems, for any k: of the final evaluation if there is one, else of the newest."""
-    names = (keys.final(keys.VAL_ALL, "average_at_"), keys.val(keys.VAL_ALL, "average_at_"))
+    names = (keys.final_key(keys.VAL_ALL, "average_at_"), keys.val_key(keys.VAL_ALL, "average_at_"))
     return next((value for name in names for key, value in metrics.items() if key.startswith(name)), None)
 
 
@@ -187,7 +187,7 @@ def format_trial_summary(lines: Sequence[MetricLine]) -> Iterator[str]:
     base model in the same evaluation: held-out accuracy 0.305
     in 0:42, evaluations included
     """
-    prefix = keys.val(keys.VAL_ALL, "average_at_")
+    prefix = keys.val_key(keys.VAL_ALL, "average_at_")
     evaluated = [line.metrics for line in lines if any(key.startswith(prefix) for key in line.metrics)]
     if evaluated:
         first, last = evaluated[0], evaluated[-1]
@@ -200,18 +200,16 @@ def format_trial_summary(lines: Sequence[MetricLine]) -> Iterator[str]:
             yield f"{heading:17}  {before:>9}  {after:>7}"
     newest = {key: value for line in lines for key, value in line.metrics.items()}
     for key, accuracy in newest.items():
-        if key.startswith(final := keys.final(keys.VAL_ALL, "average_at_")):
-            size = (
-                f"{newest[keys.final(keys.VAL_ALL, keys.PROBLEMS)]:.0f} problems, {key.removeprefix(final)} responses"
-            )
+        if key.startswith(final := keys.final_key(keys.VAL_ALL, "average_at_")):
+            size = f"{newest[keys.final_key(keys.VAL_ALL, keys.PROBLEMS)]:.0f} problems, {key.removeprefix(final)} responses"
             yield f"final evaluation: held-out accuracy {accuracy:.3f} ({size} each)"
-        elif key.startswith(keys.averaged(keys.VAL_ALL, keys.AVERAGE_AT)):
+        elif key.startswith(keys.averaged_key(keys.VAL_ALL, keys.AVERAGE_AT)):
             yield f"averaged weights: held-out accuracy {accuracy:.3f}"
-        elif key.startswith(keys.base_final(keys.VAL_ALL, keys.AVERAGE_AT)):
+        elif key.startswith(keys.base_final_key(keys.VAL_ALL, keys.AVERAGE_AT)):
             yield f"base model in the same evaluation: held-out accuracy {accuracy:.3f}"
-    phases = [keys.timing(phase) for phase in ("step", "evaluate", "final")]
+    phases = [keys.timing_key(phase) for phase in ("step", "evaluate", "final")]
     seconds = sum(line.metrics.get(phase, 0.0) for line in lines for phase in phases)
-    yield f"in {clock(seconds)}, evaluations included"
+    yield f"in {format_clock(seconds)}, evaluations included"
 
 
 def _describe_skipped_updates(metrics: Mapping[str, float]) -> list[str]:

@@ -6,7 +6,7 @@ from collections.abc import Callable, Iterator, Mapping, Sequence
 from dataclasses import replace
 from typing import Any
 
-from minrl.core.values import written
+from minrl.core.values import format_scalar
 from minrl.trainer.config import ConfigError, TrialConfig
 from minrl.trainer.config.choices import EngineBackend, GeneratorBackend, Offload
 from minrl.trainer.config.validate import validate_config
@@ -33,7 +33,7 @@ def find_settings_that_fit(
         settings = _search_settings(start_config, _list_memory_options(start_config, gpus), fits, peak)
         if settings is not None:
             changed = {key: value for key, value in settings.items() if _get_setting(config, key) != value}
-            text = " ".join(f"{key}={written(value)}" for key, value in {**start, **changed}.items())
+            text = " ".join(f"{key}={format_scalar(value)}" for key, value in {**start, **changed}.items())
             remedies.append((text, peak(with_settings(start_config, settings))))
     return remedies
 

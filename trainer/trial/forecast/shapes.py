@@ -17,7 +17,7 @@ from pathlib import Path
 from typing import Any
 
 from minrl.core.errors import ConfigError
-from minrl.core.files import local_path
+from minrl.core.files import parse_user_path
 from minrl.core.values import read_yaml
 from minrl.trainer.config import ModelConfig
 from minrl.trainer.config.choices import Architecture
@@ -129,7 +129,7 @@ def find_model_config_file(path: str | None) -> Path | None:
     """The config.json of a local model or of one in the hub's cache; None if there is none."""
     if path is None:
         return None
-    local = local_path(path, "model.path") / "config.json"
+    local = parse_user_path(path, "model.path") / "config.json"
     if local.is_file():
         return local
     from huggingface_hub import try_to_load_from_cache

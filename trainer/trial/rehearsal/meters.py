@@ -11,7 +11,7 @@ from itertools import pairwise
 import torch
 from torch._dynamo.utils import calculate_time_spent
 
-from minrl.core.allocator import give_back
+from minrl.core.allocator import release_memory
 from minrl.trainer.rollout import CallError, Group
 from minrl.trainer.step.timer import PHASE_LABELS
 from minrl.trainer.trial.rehearsal.job import process_tree_resident_bytes
@@ -51,7 +51,7 @@ class MemoryGrowthMeter:
         self.steps += 1
         if self.steps.bit_count() == 1:
             gc.collect()
-            give_back()
+            release_memory()
             self._readings["host"][self.steps] = process_tree_resident_bytes(os.getpid())
             self._readings["gpu"][self.steps] = torch.cuda.memory_allocated() if torch.cuda.is_initialized() else 0
 

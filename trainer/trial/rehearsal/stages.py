@@ -23,7 +23,7 @@ from typing import cast
 
 from minrl.core import keys
 from minrl.core.errors import ConfigError, DivergedError, MachineError
-from minrl.core.values import few
+from minrl.core.values import join_truncated
 from minrl.trainer.config import is_pretrained
 from minrl.trainer.config.device import runs_on_gpu
 from minrl.trainer.custom_code.isolation import reset_custom_modules
@@ -145,7 +145,9 @@ def run_reload_stage(job: RehearsalJob, events: RehearsalEventWriter) -> None:
         comparison.check()
         events.send_measurements(**comparison.measurements())
         if unchecked := comparison.list_unchecked():
-            events.send("not_checked", f"the gradient of {few(unchecked, 2)}, where rounding hides large errors")
+            events.send(
+                "not_checked", f"the gradient of {join_truncated(unchecked, 2)}, where rounding hides large errors"
+            )
     if job.config.engine.fused:
         with events.check("compare the fused operations with the plain ones"):
             layer = compare_fused_with_unfused(job.config, _base_model_path(job))
@@ -267,7 +269,7 @@ def _report_first_step(job: RehearsalJob, events: RehearsalEventWriter, compilat
     compilation.begin_phase("stopping")
     events.send_measurements(compile_s=sum(compilation.seconds.values()))
     for phase in ("step", "sample", "verify", "score"):
-        seconds = sum(line.get(keys.timing(phase), 0.0) for line in lines) - compilation.seconds_in(phase)
+        seconds = sum(line.get(keys.timing_key(phase), 0.0) for line in lines) - compilation.seconds_in(phase)
         events.send_measurements(**{f"{phase}_s": max(0.0, seconds) / steps})
 
 

@@ -200,7 +200,7 @@ def test_an_archive_that_is_cut_or_too_large_is_rejected(folder, monkeypatch) ->
     with pytest.raises(ConfigError, match=r"a\.eval"):
         folder.read()
     folder.write("a.eval", archive(inspect_log(), True))
-    monkeypatch.setattr(limits, "UNPACKED_BYTES", 100)
+    monkeypatch.setattr(limits, "MAX_UNPACKED_BYTES", 100)
     with pytest.raises(limits.LimitError):
         folder.read()
 

@@ -22,7 +22,7 @@ if TYPE_CHECKING:
 @pytest.fixture(scope="module")
 def evaluated(shared_store: Store) -> Store:
     """GRPO ends at 0.4, 0.5, 0.6 over all problems and at 0.2 on `hard`; RAFT++ has one seed."""
-    hard, everything = (keys.val(name, keys.average_at(4)) for name in ("hard", "all"))
+    hard, everything = (keys.val_key(name, keys.average_at(4)) for name in ("hard", "all"))
     for seed, end in enumerate((0.4, 0.5, 0.6)):
         shared_store.trial("s", "grpo", seed, {everything: {0: 0.1, 8: end}, hard: {0: 0.0, 8: 0.2}})
     shared_store.trial("s", "raftpp", 0, {everything: {0: 0.1, 8: 0.7}})
@@ -56,7 +56,7 @@ def test_the_markdown_warns_if_base_and_methods_have_different_evaluations(evalu
 
 
 def test_each_family_of_models_has_its_own_base(shared_store: Store) -> None:
-    everything = keys.val("all", keys.average_at(4))
+    everything = keys.val_key("all", keys.average_at(4))
     for family, start in (("qwen2", 0.1), ("llama", 0.3)):
         for seed in (0, 1):
             ends = {everything: {0: start, 8: start + 0.5}}
@@ -83,7 +83,7 @@ def test_runs_on_one_base_model_are_not_independent() -> None:
 
 
 def test_a_table_has_the_units_of_claims(shared_store: Store) -> None:
-    everything = keys.val("all", keys.average_at(4))
+    everything = keys.val_key("all", keys.average_at(4))
     for base in range(5):
         for seed in range(2):
             end = {everything: {0: 0.1, 8: 0.4 + 0.1 * base + 0.01 * seed}}

@@ -38,8 +38,8 @@ def test_a_run_that_ended_early_has_no_late_mean(empty_store: Store) -> None:
 
 
 def test_the_report_holds_every_headline_metric_that_was_logged(empty_store: Store) -> None:
-    empty_store.trial("s", "grpo", 0, {keys.REWARD_ACCURACY: {4: 0.5}, keys.val("all", "average_at_4"): {4: 0.25}})
+    empty_store.trial("s", "grpo", 0, {keys.REWARD_ACCURACY: {4: 0.5}, keys.val_key("all", "average_at_4"): {4: 0.25}})
     text, table = build_late_means_report(load_sweep_runs(empty_store.uri, "s"))
     assert "held-out accuracy, average@4" in text
     assert "entropy" not in text
-    assert table["metric"].tolist() == [keys.val("all", "average_at_4"), keys.REWARD_ACCURACY]
+    assert table["metric"].tolist() == [keys.val_key("all", "average_at_4"), keys.REWARD_ACCURACY]

@@ -27,7 +27,7 @@ from minrl.core.errors import ConfigError
 if TYPE_CHECKING:
     from tests.analysis.conftest import Planted, Store
 
-SCORE = keys.val(keys.VAL_ALL, keys.average_at(4))
+SCORE = keys.val_key(keys.VAL_ALL, keys.average_at(4))
 
 
 def claims(store: Store, *arguments: str) -> Result:

@@ -10,17 +10,17 @@ from minrl.analysis.runs import Runs
 from minrl.analysis.runs.load import load_sweep_runs
 from minrl.analysis.runs.recorded import collect_step_tables
 from minrl.analysis.runs.samples import AVERAGED_FOLDER, FINAL_FOLDER, SAMPLES_FOLDER, SOLVED_FOLDER
-from minrl.core.addresses import default_uri
+from minrl.core.addresses import default_tracking_uri
 
 
 def read(runs_dir: Path, sweep: str) -> Runs:
     """As commands read it, without the cache."""
-    return load_sweep_runs(default_uri(runs_dir), sweep, environments=True, runs_dir=runs_dir)
+    return load_sweep_runs(default_tracking_uri(runs_dir), sweep, environments=True, runs_dir=runs_dir)
 
 
 def assert_equal_readers(runs_dir: Path, sweep: str, but: tuple[str, ...] = ()) -> Runs:
     """Returns the runs from the folders. but: columns of the run table that may differ."""
-    folders, mlflow = read(runs_dir, sweep), load_sweep_runs(default_uri(runs_dir), sweep, environments=True)
+    folders, mlflow = read(runs_dir, sweep), load_sweep_runs(default_tracking_uri(runs_dir), sweep, environments=True)
     assert set(folders.folders) == set(folders.runs["run_id"])
     assert not mlflow.folders
     assert_equal(folders, mlflow, but)

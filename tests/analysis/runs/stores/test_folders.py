@@ -24,9 +24,9 @@ from minrl.analysis.runs.source import open_source
 from minrl.analysis.runs.stores.folders import FolderStore
 from minrl.analysis.runs.stores.open import open_store
 from minrl.core import keys
-from minrl.core.addresses import default_uri
+from minrl.core.addresses import default_tracking_uri
 from minrl.core.errors import ConfigError
-from minrl.core.files import write_sealed
+from minrl.core.files import write_checksummed_json
 from minrl.trainer.config.compose import compose
 from minrl.trainer.records import reevaluation
 from minrl.trainer.records.directory import (
@@ -44,7 +44,7 @@ from minrl.trainer.records.tracking.store import MlflowTarget, prepare_mlflow_st
 from tests.analysis.runs.stores.readers import assert_equal, assert_equal_readers, read
 from tests.ports import free_port
 
-ACCURACY, FINAL = keys.REWARD_ACCURACY, keys.final(keys.VAL_ALL, keys.average_at(8))
+ACCURACY, FINAL = keys.REWARD_ACCURACY, keys.final_key(keys.VAL_ALL, keys.average_at(8))
 STATES = {
     "done": LifecycleState.done,
     "other": LifecycleState.done,
@@ -78,7 +78,7 @@ def plan(sweep_dir: Path, *names: str) -> dict:
 def written(tmp_path_factory: pytest.TempPathFactory, initialised_database: Path) -> Path:
     runs_dir = tmp_path_factory.mktemp("written")
     shutil.copy(initialised_database, runs_dir / "mlflow.db")
-    prepare_mlflow_store(uri := default_uri(runs_dir))
+    prepare_mlflow_store(uri := default_tracking_uri(runs_dir))
     records = [trial(runs_dir / "s" / f"{name}-{name}", state) for name, state in STATES.items()]
     records[2].append_metrics(2, {ACCURACY: 0.9})  # a step that is logged twice
     with pytest.MonkeyPatch.context() as patch:
@@ -123,7 +123,11 @@ def test_both_readers_give_equal_frames(runs_dir: Path, caplog: pytest.LogCaptur
     assert (values(runs, "done", FINAL), values(runs, "diverged")) == ([0.7], [0, 0.25, 0.5])
     assert [each["variant"] for each in runs.missing] == ["waiting"]
     assert states(assert_equal_readers(runs_dir, keys.SINGLE)) == {"alone": "done"}
-    assert FolderStore(runs_dir).list_sweeps() == open_store(default_uri(runs_dir)).list_sweeps() == ["s", keys.SINGLE]
+    assert (
+        FolderStore(runs_dir).list_sweeps()
+        == open_store(default_tracking_uri(runs_dir)).list_sweeps()
+        == ["s", keys.SINGLE]
+    )
     assert not caplog.text
 
 
@@ -193,10 +197,13 @@ def test_a_folder_that_another_machine_has_finished(runs_dir: Path) -> None:
 
 
 def test_a_folder_that_another_machine_has_evaluated_again(runs_dir: Path) -> None:
-    record, stored = TrialRecord(runs_dir / "s" / "done-done"), open_store(default_uri(runs_dir)).runs("s", "trial")
+    record, stored = (
+        TrialRecord(runs_dir / "s" / "done-done"),
+        open_store(default_tracking_uri(runs_dir)).runs("s", "trial"),
+    )
     [replaced] = [run for run in stored if not run.is_current]
     reevaluation.write_final_evaluation(record, MetricLine(2, 5, {FINAL: 0.1}), {"k": 8}, [])
-    write_sealed(record.path / MIRROR_FILE, {"run_id": replaced.run_id})
+    write_checksummed_json(record.path / MIRROR_FILE, {"run_id": replaced.run_id})
     assert values(read(runs_dir, "s"), "done", FINAL) == [0.7]
 
 
@@ -233,11 +240,11 @@ def test_another_store_is_read_only_if_it_is_chosen(
     runs_dir: Path, written: Path, monkeypatch: pytest.MonkeyPatch, caplog: pytest.LogCaptureFixture
 ) -> None:
     trial(runs_dir / "s" / "waiting-waiting")
-    runs = open_source("s", runs_dir, default_uri(written))
+    runs = open_source("s", runs_dir, default_tracking_uri(written))
     assert (set(states(runs)), runs.folders) == (set(STATES), {})
     assert "1 trial (waiting, lr=1e-06 seed 0)" in caplog.text
-    monkeypatch.setenv("MLFLOW_TRACKING_URI", default_uri(written))
-    runs = open_source("s", runs_dir, default_uri(written))
+    monkeypatch.setenv("MLFLOW_TRACKING_URI", default_tracking_uri(written))
+    runs = open_source("s", runs_dir, default_tracking_uri(written))
     assert (len(runs.folders), runs.plan) == (len(STATES) + 1, read_plan(runs_dir / "s"))
 
 

@@ -132,7 +132,7 @@ def test_truncated_bulk_response_is_completed(
     limit: int, server: str, store: Store, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     monkeypatch.setattr(reader, "MAX_VALUES_PER_REQUEST", limit)  # of four points a run and metric
-    monkeypatch.setattr(reader, "RUNS_A_PAGE", limit)  # of four runs
+    monkeypatch.setattr(reader, "RUNS_PER_PAGE", limit)  # of four runs
     pd.testing.assert_frame_equal(load_sweep_runs(server, "pair").metrics, load_sweep_runs(store.uri, "pair").metrics)
 
 

@@ -18,7 +18,7 @@ from minrl.analysis.runs.stores.client import ClientStore
 from minrl.analysis.runs.stores.open import open_store
 from minrl.analysis.runs.stores.sqlite import SqliteStore, open_sqlite
 from minrl.core import keys
-from minrl.core.addresses import sqlite_file
+from minrl.core.addresses import parse_sqlite_path
 from minrl.core.errors import ConfigError
 
 if TYPE_CHECKING:
@@ -98,7 +98,7 @@ def test_every_new_point_changes_the_stamp_of_its_run_and_of_no_other(empty_stor
     ],
 )
 def test_sqlite_uri_is_parsed_to_its_file(uri: str, path: str | None) -> None:
-    assert sqlite_file(uri) == (Path(path) if path else None)
+    assert parse_sqlite_path(uri) == (Path(path) if path else None)
 
 
 def test_a_store_that_was_moved_still_has_its_plans(empty_store: Store, tmp_path: Path) -> None:
@@ -115,7 +115,7 @@ def test_a_store_that_was_moved_still_has_its_plans(empty_store: Store, tmp_path
 
 def test_corrupted_metrics_table_gives_a_one_line_error(empty_store: Store) -> None:
     empty_store.trial("s", "grpo", 0, {keys.REWARD_MEAN: {1: 0.1}})
-    file = sqlite_file(empty_store.uri)
+    file = parse_sqlite_path(empty_store.uri)
     assert file is not None
     with closing(sqlite3.connect(file)) as database:
         [(page,)] = database.execute("SELECT rootpage FROM sqlite_master WHERE name = 'metrics'")

@@ -8,7 +8,7 @@ from pathlib import Path
 
 import pytest
 
-from minrl.core.durations import duration
+from minrl.core.durations import format_duration
 from minrl.sweeps.file.spec import load_spec
 from minrl.sweeps.planning.estimate.needs import group_variants_by_estimate
 from minrl.sweeps.planning.trials import expand_to_trials
@@ -38,7 +38,7 @@ def test_it_shows_how_many_trials_run_at_a_time_and_how_long_all_take(minrl: Min
     hours = 4 * found.seconds.trial / 3600
     assert found.seconds_range is not None
     low, high = (4 * seconds.trial / 3600 for seconds in found.seconds_range)
-    assert f"4 trials to run take about {duration(2 * found.seconds.trial)}; " in output
+    assert f"4 trials to run take about {format_duration(2 * found.seconds.trial)}; " in output
     assert f"{low:.1f} to {high:.1f} GPU-hours ({hours:.1f} expected)" in output
     assert f"{2 * low:.2f} EUR to {2 * high:.2f} EUR" in output
     assert "not been tested on a GPU" in output

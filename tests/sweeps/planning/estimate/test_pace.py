@@ -83,9 +83,9 @@ def _end(runs_dir: Path, spec: SweepSpec, seconds: float, cores: int, evaluation
         record.create(trial.config, trial.identity, {"code_hash": "code", "cores": cores})
         steps = trial.config.trainer.steps
         for step in range(steps + 1) if evaluation else ():
-            timed = {keys.timing("step"): 18 / steps} if step else {}
+            timed = {keys.timing_key("step"): 18 / steps} if step else {}
             if step % trial.config.evaluation.every == 0:
-                timed[keys.timing("evaluate")] = evaluation
+                timed[keys.timing_key("evaluate")] = evaluation
             record.append_metrics(step, timed)
         record.write_status(
             TrialStatus(LifecycleState.done, steps, steps, 1000.0, 1000.0 + seconds, os.getpid(), socket.gethostname())

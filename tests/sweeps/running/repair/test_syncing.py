@@ -13,7 +13,7 @@ from mlflow import MlflowClient
 from rich.console import Console
 
 from minrl.core import keys
-from minrl.core.addresses import default_uri
+from minrl.core.addresses import default_tracking_uri
 from minrl.core.errors import ConfigError
 from minrl.sweeps.file.spec import SweepSpec
 from minrl.sweeps.planning.trials import build_plan, expand_to_trials, write_plan
@@ -105,11 +105,11 @@ def test_a_sweep_that_is_being_run_is_left_to_its_process(synced: Synced, tmp_pa
 @pytest.mark.usefixtures("trials")
 def test_an_unknown_sweep_and_an_unreachable_store_are_rejected(tmp_path: Path) -> None:
     with pytest.raises(ConfigError, match=r"no sweep 'smal' .*did you mean 'small'"):
-        sync_to_mlflow(["smal"], tmp_path, default_uri(tmp_path), Console())
+        sync_to_mlflow(["smal"], tmp_path, default_tracking_uri(tmp_path), Console())
     with pytest.raises(ConfigError, match="does not answer"):
         sync_to_mlflow([], tmp_path, "http://127.0.0.1:9", Console())
     with pytest.raises(ConfigError, match="minrl sweep demo"):
-        sync_to_mlflow([], tmp_path / "nothing", default_uri(tmp_path), Console())
+        sync_to_mlflow([], tmp_path / "nothing", default_tracking_uri(tmp_path), Console())
     assert not (tmp_path / "mlflow.db").exists()
 
 
@@ -161,7 +161,7 @@ def test_a_deleted_external_store_is_not_mistaken_for_the_default_one(
     elsewhere = tmp_path / "elsewhere"
     elsewhere.mkdir()
     shutil.copy(initialised_database, elsewhere / "mlflow.db")
-    assert sync_to_mlflow((), tmp_path, default_uri(elsewhere), Console(quiet=True)) == 0
+    assert sync_to_mlflow((), tmp_path, default_tracking_uri(elsewhere), Console(quiet=True)) == 0
     (elsewhere / "mlflow.db").unlink()
     assert _faults(tmp_path) == {}
 
@@ -179,7 +179,7 @@ def test_a_broken_store_is_found_where_no_trial_was_recorded_yet(tmp_path: Path)
 def test_a_broken_store_is_filled_anew(tmp_path: Path, synced: Synced) -> None:
     assert synced()[0] == 0
     file = tmp_path / "mlflow.db"
-    assert str(file) in default_uri(tmp_path)
+    assert str(file) in default_tracking_uri(tmp_path)
     intact = file.read_bytes()
     for damaged in (b"", b"no database", intact[: len(intact) // 2]):
         file.write_bytes(damaged)

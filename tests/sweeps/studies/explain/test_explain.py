@@ -11,7 +11,7 @@ import torch
 
 from minrl import ConfigError, open_study
 from minrl.analysis.runs.explanation import ALL_RESPONSES, ENTROPY, LENGTH, UpdateSimilarity, read_explanation
-from minrl.core.seeds import derive
+from minrl.core.seeds import derive_seed
 from minrl.sweeps.studies.explain import estimates
 from minrl.sweeps.studies.explain.batches import BatchGradients, VariantGradients, classify_responses
 from minrl.sweeps.studies.explain.run import (
@@ -121,7 +121,7 @@ def test_the_parts_sum_to_the_clipped_gradients_of_the_trainer(settings, laborat
     found, scores = lab.measure_gradients(batch), engine.score([it for group in batch.groups for it in group.rollouts])
     assert min(found.counts) > 0
     for name, config in lab.source.variants.items():
-        credits = compute_advantages(batch.groups, config.algorithm, derive(batch.parts.config.seed, "assign", 3))
+        credits = compute_advantages(batch.groups, config.algorithm, derive_seed(batch.parts.config.seed, "assign", 3))
         each = [
             torch.cat([it.flatten() for it in engine.gradient(mini, scores, config.algorithm).values()])
             for mini in split_into_mini_batches(batch.groups, credits, config.trainer.updates_per_step)

@@ -17,7 +17,7 @@ import pytest
 from mlflow import MlflowClient
 
 from minrl.core import keys
-from minrl.core.addresses import default_uri
+from minrl.core.addresses import default_tracking_uri
 from minrl.core.errors import ConfigError
 from minrl.trainer.records.tracking.missing import find_unsynced_data
 from minrl.trainer.records.tracking.parent import ensure_sweep_run, sync_sweep_to_mlflow
@@ -34,7 +34,7 @@ PREPARE = "import sys; from minrl.trainer.records.tracking.store import prepare_
 
 @pytest.mark.long
 def test_a_first_start_that_is_killed_leaves_no_half_made_database(tmp_path: Path) -> None:
-    uri = default_uri(tmp_path)
+    uri = default_tracking_uri(tmp_path)
     with subprocess.Popen([sys.executable, "-c", PREPARE, uri]) as process:
         while not (tmp_path / ".mlflow.db.new").is_file() or (tmp_path / ".mlflow.db.new").stat().st_size < 100_000:
             assert process.poll() is None
@@ -66,7 +66,7 @@ MlflowClient(sys.argv[1]).search_experiments()
 
 @pytest.mark.long
 def test_a_database_that_mlflow_left_half_made_is_named_with_what_to_do(tmp_path: Path) -> None:
-    uri, file = default_uri(tmp_path), tmp_path / "mlflow.db"
+    uri, file = default_tracking_uri(tmp_path), tmp_path / "mlflow.db"
     killed = subprocess.run([sys.executable, "-c", KILLED_IN_A_MIGRATION, uri], stderr=subprocess.DEVNULL)
     assert killed.returncode == -signal.SIGKILL
     for _ in range(2):  # looking at it makes it no worse
@@ -124,7 +124,7 @@ def test_a_runs_folder_that_was_moved_or_copied_is_written_to_where_it_is(
     (tmp_path / "runs").mkdir()
     shutil.copy(tmp_path / "mlflow.db", tmp_path / "runs" / "mlflow.db")
     (tmp_path / "runs").rename(before)
-    uri = default_uri(before)
+    uri = default_tracking_uri(before)
     prepare_mlflow_store(uri)
     record = ended(runs="before")
     sync_sweep_to_mlflow(MlflowTarget(uri), "demo", [record])
@@ -132,7 +132,7 @@ def test_a_runs_folder_that_was_moved_or_copied_is_written_to_where_it_is(
     assert kept
     shutil.copytree(before, after) if copied else before.rename(after)
 
-    uri = default_uri(after)
+    uri = default_tracking_uri(after)
     prepare_mlflow_store(uri)
     assert _artifact_place(uri) == after / "mlartifacts"
     moved = type(record)(after / "demo" / record.path.name)
@@ -146,7 +146,7 @@ def test_a_runs_folder_that_was_moved_or_copied_is_written_to_where_it_is(
 
 def test_custom_artifact_location_is_kept(initialised_database: Path, tmp_path: Path) -> None:
     shutil.copy(initialised_database, tmp_path / "mlflow.db")
-    uri, chosen = default_uri(tmp_path), tmp_path / "large disk" / "mlartifacts"
+    uri, chosen = default_tracking_uri(tmp_path), tmp_path / "large disk" / "mlartifacts"
     MlflowClient(uri).create_experiment(keys.EXPERIMENT, artifact_location=chosen.as_uri())
     (tmp_path / "mlartifacts").mkdir()
     prepare_mlflow_store(uri)
@@ -162,7 +162,7 @@ def test_a_runs_folder_may_have_any_name(
     name = "a?b%20c #:d"
     (tmp_path / name).mkdir()
     shutil.copy(initialised_database, tmp_path / name / "mlflow.db")
-    record, uri = ended(runs=name), default_uri(tmp_path / name)
+    record, uri = ended(runs=name), default_tracking_uri(tmp_path / name)
     prepare_mlflow_store(uri)
     sync_sweep_to_mlflow(MlflowTarget(uri, ensure_sweep_run(uri, "demo", {"trials": []})), "demo", [record])
     assert not any(find_unsynced_data(MlflowTarget(uri), "demo", [record]))

@@ -10,7 +10,7 @@ import pytest
 from mlflow import MlflowClient
 
 from minrl.core import keys
-from minrl.core.addresses import default_uri
+from minrl.core.addresses import default_tracking_uri
 from minrl.core.errors import ConfigError
 from minrl.trainer.records.directory import LifecycleState, TrialRecord
 from minrl.trainer.records.tracking.mirror import MlflowMirror
@@ -125,7 +125,7 @@ def test_a_trial_whose_process_was_killed_is_not_shown_as_running(
 
 def test_comparison_does_not_create_or_change_a_store(ended: EndedTrial, tmp_path: Path, store_uri: str) -> None:
     record = ended()
-    absent = default_uri(tmp_path / "elsewhere")
+    absent = default_tracking_uri(tmp_path / "elsewhere")
     assert _look(absent, record).points == 12
     assert not (tmp_path / "elsewhere").exists()
     before = (tmp_path / "mlflow.db").read_bytes()

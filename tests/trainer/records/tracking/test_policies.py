@@ -12,7 +12,7 @@ from mlflow.entities import LoggedModel
 from transformers import AutoModelForCausalLM
 
 from minrl.core import keys
-from minrl.core.addresses import default_uri
+from minrl.core.addresses import default_tracking_uri
 from minrl.core.errors import DamagedError
 from minrl.trainer.models.build import build_character_tokenizer, build_model
 from minrl.trainer.records.checksums import write_checksums
@@ -28,7 +28,7 @@ def runs(tmp_path: Path, initialised_database: Path) -> Path:
     """With a store in it."""
     (tmp_path / "runs").mkdir()
     shutil.copy(initialised_database, tmp_path / "runs" / "mlflow.db")
-    prepare_mlflow_store(default_uri(tmp_path / "runs"))
+    prepare_mlflow_store(default_tracking_uri(tmp_path / "runs"))
     return tmp_path / "runs"
 
 
@@ -39,12 +39,12 @@ def trial(ended: EndedTrial, runs: Path) -> TrialRecord:
     build_model(record.config().model, tokenizer, seed=0).save_pretrained(record.path / "policy")
     tokenizer.save_pretrained(record.path / "policy")
     write_checksums(record.path, (record.path / "policy").iterdir())
-    sync_sweep_to_mlflow(MlflowTarget(default_uri(runs)), "demo", [record])
+    sync_sweep_to_mlflow(MlflowTarget(default_tracking_uri(runs)), "demo", [record])
     return record
 
 
 def _logged(runs: Path) -> list[LoggedModel]:
-    client = MlflowClient(default_uri(runs))
+    client = MlflowClient(default_tracking_uri(runs))
     return list(client.search_logged_models([client.get_experiment_by_name(keys.EXPERIMENT).experiment_id]))
 
 
@@ -54,15 +54,15 @@ def test_mlflow_loads_a_policy_also_after_the_runs_folder_was_moved(
 ) -> None:
     import mlflow.transformers  # slow, and needed here alone
 
-    assert log_policies_to_mlflow(default_uri(runs), [trial]) == 1
-    assert log_policies_to_mlflow(default_uri(runs), [trial]) == 0
+    assert log_policies_to_mlflow(default_tracking_uri(runs), [trial]) == 1
+    assert log_policies_to_mlflow(default_tracking_uri(runs), [trial]) == 0
     expected = AutoModelForCausalLM.from_pretrained(trial.path / "policy").state_dict()
     runs = runs.rename(runs.with_name("moved"))
-    prepare_mlflow_store(default_uri(runs))
+    prepare_mlflow_store(default_tracking_uri(runs))
     (model,) = _logged(runs)
     assert model.params == {"sweep": "demo", "variant": "grpo", "seed": "0", "model": model.params["model"]}
-    assert MlflowClient(default_uri(runs)).get_run(model.source_run_id).data.tags[keys.TAG_POINT] == "grpo"
-    monkeypatch.setenv("MLFLOW_TRACKING_URI", default_uri(runs))
+    assert MlflowClient(default_tracking_uri(runs)).get_run(model.source_run_id).data.tags[keys.TAG_POINT] == "grpo"
+    monkeypatch.setenv("MLFLOW_TRACKING_URI", default_tracking_uri(runs))
     loaded = mlflow.transformers.load_model(model.model_uri, device="cpu")
     assert loaded.tokenizer("12 + 7 =")["input_ids"] == build_character_tokenizer()("12 + 7 =")["input_ids"]
     assert all(torch.equal(weight, expected[name]) for name, weight in loaded.model.state_dict().items())
@@ -71,11 +71,11 @@ def test_mlflow_loads_a_policy_also_after_the_runs_folder_was_moved(
 
 @pytest.mark.long
 def test_interrupted_upload_is_repeated(trial: TrialRecord, runs: Path) -> None:
-    client = MlflowClient(default_uri(runs))
+    client = MlflowClient(default_tracking_uri(runs))
     experiment = client.get_experiment_by_name(keys.EXPERIMENT).experiment_id
     (run,) = client.search_runs([experiment], f"tags.`{keys.TAG_KIND}` = 'trial'")
     client.create_logged_model(experiment, trial.path.name, run.info.run_id)
-    assert log_policies_to_mlflow(default_uri(runs), [trial]) == 1
+    assert log_policies_to_mlflow(default_tracking_uri(runs), [trial]) == 1
     assert [model.status for model in _logged(runs)] == ["READY"]
 
 
@@ -84,9 +84,9 @@ def test_changed_weights_are_named_and_not_sent(trial: TrialRecord, runs: Path) 
     content = weights.read_bytes()
     weights.write_bytes(content[:-1] + bytes([content[-1] ^ 1]))
     with pytest.raises(DamagedError, match=r"model\.safetensors is damaged"):
-        log_policies_to_mlflow(default_uri(runs), [trial])
+        log_policies_to_mlflow(default_tracking_uri(runs), [trial])
     assert not _logged(runs)
 
 
 def test_only_finished_trials_log_a_policy(ended: EndedTrial, runs: Path) -> None:
-    assert log_policies_to_mlflow(default_uri(runs), [ended(state=LifecycleState.interrupted)]) == 0
+    assert log_policies_to_mlflow(default_tracking_uri(runs), [ended(state=LifecycleState.interrupted)]) == 0

@@ -21,7 +21,7 @@ def test_runs_are_read_in_pages(store_uri: str, monkeypatch: pytest.MonkeyPatch)
         return page
 
     monkeypatch.setattr(type(client), "search_runs", counted)
-    monkeypatch.setattr(store, "RUNS_A_PAGE", 2)
+    monkeypatch.setattr(store, "RUNS_PER_PAGE", 2)
     found = store.search_runs_by_tags(client, experiment, {keys.TAG_SWEEP: "demo"})
     assert [run.info.run_id for run in found] == [run.info.run_id for run in reversed(made)]
     assert sizes == [2, 2, 1]

@@ -24,7 +24,7 @@ TASK = SimpleNamespace(tools=[look])
 @pytest.fixture(autouse=True)
 def notes(monkeypatch):
     lines = []
-    monkeypatch.setattr("minrl.trainer.rewards.signatures.hint", lines.append)
+    monkeypatch.setattr("minrl.trainer.rewards.signatures.print_note_once", lines.append)
     return lines
 
 

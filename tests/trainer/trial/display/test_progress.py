@@ -7,7 +7,7 @@ import pytest
 from rich.console import Console
 
 from minrl.core import keys
-from minrl.core.durations import clock
+from minrl.core.durations import format_clock
 from minrl.trainer.records.directory import LifecycleState, MetricLine, TrialStatus
 from minrl.trainer.trial.display.progress import (
     LINE_EVERY_S,
@@ -42,9 +42,9 @@ def test_a_metric_that_is_missing_is_a_dash_not_a_zero() -> None:
 
 def test_step_0_shows_what_its_evaluation_found() -> None:
     found = {
-        keys.val("all", keys.average_at(4)): 0.2539,
-        keys.val("all", "entropy"): 0.5,
-        keys.val("all", "kl_k3"): 0.0,
+        keys.val_key("all", keys.average_at(4)): 0.2539,
+        keys.val_key("all", "entropy"): 0.5,
+        keys.val_key("all", "kl_k3"): 0.0,
     }
     assert (
         format_step_line(status(0, **found), None)
@@ -75,7 +75,7 @@ def test_a_final_evaluation_is_shown_with_its_size() -> None:
 
 @pytest.mark.parametrize(("seconds", "text"), [(7.4, "0:07"), (750, "12:30"), (11100, "3:05:00")])
 def test_durations_read_like_a_clock(seconds: float, text: str) -> None:
-    assert clock(seconds) == text
+    assert format_clock(seconds) == text
 
 
 def test_time_left_counts_only_the_steps_of_this_process(monkeypatch: pytest.MonkeyPatch) -> None:
