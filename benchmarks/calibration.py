@@ -26,7 +26,7 @@ from minrl.analysis.claims.catalogue import Claim, ComparisonRequest, Direction,
 from minrl.analysis.claims.claims_file import load_claims
 from minrl.analysis.claims.decision import decide_claims
 from minrl.analysis.measures.endpoints import Curves, late_mean
-from minrl.analysis.statistics.estimators import bootstrap_band
+from minrl.analysis.statistics.descriptive import bootstrap_band
 from minrl.analysis.statistics.looks import PlannedLooks
 from minrl.analysis.statistics.means import Array, MeanEstimate, choose_inference_scope, estimate_mean
 from minrl.core.text_table import TextTable

@@ -18,7 +18,7 @@ import yaml
 from minrl.analysis.runs.archive import BUILT_IN_ARCHIVES_DIR, read_archive
 from minrl.core import keys
 from minrl.sweeps.file.spec import load_spec
-from minrl.sweeps.planning.recorded import build_plan_settings
+from minrl.sweeps.planning.recorded_settings import build_plan_settings
 from minrl.sweeps.planning.trials import PlannedTrial, build_plan, describe_setup, expand_to_trials, write_plan
 from minrl.trainer.records.checksums import write_checksums
 from minrl.trainer.records.directory import HELDOUT_COUNT_KEY, LifecycleState, MetricLine, TrialRecord, TrialStatus

@@ -23,13 +23,13 @@ from benchmarks.page import table
 from minrl.analysis.claims.decision import ClaimStatus, decide_claims
 from minrl.analysis.claims.literature import evaluate_paper_claims
 from minrl.analysis.claims.verdicts import ClaimFinding, ClaimVerdict
-from minrl.analysis.measures.ends import END_SCORE_ALIASES
+from minrl.analysis.measures.cumulative_cost import pivot_metric_by_step
+from minrl.analysis.measures.end_scores import END_SCORE_ALIASES
 from minrl.analysis.measures.evaluation_time import (
     count_logged_evaluations,
     estimate_evaluation_seconds,
     estimate_final_eval_seconds,
 )
-from minrl.analysis.measures.spent import pivot_metric_by_step
 from minrl.analysis.runs import Runs
 from minrl.analysis.runs.source import open_sources
 from minrl.analysis.statistics.means import MIN_UNITS, MeanEstimate, choose_inference_scope, estimate_mean

@@ -23,8 +23,8 @@ from minrl.analysis.compare.estimator import UnitSample, UnpairedSamples
 from minrl.analysis.compare.more_seeds import forecast_new_seeds
 from minrl.analysis.compare.over_problems import ProblemIntervalEstimator
 from minrl.analysis.compare.ranking import apply_holm_correction
-from minrl.analysis.compare.require import GateOutcome, Requirement, decide_requirement
-from minrl.analysis.compare.values import UnitDifferences
+from minrl.analysis.compare.requirements import GateOutcome, Requirement, decide_requirement
+from minrl.analysis.compare.unit_differences import UnitDifferences
 from minrl.analysis.measures.endpoints import ENDPOINTS
 from minrl.analysis.measures.histories import RunHistories
 from minrl.analysis.measures.x_axis import XAxis

@@ -22,7 +22,7 @@ from benchmarks.paper_runs import (
 from minrl.analysis.claims import brief
 from minrl.analysis.claims.catalogue import Claim, ClaimCatalogue, ComparisonRequest, HypothesisKind
 from minrl.analysis.claims.claims_file import find_claims_file, load_claims
-from minrl.analysis.claims.judge import evaluate_claims
+from minrl.analysis.claims.evaluate import evaluate_claims
 from minrl.analysis.figures.paper import LLAMA
 from minrl.core.text_table import align_columns
 from minrl.sweeps.planning.power.statements import PAPER_STATEMENTS, choose_nearest_paper_model

@@ -26,7 +26,7 @@ from minrl.analysis.statistics.means import Array
 from minrl.core import keys
 from minrl.sweeps.file.changes import SweepChanges, apply_sweep_changes
 from minrl.sweeps.file.spec import find_sweep_file, load_spec
-from minrl.sweeps.planning.economy import add_recommended_gpu_settings
+from minrl.sweeps.planning.gpu_settings import add_recommended_gpu_settings
 from minrl.sweeps.planning.power.statements import load_paper_endpoints
 from minrl.trainer.config import TrialConfig
 from minrl.trainer.config.compose import compose

@@ -21,10 +21,10 @@ from benchmarks.calibration import LOOKS, Rate, wrong
 from benchmarks.page import table
 from minrl.analysis.claims.catalogue import ComparisonRequest, Direction, HypothesisKind
 from minrl.analysis.claims.decision import ClaimStatus
-from minrl.analysis.claims.measured import estimate_claim_test
+from minrl.analysis.claims.estimation import estimate_claim_test
 from minrl.analysis.claims.study_size import extra_units_for_noise, find_fastest_k
 from minrl.analysis.claims.verdicts import ClaimFinding
-from minrl.analysis.compare.values import UnitDifferences
+from minrl.analysis.compare.unit_differences import UnitDifferences
 from minrl.analysis.measures.cost import SeedCost
 from minrl.analysis.measures.evaluations import RecordedEvaluations, compute_problem_differences
 from minrl.analysis.statistics.means import ALPHA, Array, estimate_mean

@@ -13,7 +13,7 @@ from scipy.stats import ttest_1samp
 
 from benchmarks.paper_runs import config_from_init, paper_curves, scale_effects, simulate_runs
 from minrl.analysis.claims.decision import ClaimStatus
-from minrl.analysis.claims.judge import evaluate_claims
+from minrl.analysis.claims.evaluate import evaluate_claims
 from minrl.analysis.runs import Runs
 from minrl.analysis.runs.archive import load_built_in_runs
 from minrl.analysis.statistics.means import Array

@@ -8,7 +8,7 @@ import numpy as np
 
 from minrl.analysis.compare.reversals import find_sign_change
 from minrl.analysis.compare.selection import PairKey
-from minrl.analysis.compare.values import average_pairs_by_unit
+from minrl.analysis.compare.unit_differences import average_pairs_by_unit
 from minrl.core.text_table import TextTable
 
 STUDIES = 2000

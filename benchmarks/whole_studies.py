@@ -13,7 +13,7 @@ from collections.abc import Callable, Mapping, Sequence
 import numpy as np
 
 from minrl.analysis.compare.comparisons import Comparisons
-from minrl.analysis.compare.require import GateOutcome, Requirement, evaluate_requirements
+from minrl.analysis.compare.requirements import GateOutcome, Requirement, evaluate_requirements
 from minrl.analysis.imports import LoggedRun
 from minrl.analysis.imports.study import StudyCell, build_imported_study
 from minrl.analysis.statistics.means import ALPHA, Array

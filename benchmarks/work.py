@@ -27,7 +27,7 @@ from transformers import AutoModelForCausalLM
 
 from minrl.sweeps.file.changes import SweepChanges, apply_sweep_changes
 from minrl.sweeps.file.spec import find_sweep_file, load_spec
-from minrl.sweeps.planning.economy import SAVINGS_BY_SCALE, add_recommended_gpu_settings
+from minrl.sweeps.planning.gpu_settings import SAVINGS_BY_SCALE, add_recommended_gpu_settings
 from minrl.sweeps.planning.trials import expand_to_trials
 from minrl.trainer.algorithm.mini_batches import MiniBatch
 from minrl.trainer.config import TrialConfig

@@ -77,13 +77,13 @@ TESTS = {  # module: files of its tests, the nearest first
     ],
     "analysis/measures/endpoints.py": [f"{MEASURES}endpoints.py", f"{MEASURES}saturation.py"],
     "analysis/measures/histories.py": [f"{MEASURES}endpoints.py"],
-    "analysis/statistics/estimators.py": [f"{STATISTICS}estimators.py"],
+    "analysis/statistics/descriptive.py": [f"{STATISTICS}estimators.py"],
     "analysis/statistics/holm.py": [f"{STATISTICS}holm.py"],
     "analysis/statistics/looks.py": [f"{STATISTICS}looks.py"],
     "analysis/statistics/means.py": [f"{STATISTICS}means.py", f"{CLAIMS}decision.py", f"{CLAIMS}judge.py"],
     "analysis/statistics/power.py": [f"{STATISTICS}power.py"],
     "analysis/claims/decision.py": [f"{CLAIMS}decision.py", f"{CLAIMS}judge.py"],
-    "analysis/claims/judge.py": [
+    "analysis/claims/evaluate.py": [
         f"{CLAIMS}judge.py",
         f"{CLAIMS}sensitivity.py",
         f"{CLAIMS}budgets.py",

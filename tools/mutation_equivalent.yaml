@@ -35,7 +35,7 @@ analysis/measures/endpoints.py:
   - '_fit: [1.0, 1.0, cost[-1], EXPONENT[1] -> [2.0, 1.0, cost[-1], EXPONENT[1]'
   reshape takes any negative length for the one that is left:
   - 'fitted: values, strict=True)]).reshape(-1, 2) -> values, strict=True)]).reshape(-2, 2)'
-analysis/statistics/estimators.py:
+analysis/statistics/descriptive.py:
   The last axis is the function's own default:
   - 'area_under_curve: np.trapezoid(y, x, axis=-1) -> np.trapezoid(y, x)'
   Whole numbers have the same mean:

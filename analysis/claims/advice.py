@@ -13,20 +13,20 @@ from shlex import quote
 from minrl.analysis.claims.catalogue import Claim, ClaimCatalogue
 from minrl.analysis.claims.claims_file import format_claims_option
 from minrl.analysis.claims.commands import CommandSequence, SuggestedCommand
-from minrl.analysis.claims.declared import get_declared_claims, name_confirmation_sweep
+from minrl.analysis.claims.confirmations import get_declared_claims, name_confirmation_sweep
 from minrl.analysis.claims.movement import NOT_MOVED
 from minrl.analysis.claims.verdicts import ClaimVerdict
 from minrl.analysis.compare.conditions import TOO_FEW_EVALUATIONS
-from minrl.analysis.compare.values import UnitDifferences
-from minrl.analysis.compare.width import REEVALUATION_K
+from minrl.analysis.compare.interval_width import REEVALUATION_K
+from minrl.analysis.compare.unit_differences import UnitDifferences
 from minrl.analysis.measures.cost import SeedCost, estimate_seed_cost, find_reevaluation_options
 from minrl.analysis.measures.endpoints import WINDOW_SHARE, early_mean
 from minrl.analysis.measures.x_axis import XAxis
 from minrl.analysis.runs import Runs, has_custom_trainer, is_imported
 from minrl.analysis.runs.archive import ARCHIVE_SUFFIX, BUILT_IN_ARCHIVES_DIR
 from minrl.analysis.runs.completeness import RunState, get_trial_states
-from minrl.analysis.runs.names import list_run_setups
 from minrl.analysis.runs.replicates import format_seed_ranges
+from minrl.analysis.runs.setups import list_run_setups
 from minrl.trainer.config.run_names import RunDescription, format_run_descriptions
 
 MIN_STEPS = round(1 / WINDOW_SHARE)  # in a shorter run, no step counts as early

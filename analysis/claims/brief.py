@@ -19,11 +19,11 @@ from minrl.analysis.claims.sentences import (
     note_welch_and_collapses,
 )
 from minrl.analysis.claims.verdicts import ClaimFinding, ClaimVerdict, SeedOutlook, are_toy_models
-from minrl.analysis.compare.accounts import join_with_conjunction
 from minrl.analysis.compare.difference import PLUS_MINUS
 from minrl.analysis.compare.more_seeds import MIN_USEFUL_POWER
 from minrl.analysis.compare.notes import RUN_NOTE_KINDS, exclude_note_kinds
 from minrl.analysis.compare.request import format_log_ratio
+from minrl.analysis.compare.run_usage import join_with_conjunction
 from minrl.analysis.measures.endpoints import LOG_RATIO, SHARE
 from minrl.analysis.runs.replicates import format_seed_ranges
 from minrl.core.values import pluralize

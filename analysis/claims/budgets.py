@@ -5,7 +5,7 @@ from __future__ import annotations
 from dataclasses import replace
 
 from minrl.analysis.claims.decision import ClaimStatus
-from minrl.analysis.claims.shown import list_joint_evidence
+from minrl.analysis.claims.joint_evidence import list_joint_evidence
 from minrl.analysis.claims.verdicts import ClaimFinding, ClaimVerdict
 from minrl.analysis.measures.x_axis import XAxis
 

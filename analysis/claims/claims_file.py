@@ -15,8 +15,8 @@ from typing import Any
 import numpy as np
 
 from minrl.analysis.claims.catalogue import Claim, ClaimCatalogue, ComparisonRequest, Direction, HypothesisKind
+from minrl.analysis.claims.confirmations import strip_confirmation_suffix
 from minrl.analysis.claims.decision import ClaimStatus
-from minrl.analysis.claims.declared import strip_confirmation_suffix
 from minrl.analysis.claims.former import upgrade_claims_format
 from minrl.analysis.measures.budget import endpoint_supports_budget
 from minrl.analysis.measures.endpoints import ENDPOINTS, Curves, Endpoint, get_endpoint

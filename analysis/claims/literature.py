@@ -11,10 +11,10 @@ from minrl.analysis.claims.budgets import COMPARED_BUDGETS
 from minrl.analysis.claims.catalogue import Claim, ClaimCatalogue
 from minrl.analysis.claims.claims_file import CLAIMS_FILE, list_paper_claims_files, load_claims
 from minrl.analysis.claims.decision import ClaimStatus, format_verdict_label
-from minrl.analysis.claims.judge import evaluate_claims
+from minrl.analysis.claims.evaluate import evaluate_claims
+from minrl.analysis.claims.joint_evidence import describe_partial_support
 from minrl.analysis.claims.outlook import with_outlooks
 from minrl.analysis.claims.sentences import explain_verdict
-from minrl.analysis.claims.shown import describe_partial_support
 from minrl.analysis.claims.verdicts import ClaimVerdict
 from minrl.analysis.runs import Runs
 from minrl.analysis.runs.tuning import TUNED_SUFFIX

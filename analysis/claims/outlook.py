@@ -15,7 +15,6 @@ from minrl.analysis.claims.advice import CommandAdvisor
 from minrl.analysis.claims.catalogue import ComparisonRequest, HypothesisKind
 from minrl.analysis.claims.decision import per_claim_alpha
 from minrl.analysis.claims.verdicts import ClaimVerdict, SeedOutlook, list_test_estimates
-from minrl.analysis.compare.accounts import join_with_conjunction
 from minrl.analysis.compare.more_seeds import (
     MIN_USEFUL_POWER,
     NEW_SEED_COUNTS,
@@ -26,6 +25,7 @@ from minrl.analysis.compare.more_seeds import (
     has_variance_estimate,
     narrows_interval,
 )
+from minrl.analysis.compare.run_usage import join_with_conjunction
 from minrl.analysis.measures.cost import format_approximate_time
 from minrl.analysis.measures.endpoints import LOG_RATIO, SHARE, STEPS, TOKENS
 from minrl.analysis.statistics.means import MeanEstimate

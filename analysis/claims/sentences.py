@@ -8,9 +8,9 @@ from collections.abc import Callable, Mapping, Sequence
 from minrl.analysis.claims.budgets import describe_budget_verdicts
 from minrl.analysis.claims.catalogue import HypothesisKind
 from minrl.analysis.claims.decision import ClaimStatus
+from minrl.analysis.claims.joint_evidence import list_joint_evidence
 from minrl.analysis.claims.movement import NOT_MOVED
 from minrl.analysis.claims.outlook import describe_claim_next_step, format_claim_ids
-from minrl.analysis.claims.shown import list_joint_evidence
 from minrl.analysis.claims.verdicts import ClaimFinding, ClaimVerdict
 from minrl.analysis.compare.request import format_log_ratio
 from minrl.analysis.measures.endpoints import LOG_RATIO, STEPS

@@ -18,9 +18,9 @@ import pandas as pd
 from minrl.analysis.claims.advice import CommandAdvisor
 from minrl.analysis.claims.verdicts import ClaimFinding, ClaimVerdict
 from minrl.analysis.compare.estimator import is_interim_look
-from minrl.analysis.compare.width import REEVALUATION_K, WidthAnalyzer
+from minrl.analysis.compare.interval_width import REEVALUATION_K, WidthAnalyzer
 from minrl.analysis.measures.cost import SeedCost, estimate_seed_cost
-from minrl.analysis.measures.ends import END_SCORE_ALIASES, FINAL_EVAL_ENDPOINTS
+from minrl.analysis.measures.end_scores import END_SCORE_ALIASES, FINAL_EVAL_ENDPOINTS
 from minrl.analysis.runs import Runs, has_custom_trainer
 from minrl.analysis.statistics.means import MeanEstimate, as_float
 from minrl.analysis.statistics.power import (

@@ -10,14 +10,14 @@ from dataclasses import dataclass, field, replace
 from minrl.analysis.claims.catalogue import Claim, ComparisonRequest, HypothesisKind
 from minrl.analysis.claims.commands import CommandSequence
 from minrl.analysis.claims.decision import ClaimStatus, PValues, decide_claims, format_verdict_label
-from minrl.analysis.claims.measured import EstimatedTest
+from minrl.analysis.claims.estimation import EstimatedTest
 from minrl.analysis.claims.movement import NOT_MOVED
-from minrl.analysis.compare.accounts import summarize_issues_by_variant
 from minrl.analysis.compare.estimator import ComparisonMethod, Doubt, is_interim_look
+from minrl.analysis.compare.interval_width import WidthBreakdown
 from minrl.analysis.compare.more_seeds import SeedForecast
+from minrl.analysis.compare.run_usage import summarize_issues_by_variant
 from minrl.analysis.compare.selection import describe_absent_variants, format_axis_suffix
-from minrl.analysis.compare.values import UnitDifferences
-from minrl.analysis.compare.width import WidthBreakdown
+from minrl.analysis.compare.unit_differences import UnitDifferences
 from minrl.analysis.measures.x_axis import XAxis
 from minrl.analysis.statistics.means import (
     ALPHA,
@@ -146,7 +146,7 @@ class _Result:
     p: of the best supported statement, corrected for all `family` claims of the question (`analysis.claims.decision`);
     NaN if the claim was not tested. p_opposite: of the claim's opposite.
     level: the level at which each statement about the claim is tested.
-    confirms: the ids of all claims that the runs confirm (`analysis.claims.declared`); empty in an ordinary study.
+    confirms: the ids of all claims that the runs confirm (`analysis.claims.confirmations`); empty in an ordinary study.
     doubt: why the claim does not have the verdict that the intervals alone would give.
     """
 

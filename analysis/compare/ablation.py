@@ -11,14 +11,14 @@ from dataclasses import dataclass
 from math import isfinite
 from statistics import fmean
 
-from minrl.analysis.compare.accounts import join_with_conjunction
-from minrl.analysis.compare.beside import EndpointColumn
+from minrl.analysis.compare.baseline_table import EndpointColumn
 from minrl.analysis.compare.comparisons import Comparisons, Side
 from minrl.analysis.compare.dependence import rank_costly_at_equal_tokens
 from minrl.analysis.compare.difference import PLUS_MINUS, TIMES
 from minrl.analysis.compare.notes import NoteKind
-from minrl.analysis.compare.points import format_in_points, get_display_unit
+from minrl.analysis.compare.percentage_points import format_in_points, get_display_unit
 from minrl.analysis.compare.ranking import AdjustedDifference, apply_holm_correction
+from minrl.analysis.compare.run_usage import join_with_conjunction
 from minrl.analysis.runs.settings import AblationPair, list_ablation_pairs
 from minrl.core.text_table import TextTable, align_columns
 from minrl.core.values import format_axis_values, join_truncated

@@ -18,7 +18,7 @@ from minrl.analysis.compare.more_seeds import (
     forecast_new_seeds,
     narrows_interval,
 )
-from minrl.analysis.compare.points import percentage_point_size
+from minrl.analysis.compare.percentage_points import percentage_point_size
 from minrl.analysis.compare.ranking import AdjustedDifference
 from minrl.analysis.measures.statuses import FAILED_STATUSES, CompletionStatus
 from minrl.analysis.runs.untrained import UNTRAINED_VARIANT

@@ -17,10 +17,10 @@ from typing import Any
 import numpy as np
 import pandas as pd
 
-from minrl.analysis.compare.compared import has_training_logs
+from minrl.analysis.compare.compared_runs import has_training_logs
 from minrl.analysis.compare.comparisons import Comparisons
 from minrl.analysis.compare.provenance import read_hashed_problem_ids, read_problem_set_hashes, read_provenance
-from minrl.analysis.compare.require import compute_margin_power, find_other_benchmarks
+from minrl.analysis.compare.requirements import compute_margin_power, find_other_benchmarks
 from minrl.analysis.compare.reward_parts import find_reward_components
 from minrl.analysis.compare.same_measure import ACC_METRIC
 from minrl.analysis.compare.same_problems import MAX_UNSHARED_SHARE
@@ -32,7 +32,7 @@ from minrl.analysis.imports.baseline_file import (
 )
 from minrl.analysis.imports.words import is_result_metric
 from minrl.analysis.measures.benchmarks import BENCHMARK_MEAN, find_benchmark_metrics
-from minrl.analysis.measures.evaluation_words import (
+from minrl.analysis.measures.evaluation_settings import (
     is_length_limit,
     is_numeric_eval_setting,
     is_problem_count,
@@ -40,8 +40,8 @@ from minrl.analysis.measures.evaluation_words import (
     is_training_length,
 )
 from minrl.analysis.measures.headlines import choose_primary_endpoints, choose_table_endpoints, is_measured_by
-from minrl.analysis.measures.metric_words import map_imported_metric_names
-from minrl.analysis.measures.numbers import format_metric_value
+from minrl.analysis.measures.metric_aliases import map_imported_metric_names
+from minrl.analysis.measures.number_format import format_metric_value
 from minrl.analysis.measures.statuses import FAILED_STATUSES, CompletionStatus, find_run_statuses
 from minrl.analysis.runs import Runs, find_seedless_run_ids, get_import_metadata, has_custom_trainer, is_imported
 from minrl.analysis.runs.replicates import BASE_SEED, list_base_seeds

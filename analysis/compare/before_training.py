@@ -11,12 +11,12 @@ from dataclasses import dataclass
 
 import numpy as np
 
-from minrl.analysis.compare.compared import ComparedRuns
+from minrl.analysis.compare.compared_runs import ComparedRuns
 from minrl.analysis.compare.conditions import SAME_MEASURE, Condition, make_acceptable_failure
 from minrl.analysis.compare.estimator import two_sided_p_value
 from minrl.analysis.compare.notes import ComparisonNote, NoteKind
 from minrl.analysis.measures.endpoints import HELD_OUT_PREFIX, SET_ACCURACY
-from minrl.analysis.measures.evaluation_words import is_model_setting, is_sampling_setting
+from minrl.analysis.measures.evaluation_settings import is_model_setting, is_sampling_setting
 from minrl.analysis.runs import UNTRAINED_SUFFIX
 from minrl.analysis.runs.replicates import BASE_SEED, get_base_weights_ids
 from minrl.analysis.statistics.means import Array, estimate_mean

@@ -6,18 +6,18 @@ from collections.abc import Iterator, Sequence
 from dataclasses import dataclass
 from math import isfinite
 
-from minrl.analysis.compare import accounts
+from minrl.analysis.compare import run_usage
 from minrl.analysis.compare.ablation import measure_ablation
-from minrl.analysis.compare.accounts import join_with_conjunction
 from minrl.analysis.compare.advice import choose_most_urgent_step
-from minrl.analysis.compare.beside import NO_HEADLINE, EndpointColumn
+from minrl.analysis.compare.baseline_table import NO_HEADLINE, EndpointColumn
 from minrl.analysis.compare.comparisons import Comparisons
 from minrl.analysis.compare.dependence import format_equal_token_caveat, rank_costly_at_equal_tokens
 from minrl.analysis.compare.difference import PLUS_MINUS, PairedDifference, describe_endpoint, format_ratio_and_interval
 from minrl.analysis.compare.estimator import ComparisonMethod
 from minrl.analysis.compare.notes import RUN_NOTE_KINDS, ComparisonNote, NoteKind, exclude_note_kinds
-from minrl.analysis.compare.points import format_in_points, get_display_unit
+from minrl.analysis.compare.percentage_points import format_in_points, get_display_unit
 from minrl.analysis.compare.ranking import AdjustedDifference, are_single_runs
+from minrl.analysis.compare.run_usage import join_with_conjunction
 from minrl.analysis.measures.endpoints import AVERAGED_PREFIX, KL_TO_BASE, METRIC_PREFIX
 from minrl.analysis.measures.statuses import CompletionStatus
 from minrl.analysis.measures.x_axis import XAxis
@@ -371,7 +371,7 @@ def _describe_collapses(difference: PairedDifference) -> str:
         f"{name}: {count}"
         for side in difference.sides
         for name in side
-        if (count := accounts.format_collapse_count(difference.accounts, name))
+        if (count := run_usage.format_collapse_count(difference.accounts, name))
     ]
     size = " ".join(filter(None, _format_effect_and_interval(rest, rest.ratio is not None)))
     name = _format_side_name(difference, 0)

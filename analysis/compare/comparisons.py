@@ -19,12 +19,12 @@ import pandas as pd
 
 from minrl.analysis.compare.difference import PairedDifference, estimate_difference
 from minrl.analysis.compare.estimator import ComparisonMethod, get_planned_looks
+from minrl.analysis.compare.interval_width import WidthAnalyzer, WidthBreakdown
 from minrl.analysis.compare.notes import ComparisonNote, NoteKind
 from minrl.analysis.compare.over_problems import ProblemIntervalEstimator
 from minrl.analysis.compare.request import ComparisonOptions, ComparisonRequest, HypothesisKind
 from minrl.analysis.compare.selection import check_comparable_settings, select_compared_runs
-from minrl.analysis.compare.values import UnitDifferences, compute_unit_differences, with_common_endpoint
-from minrl.analysis.compare.width import WidthAnalyzer, WidthBreakdown
+from minrl.analysis.compare.unit_differences import UnitDifferences, compute_unit_differences, with_common_endpoint
 from minrl.analysis.measures.benchmarks import (
     BENCHMARK_MEAN,
     find_benchmark_metrics,
@@ -34,6 +34,7 @@ from minrl.analysis.measures.benchmarks import (
 from minrl.analysis.measures.budget import EqualBudgetCurves, check_budget_supported
 from minrl.analysis.measures.collapses import CollapseDetector
 from minrl.analysis.measures.cost import estimate_training_seconds
+from minrl.analysis.measures.end_scores import END_SCORE, END_SCORE_ALIASES, STEADY_SCORE, EndScoreResolver
 from minrl.analysis.measures.endpoints import (
     ENDPOINTS,
     LOG_RATIO,
@@ -43,12 +44,11 @@ from minrl.analysis.measures.endpoints import (
     late_mean,
     with_declared_unit,
 )
-from minrl.analysis.measures.ends import END_SCORE, END_SCORE_ALIASES, STEADY_SCORE, EndScoreResolver
 from minrl.analysis.measures.headlines import choose_headline_endpoints, classify_metric, is_accuracy
 from minrl.analysis.measures.histories import RunHistories, complete_metric_key
 from minrl.analysis.measures.lookup import resolve_metric_name
-from minrl.analysis.measures.metric_words import METRIC_ALIASES, is_logged, map_imported_metric_names
-from minrl.analysis.measures.numbers import TINY_SCALE, compute_display_scale
+from minrl.analysis.measures.metric_aliases import METRIC_ALIASES, is_logged, map_imported_metric_names
+from minrl.analysis.measures.number_format import TINY_SCALE, compute_display_scale
 from minrl.analysis.measures.outcomes import label_end_metric
 from minrl.analysis.measures.pair_endpoints import PAIR_ENDPOINTS
 from minrl.analysis.measures.x_axis import XAxis
@@ -189,7 +189,7 @@ class Comparisons:
         return find_final_benchmark_metrics(self.runs), find_benchmark_metrics(self.runs)
 
     def display_scale(self, endpoint: str) -> float:
-        """The size of the endpoint's values, for `analysis.measures.numbers.format_metric_value`.
+        """The size of the endpoint's values, for `analysis.measures.number_format.format_metric_value`.
 
         All benchmarks have the same.
         """

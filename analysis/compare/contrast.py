@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Iterable, Mapping, Sequence
 
-from minrl.analysis.compare import accounts
+from minrl.analysis.compare import run_usage
 from minrl.analysis.compare.comparisons import Comparisons
 from minrl.analysis.compare.difference import (
     PairedDifference,
@@ -14,7 +14,7 @@ from minrl.analysis.compare.difference import (
     format_in_metric_scale,
 )
 from minrl.analysis.compare.estimator import ComparisonMethod
-from minrl.analysis.compare.methods import (
+from minrl.analysis.compare.footnotes import (
     describe_collapse_effects,
     describe_collapsed_variants,
     describe_test_methods,
@@ -23,9 +23,9 @@ from minrl.analysis.compare.methods import (
 from minrl.analysis.compare.ranking import AdjustedDifference, summarize_rankings
 from minrl.analysis.measures import headlines
 from minrl.analysis.measures.budget import describe_budget
+from minrl.analysis.measures.end_scores import END_SCORE, STEADY_SCORE
 from minrl.analysis.measures.endpoints import AFTER, ENDPOINTS, LATE, SHARE
-from minrl.analysis.measures.ends import END_SCORE, STEADY_SCORE
-from minrl.analysis.measures.metric_words import is_logged
+from minrl.analysis.measures.metric_aliases import is_logged
 from minrl.analysis.measures.outcomes import has_single_runs
 from minrl.analysis.measures.x_axis import XAxis
 from minrl.analysis.runs import Runs, is_imported
@@ -114,7 +114,7 @@ def has_standard_endpoints(runs: Runs) -> bool:
 def list_contrast_notes(by_endpoint: Mapping[str, PairedDifference]) -> list[str]:
     """Lines that name every run which is not used, is not complete or has collapsed."""
     notes = {describe_endpoint(difference): difference.notes for difference in by_endpoint.values()}
-    return [*accounts.merge_endpoint_notes(notes), *describe_collapse_effects(list(by_endpoint.values())[:1])]
+    return [*run_usage.merge_endpoint_notes(notes), *describe_collapse_effects(list(by_endpoint.values())[:1])]
 
 
 def compare_single_changes(comparisons: Comparisons) -> tuple[list[tuple[AblationPair, PairedDifference]], list[str]]:

@@ -7,7 +7,7 @@ from typing import NamedTuple
 
 import numpy as np
 
-from minrl.analysis.compare.compared import ComparedRuns
+from minrl.analysis.compare.compared_runs import ComparedRuns
 from minrl.analysis.compare.notes import ComparisonNote, NoteKind
 from minrl.analysis.runs import UNTRAINED_SUFFIX, Runs
 from minrl.core import keys

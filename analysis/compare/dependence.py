@@ -12,8 +12,8 @@ from minrl.analysis.compare.comparisons import Comparisons, Side
 from minrl.analysis.compare.difference import PairedDifference, format_in_metric_scale
 from minrl.analysis.compare.ranking import AdjustedDifference, apply_holm_correction, are_single_runs, rank_variants
 from minrl.analysis.measures.budget import metric_supports_budget
-from minrl.analysis.measures.ends import END_SCORE_ALIASES, FINAL_EVAL_ENDPOINTS, STEADY_SCORE
-from minrl.analysis.measures.metric_words import is_logged
+from minrl.analysis.measures.end_scores import END_SCORE_ALIASES, FINAL_EVAL_ENDPOINTS, STEADY_SCORE
+from minrl.analysis.measures.metric_aliases import is_logged
 from minrl.analysis.measures.x_axis import XAxis
 from minrl.analysis.runs.frames import format_setting_value
 from minrl.analysis.runs.slices import find_averaged_axes

@@ -10,17 +10,17 @@ from typing import NamedTuple
 
 import pandas as pd
 
-from minrl.analysis.compare import accounts
-from minrl.analysis.compare.accounts import RunUsage
+from minrl.analysis.compare import run_usage
 from minrl.analysis.compare.conditions import Condition, merge_failed_conditions
 from minrl.analysis.compare.cost_ratio import CostRatio
 from minrl.analysis.compare.estimator import ComparisonMethod, Doubt, find_main_doubt, two_sided_p_value
 from minrl.analysis.compare.notes import ComparisonNote, NoteKind
 from minrl.analysis.compare.over_problems import ProblemInterval
-from minrl.analysis.compare.values import UnitDifferences
+from minrl.analysis.compare.run_usage import RunUsage
+from minrl.analysis.compare.unit_differences import UnitDifferences
 from minrl.analysis.measures.endpoints import ENDPOINTS, LOG_RATIO, Endpoint
 from minrl.analysis.measures.headlines import infer_better_direction, is_higher_better
-from minrl.analysis.measures.numbers import format_metric_value
+from minrl.analysis.measures.number_format import format_metric_value
 from minrl.analysis.measures.x_axis import XAxis
 from minrl.analysis.statistics.looks import PlannedLooks
 from minrl.analysis.statistics.means import (
@@ -245,7 +245,7 @@ class PairedDifference(_ComparedRuns, _Significance, _Effect, _Subject):
             The label, which may be empty.
         """
         variants = dict.fromkeys(run.variant for run in self.accounts if run.variant in self.sides[0])
-        marks = [accounts.summarize_run_issues(self.accounts, variant, stated=stated) for variant in variants]
+        marks = [run_usage.summarize_run_issues(self.accounts, variant, stated=stated) for variant in variants]
         if self.failure:
             marks.append(self.failure.mark)
         return ", ".join(filter(None, marks))
@@ -253,7 +253,7 @@ class PairedDifference(_ComparedRuns, _Significance, _Effect, _Subject):
     @property
     def marks(self) -> str:
         """A label like `mark` for both sides, with the name of each variant."""
-        marks = accounts.summarize_issues_by_variant(self.accounts)
+        marks = run_usage.summarize_issues_by_variant(self.accounts)
         if self.failure:
             marks.append(self.failure.mark)
         return "; ".join(marks)
@@ -409,7 +409,7 @@ def estimate_difference(
         counts=values.counts,
         has_pairs=bool(values.weights),
         units=_make_unit_table(tuple(values.bases), tuple(values.seeds)).assign(difference=values.values),
-        left_out=(*values.lost, *accounts.describe_sparse_runs(values.accounts)),
+        left_out=(*values.lost, *run_usage.describe_sparse_runs(values.accounts)),
         notes=(*_collect_notes([*of, *against], values), *_note_further_doubts([*of, *against], test)),
         without_collapsed=without_collapsed,
         accounts=values.accounts,

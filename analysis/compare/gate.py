@@ -6,14 +6,14 @@ from collections.abc import Sequence
 from dataclasses import dataclass
 from functools import cached_property
 
-from minrl.analysis.compare.beside import list_all_variants
+from minrl.analysis.compare.baseline_table import list_all_variants
 from minrl.analysis.compare.comparisons import Comparisons
 from minrl.analysis.compare.conditions import Condition, ConditionState, describe_unchecked
 from minrl.analysis.compare.difference import PairedDifference
-from minrl.analysis.compare.methods import describe_collapse_effects, describe_test_methods
+from minrl.analysis.compare.footnotes import describe_collapse_effects, describe_test_methods
+from minrl.analysis.compare.json_record import JsonRecord, build_gate_record
 from minrl.analysis.compare.notes import NoteKind, exclude_note_kinds
-from minrl.analysis.compare.record import JsonRecord, build_gate_record
-from minrl.analysis.compare.require import RequirementResult, combine_gate_outcomes, format_requirement_result
+from minrl.analysis.compare.requirements import RequirementResult, combine_gate_outcomes, format_requirement_result
 from minrl.analysis.runs import Runs
 from minrl.core.errors import ConfigError
 

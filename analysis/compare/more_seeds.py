@@ -15,9 +15,9 @@ from math import exp, lgamma, sqrt
 
 from scipy.special import stdtrit
 
-from minrl.analysis.compare.accounts import join_with_conjunction
 from minrl.analysis.compare.difference import PLUS_MINUS, PairedDifference
-from minrl.analysis.compare.points import format_in_points, get_display_unit, percentage_point_size
+from minrl.analysis.compare.percentage_points import format_in_points, get_display_unit, percentage_point_size
+from minrl.analysis.compare.run_usage import join_with_conjunction
 from minrl.analysis.measures.endpoints import LOG_RATIO
 from minrl.analysis.statistics.looks import ONE_LOOK, PlannedLooks
 from minrl.analysis.statistics.means import ALPHA, MIN_UNITS, MeanEstimate, as_float

@@ -9,13 +9,13 @@ from typing import NamedTuple
 import pandas as pd
 
 from minrl.analysis.imports.metric_names import find_held_out_set
-from minrl.analysis.measures.evaluation_words import may_affect_score
+from minrl.analysis.measures.evaluation_settings import may_affect_score
 from minrl.analysis.runs import Runs, get_import_metadata, has_custom_trainer, is_imported
 from minrl.analysis.runs.comparability import format_setting_column
 from minrl.analysis.runs.frames import NON_CONFIG_COLUMNS
 from minrl.analysis.runs.problems import PROBLEMS_TABLE
-from minrl.analysis.runs.recorded import collect_step_tables
-from minrl.analysis.runs.stores.points import matches_any_glob
+from minrl.analysis.runs.step_tables import collect_step_tables
+from minrl.analysis.runs.stores.history import matches_any_glob
 from minrl.trainer.config.measurement import NOT_SET, SettingRole, classify_setting
 
 _SECTIONS = ("task.", "model.", "rollout.", "engine.", "evaluation.", "heldout")

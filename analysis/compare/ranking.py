@@ -7,11 +7,11 @@ from dataclasses import dataclass
 from math import inf, isnan
 from typing import Any
 
-from minrl.analysis.compare.accounts import has_one_run_per_cell, join_with_conjunction
 from minrl.analysis.compare.comparisons import Comparisons, Side, list_side_variants
 from minrl.analysis.compare.difference import PairedDifference, format_effect_with_error, format_in_metric_scale
 from minrl.analysis.compare.estimator import Doubt
-from minrl.analysis.compare.methods import describe_collapsed_variants
+from minrl.analysis.compare.footnotes import describe_collapsed_variants
+from minrl.analysis.compare.run_usage import has_one_run_per_cell, join_with_conjunction
 from minrl.analysis.measures.headlines import choose_primary_endpoints
 from minrl.analysis.statistics.holm import holm_adjust
 from minrl.analysis.statistics.means import ALPHA, MIN_UNITS

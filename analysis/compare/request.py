@@ -11,8 +11,8 @@ from typing import Any
 import numpy as np
 
 from minrl.analysis.measures.budget import endpoint_supports_budget
+from minrl.analysis.measures.end_scores import END_SCORE_ALIASES
 from minrl.analysis.measures.endpoints import LOG_RATIO, Endpoint, get_endpoint
-from minrl.analysis.measures.ends import END_SCORE_ALIASES
 from minrl.analysis.measures.histories import AfterStop
 from minrl.analysis.measures.pair_endpoints import PAIR_ENDPOINTS, PairEndpoint
 from minrl.analysis.measures.x_axis import XAxis

@@ -15,7 +15,7 @@ from collections.abc import Callable, Iterator, Mapping, Sequence
 from dataclasses import dataclass
 from statistics import fmean
 
-from minrl.analysis.compare.compared import ComparedRuns
+from minrl.analysis.compare.compared_runs import ComparedRuns
 from minrl.analysis.compare.estimator import SensitivityCase, two_sided_p_value
 from minrl.analysis.compare.notes import ComparisonNote, NoteKind
 from minrl.analysis.compare.request import format_log_ratio

@@ -8,8 +8,8 @@ from typing import NamedTuple
 
 import numpy as np
 
-from minrl.analysis.compare.compared import ComparedRuns
-from minrl.analysis.measures.metric_words import split_into_word_set
+from minrl.analysis.compare.compared_runs import ComparedRuns
+from minrl.analysis.measures.metric_aliases import split_into_word_set
 from minrl.analysis.statistics.means import Array
 
 _TOTAL_WORDS = {"reward", "rewards", "score", "mean", "avg", "total", "sum", "train", "critic", "env", "all", "rollout"}

@@ -6,7 +6,7 @@ from collections.abc import Iterator, Mapping, Sequence
 
 import numpy as np
 
-from minrl.analysis.compare.compared import ComparedRuns
+from minrl.analysis.compare.compared_runs import ComparedRuns
 from minrl.analysis.compare.conditions import (
     SAME_MEASURE,
     Condition,
@@ -19,7 +19,7 @@ from minrl.analysis.compare.notes import ComparisonNote, NoteKind
 from minrl.analysis.compare.provenance import read_provenance
 from minrl.analysis.compare.reward_parts import find_reward_mismatch
 from minrl.analysis.compare.same_problems import is_problem_set_setting
-from minrl.analysis.measures.evaluation_words import (
+from minrl.analysis.measures.evaluation_settings import (
     is_evaluation_setting,
     is_length_limit,
     is_numeric_eval_setting,
@@ -27,7 +27,7 @@ from minrl.analysis.measures.evaluation_words import (
     is_training_length,
 )
 from minrl.analysis.measures.headlines import classify_metric, infer_better_direction, is_accuracy
-from minrl.analysis.measures.metric_words import split_into_word_set
+from minrl.analysis.measures.metric_aliases import split_into_word_set
 from minrl.core import keys
 from minrl.trainer.config.measurement import (
     NOT_SET,

@@ -15,7 +15,7 @@ import numpy as np
 import numpy.typing as npt
 import pandas as pd
 
-from minrl.analysis.compare.accounts import RunUsage
+from minrl.analysis.compare.run_usage import RunUsage
 from minrl.analysis.measures.statuses import CompletionStatus, name_planned_cell
 from minrl.analysis.runs import UNTRAINED_SUFFIX, Runs, find_seedless_run_ids, is_imported
 from minrl.analysis.runs.comparability import (

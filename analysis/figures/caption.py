@@ -8,8 +8,8 @@ from minrl.analysis.measures.outcomes import has_single_runs
 from minrl.analysis.measures.statuses import describe_incomplete_cells
 from minrl.analysis.runs import Runs, is_imported
 from minrl.analysis.runs.frames import format_setting_value
-from minrl.analysis.runs.names import describe_run_setup
 from minrl.analysis.runs.replicates import BASE_SEED, format_seed_ranges, has_base_model_per_seed, list_base_seeds
+from minrl.analysis.runs.setups import describe_run_setup
 
 
 def build_caption(runs: Runs, *notes: str, band: bool = True, paired: bool = False, unfinished: bool = True) -> str:

@@ -28,7 +28,7 @@ from minrl.analysis.figures.findings import (
 from minrl.analysis.figures.grid import PlotlyDict, SubplotGrid
 from minrl.analysis.figures.panels import make_held_out_panel
 from minrl.analysis.figures.style import MUTED_COLOUR, TEXT_COLOUR, SeriesStyle, assign_series_styles
-from minrl.analysis.measures.ends import STEADY_SCORE
+from minrl.analysis.measures.end_scores import STEADY_SCORE
 from minrl.analysis.measures.outcomes import compute_late_means
 from minrl.analysis.runs import Runs
 from minrl.analysis.runs.frames import format_setting_value

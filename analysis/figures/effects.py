@@ -34,7 +34,7 @@ from minrl.analysis.figures.panels import (
 )
 from minrl.analysis.figures.ranges import add_off_axis_arrows, find_inlier_limits, pad_axis_range, tighten_axis_limits
 from minrl.analysis.figures.style import TEXT_COLOUR, add_spaces_around_equals, assign_series_styles, parse_axis_label
-from minrl.analysis.measures.ends import STEADY_SCORE
+from minrl.analysis.measures.end_scores import STEADY_SCORE
 from minrl.analysis.measures.outcomes import find_end_accuracy_key, is_averaged_weights_key
 from minrl.analysis.measures.statuses import CompletionStatus, format_status_counts
 from minrl.analysis.runs import Runs

@@ -24,7 +24,7 @@ from minrl.analysis.compare.ranking import (
 from minrl.analysis.figures.caption import is_single_run_import
 from minrl.analysis.figures.style import assign_series_styles
 from minrl.analysis.measures.headlines import choose_headline_endpoints, choose_table_endpoints
-from minrl.analysis.measures.numbers import LARGE_SCALE, TINY_SCALE
+from minrl.analysis.measures.number_format import LARGE_SCALE, TINY_SCALE
 from minrl.analysis.measures.outcomes import compute_late_means, has_single_runs
 from minrl.analysis.runs import Runs, is_imported
 from minrl.analysis.runs.slices import find_averaged_axes

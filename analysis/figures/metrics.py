@@ -34,7 +34,7 @@ from minrl.analysis.figures.panels import (
 from minrl.analysis.measures.benchmarks import with_benchmark_mean
 from minrl.analysis.measures.endpoints import HELD_OUT_PREFIX, get_endpoint
 from minrl.analysis.measures.lookup import resolve_metric_name
-from minrl.analysis.measures.metric_words import map_imported_metric_names
+from minrl.analysis.measures.metric_aliases import map_imported_metric_names
 from minrl.analysis.measures.outcomes import compute_late_means, read_step_0_values
 from minrl.analysis.measures.x_axis import XAxis
 from minrl.analysis.runs import Runs, is_imported

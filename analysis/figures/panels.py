@@ -25,7 +25,7 @@ from minrl.analysis.measures.benchmarks import BENCHMARK_MEAN, find_benchmark_me
 from minrl.analysis.measures.curves import compute_mean_curves
 from minrl.analysis.measures.endpoints import HELD_OUT_PREFIX, get_endpoint
 from minrl.analysis.measures.headlines import choose_headline_endpoints, choose_table_endpoints
-from minrl.analysis.measures.metric_words import map_imported_metric_names
+from minrl.analysis.measures.metric_aliases import map_imported_metric_names
 from minrl.analysis.measures.outcomes import find_held_out_keys
 from minrl.analysis.measures.x_axis import XAxis
 from minrl.analysis.runs import Runs, is_imported

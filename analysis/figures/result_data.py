@@ -13,9 +13,8 @@ from itertools import chain
 from math import inf, isfinite
 from typing import Literal
 
-from minrl.analysis.compare import accounts
-from minrl.analysis.compare.accounts import RunUsage
-from minrl.analysis.compare.beside import merge_difference_notes
+from minrl.analysis.compare import run_usage
+from minrl.analysis.compare.baseline_table import merge_difference_notes
 from minrl.analysis.compare.comparisons import Comparisons
 from minrl.analysis.compare.difference import (
     PLUS_MINUS,
@@ -30,6 +29,7 @@ from minrl.analysis.compare.ranking import (
     rank_variants,
     rank_variants_by_endpoint,
 )
+from minrl.analysis.compare.run_usage import RunUsage
 from minrl.analysis.figures.findings import describe_main_finding, get_variant_display_names, use_unicode_minus
 from minrl.analysis.figures.style import add_spaces_around_equals, assign_series_styles, parse_axis_label
 from minrl.analysis.measures.benchmarks import BENCHMARK_MEAN
@@ -39,7 +39,7 @@ from minrl.analysis.measures.headlines import (
     choose_primary_endpoints,
     choose_table_endpoints,
 )
-from minrl.analysis.measures.numbers import format_metric_value
+from minrl.analysis.measures.number_format import format_metric_value
 from minrl.analysis.measures.statuses import (
     FAILED_STATUSES,
     CompletionStatus,
@@ -253,7 +253,7 @@ def _build_ranked_rows(
         return _make_variant_row(variant, names[variant], [dot for dot, _ in dots[variant]], scale)
 
     rows = [_with_difference(make_row(entry.difference.of), entry) for entry in ranked]
-    mark = accounts.summarize_run_issues(first.accounts, first.against, partners=False)
+    mark = run_usage.summarize_run_issues(first.accounts, first.against, partners=False)
     baseline_index = next((index for index, row in enumerate(rows) if row.effect is None or row.effect < 0), len(rows))
     rows.insert(baseline_index, replace(make_row(first.against), mark=mark, is_baseline=True, difference="baseline"))
     return rows
@@ -270,7 +270,7 @@ def _build_grid_cell_rows(comparisons: Comparisons, endpoint: str) -> list[Varia
         collapsed = sum(dot.kind == "collapsed" for dot in cell_dots)
         marks = [
             format_status_counts(status_by_run[run] for run in runs.runs["run_id"][runs.runs["point"] == cell]),
-            f"{collapsed} {accounts.COLLAPSED}" if collapsed else "",
+            f"{collapsed} {run_usage.COLLAPSED}" if collapsed else "",
         ]
         rows.append(replace(_make_variant_row(cell, style.name, cell_dots, scale), mark=", ".join(filter(None, marks))))
     return sorted(rows, key=lambda row: inf if row.mean is None else -row.mean)
@@ -345,7 +345,7 @@ def _build_run_dots(
             if status != CompletionStatus.complete:
                 facts.append(str(status))
             if collapse:
-                facts.append(f"{accounts.COLLAPSED} ({collapse.words})")
+                facts.append(f"{run_usage.COLLAPSED} ({collapse.words})")
             if run in unused:
                 facts.append("not used in the difference")
             dot = RunDot(str(run), seed, float(value), kind, "", name, tuple(facts))

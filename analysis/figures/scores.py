@@ -16,7 +16,7 @@ from minrl.analysis.figures.grid import make_bar_trace
 from minrl.analysis.figures.style import TEXT_COLOUR, assign_series_styles
 from minrl.analysis.measures.benchmarks import find_benchmark_metrics, find_untrained_variant
 from minrl.analysis.measures.headlines import choose_primary_endpoints, choose_table_endpoints
-from minrl.analysis.measures.numbers import format_metric_value
+from minrl.analysis.measures.number_format import format_metric_value
 from minrl.analysis.runs import Runs, is_imported
 from minrl.core.escapes import safe_figure_label
 

@@ -17,7 +17,7 @@ from minrl.analysis.imports.formats.sheet import SkipReason
 from minrl.analysis.imports.groups import group_into_lists
 from minrl.analysis.imports.study import StudyCell
 from minrl.analysis.imports.words import is_accuracy_metric, is_result_metric, split_words
-from minrl.analysis.measures.metric_words import is_time_metric
+from minrl.analysis.measures.metric_aliases import is_time_metric
 from minrl.analysis.runs.replicates import format_seed_ranges
 from minrl.core.values import join_truncated
 

@@ -24,7 +24,7 @@ from minrl.analysis.imports.scores import (
 )
 from minrl.analysis.imports.study import StudyCell
 from minrl.analysis.imports.words import is_result_metric
-from minrl.analysis.measures.evaluation_words import (
+from minrl.analysis.measures.evaluation_settings import (
     is_numeric_eval_setting,
     is_problem_count,
     is_training_length,

@@ -11,7 +11,7 @@ import numpy as np
 import numpy.typing as npt
 import pandas as pd
 
-from minrl.analysis.runs.stores.points import Ints
+from minrl.analysis.runs.stores.history import Ints
 
 Key = TypeVar("Key")
 Value = TypeVar("Value")

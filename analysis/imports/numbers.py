@@ -10,7 +10,7 @@ import numpy as np
 import pandas as pd
 import pyarrow as pa
 
-from minrl.analysis.runs.stores.points import Floats
+from minrl.analysis.runs.stores.history import Floats
 
 _MISSING_WORDS = frozenset(
     ("", "-", "--", "na", "n/a", "#n/a", "nan", "none", "null", "?", "\N{EN DASH}", "\N{EM DASH}")

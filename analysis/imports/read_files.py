@@ -13,7 +13,6 @@ from pathlib import Path
 import numpy as np
 
 from minrl.analysis.imports import FileProgress
-from minrl.analysis.imports.detection.account import list_main_metric_keys
 from minrl.analysis.imports.detection.detect import detect_study
 from minrl.analysis.imports.detection.proposal import (
     StudyFileDict,
@@ -23,6 +22,7 @@ from minrl.analysis.imports.detection.proposal import (
     list_proposed_metrics,
     propose_study_file,
 )
+from minrl.analysis.imports.detection.report import list_main_metric_keys
 from minrl.analysis.imports.formats.sheet import format_relative_path
 from minrl.analysis.imports.options import ReadOptions
 from minrl.analysis.imports.study import ImportedStudy, ImportResult

@@ -19,7 +19,7 @@ from minrl.analysis.runs.problems import (
     make_positional_ids,
     matches_logged_value,
 )
-from minrl.analysis.runs.stores.points import Floats, Ints
+from minrl.analysis.runs.stores.history import Floats, Ints
 
 ProblemIds = npt.NDArray[np.object_]
 _MAX_ID_CHARS = 100  # characters

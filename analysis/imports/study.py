@@ -20,7 +20,7 @@ from minrl.analysis.runs import UNTRAINED_SUFFIX, WITHOUT_SEED, Runs
 from minrl.analysis.runs.frames import build_metric_table, build_run_table
 from minrl.analysis.runs.replicates import BASE_SEED
 from minrl.analysis.runs.stores import StoredRun
-from minrl.analysis.runs.stores.points import MetricHistory, concat_histories
+from minrl.analysis.runs.stores.history import MetricHistory, concat_histories
 from minrl.core import keys
 
 IMPORTED_RUN_STATES = ("done", "diverged", "failed", "interrupted")

@@ -9,11 +9,11 @@ import numpy as np
 from minrl.analysis.imports.study import ImportedStudy
 from minrl.analysis.runs import Runs
 from minrl.analysis.runs.archive import ARCHIVE_SUFFIX
-from minrl.analysis.runs.archiving import write_streamed_archive
+from minrl.analysis.runs.archive_writer import write_streamed_archive
 from minrl.analysis.runs.frames import build_metric_table
 from minrl.analysis.runs.manifest import is_safe_folder_name
 from minrl.analysis.runs.source import imported_archive_path
-from minrl.analysis.runs.stores.points import MetricHistory
+from minrl.analysis.runs.stores.history import MetricHistory
 from minrl.core.errors import ConfigError
 from minrl.core.terminal import with_progress_bar
 

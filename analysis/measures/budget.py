@@ -8,6 +8,7 @@ from itertools import compress
 import numpy as np
 import pandas as pd
 
+from minrl.analysis.measures.cumulative_cost import read_cumulative_cost
 from minrl.analysis.measures.curves import index_curves_by_cost
 from minrl.analysis.measures.endpoints import (
     ENDPOINTS,
@@ -20,10 +21,9 @@ from minrl.analysis.measures.endpoints import (
     normalized_auc,
 )
 from minrl.analysis.measures.histories import RunHistories
-from minrl.analysis.measures.spent import read_cumulative_cost
 from minrl.analysis.measures.x_axis import XAxis
 from minrl.analysis.runs import UNTRAINED_SUFFIX, Runs
-from minrl.analysis.statistics.estimators import area_under_curve
+from minrl.analysis.statistics.descriptive import area_under_curve
 from minrl.analysis.statistics.means import Array
 from minrl.analysis.statistics.spline import Spline
 from minrl.core import keys

@@ -11,6 +11,7 @@ from typing import TypeVar
 import numpy as np
 
 from minrl.analysis.measures.benchmarks import BENCHMARK_MEAN, find_benchmark_metrics
+from minrl.analysis.measures.end_scores import EndScoreResolver
 from minrl.analysis.measures.endpoints import (
     ENDPOINTS,
     SHARE,
@@ -20,7 +21,6 @@ from minrl.analysis.measures.endpoints import (
     late_mean,
     with_declared_unit,
 )
-from minrl.analysis.measures.ends import EndScoreResolver
 from minrl.analysis.measures.headlines import (
     choose_headline_endpoints,
     choose_table_endpoints,
@@ -30,21 +30,21 @@ from minrl.analysis.measures.headlines import (
     is_higher_better,
 )
 from minrl.analysis.measures.histories import RunHistories
-from minrl.analysis.measures.numbers import compute_display_scale, format_metric_value
+from minrl.analysis.measures.number_format import compute_display_scale, format_metric_value
 from minrl.analysis.measures.statuses import CompletionStatus, find_run_statuses
 from minrl.analysis.runs import UNTRAINED_SUFFIX
-from minrl.analysis.statistics.falls import (
+from minrl.analysis.statistics.sampling_noise import (
+    drop_exceeds_sampling_noise,
+    gap_exceeds_sampling_noise,
+    infer_effective_responses,
+)
+from minrl.analysis.statistics.score_drops import (
     MIN_CURVE_LENGTH,
     MIN_DROP_OF_RANGE,
     ScoreRange,
     find_low_outliers,
     find_peaks_and_ends,
     running_means,
-)
-from minrl.analysis.statistics.sampling_noise import (
-    drop_exceeds_sampling_noise,
-    gap_exceeds_sampling_noise,
-    infer_effective_responses,
 )
 from minrl.core import keys
 
@@ -88,7 +88,7 @@ class Collapse:
 
 
 class CollapseDetector:
-    """Applies the rule of `analysis.statistics.falls` to the headlines of some runs, over all of their steps."""
+    """Applies the rule of `analysis.statistics.score_drops` to the headlines of some runs, over all of their steps."""
 
     def __init__(self, histories: RunHistories) -> None:
         self._histories, self._runs = histories, histories.runs

@@ -10,13 +10,13 @@ from typing import NamedTuple
 import numpy as np
 import pandas as pd
 
+from minrl.analysis.measures.cumulative_cost import pivot_metric_by_step
 from minrl.analysis.measures.endpoints import FINAL_PREFIX
 from minrl.analysis.measures.evaluation_time import (
     choose_problems_option,
     estimate_response_seconds,
     infer_num_heldout_problems,
 )
-from minrl.analysis.measures.spent import pivot_metric_by_step
 from minrl.analysis.runs import Runs, has_custom_trainer
 from minrl.core import keys
 from minrl.core.durations import format_rough_duration

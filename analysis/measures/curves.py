@@ -16,7 +16,7 @@ import numpy as np
 import numpy.typing as npt
 import pandas as pd
 
-from minrl.analysis.measures.spent import pivot_metric_by_step, read_cumulative_cost
+from minrl.analysis.measures.cumulative_cost import pivot_metric_by_step, read_cumulative_cost
 from minrl.analysis.measures.x_axis import XAxis
 from minrl.analysis.runs import Runs
 from minrl.analysis.statistics.means import Array

@@ -24,7 +24,7 @@ import numpy.typing as npt
 import pandas as pd
 
 from minrl.analysis.runs import Runs, get_import_metadata
-from minrl.analysis.statistics.estimators import area_under_curve
+from minrl.analysis.statistics.descriptive import area_under_curve
 from minrl.analysis.statistics.means import Array
 from minrl.core import keys
 

@@ -10,8 +10,8 @@ import pandas as pd
 
 from minrl.analysis.measures.endpoints import ENDPOINTS
 from minrl.analysis.runs import Runs, is_imported
-from minrl.analysis.runs.recorded import read_step_tables_since
 from minrl.analysis.runs.samples import AVERAGED_FOLDER, FINAL_FOLDER, SOLVED_FOLDER
+from minrl.analysis.runs.step_tables import read_step_tables_since
 from minrl.analysis.statistics.means import Array
 from minrl.core import keys
 

@@ -15,10 +15,10 @@ from minrl.analysis.measures.benchmarks import (
     list_minor_metrics,
     list_post_filter_metrics,
 )
+from minrl.analysis.measures.end_scores import END_SCORE, END_SCORE_ALIASES, STEADY_SCORE, choose_main_endpoint
 from minrl.analysis.measures.endpoints import ENDPOINTS, METRIC_PREFIX, Endpoint
-from minrl.analysis.measures.ends import END_SCORE, END_SCORE_ALIASES, STEADY_SCORE, choose_main_endpoint
-from minrl.analysis.measures.evaluation_words import is_numeric_eval_setting, is_problem_count, is_training_length
-from minrl.analysis.measures.metric_words import (
+from minrl.analysis.measures.evaluation_settings import is_numeric_eval_setting, is_problem_count, is_training_length
+from minrl.analysis.measures.metric_aliases import (
     METRIC_ALIASES,
     find_metrics_named_like,
     is_logged,

@@ -7,7 +7,7 @@ from collections.abc import Mapping
 from minrl.analysis.measures.benchmarks import BENCHMARK_MEAN, MEAN_NAME, find_benchmark_metrics
 from minrl.analysis.measures.endpoints import ENDPOINTS, METRIC_PREFIX
 from minrl.analysis.measures.headlines import find_metrics_for_word
-from minrl.analysis.measures.metric_words import METRIC_ALIASES, is_logged, resolve_endpoint_alias
+from minrl.analysis.measures.metric_aliases import METRIC_ALIASES, is_logged, resolve_endpoint_alias
 from minrl.analysis.runs import Runs, has_custom_trainer, is_imported
 from minrl.core import former
 from minrl.core.errors import ConfigError

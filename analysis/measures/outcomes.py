@@ -8,8 +8,8 @@ from typing import Any
 
 import pandas as pd
 
+from minrl.analysis.measures.end_scores import STEADY_SCORE, EndScoreResolver
 from minrl.analysis.measures.endpoints import AFTER, LATE, METRIC_PREFIX, get_endpoint
-from minrl.analysis.measures.ends import STEADY_SCORE, EndScoreResolver
 from minrl.analysis.measures.histories import RunHistories
 from minrl.analysis.runs import Runs
 from minrl.analysis.runs.replicates import BASE_SEED

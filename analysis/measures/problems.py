@@ -13,8 +13,8 @@ from minrl.analysis.measures.endpoints import SET_ACCURACY
 from minrl.analysis.measures.histories import complete_metric_key
 from minrl.analysis.runs import UNTRAINED_SUFFIX, Runs
 from minrl.analysis.runs.problems import PROBLEMS_TABLE, ProblemIdKind, classify_problem_ids, matches_logged_value
-from minrl.analysis.runs.recorded import get_step_table_readers
 from minrl.analysis.runs.samples import AVERAGED_FOLDER, FINAL_FOLDER, SOLVED_FOLDER
+from minrl.analysis.runs.step_tables import get_step_table_readers
 from minrl.core import keys
 
 _FOLDERS = {"val": SOLVED_FOLDER, "final": FINAL_FOLDER, "averaged": AVERAGED_FOLDER}  # by the section of a metric

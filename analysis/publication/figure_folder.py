@@ -15,12 +15,12 @@ from minrl.analysis.figures.metrics import draw_metric_curves
 from minrl.analysis.figures.page import write_index_page
 from minrl.analysis.measures.x_axis import XAxis
 from minrl.analysis.publication.tables.final import add_model_and_task_columns, render_final_scores_markdown
+from minrl.analysis.publication.tables.final_scores import compute_final_scores
 from minrl.analysis.publication.tables.late import build_late_means_report
-from minrl.analysis.publication.tables.levels import compute_final_scores
 from minrl.analysis.publication.tables.spread import render_seed_spread_markdown
 from minrl.analysis.runs import Runs, is_imported, slices
 from minrl.analysis.runs.comparability import check_comparable, list_varied_settings
-from minrl.analysis.runs.names import build_setup_columns
+from minrl.analysis.runs.setups import build_setup_columns
 from minrl.core.errors import ConfigError
 from minrl.core.files import write_atomically
 from minrl.core.text_table import frame_to_csv

@@ -9,17 +9,17 @@ from typing import Any
 
 import pandas as pd
 
-from minrl.analysis.compare import accounts
-from minrl.analysis.compare.accounts import join_with_conjunction
-from minrl.analysis.compare.beside import EndpointColumn
+from minrl.analysis.compare import run_usage
+from minrl.analysis.compare.baseline_table import EndpointColumn
 from minrl.analysis.compare.difference import PLUS_MINUS, PairedDifference, format_effect_with_error
 from minrl.analysis.compare.estimator import ComparisonMethod
 from minrl.analysis.compare.notes import RUN_NOTE_KINDS, ComparisonNote, exclude_note_kinds
+from minrl.analysis.compare.run_usage import join_with_conjunction
 from minrl.analysis.imports.opening import list_stored_import_warnings
 from minrl.analysis.measures.benchmarks import BENCHMARK_MEAN
+from minrl.analysis.measures.cumulative_cost import pivot_metric_by_step
 from minrl.analysis.measures.endpoints import EARLY, LATE
 from minrl.analysis.measures.histories import complete_metric_key
-from minrl.analysis.measures.spent import pivot_metric_by_step
 from minrl.analysis.measures.statuses import FAILED_STATUSES
 from minrl.analysis.measures.x_axis import XAxis
 from minrl.analysis.publication.paper_table import describe_holm_correction
@@ -337,9 +337,9 @@ def _describe_failed_runs(results: PublicationResults) -> Iterator[str]:
         renamed_runs = [
             replace(run, variant=names[run.variant], point=names[run.variant] + run.point.removeprefix(run.variant))
             for run in difference.accounts
-            if difference.n or run.unused != accounts.NO_PARTNER  # these count in the comparisons of other variants
+            if difference.n or run.unused != run_usage.NO_PARTNER  # these count in the comparisons of other variants
         ]
-        lines = (*accounts.build_run_notes(renamed_runs), *exclude_note_kinds(difference.notes, *RUN_NOTE_KINDS))
+        lines = (*run_usage.build_run_notes(renamed_runs), *exclude_note_kinds(difference.notes, *RUN_NOTE_KINDS))
         by_endpoint.setdefault(difference.definition.words, []).extend(lines)
     if not_compared := {difference.of for difference in differences} - {
         difference.of for difference in differences if difference.n
@@ -348,7 +348,7 @@ def _describe_failed_runs(results: PublicationResults) -> Iterator[str]:
     runs = [run for difference in differences for run in difference.accounts]
     if all(run.used for run in runs):
         yield "The analysis leaves out none of these runs."
-    yield from (f"{note.capitalized}." for note in accounts.merge_endpoint_notes(by_endpoint))
+    yield from (f"{note.capitalized}." for note in run_usage.merge_endpoint_notes(by_endpoint))
     if any(
         run.condition in FAILED_STATUSES
         for difference in differences

@@ -8,17 +8,17 @@ from decimal import Decimal
 from math import isfinite
 from string import ascii_lowercase
 
-from minrl.analysis.compare.accounts import join_with_conjunction
-from minrl.analysis.compare.beside import LATE_NOTE, EndpointColumn, summarize_row_issues
+from minrl.analysis.compare.baseline_table import LATE_NOTE, EndpointColumn, summarize_row_issues
 from minrl.analysis.compare.difference import PLUS_MINUS
 from minrl.analysis.compare.estimator import ComparisonMethod
 from minrl.analysis.compare.notes import NO_TEST_NOTE_KINDS, RUN_NOTE_KINDS, exclude_note_kinds
 from minrl.analysis.compare.ranking import FEW_RUNS_CAVEAT, SINGLE_RUN_CAVEAT, AdjustedDifference, are_single_runs
+from minrl.analysis.compare.run_usage import join_with_conjunction
 from minrl.analysis.measures.benchmarks import BENCHMARK_MEAN
 from minrl.analysis.measures.budget import describe_budget
 from minrl.analysis.measures.endpoints import ENDPOINTS, LATE, SHARE, Endpoint
 from minrl.analysis.measures.headlines import classify_metric, is_accuracy
-from minrl.analysis.measures.numbers import LARGE_SCALE, format_metric_value
+from minrl.analysis.measures.number_format import LARGE_SCALE, format_metric_value
 from minrl.analysis.measures.outcomes import is_averaged_weights_key
 from minrl.analysis.measures.x_axis import XAxis
 from minrl.analysis.publication.results import PublicationResults, format_as_sentence

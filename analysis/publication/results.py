@@ -8,7 +8,7 @@ from functools import cached_property
 
 import pandas as pd
 
-from minrl.analysis.compare.beside import EndpointColumn, compare_with_baseline
+from minrl.analysis.compare.baseline_table import EndpointColumn, compare_with_baseline
 from minrl.analysis.compare.comparisons import Comparisons
 from minrl.analysis.compare.difference import PairedDifference
 from minrl.analysis.compare.ranking import rank_variants_by_endpoint

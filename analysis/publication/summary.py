@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Iterable, Sequence
 
 from minrl.analysis.compare.advice import format_next_step_lines
-from minrl.analysis.compare.beside import format_difference_rows, list_table_notes, summarize_headlines
+from minrl.analysis.compare.baseline_table import format_difference_rows, list_table_notes, summarize_headlines
 from minrl.analysis.compare.conditions import describe_unchecked
 from minrl.analysis.compare.dependence import describe_equal_token_changes
 from minrl.analysis.compare.difference import (
@@ -15,11 +15,11 @@ from minrl.analysis.compare.difference import (
     format_in_metric_scale,
 )
 from minrl.analysis.compare.estimator import ComparisonMethod
+from minrl.analysis.compare.footnotes import describe_collapse_effects, describe_test_methods
 from minrl.analysis.compare.gate import Gate
-from minrl.analysis.compare.methods import describe_collapse_effects, describe_test_methods
+from minrl.analysis.compare.json_record import JsonRecord
 from minrl.analysis.compare.notes import NoteKind
-from minrl.analysis.compare.record import JsonRecord
-from minrl.analysis.compare.require import parse_requirement
+from minrl.analysis.compare.requirements import parse_requirement
 from minrl.analysis.measures.x_axis import XAxis
 from minrl.analysis.publication.markup import escape_github_markdown
 from minrl.analysis.publication.paper_table import describe_holm_correction

@@ -26,8 +26,8 @@ from minrl.analysis.runs.completeness import get_trial_states
 from minrl.analysis.runs.frames import TEXT_COLUMNS, build_metric_table, format_grid_cells, parse_axes_tag
 from minrl.analysis.runs.load import make_unknown_sweep_error
 from minrl.analysis.runs.manifest import ZIP_READ_ERRORS, read_manifest, read_member
-from minrl.analysis.runs.names import add_setup_columns
-from minrl.analysis.runs.stores.points import MetricHistory
+from minrl.analysis.runs.setups import add_setup_columns
+from minrl.analysis.runs.stores.history import MetricHistory
 from minrl.core.errors import ConfigError, did_you_mean
 from minrl.core.limits import LimitError, check_unpacked_size, check_value_count
 from minrl.core.tables.sizes import CELLS_PER_VALUE, measure_parquet_size

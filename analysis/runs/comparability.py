@@ -20,8 +20,8 @@ import pandas as pd
 from minrl.analysis.runs import Runs, is_imported
 from minrl.analysis.runs.columns import read_columns
 from minrl.analysis.runs.frames import NON_CONFIG_COLUMNS, format_setting_value
-from minrl.analysis.runs.names import describe_model_and_task
-from minrl.analysis.runs.stores.points import matches_any_glob
+from minrl.analysis.runs.setups import describe_model_and_task
+from minrl.analysis.runs.stores.history import matches_any_glob
 from minrl.core import keys
 from minrl.core.errors import ConfigError
 from minrl.trainer.config.run_names import short_model_name
@@ -45,7 +45,8 @@ IGNORED_SETTINGS = (
     "task.clean",
     "task.clean_version",
     "trainer.trunks",  # it follows from trainer.start_from and model.others
-    "evaluation.average_power",  # runs that differ in it are compared by their last policies (`analysis.measures.ends`)
+    # runs that differ in it are compared by their last policies (`analysis.measures.end_scores`)
+    "evaluation.average_power",
 )
 DEPENDENT_SETTINGS = {"model.lora_rank": "optim.lr"}  # the default of the second setting depends on the first
 MAX_LISTED_DIFFERENCES = 12

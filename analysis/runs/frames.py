@@ -12,9 +12,9 @@ import numpy as np
 import numpy.typing as npt
 import pandas as pd
 
-from minrl.analysis.runs.names import SETUP_COLUMNS, add_setup_columns
+from minrl.analysis.runs.setups import SETUP_COLUMNS, add_setup_columns
 from minrl.analysis.runs.stores import StoredRun
-from minrl.analysis.runs.stores.points import MetricHistory
+from minrl.analysis.runs.stores.history import MetricHistory
 from minrl.core import keys
 from minrl.core.values import (
     format_axis_values,

@@ -14,8 +14,8 @@ from minrl.analysis.runs.stores.artifacts import read_json_artifact
 from minrl.analysis.runs.stores.cache import DiskHistoryCache, MemoryHistoryCache
 from minrl.analysis.runs.stores.combined import CombinedStore, open_sweep_store
 from minrl.analysis.runs.stores.folders import FolderStore, read_trials
+from minrl.analysis.runs.stores.history import MetricHistory, add_former_metric_names, concat_histories
 from minrl.analysis.runs.stores.open import open_store, translate_store_errors
-from minrl.analysis.runs.stores.points import MetricHistory, add_former_metric_names, concat_histories
 from minrl.core import keys
 from minrl.core.addresses import parse_sqlite_path, redact_credentials
 from minrl.core.commands import format_cli_command

@@ -10,7 +10,7 @@ from typing import Any
 from minrl.analysis.runs import Runs
 from minrl.analysis.runs.frames import build_metric_table, build_run_table
 from minrl.analysis.runs.stores import StoredRun
-from minrl.analysis.runs.stores.points import concat_histories
+from minrl.analysis.runs.stores.history import concat_histories
 from minrl.core import keys
 from minrl.core.values import format_scalar
 from minrl.trainer.config import TrialConfig

@@ -29,7 +29,7 @@ from minrl.analysis.runs import (
 )
 from minrl.analysis.runs.frames import build_metric_table, format_grid_cells, format_setting_value
 from minrl.analysis.runs.replicates import BASE_SEED, renumber_bases
-from minrl.analysis.runs.stores.points import MetricHistory
+from minrl.analysis.runs.stores.history import MetricHistory
 from minrl.core import keys
 from minrl.core.errors import ConfigError
 from minrl.trainer.config import default_settings

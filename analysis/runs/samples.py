@@ -7,7 +7,7 @@ from collections.abc import Collection, Sequence
 import pandas as pd
 
 from minrl.analysis.runs import Runs
-from minrl.analysis.runs.recorded import StepSelector, read_step_tables
+from minrl.analysis.runs.step_tables import StepSelector, read_step_tables
 
 SAMPLES_FOLDER, SOLVED_FOLDER, FINAL_FOLDER, AVERAGED_FOLDER = (
     "samples",

@@ -20,7 +20,7 @@ from minrl.analysis.runs.comparability import (
     select_known_differences,
 )
 from minrl.analysis.runs.frames import NON_CONFIG_COLUMNS, format_setting_value
-from minrl.analysis.runs.stores.points import matches_any_glob
+from minrl.analysis.runs.stores.history import matches_any_glob
 from minrl.analysis.runs.tuning import drop_tuned_settings
 from minrl.core.values import join_truncated
 from minrl.trainer.config import default_settings

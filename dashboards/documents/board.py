@@ -10,7 +10,7 @@ from typing import Any
 import numpy as np
 import pandas as pd
 
-from minrl.analysis.measures.ends import END_SCORE
+from minrl.analysis.measures.end_scores import END_SCORE
 from minrl.analysis.measures.outcomes import find_end_accuracy_key, find_held_out_keys
 from minrl.analysis.runs import Runs
 from minrl.analysis.runs.completeness import get_trial_states

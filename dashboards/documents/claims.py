@@ -9,7 +9,7 @@ import pandas as pd
 
 from minrl.analysis.claims.claims_file import list_sweep_claims_files
 from minrl.analysis.claims.verdicts import verdict_heading_for_models
-from minrl.analysis.runs.names import list_table_setups
+from minrl.analysis.runs.setups import list_table_setups
 from minrl.core.commands import expand_cli_commands
 from minrl.core.errors import ConfigError, did_you_mean
 from minrl.dashboards.documents.session import DashboardSession, RunsSnapshot

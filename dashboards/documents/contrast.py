@@ -4,16 +4,16 @@ from __future__ import annotations
 
 from typing import Any
 
-from minrl.analysis.compare.beside import merge_difference_notes
+from minrl.analysis.compare.baseline_table import merge_difference_notes
 from minrl.analysis.compare.contrast import compare_at_all_endpoints, order_endpoints, summarize_contrast
 from minrl.analysis.compare.difference import PairedDifference
-from minrl.analysis.compare.methods import describe_test_methods
+from minrl.analysis.compare.footnotes import describe_test_methods
 from minrl.analysis.figures.differences import choose_baseline
 from minrl.analysis.measures.x_axis import XAxis, parse_budget
 from minrl.analysis.runs.settings import list_differing_settings
+from minrl.dashboards.documents.json_values import to_json_numbers
 from minrl.dashboards.documents.overview import get_displayed_runs
-from minrl.dashboards.documents.plain import to_json_numbers
-from minrl.dashboards.documents.points import EndpointFormatter, describe_collapses_in_points
+from minrl.dashboards.documents.percent_format import EndpointFormatter, describe_collapses_in_points
 from minrl.dashboards.documents.session import DashboardSession
 
 

@@ -15,8 +15,8 @@ from minrl.analysis.measures.x_axis import XAxis
 from minrl.analysis.runs import Runs
 from minrl.analysis.runs.replicates import BASE_SEED, list_base_seeds
 from minrl.core.errors import ConfigError, did_you_mean
+from minrl.dashboards.documents.json_values import downsample_indices, parse_int_parameter, round_for_json
 from minrl.dashboards.documents.overview import get_displayed_runs
-from minrl.dashboards.documents.plain import downsample_indices, parse_int_parameter, round_for_json
 from minrl.dashboards.documents.session import DashboardSession
 
 Lines = list[dict[str, Any]]

@@ -12,7 +12,7 @@ from minrl.analysis.figures.style import assign_series_styles
 from minrl.analysis.measures.outcomes import has_single_runs
 from minrl.analysis.measures.x_axis import XAxis
 from minrl.analysis.runs import Runs, is_imported
-from minrl.analysis.runs.names import describe_run_setup
+from minrl.analysis.runs.setups import describe_run_setup
 from minrl.dashboards.documents.figure import list_applicable_figures
 from minrl.dashboards.documents.panels import build_health_sections, build_metric_sections
 from minrl.dashboards.documents.session import DashboardSession, RunsSnapshot

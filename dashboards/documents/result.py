@@ -12,17 +12,17 @@ from typing import Any
 
 import pandas as pd
 
-from minrl.analysis.compare.beside import EndpointColumn
+from minrl.analysis.compare.baseline_table import EndpointColumn
 from minrl.analysis.compare.comparisons import Comparisons
 from minrl.analysis.compare.contrast import has_standard_endpoints
-from minrl.analysis.compare.methods import describe_test_methods, list_unchecked_notes
+from minrl.analysis.compare.footnotes import describe_test_methods, list_unchecked_notes
 from minrl.analysis.compare.ranking import AdjustedDifference
 from minrl.analysis.measures.benchmarks import BENCHMARK_MEAN, find_untrained_variant
+from minrl.analysis.measures.end_scores import END_SCORE, FINAL_EVAL_ENDPOINTS
 from minrl.analysis.measures.endpoints import ENDPOINTS
-from minrl.analysis.measures.ends import END_SCORE, FINAL_EVAL_ENDPOINTS
 from minrl.analysis.measures.headlines import choose_headline_endpoints
 from minrl.analysis.measures.histories import complete_metric_key
-from minrl.analysis.measures.numbers import format_metric_value
+from minrl.analysis.measures.number_format import format_metric_value
 from minrl.analysis.measures.outcomes import find_held_out_keys
 from minrl.analysis.measures.statuses import CompletionStatus
 from minrl.analysis.runs import Runs, is_imported
@@ -32,7 +32,7 @@ from minrl.analysis.statistics.means import MIN_UNITS
 from minrl.core import keys
 from minrl.core.commands import format_cli_command
 from minrl.core.installation import minrl_executable
-from minrl.dashboards.documents.points import EndpointFormatter
+from minrl.dashboards.documents.percent_format import EndpointFormatter
 from minrl.dashboards.documents.session import DashboardSession, RunsSnapshot
 from minrl.sweeps.file.spec import list_built_in_sweeps
 from minrl.sweeps.planning.ledger import TrialState

@@ -12,12 +12,12 @@ import numpy as np
 import pandas as pd
 
 from minrl.analysis.runs.frames import format_grid_cells
-from minrl.analysis.runs.recorded import list_recorded_steps
 from minrl.analysis.runs.replicates import BASE_SEED
 from minrl.analysis.runs.samples import SAMPLES_FOLDER, read_samples
+from minrl.analysis.runs.step_tables import list_recorded_steps
 from minrl.core import keys
 from minrl.core.errors import ConfigError
-from minrl.dashboards.documents.plain import parse_int_parameter, to_json_numbers
+from minrl.dashboards.documents.json_values import parse_int_parameter, to_json_numbers
 from minrl.dashboards.documents.session import DashboardSession, RunsSnapshot
 
 CORRECT = "correct"

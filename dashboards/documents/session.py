@@ -13,7 +13,7 @@ from pathlib import Path
 import pandas as pd
 
 from minrl.analysis.claims.claims_file import find_claims_file, load_claims
-from minrl.analysis.claims.judge import evaluate_claims_with_advice
+from minrl.analysis.claims.evaluate import evaluate_claims_with_advice
 from minrl.analysis.compare.comparisons import Comparisons
 from minrl.analysis.compare.user_names import apply_user_choices
 from minrl.analysis.imports.opening import ResolvedSources
@@ -22,10 +22,10 @@ from minrl.analysis.runs import Runs, is_imported
 from minrl.analysis.runs.archive import ARCHIVE_SUFFIX, read_archive
 from minrl.analysis.runs.load import load_sweep_runs
 from minrl.analysis.runs.pool import pool_sweeps
-from minrl.analysis.runs.recorded import list_recorded_steps
 from minrl.analysis.runs.samples import SAMPLES_FOLDER, SOLVED_FOLDER
 from minrl.analysis.runs.settings import select_studied_settings
 from minrl.analysis.runs.source import parse_archive_source, resolve_sweep_name
+from minrl.analysis.runs.step_tables import list_recorded_steps
 from minrl.analysis.runs.stores.cache import MemoryHistoryCache
 from minrl.core.addresses import default_tracking_uri
 from minrl.core.errors import ConfigError

@@ -8,13 +8,13 @@ from typing import Any
 
 import pandas as pd
 
-from minrl.analysis.measures.changes import find_changes_between_variants, find_changes_over_training
+from minrl.analysis.measures.problem_changes import find_changes_between_variants, find_changes_over_training
 from minrl.analysis.runs import Runs
 from minrl.analysis.runs.frames import format_grid_cells
 from minrl.analysis.runs.replicates import BASE_SEED
 from minrl.analysis.runs.samples import read_solved_problems
 from minrl.core.errors import ConfigError
-from minrl.dashboards.documents.plain import to_json_numbers
+from minrl.dashboards.documents.json_values import to_json_numbers
 from minrl.dashboards.documents.session import DashboardSession, RunsSnapshot
 
 

@@ -10,7 +10,7 @@ from typing import Any
 
 from minrl.analysis.claims.decision import ClaimStatus
 from minrl.analysis.compare.ablation import measure_ablation
-from minrl.analysis.compare.beside import (
+from minrl.analysis.compare.baseline_table import (
     RUN_ISSUES_HEADING,
     EndpointColumn,
     compare_with_baseline,
@@ -33,7 +33,7 @@ from minrl.analysis.publication.tables.benchmarks import (
     compute_benchmark_differences,
     format_score_table,
 )
-from minrl.analysis.publication.tables.levels import compute_final_scores
+from minrl.analysis.publication.tables.final_scores import compute_final_scores
 from minrl.analysis.runs import drafts, is_imported
 from minrl.analysis.runs.comparability import find_config_mismatch, has_mixed_code, list_varied_settings
 from minrl.analysis.runs.completeness import describe_unfinished_trials
@@ -43,7 +43,11 @@ from minrl.core.errors import ConfigError
 from minrl.core.values import join_truncated
 from minrl.dashboards.documents.claims import build_verdict_rows
 from minrl.dashboards.documents.overview import get_default_baseline
-from minrl.dashboards.documents.points import EndpointFormatter, convert_panel_to_percent, describe_collapses_in_points
+from minrl.dashboards.documents.percent_format import (
+    EndpointFormatter,
+    convert_panel_to_percent,
+    describe_collapses_in_points,
+)
 from minrl.dashboards.documents.result import (
     build_main_result_table,
     collect_reported_statuses,

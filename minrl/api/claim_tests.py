@@ -214,7 +214,7 @@ def _evaluate_claims(
     """Tests all claims, so that each is corrected for all of its question. The study keeps the last verdicts."""
     from minrl.analysis.claims.catalogue import ClaimCatalogue
     from minrl.analysis.claims.claims_file import find_claims_file, load_claims
-    from minrl.analysis.claims.judge import evaluate_claims_with_advice, parse_inference_scope
+    from minrl.analysis.claims.evaluate import evaluate_claims_with_advice, parse_inference_scope
 
     if not isinstance(claims, ClaimCatalogue):
         claims = load_claims(find_claims_file(claims, [source.sweep for source in study._sources]))

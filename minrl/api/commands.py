@@ -13,12 +13,12 @@ from typing import Any
 from minrl.analysis.compare.comparisons import Comparisons
 from minrl.analysis.compare.contrast import has_detail_view
 from minrl.analysis.compare.gate import Gate
-from minrl.analysis.compare.require import parse_requirement
+from minrl.analysis.compare.requirements import parse_requirement
 from minrl.analysis.figures import METRIC_KEYS
 from minrl.analysis.figures.printing import check_figure_width
 from minrl.analysis.imports.opening import ReadOptions, is_baseline_file, read_study_file_baseline
+from minrl.analysis.measures.cumulative_cost import COST_METRICS
 from minrl.analysis.measures.endpoints import KEY_PATTERNS
-from minrl.analysis.measures.spent import COST_METRICS
 from minrl.analysis.measures.x_axis import XAxis
 from minrl.analysis.publication.files import check_output_files
 from minrl.analysis.runs import ALL_KEYS
@@ -237,7 +237,9 @@ def print_trials_for_claims(file: str, request: ClaimsRequest) -> None:
         raise ConfigError("--json needs verdicts, and --check makes none: leave one of them out")
     if request.runs.reading != ReadOptions():
         raise ConfigError("--check reads no runs: leave out the options for reading runs")
-    from minrl.sweeps.studies.claims.claimed import print_required_trials  # only here, because it takes a second
+    from minrl.sweeps.studies.claims.required_trials import (
+        print_required_trials,  # only here, because it takes a second
+    )
 
     print_required_trials(file, request.runs.names, request.runs.runs_dir, open_console())
 
@@ -245,8 +247,10 @@ def print_trials_for_claims(file: str, request: ClaimsRequest) -> None:
 def run_claims(request: ClaimsRequest, notes: NoteLogger) -> tuple[ClaimResults, list[str]]:
     """Returns the verdicts, and a line for each incomplete sweep. Writes nothing."""
     from minrl.analysis.claims.claims_file import find_claims_file, load_claims
-    from minrl.analysis.claims.declared import parse_claim_ids  # only here, so that the other commands start faster
-    from minrl.analysis.claims.judge import parse_inference_scope
+    from minrl.analysis.claims.confirmations import (
+        parse_claim_ids,  # only here, so that the other commands start faster
+    )
+    from minrl.analysis.claims.evaluate import parse_inference_scope
 
     if not request.runs.names:
         raise ConfigError("name the sweeps to test, as in `minrl claims demo`")

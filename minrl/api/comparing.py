@@ -10,11 +10,11 @@ from typing import TYPE_CHECKING, Any
 import pandas as pd
 
 from minrl.analysis.compare import baselines
-from minrl.analysis.compare.beside import list_compared_variants
+from minrl.analysis.compare.baseline_table import list_compared_variants
 from minrl.analysis.compare.brief import Brief
 from minrl.analysis.compare.comparisons import Comparisons, PairedDifference, Side, compare_variants, list_side_variants
 from minrl.analysis.compare.gate import Gate, require_single_candidate
-from minrl.analysis.compare.require import evaluate_requirements, parse_requirement
+from minrl.analysis.compare.requirements import evaluate_requirements, parse_requirement
 from minrl.analysis.compare.user_names import find_side, select_present_variants
 from minrl.analysis.figures.differences import choose_baseline
 from minrl.analysis.imports.opening import is_baseline_file

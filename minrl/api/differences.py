@@ -10,10 +10,10 @@ from typing import TYPE_CHECKING
 import pandas as pd
 
 from minrl.analysis.compare.ablation import AblationTable, measure_ablation
-from minrl.analysis.compare.beside import EndpointColumn, build_difference_frame, compare_with_baseline
+from minrl.analysis.compare.baseline_table import EndpointColumn, build_difference_frame, compare_with_baseline
 from minrl.analysis.compare.brief import Brief, build_brief
 from minrl.analysis.compare.comparisons import Comparisons, Side
-from minrl.analysis.compare.record import JsonRecord, build_table_record
+from minrl.analysis.compare.json_record import JsonRecord, build_table_record
 from minrl.analysis.runs.drafts import require_no_open_questions
 from minrl.api.study_runs import StudyRuns
 from minrl.core.errors import ConfigError

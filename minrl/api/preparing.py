@@ -64,7 +64,7 @@ def init(
         )
     require_full_install("minrl.init")
     from minrl.sweeps.file.changes import SweepChanges  # only here, because these take a second
-    from minrl.sweeps.planning.starting import init_sweep_file
+    from minrl.sweeps.planning.init_sweep import init_sweep_file
 
     chosen_seeds = None if seeds is None else format_number_list(seeds)
     changes = SweepChanges(scale, chosen_seeds, tuple(as_string_list(variants)), tuple(as_overrides(settings)))

@@ -16,10 +16,10 @@ import pandas as pd
 from minrl.analysis.compare.user_names import find_variants, select_present_variants
 from minrl.analysis.imports.opening import ResolvedSources
 from minrl.analysis.runs.archive import ARCHIVE_SUFFIX
-from minrl.analysis.runs.archiving import write_archive
+from minrl.analysis.runs.archive_writer import write_archive
 from minrl.analysis.runs.completeness import get_trial_states
-from minrl.analysis.runs.recorded import StepSelector
 from minrl.analysis.runs.samples import read_samples
+from minrl.analysis.runs.step_tables import StepSelector
 from minrl.api import claim_tests, comparing, drawing
 from minrl.api.arguments import PathLike, as_string_list, format_number_list, optional_output_path
 from minrl.api.runs_request import filter_runs_by_seeds

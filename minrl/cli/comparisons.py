@@ -14,7 +14,7 @@ from minrl.core.escapes import escape_markdown
 from minrl.core.text_table import TextTable
 
 if TYPE_CHECKING:
-    from minrl.analysis.compare.beside import EndpointColumn
+    from minrl.analysis.compare.baseline_table import EndpointColumn
     from minrl.analysis.compare.brief import Brief
     from minrl.analysis.compare.comparisons import Comparisons
     from minrl.analysis.compare.ranking import AdjustedDifference
@@ -37,7 +37,7 @@ def print_brief(brief: Brief, print_notes: Callable[[], None]) -> None:
 
 def print_single_change_pairs(comparisons: Comparisons, markdown: bool, metrics: Sequence[str] | None) -> None:
     """Prints the pairs of variants that differ in one part. Without any, prints all differences from the baseline."""
-    from minrl.analysis.compare.beside import compare_with_baseline
+    from minrl.analysis.compare.baseline_table import compare_with_baseline
     from minrl.analysis.compare.contrast import (
         build_changes_table,
         build_narrow_changes_table,
@@ -90,7 +90,7 @@ def print_all_differences(
     comparisons: Comparisons, columns: Sequence[EndpointColumn], markdown: bool, are_named: bool
 ) -> None:
     """Prints every variant minus the baseline, in detail. `are_named` means that the user chose the columns."""
-    from minrl.analysis.compare.beside import (
+    from minrl.analysis.compare.baseline_table import (
         build_difference_tables,
         format_table_legend,
         list_table_notes,
@@ -157,7 +157,7 @@ def _print_benchmarks(
     comparisons: Comparisons, against: str, markdown: bool, columns: Sequence[EndpointColumn]
 ) -> None:
     """Prints every variant on every benchmark, with the notes on runs that the table of `columns` lacks."""
-    from minrl.analysis.compare.beside import list_table_notes
+    from minrl.analysis.compare.baseline_table import list_table_notes
     from minrl.analysis.publication.tables.benchmarks import (
         compute_benchmark_differences,
         compute_benchmark_scores,
@@ -211,7 +211,7 @@ def _split_columns_to_fit(rows: Sequence[Sequence[str]], width: int) -> list[lis
 
 def _build_tables_that_fit(columns: Sequence[EndpointColumn], names: Mapping[str, str], width: int) -> list[TextTable]:
     """Splits the columns into as few tables as possible that each fit in `width` characters."""
-    from minrl.analysis.compare.beside import build_difference_tables
+    from minrl.analysis.compare.baseline_table import build_difference_tables
     from minrl.core.terminal import open_console
 
     wide_console = open_console(width=100 * PIPE_WIDTH)
@@ -301,7 +301,7 @@ def _print_axis_value_tables(comparisons: Comparisons, against: str, endpoint: s
 
 
 def _print_omitted_metrics(comparisons: Comparisons, endpoints: Sequence[str], markdown: bool) -> None:
-    from minrl.analysis.compare.beside import describe_hidden_metrics
+    from minrl.analysis.compare.baseline_table import describe_hidden_metrics
 
     if (line := describe_hidden_metrics(comparisons, list(map(comparisons.resolve_endpoint, endpoints)))) is not None:
         _print_lines(line, markdown, "dim")

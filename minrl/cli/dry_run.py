@@ -10,9 +10,9 @@ from minrl.core.nonfatal import warn_on_error
 from minrl.core.terminal import escape_unprintable
 from minrl.core.values import pluralize
 from minrl.sweeps.planning.commands import format_training_command
+from minrl.sweeps.planning.estimate.duration import compute_local_concurrency
 from minrl.sweeps.planning.estimate.machine_plan import print_machine_plan
 from minrl.sweeps.planning.estimate.needs import print_disk_needs, print_estimates, print_memory_needs, print_warning
-from minrl.sweeps.planning.estimate.pace import compute_local_concurrency
 from minrl.sweeps.planning.estimate.totals import VariantsByEstimate, describe_gpu_cost
 from minrl.sweeps.planning.trials import (
     PlannedTrial,
@@ -24,7 +24,7 @@ from minrl.sweeps.progress.matrix import render_status_matrix
 from minrl.sweeps.progress.table import format_state_counts, print_differing_settings
 from minrl.sweeps.running.preparation import Submission, check_sweep_data, find_machine_problems
 from minrl.sweeps.storage.bases import describe_base_models
-from minrl.sweeps.storage.sharing import find_reusable_trials
+from minrl.sweeps.storage.trial_reuse import find_reusable_trials
 from minrl.trainer.config.accelerators import MachineSpec, parse_machine
 from minrl.trainer.trial.forecast.estimate import TrialEstimate
 from minrl.trainer.trial.preflight import first_problem_and_prompt

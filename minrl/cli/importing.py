@@ -47,7 +47,7 @@ def import_command(
     study opens faster, and no longer needs its files or the reading options.
     """
     from minrl.analysis.imports.opening import derive_study_name, read_external_sources
-    from minrl.analysis.imports.shown import build_last_step_table, describe_metric_renames
+    from minrl.analysis.imports.summary import build_last_step_table, describe_metric_renames
     from minrl.analysis.imports.writing import resolve_import_target, write_imported_study
     from minrl.core.terminal import open_console
 

@@ -53,7 +53,7 @@ def init_command(
         return
     require_full_install("minrl init")
     from minrl.sweeps.file.changes import SweepChanges
-    from minrl.sweeps.planning.starting import init_sweep_file
+    from minrl.sweeps.planning.init_sweep import init_sweep_file
 
     if sweep is None:
         _print_sweeps_and_scales()
@@ -65,7 +65,7 @@ def init_command(
 def _print_sweeps_and_scales() -> None:
     from rich.text import Text
 
-    from minrl.sweeps.planning.starting import read_scale_descriptions
+    from minrl.sweeps.planning.init_sweep import read_scale_descriptions
 
     console = open_console()
     console.print("Sweeps:")

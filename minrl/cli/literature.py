@@ -32,8 +32,8 @@ def literature_command(
     variants.
     """
     from minrl.analysis.claims.literature import evaluate_paper_claims
+    from minrl.analysis.measures.cumulative_cost import COST_METRICS
     from minrl.analysis.measures.endpoints import KEY_PATTERNS
-    from minrl.analysis.measures.spent import COST_METRICS
     from minrl.analysis.publication.verdicts.literature import render_literature_html, render_literature_markdown
     from minrl.analysis.runs.drafts import require_no_open_questions
     from minrl.api.arguments import check_output_folder

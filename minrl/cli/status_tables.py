@@ -38,7 +38,7 @@ def print_sweep_status(sweep_dir: Path, trials: bool, console: Console) -> None:
 
 def print_archive_status(source: str, runs_dir: Path, trials: bool, as_json: bool, console: Console) -> None:
     """Prints the sweeps of an archive, or an imported study, like `print_sweep_status` or as JSON."""
-    from minrl.analysis.runs.names import describe_table_setup  # only here, because pandas takes a second to import
+    from minrl.analysis.runs.setups import describe_table_setup  # only here, because pandas takes a second to import
     from minrl.analysis.runs.source import find_imported_archive, open_sources
     from minrl.sweeps.progress.imported import build_archive_trial_rows
 

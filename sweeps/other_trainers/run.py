@@ -17,13 +17,13 @@ from minrl.core.signals import STOP_SIGNALS
 from minrl.sweeps.other_trainers.logs import MetricsByStep, TrainerLogReader, merge_resumed_metrics
 from minrl.sweeps.other_trainers.process import RunningCommand, start_trial_command, wait_for_previous_attempt
 from minrl.sweeps.other_trainers.results import record_evaluation_results
-from minrl.sweeps.planning.commands import OUTPUT_DIR, format_training_command, hash_evaluate_command
-from minrl.sweeps.planning.named_files import (
+from minrl.sweeps.planning.command_files import (
     NAMED_FILES_KEY,
     hash_command_files,
     record_input_files,
     record_written_files,
 )
+from minrl.sweeps.planning.commands import OUTPUT_DIR, format_training_command, hash_evaluate_command
 from minrl.trainer.config import TrialConfig
 from minrl.trainer.config.external_trainer import RESULTS, split_command_without_outputs
 from minrl.trainer.records.checksums import CHECKSUMS_FILE, write_checksums

@@ -12,7 +12,7 @@ from pathlib import Path
 from minrl.core.values import UnquotedScalar, format_scalar, is_lossless_to_format, parse_scalar, quote_if_reformatted
 from minrl.sweeps.file.command import NumberSetting, bind_command_values, format_command_setting
 from minrl.sweeps.file.values import StopRules
-from minrl.sweeps.planning.named_files import hash_command_files
+from minrl.sweeps.planning.command_files import hash_command_files
 from minrl.trainer.config import ProgramConfig, TrialConfig
 from minrl.trainer.config.compose import compose
 from minrl.trainer.config.external_trainer import (

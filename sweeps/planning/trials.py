@@ -23,7 +23,7 @@ from minrl.sweeps.file.command import format_command_setting
 from minrl.sweeps.file.spec import SPECS_DIR, Scalar, SweepSpec
 from minrl.sweeps.file.values import MAX_TRIALS
 from minrl.sweeps.planning import commands as external
-from minrl.sweeps.planning.named_files import hash_command_files
+from minrl.sweeps.planning.command_files import hash_command_files
 from minrl.trainer.config import ProgramConfig, TaskConfig, TrialConfig, needs_base_training
 from minrl.trainer.config.compose import compose, compose_for_seeds, flatten_config
 from minrl.trainer.config.preset_files import PRESET_GROUPS, precompose_algorithms

@@ -19,7 +19,7 @@ from minrl.core.nonfatal import warn_on_error
 from minrl.core.text_table import Cell, StyledText, TextTable
 from minrl.sweeps.planning.ledger import FINISHED_STATES, TrialRow, TrialState
 from minrl.sweeps.planning.trials import PlannedTrial, find_differing_settings
-from minrl.sweeps.progress.late import HELD_OUT_PREFIX, LateMeansByLabel, compute_late_means
+from minrl.sweeps.progress.late_metrics import HELD_OUT_PREFIX, LateMeansByLabel, compute_late_means
 from minrl.sweeps.progress.table import (
     SweepComparison,
     build_sweep_summary_table,

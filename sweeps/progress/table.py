@@ -15,7 +15,7 @@ from minrl.core.durations import format_duration
 from minrl.core.text_table import Cell, StyledText, TextTable
 from minrl.core.values import join_truncated
 from minrl.sweeps.planning.ledger import FINISHED_STATES, TrialRow, TrialState
-from minrl.sweeps.progress.late import SUMMARY_METRICS, measure_summary_endpoints
+from minrl.sweeps.progress.late_metrics import SUMMARY_METRICS, measure_summary_endpoints
 from minrl.sweeps.progress.matrix import STATE_COLOURS, compute_fraction_done, format_metric, mean_or_none
 from minrl.trainer.config.base_evaluation import NO_BASE_EVALUATION
 from minrl.trainer.records.directory import TrialRecord

@@ -17,9 +17,9 @@ from minrl.core.durations import format_duration
 from minrl.core.errors import DamagedError
 from minrl.core.files import read_checksummed_json, write_checksummed_json
 from minrl.core.nonfatal import open_display, warn_on_error
-from minrl.sweeps.planning.estimate.pace import estimate_seconds_left
+from minrl.sweeps.planning.estimate.duration import estimate_seconds_left
 from minrl.sweeps.planning.ledger import FINISHED_OR_FAILED, TrialRow, TrialState
-from minrl.sweeps.progress.late import SUMMARY_METRICS
+from minrl.sweeps.progress.late_metrics import SUMMARY_METRICS
 from minrl.sweeps.progress.matrix import compute_fraction_done, format_metric, render_status_matrix
 from minrl.sweeps.progress.stalls import StallDetector
 from minrl.sweeps.progress.table import format_progress_headline, format_trial_details, format_trial_warnings

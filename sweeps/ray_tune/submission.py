@@ -16,9 +16,9 @@ from minrl.core.addresses import parse_sqlite_path
 from minrl.core.nonfatal import warn_on_error
 from minrl.core.signals import block_scheduler_signals
 from minrl.core.values import pluralize
+from minrl.sweeps.planning.estimate.duration import compute_local_concurrency
 from minrl.sweeps.planning.estimate.gpu_sharing import choose_gpu_reservations
 from minrl.sweeps.planning.estimate.needs import print_setting_warnings
-from minrl.sweeps.planning.estimate.pace import compute_local_concurrency
 from minrl.sweeps.planning.ledger import CachedLedger
 from minrl.sweeps.planning.trials import (
     PlannedTrial,
@@ -28,7 +28,7 @@ from minrl.sweeps.planning.trials import (
     sort_by_priority,
 )
 from minrl.sweeps.progress.conclusion import finish_mlflow_sweep_run, mark_failed_if_error
-from minrl.sweeps.progress.notice import send_notification
+from minrl.sweeps.progress.notifications import send_notification
 from minrl.sweeps.progress.views import NonfatalView, SweepProgress, open_nonfatal_view
 from minrl.sweeps.ray_tune.clusters.checks import check_cluster
 from minrl.sweeps.running.ending import finish_sweep
@@ -50,9 +50,9 @@ from minrl.sweeps.running.repair.leftovers import (
 from minrl.sweeps.storage.bases import BaseModelTraining
 from minrl.sweeps.storage.presence import list_live_workers
 from minrl.sweeps.storage.shared_folder import ObjectStorageFolder, SharedFolder
-from minrl.sweeps.storage.sharing import copy_reusable_trials, mirror_reused_in_background
 from minrl.sweeps.storage.stopping import StopRequest
 from minrl.sweeps.storage.sync import StorageSync
+from minrl.sweeps.storage.trial_reuse import copy_reusable_trials, mirror_reused_in_background
 from minrl.trainer.records.tracking.store import MlflowTarget, prepare_mlflow_store
 from minrl.trainer.trial.display.progress import PROGRESS_DISPLAY
 

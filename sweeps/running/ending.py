@@ -12,7 +12,7 @@ from minrl.core.nonfatal import warn_on_error
 from minrl.sweeps.planning.ledger import FINISHED_STATES, TrialRow, TrialState
 from minrl.sweeps.planning.trials import PlannedTrial, get_sweep_cli_argument
 from minrl.sweeps.progress.conclusion import finish_mlflow_sweep_run, print_sweep_summary
-from minrl.sweeps.progress.notice import format_notification, send_notification
+from minrl.sweeps.progress.notifications import format_notification, send_notification
 from minrl.sweeps.progress.table import SweepComparison
 from minrl.sweeps.running.preparation import Submission
 from minrl.sweeps.storage.stopping import StopRequest
@@ -50,12 +50,12 @@ def finish_sweep(
 def compare_sweep_variants(sweep: str, runs_dir: Path, uri: str | None) -> SweepComparison | None:
     """The results of a sweep. None if nothing varies, if both variants and axes do, or without held-out accuracy."""
     # Imported here, because this takes a second, and trials should not wait for it.
-    from minrl.analysis.compare.beside import EndpointColumn, compare_with_baseline, summarize_row_issues
+    from minrl.analysis.compare.baseline_table import EndpointColumn, compare_with_baseline, summarize_row_issues
     from minrl.analysis.compare.brief import build_brief
     from minrl.analysis.compare.comparisons import Comparisons
     from minrl.analysis.compare.ranking import rank_variants
     from minrl.analysis.figures.differences import choose_baseline
-    from minrl.analysis.measures.ends import FINAL_EVAL_ENDPOINTS, STEADY_SCORE
+    from minrl.analysis.measures.end_scores import FINAL_EVAL_ENDPOINTS, STEADY_SCORE
     from minrl.analysis.runs.axis_labels import label_by_axes, varies_only_axes
     from minrl.analysis.runs.source import open_sources
 

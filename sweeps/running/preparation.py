@@ -18,11 +18,15 @@ from minrl.core.nonfatal import warn_on_error
 from minrl.core.terminal import escape_unprintable
 from minrl.sweeps.file.spec import SweepSpec
 from minrl.sweeps.planning.equal_tokens import describe_sparse_evaluations
+from minrl.sweeps.planning.estimate.duration import compute_local_concurrency
 from minrl.sweeps.planning.estimate.needs import estimate_local_seconds, print_warning
-from minrl.sweeps.planning.estimate.pace import compute_local_concurrency
-from minrl.sweeps.planning.evaluated_alike import describe_evaluation_mismatches
+from minrl.sweeps.planning.evaluation_mismatches import describe_evaluation_mismatches
 from minrl.sweeps.planning.ledger import FINISHED_STATES, TrialRow, read_trial_rows
-from minrl.sweeps.planning.recorded import apply_recorded_settings, build_plan_settings, pin_recorded_base_models
+from minrl.sweeps.planning.recorded_settings import (
+    apply_recorded_settings,
+    build_plan_settings,
+    pin_recorded_base_models,
+)
 from minrl.sweeps.planning.trials import (
     PlannedTrial,
     build_plan,
@@ -38,7 +42,7 @@ from minrl.sweeps.running.repair.leftovers import SUPERSEDED_DIR, has_checkpoint
 from minrl.sweeps.storage.bases import find_missing_base_models
 from minrl.sweeps.storage.objects import ObjectStorage
 from minrl.sweeps.storage.other_cleaning import describe_cleaning_mismatches, has_cleaning_override
-from minrl.sweeps.storage.sharing import find_reusable_trials
+from minrl.sweeps.storage.trial_reuse import find_reusable_trials
 from minrl.trainer.custom_code.loading import get_code_search_folder
 from minrl.trainer.custom_code.task_loading import data_path_parameters
 from minrl.trainer.custom_code.undeclared_files import describe_undeclared_files
@@ -76,7 +80,7 @@ class Submission:
 
     uri: None for a sweep without MLflow.
     looks: the numbers of seeds at which an interim analysis decides whether the sweep continues.
-    notify: a web address or a command (`sweeps.progress.notice`).
+    notify: a web address or a command (`sweeps.progress.notifications`).
     storage: shared by the nodes of a cluster or the workers, if they do not share the runs folder.
     reuse: archives whose finished trials are not trained again.
     confirms: set if the sweep is a confirmation (`sweeps.studies.claims.confirming`).

@@ -22,7 +22,7 @@ from minrl.analysis.runs.archive import read_archive, read_extra_table
 from minrl.analysis.runs.frames import SYSTEM_TEXT, format_setting_value
 from minrl.analysis.runs.samples import AVERAGED_FOLDER, FINAL_FOLDER, SAMPLES_FOLDER, SOLVED_FOLDER
 from minrl.analysis.runs.source import parse_archive_source
-from minrl.analysis.runs.stores.points import matches_any_glob
+from minrl.analysis.runs.stores.history import matches_any_glob
 from minrl.core import keys
 from minrl.core.errors import ConfigError
 from minrl.core.files import RUNS_FORMAT_VERSION
@@ -34,7 +34,7 @@ from minrl.sweeps.storage.other_cleaning import (
     format_cleaning_overrides,
     replan_for_each_cleaning,
 )
-from minrl.sweeps.storage.sharing import STAGING_PREFIX
+from minrl.sweeps.storage.trial_reuse import STAGING_PREFIX
 from minrl.trainer.config.compose import config_to_dict, flatten_config
 from minrl.trainer.config.schema import default_settings
 from minrl.trainer.evaluation.size import EvaluationSize

@@ -15,7 +15,7 @@ from minrl.core.values import pluralize
 from minrl.sweeps.file.spec import SweepSpec
 from minrl.sweeps.planning.ledger import list_sweep_names
 from minrl.sweeps.planning.trials import PlannedTrial, read_plan
-from minrl.sweeps.storage.sharing import find_reusable_trials
+from minrl.sweeps.storage.trial_reuse import find_reusable_trials
 from minrl.trainer.config.compose import override_key
 from minrl.trainer.config.schema import EXACT_CLEANING, LOOSE_CLEANING
 from minrl.trainer.records.trial_ids import compute_trial_and_base_ids, reads_raw_data_file

@@ -9,7 +9,7 @@ from pathlib import Path
 import pytest
 
 from minrl.analysis.compare import comparisons
-from minrl.analysis.compare.beside import compare_with_baseline
+from minrl.analysis.compare.baseline_table import compare_with_baseline
 from minrl.analysis.compare.comparisons import Comparisons
 from minrl.analysis.compare.notes import ComparisonNote, NoteKind
 from minrl.analysis.compare.ranking import SINGLE_RUN_CAVEAT

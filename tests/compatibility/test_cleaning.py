@@ -20,7 +20,7 @@ from minrl.sweeps.file.spec import load_spec
 from minrl.sweeps.planning.ledger import TrialState
 from minrl.sweeps.running.preparation import Submission, register_sweep
 from minrl.sweeps.storage.archives import restore_archived_trials
-from minrl.sweeps.storage.sharing import find_reusable_trials
+from minrl.sweeps.storage.trial_reuse import find_reusable_trials
 from minrl.trainer.custom_code.task_loading import load_task
 
 SETTINGS = {"four": "task.clean=false", "five": "task.clean_version=1"}

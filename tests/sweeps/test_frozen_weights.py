@@ -11,7 +11,7 @@ import yaml
 from minrl import ConfigError, open_study
 from minrl.analysis.compare.notes import NoteKind
 from minrl.sweeps.file.spec import load_spec
-from minrl.sweeps.planning.evaluated_alike import describe_evaluation_mismatches
+from minrl.sweeps.planning.evaluation_mismatches import describe_evaluation_mismatches
 from minrl.sweeps.planning.trials import build_plan, expand_to_trials, write_plan
 from minrl.trainer.config.compose import compose, flatten_config
 from minrl.trainer.records.result_versions import current_results_version

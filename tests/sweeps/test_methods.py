@@ -5,7 +5,7 @@ from dataclasses import replace
 import pytest
 
 from minrl import ConfigError, open_study
-from minrl.analysis.measures.spent import read_cumulative_cost
+from minrl.analysis.measures.cumulative_cost import read_cumulative_cost
 from minrl.analysis.measures.x_axis import XAxis
 from minrl.sweeps.file.spec import load_spec
 from minrl.sweeps.planning.trials import expand_to_trials

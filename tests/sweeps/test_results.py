@@ -15,7 +15,7 @@ from minrl import open_study
 from minrl.core import keys
 from minrl.sweeps.file.spec import load_spec
 from minrl.sweeps.planning.ledger import read_ledger
-from minrl.sweeps.progress.late import compute_late_means
+from minrl.sweeps.progress.late_metrics import compute_late_means
 from minrl.sweeps.running.job import TrialJob
 from minrl.sweeps.running.preparation import Submission
 from minrl.sweeps.studies.tuning.search import DEFAULT_LR_GRID, build_initial_grid, tune_sweep

@@ -4,8 +4,8 @@ from __future__ import annotations
 
 from minrl.sweeps.file.changes import SweepChanges, apply_sweep_changes
 from minrl.sweeps.file.spec import find_sweep_file, load_spec
-from minrl.sweeps.planning.economy import add_recommended_gpu_settings
 from minrl.sweeps.planning.estimate.totals import forecast_sweep_totals
+from minrl.sweeps.planning.gpu_settings import add_recommended_gpu_settings
 from minrl.sweeps.planning.trials import expand_to_trials
 from tools.documented.texts import table
 

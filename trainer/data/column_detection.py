@@ -26,8 +26,8 @@ from minrl.trainer.data.cell_text import cell_to_text, format_answer_cell
 from minrl.trainer.models.templated_prompts import is_templated_prompt
 from minrl.trainer.rewards.answers.boxed import MAX_ANSWER_CHARACTERS
 from minrl.trainer.rewards.answers.dates import is_date
-from minrl.trainer.rewards.answers.reader import parse_reference
-from minrl.trainer.rewards.answers.readings import NumberAnswer, TimeOrRatio
+from minrl.trainer.rewards.answers.parsed_answers import NumberAnswer, TimeOrRatio
+from minrl.trainer.rewards.answers.parsing import parse_reference
 from minrl.trainer.rollout import Turn
 
 log = logging.getLogger(__name__)

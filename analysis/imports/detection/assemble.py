@@ -10,11 +10,11 @@ from dataclasses import replace
 import numpy as np
 
 from minrl.analysis.imports import LoggedRun
-from minrl.analysis.imports.cells import find_shared_words, strip_shared_words
 from minrl.analysis.imports.detection.joining import JoinedRuns
 from minrl.analysis.imports.endings import mark_diverged_runs
 from minrl.analysis.imports.finishing import JoinedRun, finalize_runs, run_import_checks
 from minrl.analysis.imports.groups import group_into_lists, group_into_sets
+from minrl.analysis.imports.labels import find_shared_words, strip_shared_words
 from minrl.analysis.imports.metric_names import (
     list_metric_name_warnings,
     list_post_filter_results,
@@ -31,7 +31,7 @@ from minrl.analysis.imports.words import (
     is_method_name,
     is_result_metric,
 )
-from minrl.analysis.measures.evaluation_words import is_training_length
+from minrl.analysis.measures.evaluation_settings import is_training_length
 from minrl.analysis.measures.headlines import MetricCategory, prefer_held_out
 from minrl.core import keys
 from minrl.core.errors import ConfigError

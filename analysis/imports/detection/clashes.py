@@ -10,9 +10,9 @@ from dataclasses import replace
 import numpy as np
 
 from minrl.analysis.imports import StepSeries
-from minrl.analysis.imports.cells import to_unreserved_axis_name
 from minrl.analysis.imports.formats import inspect_ai, lighteval, lm_eval
 from minrl.analysis.imports.groups import group_into_lists, group_into_sets
+from minrl.analysis.imports.labels import to_unreserved_axis_name
 from minrl.analysis.imports.pieces import FileFamily, ImportDoubt, ImportNote, LabelledPiece
 from minrl.analysis.imports.scores import equal_up_to_rounding
 from minrl.analysis.imports.words import (

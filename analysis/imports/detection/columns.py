@@ -12,7 +12,7 @@ import pandas as pd
 from minrl.analysis.imports.groups import TextColumn, compute_group_ids, group_into_lists
 from minrl.analysis.imports.numbers import is_missing, is_number, may_have_thousands_separator, parse_numeric_column
 from minrl.analysis.imports.words import VARIANT_COLUMNS, is_metric_name, is_result_metric
-from minrl.analysis.runs.stores.points import Floats, Ints
+from minrl.analysis.runs.stores.history import Floats, Ints
 from minrl.core.errors import ConfigError
 from minrl.core.tables import normalize_column_name
 from minrl.core.values import join_truncated

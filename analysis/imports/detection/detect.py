@@ -7,17 +7,17 @@ from dataclasses import replace
 from pathlib import Path
 
 from minrl.analysis.imports import FileProgress, LoggedRun
-from minrl.analysis.imports.detection.account import (
-    collect_import_notes,
-    format_detection_report,
-    serialize_import_choices,
-)
 from minrl.analysis.imports.detection.assemble import assemble_study
 from minrl.analysis.imports.detection.doubts import collect_detection_doubts
 from minrl.analysis.imports.detection.families import FamilySelection, select_file_families
 from minrl.analysis.imports.detection.joining import join_run_pieces
+from minrl.analysis.imports.detection.labelling import GENERIC_KINDS
 from minrl.analysis.imports.detection.names import make_pattern_mismatch_error
-from minrl.analysis.imports.detection.placing import GENERIC_KINDS
+from minrl.analysis.imports.detection.report import (
+    collect_import_notes,
+    format_detection_report,
+    serialize_import_choices,
+)
 from minrl.analysis.imports.detection.roles import ATTEMPT, RUN_PER_COLUMN
 from minrl.analysis.imports.detection.sources import FILE_KINDS, SourceContents, read_sources
 from minrl.analysis.imports.options import ROW_NUMBER, ReadOptions

@@ -19,7 +19,7 @@ from minrl.analysis.imports.words import (
     is_metric_name,
     is_result_metric,
 )
-from minrl.analysis.runs.stores.points import Floats, Ints
+from minrl.analysis.runs.stores.history import Floats, Ints
 from minrl.core.tables import normalize_column_name
 
 _INDEX_COLUMN = re.compile(r"rank|idx|index|sample|micro|batch|epoch|worker|gpu|(^|_)(id|i)$|time|date|step")

@@ -16,10 +16,10 @@ from collections.abc import Iterator, Sequence
 
 import numpy as np
 
-from minrl.analysis.imports.detection.account import list_main_metric_keys
 from minrl.analysis.imports.detection.families import ExclusionReason, FamilySelection
+from minrl.analysis.imports.detection.labelling import GENERIC_KINDS
 from minrl.analysis.imports.detection.layouts import DEFAULT_METRIC
-from minrl.analysis.imports.detection.placing import GENERIC_KINDS
+from minrl.analysis.imports.detection.report import list_main_metric_keys
 from minrl.analysis.imports.detection.sources import SourceContents
 from minrl.analysis.imports.detection.splits import find_name_split_doubt
 from minrl.analysis.imports.detection.tables import NoNumbersError

@@ -10,13 +10,13 @@ from enum import StrEnum
 from math import log2
 from pathlib import Path
 
-from minrl.analysis.imports.cells import find_shared_words, list_non_generic_words, sanitize_label, strip_shared_words
 from minrl.analysis.imports.detection.clashes import drop_single_benchmark_labels
+from minrl.analysis.imports.detection.labelling import GENERIC_KINDS, assign_variants_and_seeds
 from minrl.analysis.imports.detection.layouts import DEFAULT_METRIC
-from minrl.analysis.imports.detection.placing import GENERIC_KINDS, assign_variants_and_seeds
 from minrl.analysis.imports.detection.sources import SourceContents
 from minrl.analysis.imports.detection.tables import NoNumbersError
 from minrl.analysis.imports.groups import group_into_lists, group_into_sets
+from minrl.analysis.imports.labels import find_shared_words, list_non_generic_words, sanitize_label, strip_shared_words
 from minrl.analysis.imports.options import ReadOptions
 from minrl.analysis.imports.pieces import FileFamily, FilePart, ImportDoubt, ImportNote, LabelledPiece
 from minrl.analysis.imports.words import (

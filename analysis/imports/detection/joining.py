@@ -8,11 +8,11 @@ from dataclasses import dataclass, field, replace
 import numpy as np
 
 from minrl.analysis.imports import LoggedRun, StepSeries
-from minrl.analysis.imports.cells import normalize_axis_values, unify_variant_spellings
 from minrl.analysis.imports.detection.clashes import get_collision_key, metrics_conflict
 from minrl.analysis.imports.detection.families import has_only_evaluations, is_secondary_source
 from minrl.analysis.imports.finishing import JoinedRun
 from minrl.analysis.imports.groups import group_into_lists, group_into_sets
+from minrl.analysis.imports.labels import normalize_axis_values, unify_variant_spellings
 from minrl.analysis.imports.pieces import FileFamily, LabelledPiece
 from minrl.analysis.imports.scores import equal_up_to_rounding
 from minrl.analysis.imports.words import (

@@ -10,8 +10,8 @@ from collections.abc import Callable, Sequence
 from dataclasses import dataclass, field
 from itertools import pairwise
 
-from minrl.analysis.imports.cells import list_non_generic_words
 from minrl.analysis.imports.groups import group_into_sets
+from minrl.analysis.imports.labels import list_non_generic_words
 from minrl.analysis.imports.pieces import ImportNote
 from minrl.analysis.imports.words import (
     BASELINE_WORDS,

@@ -9,7 +9,7 @@ from collections.abc import Collection, Iterable, Mapping, Sequence
 from pathlib import Path
 from typing import Any
 
-from minrl.analysis.imports.detection.placing import SHARD_SUFFIX
+from minrl.analysis.imports.detection.labelling import SHARD_SUFFIX
 from minrl.analysis.imports.groups import common_prefix_length, group_into_lists
 from minrl.analysis.imports.pieces import LabelledPiece
 from minrl.analysis.imports.study_file.templates import NAME_WILDCARDS, PATH_WILDCARDS, compile_template, fill_template

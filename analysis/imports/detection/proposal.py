@@ -12,12 +12,12 @@ from typing import Any
 
 import numpy as np
 
-from minrl.analysis.imports.cells import to_unreserved_axis_name
 from minrl.analysis.imports.detection import paths
-from minrl.analysis.imports.detection.account import list_main_metric_keys
-from minrl.analysis.imports.detection.placing import GENERIC_KINDS, SHARD_SUFFIX
+from minrl.analysis.imports.detection.labelling import GENERIC_KINDS, SHARD_SUFFIX
+from minrl.analysis.imports.detection.report import list_main_metric_keys
 from minrl.analysis.imports.formats.table_files import read_json_documents
 from minrl.analysis.imports.groups import group_into_lists
+from minrl.analysis.imports.labels import to_unreserved_axis_name
 from minrl.analysis.imports.options import ROW_NUMBER
 from minrl.analysis.imports.pieces import FileFamily, FilePart, LabelledPiece, StepRepair
 from minrl.analysis.imports.study import ImportResult

@@ -33,7 +33,7 @@ from minrl.analysis.imports.words import (
     is_result_metric,
     split_words,
 )
-from minrl.analysis.runs.stores.points import Floats, Ints
+from minrl.analysis.runs.stores.history import Floats, Ints
 from minrl.core.errors import ConfigError
 from minrl.core.tables import normalize_column_name
 

@@ -18,9 +18,9 @@ from shlex import quote
 from typing import TypeVar
 
 from minrl.analysis.imports import FileProgress, LoggedRun, baseline_file
-from minrl.analysis.imports.detection.documents import read_json_sheets
+from minrl.analysis.imports.detection.nested_json import read_json_sheets
+from minrl.analysis.imports.detection.printed_metrics import read_printed_metrics
 from minrl.analysis.imports.detection.tables import NoNumbersError, parse_sheet
-from minrl.analysis.imports.detection.texts import read_printed_metrics
 from minrl.analysis.imports.formats import FORMATS, console, sidecars, trackers
 from minrl.analysis.imports.formats.markdown import read_markdown_tables
 from minrl.analysis.imports.formats.mlflow_runs import NoStoreError, read_mlflow_server

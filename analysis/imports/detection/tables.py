@@ -38,7 +38,7 @@ from minrl.analysis.imports.words import (
     is_status_column,
 )
 from minrl.analysis.runs.problems import hash_prompt_to_id, make_positional_ids
-from minrl.analysis.runs.stores.points import Floats, Ints
+from minrl.analysis.runs.stores.history import Floats, Ints
 from minrl.core.errors import ConfigError
 from minrl.core.tables import normalize_column_name
 from minrl.core.values import join_truncated

@@ -16,8 +16,8 @@ from typing import Any
 import numpy as np
 
 from minrl.analysis.imports import LoggedRun, MetricCollector, StepSeries, sort_and_deduplicate
+from minrl.analysis.runs.stores.history import MetricHistory
 from minrl.analysis.runs.stores.open import translate_store_errors
-from minrl.analysis.runs.stores.points import MetricHistory
 from minrl.core import keys
 from minrl.core.addresses import redact_credentials
 from minrl.core.errors import ConfigError, did_you_mean

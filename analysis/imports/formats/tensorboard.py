@@ -14,7 +14,7 @@ import numpy.typing as npt
 
 from minrl.analysis.imports import LoggedRun, MetricChunk, MetricCollector
 from minrl.analysis.imports.formats.settings import flatten_settings
-from minrl.analysis.runs.stores.points import Ints
+from minrl.analysis.runs.stores.history import Ints
 from minrl.core.errors import ConfigError
 from minrl.core.limits import parse_json
 
@@ -29,7 +29,7 @@ def read_events(files: Sequence[Path], name: str, root: Path) -> LoggedRun:
     """The run in one folder. If two files contain the same step, as after a resume, the later file counts."""
     from google.protobuf.message import DecodeError  # only here, because other formats do not need protobuf
 
-    from minrl.analysis.imports.formats.messages import get_event_class
+    from minrl.analysis.imports.formats.protobuf_messages import get_event_class
 
     log, settings, started = MetricCollector(), dict[str, str](), 0.0
     for file in sorted(files, key=lambda file: file.name):

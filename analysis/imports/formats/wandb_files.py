@@ -36,7 +36,7 @@ def read_wandb_file(file: Path, step: str | None = None) -> LoggedRun:
     """
     from google.protobuf.message import DecodeError  # only here, because other formats do not need protobuf
 
-    from minrl.analysis.imports.formats.messages import get_wandb_record_class
+    from minrl.analysis.imports.formats.protobuf_messages import get_wandb_record_class
 
     rows: list[JsonRow] = []
     config: dict[str, Any] = {}

@@ -36,7 +36,7 @@ from minrl.analysis.imports.study_file.templates import (
     list_template_columns,
 )
 from minrl.analysis.runs.problems import hash_prompt_to_id, make_positional_ids
-from minrl.analysis.runs.stores.points import Floats, Ints
+from minrl.analysis.runs.stores.history import Floats, Ints
 from minrl.core.errors import ConfigError
 from minrl.core.values import join_truncated
 

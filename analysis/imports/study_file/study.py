@@ -7,22 +7,22 @@ from dataclasses import replace
 from typing import Any
 
 from minrl.analysis.imports import FileProgress, LoggedRun
-from minrl.analysis.imports.cells import normalize_axis_values, sanitize_label, to_unreserved_axis_name
 from minrl.analysis.imports.endings import is_end_state_setting
 from minrl.analysis.imports.finishing import JoinedRun, finalize_runs, run_import_checks
 from minrl.analysis.imports.formats.sheet import format_relative_path
 from minrl.analysis.imports.groups import group_into_lists, group_into_sets
+from minrl.analysis.imports.labels import normalize_axis_values, sanitize_label, to_unreserved_axis_name
 from minrl.analysis.imports.metric_names import list_metric_name_warnings, map_to_minrl_metric_names
 from minrl.analysis.imports.numbers import is_number
 from minrl.analysis.imports.pieces import ImportNote
-from minrl.analysis.imports.shown import format_import_summary
 from minrl.analysis.imports.study import ImportedStudy, ImportResult, build_imported_study
 from minrl.analysis.imports.study_file.description import UNIT_PERCENT, UNIT_SHARE, StudyDescription, StudyFileMetric
 from minrl.analysis.imports.study_file.reader import LoadedRun, LoadedStudyData, MetricKey, RunKey, load_study_data
 from minrl.analysis.imports.study_file.rows import UNMATCHED, ImportCounts
+from minrl.analysis.imports.summary import format_import_summary
 from minrl.analysis.measures.benchmarks import BENCHMARK_MEAN
 from minrl.analysis.measures.endpoints import SHARE as OF_SHARES
-from minrl.analysis.measures.evaluation_words import (
+from minrl.analysis.measures.evaluation_settings import (
     is_numeric_eval_setting,
     is_problem_count,
     is_training_length,

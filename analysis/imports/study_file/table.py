@@ -15,7 +15,7 @@ from minrl.analysis.imports.groups import Mask, TextColumn, compute_group_ids, g
 from minrl.analysis.imports.numbers import parse_numeric_column
 from minrl.analysis.imports.study_file.rows import FileTable
 from minrl.analysis.imports.study_file.templates import compile_template, fill_template, list_placeholders
-from minrl.analysis.runs.stores.points import Floats, Ints
+from minrl.analysis.runs.stores.history import Floats, Ints
 from minrl.core.errors import ConfigError, did_you_mean
 from minrl.core.values import format_scalar, is_lossless_to_format, join_truncated
 

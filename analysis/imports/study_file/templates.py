@@ -9,7 +9,7 @@ from functools import cache
 
 import numpy as np
 
-from minrl.analysis.runs.stores.points import Floats
+from minrl.analysis.runs.stores.history import Floats
 from minrl.core.errors import ConfigError
 
 ANY_PLACEHOLDER = "any"  # a placeholder whose value is not kept

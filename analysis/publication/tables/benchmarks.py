@@ -9,15 +9,15 @@ from typing import Any
 
 import pandas as pd
 
-from minrl.analysis.compare.beside import LATE_MEAN, list_all_variants, merge_difference_notes
+from minrl.analysis.compare.baseline_table import LATE_MEAN, list_all_variants, merge_difference_notes
 from minrl.analysis.compare.comparisons import Comparisons
 from minrl.analysis.compare.difference import PLUS_MINUS, format_effect_with_error
 from minrl.analysis.compare.ranking import AdjustedDifference, apply_holm_correction
 from minrl.analysis.figures.differences import choose_baseline
 from minrl.analysis.measures.benchmarks import BENCHMARK_MEAN, choose_mean_heading, find_untrained_variant
-from minrl.analysis.measures.numbers import compute_display_scale, format_metric_value
+from minrl.analysis.measures.number_format import compute_display_scale, format_metric_value
 from minrl.analysis.measures.outcomes import describe_final_evaluation, find_end_accuracy_keys
-from minrl.analysis.publication.tables.levels import compute_final_scores, has_final_base_evaluation
+from minrl.analysis.publication.tables.final_scores import compute_final_scores, has_final_base_evaluation
 from minrl.analysis.runs import Runs, is_imported
 from minrl.analysis.runs.untrained import has_untrained
 from minrl.core import keys

@@ -11,10 +11,10 @@ from minrl.analysis.figures.paper import ARXIV, TABLE_1_SETS, read_paper_table_1
 from minrl.analysis.measures.benchmarks import find_benchmark_metrics
 from minrl.analysis.measures.outcomes import find_end_accuracy_keys, find_held_out_keys
 from minrl.analysis.publication.tables.benchmarks import compute_benchmark_differences, format_score_table
-from minrl.analysis.publication.tables.levels import compute_final_scores, has_final_base_evaluation
+from minrl.analysis.publication.tables.final_scores import compute_final_scores, has_final_base_evaluation
 from minrl.analysis.runs import Runs, is_imported
-from minrl.analysis.runs.names import describe_run_setup, format_setup_columns, list_run_setups
 from minrl.analysis.runs.replicates import has_base_model_per_seed, list_base_seeds
+from minrl.analysis.runs.setups import describe_run_setup, format_setup_columns, list_run_setups
 from minrl.analysis.runs.tuning import has_tuning_runs
 from minrl.analysis.statistics.means import MIN_BASES_FOR_RECIPE
 from minrl.core.escapes import escape_markdown

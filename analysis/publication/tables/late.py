@@ -13,14 +13,14 @@ from minrl.analysis.figures.findings import list_imported_run_notes
 from minrl.analysis.figures.panels import list_imported_metric_panels
 from minrl.analysis.measures.benchmarks import BENCHMARK_MEAN
 from minrl.analysis.measures.endpoints import HELD_OUT_PREFIX, METRIC_PREFIX, get_endpoint
-from minrl.analysis.measures.numbers import LARGE_SCALE, TINY_SCALE, compute_display_scale, format_metric_value
+from minrl.analysis.measures.number_format import LARGE_SCALE, TINY_SCALE, compute_display_scale, format_metric_value
 from minrl.analysis.measures.outcomes import compute_late_means
 from minrl.analysis.measures.statuses import describe_incomplete_cells
 from minrl.analysis.runs import Runs, is_imported
-from minrl.analysis.runs.names import describe_table_setup
 from minrl.analysis.runs.replicates import BASE_SEED, has_base_model_per_seed, list_base_seeds
 from minrl.analysis.runs.scoring import list_scored_sample_notes
-from minrl.analysis.statistics.estimators import interquartile_mean
+from minrl.analysis.runs.setups import describe_table_setup
+from minrl.analysis.statistics.descriptive import interquartile_mean
 from minrl.core import keys
 from minrl.core.escapes import escape_markdown
 from minrl.core.text_table import TextTable

@@ -12,9 +12,9 @@ import pandas as pd
 from minrl.analysis.compare.comparisons import Comparisons
 from minrl.analysis.compare.difference import PLUS_MINUS
 from minrl.analysis.measures.benchmarks import BENCHMARK_MEAN, choose_mean_heading
-from minrl.analysis.measures.ends import END_SCORE_ALIASES
+from minrl.analysis.measures.end_scores import END_SCORE_ALIASES
 from minrl.analysis.measures.headlines import choose_headline_endpoints, choose_table_endpoints, infer_better_direction
-from minrl.analysis.measures.numbers import format_metric_value
+from minrl.analysis.measures.number_format import format_metric_value
 from minrl.analysis.measures.statuses import CompletionStatus, find_run_statuses
 from minrl.analysis.runs import UNTRAINED_SUFFIX, drafts
 from minrl.analysis.runs.frames import format_setting_value

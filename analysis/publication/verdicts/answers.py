@@ -24,8 +24,8 @@ from minrl.analysis.claims.verdicts import (
     describe_tested_runs,
 )
 from minrl.analysis.compare.request import Direction, HypothesisKind
+from minrl.analysis.measures.end_scores import FINAL_EVAL_ENDPOINTS
 from minrl.analysis.measures.endpoints import SHARE
-from minrl.analysis.measures.ends import FINAL_EVAL_ENDPOINTS
 from minrl.analysis.publication.verdicts.page import VERDICT_CSS, render_badge, sentence_to_html
 from minrl.core.errors import ConfigError
 

@@ -14,6 +14,7 @@ import pandas as pd
 
 from minrl.analysis.claims.decision import ClaimStatus
 from minrl.analysis.claims.former import build_former_claim_columns, build_former_test_columns, note_former_verdicts
+from minrl.analysis.claims.joint_evidence import describe_partial_support, format_verdict_headline, list_joint_evidence
 from minrl.analysis.claims.outlook import (
     FORECAST_HEADING,
     describe_claim_next_step,
@@ -29,7 +30,6 @@ from minrl.analysis.claims.sentences import (
     format_verdicts_preface,
     note_welch_and_collapses,
 )
-from minrl.analysis.claims.shown import describe_partial_support, format_verdict_headline, list_joint_evidence
 from minrl.analysis.claims.verdicts import (
     ClaimFinding,
     ClaimVerdict,
@@ -37,11 +37,11 @@ from minrl.analysis.claims.verdicts import (
     describe_tested_runs,
     verdict_column_heading,
 )
-from minrl.analysis.compare.accounts import describe_collapsed_runs, describe_incomplete_runs, describe_sparse_runs
 from minrl.analysis.compare.estimator import Doubt
 from minrl.analysis.compare.more_seeds import NEW_SEED_COUNTS
+from minrl.analysis.compare.run_usage import describe_collapsed_runs, describe_incomplete_runs, describe_sparse_runs
 from minrl.analysis.publication.verdicts.page import render_verdicts_page
-from minrl.analysis.runs.names import format_setup_columns
+from minrl.analysis.runs.setups import format_setup_columns
 from minrl.analysis.statistics.means import as_float
 from minrl.core.escapes import escape_markdown
 from minrl.core.files import write_atomically

@@ -9,6 +9,7 @@ from html import escape
 
 from minrl.analysis.claims.catalogue import HypothesisKind
 from minrl.analysis.claims.decision import ClaimStatus
+from minrl.analysis.claims.joint_evidence import describe_partial_support, list_joint_evidence
 from minrl.analysis.claims.outlook import FORECAST_HEADING, format_forecast_cell
 from minrl.analysis.claims.sentences import (
     describe_sample_size,
@@ -18,7 +19,6 @@ from minrl.analysis.claims.sentences import (
     format_p_value,
     format_verdicts_preface,
 )
-from minrl.analysis.claims.shown import describe_partial_support, list_joint_evidence
 from minrl.analysis.claims.verdicts import (
     ClaimFinding,
     ClaimVerdict,

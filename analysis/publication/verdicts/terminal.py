@@ -14,6 +14,7 @@ from rich.text import Text
 from minrl.analysis.claims import brief, outlook
 from minrl.analysis.claims.budgets import describe_budget_verdicts
 from minrl.analysis.claims.decision import ClaimStatus
+from minrl.analysis.claims.joint_evidence import format_verdict_headline, list_joint_evidence
 from minrl.analysis.claims.sentences import (
     describe_early_end_effect,
     describe_inference_scope,
@@ -25,7 +26,6 @@ from minrl.analysis.claims.sentences import (
     list_verdict_cautions,
     name_test_methods,
 )
-from minrl.analysis.claims.shown import format_verdict_headline, list_joint_evidence
 from minrl.analysis.claims.verdicts import (
     ClaimFinding,
     ClaimVerdict,
@@ -33,8 +33,8 @@ from minrl.analysis.claims.verdicts import (
     format_verdict_counts,
     verdict_column_heading,
 )
-from minrl.analysis.compare.accounts import merge_endpoint_notes
 from minrl.analysis.compare.notes import ComparisonNote
+from minrl.analysis.compare.run_usage import merge_endpoint_notes
 from minrl.core.text_table import align_columns
 from minrl.core.values import pluralize
 

@@ -8,7 +8,7 @@ from collections.abc import Iterator, Mapping, Sequence
 from dataclasses import dataclass
 from typing import Any, Protocol
 
-from minrl.analysis.runs.stores.points import MetricHistory
+from minrl.analysis.runs.stores.history import MetricHistory
 from minrl.core.keys import TAG_PLANNED, TAG_SUPERSEDED
 
 _ENDED_STATUSES = ("FINISHED", "FAILED", "KILLED")

@@ -19,7 +19,7 @@ import pyarrow as pa
 import pyarrow.parquet as pq
 
 from minrl.analysis.runs.stores import StoredRun
-from minrl.analysis.runs.stores.points import MetricHistory, concat_histories
+from minrl.analysis.runs.stores.history import MetricHistory, concat_histories
 from minrl.core.files import atomic_path
 
 CACHE_FOLDER = ".cache"

@@ -13,7 +13,7 @@ from pathlib import Path
 from typing import TYPE_CHECKING
 
 from minrl.analysis.runs.stores import StoredRun, compute_ended_run_stamp
-from minrl.analysis.runs.stores.points import HistoryRow, MetricHistory, build_histories_by_run, matches_any_glob
+from minrl.analysis.runs.stores.history import HistoryRow, MetricHistory, build_histories_by_run, matches_any_glob
 from minrl.core import keys
 from minrl.core.addresses import RUNS_PER_PAGE, redact_credentials, redact_secrets_in_text
 from minrl.core.errors import ConfigError

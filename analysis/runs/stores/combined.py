@@ -10,8 +10,8 @@ from pathlib import Path
 
 from minrl.analysis.runs.stores import RunStore, StoredRun
 from minrl.analysis.runs.stores.folders import TAG_SENT_TO, FolderStore, newest_first_key, warn_once
+from minrl.analysis.runs.stores.history import MetricHistory
 from minrl.analysis.runs.stores.open import open_store, translate_store_errors
-from minrl.analysis.runs.stores.points import MetricHistory
 from minrl.core import keys
 from minrl.core.addresses import default_tracking_uri, parse_sqlite_path, redact_credentials
 from minrl.core.errors import ConfigError

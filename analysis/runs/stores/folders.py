@@ -17,7 +17,7 @@ import numpy as np
 
 from minrl.analysis.runs.stores import StoredRun
 from minrl.analysis.runs.stores.artifacts import list_local_artifacts, read_local_artifact
-from minrl.analysis.runs.stores.points import MetricHistory, build_run_history
+from minrl.analysis.runs.stores.history import MetricHistory, build_run_history
 from minrl.core import keys
 from minrl.core.errors import DamagedError, make_damaged_error
 from minrl.trainer.config.compose import flatten_config_dict

@@ -21,7 +21,7 @@ import requests
 
 from minrl.analysis.runs.stores import RunStore, StoredRun, compute_ended_run_stamp
 from minrl.analysis.runs.stores.artifacts import file_uri_to_path, list_local_artifacts, read_local_artifact
-from minrl.analysis.runs.stores.points import HistoryRow, MetricHistory, build_histories_by_run, matches_any_glob
+from minrl.analysis.runs.stores.history import HistoryRow, MetricHistory, build_histories_by_run, matches_any_glob
 from minrl.core import keys
 from minrl.core.addresses import RUNS_PER_PAGE, get_tls_options, redact_credentials, suggest_store_fix
 from minrl.core.errors import ConfigError

@@ -17,7 +17,7 @@ from adbc_driver_sqlite import dbapi
 
 from minrl.analysis.runs.stores import StoredRun
 from minrl.analysis.runs.stores.artifacts import file_uri_to_path, list_local_artifacts, read_local_artifact
-from minrl.analysis.runs.stores.points import MetricHistory, build_run_history
+from minrl.analysis.runs.stores.history import MetricHistory, build_run_history
 from minrl.core import keys
 
 # Of MLflow 3.9, 3.17, 3.18 and 3.19, which have the same tables of runs.

@@ -11,8 +11,8 @@ from typing import TYPE_CHECKING
 from minrl.core.durations import format_duration
 from minrl.core.values import pluralize
 from minrl.sweeps.file.values import GpuPrice
+from minrl.sweeps.planning.estimate.duration import compute_makespan
 from minrl.sweeps.planning.estimate.needs import get_grid_cell_name, print_disk_needs, print_memory_needs, print_warning
-from minrl.sweeps.planning.estimate.pace import compute_makespan
 from minrl.sweeps.planning.estimate.totals import (
     FORECAST_NOTE,
     VariantsByEstimate,

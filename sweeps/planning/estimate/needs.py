@@ -10,7 +10,7 @@ from rich.text import Text
 
 from minrl.core.durations import format_duration
 from minrl.core.nonfatal import warn_on_error
-from minrl.sweeps.planning.estimate.pace import compute_local_concurrency, compute_makespan, find_measured_speed
+from minrl.sweeps.planning.estimate.duration import compute_local_concurrency, compute_makespan, find_measured_speed
 from minrl.sweeps.planning.trials import PlannedTrial
 from minrl.trainer.config import ModelConfig, TrialConfig
 from minrl.trainer.config.accelerators import MachineSpec

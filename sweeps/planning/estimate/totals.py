@@ -8,13 +8,13 @@ from pathlib import Path
 
 from minrl.core.durations import format_duration
 from minrl.sweeps.file.values import GpuPrice
+from minrl.sweeps.planning.estimate.duration import find_measured_speed
 from minrl.sweeps.planning.estimate.needs import (
     count_expected_heldout,
     estimate_local_seconds,
     get_grid_cell_name,
     group_variants_by_estimate,
 )
-from minrl.sweeps.planning.estimate.pace import find_measured_speed
 from minrl.sweeps.planning.trials import PlannedTrial
 from minrl.trainer.config import TrialConfig
 from minrl.trainer.config.base_evaluation import base_evaluation_settings

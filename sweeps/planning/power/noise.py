@@ -13,8 +13,8 @@ from pathlib import Path
 from typing import Any
 
 from minrl.analysis.compare.comparisons import Comparisons
+from minrl.analysis.measures.end_scores import STEADY_SCORE
 from minrl.analysis.measures.endpoints import KEY_PATTERNS
-from minrl.analysis.measures.ends import STEADY_SCORE
 from minrl.analysis.runs import Runs
 from minrl.analysis.runs.archive import load_built_in_runs
 from minrl.analysis.runs.load import load_sweep_runs

@@ -14,7 +14,7 @@ from minrl.analysis.claims.catalogue import Claim, ClaimCatalogue
 from minrl.analysis.claims.claims_file import list_sweep_claims_files, load_claims
 from minrl.analysis.claims.decision import decide_claims
 from minrl.analysis.figures.paper import LLAMA, QWEN, read_digitised_curves, read_paper_table_1
-from minrl.analysis.measures.ends import STEADY_SCORE
+from minrl.analysis.measures.end_scores import STEADY_SCORE
 from minrl.analysis.statistics.means import estimate_mean
 from minrl.core import keys
 from minrl.sweeps.planning.power.noise import SeedNoise

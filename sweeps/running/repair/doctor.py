@@ -18,7 +18,7 @@ from minrl.core.files import read_checksummed_json
 from minrl.core.terminal import with_progress_bar
 from minrl.sweeps.planning.trials import PLAN_COPY, PLAN_FILE
 from minrl.sweeps.running.repair.leftovers import SUPERSEDED_DIR, make_superseded_path
-from minrl.sweeps.storage.sharing import STAGING_PREFIX
+from minrl.sweeps.storage.trial_reuse import STAGING_PREFIX
 from minrl.trainer.records.cached_folders import BASE_RESPONSES_DIR
 from minrl.trainer.records.checksums import find_checksum_mismatches
 from minrl.trainer.records.directory import LifecycleState, TrialRecord

@@ -33,7 +33,7 @@ from minrl.sweeps.planning.trials import (
     sort_by_priority,
     write_plan,
 )
-from minrl.sweeps.progress.notice import send_notification
+from minrl.sweeps.progress.notifications import send_notification
 from minrl.sweeps.progress.views import NonfatalView, SweepProgress, open_nonfatal_view
 from minrl.sweeps.running.central_mirror import lock_sqlite_store, mirror_trials_to_mlflow
 from minrl.sweeps.running.ending import finish_sweep
@@ -53,9 +53,9 @@ from minrl.sweeps.running.workers.process import TrialProcess, TrialProcessResul
 from minrl.sweeps.storage.bases import BaseModelTraining
 from minrl.sweeps.storage.presence import WorkerPresence, list_live_workers
 from minrl.sweeps.storage.shared_folder import ObjectStorageFolder, SharedFolder
-from minrl.sweeps.storage.sharing import copy_reusable_trials
 from minrl.sweeps.storage.stopping import StopRequest, is_sweep_stop_requested
 from minrl.sweeps.storage.trial import STOP_OBJECT, has_base_model, upload_base_model
+from minrl.sweeps.storage.trial_reuse import copy_reusable_trials
 from minrl.trainer.records.directory import CRASH_COUNT_KEY, LifecycleState, TrialRecord, TrialStatus
 from minrl.trainer.records.tracking.parent import sync_sweep_to_mlflow
 from minrl.trainer.records.tracking.store import MlflowTarget, prepare_mlflow_store

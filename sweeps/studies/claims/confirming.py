@@ -10,7 +10,7 @@ from dataclasses import replace
 from pathlib import Path
 
 from minrl.analysis.claims.claims_file import find_claims_file, format_claims_option, load_claims
-from minrl.analysis.claims.declared import (
+from minrl.analysis.claims.confirmations import (
     build_claim_declaration,
     get_declared_claims,
     name_confirmation_sweep,

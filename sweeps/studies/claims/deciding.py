@@ -20,7 +20,7 @@ from minrl.analysis.claims.advice import CommandAdvisor
 from minrl.analysis.claims.catalogue import ClaimCatalogue
 from minrl.analysis.claims.claims_file import find_claims_file, load_claims
 from minrl.analysis.claims.decision import ClaimStatus
-from minrl.analysis.claims.judge import evaluate_claims
+from minrl.analysis.claims.evaluate import evaluate_claims
 from minrl.analysis.claims.outlook import with_outlooks
 from minrl.analysis.claims.sentences import describe_verdict
 from minrl.analysis.claims.study_size import choose_reevaluation_k

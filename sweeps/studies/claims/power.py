@@ -7,12 +7,12 @@ from collections.abc import Iterable, Sequence
 from minrl.analysis.claims.catalogue import ClaimCatalogue
 from minrl.analysis.claims.claims_file import find_claims_file, load_claims
 from minrl.analysis.claims.decision import ClaimStatus
-from minrl.analysis.claims.judge import evaluate_claims
+from minrl.analysis.claims.evaluate import evaluate_claims
 from minrl.analysis.claims.study_size import CANDIDATE_K, SeedPlan, build_seed_plan, with_width_breakdowns
 from minrl.analysis.claims.verdicts import ClaimVerdict
-from minrl.analysis.compare.width import WidthAnalyzer
+from minrl.analysis.compare.interval_width import WidthAnalyzer
 from minrl.analysis.measures.cost import estimate_seed_cost
-from minrl.analysis.measures.ends import END_SCORE_ALIASES
+from minrl.analysis.measures.end_scores import END_SCORE_ALIASES
 from minrl.analysis.runs import Runs
 from minrl.analysis.statistics.power import TARGET_POWER
 from minrl.core.durations import format_duration

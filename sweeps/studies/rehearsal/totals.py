@@ -5,8 +5,8 @@ from __future__ import annotations
 from collections.abc import Mapping, Sequence
 from dataclasses import replace
 
+from minrl.sweeps.planning.estimate.duration import compute_makespan
 from minrl.sweeps.planning.estimate.needs import get_grid_cell_name
-from minrl.sweeps.planning.estimate.pace import compute_makespan
 from minrl.sweeps.planning.estimate.totals import SweepTotals, mark_base_evaluations, sum_gpu_hours
 from minrl.sweeps.planning.trials import PlannedTrial
 from minrl.sweeps.studies.rehearsal.results import RehearsedTrial

@@ -15,11 +15,11 @@ from rich.console import Console
 from rich.text import Text
 
 from minrl.analysis.measures.benchmarks import BENCHMARK_MEAN
+from minrl.analysis.measures.cumulative_cost import pivot_metric_by_step
+from minrl.analysis.measures.end_scores import STEADY_SCORE, EndScoreResolver
 from minrl.analysis.measures.endpoints import KEY_PATTERNS, get_endpoint
-from minrl.analysis.measures.ends import STEADY_SCORE, EndScoreResolver
 from minrl.analysis.measures.headlines import choose_headline_endpoints, is_higher_better
 from minrl.analysis.measures.histories import RunHistories
-from minrl.analysis.measures.spent import pivot_metric_by_step
 from minrl.analysis.runs import ALL_KEYS, Runs, has_custom_trainer
 from minrl.analysis.runs.source import open_source
 from minrl.core import keys

@@ -12,7 +12,7 @@ from rich.console import Console
 from minrl.analysis.claims.catalogue import ClaimCatalogue
 from minrl.analysis.claims.claims_file import load_claims
 from minrl.analysis.claims.decision import ClaimStatus
-from minrl.analysis.claims.judge import evaluate_claims
+from minrl.analysis.claims.evaluate import evaluate_claims
 from minrl.analysis.claims.sentences import describe_verdict
 from minrl.analysis.claims.verdicts import ClaimVerdict
 from minrl.analysis.publication.verdicts.page import render_verdicts_page

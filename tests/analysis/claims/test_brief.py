@@ -17,7 +17,7 @@ from minrl.analysis.claims import brief
 from minrl.analysis.claims.claims_file import load_claims
 from minrl.analysis.publication.verdicts.files import build_claim_tests_frame, verdicts_to_json
 from minrl.core import keys
-from tests.analysis.claims.test_shown import BETTER, CLOSE, TRAINS, WIDE, judged, study
+from tests.analysis.claims.test_joint_evidence import BETTER, CLOSE, TRAINS, WIDE, judged, study
 from tests.analysis.conftest import SCORE
 
 if TYPE_CHECKING:

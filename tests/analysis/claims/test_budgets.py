@@ -10,7 +10,7 @@ import pytest
 from minrl.analysis.claims.budgets import describe_budget_verdicts
 from minrl.analysis.claims.catalogue import Claim, ClaimCatalogue, ComparisonRequest, Direction, HypothesisKind
 from minrl.analysis.claims.decision import ClaimStatus, format_verdict_label
-from minrl.analysis.claims.judge import evaluate_claims
+from minrl.analysis.claims.evaluate import evaluate_claims
 from minrl.analysis.claims.sentences import describe_verdict
 from minrl.analysis.compare.comparisons import Comparisons
 from minrl.analysis.compare.dependence import describe_equal_token_changes

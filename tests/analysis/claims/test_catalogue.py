@@ -18,7 +18,7 @@ from minrl.analysis.claims.claims_file import (
     load_claims,
 )
 from minrl.analysis.measures.endpoints import KEY_PATTERNS
-from minrl.analysis.runs.stores.points import matches_any_glob
+from minrl.analysis.runs.stores.history import matches_any_glob
 from minrl.analysis.runs.untrained import UNTRAINED_VARIANT
 from minrl.core.errors import ConfigError
 from minrl.sweeps.file.spec import SPECS_DIR, load_spec

@@ -9,7 +9,7 @@ import pytest
 
 from minrl.analysis.claims.claims_file import list_paper_claims_files
 from minrl.analysis.claims.decision import ClaimStatus, format_verdict_label
-from minrl.analysis.claims.judge import evaluate_claims
+from minrl.analysis.claims.evaluate import evaluate_claims
 from minrl.analysis.claims.literature import PaperVerdicts, evaluate_paper_claims, load_disagreements
 from minrl.analysis.publication.verdicts.literature import render_literature_html, render_literature_markdown
 from minrl.analysis.runs.source import open_sources

@@ -8,7 +8,7 @@ import pytest
 from benchmarks.paper_runs import PAPER_STEPS, TrueCurves, config_from_init, paper_curves, simulate_runs
 from minrl.analysis.claims import brief
 from minrl.analysis.claims.claims_file import find_claims_file, load_claims
-from minrl.analysis.claims.judge import evaluate_claims, evaluate_claims_with_advice
+from minrl.analysis.claims.evaluate import evaluate_claims, evaluate_claims_with_advice
 from minrl.analysis.claims.movement import are_still_like_base
 from minrl.analysis.claims.sentences import describe_no_learning
 from minrl.analysis.figures.paper import QWEN

@@ -8,12 +8,12 @@ import numpy as np
 import pytest
 
 from minrl.analysis.claims.catalogue import Claim, ClaimCatalogue, ComparisonRequest, HypothesisKind
-from minrl.analysis.compare.values import UnitDifferences
-from minrl.analysis.compare.width import WidthAnalyzer, WidthBreakdown
+from minrl.analysis.compare.interval_width import WidthAnalyzer, WidthBreakdown
+from minrl.analysis.compare.unit_differences import UnitDifferences
 from minrl.analysis.measures.cost import SeedCost
 from minrl.analysis.runs import Runs
-from minrl.analysis.statistics.components import VarianceComponents
 from minrl.analysis.statistics.power import sample_size_for_estimated_sd
+from minrl.analysis.statistics.variance_components import VarianceComponents
 from minrl.sweeps.studies.claims.power import plan_seeds_for_new_study
 from tests.analysis.conftest import SCORE
 

@@ -8,7 +8,7 @@ from typing import TYPE_CHECKING
 import pytest
 
 from minrl.analysis.claims.claims_file import load_claims
-from minrl.analysis.claims.judge import evaluate_claims
+from minrl.analysis.claims.evaluate import evaluate_claims
 from minrl.core import keys
 from minrl.core.errors import ConfigError
 

@@ -10,7 +10,7 @@ from benchmarks.paper_controls import plant_claim, published_curves, reverse_eff
 from benchmarks.paper_runs import SCALES, config_from_init, paper_curves, simulate_runs
 from minrl.analysis.claims import brief
 from minrl.analysis.claims.claims_file import CLAIMS_FILE, find_claims_file, list_paper_claims_files, load_claims
-from minrl.analysis.claims.judge import evaluate_claims
+from minrl.analysis.claims.evaluate import evaluate_claims
 from minrl.analysis.claims.sentences import explain_verdict
 from minrl.analysis.figures.paper import LLAMA, QWEN
 from minrl.analysis.measures.endpoints import NATS

@@ -7,9 +7,9 @@ from typing import TYPE_CHECKING
 import pytest
 
 from minrl.analysis.claims.catalogue import Claim, ClaimCatalogue, ComparisonRequest, HypothesisKind
-from minrl.analysis.claims.judge import evaluate_claims
+from minrl.analysis.claims.evaluate import evaluate_claims
 from minrl.analysis.claims.study_size import choose_reevaluation_k, extra_units_for_noise, find_fastest_k
-from minrl.analysis.compare.width import ResponseNoise, WidthAnalyzer
+from minrl.analysis.compare.interval_width import ResponseNoise, WidthAnalyzer
 from minrl.analysis.measures.cost import SeedCost
 from minrl.analysis.runs import Runs
 from tests.analysis.conftest import SCORE

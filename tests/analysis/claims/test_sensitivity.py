@@ -8,7 +8,7 @@ from typing import TYPE_CHECKING
 import pytest
 
 from minrl.analysis.claims.catalogue import Claim, ClaimCatalogue, ComparisonRequest, Direction, HypothesisKind
-from minrl.analysis.claims.judge import evaluate_claims
+from minrl.analysis.claims.evaluate import evaluate_claims
 from minrl.analysis.claims.sensitivity import build_sensitivity_tables
 from minrl.analysis.claims.sentences import describe_verdict
 from minrl.analysis.compare.comparisons import Comparisons

@@ -11,20 +11,20 @@ import pytest
 from rich.console import Console
 
 from minrl.analysis.claims.catalogue import Claim, ClaimCatalogue, ComparisonRequest, HypothesisKind
-from minrl.analysis.claims.judge import evaluate_claims, with_next_steps
+from minrl.analysis.claims.evaluate import evaluate_claims, with_next_steps
 from minrl.analysis.claims.outlook import describe_claim_next_step
 from minrl.analysis.claims.sentences import describe_verdict, format_corrected_p
 from minrl.analysis.claims.study_size import _forecast_evaluation_noise, _list_seed_plans
 from minrl.analysis.claims.verdicts import ClaimVerdict
-from minrl.analysis.compare.values import UnitDifferences
-from minrl.analysis.compare.width import WidthAnalyzer, WidthBreakdown
+from minrl.analysis.compare.interval_width import WidthAnalyzer, WidthBreakdown
+from minrl.analysis.compare.unit_differences import UnitDifferences
 from minrl.analysis.measures.cost import estimate_seed_cost
 from minrl.analysis.measures.evaluation_time import FINAL_EVAL_TIME_RATIO
 from minrl.analysis.publication.verdicts.terminal import render_next_step, render_verdict_overview
 from minrl.analysis.runs import Runs
 from minrl.analysis.runs.slices import select_by_seeds
-from minrl.analysis.statistics.components import VarianceComponents
 from minrl.analysis.statistics.power import sample_size_for_estimated_sd
+from minrl.analysis.statistics.variance_components import VarianceComponents
 from minrl.core import keys
 from tests.analysis.conftest import SCORE
 

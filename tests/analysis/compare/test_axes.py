@@ -11,7 +11,7 @@ from minrl import open_study
 from minrl.analysis.compare.notes import NoteKind
 from minrl.analysis.compare.reversals import find_sign_change
 from minrl.analysis.compare.selection import PairKey
-from minrl.analysis.compare.values import average_pairs_by_unit
+from minrl.analysis.compare.unit_differences import average_pairs_by_unit
 
 RATES = (1e-6, 3e-6, 1e-5)
 EVEN, REVERSED = (0.03, 0.03, 0.03), (-0.03, -0.04, 0.16)

@@ -4,14 +4,14 @@ import numpy as np
 import pytest
 from scipy import stats
 
-from minrl.analysis.compare.beside import (
+from minrl.analysis.compare.baseline_table import (
     compare_with_baseline,
     format_difference_rows,
     list_table_notes,
     summarize_headlines,
 )
 from minrl.analysis.compare.comparisons import Comparisons, compare_variants
-from minrl.analysis.statistics.falls import collapse_rate_upper_bound
+from minrl.analysis.statistics.score_drops import collapse_rate_upper_bound
 from tests.analysis.single import imported
 
 NAMES = {"old": "old", "new": "new"}

@@ -11,9 +11,9 @@ from scipy import stats
 
 from minrl.analysis.claims.catalogue import Claim, ClaimCatalogue, ComparisonRequest, Direction, HypothesisKind
 from minrl.analysis.claims.decision import ClaimStatus
-from minrl.analysis.claims.judge import evaluate_claims
-from minrl.analysis.compare import require
-from minrl.analysis.compare.beside import (
+from minrl.analysis.claims.evaluate import evaluate_claims
+from minrl.analysis.compare import requirements
+from minrl.analysis.compare.baseline_table import (
     compare_with_baseline,
     format_difference_rows,
     list_all_variants,
@@ -50,9 +50,11 @@ def with_final(runs: Runs, shift: dict[str, float]) -> Runs:
     return replace(runs, runs=runs.runs.assign(**{"evaluation.final_k": 8}), metrics=metrics)
 
 
-def gate(runs: Runs, requirement: str = "accuracy >= -0.02", expected: int | None = None) -> require.RequirementResult:
-    [tested] = require.evaluate_requirements(
-        Comparisons([runs], ["new", "old"]), "new", "old", [require.parse_requirement(requirement)], expected
+def gate(
+    runs: Runs, requirement: str = "accuracy >= -0.02", expected: int | None = None
+) -> requirements.RequirementResult:
+    [tested] = requirements.evaluate_requirements(
+        Comparisons([runs], ["new", "old"]), "new", "old", [requirements.parse_requirement(requirement)], expected
     )
     return tested
 
@@ -167,7 +169,7 @@ def test_different_lengths_of_training_are_named(planted: Planted) -> None:
 def test_other_intervals_of_evaluation_are_no_failure(planted: Planted) -> None:
     runs = as_imported(planted({"old": {}, "new": {}}))
     rare = (runs.metrics["variant"] == "new") & (runs.metrics["key"] == SCORE) & (runs.metrics["step"] % 10 > 0)
-    assert gate(replace(runs, metrics=runs.metrics[~rare])).answer is require.GateOutcome.shown
+    assert gate(replace(runs, metrics=runs.metrics[~rare])).answer is requirements.GateOutcome.shown
 
 
 # --- the gate ---------------------------------------------------------------------------------------------------------
@@ -176,10 +178,10 @@ def test_other_intervals_of_evaluation_are_no_failure(planted: Planted) -> None:
 def test_the_gate_needs_a_run_for_each_of_the_baseline_unless_their_number_is_given(planted: Planted) -> None:
     runs = as_imported(planted({"old": {}, "new": {}}, range(6)))
     fewer = without(runs, ["planted-new-0-5"])
-    assert gate(runs).answer is require.GateOutcome.shown
+    assert gate(runs).answer is requirements.GateOutcome.shown
     assert gate(fewer).flaws == ("new seed 5 (not run)",)
-    assert gate(fewer, expected=5).answer is require.GateOutcome.shown
-    assert gate(without(fewer, ["planted-old-0-5"]), expected=6).answer is require.GateOutcome.opposite
+    assert gate(fewer, expected=5).answer is requirements.GateOutcome.shown
+    assert gate(without(fewer, ["planted-old-0-5"]), expected=6).answer is requirements.GateOutcome.opposite
     with pytest.raises(ConfigError, match="--expect-runs 5"):
         gate(runs, expected=5)
 
@@ -187,14 +189,14 @@ def test_the_gate_needs_a_run_for_each_of_the_baseline_unless_their_number_is_gi
 def test_the_gate_does_not_change_its_measure_if_the_final_evaluation_is_lost(planted: Planted) -> None:
     runs = with_final(planted({"old": {}, "new": {}}), {"new": -0.1})
     lost = (runs.metrics["variant"] == "new") & (runs.metrics["key"] == FINAL)
-    assert gate(runs).answer is require.GateOutcome.opposite
+    assert gate(runs).answer is requirements.GateOutcome.opposite
     assert gate(replace(runs, metrics=runs.metrics[~lost])).flaws
-    assert gate(replace(runs, metrics=runs.metrics[~lost]), "score >= -0.02").answer is require.GateOutcome.shown
+    assert gate(replace(runs, metrics=runs.metrics[~lost]), "score >= -0.02").answer is requirements.GateOutcome.shown
 
 
 def test_a_failed_run_of_the_baseline_is_named_and_does_not_close_the_gate(planted: Planted) -> None:
     tested = gate(planted({"old": {}, "new": {}}, stopped={("old", 2): 12}))
-    assert tested.answer is require.GateOutcome.shown
+    assert tested.answer is requirements.GateOutcome.shown
     assert any("old seed 2 (diverged" in line for line in tested.difference.notes)
 
 
@@ -241,7 +243,7 @@ def random_study(planted: Planted, rng: np.random.Generator, key: str) -> Runs:
 
 def passes(runs: Runs, requirement: str) -> bool:
     try:
-        return gate(runs, requirement).answer is require.GateOutcome.shown
+        return gate(runs, requirement).answer is requirements.GateOutcome.shown
     except ConfigError:  # exit code 2
         return False
 

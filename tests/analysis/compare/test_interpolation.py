@@ -8,8 +8,8 @@ import pytest
 from benchmarks.interpolation import equal_curves
 from minrl.analysis.claims.catalogue import Claim, ClaimCatalogue, ComparisonRequest, Direction, HypothesisKind
 from minrl.analysis.claims.decision import ClaimStatus
-from minrl.analysis.claims.judge import evaluate_claims
-from minrl.analysis.compare import require
+from minrl.analysis.claims.evaluate import evaluate_claims
+from minrl.analysis.compare import requirements
 from minrl.analysis.compare.comparisons import Comparisons, compare_variants
 from minrl.analysis.compare.estimator import Doubt
 from minrl.analysis.measures.x_axis import XAxis
@@ -53,8 +53,8 @@ def test_a_claim_is_not_tested_between_distant_evaluations(endpoint: str, budget
 
 
 def test_a_requirement_fails_between_distant_evaluations() -> None:
-    [tested] = require.evaluate_requirements(
-        Comparisons(study(8), budget=TOKENS), "cheap", "dear", [require.parse_requirement("score >= 0")]
+    [tested] = requirements.evaluate_requirements(
+        Comparisons(study(8), budget=TOKENS), "cheap", "dear", [requirements.parse_requirement("score >= 0")]
     )
-    assert tested.answer is require.GateOutcome.opposite
-    assert "evaluation.every" in require.format_requirement_result(tested)[0]
+    assert tested.answer is requirements.GateOutcome.opposite
+    assert "evaluation.every" in requirements.format_requirement_result(tested)[0]

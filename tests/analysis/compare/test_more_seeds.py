@@ -7,7 +7,7 @@ import pytest
 from scipy import stats
 
 from benchmarks.few_seeds import compared
-from minrl.analysis.compare import require
+from minrl.analysis.compare import requirements
 from minrl.analysis.compare.advice import NextStep, NextStepKind, suggest_next_step
 from minrl.analysis.compare.difference import PairedDifference
 from minrl.analysis.compare.more_seeds import StudyDesign, design_follow_up, forecast_new_seeds, format_plus_minus
@@ -54,8 +54,10 @@ def test_the_power_of_equivalence_is_its_rate_without_a_difference() -> None:
 
 
 def test_the_chance_of_the_gate_is_the_rate_at_which_an_unchanged_trainer_passes() -> None:
-    requirement = require.parse_requirement("accuracy >= -0.015")
-    tested = require._with_seed_forecasts(require.decide_requirement(requirement, study(200, SD, -0.015)), 1, None)
+    requirement = requirements.parse_requirement("accuracy >= -0.015")
+    tested = requirements._with_seed_forecasts(
+        requirements.decide_requirement(requirement, study(200, SD, -0.015)), 1, None
+    )
     new = np.random.default_rng(0).normal(0, SD, (20_000, 10))
     real = np.mean(stats.ttest_1samp(new, -0.015, axis=1, alternative="greater").pvalue <= 0.05)
     assert (tested.chances[-1].difference, tested.chances[-1].chance) == pytest.approx((0.015, real), abs=0.01)
@@ -63,8 +65,8 @@ def test_the_chance_of_the_gate_is_the_rate_at_which_an_unchanged_trainer_passes
 
 @pytest.mark.parametrize(("margin", "action"), [(-0.02, NextStepKind.new_seeds), (-0.002, NextStepKind.stop)])
 def test_the_gate_advises_new_seeds_only_if_they_can_resolve_the_margin(margin: float, action: NextStepKind) -> None:
-    tested = require.decide_requirement(require.Requirement("accuracy", True, margin), study(4, SD, margin))
-    step = require.suggest_gate_next_step(require._with_seed_forecasts(tested, 1, None))
+    tested = requirements.decide_requirement(requirements.Requirement("accuracy", True, margin), study(4, SD, margin))
+    step = requirements.suggest_gate_next_step(requirements._with_seed_forecasts(tested, 1, None))
     assert step is not None
     assert (step.action, "± 1.5 points" in step.text) == (action, True)  # 2.262 x 2 / sqrt(10) x 0.973 / 0.921
 

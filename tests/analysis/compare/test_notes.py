@@ -8,7 +8,7 @@ import pytest
 
 from minrl import import_runs, open_study
 from minrl.analysis.compare.notes import NO_TEST_NOTE_KINDS, RUN_NOTE_KINDS, ComparisonNote, NoteKind
-from minrl.analysis.compare.values import UnitDifferences
+from minrl.analysis.compare.unit_differences import UnitDifferences
 from minrl.dashboards.documents import build_document
 from minrl.dashboards.documents.session import DashboardSession
 from tests.analysis.compare.test_measured import curves

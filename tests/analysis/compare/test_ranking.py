@@ -9,7 +9,7 @@ from pathlib import Path
 import pandas as pd
 import pytest
 
-from minrl.analysis.compare.beside import EndpointColumn, build_difference_tables
+from minrl.analysis.compare.baseline_table import EndpointColumn, build_difference_tables
 from minrl.analysis.compare.comparisons import Comparisons, PairedDifference, compare_variants
 from minrl.analysis.compare.ranking import FEW_RUNS_CAVEAT, AdjustedDifference, rank_variants, summarize_rankings
 from minrl.analysis.measures.x_axis import XAxis

@@ -7,7 +7,7 @@ from dataclasses import asdict, replace
 
 import pytest
 
-from minrl.analysis.compare.beside import compare_with_baseline
+from minrl.analysis.compare.baseline_table import compare_with_baseline
 from minrl.analysis.compare.comparisons import Comparisons
 from minrl.analysis.figures.findings import describe_baseline_differences
 from minrl.analysis.figures.result_data import ResultFigureData, build_result_figure_data

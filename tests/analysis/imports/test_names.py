@@ -10,7 +10,7 @@ import pytest
 
 from minrl.analysis.figures.canvas import wrap_row_label
 from minrl.analysis.figures.style import assign_series_styles
-from minrl.analysis.imports.cells import resolve_variant_name
+from minrl.analysis.imports.labels import resolve_variant_name
 from tests.conftest import Minrl
 
 

@@ -11,7 +11,7 @@ from minrl.analysis.imports import LoggedRun
 from minrl.analysis.imports.writing import write_imported_study
 from minrl.analysis.runs import Runs, find_seedless_run_ids
 from minrl.analysis.runs.archive import read_archive
-from minrl.analysis.runs.archiving import write_archive
+from minrl.analysis.runs.archive_writer import write_archive
 from minrl.analysis.runs.pool import pool_sweeps
 from tests.analysis.imports.reading import of_runs, read
 from tests.analysis.imports.test_layouts import csv, curve, lines, write

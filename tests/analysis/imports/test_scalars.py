@@ -9,7 +9,7 @@ from pathlib import Path
 import pytest
 
 from minrl.analysis.imports.formats import tensorboard
-from minrl.analysis.imports.formats.messages import get_event_class
+from minrl.analysis.imports.formats.protobuf_messages import get_event_class
 
 TAGS = ("loss", "val/accuracy", "é" * 70, "reward\x15", "x")
 STEPS = (0, 1, 127, 128, 20_000, 3_000_000, 2**40, -1)

@@ -7,9 +7,9 @@ from dataclasses import replace
 import pytest
 
 from minrl.analysis.measures.budget import EqualBudgetCurves, check_budget_supported
+from minrl.analysis.measures.cumulative_cost import read_cumulative_cost
 from minrl.analysis.measures.endpoints import ENDPOINTS
 from minrl.analysis.measures.histories import RunHistories
-from minrl.analysis.measures.spent import read_cumulative_cost
 from minrl.analysis.measures.x_axis import XAxis
 from minrl.analysis.runs import Runs
 from minrl.core import keys

@@ -14,7 +14,7 @@ from minrl.analysis.measures.endpoints import FINAL_PREFIX, HELD_OUT_PREFIX, PAS
 from minrl.analysis.measures.problems import ProblemResults
 from minrl.analysis.runs import Runs
 from minrl.analysis.runs.archive import BUILT_IN_ARCHIVES_DIR, read_archive
-from minrl.analysis.runs.archiving import write_archive
+from minrl.analysis.runs.archive_writer import write_archive
 from minrl.analysis.runs.load import load_sweep_runs
 from minrl.analysis.runs.pool import pool_sweeps
 from minrl.analysis.runs.untrained import add_untrained_variant

@@ -13,7 +13,7 @@ import pytest
 
 from minrl.analysis.runs import Runs
 from minrl.analysis.runs.archive import read_archive
-from minrl.analysis.runs.archiving import write_archive
+from minrl.analysis.runs.archive_writer import write_archive
 from minrl.analysis.runs.load import load_sweep_runs
 from minrl.analysis.runs.manifest import MANIFEST_FILE
 from minrl.analysis.runs.source import open_source, open_sources

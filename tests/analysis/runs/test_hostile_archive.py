@@ -17,7 +17,7 @@ import pytest
 
 import minrl
 from minrl.analysis.runs.archive import read_archive
-from minrl.analysis.runs.archiving import write_archive
+from minrl.analysis.runs.archive_writer import write_archive
 from minrl.analysis.runs.manifest import MANIFEST_FILE
 from minrl.api.opening import BUILT_IN_ARCHIVE
 from minrl.core.errors import ConfigError

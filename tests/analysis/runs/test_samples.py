@@ -9,10 +9,10 @@ import pandas as pd
 import pytest
 
 from minrl.analysis.runs.archive import read_archive
-from minrl.analysis.runs.archiving import write_archive
+from minrl.analysis.runs.archive_writer import write_archive
 from minrl.analysis.runs.load import load_sweep_runs
-from minrl.analysis.runs.recorded import list_recorded_steps
 from minrl.analysis.runs.samples import SAMPLES_FOLDER, read_samples
+from minrl.analysis.runs.step_tables import list_recorded_steps
 from minrl.analysis.runs.stores import sqlite
 from minrl.core.errors import ConfigError
 from minrl.trainer.records.samples import SampleRow, write_samples

@@ -6,7 +6,7 @@ from typing import Any
 import pytest
 
 from minrl.analysis.claims.decision import ClaimStatus
-from minrl.analysis.claims.judge import evaluate_claims
+from minrl.analysis.claims.evaluate import evaluate_claims
 from minrl.analysis.publication.verdicts.files import render_verdicts_markdown
 from minrl.analysis.runs.settings import list_ablation_pairs
 from minrl.analysis.runs.tuning import describe_tuned_settings

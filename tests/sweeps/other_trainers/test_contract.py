@@ -20,7 +20,7 @@ from minrl.sweeps.other_trainers import guard, run
 from minrl.sweeps.other_trainers.run import run_custom_trainer
 from minrl.sweeps.planning.commands import format_training_command
 from minrl.sweeps.planning.ledger import read_trial_rows
-from minrl.sweeps.planning.recorded import apply_recorded_settings
+from minrl.sweeps.planning.recorded_settings import apply_recorded_settings
 from minrl.sweeps.planning.trials import build_plan_entries, expand_to_trials
 from minrl.trainer.records.directory import PROGRAM_KEY, LifecycleState, TrialRecord
 from minrl.trainer.records.reevaluation import read_final_metrics

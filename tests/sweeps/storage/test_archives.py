@@ -10,7 +10,7 @@ import pandas as pd
 import pytest
 
 from minrl.analysis.runs.archive import read_archive, read_extra_table
-from minrl.analysis.runs.archiving import write_archive
+from minrl.analysis.runs.archive_writer import write_archive
 from minrl.sweeps.planning.ledger import TrialState, read_ledger
 from minrl.trainer.records.directory import TrialRecord
 from tests.sweeps.conftest import SECOND_LONG

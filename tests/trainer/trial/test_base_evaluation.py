@@ -10,9 +10,9 @@ from rich.console import Console
 
 from minrl.analysis.figures import METRIC_KEYS
 from minrl.analysis.publication.tables.final import add_model_and_task_columns, render_final_scores_markdown
-from minrl.analysis.publication.tables.levels import compute_final_scores
+from minrl.analysis.publication.tables.final_scores import compute_final_scores
 from minrl.analysis.runs import ALL_KEYS
-from minrl.analysis.runs.archiving import write_archive
+from minrl.analysis.runs.archive_writer import write_archive
 from minrl.analysis.runs.load import load_trials
 from minrl.dashboards.documents import build_document
 from minrl.dashboards.documents.session import DashboardSession

@@ -4,8 +4,14 @@ from __future__ import annotations
 
 from minrl.trainer.rewards.answers.boxed import MAX_ANSWER_CHARACTERS
 from minrl.trainer.rewards.answers.notation import normalize_latex
-from minrl.trainer.rewards.answers.reader import parse_answer
-from minrl.trainer.rewards.answers.readings import ChoiceAnswer, NamedValue, NumberAnswer, ParsedAnswer, TextAnswer
+from minrl.trainer.rewards.answers.parsed_answers import (
+    ChoiceAnswer,
+    NamedValue,
+    NumberAnswer,
+    ParsedAnswer,
+    TextAnswer,
+)
+from minrl.trainer.rewards.answers.parsing import parse_answer
 
 
 def canonicalize_answer(answer: str) -> str:

@@ -18,9 +18,7 @@ from minrl.trainer.rewards.answers.compare_numbers import AnswerTolerance
 from minrl.trainer.rewards.answers.forms import make_test_answers
 from minrl.trainer.rewards.answers.latex import UncommonError, UnreadableError, use_only_fast_parser
 from minrl.trainer.rewards.answers.notation import normalize_latex, unwrap_text_commands
-from minrl.trainer.rewards.answers.quantities import find_number_in_sentence
-from minrl.trainer.rewards.answers.reader import parse_answer, parse_reference
-from minrl.trainer.rewards.answers.readings import (
+from minrl.trainer.rewards.answers.parsed_answers import (
     FormulaAnswer,
     IntervalAnswer,
     MatrixAnswer,
@@ -35,6 +33,8 @@ from minrl.trainer.rewards.answers.readings import (
     TimeOrRatio,
     TupleAnswer,
 )
+from minrl.trainer.rewards.answers.parsing import parse_answer, parse_reference
+from minrl.trainer.rewards.answers.quantities import find_number_in_sentence
 from minrl.trainer.rollout import Verdict
 
 _INTEGER = r"(\d{1,3}(?:,\d{3}){1,9}|\d{1,30})"

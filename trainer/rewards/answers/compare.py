@@ -19,8 +19,7 @@ from minrl.trainer.rewards.answers.equations import (
     matches_equation,
     rewrite_in_reference_variable,
 )
-from minrl.trainer.rewards.answers.reader import parse_answer
-from minrl.trainer.rewards.answers.readings import (
+from minrl.trainer.rewards.answers.parsed_answers import (
     ChoiceAnswer,
     FormulaAnswer,
     IntervalAnswer,
@@ -36,6 +35,7 @@ from minrl.trainer.rewards.answers.readings import (
     TimeOrRatio,
     TupleAnswer,
 )
+from minrl.trainer.rewards.answers.parsing import parse_answer
 from minrl.trainer.rewards.answers.regions import is_same_real_set
 from minrl.trainer.rewards.answers.words import is_same_text_answer, normalize_words
 

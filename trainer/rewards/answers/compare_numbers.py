@@ -12,7 +12,7 @@ from dataclasses import dataclass
 from fractions import Fraction
 
 from minrl.trainer.rewards.answers.numerals import is_terminating_decimal
-from minrl.trainer.rewards.answers.readings import NumberAnswer, TimeOrRatio
+from minrl.trainer.rewards.answers.parsed_answers import NumberAnswer, TimeOrRatio
 
 ROUNDING_TOLERANCE = Fraction(1, 10**6)  # relative, between a decimal and a non-terminating value
 

@@ -7,8 +7,9 @@ from fractions import Fraction
 
 from minrl.trainer.rewards.answers import formulas
 from minrl.trainer.rewards.answers.latex import UnreadableError
+from minrl.trainer.rewards.answers.latex_formatting import value_to_latex
 from minrl.trainer.rewards.answers.notation import normalize_latex
-from minrl.trainer.rewards.answers.readings import (
+from minrl.trainer.rewards.answers.parsed_answers import (
     FormulaAnswer,
     MatrixAnswer,
     NamedValue,
@@ -16,7 +17,6 @@ from minrl.trainer.rewards.answers.readings import (
     ParsedAnswer,
     Relation,
 )
-from minrl.trainer.rewards.answers.spelled import value_to_latex
 from minrl.trainer.rewards.answers.words import is_word
 
 _FUNCTION_OR_DERIVATIVE = re.compile(

@@ -10,11 +10,9 @@ import re
 from fractions import Fraction
 
 from minrl.trainer.rewards.answers import Expects, Reference
-from minrl.trainer.rewards.answers.names import normalize_name
 from minrl.trainer.rewards.answers.notation import find_brace_group_end, split_outside_brackets
 from minrl.trainer.rewards.answers.numerals import is_terminating_decimal
-from minrl.trainer.rewards.answers.reader import parse_answer, strip_thousands_separators
-from minrl.trainer.rewards.answers.readings import (
+from minrl.trainer.rewards.answers.parsed_answers import (
     ChoiceAnswer,
     FormulaAnswer,
     IntervalAnswer,
@@ -30,7 +28,9 @@ from minrl.trainer.rewards.answers.readings import (
     TimeOrRatio,
     TupleAnswer,
 )
+from minrl.trainer.rewards.answers.parsing import parse_answer, strip_thousands_separators
 from minrl.trainer.rewards.answers.statement import split_alternative_forms, strip_intro_and_condition
+from minrl.trainer.rewards.answers.variable_names import normalize_name
 
 _COMMA = re.compile("[,;]")
 _SUM = re.compile(r"(?<=[\w})!' ])\s*(?=[+-](?!\s*\\infty))")

@@ -10,7 +10,7 @@ from fractions import Fraction
 from minrl.trainer.rewards.answers import units
 from minrl.trainer.rewards.answers.notation import unwrap_text_commands
 from minrl.trainer.rewards.answers.numerals import Numeral, parse_leading_numeral, parse_numeral
-from minrl.trainer.rewards.answers.readings import NumberAnswer, TimeOrRatio
+from minrl.trainer.rewards.answers.parsed_answers import NumberAnswer, TimeOrRatio
 from minrl.trainer.rewards.answers.words import is_word
 
 _TIME_OR_RATIO = re.compile(

@@ -7,7 +7,8 @@ from typing import Any
 import sympy
 
 from minrl.trainer.rewards.answers.latex import parse_latex
-from minrl.trainer.rewards.answers.readings import (
+from minrl.trainer.rewards.answers.latex_formatting import value_to_latex
+from minrl.trainer.rewards.answers.parsed_answers import (
     FormulaAnswer,
     IntervalAnswer,
     NamedValue,
@@ -17,7 +18,6 @@ from minrl.trainer.rewards.answers.readings import (
     SetIntersection,
     SetUnion,
 )
-from minrl.trainer.rewards.answers.spelled import value_to_latex
 
 
 def is_same_real_set(reference: ParsedAnswer, answer: ParsedAnswer) -> bool:

@@ -5,9 +5,8 @@ from __future__ import annotations
 import re
 from collections.abc import Callable, Sequence
 
-from minrl.trainer.rewards.answers.names import is_variable_name, normalize_name
 from minrl.trainer.rewards.answers.notation import split_outside_brackets
-from minrl.trainer.rewards.answers.readings import (
+from minrl.trainer.rewards.answers.parsed_answers import (
     IntervalAnswer,
     NamedValue,
     ParsedAnswer,
@@ -15,6 +14,7 @@ from minrl.trainer.rewards.answers.readings import (
     SetAnswer,
     SetUnion,
 )
+from minrl.trainer.rewards.answers.variable_names import is_variable_name, normalize_name
 
 SideParser = Callable[[str], ParsedAnswer]  # reads one side of a relation
 _RELATION_SIGN = re.compile(r"\\(?:le|ge|ne|in|approx)(?![a-z])|[<>=]")

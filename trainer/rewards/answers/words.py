@@ -5,7 +5,7 @@ from __future__ import annotations
 import re
 
 from minrl.trainer.rewards.answers.notation import unwrap_text_commands
-from minrl.trainer.rewards.answers.readings import ChoiceAnswer, IntervalAnswer, TextAnswer
+from minrl.trainer.rewards.answers.parsed_answers import ChoiceAnswer, IntervalAnswer, TextAnswer
 
 _CHOICE = re.compile(
     r"\\(?:text|mathrm)\{\s*\(?\s*([A-J])\s*[).:]?\s*\}(.*)|\\text\{\s*\(([A-J])\)(.*)\}"

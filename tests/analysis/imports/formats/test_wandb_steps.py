@@ -7,7 +7,7 @@ from types import SimpleNamespace
 import pytest
 
 from minrl.analysis.imports.formats import wandb_server
-from minrl.analysis.imports.formats.messages import get_wandb_record_class
+from minrl.analysis.imports.formats.protobuf_messages import get_wandb_record_class
 from minrl.analysis.imports.formats.wandb_files import collect_wandb_history, read_wandb_file
 from minrl.core.errors import ConfigError
 

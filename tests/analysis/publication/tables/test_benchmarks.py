@@ -8,12 +8,12 @@ import numpy as np
 import pytest
 from scipy import stats
 
-from minrl.analysis.compare import require
-from minrl.analysis.compare.beside import compare_with_baseline, summarize_headlines
+from minrl.analysis.compare import requirements as require
+from minrl.analysis.compare.baseline_table import compare_with_baseline, summarize_headlines
 from minrl.analysis.compare.comparisons import Comparisons
 from minrl.analysis.compare.ranking import rank_variants
 from minrl.analysis.measures.benchmarks import find_benchmark_metrics
-from minrl.analysis.measures.ends import END_SCORE
+from minrl.analysis.measures.end_scores import END_SCORE
 from minrl.analysis.measures.headlines import choose_headline_endpoints
 from minrl.analysis.publication.tables.final import render_final_scores_markdown
 from minrl.analysis.runs import Runs

@@ -14,7 +14,7 @@ import typer
 from rich.console import Console
 from typer.testing import CliRunner, Result
 
-from minrl.analysis.claims.judge import evaluate_claims
+from minrl.analysis.claims.evaluate import evaluate_claims
 from minrl.analysis.claims.verdicts import ClaimVerdict
 from minrl.analysis.publication.verdicts.files import build_claim_tests_frame, verdicts_to_json
 from minrl.analysis.publication.verdicts.page import render_verdicts_page

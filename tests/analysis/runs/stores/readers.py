@@ -8,8 +8,8 @@ import pandas as pd
 
 from minrl.analysis.runs import Runs
 from minrl.analysis.runs.load import load_sweep_runs
-from minrl.analysis.runs.recorded import collect_step_tables
 from minrl.analysis.runs.samples import AVERAGED_FOLDER, FINAL_FOLDER, SAMPLES_FOLDER, SOLVED_FOLDER
+from minrl.analysis.runs.step_tables import collect_step_tables
 from minrl.core.addresses import default_tracking_uri
 
 

@@ -9,7 +9,7 @@ import pytest
 from mlflow import MlflowClient
 
 from minrl.core import keys
-from minrl.sweeps.storage.sharing import mirror_reused_in_background
+from minrl.sweeps.storage.trial_reuse import mirror_reused_in_background
 from minrl.trainer.config.compose import compose
 from minrl.trainer.records.directory import LifecycleState, TrialIdentity, TrialRecord, TrialStatus
 from minrl.trainer.records.tracking.store import MlflowTarget

@@ -1,0 +1,123 @@
+"""Names the method behind differences, and what collapses do to them, for the lines below a table."""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Iterable, Mapping, Sequence
+
+from minrl.analysis.compare.conditions import describe_unchecked
+from minrl.analysis.compare.difference import PairedDifference, format_effect_with_error
+from minrl.analysis.compare.estimator import ComparisonMethod
+from minrl.analysis.compare.run_usage import NO_PARTNER, count_collapses, join_with_conjunction
+from minrl.analysis.statistics.means import MIN_UNITS
+from minrl.core.values import join_truncated
+
+
+def describe_test_methods(differences: Iterable[PairedDifference], names: Mapping[str, str] | None = None) -> list[str]:
+    """One line for each method. If there are several, each line names its variants, or its endpoints."""
+    compared = [difference for difference in differences if difference.n]
+    explained = {difference.of for difference in compared if difference.method is not ComparisonMethod.numbers}
+    compared = [
+        difference
+        for difference in compared
+        if difference.method is not ComparisonMethod.numbers or difference.of not in explained
+    ]
+    groups: dict[tuple[ComparisonMethod, bool], list[PairedDifference]] = {}
+    for difference in compared:
+        groups.setdefault((difference.method, difference.repeated == difference.of), []).append(difference)
+    lines = []
+    for (method, _), members in groups.items():
+        scope = f" for {_describe_method_scope(members, compared, names or {})}" if len(groups) > 1 else ""
+        lines.append(f"Method{scope}: {_describe_method(method, members, names or {})}")
+    return lines
+
+
+def list_unchecked_notes(differences: Iterable[PairedDifference]) -> list[str]:
+    """One line on the conditions that cannot be checked, if there are any. Those that fail are in the notes."""
+    unknown = describe_unchecked(
+        dict.fromkeys(condition for difference in differences for condition in difference.conditions)
+    )
+    return [f"Cannot be checked: {unknown}."] if unknown else []
+
+
+def _describe_method_scope(
+    members: Sequence[PairedDifference], all_differences: Sequence[PairedDifference], names: Mapping[str, str]
+) -> str:
+    variants = list(dict.fromkeys(member.of for member in members))
+    endpoints = list(dict.fromkeys(member.endpoint for member in members))
+    variant_names = join_truncated([names.get(name, name) for name in variants], 4)
+    if sum(difference.of in variants for difference in all_differences) == len(members):
+        return variant_names
+    covers_endpoints = sum(difference.endpoint in endpoints for difference in all_differences) == len(members)
+    return join_truncated(endpoints, 2) if covers_endpoints else f"{variant_names} in {join_truncated(endpoints, 2)}"
+
+
+def _describe_method(
+    method: ComparisonMethod, differences: Sequence[PairedDifference], names: Mapping[str, str]
+) -> str:
+    first = differences[0]
+    against = names.get(first.against, first.against)
+    of_runs, against_runs = (
+        _format_count_range(difference.counts[side] for difference in differences) for side in (0, 1)
+    )
+    if method is ComparisonMethod.paired:
+        has_unpaired = any(run.unused == NO_PARTNER for difference in differences for run in difference.accounts)
+        text = f"paired t test, over {of_runs} pairs of runs with the same seed and base model."
+        if has_unpaired:
+            text += " The flag --unpaired of compare also uses the runs without a partner."
+        return text
+    if method is ComparisonMethod.welch:
+        return f"Welch's t test, over all runs without pairing them ({of_runs}, and {against_runs} of {against})."
+    if method is ComparisonMethod.repeats:
+        repeated_side, runs = ("the variant", of_runs) if first.repeated == first.of else (against, against_runs)
+        return (
+            f"no test, which needs {MIN_UNITS} runs on each side. "
+            f"Repeats of {repeated_side} would differ from its {runs} runs by "
+            'at most the number after "repeats", in 95% of cases.'
+        )
+    if method is ComparisonMethod.problems:
+        intervals = [difference.over_problems for difference in differences if difference.over_problems]
+        order = ", matched by their order" if any(interval.by_position for interval in intervals) else ""
+        num_problems = _format_count_range(interval.problems for interval in intervals)
+        return (
+            f"95% t interval over {num_problems} problems{order}. It is about these two "
+            "models, not about their methods: another seed can differ by more."
+        )
+    return "differences alone. These runs do not show how much a repeat would differ."
+
+
+def _format_count_range(numbers: Iterable[int]) -> str:
+    low, *others = sorted(set(numbers))
+    return f"{low} to {others[-1]}" if others else str(low)
+
+
+def describe_collapse_effects(
+    differences: Sequence[PairedDifference],
+    format_effect: Callable[[PairedDifference], str] = format_effect_with_error,
+    unit: str = "",
+) -> list[str]:
+    """Describes the differences of one endpoint with and without their collapsed runs."""
+    parts = [
+        f"{difference.of} {format_effect(difference)}{unit} with them, "
+        f"{format_effect(difference.without_collapsed)} without"
+        for difference in differences
+        if difference.without_collapsed is not None
+    ]
+    return [f"effect of collapsed runs on {differences[0].endpoint}: {'; '.join(parts)}"] if parts else []
+
+
+def describe_collapsed_variants(differences: Sequence[PairedDifference], names: Mapping[str, str]) -> str:
+    """``runs of new (1 of 5) and old (2 of 5) collapsed``; "" if no run has."""
+    counts = {
+        name: count_collapses(difference.accounts, name)
+        for difference in differences
+        for name in (difference.of, difference.against)
+    }
+    labels = [
+        names[name] if runs == 1 else f"{names[name]} ({collapsed} of {runs} runs)"
+        for name, (collapsed, runs) in counts.items()
+        if collapsed
+    ]
+    if not labels:
+        return ""
+    subject = join_with_conjunction(labels) if len(labels) <= 3 else f"runs of {len(labels)} variants"
+    return f"{subject} collapsed"

@@ -1,0 +1,156 @@
+"""Recognises other tools' settings that describe an evaluation, by their names. They can only prevent a test."""
+
+from __future__ import annotations
+
+import re
+from functools import lru_cache
+
+from minrl.analysis.measures.metric_aliases import split_into_word_set
+
+# Such a setting has a word of the first two sets, and none of the third.
+PROBLEM_SET_WORDS = {
+    "dataset",
+    "benchmark",
+    "split",
+    "subset",
+    "limit",
+    "problems",
+    "questions",
+    "difficulty",
+    "testset",
+    "source",
+}
+_EVALUATION_WORDS = {
+    "eval",
+    "evaluation",
+    "val",
+    "validation",
+    "test",
+    "heldout",
+    "judge",
+    "grader",
+    "scorer",
+    "accuracy",
+    "shot",
+    "shots",
+    "fewshot",
+    "metric",
+    "unit",
+    "units",
+    "checkpoint",
+    "ckpt",
+    "decoding",
+}
+_IRRELEVANT_WORDS = {
+    "sft",
+    "base",
+    "ref",
+    "output",
+    "out",
+    "dir",
+    "results",
+    "run",
+    "date",
+    "timestamp",
+    "train",
+    "training",
+    "step",
+    "steps",
+    "every",
+    "freq",
+    "frequency",
+    "interval",
+    "strategy",
+    "delay",
+    "batch",
+    "workers",
+    "save",
+    "log",
+    "logging",
+    "resume",
+    "init",
+    "best",
+    "do",
+    "before",
+    "on",
+    "gpu",
+    "gpus",
+    "time",
+    "seed",
+}
+_NUMERIC_EVAL_SETTING = re.compile(
+    r"(.*[/.])?((eval_)?((n|num|k)_?)?(few_?)?shots?|(eval|val|test)_(temp|temperature|top_p|k|max_\w+)"
+    r"|(pass_|maj_)?k|best_of(_n)?|(n|num)_votes|limit)",
+    re.IGNORECASE,
+)
+_TRAINING_LENGTH = re.compile(
+    r"((total|num|n|train|training|trained)_)*(steps|epochs?|updates|iterations)(_(completed|done|trained))?|(last|final)_step",
+    re.IGNORECASE,
+)
+_PROBLEM_COUNT = re.compile(
+    r"(.*[/.])?((eval|val|test)_)?(n|total|size|problems|questions|examples|answered|evaluated"
+    r"|(n|num|nb|number_of|total)_?(problems|questions|examples|items|tasks|instances|answered|evaluated|eval\w*|test\w*|val)"
+    r"|(?<=eval_|test_)(n_|num_)?samples)",
+    re.IGNORECASE,
+)
+_SAMPLING_SETTING = re.compile(
+    r"(.*[/.])?((gen|generation|sampling)_)?(temp|temperature|top_[pk]|do_sample)", re.IGNORECASE
+)
+_LENGTH_LIMIT = re.compile(
+    r"(.*[/.])?(max_(new_|gen_|output_)?tok(en)?s|max_(response|completion|gen)_len(gth)?|generate_max_len)",
+    re.IGNORECASE,
+)
+_MODEL_SETTING = re.compile(
+    r"(.*[/.])?(model|pretrained|peft|(model|lora)[._](path|dir|name_or_path)|(checkpoint|ckpt|adapter)(_?(path|dir))?)",
+    re.IGNORECASE,
+)
+
+
+@lru_cache(10_000)
+def is_sampling_setting(name: str) -> bool:
+    """Whether a setting is one of sampling. The name does not show whether it is for training or for evaluations."""
+    return _SAMPLING_SETTING.fullmatch(name) is not None
+
+
+@lru_cache(10_000)
+def is_length_limit(name: str) -> bool:
+    """Whether a setting limits the length of responses. Trainers use one limit for training and evaluations."""
+    return _LENGTH_LIMIT.fullmatch(name) is not None
+
+
+@lru_cache(10_000)
+def is_model_setting(name: str) -> bool:
+    """Whether a setting names a model: the base model in a training log, the trained one in an evaluation."""
+    return _MODEL_SETTING.fullmatch(name) is not None
+
+
+@lru_cache(10_000)
+def may_affect_score(name: str) -> bool:
+    """Whether a study keeps this setting for each run, to show what its scores have measured."""
+    return is_evaluation_setting(name) or is_sampling_setting(name) or is_length_limit(name) or is_model_setting(name)
+
+
+@lru_cache(10_000)
+def is_evaluation_setting(name: str) -> bool:
+    """Whether a setting may change what a score means."""
+    words = split_into_word_set(name)
+    words -= {"source"} if "data" not in words else set()  # ``source_file`` names the run's own outputs
+    return bool(words & (PROBLEM_SET_WORDS | _EVALUATION_WORDS)) and not words & _IRRELEVANT_WORDS
+
+
+@lru_cache(10_000)
+def is_problem_count(name: str) -> bool:
+    """Whether a column of numbers is the number of evaluated problems."""
+    return _PROBLEM_COUNT.fullmatch(name) is not None
+
+
+@lru_cache(10_000)
+def is_numeric_eval_setting(name: str) -> bool:
+    """Whether a column of numbers is a setting of the evaluation, such as the number of examples in its prompt."""
+    return _NUMERIC_EVAL_SETTING.fullmatch(name) is not None
+
+
+@lru_cache(10_000)
+def is_training_length(name: str) -> bool:
+    """Whether a setting or a column of numbers is the length of training."""
+    return _TRAINING_LENGTH.fullmatch(name) is not None

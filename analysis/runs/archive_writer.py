@@ -1,0 +1,260 @@
+"""Writes sweeps to an archive, which needs no MLflow store. `analysis.runs.archive` describes the format."""
+
+from __future__ import annotations
+
+import hashlib
+import io
+import json
+import os
+import platform
+import time
+import zipfile
+from collections.abc import Collection, Iterator, Mapping, Sequence
+from contextlib import suppress
+from datetime import UTC, datetime
+from importlib.metadata import PackageNotFoundError, version
+from itertools import islice
+from pathlib import Path
+from typing import Any
+from urllib.parse import quote
+
+import numpy as np
+import pandas as pd
+import pyarrow as pa
+import pyarrow.parquet as pq
+
+from minrl.analysis.runs import ALL_KEYS, Runs, has_custom_trainer
+from minrl.analysis.runs.archive import AXES_COLUMN
+from minrl.analysis.runs.frames import to_python_scalar
+from minrl.analysis.runs.manifest import ARCHIVE_FORMAT, MANIFEST_FILE
+from minrl.analysis.runs.problems import PROBLEMS_TABLE
+from minrl.analysis.runs.samples import AVERAGED_FOLDER, FINAL_FOLDER, SAMPLES_FOLDER, SOLVED_FOLDER
+from minrl.analysis.runs.step_tables import collect_step_tables
+from minrl.analysis.runs.stores.cache import parquet_options, write_parquet
+from minrl.analysis.runs.stores.history import MetricHistory, concat_histories, matches_any_glob
+from minrl.core import keys
+from minrl.core.addresses import redact_credentials
+from minrl.core.errors import ConfigError
+from minrl.core.files import atomic_path
+from minrl.core.installation import installed_version
+from minrl.core.terminal import with_progress_bar
+
+RECORDED_PACKAGES = ("mlflow", "numpy", "pandas", "pyarrow")
+_ZSTD_LEVEL = 19  # zstd level: slow, but an archive is written only once
+_FAST_ZSTD_LEVEL = 3  # for studies that are written run by run: they are large
+_RUNS_PER_ROW_GROUP = 50
+_PROGRAM_FOLDER_KEY = "program.folder"
+_ZIP_EPOCH = (1980, 1, 1, 0, 0, 0)  # the earliest date that a zip file can hold
+
+
+def write_archive(
+    path: Path,
+    sources: Sequence[Runs],
+    metric_keys: Sequence[str] | None = None,
+    samples: bool = False,
+    replace: bool = True,
+) -> dict[str, Any]:
+    """Writes `sources` to `path` and returns the manifest. If writing fails, no file is left.
+
+    metric_keys: shell patterns of the metrics to keep; by default all except ``timing_s/*``.
+    samples: also includes the responses of the models.
+    replace: if False, a file at `path` is an error, even one that appears during writing.
+
+    Raises `ConfigError` if two sweeps have the same name, or if the patterns match no metric of a sweep.
+    """
+    names = [runs.sweep for runs in sources]
+    for name in names:
+        if names.count(name) > 1:
+            raise ConfigError(f"two of the sweeps are called {name!r}: names in an archive must be unique")
+    folders = [SOLVED_FOLDER, FINAL_FOLDER, AVERAGED_FOLDER, PROBLEMS_TABLE]
+    if samples:
+        folders.append(SAMPLES_FOLDER)
+    members: dict[str, bytes] = {}
+    entries = []
+    for runs in sources:
+        entry, files = _serialize_sweep(runs, metric_keys, folders)
+        members |= files
+        entries.append(entry)
+    return _write_zip_with_manifest(path, entries, members, replace)
+
+
+def write_streamed_archive(
+    path: Path, runs: Runs, histories: Iterator[MetricHistory], replace: bool = True
+) -> dict[str, Any]:
+    """Like `write_archive`, for one study whose points come run by run, so that they need not fit into memory.
+
+    `runs` has no metrics. `histories` are in the order of its table.
+    """
+    folder = _sweep_folder_name(runs)
+    metrics, num_values = _stream_to_parquet(histories)
+    members = {
+        f"{folder}/runs.parquet": _to_parquet_bytes(_run_table_to_arrow(runs)),
+        f"{folder}/metrics.parquet": metrics,
+    }
+    problems = runs.problems() if runs.problems else None
+    recorded = {} if problems is None else {f"{folder}/{PROBLEMS_TABLE}.parquet": _list_table_to_parquet(problems)}
+    return _write_zip_with_manifest(
+        path, [_build_manifest_entry(runs, num_values, recorded)], members | recorded, replace
+    )
+
+
+def _write_zip_with_manifest(
+    path: Path, entries: Sequence[Mapping[str, Any]], members: dict[str, bytes], replace: bool
+) -> dict[str, Any]:
+    manifest = {
+        "format": ARCHIVE_FORMAT,
+        "created": _get_creation_time().isoformat(timespec="seconds"),
+        "packages": {"python": platform.python_version(), **_get_package_versions()},
+        "members": {name: hashlib.sha256(content).hexdigest() for name, content in members.items()},
+        "sweeps": entries,
+    }
+    _write_zip(path, {MANIFEST_FILE: json.dumps(manifest, indent=1).encode()} | members, replace)
+    return manifest
+
+
+def _serialize_sweep(
+    runs: Runs, metric_keys: Sequence[str] | None, kinds: Sequence[str]
+) -> tuple[dict[str, Any], dict[str, bytes]]:
+    metrics = _extract_metric_history(runs, metric_keys)
+    folder = _sweep_folder_name(runs)
+    files = {f"{folder}/runs.parquet": _run_table_to_arrow(runs), f"{folder}/metrics.parquet": metrics.to_arrow()}
+    recorded = {f"{folder}/{kind}.parquet": table for kind in kinds if (table := collect_step_tables(kind, runs))}
+    members = {
+        name: _to_parquet_bytes(content)
+        for name, content in with_progress_bar(files.items(), f"compressing {runs.sweep}")
+    }
+    entry = _build_manifest_entry(runs, len(metrics), recorded)
+    return entry, members | {name: _list_table_to_parquet(content) for name, content in recorded.items()}
+
+
+def _sweep_folder_name(runs: Runs) -> str:
+    """A folder name that is unique to the sweep."""
+    return quote(runs.sweep, safe=" +")
+
+
+def _build_manifest_entry(runs: Runs, num_values: int, recorded: Collection[str]) -> dict[str, Any]:
+    """The sweep's entry in the manifest."""
+    table, folder = runs.runs, _sweep_folder_name(runs)
+    return {
+        "name": runs.sweep,
+        "runs": f"{folder}/runs.parquet",
+        "metrics": f"{folder}/metrics.parquet",
+        "beside": {Path(name).stem: name for name in recorded},
+        "axes": list(runs.axes),
+        "trials": len(table),
+        "points": num_values,
+        # Only the name: archives are shared, so they must not contain paths or logins.
+        "source": redact_credentials(runs.source).rpartition("/")[2],
+        "git_commits": sorted(set(table["git_commit"].dropna())),
+        "git_dirty": bool(table["git_dirty"].any()),
+        "code_hashes": sorted(set(table["code_hash"].dropna())),
+        "environments": [dict(environment) for environment in runs.environments],
+        "plan": _strip_program_paths(runs.plan),
+    }
+
+
+def _strip_program_paths(content: Any) -> Any:
+    """A plan with only the name of each custom trainer's folder. Its path is of no use on other machines."""
+    if not isinstance(content, Mapping):
+        return content
+    stripped = {key: _strip_program_paths(value) for key, value in content.items()}
+    if isinstance(program := stripped.get("program"), dict) and program.get("folder"):
+        program["folder"] = _base_name(program["folder"])
+    return stripped
+
+
+def _base_name(path: str) -> str:
+    return Path(path).name
+
+
+def _stream_to_parquet(histories: Iterator[MetricHistory]) -> tuple[bytes, int]:
+    """Returns the histories as Parquet, with a row group for every few runs, and the number of values."""
+    buffer, writer, num_values = io.BytesIO(), None, 0
+    while batch := list(islice(histories, _RUNS_PER_ROW_GROUP)):
+        table = concat_histories(batch).to_arrow()
+        num_values += len(table)
+        if writer is None:
+            writer = pq.ParquetWriter(buffer, table.schema, **parquet_options(table.schema, _FAST_ZSTD_LEVEL))
+        writer.write_table(table)
+    assert writer is not None, "a study has runs"
+    writer.close()
+    return buffer.getvalue(), num_values
+
+
+def _extract_metric_history(runs: Runs, metric_keys: Sequence[str] | None) -> MetricHistory:
+    metrics = runs.metrics
+    names = list(metrics["key"].cat.categories)
+    selected = [name for name in names if _is_metric_selected(name, metric_keys)]
+    metrics = metrics[metrics["key"].isin(selected)]
+    if metrics.empty:
+        raise ConfigError(f"sweep {runs.sweep!r} has no metric that matches {', '.join(metric_keys or ALL_KEYS)}")
+    run, key = (metrics[name].cat.remove_unused_categories().cat for name in ("run_id", "key"))
+    return MetricHistory(
+        tuple(run.categories),
+        tuple(key.categories),
+        run.codes.to_numpy().astype(np.int32),
+        key.codes.to_numpy().astype(np.int32),
+        metrics["step"].to_numpy(),
+        metrics["value"].to_numpy(),
+        metrics["timestamp"].to_numpy("datetime64[ms]").astype("int64"),
+    )
+
+
+def _is_metric_selected(name: str, metric_keys: Sequence[str] | None) -> bool:
+    if metric_keys is None:
+        return not name.startswith(f"{keys.TIMING}/")
+    return matches_any_glob(name, metric_keys) or any(
+        matches_any_glob(old, metric_keys) for old, new in keys.FORMER.items() if new == name
+    )
+
+
+def _run_table_to_arrow(runs: Runs) -> pa.Table:
+    values = runs.runs[list(runs.axes)].to_dict("records") if runs.axes else [{}] * len(runs.runs)
+    axes_json = [json.dumps({name: to_python_scalar(value) for name, value in row.items()}) for row in values]
+    table = runs.runs.drop(columns=list(runs.axes)).assign(**{AXES_COLUMN: pd.array(axes_json, dtype="string")})
+    if has_custom_trainer(runs) and _PROGRAM_FOLDER_KEY in table:
+        table[_PROGRAM_FOLDER_KEY] = table[_PROGRAM_FOLDER_KEY].map(_base_name, na_action="ignore").astype("string")
+    return pa.Table.from_pandas(table, preserve_index=False).replace_schema_metadata(None)
+
+
+def _to_parquet_bytes(table: pa.Table) -> bytes:
+    buffer = io.BytesIO()
+    write_parquet(table, buffer, _ZSTD_LEVEL)
+    return buffer.getvalue()
+
+
+def _list_table_to_parquet(table: pa.Table) -> bytes:
+    """Parquet for tables with list columns."""
+    buffer = io.BytesIO()
+    pq.write_table(table, buffer, compression="zstd", write_page_checksum=True, write_statistics=False)
+    return buffer.getvalue()
+
+
+def _write_zip(path: Path, members: Mapping[str, bytes], replace: bool) -> None:
+    if not path.parent.is_dir():
+        raise ConfigError(f"no folder {path.parent}: create it, or write elsewhere")
+    try:
+        with atomic_path(path, replace) as temporary, zipfile.ZipFile(temporary, "w") as archive:
+            for name, content in members.items():
+                compression = (
+                    zipfile.ZIP_DEFLATED if name == MANIFEST_FILE else zipfile.ZIP_STORED
+                )  # parquet is compressed
+                member = zipfile.ZipInfo(name, _ZIP_EPOCH)
+                member.external_attr = 0o644 << 16
+                archive.writestr(member, content, compression)
+    except FileExistsError:
+        raise ConfigError(f"{path} exists: give --force to replace it, or another name") from None
+    except OSError as error:
+        raise ConfigError(f"{path} cannot be written: {error.strerror}") from error
+
+
+def _get_creation_time() -> datetime:
+    return datetime.fromtimestamp(int(os.environ.get("SOURCE_DATE_EPOCH") or time.time()), UTC)
+
+
+def _get_package_versions() -> dict[str, str]:
+    versions = {"minrl": installed} if (installed := installed_version()) else {}
+    for name in RECORDED_PACKAGES:
+        with suppress(PackageNotFoundError):  # the small installation has no MLflow
+            versions[name] = version(name)
+    return versions

@@ -1,0 +1,135 @@
+"""Starts a study: writes its sweep file, and prints its cost, what it can decide, and the next commands."""
+
+from __future__ import annotations
+
+import shlex
+from collections.abc import Sequence
+from dataclasses import replace
+from pathlib import Path
+
+from rich.console import Console
+
+from minrl.core.durations import format_duration
+from minrl.core.errors import ConfigError, did_you_mean
+from minrl.core.files import default_runs_directory
+from minrl.core.nonfatal import warn_on_error
+from minrl.core.values import pluralize
+from minrl.sweeps.file.changes import SweepChanges, apply_sweep_changes
+from minrl.sweeps.file.spec import SPECS_DIR, SweepSpec, list_built_in_sweeps, load_spec, parse_sweep_name
+from minrl.sweeps.file.writing import format_commented_sweep, write_new_sweep_file
+from minrl.sweeps.planning.estimate.needs import print_warning
+from minrl.sweeps.planning.estimate.totals import FORECAST_NOTE, forecast_sweep_totals
+from minrl.sweeps.planning.gpu_settings import add_recommended_gpu_settings
+from minrl.sweeps.planning.seed_budget import fit_seeds_to_budget
+from minrl.sweeps.planning.trials import PlannedTrial, expand_to_trials
+from minrl.trainer.config.preset_files import PRESETS_DIR, list_presets
+from minrl.trainer.data.prepare.required_datasets import list_required_datasets
+from minrl.trainer.trial.display.tables import format_byte_size
+
+LONG_SWEEP_S = 7 * 24 * 3600  # from here on, the output names the cost of a seed
+
+
+def read_scale_descriptions() -> dict[str, str]:
+    """The description of each scale: the first comment of its file, below Hydra's own."""
+    files = {name: PRESETS_DIR / "scale" / f"{name}.yaml" for name in list_presets("scale")}
+    return {name: file.read_text().splitlines()[1].removeprefix("# ") for name, file in files.items()}
+
+
+def init_sweep_file(
+    name: str, changes: SweepChanges, out: Path | None, console: Console, gpu_hours: float | None = None
+) -> Path:
+    """Writes the built-in sweep `name` with `changes` to `out`, by default NAME.yaml. Returns the file.
+
+    gpu_hours: a budget, which then chooses the number of seeds.
+
+    Raises `ConfigError` before it writes anything if the sweep would be invalid, or if a file would be replaced.
+    """
+    if name not in list_built_in_sweeps():
+        raise ConfigError(
+            f"no built-in sweep {name!r}{did_you_mean(name, list_built_in_sweeps())}: `minrl init` lists them"
+        )
+    file = out or Path(f"{name}.yaml")
+    if file.suffix not in (".yaml", ".yml"):
+        raise ConfigError(f"--out {file} must be a file that ends with .yaml")
+    if gpu_hours is not None and changes.seeds is not None:
+        raise ConfigError("--gpu-hours chooses the seeds: leave out either it or --seeds")
+    original = load_spec(SPECS_DIR / f"{name}.yaml")
+    spec, notes = apply_sweep_changes(original, changes)
+    spec = replace(spec, name=parse_sweep_name(file.stem))
+    try:
+        spec = add_recommended_gpu_settings(spec)
+        if gpu_hours is not None:
+            spec = fit_seeds_to_budget(spec, gpu_hours)
+        trials = expand_to_trials(spec, missing=[])
+    except ConfigError as error:
+        raise ConfigError(str(error).replace(spec.source, f"{name} at scale {spec.scale}")) from error
+    written_files = write_new_sweep_file(file, format_commented_sweep(original, spec, notes), original)
+    counts = f"{pluralize(len(spec.variants), 'variant')}, {pluralize(len(spec.seeds), 'seed')}, {pluralize(len(trials), 'trial')}"
+    console.print(f"wrote {', '.join(map(str, written_files))}: {counts}", soft_wrap=True)
+    for note in notes:
+        print_warning(note, console)
+    with warn_on_error("the cost estimate"):
+        _print_cost(spec, trials, console)
+    with warn_on_error("the power estimate"):
+        _print_statistical_power(spec, trials, console)
+    with warn_on_error("the list of next commands"):
+        _print_next_commands(spec, trials, file, console)
+        _print_claims_command(spec.name, name, console)
+    return file
+
+
+def _print_statistical_power(spec: SweepSpec, trials: Sequence[PlannedTrial], console: Console) -> None:
+    from minrl.sweeps.planning.power.noise import find_similar_runs  # only here, because pandas is slow to import
+    from minrl.sweeps.planning.power.summary import print_power_analysis
+
+    console.print()
+    runs_dir = Path(default_runs_directory()).expanduser()
+    print_power_analysis(spec, trials, find_similar_runs(spec, runs_dir), console)
+
+
+def _print_claims_command(sweep: str, built_in: str, console: Console) -> None:
+    """Prints the `minrl claims` command. A renamed sweep needs an option to find the built-in sweep's claims."""
+    from minrl.analysis.claims.claims_file import (  # as in `_print_statistical_power`
+        format_claims_option,
+        list_sweep_claims_files,
+    )
+
+    if built_in in list_sweep_claims_files():
+        console.print(
+            f"  minrl claims {sweep}{format_claims_option(list_sweep_claims_files()[built_in], [sweep])}",
+            soft_wrap=True,
+        )
+
+
+def _print_cost(spec: SweepSpec, trials: Sequence[PlannedTrial], console: Console) -> None:
+    if spec.program is not None:
+        console.print("the memory and time of a custom trainer are not known")
+        return
+    totals = forecast_sweep_totals(trials)
+    if totals.seconds is None:
+        lines = [
+            f"estimate: {format_byte_size(totals.disk_bytes)} of disk space, and no GPU. The rehearsal measures the time"
+        ]
+    else:
+        lines = [
+            f"estimate: {totals.describe_gpu_hours(spec.price)}; about {format_duration(totals.seconds)} on {totals.machine}; "
+            f"{format_byte_size(totals.disk_bytes)} of disk space",
+            FORECAST_NOTE,
+        ]
+        if totals.seconds > LONG_SWEEP_S:
+            lines.append(
+                f"Each seed takes {totals.gpu_hours / len(spec.seeds):,.0f} GPU-hours. "
+                "--gpu-hours N chooses the seeds for a budget."
+            )
+    console.print("\n".join(lines), soft_wrap=True)
+
+
+def _print_next_commands(spec: SweepSpec, trials: Sequence[PlannedTrial], file: Path, console: Console) -> None:
+    quoted = shlex.quote(str(file))
+    commands = []
+    if spec.program is None:
+        if any(list_required_datasets(trial.config.task) for trial in trials):
+            commands.append(f"minrl data prepare {quoted}")
+        commands.append(f"minrl sweep {quoted} --rehearse")
+    commands += [f"minrl sweep {quoted}", f"minrl figures {spec.name}"]
+    console.print("\nnext:\n" + "\n".join(f"  {command}" for command in commands), soft_wrap=True)

@@ -1,0 +1,288 @@
+"""Keeps the settings with which a sweep started, if a newer release of minrl submits it again.
+
+A release may change a default or a preset. Settings that are not in the sweep file then keep the values with which the
+sweep's trials were trained, also in variants that are added later. Changes to the file since the last submission do
+apply.
+"""
+
+from __future__ import annotations
+
+import json
+from collections.abc import Collection, Mapping, Sequence
+from contextlib import suppress
+from dataclasses import dataclass, replace
+from pathlib import Path
+from typing import Any
+
+from minrl.core.errors import ConfigError, DamagedError
+from minrl.sweeps.file.spec import SweepSpec
+from minrl.sweeps.planning.command_files import NAMED_FILES_KEY, has_unchanged_inputs, hash_command_files
+from minrl.sweeps.planning.commands import select_training_values
+from minrl.sweeps.planning.trials import PlannedTrial, expand_to_trials, read_plan
+from minrl.trainer.config import TrialConfig, needs_base_training
+from minrl.trainer.config.compose import config_from_dict, config_to_dict, override_key
+from minrl.trainer.config.external_trainer import list_placeholder_names
+from minrl.trainer.records.base_model import find_recorded_base_id
+from minrl.trainer.records.directory import PROGRAM_KEY, TrialRecord
+from minrl.trainer.records.input_hashes import INPUTS_KEY, find_changed_inputs
+from minrl.trainer.records.result_versions import RESULTS_VERSIONS
+from minrl.trainer.records.resuming import (
+    apply_user_changes,
+    find_changed_defaults,
+    is_same_experiment,
+    read_original_config,
+    restore_earlier_defaults,
+    why_results_outdated,
+)
+from minrl.trainer.records.trial_ids import command_fingerprint, compute_trial_and_base_ids, compute_trial_id
+
+
+@dataclass(frozen=True)
+class RecordedCell:
+    """The recorded configuration of one variant at one value of each axis, and the trial ids by seed.
+
+    ids is empty if the trials are different now, because their data, model or task code has changed.
+    """
+
+    config: TrialConfig
+    ids: Mapping[int, str]
+
+
+def apply_recorded_settings(spec: SweepSpec, trials: Sequence[PlannedTrial], sweep_dir: Path) -> list[PlannedTrial]:
+    """Gives the trials the settings and ids from earlier submissions of the sweep."""
+    if spec.program is not None:  # releases of minrl do not change the settings of other trainers
+        return [_with_recorded_id(trial, sweep_dir) for trial in trials]
+    plan = read_plan(sweep_dir)
+    recorded = _read_recorded_cells(plan, sweep_dir) if plan else {}
+    if plan is None or not recorded:
+        return list(trials)
+    earlier = _recompose_planned_configs(plan, spec) if _was_sweep_file_edited(plan, spec) else None
+    first_trials: dict[str, PlannedTrial] = {}  # the seeds of a grid cell differ in nothing else
+    for trial in trials:
+        first_trials.setdefault(_get_trial_cell_key(trial), trial)
+    resumed = {
+        cell: _find_cell_to_resume(trial, recorded, earlier, _list_newly_set_keys(plan, spec, trial))
+        for cell, trial in first_trials.items()
+    }
+    config_pairs = [
+        (recorded_cell.config, first_trials[cell].config)
+        for cell, recorded_cell in resumed.items()
+        if recorded_cell is not None
+    ]
+    if None in resumed.values() and (defaults := find_changed_defaults(config_pairs)):
+        for cell, trial in first_trials.items():
+            resumed[cell] = resumed[cell] or RecordedCell(
+                restore_earlier_defaults(trial.config, defaults, _list_variant_keys(spec, trial)), {}
+            )
+    return [_apply_recorded_cell(trial, resumed[_get_trial_cell_key(trial)]) for trial in trials]
+
+
+def _with_recorded_id(trial: PlannedTrial, sweep_dir: Path) -> PlannedTrial:
+    """A custom trainer's trial with the id under which it has begun, if that had the same command, values and files."""
+    if trial.former_id in (None, trial.identity.trial_id) or (sweep_dir / trial.directory).exists():
+        return trial
+    for folder in sorted(sweep_dir.glob(f"{trial.directory.rpartition('-')[0]}-{'?' * 8}")):
+        record = TrialRecord(folder)
+        with suppress(DamagedError, FileNotFoundError):  # `minrl doctor` reports this
+            identity = replace(trial.identity, trial_id=record.identity().trial_id)
+            if identity.folder == folder.name and _matches_record(trial, record):
+                return replace(trial, identity=identity)
+    return trial
+
+
+def _matches_record(trial: PlannedTrial, record: TrialRecord) -> bool:
+    environment = record.environment()
+    config = trial.config
+    recorded_config = record.config()
+    program = environment.get(PROGRAM_KEY) or {}
+    if (recorded_config.trainer.stop_at, recorded_config.trainer.stop_below) != (
+        config.trainer.stop_at,
+        config.trainer.stop_below,
+    ):
+        return False
+    if NAMED_FILES_KEY not in program:  # an earlier release, which may have taken the result of another label
+        is_doubtful = "taken_from" in environment and "variant" in list_placeholder_names(config.program.command or "")
+        return record.identity().trial_id == trial.former_id and not is_doubtful
+    has_same_command = (
+        select_training_values(recorded_config.program) == select_training_values(config.program)
+        and command_fingerprint(config.program).items() <= program.items()
+    )
+    return has_same_command and has_unchanged_inputs(program, hash_command_files(config, trial.identity.variant))
+
+
+def pin_recorded_base_models(
+    trials: Sequence[PlannedTrial], sweep_dir: Path, bases_dir: Path, rerun_changed: bool
+) -> list[PlannedTrial]:
+    """Gives the trials the base models that the sweep began with: new trials too, which are compared with old ones.
+
+    rerun_changed: whether trials of an earlier trainer are trained again, so that their base models do not count.
+    """
+    pinned: dict[str, str] = {}
+    for trial in trials:
+        if trial.base in pinned or not needs_base_training(trial.config.model):
+            continue
+        record = TrialRecord(sweep_dir / trial.directory)
+        base = find_recorded_base_id(record, trial.config, bases_dir)
+        if base is not None and not (rerun_changed and why_results_outdated(record)):
+            pinned[trial.base] = base
+    return [replace(trial, base=pinned.get(trial.base, trial.base)) for trial in trials]
+
+
+def _find_cell_to_resume(
+    trial: PlannedTrial,
+    recorded: Mapping[str, RecordedCell],
+    earlier: Mapping[str, TrialConfig] | None,
+    new_keys: Collection[str],
+) -> RecordedCell | None:
+    """The configuration and ids to resume all seeds of `trial` with; None if there is no earlier submission."""
+    cell = _get_trial_cell_key(trial)
+    config = trial.config
+    if cell not in recorded or (earlier is not None and cell not in earlier):
+        return None
+    original = recorded[cell]
+    updated = apply_user_changes(original.config, config if earlier is None else earlier[cell], config, new_keys)
+    return RecordedCell(
+        updated, original.ids if is_same_experiment(_copy_seeds(original.config, updated), updated) else {}
+    )
+
+
+def _apply_recorded_cell(trial: PlannedTrial, cell: RecordedCell | None) -> PlannedTrial:
+    if cell is None:
+        return trial
+    config = _copy_seeds(cell.config, trial.config)
+    ids = compute_trial_and_base_ids(config)
+    recorded_id = cell.ids.get(trial.identity.seed)
+    return PlannedTrial(replace(trial.identity, trial_id=recorded_id or ids.trial), config, ids.base, forks=trial.forks)
+
+
+def _copy_seeds(recorded: TrialConfig, config: TrialConfig) -> TrialConfig:
+    """`recorded` with the seeds of `config`."""
+    return replace(recorded, seed=config.seed, model=replace(recorded.model, base_seed=config.model.base_seed))
+
+
+def _read_recorded_cells(plan: Mapping[str, Any], sweep_dir: Path) -> dict[str, RecordedCell]:
+    """The original configurations by variant and axes: from the first started trial of each, or else from the plan."""
+    entries: dict[str, list[Mapping[str, Any]]] = {}
+    for entry in plan["trials"]:
+        entries.setdefault(_make_cell_key(entry["variant"], entry["axes"]), []).append(entry)
+    cells = {}
+    for cell, planned in entries.items():
+        record = next(filter(_is_readable, (TrialRecord(sweep_dir / entry["directory"]) for entry in planned)), None)
+        if record is not None:
+            settings = plan.get("settings", {})
+            has_same_inputs = _inputs_match_record(record, cell in settings.get("ids", {})) or _inputs_match_plan(
+                settings, cell
+            )
+            ids = {entry["seed"]: entry["trial_id"] for entry in planned} if has_same_inputs else {}
+            cells[cell] = RecordedCell(record.config(), ids)
+        elif cell in plan.get("settings", {}).get("points", {}):
+            cells[cell] = RecordedCell(config_from_dict(_get_planned_settings(plan["settings"], cell)), {})
+    return cells
+
+
+def _list_variant_keys(spec: SweepSpec, trial: PlannedTrial) -> set[str]:
+    """The settings and sections that the trial's variant and axes choose. Other variants say nothing about them."""
+    return {"algorithm", *trial.identity.axes, *map(override_key, spec.variants[trial.identity.variant])}
+
+
+def _list_newly_set_keys(plan: Mapping[str, Any], spec: SweepSpec, trial: PlannedTrial) -> set[str]:
+    """The settings and sections that the file has come to name for `trial`, perhaps with today's default."""
+    variant = trial.identity.variant
+    earlier_overrides = {*plan["overrides"], *plan["variants"].get(variant, ())}
+    return {
+        override_key(override)
+        for override in (*spec.overrides, *spec.variants[variant])
+        if override not in earlier_overrides
+    }
+
+
+def _is_readable(record: TrialRecord) -> bool:
+    try:
+        return record.exists and bool(record.config()) and bool(record.environment())
+    except DamagedError:
+        return False
+
+
+def _inputs_match_record(record: TrialRecord, has_planned_id: bool) -> bool:
+    """Whether the data, the model and the task's code have not changed since the trial started.
+
+    The first release computed ids in another way, so its trials cannot be checked. Later ones left out the
+    `further_inputs`. For their trials, only an id in the plan can show a change of these.
+    """
+    environment = record.environment()
+    if environment.get("code_hash") == RESULTS_VERSIONS[0].label:
+        return True
+    try:
+        ids = compute_trial_and_base_ids(config := read_original_config(record))
+        if INPUTS_KEY in environment:
+            return ids.plain == environment[INPUTS_KEY]["id"] and not find_changed_inputs(environment, config)
+        return record.identity().trial_id == (ids.trial if has_planned_id else ids.plain)
+    except ConfigError:  # the data or model is not on this machine
+        return True
+
+
+def _inputs_match_plan(settings: Mapping[str, Any], cell: str) -> bool:
+    """Whether the data, the model and the task's code have not changed since the last submission.
+
+    A trial's own id does not show this if the trial has taken it over from an earlier attempt.
+    """
+    planned = settings.get("ids", {}).get(cell)
+    try:
+        ids = (
+            None
+            if planned is None
+            else compute_trial_and_base_ids(config_from_dict(_get_planned_settings(settings, cell)))
+        )
+        return ids is not None and planned in (ids.trial, ids.plain)
+    except ConfigError:  # the data or model of that submission is gone
+        return False
+
+
+def _was_sweep_file_edited(plan: Mapping[str, Any], spec: SweepSpec) -> bool:
+    """Whether the sweep file's settings differ from those of the last submission."""
+    current = {"scale": spec.scale, "overrides": spec.overrides, "variants": spec.variants, "axes": spec.axes}
+    return any(json.dumps(plan.get(key)) != json.dumps(value) for key, value in current.items())
+
+
+def _recompose_planned_configs(plan: Mapping[str, Any], spec: SweepSpec) -> dict[str, TrialConfig]:
+    """The configurations that the file of the last submission would give today, by variant and axes.
+
+    Empty if the file is no longer valid.
+    """
+    planned_fields = {
+        "scale": plan["scale"],
+        "overrides": tuple(plan["overrides"]),
+        "variants": {label: tuple(overrides) for label, overrides in plan["variants"].items()},
+        "axes": {key: tuple(values) for key, values in plan["axes"].items()},
+    }
+    try:
+        trials = expand_to_trials(replace(spec, **planned_fields), [plan["seeds"][0]], missing=[])
+    except ConfigError:
+        return {}
+    return {_get_trial_cell_key(trial): trial.config for trial in trials}
+
+
+def build_plan_settings(trials: Sequence[PlannedTrial]) -> dict[str, Any]:
+    """The trials' settings for the plan: one complete configuration, and the differing sections of the others."""
+    common = config_to_dict(trials[0].config)
+    cells = {}
+    ids = {}
+    for trial in trials:
+        cell = _get_trial_cell_key(trial)
+        if cell not in cells:
+            content = config_to_dict(trial.config)
+            cells[cell] = {name: section for name, section in content.items() if section != common[name]}
+            ids[cell] = compute_trial_id(trial.config)
+    return {"common": common, "points": cells, "ids": ids}
+
+
+def _get_planned_settings(settings: Mapping[str, Any], cell: str) -> dict[str, Any]:
+    return {**settings["common"], **settings["points"][cell]}
+
+
+def _get_trial_cell_key(trial: PlannedTrial) -> str:
+    return _make_cell_key(trial.identity.variant, trial.identity.axes)
+
+
+def _make_cell_key(variant: str, axes: Mapping[str, Any]) -> str:
+    return json.dumps([variant, dict(axes)], sort_keys=True)

@@ -1,0 +1,76 @@
+"""The means of a sweep's finished trials, read and measured as in `minrl compare`.
+
+Imports of `analysis` are inside the functions, because pandas takes a second, and `minrl status` needs none.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Mapping, Sequence
+from typing import TYPE_CHECKING
+
+from minrl.core import keys
+from minrl.sweeps.planning.ledger import FINISHED_STATES, TrialRow
+
+if TYPE_CHECKING:
+    import pandas as pd
+
+    from minrl.analysis.runs import Runs
+
+HELD_OUT_PREFIX = keys.val_key(keys.VAL_ALL, keys.AVERAGE_AT)
+SUMMARY_METRICS = (keys.REWARD_ACCURACY, keys.ROLLOUT_ENTROPY, keys.ROLLOUT_KL_K1)
+
+LateMeansByLabel = dict[str, dict[str, list[float]]]  # grid cell -> metric -> one mean per trial
+
+
+def compute_late_means(rows: Sequence[TrialRow]) -> LateMeansByLabel:
+    """The mean of each finished trial over the last quarter of its steps (`compute_late_means`), if it has one."""
+    runs = _load_finished_runs(rows)
+    if runs is None:
+        return _group_by_label(rows, None, {})
+    from minrl.analysis.measures.outcomes import compute_late_means
+
+    metric_keys = (*(key for key in runs.logged if key.startswith(HELD_OUT_PREFIX)), *SUMMARY_METRICS)
+    return _group_by_label(rows, runs, {key: compute_late_means(runs, key) for key in metric_keys})
+
+
+def measure_summary_endpoints(rows: Sequence[TrialRow]) -> tuple[dict[str, list[list[float]]], bool]:
+    """The held-out accuracy at the end, the late entropy and the late KL of each grid cell's finished trials.
+
+    Also returns whether the accuracy is from the final evaluation.
+    """
+    runs = _load_finished_runs(rows)
+    if runs is None:
+        return {}, False
+    from minrl.analysis.measures.end_scores import FINAL_EVAL_ENDPOINTS, STEADY_SCORE, EndScoreResolver
+    from minrl.analysis.measures.endpoints import get_endpoint
+    from minrl.analysis.measures.histories import RunHistories
+
+    histories = RunHistories(runs)
+    names = (EndScoreResolver(histories).resolve(STEADY_SCORE, list(runs.runs["run_id"])), "entropy_late", "kl_late")
+    by_label = _group_by_label(rows, runs, {name: histories.measure(get_endpoint(name)) for name in names})
+    columns = {label: [values.get(name, []) for name in names] for label, values in by_label.items()}
+    is_final = names[0] in FINAL_EVAL_ENDPOINTS
+    return columns, is_final
+
+
+def _load_finished_runs(rows: Sequence[TrialRow]) -> Runs | None:
+    folders = [row.path for row in rows if row.standing in FINISHED_STATES]
+    if not folders:
+        return None
+    from minrl.analysis.measures.endpoints import KEY_PATTERNS
+    from minrl.analysis.runs.load import load_trials
+
+    return load_trials(folders, (*KEY_PATTERNS, *SUMMARY_METRICS))
+
+
+def _group_by_label(
+    rows: Sequence[TrialRow], runs: Runs | None, measured: Mapping[str, pd.Series[float]]
+) -> LateMeansByLabel:
+    """Groups values by run id under the labels of the finished `rows`, without missing values."""
+    labels = {row.trial_id: row.label for row in rows if row.standing in FINISHED_STATES}
+    by_label: LateMeansByLabel = {label: {} for label in labels.values()}
+    trial_ids = {} if runs is None else dict(zip(runs.runs["run_id"], runs.runs["trial_id"], strict=True))
+    for name, values in measured.items():
+        for run_id, value in values.dropna().items():
+            by_label[labels[trial_ids[run_id]]].setdefault(name, []).append(float(value))
+    return by_label
