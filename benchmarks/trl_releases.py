@@ -80,9 +80,7 @@ def main() -> None:
     parser = argparse.ArgumentParser(description=__doc__, formatter_class=argparse.RawDescriptionHelpFormatter)
     parser.add_argument("releases", nargs="*", metavar="RELEASE", help=f"of {', '.join(PACKAGES)}")
     releases = parser.parse_args().releases or PACKAGES
-    print(
-        "| TRL | Default loss aggregation | Default KL loss | With `beta=0.1` | Clip | Reported bugs that the audit finds |"
-    )
+    print("| TRL | Default loss aggregation | Default KL loss | With `beta=0.1` | Clip | Reported bugs found |")
     print("|---|---|---|---|---|---|")
     for release in releases:
         print(f"| {' | '.join(row(release))} |", flush=True)

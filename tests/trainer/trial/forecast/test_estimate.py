@@ -386,6 +386,7 @@ def test_documented_commands_fit_the_gpu_that_they_name() -> None:
     gpus = {"": "l4-24gb", "40": "a100-40gb", "80": "a100-80gb"}
     root = Path(__file__).parents[4]
     pages = "".join(page.read_text() for page in (root / "README.md", *(root / "docs").rglob("*.md")))
+    pages = pages.replace("\\\n", " ")  # joins continued lines
     commands = re.findall(r"(?:GPU with (\d+) GB.*\n)?minrl train (scale=one_gpu .*)model\.path=(\S+/\S+)(.*)", pages)
     assert commands
     for size, before, model, after in commands:
