@@ -52,7 +52,7 @@ LONGEST = (
     "test_live.py",
     "test_stored_runs.py",
     "test_object_storage.py",
-    "test_ranked.py",
+    "test_distributed.py",
 )
 
 MARK = re.compile(r"pytest\.mark\.(\w+)")

@@ -22,7 +22,7 @@ SIGNALS = (signal.SIGINT, signal.SIGTERM, signal.SIGHUP, signal.SIGUSR1)
 # What a process keeps of a custom task: another test has another module of that name.
 KEPT_BY_NAME = (
     ("minrl.trainer.custom_code.trial_hashes", "task_source_hash"),
-    ("minrl.trainer.tasks", "data_parameters"),
+    ("minrl.trainer.custom_code.task_loading", "data_path_parameters"),
 )
 
 

@@ -85,8 +85,8 @@ def end_step(tracker: StepTracker, progress: TrialProgress) -> dict[str, float]:
     """Gives the sampler the new weights, and returns the step's metrics."""
     collector = tracker.collector
     clock = collector.clock
-    if tracker.audit:
-        tracker.audit.end()
+    if tracker.checker:
+        tracker.checker.end()
     collector.sync_sampler_weights()
     with clock("update"):
         metrics = tracker.compute_metrics()

@@ -107,7 +107,8 @@ class CommandAdvisor:
             return CommandSequence(
                 [
                     SuggestedCommand(
-                        f"minrl sweep {_get_sweep_file(source)} {flags}{format_claims_option(self._file, [source.sweep])}"
+                        f"minrl sweep {_get_sweep_file(source)} "
+                        f"{flags}{format_claims_option(self._file, [source.sweep])}"
                     )
                 ]
             )

@@ -81,7 +81,10 @@ def _describe_joint_result(finding: ClaimFinding, joint: JointInterval, article:
             f"at most {_format_bound(_min_abs_bound(joint), test)} {'below' if joint.low > -relevant else 'above'}"
         )
     else:
-        return f"{test.pair} in {test.endpoint_words}: between {_format_bound(joint.low, test)} and {_format_bound(joint.high, test)}"
+        return (
+            f"{test.pair} in {test.endpoint_words}: between {_format_bound(joint.low, test)} and "
+            f"{_format_bound(joint.high, test)}"
+        )
     of, against = (" and ".join(side) for side in (test.of, test.against))
     if test.name is not None:
         of, against = f"{article} {test.name}", format_log_ratio(0.0, 0) if test.measured.unit == LOG_RATIO else "0"

@@ -80,7 +80,8 @@ class PaperStatement:
             return f"Not run: {self.claim.sweep_commands}."
         if self.untuned in (ClaimStatus.not_tested, self.status):
             return explain_verdict(self.verdict)
-        return f'{explain_verdict(self.verdict)} Without tuning, the verdict is "{format_verdict_label(self.untuned, self.claim)}".'
+        untuned = format_verdict_label(self.untuned, self.claim)
+        return f'{explain_verdict(self.verdict)} Without tuning, the verdict is "{untuned}".'
 
     @property
     def is_tuned(self) -> bool:

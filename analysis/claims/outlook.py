@@ -201,8 +201,14 @@ def describe_claim_next_step(verdict: ClaimVerdict, ending: str | None = None) -
         return f"At the last planned look, {describe_expected_precision(verdict, outlook.options)}{test_suffix}{suffix}"
     forecast_text = f"{describe_expected_precision(verdict, outlook.options)}{test_suffix}."
     if outlook.seeds is None:
-        return f"{forecast_text} Differences outside the intervals are already excluded.{_describe_evaluation_noise(verdict)}"
-    confirm = f"Confirm {format_claim_ids(outlook.claims)} on {outlook.seeds} new {name_units_to_add(verdict)} of {join_with_conjunction(outlook.variants)}"
+        return (
+            f"{forecast_text} Differences outside the intervals are already "
+            f"excluded.{_describe_evaluation_noise(verdict)}"
+        )
+    confirm = (
+        f"Confirm {format_claim_ids(outlook.claims)} on {outlook.seeds} new {name_units_to_add(verdict)} of "
+        f"{join_with_conjunction(outlook.variants)}"
+    )
     return f"{forecast_text} {confirm}{suffix}"
 
 

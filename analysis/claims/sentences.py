@@ -54,7 +54,8 @@ def explain_verdict(verdict: ClaimVerdict) -> str:
     heterogeneity = deciding.bases_differ
     if heterogeneity is not None:
         parts.append(
-            f"It varies between base models, with a standard deviation of {_format_magnitude(heterogeneity.sd, deciding)}."
+            "It varies between base models, with a standard deviation of "
+            f"{_format_magnitude(heterogeneity.sd, deciding)}."
         )
     if describe_early_end_effect(verdict):
         parts.append(f"This {describe_early_end_effect(verdict)}.")
@@ -133,7 +134,10 @@ def describe_confirmation(verdicts: Sequence[ClaimVerdict]) -> str:
     ids = next((verdict.confirms for verdict in verdicts), ())
     if not ids:
         return ""
-    return f"Confirmation of {format_claim_ids(ids)}: not corrected for other claims, so valid only if chosen before training."
+    return (
+        f"Confirmation of {format_claim_ids(ids)}: not corrected for other claims, so valid only if chosen before "
+        "training."
+    )
 
 
 def describe_no_learning(verdicts: Sequence[ClaimVerdict]) -> str:

@@ -144,7 +144,10 @@ def _summarize_main_result(main: Sequence[EndpointColumn]) -> str:
     endpoint_suffix = f" in {ranked[0].difference.endpoint}" if len(main) > 1 else ""
     compared = [result.difference for result in ranked if result.difference.n and not result.difference.failure]
     if (first := _find_blocked_comparison(column)) is not None:
-        return f"{_format_side_name(first, 0)} cannot be compared with {_format_side_name(first, 1)}, because {first.untested}."
+        return (
+            f"{_format_side_name(first, 0)} cannot be compared with {_format_side_name(first, 1)}, because "
+            f"{first.untested}."
+        )
     against = _format_side_name(compared[0], 1)
     if clear := [result for result in ranked if result.is_clear]:
         verdicts = dict.fromkeys(result.verdict for result in clear)
@@ -155,7 +158,10 @@ def _summarize_main_result(main: Sequence[EndpointColumn]) -> str:
             f"{'; '.join(parts)}{endpoint_suffix} ({_describe_sample_size([result.difference for result in clear])})."
         )
     if doubted := [result.difference for result in ranked if result.is_in_doubt]:
-        return f"The difference of {_format_variant_names(doubted)} from {against}{endpoint_suffix} depends on {doubted[0].doubt}."
+        return (
+            f"The difference of {_format_variant_names(doubted)} from {against}{endpoint_suffix} depends on "
+            f"{doubted[0].doubt}."
+        )
     if tested := [difference for difference in compared if difference.is_tested]:
         subject = _format_side_name(tested[0], 0) if len(ranked) == 1 else "any variant"
         widest = max(tested, key=lambda difference: max(-difference.low, difference.high))
@@ -302,7 +308,8 @@ def _format_row_remark(ranked: AdjustedDifference, column: EndpointColumn) -> st
     elif difference.is_tested:
         verdict = ranked.verdict or (f"depends on {difference.doubt}" if ranked.is_in_doubt else "unclear")
     elif difference.n > 1 and difference.has_pairs:
-        verdict = f"by seed: {join_truncated([format_in_points(difference, value) for value in difference.units['difference']], MIN_UNITS)}"
+        by_seed = [format_in_points(difference, value) for value in difference.units["difference"]]
+        verdict = f"by seed: {join_truncated(by_seed, MIN_UNITS)}"
     elif isfinite(difference.half_width):
         noise_source = "other problems" if difference.over_problems else f"repeats of {difference.repeated}"
         verdict = f"no test; {noise_source} could move it by {format_in_points(difference, difference.half_width, '')}"

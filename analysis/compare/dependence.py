@@ -33,7 +33,8 @@ def describe_equal_token_changes(comparisons: Comparisons, against: str) -> str 
     """
     pairs = _find_equal_token_changes(comparisons, against)
     parts = [
-        f"{at_steps.difference.of} {_format_starred_effect(at_steps)} \N{RIGHTWARDS ARROW} {_format_starred_effect(at_tokens)}"
+        f"{at_steps.difference.of} {_format_starred_effect(at_steps)} \N{RIGHTWARDS ARROW} "
+        f"{_format_starred_effect(at_tokens)}"
         for at_steps, at_tokens in pairs
     ]
     if not parts:

@@ -31,7 +31,10 @@ def build_training_notes(runs: ComparedRuns, budget: XAxis) -> Iterator[Comparis
             advice = "; also compare at equal tokens, with --budget generated_tokens" if budget is XAxis.step else ""
             yield ComparisonNote(NoteKind.other_data, variants, f"{name} {' and '.join(changes)}{advice}")
         if starts := _list_fork_origins(runs, side):
-            text = f"{name} continues {join_truncated(starts, 3)} of the same seed, so these runs are not independent of each other"
+            text = (
+                f"{name} continues {join_truncated(starts, 3)} of the same seed, so these runs are not independent of "
+                "each other"
+            )
             yield ComparisonNote(NoteKind.fork, variants, text)
     if _have_identical_curves(runs):
         text = "{} has the same runs as {}, so the change between them had no effect".format(*runs.names)

@@ -70,7 +70,10 @@ def _describe_mixed_group_share(runs: Runs) -> str:
     late_means = mean_by_grid_cell(runs, compute_late_means(runs, keys.GROUP_MIXED))
     if late_means.empty:
         return ""
-    return f"Share of mixed groups late in training: {format_values_or_range(runs, late_means)} ({describe_averaging(runs)})"
+    return (
+        f"Share of mixed groups late in training: {format_values_or_range(runs, late_means)} "
+        f"({describe_averaging(runs)})"
+    )
 
 
 def _choose_num_columns(runs: Runs) -> int:

@@ -252,7 +252,8 @@ def _build_caption_notes(
     ]
     if without_baseline:
         notes.append(
-            f"Without a run of {_get_display_name(against)} to compare with, and so not shown: {', '.join(without_baseline)}"
+            f"Without a run of {_get_display_name(against)} to compare with, and so not shown: "
+            f"{', '.join(without_baseline)}"
         )
     if not is_imported(runs):  # another trainer may measure differently
         notes.append(describe_measured_responses(runs))

@@ -259,7 +259,8 @@ def _build_caption_notes(
         )
     if unmeasured := list(dict.fromkeys(mark.place for mark in marks if isnan(mark.share))):
         notes.append(
-            f"Not drawn, because no run of {baseline} has its share there: {join_truncated(unmeasured, _MAX_LISTED_NAMES)}"
+            f"Not drawn, because no run of {baseline} has its share there: "
+            f"{join_truncated(unmeasured, _MAX_LISTED_NAMES)}"
         )
     unpaired = [mark for mark in marks if not isnan(mark.share) and not mark.ranked.difference.n]
     if lacking := [f"{mark.ranked.difference.of} at {mark.place}" for mark in unpaired]:

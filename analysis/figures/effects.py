@@ -195,8 +195,8 @@ def draw_effects_forest_plot(runs: Runs) -> Drawing:
     outcomes = list(_build_outcome_panels(runs))
     styles = assign_series_styles(runs.points)
     notes = [
-        f"Differences of runs with the same base model, seed and values of the axes{_describe_markers(table)}; in brackets the "
-        "number of pairs",
+        f"Differences of runs with the same base model, seed and values of the axes{_describe_markers(table)}; in "
+        "brackets the number of pairs",
         "Late: mean over the last quarter of the steps; final: the evaluation after training; all over sampled "
         "responses, before any filter",
     ]

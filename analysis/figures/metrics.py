@@ -82,7 +82,10 @@ def _describe_held_out_change(runs: Runs) -> str:
     if before.empty or after.isna().all():
         return ""
     last = format_values_or_range(runs, mean_by_grid_cell(runs, after))
-    return f"Held-out accuracy: {format_with_same_decimals(before.mean())[0]} before training, late in training {last} ({describe_averaging(runs)})"
+    return (
+        f"Held-out accuracy: {format_with_same_decimals(before.mean())[0]} before training, late in training {last} "
+        f"({describe_averaging(runs)})"
+    )
 
 
 def draw_ablation_curves(runs: Runs, x: XAxis) -> Drawing:

@@ -120,7 +120,8 @@ def draw_paper_figure_1(runs: Runs, x: XAxis) -> Drawing:
         final_title = "Final evaluation"
     titles = [panel.title, final_title, "Paper, table 1: average of three sets"]
     notes = [
-        f"{final_title}: {LATE_MEAN_TEXT if key == panel.key else describe_final_evaluation(key)}, one mark for each run"
+        f"{final_title}: {LATE_MEAN_TEXT if key == panel.key else describe_final_evaluation(key)}, one mark for each "
+        "run"
     ]
     if runs.runs["point"].duplicated().any():
         notes[0] += ", mean and half width of the 95% t interval over runs"
@@ -135,7 +136,8 @@ def draw_paper_figure_1(runs: Runs, x: XAxis) -> Drawing:
     elif num_sets:
         notes.append(f"Accuracy pools the problems of {num_sets} held-out sets, whereas the paper averages over sets")
     notes.append(
-        f"Paper: table 1 of {ARXIV}, average@16, one run a method, {SHORT_MODEL_NAMES[LLAMA]} and {SHORT_MODEL_NAMES[QWEN]}"
+        f"Paper: table 1 of {ARXIV}, average@16, one run a method, {SHORT_MODEL_NAMES[LLAMA]} and "
+        f"{SHORT_MODEL_NAMES[QWEN]}"
     )
     legend_names = [style.name for style in styles.values()]
     text = build_curves_caption(runs, [table], *notes)
@@ -238,7 +240,8 @@ def draw_paper_figure_3(runs: Runs, x: XAxis) -> Drawing:
     notes += list_scored_sample_notes(runs)
     if models:
         notes.append(
-            f"{_describe_paper_source(3)}; the entropies of {SHORT_MODEL_NAMES[LLAMA]} show the order of methods, not a level in nats"
+            f"{_describe_paper_source(3)}; the entropies of {SHORT_MODEL_NAMES[LLAMA]} show the order of methods, not "
+            "a level in nats"
         )
     legend_names = [style.name for style in styles.values()]
     text = build_caption(runs, *notes, band=False)

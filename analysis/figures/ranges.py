@@ -98,7 +98,8 @@ def split_by_grid_cell(table: pd.DataFrame) -> dict[str, pd.DataFrame]:
 
 
 def add_off_axis_arrows(
-    figure: SubplotGrid, table: pd.DataFrame, styles: Mapping[str, SeriesStyle], limits: Sequence[float], row: int, column: int,
+    figure: SubplotGrid, table: pd.DataFrame, styles: Mapping[str, SeriesStyle],
+    limits: Sequence[float], row: int, column: int,
     across: bool = False, **axis: Any,
 ) -> None:  # fmt: skip
     """Draws an arrow at the edge for each series of `table` that exceeds `limits`, and adds a note to the caption.

@@ -67,7 +67,10 @@ def _check_identical_runs(cells: Sequence[StudyCell]) -> Iterable[str]:
         if len(copies) > 1:
             variants = {cell.variant for cell in copies}
             cause = "the seed" if len(variants) == 1 else "the variant"
-            yield f"{format_run_list(copies)} logged identical values: {cause} changed nothing, or these are copies of one run"
+            yield (
+                f"{format_run_list(copies)} logged identical values: {cause} changed nothing, or these are copies of "
+                "one run"
+            )
 
 
 def _hash_metrics(run: LoggedRun) -> str | None:
@@ -98,7 +101,10 @@ def _check_late_starts(cells: Sequence[StudyCell]) -> Iterable[str]:
     curves = [cell for cell in cells if cell.run.has_curves]
     end = min((cell.run.last_step for cell in curves if cell.state == "done"), default=0)
     if late := [cell for cell in curves if cell.run.first_step > end > 0]:
-        yield f"the logs of {format_run_list(late)} begin after step {end}, where another run ends: compare them with --of"
+        yield (
+            f"the logs of {format_run_list(late)} begin after step {end}, where another run ends: compare them with "
+            "--of"
+        )
 
 
 def _check_problem_sets(cells: Sequence[StudyCell]) -> Iterable[str]:
@@ -120,7 +126,9 @@ def _check_mixed_units(cells: Sequence[StudyCell]) -> Iterable[str]:
         shares = [cell for value, cell in highest if 0 < value <= 1]
         percentages = [cell for value, cell in highest if 5 < value <= 100]
         if shares and percentages:
-            yield f"{key} is at most 1 for {format_run_list(shares)}, and may be in percent for the others: use one unit"
+            yield (
+                f"{key} is at most 1 for {format_run_list(shares)}, and may be in percent for the others: use one unit"
+            )
             return
 
 
@@ -176,7 +184,10 @@ def _check_unused_columns(cells: Sequence[StudyCell]) -> Iterable[str]:
 def _check_repeated_steps(cells: Sequence[StudyCell]) -> Iterable[str]:
     repeating = [cell for cell in cells if cell.run.repeated]
     if repeating:
-        yield f"{format_run_list(repeating)} logged steps twice: after a resume the later value counts, and otherwise the mean"
+        yield (
+            f"{format_run_list(repeating)} logged steps twice: after a resume the later value counts, and otherwise "
+            "the mean"
+        )
 
 
 def _check_settings(cells: Sequence[StudyCell]) -> tuple[list[str], list[str]]:

@@ -42,7 +42,8 @@ def unify_variant_spellings(runs: VariantsAndSeeds) -> tuple[dict[str, str], lis
         (merged.get(name, name), -1 - index if seed is None else seed) for index, (name, seed) in enumerate(runs)
     ]
     return merged, warnings + [
-        f"{join_truncated(list(map(repr, names)), 4)} count as different variants: use one spelling if they are the same"
+        f"{join_truncated(list(map(repr, names)), 4)} count as different variants: use one spelling if they are the "
+        "same"
         for names in _group_similar_names(respelled, lambda name: normalize_column_name(name).rstrip(".,;"))
     ]
 

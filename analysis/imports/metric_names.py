@@ -181,8 +181,8 @@ def _iter_reward_warnings(runs: Sequence[LoggedRun], names: Mapping[str, str]) -
         yield f"{join_truncated(scores, 2)} is no accuracy: verl has copied the reward, which gives partial credit"
     if filtered := list_post_filter_results(runs):
         yield (
-            f"{join_truncated([run.name or run.source for run in runs if _uses_group_filter(run)], 3)} logged training metrics such as "
-            f"{filtered[0]} after a filter dropped groups: compare held-out results instead"
+            f"{join_truncated([run.name or run.source for run in runs if _uses_group_filter(run)], 3)} logged "
+            f"training metrics such as {filtered[0]} after a filter dropped groups: compare held-out results instead"
         )
 
 

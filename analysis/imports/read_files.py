@@ -51,7 +51,8 @@ def read_or_detect_study(
     if study_files := [file for file in files.values() if file is not None]:
         if other := next((source for source, file in files.items() if file is None), None):
             raise ConfigError(
-                f"{redact_credentials(other)} is not part of {study_files[0]}: add it there under sources, or leave it out"
+                f"{redact_credentials(other)} is not part of {study_files[0]}: add it there under sources, or leave "
+                "it out"
             )
         return read_described_study(load_study_files(study_files, options), name, progress)
     unused = list(dict.fromkeys(filter(None, map(_check_unused_study_file, sources))))

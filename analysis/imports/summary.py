@@ -63,7 +63,10 @@ def _describe_run_counts(study: ImportedStudy) -> str:
     count = len(cells) + len({cell.point for cell in study.cells if cell.is_reference})
     variants = pluralize(len({cell.variant for cell in study.cells}), "variant")
     axes = [f"{pluralize(len({cell.axes.get(axis) for cell in cells}), 'value')} of {axis}" for axis in study.axes]
-    return f"Read {pluralize(count, 'run')}: {', '.join([variants, *axes, *_describe_seeds(cells), _describe_last_steps(cells)])}."
+    return (
+        f"Read {pluralize(count, 'run')}: "
+        f"{', '.join([variants, *axes, *_describe_seeds(cells), _describe_last_steps(cells)])}."
+    )
 
 
 def _describe_seeds(cells: Sequence[StudyCell]) -> list[str]:

@@ -17,8 +17,8 @@ from minrl.analysis.statistics.means import ALPHA, Array
 
 MIN_CHANGE = 0.5  # the smallest change that is listed, as a share of a problem's responses
 LISTING_RULE = (
-    f"A problem is listed if its share of correct responses differs by {100 * MIN_CHANGE:.0f} points or more, and sampling "
-    "cannot explain this (Fisher's exact test, corrected for all problems)."
+    f"A problem is listed if its share of correct responses differs by {100 * MIN_CHANGE:.0f} points or more, and "
+    "sampling cannot explain this (Fisher's exact test, corrected for all problems)."
 )
 _RUN_COLUMNS = ["base", "seed"]
 

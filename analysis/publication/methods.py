@@ -37,13 +37,15 @@ _TEST_DESCRIPTIONS = {
     ComparisonMethod.paired: "we paired runs by seed, and used a two-sided paired t test",
     ComparisonMethod.welch: "we used a two-sided Welch's t test, without pairing the runs",
     ComparisonMethod.repeats: (
-        f"we made no test, which needs {MIN_UNITS} runs on each side, and report the range in which 95% of repeated runs "
-        "would differ, estimated from the side with more runs"
+        f"we made no test, which needs {MIN_UNITS} runs on each side, and report the range in which 95% of repeated "
+        "runs would differ, estimated from the side with more runs"
     ),
     ComparisonMethod.problems: (
         "we report a 95% t interval over problems, which applies to the two compared models and not to other seeds"
     ),
-    ComparisonMethod.numbers: "we report differences without a test, because the runs do not show how much a repeat would differ",
+    ComparisonMethod.numbers: (
+        "we report differences without a test, because the runs do not show how much a repeat would differ"
+    ),
 }
 _EVAL_FORMATS = {"accuracy": "{}", "shots": "{}-shot", "limit": "limit {}"}  # settings that evaluation tools record
 
@@ -277,7 +279,10 @@ def _describe_statistical_tests(results: PublicationResults) -> Iterator[str]:
         looks = results.comparisons.looks.sizes
         yield "Confidence intervals have a level of 95%, and are not corrected for multiple comparisons."
         if len(looks) > 1:
-            yield f"Tests and intervals are corrected for analyses planned after {join_with_conjunction(looks)} seeds (Pocock)."
+            yield (
+                f"Tests and intervals are corrected for analyses planned after {join_with_conjunction(looks)} seeds "
+                "(Pocock)."
+            )
 
 
 def _describe_test_scope(
@@ -289,7 +294,8 @@ def _describe_test_scope(
         endpoints = [difference.endpoint for difference in members if difference.of == variant]
         is_all = len(endpoints) == sum(difference.of == variant for difference in compared)
         by_endpoints.setdefault("" if is_all else f" in {join_with_conjunction(endpoints)}", []).append(variant)
-    return f"for {' and for '.join(_join_variant_names(results, variants) + scope for scope, variants in by_endpoints.items())}, "
+    subjects = [_join_variant_names(results, variants) + scope for scope, variants in by_endpoints.items()]
+    return f"for {' and for '.join(subjects)}, "
 
 
 def _list_tuning_records(results: PublicationResults) -> list[tuple[Mapping[str, Any], pd.DataFrame]]:
@@ -363,7 +369,8 @@ def _describe_collapsed_runs(results: PublicationResults) -> Iterator[str]:
     column = (results.main or results.columns)[0]
     runs = [run for difference in results.differences for run in difference.accounts]
     effects = [
-        f"{format_effect_with_error(rest)} instead of {format_effect_with_error(ranked.difference)} for {results.names[rest.of]}"
+        f"{format_effect_with_error(rest)} instead of {format_effect_with_error(ranked.difference)} for "
+        f"{results.names[rest.of]}"
         for ranked in column.ranked
         if (rest := ranked.difference.without_collapsed) is not None
     ]
@@ -382,7 +389,10 @@ def _describe_collapsed_runs(results: PublicationResults) -> Iterator[str]:
     if effects:
         is_tested = any(ranked.difference.is_tested for ranked in column.ranked)
         half = f" ({PLUS_MINUS} half of the 95% interval)" if is_tested else ""
-        yield f"Without them, the difference in {column.ranked[0].difference.endpoint} is {join_with_conjunction(effects)}{half}."
+        yield (
+            f"Without them, the difference in {column.ranked[0].difference.endpoint} is "
+            f"{join_with_conjunction(effects)}{half}."
+        )
 
 
 def _describe_caveats(results: PublicationResults) -> Iterator[str]:

@@ -119,7 +119,8 @@ def select_by_seeds(runs: Runs, seeds: Collection[int]) -> Runs:
     is_selected = runs.runs["seed"].isin(seeds)
     if not is_selected.any():
         raise ConfigError(
-            f"sweep {runs.sweep!r} has no run of seed {_format_seeds(seeds)}: it has {format_seed_ranges(runs.runs['seed'].unique())}"
+            f"sweep {runs.sweep!r} has no run of seed {_format_seeds(seeds)}: it has "
+            f"{format_seed_ranges(runs.runs['seed'].unique())}"
         )
     table = runs.runs[is_selected].reset_index(drop=True)
     look_seeds = sorted(map(int, runs.runs["seed"].unique()))[: max(runs.looks, default=0)]

@@ -91,7 +91,7 @@ class OpenStep(Step):
         Returns:
             The metrics that a trial would log.
         """
-        metrics = end_step(self._tally, self._progress)
+        metrics = end_step(self._tracker, self._progress)
         self._log_new_warnings(is_over=False)
         self._begin_next_step(self._parts)
         return metrics
@@ -99,8 +99,8 @@ class OpenStep(Step):
     def close(self) -> None:
         """Frees the models, and logs the remaining warnings about your method."""
         close_components(self._parts)
-        if self._audit:
-            self._audit.end()
+        if self._checker:
+            self._checker.end()
         self._log_new_warnings(is_over=True)
 
     def __enter__(self) -> Self:

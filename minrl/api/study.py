@@ -74,7 +74,10 @@ class Study(StudyRuns):
     def __repr__(self) -> str:
         runs = self.runs
         names = ", ".join(source.sweep for source in self._sources)
-        return f"<Study {names}: {pluralize(len(runs), 'run')} of {join_truncated(list(dict.fromkeys(runs['variant'])), 8)}>"
+        return (
+            f"<Study {names}: {pluralize(len(runs), 'run')} of "
+            f"{join_truncated(list(dict.fromkeys(runs['variant'])), 8)}>"
+        )
 
     @property
     def runs(self) -> pd.DataFrame:

@@ -37,7 +37,12 @@ def status_command(
 
     from minrl.analysis.runs import IMPORTED
     from minrl.analysis.runs.source import parse_archive_source
-    from minrl.cli.status_tables import print_archive_status, print_sweep_history, print_sweep_status, watch_sweep
+    from minrl.cli.status_tables import (
+        print_archive_status,
+        print_sweep_history,
+        print_sweep_status,
+        watch_until_finished,
+    )
     from minrl.core.errors import ConfigError
     from minrl.core.terminal import open_console
     from minrl.sweeps.planning.ledger import list_sweep_names, make_no_sweep_error, read_ledger
@@ -71,7 +76,7 @@ def status_command(
         print(json.dumps(records, indent=1))
     elif shared_folder is None and names:
         print_sweep_history(runs_dir, console)
-    elif shared_folder is not None and (not watch or watch_sweep(shared_folder, console)):
+    elif shared_folder is not None and (not watch or watch_until_finished(shared_folder, console)):
         print_sweep_status(shared_folder.path, trials, console)
 
 

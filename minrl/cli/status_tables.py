@@ -15,8 +15,7 @@ from minrl.sweeps.planning.trials import read_plan
 from minrl.sweeps.progress.history import list_submitted_sweeps
 from minrl.sweeps.progress.matrix import render_status_matrix
 from minrl.sweeps.progress.table import build_trial_table, format_state_counts, print_trial_details
-from minrl.sweeps.progress.views import SweepProgress, load_progress_timing
-from minrl.sweeps.progress.views import watch_sweep as watch
+from minrl.sweeps.progress.views import SweepProgress, load_progress_timing, watch_sweep
 from minrl.sweeps.running.repair.leftovers import is_sweep_running
 from minrl.sweeps.storage.shared_folder import SharedFolder
 
@@ -61,7 +60,7 @@ def print_trial_rows(name: str, description: str, rows: Sequence[TrialRow], tria
     print_trial_details(rows, console)
 
 
-def watch_sweep(shared: SharedFolder, console: Console) -> bool:
+def watch_until_finished(shared: SharedFolder, console: Console) -> bool:
     """Shows a sweep's progress until no process runs it any more. Returns False if Ctrl-C ended it earlier."""
     sweep_dir = shared.path
     plan = read_plan(sweep_dir)
@@ -74,7 +73,7 @@ def watch_sweep(shared: SharedFolder, console: Console) -> bool:
         console.print(progress.description, soft_wrap=True)
     try:
         with shared.keep_refreshed():
-            watch(console, progress, partial(is_sweep_running, shared))
+            watch_sweep(console, progress, partial(is_sweep_running, shared))
     except KeyboardInterrupt:
         return False
     return True

@@ -78,8 +78,8 @@ def check_value_count(num_values: int, file_bytes: int) -> None:
         raise LimitError(f"it has {num_values:,} values, more than the limit of {MAX_VALUES:,}: split it into parts")
     if num_values > max(ALWAYS_ALLOWED_VALUES, MAX_VALUES_PER_BYTE * file_bytes):
         raise LimitError(
-            f"it expands to {num_values:,} values, more than the limit of {MAX_VALUES_PER_BYTE:,} for each byte of the file: "
-            "remove empty or repeated cells"
+            f"it expands to {num_values:,} values, more than the limit of {MAX_VALUES_PER_BYTE:,} for each byte of "
+            "the file: remove empty or repeated cells"
         )
 
 

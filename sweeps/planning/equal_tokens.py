@@ -34,8 +34,9 @@ def describe_sparse_evaluations(trials: Sequence[PlannedTrial]) -> Iterator[str]
             intervals.append(max(1, int(max_interval / 2)))
     if ratios:
         yield (
-            f"{join_truncated(list(ratios), 3)} may sample {max(ratios.values()):.3g} times as much as the cheapest trial, and "
-            f"the evaluations are then too sparse for a test at equal tokens: set evaluation.every={min(intervals)}"
+            f"{join_truncated(list(ratios), 3)} may sample {max(ratios.values()):.3g} times as much as the cheapest "
+            "trial, and the evaluations are then too sparse for a test at equal tokens: set "
+            f"evaluation.every={min(intervals)}"
         )
 
 

@@ -31,8 +31,9 @@ def describe_evaluation_mismatches(trials: Sequence[PlannedTrial]) -> Iterator[s
         values = [effective_sampling_values(flat_config)[quantity] for flat_config in settings]
         if len(set(values)) > 1:
             yield (
-                f"the evaluations would differ in their {quantity.words} ({_format_examples(_group_by_variant(variants, values))}), "
-                f"so a trial could win without learning: add {quantity.suggest_override(values)} for all variants"
+                f"the evaluations would differ in their {quantity.words} "
+                f"({_format_examples(_group_by_variant(variants, values))}), so a trial could win without learning: "
+                f"add {quantity.suggest_override(values)} for all variants"
             )
     differing = []
     for name in dict.fromkeys(name for flat_config in settings for name in flat_config):
@@ -42,8 +43,8 @@ def describe_evaluation_mismatches(trials: Sequence[PlannedTrial]) -> Iterator[s
                 differing.append(name)
     if differing:
         yield (
-            f"the variants would be evaluated with another {join_truncated(differing, 3)}: give all the same, or compare them "
-            "with --accept-differences"
+            f"the variants would be evaluated with another {join_truncated(differing, 3)}: give all the same, or "
+            "compare them with --accept-differences"
         )
 
 

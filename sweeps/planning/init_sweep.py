@@ -64,7 +64,10 @@ def init_sweep_file(
     except ConfigError as error:
         raise ConfigError(str(error).replace(spec.source, f"{name} at scale {spec.scale}")) from error
     written_files = write_new_sweep_file(file, format_commented_sweep(original, spec, notes), original)
-    counts = f"{pluralize(len(spec.variants), 'variant')}, {pluralize(len(spec.seeds), 'seed')}, {pluralize(len(trials), 'trial')}"
+    counts = (
+        f"{pluralize(len(spec.variants), 'variant')}, {pluralize(len(spec.seeds), 'seed')}, "
+        f"{pluralize(len(trials), 'trial')}"
+    )
     console.print(f"wrote {', '.join(map(str, written_files))}: {counts}", soft_wrap=True)
     for note in notes:
         print_warning(note, console)
@@ -108,12 +111,13 @@ def _print_cost(spec: SweepSpec, trials: Sequence[PlannedTrial], console: Consol
     totals = forecast_sweep_totals(trials)
     if totals.seconds is None:
         lines = [
-            f"estimate: {format_byte_size(totals.disk_bytes)} of disk space, and no GPU. The rehearsal measures the time"
+            f"estimate: {format_byte_size(totals.disk_bytes)} of disk space, and no GPU. The rehearsal measures the "
+            "time"
         ]
     else:
         lines = [
-            f"estimate: {totals.describe_gpu_hours(spec.price)}; about {format_duration(totals.seconds)} on {totals.machine}; "
-            f"{format_byte_size(totals.disk_bytes)} of disk space",
+            f"estimate: {totals.describe_gpu_hours(spec.price)}; about {format_duration(totals.seconds)} on "
+            f"{totals.machine}; {format_byte_size(totals.disk_bytes)} of disk space",
             FORECAST_NOTE,
         ]
         if totals.seconds > LONG_SWEEP_S:

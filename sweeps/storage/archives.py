@@ -116,7 +116,8 @@ def explain_archive_misses(archives: Sequence[str], trials: Sequence[PlannedTria
         reason = reasons.get(trial.identity.trial_id) or _explain_absence(stored, trial)
         names.setdefault(reason, []).append(trial.identity.run_name)
     return [
-        f"{pluralize(len(run_names), 'trial')} not reused from {', '.join(archives)} ({join_truncated(run_names, 2)}): {reason}"
+        f"{pluralize(len(run_names), 'trial')} not reused from {', '.join(archives)} "
+        f"({join_truncated(run_names, 2)}): {reason}"
         for reason, run_names in names.items()
     ]
 

@@ -301,7 +301,8 @@ def _call_with_retries(request: Callable[[], T]) -> T:
             if error.filename:  # a local file
                 raise
             raise MachineError(
-                f"the storage denied access ({_format_error(error)}): renew its credentials, and run the same command again"
+                f"the storage denied access ({_format_error(error)}): renew its credentials, and run the same command "
+                "again"
             ) from error
         except Exception as error:  # each service has its own errors
             if time.monotonic() > deadline:

@@ -14,7 +14,7 @@ from minrl.sweeps.storage.objects import ObjectStorage, SyncedFolder
 from minrl.sweeps.storage.stopping import STOP_FILE, is_sweep_stop_requested
 from minrl.sweeps.storage.trial import BASES_DIR, STOP_OBJECT, download_base_model, has_base_model, upload_base_model
 from minrl.trainer.records.directory import POLICIES_DIR
-from minrl.trainer.records.stop_request import STOP_FILE as STOP
+from minrl.trainer.records.stop_request import STOP_FILE as TRIAL_STOP_FILE
 
 log = logging.getLogger(__name__)
 
@@ -83,9 +83,9 @@ class StorageSync:
 
     def _upload_stop_requests(self) -> None:
         """Copies requests to stop a trial to the storage, where the trial's node looks for them."""
-        for file in self._sweep_dir.glob(f"*/{STOP}"):
+        for file in self._sweep_dir.glob(f"*/{TRIAL_STOP_FILE}"):
             if (trial := file.parent.name) not in self._stopped:
-                self._storage.upload(file, f"{self._sweep_dir.name}/{trial}/{STOP}")
+                self._storage.upload(file, f"{self._sweep_dir.name}/{trial}/{TRIAL_STOP_FILE}")
                 self._stopped.add(trial)
 
     def _upload_base_models(self) -> None:

@@ -18,26 +18,26 @@ PACKAGES = (
 MODULES = ("sweeps.studies.rehearsal.display", "sweeps.studies.rehearsal.totals")
 # These catch the errors of the others.
 GUARDS = (
-    "gpus_to_reserve",
-    "tell",
+    "choose_gpu_reservations",
+    "send_notification",
     "open_nonfatal_view",
     "NonfatalView",
-    "shown_progress",
-    "_NonfatalShow",
-    "shown_base_training",
+    "open_trial_display",
+    "_NonfatalDisplay",
+    "open_base_training_display",
 )
 # These store states, count problems, find files or pass a line to the console.
 NO_DISPLAYS = (
-    "end_run",
-    "final_state",
-    "with_error",
-    "variant_of",
+    "finish_mlflow_sweep_run",
+    "get_final_mlflow_state",
+    "mark_failed_if_error",
+    "get_grid_cell_name",
     "with_settings",
-    "evaluated",
-    "config_file",
-    "fetch_config",
+    "count_eval_problems",
+    "find_model_config_file",
+    "fetch_model_config",
     "has_known_shape",
-    "warn",
+    "print_warning",
 )
 
 

@@ -13,7 +13,7 @@ pytestmark = [pytest.mark.vllm, pytest.mark.skipif(not _has_vllm_for_cpus(), rea
 
 ADVANTAGES_ON_CPU = (
     "import torch; from minrl.trainer.engines.forward_backward import MicroBatchRunner; "
-    "MicroBatchRunner._advantages = lambda self, samples: torch.ones(len(samples))"
+    "MicroBatchRunner._stack_advantages = lambda self, samples: torch.ones(len(samples))"
 )
 
 
@@ -40,7 +40,7 @@ def test_a_rehearsal_that_mixes_devices_fails(tmp_path: Path, monkeypatch: pytes
     report, log = rehearse_scale(tmp_path, "paper_24gb", "rollout=native", "rollout.sleep=false")
     assert report["failures"]
     assert read_events("mixed") == ["mul"], log
-    assert "in token_terms" in log
+    assert "in compute_token_losses" in log
 
 
 def test_the_simulated_sleep_keeps_only_registered_buffers() -> None:

@@ -48,8 +48,8 @@ def call_loss_function(function: CustomFunction, inputs: LossInputs) -> CustomLo
         raise ConfigError(f"{function.given} must return a tensor, or a tensor and a dictionary of metrics")
     if loss.shape not in (shape, shape[:1]):
         raise ConfigError(
-            f"{function.given} returned {_describe_shape(loss)}, but must return the loss of each token, here {list(shape)}: "
-            "minrl averages it as algorithm.loss_agg_mode sets"
+            f"{function.given} returned {_describe_shape(loss)}, but must return the loss of each token, here "
+            f"{list(shape)}: minrl averages it as algorithm.loss_agg_mode sets"
         )
     totals: dict[str, Tensor] = {}
     for name, value in metrics.items():

@@ -10,7 +10,7 @@ import traceback
 from collections.abc import Callable, Iterable, Iterator
 from contextlib import nullcontext, suppress
 from dataclasses import replace
-from functools import cache
+from functools import cache, partial
 from itertools import dropwhile
 from pathlib import Path
 from textwrap import shorten
@@ -102,8 +102,8 @@ def _check_advantage(algorithm: AlgorithmConfig, sizes: list[int]) -> None:
         greedy = [1.0 if function.needs_greedy and n == sizes[0] else None] * len(groups)
         context = f", for a group of {n}" + ("" if n == sizes[0] else " (evaluation.k), whose advantages are recorded")
         advantages, metrics = _call_reporting_errors(
-            function, lambda: compute_custom_advantages(groups, rewards, greedy, algorithm), context
-        )  # noqa: B023
+            function, partial(compute_custom_advantages, groups, rewards, greedy, algorithm), context
+        )
         _check_metric_names(function, map(keys.batch_key, {name for logged in metrics for name in logged}))
         if n == sizes[0] and n > 1 and not any(map(any, advantages)):
             raise ConfigError(f"{function.given} gives every response the advantage 0, so nothing would be learned")

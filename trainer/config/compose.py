@@ -361,7 +361,8 @@ def _check_override_key(override: str) -> None:
         _check_preset_exists(key, override.split("=", 1)[1])
     elif not is_free_form(key) and key not in _all_setting_keys():
         raise ConfigError(
-            f"unknown key {key!r}{suggest_key_for_alias(key) or did_you_mean(key, [*PRESET_GROUPS, *_all_setting_keys()])}"
+            "unknown key "
+            f"{key!r}{suggest_key_for_alias(key) or did_you_mean(key, [*PRESET_GROUPS, *_all_setting_keys()])}"
         )
 
 

@@ -109,7 +109,8 @@ def check_placeholder_names(command: str, values: Collection[str]) -> None:
     for name in list_placeholder_names(command):
         if name not in known:
             raise ConfigError(
-                f"the command names {{{name}}}, which has no value{did_you_mean(name, known)}; known: {', '.join(known)}"
+                f"the command names {{{name}}}, which has no value{did_you_mean(name, known)}; known: "
+                f"{', '.join(known)}"
             )
 
 

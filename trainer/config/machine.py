@@ -81,7 +81,8 @@ def check_wandb_installed(config: TrialConfig) -> None:
     """Raises `MissingError` if a trial logs to W&B and its client is missing."""
     if config.tracking.wandb and find_spec("wandb") is None:
         raise MissingError(
-            f"tracking.wandb=true needs the package wandb, which is not installed: run {format_install_command('wandb')}"
+            "tracking.wandb=true needs the package wandb, which is not installed: run "
+            f"{format_install_command('wandb')}"
         )
 
 

@@ -34,15 +34,18 @@ class SettingRole(Enum):
 _PATTERNS_BY_ROLE = {
     SettingRole.sampling: "rollout.temperature rollout.max_response_length evaluation.temperature evaluation.top_p "
     "evaluation.max_response_length task.max_turns evaluation.max_turns",
-    SettingRole.grading: "task.params.instruction task.params.system task.params.chat task.params.take task.params.expects "
+    SettingRole.grading: "task.params.instruction task.params.system task.params.chat "
+    "task.params.take task.params.expects "
     "task.params.tolerance task.params.checker task.tools task.tool_params.* task.stops model.chat_template_kwargs.* "
     "task.params.question task.params.question_file task.params.answer task.params.answer_format task.params.choices",
     SettingRole.reward: "task.reward* task.correct_*",
     SettingRole.problems: "task.name task.params.eval* task.params.*heldout* task.params.seed task.params.levels.* "
     "task.params.largest evaluation.tuning",
-    SettingRole.model: "model.path model.fetched model.contents model.architecture model.*_size model.num_* model.base.* "
+    SettingRole.model: "model.path model.fetched model.contents model.architecture "
+    "model.*_size model.num_* model.base.* "
     "model.sft.* model.initializer_range model.rope_theta model.tie_embeddings",
-    SettingRole.none: "seed scale algorithm.* optim.* trainer.* tracking.* program.* resources.* task.data.* model.others.* "
+    SettingRole.none: "seed scale algorithm.* optim.* trainer.* tracking.* program.* resources.* "
+    "task.data.* model.others.* "
     "model.lora_* model.base_seed rollout.n rollout.prompts_per_step rollout.refresh_every evaluation.every "
     "rollout.score_problems rollout.resample_ahead "
     "evaluation.k evaluation.final_k evaluation.*problems evaluation.average_power",

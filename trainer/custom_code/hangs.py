@@ -63,8 +63,8 @@ def interrupt_hangs(limit_s: float) -> Iterator[Callable[[], None]]:
             restart()
     except _Interruption as interruption:
         raise ServiceError(
-            f"grading has not returned within {limit_s:g} s, at {format_error_location(interruption)}: give that code a time "
-            "limit, or raise task.hang_timeout_s"
+            f"grading has not returned within {limit_s:g} s, at {format_error_location(interruption)}: give that code "
+            "a time limit, or raise task.hang_timeout_s"
         ) from interruption
     finally:
         signal.setitimer(signal.ITIMER_VIRTUAL, 0)

@@ -113,17 +113,18 @@ class SideEffectMonitor:
         lines = []
         if changed := [name for name, current in self._take_snapshot().items() if self._is_changed(name, current)]:
             lines.append(
-                f"custom code changes {join_truncated(changed, 3)}, which no checkpoint has, so a resumed trial may differ. Keep "
-                "such values in step.state of a step function (algorithm.step), or use functools.cache for a cache"
+                f"custom code changes {join_truncated(changed, 3)}, which no checkpoint has, so a resumed trial may "
+                "differ. Keep such values in step.state of a step function (algorithm.step), or use functools.cache "
+                "for a cache"
             )
         elif differs:
             lines.append(
-                f"a step that was taken twice differs in {join_truncated(differs, 3)}, so a resumed trial may differ, too. Custom "
-                "code must keep its values in step.state, and draw random numbers from step.rng"
+                f"a step that was taken twice differs in {join_truncated(differs, 3)}, so a resumed trial may differ, "
+                "too. Custom code must keep its values in step.state, and draw random numbers from step.rng"
             )
         return lines + [
-            f"{key.removeprefix(FILE_KEY_PREFIX)} changed while the trial ran. It counts as an output, so later changes to it "
-            "start no new trial"
+            f"{key.removeprefix(FILE_KEY_PREFIX)} changed while the trial ran. It counts as an output, so later "
+            "changes to it start no new trial"
             for key in self.written_files()
         ]
 

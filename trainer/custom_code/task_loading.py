@@ -193,8 +193,9 @@ def _import_installed_task(name: str) -> Any:
     known = _task_entry_points()
     if name not in known:
         raise ConfigError(
-            f"unknown task.name={name}{did_you_mean(name, sorted(known))}; installed: {', '.join(sorted(known)) or 'none'} "
-            "(a new entry point counts once its package is installed again); name a custom class as module:Class"
+            f"unknown task.name={name}{did_you_mean(name, sorted(known))}; installed: "
+            f"{', '.join(sorted(known)) or 'none'} (a new entry point counts once its package is installed again); "
+            "name a custom class as module:Class"
         )
     return import_attribute(f"task.name={name}", known[name].module, known[name].attr)
 

@@ -124,8 +124,9 @@ def read_data_file(
     )
     if with_comma and expects != EXPRESSION and uses_decimal_commas([problem.answer for problem in distinct]):
         raise ConfigError(
-            f"{_format_row_label(path, with_comma)}: {with_comma.answer!r} seems to have {describe_corrupted_number(with_comma.answer)}. If such "
-            "answers are lists, add task.params.expects=expression"
+            f"{_format_row_label(path, with_comma)}: {with_comma.answer!r} seems to have "
+            f"{describe_corrupted_number(with_comma.answer)}. If such answers are lists, add "
+            "task.params.expects=expression"
         )
     if len(non_numeric) > (1 - MIN_MATCHING_SHARE) * len(distinct):
         return file
@@ -194,7 +195,10 @@ def drop_exact_duplicates(problems: Sequence[PreparedProblem]) -> list[PreparedP
 
 def _make_non_numeric_row(path: Path, problem: PreparedProblem) -> BadRow:
     cause = describe_corrupted_number(problem.answer) or "the other answers are numbers"
-    message = f"{_format_row_label(path, problem)}: {problem.answer!r} is no number ({cause}): {_suggest_prepare_command(path)}"
+    message = (
+        f"{_format_row_label(path, problem)}: {problem.answer!r} is no number ({cause}): "
+        f"{_suggest_prepare_command(path)}"
+    )
     return BadRow("unparsable_gold", problem.id, problem.answer, message)
 
 

@@ -95,7 +95,8 @@ def require_prepared_file(path: Path) -> Path:
     non_text = [name for name in present if not _is_string_type(parquet.schema_arrow.field(name).type)]
     if non_text:
         raise ConfigError(
-            f"{file}: column {non_text[0]} holds {parquet.schema_arrow.field(non_text[0]).type}, not text: {PREPARE_HINT}"
+            f"{file}: column {non_text[0]} holds {parquet.schema_arrow.field(non_text[0]).type}, not text: "
+            f"{PREPARE_HINT}"
         )
     if parquet.metadata.num_rows == 0:
         raise ConfigError(f"{file} has no rows: {PREPARE_HINT}")

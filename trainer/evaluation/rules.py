@@ -175,7 +175,8 @@ def _adapt_rules_to_problems(name: str, task: Task, settings: TaskConfig, shared
         and not any(problem.hidden for problem in shared.problems)
     ):
         raise ConfigError(
-            f"the task of {name} replies to problems with a hidden text, and these problems have none: {SINGLE_TURN_HINT}"
+            f"the task of {name} replies to problems with a hidden text, and these problems have none: "
+            f"{SINGLE_TURN_HINT}"
         )
     if find_reply_method(task):
         warnings.append(f"{settings.name} replies to problems that are not its own. If it cannot, {SINGLE_TURN_HINT}")

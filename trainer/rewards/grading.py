@@ -128,13 +128,14 @@ def _call_verify_all(task: BatchVerifier, rollouts: Sequence[Rollout], config: T
         error = failed.error
         if isinstance(error, TypeError) and "NoneType" in str(error):  # TRL's functions may return None
             raise ConfigError(
-                f"{method_name} met a reward of None ({format_error_location(error)}: {error}): return a number for every "
-                "response, e.g. 0.0"
+                f"{method_name} met a reward of None ({format_error_location(error)}: {error}): return a number for "
+                "every response, e.g. 0.0"
             ) from error
         raise make_custom_code_error(method_name, error, "return a result for every response") from error
     if not hasattr(returned, "__len__"):
         raise ConfigError(
-            f"{method_name} returned {truncate_for_message(repr(returned))}: return a list with one result for each response"
+            f"{method_name} returned {truncate_for_message(repr(returned))}: return a list with one result for each "
+            "response"
         )
     if len(returned) != len(pairs):
         raise ConfigError(f"{method_name} returned {len(returned)} verdicts for {len(pairs)} responses")
@@ -153,8 +154,8 @@ def _validate_grade(task: Task, problem: Problem, result: object, has_scores: bo
         raise ConfigError(f"{_describe_grade(task, problem, result)}: return a minrl.Verdict, {hint}")
     if isinstance(result, Graded) and not is_finite_number(result.score):
         raise ConfigError(
-            f"{_format_task_name(task)} gave problem {problem.id!r} the score {result.score}: return a finite number for every "
-            "response, e.g. 0.0"
+            f"{_format_task_name(task)} gave problem {problem.id!r} the score {result.score}: return a finite number "
+            "for every response, e.g. 0.0"
         )
     if not isinstance(result, Graded) or not isinstance(result.verdict, Verdict):
         raise ConfigError(
@@ -169,8 +170,8 @@ def _validate_grade(task: Task, problem: Problem, result: object, has_scores: bo
     threshold = getattr(task, "threshold", None)  # with None, `grade_rollouts` decides
     if threshold is not None and (result.verdict is Verdict.correct) != bool(result.score >= threshold):
         raise ConfigError(
-            f"{_describe_grade(task, problem, result)}, but its threshold is {threshold:g}: return Verdict.correct for scores "
-            "from there on, and only for these"
+            f"{_describe_grade(task, problem, result)}, but its threshold is {threshold:g}: return Verdict.correct "
+            "for scores from there on, and only for these"
         )
     return Graded(
         result.verdict,

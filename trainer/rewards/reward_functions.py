@@ -230,7 +230,8 @@ def _require_reward_list(function: RewardFunction, returned: Any, count: int) ->
     is_list = (isinstance(returned, Sequence) and not isinstance(returned, str)) or getattr(returned, "ndim", 0) > 0
     if not is_list:
         raise ConfigError(
-            f"{function.given} returned {truncate_for_message(repr(returned))}: return a list with a number per response"
+            f"{function.given} returned {truncate_for_message(repr(returned))}: return a list with a number per "
+            "response"
         )
     if len(returned) != count:
         raise ConfigError(

@@ -65,11 +65,11 @@ class Step:
         >>> train_on_correct(step)
     """
 
-    def __init__(self, parts: TrialComponents, tally: StepTracker) -> None:
+    def __init__(self, parts: TrialComponents, tracker: StepTracker) -> None:
         self._parts = parts
-        self._tally = tally
-        self._collector = tally.collector
-        self._audit = tally.audit
+        self._tracker = tracker
+        self._collector = tracker.collector
+        self._checker = tracker.checker
 
     def __setattr__(self, name: str, value: object) -> None:
         if not name.startswith("_"):
@@ -87,8 +87,8 @@ class Step:
     def config(self) -> TrialConfig:
         """The trial's settings, such as ``config.trainer.steps``. Changing one is an error."""
         config = copy.deepcopy(self._parts.config)
-        if self._audit:
-            self._audit.watch_config(config)
+        if self._checker:
+            self._checker.watch_config(config)
         return config
 
     @property
@@ -120,8 +120,8 @@ class Step:
         return self._watch_problem_list("batch", self._parts.order.batch(self.number))
 
     def _watch_problem_list(self, name: str, problems: list[Problem]) -> list[Problem]:
-        if self._audit:
-            self._audit.watch_problem_list(name, problems)
+        if self._checker:
+            self._checker.watch_problem_list(name, problems)
         return problems
 
     @property
@@ -164,18 +164,18 @@ class Step:
         """
         sampling = self._sampling_for_temperature(temperature)
         groups = self._sample_groups(problems, n, sampling)
-        if not self._audit:
+        if not self._checker:
             return groups
         if problems is not None or n is not None:
-            self._audit.mark_reads_as_used()
-        return self._audit.track_sampled_groups(groups, is_greedy=sampling is not None and sampling.is_greedy)
+            self._checker.mark_reads_as_used()
+        return self._checker.track_sampled_groups(groups, is_greedy=sampling is not None and sampling.is_greedy)
 
     def _sample_groups(
         self, problems: Iterable[Problem] | None, n: int | Sequence[int] | None, sampling: SamplingOptions | None
     ) -> list[list[Response]]:
-        if problems is None and n is None and sampling is None and self._tally.ahead is not None:
-            groups = self._tally.ahead
-            self._tally.ahead = None
+        if problems is None and n is None and sampling is None and self._tracker.ahead is not None:
+            groups = self._tracker.ahead
+            self._tracker.ahead = None
             return groups
         if n is None:
             n = 1 if sampling and sampling.is_greedy else self._config.rollout.n
@@ -225,7 +225,7 @@ class Step:
         ]
         scored = [group[0] for group in self._collector.score(groups)[0]] if groups else []
         copies = [_copy_with_scores(response, rescored) for response, rescored in zip(inputs, scored, strict=True)]
-        return [self._audit.track_response(response) for response in copies] if self._audit else copies
+        return [self._checker.track_response(response) for response in copies] if self._checker else copies
 
     def logprobs(
         self, responses: Iterable[Response], model: str = "policy", problems: Iterable[Problem] | None = None
@@ -251,8 +251,8 @@ class Step:
         """
         rollouts = self._rollouts_for_scoring(_require_list_of(responses, Response, "responses"), problems)
         if model == "base" or (model == "reference" and not self._frozen.has_reference):
-            if self._audit:
-                self._audit.mark_model_used(model)
+            if self._checker:
+                self._checker.mark_model_used(model)
             return list(self._score_with_engine(rollouts).ref_logprobs)
         return self._score_with_model(model, rollouts)[0]
 
@@ -281,8 +281,8 @@ class Step:
             return self._parts.engine.score(rollouts) if rollouts else Scores([], [], [])
 
     def _score_with_model(self, model: str, rollouts: Sequence[Rollout]) -> tuple[list[Tensor], list[Tensor]]:
-        if self._audit:
-            self._audit.mark_model_used(model)
+        if self._checker:
+            self._checker.mark_model_used(model)
         if model == "policy":
             scores = self._score_with_engine(rollouts)
             return list(scores.logprobs), list(scores.entropies)
@@ -301,8 +301,8 @@ class Step:
             if any(isinstance(item, str) for item in inputs):
                 raise ConfigError("a text needs its problem: write step.score(texts, problems)")
             return [item for item in inputs if isinstance(item, Rollout)]
-        if self._audit:
-            self._audit.mark_reads_as_used()
+        if self._checker:
+            self._checker.mark_reads_as_used()
         new_problems = _require_problems(problems)
         if len(new_problems) != len(inputs):
             raise ConfigError(
@@ -341,8 +341,8 @@ class Step:
             )
         with self._collector.clock("score"):
             scores = self._collector.collect_scores([response for group in nonempty_groups for response in group])
-            if self._audit:
-                self._audit.before_assign(nonempty_groups, algorithm, settings)
+            if self._checker:
+                self._checker.before_assign(nonempty_groups, algorithm, settings)
             penalties = compute_kl_penalties(scores, algorithm)
             penalty_sums = [penalty.sum().item() for penalty in penalties]
             without_random_reward = replace(
@@ -351,17 +351,17 @@ class Step:
             advantages = compute_advantages(
                 list(map(responses_to_group, nonempty_groups)),
                 without_random_reward,
-                self._tally.next_seed("assign"),
+                self._tracker.next_seed("assign"),
                 penalty_sums,
             )
             advantages = add_gae_advantages(advantages, scores.values or [], algorithm, penalties)
             advantages = add_zero_variance_advantages(advantages, scores.entropies, algorithm)
             for group, group_advantages in zip(nonempty_groups, advantages, strict=True):
                 set_advantages(group, group_advantages)
-            if self._audit:
-                self._audit.after_assign(nonempty_groups, algorithm)
-            self._tally.assigned_with = algorithm
-            self._tally.log(compute_advantage_metrics(advantages, scores.values))
+            if self._checker:
+                self._checker.after_assign(nonempty_groups, algorithm)
+            self._tracker.assigned_with = algorithm
+            self._tracker.log(compute_advantage_metrics(advantages, scores.values))
         return groups
 
     def update(
@@ -392,14 +392,14 @@ class Step:
             True
         """
         config = self._config
-        tracker = self._tally
+        tracker = self._tracker
         algorithm = override_algorithm(config, settings, UPDATE_SETTINGS)
         default_updates = config.trainer.updates_per_step
         num_updates = default_updates if updates is None else _require_integer(updates, "updates", minimum=1)
         if (scale := require_finite_float(lr_scale, "lr_scale")) < 0:
             raise ConfigError(f"lr_scale={scale} must not be negative")
-        if self._audit:
-            self._audit.record_update_options(scale, is_usual=num_updates == default_updates and scale == 1)
+        if self._checker:
+            self._checker.record_update_options(scale, is_usual=num_updates == default_updates and scale == 1)
         shuffle_seed = tracker.next_seed("shuffle") if config.trainer.shuffle_responses else None
         batches, scores = self._mini_batches(groups, algorithm, num_updates, shuffle_seed)
         if self._collector.scores_partially:
@@ -454,9 +454,9 @@ class Step:
         if algorithm.tis_clip is not None and any(rollout.logprobs is None for rollout in trained):
             raise ConfigError("tis_clip needs a sampler that returns log-probabilities: set rollout=native or vllm")
         scores = self._collector.collect_scores(responses)
-        if self._audit:
-            self._audit.before_update(groups, algorithm)
-        return list(map(self._tally.move_resampled_last, batches)), scores
+        if self._checker:
+            self._checker.before_update(groups, algorithm)
+        return list(map(self._tracker.move_resampled_last, batches)), scores
 
     def reset_reference(self, mix: float = 1.0) -> None:
         """Makes the current policy the reference of the KL terms, for responses that are scored later.
@@ -471,8 +471,8 @@ class Step:
         """
         if not 0 <= (share := require_finite_float(mix, "mix")) <= 1:
             raise ConfigError(f"mix={share} must be between 0 and 1")
-        if self._audit:
-            self._audit.record_reference_reset()
+        if self._checker:
+            self._checker.record_reference_reset()
         with self._collector.clock("update"):
             self._frozen.reset_reference(self._parts.engine.weights(), share)
 
@@ -488,7 +488,7 @@ class Step:
         Example:
             >>> step.log(retries=3)
         """
-        self._tally.log(
+        self._tracker.log(
             {keys.method_key(name): require_float(value, f"the metric {name}") for name, value in numbers.items()}
         )
 

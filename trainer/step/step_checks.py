@@ -95,7 +95,8 @@ class StepChecker:
     def record_reference_reset(self) -> None:
         self._effects.expect_effect(
             REFERENCE_ACTION,
-            f"{find_caller_location()} resets the reference, but nothing has used it. Set algorithm.kl_loss_coef above 0",
+            f"{find_caller_location()} resets the reference, but nothing has used it. Set algorithm.kl_loss_coef "
+            "above 0",
         )
 
     def before_assign(self, groups: Groups, algorithm: AlgorithmConfig, settings: Mapping[str, Any]) -> None:

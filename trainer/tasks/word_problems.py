@@ -155,7 +155,7 @@ class WordProblemsTask:
         templates = [(formula, text) for formula, text in TEMPLATES if _count_operations(formula) in allowed]
         while True:
             formula, text = rng.choice(templates)
-            numbers, steps = _sample_numbers_and_steps(rng, formula, self.max_abs_per_use)
+            numbers, steps = _sample_numbers_and_steps(rng, formula, self.largest)
             name, other = rng.sample(NAMES, 2)
             prompt = text.format(name=name, other=other, things=rng.choice(THINGS), **numbers)
             if is_held_out(prompt) == held_out:

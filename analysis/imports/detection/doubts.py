@@ -79,7 +79,10 @@ def _check_skipped_results(study: ImportedStudy, selection: FamilySelection) -> 
         )
         if is_lesser and min(map(get_metric_priority, results)) >= best:
             continue
-        question = f"{_format_source(first)} has results of other runs ({join_truncated(family.variants, 3)}) than {_format_source(main)}."
+        question = (
+            f"{_format_source(first)} has results of other runs ({join_truncated(family.variants, 3)}) than "
+            f"{_format_source(main)}."
+        )
         affected = tuple(family.variants) if len(family.variants) == 1 else ()
         yield ImportDoubt(f"{question} Which files are the study?", affected, is_of_headline=is_lesser)
 
@@ -91,7 +94,8 @@ def _check_unreadable_files(contents: SourceContents) -> Iterator[ImportDoubt]:
         unreadable = [file for file in unreadable if is_result_metric(file.stem)]
     if unreadable:
         yield ImportDoubt(
-            f"{join_truncated(list(map(format_relative_path, unreadable)), 2)} cannot be read. Are results of the study missing?"
+            f"{join_truncated(list(map(format_relative_path, unreadable)), 2)} cannot be read. Are results of the "
+            "study missing?"
         )
 
 

@@ -127,7 +127,8 @@ def _select_best_attempt(attempts: Sequence[LabelledPiece], newest: bool, warnin
     if len(best) > 1:
         examples = " and ".join(f"{entry.label!r} ({entry.run.source})" for entry in best[:2])
         raise ConfigError(
-            f"{len(best)} runs are {_format_run_label(best[0])}: {examples}. {_format_duplicate_hint(best[0].run, best[1].run)}"
+            f"{len(best)} runs are {_format_run_label(best[0])}: {examples}. "
+            f"{_format_duplicate_hint(best[0].run, best[1].run)}"
         )
     reason = "is newer" if newest else f"reached step {longest}"
     warnings += [
@@ -153,7 +154,10 @@ def _format_duplicate_hint(first: LoggedRun, second: LoggedRun) -> str:
     ]
     if not differing:
         return "Take the newest with `--newest`, or remove the others"
-    return f"They differ in {join_truncated(differing, 5)}: name one with --variant or --axis, or take the newest with `--newest`"
+    return (
+        f"They differ in {join_truncated(differing, 5)}: name one with --variant or --axis, or take the newest with "
+        "`--newest`"
+    )
 
 
 def _join_family_runs(

@@ -43,7 +43,10 @@ from minrl.core.errors import ConfigError
 from minrl.core.tables import normalize_column_name
 from minrl.core.values import join_truncated
 
-_REPEATS_NOTE = f"rows of one variant count as repeats without seeds; if they follow each other in training, add `--step {ROW_NUMBER}`"
+_REPEATS_NOTE = (
+    "rows of one variant count as repeats without seeds; if they follow each other in training, add `--step "
+    f"{ROW_NUMBER}`"
+)
 _MEAN_LABELS = ("mean", "average", "avg", "avg.", "macro_average", "macro_avg")
 _SUMMARY_LABELS = (*_MEAN_LABELS, "overall", "total", "grand_total", "sum", "median", "std")
 _MIN_ROWS_AS_STEPS = 10  # rows of one variant: fewer may be repeats as well as steps
@@ -74,7 +77,8 @@ def parse_sheet(sheet: Sheet, kind: str, options: ReadOptions) -> FilePart:
     )
     if not roles.metrics:
         raise NoNumbersError(
-            f"{format_relative_path(sheet.file)} has no column of numbers that could be a metric; it has {frame.format_column_names()}"
+            f"{format_relative_path(sheet.file)} has no column of numbers that could be a metric; it has "
+            f"{frame.format_column_names()}"
         )
     roles.edits = edits
     _record_value_renames(frame, roles)

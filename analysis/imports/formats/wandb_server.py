@@ -69,7 +69,8 @@ def _read_run_with_retries(
         except retryable_errors as error:
             if not delays:
                 raise ConfigError(
-                    f"W&B's server did not send the run {run.name!r} of {source}: {_format_error(error)}. Try again later"
+                    f"W&B's server did not send the run {run.name!r} of {source}: {_format_error(error)}. Try again "
+                    "later"
                 ) from error
             time.sleep(delays.pop(0))
 

@@ -381,8 +381,8 @@ def _apply_row_filters(source: StudyFileSource, rows: StudyFileRows, counts: Imp
         if (failed & is_kept).any():
             row = int((failed & is_kept).argmax())
             raise ConfigError(
-                f"{rows.describe_row(row)} has {name} {rows.get_text_column(name).get_text(row)!r}, which is not like {source.parse[name]!r}: "
-                "change `parse`, or `exclude` such rows"
+                f"{rows.describe_row(row)} has {name} {rows.get_text_column(name).get_text(row)!r}, which is not like "
+                f"{source.parse[name]!r}: change `parse`, or `exclude` such rows"
             )
     return rows.select_rows(is_kept)
 
@@ -413,7 +413,8 @@ def _read_role_columns(source: StudyFileSource, rows: StudyFileRows) -> dict[str
     row_number_roles = [role for role, text in columns.items() if text == ROW_NUMBER and ROW_NUMBER not in rows]
     if len(row_number_roles) > 1 or row_number_roles[:1] == ["seed"]:
         raise ConfigError(
-            f"only one of repeat, step, problem and response can be {ROW_NUMBER}: name a column for {row_number_roles[0]}"
+            f"only one of repeat, step, problem and response can be {ROW_NUMBER}: name a column for "
+            f"{row_number_roles[0]}"
         )
     by_role = {
         role: rows.build_template_column(text, role).replace_texts(source.rename.get(role, {}))

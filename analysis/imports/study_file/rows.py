@@ -299,7 +299,8 @@ def _rename_and_melt_columns(table: FileTable, source: StudyFileSource) -> FileT
         melted = {name: fields for name, fields in matches.items() if fields is not None}
         if not melted:
             raise ConfigError(
-                f"{format_relative_path(table.file)} has no columns like {source.columns}; it has {join_truncated(list(rows.columns), 12)}"
+                f"{format_relative_path(table.file)} has no columns like {source.columns}; it has "
+                f"{join_truncated(list(rows.columns), 12)}"
             )
         rest = rows.drop(columns=list(melted))
         check_value_count(len(melted) * rest.size, table.file.stat().st_size)

@@ -56,7 +56,8 @@ class StudyFileRows:
     def make_empty_cell_error(self, row: int, role: str) -> ConfigError:
         alternative = f", or write `{role}: null`" if role in ("step", "benchmark") else ""
         return ConfigError(
-            f"{self.describe_row(row)} has no {role}: fill it in, or leave such rows out with `exclude` and null{alternative}"
+            f"{self.describe_row(row)} has no {role}: fill it in, or leave such rows out with `exclude` and "
+            f"null{alternative}"
         )
 
     def select_rows(self, rows: Mask) -> StudyFileRows:
@@ -151,9 +152,8 @@ class StudyFileRows:
                         "name the column as `repeat`" if role == "seed" else f"count the rows with `{role}: row`"
                     )
                     raise ConfigError(
-                        f"{self.describe_row(int((cells.codes == code).argmax()))} has the {role} {cells.texts[code]!r}, "
-                        "which is "
-                        f"no whole number: use `parse` or `rename`, or {alternative}"
+                        f"{self.describe_row(int((cells.codes == code).argmax()))} has the {role} "
+                        f"{cells.texts[code]!r}, which is no whole number: use `parse` or `rename`, or {alternative}"
                     )
                 by_code[code] = int(text)
         return by_code[cells.codes]

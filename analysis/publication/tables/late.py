@@ -29,8 +29,8 @@ from minrl.core.text_table import TextTable
 def tabulate_late_means(runs: Runs, key: str) -> pd.DataFrame:
     """The mean of the metric `key` over the last quarter of each run's steps.
 
-    One row per point in the order of `Runs.drawn`, and one column per seed (``base 1, seed 0`` if the runs start from
-    several base models). The columns "mean" and "IQM" are over the available runs; the IQM
+    One row per point in the order of `Runs.selected_cells`, and one column per seed (``base 1, seed 0`` if the runs
+    start from several base models). The columns "mean" and "IQM" are over the available runs; the IQM
     (`estimators.interquartile_mean`) is robust to outliers. NaN if a run has not logged the metric late.
     """
     has_shared_bases = len(list_base_seeds(runs)) > 1 and not has_base_model_per_seed(runs)

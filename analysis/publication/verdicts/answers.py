@@ -229,9 +229,10 @@ def _describe_evidence(test: AblationTest) -> str:
 def _render_table(claims: Sequence[ClaimVerdict]) -> str:
     """The rows of `minrl claims`; "" if no claim is tested."""
     rows = [
-        f"<tr><td>{render_badge(verdict.status, brief.format_yes_no_unclear(verdict))}</td><td class=n>{verdict.claim.id}</td>"
-        f"<td style='text-align: left'>{escape(brief.format_claim_statement(verdict))}</td>"
-        f"<td class=n>{escape(brief.format_finding_effect(verdict.deciding))}</td></tr>"
+        f"<tr><td>{render_badge(verdict.status, brief.format_yes_no_unclear(verdict))}</td><td "
+        f"class=n>{verdict.claim.id}</td><td style='text-align: "
+        f"left'>{escape(brief.format_claim_statement(verdict))}</td><td "
+        f"class=n>{escape(brief.format_finding_effect(verdict.deciding))}</td></tr>"
         for verdict in brief.select_tested_verdicts(claims)
     ]
     if not rows:

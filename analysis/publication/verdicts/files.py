@@ -381,4 +381,7 @@ def _format_verdict_row(verdict: ClaimVerdict) -> list[Cell]:
 
 
 def _format_test_result(finding: ClaimFinding) -> str:
-    return f"{finding.request.words}: {format_finding_value(finding.effect, finding, signed=True)} ({format_finding_interval(finding)})"
+    return (
+        f"{finding.request.words}: {format_finding_value(finding.effect, finding, signed=True)} "
+        f"({format_finding_interval(finding)})"
+    )

@@ -78,7 +78,10 @@ def _choose_verdict_heading(papers: Mapping[str, PaperVerdicts]) -> str:
 def _format_introduction(papers: Mapping[str, PaperVerdicts]) -> str:
     verdicts = [verdict for paper in papers.values() for verdict in paper.verdicts]
     counted = f"Of {len(verdicts)} claims: {describe_verdict_counts(verdicts)}."
-    text = f"Runs of {describe_tested_runs(verdicts)}. {counted} Runs are compared at equal steps, unless a row names another budget."
+    text = (
+        f"Runs of {describe_tested_runs(verdicts)}. {counted} Runs are compared at equal steps, unless a row names "
+        "another budget."
+    )
     if tuned := sum(bool(verdict.tuned) for verdict in verdicts):
         text += f' In the {tuned} marked "tuned", each variant has its own best settings.'
     return text

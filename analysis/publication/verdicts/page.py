@@ -60,7 +60,8 @@ def render_verdicts_page(verdicts: Sequence[ClaimVerdict], title: str) -> str:
     setup = describe_tested_runs(verdicts)
     body = [
         f"<h1>{escape(title)}</h1>",
-        f"<p>Sweeps: {escape(sweeps)}.{f' Runs of {escape(setup)}.' if setup else ''} {describe_verdict_counts(verdicts)}.</p>",
+        f"<p>Sweeps: {escape(sweeps)}.{f' Runs of {escape(setup)}.' if setup else ''} "
+        f"{describe_verdict_counts(verdicts)}.</p>",
         f"<p class=faint>{escape(PROTOCOL)}</p>",
         _render_summary_table(verdicts),
         *map(_render_claim_section, verdicts),
@@ -82,7 +83,10 @@ def render_verdicts_fragment(verdicts: Sequence[ClaimVerdict]) -> str:
     sections = "".join(
         _render_claim_section(verdict) for verdict in verdicts if verdict.status is not ClaimStatus.not_tested
     )
-    return f"<style>.claims {{ {VERDICT_CSS} }}</style><div class=claims>{intro}{_render_summary_table(verdicts)}{sections}</div>"
+    return (
+        f"<style>.claims {{ {VERDICT_CSS} }}</style><div class=claims>{intro}{_render_summary_table(verdicts)}"
+        f"{sections}</div>"
+    )
 
 
 def describe_verdict_counts(verdicts: Sequence[ClaimVerdict]) -> str:
@@ -103,9 +107,10 @@ PROTOCOL = (
 def _render_summary_table(verdicts: Sequence[ClaimVerdict]) -> str:
     rows = [
         f"<tr><td class=n>{v.claim.id}</td><td><a href='#claim-{v.claim.id}'>{escape(v.claim.statement)}</a>"
-        f"{_render_evidence(v)}</td><td>{render_badge(v.status, v.label, describe_partial_support(v))}{_render_run_notes(v)}</td>"
-        f"<td class=n>{'-' if v.status is ClaimStatus.not_tested else v.deciding.n}</td>"
-        f"<td class=n>{format_p_value(v.p)}</td><td class=n>{escape(format_forecast_cell(v))}</td></tr>"
+        f"{_render_evidence(v)}</td><td>{render_badge(v.status, v.label, describe_partial_support(v))}"
+        f"{_render_run_notes(v)}</td><td "
+        f"class=n>{'-' if v.status is ClaimStatus.not_tested else v.deciding.n}</td><td "
+        f"class=n>{format_p_value(v.p)}</td><td class=n>{escape(format_forecast_cell(v))}</td></tr>"
         for v in verdicts
     ]
     head = f"<tr><th class=n>#<th>claim<th>{verdict_column_heading(verdicts)}<th class=n>n<th class=n>corrected p"
@@ -155,7 +160,8 @@ def _render_claim_section(verdict: ClaimVerdict) -> str:
     secondary_tests = f"<h3>Beside</h3>{_render_tests_table(verdict.beside)}" if verdict.beside else ""
     return (
         f"<section id=claim-{claim.id}><h2>{claim.id}. {escape(claim.statement)} {result}</h2>"
-        f"<p>{sentence_to_html(describe_verdict(verdict))}<br><span class=faint>{escape('; '.join(details))}.</span></p>"
+        f"<p>{sentence_to_html(describe_verdict(verdict))}<br><span "
+        f"class=faint>{escape('; '.join(details))}.</span></p>"
         f"{_render_tests_table(verdict.findings)}{secondary_tests}</section>"
     )
 

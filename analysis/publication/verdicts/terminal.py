@@ -57,9 +57,9 @@ STATUS_SYMBOLS = {
 LEGEND_NOTE = (
     "If no run collapses, the chance of any wrong verdict in one question is at most 5% (Bonferroni). effect: mean "
     "difference between runs, with its 95% interval. n: pairs of runs, or runs on the smaller side. "
-    f"{' '.join(STATUS_SYMBOLS.values())}: this test alone holds, fails, finds no relevant difference, or is undecided. "
-    "The row of a test is not corrected for the number of claims, and its p is two-sided. Intervals in sentences are "
-    "joint: all of one question hold together with 95%."
+    f"{' '.join(STATUS_SYMBOLS.values())}: this test alone holds, fails, finds no relevant difference, or is "
+    "undecided. The row of a test is not corrected for the number of claims, and its p is two-sided. Intervals in "
+    "sentences are joint: all of one question hold together with 95%."
 )
 
 # Headings and widths of the columns after a test. The text before them gets the remaining width.

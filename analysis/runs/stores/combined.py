@@ -37,7 +37,8 @@ def open_sweep_store(sweep: str, runs_dir: Path, uri: str) -> RunStore:
     in_store = {run.tags.get(keys.TAG_TRIAL_ID) for run in store.runs(sweep, "trial") if run.is_current}
     if unsent := [run for run in folders.runs(sweep, "trial") if run.tags[keys.TAG_TRIAL_ID] not in in_store]:
         warn_once(
-            f"{redact_credentials(uri)} lacks {_describe_trials(unsent)}: leave out --tracking-uri to read {runs_dir / sweep}"
+            f"{redact_credentials(uri)} lacks {_describe_trials(unsent)}: leave out --tracking-uri to read "
+            f"{runs_dir / sweep}"
         )
     return store
 
@@ -123,8 +124,9 @@ class CombinedStore:
         started_ids = {folder.name.rpartition("-")[2] for folder in self._sweep_dir.iterdir()} if unplanned else ()
         if unplanned := [run for run in unplanned if _get_trial_id(run)[:8] not in started_ids]:
             warn_once(
-                f"left out: {_describe_trials(unplanned)} in {redact_credentials(self._uri)}, which the plan in {self._sweep_dir} does not "
-                "list. To read the sweep as MLflow has it, give another --runs-dir with this --tracking-uri"
+                f"left out: {_describe_trials(unplanned)} in {redact_credentials(self._uri)}, which the plan in "
+                f"{self._sweep_dir} does not list. To read the sweep as MLflow has it, give another --runs-dir with "
+                "this --tracking-uri"
             )
         return remote
 
@@ -137,8 +139,8 @@ class CombinedStore:
         ]
         if deleted:
             warn_once(
-                f"deleted in MLflow, but still counted: {_describe_trials(deleted)}. To leave a trial out, also move its folder "
-                f"out of {self._sweep_dir}; `minrl sync {self._sweep}` restores it in MLflow"
+                f"deleted in MLflow, but still counted: {_describe_trials(deleted)}. To leave a trial out, also move "
+                f"its folder out of {self._sweep_dir}; `minrl sync {self._sweep}` restores it in MLflow"
             )
 
 

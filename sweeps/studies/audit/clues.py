@@ -257,4 +257,5 @@ def _describe_alternatives(fits: Sequence[FormulaFit], simplest: FormulaFit) -> 
             instead = " and ".join(f'{get_part_label(part)} "{parts[part]}"' for part in changed)
             yield f"whether it has {instead} instead; the gradient is the same"
     for part, descriptions in others.items():
-        yield f'which of these it has as its {get_part_label(part)}: "{best.parts()[part]}" or {" or ".join(descriptions)}'
+        label = get_part_label(part)
+        yield f'which of these it has as its {label}: "{best.parts()[part]}" or {" or ".join(descriptions)}'

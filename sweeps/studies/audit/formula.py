@@ -223,7 +223,10 @@ class RatioForm:
                 else f"{bounds}, for either sign of the advantage"
             )
         if not self.is_usual:
-            return f"{_describe_bounds(*self.positive)} for positive advantages, {_describe_bounds(*self.negative)} for negative ones"
+            return (
+                f"{_describe_bounds(*self.positive)} for positive advantages, {_describe_bounds(*self.negative)} for "
+                "negative ones"
+            )
         dual = "" if self.negative[1] is None else f", dual clip at {self.negative[1]:g}"
         return _describe_bounds(self.negative[0], self.positive[1]) + dual
 

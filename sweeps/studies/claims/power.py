@@ -73,8 +73,9 @@ def _describe_seed_plans(plans: Sequence[SeedPlan]) -> str:
     qualifier = " (depending on the claim)" if seeds[0] < seeds[-1] else ""
     return (
         f"{TARGET_POWER:.0%} power for the smallest relevant difference in final accuracy needs "
-        f"{_format_range(str(seeds[0]), str(seeds[-1]))} seeds{qualifier} with evaluation.final_k={plans[0].responses}: "
-        f"about {_format_range(format_duration(seconds[0]), format_duration(seconds[-1]))} at the speed of earlier runs"
+        f"{_format_range(str(seeds[0]), str(seeds[-1]))} seeds{qualifier} with "
+        f"evaluation.final_k={plans[0].responses}: about "
+        f"{_format_range(format_duration(seconds[0]), format_duration(seconds[-1]))} at the speed of earlier runs"
     )
 
 

@@ -162,8 +162,8 @@ class ExplainedVariant:
                 raise NotExplainedError(f"it fails in step {batch.number} without earlier steps: {error}") from error
         if recorder.lacking is not None:  # the function has caught the error
             raise NotExplainedError(recorder.lacking)
-        if step_metrics.audit:
-            step_metrics.audit.end()
+        if step_metrics.checker:
+            step_metrics.checker.end()
         self.lr_scales = recorder.lr_scales
         return recorder.losses
 

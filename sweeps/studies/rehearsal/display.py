@@ -66,7 +66,8 @@ def _format_measurement_rows(trial: RehearsedTrial) -> Iterator[tuple[str, str]]
         return
     yield (
         "files",
-        f"{format_byte_size(measured['checkpoint_bytes'])} a checkpoint, {format_byte_size(measured['policy_bytes'])} a model",
+        f"{format_byte_size(measured['checkpoint_bytes'])} a checkpoint, {format_byte_size(measured['policy_bytes'])} "
+        "a model",
     )
 
 

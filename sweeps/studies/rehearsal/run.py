@@ -256,7 +256,10 @@ def _find_memory_failure(trial: RehearsedTrial) -> Failure | None:
     needed, usable = _estimate_final_host_bytes(trial), _compute_usable_host_bytes()
     if needed <= usable:
         return None
-    message = f"a trial needs {format_byte_size(needed)} of host memory, and Ray leaves {format_byte_size(usable)} on this machine"
+    message = (
+        f"a trial needs {format_byte_size(needed)} of host memory, and Ray leaves {format_byte_size(usable)} on this "
+        "machine"
+    )
     if trial.measured["host_memory_bytes"] <= usable:  # smaller passes would not stop the growth
         return Failure("memory that grows in each step", "", f"by its last step, {message}")
     return Failure("memory next to Ray", "", message, full_memory=ExhaustedMemory.host)
@@ -269,8 +272,9 @@ def _describe_memory_shortage(rehearsed: Sequence[RehearsedTrial], concurrency: 
     needed = concurrency * trial_bytes
     if needed > usable:
         yield (
-            f"with {pluralize(concurrency, 'trial')} at a time, the sweep needs {format_byte_size(needed)} of host memory, and "
-            f"Ray leaves {format_byte_size(usable)} on this machine: add --concurrency {int(usable // trial_bytes)}"
+            f"with {pluralize(concurrency, 'trial')} at a time, the sweep needs {format_byte_size(needed)} of host "
+            f"memory, and Ray leaves {format_byte_size(usable)} on this machine: add --concurrency "
+            f"{int(usable // trial_bytes)}"
         )
 
 

@@ -38,5 +38,8 @@ def delete_mlflow_run(job: RehearsalJob, tracking: MlflowTarget) -> str | None:
             check_store_reachable(tracking.uri)
             connect_to_mlflow(tracking.uri).delete_run(run_id)
     except store_error_types() as error:
-        return f"the rehearsal's run {run_id} stays in MLflow ({format_store_error(error, tracking.uri)}): you can delete it"
+        return (
+            f"the rehearsal's run {run_id} stays in MLflow ({format_store_error(error, tracking.uri)}): you can "
+            "delete it"
+        )
     return None

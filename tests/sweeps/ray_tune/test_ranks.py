@@ -70,7 +70,7 @@ def _followers(folder: Path) -> list[int]:
     found: list[int] = []
     for entry in Path("/proc").iterdir():
         try:
-            if "_Follower" in (entry / "cmdline").read_text() and _writes_below(entry, folder):
+            if "_RankActor" in (entry / "cmdline").read_text() and _writes_below(entry, folder):
                 found.append(int(entry.name))
         except (FileNotFoundError, ProcessLookupError, PermissionError, NotADirectoryError):
             continue

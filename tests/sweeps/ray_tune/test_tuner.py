@@ -107,9 +107,9 @@ from minrl.sweeps.ray_tune import connection
 from minrl.sweeps.storage.stopping import StopRequest
 from minrl.trainer.records.owner import is_process_alive
 seen = []
-connection.exposed_addresses = lambda processes: seen.extend(processes) or ["0.0.0.0:6379"]
+connection.list_exposed_addresses = lambda processes: seen.extend(processes) or ["0.0.0.0:6379"]
 try:
-    with connection.connected(None, StopRequest(Path("stop"), None), [], None):
+    with connection.connect_to_ray(None, StopRequest(Path("stop"), None), [], None):
         print("trials would run")
 except MachineError as error:
     print(error)

@@ -98,7 +98,7 @@ def test_only_what_has_changed_is_sent_or_fetched(
     storage: ObjectStorage, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     moved: list[str] = []
-    for way in ("send", "fetch"):
+    for way in ("upload", "download"):
         real = getattr(ObjectStorage, way)
 
         def told(self: ObjectStorage, *arguments: Path | str, real: object = real) -> None:

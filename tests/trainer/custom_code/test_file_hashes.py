@@ -123,9 +123,10 @@ def test_concurrent_writers_leave_an_intact_cache(tmp_path: Path, kept: Path) ->
     for name in "abcdefgh":
         written(tmp_path / name, BIG)
     code = (
-        "import sys; from pathlib import Path; from minrl.trainer.records import contents; contents.YOUNG_NS = 0\n"
-        "for _ in range(3):\n    print(*contents.hashes({n: Path(n) for n in 'abcdefgh'}).values())\n"
-        "    contents._kept_in().unlink(missing_ok=True)"
+        "import sys; from pathlib import Path; from minrl.trainer.custom_code import file_hashes\n"
+        "file_hashes.MIN_CACHED_AGE_NS = 0\n"
+        "for _ in range(3):\n    print(*file_hashes.hash_files({n: Path(n) for n in 'abcdefgh'}).values())\n"
+        "    file_hashes._cache_file().unlink(missing_ok=True)"
     )
     environment = {**os.environ, "PYTHONPATH": os.pathsep.join(sys.path)}
     started = [

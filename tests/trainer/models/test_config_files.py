@@ -176,7 +176,8 @@ def test_a_dry_run_needs_neither_torch_nor_transformers(model: Path) -> None:
         "import sys; from pathlib import Path\n"
         "from minrl.trainer.models.config_files import require_eos_token, read_context_length, render_chat_from_files\n"
         "folder = Path(sys.argv[1]); require_eos_token(folder)\n"
-        "assert read_context_length(folder) and render_chat_from_files(folder, [{'role': 'user', 'content': '1'}]) == 'yes'\n"
+        "assert read_context_length(folder) and render_chat_from_files(folder, [{'role': 'user', 'content': '1'}]) "
+        "== 'yes'\n"
         "print(*{'torch', 'transformers'} & set(sys.modules))"
     )
     root = str(Path(__file__).parents[3])

@@ -218,8 +218,10 @@ def test_a_hub_model_in_the_cache_counts_by_its_name(in_hub_cache: Callable[[str
         "from minrl.trainer.records.trial_ids import base_model_hash\n"
         "one, two = (base_model_hash(compose([f'model.path=org/{n}'])) for n in ('one', 'two')); assert one != two\n"
         "from minrl.trainer.config import ConfigError\n"
-        "from minrl.trainer.config.machine import check_models_available; check_models_available(compose(['model.path=org/one']))\n"
-        "try:\n    check_models_available(compose(['model.path=org/three']))\nexcept ConfigError as error:\n    print(error)"
+        "from minrl.trainer.config.machine import check_models_available; "
+        "check_models_available(compose(['model.path=org/one']))\n"
+        "try:\n    check_models_available(compose(['model.path=org/three']))\nexcept ConfigError as error:\n    "
+        "print(error)"
     )
     assert answer.startswith("model.path='org/three' is not a folder here, and the model is not in")
     assert len(answer.splitlines()) == 1
@@ -231,9 +233,11 @@ def test_the_environment_names_the_commits_of_a_hub_model_that_a_trial_has_had(
 ) -> None:
     script = (
         "from minrl.trainer.records.environment import with_code_and_model_versions\n"
-        "for name in ('org/one', 'org/three', 'null'):\n    print(with_code_and_model_versions({}, compose([f'model.path={name}'])))\n"
+        "for name in ('org/one', 'org/three', 'null'):\n    print(with_code_and_model_versions({}, "
+        "compose([f'model.path={name}'])))\n"
         "one = compose(['model.path=org/one'])\n"
-        "print(with_code_and_model_versions({'model_commits': ['abc']}, one), with_code_and_model_versions({'model_commits': ['old']}, one))"
+        "print(with_code_and_model_versions({'model_commits': ['abc']}, one), "
+        "with_code_and_model_versions({'model_commits': ['old']}, one))"
     )
     told = ["{'model_commits': ['abc']}", "{}", "{}", "{'model_commits': ['abc']} {'model_commits': ['old', 'abc']}"]
     assert in_hub_cache(script).splitlines() == told

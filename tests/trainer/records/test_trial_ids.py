@@ -152,7 +152,8 @@ def test_two_processes_agree_whatever_their_hash_seed() -> None:
         "from minrl.trainer.config.compose import compose\n"
         "from minrl.trainer.records.trial_ids import base_model_hash, compute_trial_and_base_ids, compute_trial_id\n"
         "from minrl.trainer.records.result_versions import current_results_version\n"
-        "c = compose(['algorithm=grpo', 'seed=3']); print(compute_trial_id(c), base_model_hash(c), current_results_version())\n"
+        "c = compose(['algorithm=grpo', 'seed=3']); print(compute_trial_id(c), base_model_hash(c), "
+        "current_results_version())\n"
         "import sys; assert not {'torch', 'ray', 'mlflow', 'transformers'} & set(sys.modules)"
     )
     answers = {

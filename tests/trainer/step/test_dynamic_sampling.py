@@ -70,7 +70,9 @@ def configured(tiny_config: Compose) -> Compose:
 
 @pytest.mark.parametrize("step", range(1, 7))
 def test_rejected_groups_are_replaced_in_order_by_groups_that_pass(step: int, configured: Compose) -> None:
-    """Each round tries the next of `order.further`, as many as places are free, with a seed of its own."""
+    """Each round tries the next of `order.resampling_candidates`, as many as places are free, with a seed of its
+    own.
+    """
     lab, config = Lab(), configured("seed=3")
     found = lab.resample(step, config)
     free = [place for place, problem in enumerate(found.own) if problem >= MIXED]

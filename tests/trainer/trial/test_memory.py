@@ -43,9 +43,9 @@ import sys, psutil, torch
 from minrl.trainer.config.compose import compose
 from minrl.trainer.trial import memory
 
-memory.TIGHT = float(sys.argv[1])
+memory.TIGHT_MEMORY_SHARE = float(sys.argv[1])
 torch.ones(7 * 2**20)  # once 28 MB have been freed, such sizes are kept
-memory.spare_if_tight(compose([]))
+memory.release_eagerly_if_low(compose([]))
 tensors = [torch.ones(2**20) for _ in range(128)]
 before = psutil.Process().memory_info().rss
 del tensors[::2]

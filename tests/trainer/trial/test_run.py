@@ -522,7 +522,8 @@ def test_a_verifier_that_keeps_processes_is_closed_with_its_trial(
 def test_the_peak_is_that_of_this_process_since_the_trial_began() -> None:
     """Not of what it held before, nor of the process that started it: getrusage tells the larger of all three."""
     code = (
-        "from minrl.trainer.config.compose import compose; from minrl.trainer.trial.memory import measure_peak_memory, free_memory_and_reset_peak\n"
+        "from minrl.trainer.config.compose import compose; from minrl.trainer.trial.memory import "
+        "measure_peak_memory, free_memory_and_reset_peak\n"
         "config = compose([]); held = b'x' * 2**29; [before] = measure_peak_memory(config).values(); del held\n"
         "free_memory_and_reset_peak(config); print(before, *measure_peak_memory(config).values())"
     )

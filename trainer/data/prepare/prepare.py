@@ -147,7 +147,8 @@ def prepare_dataset(
     if spec.sizes and cleaning_log.counts.read > max(spec.sizes):
         raise ConfigError(
             f"{request.name} is published with {max(spec.sizes):,} rows at most, {source.name} has "
-            f"{cleaning_log.counts.read:,}: is it another set? One that has no name here is prepared as {CUSTOM_DATASET}"
+            f"{cleaning_log.counts.read:,}: is it another set? One that has no name here is prepared as "
+            f"{CUSTOM_DATASET}"
         )
     if note := describe_frequent_words(kept):
         print_note_once(f"in {source.name}, {note}")

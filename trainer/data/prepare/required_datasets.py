@@ -204,7 +204,8 @@ def _check_data_entry(name: str, entry: Any) -> None:
     for key, value in entry.items():
         if key not in DATA_ENTRY_KEYS:
             raise ConfigError(
-                f"unknown key '{setting}.{key}'{did_you_mean(key, list(DATA_ENTRY_KEYS))}; known: {', '.join(DATA_ENTRY_KEYS)}"
+                f"unknown key '{setting}.{key}'{did_you_mean(key, list(DATA_ENTRY_KEYS))}; known: "
+                f"{', '.join(DATA_ENTRY_KEYS)}"
             )
         kind, meaning = DATA_ENTRY_KEYS[key]
         if not isinstance(value, kind) or not _is_valid_entry_value(key, value):

@@ -172,7 +172,10 @@ def explain_store_errors(uri: str) -> Iterator[None]:
             ) from None
         if not advice and (proxy := _find_proxy(uri)):
             host = urlsplit(uri).hostname
-            advice = f"the request went to the proxy {redact_credentials(proxy)}. If the server is nearer, add {host} to no_proxy"
+            advice = (
+                f"the request went to the proxy {redact_credentials(proxy)}. If the server is nearer, add {host} to "
+                "no_proxy"
+            )
         advice = advice or "start it, choose another with --tracking-uri, or run trials without one, with --offline"
         raise ConfigError(f"the MLflow store {redact_credentials(uri)} does not answer ({reason}): {advice}") from None
 

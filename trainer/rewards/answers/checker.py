@@ -39,7 +39,8 @@ from minrl.trainer.rollout import Verdict
 
 _INTEGER = r"(\d{1,3}(?:,\d{3}){1,9}|\d{1,30})"
 _REMAINDER = re.compile(
-    rf"(?:[a-zA-Z] ?(?:\\equiv|=) ?)?{_INTEGER}[\s(]*(?:\\[pb]?)?mod(?:ulo)?\s*(?:\{{ ?{_INTEGER} ?\}}|{_INTEGER})\s*\)?"
+    rf"(?:[a-zA-Z] ?(?:\\equiv|=) ?)?{_INTEGER}[\s(]*(?:\\[pb]?)?mod(?:ulo)?\s*(?:\{{ ?{_INTEGER} ?\}}|"
+    rf"{_INTEGER})\s*\)?"
 )
 _WORD = re.compile(r"(?<![a-zA-Z\\{])[a-zA-Z]{4,}")  # a formula with two of these is a sentence
 MAX_ANSWER_WORDS = 6  # in an answer in words; longer ones are sentences, which no answer repeats exactly

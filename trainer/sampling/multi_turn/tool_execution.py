@@ -172,8 +172,8 @@ class EnvironmentRunner:
         reply = await self._run_method("reply", call, episode, self._is_threaded(self._reply))
         if reply is not None and not isinstance(reply, str):
             raise ConfigError(
-                f"{self._method_label('reply')} returned {truncate_for_message(repr(reply))} for problem {episode.problem.id!r}: "
-                "return a text, or None to end the episode"
+                f"{self._method_label('reply')} returned {truncate_for_message(repr(reply))} for problem "
+                f"{episode.problem.id!r}: return a text, or None to end the episode"
             )
         self._warn_of_thread_error(self._method_label("reply"), reply or "")
         return reply

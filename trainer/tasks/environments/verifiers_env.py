@@ -158,8 +158,8 @@ class VerifiersTask:
         for episode, result in zip(episodes, results, strict=True):
             if "beyond" in result and self._failed_score is None:
                 raise ConfigError(
-                    f"{self._request.label} exceeded its limit on time or memory in problem {episode.problem.id}: raise "
-                    "task.params.time_limit_s or memory_limit_gib, or set task.params.failed_score=<number>"
+                    f"{self._request.label} exceeded its limit on time or memory in problem {episode.problem.id}: "
+                    "raise task.params.time_limit_s or memory_limit_gib, or set task.params.failed_score=<number>"
                 )
             if "turn" in result and not is_over:
                 calls = tuple(map(_parse_tool_call, result["turn"]["calls"]))

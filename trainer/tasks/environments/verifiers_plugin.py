@@ -94,7 +94,8 @@ def find_environment(name: str, arguments: Mapping[str, Any]) -> VerifiersEnviro
         first_error = error.errors(include_url=False)[0]
         argument = ".".join(str(part) for part in first_error["loc"])
         raise RefusedError(
-            f"does not take the argument {argument!r}: {first_error['msg']} (it takes {_format_field_names(config_class)})"
+            f"does not take the argument {argument!r}: {first_error['msg']} (it takes "
+            f"{_format_field_names(config_class)})"
         ) from error
 
 

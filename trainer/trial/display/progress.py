@@ -201,7 +201,10 @@ def format_trial_summary(lines: Sequence[MetricLine]) -> Iterator[str]:
     newest = {key: value for line in lines for key, value in line.metrics.items()}
     for key, accuracy in newest.items():
         if key.startswith(final := keys.final_key(keys.VAL_ALL, "average_at_")):
-            size = f"{newest[keys.final_key(keys.VAL_ALL, keys.PROBLEMS)]:.0f} problems, {key.removeprefix(final)} responses"
+            size = (
+                f"{newest[keys.final_key(keys.VAL_ALL, keys.PROBLEMS)]:.0f} problems, {key.removeprefix(final)} "
+                "responses"
+            )
             yield f"final evaluation: held-out accuracy {accuracy:.3f} ({size} each)"
         elif key.startswith(keys.averaged_key(keys.VAL_ALL, keys.AVERAGE_AT)):
             yield f"averaged weights: held-out accuracy {accuracy:.3f}"

@@ -26,7 +26,10 @@ from minrl.trainer.records.tracking.store import MlflowTarget, prepare_mlflow_st
 if TYPE_CHECKING:
     from tests.trainer.records.tracking.conftest import EndedTrial, Seen
 
-PREPARE = "import sys; from minrl.trainer.records.tracking.store import prepare_mlflow_store; prepare_mlflow_store(sys.argv[1])"
+PREPARE = (
+    "import sys; from minrl.trainer.records.tracking.store import prepare_mlflow_store; "
+    "prepare_mlflow_store(sys.argv[1])"
+)
 
 
 # --- whole or not there -----------------------------------------------------------------------------------------------

@@ -110,7 +110,7 @@ def keep_only_the_last_micro_batch(engine, patch):
     wrap(
         patch,
         forward_backward.MicroBatchRunner,
-        "_loss",
+        "_micro_batch_loss",
         lambda loss, *arguments: engine.policy.zero_grad() or loss(*arguments),
     )
 
