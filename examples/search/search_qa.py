@@ -10,7 +10,7 @@ from functools import cache
 
 from minrl import Problem, ToolError, Verdict
 
-# Keep the space after each call. Without it, "][" is one token, which spoils the call.
+# Keep the space after each call. Without it, the model would write "][" as one token.
 PROMPT = """Search for the facts, then answer the question.
 
 Question: What was the job of the founder of Ostrey?

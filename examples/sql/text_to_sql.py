@@ -26,7 +26,7 @@ QUESTIONS = {
     "What is the average age in {}?": "AVG(age)",
 }
 
-# Keep the space after each call. Without it, "][" is one token, which spoils the call.
+# Keep the space after each call. Without it, the model would write "][" as one token.
 PROMPT = """The table is {table}. Try a query, then answer with it.
 
 Question: What is the lowest age in Oslo?

@@ -20,6 +20,7 @@ from minrl.trainer.rollout import Episode, EpisodeHistory, Inserted, PlayedTurn,
 from minrl.trainer.sampling.multi_turn.branches import environment_key, find_parent_episode
 from minrl.trainer.sampling.multi_turn.check import check_prefix_length
 from minrl.trainer.sampling.multi_turn.rules import EpisodeRules
+from minrl.trainer.sampling.multi_turn.stopping import cut_after_stop_string
 
 
 class EpisodeContext:
@@ -148,8 +149,9 @@ class EpisodeContext:
         calls: tuple[ToolCall, ...] = ()
         if rules.has_turns and can_call:
             turn_tokens = first_turn_tokens(rules.tokenizer, tokens)  # not a user's message that the model has invented
+            call_text = cut_after_stop_string(text, rules.stops)
             calls = rules.dialogue.parse_tool_calls(
-                self.episode.problem, self._thinking_tag, text, tokens[: len(turn_tokens) + 1]
+                self.episode.problem, self._thinking_tag, call_text, tokens[: len(turn_tokens) + 1]
             )
         self.episode.turns = (*self.episode.turns, PlayedTurn(text, calls, forced=forced))
         self._turn_tokens.append(tokens)

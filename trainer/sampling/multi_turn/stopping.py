@@ -71,3 +71,9 @@ def make_stop_check(
     condition = _cached_condition(tokenizer, request.stop_tokens, request.stop_strings)
     prefix = request.tokens[request.turn_start :][-condition.window :]  # a stop string may begin in it
     return lambda sampled: condition.ends_turn([*prefix, *sampled[-condition.window :]])
+
+
+def cut_after_stop_string(text: str, stops: Sequence[str]) -> str:
+    """Removes what the last token has after the stop string, such as the second bracket of ``)][``."""
+    ends = [text.index(stop) + len(stop) for stop in stops if stop in text]
+    return text[: max(ends, default=len(text))]

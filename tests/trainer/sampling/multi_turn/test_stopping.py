@@ -104,6 +104,16 @@ def test_vllm_keeps_its_prefix_cache_between_turns_until_the_weights_change(samp
     assert_logprobs_match(changed, turn)
 
 
+def test_a_token_that_continues_after_the_stop_string_does_not_spoil_a_call(play, models, tmp_path, monkeypatch):
+    shutil.copytree(models["plain"], tmp_path, dirs_exist_ok=True)
+    tokenizer = load_tokenizer(tmp_path)
+    tokenizer.add_tokens(["]["])
+    tokenizer.save_pretrained(tmp_path)
+    monkeypatch.setitem(models, "merged brackets", tmp_path)
+    rollout = play(CALCULATOR, ["[add(3,4)][9]", "#7"], "task.stops=[')]']", model="merged brackets")
+    assert (rollout.episode.turns[0].text, rollout.episode.turns[0].calls[0].result) == ("[add(3,4)][", "7")
+
+
 def test_stop_strings_work_without_tools(play):
     for task, settings in ((SimpleNamespace(stops=["</a>"]), []), (object(), ["task.stops=['</a>']"])):
         rollout = play(task, ["<a>7</a> Next question"], *settings)
