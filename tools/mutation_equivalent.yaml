@@ -1,9 +1,9 @@
 # Changes that no test can notice, by module and reason, as `python -m tools.mutation` prints them.
 analysis/claims/decision.py:
   A continuous p is never equal to its level, and 2^-n is no 0.05 / k:
-  - '_shown: p_values.negligible <= level -> p_values.negligible < level'
-  - '_shown: p_values.fails <= level -> p_values.fails < level'
-  - '_shown: p_values.holds <= level -> p_values.holds < level'
+  - '_compute_verdict_masks: p_values.negligible <= level -> p_values.negligible < level'
+  - '_compute_verdict_masks: p_values.fails <= level -> p_values.fails < level'
+  - '_compute_verdict_masks: p_values.holds <= level -> p_values.holds < level'
 analysis/measures/histories.py:
   A run without a point is put back as missing by reindex:
   - 'Histories.__init__: logged.groupby(''run_id'', observed=True) -> logged.groupby(''run_id'')'
@@ -14,27 +14,27 @@ analysis/measures/histories.py:
   - 'Histories._curves: np.asarray(part.columns, dtype=float) -> np.asarray(part.columns)'
 analysis/measures/endpoints.py:
   Where nothing drops, the share is multiplied by 0:
-  - 'half_step: before] - values[:, 0] / 2, drop, out=np.ones(len(values)), where=drop > 0) -> before] - values[:, 0] / 2, drop, where=drop > 0)'
+  - 'find_halving_step: previous_index] - values[:, 0] / 2, drop, out=np.ones(len(values)), where=drop > 0) -> previous_index] - values[:, 0] / 2, drop, where=drop > 0)'
   Where nothing was logged, nothing is thin:
-  - 'thin: logged.max(initial=0) -> logged.max(initial=1)'
+  - 'has_sparse_window: logged.max(initial=0) -> logged.max(initial=1)'
   A fit does not end exactly there:
-  - '_fit: best[2] > SEEN * cost[-1] -> best[2] >= SEEN * cost[-1]'
+  - '_fit_sigmoid: best[2] > MAX_MIDPOINT_SHARE * cost[-1] -> best[2] >= MAX_MIDPOINT_SHARE * cost[-1]'
   Another start of the search ends at the same curve:
-  - '_fit: quarter = -(-len(cost) // 4) -> quarter = -len(cost) // 4'
-  - '_fit: -len(cost) // 4 -> len(cost) // 4'
-  - '_fit: -len(cost) // 4 -> -len(cost) // 5'
-  - '_fit: -quarter: -> quarter:'
-  - '_fit: quarter - 1 -> quarter + 1'
-  - '_fit: quarter - 1 -> quarter - 2'
-  - '_fit: values[0] -> values[1]'
-  - '_fit: values[-quarter:].mean(), cost[quarter - 1], 1.5] -> values[-quarter:].mean(), cost[quarter - 1], 2.5]'
-  - '_fit: low + 1e-06 -> low - 1e-06'
-  - '_fit: high - 1e-06 -> high + 1e-06'
+  - '_fit_sigmoid: quarter = -(-len(cost) // 4) -> quarter = -len(cost) // 4'
+  - '_fit_sigmoid: -len(cost) // 4 -> len(cost) // 4'
+  - '_fit_sigmoid: -len(cost) // 4 -> -len(cost) // 5'
+  - '_fit_sigmoid: -quarter: -> quarter:'
+  - '_fit_sigmoid: quarter - 1 -> quarter + 1'
+  - '_fit_sigmoid: quarter - 1 -> quarter - 2'
+  - '_fit_sigmoid: values[0] -> values[1]'
+  - '_fit_sigmoid: values[-quarter:].mean(), cost[quarter - 1], 1.5] -> values[-quarter:].mean(), cost[quarter - 1], 2.5]'
+  - '_fit_sigmoid: low + 1e-06 -> low - 1e-06'
+  - '_fit_sigmoid: high - 1e-06 -> high + 1e-06'
   Wider bounds than any share or cost reaches:
-  - '_fit: cost[0] / 2 -> cost[0] / 3'
-  - '_fit: [1.0, 1.0, cost[-1], EXPONENT[1] -> [2.0, 1.0, cost[-1], EXPONENT[1]'
+  - '_fit_sigmoid: cost[0] / 2 -> cost[0] / 3'
+  - '_fit_sigmoid: [1.0, 1.0, cost[-1], EXPONENT_BO -> [2.0, 1.0, cost[-1], EXPONENT_BO'
   reshape takes any negative length for the one that is left:
-  - 'fitted: values, strict=True)]).reshape(-1, 2) -> values, strict=True)]).reshape(-2, 2)'
+  - 'fit_sigmoids: values, strict=True)]).reshape(-1, 2) -> values, strict=True)]).reshape(-2, 2)'
 analysis/statistics/descriptive.py:
   The last axis is the function's own default:
   - 'area_under_curve: np.trapezoid(y, x, axis=-1) -> np.trapezoid(y, x)'
@@ -42,52 +42,52 @@ analysis/statistics/descriptive.py:
   - 'interquartile_mean: np.asarray(values, dtype=np.float64) -> np.asarray(values)'
 analysis/statistics/holm.py:
   Equal p-values are adjusted alike in any order:
-  - 'holm: np.argsort(p, axis=0, kind=''stable'') -> np.argsort(p, axis=0)'
+  - 'holm_adjust: np.argsort(p, axis=0, kind=''stable'') -> np.argsort(p, axis=0)'
   The first axis is the function's own default:
-  - 'holm: np.maximum.accumulate(np.take_along_axis(p, order, axis=0) * factors, axis=0) -> np.maximum.accumulate(np.take_along_axis(p, order, axis=0) * factors)'
+  - 'holm_adjust: np.maximum.accumulate(np.take_along_axis(p, order, axis=0) * factors, axis=0) -> np.maximum.accumulate(np.take_along_axis(p, order, axis=0) * factors)'
 analysis/statistics/looks.py:
   Of 400 studies a share is as well known as of 401:
-  - 'module: COUNTED = 400 -> COUNTED = 401'
-  - 'Looks.corrected: COUNTED - 1 -> COUNTED + 1'
-  - 'Looks.corrected: COUNTED - 1 -> COUNTED - 2'
-  - 'Looks.corrected: raw < smallest[COUNTED - 1] -> raw <= smallest[COUNTED - 1]'
+  - 'module: MIN_TAIL_COUNT = 400 -> MIN_TAIL_COUNT = 401'
+  - 'PlannedLooks.adjust_p_values: MIN_TAIL_COUNT - 1 -> MIN_TAIL_COUNT + 1'
+  - 'PlannedLooks.adjust_p_values: MIN_TAIL_COUNT - 1 -> MIN_TAIL_COUNT - 2'
+  - 'PlannedLooks.adjust_p_values: raw < min_p_values[MIN_TAIL_COUNT - -> raw <= min_p_values[MIN_TAIL_COUNT -'
   Other studies of no effect, drawn from the same distribution:
-  - 'module: STUDIES = 200000 -> STUDIES = 200001'
-  - '_smallest: np.random.default_rng(1977) -> np.random.default_rng(1978)'
-  - '_smallest: total += new -> total -= new'
-  - '_smallest: -total / np.sqrt(n * variance) -> total / np.sqrt(n * variance)'
+  - 'module: NUM_SIMULATIONS = 200000 -> NUM_SIMULATIONS = 200001'
+  - '_simulate_min_p_values: np.random.default_rng(1977) -> np.random.default_rng(1978)'
+  - '_simulate_min_p_values: total += draws -> total -= draws'
+  - '_simulate_min_p_values: -total / np.sqrt(n * variance) -> total / np.sqrt(n * variance)'
 analysis/statistics/means.py:
   Differences of exactly 1e-12 do not occur:
-  - 'Estimate._upper_tail: excess > SAME -> excess >= SAME'
+  - 'MeanEstimate._upper_tail_p_value: excess > TIE_TOLERANCE -> excess >= TIE_TOLERANCE'
   Whole numbers become floats in the first mean:
-  - '_by_base: np.asarray(differences, dtype=np.float64) -> np.asarray(differences)'
+  - '_group_by_base_model: np.asarray(differences, dtype=np.float64) -> np.asarray(differences)'
   Without any spread both sides are 0, or the limit is far off:
-  - 'estimate: se <= SAME * np.maximum(1.0, np.abs -> se < SAME * np.maximum(1.0, np.abs'
-  - 'heterogeneity: between <= SAME ** 2 -> between < SAME ** 2'
+  - 'estimate_mean: se <= TIE_TOLERANCE * np.maximum(1. -> se < TIE_TOLERANCE * np.maximum(1.'
+  - 'estimate_heterogeneity: between <= TIE_TOLERANCE ** 2 -> between < TIE_TOLERANCE ** 2'
 analysis/statistics/power.py:
   A search that begins or grows otherwise ends at the same number:
   - 'units_needed: (1, 2) -> (1, 3)'
   - 'units_needed: (1, 2) -> (2, 2)'
   - 'units_needed: 2 * high -> 3 * high'
   Quantiles are fine enough:
-  - 'module: QUANTILES = 1000 -> QUANTILES = 1001'
+  - 'module: NUM_SD_QUANTILES = 1000 -> NUM_SD_QUANTILES = 1001'
   Without room nothing passes on either side:
-  - 'power_tost: slack > 0 -> slack >= 0'
+  - 'equivalence_test_power: slack > 0 -> slack >= 0'
 trainer/algorithm/advantage.py:
   Where no group passes, every advantage becomes 0:
   - 'assign: [0.0] -> [1.0]'
 trainer/algorithm/gae.py:
   One token is as little to compare with as none:
-  - '_whiten: torch.zeros(0) -> torch.zeros(1)'
+  - '_whiten_token_advantages: torch.zeros(0) -> torch.zeros(1)'
 trainer/algorithm/loss.py:
   A token of advantage 0 has a loss of 0 and a ceiling of 0:
-  - '_policy_terms: advantages < 0 -> advantages <= 0'
+  - '_compute_policy_loss: advantages < 0 -> advantages <= 0'
   'Both bounds are set or neither: the configuration is checked for it':
-  - '_policy_terms: algorithm.clip_ratio_low is not None and algorithm.clip_ratio_high is -> algorithm.clip_ratio_low is not None or algorithm.clip_ratio_high is'
+  - '_compute_policy_loss: algorithm.clip_ratio_low is not None and algorithm.clip_ratio_high is -> algorithm.clip_ratio_low is not None or algorithm.clip_ratio_high is'
   The last axis of two is the second:
-  - 'preference_terms: signs.view(-1, 2).sum(-1) -> signs.view(-1, 2).sum(1)'
-  - 'preference_terms: ((logprobs - ref_logprobs) * mask).sum(-1) -> ((logprobs - ref_logprobs) * mask).sum(1)'
-  - 'preference_terms: * log_ratios).view(-1, 2).sum(-1) -> * log_ratios).view(-1, 2).sum(1)'
+  - 'compute_dpo_loss: signs.view(-1, 2).sum(-1) -> signs.view(-1, 2).sum(1)'
+  - 'compute_dpo_loss: ((logprobs - ref_logprobs) * mask).sum(-1) -> ((logprobs - ref_logprobs) * mask).sum(1)'
+  - 'compute_dpo_loss: * log_ratios).view(-1, 2).sum(-1) -> * log_ratios).view(-1, 2).sum(1)'
   - '_sequence_log_ratio: (log_ratio * mask).sum(-1, keepdim=True) -> (log_ratio * mask).sum(1, keepdim=True)'
   - '_sequence_log_ratio: mask.sum(-1, keepdim=True) -> mask.sum(1, keepdim=True)'
 trainer/algorithm/zero_variance.py:
@@ -96,9 +96,9 @@ trainer/algorithm/zero_variance.py:
   - 'weigh_uniform: credit.rewards[0] -> credit.rewards[1]'
 trainer/engines/forward_backward.py:
   A gradient that is multiplied by 0 costs memory and changes nothing:
-  - 'Passes._loss: algorithm.entropy_coeff > 0 -> algorithm.entropy_coeff >= 0'
+  - 'MicroBatchRunner._micro_batch_loss: algorithm.entropy_coeff > 0 -> algorithm.entropy_coeff >= 0'
   On the CPU, where tests run, tensors are there already:
   - 'Passes._loss: torch.tensor(weights, device=self._device) -> torch.tensor(weights)'
-  - 'Passes._advantages: torch.tensor([sample.advantage for sample in samples], device=self._device) -> torch.tensor([sample.advantage for sample in samples])'
+  - 'MicroBatchRunner._stack_advantages: torch.tensor([sample.advantage for sample in samples], device=self._device) -> torch.tensor([sample.advantage for sample in samples])'
   There are importance weights where tis_clip is set, and only there:
   - 'Passes._loss: importance is not None and algorithm.tis_clip is not Non -> importance is not None or algorithm.tis_clip is not Non'

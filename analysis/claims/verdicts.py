@@ -37,7 +37,7 @@ class ClaimFinding:
 
     request: the test. pairs: the differences of its units.
     status: the verdict of this test alone, uncorrected. measured: None without pairs.
-    width: the sources of the interval's width, if `with_widths` was used and they are known.
+    width: the sources of the interval's width, if `with_width_breakdowns` was used and they are known.
     """
 
     request: ComparisonRequest

@@ -17,7 +17,7 @@ _MAX_LISTED = 12  # metrics in a message
 
 
 def resolve_metric_name(name: str, runs: Runs, names: Mapping[str, str]) -> str:
-    """The endpoint or metric for `name`, or `name` itself if there is none. names: from `imported_names`.
+    """The endpoint or metric for `name`, or `name` itself if there is none. names: from `map_imported_metric_names`.
 
     Besides endpoints and metrics, it finds benchmarks, their mean, and the common `METRIC_ALIASES`, in any letter case.
     Raises `ConfigError` if such a word fits no metric, or several.

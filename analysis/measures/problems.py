@@ -23,7 +23,7 @@ _FOLDERS = {"val": SOLVED_FOLDER, "final": FINAL_FOLDER, "averaged": AVERAGED_FO
 class ProblemResults:
     """The results on each problem behind logged metrics. Each recorded table is read once, when it is first needed.
 
-    `sources` may be pooled, and need not contain the runs that `with_untrained` adds.
+    `sources` may be pooled, and need not contain the runs that `add_untrained_variant` adds.
     """
 
     def __init__(self, sources: Sequence[Runs]) -> None:

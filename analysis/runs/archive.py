@@ -175,7 +175,7 @@ def _arrow_to_run_table(table: pa.Table, axes: tuple[str, ...]) -> pd.DataFrame:
         if frame[name].dtype != dtype:  # `DataFrame.astype` would take all columns apart
             frame[name] = frame[name].astype(pd.api.types.pandas_dtype(dtype))
     values = pd.DataFrame([parse_axes_tag(row) for row in frame.pop(AXES_COLUMN)], index=frame.index)
-    position = len(TEXT_COLUMNS) + 3  # same order as in `run_table`: before the configuration
+    position = len(TEXT_COLUMNS) + 3  # same order as in `build_run_table`: before the configuration
     for offset, name in enumerate(axes):
         frame.insert(position + offset, name, values[name])
     frame["point"] = format_grid_cells(frame, axes)  # earlier versions may have used other names

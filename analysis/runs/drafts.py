@@ -25,7 +25,7 @@ def _list_drafts(sources: Sequence[Runs]) -> list[Mapping[str, Any]]:
 
 
 def _list_doubts(sources: Sequence[Runs], variants: Collection[str] | None = None) -> list[Mapping[str, Any]]:
-    """The fields of each `ReadingDoubt`. Studies of earlier releases have only question and variants."""
+    """The fields of each `ImportDoubt`. Studies of earlier releases have only question and variants."""
     doubts = [doubt for draft in _list_drafts(sources) for doubt in draft["doubts"]]
     if variants is None:
         return doubts

@@ -85,7 +85,7 @@ class RunsSnapshot:
 class DashboardSession:
     """The sources that a user has named. Sweeps come from `runs_dir` and `tracking_uri`, as in `open_sources`.
 
-    given: the result of `find_sources`, or names of sweeps and archives.
+    given: the result of `resolve_sources`, or names of sweeps and archives.
     against, metrics: the baseline, and the metrics to compare with the main one first; by default minrl chooses them.
     """
 

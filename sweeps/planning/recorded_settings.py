@@ -207,7 +207,7 @@ def _inputs_match_record(record: TrialRecord, has_planned_id: bool) -> bool:
     """Whether the data, the model and the task's code have not changed since the trial started.
 
     The first release computed ids in another way, so its trials cannot be checked. Later ones left out the
-    `further_inputs`. For their trials, only an id in the plan can show a change of these.
+    `hash_code_dependencies`. For their trials, only an id in the plan can show a change of these.
     """
     environment = record.environment()
     if environment.get("code_hash") == RESULTS_VERSIONS[0].label:

@@ -46,7 +46,7 @@ def names_used_by_custom_code(config: TrialConfig) -> set[str]:
 
 
 def hash_indirect_imports(config: TrialConfig) -> dict[str, str]:
-    """For each custom function, the hash of the imports that `modules_hash` misses, if there are any."""
+    """For each custom function, the hash of the imports that `hash_module_asts` misses, if there are any."""
     imports = {}
     for function, files in _iter_function_sources(config):
         module = files[0][0]

@@ -56,7 +56,7 @@ def is_raw_data_file(path: Path, settings: ColumnSettings = DEFAULT_COLUMNS) -> 
 
 
 class BadRow(NamedTuple):
-    """A row that cannot become a problem. `why` is a field of `Counts`, and `message` is the error for the user."""
+    """A row that cannot become a problem. `why` is a field of `RowCounts`, and `message` is the error for the user."""
 
     why: str
     id: str

@@ -172,8 +172,8 @@ class MicroBatchRunner:
         """Calls `backward` on the loss of each micro-batch in this rank's share. Returns the share's totals.
 
         The losses of all micro-batches on all ranks add up to the mini-batch's loss, because their weights contain its
-        denominator. `merge_loss_totals` combines the totals of the shares for `actor_metrics`. Samples without a
-        gradient (`find_rows_with_gradient`) need no pass, and rank 0 adds their totals from the scores.
+        denominator. `merge_loss_totals` combines the totals of the shares for `compute_actor_metrics`. Samples without
+        a gradient (`find_rows_with_gradient`) need no pass, and rank 0 adds their totals from the scores.
         """
         weights = loss_aggregation_weights(
             mini_batch.kept_lengths, mini_batch.all_lengths, algorithm, self._max_response_length

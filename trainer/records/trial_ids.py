@@ -239,8 +239,8 @@ def base_model_hash(config: TrialConfig) -> str:
 
     - Toy base model: its shape, recipe and seed, its task, and the version of its training.
     - Local model: the contents of its folder, except files that nothing reads (`IGNORED_MODEL_FILES`).
-    - Hub model: its name alone, whether it is downloaded or not (`check_model`). Its newest commit is known only where
-      it has been downloaded, but its trials are also planned elsewhere.
+    - Hub model: its name alone, whether it is downloaded or not (`check_models_available`). Its newest commit is known
+      only where it has been downloaded, but its trials are also planned elsewhere.
     - Copy that an earlier release installed: the file that it was made from.
     - Given model that is fine-tuned first: the hash of that model, the recipe, seed and device, the task, and the
       version of the training.

@@ -4,7 +4,7 @@ The directory is the source of truth, and there is no separate queue. What could
 again, with the original timestamps. So no point is lost or duplicated: MLflow ignores a metric row that it already has,
 with the same run, key, value, step and timestamp.
 
-MLflow is imported in functions, after `store.load_mlflow` has set its environment.
+MLflow is imported in functions, after `store.import_mlflow` has set its environment.
 """
 
 from __future__ import annotations

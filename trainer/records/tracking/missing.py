@@ -94,7 +94,7 @@ def find_unsynced_data(
     reports them.
 
     `thorough` compares every point and every file, otherwise only the newest point of each metric is compared. Raises
-    one of `store_errors` if the store does not answer, and `DamagedStoreError` for a database that must be updated
+    one of `store_error_types` if the store does not answer, and `DamagedStoreError` for a database that must be updated
     first.
     """
     client, file = _connect_if_exists(tracking.uri), parse_sqlite_path(tracking.uri)
@@ -124,7 +124,7 @@ def _connect_if_exists(uri: str) -> MlflowClient | None:
 
 
 def _fetch_runs_by_record(client: MlflowClient, sweep: str) -> dict[str, list[Run]]:
-    """The sweep's runs, by the id in the `MIRROR` file of the directory that they copy."""
+    """The sweep's runs, by the id in the `MIRROR_FILE` file of the directory that they copy."""
     experiment = client.get_experiment_by_name(keys.EXPERIMENT)
     runs: dict[str, list[Run]] = {}
     if experiment is not None:

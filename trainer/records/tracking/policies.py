@@ -35,7 +35,7 @@ def log_policies_to_mlflow(uri: str, records: Iterable[TrialRecord]) -> int:
 
     The trials must be in MLflow already, and no other process may send their policies at the same time. Raises
     `DamagedError` if weights have changed since they were written, `ConfigError` for an adapter without its model, and
-    one of `store_errors`.
+    one of `store_error_types`.
     """
     client = connect_to_mlflow(uri)
     return sum(_log_policy(client, record) for record in records if _is_done(record))

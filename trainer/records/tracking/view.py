@@ -39,7 +39,7 @@ def prepare_sweep_page(uri: str, sweep: str | None) -> tuple[str, int]:
     """The path of a sweep's page on the MLflow server, and the number of the sweep's trials there.
 
     Without a sweep, or if the store does not have it, this is the page of all runs, and 0. Also writes the sweep's
-    view. Raises one of `store_errors`.
+    view. Raises one of `store_error_types`.
     """
     check_store_reachable(uri)
     client = connect_to_mlflow(uri)
