@@ -27,8 +27,8 @@ from minrl.trainer.records.tracking.contents import (
     final_state_tags,
     list_artifact_files,
     list_metric_values,
+    read_final_status,
     read_mirror_file,
-    read_run_end,
     read_run_params,
     read_run_tags,
 )
@@ -73,7 +73,7 @@ def _like(database: sqlite3.Connection, run_id: str) -> tuple[Row, Row]:
 
 def _rows(record: TrialRecord, parent: str, uri: str, run: Row, tags: Row) -> Iterator[tuple[str, Row]]:
     """Yields each table with a row for the trial. Also links the trial's files, and marks its folder as sent."""
-    run_id, mark, end = uuid.uuid4().hex, uuid.uuid4().hex, read_run_end(record)
+    run_id, mark, end = uuid.uuid4().hex, uuid.uuid4().hex, read_final_status(record)
     assert end is not None
     place = str(run["artifact_uri"]).replace(run["run_uuid"], run_id)
     identity = record.identity()

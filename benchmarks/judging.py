@@ -24,7 +24,7 @@ from minrl.trainer.rewards.answers.forms import make_equivalent_forms, make_near
 from minrl.trainer.rewards.answers.pool import CheckerPool
 from minrl.trainer.rollout import Verdict
 
-JUDGEMENTS = Path(__file__).parents[1] / "tests" / "trainer" / "answers" / "judgements.csv"
+JUDGEMENTS = Path(__file__).parents[1] / "tests" / "trainer" / "rewards" / "answers" / "judgements.csv"
 
 
 @dataclass(frozen=True)

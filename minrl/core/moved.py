@@ -27,8 +27,8 @@ PUBLIC_IN_ANALYSIS = ("open_study", "Study", "PairedDifference")
 
 def current_name(former: str) -> str:
     """Today's name of a module: ``minrl.core.errors`` for ``trainer.errors``."""
-    if former in _table()["modules"]:
-        return f"minrl.{_table()['modules'][former]}"
+    if former in _load_table()["modules"]:
+        return f"minrl.{_load_table()['modules'][former]}"
     package, _, last = former.rpartition(".")
     return f"{current_name(package)}.{last}" if package else f"minrl.{last}"
 
@@ -37,7 +37,7 @@ def own_module(name: str) -> str | None:
     """Today's name of a module that a setting names, if it is part of minrl. Imports nothing."""
     if name.partition(".")[0] == "minrl":
         return name
-    return current_name(name) if _is_short_name(name) and _exists(current_name(name)) else None
+    return current_name(name) if _is_short_name(name) and _module_exists(current_name(name)) else None
 
 
 def stored_name(name: str) -> str:
@@ -73,7 +73,9 @@ def keep_former_names(name: str) -> None:
     package = name.removeprefix("minrl.")
     if name != package:
         _add_former_attributes(sys.modules[name])
-    elif (theirs := users_spec(package)) is not None:
+        return
+    theirs = users_spec(package)
+    if theirs is not None:
         sys.modules[name] = _Shared(theirs)
     else:
         sys.modules[name] = importlib.import_module(f"minrl.{package}")
@@ -142,7 +144,7 @@ class _FormerNames:
                 parent._run_theirs()
         else:
             is_former = parent is not None and parent.__name__.startswith("minrl.")
-        return ModuleSpec(name, cls) if is_former and _exists(current_name(former)) else None  # type: ignore[arg-type]
+        return ModuleSpec(name, cls) if is_former and _module_exists(current_name(former)) else None  # type: ignore[arg-type]
 
     @staticmethod
     def get_code(name: str) -> CodeType | None:
@@ -162,7 +164,7 @@ class _FormerNames:
         module = importlib.import_module(current_name(empty.__name__.removeprefix("minrl.")))
         sys.modules[empty.__name__] = module
         was_package = any(
-            former.startswith(f"{empty.__name__.removeprefix('minrl.')}.") for former in _table()["modules"]
+            former.startswith(f"{empty.__name__.removeprefix('minrl.')}.") for former in _load_table()["modules"]
         )
         if was_package and not hasattr(module, "__path__"):
             module.__path__ = []
@@ -174,11 +176,12 @@ def _former_attribute(module: str, name: str) -> Any:
         return list(PUBLIC_IN_ANALYSIS)
     if module == "analysis" and name in PUBLIC_IN_ANALYSIS:
         return getattr(sys.modules["minrl"], name)
-    if target := _table()["names"].get(module, {}).get(name):
+    target = _load_table()["names"].get(module, {}).get(name)
+    if target is not None:
         home, _, current = target.rpartition(":")
         return getattr(importlib.import_module(f"minrl.{home or module}"), current)
     for package in _former_packages().get(name, ()):
-        if current_name(package) == f"minrl.{module}" and not _exists(f"minrl.{module}.{name}"):
+        if current_name(package) == f"minrl.{module}" and not _module_exists(f"minrl.{module}.{name}"):
             return importlib.import_module(f"minrl.{package}.{name}")
     raise AttributeError(f"module 'minrl.{module}' has no attribute {name!r}")
 
@@ -187,13 +190,13 @@ def _former_attribute(module: str, name: str) -> Any:
 def _former_packages() -> dict[str, list[str]]:
     """For the last part of each former module's name, the packages that had such a module."""
     packages: dict[str, list[str]] = {}
-    for former in _table()["modules"]:
+    for former in _load_table()["modules"]:
         package, _, child = former.rpartition(".")
         packages.setdefault(child, []).append(package)
     return packages
 
 
-def _exists(module: str) -> bool:
+def _module_exists(module: str) -> bool:
     places = (Path(folder, *module.split(".")[1:]) for folder in sys.modules["minrl"].__path__)
     return any((place / "__init__.py").is_file() or Path(f"{place}.py").is_file() for place in places)
 
@@ -203,5 +206,5 @@ def _has_modules(folder: Path) -> bool:
 
 
 @cache
-def _table() -> dict[str, dict[str, Any]]:
+def _load_table() -> dict[str, dict[str, Any]]:
     return dict(json.loads(Path(__file__).with_suffix(".json").read_text("utf-8")))

@@ -62,6 +62,7 @@ class TrialRow:
     ended_at: the last step of a trial that was done, if the sweep now has more steps.
     warnings: why the trial has no signal to learn from (`trainer.trial.display.no_signal`), and those about its custom
     code.
+    version_warnings: what has changed since the release that trained it.
     """
 
     variant: str
@@ -81,6 +82,7 @@ class TrialRow:
     died: int = 0
     ended_at: int | None = None
     warnings: tuple[str, ...] = ()
+    version_warnings: tuple[str, ...] = ()
 
     @property
     def label(self) -> str:
@@ -98,8 +100,10 @@ class TrialRow:
         return f"{self.label}, seed {self.seed}"
 
     def to_dict(self) -> dict[str, Any]:
-        """All fields, for JSON."""
-        return {**asdict(self), "path": str(self.path), "seconds_left": self.seconds_left}
+        """The fields for JSON. They describe the trial, so an upgrade of minrl adds no warning to them."""
+        values = asdict(self)
+        del values["version_warnings"]
+        return {**values, "path": str(self.path), "seconds_left": self.seconds_left}
 
     @property
     def progress(self) -> str:
@@ -236,7 +240,8 @@ def _read_trial_row(sweep_dir: Path, entry: Mapping[str, Any], glance: bool) -> 
         doing=read_current_phase(record.path) if state is TrialState.running else None,
         died=(environment or {}).get(CRASH_COUNT_KEY, 0),
         ended_at=status.step if status and has_more_steps(status, entry["steps"]) else None,
-        warnings=(*(environment or {}).get(CODE_WARNINGS, ()), *signal_warnings, *version_warnings),
+        warnings=(*(environment or {}).get(CODE_WARNINGS, ()), *signal_warnings),
+        version_warnings=tuple(version_warnings),
     )
 
 

@@ -233,7 +233,7 @@ def _describe_step_and_reason(row: TrialRow) -> str:
 
 def format_trial_warnings(rows: Sequence[TrialRow]) -> dict[str, Text]:
     """One line for each distinct warning, with the trials that have it."""
-    trials_by_warning = group_trials_by_warning((row.name, row.warnings) for row in rows)
+    trials_by_warning = group_trials_by_warning((row.name, row.warnings + row.version_warnings) for row in rows)
     return {warning: Text(f"warning: {names}: {warning}", "yellow") for warning, names in trials_by_warning.items()}
 
 

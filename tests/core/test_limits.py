@@ -60,7 +60,7 @@ def test_an_override_at_the_limit_is_composed() -> None:
 @pytest.mark.parametrize("name", ["t.csv", "t.csv.gz", "t.jsonl", "t.jsonl.gz"])
 def test_length_of_a_line(tmp_path: Path, monkeypatch: pytest.MonkeyPatch, name: str) -> None:
     for module in (limits, json_rows):
-        monkeypatch.setattr(module, "LINE_BYTES", 100)
+        monkeypatch.setattr(module, "MAX_LINE_BYTES", 100)
     monkeypatch.setattr(sizes, "CHUNK_BYTES", 16)
 
     def written(length: int) -> Path:

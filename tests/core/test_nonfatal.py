@@ -23,7 +23,7 @@ def print_much():
         print("stays in the buffer")
     sys.exit(7)
 
-main._run = print_much
+main._run_app_and_report_errors = print_much
 main.main()
 """
 

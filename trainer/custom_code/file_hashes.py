@@ -114,7 +114,7 @@ def _unreadable_error(path: Path, error: OSError) -> ConfigError:
 # --- the cache --------------------------------------------------------------------------------------------------------
 
 
-def _cache_file() -> Path | None:
+def _hash_cache_path() -> Path | None:
     """The file with the cached hashes; None for a user without a home folder."""
     folder = cache_folder()
     return None if folder is None else folder / "hashes.json"
@@ -122,7 +122,7 @@ def _cache_file() -> Path | None:
 
 def _read_cache() -> HashCache:
     """The cached hashes. Empty if the file is missing or damaged, and then all files are read again."""
-    cache_file = _cache_file()
+    cache_file = _hash_cache_path()
     try:
         content = json.loads(cache_file.read_bytes()) if cache_file is not None else {}
     except (OSError, ValueError):
@@ -137,7 +137,7 @@ def _is_hash(values: list[object]) -> bool:
 
 
 def _write_cache_entry(path: str, entry: list[object]) -> None:
-    cache_file = _cache_file()
+    cache_file = _hash_cache_path()
     if cache_file is None:
         return
     cache = {**{key: value for key, value in _read_cache().items() if key != path}, path: entry}

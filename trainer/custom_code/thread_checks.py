@@ -38,7 +38,7 @@ def try_outside_main_thread(call: Callable[[], Any]) -> Any:
 
 
 @contextmanager
-def watch_alarms() -> Iterator[None]:
+def report_alarms_in_threads() -> Iterator[None]:
     """Reports time limits that were set with a signal outside the main thread.
 
     Reward functions often return 0 after any error, so all responses would seem wrong. Math-Verify cannot work there,

@@ -277,7 +277,7 @@ class MicroBatchRunner:
         weights: Sequence[float],
         scores: Scores,
         algorithm: AlgorithmConfig,
-        batch_loss: MiniBatchLoss | None,
+        batch_loss: TokenLossesAndGradients | None,
     ) -> tuple[Tensor, dict[str, Tensor]]:
         """One micro-batch's share of the mini-batch's loss and sums."""
         samples = [mini_batch.samples[row] for row in micro_batch.rows]
@@ -350,7 +350,7 @@ class MicroBatchRunner:
         weights: Sequence[float],
         scores: Scores,
         algorithm: AlgorithmConfig,
-    ) -> MiniBatchLoss:
+    ) -> TokenLossesAndGradients:
         """The custom loss over the whole mini-batch, equal on all ranks.
 
         Each rank first scores its share in one pass.
@@ -481,7 +481,7 @@ MIN_WEIGHT = 1e-30  # smallest weight to divide by
 
 
 @dataclass(frozen=True, slots=True)
-class MiniBatchLoss:
+class TokenLossesAndGradients:
     """The losses and slopes of each response's tokens in a mini-batch, [T] each, and the `totals` for metrics."""
 
     losses: Sequence[Tensor]
@@ -514,7 +514,7 @@ def _seed_rng_from_batch(mini_batch: MiniBatch) -> Iterator[None]:
 
 def compute_mini_batch_loss(
     mini_batch: MiniBatch, inputs: LossInputs, weights: Tensor, algorithm: AlgorithmConfig
-) -> MiniBatchLoss:
+) -> TokenLossesAndGradients:
     """The loss of all responses in `mini_batch`. `weights` [N, T] are those of their tokens in the sum.
 
     Random numbers in the function depend only on the mini-batch, so they are the same on each rank and after resuming.
@@ -526,7 +526,7 @@ def compute_mini_batch_loss(
         (slopes,) = torch.autograd.grad((weights * terms.loss).sum(), logprobs)
     lengths = [len(sample.rollout.response_ids) for sample in mini_batch.samples]
     by_weight = slopes / weights.clamp(min=MIN_WEIGHT)
-    return MiniBatchLoss(
+    return TokenLossesAndGradients(
         [row[:length] for row, length in zip(terms.loss.detach(), lengths, strict=True)],
         [row[:length] for row, length in zip(by_weight, lengths, strict=True)],
         {name: value.item() for name, value in terms.totals.items()},

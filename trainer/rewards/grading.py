@@ -19,7 +19,7 @@ from minrl.trainer.custom_code.open_episodes import closing_episodes
 from minrl.trainer.custom_code.return_values import is_finite_number, to_float_or_nan, truncate_for_message
 from minrl.trainer.custom_code.task_loading import is_verify_concurrent
 from minrl.trainer.custom_code.task_protocols import EPISODE_PARAMETER, BatchVerifier, GradingTask, Task, has_parameter
-from minrl.trainer.custom_code.thread_checks import watch_alarms
+from minrl.trainer.custom_code.thread_checks import report_alarms_in_threads
 from minrl.trainer.rewards.reward_functions import TrainerState, grade_with_reward_functions, task_decides_correctness
 from minrl.trainer.rollout import Graded, Group, Problem, Rollout, Verdict
 
@@ -45,7 +45,7 @@ def grade_rollouts(
     """
     config = config or TaskConfig()
     all_rollouts = [rollout for rollouts in sampled for rollout in rollouts]
-    with closing_episodes([rollout.episode for rollout in all_rollouts]), watch_alarms():
+    with closing_episodes([rollout.episode for rollout in all_rollouts]), report_alarms_in_threads():
         all_grades = (
             _grade_with_task(task, all_rollouts, config)
             if config.reward is None

@@ -1,4 +1,5 @@
-"""Grades responses with the functions that `task.reward` names. `trainer.rewards.signatures` builds their arguments.
+"""Grades responses with the functions that `task.reward` names. `trainer.rewards.reward_arguments` builds their
+arguments.
 
 A response's score is the weighted sum of the functions' results. A function abstains by returning None. A result can
 be a dictionary with the key ``score``, as in verl; its other numbers are logged.
@@ -21,7 +22,7 @@ from minrl.trainer.custom_code.concurrent_calls import SERVICE_HINT, FailedCallE
 from minrl.trainer.custom_code.loading import import_custom_object, make_custom_code_error, split_function_names
 from minrl.trainer.custom_code.return_values import is_finite_number, to_float_or_nan, truncate_for_message
 from minrl.trainer.custom_code.task_protocols import Task
-from minrl.trainer.rewards.signatures import (
+from minrl.trainer.rewards.reward_arguments import (
     NO_REWARD_MESSAGE,
     RewardFunction,
     RewardRow,

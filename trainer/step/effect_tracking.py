@@ -17,7 +17,7 @@ _MINRL_PACKAGES = ("minrl.trainer.", "minrl.api.", "minrl.sweeps.studies.explain
 STEPS_BEFORE_WARNING = 10  # steps after which an action is reported that might still have an effect with other samples
 
 
-class StepAction(NamedTuple):
+class StepModification(NamedTuple):
     """What a line of custom code does, such as setting ``reward``. `place` is its location; empty for a setting."""
 
     place: str
@@ -33,31 +33,31 @@ class EffectTracker:
     """
 
     def __init__(self) -> None:
-        self.seen: set[StepAction] = set()
-        self._warning_texts: dict[StepAction, str] = {}
-        self._current_actions: set[StepAction] = set()
-        self._steps: dict[StepAction, set[int]] = defaultdict(set)
-        self._sources: dict[StepAction, set[StepAction]] = defaultdict(set)
-        self._used: set[StepAction] = set()
-        self._missed: set[StepAction] = set()
-        self._certainly_missed: set[StepAction] = set()
+        self.seen: set[StepModification] = set()
+        self._warning_texts: dict[StepModification, str] = {}
+        self._current_actions: set[StepModification] = set()
+        self._steps: dict[StepModification, set[int]] = defaultdict(set)
+        self._sources: dict[StepModification, set[StepModification]] = defaultdict(set)
+        self._used: set[StepModification] = set()
+        self._missed: set[StepModification] = set()
+        self._certainly_missed: set[StepModification] = set()
         self._faults: dict[str, None] = {}
         self.has_state = self._has_first_step = False
         self._deferred_check: Callable[[], None] | None = None
 
-    def expect_effect(self, action: StepAction, text: str) -> None:
+    def expect_effect(self, action: StepModification, text: str) -> None:
         """Registers an action that should have an effect. `text` is the warning if it has none."""
         self._warning_texts[action] = text
         self._current_actions.add(action)
 
-    def mark_used(self, actions: Iterable[StepAction]) -> None:
+    def mark_used(self, actions: Iterable[StepModification]) -> None:
         self._used.update(actions)
 
-    def add_dependencies(self, sources: Iterable[StepAction], action: StepAction) -> None:
+    def add_dependencies(self, sources: Iterable[StepModification], action: StepModification) -> None:
         """Records that `sources` have an effect if `action` has one."""
         self._sources[action].update(sources)
 
-    def mark_ignored(self, action: StepAction, is_certain: bool) -> None:
+    def mark_ignored(self, action: StepModification, is_certain: bool) -> None:
         """Records that a call has ignored or overwritten the value; `is_certain` if it would with any samples."""
         self._missed.add(action)
         if is_certain:
@@ -99,7 +99,7 @@ class EffectTracker:
                 lines.append(text)
         return lines
 
-    def _find_effective_actions(self) -> set[StepAction]:
+    def _find_effective_actions(self) -> set[StepModification]:
         effective, pending = set(self._used), list(self._used)
         while pending:
             new = self._sources[pending.pop()] - effective

@@ -19,7 +19,7 @@ from minrl.trainer.config.validate import GROUP_BASELINES
 from minrl.trainer.custom_code.static_analysis import names_used_by_custom_code
 from minrl.trainer.rollout import Problem
 from minrl.trainer.step.components import TrialComponents
-from minrl.trainer.step.effect_tracking import StepAction, find_caller_location
+from minrl.trainer.step.effect_tracking import StepModification, find_caller_location
 from minrl.trainer.step.response import Response
 from minrl.trainer.step.tracked_response import (
     REFERENCE_ACTION,
@@ -42,7 +42,7 @@ _ASSIGN_ONLY_SETTINGS = (
     "sign",
     *_FILTER_SETTINGS,
 )
-_ASSIGN_ACTION = StepAction("", "assign")
+_ASSIGN_ACTION = StepModification("", "assign")
 
 
 class StepChecker:
@@ -56,7 +56,7 @@ class StepChecker:
         self._effects = parts.effects
         self._number = number
         self._sampled: list[list[Response]] = []
-        self._problem_lists: dict[StepAction, tuple[list[Problem], list[Problem]]] = {}
+        self._problem_lists: dict[StepModification, tuple[list[Problem], list[Problem]]] = {}
         self._configs: list[TrialConfig] = []
         self._has_trained = self._has_chosen = False
 
@@ -77,7 +77,7 @@ class StepChecker:
         return [list(group) for group in self._sampled]
 
     def watch_problem_list(self, name: str, problems: list[Problem]) -> None:
-        self._problem_lists[StepAction(find_caller_location(), name)] = problems, list(problems)
+        self._problem_lists[StepModification(find_caller_location(), name)] = problems, list(problems)
 
     def watch_config(self, config: TrialConfig) -> None:
         self._configs.append(config)
@@ -90,7 +90,7 @@ class StepChecker:
         self._effects.mark_used(self._effects.seen)
 
     def mark_model_used(self, model: str) -> None:
-        self._effects.mark_used([StepAction("", model)])
+        self._effects.mark_used([StepModification("", model)])
 
     def record_reference_reset(self) -> None:
         self._effects.expect_effect(
@@ -101,7 +101,7 @@ class StepChecker:
 
     def before_assign(self, groups: Groups, algorithm: AlgorithmConfig, settings: Mapping[str, Any]) -> None:
         self._record_call(groups, bool(settings))
-        call = StepAction(find_caller_location(), "assign")
+        call = StepModification(find_caller_location(), "assign")
         names = _fields_read_by_assign(algorithm)
         self._effects.mark_used([_ASSIGN_ACTION])
         if "ref_logprobs" in names:
@@ -119,7 +119,7 @@ class StepChecker:
         self._check_group_sizes(groups, algorithm, call.place)
 
     def after_assign(self, groups: Groups, algorithm: AlgorithmConfig) -> None:
-        call = StepAction(find_caller_location(), "assign")
+        call = StepModification(find_caller_location(), "assign")
         for response in _iter_responses(groups):
             get_field_writes(response)["advantage"] = call
         for group in groups:
@@ -154,7 +154,7 @@ class StepChecker:
         if not is_usual:
             self.mark_reads_as_used()
         self._expect_effect(
-            StepAction("", "lr_scale"),
+            StepModification("", "lr_scale"),
             lr_scale > 0,
             f"{find_caller_location()} has trained only with lr_scale=0. Raise it",
         )
@@ -165,7 +165,7 @@ class StepChecker:
         if has_arguments or groups != self._sampled:
             self.mark_reads_as_used()
 
-    def _expect_effect(self, action: StepAction, has_effect: bool, text: str) -> None:
+    def _expect_effect(self, action: StepModification, has_effect: bool, text: str) -> None:
         self._effects.expect_effect(action, text)
         if has_effect:
             self._effects.mark_used([action])
@@ -174,7 +174,7 @@ class StepChecker:
         is_dpo = algorithm.objective is Objective.dpo
         if not groups or algorithm.zero_variance_weight or not (is_dpo or algorithm.baseline in GROUP_BASELINES):
             return
-        action = StepAction(location, "groups")
+        action = StepModification(location, "groups")
         self._expect_effect(
             action,
             any(len(group) > 1 for group in groups),
@@ -198,14 +198,14 @@ class StepChecker:
                 "step.update(groups, lr_scale=0.5)"
             )
         for name in _settings_needing_assign(config):
-            action = StepAction("", f"algorithm.{name}")
+            action = StepModification("", f"algorithm.{name}")
             effects.expect_effect(
                 action, f"algorithm.{name} has had no effect, because only step.assign applies it. Call that"
             )
             effects.add_dependencies([action], _ASSIGN_ACTION)
         for name in config.model.others:
             text = f"model.others.{name} has not been used. Call step.logprobs(responses, {name!r}), or remove it"
-            effects.expect_effect(StepAction("", name), text)
+            effects.expect_effect(StepModification("", name), text)
         effects.has_state |= bool(self._parts.state)
         if effects.has_state or not self._has_trained:
             self.mark_reads_as_used()

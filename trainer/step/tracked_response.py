@@ -13,7 +13,7 @@ from torch import Tensor
 from minrl.trainer.rollout import Verdict
 from minrl.trainer.step.effect_tracking import (
     EffectTracker,
-    StepAction,
+    StepModification,
     find_caller_location,
     is_minrl_frame,
     is_replace_frame,
@@ -32,7 +32,7 @@ ADVICE_BY_FIELD = {
     "ref_logprobs": "Set it after step.score and before step.update, with algorithm.kl_loss_coef above 0",
     "entropies": "The entropy bonus uses the policy's own entropies. To weight tokens, change response.advantage",
 }
-REFERENCE_ACTION = StepAction("", "reference")  # the model that `Step.reset_reference` moves
+REFERENCE_ACTION = StepModification("", "reference")  # the model that `Step.reset_reference` moves
 _SLOTS = {field.name: vars(Response)[field.name] for field in fields(Response)}
 
 
@@ -45,7 +45,7 @@ class TrackedResponse(Response):
 
     __slots__ = ("_effects", "writes")
     _effects: EffectTracker
-    writes: dict[str, StepAction]
+    writes: dict[str, StepModification]
     _original: ClassVar[TrackedResponse | None] = None  # `dataclasses.replace` reads it, and then calls the constructor
 
     def __init__(self, *values: Any, **keywords: Any) -> None:
@@ -109,7 +109,7 @@ class TrackedResponse(Response):
         _SLOTS[name].__set__(self, value)
 
     def _record_write(self, name: str, location: str, is_change: bool) -> None:
-        action = self.writes[name] = StepAction(location, name)
+        action = self.writes[name] = StepModification(location, name)
         self._effects.add_dependencies(self._effects.seen, action)
         if is_change:
             public_name = "correct" if name == "verdict" else name
@@ -153,11 +153,11 @@ for _name in ADVICE_BY_FIELD:
     setattr(TrackedResponse, _name, _make_tracked_property(_name))
 
 
-def get_field_writes(response: Response) -> dict[str, StepAction]:
+def get_field_writes(response: Response) -> dict[str, StepModification]:
     return response.writes if isinstance(response, TrackedResponse) else {}
 
 
-def list_writes_to_fields(response: Response, names: Iterable[str]) -> list[StepAction]:
+def list_writes_to_fields(response: Response, names: Iterable[str]) -> list[StepModification]:
     """The actions that have set these fields."""
     writes = get_field_writes(response)
     return [writes[name] for name in names if name in writes]

@@ -33,7 +33,7 @@ from minrl.trainer.data.files import SCHEMA_SAMPLE_ROWS
 from minrl.trainer.data.heldout_sample import select_default_heldout
 from minrl.trainer.data.prepared import PROBLEMS_FILE, REQUIRED_COLUMNS, PreparedProblem, read_prepared_dataset
 from minrl.trainer.models.templated_prompts import TEMPLATE_MARK, describe_templated_prompts, is_templated_prompt
-from minrl.trainer.rewards.signatures import NO_REWARD_MESSAGE, RewardRow, prompt_text_or_messages
+from minrl.trainer.rewards.reward_arguments import NO_REWARD_MESSAGE, RewardRow, prompt_text_or_messages
 from minrl.trainer.rollout import Problem, Verdict
 from minrl.trainer.tasks.math import DEFAULT_HELDOUT_NAME, parse_eval_sets
 

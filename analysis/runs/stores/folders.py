@@ -37,8 +37,8 @@ from minrl.trainer.records.tracking.contents import (
     build_run_tags,
     final_state_tags,
     format_mlflow_param,
+    read_final_status,
     read_mirror_file,
-    read_run_end,
 )
 
 log = logging.getLogger(__name__)
@@ -175,7 +175,7 @@ def _read_stored_run(record: TrialRecord) -> StoredRun | None:
     stamp = _compute_metrics_stamp(record.path)  # before reading, so that a line that is added meanwhile changes it
     if fault := next(find_record_damage(record), None):
         raise fault
-    end = read_run_end(record)
+    end = read_final_status(record)
     if end is not None and end.state is not LifecycleState.done and (lost := record.count_corrupted_lines()):
         warn_once(f"{record.path / _METRICS_FILE} has lines that are cut off or corrupted: {lost} left out")
     identity = replace(record.identity(), sweep=record.path.parent.name)  # the folder may have been renamed

@@ -59,12 +59,12 @@ def run_command_with_probe(command: Sequence[str], folder: Path, timeout_s: floa
         finally:
             running.stop(GRACE_S)
     events = read_events(folder)
-    if (reason := _describe_failure(events, exit_code, timeout_s)) is not None:
+    if (reason := _explain_unauditable_run(events, exit_code, timeout_s)) is not None:
         raise ConfigError(reason + _format_output_tail(output) if exit_code != 0 else reason)
     return events
 
 
-def _describe_failure(
+def _explain_unauditable_run(
     events: Mapping[int, Sequence[ProbeEvent]], exit_code: int | None, timeout_s: float
 ) -> str | None:
     """Why the run cannot be audited, or None. `exit_code` is None if the command was stopped at the time limit."""

@@ -20,7 +20,9 @@ def test_the_unpacked_size_is_checked_before_a_member_is_read(monkeypatch: pytes
         read_archive(TINY)
 
 
-@pytest.mark.parametrize("lowered", [{"VALUES": 10_000}, {"ANY_EXPANSION": 10_000, "EXPANSION": 0}])
+@pytest.mark.parametrize(
+    "lowered", [{"MAX_VALUES": 10_000}, {"ALWAYS_ALLOWED_VALUES": 10_000, "MAX_VALUES_PER_BYTE": 0}]
+)
 def test_values_are_counted_before_they_are_read(monkeypatch: pytest.MonkeyPatch, lowered: dict[str, int]) -> None:
     read, rows = pq.read_table, []
     monkeypatch.setattr(pq, "read_table", lambda source: rows.append(len(table := read(source))) or table)

@@ -94,7 +94,7 @@ BY_HAND: dict[str, Row] = {
     "dapo": MIXED_GRPO,
     **dict.fromkeys(("cispo", "sapo", "gmpo", "kl_cov", "clip_cov"), GRPO),  # their losses differ
     "dppo": MEAN_ZERO,
-    "remax": RAW,  # minus the greedy response's reward, which these groups have not: test_custom.py
+    "remax": RAW,  # minus the greedy response's reward, which these groups have not: test_custom_functions.py
     # Lengths 1, 2, 3, 4 weigh the rewards: the baseline is (1 - 9) / 10 at k = 1, (3 - 7) / 10 and (6 - 4) / 10.
     "opo": ((NOBODY, 0), (1.8, -0.2), (1.4, -0.6), (0.8, -1.2), (0, NOBODY)),
     "zvp": GRPO,  # before the entropies are known: test_zero_variance.py
@@ -134,7 +134,7 @@ def agree(found: list[float | None], wanted: list[float | None]) -> bool:
 
 
 def test_every_preset_has_numbers_worked_by_hand() -> None:
-    """But DPO (test_preference.py) and random rewards, which are drawn; PPO's are those before its critic."""
+    """But DPO (test_preference_pairs.py) and random rewards, which are drawn; PPO's are those before its critic."""
     assert sorted([*BY_HAND, "dpo", "random_reward"]) == list_presets("algorithm")
 
 

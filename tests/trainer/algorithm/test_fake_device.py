@@ -52,7 +52,9 @@ def places(second: FakeDeviceMode) -> list[str]:
     """Each operation that was found, with the innermost line of the trainer."""
     found = []
     for mixed in second.found:
-        *_, frame = (each for each in mixed.stack if "/trainer/" in each.filename and "second_dev" not in each.filename)
+        *_, frame = (
+            each for each in mixed.stack if "/trainer/" in each.filename and "fake_device" not in each.filename
+        )
         found.append(f"{Path(frame.filename).name}: {mixed.operation} in {frame.line}")
     return found
 

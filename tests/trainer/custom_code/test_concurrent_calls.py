@@ -138,7 +138,7 @@ def test_a_call_without_an_answer_in_time_is_repeated(kind: type[Asks]) -> None:
 @pytest.mark.parametrize("kind", [Asks, Threaded])
 def test_an_error_of_the_code_is_not_repeated_and_cancels_the_other_calls(kind: type[Asks]) -> None:
     task = kind(lambda text: {}[text])
-    with pytest.raises(ConfigError, match=r"\.verify raised KeyError \('x'\) at problem 'p0', test_waiting"):
+    with pytest.raises(ConfigError, match=r"\.verify raised KeyError \('x'\) at problem 'p0', test_concurrent_calls"):
         grade_rollouts(task, sampled("x"))
     assert task.calls == 1
 

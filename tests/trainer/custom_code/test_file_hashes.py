@@ -126,7 +126,7 @@ def test_concurrent_writers_leave_an_intact_cache(tmp_path: Path, kept: Path) ->
         "import sys; from pathlib import Path; from minrl.trainer.custom_code import file_hashes\n"
         "file_hashes.MIN_CACHED_AGE_NS = 0\n"
         "for _ in range(3):\n    print(*file_hashes.hash_files({n: Path(n) for n in 'abcdefgh'}).values())\n"
-        "    file_hashes._cache_file().unlink(missing_ok=True)"
+        "    file_hashes._hash_cache_path().unlink(missing_ok=True)"
     )
     environment = {**os.environ, "PYTHONPATH": os.pathsep.join(sys.path)}
     started = [

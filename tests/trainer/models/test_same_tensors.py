@@ -200,7 +200,7 @@ def test_incomplete_weights_are_neither_saved_nor_merged(base):
 def test_a_checkpoint_with_the_vision_part_in_its_optimizer_resumes(base, setting, monkeypatch):
     with monkeypatch.context() as release_0_5:
         for module in ("loading", "lora"):
-            release_0_5.setattr(f"minrl.trainer.models.{module}.language_model", lambda model: model)
+            release_0_5.setattr(f"minrl.trainer.models.{module}.get_language_model", lambda model: model)
         earlier = build_engine(base, setting)
     update_once(earlier, lr=1e-2)
     resumed = build_engine(base, setting)

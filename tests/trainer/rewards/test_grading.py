@@ -79,7 +79,7 @@ def test_a_verifier_that_raises_is_named_with_the_problem_and_the_error() -> Non
         grade_rollouts(Echo(judge), sampled(("fine",), ("fine", "no number\n" * 100)))
     text = str(error.value)
     assert text.startswith("task Echo.verify raised ValueError (invalid literal for int() with base 10:")
-    assert "at problem 'p1', test_verify.py line " in text
+    assert "at problem 'p1', test_grading.py line " in text
     assert "\n" not in text
     assert isinstance(error.value.__cause__, ValueError)
 
@@ -186,6 +186,6 @@ def test_a_reward_of_none_is_named_as_the_cause() -> None:
         def close(self) -> None: ...
 
     with pytest.raises(
-        ConfigError, match=r"verify_all met a reward of None \(test_verify.py line \d+: .*return a number"
+        ConfigError, match=r"verify_all met a reward of None \(test_grading.py line \d+: .*return a number"
     ):
         grade_rollouts(Abstains(), [])

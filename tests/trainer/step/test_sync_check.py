@@ -1,4 +1,4 @@
-"""The canary by numbers worked by hand; with a real generator it is tested in test_vllm_generator.py."""
+"""The canary by numbers worked by hand; with a real generator it is tested in test_vllm_sampler.py."""
 
 from __future__ import annotations
 

@@ -61,7 +61,7 @@ class LoggedMetricValue(NamedTuple):
     value: float
 
 
-def read_run_end(record: TrialRecord) -> RunEnd | None:
+def read_final_status(record: TrialRecord) -> RunEnd | None:
     """How the trial ended. None if it never started or still runs, because then its process writes to MLflow."""
     status = record.status()
     if status is None or (status.state is LifecycleState.running and is_owner_alive(status, record.path)):

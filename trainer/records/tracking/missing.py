@@ -30,8 +30,8 @@ from minrl.trainer.records.tracking.contents import (
     list_artifact_files,
     list_metric_values,
     read_config_keys,
+    read_final_status,
     read_mirror_file,
-    read_run_end,
     read_run_params,
     read_run_tags,
 )
@@ -104,7 +104,7 @@ def find_unsynced_data(
     client = client if thorough else None
     with sqlite_transaction(file) if client is not None and file is not None else nullcontext() as database:
         for record in records:
-            end = read_run_end(record) if next(find_record_damage(record), None) is None else None
+            end = read_final_status(record) if next(find_record_damage(record), None) is None else None
             if end is not None:
                 trial_runs = runs.get(str(read_mirror_file(record.path).get("record")), [])
                 unsynced.append(_compare_with_store(client, database, trial_runs, record, end, tracking))

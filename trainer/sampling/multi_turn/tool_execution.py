@@ -33,7 +33,7 @@ from minrl.trainer.custom_code.loading import (
 from minrl.trainer.custom_code.open_episodes import OPEN_EPISODES, OpenEpisode, WorkerThread
 from minrl.trainer.custom_code.return_values import truncate_for_message
 from minrl.trainer.custom_code.task_protocols import EPISODE_PARAMETER, has_parameter
-from minrl.trainer.custom_code.thread_checks import watch_alarms, watch_output_capture
+from minrl.trainer.custom_code.thread_checks import report_alarms_in_threads, watch_output_capture
 from minrl.trainer.custom_code.tools import (
     RemoteMultiTurnTask,
     Tool,
@@ -118,7 +118,7 @@ class EnvironmentRunner:
 
     def _run_for_all(self, work: Callable[[Episode], Awaitable[None]], episodes: Sequence[Episode]) -> None:
         try:
-            with watch_alarms(), watch_output_capture():
+            with report_alarms_in_threads(), watch_output_capture():
                 run_calls_concurrently([partial(work, episode) for episode in episodes], self._config, limited=False)
         except FailedCallError as failed:
             episode = None if failed.place is None else episodes[failed.place]

@@ -18,8 +18,10 @@ from minrl.trainer.engines.distributed.process_group import TrialProcessGroup
 @pytest.fixture
 def ranks(monkeypatch, tmp_path):
     dead, aborted = [], threading.Event()
-    world = MagicMock(ranks=3, seated=lambda: 2, abort_collectives=aborted.set, collect=lambda answer: [answer])
-    launcher = MagicMock(dead=lambda: list(dead), end=lambda patience_s: dead.clear())
+    world = MagicMock(
+        ranks=3, count_joined_ranks=lambda: 2, abort_collectives=aborted.set, collect=lambda answer: [answer]
+    )
+    launcher = MagicMock(list_dead_ranks=lambda: list(dead), end=lambda patience_s: dead.clear())
     monkeypatch.setattr(controller, "TrialProcessGroup", lambda seat: world)
     monkeypatch.setattr(controller, "WATCH_INTERVAL_S", 0.01)
     monkeypatch.setattr(controller, "DEATH_NOTICE_S", 0.01)

@@ -5,7 +5,7 @@ from types import SimpleNamespace
 
 import pytest
 
-from minrl.trainer.rewards.signatures import RewardFunction, build_reward_rows
+from minrl.trainer.rewards.reward_arguments import RewardFunction, build_reward_rows
 from tests.trainer.sampling.multi_turn.conftest import PROBLEM
 
 JSON = '{"name": "look", "arguments": {}}'
@@ -24,7 +24,7 @@ TASK = SimpleNamespace(tools=[look])
 @pytest.fixture(autouse=True)
 def notes(monkeypatch):
     lines = []
-    monkeypatch.setattr("minrl.trainer.rewards.signatures.print_note_once", lines.append)
+    monkeypatch.setattr("minrl.trainer.rewards.reward_arguments.print_note_once", lines.append)
     return lines
 
 

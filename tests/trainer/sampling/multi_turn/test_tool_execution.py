@@ -59,7 +59,7 @@ def test_a_tool_error_is_a_message(play):
 
 @pytest.mark.parametrize("body", [lambda: 1 / 0, lambda: sys.exit(0)])
 def test_a_crash_ends_the_trial_or_is_counted_with_a_warning(play, body):
-    with pytest.raises(ConfigError, match=r"tool\(\) raised .* problem 'p', test_replies.py line"):
+    with pytest.raises(ConfigError, match=r"tool\(\) raised .* problem 'p', test_tool_execution.py line"):
         play(task_with(body), ONE_CALL)
     play(task_with(body), ONE_CALL, "task.tool_errors=reply", n=3)
     assert [first_call(each).error for each in play.group] == ["crashed"] * 3

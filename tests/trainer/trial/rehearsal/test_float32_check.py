@@ -184,7 +184,7 @@ def test_two_ranks_pass_unless_one_loses_its_first_micro_batch(base, tmp_path, m
 
     with closing(deepspeed(base, stage, 2, "engine.micro_batch_tokens=4096", *settings.split())) as engine:
         compare(engine, engine._config, base, tmp_path).check()
-        wrap(monkeypatch, engine._shard._passes, "share", without_the_first)
+        wrap(monkeypatch, engine._shard._passes, "local_micro_batches", without_the_first)
         assert compare(engine, engine._config, base, tmp_path).worst.share_of_limit > 1
 
 
