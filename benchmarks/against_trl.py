@@ -74,7 +74,7 @@ def fixed(name: str, shape: ModelConfig, prompts: int, folder: Path, tiny: bool,
 
 
 def real(tiny: bool) -> Case:
-    """The base model is trained once, and stored in the cache folder."""
+    """The case with the trained toy model. Its base model is trained once, and cached."""
     overrides = ["scale=tiny"]
     if tiny:
         overrides += ["model.base.skill_steps=5", "model.base.habit_steps=1"]
@@ -96,7 +96,7 @@ def real(tiny: bool) -> Case:
 
 
 def smollm2(runs_dir: Path) -> Case | None:
-    """None if the model cannot be downloaded."""
+    """The case with SmolLM2 on word problems. None if the model cannot be downloaded."""
     try:
         folder = fetch_model("smollm2_135m", runs_dir)
     except ConfigError:
@@ -106,7 +106,10 @@ def smollm2(runs_dir: Path) -> Case | None:
 
 
 def with_trls_defaults(name: str, work: Work) -> Case:
-    """Unlike TRL, minrl still measures KL, and it skips responses without an advantage."""
+    """A case with one update and no KL loss, as in TRL's defaults.
+
+    Unlike TRL, minrl still measures KL, and it skips responses without an advantage.
+    """
     return Case(name, replace(work, kl=0.0, updates=1, lr=STILL))
 
 
@@ -134,7 +137,9 @@ def chosen(name: str, folder: Path, runs_dir: Path, tiny: bool) -> Case | None:
             return smollm2(runs_dir)
 
 
-def measure(case: Case, peer: Path, seconds: float, scratch: Path, write: Writer, least: int = 1) -> None:
+def measure(
+    case: Case, trl_interpreter: Path, seconds: float, scratch: Path, writer: Writer, min_rounds: int = 1
+) -> None:
     """Runs rounds of all programs in turn for about `seconds`, and writes each result immediately.
 
     Raises `RuntimeError` if a case with fixed lengths gives different work.
@@ -144,42 +149,42 @@ def measure(case: Case, peer: Path, seconds: float, scratch: Path, write: Writer
         name: [sys.executable, "-m", "benchmarks.peer.ours", file, name] for name in case.algorithms
     }
     if case.in_bfloat16:
-        narrow = replace(case.work, dtype="bfloat16").write(scratch / "bfloat16.json")
-        commands[BFLOAT16] = [sys.executable, "-m", "benchmarks.peer.ours", str(narrow), "grpo"]
-    commands[TRL] = [str(peer), "-m", "benchmarks.peer.theirs", file, str(MOST + 3)]
-    with sides(commands, limit_s=300) as begun:
-        held = {side.name: side.ready["held_mib"] for side in begun}
-        for side in begun:
-            write.add(case.name, side.name, "parameters", "", side.ready["parameters"])
-        taken: dict[int, dict[str, Answer]] = {}
-        for number, name, answer in rounds(begun, seconds, MOST, least=least):
-            keep(write, case.name, name, number, answer, held[name])
-            taken.setdefault(number, {})[name] = answer
-            if case.fixed and len(taken[number]) == len(commands):
-                check_tokens(taken[number], case.work)
+        bfloat16_file = replace(case.work, dtype="bfloat16").write(scratch / "bfloat16.json")
+        commands[BFLOAT16] = [sys.executable, "-m", "benchmarks.peer.ours", str(bfloat16_file), "grpo"]
+    commands[TRL] = [str(trl_interpreter), "-m", "benchmarks.peer.theirs", file, str(MOST + 3)]
+    with sides(commands, limit_s=300) as workers:
+        initial_mib = {side.name: side.ready["held_mib"] for side in workers}
+        for side in workers:
+            writer.add(case.name, side.name, "parameters", "", side.ready["parameters"])
+        results_by_round: dict[int, dict[str, Answer]] = {}
+        for number, name, result in rounds(workers, seconds, MOST, least=min_rounds):
+            keep(writer, case.name, name, number, result, initial_mib[name])
+            results_by_round.setdefault(number, {})[name] = result
+            if case.fixed and len(results_by_round[number]) == len(commands):
+                check_tokens(results_by_round[number], case.work)
 
 
-def keep(write: Writer, case: str, side: str, number: int, answer: Answer, held: float) -> None:
-    found = {
-        PROCESSOR: ("s", answer["processor"]),
-        WALL: ("s", answer["wall"]),
-        **{phase: ("s", seconds) for phase, seconds in answer["phases"].items() if phase},
-        PEAK: ("MiB", answer["peak_mib"]),
-        "peak over what was held before": ("MiB", answer["peak_mib"] - held),
-        **{name: ("", answer[name]) for name in ("prompt_tokens", "response_tokens", "trained_tokens", "updates")},
-        "accuracy": ("", answer["accuracy"]),
+def keep(writer: Writer, case: str, side: str, number: int, result: Answer, initial_mib: float) -> None:
+    measurements = {
+        PROCESSOR: ("s", result["processor"]),
+        WALL: ("s", result["wall"]),
+        **{phase: ("s", seconds) for phase, seconds in result["phases"].items() if phase},
+        PEAK: ("MiB", result["peak_mib"]),
+        "peak over what was held before": ("MiB", result["peak_mib"] - initial_mib),
+        **{name: ("", result[name]) for name in ("prompt_tokens", "response_tokens", "trained_tokens", "updates")},
+        "accuracy": ("", result["accuracy"]),
     }
-    write.add_all(case, side, found, number)
+    writer.add_all(case, side, measurements, number)
 
 
-def check_tokens(taken: dict[str, Answer], work: Work) -> None:
+def check_tokens(results_by_side: dict[str, Answer], work: Work) -> None:
     counts = {
-        name: tuple(answer[key] for key in ("prompt_tokens", "response_tokens", "trained_tokens", "updates"))
-        for name, answer in taken.items()
+        name: tuple(result[key] for key in ("prompt_tokens", "response_tokens", "trained_tokens", "updates"))
+        for name, result in results_by_side.items()
     }
-    exact = work.prompts * work.n * work.length
-    if len(set(counts.values())) > 1 or any(count[1] != exact for count in counts.values()):
-        raise RuntimeError(f"not the same work, responses of {exact} tokens: {counts}")
+    expected_tokens = work.prompts * work.n * work.length
+    if len(set(counts.values())) > 1 or any(count[1] != expected_tokens for count in counts.values()):
+        raise RuntimeError(f"not the same work, responses of {expected_tokens} tokens: {counts}")
 
 
 def show(file: Path, case: Case) -> None:
@@ -187,15 +192,15 @@ def show(file: Path, case: Case) -> None:
     theirs = {name: values(rows, PART, case.name, TRL, name) for name in (PROCESSOR, WALL)}
     for side in case.sides:
         for quantity in (PROCESSOR, WALL):
-            found = summary(ratios(theirs[quantity], values(rows, PART, case.name, side, quantity)))
+            ratio = summary(ratios(theirs[quantity], values(rows, PART, case.name, side, quantity)))
             print(
-                f"{case.name}: TRL / {side}, {quantity}: {found.middle:.2f} ({found.low:.2f} to {found.high:.2f}), "
-                f"{found.count} rounds"
+                f"{case.name}: TRL / {side}, {quantity}: {ratio.middle:.2f} ({ratio.low:.2f} to {ratio.high:.2f}), "
+                f"{ratio.count} rounds"
             )
         if case.work.kl == 0 and case.work.updates == 1:  # minrl then scores only for its KL metric and its checks
             total, scoring = (values(rows, PART, case.name, side, name) for name in (WALL, "scoring"))
-            found = summary(ratios(theirs[WALL], {number: total[number] - scoring[number] for number in total}))
-            print(f"{case.name}: without minrl's scoring: {found.middle:.2f} ({found.low:.2f} to {found.high:.2f})")
+            ratio = summary(ratios(theirs[WALL], {number: total[number] - scoring[number] for number in total}))
+            print(f"{case.name}: without minrl's scoring: {ratio.middle:.2f} ({ratio.low:.2f} to {ratio.high:.2f})")
 
 
 def main() -> None:
@@ -205,24 +210,24 @@ def main() -> None:
     parser.add_argument("--seconds", type=float, default=120)
     parser.add_argument("--runs-dir", type=Path, default=Path("runs"))
     parser.add_argument("--tiny", action="store_true")
-    given = parser.parse_args()
+    args = parser.parse_args()
     with tempfile.TemporaryDirectory() as scratch:
         folder = Path(scratch)
-        case = chosen(given.case, folder / "model", given.runs_dir, given.tiny)
+        case = chosen(args.case, folder / "model", args.runs_dir, args.tiny)
         if case is None:
             print(f"{LEFT_OUT}the model cannot be downloaded (minrl model fetch smollm2_135m)")
             return
-        write, peer = Writer(given.csv, PART), trl_python()
+        writer, trl_interpreter = Writer(args.csv, PART), trl_python()
         if case.checked is not None:
-            same = same_update(case.checked, peer, folder)
-            write.add(case.name, "grpo", "loss against TRL's", "", same.loss)
-            write.add(case.name, "grpo", "first gradient's norm against TRL's", "", same.norm)
-            print(same)
-            if not same.holds:
-                raise SystemExit(f"the update is not TRL's: {same}")
+            difference = same_update(case.checked, trl_interpreter, folder)
+            writer.add(case.name, "grpo", "loss against TRL's", "", difference.loss)
+            writer.add(case.name, "grpo", "first gradient's norm against TRL's", "", difference.norm)
+            print(difference)
+            if not difference.holds:
+                raise SystemExit(f"the update is not TRL's: {difference}")
             case = replace(case, work=replace(case.work, lr=STILL))
-        measure(case, peer, given.seconds, folder, write, 1 if given.tiny else LEAST)
-        show(given.csv, case)
+        measure(case, trl_interpreter, args.seconds, folder, writer, 1 if args.tiny else LEAST)
+        show(args.csv, case)
 
 
 if __name__ == "__main__":

@@ -36,9 +36,11 @@ GRAD_CLIP = 1.0  # optim.grad_clip of all these studies
 
 def read(archive: Path) -> tuple[pd.DataFrame, pd.DataFrame]:
     """The runs of an archive's only sweep, and their metrics with variant and seed."""
-    with zipfile.ZipFile(archive) as opened:
-        [name] = [each for each in opened.namelist() if each.endswith("/runs.parquet")]
-        runs, metrics = (pd.read_parquet(opened.open(each)) for each in (name, name.replace("/runs.", "/metrics.")))
+    with zipfile.ZipFile(archive) as zip_file:
+        [name] = [member for member in zip_file.namelist() if member.endswith("/runs.parquet")]
+        runs, metrics = (
+            pd.read_parquet(zip_file.open(member)) for member in (name, name.replace("/runs.", "/metrics."))
+        )
     return runs, metrics.merge(runs[["run_id", "variant", "seed"]], on="run_id")
 
 
@@ -57,9 +59,9 @@ def late(metrics: pd.DataFrame, key: str) -> pd.DataFrame:
     return means
 
 
-def effect(values: pd.DataFrame, average: str) -> pd.Series[float]:
-    """With all-wrong groups minus without them, for each seed."""
-    return values[f"keep_{average}"] - values[f"drop_{average}"]
+def effect(values: pd.DataFrame, aggregation: str) -> pd.Series[float]:
+    """For each seed, the value with all-wrong groups minus the value without them."""
+    return values[f"keep_{aggregation}"] - values[f"drop_{aggregation}"]
 
 
 def at_equal_tokens(metrics: pd.DataFrame, variant: str) -> pd.Series[float]:
@@ -70,23 +72,23 @@ def at_equal_tokens(metrics: pd.DataFrame, variant: str) -> pd.Series[float]:
     for seed in metrics["seed"].unique():
         pair = [curves.loc[name].loc[seed] for name in (variant, "drop")]
         tokens = min(curve[TOKENS].max() for curve in pair)
-        own, baseline = (np.interp(tokens, curve[TOKENS], curve[HELD_OUT]) for curve in pair)
-        differences[seed] = own - baseline
+        accuracy, baseline = (np.interp(tokens, curve[TOKENS], curve[HELD_OUT]) for curve in pair)
+        differences[seed] = accuracy - baseline
     return pd.Series(differences)
 
 
-def steps_to_equal_tokens(metrics: pd.DataFrame, averages: Sequence[str]) -> pd.Series[float]:
-    """For each pair, the step at which the run with all groups has trained on as many tokens as the other in all."""
+def steps_to_equal_tokens(metrics: pd.DataFrame, aggregations: Sequence[str]) -> pd.Series[float]:
+    """For each pair, the step at which the run with all groups reaches the other run's total of trained tokens."""
     tokens = metrics[metrics["key"] == "perf/trained_tokens"].pivot_table("value", "step", ["variant", "seed"])
     return pd.Series(
-        np.interp(tokens[f"drop_{average}", seed].max(), tokens[f"keep_{average}", seed], tokens.index)
-        for average in averages
+        np.interp(tokens[f"drop_{aggregation}", seed].max(), tokens[f"keep_{aggregation}", seed], tokens.index)
+        for aggregation in aggregations
         for seed in metrics["seed"].unique()
     )
 
 
-def print_equal_tokens(metrics: pd.DataFrame, averages: Sequence[str]) -> None:
-    steps = steps_to_equal_tokens(metrics, averages)
+def print_equal_tokens(metrics: pd.DataFrame, aggregations: Sequence[str]) -> None:
+    steps = steps_to_equal_tokens(metrics, aggregations)
     span = f"{steps.min():.0f} to {steps.max():.0f} of {metrics['step'].max()}"
     print(f"With all groups, equal trained tokens are reached at step {span} (mean {steps.mean():.0f}).")
 
@@ -124,15 +126,15 @@ def table(head: Sequence[str], rows: Sequence[Sequence[str]]) -> str:
 
 
 def effects_table(metrics: pd.DataFrame, accuracy_key: str = ACCURACY) -> str:
-    accuracy, passed, length, kl = (late(metrics, key) for key in (accuracy_key, PASS_AT_8, LENGTH, KL))
+    accuracy, pass_at_8, length, kl = (late(metrics, key) for key in (accuracy_key, PASS_AT_8, LENGTH, KL))
     rows = [
         [
             label,
-            *(points(effect(values, average)) for values in (accuracy, passed)),
-            *(factor(effect(values.apply(np.log), average)) for values in (length, kl)),
+            *(points(effect(values, aggregation)) for values in (accuracy, pass_at_8)),
+            *(factor(effect(values.apply(np.log), aggregation)) for values in (length, kl)),
         ]
-        for average, label in AVERAGES.items()
-        if f"keep_{average}" in accuracy
+        for aggregation, label in AVERAGES.items()
+        if f"keep_{aggregation}" in accuracy
     ]
     return table(["Loss aggregation", "Accuracy, points", "pass@8, points", "Response length", "KL to the base"], rows)
 
@@ -141,15 +143,15 @@ def variants_table(metrics: pd.DataFrame) -> str:
     formats = {ACCURACY: ".1%", PASS_AT_8: ".1%", LENGTH: ".1f", "response_length/clip_ratio": ".0%", KL: ".2f"}
     means = {key: late(metrics, key).mean() for key in formats}
     rows = []
-    for variant in (f"{groups}_{average}" for groups in ("keep", "drop", "random") for average in AVERAGES):
-        own = metrics[metrics["variant"] == variant]
-        curve = own[own["key"] == HELD_OUT].groupby("step")["value"].mean()
+    for variant in (f"{groups}_{aggregation}" for groups in ("keep", "drop", "random") for aggregation in AVERAGES):
+        variant_metrics = metrics[metrics["variant"] == variant]
+        curve = variant_metrics[variant_metrics["key"] == HELD_OUT].groupby("step")["value"].mean()
         rows.append(
             [
                 f"`{variant}`",
                 *(format(means[key][variant], spec) for key, spec in formats.items()),
-                f"{own.loc[own['key'] == 'batch/kept_frac', 'value'].mean():.0%}",
-                f"{clipped(own):.1%}",
+                f"{variant_metrics.loc[variant_metrics['key'] == 'batch/kept_frac', 'value'].mean():.0%}",
+                f"{clipped(variant_metrics):.1%}",
                 ", ".join(f"{curve[step]:.0%}" for step in (0, 10, 50)),
             ]
         )
@@ -164,10 +166,10 @@ def smollm2_table(metrics: pd.DataFrame) -> str:
         [
             f"`{variant}`",
             *(format(means[key][variant], spec) for key, spec in formats.items()),
-            f"{own.loc[own['key'] == 'group/all_wrong_frac', 'value'].mean():.0%}",
-            f"{clipped(own):.0%}",
+            f"{variant_metrics.loc[variant_metrics['key'] == 'group/all_wrong_frac', 'value'].mean():.0%}",
+            f"{clipped(variant_metrics):.0%}",
         ]
-        for variant, own in metrics.groupby("variant")
+        for variant, variant_metrics in metrics.groupby("variant")
     ]
     return table(
         ["Variant", "Accuracy", "pass@8", "Length", "KL", "Entropy", "Groups all wrong", "Steps clipped"], rows
@@ -193,30 +195,30 @@ def predictions_table(metrics: pd.DataFrame) -> str:
 
 
 def remedies_table(metrics: pd.DataFrame) -> str:
-    passed = late(metrics, PASS_AT_8)
+    pass_at_8 = late(metrics, PASS_AT_8)
     rows = [
-        [f"`{variant}`", points(at_equal_tokens(metrics, variant)), points(passed[variant] - passed["drop"])]
+        [f"`{variant}`", points(at_equal_tokens(metrics, variant)), points(pass_at_8[variant] - pass_at_8["drop"])]
         for variant in ("sample_more", "hint", "replay", "curriculum")
     ]
     return table(["Minus `drop`, points", "Accuracy at equal generated tokens", "pass@8 at the end"], rows)
 
 
 def costs_table(runs: pd.DataFrame, metrics: pd.DataFrame) -> str:
-    """What the remedies spent and reached. Their last steps differ, and their tokens are only about equal."""
+    """The cost and accuracy of each remedy. Their last steps differ, and their tokens are only about equal."""
     accuracy = late(metrics, ACCURACY_OF_8).mean()
-    far = late(metrics, "averaged/out_of_reach/average_at_8").mean()
+    out_of_reach_accuracy = late(metrics, "averaged/out_of_reach/average_at_8").mean()
     rows = []
-    for variant, own in metrics.groupby("variant"):
+    for variant, variant_metrics in metrics.groupby("variant"):
         settings = runs[runs["variant"] == variant].iloc[0]
         rows.append(
             [
                 f"`{variant}`",
                 f"{float(settings['optim.lr']):.0e}",
-                f"{own['step'].max()}",
-                f"{own[own['key'] == TOKENS].groupby('seed')['value'].max().mean():,.0f}",
-                f"{own.loc[own['key'] == 'group/all_wrong_frac', 'value'].mean():.0%}",
+                f"{variant_metrics['step'].max()}",
+                f"{variant_metrics[variant_metrics['key'] == TOKENS].groupby('seed')['value'].max().mean():,.0f}",
+                f"{variant_metrics.loc[variant_metrics['key'] == 'group/all_wrong_frac', 'value'].mean():.0%}",
                 f"{accuracy[variant]:.1%}",
-                f"{far[variant]:.1%}",
+                f"{out_of_reach_accuracy[variant]:.1%}",
             ]
         )
     head = ["Variant", "Learning rate", "Steps", "Generated tokens", "Groups all wrong", "Accuracy"]
@@ -225,16 +227,16 @@ def costs_table(runs: pd.DataFrame, metrics: pd.DataFrame) -> str:
 
 def tuning_table(runs: pd.DataFrame, metrics: pd.DataFrame) -> str:
     """The accuracy by which `minrl tune` chose each learning rate."""
-    rates = runs[["run_id"]].assign(rate=[json.loads(axes)["optim.lr"] for axes in runs["axes"]])
-    ends = metrics[metrics["key"] == ACCURACY_OF_8].merge(rates, on="run_id")
-    means = ends.pivot_table(index="variant", columns="rate", values="value")
+    learning_rates = runs[["run_id"]].assign(rate=[json.loads(axes)["optim.lr"] for axes in runs["axes"]])
+    final_accuracies = metrics[metrics["key"] == ACCURACY_OF_8].merge(learning_rates, on="run_id")
+    means = final_accuracies.pivot_table(index="variant", columns="rate", values="value")
     rows = [[f"`{variant}`", *(f"{value:.1%}" for value in row)] for variant, row in means.iterrows()]
-    return table(["Learning rate", *(f"{rate:.0e}" for rate in means.columns)], rows)
+    return table(["Learning rate", *(f"{lr:.0e}" for lr in means.columns)], rows)
 
 
 def print_toy() -> None:
     _, metrics = read(ARCHIVE)
-    total, rest = (effect(late(metrics, ACCURACY), average) for average in ("per_response", "token_mean"))
+    total, rest = (effect(late(metrics, ACCURACY), aggregation) for aggregation in ("per_response", "token_mean"))
     print(effects_table(metrics), variants_table(metrics), sep="\n\n", end="\n\n")
     print(f"Effect on accuracy, per response minus token mean: {points(total - rest)} points.")
     print("Its share of the effect per response: {:.0%} ({:.0%} to {:.0%}).".format(*share(total - rest, total)))

@@ -66,22 +66,22 @@ def main() -> None:
     parser.add_argument("--folder", type=Path, default=MEASURED, help="of what is measured")
     parser.add_argument("--docs", type=Path, default=ROOT / "docs")
     parser.add_argument("--tiny", action="store_true", help="sizes that show that the parts run, and nothing else")
-    given = parser.parse_args()
-    if unknown := set(given.parts) - PARTS.keys():
+    args = parser.parse_args()
+    if unknown := set(args.parts) - PARTS.keys():
         parser.error(f"no such part: {', '.join(sorted(unknown))}")
-    given.folder.mkdir(parents=True, exist_ok=True)
-    run_parts(given.parts or list(PARTS), given)
-    draw(given.folder, given.docs / "figures" / "benchmarks")
-    write_page(given.folder, given.docs / "studies" / "benchmarks.md")
+    args.folder.mkdir(parents=True, exist_ok=True)
+    run_parts(args.parts or list(PARTS), args)
+    draw(args.folder, args.docs / "figures" / "benchmarks")
+    write_page(args.folder, args.docs / "studies" / "benchmarks.md")
 
 
-def run_parts(names: Sequence[str], given: argparse.Namespace) -> None:
+def run_parts(names: Sequence[str], args: argparse.Namespace) -> None:
     """Runs the parts, and stores each result as soon as it is known. Results of other parts are kept."""
-    file = given.folder / "outcomes.json"
+    file = args.folder / "outcomes.json"
     outcomes = json.loads(file.read_text()) if file.is_file() else {}
-    lacking = _peer_lacks() if any(PARTS[name].peer for name in names) else ""
+    trl_error = _peer_lacks() if any(PARTS[name].peer for name in names) else ""
     for name in names:
-        outcome = _run(name, given, lacking)
+        outcome = _run(name, args, trl_error)
         machine = this_machine()
         if PARTS[name].peer and GIVEN not in os.environ:  # TRL has an environment of its own
             machine.versions["trl"] = TRL.partition("==")[2]
@@ -89,22 +89,22 @@ def run_parts(names: Sequence[str], given: argparse.Namespace) -> None:
         file.write_text(json.dumps(outcomes, indent=1) + "\n")
 
 
-def _run(name: str, given: argparse.Namespace, lacking: str) -> Outcome:
-    part, csv = PARTS[name], given.folder / f"{name}.csv"
+def _run(name: str, args: argparse.Namespace, trl_error: str) -> Outcome:
+    part, csv = PARTS[name], args.folder / f"{name}.csv"
     csv.unlink(missing_ok=True)
-    if part.peer and lacking:
-        return Outcome(name, State.left_out, 0.0, lacking)
-    seconds = part.seconds * given.seconds
+    if part.peer and trl_error:
+        return Outcome(name, State.left_out, 0.0, trl_error)
+    seconds = part.seconds * args.seconds
     command = [sys.executable, "-m", *part.command, "--csv", str(csv), "--seconds", f"{seconds:g}"]
     if name in ("trl_smollm2", "trl_essays"):
-        command += ["--runs-dir", str(given.runs_dir)]
-    if given.tiny:
+        command += ["--runs-dir", str(args.runs_dir)]
+    if args.tiny:
         command.append("--tiny")
     return run(name, command, 2 * seconds + part.fixed + SLACK_S)
 
 
 def _peer_lacks() -> str:
-    """Why the environment with TRL is missing; "" if it exists."""
+    """Creates TRL's environment if needed. Returns the error message, or "" on success."""
     try:
         trl_python()
     except (OSError, subprocess.CalledProcessError) as error:

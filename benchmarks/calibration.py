@@ -107,20 +107,22 @@ class Studies:
         self._outcomes: dict[tuple[str, str], tuple[Array, Array]] = {}
 
     def differences(self, test: ComparisonRequest) -> Array:
-        return self._subtract(test, 0)
+        return self._subtract_sides(test, 0)
 
     def truth(self, test: ComparisonRequest) -> Array:
         """The true mean [studies] of what the estimate applies to: these base models, or all from the same recipe."""
         if choose_inference_scope(self._design.units) == "recipe":
             effects = [np.mean([self._effects.get(role, 0.0) for role in side]) for side in (test.of, test.against)]
             return np.full(self._studies, effects[0] - effects[1]) * (test.relevant or 1.0)
-        return np.asarray(self._subtract(test, 1).mean(axis=-1))
+        return np.asarray(self._subtract_sides(test, 1).mean(axis=-1))
 
-    def _subtract(self, test: ComparisonRequest, which: int) -> Array:
-        sides = [[self._role(test.endpoint, role)[which] for role in side] for side in (test.of, test.against)]
+    def _subtract_sides(self, test: ComparisonRequest, which: int) -> Array:
+        sides = [
+            [self._draw_role_outcomes(test.endpoint, role)[which] for role in side] for side in (test.of, test.against)
+        ]
         return np.asarray(np.mean(sides[0], axis=0) - np.mean(sides[1], axis=0)) * (test.relevant or 1.0)
 
-    def _role(self, endpoint: str, role: str) -> tuple[Array, Array]:
+    def _draw_role_outcomes(self, endpoint: str, role: str) -> tuple[Array, Array]:
         """The outcomes of a role's runs, and their means for each base model; both [studies, units]."""
         if (endpoint, role) not in self._outcomes:
             ratio = next((r for name, r in INTERACTION.items() if endpoint.startswith(name)), 0.8)
@@ -133,8 +135,10 @@ class Studies:
 
 def any_wrong(claims: Sequence[Claim], design: Design, studies: Studies) -> Rate:
     """The share of studies with any wrong verdict on a question."""
-    about = choose_inference_scope(design.units)
-    return Rate.among(wrong(_simulated(claims, studies), lambda drawn: estimate_mean(drawn, design.units, about)))
+    scope = choose_inference_scope(design.units)
+    return Rate.among(
+        wrong(_simulated(claims, studies), lambda differences: estimate_mean(differences, design.units, scope))
+    )
 
 
 def any_wrong_at_a_look(claims: Sequence[Claim], studies: Studies) -> Rate:
@@ -143,15 +147,17 @@ def any_wrong_at_a_look(claims: Sequence[Claim], studies: Studies) -> Rate:
     Each seed has its own base model.
     """
     tests = _simulated(claims, studies)
-    found = [
-        wrong([[(test, drawn[..., :n], mean) for test, drawn, mean in claim] for claim in tests], _looked_at)
+    wrong_by_look = [
+        wrong(
+            [[(test, differences[..., :n], mean) for test, differences, mean in claim] for claim in tests], _looked_at
+        )
         for n in LOOKS.sizes
     ]
-    return Rate.among(np.any(found, axis=0))
+    return Rate.among(np.any(wrong_by_look, axis=0))
 
 
-def _looked_at(drawn: Array) -> MeanEstimate:
-    return estimate_mean(drawn, looks=LOOKS)
+def _looked_at(differences: Array) -> MeanEstimate:
+    return estimate_mean(differences, looks=LOOKS)
 
 
 def _simulated(claims: Sequence[Claim], studies: Studies) -> list[list[tuple[ComparisonRequest, Array, Array]]]:
@@ -159,17 +165,17 @@ def _simulated(claims: Sequence[Claim], studies: Studies) -> list[list[tuple[Com
 
 
 def on_the_edge(claims: Sequence[Claim], n: int, studies: int, rng: np.random.Generator) -> Rate:
-    """The same in the worst case for the correction, with `n` units.
+    """The share of studies with any wrong verdict in the worst case for the correction, with `n` units.
 
     The first test of each claim lies at the limit of its null hypothesis. All others clearly hold, so that requiring
     all tests gives no protection. The claims are independent.
     """
 
-    def planted(test: ComparisonRequest, edge: bool) -> tuple[ComparisonRequest, Array, Array]:
+    def simulate_test(test: ComparisonRequest, is_at_boundary: bool) -> tuple[ComparisonRequest, Array, Array]:
         relevant = test.relevant or 1.0
         noise = rng.normal(0, SD, (studies, n))
         mean = 0.0 if test.test is HypothesisKind.superiority else 1.0
-        if not edge:
+        if not is_at_boundary:
             if test.test is HypothesisKind.equivalence:
                 mean = 0.0
             elif test.direction is Direction.greater:
@@ -179,28 +185,28 @@ def on_the_edge(claims: Sequence[Claim], n: int, studies: int, rng: np.random.Ge
             noise = noise / FAR
         return test, (mean + noise) * relevant, np.full(studies, mean * relevant)
 
-    tests = [[planted(test, i == 0) for i, test in enumerate(claim.tests)] for claim in claims]
+    tests = [[simulate_test(test, i == 0) for i, test in enumerate(claim.tests)] for claim in claims]
     return Rate.among(wrong(tests, estimate_mean))
 
 
 def wrong(
-    claims: Sequence[Sequence[tuple[ComparisonRequest, Array, Array]]], estimated: Callable[[Array], MeanEstimate]
+    claims: Sequence[Sequence[tuple[ComparisonRequest, Array, Array]]], estimator: Callable[[Array], MeanEstimate]
 ) -> NDArray[np.bool_]:
     """Which studies have a wrong verdict [studies]. Claims are lists of tests with differences and true means."""
-    decision = decide_claims([[(test, estimated(differences)) for test, differences, _ in claim] for claim in claims])
-    found: NDArray[np.bool_] = np.zeros(decision.p.shape[1:], dtype=bool)
+    decision = decide_claims([[(test, estimator(differences)) for test, differences, _ in claim] for claim in claims])
+    is_wrong: NDArray[np.bool_] = np.zeros(decision.p.shape[1:], dtype=bool)
     for row, claim in enumerate(claims):
-        holds, fails, small, none = truths([(test, mean) for test, _, mean in claim])
-        found |= decision.supported[row] & ~holds | decision.contradicted[row] & ~fails
-        found |= decision.irrelevant[row] & ~none | decision.partial[row] & ~small
-    return found
+        holds, fails, any_small, all_small = truths([(test, mean) for test, _, mean in claim])
+        is_wrong |= decision.supported[row] & ~holds | decision.contradicted[row] & ~fails
+        is_wrong |= decision.irrelevant[row] & ~all_small | decision.partial[row] & ~any_small
+    return is_wrong
 
 
 def truths(tests: Sequence[tuple[ComparisonRequest, Array]]) -> tuple[Any, Any, Any, Any]:
     """The truth about a claim [studies]: whether it holds, a test fails, one difference is small, and all are small."""
     holds, fails, small = zip(*(_truth(test, mean) for test, mean in tests), strict=True)
-    some, every = np.logical_or.reduce, np.logical_and.reduce
-    return every(holds), some(fails), some(small), every(small)
+    reduce_any, reduce_all = np.logical_or.reduce, np.logical_and.reduce
+    return reduce_all(holds), reduce_any(fails), reduce_any(small), reduce_all(small)
 
 
 def _truth(test: ComparisonRequest, mean: Array) -> tuple[Any, Any, Any]:
@@ -208,19 +214,19 @@ def _truth(test: ComparisonRequest, mean: Array) -> tuple[Any, Any, Any]:
     if test.test is HypothesisKind.superiority:
         ahead = mean if test.direction is Direction.greater else -mean
         return ahead > 0, ahead < 0, np.abs(mean) < relevant
-    nothing = np.zeros_like(mean, dtype=bool)
+    all_false = np.zeros_like(mean, dtype=bool)
     if test.test is HypothesisKind.non_superiority:
-        return mean < relevant, mean > relevant, nothing
-    return np.abs(mean) < relevant, np.abs(mean) > relevant, nothing
+        return mean < relevant, mean > relevant, all_false
+    return np.abs(mean) < relevant, np.abs(mean) > relevant, all_false
 
 
 def power(claim: Claim, effect: float, design: Design, studies: int, rng: np.random.Generator) -> Rate:
     """The share of studies in which a single claim is supported, if its first role is better by `effect`."""
     [role] = claim.tests[0].of
     simulated = Studies(design, studies, rng, effects={role: effect})
-    about = choose_inference_scope(design.units)
-    found = [(test, estimate_mean(simulated.differences(test), design.units, about)) for test in claim.tests]
-    return Rate(int(decide_claims([found]).supported[0].sum()), studies)
+    scope = choose_inference_scope(design.units)
+    estimates = [(test, estimate_mean(simulated.differences(test), design.units, scope)) for test in claim.tests]
+    return Rate(int(decide_claims([estimates]).supported[0].sum()), studies)
 
 
 def interval_coverage(n: int, studies: int, rng: np.random.Generator) -> Rate:
@@ -251,29 +257,31 @@ def main() -> None:
     parser = argparse.ArgumentParser(description=__doc__)
     parser.add_argument("--studies", type=int, default=2000)
     parser.add_argument("--seed", type=int, default=0)
-    given = parser.parse_args()
-    rng, catalogue = np.random.default_rng(given.seed), load_claims()
+    args = parser.parse_args()
+    rng, catalogue = np.random.default_rng(args.seed), load_claims()
     [claim] = [claim for claim in catalogue.claims if claim.id == 4]
     rows = []
     for question, claims in catalogue.by_question.items():
         for interaction in (True, False):
-            drawn = [(design, Studies(design, given.studies, rng, interaction)) for design in DESIGNS]
-            rates = [any_wrong(claims, design, studies) for design, studies in drawn]
+            simulations = [(design, Studies(design, args.studies, rng, interaction)) for design in DESIGNS]
+            rates = [any_wrong(claims, design, studies) for design, studies in simulations]
             rows.append(
                 [f"any wrong verdict, {question}, bases {'differ' if interaction else 'alike'}", *map(str, rates)]
             )
-        precise = Studies(DESIGNS[-1], given.studies, rng, interaction=False, sd=PRECISE)
+        precise = Studies(DESIGNS[-1], args.studies, rng, interaction=False, sd=PRECISE)
         rate = any_wrong(claims, DESIGNS[-1], precise)
         rows.append([f"any wrong verdict, {question}, precise evaluations", "", "", str(rate)])
-        looked = any_wrong_at_a_look(claims, Studies(DESIGNS[-1], given.studies, rng))
-        rows.append([f"any wrong verdict, {question}, at any of {len(LOOKS.sizes)} looks", "", "", str(looked)])
-        edge = on_the_edge(claims, 10, given.studies, rng)
-        rows.append([f"any wrong verdict, {question}, every claim on the edge", "", "", str(edge)])
+        sequential_rate = any_wrong_at_a_look(claims, Studies(DESIGNS[-1], args.studies, rng))
+        rows.append(
+            [f"any wrong verdict, {question}, at any of {len(LOOKS.sizes)} looks", "", "", str(sequential_rate)]
+        )
+        worst_case_rate = on_the_edge(claims, 10, args.studies, rng)
+        rows.append([f"any wrong verdict, {question}, every claim on the edge", "", "", str(worst_case_rate)])
     for effect in (0.5, 1.0, 1.5):
-        rates = [power(claim, -effect, design, given.studies, rng) for design in DESIGNS]
+        rates = [power(claim, -effect, design, args.studies, rng) for design in DESIGNS]
         rows.append([f"{effect:g} relevant differences are found", *map(str, rates)])
-    rows.append(["t interval covers", "", "", str(interval_coverage(10, given.studies, rng))])
-    rows.append(["bootstrap band covers (descriptive)", "", "", str(bootstrap_coverage(10, given.studies, rng))])
+    rows.append(["t interval covers", "", "", str(interval_coverage(10, args.studies, rng))])
+    rows.append(["bootstrap band covers (descriptive)", "", "", str(bootstrap_coverage(10, args.studies, rng))])
     Console().print(TextTable(["share of studies", *(f"{design} seeds" for design in DESIGNS)], rows, framed=True))
 
 

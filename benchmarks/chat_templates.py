@@ -45,22 +45,22 @@ class Template:
         self.tokenizer.chat_template = text
         specials = sorted({*SPECIAL.findall(text), self.tokenizer.eos_token})
         self.tokenizer.add_special_tokens({"additional_special_tokens": specials})
-        ends = [each for each in specials if each in CLOSING_TOKENS or ENDS.search(each)]
+        eos_tokens = [token for token in specials if token in CLOSING_TOKENS or ENDS.search(token)]
         if file.stem.startswith("glm"):  # the next role ends its turn
-            ends.append("<|user|>")
-        self.ends = self.tokenizer.convert_tokens_to_ids(ends)
+            eos_tokens.append("<|user|>")
+        self.ends = self.tokenizer.convert_tokens_to_ids(eos_tokens)
         self.dialogue: ChatFormat = build_chat_format(
             SimpleNamespace(tools=tools), TaskConfig(), self.tokenizer, self.ends
         )
 
     def compare(self, turn: PlayedTurn, messages: list[dict[str, Any]]) -> str:
-        """Whether an end token and minrl's tokens after it are the end of the whole conversation."""
-        whole = self.tokenizer.encode(
+        """Returns "equal" if the rendered conversation ends with an EOS token and minrl's tokens between turns."""
+        conversation_ids = self.tokenizer.encode(
             render_chat(self.tokenizer, [*PROBLEM.messages, *messages]), add_special_tokens=False
         )
-        for end in self.ends:
-            tokens = [end, *self.dialogue.encode_between_turns(PROBLEM, turn, end)]
-            if whole[-len(tokens) :] == tokens:
+        for eos_id in self.ends:
+            tokens = [eos_id, *self.dialogue.encode_between_turns(PROBLEM, turn, eos_id)]
+            if conversation_ids[-len(tokens) :] == tokens:
                 return "equal"
         return "differs"
 

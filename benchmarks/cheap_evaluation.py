@@ -19,17 +19,17 @@ BENCHMARKS = 1446  # the paper's held-out problems
 def main() -> None:
     study = minrl.open_study("word_problems.zip")
     metrics = study.metrics[study.metrics["key"].isin([ACCURACY, PASS_AT_2, PROBLEMS])]
-    ends = metrics.pivot(index="run_id", columns="key", values="value").join(study.runs.set_index("run_id"))
-    of_a_response = (ends[PASS_AT_2] - ends[ACCURACY]).mean()
-    by_seed = ends.pivot(index="seed", columns="variant", values=ACCURACY)
+    finals = metrics.pivot(index="run_id", columns="key", values="value").join(study.runs.set_index("run_id"))
+    response_var = (finals[PASS_AT_2] - finals[ACCURACY]).mean()
+    by_seed = finals.pivot(index="seed", columns="variant", values=ACCURACY)
     observed = by_seed.drop(columns="grpo").sub(by_seed["grpo"], axis=0).var().min()  # of the steadiest comparison
-    of_training = observed - 2 * of_a_response / (ends[PROBLEMS].mean() * RESPONSES)
-    print(f"A response has the variance {of_a_response:.3f}.")
-    print(f"Training alone gives a paired difference the standard deviation {100 * math.sqrt(of_training):.2f} points.")
+    train_var = observed - 2 * response_var / (finals[PROBLEMS].mean() * RESPONSES)
+    print(f"A response has the variance {response_var:.3f}.")
+    print(f"Training alone gives a paired difference the standard deviation {100 * math.sqrt(train_var):.2f} points.")
     print("\n| Responses | Noise of one accuracy, points | Width of an interval over seeds |\n|---|---|---|")
     for k in (64, 32, 16, 8, 4):
-        noise = of_a_response / (BENCHMARKS * k)
-        print(f"| {k} | {100 * math.sqrt(noise):.2f} | {math.sqrt(1 + 2 * noise / of_training):.3f} |")
+        noise = response_var / (BENCHMARKS * k)
+        print(f"| {k} | {100 * math.sqrt(noise):.2f} | {math.sqrt(1 + 2 * noise / train_var):.3f} |")
 
 
 if __name__ == "__main__":

@@ -52,47 +52,52 @@ def fill_store(runs_dir: Path, sweep: str) -> None:
     first, *others = (TrialRecord(row.path) for row in rows)
     sync_sweep_to_mlflow(MlflowTarget(uri, parent), sweep, [first])
     with contextlib.closing(sqlite3.connect(runs_dir / "mlflow.db")) as database, database:
-        like = _like(database, str(read_mirror_file(first.path)["run_id"]))
+        template = _like(database, str(read_mirror_file(first.path)["run_id"]))
         for record in others:
-            for table, rows_of_table in groupby(_rows(record, parent, uri, *like), key=itemgetter(0)):
+            for table, rows_of_table in groupby(_rows(record, parent, uri, *template), key=itemgetter(0)):
                 values = [row for _, row in rows_of_table]
                 names = ", ".join(f'"{name}"' for name in values[0])
-                marks = ", ".join("?" * len(values[0]))
+                placeholders = ", ".join("?" * len(values[0]))
                 inserted = (tuple(row.values()) for row in values)
-                database.executemany(f"INSERT INTO {table} ({names}) VALUES ({marks})", inserted)
+                database.executemany(f"INSERT INTO {table} ({names}) VALUES ({placeholders})", inserted)
     finish_sweep_run(uri, parent, {row.path.name: str(row.standing) for row in rows})
 
 
 def _like(database: sqlite3.Connection, run_id: str) -> tuple[Row, Row]:
     """The row of a run that MLflow has written, and its tags."""
-    found = database.execute("SELECT * FROM runs WHERE run_uuid = ?", (run_id,))
-    names = [column[0] for column in found.description]
+    cursor = database.execute("SELECT * FROM runs WHERE run_uuid = ?", (run_id,))
+    names = [column[0] for column in cursor.description]
     tags = dict(database.execute("SELECT key, value FROM tags WHERE run_uuid = ?", (run_id,)).fetchall())
-    return dict(zip(names, found.fetchone(), strict=True)), tags
+    return dict(zip(names, cursor.fetchone(), strict=True)), tags
 
 
 def _rows(record: TrialRecord, parent: str, uri: str, run: Row, tags: Row) -> Iterator[tuple[str, Row]]:
     """Yields each table with a row for the trial. Also links the trial's files, and marks its folder as sent."""
-    run_id, mark, end = uuid.uuid4().hex, uuid.uuid4().hex, read_final_status(record)
+    run_id, record_id, end = uuid.uuid4().hex, uuid.uuid4().hex, read_final_status(record)
     assert end is not None
-    place = str(run["artifact_uri"]).replace(run["run_uuid"], run_id)
+    artifact_uri = str(run["artifact_uri"]).replace(run["run_uuid"], run_id)
     identity = record.identity()
-    yield "runs", {**run, "run_uuid": run_id, "name": identity.run_name, "artifact_uri": place}
-    own = read_run_tags(record, parent) | final_state_tags(end.state, end.reason) | {keys.TAG_RECORD: mark}
-    for key, value in {**tags, **own, "mlflow.runName": identity.run_name}.items():
+    yield "runs", {**run, "run_uuid": run_id, "name": identity.run_name, "artifact_uri": artifact_uri}
+    trial_tags = read_run_tags(record, parent) | final_state_tags(end.state, end.reason) | {keys.TAG_RECORD: record_id}
+    for key, value in {**tags, **trial_tags, "mlflow.runName": identity.run_name}.items():
         yield "tags", {"run_uuid": run_id, "key": key, "value": value}
     for key, value in read_run_params(record).items():
         yield "params", {"run_uuid": run_id, "key": key, "value": value}
     latest = {}
-    for point in list_metric_values(read_all_metric_lines(record)):
-        missing = math.isnan(point.value)
-        value = {"value": 0.0 if missing else point.value, "is_nan": missing}
-        latest[point.key] = {"run_uuid": run_id, "key": point.key, "step": point.step, "timestamp": point.timestamp_ms}
-        latest[point.key] |= value
-        yield "metrics", latest[point.key]
+    for metric in list_metric_values(read_all_metric_lines(record)):
+        is_nan = math.isnan(metric.value)
+        value = {"value": 0.0 if is_nan else metric.value, "is_nan": is_nan}
+        latest[metric.key] = {
+            "run_uuid": run_id,
+            "key": metric.key,
+            "step": metric.step,
+            "timestamp": metric.timestamp_ms,
+        }
+        latest[metric.key] |= value
+        yield "metrics", latest[metric.key]
     yield from (("latest_metrics", row) for row in latest.values())
     for file in list_artifact_files(record):
         target = record.path.parents[1] / ARTIFACTS_DIR / run_id / "artifacts" / file.relative_to(record.path)
         target.parent.mkdir(parents=True, exist_ok=True)
         os.link(file, target)
-    write_checksummed_json(record.path / MIRROR_FILE, {"record": mark, "run_id": run_id, "uri": uri})
+    write_checksummed_json(record.path / MIRROR_FILE, {"record": record_id, "run_id": run_id, "uri": uri})

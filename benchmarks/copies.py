@@ -64,23 +64,23 @@ def write_sweep(folder: Path, runs: int, steps: int) -> Path:
 
 
 def _write_trial(record: TrialRecord, trial: PlannedTrial, steps: int) -> None:
-    noise = random.Random(trial.identity.trial_id)
+    rng = random.Random(trial.identity.trial_id)
     record.create(
         trial.config,
         trial.identity,
         {**ENVIRONMENT, "code_hash": current_results_version(), HELDOUT_COUNT_KEY: PROBLEMS},
     )
-    lines = list(_lines(steps, noise))
+    lines = list(_lines(steps, rng))
     record.replace_metrics(lines)
     for step in range(0, steps + 1, max(steps // EVALUATIONS, 1)):
-        (record.path / "eval" / f"step_{step}.parquet").write_bytes(_solved(noise.randrange(SOLVED)))
+        (record.path / "eval" / f"step_{step}.parquet").write_bytes(_solved(rng.randrange(SOLVED)))
         (record.path / "samples" / f"step_{step}.parquet").write_bytes(_samples(step))
     last = {key: value for key, value in lines[-1].metrics.items() if not key.startswith("val/")}
-    accuracy = noise.gauss(0.35, 0.02)
+    accuracy = rng.gauss(0.35, 0.02)
     final = {keys.final_key(keys.VAL_ALL, keys.average_at(FINAL_K)): accuracy}
     final[keys.final_key(keys.VAL_ALL, keys.PROBLEMS)] = PROBLEMS
     write_final_evaluation(
-        record, MetricLine(steps, lines[-1].timestamp_ms + 1000, final), {"k": FINAL_K}, _groups(noise, FINAL_K)
+        record, MetricLine(steps, lines[-1].timestamp_ms + 1000, final), {"k": FINAL_K}, _groups(rng, FINAL_K)
     )
     now = time.time()
     record.write_status(
@@ -89,16 +89,16 @@ def _write_trial(record: TrialRecord, trial: PlannedTrial, steps: int) -> None:
     write_checksums(record.path, record.permanent_files())
 
 
-def _lines(steps: int, noise: random.Random) -> Iterator[MetricLine]:
+def _lines(steps: int, rng: random.Random) -> Iterator[MetricLine]:
     """Repeats the recorded steps as often as needed. Cumulative metrics keep growing."""
     first, *others = _recorded()
-    begun = 1_700_000_000_000
+    start_ms = 1_700_000_000_000
     for step in range(steps + 1):
-        round_, place = divmod(step - 1, len(others))
-        metrics = {key: value * noise.gauss(1, NOISE) for key, value in (others[place] if step else first).items()}
+        repeat, index = divmod(step - 1, len(others))
+        metrics = {key: value * rng.gauss(1, NOISE) for key, value in (others[index] if step else first).items()}
         for key in ADDING_UP:
-            metrics[key] = (others[place][key] + round_ * others[-1][key]) if step else 0.0
-        yield MetricLine(step, begun + 500 * step, metrics)
+            metrics[key] = (others[index][key] + repeat * others[-1][key]) if step else 0.0
+        yield MetricLine(step, start_ms + 500 * step, metrics)
 
 
 @cache
@@ -110,9 +110,9 @@ def _recorded() -> Sequence[Mapping[str, float]]:
     return [dict(zip(part["key"].astype(str), part["value"], strict=True)) for _, part in metrics.groupby("step")]
 
 
-def _groups(noise: random.Random, k: int) -> list[Group]:
+def _groups(rng: random.Random, k: int) -> list[Group]:
     verdicts = (Verdict.correct, Verdict.wrong)
-    return [Group(_problem(number), (), tuple(noise.choices(verdicts, k=k))) for number in range(PROBLEMS)]
+    return [Group(_problem(number), (), tuple(rng.choices(verdicts, k=k))) for number in range(PROBLEMS)]
 
 
 def _problem(number: int) -> Problem:
@@ -131,7 +131,7 @@ def _solved(number: int) -> bytes:
 @cache
 def _samples(step: int) -> bytes:
     """The file with the responses of an evaluation, which is the same for every trial."""
-    numbers = tuple(0.1 * place for place in range(TOKENS))
+    entropies = tuple(0.1 * index for index in range(TOKENS))
     rows = [
         SampleRow(
             step=step,
@@ -145,11 +145,11 @@ def _samples(step: int) -> bytes:
             advantage=-0.5 if index else 1.5,
             kept=True,
             token_ids=tuple(range(TOKENS)),
-            logprobs=tuple(-each for each in numbers),
-            entropies=numbers,
+            logprobs=tuple(-entropy for entropy in entropies),
+            entropies=entropies,
             finish_reason="stop",
             pieces=("1",) * TOKENS,
-            ref_logprobs=tuple(-each for each in numbers),
+            ref_logprobs=tuple(-entropy for entropy in entropies),
         )
         for problem in map(_problem, range(RECORDED))
         for index in range(K)

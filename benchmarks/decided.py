@@ -41,19 +41,25 @@ SUBSETS = 50
 
 
 def report(sources: Sequence[Runs], subsets: int = SUBSETS) -> str:
-    """The table. Raises `ConfigError` for a sweep without final evaluations."""
+    """The shares of decided claims in Markdown. Raises `ConfigError` for a sweep without final evaluations."""
     hours = np.sum([_hours(source) for source in sources], axis=0)  # for one seed of all sweeps
-    judged = {"last evaluations": _tested([_without_final(source) for source in sources]), "final": _tested(sources)}
-    about_end = [any(test.endpoint in END_SCORE_ALIASES for test in verdict.claim.tests) for verdict in judged["final"]]
-    most = min(len(_seeds(verdict)) for verdicts in judged.values() for verdict in verdicts)
+    verdicts_by_source = {
+        "last evaluations": _tested([_without_final(source) for source in sources]),
+        "final": _tested(sources),
+    }
+    uses_end_score = [
+        any(test.endpoint in END_SCORE_ALIASES for test in verdict.claim.tests)
+        for verdict in verdicts_by_source["final"]
+    ]
+    max_seeds = min(len(_seeds(verdict)) for verdicts in verdicts_by_source.values() for verdict in verdicts)
     lines = []
-    for seeds in range(most, MIN_UNITS, -1):
-        for (name, verdicts), cost in zip(judged.items(), (hours[0], hours.sum()), strict=True):
-            enough = seeds * hours[0] / cost
-            shares = np.array([_share(verdict, enough, subsets) for verdict in verdicts])
-            found = [f"{shares.mean():.0%}", f"{shares[about_end].mean():.0%}"]
-            lines.append([f"{seeds * hours[0]:.2f}", name, f"{enough:.1f}", *found])
-    return table([*HEAD, f"All {len(about_end)} claims", f"{sum(about_end)} claims on final accuracy"], lines)
+    for seeds in range(max_seeds, MIN_UNITS, -1):
+        for (name, verdicts), cost in zip(verdicts_by_source.items(), (hours[0], hours.sum()), strict=True):
+            affordable_seeds = seeds * hours[0] / cost
+            shares = np.array([_share(verdict, affordable_seeds, subsets) for verdict in verdicts])
+            cells = [f"{shares.mean():.0%}", f"{shares[uses_end_score].mean():.0%}"]
+            lines.append([f"{seeds * hours[0]:.2f}", name, f"{affordable_seeds:.1f}", *cells])
+    return table([*HEAD, f"All {len(uses_end_score)} claims", f"{sum(uses_end_score)} claims on final accuracy"], lines)
 
 
 def _hours(source: Runs) -> tuple[float, float]:
@@ -69,30 +75,38 @@ def _hours(source: Runs) -> tuple[float, float]:
 
 def _without_final(source: Runs) -> Runs:
     """The same runs without their final evaluation, so that claims use the evaluations during training."""
-    during = [name for name in source.logged if not name.startswith("final/")]
-    return replace(source, metrics=source.metrics[source.metrics["key"].isin(during)])
+    training_keys = [name for name in source.logged if not name.startswith("final/")]
+    return replace(source, metrics=source.metrics[source.metrics["key"].isin(training_keys)])
 
 
 def _tested(sources: Sequence[Runs]) -> list[ClaimVerdict]:
     """The verdicts on all built-in claims that these sweeps can test."""
-    found = [verdict for judged in evaluate_paper_claims(sources).values() for verdict in judged.verdicts]
-    return [verdict for verdict in found if verdict.status is not ClaimStatus.not_tested]
+    verdicts = [verdict for result in evaluate_paper_claims(sources).values() for verdict in result.verdicts]
+    return [verdict for verdict in verdicts if verdict.status is not ClaimStatus.not_tested]
 
 
 def _share(verdict: ClaimVerdict, seeds: float, subsets: int) -> float:
     """How often the claim is decided with this number of seeds."""
-    low, part = divmod(seeds, 1)
-    found = _decided(verdict, int(low), subsets)
-    return found if part == 0 else (1 - part) * found + part * _decided(verdict, int(low) + 1, subsets)
+    low, fraction = divmod(seeds, 1)
+    share_at_low = _decided(verdict, int(low), subsets)
+    return (
+        share_at_low
+        if fraction == 0
+        else (1 - fraction) * share_at_low + fraction * _decided(verdict, int(low) + 1, subsets)
+    )
 
 
 def _decided(verdict: ClaimVerdict, seeds: int, subsets: int) -> float:
     rng = np.random.default_rng(seeds)  # the same subsets for all claims
-    known = _seeds(verdict)
-    drawn = [rng.choice(known, seeds, replace=False).tolist() for _ in range(subsets if seeds < len(known) else 1)]
-    tests = ([(each.request, _estimate(each, chosen)) for each in verdict.findings] for chosen in drawn)
+    all_seeds = _seeds(verdict)
+    seed_subsets = [
+        rng.choice(all_seeds, seeds, replace=False).tolist() for _ in range(subsets if seeds < len(all_seeds) else 1)
+    ]
+    tests = ([(finding.request, _estimate(finding, subset)) for finding in verdict.findings] for subset in seed_subsets)
     return float(
-        np.mean([decide_claims([each], verdict.family).status(0) is not ClaimStatus.undecided for each in tests])
+        np.mean(
+            [decide_claims([estimates], verdict.family).status(0) is not ClaimStatus.undecided for estimates in tests]
+        )
     )
 
 
@@ -112,9 +126,9 @@ def main() -> None:
     parser.add_argument("sweeps", nargs="+", metavar="SWEEP")
     parser.add_argument("--runs-dir", type=Path, default=Path("runs"))
     parser.add_argument("--subsets", type=int, default=SUBSETS)
-    given = parser.parse_args()
+    args = parser.parse_args()
     try:
-        print(report(open_sources(given.sweeps, given.runs_dir), given.subsets))
+        print(report(open_sources(args.sweeps, args.runs_dir), args.subsets))
     except ConfigError as error:
         parser.exit(2, f"{error}\n")
 

@@ -72,7 +72,10 @@ class EndlessDialogue:
 
 @dataclass
 class TokenCounts:
-    """padding: what `generate` computes for finished rows. scheduled: vLLM's prefill and decode tokens."""
+    """The numbers of tokens that a sampler has computed.
+
+    padding: what `generate` computes for finished rows. scheduled: vLLM's prefill and decode tokens.
+    """
 
     generated: int = 0
     padding: int = 0
@@ -96,7 +99,10 @@ def observe_calls(owner: Any, name: str) -> Iterator[list[tuple[Any, Any]]]:
 
 @contextmanager
 def count_tokens(sampler: str, generator: Any) -> Iterator[TokenCounts]:
-    """The counts are ready after the block. `native` needs one response per prompt, because equal ones share a row."""
+    """Counts the tokens that the sampler computes in the block. The counts are ready after the block.
+
+    `native` needs one response per prompt, because equal ones share a row.
+    """
     counts = TokenCounts()
     if sampler == "native":
         with observe_calls(NativeDecoder, "logits") as calls:

@@ -35,16 +35,22 @@ def main() -> None:
     lines = [["variant", f"different from itself in {TRIES} tries"]]
     for name in pool[0].variants:
         tries = (rng.sample(pool, 2 * BATCHES) for _ in range(TRIES))
-        sides = ([estimates.AdamUpdates(half, name, 1) for half in (it[:BATCHES], it[BATCHES:])] for it in tries)
+        sides = (
+            [estimates.AdamUpdates(half, name, 1) for half in (batches[:BATCHES], batches[BATCHES:])]
+            for batches in tries
+        )
         lines.append(
-            [name, f"{np.mean([estimates.compute_sign_flip_p_value(*each) <= estimates.ALPHA for each in sides]):.1%}"]
+            [name, f"{np.mean([estimates.compute_sign_flip_p_value(*pair) <= estimates.ALPHA for pair in sides]):.1%}"]
         )
     print("\n".join(align_columns(lines, "lr")))
 
-    small = replace(lab, weights=FEW_WEIGHTS)
+    small_lab = replace(lab, weights=FEW_WEIGHTS)
     exact = build_explanation(spec.name, baseline, lab, pool[:BATCHES]).table
     sampled = build_explanation(
-        spec.name, baseline, small, [small.measure_gradients(small.make_batch(it)) for it in range(BATCHES)]
+        spec.name,
+        baseline,
+        small_lab,
+        [small_lab.measure_gradients(small_lab.make_batch(number)) for number in range(BATCHES)],
     ).table
     errors = ((sampled["value"] - exact["value"]).abs() / exact["half_width"])[exact["half_width"] > 1e-6]
     print(f"With {FEW_WEIGHTS:,} of {lab.sketch.size:,} weights, estimates move by these shares of their half widths:")

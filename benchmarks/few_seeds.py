@@ -51,7 +51,7 @@ def included(name: str) -> Runs:
 @cache
 def residuals() -> Array:
     """Final accuracies of SmolLM2 and of the toy task around the means of their variant and base model, scaled to 1."""
-    found = []
+    scaled_residuals = []
     for runs in map(included, ("word_problems.zip", "tuned.zip:ranking_tuned")):
         table = (
             runs.runs[["point", "model.base_seed"]]
@@ -60,8 +60,8 @@ def residuals() -> Array:
         )
         for name in ("point", "model.base_seed"):
             table["value"] -= table.groupby(name)["value"].transform("mean")
-        found.append(table["value"] / table["value"].std(ddof=0))
-    return np.concatenate(found)
+        scaled_residuals.append(table["value"] / table["value"].std(ddof=0))
+    return np.concatenate(scaled_residuals)
 
 
 def _normal(rng: np.random.Generator, n: int) -> Array:
@@ -73,7 +73,7 @@ def _real(rng: np.random.Generator, n: int) -> Array:
 
 
 def _collapsing(rng: np.random.Generator, n: int) -> Array:
-    """The mean is 0: the other runs make up for the collapses."""
+    """Draws [n] scores, of which one in ten collapses. They are shifted so that their expected value is 0."""
     return rng.standard_normal(n) - COLLAPSE * ((rng.random(n) < 0.1) - 0.1)
 
 
@@ -88,24 +88,31 @@ DATA: Mapping[str, tuple[Draw, Draw]] = {  # of the new variant, and of the base
 
 def compared(new: Array, old: Array, paired: bool) -> PairedDifference:
     """The result for these final scores on one base model."""
-    of, against = (UnitSample(each, ("0",) * len(each), tuple(range(len(each)))) for each in (new, old))
-    samples = None if paired and len(new) >= MIN_UNITS else UnpairedSamples(of, against)
+    new_sample, old_sample = (
+        UnitSample(scores, ("0",) * len(scores), tuple(range(len(scores)))) for scores in (new, old)
+    )
+    samples = None if paired and len(new) >= MIN_UNITS else UnpairedSamples(new_sample, old_sample)
     values = new - old if samples is None else samples.differences
     return estimate_difference(
-        ["new"], ["old"], FINAL, XAxis.step, UnitDifferences(values, of.bases, of.seeds, samples=samples), ONE_LOOK
+        ["new"],
+        ["old"],
+        FINAL,
+        XAxis.step,
+        UnitDifferences(values, new_sample.bases, new_sample.seeds, samples=samples),
+        ONE_LOOK,
     )
 
 
-def star(found: PairedDifference) -> bool:
-    return apply_holm_correction([found])[0].is_clear
+def star(difference: PairedDifference) -> bool:
+    return apply_holm_correction([difference])[0].is_clear
 
 
-def outside(found: PairedDifference) -> bool:
-    return abs(found.effect) > found.repeat_range
+def outside(difference: PairedDifference) -> bool:
+    return abs(difference.effect) > difference.repeat_range
 
 
 def _answers(answer: GateOutcome) -> Callable[[PairedDifference], bool]:
-    return lambda found: decide_requirement(Requirement("accuracy", True, -EFFECT), found).answer is answer
+    return lambda difference: decide_requirement(Requirement("accuracy", True, -EFFECT), difference).answer is answer
 
 
 # The event, whether there is only one new run, whether runs are paired, and the true difference if the event is wrong,
@@ -129,8 +136,8 @@ def rate(row: str, data: str, seeds: int, studies: int, is_right: bool) -> float
     truth = truth_if_right if is_right else truth_if_wrong
     new_runs = 1 if is_single else seeds
     rng = np.random.default_rng([list(ROWS).index(row), list(DATA).index(data), seeds])
-    drawn = ((new(rng, new_runs) + truth, old(rng, seeds)) for _ in range(studies))
-    return float(np.mean([event(compared(*samples, paired)) for samples in drawn]))
+    sample_pairs = ((new(rng, new_runs) + truth, old(rng, seeds)) for _ in range(studies))
+    return float(np.mean([event(compared(*samples, paired)) for samples in sample_pairs]))
 
 
 def over_problems(studies: int) -> Iterator[str]:
@@ -139,16 +146,18 @@ def over_problems(studies: int) -> Iterator[str]:
     for problems in (30, 100, 500):
         level, shares = rng.standard_normal((studies, problems)), []
         for gain in (0.0, 0.25):  # 0.25 is about 7 points
-            new, old = (level + each + rng.standard_normal(level.shape) > 0 for each in (gain, 0.0))
+            new, old = (level + shift + rng.standard_normal(level.shape) > 0 for shift in (gain, 0.0))
             low, high = estimate_mean(new.astype(float) - old).interval()
             shares.append(((low > 0) | (high < 0)).mean())
         yield f"{problems} problems, one response each: {shares[0]:.0%} for equal models, {shares[1]:.0%} at 7 points"
     runs = included("word_problems.zip")
     by_problem = ProblemIntervalEstimator([runs], RunHistories(runs))
     pairs = [pair for _, ids in runs.runs.groupby("variant")["run_id"] for pair in itertools.combinations(ids, 2)]
-    found = [it for pair in pairs if not isinstance(it := by_problem.interval(*pair, FINAL), str | None)]
-    share = np.mean([it.low > 0 or it.high < 0 for it in found])
-    yield f"two seeds of one method on SmolLM2: {share:.0%} of {len(found)} pairs"
+    intervals = [
+        interval for pair in pairs if not isinstance(interval := by_problem.interval(*pair, FINAL), str | None)
+    ]
+    share = np.mean([interval.low > 0 or interval.high < 0 for interval in intervals])
+    yield f"two seeds of one method on SmolLM2: {share:.0%} of {len(intervals)} pairs"
 
 
 def search(studies: int, gain: float, candidates: int = 20) -> str:
@@ -158,10 +167,10 @@ def search(studies: int, gain: float, candidates: int = 20) -> str:
     better = []
     confirmed = []
     for _ in range(studies):
-        tried = truths + _normal(rng, candidates)
-        better.append(tried.max() > _normal(rng, 1)[0])
-        found = compared(_normal(rng, 5) + truths[tried.argmax()], _normal(rng, 5), True)
-        confirmed.append(star(found) and found.effect > 0)
+        scores = truths + _normal(rng, candidates)
+        better.append(scores.max() > _normal(rng, 1)[0])
+        difference = compared(_normal(rng, 5) + truths[scores.argmax()], _normal(rng, 5), True)
+        confirmed.append(star(difference) and difference.effect > 0)
     return f"gain {gain:g}: one run is better in {np.mean(better):.0%}, confirmed in {np.mean(confirmed):.1%}"
 
 
@@ -170,9 +179,9 @@ def new_seeds(studies: int, first: int, paired: bool = True) -> pd.DataFrame:
     rng, rows = np.random.default_rng(1), []
     for _ in range(studies):
         old = compared(_normal(rng, first), _normal(rng, first), paired)
-        for each in forecast_new_seeds(old, None, margin=STATED):
-            new = compared(_normal(rng, each.seeds) + STATED, _normal(rng, each.seeds), True)
-            rows.append([each.seeds, each.half_width, new.half_width, each.chance, new.low > 0])
+        for forecast in forecast_new_seeds(old, None, margin=STATED):
+            new = compared(_normal(rng, forecast.seeds) + STATED, _normal(rng, forecast.seeds), True)
+            rows.append([forecast.seeds, forecast.half_width, new.half_width, forecast.chance, new.low > 0])
     columns = ["new seeds", "half width", "real half width", "power", "real power"]
     return pd.DataFrame(rows, columns=columns).groupby("new seeds").mean()
 
@@ -181,8 +190,8 @@ def collapses() -> Iterator[str]:
     """How many of the included runs count as collapsed."""
     for archive in ("word_problems.zip", "recipe.zip", "papers.zip", "tuned.zip", "tuning.zip"):
         sources = open_sources([str(BUILT_IN_ARCHIVES_DIR / archive)], Path("runs"), None, ALL_KEYS)
-        found = sum(len(Comparisons([runs], checks=False).collapses.by_run) for runs in sources)
-        yield f"{archive}: {found} of {sum(len(runs.runs) for runs in sources)} runs"
+        num_collapsed = sum(len(Comparisons([runs], checks=False).collapses.by_run) for runs in sources)
+        yield f"{archive}: {num_collapsed} of {sum(len(runs.runs) for runs in sources)} runs"
 
 
 def main() -> None:

@@ -30,16 +30,18 @@ def follow(claims: Sequence[Claim], truth: float, sd: float, n: int, rng: np.ran
     """
     errors = []
     while claims:
-        drawn = [[(test, rng.normal(truth, sd, n), np.array(truth)) for test in claim.tests] for claim in claims]
-        errors.append(bool(wrong(drawn, estimate_mean)))
-        estimates = [[(test, estimate_mean(values)) for test, values, _ in tests] for tests in drawn]
+        simulated_tests = [
+            [(test, rng.normal(truth, sd, n), np.array(truth)) for test in claim.tests] for claim in claims
+        ]
+        errors.append(bool(wrong(simulated_tests, estimate_mean)))
+        estimates = [[(test, estimate_mean(values)) for test, values, _ in tests] for tests in simulated_tests]
         decision = decide_claims(estimates)
         undecided = [
             UndecidedClaim(claim.id, claim.question, estimates[row], len(claims), is_confirmation=len(errors) > 1)
             for row, claim in enumerate(claims)
             if decision.status(row) is ClaimStatus.undecided
         ]
-        advised = {number: each.seeds for number, each in plan_confirmation(undecided).items() if each.seeds}
+        advised = {number: advice.seeds for number, advice in plan_confirmation(undecided).items() if advice.seeds}
         claims = [claim for claim in claims if claim.id in advised]
         n = max(advised.values(), default=0)
     return errors
@@ -52,8 +54,8 @@ def main() -> None:
     for family, n, sd in product((1, 9), (5, 10), (1.0, 3.2)):
         claims = [Claim(number, "", (BETTER,)) for number in range(family)]
         studies = [follow(claims, 0.0, sd, n, rng) for _ in range(users)]
-        shares = np.mean([(len(each) > 1, each[0], any(each)) for each in studies], axis=0)
-        rows.append([str(family), str(n), f"{sd:g}", *(f"{each:.1%}" for each in shares)])
+        shares = np.mean([(len(errors) > 1, errors[0], any(errors)) for errors in studies], axis=0)
+        rows.append([str(family), str(n), f"{sd:g}", *(f"{share:.1%}" for share in shares)])
     head = ["Claims", "First seeds", "Spread", "Advised to confirm", "Wrong verdict in the first study", "In any study"]
     print(table(head, rows))
 

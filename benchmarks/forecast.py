@@ -92,7 +92,7 @@ def archived() -> list[Archived]:
 
 
 def _of_sweep(source: str, runs: Runs) -> Iterator[Archived]:
-    """Differences that are not significant are 0."""
+    """Yields each variant's differences from GRPO in one sweep. Differences that are not significant are 0."""
     plan = runs.plan
     assert plan is not None
     if "grpo" not in plan["variants"] or (
@@ -100,23 +100,23 @@ def _of_sweep(source: str, runs: Runs) -> Iterator[Archived]:
     ):
         return
     study = minrl.open_study(source)
-    places: list[Any] = runs.runs[list(runs.axes)].drop_duplicates().to_dict("records") if runs.axes else [{}]
-    for at in places:
-        configs = {name: _config(plan, own, at) for name, own in plan["variants"].items()}
+    grid: list[Any] = runs.runs[list(runs.axes)].drop_duplicates().to_dict("records") if runs.axes else [{}]
+    for axis_values in grid:
+        configs = {name: _config(plan, overrides, axis_values) for name, overrides in plan["variants"].items()}
         for name in (name for name, config in configs.items() if _differs_in_update(config, configs["grpo"])):
             for quantity, endpoint in ENDPOINTS.items():
-                it = study.compare(name, "grpo", endpoint, at=at)
-                one_run = float(np.mean(np.sign(it.units["difference"]) == np.sign(it.effect)))
-                place = "".join(f", {key}={value}" for key, value in at.items())
-                difference = it.effect if it.p < estimates.ALPHA else 0.0
+                result = study.compare(name, "grpo", endpoint, at=axis_values)
+                one_run = float(np.mean(np.sign(result.units["difference"]) == np.sign(result.effect)))
+                suffix = "".join(f", {key}={value}" for key, value in axis_values.items())
+                difference = result.effect if result.p < estimates.ALPHA else 0.0
                 yield Archived(
-                    runs.sweep + place, name, quantity, difference, it.n, one_run, configs["grpo"], configs[name]
+                    runs.sweep + suffix, name, quantity, difference, result.n, one_run, configs["grpo"], configs[name]
                 )
 
 
-def _config(plan: Mapping[str, Any], own: Sequence[str], at: Mapping[str, Any]) -> TrialConfig:
-    overrides = [f"scale={plan['scale']}", *plan["overrides"], *own]
-    overrides += [format_override(key, value) for key, value in at.items()]
+def _config(plan: Mapping[str, Any], variant_overrides: Sequence[str], axis_values: Mapping[str, Any]) -> TrialConfig:
+    overrides = [f"scale={plan['scale']}", *plan["overrides"], *variant_overrides]
+    overrides += [format_override(key, value) for key, value in axis_values.items()]
     overrides += [*OWN, f"model.base_seed={SEED}"]
     if plan["scale"] != "tiny" and not cpu_supports_bfloat16():
         overrides += ["engine.dtype=float32", "model.sft.dtype=float32"]
@@ -124,14 +124,14 @@ def _config(plan: Mapping[str, Any], own: Sequence[str], at: Mapping[str, Any]) 
 
 
 def _differs_in_update(config: TrialConfig, baseline: TrialConfig) -> bool:
-    own, other = flatten_config(config), flatten_config(baseline)
-    differing = [key for key in own | other if own.get(key) != other.get(key)]
+    settings, baseline_settings = flatten_config(config), flatten_config(baseline)
+    differing = [key for key in settings | baseline_settings if settings.get(key) != baseline_settings.get(key)]
     if find_unsupported_reason(config) or "dynamic sampling" in list_unobservable_differences(config, baseline, False):
         return False
-    is_shown = any(
+    is_observable = any(
         not key.startswith(("algorithm.ratio", "algorithm.clip", "algorithm.loss_params")) for key in differing
     )
-    return is_shown and all(key.startswith("algorithm.") for key in differing)
+    return is_observable and all(key.startswith("algorithm.") for key in differing)
 
 
 def with_accuracy(lab: GradientLab, batch: SharedBatch) -> BatchGradients:
@@ -140,44 +140,48 @@ def with_accuracy(lab: GradientLab, batch: SharedBatch) -> BatchGradients:
     problems = random.Random(config.seed).sample(heldout, min(len(heldout), config.rollout.prompts_per_step))
     groups = batch.draw(problems, HELD_OUT_RESPONSES, config.seed)
     slopes = compute_score_function_slopes(
-        groups, [float(it is Verdict.correct) for group in groups for it in group.verdicts]
+        groups, [float(verdict is Verdict.correct) for group in groups for verdict in group.verdicts]
     )
-    rollouts = [it for group in groups for it in group.rollouts]
-    used = [at for at, it in slopes.items() if it.any()]
+    rollouts = [rollout for group in groups for rollout in group.rollouts]
+    used = [index for index, slope in slopes.items() if slope.any()]
     gradient = torch.zeros(lab.sketch.size)
     if used:
-        row = torch.cat([slopes[place] for place in used], dim=1)
-        gradient = lab.sketch.compute_gradients([rollouts[place] for place in used], row[None])[0, : lab.sketch.size]
-    found = lab.measure_gradients(batch)
-    return replace(found, probes={**found.probes, "accuracy": gradient}, levels={**found.levels, "accuracy": 1.0})
+        row = torch.cat([slopes[index] for index in used], dim=1)
+        gradient = lab.sketch.compute_gradients([rollouts[index] for index in used], row[None])[0, : lab.sketch.size]
+    gradients = lab.measure_gradients(batch)
+    return replace(
+        gradients, probes={**gradients.probes, "accuracy": gradient}, levels={**gradients.levels, "accuracy": 1.0}
+    )
 
 
 def forecasts(differences: list[Archived], runs_dir: Path) -> Iterator[dict[str, object]]:
-    """differences: of one baseline."""
+    """Trains the baseline that all `differences` share, and yields a row with the forecast of each."""
     config = differences[0].baseline
     trial = TrialRecord(runs_dir / "forecast" / compute_trial_id(config))
     for _ in run_trial(
         config, TrialIdentity("forecast", "grpo", SEED, compute_trial_id(config)), trial.path, runs_dir / ".bases", None
     ):
         pass
-    variants = {"grpo": config} | {compute_trial_id(each.config): each.config for each in differences}
+    variants = {"grpo": config} | {compute_trial_id(difference.config): difference.config for difference in differences}
     step = trial.checkpoint_step()
-    count = choose_num_batches(config, None)
+    num_batches = choose_num_batches(config, None)
     start = time.process_time()
     source = SourceCheckpoint("grpo", config, variants, trial.path / "checkpoints" / f"step_{step}", trial, step)
-    lab = GradientLab(source, runs_dir, choose_sketch_size(count, len(variants)))
-    batches = [with_accuracy(lab, lab.make_batch(number)) for number in range(count)]
+    lab = GradientLab(source, runs_dir, choose_sketch_size(num_batches, len(variants)))
+    batches = [with_accuracy(lab, lab.make_batch(number)) for number in range(num_batches)]
     lab.close()
     probes = estimates.stack_probe_gradients(batches, lab.sketch.scale)
-    theirs = estimates.AdamUpdates(batches, "grpo", config.optim.lr)
+    grpo_updates = estimates.AdamUpdates(batches, "grpo", config.optim.lr)
     seconds = {
         "forecast_s": time.process_time() - start,
         "trial_s": trial.metric_lines()[-1].metrics["perf/wall_time_s"],
     }
-    for each in differences:
-        own = estimates.AdamUpdates(batches, compute_trial_id(each.config), config.optim.lr)
-        push = estimates.estimate_first_order_change(probes[each.quantity], own.whole - theirs.whole)
-        row = {name: value for name, value in vars(each).items() if name not in ("baseline", "config")}
+    for difference in differences:
+        variant_updates = estimates.AdamUpdates(batches, compute_trial_id(difference.config), config.optim.lr)
+        push = estimates.estimate_first_order_change(
+            probes[difference.quantity], variant_updates.whole - grpo_updates.whole
+        )
+        row = {name: value for name, value in vars(difference).items() if name not in ("baseline", "config")}
         yield {
             "scale": config.scale,
             **row,
@@ -194,15 +198,20 @@ def table(rows: pd.DataFrame) -> list[str]:
     lines = [
         ["quantity", "model", "differences", "right sign", "confident and right", "confident and wrong", "one run each"]
     ]
-    for (quantity, scale), it in pd.concat([rows.assign(scale="all"), rows]).groupby(["quantity", "scale"]):
-        shares = it["right"], it["confident"] & it["right"], it["confident"] & ~it["right"], it["one_run"]
-        lines.append([str(quantity), str(scale), str(len(it)), *(f"{each.mean():.0%}" for each in shares)])
+    for (quantity, scale), group in pd.concat([rows.assign(scale="all"), rows]).groupby(["quantity", "scale"]):
+        shares = (
+            group["right"],
+            group["confident"] & group["right"],
+            group["confident"] & ~group["right"],
+            group["one_run"],
+        )
+        lines.append([str(quantity), str(scale), str(len(group)), *(f"{column.mean():.0%}" for column in shares)])
     costs = rows.drop_duplicates(["forecast_s", "trial_s"])
-    once = (costs["forecast_s"] + costs["trial_s"]).sum()
-    each = (costs["variants"] * costs["trial_s"]).sum()
+    forecast_s = (costs["forecast_s"] + costs["trial_s"]).sum()
+    all_runs_s = (costs["variants"] * costs["trial_s"]).sum()
     return [
         *align_columns(lines, "llrrrrr"),
-        f"GRPO and its forecasts took {once:.0f} s; one run each would take {each:.0f} s.",
+        f"GRPO and its forecasts took {forecast_s:.0f} s; one run each would take {all_runs_s:.0f} s.",
     ]
 
 
@@ -214,11 +223,11 @@ def main() -> None:
     options = parser.parse_args()
     if not options.table:
         by_baseline: dict[str, list[Archived]] = {}
-        for each in archived():
-            by_baseline.setdefault(compute_trial_id(each.baseline), []).append(each)
-        for name, differences in sorted(by_baseline.items(), key=lambda each: -len(each[1])):
+        for entry in archived():
+            by_baseline.setdefault(compute_trial_id(entry.baseline), []).append(entry)
+        for name, differences in sorted(by_baseline.items(), key=lambda entry: -len(entry[1])):
             file = options.runs_dir / f"{name}.csv"
-            print(differences[0].sweep, [each.quantity[0] for each in differences], flush=True)
+            print(differences[0].sweep, [difference.quantity[0] for difference in differences], flush=True)
             if (
                 options.only in (None, "toy" if differences[0].baseline.scale == "tiny" else "smollm2")
                 and not file.exists()

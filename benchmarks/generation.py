@@ -48,19 +48,19 @@ class Sampled:
     hand_over: float = 0.0
 
     def sample(self, problems: list[Problem], n: int, seed: int) -> None:
-        begun, used = time.perf_counter(), time.process_time()
+        start, cpu_start = time.perf_counter(), time.process_time()
         groups = self.generator.sample(problems, n, seed)
         tokens = sum(len(rollout.response_ids) for group in groups for rollout in group)
-        self.taken.append((tokens, time.perf_counter() - begun, time.process_time() - used))
+        self.taken.append((tokens, time.perf_counter() - start, time.process_time() - cpu_start))
 
     def row(self) -> list[str]:
-        first, *then = (tokens / wall for tokens, wall, _ in self.taken)
+        first, *later = (tokens / wall for tokens, wall, _ in self.taken)
         return [
             f"{self.parameters / 1e6:.1f} M",
             self.backend,
             f"{self.start:.1f}",
             f"{first:,.0f}",
-            f"{median(then):,.0f}",
+            f"{median(later):,.0f}",
             f"{self.hand_over:.2f}",
         ]
 
@@ -70,44 +70,44 @@ def build(config: TrialConfig, folder: Path, fixed: bool) -> tuple[Sampled, torc
     model = build_model(config.model, tokenizer, seed=0)
     (never_ending(model) if fixed else model).save_pretrained(folder)
     tokenizer.save_pretrained(folder)
-    policy, begun = load_policy(folder, torch.float32), time.perf_counter()
+    policy, start = load_policy(folder, torch.float32), time.perf_counter()
     generator = build_sampler(config, folder, policy, pick_device(config), prompt_tokens=16)
     parameters = sum(parameter.numel() for parameter in policy.parameters())
-    return Sampled(config.rollout.backend, parameters, generator, time.perf_counter() - begun), policy
+    return Sampled(config.rollout.backend, parameters, generator, time.perf_counter() - start), policy
 
 
-def measure(given: argparse.Namespace, hidden: int, seconds: float) -> list[Sampled]:
-    """Runs all samplers at one model width in turn, for `given.repeats` rounds after the first, or until time is up."""
-    problems = [Problem(str(i), f"{i}+{3 * i}+{7 * i}=", "", "set", "level") for i in range(given.prompts)]
+def measure(args: argparse.Namespace, hidden: int, seconds: float) -> list[Sampled]:
+    """Runs all samplers at one model width in turn, for `args.repeats` rounds after the first, or until time is up."""
+    problems = [Problem(str(i), f"{i}+{3 * i}+{7 * i}=", "", "set", "level") for i in range(args.prompts)]
     backends = [backend for backend in BACKENDS if backend != "vllm" or find_spec("vllm") is not None]
     deadline = time.monotonic() + seconds
-    with ExitStack() as ending:
-        built = []
+    with ExitStack() as stack:
+        samplers = []
         for backend in backends:
-            folder = Path(ending.enter_context(tempfile.TemporaryDirectory()))
-            sampled, policy = build(configuration(given, hidden, backend), folder, given.fixed)
-            ending.callback(sampled.generator.close)
-            built.append((sampled, policy))
-        for seed in range(given.repeats + 1):
+            folder = Path(stack.enter_context(tempfile.TemporaryDirectory()))
+            sampler, policy = build(configuration(args, hidden, backend), folder, args.fixed)
+            stack.callback(sampler.generator.close)
+            samplers.append((sampler, policy))
+        for seed in range(args.repeats + 1):
             if seed > 1 and time.monotonic() > deadline:
                 break
-            for sampled, _ in built if seed % 2 else reversed(built):
-                sampled.sample(problems, given.n, seed)
-        for sampled, policy in built:
-            begun = time.perf_counter()
+            for sampler, _ in samplers if seed % 2 else reversed(samplers):
+                sampler.sample(problems, args.n, seed)
+        for sampler, policy in samplers:
+            start = time.perf_counter()
             weights = policy.named_parameters(remove_duplicate=False)
-            sampled.generator.load_weights((name, parameter.detach()) for name, parameter in weights)
-            sampled.hand_over = time.perf_counter() - begun
-    return [sampled for sampled, _ in built]
+            sampler.generator.load_weights((name, parameter.detach()) for name, parameter in weights)
+            sampler.hand_over = time.perf_counter() - start
+    return [sampler for sampler, _ in samplers]
 
 
-def configuration(given: argparse.Namespace, hidden: int, backend: str) -> TrialConfig:
+def configuration(args: argparse.Namespace, hidden: int, backend: str) -> TrialConfig:
     return compose(
         [
             f"rollout={backend}",
-            f"rollout.max_response_length={given.length}",
-            f"rollout.prompts_per_step={given.prompts}",
-            f"rollout.n={given.n}",
+            f"rollout.max_response_length={args.length}",
+            f"rollout.prompts_per_step={args.prompts}",
+            f"rollout.n={args.n}",
             "trainer.updates_per_step=1",
             f"model.hidden_size={hidden}",
             f"model.intermediate_size={4 * hidden}",
@@ -127,27 +127,27 @@ def main() -> None:
     parser.add_argument("--csv", type=Path)
     parser.add_argument("--seconds", type=float, default=float("inf"))
     parser.add_argument("--tiny", action="store_true")
-    given = parser.parse_args()
-    if given.tiny:
-        given.prompts, given.length, given.hidden = 2, 4, [64]
+    args = parser.parse_args()
+    if args.tiny:
+        args.prompts, args.length, args.hidden = 2, 4, [64]
     torch.set_num_threads(1)
     head = ["parameters", "generator", "start, s", "first, tokens/s", "then, tokens/s", "hand-over, s"]
     rows = []
-    for hidden in given.hidden:
-        for sampled in measure(given, hidden, given.seconds / len(given.hidden)):
-            rows.append(sampled.row())
-            if given.csv is not None:
-                keep(Writer(given.csv, "generation"), sampled)
+    for hidden in args.hidden:
+        for sampler in measure(args, hidden, args.seconds / len(args.hidden)):
+            rows.append(sampler.row())
+            if args.csv is not None:
+                keep(Writer(args.csv, "generation"), sampler)
     Console().print(TextTable(head, rows, framed=True))
 
 
-def keep(write: Writer, sampled: Sampled) -> None:
-    case = f"{sampled.parameters / 1e6:.1f} M"
-    for number, (tokens, wall, processor) in enumerate(sampled.taken[1:], start=1):
-        found = {"tokens": ("", float(tokens)), WALL: ("s", wall), "tokens a second": ("1/s", tokens / wall)}
-        if sampled.backend != "vllm":
-            found[PROCESSOR] = ("s", processor)
-        write.add_all(case, sampled.backend, found, number)
+def keep(writer: Writer, sampler: Sampled) -> None:
+    case = f"{sampler.parameters / 1e6:.1f} M"
+    for number, (tokens, wall, processor) in enumerate(sampler.taken[1:], start=1):
+        measurements = {"tokens": ("", float(tokens)), WALL: ("s", wall), "tokens a second": ("1/s", tokens / wall)}
+        if sampler.backend != "vllm":
+            measurements[PROCESSOR] = ("s", processor)
+        writer.add_all(case, sampler.backend, measurements, number)
 
 
 if __name__ == "__main__":

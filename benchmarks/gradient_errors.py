@@ -32,30 +32,33 @@ HEADING = ["batch", "nats (limit)", "direction (limit)", "size (limit)", "most o
 
 
 def compare_batches(config: TrialConfig, base: Path, batches: int) -> Iterator[Float32Comparison]:
-    """Each batch is cut from two responses to each of two problems, as in a rehearsal."""
-    parts = build_components(config, base, LocalLauncher())
+    """Yields the comparison with float32 for each batch.
+
+    Each batch is cut from two responses to each of two problems, as in a rehearsal.
+    """
+    components = build_components(config, base, LocalLauncher())
     try:
-        assert isinstance(parts.generator, EpisodeSampler)
-        parts.generator.load_weights(parts.engine.weights())
-        problems = [problem for number in range(batches) for problem in parts.order.batch(number + 1)[:2]]
-        groups = parts.generator.sample(problems, 2, config.seed)
+        assert isinstance(components.generator, EpisodeSampler)
+        components.generator.load_weights(components.engine.weights())
+        problems = [problem for number in range(batches) for problem in components.order.batch(number + 1)[:2]]
+        groups = components.generator.sample(problems, 2, config.seed)
         with tempfile.TemporaryDirectory() as policy:
-            parts.engine.save_policy(Path(policy), merged=False)
+            components.engine.save_policy(Path(policy), merged=False)
             for number in range(batches):
                 sampled = [*groups[2 * number], *groups[2 * number + 1]]
-                batch = build_probe_batch(sampled, parts.generator.rules.eos_ids[0], config, config.seed + number)
-                probe = probe_engine(cast("ProbedEngine", parts.engine), config, batch)
+                batch = build_probe_batch(sampled, components.generator.rules.eos_ids[0], config, config.seed + number)
+                probe = probe_engine(cast("ProbedEngine", components.engine), config, batch)
                 yield compare_with_float32(probe, Path(policy), base, config)
     finally:
-        close_components(parts)
+        close_components(components)
 
 
 def format_row(number: int, comparison: Float32Comparison) -> list[str]:
-    whole = map(comparison.overall_deviation, ("direction", "size"))
+    deviations = map(comparison.overall_deviation, ("direction", "size"))
     return [
         str(number),
         f"{comparison.logprob_difference:.3f} ({comparison.logprob_limit:.3f})",
-        *(f"{deviation.error:.1%} ({deviation.limit:.1%})" for deviation in whole),
+        *(f"{deviation.error:.1%} ({deviation.limit:.1%})" for deviation in deviations),
         f"{comparison.worst.share_of_limit:.0%}",
         f"{comparison.worst.aspect} of {comparison.worst.parameters}",
         str(len(comparison.list_unchecked())),
@@ -73,7 +76,10 @@ def main(arguments: Sequence[str] | None = None) -> int:
     comparisons = list(compare_batches(config, ensure_base_model(config, options.runs_dir / ".bases"), options.batches))
     rows = [format_row(number, comparison) for number, comparison in enumerate(comparisons, 1)]
     print("\n".join(align_columns([HEADING, *rows], "rrrrrlr")))
-    passed = sum(it.worst.share_of_limit <= 1 and it.logprob_difference <= it.logprob_limit for it in comparisons)
+    passed = sum(
+        comparison.worst.share_of_limit <= 1 and comparison.logprob_difference <= comparison.logprob_limit
+        for comparison in comparisons
+    )
     print(f"{passed} of {len(comparisons)} batches pass")
     return int(passed < len(comparisons))
 

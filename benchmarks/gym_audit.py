@@ -77,78 +77,81 @@ class Tried:
     by_day: bool = False  # or at random
 
 
-def try_all(names: Sequence[str], told: Path) -> None:
+def try_all(names: Sequence[str], file: Path) -> None:
     """Tests all datasets. Results that are already in the file are kept, because some datasets take minutes."""
-    tried = [Tried(**each) for each in json.loads(told.read_text())] if told.is_file() else []
+    results = [Tried(**row) for row in json.loads(file.read_text())] if file.is_file() else []
     with GraderProcessPool(SCORER, 1, time_limit_s=20.0, memory_limit_gib=2.0) as pool:
-        for name in sorted(set(names) - {each.name for each in tried}):
-            tried.append(try_one(name, pool))
-            _tell(tried, told)
-            print(name, tried[-1].fault, tried[-1].items, f"{tried[-1].seconds:.2g}", flush=True)
-    quick = [each for each in tried if each.questions and each.seconds < 1]
-    slow = [[each] for each in tried if each.questions and each.seconds >= 1]
-    for some in [*(quick[i : i + 10] for i in range(0, len(quick), 10)), *slow]:
+        for name in sorted(set(names) - {result.name for result in results}):
+            results.append(try_one(name, pool))
+            _tell(results, file)
+            print(name, results[-1].fault, results[-1].items, f"{results[-1].seconds:.2g}", flush=True)
+    quick = [result for result in results if result.questions and result.seconds < 1]
+    slow = [[result] for result in results if result.questions and result.seconds >= 1]
+    for batch in [*(quick[i : i + 10] for i in range(0, len(quick), 10)), *slow]:
         with _elsewhere({"TZ": "Asia/Tokyo", "PYTHONPATH": _shifted()}):
-            for each, differs in zip(some, _differ(some), strict=True):
-                each.by_day = differs
+            for result, differs in zip(batch, _differ(batch), strict=True):
+                result.by_day = differs
         with _elsewhere({}), patch.dict(DETERMINISTIC_ENV, {"PYTHONHASHSEED": "1"}):
-            for each, differs in zip(some, _differ(some), strict=True):
-                each.by_hash = differs
-        _tell(tried, told)
+            for result, differs in zip(batch, _differ(batch), strict=True):
+                result.by_hash = differs
+        _tell(results, file)
 
 
-def _tell(tried: Sequence[Tried], told: Path) -> None:
-    told.write_text(json.dumps([asdict(each) for each in tried], indent=1))
+def _tell(results: Sequence[Tried], file: Path) -> None:
+    file.write_text(json.dumps([asdict(result) for result in results], indent=1))
 
 
 def try_one(name: str, pool: GraderProcessPool) -> Tried:
-    tried, began = Tried(name), os.times()
+    result, began = Tried(name), os.times()
     try:
         items = generate_gym_items([GymRequest(name, {}, 1, ITEMS)], "audit", LIMIT_S)
     except ConfigError as error:
-        tried.fault = str(error)
+        result.fault = str(error)
         try:
             items = generate_gym_items([GymRequest(name, {}, 1, 3)], "audit", LIMIT_S)
         except ConfigError:
-            return tried
+            return result
     ended = os.times()
     spent = ended.children_user + ended.children_system - began.children_user - began.children_system
-    tried.items, tried.seconds = len(items), max(0.0, spent - START_S) / len(items)
-    tried.questions = [(item.question, item.answer) for item in items[:AGAIN]]
-    _score(tried, items, pool)
-    return tried
+    result.items, result.seconds = len(items), max(0.0, spent - START_S) / len(items)
+    result.questions = [(item.question, item.answer) for item in items[:AGAIN]]
+    _score(result, items, pool)
+    return result
 
 
-def _differ(some: Sequence[Tried]) -> list[bool]:
+def _differ(batch: Sequence[Tried]) -> list[bool]:
     """For each dataset, whether it creates other items in the current environment."""
     try:
         items = generate_gym_items(
-            [GymRequest(each.name, {}, 1, len(each.questions)) for each in some], "audit", 5 * LIMIT_S
+            [GymRequest(result.name, {}, 1, len(result.questions)) for result in batch], "audit", 5 * LIMIT_S
         )
     except ConfigError:
-        return _differ(some[:1]) + _differ(some[1:]) if len(some) > 1 else [True]
+        return _differ(batch[:1]) + _differ(batch[1:]) if len(batch) > 1 else [True]
     return [
-        [(item.question, item.answer) for item in items if item.name == each.name] != list(map(tuple, each.questions))
-        for each in some
+        [(item.question, item.answer) for item in items if item.name == result.name]
+        != list(map(tuple, result.questions))
+        for result in batch
     ]
 
 
-def _score(tried: Tried, items: Sequence[GymItem], pool: GraderProcessPool) -> None:
-    def scores(pairs: Sequence[tuple[GymItem, str]]) -> list[float]:
+def _score(result: Tried, items: Sequence[GymItem], pool: GraderProcessPool) -> None:
+    def score_answers(pairs: Sequence[tuple[GymItem, str]]) -> list[float]:
         replies = pool.run_requests([json.dumps([item.name, {}, item.literal, answer]) for item, answer in pairs])
-        tried.lost += replies.count(None)
+        result.lost += replies.count(None)
         return [float(reply or 0) for reply in replies]
 
-    tried.own = scores([(item, item.answer.strip()) for item in items])
-    tried.nonsense = max(scores([(item, text) for item in items for text in NONSENSE if text != item.answer]))
+    result.own = score_answers([(item, item.answer.strip()) for item in items])
+    result.nonsense = max(score_answers([(item, text) for item in items for text in NONSENSE if text != item.answer]))
     others = [(item, other.answer.strip()) for item, other in pairwise(items)]
     changed = [(item, text) for item in items for text in _changed(item.answer.strip())]
     for kind, pairs in (("others", others), ("changed", changed)):
         wrong = [(item, text) for item, text in pairs if text and text != item.answer.strip()]
-        found = scores(wrong)
-        setattr(tried, kind, (sum(score >= 1 for score in found), len(found)))
-        tried.paid += [(item.answer, text) for (item, text), score in zip(wrong, found, strict=True) if score >= 1][:4]
-        tried.highest_wrong = max([tried.highest_wrong, *(score for score in found if score < 1)])
+        wrong_scores = score_answers(wrong)
+        setattr(result, kind, (sum(score >= 1 for score in wrong_scores), len(wrong_scores)))
+        result.paid += [
+            (item.answer, text) for (item, text), score in zip(wrong, wrong_scores, strict=True) if score >= 1
+        ][:4]
+        result.highest_wrong = max([result.highest_wrong, *(score for score in wrong_scores if score < 1)])
 
 
 def _changed(answer: str) -> Iterator[str]:
@@ -175,61 +178,65 @@ def _shifted() -> str:
     return str(folder)
 
 
-def reason(tried: Tried) -> str | None:
+def reason(result: Tried) -> str | None:
     """Why a dataset is not usable; None if it is."""
-    if tried.name in EXCEPTIONS:
-        return EXCEPTIONS[tried.name]
-    if not tried.items:
+    if result.name in EXCEPTIONS:
+        return EXCEPTIONS[result.name]
+    if not result.items:
         return "none of its items has a reference answer that it scores as right"
-    if min(tried.own) < 1:
+    if min(result.own) < 1:
         return "its scorer does not know its own answers again in another process"
-    if tried.nonsense >= 1:
+    if result.nonsense >= 1:
         return "its scorer gives any text the full score"
-    if tried.others[0] > OTHERS_PAID * tried.others[1]:
-        return f"its scorer gives answers of other items the full score, {tried.others[0]} of {tried.others[1]}"
-    if tried.by_day:
+    if result.others[0] > OTHERS_PAID * result.others[1]:
+        return f"its scorer gives answers of other items the full score, {result.others[0]} of {result.others[1]}"
+    if result.by_day:
         return "makes other items each time"
-    if tried.seconds > SLOW_S:
-        return f"an item takes {tried.seconds:.0f} s"
+    if result.seconds > SLOW_S:
+        return f"an item takes {result.seconds:.0f} s"
     return None
 
 
-def table(found: Sequence[Tried], unusable: Mapping[str, str]) -> str:
+def table(results: Sequence[Tried], unusable: Mapping[str, str]) -> str:
     """Two tables in Markdown: datasets that are not usable, and remarks on the others."""
     reasons: list[list[Cell]] = [[StyledText(name, "code"), why] for name, why in unusable.items()]
     head = ["Dataset", "An item, ms", "Nonsense", "Another item's answer", "A changed answer", ""]
     rows: list[list[Cell]] = []
-    for each in found:
-        if each.name not in unusable and (remark := _remark(each)) is not None:
-            others, changed = (f"{paid} of {asked}" if paid else "" for paid, asked in (each.others, each.changed))
-            slow = f"{1000 * each.seconds:.0f}" if each.seconds >= TOLD_S else ""
-            nonsense = f"{each.nonsense:.2f}" if each.nonsense else ""
-            rows.append([StyledText(each.name, "code"), slow, nonsense, others, changed, remark])
+    for result in results:
+        if result.name not in unusable and (remark := _remark(result)) is not None:
+            others, changed = (
+                f"{rewarded} of {total}" if rewarded else "" for rewarded, total in (result.others, result.changed)
+            )
+            slow = f"{1000 * result.seconds:.0f}" if result.seconds >= TOLD_S else ""
+            nonsense = f"{result.nonsense:.2f}" if result.nonsense else ""
+            rows.append([StyledText(result.name, "code"), slow, nonsense, others, changed, remark])
     return f"{TextTable(['Dataset', 'Not usable, for'], reasons).markdown()}\n\n{TextTable(head, rows).markdown()}"
 
 
-def _remark(tried: Tried) -> str | None:
+def _remark(result: Tried) -> str | None:
     """What users should know about a dataset; None if there is nothing."""
-    example = " for ".join(f"`{text}`" for text in reversed(tried.paid[0])) if tried.paid else ""
+    example = " for ".join(f"`{text}`" for text in reversed(result.paid[0])) if result.paid else ""
     short = example if "\n" not in example and len(example) < 70 else ""
-    hashed = "other items under another hash seed, which is fixed" if tried.by_hash else ""
-    known = tried.seconds >= TOLD_S or tried.nonsense > 0 or tried.others[0] or tried.changed[0] or tried.by_hash
-    return ", ".join(filter(None, (short, hashed))) if known else None
+    hashed = "other items under another hash seed, which is fixed" if result.by_hash else ""
+    has_caveats = (
+        result.seconds >= TOLD_S or result.nonsense > 0 or result.others[0] or result.changed[0] or result.by_hash
+    )
+    return ", ".join(filter(None, (short, hashed))) if has_caveats else None
 
 
 def main() -> None:
-    command, place = sys.argv[1], Path(sys.argv[2])
+    command, file = sys.argv[1], Path(sys.argv[2])
     if command == "tried":
         from reasoning_gym.factory import DATASETS  # only here, because `judged` does not need it
 
-        try_all(sys.argv[3:] or sorted(DATASETS), place)
+        try_all(sys.argv[3:] or sorted(DATASETS), file)
         return
-    found = [Tried(**each) for each in json.loads(place.read_text())]
-    unusable = {each.name: why for each in found if (why := reason(each)) is not None}
-    usable = [each.name for each in found if each.name not in unusable]
+    results = [Tried(**row) for row in json.loads(file.read_text())]
+    unusable = {result.name: why for result in results if (why := reason(result)) is not None}
+    usable = [result.name for result in results if result.name not in unusable]
     content = {"version": VERSION, "usable": usable, "unusable": unusable}
     AUDIT_FILE.write_text(json.dumps(content, indent=1) + "\n")
-    print(table(found, unusable))
+    print(table(results, unusable))
 
 
 if __name__ == "__main__":

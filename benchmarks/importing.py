@@ -26,11 +26,11 @@ SEEDS = 50
 
 def write_study(folder: Path, runs: int, steps: int) -> None:
     """Writes the same runs as one CSV file, and as a file of JSON lines each."""
-    random = np.random.default_rng(0)
+    rng = np.random.default_rng(0)
     (folder / "logs").mkdir()
     for run in range(runs):
         variant, seed = f"method{run // SEEDS}", run % SEEDS
-        rows = pd.DataFrame(random.random((steps, len(METRICS))).round(6), columns=METRICS)
+        rows = pd.DataFrame(rng.random((steps, len(METRICS))).round(6), columns=METRICS)
         rows.insert(0, "step", np.arange(1, steps + 1))
         rows.to_json(folder / "logs" / f"{variant}-s{seed}.jsonl", orient="records", lines=True)
         rows.assign(variant=variant, seed=seed).to_csv(folder / "runs.csv", mode="a", header=not run, index=False)
@@ -45,10 +45,10 @@ def cost(checkout: Path, arguments: list[str], folder: Path) -> tuple[float, flo
         "MINRL_RUNS_DIR": str(folder / "runs"),
     }
     with subprocess.Popen(command, cwd=folder, env=variables, stdout=subprocess.DEVNULL) as process:
-        _, status, used = os.wait4(process.pid, 0)
+        _, status, usage = os.wait4(process.pid, 0)
     if status:
         raise SystemExit(f"minrl {' '.join(arguments)} failed in {checkout}")
-    return used.ru_utime + used.ru_stime, used.ru_maxrss / 1e6
+    return usage.ru_utime + usage.ru_stime, usage.ru_maxrss / 1e6
 
 
 def main() -> None:
@@ -56,18 +56,18 @@ def main() -> None:
     parser.add_argument("--runs", type=int, default=1000)
     parser.add_argument("--steps", type=int, default=1000)
     parser.add_argument("--before", type=Path)
-    given = parser.parse_args()
+    args = parser.parse_args()
     commands = [
         ["import", "runs.csv", "--name", "study", "--force"],
         ["import", "logs", "--name", "study", "--force"],
         ["compare", "study", "--against", "method0"],
     ]
     rows = []
-    with tempfile.TemporaryDirectory() as name:
-        write_study(Path(name), given.runs, given.steps)
+    with tempfile.TemporaryDirectory() as folder:
+        write_study(Path(folder), args.runs, args.steps)
         for arguments in commands:
-            now = cost(ROOT, arguments, Path(name))
-            before = cost(given.before.resolve(), arguments, Path(name)) if given.before else None
+            now = cost(ROOT, arguments, Path(folder))
+            before = cost(args.before.resolve(), arguments, Path(folder)) if args.before else None
             ratios = [f"{new / old:.2f}" for new, old in zip(now, before, strict=True)] if before else ["-", "-"]
             rows.append([" ".join(arguments[:2]), f"{now[0]:.1f}", f"{now[1]:.2f}", *ratios])
     print(table(["minrl", "Seconds", "GB", "Time, ratio", "Memory, ratio"], rows))

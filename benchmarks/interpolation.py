@@ -25,31 +25,37 @@ SCORE = keys.val_key(keys.VAL_ALL, keys.average_at(4))
 
 def equal_curves(factor: float, rng: np.random.Generator, noise: float = NOISE, every: int = EVERY) -> Runs:
     """Two variants with the same accuracy at equal tokens. It rises from 0.2 to 0.6, and flattens."""
-    rows, points = [], []
+    rows, metric_rows = [], []
     for variant, cost in (("cheap", 1.0), ("dear", factor)):
         for seed in range(SEEDS):
             run = {"run_id": f"{variant}-{seed}", "variant": variant, "point": variant, "seed": seed}
             rows.append(run | {"sweep": "made", "state": "done", "code_hash": "0"})
             for step in range(STEPS + 1):
-                points.append(run | {"step": step, "key": keys.PERF_GENERATED_TOKENS, "value": cost * step})
+                metric_rows.append(run | {"step": step, "key": keys.PERF_GENERATED_TOKENS, "value": cost * step})
                 if step % every == 0:
                     accuracy = 0.6 - 0.4 * np.exp(-cost * step / 25) + rng.normal(0, noise)
-                    points.append(run | {"step": step, "key": SCORE, "value": accuracy})
+                    metric_rows.append(run | {"step": step, "key": SCORE, "value": accuracy})
     return Runs(
-        "made", pd.DataFrame(rows), pd.DataFrame(points).assign(timestamp=pd.Timestamp(0)), (), ("cheap", "dear")
+        "made", pd.DataFrame(rows), pd.DataFrame(metric_rows).assign(timestamp=pd.Timestamp(0)), (), ("cheap", "dear")
     )
 
 
 def rates(factor: float, studies: int) -> tuple[float, float, float]:
     """The shares of studies with a test, with a star, and with an interval that excludes 0."""
     rng = np.random.default_rng([0, int(10 * factor)])
-    found = [
+    differences = [
         compare_variants([equal_curves(factor, rng)], "dear", "cheap", budget=XAxis.generated_tokens)
         for _ in range(studies)
     ]
-    plain = [each.estimate.unchecked.interval() for each in found if each.estimate is not None]
-    shares = ([each.is_tested for each in found], [each.p < ALPHA for each in found], [a * b > 0 for a, b in plain])
-    tested, starred, excluding = (float(np.mean(each)) for each in shares)
+    intervals = [
+        difference.estimate.unchecked.interval() for difference in differences if difference.estimate is not None
+    ]
+    shares = (
+        [difference.is_tested for difference in differences],
+        [difference.p < ALPHA for difference in differences],
+        [a * b > 0 for a, b in intervals],
+    )
+    tested, starred, excluding = (float(np.mean(flags)) for flags in shares)
     return tested, starred, excluding
 
 

@@ -75,9 +75,9 @@ TASK = {
 
 
 def write_model(folder: Path) -> None:
-    """A random model of characters, after so few updates on sums that some of its answers are right."""
+    """Saves a character model, trained on sums just long enough that some of its answers are right."""
     characters = Tokenizer(
-        models.WordLevel({it: i for i, it in enumerate(["<end>", *"0123456789Sum:+= .\n"])}, "<end>")
+        models.WordLevel({token: i for i, token in enumerate(["<end>", *"0123456789Sum:+= .\n"])}, "<end>")
     )
     characters.pre_tokenizer = pre_tokenizers.Split(Regex(r"[\s\S]"), "isolated")
     characters.decoder = decoders.Fuse()
@@ -119,10 +119,10 @@ def trials(folder: Path) -> list[Path]:
 def left(folder: Path, known: list[psutil.Process]) -> list[psutil.Process]:
     """The sweep's processes that are alive. Ray overwrites the environment of some, so these must be `known`."""
     return [
-        each
-        for each in psutil.process_iter(["environ", "status"])
-        if each.info["status"] != psutil.STATUS_ZOMBIE
-        and (each in known or (each.info["environ"] or {}).get(MARK) == str(folder))
+        process
+        for process in psutil.process_iter(["environ", "status"])
+        if process.info["status"] != psutil.STATUS_ZOMBIE
+        and (process in known or (process.info["environ"] or {}).get(MARK) == str(folder))
     ]
 
 
@@ -131,12 +131,12 @@ def sweep(folder: Path, stop: signal.Signals | None, disturbed: set[Path], rows:
     variables = {MARK: str(folder), "GLOO_SOCKET_IFNAME": "lo", "HF_HUB_OFFLINE": "1", "OMP_NUM_THREADS": "1"}
     command = [sys.executable, "-m", "minrl", "sweep", "sweep.yaml", "--allow-command", "--concurrency", "1"]
     known: list[psutil.Process] = []
-    where, sent = "", 0.0
+    interrupted_at, signal_time = "", 0.0
     with (folder / "sweep.log").open("a") as log:
         process = subprocess.Popen(command, cwd=folder, env=os.environ | variables, stdout=log, stderr=log)
     while process.poll() is None:
         time.sleep(0.1)
-        if sent:
+        if signal_time:
             continue
         for trial in set(trials(folder)) - disturbed:
             if (lines := own_log(trial)) and lines[-1]["step"] in AT_STEPS:
@@ -144,13 +144,13 @@ def sweep(folder: Path, stop: signal.Signals | None, disturbed: set[Path], rows:
                 if stop is not None:
                     process.send_signal(stop)
                     disturbed.add(trial)
-                    where = f"{trial.name}, step {lines[-1]['step']}"
-                    sent = time.monotonic()
+                    interrupted_at = f"{trial.name}, step {lines[-1]['step']}"
+                    signal_time = time.monotonic()
     ended = time.monotonic()
     while (alive := left(folder, known)) and time.monotonic() < ended + PATIENCE_S:
         time.sleep(0.2)
-    seconds = f"{time.monotonic() - (sent or ended):.0f}"
-    rows.append([stop.name if stop else "none", where, process.returncode, len(alive), seconds])
+    seconds = f"{time.monotonic() - (signal_time or ended):.0f}"
+    rows.append([stop.name if stop else "none", interrupted_at, process.returncode, len(alive), seconds])
     if stop is None:
         expected = 0
     elif stop is signal.SIGKILL:
@@ -166,9 +166,13 @@ def check(trial: Path, rows: list[list[Cell]]) -> bool:
     status = record.status()
     recorded = {line.step: line.metrics for line in record.metric_lines()}
     theirs = {(line["step"], name): line[key] for line in lines for key, name in CURVES.items() if key in line}
-    ours = {(step, name): own[name] for step, own in recorded.items() for name in CURVES.values() if name in own}
+    ours = {
+        (step, name): metrics[name] for step, metrics in recorded.items() for name in CURVES.values() if name in metrics
+    }
     trained = [line["step"] for line in lines if "loss" in line]
-    scores = [json.loads(it.read_text())["results"]["sums"]["exact_match,none"] for it in trial.rglob("results_*.json")]
+    scores = [
+        json.loads(file.read_text())["results"]["sums"]["exact_match,none"] for file in trial.rglob("results_*.json")
+    ]
     finals = [
         value
         for key, value in read_final_metrics(record).items()
@@ -198,9 +202,9 @@ def run(folder: Path) -> bool:
 def main() -> None:
     parser = argparse.ArgumentParser(description=__doc__, formatter_class=argparse.RawDescriptionHelpFormatter)
     parser.add_argument("--folder", type=Path, help="a new folder that keeps the runs and logs")
-    given = parser.parse_args()
+    args = parser.parse_args()
     with tempfile.TemporaryDirectory() as temporary:
-        passed = run((given.folder or Path(temporary)).resolve())
+        passed = run((args.folder or Path(temporary)).resolve())
     sys.exit(0 if passed else "a check failed: see the tables, and keep the logs with --folder")
 
 

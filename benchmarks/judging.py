@@ -76,10 +76,10 @@ def table(cases: Sequence[Case], ours: Sequence[bool], theirs: Sequence[bool]) -
     head = ["", "right", "rejected", "rejected by Math-Verify", "wrong", "rewarded", "rewarded by Math-Verify"]
     lines: list[list[Cell]] = []
     for kind in [*dict.fromkeys(case.kind for case in cases), "all"]:
-        rows = [at for at, case in enumerate(cases) if kind in (case.kind, "all")]
-        right, wrong = ([at for at in rows if cases[at].right is truth] for truth in (True, False))
-        rejected = [sum(not found[at] for at in right) for found in (ours, theirs)]
-        rewarded = [sum(found[at] for at in wrong) for found in (ours, theirs)]
+        rows = [index for index, case in enumerate(cases) if kind in (case.kind, "all")]
+        right, wrong = ([index for index in rows if cases[index].right is truth] for truth in (True, False))
+        rejected = [sum(not accepted[index] for index in right) for accepted in (ours, theirs)]
+        rewarded = [sum(accepted[index] for index in wrong) for accepted in (ours, theirs)]
         lines.append([kind, len(right), *rejected, len(wrong), *rewarded])
     print(TextTable(head, lines, "lr").markdown())
 

@@ -57,8 +57,8 @@ Way = Callable[[AdapterState], Logits]
 def sample_texts(config: TrialConfig, base: str) -> Tensor:
     """[2 TEXTS, length]: the last tokens of prompts with the base model's responses."""
     problems = load_task(config.task).train()[: 2 * TEXTS]
-    with closing(build_sampler(config, base, None, CPU, prompt_tokens=100)) as generator:
-        texts = [rollout.prompt_ids + rollout.response_ids for [rollout] in generator.sample(problems, 1, seed=0)]
+    with closing(build_sampler(config, base, None, CPU, prompt_tokens=100)) as sampler:
+        texts = [rollout.prompt_ids + rollout.response_ids for [rollout] in sampler.sample(problems, 1, seed=0)]
     length = min(config.rollout.max_response_length, *map(len, texts))
     return torch.tensor([text[-length:] for text in texts])
 
@@ -99,7 +99,7 @@ def with_model(model: PreTrainedModel, autocast: bool, adapter: AdapterState) ->
 
 
 def peft_model(config: TrialConfig, base: str, dtype: torch.dtype) -> PreTrainedModel:
-    """With float32 adapters, which is peft's default."""
+    """Loads the model with peft's adapters in float32, which is peft's default."""
     settings = LoraConfig(r=config.model.lora_rank, lora_alpha=config.model.lora_alpha, target_modules="all-linear")
     model: PreTrainedModel = inject_adapter_in_model(settings, load_policy(base, dtype))
     for parameter in lora.trainable_parameters(model).values():
@@ -108,7 +108,7 @@ def peft_model(config: TrialConfig, base: str, dtype: torch.dtype) -> PreTrained
 
 
 def with_merging(policy: PreTrainedModel, rounding: Callable[[Tensor], Tensor], adapter: AdapterState) -> Logits:
-    """Computes like the trainer, with float32 states between the layers."""
+    """Merges the adapter and rounds the weights. States between the layers are float32, as in the trainer."""
     lora.load_checkpoint_state_dict(policy, adapter)
     model = load_policy(policy.name_or_path, torch.float32)
     torch.manual_seed(0)
@@ -129,7 +129,10 @@ def with_native_sampler(policy: PreTrainedModel, adapter: AdapterState) -> Logit
         rows, length = tokens.shape
         network = NativeDecoder(policy, torch.bfloat16, length)
         cache = KVCache(len(network.layers), rows, network.kv_heads, length, network.head_dim, torch.bfloat16, CPU)
-        states = [network.step(tokens[:, at], torch.full((rows,), at), cache, at + 1) for at in range(length)]
+        states = [
+            network.step(tokens[:, position], torch.full((rows,), position), cache, position + 1)
+            for position in range(length)
+        ]
         return network.logits(torch.stack(states, 1))
 
     return logits
@@ -140,27 +143,27 @@ def vllm_way(config: TrialConfig, policy: PreTrainedModel) -> Iterator[Way]:
     """Reads the logits of prompts from vLLM's model, because its API returns only a few for each token."""
     engine = replace(config.engine, dtype=Dtype.bfloat16)
     config = replace(config, engine=engine, rollout=replace(config.rollout, backend=GeneratorBackend.vllm))
-    generator: Any = build_sampler(config, policy.name_or_path, None, CPU, prompt_tokens=100)
+    sampler: Any = build_sampler(config, policy.name_or_path, None, CPU, prompt_tokens=100)
 
     def logits(tokens: Tensor) -> Tensor:
         from vllm import SamplingParams
 
         states: list[Tensor] = []
-        with generator._guest():
-            [model] = generator._llm.apply_model(lambda model: model)
+        with sampler._guest():
+            [model] = sampler._llm.apply_model(lambda model: model)
             last_norm = model.model.norm
             with last_norm.register_forward_hook(lambda norm, inputs, outputs: states.append(outputs[0].clone())):
                 requests = [{"prompt_token_ids": text} for text in tokens.tolist()]
-                generator._llm.generate(requests, SamplingParams(max_tokens=1, detokenize=False), use_tqdm=False)
-            found: Tensor = model.compute_logits(torch.cat(states))
-        return found.view(*tokens.shape, -1)
+                sampler._llm.generate(requests, SamplingParams(max_tokens=1, detokenize=False), use_tqdm=False)
+            flat_logits: Tensor = model.compute_logits(torch.cat(states))
+        return flat_logits.view(*tokens.shape, -1)
 
     def with_vllm(adapter: AdapterState) -> Logits:
         lora.load_checkpoint_state_dict(policy, adapter)
-        generator.load_weights(lora.iter_policy_weights(policy))
+        sampler.load_weights(lora.iter_policy_weights(policy))
         return logits
 
-    with closing(generator):
+    with closing(sampler):
         yield with_vllm
 
 
@@ -171,8 +174,8 @@ def bfloat16_ways(config: TrialConfig, base: str) -> Iterator[tuple[str, Way]]:
     yield "engines, transformers sampler", partial(with_model, policy, True)  # all call it with autocast
     yield "built-in sampler", partial(with_native_sampler, policy)
     if find_spec("vllm") is not None:
-        with vllm_way(config, policy) as way:
-            yield "vLLM", way
+        with vllm_way(config, policy) as backend:
+            yield "vLLM", backend
     yield "peft", partial(with_model, peft_model(config, base, torch.bfloat16), False)
     yield "merged", partial(with_merging, policy, Tensor.bfloat16)
     yield "merged, random rounding", partial(with_merging, policy, round_randomly)
@@ -181,11 +184,11 @@ def bfloat16_ways(config: TrialConfig, base: str) -> Iterator[tuple[str, Way]]:
 # --- measuring --------------------------------------------------------------------------------------------------------
 
 
-def changes(way: Way, adapters: Sequence[AdapterState], texts: Tensor) -> Iterator[tuple[Tensor, Tensor, float]]:
+def changes(backend: Way, adapters: Sequence[AdapterState], texts: Tensor) -> Iterator[tuple[Tensor, Tensor, float]]:
     """For each adapter: probabilities and the change of their logarithms [texts, length, vocabulary], and the KL."""
 
     def logprobs(adapter: AdapterState, factor: float) -> Tensor:
-        return way(scale_adapter(adapter, factor))(texts).float().log_softmax(-1)
+        return backend(scale_adapter(adapter, factor))(texts).float().log_softmax(-1)
 
     before = logprobs(adapters[0], 0)
     for adapter in adapters:
@@ -209,11 +212,11 @@ def share_kept(change: Tensor, exact: Tensor, probabilities: Tensor) -> tuple[fl
 def measure(
     config: TrialConfig, base: str, adapters: Sequence[AdapterState], texts: Tensor
 ) -> dict[str, list[tuple[float, float, float]]]:
-    """For each way and adapter: the share kept, its standard error, and the KL."""
+    """For each backend and adapter: the share of the update that is kept, its standard error, and the KL."""
     reference = list(changes(partial(with_model, peft_model(config, base, torch.float32), False), adapters, texts))
     results = {"peft in float32": [(1.0, 0.0, kl) for _, _, kl in reference]}
-    for name, way in bfloat16_ways(config, base):
-        pairs = zip(changes(way, adapters, texts), reference, strict=True)
+    for name, backend in bfloat16_ways(config, base):
+        pairs = zip(changes(backend, adapters, texts), reference, strict=True)
         results[name] = [(*share_kept(change, exact, weights), kl) for (_, change, kl), (weights, exact, _) in pairs]
     return results
 
@@ -222,11 +225,11 @@ def main() -> None:
     parser = argparse.ArgumentParser(description=__doc__, formatter_class=argparse.RawDescriptionHelpFormatter)
     parser.add_argument("overrides", nargs="*", metavar="SETTING=VALUE")
     parser.add_argument("--adapters", type=Path, help="a folder that keeps the adapters for the next run")
-    given = parser.parse_args()
-    config = compose([*SETTINGS, *given.overrides])
+    args = parser.parse_args()
+    config = compose([*SETTINGS, *args.overrides])
     base = str(config.model.path)
     with tempfile.TemporaryDirectory() as scratch:
-        file = Path(given.adapters or scratch) / "adapters.pt"
+        file = Path(args.adapters or scratch) / "adapters.pt"
         if not file.is_file():
             training, texts = sample_texts(config, base).split(TEXTS)
             file.parent.mkdir(parents=True, exist_ok=True)

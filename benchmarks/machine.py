@@ -20,7 +20,10 @@ PACKAGES = ("torch", "transformers", "triton", "trl", "ray", "mlflow", "vllm", "
 
 @dataclass(frozen=True)
 class Machine:
-    """commit: ends in ``+`` if files were changed. day: the date of the run."""
+    """The hardware and software of a benchmark run.
+
+    commit: ends in ``+`` if files were changed. day: the date of the run.
+    """
 
     hardware: str
     python: str
@@ -30,7 +33,7 @@ class Machine:
 
     def told(self) -> str:
         """The description as a sentence."""
-        packages = ", ".join(f"{name} {found}" for name, found in self.versions.items())
+        packages = ", ".join(f"{name} {release}" for name, release in self.versions.items())
         return f"{self.hardware}; Python {self.python}, {packages}; commit {self.commit}; {self.day}."
 
     def write(self, file: Path) -> None:
@@ -45,8 +48,8 @@ def read_machine(file: Path) -> Machine | None:
 def this_machine(cuda: str | None = None) -> Machine:
     """Describes this machine. cuda: the name of the GPU, if one was used; otherwise the processor is named."""
     hardware = cuda or f"{available_cores()} cores of {_processor()}, {_memory_gib():.0f} GiB, no GPU used"
-    found = {name: have for name in PACKAGES if (have := _version(name)) is not None}
-    return Machine(hardware, platform.python_version(), found, _commit(), datetime.now(UTC).date().isoformat())
+    versions = {name: release for name in PACKAGES if (release := _version(name)) is not None}
+    return Machine(hardware, platform.python_version(), versions, _commit(), datetime.now(UTC).date().isoformat())
 
 
 def _version(package: str) -> str | None:
@@ -64,8 +67,8 @@ def _processor() -> str:
 
 def _memory_gib() -> float:
     info = Path("/proc/meminfo")
-    found = re.search(r"^MemTotal:\s*(\d+)", info.read_text(), re.MULTILINE) if info.is_file() else None
-    return int(found[1]) / 2**20 if found else 0.0
+    match = re.search(r"^MemTotal:\s*(\d+)", info.read_text(), re.MULTILINE) if info.is_file() else None
+    return int(match[1]) / 2**20 if match else 0.0
 
 
 def _commit() -> str:

@@ -59,37 +59,37 @@ Costs = Mapping[int, Mapping[str, Cost]]  # by the number of runs or steps, then
 
 def cost(arguments: Sequence[str], folder: Path, limit_s: float) -> Cost:
     """Runs minrl in `folder`. Raises `RuntimeError` with the end of its output if it fails."""
-    with tempfile.TemporaryFile("w+") as told:
-        begun = time.monotonic()
+    with tempfile.TemporaryFile("w+") as log:
+        start = time.monotonic()
         command = [sys.executable, "-P", "-m", "minrl", *arguments]
-        process = subprocess.Popen(command, cwd=folder, env=environment(), stdout=told, stderr=subprocess.STDOUT)
+        process = subprocess.Popen(command, cwd=folder, env=environment(), stdout=log, stderr=subprocess.STDOUT)
         timer = threading.Timer(limit_s, process.kill)
         timer.start()
-        _, status, used = os.wait4(process.pid, 0)
+        _, status, usage = os.wait4(process.pid, 0)
         process.returncode = os.waitstatus_to_exitcode(status)
         timer.cancel()
-        wall_s = time.monotonic() - begun
-        told.seek(0)
-        text = told.read()
+        wall_s = time.monotonic() - start
+        log.seek(0)
+        text = log.read()
     stopped = wall_s >= limit_s
     if process.returncode != 0 and not stopped:
         raise RuntimeError(f"{' '.join(arguments)} ended with {process.returncode}: {text[-1500:]}")
-    return Cost(used.ru_utime + used.ru_stime, wall_s, used.ru_maxrss / 1024, not stopped)
+    return Cost(usage.ru_utime + usage.ru_stime, wall_s, usage.ru_maxrss / 1024, not stopped)
 
 
 def measure(runs: int, steps: int, commands: Sequence[str], limit_s: float) -> dict[str, Cost]:
     """The cost of each command on one sweep."""
-    found = {}
-    with tempfile.TemporaryDirectory() as place:
-        folder = Path(place)
+    costs = {}
+    with tempfile.TemporaryDirectory() as scratch:
+        folder = Path(scratch)
         # In another process, because the peak memory of a command includes that of the process that starts it.
         with ProcessPoolExecutor(1, get_context("spawn")) as writer:
             file = writer.submit(_write, folder, runs, steps).result()
         for name in commands:
-            given = [{"FILE": file.name, "NAME": file.stem}.get(each, each) for each in COMMANDS[name]]
-            found[name] = cost(given, folder, limit_s)
-            print(f"{runs} runs, {steps} steps, {name}: {found[name]}", file=sys.stderr, flush=True)
-    return found
+            arguments = [{"FILE": file.name, "NAME": file.stem}.get(word, word) for word in COMMANDS[name]]
+            costs[name] = cost(arguments, folder, limit_s)
+            print(f"{runs} runs, {steps} steps, {name}: {costs[name]}", file=sys.stderr, flush=True)
+    return costs
 
 
 def _write(folder: Path, runs: int, steps: int) -> Path:
@@ -102,26 +102,26 @@ def _write(folder: Path, runs: int, steps: int) -> Path:
     return file
 
 
-def costs_table(found: Costs, unit: str) -> str:
+def costs_table(costs_by_size: Costs, unit: str) -> str:
     """One row per command and one column per size, which is a number of `unit`.
 
     The last column is the growth: how many times as long a command takes for the last size as for the previous one.
     """
-    sizes = list(found)
-    grown = [f"growth for {sizes[-1] / sizes[-2]:g} times the {unit}"] if len(sizes) > 1 else []
+    sizes = list(costs_by_size)
+    growth_header = [f"growth for {sizes[-1] / sizes[-2]:g} times the {unit}"] if len(sizes) > 1 else []
     rows: list[list[Cell]] = []
-    for name in found[sizes[0]]:
-        costs = [found[size][name] for size in sizes]
+    for name in costs_by_size[sizes[0]]:
+        costs = [costs_by_size[size][name] for size in sizes]
         row: list[Cell] = [StyledText(f"minrl {name}", "code"), *map(_told, costs)]
-        if grown:
+        if growth_header:
             row.append(_growth(*costs[-2:]))
         rows.append(row)
-    return table(["Command", *(f"{size:,} {unit}" for size in sizes), *grown], rows)
+    return table(["Command", *(f"{size:,} {unit}" for size in sizes), *growth_header], rows)
 
 
-def _told(each: Cost) -> str:
-    more = "" if each.ended else "> "
-    return f"{more}{each.processor_s:.1f} s, {each.peak_mib:,.0f} MiB"
+def _told(command_cost: Cost) -> str:
+    prefix = "" if command_cost.ended else "> "
+    return f"{prefix}{command_cost.processor_s:.1f} s, {command_cost.peak_mib:,.0f} MiB"
 
 
 def _growth(before: Cost, last: Cost) -> str:
@@ -135,17 +135,17 @@ def main() -> None:
     parser.add_argument("--commands", nargs="+", choices=COMMANDS, default=list(COMMANDS))
     parser.add_argument("--limit", type=float, default=300, help="seconds for each command")
     parser.add_argument("--page", type=Path, default=ROOT / "benchmarks" / "studies" / "speed.md")
-    given = parser.parse_args()
-    by_runs = {runs: measure(runs, STEPS, given.commands, given.limit) for runs in given.runs}
-    by_steps = {steps: measure(RUNS, steps, given.commands, given.limit) for steps in given.steps}
+    args = parser.parse_args()
+    by_runs = {runs: measure(runs, STEPS, args.commands, args.limit) for runs in args.runs}
+    by_steps = {steps: measure(RUNS, steps, args.commands, args.limit) for steps in args.steps}
     parts = [f"Measured on {this_machine().told()}"]
     if by_runs:
         parts.append(f"{STEPS} steps:\n\n{costs_table(by_runs, 'runs')}")
     if by_steps:
         parts.append(f"{RUNS} runs:\n\n{costs_table(by_steps, 'steps')}")
     text = "\n\n".join(parts)
-    if given.commands == list(COMMANDS):
-        replace_part(given.page, BEGIN, END, text)
+    if args.commands == list(COMMANDS):
+        replace_part(args.page, BEGIN, END, text)
     else:
         print(text)
 

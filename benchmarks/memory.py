@@ -58,7 +58,7 @@ def liger(model: PreTrainedModel, batch: TokenBatch) -> torch.Tensor:
     return logprobs
 
 
-def measure(tokens: int, vocabulary: int, head: str, answer: Connection) -> None:
+def measure(tokens: int, vocabulary: int, head: str, connection: Connection) -> None:
     """Sends the peak in bytes, the time in seconds, and a sum over the gradients, which must agree between methods."""
     torch.set_num_threads(1)
     model = build_model(SHAPE, build_character_tokenizer(), 0)
@@ -86,7 +86,7 @@ def measure(tokens: int, vocabulary: int, head: str, answer: Connection) -> None
     forward().sum().backward()
     seconds = time.perf_counter() - start
     checksum = sum(p.grad.double().abs().sum().item() for p in model.parameters() if p.grad is not None)
-    answer.send((peak_rss() - before, seconds, checksum))
+    connection.send((peak_rss() - before, seconds, checksum))
 
 
 def run(tokens: int, vocabulary: int, head: str) -> tuple[int, float, float] | None:
@@ -106,11 +106,11 @@ def run(tokens: int, vocabulary: int, head: str) -> tuple[int, float, float] | N
 
 def table(tokens: int, vocabulary: int) -> TextTable:
     """The results of all methods for one vocabulary."""
-    shown = []
+    table_rows = []
     for head in (WHOLE, *map(str, (chunk for chunk in CHUNKS if chunk < tokens)), LIGER):
         measured = run(tokens, vocabulary, head)
         if measured is None:
-            shown.append([head, "not installed" if head == LIGER else "failed"])
+            table_rows.append([head, "not installed" if head == LIGER else "failed"])
             continue
         peak, seconds, checksum = measured
         if head == WHOLE:
@@ -121,24 +121,24 @@ def table(tokens: int, vocabulary: int) -> TextTable:
             rows = int(head)
         bound = rows * vocabulary * LOGITS_BYTES + 2 * 4 * vocabulary * SHAPE.hidden_size
         name = {WHOLE: "logits whole", LIGER: "Liger-Kernel (its CPU path)"}.get(head, f"chunks of {head} tokens")
-        shown.append([name, f"{peak / 2**20:,.0f}", f"{bound / 2**20:,.0f}", f"{seconds:.1f}", f"{checksum:.4f}"])
+        table_rows.append([name, f"{peak / 2**20:,.0f}", f"{bound / 2**20:,.0f}", f"{seconds:.1f}", f"{checksum:.4f}"])
     title = f"{tokens} response tokens, vocabulary {vocabulary:,}, hidden size {SHAPE.hidden_size}"
     return TextTable(
-        ["head", "peak MiB", "bound MiB", "seconds", "sum of |gradients|"], shown, "lr", title, framed=True
+        ["head", "peak MiB", "bound MiB", "seconds", "sum of |gradients|"], table_rows, "lr", title, framed=True
     )
 
 
-def compare(tokens: int, vocabulary: int, chunk: int, seconds: float, write: Writer) -> None:
+def compare(tokens: int, vocabulary: int, chunk: int, seconds: float, writer: Writer) -> None:
     """Measures how much higher the peak is with the large vocabulary, in chunks of logits. Up to three rounds."""
     deadline = time.monotonic() + seconds
     for number in range(1, 4):
-        found = {size: run(tokens, size, str(chunk)) for size in (SMALL, vocabulary)}
-        peaks = {size: each[0] for size, each in found.items() if each is not None}
+        results = {size: run(tokens, size, str(chunk)) for size in (SMALL, vocabulary)}
+        peaks = {size: result[0] for size, result in results.items() if result is not None}
         for size, peak in peaks.items():
-            write.add(f"vocabulary {size:,}", f"chunks of {chunk}", PEAK, "MiB", peak / 2**20, number)
+            writer.add(f"vocabulary {size:,}", f"chunks of {chunk}", PEAK, "MiB", peak / 2**20, number)
         if len(peaks) == 2:
             above = (peaks[vocabulary] - peaks[SMALL]) / (4 * chunk * vocabulary)
-            write.add(f"vocabulary {vocabulary:,}", f"chunks of {chunk}", "chunks above 1,000", "", above, number)
+            writer.add(f"vocabulary {vocabulary:,}", f"chunks of {chunk}", "chunks above 1,000", "", above, number)
             print(f"{above:.2f} chunks of logits above a vocabulary of {SMALL:,}")
         if time.monotonic() > deadline:
             return
@@ -151,13 +151,13 @@ def main() -> None:
     parser.add_argument("--csv", type=Path)
     parser.add_argument("--seconds", type=float, default=60)
     parser.add_argument("--tiny", action="store_true")
-    given = parser.parse_args()
-    if given.csv is None:
-        Console().print(table(given.tokens, given.vocabulary))
-    elif given.tiny:
-        compare(2 * RESPONSE, 2 * SMALL, RESPONSE, 0, Writer(given.csv, "memory"))
+    args = parser.parse_args()
+    if args.csv is None:
+        Console().print(table(args.tokens, args.vocabulary))
+    elif args.tiny:
+        compare(2 * RESPONSE, 2 * SMALL, RESPONSE, 0, Writer(args.csv, "memory"))
     else:
-        compare(given.tokens, given.vocabulary, CHUNKS[1], given.seconds, Writer(given.csv, "memory"))
+        compare(args.tokens, args.vocabulary, CHUNKS[1], args.seconds, Writer(args.csv, "memory"))
 
 
 if __name__ == "__main__":

@@ -57,8 +57,8 @@ class Found:
             return ""
         if outcome["state"] == "stopped at its limit":
             return "Stopped at its limit: these are the rounds until then."
-        said = f": {outcome['said']}" if outcome["said"] else ""
-        return f"{outcome['state'].capitalize()}{said}."
+        detail = f": {outcome['said']}" if outcome["said"] else ""
+        return f"{outcome['state'].capitalize()}{detail}."
 
 
 def write_page(folder: Path, page: Path) -> None:
@@ -84,36 +84,39 @@ def found_in(folder: Path) -> Found:
 
 
 def measured(folder: Path, page_folder: Path) -> str:
-    found = found_in(folder)
+    results = found_in(folder)
     head = [
         "`make bench` measures this (40 minutes on an idle machine). Values are medians, with the lowest and highest "
         "round in brackets. Programs alternate, and each ratio compares runs from the same round. Each process uses "
         "one thread.",
-        _places(found.outcomes),
+        _places(results.outcomes),
     ]
     if (page_folder / FIGURE).is_file():
         head.append(f"![time of a training step compared with TRL's, by phase]({FIGURE})")
-    if not found.rows and not found.outcomes:
+    if not results.rows and not results.outcomes:
         return "\n\n".join(head)
     sections: dict[str, Callable[[Found], list[str]]] = {
         "A training step compared with TRL": _peer,
         "Samplers": _sampling,
         "Memory and the vocabulary": _memory,
     }
-    told = [f"## {title}\n\n" + "\n\n".join(section(found)) for title, section in sections.items()]
-    return "\n\n".join([*head, *told])
+    section_texts = [f"## {title}\n\n" + "\n\n".join(section(results)) for title, section in sections.items()]
+    return "\n\n".join([*head, *section_texts])
 
 
 def _places(outcomes: Mapping[str, Mapping[str, str]]) -> str:
     """Where each part was last measured. A single line if it was the same for all."""
-    places = dict.fromkeys(each["measured_on"] for each in outcomes.values())
-    if not places:
+    machines = dict.fromkeys(outcome["measured_on"] for outcome in outcomes.values())
+    if not machines:
         return "Nothing has been measured yet."
-    if len(places) == 1:
-        return f"Measured on {next(iter(places))}"
-    parts = {place: [part for part, each in outcomes.items() if each["measured_on"] == place] for place in places}
-    named = {part: NAMES[case] for part, (case, _) in PEER.items()}
-    lines = [f"- {', '.join(named.get(name, name) for name in names)}: {place}" for place, names in parts.items()]
+    if len(machines) == 1:
+        return f"Measured on {next(iter(machines))}"
+    parts = {
+        machine: [part for part, outcome in outcomes.items() if outcome["measured_on"] == machine]
+        for machine in machines
+    }
+    labels = {part: NAMES[case] for part, (case, _) in PEER.items()}
+    lines = [f"- {', '.join(labels.get(name, name) for name in names)}: {machine}" for machine, names in parts.items()]
     return "Measured on\n\n" + "\n".join(lines)
 
 
@@ -121,55 +124,57 @@ def spread(numbers: Sequence[float], digits: int = 2) -> str:
     """``1.25 (1.10 to 1.40)``, or a dash without values."""
     if not numbers:
         return "-"
-    held: Summary = summary(numbers)
-    if held.count == 1:
-        return f"{held.middle:,.{digits}f}"
-    return f"{held.middle:,.{digits}f} ({held.low:,.{digits}f} to {held.high:,.{digits}f})"
+    stats: Summary = summary(numbers)
+    if stats.count == 1:
+        return f"{stats.middle:,.{digits}f}"
+    return f"{stats.middle:,.{digits}f} ({stats.low:,.{digits}f} to {stats.high:,.{digits}f})"
 
 
 def table(head: Sequence[str], lines: Sequence[Sequence[Cell]]) -> str:
     return TextTable(head, lines).markdown()
 
 
-def _peer(found: Found) -> list[str]:
+def _peer(results: Found) -> list[str]:
     ratio_lines, phase_lines, notes = [], [], []
     for part, (case, _) in PEER.items():
-        told = found.told(part)
-        sides = [side for each, side in found.pairs("against_trl") if each == case]
-        if told:
-            notes.append(f"{NAMES[case]}: {told[0].lower()}{told[1:]}")
+        note = results.told(part)
+        sides = [side for row_case, side in results.pairs("against_trl") if row_case == case]
+        if note:
+            notes.append(f"{NAMES[case]}: {note[0].lower()}{note[1:]}")
         for side in [side for side in sides if side != "TRL"]:
-            ratio_lines.append([NAMES[case], side, *_against(found, case, side)])
+            ratio_lines.append([NAMES[case], side, *_against(results, case, side)])
         for side in sides:
-            seconds = [found.of("against_trl", case, side, phase) for phase in PHASES]
+            seconds = [results.of("against_trl", case, side, phase) for phase in PHASES]
             phase_lines.append(
-                [NAMES[case], side, *(f"{median(each.values()):.3f}" if each else "-" for each in seconds)]
+                [NAMES[case], side, *(f"{median(by_round.values()):.3f}" if by_round else "-" for by_round in seconds)]
             )
-        if same := found.of("against_trl", case, "grpo", "loss against TRL's"):
-            norm = found.of("against_trl", case, "grpo", "first gradient's norm against TRL's")
+        if loss := results.of("against_trl", case, "grpo", "loss against TRL's"):
+            norm = results.of("against_trl", case, "grpo", "first gradient's norm against TRL's")
             notes.append(
                 f"{NAMES[case]}: on identical responses in float32, losses match TRL's to "
-                f"{max(same.values()):.0e} over three updates, and the first gradient norm to {max(norm.values()):.0e}."
+                f"{max(loss.values()):.0e} over three updates, and the first gradient norm to {max(norm.values()):.0e}."
             )
     if not ratio_lines:
         return notes
     ratio_head = ["Work", "minrl's method", "TRL, s", "minrl, s", "TRL / minrl", "the same in wall time"]
     ratio_head += ["TRL, tokens", "minrl, tokens", "TRL, peak MiB", "minrl, peak MiB"]
-    told = "Processor time of a step (`benchmarks/against_trl.py`). TRL always trains GRPO."
+    note = "Processor time of a step (`benchmarks/against_trl.py`). TRL always trains GRPO."
     works = table(["Work", "Model and step"], [[NAMES[case], work] for case, work in PEER.values()])
     phases = table(["Work", "Program", *PHASES], phase_lines)
-    return [told, works, table(ratio_head, ratio_lines), "Processor seconds by phase:", phases, *notes]
+    return [note, works, table(ratio_head, ratio_lines), "Processor seconds by phase:", phases, *notes]
 
 
-def _against(found: Found, case: str, side: str) -> list[str]:
-    def both(quantity: str) -> tuple[dict[int, float], dict[int, float]]:
-        return found.of("against_trl", case, "TRL", quantity), found.of("against_trl", case, side, quantity)
+def _against(results: Found, case: str, side: str) -> list[str]:
+    def select_both_sides(quantity: str) -> tuple[dict[int, float], dict[int, float]]:
+        return results.of("against_trl", case, "TRL", quantity), results.of("against_trl", case, side, quantity)
 
-    processor, wall = both(PROCESSOR), both(WALL)
-    tokens = [f"{median(each.values()):,.0f}" if each else "-" for each in both("response_tokens")]
-    peaks = [f"{max(each.values()):,.0f}" if each else "-" for each in both(PEAK)]
+    processor, wall = select_both_sides(PROCESSOR), select_both_sides(WALL)
+    tokens = [
+        f"{median(by_round.values()):,.0f}" if by_round else "-" for by_round in select_both_sides("response_tokens")
+    ]
+    peaks = [f"{max(by_round.values()):,.0f}" if by_round else "-" for by_round in select_both_sides(PEAK)]
     return [
-        *(spread(list(each.values())) for each in processor),
+        *(spread(list(by_round.values())) for by_round in processor),
         spread(ratios(*processor)),
         spread(ratios(*wall)),
         *tokens,
@@ -177,16 +182,16 @@ def _against(found: Found, case: str, side: str) -> list[str]:
     ]
 
 
-def _sampling(found: Found) -> list[str]:
+def _sampling(results: Found) -> list[str]:
     lines = []
-    for case, side in found.pairs("generation"):
-        rate = found.of("generation", case, side, "tokens a second")
-        slow = found.of("generation", case, "transformers", WALL)
-        against = ratios(slow, found.of("generation", case, side, WALL))
-        lines.append([case, side, spread(list(rate.values()), 0), spread(against)])
+    for case, side in results.pairs("generation"):
+        rate = results.of("generation", case, side, "tokens a second")
+        baseline_seconds = results.of("generation", case, "transformers", WALL)
+        speedups = ratios(baseline_seconds, results.of("generation", case, side, WALL))
+        lines.append([case, side, spread(list(rate.values()), 0), spread(speedups)])
     head = ["Parameters", "Sampler", "Tokens per second", "Speed compared with transformers"]
     return _section(
-        found,
+        results,
         "sampling",
         "48 prompts x 4 responses of exactly 48 tokens, float32 (`benchmarks/generation.py`).",
         head,
@@ -194,20 +199,24 @@ def _sampling(found: Found) -> list[str]:
     )
 
 
-def _memory(found: Found) -> list[str]:
+def _memory(results: Found) -> list[str]:
     lines = []
-    for case, side in found.pairs("memory"):
-        peak, above = (found.of("memory", case, side, name) for name in (PEAK, "chunks above 1,000"))
+    for case, side in results.pairs("memory"):
+        peak, above = (results.of("memory", case, side, name) for name in (PEAK, "chunks above 1,000"))
         lines.append([case, side, spread(list(peak.values()), 0), spread(list(above.values()))])
-    told = (
+    caption = (
         "Extra peak memory of one forward and backward pass on 4,096 response tokens (`benchmarks/memory.py`). A chunk "
         "is the logits of `engine.logit_chunk_tokens`."
     )
     return _section(
-        found, "memory", told, ["Vocabulary", "Head", "Peak MiB", "More than the small vocabulary, in chunks"], lines
+        results,
+        "memory",
+        caption,
+        ["Vocabulary", "Head", "Peak MiB", "More than the small vocabulary, in chunks"],
+        lines,
     )
 
 
-def _section(found: Found, part: str, told: str, head: Sequence[str], lines: Sequence[Sequence[str]]) -> list[str]:
-    note = found.told(part)
-    return [each for each in (told, table(head, lines) if lines else "", note) if each]
+def _section(results: Found, part: str, caption: str, head: Sequence[str], lines: Sequence[Sequence[str]]) -> list[str]:
+    note = results.told(part)
+    return [paragraph for paragraph in (caption, table(head, lines) if lines else "", note) if paragraph]

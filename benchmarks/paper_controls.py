@@ -62,11 +62,11 @@ def plant_claim(curves: Curves, claim: Claim) -> Curves:
 
 def reverse_effect(curves: Curves, catalogue: ClaimCatalogue, test: ComparisonRequest) -> Curves:
     """Makes one test false: its variants change places, or the first leads clearly where it should not."""
-    of, against = catalogue.roles[test.of[0]], catalogue.roles[test.against[0]]
+    variant, baseline = catalogue.roles[test.of[0]], catalogue.roles[test.against[0]]
     if test.test is HypothesisKind.superiority:
-        return {**curves, of: curves[against], against: curves[of]}
-    ahead = curves[against].shift(PLANTED)
-    return {**curves, of: replace(curves[of], accuracy=ahead.accuracy, final_accuracy=ahead.final_accuracy)}
+        return {**curves, variant: curves[baseline], baseline: curves[variant]}
+    ahead = curves[baseline].shift(PLANTED)
+    return {**curves, variant: replace(curves[variant], accuracy=ahead.accuracy, final_accuracy=ahead.final_accuracy)}
 
 
 def run_control(curves: Curves, catalogue: ClaimCatalogue, claim: Claim, scale: str) -> tuple[str, int]:
@@ -90,11 +90,11 @@ def main() -> None:
             cells: dict[str, list[str]] = {}
             for scale in SCALES:
                 published = published_curves(claim, scale)
-                true = plant_claim(published, claim)
+                true_curves = plant_claim(published, claim)
                 controls = {} if claim.id in WITHOUT_NUMBERS else {"the paper's": published}
                 if claim.notes or claim.id in WITHOUT_NUMBERS:
-                    controls["planted"] = true
-                controls["opposite"] = reverse_effect(true, catalogue, claim.tests[0])
+                    controls["planted"] = true_curves
+                controls["opposite"] = reverse_effect(true_curves, catalogue, claim.tests[0])
                 for kind, curves in controls.items():
                     word, seeds = run_control(curves, catalogue, claim, scale)
                     cells.setdefault(kind, []).append(f"{word} ({seeds})")

@@ -60,7 +60,7 @@ class TrueCurves:
     final_accuracy: float
 
     def shift(self, accuracy: float = 0.0, entropy_factor: float = 1.0) -> TrueCurves:
-        """With another accuracy and entropy, from the first steps of training on."""
+        """A copy with shifted accuracy and scaled entropy. The change builds up over the first 20 steps."""
         trained = np.minimum(1.0, PAPER_STEPS / 20)
         entropy = self.entropy * entropy_factor**trained
         return TrueCurves(self.accuracy + accuracy * trained, entropy, self.kl, self.final_accuracy + accuracy)
@@ -120,26 +120,26 @@ def scale_effects(curves: Mapping[str, TrueCurves], size: float) -> dict[str, Tr
     grpo = curves["grpo"]
     return {
         variant: TrueCurves(
-            accuracy=size * own.accuracy + (1 - size) * grpo.accuracy,
-            entropy=own.entropy**size * grpo.entropy ** (1 - size),
-            kl=own.kl**size * grpo.kl ** (1 - size),
-            final_accuracy=size * own.final_accuracy + (1 - size) * grpo.final_accuracy,
+            accuracy=size * original.accuracy + (1 - size) * grpo.accuracy,
+            entropy=original.entropy**size * grpo.entropy ** (1 - size),
+            kl=original.kl**size * grpo.kl ** (1 - size),
+            final_accuracy=size * original.final_accuracy + (1 - size) * grpo.final_accuracy,
         )
-        for variant, own in curves.items()
+        for variant, original in curves.items()
     }
 
 
 def _from_figure_4(variant: str, grpo: TrueCurves, final_accuracy: float) -> TrueCurves:
-    def with_grpo(metric: str) -> tuple[pd.Series, Array]:
-        own, of_grpo = (_points(4, LLAMA, name, metric) for name in (variant, "grpo"))
+    def pair_with_grpo(metric: str) -> tuple[pd.Series, Array]:
+        values, grpo_values = (_points(4, LLAMA, name, metric) for name in (variant, "grpo"))
         if metric == "train_accuracy" and variant in LEAVE_THE_PLOT:
-            own = pd.concat([own, pd.Series(LOWEST_PLOTTED, [LEAVE_THE_PLOT[variant], PAPER_STEPS[-1]])])
-        return own, np.interp(own.index, of_grpo.index, of_grpo)
+            values = pd.concat([values, pd.Series(LOWEST_PLOTTED, [LEAVE_THE_PLOT[variant], PAPER_STEPS[-1]])])
+        return values, np.interp(values.index, grpo_values.index, grpo_values)
 
     return TrueCurves(
-        accuracy=grpo.accuracy + _interpolate(np.subtract(*with_grpo("train_accuracy")), 0.0),
-        entropy=grpo.entropy * _interpolate(np.divide(*with_grpo("entropy")), 1.0),
-        kl=grpo.kl * _interpolate(np.divide(*with_grpo("kl_loss")), 1.0),
+        accuracy=grpo.accuracy + _interpolate(np.subtract(*pair_with_grpo("train_accuracy")), 0.0),
+        entropy=grpo.entropy * _interpolate(np.divide(*pair_with_grpo("entropy")), 1.0),
+        kl=grpo.kl * _interpolate(np.divide(*pair_with_grpo("kl_loss")), 1.0),
         final_accuracy=final_accuracy,
     )
 
@@ -164,11 +164,11 @@ def simulate_runs(
 ) -> Runs:
     """Runs of each variant. training_sd, ratio_sd: what training adds to the noise of one seed's difference."""
     rows, points = [], []
-    for variant, true in curves.items():
+    for variant, true_curves in curves.items():
         run_ids = [f"{variant}-{seed}" for seed in range(seeds)]
         names = {"variant": variant, "point": variant}
         rows.append(pd.DataFrame({"run_id": run_ids, "trial_id": run_ids, "seed": range(seeds), **names}))
-        for key, (steps, values) in _draw_metrics(true, config, seeds, rng, training_sd, ratio_sd).items():
+        for key, (steps, values) in _draw_metrics(true_curves, config, seeds, rng, training_sd, ratio_sd).items():
             seed = np.repeat(np.arange(seeds), len(steps))
             columns = {"run_id": np.array(run_ids)[seed], **names, "seed": seed, "step": np.tile(steps, seeds)}
             points.append(pd.DataFrame({**columns, "key": key, "value": values.ravel()}))
@@ -187,36 +187,43 @@ def simulate_runs(
 
 
 def _draw_metrics(
-    true: TrueCurves, config: TrialConfig, seeds: int, rng: np.random.Generator, training_sd: float, ratio_sd: float
+    true_curves: TrueCurves,
+    config: TrialConfig,
+    seeds: int,
+    rng: np.random.Generator,
+    training_sd: float,
+    ratio_sd: float,
 ) -> dict[str, tuple[Ints, Array]]:
     """The logged steps, and the values [seeds, steps], of each metric."""
     evaluation, rollout, last = config.evaluation, config.rollout, config.trainer.steps
     assert evaluation.final_k is not None
     steps = np.arange(1, last + 1)
     evaluated = np.union1d(np.arange(0, last, evaluation.every), [last])
-    luck = rng.normal(0, training_sd / np.sqrt(2), (seeds, 1))
+    seed_offset = rng.normal(0, training_sd / np.sqrt(2), (seeds, 1))
 
-    def at(curve: Array, own_steps: Ints) -> Array:
-        return np.asarray(np.interp(own_steps * PAPER_STEPS[-1] / last, PAPER_STEPS, curve))
+    def values_at_steps(curve: Array, run_steps: Ints) -> Array:
+        return np.asarray(np.interp(run_steps * PAPER_STEPS[-1] / last, PAPER_STEPS, curve))
 
     def sample_accuracy(accuracy: Array, responses: float) -> Array:
         return rng.normal(accuracy, np.sqrt(WITHIN_PROBLEMS * accuracy * (1 - accuracy) / responses))
 
     def sample_level(curve: Array) -> Array:
-        of_run = rng.normal(0, ratio_sd / np.sqrt(2), (seeds, 1))
-        return at(curve, steps) * np.exp(of_run + rng.normal(0, STEP_NOISE, (seeds, last)))
+        run_offset = rng.normal(0, ratio_sd / np.sqrt(2), (seeds, 1))
+        return values_at_steps(curve, steps) * np.exp(run_offset + rng.normal(0, STEP_NOISE, (seeds, last)))
 
     sizes = np.array([SET_SIZES[name] for name in config.task.params["eval"]])
     final_responses = evaluation.final_k * len(sizes) ** 2 / (1 / sizes).sum()  # each set has the same weight
     curve_responses = evaluation.k * min(evaluation.problems, sizes.sum())
     scored_tokens = (rollout.score_problems or rollout.prompts_per_step) * rollout.n * RESPONSE_TOKENS
-    training = sample_accuracy(at(true.accuracy, steps) + luck, rollout.prompts_per_step * rollout.n)
-    held_out = at(true.accuracy, evaluated) + luck * (evaluated > 0)
-    final = sample_accuracy(true.final_accuracy + luck, final_responses)
-    kl = sample_level(true.kl)
+    training = sample_accuracy(
+        values_at_steps(true_curves.accuracy, steps) + seed_offset, rollout.prompts_per_step * rollout.n
+    )
+    held_out = values_at_steps(true_curves.accuracy, evaluated) + seed_offset * (evaluated > 0)
+    final = sample_accuracy(true_curves.final_accuracy + seed_offset, final_responses)
+    kl = sample_level(true_curves.kl)
     return {
         keys.REWARD_ACCURACY: (steps, training),
-        keys.ROLLOUT_ENTROPY: (steps, sample_level(true.entropy)),
+        keys.ROLLOUT_ENTROPY: (steps, sample_level(true_curves.entropy)),
         keys.ROLLOUT_KL_K1: (steps, rng.normal(kl, np.sqrt(2 * kl / scored_tokens))),  # k1 has a variance of 2 KL
         keys.val_key(keys.VAL_ALL, keys.average_at(evaluation.k)): (
             evaluated,

@@ -37,16 +37,16 @@ class Outcome:
     said: str = ""
 
 
-def run(part: str, command: Sequence[str], limit_s: float, own: Mapping[str, str] | None = None) -> Outcome:
-    """Runs `command` in this checkout, with further environment variables `own`. Then ends its process group."""
-    begun = time.monotonic()
-    with tempfile.TemporaryFile("w+", errors="replace") as told:
+def run(part: str, command: Sequence[str], limit_s: float, env: Mapping[str, str] | None = None) -> Outcome:
+    """Runs `command` in this checkout, with further environment variables `env`. Then ends its process group."""
+    start = time.monotonic()
+    with tempfile.TemporaryFile("w+", errors="replace") as log:
         process = subprocess.Popen(
             command,
             cwd=ROOT,
-            env=environment() | dict(own or {}),
+            env=environment() | dict(env or {}),
             stdin=subprocess.DEVNULL,
-            stdout=told,
+            stdout=log,
             stderr=subprocess.STDOUT,
             start_new_session=True,
         )
@@ -61,9 +61,9 @@ def run(part: str, command: Sequence[str], limit_s: float, own: Mapping[str, str
             with contextlib.suppress(ProcessLookupError):
                 os.killpg(process.pid, signal.SIGKILL)
             process.wait()
-        told.seek(0)
-        text = told.read().strip()
-    outcome = outcome_of(part, code, text, time.monotonic() - begun)
+        log.seek(0)
+        text = log.read().strip()
+    outcome = outcome_of(part, code, text, time.monotonic() - start)
     print(f"{text}\n{part}: {outcome.state} after {outcome.seconds:.0f} s\n", file=sys.stderr, flush=True)
     return outcome
 
@@ -71,11 +71,11 @@ def run(part: str, command: Sequence[str], limit_s: float, own: Mapping[str, str
 def outcome_of(part: str, code: int | None, text: str, seconds: float) -> Outcome:
     """The outcome of a part that printed `text`. `code` is None if it reached its time limit."""
     lines = text.splitlines() or [""]
-    said = " | ".join(line.strip() for line in lines[-LINES:])[-CHARACTERS:]
+    output_tail = " | ".join(line.strip() for line in lines[-LINES:])[-CHARACTERS:]
     if code is None:
-        return Outcome(part, State.stopped, seconds, said)
+        return Outcome(part, State.stopped, seconds, output_tail)
     if code:
-        return Outcome(part, State.failed, seconds, said)
+        return Outcome(part, State.failed, seconds, output_tail)
     if lines[-1].startswith(LEFT_OUT):
         return Outcome(part, State.left_out, seconds, lines[-1].removeprefix(LEFT_OUT))
     return Outcome(part, State.ended, seconds)

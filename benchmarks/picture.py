@@ -26,38 +26,38 @@ CAPTION = (
 
 def draw(folder: Path, figures: Path) -> None:
     """Writes benchmarks.png to `figures`, if there are results and a browser to draw it."""
-    found = found_in(folder)
-    if not found.rows or find_browser() is None:
+    results = found_in(folder)
+    if not results.rows or find_browser() is None:
         return
     with tempfile.TemporaryDirectory() as scratch:
-        data = pd.DataFrame([asdict(row) for row in found.rows])
-        *_, picture = write_drawings([Drawing("benchmarks", figure(found), data)], Path(scratch))
+        data = pd.DataFrame([asdict(row) for row in results.rows])
+        *_, picture = write_drawings([Drawing("benchmarks", figure(results), data)], Path(scratch))
         figures.mkdir(parents=True, exist_ok=True)
         shutil.copy(picture, figures)
 
 
-def figure(found: Found) -> SubplotGrid:
+def figure(results: Found) -> SubplotGrid:
     titles = ["A step compared with TRL's", "Where the time goes"]
-    drawn = make_subplot_grid(titles, 2, 300, list(PHASES), CAPTION, shared_x=False, horizontal_spacing=0.3, left=250)
-    _ratios(drawn, found)
-    _phases(drawn, found)
-    drawn.update_layout(barmode="stack", hovermode="closest", legend_traceorder="normal")
-    return drawn
+    grid = make_subplot_grid(titles, 2, 300, list(PHASES), CAPTION, shared_x=False, horizontal_spacing=0.3, left=250)
+    _ratios(grid, results)
+    _phases(grid, results)
+    grid.update_layout(barmode="stack", hovermode="closest", legend_traceorder="normal")
+    return grid
 
 
-def _ratios(drawn: SubplotGrid, found: Found) -> None:
-    names, middles, lows, highs = [], [], [], []
-    for case, side in found.pairs("against_trl"):
-        theirs, ours = (found.of("against_trl", case, each, PROCESSOR) for each in ("TRL", side))
-        each = ratios(theirs, ours)
-        if side == "TRL" or not each:
+def _ratios(grid: SubplotGrid, results: Found) -> None:
+    names, medians, lows, highs = [], [], [], []
+    for case, side in results.pairs("against_trl"):
+        theirs, ours = (results.of("against_trl", case, program, PROCESSOR) for program in ("TRL", side))
+        round_ratios = ratios(theirs, ours)
+        if side == "TRL" or not round_ratios:
             continue
-        held = summary(each)
+        stats = summary(round_ratios)
         names.append(f"{NAMES[case]}, {side}")
-        middles.append(held.middle)
-        lows.append(held.middle - held.low)
-        highs.append(held.high - held.middle)
-    spread = {
+        medians.append(stats.middle)
+        lows.append(stats.middle - stats.low)
+        highs.append(stats.high - stats.middle)
+    error_bars = {
         "type": "data",
         "symmetric": False,
         "array": highs,
@@ -66,26 +66,27 @@ def _ratios(drawn: SubplotGrid, found: Found) -> None:
         "thickness": 1.2,
     }
     marks = {"size": 9, "color": BLUE}
-    drawn.add_trace(
-        make_scatter_trace(x=middles, y=names, error_x=spread, mode="markers", marker=marks, showlegend=False),
+    grid.add_trace(
+        make_scatter_trace(x=medians, y=names, error_x=error_bars, mode="markers", marker=marks, showlegend=False),
         row=1,
         col=1,
     )
-    drawn.add_vline(x=1, line={"color": GREY, "dash": "dot"}, row=1, col=1)
-    drawn.update_xaxes(title_text="TRL / minrl", rangemode="tozero", row=1, col=1)
-    drawn.update_yaxes(autorange="reversed", nticks=len(names) + 1, row=1, col=1)
+    grid.add_vline(x=1, line={"color": GREY, "dash": "dot"}, row=1, col=1)
+    grid.update_xaxes(title_text="TRL / minrl", rangemode="tozero", row=1, col=1)
+    grid.update_yaxes(autorange="reversed", nticks=len(names) + 1, row=1, col=1)
 
 
-def _phases(drawn: SubplotGrid, found: Found) -> None:
-    cases = [case for case, _ in PEER.values() if (case, "TRL") in found.pairs("against_trl")]
+def _phases(grid: SubplotGrid, results: Found) -> None:
+    cases = [case for case, _ in PEER.values() if (case, "TRL") in results.pairs("against_trl")]
     bars = [(case, side) for case in cases for side in ("TRL", "grpo")]
-    wholes = {case: median(found.of("against_trl", case, "TRL", PROCESSOR).values()) for case in cases}
+    trl_step_seconds = {case: median(results.of("against_trl", case, "TRL", PROCESSOR).values()) for case in cases}
     for phase in PHASES:
-        taken = [found.of("against_trl", case, side, phase) for case, side in bars]
+        phase_seconds = [results.of("against_trl", case, side, phase) for case, side in bars]
         shares = [
-            median(each.values()) / wholes[case] if each else 0.0 for each, (case, _) in zip(taken, bars, strict=True)
+            median(by_round.values()) / trl_step_seconds[case] if by_round else 0.0
+            for by_round, (case, _) in zip(phase_seconds, bars, strict=True)
         ]
-        drawn.add_trace(
+        grid.add_trace(
             make_bar_trace(
                 x=shares,
                 y=[f"{NAMES[case]}, {'TRL' if side == 'TRL' else 'minrl'}" for case, side in bars],
@@ -96,5 +97,5 @@ def _phases(drawn: SubplotGrid, found: Found) -> None:
             row=1,
             col=2,
         )
-    drawn.update_xaxes(title_text="of TRL's step", row=1, col=2)
-    drawn.update_yaxes(autorange="reversed", nticks=len(bars) + 1, row=1, col=2)
+    grid.update_xaxes(title_text="of TRL's step", row=1, col=2)
+    grid.update_yaxes(autorange="reversed", nticks=len(bars) + 1, row=1, col=2)

@@ -48,24 +48,24 @@ class Study:
 
 def simulate(rng: np.random.Generator) -> Study:
     """A study without a difference, with as many seeds as the last look."""
-    seeds, known = LOOKS.sizes[-1], LOOKS.sizes[0]
+    seeds, first_seeds = LOOKS.sizes[-1], LOOKS.sizes[0]
     problems = rng.beta(0.5, 0.5 * rng.uniform(1, 20), PROBLEMS)  # some studies have harder problems, and less noise
     level = rng.normal(0, TRAINING, (2, seeds, 1))
     accuracy = np.clip(problems + level, 0, 1)  # [variants, seeds, problems]
     first = rng.binomial(FIRST_K, accuracy)
-    responses = choose(first[:, :known])
+    responses = choose(first[:, :first_seeds])
     new = rng.binomial(responses, accuracy) / responses if responses else first / FIRST_K
     return Study(_difference(first / FIRST_K), _difference(new), responses)
 
 
 def choose(counts: NDArray[np.int64]) -> int:
-    """What the command chooses from the correct responses of the first seeds [variants, seeds, problems]."""
+    """The responses per problem that the command chooses from the first solve counts [variants, seeds, problems]."""
     names = tuple(map(str, range(PROBLEMS)))
-    drawn = [
-        [RecordedEvaluations(names, each[None].astype(float), None, FIRST_K, 1) for each in variant]
+    evaluations = [
+        [RecordedEvaluations(names, run_counts[None].astype(float), None, FIRST_K, 1) for run_counts in variant]
         for variant in counts
     ]
-    noise = np.mean([compute_problem_differences(pair, [1, -1]).noise for pair in zip(*drawn, strict=True)])
+    noise = np.mean([compute_problem_differences(pair, [1, -1]).noise for pair in zip(*evaluations, strict=True)])
     pairs = UnitDifferences(np.zeros(counts.shape[1]), (), ())  # the choice does not use the differences
     finding = ClaimFinding(TEST, pairs, ClaimStatus.undecided, estimate_claim_test(TEST, pairs, LOOKS))
     return find_fastest_k(extra_units_for_noise([finding], ALPHA / 2, [float(noise)]), FIRST_K, COST, counts.shape[1])
@@ -77,25 +77,25 @@ def _difference(accuracy: Array) -> Array:
 
 def any_wrong(evaluations: Sequence[Array]) -> Rate:
     """The share of studies with a wrong verdict at any look by any of these evaluations [studies, seeds]."""
-    none = np.zeros(len(evaluations[0]))
-    found = [
-        wrong([[(TEST, differences[:, :n], none)]], lambda drawn: estimate_mean(drawn, looks=LOOKS))
+    true_means = np.zeros(len(evaluations[0]))
+    wrong_by_look = [
+        wrong([[(TEST, differences[:, :n], true_means)]], lambda values: estimate_mean(values, looks=LOOKS))
         for differences in evaluations
         for n in LOOKS.sizes
     ]
-    return Rate.among(np.any(found, axis=0))
+    return Rate.among(np.any(wrong_by_look, axis=0))
 
 
 def main() -> None:
     parser = argparse.ArgumentParser(description=__doc__, formatter_class=argparse.RawDescriptionHelpFormatter)
     parser.add_argument("--studies", type=int, default=2000)
     parser.add_argument("--seed", type=int, default=0)
-    given = parser.parse_args()
-    rng = np.random.default_rng(given.seed)
-    studies = [simulate(rng) for _ in range(given.studies)]
-    first = np.array([each.first for each in studies])
-    chosen = np.array([each.chosen for each in studies])
-    sizes = sorted(Counter(each.responses for each in studies).items())
+    args = parser.parse_args()
+    rng = np.random.default_rng(args.seed)
+    studies = [simulate(rng) for _ in range(args.studies)]
+    first = np.array([study.first for study in studies])
+    chosen = np.array([study.chosen for study in studies])
+    sizes = sorted(Counter(study.responses for study in studies).items())
     print(f"responses to each problem: {', '.join(f'{k} in {n} studies' for k, n in sizes)}\n")
     rows = {"chosen before the first test": [chosen], "tested before and after it": [first, chosen]}
     lines = [[name, str(any_wrong(evaluations))] for name, evaluations in rows.items()]

@@ -33,15 +33,15 @@ DESIGNS = (("paper_small", 10, 1.0), ("paper_small", 10, 0.5), ("paper_24gb", 3,
 SWEEPS = ("paper_ablation", "positive_only", "group_size", "word_problems_tuned", "hard_word_problems")
 
 
-def printed_chances(scale: str, seeds: int, size: float, end: int) -> Array:
+def printed_chances(scale: str, seeds: int, size: float, noise_level: int) -> Array:
     config = config_from_init(scale)
-    model, noise = choose_nearest_paper_model(config), assume_seed_noise(config)[end]
+    model, noise = choose_nearest_paper_model(config), assume_seed_noise(config)[noise_level]
     return np.array(
         [simulate_claim_power(claim, model, seeds, noise, size) for claim in load_paper_statements().claims]
     )
 
 
-def simulated_rates(scale: str, seeds: int, size: float, end: int, studies: int = STUDIES) -> Array:
+def simulated_rates(scale: str, seeds: int, size: float, noise_level: int, studies: int = STUDIES) -> Array:
     """How often each statement is supported in whole simulated studies."""
     config, catalogue = config_from_init(scale), load_paper_statements()
     curves = scale_effects(paper_curves(choose_nearest_paper_model(config)), size)
@@ -49,7 +49,7 @@ def simulated_rates(scale: str, seeds: int, size: float, end: int, studies: int 
     rng = np.random.default_rng(1)
     supported = []
     for _ in range(studies):
-        runs = simulate_runs(needed, config, seeds, rng, TRAINING_SD[end], RATIO_SD[end])
+        runs = simulate_runs(needed, config, seeds, rng, TRAINING_SD[noise_level], RATIO_SD[noise_level])
         supported.append([verdict.status is ClaimStatus.supported for verdict in evaluate_claims([runs], catalogue)])
     return np.asarray(np.mean(supported, axis=0))
 
@@ -71,9 +71,9 @@ def detection_rate(runs: Runs, splits: int = SPLITS) -> tuple[float, float]:
         noise = measure_seed_noise(replace(subset, metrics=metrics[metrics["seed"].isin(pilot)]))
         assert noise is not None
         printed.append(estimate_detectable_effect(noise, len(others), len(scores.columns)))
-        for of, against in product(scores, repeat=2):
-            if of != against:
-                errors = (residuals[of] - residuals[against])[others] * rng.choice([-1, 1], len(others))
+        for variant, baseline in product(scores, repeat=2):
+            if variant != baseline:
+                errors = (residuals[variant] - residuals[baseline])[others] * rng.choice([-1, 1], len(others))
                 is_found.append(ttest_1samp(printed[-1] + errors, 0).pvalue < 0.05 / (len(scores.columns) - 1))
     return float(np.mean(printed)), float(np.mean(is_found))
 
@@ -87,10 +87,10 @@ def main() -> None:
         rows.append([sweep, f"{100 * difference:.1f}", f"{rate:.0%}"])
     print("\n".join(align_columns(rows, "lrr")), end="\n\n")
     rows = [["scale", "seeds", "effects", "noise", "1: printed / simulated", "2", "3", "4"]]
-    for design, end in product(DESIGNS, (LOW, HIGH)):
-        pairs = zip(printed_chances(*design, end), simulated_rates(*design, end), strict=True)
+    for design, noise_level in product(DESIGNS, (LOW, HIGH)):
+        pairs = zip(printed_chances(*design, noise_level), simulated_rates(*design, noise_level), strict=True)
         cells = [f"{printed:.0%} / {rate:.0%}" for printed, rate in pairs]
-        rows.append([*map(str, design), "low" if end == LOW else "high", *cells])
+        rows.append([*map(str, design), "low" if noise_level == LOW else "high", *cells])
     print("\n".join(align_columns(rows, "lrrlrrrr")))
 
 

@@ -44,16 +44,16 @@ class Writer:
         self._file, self._part = file, part
         file.parent.mkdir(parents=True, exist_ok=True)
         if not file.exists():
-            with file.open("w", newline="") as opened:
-                csv.writer(opened).writerow([field.name for field in fields(Row)])
+            with file.open("w", newline="") as stream:
+                csv.writer(stream).writerow([field.name for field in fields(Row)])
 
     def add(self, case: str, side: str, quantity: str, unit: str, value: float, round: int = 0) -> None:
         row = Row(self._part, case, side, quantity, unit, round, float(value))
-        with self._file.open("a", newline="") as opened:
-            csv.writer(opened).writerow([f"{v:.6g}" if isinstance(v, float) else v for v in asdict(row).values()])
+        with self._file.open("a", newline="") as stream:
+            csv.writer(stream).writerow([f"{v:.6g}" if isinstance(v, float) else v for v in asdict(row).values()])
 
     def add_all(self, case: str, side: str, values: Mapping[str, tuple[str, float]], round: int = 0) -> None:
-        """values: (unit, value) for each quantity."""
+        """Appends a row for each quantity. `values` maps it to its unit and value."""
         for quantity, (unit, value) in values.items():
             self.add(case, side, quantity, unit, value, round)
 
@@ -62,17 +62,17 @@ def read(file: Path) -> list[Row]:
     """The rows in the order in which they were written; empty if there is no file."""
     if not file.is_file():
         return []
-    with file.open(newline="") as opened:
+    with file.open(newline="") as stream:
         return [
             Row(**{**line, "round": int(line["round"]), "value": float(line["value"])})  # type: ignore[arg-type]
-            for line in csv.DictReader(opened)
+            for line in csv.DictReader(stream)
         ]
 
 
 def summary(values: Iterable[float]) -> Summary:
-    """Raises `statistics.StatisticsError` if there are no values."""
-    held = sorted(values)
-    return Summary(median(held), held[0], held[-1], len(held))
+    """The median, minimum and maximum. Raises `statistics.StatisticsError` if there are no values."""
+    ordered = sorted(values)
+    return Summary(median(ordered), ordered[0], ordered[-1], len(ordered))
 
 
 def values(rows: Iterable[Row], part: str, case: str, side: str, quantity: str) -> dict[int, float]:
@@ -84,6 +84,10 @@ def values(rows: Iterable[Row], part: str, case: str, side: str, quantity: str) 
     }
 
 
-def ratios(over: Mapping[int, float], under: Mapping[int, float]) -> list[float]:
+def ratios(numerators: Mapping[int, float], denominators: Mapping[int, float]) -> list[float]:
     """The ratio for each round that both have. A slow machine affects both values of a round."""
-    return [over[number] / under[number] for number in sorted(over.keys() & under.keys()) if under[number]]
+    return [
+        numerators[number] / denominators[number]
+        for number in sorted(numerators.keys() & denominators.keys())
+        if denominators[number]
+    ]

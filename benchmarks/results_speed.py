@@ -49,16 +49,16 @@ def timed(checkout: Path, arguments: Sequence[str]) -> Seconds:
     with tempfile.TemporaryDirectory() as folder:
         Path(folder, "scores.csv").write_text("".join(["variant,seed,accuracy\n", *rows]))
         command, before = [sys.executable, "-m", "minrl", *arguments], _now()
-        done = subprocess.run(command, cwd=folder, env=environment, capture_output=True, text=True, check=False)
+        process = subprocess.run(command, cwd=folder, env=environment, capture_output=True, text=True, check=False)
         after = _now()
-    if done.returncode:
-        sys.exit(f"minrl {arguments[0]} failed in {checkout}:\n{done.stderr}")
+    if process.returncode:
+        sys.exit(f"minrl {arguments[0]} failed in {checkout}:\n{process.stderr}")
     return Seconds(after.wall - before.wall, after.cpu - before.cpu)
 
 
 def _now() -> Seconds:
-    used = resource.getrusage(resource.RUSAGE_CHILDREN)
-    return Seconds(time.perf_counter(), used.ru_utime + used.ru_stime)
+    usage = resource.getrusage(resource.RUSAGE_CHILDREN)
+    return Seconds(time.perf_counter(), usage.ru_utime + usage.ru_stime)
 
 
 def row(label: str, before: Sequence[Seconds], after: Sequence[Seconds]) -> str:
@@ -66,7 +66,7 @@ def row(label: str, before: Sequence[Seconds], after: Sequence[Seconds]) -> str:
     pairs = list(zip(before, after, strict=True))
     wall = [old.wall / new.wall for old, new in pairs]
     cpu = [old.cpu / new.cpu for old, new in pairs]
-    times = " | ".join(f"{median(each.wall for each in side):.1f} s" for side in (before, after))
+    times = " | ".join(f"{median(timing.wall for timing in side):.1f} s" for side in (before, after))
     return f"| {label} | {times} | {median(wall):.1f} ({min(wall):.1f} to {max(wall):.1f}) | {median(cpu):.1f} |"
 
 
@@ -75,19 +75,19 @@ def main() -> None:
     parser.add_argument("old", type=Path, metavar="OLD_CHECKOUT")
     parser.add_argument("--rounds", type=int, default=3, help="runs of each command in each checkout; default: 3")
     parser.add_argument("--only", choices=COMMANDS, action="append", help="time only this command; repeatable")
-    given = parser.parse_args()
-    old = given.old.resolve()
+    args = parser.parse_args()
+    old = args.old.resolve()
     if not any((old / name).is_file() for name in ("minrl.py", "minrl/__main__.py")):
-        parser.error(f"{given.old} is not a checkout of minrl")
-    if given.rounds < 1:
-        parser.error(f"--rounds must be at least 1, not {given.rounds}")
+        parser.error(f"{args.old} is not a checkout of minrl")
+    if args.rounds < 1:
+        parser.error(f"--rounds must be at least 1, not {args.rounds}")
     for checkout in (old, HERE):  # an installed package is compiled, too
         packages = [str(checkout / name) for name in ("minrl", "analysis", "dashboards", "sweeps", "trainer")]
         subprocess.run([sys.executable, "-m", "compileall", "-qq", *packages], capture_output=True, check=False)
         timed(checkout, COMMANDS["compare"][1])  # reads the libraries into the file cache
     print("| Command | Before | After | Ratio (range) | Ratio of CPU time |\n|---|--:|--:|--:|--:|")
-    for label, arguments in (COMMANDS[name] for name in given.only or COMMANDS):
-        rounds = [(timed(old, arguments), timed(HERE, arguments)) for _ in range(given.rounds)]
+    for label, arguments in (COMMANDS[name] for name in args.only or COMMANDS):
+        rounds = [(timed(old, arguments), timed(HERE, arguments)) for _ in range(args.rounds)]
         print(row(label, *zip(*rounds, strict=True)), flush=True)
 
 

@@ -53,7 +53,7 @@ def spread_of_differences(accuracy: pd.DataFrame) -> float:
 
 
 def seeds_needed(difference: float, spread: float) -> int | None:
-    """With so many seeds, a paired t test at 5% detects this difference with 80% probability."""
+    """The number of seeds with which a paired t test at 5% detects this difference with 80% probability."""
     return find_min_sample_size(lambda seeds: t_test_power(difference, spread, seeds, ONE_SIDED))
 
 
@@ -62,39 +62,39 @@ def tables(evaluations: pd.DataFrame) -> str:
     best, spread = accuracy.idxmax(axis="columns"), spread_of_differences(accuracy)
     rows = []
     for variant, values in accuracy.items():
-        numbers = (f"{each:.3f}" for each in values.agg(["mean", "std", "min", "max"]))
+        numbers = (f"{value:.3f}" for value in values.agg(["mean", "std", "min", "max"]))
         rows.append([str(variant), *numbers, f"{(best == variant).sum()} of {len(best)} seeds"])
     methods = TextTable(["Final accuracy", "Mean", "Standard deviation", "Lowest", "Highest", "Best method in"], rows)
     noise = np.sqrt(evaluations["variance"].mean())
     deviations = f"Standard deviation from sampling alone: {noise:.3f}. Of the difference of two methods: {spread:.3f}."
-    seeds = ["Seeds", *(str(seeds_needed(each, spread)) for each in DIFFERENCES)]
+    seeds = ["Seeds", *(str(seeds_needed(value, spread)) for value in DIFFERENCES)]
     needed = TextTable(["True difference", *map(str, DIFFERENCES)], [seeds])
     return f"{methods.markdown()}\n\n{deviations}\n\n{needed.markdown()}"
 
 
 def both_ends(runs: Runs) -> dict[str, pd.DataFrame]:
-    """The accuracies of each of `ENDS`, with a row for each seed and a column for each variant. Empty without both."""
+    """The accuracies [seeds, variants] for each of `ENDS`. Empty if the runs have no averaged weights."""
     if keys.AVERAGE_POWER not in runs.logged:
         return {}
     histories, table = RunHistories(runs), runs.runs.set_index("run_id")[["seed", "variant"]]
     return {
-        words: table.assign(value=histories.measure(ENDPOINTS[name])).pivot_table("value", "seed", "variant")
-        for words, name in ENDS.items()
+        label: table.assign(value=histories.measure(ENDPOINTS[name])).pivot_table("value", "seed", "variant")
+        for label, name in ENDS.items()
     }
 
 
-def ends_table(ends: dict[str, pd.DataFrame]) -> str:
-    """The spread between seeds and between methods for each end, and the ratio of the variances of a difference."""
+def ends_table(scores: dict[str, pd.DataFrame]) -> str:
+    """Compares the last policy with the averaged weights: spreads, and the ratio of a difference's variances."""
     rows = []
-    for words, accuracy in ends.items():
+    for label, accuracy in scores.items():
         spread, means = spread_of_differences(accuracy), accuracy.mean()
         deviations = (np.sqrt(accuracy.var().mean()), spread, means.std())
         needed = seeds_needed(TWO_POINTS, spread)
-        rows.append([words, f"{means.mean():.3f}", *(f"{each:.4f}" for each in deviations), str(needed)])
+        rows.append([label, f"{means.mean():.3f}", *(f"{value:.4f}" for value in deviations), str(needed)])
     head = ["End of a run", "Accuracy", "SD between seeds", "SD of a difference", "SD between methods"]
-    last, averaged = (accuracy.to_numpy() for accuracy in ends.values())
-    drawn = np.random.default_rng(0).integers(len(last), size=(RESAMPLES, len(last)))
-    ratios = [_variance(last[seeds]) / _variance(averaged[seeds]) for seeds in drawn if np.ptp(seeds)]
+    last, averaged = (accuracy.to_numpy() for accuracy in scores.values())
+    resamples = np.random.default_rng(0).integers(len(last), size=(RESAMPLES, len(last)))
+    ratios = [_variance(last[seeds]) / _variance(averaged[seeds]) for seeds in resamples if np.ptp(seeds)]
     low, high = np.quantile(ratios, (0.025, 0.975))
     return (
         f"{TextTable([*head, 'Seeds for 2 points'], rows).markdown()}\n\n"
@@ -113,8 +113,8 @@ def main() -> None:
     try:
         archive = parser.parse_args().archive
         print(tables(final_evaluations(archive)))
-        if ends := both_ends(open_source(archive, Path("runs"))):
-            print(f"\n{ends_table(ends)}")
+        if scores := both_ends(open_source(archive, Path("runs"))):
+            print(f"\n{ends_table(scores)}")
     except ConfigError as error:
         parser.error(str(error))
 

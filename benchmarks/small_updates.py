@@ -62,20 +62,20 @@ def merging_adapters() -> Iterator[None]:
 
 
 def train(base: Path, *overrides: str) -> TrialComponents:
-    parts = build_components(compose([*SETTINGS, *overrides]), base, LocalLauncher())
+    components = build_components(compose([*SETTINGS, *overrides]), base, LocalLauncher())
     progress = TrialProgress()
-    average = WeightAverage(parts.config.evaluation.average_power)
-    for step in range(1, parts.config.trainer.steps + 1):
-        train_step(step, parts, progress, lambda phase: None)
-        average.add(step, parts.engine)
-    return parts
+    average = WeightAverage(components.config.evaluation.average_power)
+    for step in range(1, components.config.trainer.steps + 1):
+        train_step(step, components, progress, lambda phase: None)
+        average.add(step, components.engine)
+    return components
 
 
-def evaluate(parts: TrialComponents) -> tuple[float, float]:
+def evaluate(components: TrialComponents) -> tuple[float, float]:
     """Held-out accuracy in points, and the KL in thousandths of a nat per token. k3 has less noise than k1."""
-    sampled = parts.generator.sample(parts.task.heldout()[:PROBLEMS], RESPONSES, parts.config.seed)
-    correct = sum(group.num_correct for group in grade_rollouts(parts.task, sampled, parts.config.task))
-    scores = parts.engine.score([rollout for group in sampled for rollout in group])
+    sampled = components.generator.sample(components.task.heldout()[:PROBLEMS], RESPONSES, components.config.seed)
+    correct = sum(group.num_correct for group in grade_rollouts(components.task, sampled, components.config.task))
+    scores = components.engine.score([rollout for group in sampled for rollout in group])
     log_ratio = torch.cat(list(scores.ref_logprobs)) - torch.cat(list(scores.logprobs))
     return 100 * correct / (RESPONSES * len(sampled)), 1000 * (log_ratio.expm1() - log_ratio).mean().item()
 
@@ -91,8 +91,10 @@ def lora_table(base: Path, lr: float, seeds: Sequence[int]) -> TextTable:
     for seed in seeds:
         for arm, dtype in ARMS.items():
             with merging_adapters() if "merged" in arm else nullcontext():
-                parts = train(base, "model.lora_rank=32", f"optim.lr={lr}", f"engine.dtype={dtype}", f"seed={seed}")
-                results.setdefault(arm, []).append(evaluate(parts))
+                components = train(
+                    base, "model.lora_rank=32", f"optim.lr={lr}", f"engine.dtype={dtype}", f"seed={seed}"
+                )
+                results.setdefault(arm, []).append(evaluate(components))
             print(f"{arm}, seed {seed}: {results[arm][-1]}", file=sys.stderr)
     rows: list[list[Cell]] = []
     for arm, values in results.items():
@@ -120,9 +122,9 @@ def main() -> None:
     parser = argparse.ArgumentParser(description=__doc__, formatter_class=argparse.RawDescriptionHelpFormatter)
     parser.add_argument("--seeds", default="0-7")
     parser.add_argument("--runs-dir", type=Path, default=Path("runs"))
-    given = parser.parse_args()
-    seeds = parse_seeds(given.seeds)
-    toy = ensure_base_model(compose([]), given.runs_dir / ".bases")
+    args = parser.parse_args()
+    seeds = parse_seeds(args.seeds)
+    toy = ensure_base_model(compose([]), args.runs_dir / ".bases")
     model = load_policy(toy, torch.bfloat16)
     relative_std = linear_weights(model.state_dict()).float().std().item() / WEIGHT_STD
     # Adam moves B by about the learning rate, and A starts at a size of 1 / sqrt(width).

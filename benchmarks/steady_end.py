@@ -58,7 +58,10 @@ MEASURED = Path(__file__).parent / "measured" / "ends" / "steady_end.csv"
 
 @dataclass(frozen=True)
 class End:
-    """accuracy: one row per seed and one column per variant. extra_time: as a share of a trial's time."""
+    """The accuracies by one endpoint, and its cost.
+
+    accuracy: one row per seed and one column per variant. extra_time: as a share of a trial's time.
+    """
 
     accuracy: pd.DataFrame
     extra_time: float
@@ -68,52 +71,58 @@ class End:
         return (self.accuracy["raftpp"] - self.accuracy["grpo"]).dropna()
 
 
-def accuracy(parts: TrialComponents, number: int) -> tuple[float, float, float]:
+def accuracy(components: TrialComponents, number: int) -> tuple[float, float, float]:
     """The accuracy of a final evaluation, that of a third of its responses, and its CPU seconds.
 
     Evaluations with another `number` have other random numbers; 0 has those of the trainer.
     """
-    begun, config = time.process_time(), parts.config
-    problems = parts.task.heldout()
+    cpu_start, config = time.process_time(), components.config
+    problems = components.task.heldout()
     seed = derive_seed(final_evaluation_seed(config.seed), "evaluate", number)
     k = 32
     rows = []
     for start in range(0, len(problems), MIN_PROBLEMS_PER_CALL):
         groups = grade_rollouts(
-            parts.task, parts.generator.sample(problems[start : start + MIN_PROBLEMS_PER_CALL], k, seed), config.task
+            components.task,
+            components.generator.sample(problems[start : start + MIN_PROBLEMS_PER_CALL], k, seed),
+            config.task,
         )
         rows += [[verdict.value == "correct" for verdict in group.verdicts] for group in groups]
     correct = np.array(rows)
-    return correct.mean(), correct[:, : round(k / 3)].mean(), time.process_time() - begun
+    return correct.mean(), correct[:, : round(k / 3)].mean(), time.process_time() - cpu_start
 
 
 def run(variant: str, seed: int, decay: bool, bases: Path) -> Iterator[Sequence[object]]:
     """Trains one run, and yields a row for its training and for each policy."""
     decayed = ["optim.schedule=linear", f"optim.lr_scale={DECAY[variant]}"] if decay else []
     config = compose([f"algorithm={variant}", f"seed={seed}", *decayed])
-    parts = build_components(config, ensure_base_model(config, bases), LocalLauncher())
-    progress, kept, begun = TrialProgress(), {}, time.process_time()
+    components = build_components(config, ensure_base_model(config, bases), LocalLauncher())
+    progress, weights_by_step, cpu_start = TrialProgress(), {}, time.process_time()
     for step in range(1, config.trainer.steps + 1):
-        train_step(step, parts, progress, lambda doing: None)
-        kept[step] = {name: weight.detach().clone() for name, weight in parts.engine.weights()}
+        train_step(step, components, progress, lambda phase: None)
+        weights_by_step[step] = {name: weight.detach().clone() for name, weight in components.engine.weights()}
     if decay:
-        yield variant, seed, "decay", *accuracy(parts, 0)
+        yield variant, seed, "decay", *accuracy(components, 0)
         return
-    yield variant, seed, "training", "", "", time.process_time() - begun
+    yield variant, seed, "training", "", "", time.process_time() - cpu_start
     for name, shares in policies(config.trainer.steps).items():
         with torch.no_grad():
-            for key, weight in parts.engine.weights():
-                weight.copy_(torch.stack([share * kept[step][key].double() for step, share in shares.items()]).sum(0))
-        yield variant, seed, name, *accuracy(parts, config.trainer.steps - max(shares))
+            for key, weight in components.engine.weights():
+                weight.copy_(
+                    torch.stack([share * weights_by_step[step][key].double() for step, share in shares.items()]).sum(0)
+                )
+        yield variant, seed, name, *accuracy(components, config.trainer.steps - max(shares))
 
 
 def policies(last: int) -> dict[str, dict[int, float]]:
     """The policies to evaluate, each as the share of every step's weights in it."""
-    found = {f"step {step}": {step: 1.0} for step in sorted({step for steps in SCORES for step in steps})}
-    found |= {f"weights {name}": dict.fromkeys(steps, 1 / len(steps)) for name, steps in WEIGHTS.items()}
+    shares_by_policy = {f"step {step}": {step: 1.0} for step in sorted({step for steps in SCORES for step in steps})}
+    shares_by_policy |= {f"weights {name}": dict.fromkeys(steps, 1 / len(steps)) for name, steps in WEIGHTS.items()}
     for power in POWERS:
-        found[f"power {power}"] = {s: (s**power - (s - 1) ** power) / last**power for s in range(1, last + 1)}
-    return found
+        shares_by_policy[f"power {power}"] = {
+            s: (s**power - (s - 1) ** power) / last**power for s in range(1, last + 1)
+        }
+    return shares_by_policy
 
 
 def measure(seeds: Sequence[int], file: Path, bases: Path) -> None:
@@ -122,35 +131,35 @@ def measure(seeds: Sequence[int], file: Path, bases: Path) -> None:
         file.write_text(",".join(COLUMNS) + "\n")
     with file.open() as text:
         done = {(row["variant"], int(row["seed"]), row["policy"] == "decay") for row in csv.DictReader(text)}
-    for each in ((variant, seed, decay) for decay in (False, True) for seed in seeds for variant in VARIANTS):
-        if each not in done:
-            rows = list(run(*each, bases))
+    for run_key in ((variant, seed, decay) for decay in (False, True) for seed in seeds for variant in VARIANTS):
+        if run_key not in done:
+            rows = list(run(*run_key, bases))
             with file.open("a", newline="") as text:
                 csv.writer(text, lineterminator="\n").writerows(rows)
 
 
 def ends(rows: pd.DataFrame) -> dict[str, End]:
-    """All ends of the measured runs. Extra time is a share of training and one final evaluation."""
+    """All endpoints of the measured runs. Extra time is a share of training and one final evaluation."""
     wide = rows.pivot_table(index="seed", columns=["policy", "variant"], values=["accuracy", "accuracy_third"])
     seconds = rows.groupby("policy")["seconds"].mean()
     trial = seconds["training"] + seconds[LAST]
-    found = {"last policy": End(wide["accuracy"][LAST], 0.0)}
+    endpoints = {"last policy": End(wide["accuracy"][LAST], 0.0)}
     for steps in SCORES:
         names = [f"step {step}" for step in steps]
-        words = f"mean score of steps {', '.join(map(str, steps))}"
+        title = f"mean score of steps {', '.join(map(str, steps))}"
         whole, third = (sum(wide[column][name] for name in names) / 3 for column in ("accuracy", "accuracy_third"))
-        found[words] = End(whole, seconds[names[:-1]].sum() / trial)
-        found[f"{words}, a third of the responses each"] = End(third, 0.0)
+        endpoints[title] = End(whole, seconds[names[:-1]].sum() / trial)
+        endpoints[f"{title}, a third of the responses each"] = End(third, 0.0)
     averages = {f"mean weights of steps {name}": f"weights {name}" for name in WEIGHTS}
     averages |= {f"averaged weights, power {power}": f"power {power}" for power in POWERS}
-    found |= {words: End(wide["accuracy"][name], seconds[name] / trial) for words, name in averages.items()}
+    endpoints |= {title: End(wide["accuracy"][name], seconds[name] / trial) for title, name in averages.items()}
     if "decay" in seconds:
-        found["linear decay (changes training)"] = End(wide["accuracy"]["decay"], 0.0)
-    return found
+        endpoints["linear decay (changes training)"] = End(wide["accuracy"]["decay"], 0.0)
+    return endpoints
 
 
 def ends_of_sweep(runs: Runs) -> dict[str, End]:
-    """The two ends that the trainer evaluates. The averaged weights take half of the final evaluation's time."""
+    """The two endpoints that the trainer evaluates. The averaged weights take half of the final evaluation's time."""
     last, averaged = both_ends(runs).values()
     seconds = runs.metrics.groupby("key", observed=True)["value"].sum()
     half = seconds[keys.timing_key("final")] / 2
@@ -164,32 +173,32 @@ def factors(last: Array, other: Array) -> tuple[Array, Array]:
     return variances * (other.mean(axis=-1) / last.mean(axis=-1)) ** 2, variances
 
 
-def table(found: Mapping[str, End]) -> Iterator[str]:
-    """The lines of a table in Markdown. Each end is compared with the first, on the seeds that both have."""
+def table(endpoints: Mapping[str, End]) -> Iterator[str]:
+    """The lines of a table in Markdown. Each endpoint is compared with the first, on the seeds that both have."""
     head = ["End of a run", "Accuracy", "SD", "SD of the difference", "t", "Factor in t²", "Factor in variance"]
     rows = []
-    last = next(iter(found.values())).difference
-    for words, end in found.items():
-        both = pd.concat([last, end.difference], axis=1).dropna()
-        first, own = both.to_numpy().T
-        drawn = np.random.default_rng(0).integers(len(own), size=(RESAMPLES, len(own)))
-        drawn = drawn[np.ptp(drawn, axis=1) > 0]
-        ranges = np.quantile(factors(first[drawn], own[drawn]), (0.025, 0.975), axis=1).T
-        gains = [f"{x:.1f} ({a:.1f} to {b:.1f})" for x, (a, b) in zip(factors(first, own), ranges, strict=True)]
-        if words == next(iter(found)):
+    last = next(iter(endpoints.values())).difference
+    for title, endpoint in endpoints.items():
+        both = pd.concat([last, endpoint.difference], axis=1).dropna()
+        first, differences = both.to_numpy().T
+        resamples = np.random.default_rng(0).integers(len(differences), size=(RESAMPLES, len(differences)))
+        resamples = resamples[np.ptp(resamples, axis=1) > 0]
+        ranges = np.quantile(factors(first[resamples], differences[resamples]), (0.025, 0.975), axis=1).T
+        gains = [f"{x:.1f} ({a:.1f} to {b:.1f})" for x, (a, b) in zip(factors(first, differences), ranges, strict=True)]
+        if title == next(iter(endpoints)):
             gains = ["1", "1"]
-        accuracy = end.accuracy.loc[both.index, list(VARIANTS)]
-        label = words
-        if len(own) < len(last):
-            label += f", {len(own)} seeds"
+        accuracy = endpoint.accuracy.loc[both.index, list(VARIANTS)]
+        label = title
+        if len(differences) < len(last):
+            label += f", {len(differences)} seeds"
         cells = [
             label,
             ", ".join(f"{mean:.3f}" for mean in accuracy.mean()),
             ", ".join(f"{sd:.4f}" for sd in accuracy.std()),
-            f"{own.std(ddof=1):.4f}",
-            f"{own.mean() / own.std(ddof=1) * len(own) ** 0.5:.1f}",
+            f"{differences.std(ddof=1):.4f}",
+            f"{differences.mean() / differences.std(ddof=1) * len(differences) ** 0.5:.1f}",
             *gains,
-            f"{end.extra_time:.0%}",
+            f"{endpoint.extra_time:.0%}",
         ]
         rows.append(cells)
     yield from TextTable([*head, "Extra time"], rows).markdown().splitlines()
@@ -202,14 +211,14 @@ def main() -> None:
     parser.add_argument("--file", type=Path, default=MEASURED)
     parser.add_argument("--sweep", help="a sweep or an archive with the variants grpo and raftpp")
     parser.add_argument("--runs-dir", type=Path, default=Path("runs"))
-    given = parser.parse_args()
-    if given.measure:
-        measure(given.measure, given.file, given.runs_dir / ".bases")
-    if given.sweep:
-        found = ends_of_sweep(*open_sources([given.sweep], given.runs_dir, metric_keys=ALL_KEYS))
+    args = parser.parse_args()
+    if args.measure:
+        measure(args.measure, args.file, args.runs_dir / ".bases")
+    if args.sweep:
+        endpoints = ends_of_sweep(*open_sources([args.sweep], args.runs_dir, metric_keys=ALL_KEYS))
     else:
-        found = ends(pd.read_csv(given.file))
-    print(*table(found), sep="\n")
+        endpoints = ends(pd.read_csv(args.file))
+    print(*table(endpoints), sep="\n")
 
 
 if __name__ == "__main__":

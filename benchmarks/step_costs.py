@@ -39,36 +39,36 @@ ROUNDS = 5
 PRODUCTS = ("aten::mm", "aten::addmm", "aten::bmm", "aten::baddbmm")
 
 
-def compared(ways: Mapping[str, Callable[[], object]]) -> str:
-    """A table of processor times, in rounds in which the ways alternate. Ratios are to the first way."""
-    seconds: dict[str, list[float]] = {name: [] for name in ways}
+def compared(functions: Mapping[str, Callable[[], object]]) -> str:
+    """A table of CPU times, from rounds in which the functions alternate. The first function is the baseline."""
+    seconds: dict[str, list[float]] = {name: [] for name in functions}
     for _ in range(ROUNDS + 1):
-        for name, way in ways.items():
+        for name, function in functions.items():
             start = time.process_time()
-            way()
+            function()
             seconds[name].append(time.process_time() - start)
     first = next(iter(seconds.values()))[1:]
     rows = [
-        [name, spread(own[1:], 3), spread([a / b for a, b in zip(first, own[1:], strict=True)])]
-        for name, own in seconds.items()
+        [name, spread(times[1:], 3), spread([a / b for a, b in zip(first, times[1:], strict=True)])]
+        for name, times in seconds.items()
     ]
     return table(["Way", "Seconds", "Times as fast as the first"], rows)
 
 
 def sending(responses: int = 4096) -> str:
-    draw, problem = random.Random(0), Problem("p", "question", "answer", "set", "level")
-    lengths = [draw.randint(200, 1200) for _ in range(responses)]
+    rng, problem = random.Random(0), Problem("p", "question", "answer", "set", "level")
+    lengths = [rng.randint(200, 1200) for _ in range(responses)]
     logprobs, entropies, references = ([torch.rand(length) for length in lengths] for _ in range(3))
     scores = Scores(logprobs, entropies, references)
     rollouts = [
-        Rollout(problem, 0, (1,) * 100, tuple(draw.choices(range(150_000), k=n)), "x" * 3 * n, "stop") for n in lengths
+        Rollout(problem, 0, (1,) * 100, tuple(rng.choices(range(150_000), k=n)), "x" * 3 * n, "stop") for n in lengths
     ]
     return "\n\n".join(
         f"{name}:\n\n"
         + compared(
             {
-                "pickle": lambda it=message: pickle.loads(pickle.dumps(it)),  # type: ignore[misc]
-                "minrl": lambda it=message: pickle.loads(serialize_message(it)),  # type: ignore[misc]
+                "pickle": lambda payload=message: pickle.loads(pickle.dumps(payload)),  # type: ignore[misc]
+                "minrl": lambda payload=message: pickle.loads(serialize_message(payload)),  # type: ignore[misc]
             }
         )
         for name, message in (("Scores", scores), ("Scores with their responses", (rollouts, scores)))
@@ -82,7 +82,7 @@ def plain_scores(logits: Tensor, targets: Tensor) -> tuple[Tensor, Tensor]:
 
 @torch.no_grad()
 def logits(tokens: int = 256, vocabulary: int = 151_936, width: int = 1024) -> str:
-    """With the head of Qwen3-0.6B. The compiler fuses the passes over the logits, and needs a C++ compiler."""
+    """Times scoring with the head of Qwen3-0.6B. `torch.compile` fuses the passes, and needs a C++ compiler."""
     states, head = torch.randn(tokens, width), torch.randn(vocabulary, width) / 16
     values = states @ head.T
     targets = torch.zeros(tokens, dtype=torch.long)
@@ -105,15 +105,17 @@ def logits(tokens: int = 256, vocabulary: int = 151_936, width: int = 1024) -> s
 def products() -> str:
     with tempfile.TemporaryDirectory() as folder:
         work = fixed_length(LONG, *LONG_WORK, updates=4, folder=Path(folder))
-        parts = build_components(configuration(work, "grpo"), Path(folder), LocalLauncher())
+        components = build_components(configuration(work, "grpo"), Path(folder), LocalLauncher())
         progress = TrialProgress()
-        plain = train_step(1, parts, progress, lambda _: None)["timing_s/step"]
+        step_s = train_step(1, components, progress, lambda _: None)["timing_s/step"]
         with torch.profiler.profile() as profile:
-            train_step(2, parts, progress, lambda _: None)
-    seconds = {each.key: each.self_cpu_time_total / 1e6 for each in profile.key_averages()}
+            train_step(2, components, progress, lambda _: None)
+    seconds = {event.key: event.self_cpu_time_total / 1e6 for event in profile.key_averages()}
     kinds = {"matrix products": PRODUCTS, "fused attention": tuple(name for name in seconds if "attention" in name)}
-    shares = {kind: sum(seconds.get(name, 0.0) for name in names) / plain for kind, names in kinds.items()}
-    return table(["Part", f"Share of a step of {plain:.1f} s"], [[kind, f"{it:.0%}"] for kind, it in shares.items()])
+    shares = {kind: sum(seconds.get(name, 0.0) for name in names) / step_s for kind, names in kinds.items()}
+    return table(
+        ["Part", f"Share of a step of {step_s:.1f} s"], [[kind, f"{share:.0%}"] for kind, share in shares.items()]
+    )
 
 
 def sweep(seeds: int = 6) -> str:
@@ -130,10 +132,10 @@ def sweep(seeds: int = 6) -> str:
             start = time.time()
             command = [sys.executable, "-P", "-m", "minrl", "sweep", "it.yaml"]
             subprocess.run(command, cwd=folder, env=environment(), check=True, stdout=subprocess.DEVNULL)
-            whole = time.time() - start
-            statuses = [TrialRecord(each).status() for each in Path(folder, "runs", name).glob("grpo-*")]
-            own = sum(each.updated_at - each.started_at for each in statuses if each)
-            rows.append([str(trials), f"{whole:.0f}", f"{own:.0f}", f"{whole - own:.0f}"])
+            sweep_s = time.time() - start
+            statuses = [TrialRecord(path).status() for path in Path(folder, "runs", name).glob("grpo-*")]
+            trials_s = sum(status.updated_at - status.started_at for status in statuses if status)
+            rows.append([str(trials), f"{sweep_s:.0f}", f"{trials_s:.0f}", f"{sweep_s - trials_s:.0f}"])
     return table(["Trials", "Sweep, s", "Its trials, s", "Overhead, s"], rows)
 
 
@@ -141,11 +143,11 @@ def main() -> None:
     parts: dict[str, Callable[[], str]] = {"sending": sending, "logits": logits, "products": products, "sweep": sweep}
     parser = argparse.ArgumentParser(description=__doc__, formatter_class=argparse.RawDescriptionHelpFormatter)
     parser.add_argument("parts", nargs="*", metavar="PART", help=", ".join(parts))
-    named = parser.parse_args().parts or list(parts)
-    if unknown := set(named) - parts.keys():
+    selected = parser.parse_args().parts or list(parts)
+    if unknown := set(selected) - parts.keys():
         parser.error(f"unknown part: {', '.join(sorted(unknown))}")
     torch.set_num_threads(int(os.environ.get("OMP_NUM_THREADS", 1)))
-    for name in named:
+    for name in selected:
         print(f"## {name}\n\n{parts[name]()}\n", flush=True)
 
 

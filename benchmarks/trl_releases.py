@@ -23,7 +23,10 @@ REPORTS = "https://github.com/huggingface/trl/issues"
 
 @dataclass(frozen=True)
 class Case:
-    """since: the first release with these settings. report: the number of a bug's report, which concerns `part`."""
+    """Settings of TRL to audit.
+
+    since: the first release with these settings. report: the number of a bug's report, which concerns `part`.
+    """
 
     name: str
     since: str
@@ -49,15 +52,15 @@ def finding(case: Case, audit: Audit) -> str | None:
     """What the audit shows of a reported bug; None if the release does not have it."""
     if audit.unexplained:
         return f"{case.name}: not explained ({', '.join(audit.unexplained)})"
-    words = str(audit.parts[case.part])
+    description = str(audit.parts[case.part])
     is_sound = {
-        "scale": words == "1",
-        "average": "counting" not in words,
-        "KL loss": "response's ratio" not in words,
+        "scale": description == "1",
+        "average": "counting" not in description,
+        "KL loss": "response's ratio" not in description,
     }
-    if is_sound.get(case.part, words == SOUND_DESCRIPTIONS.get(case.part)):
+    if is_sound.get(case.part, description == SOUND_DESCRIPTIONS.get(case.part)):
         return None
-    return f'{case.name}: {case.part} "{words}" ([report]({REPORTS}/{case.report}))'
+    return f'{case.name}: {case.part} "{description}" ([report]({REPORTS}/{case.report}))'
 
 
 def row(release: str) -> list[str]:

@@ -51,7 +51,9 @@ def four(rng: np.random.Generator, seeds: int) -> Curves:
 def skewed(mean: float) -> Draw:
     """KL whose logarithm varies by 0.8 in one variant, and by 0.2 in the other. mean: of the first logarithm."""
     logs = {"a": (mean, 0.8), "b": (0.0, 0.2)}
-    return lambda rng, seeds: {name: np.exp(rng.normal(*it, (seeds, 1))) * STEPS / 500 for name, it in logs.items()}
+    return lambda rng, seeds: {
+        name: np.exp(rng.normal(*mean_and_sd, (seeds, 1))) * STEPS / 500 for name, mean_and_sd in logs.items()
+    }
 
 
 def thirty_problems(evaluations: int, chances: Sequence[float]) -> Draw:
@@ -63,12 +65,12 @@ def thirty_problems(evaluations: int, chances: Sequence[float]) -> Draw:
     return draw
 
 
-def collapsing(of: float, against: float, draw: Draw) -> Draw:
+def collapsing(variant_chance: float, baseline_chance: float, draw: Draw) -> Draw:
     """With these chances, a run of each side solves nothing in its last three evaluations."""
 
     def with_collapses(rng: np.random.Generator, seeds: int) -> Curves:
         curves = draw(rng, seeds)
-        for side, chance in zip(curves.values(), (of, against), strict=True):
+        for side, chance in zip(curves.values(), (variant_chance, baseline_chance), strict=True):
             side[rng.random(seeds) < chance, -3:] = 0.0
         return curves
 
@@ -82,18 +84,21 @@ def one_collapse(rng: np.random.Generator, seeds: int) -> Curves:
 
 
 def star(metric: str) -> Event:
-    """The first half of the variants against the second."""
-    return lambda runs, it: runs.difference(tuple(it[: len(it) // 2]), tuple(it[len(it) // 2 :]), metric).p < ALPHA
+    """The event that the first half of the variants differs significantly from the second half."""
+    return lambda runs, variants: (
+        runs.difference(tuple(variants[: len(variants) // 2]), tuple(variants[len(variants) // 2 :]), metric).p < ALPHA
+    )
 
 
 def excludes_0(runs: Comparisons, variants: list[str]) -> bool:
-    found = runs.difference(variants[0], variants[1], "kl")
-    return found.low * found.high > 0
+    difference = runs.difference(variants[0], variants[1], "kl")
+    return difference.low * difference.high > 0
 
 
 def gate(answer: GateOutcome) -> Event:
-    return lambda runs, it: (
-        evaluate_requirements(runs, it[0], it[1], [Requirement("accuracy", True, -MARGIN)])[0].answer is answer
+    return lambda runs, variants: (
+        evaluate_requirements(runs, variants[0], variants[1], [Requirement("accuracy", True, -MARGIN)])[0].answer
+        is answer
     )
 
 
@@ -138,9 +143,12 @@ ROWS: Mapping[str, tuple[Draw, str, Event]] = {
 
 
 def events(row: str, rng: np.random.Generator, seeds: int) -> list[bool]:
-    """For `BATCH` studies, which are read together because that is faster. No pair depends on other runs."""
+    """Whether the row's event occurs in each of `BATCH` studies.
+
+    The studies are read together because that is faster. No pair depends on other runs.
+    """
     draw, metric, event = ROWS[row]
-    studies = [{f"{name}{at}": curves for name, curves in draw(rng, seeds).items()} for at in range(BATCH)]
+    studies = [{f"{name}{index}": curves for name, curves in draw(rng, seeds).items()} for index in range(BATCH)]
     cells = [
         StudyCell(LoggedRun(name, "", {}, {metric: (10 * np.arange(1, len(curve) + 1), curve)}), name, seed, {})
         for study in studies

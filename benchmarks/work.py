@@ -96,7 +96,7 @@ def with_random_verdicts(groups: list[Group]) -> list[Group]:
 
 
 def forward(rollouts: Iterable[Rollout], config: TrialConfig) -> int:
-    """One forward pass. A prompt counts once for all of its responses, and the last token predicts nothing."""
+    """The FLOPs of one forward pass. A prompt counts once for its responses, and the last token predicts nothing."""
     rollouts = list(rollouts)
     prompts = sum(map(len, {rollout.prompt_ids for rollout in rollouts}))
     predicted = sum(len(rollout.response_ids) for rollout in rollouts)
@@ -106,13 +106,16 @@ def forward(rollouts: Iterable[Rollout], config: TrialConfig) -> int:
 
 
 def needed_for_updates(batches: Sequence[MiniBatch], config: TrialConfig) -> int:
-    """For each response with a gradient: forward, backward, the reference for KL, and the old policy for ratios."""
+    """The FLOPs that the updates need.
+
+    Each response with a gradient needs forward, backward, the reference for KL, and the old policy for ratios.
+    """
     algorithm = config.algorithm
     total = 0
     for number, mini in enumerate(batches):
-        learning = [sample.rollout for sample in mini.samples if sample.advantage or algorithm.kl_loss_coef]
-        policy = forward(learning, config)
-        base = forward(learning, with_settings(config, {"model.lora_rank": 0}))
+        trained_rollouts = [sample.rollout for sample in mini.samples if sample.advantage or algorithm.kl_loss_coef]
+        policy = forward(trained_rollouts, config)
+        base = forward(trained_rollouts, with_settings(config, {"model.lora_rank": 0}))
         weight_gradients = policy - base if config.model.lora_rank else policy
         total += 2 * policy + weight_gradients
         if algorithm.kl_loss_coef:
@@ -123,10 +126,10 @@ def needed_for_updates(batches: Sequence[MiniBatch], config: TrialConfig) -> int
 
 
 def needed_for_sampling(groups: Sequence[Group], config: TrialConfig) -> int:
-    """The batch. Dynamic sampling needs all groups up to the one that fills it."""
+    """The FLOPs needed to sample the batch. Dynamic sampling needs all groups up to the one that fills it."""
     size = config.rollout.prompts_per_step
     if config.algorithm.rejected is Rejected.resample:
-        size = [place for place, group in enumerate(groups) if group.mixed][size - 1] + 1
+        size = [index for index, group in enumerate(groups) if group.mixed][size - 1] + 1
     return forward((rollout for group in groups[:size] for rollout in group.rollouts), config)
 
 
@@ -155,7 +158,7 @@ class Meter:
 
 
 class _NoModules:
-    """torch's tracker of modules adds hooks that disturb those of ZeRO-3."""
+    """Replaces torch's module tracker, whose hooks disturb those of ZeRO-3."""
 
     parents = frozenset(["Global"])
 
@@ -181,54 +184,54 @@ class Counted:
     calls: int = 0
 
 
-def count(parts: TrialComponents, config: TrialConfig, meter: Meter, steps: int = STEPS) -> Counted:
+def count(components: TrialComponents, config: TrialConfig, meter: Meter, steps: int = STEPS) -> Counted:
     """The totals of `steps` steps with the settings of `config`. Of several steps, the first does not count."""
     calls: list[list[Group]] = []
     batches: list[MiniBatch] = []
-    engine = cast(Any, parts.engine)
+    engine = cast(Any, components.engine)
     update = engine.update
 
     def regrade(groups: list[Group]) -> list[Group]:
         calls.append(with_random_verdicts(groups))
         return calls[-1]
 
-    def recorded(mini: MiniBatch, *others: Any) -> Any:
+    def recording_update(mini: MiniBatch, *others: Any) -> Any:
         batches.append(mini)
         return update(mini, *others)
 
-    engine.update = recorded
-    counted, progress = Counted(), TrialProgress()
+    engine.update = recording_update
+    totals, progress = Counted(), TrialProgress()
     for number in range(1, steps + 1):
         calls.clear()
         batches.clear()
-        train_step(number, replace(parts, config=config, regrade=regrade), progress, lambda doing: None)
+        train_step(number, replace(components, config=config, regrade=regrade), progress, lambda phase: None)
         in_engine = meter.take() if config.engine.ranks == 1 else sum(engine._controller.call("shard.meter.take"))
         groups = [group for call in calls for group in call]
         if number > 1 or steps == 1:
-            counted.spent += in_engine + forward((rollout for group in groups for rollout in group.rollouts), config)
-            counted.needed += needed_for_updates(batches, config) + needed_for_sampling(groups, config)
-            counted.calls += len(calls)
+            totals.spent += in_engine + forward((rollout for group in groups for rollout in group.rollouts), config)
+            totals.needed += needed_for_updates(batches, config) + needed_for_sampling(groups, config)
+            totals.calls += len(calls)
     engine.update = update
-    return counted
+    return totals
 
 
 def print_operations(setup: str, bases: Path) -> None:
     settings = [*SETTINGS, *SETUPS[setup]]
     config = compose(settings)
-    parts = build_components(config, ensure_base_model(config, bases), _MeteredLauncher())
+    components = build_components(config, ensure_base_model(config, bases), _MeteredLauncher())
     meter = Meter()
     if config.engine.ranks == 1:
-        meter.watch(parts.engine)
+        meter.watch(components.engine)
     print(f"\n| {setup} | By default | With the savings | Calls of the sampler |\n|---|---|---|---|")
     try:
-        for name, own in METHODS.items():
-            plain = count(parts, compose([*settings, *own]), meter)
-            saving = count(parts, compose([*settings, *own, *SAVINGS]), meter)
-            ratios = " | ".join(f"{each.spent / each.needed:.2f}" for each in (plain, saving))
-            calls = " and ".join(f"{each.calls / (STEPS - 1):g}" for each in (plain, saving))
+        for name, overrides in METHODS.items():
+            plain = count(components, compose([*settings, *overrides]), meter)
+            saving = count(components, compose([*settings, *overrides, *SAVINGS]), meter)
+            ratios = " | ".join(f"{totals.spent / totals.needed:.2f}" for totals in (plain, saving))
+            calls = " and ".join(f"{totals.calls / (STEPS - 1):g}" for totals in (plain, saving))
             print(f"| {name} | {ratios} | {calls} |", flush=True)
     finally:
-        close_components(parts)
+        close_components(components)
 
 
 class _WithoutModels:
@@ -327,9 +330,9 @@ def count_shrunk_step(config: TrialConfig) -> float:
     meter.watch(engine)
     problems = [Problem(str(number), "", "", "set", "level") for number in range(PROBLEMS)]
     sampler = cast(Any, _RandomSampler(config))
-    parts = TrialComponents(config, sampler, ProblemOrder(problems, PROBLEMS, config.seed), sampler, engine)
-    counted = count(parts, config, meter, steps=1)
-    return counted.spent / counted.needed
+    components = TrialComponents(config, sampler, ProblemOrder(problems, PROBLEMS, config.seed), sampler, engine)
+    totals = count(components, config, meter, steps=1)
+    return totals.spent / totals.needed
 
 
 def print_scales(scales: Sequence[str], settings: Sequence[str]) -> None:
@@ -345,10 +348,10 @@ def host_seconds(*settings: str) -> float:
     problems = [Problem(str(number), "", "", "set", "level") for number in range(100_000)]
     order = ProblemOrder(problems, config.rollout.prompts_per_step, config.seed)
     stand_in = cast(Any, _WithoutModels())
-    parts = TrialComponents(config, stand_in, order, stand_in, stand_in, regrade=with_random_verdicts)
+    components = TrialComponents(config, stand_in, order, stand_in, stand_in, regrade=with_random_verdicts)
     start = time.process_time()
     for number in range(1, STEPS + 1):
-        train_step(number, parts, TrialProgress(), lambda doing: None)
+        train_step(number, components, TrialProgress(), lambda phase: None)
     return (time.process_time() - start) / STEPS
 
 

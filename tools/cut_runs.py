@@ -19,45 +19,47 @@ from pathlib import Path
 OF_A_RUN = ("metrics", "latest_metrics", "params", "tags")  # tables by run_uuid
 
 
-def cut(folder: Path, archive: Path, kept: set[str]) -> None:
+def cut(folder: Path, archive: Path, kept_trials: set[str]) -> None:
     with tempfile.TemporaryDirectory() as temporary:
         sample = Path(temporary) / "sample"
         shutil.copytree(folder, sample)
         runs = sample / "runs"
         for status in runs.glob("*/*/status.json"):
             trial = status.parent
-            if str(trial.relative_to(runs)) not in kept:
+            if str(trial.relative_to(runs)) not in kept_trials:
                 shutil.rmtree(trial)
             else:
                 checkpoints = sorted(trial.glob("checkpoints/step_*"), key=lambda path: int(path.name.split("_")[1]))
                 for older in checkpoints[:-1]:
                     shutil.rmtree(older)
-        there = _cut_store(runs / "mlflow.db", {(trial.split("/")[0], trial.rpartition("-")[2]) for trial in kept})
+        run_ids = _cut_store(
+            runs / "mlflow.db", {(trial.split("/")[0], trial.rpartition("-")[2]) for trial in kept_trials}
+        )
         for artifacts in (runs / "mlartifacts").iterdir():
-            if artifacts.name not in there:
+            if artifacts.name not in run_ids:
                 shutil.rmtree(artifacts)
-        with tarfile.open(archive, "w:xz", preset=9) as written:
-            written.add(sample, ".", filter=_anybodys)
+        with tarfile.open(archive, "w:xz", preset=9) as tar:
+            tar.add(sample, ".", filter=_anybodys)
 
 
 def _cut_store(file: Path, trials: set[tuple[str, str]]) -> set[str]:
-    """Leaves the runs of these trials (sweep, first 8 digits of the id) and those of their sweeps; returns run ids."""
+    """Keeps only the runs of sweeps and of these trials (sweep, first 8 digits of the id). Returns their ids."""
     with closing(sqlite3.connect(file)) as store, store:
         tags = store.execute("SELECT run_uuid, key, value FROM tags WHERE key LIKE 'minrl.%'").fetchall()
-        of_run: dict[str, dict[str, str]] = {}
+        tags_by_run: dict[str, dict[str, str]] = {}
         for run, key, value in tags:
-            of_run.setdefault(run, {})[key] = value
-        kept = {
+            tags_by_run.setdefault(run, {})[key] = value
+        run_ids = {
             run
-            for run, found in of_run.items()
-            if found["minrl.kind"] == "sweep" or (found["minrl.sweep"], found["minrl.trial_id"][:8]) in trials
+            for run, run_tags in tags_by_run.items()
+            if run_tags["minrl.kind"] == "sweep" or (run_tags["minrl.sweep"], run_tags["minrl.trial_id"][:8]) in trials
         }
-        places = ", ".join("?" * len(kept))
+        placeholders = ", ".join("?" * len(run_ids))
         for table in (*OF_A_RUN, "runs"):
-            store.execute(f"DELETE FROM {table} WHERE run_uuid NOT IN ({places})", sorted(kept))
+            store.execute(f"DELETE FROM {table} WHERE run_uuid NOT IN ({placeholders})", sorted(run_ids))
     with closing(sqlite3.connect(file)) as store:
         store.execute("VACUUM")
-    return kept
+    return run_ids
 
 
 def _anybodys(member: tarfile.TarInfo) -> tarfile.TarInfo:

@@ -98,10 +98,10 @@ def _find_small_disks(venv: Path) -> Iterator[MachineFinding]:
     """uv links the files of its cache into the environment if both are on one disk, and otherwise copies them."""
     caches = os.environ.get("XDG_CACHE_HOME") or os.path.expanduser("~/.cache")
     cache = Path(os.environ.get("UV_CACHE_DIR") or Path(caches, "uv"))
-    places = {"GPU_VENV and UV_CACHE_DIR": venv}
+    folders = {"GPU_VENV and UV_CACHE_DIR": venv}
     if not machine_check.is_same_disk(venv, cache):
-        places = {"GPU_VENV": venv, "UV_CACHE_DIR": cache}
-    for variables, folder in places.items():
+        folders = {"GPU_VENV": venv, "UV_CACHE_DIR": cache}
+    for variables, folder in folders.items():
         free = machine_check.read_free_bytes(folder)
         if free < ENVIRONMENT_BYTES:
             yield MachineFinding(

@@ -46,11 +46,11 @@ def find_build_problems(requirement: str) -> Iterator[MachineFinding]:
     if requirement.endswith(".whl"):
         return
     yield from find_compiler_problems(cxx_for="flash-attn", headers_for="flash-attn")
-    needed, found = torch.version.cuda, _read_nvcc_version()
-    if needed and (found is None or found.split(".")[0] != needed.split(".")[0]):
+    needed, installed = torch.version.cuda, _read_nvcc_version()
+    if needed and (installed is None or installed.split(".")[0] != needed.split(".")[0]):
         yield MachineFinding(
             "nvcc",
-            f"flash-attn needs nvcc of CUDA {needed}, and this machine has {found or 'none'}: install that CUDA "
+            f"flash-attn needs nvcc of CUDA {needed}, and this machine has {installed or 'none'}: install that CUDA "
             "toolkit, and set CUDA_HOME to its folder",
         )
 
@@ -74,9 +74,9 @@ def choose_build_variables() -> dict[str, str]:
 def build_tested_wheel(requirement: str, folder: Path, variables: Mapping[str, str]) -> Path:
     """Writes only to `folder`. Raises `MachineError` if a step fails."""
 
-    def run_step(name: str, *command: str | Path, **added: str) -> None:
+    def run_step(name: str, *command: str | Path, **extra_env: str) -> None:
         print(f"{name} flash-attn", flush=True)
-        if subprocess.run(command, env={**variables, **added}).returncode:
+        if subprocess.run(command, env={**variables, **extra_env}).returncode:
             raise MachineError(f"{name} flash-attn failed: see the output above")
 
     # pip's cache may have a wheel that was built for another PyTorch.

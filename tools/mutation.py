@@ -128,7 +128,7 @@ class Mutant:
 
 
 def changes(node: Any) -> Iterator[ast.AST]:
-    """What may stand in the place of `node`."""
+    """Yields the mutated nodes that can replace `node`."""
     match node:
         case ast.Compare():
             for i, op in enumerate(node.ops):
@@ -148,7 +148,7 @@ def changes(node: Any) -> Iterator[ast.AST]:
         case ast.Call():
             for keyword in node.keywords:
                 if keyword.arg != "strict":
-                    yield _with(node, keywords=[each for each in node.keywords if each is not keyword])
+                    yield _with(node, keywords=[other for other in node.keywords if other is not keyword])
         case ast.Return(value=ast.expr() as value) if ast.unparse(value) != "None":
             yield ast.Return(ast.Constant(None))
         case ast.If(test=ast.Name("TYPE_CHECKING")):
@@ -173,71 +173,73 @@ def _with(node: ast.AST, **fields: Any) -> ast.AST:
 
 
 def mutate(tree: ast.Module, module: str) -> Iterator[Mutant]:
-    """Every change, one after the other: `tree` holds it until the next one is asked for."""
+    """Yields every mutant. It mutates `tree` in place, and undoes each change before the next one."""
     number = 0
 
-    def visit(node: ast.AST, function: str, shown: ast.AST | None) -> Iterator[Mutant]:
+    def visit(node: ast.AST, function: str, enclosing: ast.AST | None) -> Iterator[Mutant]:
         nonlocal number
         if isinstance(node, ast.FunctionDef | ast.ClassDef):
             function = f"{function}.{node.name}".removeprefix(".")
         for name, value in ast.iter_fields(node):
             if name in ("annotation", "returns", "decorator_list"):
                 continue
-            holder, places = (value, range(len(value))) if isinstance(value, list) else (vars(node), [name])
-            for place in places:
-                child = holder[place]
+            holder, keys = (value, range(len(value))) if isinstance(value, list) else (vars(node), [name])
+            for key in keys:
+                child = holder[key]
                 if not isinstance(child, ast.AST) or isinstance(child, ast.Assert | ast.JoinedStr):
                     continue
                 if isinstance(child, ast.keyword) and child.arg == "strict":
                     continue
-                context = shown if isinstance(child, SMALL) and shown is not None else None
+                context = enclosing if isinstance(child, SMALL) and enclosing is not None else None
                 for changed in changes(child):
                     before = ast.unparse(context or child)
-                    holder[place] = ast.fix_missing_locations(ast.copy_location(changed, child))
+                    holder[key] = ast.fix_missing_locations(ast.copy_location(changed, child))
                     after = ast.unparse(context or changed)
                     line = getattr(child, "lineno", 0)
                     yield Mutant(module, number, line, f"{function or 'module'}: {_difference(before, after)}")
-                    holder[place] = child
+                    holder[key] = child
                     number += 1
-                whole = isinstance(child, ast.expr | ast.Assign | ast.Return) and not isinstance(child, ast.UnaryOp)
-                yield from visit(child, function, child if whole else shown)
+                is_context = isinstance(child, ast.expr | ast.Assign | ast.Return) and not isinstance(
+                    child, ast.UnaryOp
+                )
+                yield from visit(child, function, child if is_context else enclosing)
 
     yield from visit(tree, "", None)
 
 
 def _difference(before: str, after: str, around: int = 30) -> str:
-    """Both on one line each, without what they share further away."""
-    least = min(len(before), len(after))
-    start = next((i for i in range(least) if before[i] != after[i]), least)
-    end = next((i for i in range(least - start) if before[-1 - i] != after[-1 - i]), least - start)
+    """Formats ``before -> after`` on one line, with about `around` characters of context."""
+    min_length = min(len(before), len(after))
+    start = next((i for i in range(min_length) if before[i] != after[i]), min_length)
+    end = next((i for i in range(min_length - start) if before[-1 - i] != after[-1 - i]), min_length - start)
     first, last = before.rfind(" ", 0, max(0, start - around)) + 1, max(0, end - around)
     return " -> ".join(" ".join(text[first : len(text) - last].split()) for text in (before, after))
 
 
 def run(module: str, folder: Path) -> int:
-    """pytest's exit code on the tests of a module: 0 where all pass, 1 where one fails, 2 where it has no import."""
+    """Returns pytest's exit code for a module's tests: 0 if all pass, 1 if one fails, 2 if an import fails."""
     options = ["-xq", "--tb=no", "--assert=plain", "-m", MARKS, "-p", "no:cacheprovider", "--basetemp", f"{folder}/tmp"]
     return next((code for file in TESTS[module] if (code := int(pytest.main([*options, file])))), 0)
 
 
 def forget() -> None:
-    """Has the next import read the project's modules anew, but for those that none of `TESTS` is imported by."""
+    """Removes the project's modules from `sys.modules`, except those that import none of `TESTS`."""
     for name in list(sys.modules):
         if name.partition(".")[0] in OURS and not name.startswith(KEPT):
             del sys.modules[name]
 
 
 def attempt(mutant: Mutant, seconds: float, folder: Path) -> str:
-    """What the tests of a changed module, run in a fork, come to: "survived", "killed", "import" or "time"."""
+    """Runs the mutant's tests in a fork. Returns "survived", "killed", "import" or "time"."""
     if not (child := os.fork()):
         try:
             resource.setrlimit(resource.RLIMIT_CPU, (int(seconds), int(seconds)))
             tree = ast.parse(Path(mutant.module).read_text())
-            next(each for each in mutate(tree, mutant.module) if each.number == mutant.number)
+            next(candidate for candidate in mutate(tree, mutant.module) if candidate.number == mutant.number)
             name = "minrl." + mutant.module.removesuffix(".py").replace("/", ".")
             code = compile(tree, mutant.module, "exec")
-            unchanged = SourceFileLoader.get_code
-            SourceFileLoader.get_code = lambda self, asked: code if asked == name else unchanged(self, asked)  # type: ignore
+            get_code = SourceFileLoader.get_code
+            SourceFileLoader.get_code = lambda self, fullname: code if fullname == name else get_code(self, fullname)  # type: ignore
             forget()
             os._exit(run(mutant.module, folder))
         finally:
@@ -253,19 +255,21 @@ def main() -> None:
     parser.add_argument("--sample", type=int, default=400)
     parser.add_argument("--seed", type=int, default=0)
     parser.add_argument("modules", nargs="*", metavar="MODULE[:LINE]")
-    asked = parser.parse_args()
-    begun = time.monotonic()
-    every = [mutant for module in TESTS for mutant in mutate(ast.parse(Path(module).read_text()), module)]
-    wanted = [m for m in every if not asked.modules or {m.module, f"{m.module}:{m.line}"} & set(asked.modules)]
-    chosen = sorted(random.Random(asked.seed).sample(wanted, min(asked.sample, len(wanted))), key=every.index)
+    args = parser.parse_args()
+    began_at = time.monotonic()
+    all_mutants = [mutant for module in TESTS for mutant in mutate(ast.parse(Path(module).read_text()), module)]
+    wanted = [m for m in all_mutants if not args.modules or {m.module, f"{m.module}:{m.line}"} & set(args.modules)]
+    sample = sorted(random.Random(args.seed).sample(wanted, min(args.sample, len(wanted))), key=all_mutants.index)
     reasons = yaml.safe_load(EQUIVALENT.read_text())  # module: reason: changes
-    known = {(module, text) for module, each in reasons.items() for texts in each.values() for text in texts}
+    equivalent = {
+        (module, text) for module, by_reason in reasons.items() for texts in by_reason.values() for text in texts
+    }
 
     out = os.fdopen(os.dup(1), "w", buffering=1)  # pytest's own output goes nowhere
     os.dup2(os.open(os.devnull, os.O_WRONLY), 1)
     counts: dict[str, Counter[str]] = defaultdict(Counter)
     with tempfile.TemporaryDirectory() as name:
-        for module, mutants in groupby(chosen, lambda mutant: mutant.module):
+        for module, mutants in groupby(sample, lambda mutant: mutant.module):
             start = time.process_time()
             if run(module, Path(name)):  # here, so that forks find torch, other libraries and presets loaded
                 sys.exit(f"without any change a test of {module} fails: python -m pytest {' '.join(TESTS[module])}")
@@ -274,7 +278,7 @@ def main() -> None:
             gc.freeze()
             for mutant in mutants:
                 result = attempt(mutant, limit, Path(name))
-                if result == "survived" and (module, mutant.text) in known:
+                if result == "survived" and (module, mutant.text) in equivalent:
                     result = "equivalent"
                 counts[module][result] += 1
                 if result in ("survived", "time"):
@@ -285,11 +289,11 @@ def main() -> None:
     print(
         f"\n{'module':36}{'mutants':>9}" + "".join(f"{name:>12}" for name in columns) + f"{'killed, %':>11}", file=out
     )
-    for module, found in counts.items():
-        share = 1 - found["survived"] / max(1, found.total() - found["equivalent"])
-        row = "".join(f"{found[name]:12}" for name in columns)
-        print(f"{module:36}{found.total():9}{row}{100 * share:11.1f}", file=out)
-    print(f"{len(chosen)} of {len(wanted)} changes, seed {asked.seed}, {time.monotonic() - begun:.0f} s", file=out)
+    for module, outcomes in counts.items():
+        share = 1 - outcomes["survived"] / max(1, outcomes.total() - outcomes["equivalent"])
+        row = "".join(f"{outcomes[name]:12}" for name in columns)
+        print(f"{module:36}{outcomes.total():9}{row}{100 * share:11.1f}", file=out)
+    print(f"{len(sample)} of {len(wanted)} changes, seed {args.seed}, {time.monotonic() - began_at:.0f} s", file=out)
 
 
 if __name__ == "__main__":

@@ -103,7 +103,7 @@ SCORES = "variant,seed,accuracy\n" + "".join(
 
 
 def build(folder: Path) -> Path:
-    """The wheel that the source distribution gives, which is the one that the checkout gives."""
+    """Builds the wheel from the source distribution, and checks that the checkout builds the same wheel."""
     run([*UV, "build", "--quiet", "--out-dir", folder / "from_sdist", ROOT])
     run([*UV, "build", "--quiet", "--wheel", "--out-dir", folder / "direct", ROOT])
     [wheel], [direct] = (sorted(Path(folder, name).glob("*.whl")) for name in ("from_sdist", "direct"))
@@ -113,12 +113,27 @@ def build(folder: Path) -> Path:
 
 def check_contents(wheel: Path) -> None:
     """The wheel has every file of the packages, and nothing else."""
-    there = {name for name in zipfile.ZipFile(wheel).namelist() if ".dist-info/" not in name}
-    listed = ["git", "-C", ROOT, "ls-files", "--cached", "--others", "--exclude-standard", "--", "minrl", *FOLDERS]
-    files = [name for name in run(listed).splitlines() if not name.startswith(LEFT_OUT) and (ROOT / name).is_file()]
-    wanted = {f"minrl/{name.removeprefix('minrl/')}".removeprefix("minrl/former/") for name in files}
-    wanted.add(BUNDLE)
-    expect(there == wanted, f"the wheel lacks {sorted(wanted - there)} and has {sorted(there - wanted)} too much")
+    actual = {name for name in zipfile.ZipFile(wheel).namelist() if ".dist-info/" not in name}
+    list_command = [
+        "git",
+        "-C",
+        ROOT,
+        "ls-files",
+        "--cached",
+        "--others",
+        "--exclude-standard",
+        "--",
+        "minrl",
+        *FOLDERS,
+    ]
+    files = [
+        name for name in run(list_command).splitlines() if not name.startswith(LEFT_OUT) and (ROOT / name).is_file()
+    ]
+    expected = {f"minrl/{name.removeprefix('minrl/')}".removeprefix("minrl/former/") for name in files}
+    expected.add(BUNDLE)
+    expect(
+        actual == expected, f"the wheel lacks {sorted(expected - actual)} and has {sorted(actual - expected)} too much"
+    )
     expect(wheel.stat().st_size < LARGEST, f"the wheel has {wheel.stat().st_size / 1e6:.0f} MB")
 
 
@@ -152,9 +167,9 @@ def check_starter_files(folder: Path) -> None:
     """`minrl init` writes all notebooks, the examples and the manual, and a notebook answers its question."""
     for name, source in (("notebooks", LEFT_OUT), ("examples", "examples")):
         minrl(folder, "init", name, shows=f"wrote {name}")
-        wanted = set(run(["git", "-C", ROOT / source, "ls-files"]).splitlines())
+        expected = set(run(["git", "-C", ROOT / source, "ls-files"]).splitlines())
         written = {str(file.relative_to(folder / name)) for file in (folder / name).rglob("*") if file.is_file()}
-        expect(written == wanted, f"minrl init {name} differs from the checkout in {sorted(written ^ wanted)}")
+        expect(written == expected, f"minrl init {name} differs from the checkout in {sorted(written ^ expected)}")
     minrl(folder, "init", "docs", shows="wrote docs")
     expect((folder / "docs" / "reference" / "settings.md").is_file(), "minrl init docs does not write the settings")
     cells = json.loads((folder / "notebooks" / "02_filtering.ipynb").read_text(encoding="utf-8"))["cells"]
@@ -176,7 +191,7 @@ def check_scripts(folder: Path, python: Path, **variables: str) -> None:
 
 
 def check_small(scratch: Path, full_wheel: Path, runs: Path) -> None:
-    """minrl-skinny has the same files, and works on results in a quarter of the space, without what only Linux has."""
+    """Checks that minrl-skinny has the same files, takes a quarter of the space, and needs no Linux-only API."""
     run([*UV, "build", "--quiet", "--wheel", "--out-dir", scratch / "skinny", ROOT / "skinny"])
     [wheel] = (scratch / "skinny").glob("*.whl")
     expect(checksums(wheel) == checksums(full_wheel), "minrl-skinny has other files than minrl")
@@ -187,35 +202,35 @@ def check_small(scratch: Path, full_wheel: Path, runs: Path) -> None:
     print(f"minrl-skinny takes {small:.0f} MB as uv installs it, and minrl {full:.0f} MB as make does, with bytecode.")
     expect(small < full / 4, "the small installation takes more than a quarter of the full one")
 
-    folder, hiding = scratch / "laptop", scratch / "hiding"
-    hiding.mkdir()
-    (hiding / "sitecustomize.py").write_text(WITHOUT_LINUX)
-    variables = {**ASCII, "PYTHONPATH": str(hiding)}
+    folder, site_dir = scratch / "laptop", scratch / "hiding"
+    site_dir.mkdir()
+    (site_dir / "sitecustomize.py").write_text(WITHOUT_LINUX)
+    variables = {**ASCII, "PYTHONPATH": str(site_dir)}
     shutil.copytree(runs, folder / "runs")
     (folder / "scores.csv").write_text(SCORES, encoding="utf-8")
-    there = partial(minrl, folder, python=python, **variables)
+    run_skinny = partial(minrl, folder, python=python, **variables)
     two_at_a_time(
         lambda: check_scripts(scratch / "small_scripts", python, **variables),
-        lambda: there("report", "word_problems.zip", shows=".html"),
-        lambda: there("compare", "scores.csv", "--against", "grpo", shows="größer"),
-        lambda: there("import", "scores.csv", "--name", "mine", shows="mine"),
-        lambda: there("compare", "small", "--against", "grpo", shows="raft"),
-        lambda: there("compare", "small", "--tracking-uri", f"sqlite:///{folder}/runs/mlflow.db", shows="raft"),
-        lambda: there("init", "notebooks", shows="jupyter lab"),
-        lambda: there("status", "small", shows="done"),
-        lambda: there("figures", "small", "--no-png", shows="index.html"),
-        lambda: there("export", "small", "copy.zip"),
-        lambda: there("claims", "tiny.zip", shows="on the toy task decide"),
-        lambda: there("literature", "tiny.zip", shows="literature.html"),
+        lambda: run_skinny("report", "word_problems.zip", shows=".html"),
+        lambda: run_skinny("compare", "scores.csv", "--against", "grpo", shows="größer"),
+        lambda: run_skinny("import", "scores.csv", "--name", "mine", shows="mine"),
+        lambda: run_skinny("compare", "small", "--against", "grpo", shows="raft"),
+        lambda: run_skinny("compare", "small", "--tracking-uri", f"sqlite:///{folder}/runs/mlflow.db", shows="raft"),
+        lambda: run_skinny("init", "notebooks", shows="jupyter lab"),
+        lambda: run_skinny("status", "small", shows="done"),
+        lambda: run_skinny("figures", "small", "--no-png", shows="index.html"),
+        lambda: run_skinny("export", "small", "copy.zip"),
+        lambda: run_skinny("claims", "tiny.zip", shows="on the toy task decide"),
+        lambda: run_skinny("literature", "tiny.zip", shows="literature.html"),
         lambda: check_dashboard([python.with_name("minrl"), "dashboard", "small"], folder, variables),
-        lambda: there("sweep", "--help", shows="--dry-run"),
+        lambda: run_skinny("sweep", "--help", shows="--dry-run"),
     )
 
     before = sorted(folder.rglob("*"))
     for arguments in (("report", "small", "--log"), ("status", "small", "--address", "auto"), ("train",), ("ui",)):
-        there(*arguments, shows="[full]", code=2)
-    there("init", "paper", shows="[full]", code=2)
-    advice = there("sweep", "quickstart", shows="[full]", code=2).partition(": uv ")[2]
+        run_skinny(*arguments, shows="[full]", code=2)
+    run_skinny("init", "paper", shows="[full]", code=2)
+    advice = run_skinny("sweep", "quickstart", shows="[full]", code=2).partition(": uv ")[2]
     expect(sorted(folder.rglob("*")) == before, "a command that needs the full installation has written a file")
     added = run([*UV, *shlex.split(advice), "--dry-run", *CONSTRAINTS])
     expect(all(f"+ {name}==" in added for name in ("torch", "ray", "mlflow")), f"uv {advice} would add:\n{added}")
@@ -231,7 +246,7 @@ def check_dashboard(command: list[str | Path], folder: Path, variables: dict[str
     options = {"cwd": folder, "env": environment(folder, variables), "encoding": "utf-8", "start_new_session": True}
     with subprocess.Popen(command, stdout=subprocess.PIPE, stderr=subprocess.STDOUT, **options) as server:
         try:
-            address = next((found[0] for line in server.stdout if (found := re.search(r"http://\S+", line))), "")
+            address = next((match[0] for line in server.stdout if (match := re.search(r"http://\S+", line))), "")
             expect(bool(address), "minrl dashboard prints no address")
             direct, page = urllib.request.build_opener(urllib.request.ProxyHandler({})), b""
             for _ in range(300):
@@ -246,7 +261,11 @@ def check_dashboard(command: list[str | Path], folder: Path, variables: dict[str
 
 
 def checksums(wheel: Path) -> dict[str, int]:
-    return {each.filename: each.CRC for each in zipfile.ZipFile(wheel).infolist() if ".dist-info/" not in each.filename}
+    return {
+        member.filename: member.CRC
+        for member in zipfile.ZipFile(wheel).infolist()
+        if ".dist-info/" not in member.filename
+    }
 
 
 def megabytes(folder: Path) -> float:
@@ -265,20 +284,20 @@ def check_git_url(folder: Path) -> None:
 
 
 def resolutions() -> dict[str, subprocess.Popen[str]]:
-    """For every supported version of Python: are there versions of all packages that go together? Installs nothing."""
+    """Starts processes that resolve all dependencies for each supported Python version. Installs nothing."""
     command = [*UV, "pip", "compile", "--quiet", "--python-platform", "x86_64-manylinux_2_31", "--only-binary", ":all:"]
     command += [part for name in SOURCES_ONLY for part in ("--no-binary", name)]
     extras = [part for name in TOGETHER for part in ("--extra", name)]
-    asked = {"all extras but gpu": [*CONSTRAINTS, *extras], "the extra gpu": ["--extra", "gpu"]}
+    options_by_label = {"all extras but gpu": [*CONSTRAINTS, *extras], "the extra gpu": ["--extra", "gpu"]}
     return {
-        f"{what}, Python {python}": subprocess.Popen(
+        f"{label}, Python {python}": subprocess.Popen(
             [*command, "--python-version", python, *options, str(ROOT / "pyproject.toml")],
             stdout=subprocess.DEVNULL,
             stderr=subprocess.PIPE,
             text=True,
         )
         for python in PYTHONS
-        for what, options in asked.items()
+        for label, options in options_by_label.items()
     }
 
 
@@ -286,40 +305,40 @@ def minrl(
     folder: Path, *arguments: str, shows: str = "", code: int = 0, python: Path = PYTHON, **variables: str
 ) -> str:
     """Runs the command that is installed for `python` in `folder`, and returns its output."""
-    begun = time.monotonic()
+    start = time.monotonic()
     output = run([python.with_name("minrl"), *arguments], code, cwd=folder, env=environment(folder, variables))
-    print(f"{time.monotonic() - begun:5.1f} s  minrl {' '.join(arguments[:3])}", flush=True)
+    print(f"{time.monotonic() - start:5.1f} s  minrl {' '.join(arguments[:3])}", flush=True)
     expect(shows in output, f"minrl {' '.join(arguments)} does not show {shows!r}:\n{output}")
     return output
 
 
 def environment(folder: Path, variables: dict[str, str]) -> dict[str, str]:
-    """Without the checkout, and without anything in the user's home."""
-    kept = {
+    """Environment variables that hide the checkout and the user's home folder."""
+    inherited = {
         name: value for name, value in os.environ.items() if not name.startswith(("MINRL_", "MLFLOW_", "PYTHONPATH"))
     }
     home = folder.with_name("home")
     home.mkdir(exist_ok=True)
-    kept["RAY_worker_niceness"] = "0"  # else trials wait for the commands that run next to them
-    return {**kept, "HOME": str(home), "NO_COLOR": "1", "COLUMNS": "200", **variables}
+    inherited["RAY_worker_niceness"] = "0"  # else trials wait for the commands that run next to them
+    return {**inherited, "HOME": str(home), "NO_COLOR": "1", "COLUMNS": "200", **variables}
 
 
 def two_at_a_time(*calls: Callable[[], object]) -> None:
     with ThreadPoolExecutor(2) as pool:
-        for done in [pool.submit(call) for call in calls]:
-            done.result()
+        for future in [pool.submit(call) for call in calls]:
+            future.result()
 
 
 def run(command: list[str | Path], code: int = 0, **options: object) -> str:
     words = list(map(str, command))
-    done = subprocess.run(words, stdout=subprocess.PIPE, stderr=subprocess.STDOUT, encoding="utf-8", **options)
-    expect(done.returncode == code, f"{' '.join(words)} ends with {done.returncode}:\n{done.stdout}")
-    return done.stdout
+    process = subprocess.run(words, stdout=subprocess.PIPE, stderr=subprocess.STDOUT, encoding="utf-8", **options)
+    expect(process.returncode == code, f"{' '.join(words)} ends with {process.returncode}:\n{process.stdout}")
+    return process.stdout
 
 
-def expect(true: bool, otherwise: str) -> None:
-    if not true:
-        sys.exit(f"error: {otherwise}")
+def expect(condition: bool, message: str) -> None:
+    if not condition:
+        sys.exit(f"error: {message}")
 
 
 def main() -> None:
@@ -334,9 +353,9 @@ def main() -> None:
         check_scripts(Path(scratch, "scripts"), PYTHON)
         check_small(Path(scratch), wheel, empty / "runs")
         check_git_url(empty)
-        for what, process in resolving.items():
-            _, why = process.communicate()
-            expect(process.returncode == 0, f"no versions go together for {what}:\n{why}")
+        for label, process in resolving.items():
+            _, stderr = process.communicate()
+            expect(process.returncode == 0, f"no versions go together for {label}:\n{stderr}")
     print("The package works.")
 
 

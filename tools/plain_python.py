@@ -54,7 +54,7 @@ def _is_sequence(node: ast.expr) -> bool:
 
 
 def _is_truth(node: ast.expr) -> bool:
-    """By its form or its name."""
+    """Whether the expression's syntax or name suggests a bool."""
     if isinstance(node, ast.Compare | ast.BoolOp):
         return True
     if isinstance(node, ast.UnaryOp):
@@ -77,8 +77,8 @@ def _is_empty_on_a_condition(items: ast.expr) -> bool:
 
 
 def main() -> None:
-    places = [Path(name).absolute() for name in sys.argv[1:]] or [ROOT / name for name in FOLDERS]
-    files = [file for place in places for file in (sorted(place.rglob("*.py")) if place.is_dir() else [place])]
+    paths = [Path(name).absolute() for name in sys.argv[1:]] or [ROOT / name for name in FOLDERS]
+    files = [file for path in paths for file in (sorted(path.rglob("*.py")) if path.is_dir() else [path])]
     lines = [
         f"{file.relative_to(ROOT)}:{line}: {advice}"
         for file in files

@@ -37,7 +37,7 @@ Times = dict[str, list[float]]  # name: seconds, once for each time it happened
 
 
 class Profile:
-    """What one pytest process measured, and, in the one that prints, what all did."""
+    """Collects the timings of one pytest process. The main process also receives those of its workers."""
 
     def __init__(self) -> None:
         self.measured: dict[str, Times] = {part: defaultdict(list) for part in ("tests", "fixtures", "processes")}
@@ -54,24 +54,24 @@ class Profile:
 
     def pytest_sessionstart(self) -> None:
         """Notes how long each process lives that a test starts and waits for."""
-        self._follow(subprocess.Popen)
-        self._follow(Command)
+        self._time_processes(subprocess.Popen)
+        self._time_processes(Command)
 
-    def _follow(self, kind: Any) -> None:
-        start, wait = kind.__init__, kind.wait
+    def _time_processes(self, process_class: Any) -> None:
+        start, wait = process_class.__init__, process_class.wait
         times = self.measured["processes"]
 
-        def started(process: Any, command: Any, *rest: Any, **options: Any) -> None:
+        def timed_init(process: Any, command: Any, *rest: Any, **options: Any) -> None:
             process.profile = (_named(command), perf_counter())
             start(process, command, *rest, **options)
 
-        def waited(process: Any, *rest: Any, **options: Any) -> int:
+        def timed_wait(process: Any, *rest: Any, **options: Any) -> int:
             code: int = wait(process, *rest, **options)
-            if noted := process.__dict__.pop("profile", None):
-                times[noted[0]].append(perf_counter() - noted[1])
+            if name_and_start := process.__dict__.pop("profile", None):
+                times[name_and_start[0]].append(perf_counter() - name_and_start[1])
             return code
 
-        kind.__init__, kind.wait = started, waited
+        process_class.__init__, process_class.wait = timed_init, timed_wait
 
     def pytest_sessionfinish(self, session: pytest.Session) -> None:
         if hasattr(session.config, "workeroutput"):
@@ -115,7 +115,7 @@ def _named(command: Any) -> str:
 
 
 def _import_seconds(package: str) -> float:
-    """In a new interpreter, with its files already read once."""
+    """The seconds that a new interpreter needs to import the package, with a warm file cache."""
     began = perf_counter()
     subprocess.run([sys.executable, "-c", f"import {package}"], check=True, capture_output=True)
     return perf_counter() - began

@@ -53,7 +53,7 @@ def _shrunk(output: Any) -> Any:
 
 
 def _small(picture: bytes) -> str:
-    """A PNG in base64 with a palette."""
+    """Reduces a PNG to a palette, and returns it in base64."""
     smaller = io.BytesIO()
     with Image.open(io.BytesIO(picture)) as image:
         image.convert("RGB").quantize(COLOURS).save(smaller, "PNG", optimize=True)

@@ -26,12 +26,14 @@ SHARE = 0.5  # share of the part's time for rounds; models and imports need the 
 
 
 def main() -> None:
-    given = arguments(__doc__)
-    kept = Kept(given.json)
-    peer = os.environ.get("MINRL_TRL_PYTHON") or (sys.executable if importlib.util.find_spec("trl") else None)
-    lacking = [name for name in NEEDS if importlib.util.find_spec(name) is None] + ([] if peer else ["trl"])
-    if peer is None or lacking:
-        print(f"{LEFT_OUT}not installed: {', '.join(lacking)}")
+    args = arguments(__doc__)
+    results = Kept(args.json)
+    trl_interpreter = os.environ.get("MINRL_TRL_PYTHON") or (
+        sys.executable if importlib.util.find_spec("trl") else None
+    )
+    missing = [name for name in NEEDS if importlib.util.find_spec(name) is None] + ([] if trl_interpreter else ["trl"])
+    if trl_interpreter is None or missing:
+        print(f"{LEFT_OUT}not installed: {', '.join(missing)}")
         return
     # Imported here, because this needs the packages that were just checked.
     from benchmarks.against_trl import PART, TRL, Case, measure
@@ -39,18 +41,18 @@ def main() -> None:
 
     with tempfile.TemporaryDirectory() as scratch:
         folder = Path(scratch)
-        random_model(TINY if given.tiny else SMOLLM2).save_pretrained(folder / "model")
+        random_model(TINY if args.tiny else SMOLLM2).save_pretrained(folder / "model")
         build_character_tokenizer().save_pretrained(folder / "model")
-        prompts, length = (2, 4) if given.tiny else (32, 128)
-        dtype = "bfloat16" if given.device == "cuda" else "float32"
+        prompts, length = (2, 4) if args.tiny else (32, 128)
+        dtype = "bfloat16" if args.device == "cuda" else "float32"
         sizes: dict[str, Any] = {"prompts": prompts, "n": 4, "length": length, "updates": 2}
         work = Work(
-            str(folder / "model"), "benchmarks.peer.work:Coin", **sizes, lr=1e-6, dtype=dtype, device=given.device
+            str(folder / "model"), "benchmarks.peer.work:Coin", **sizes, lr=1e-6, dtype=dtype, device=args.device
         )
         csv = folder / "rounds.csv"
         try:
-            seconds = 1.0 if given.tiny else SHARE * given.seconds
-            measure(Case("smollm2", work, fixed=True), Path(peer), seconds, folder, Writer(csv, PART))
+            seconds = 1.0 if args.tiny else SHARE * args.seconds
+            measure(Case("smollm2", work, fixed=True), Path(trl_interpreter), seconds, folder, Writer(csv, PART))
         finally:
             rows = read(csv)
             ours, theirs = (
@@ -58,19 +60,19 @@ def main() -> None:
                 for side in ("grpo", TRL)
             )
             if ours[WALL] and theirs[WALL]:
-                keep(kept, ours, theirs)
+                keep(results, ours, theirs)
 
 
-def keep(kept: Kept, ours: dict[str, dict[int, float]], theirs: dict[str, dict[int, float]]) -> None:
+def keep(results: Kept, ours: dict[str, dict[int, float]], theirs: dict[str, dict[int, float]]) -> None:
     """Stores the results. Both arguments contain the values by quantity and round."""
     for quantity in (WALL, *PHASES):
         name = "a step" if quantity == WALL else quantity
-        kept.add(f"{name}, ours", median(ours[quantity].values()), "s")
-        kept.add(f"{name}, TRL's", median(theirs[quantity].values()), "s")
-    found = summary(ratios(theirs[WALL], ours[WALL]))
-    kept.add("TRL / ours", found.middle, f"{found.low:.2f} to {found.high:.2f}, {found.count} rounds")
-    kept.add("peak memory, ours", max(ours[PEAK].values()) / 1024, "GiB")
-    kept.add("peak memory, TRL's", max(theirs[PEAK].values()) / 1024, "GiB")
+        results.add(f"{name}, ours", median(ours[quantity].values()), "s")
+        results.add(f"{name}, TRL's", median(theirs[quantity].values()), "s")
+    ratio = summary(ratios(theirs[WALL], ours[WALL]))
+    results.add("TRL / ours", ratio.middle, f"{ratio.low:.2f} to {ratio.high:.2f}, {ratio.count} rounds")
+    results.add("peak memory, ours", max(ours[PEAK].values()) / 1024, "GiB")
+    results.add("peak memory, TRL's", max(theirs[PEAK].values()) / 1024, "GiB")
 
 
 if __name__ == "__main__":

@@ -27,15 +27,15 @@ class Kept:
         self._file = file
         self._rows: list[tuple[str, float | str, str]] = []
 
-    def add(self, what: str, value: float | str, unit: str = "") -> None:
-        self._rows.append((what, value, unit))
+    def add(self, quantity: str, value: float | str, unit: str = "") -> None:
+        self._rows.append((quantity, value, unit))
         self._file.write_text(json.dumps(self._rows, indent=1) + "\n")
-        print(f"{what}: {value if isinstance(value, str) else f'{value:.4g}'} {unit}".rstrip(), flush=True)
+        print(f"{quantity}: {value if isinstance(value, str) else f'{value:.4g}'} {unit}".rstrip(), flush=True)
 
 
-def arguments(told: str | None) -> argparse.Namespace:
+def arguments(description: str | None) -> argparse.Namespace:
     """The arguments of every part: device, json, seconds and tiny."""
-    parser = argparse.ArgumentParser(description=told)
+    parser = argparse.ArgumentParser(description=description)
     parser.add_argument("--device", choices=["cuda", "cpu"], default="cuda")
     parser.add_argument("--json", type=Path, required=True)
     parser.add_argument("--seconds", type=float, default=60, help="what the part may take, of its runner")
@@ -51,18 +51,18 @@ def synchronize(device: str) -> None:
 def seconds_of(work: Callable[[], T], device: str) -> tuple[float, T]:
     """The wall time until the device has finished, and the result of `work`."""
     synchronize(device)
-    begun = time.perf_counter()
-    answer = work()
+    start = time.perf_counter()
+    result = work()
     synchronize(device)
-    return time.perf_counter() - begun, answer
+    return time.perf_counter() - start, result
 
 
 def product_flops(device: str, side: int = 8192) -> float:
     """The operations per second of a large matrix product: bfloat16 on a GPU, float32 on a CPU. Median of five."""
     dtype, side = (torch.bfloat16, side) if device == "cuda" else (torch.float32, 512)
     a, b = (torch.randn(side, side, device=device, dtype=dtype) for _ in range(2))
-    taken = [seconds_of(lambda: a @ b, device)[0] for _ in range(7)]
-    return 2 * side**3 / median(taken[2:])
+    seconds = [seconds_of(lambda: a @ b, device)[0] for _ in range(7)]
+    return 2 * side**3 / median(seconds[2:])
 
 
 def published_flops(device: str) -> float | None:
@@ -70,9 +70,9 @@ def published_flops(device: str) -> float | None:
     if device != "cuda":
         return None
     name = torch.cuda.get_device_name().lower().replace(" ", "")
-    fitting = [key for key in ACCELERATORS if key.partition("-")[0] in name]
+    matches = [key for key in ACCELERATORS if key.partition("-")[0] in name]
     # The longest name, because an L40S is not an L4.
-    return ACCELERATORS[max(fitting, key=len)].tflops * 1e12 if fitting else None
+    return ACCELERATORS[max(matches, key=len)].tflops * 1e12 if matches else None
 
 
 def reset_peak(device: str) -> None:

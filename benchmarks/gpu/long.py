@@ -45,38 +45,38 @@ def attend(
 ) -> tuple[Tensor, None]:
     """Causal attention within boundaries, with the interface of flash-attn's wrapper: [1, H, N, d] to [1, N, H, d]."""
     if query.device.type != "cuda":  # torch has no kernel for this device, so compute one sequence at a time
-        ends = cu_seq_lens_q.tolist()
+        boundaries = cu_seq_lens_q.tolist()
         parts = [
             scaled_dot_product_attention(
                 query[:, :, a:b], key[:, :, a:b], value[:, :, a:b], is_causal=True, scale=scaling, enable_gqa=True
             )
-            for a, b in pairwise(ends)
+            for a, b in pairwise(boundaries)
         ]
         return torch.cat(parts, dim=2).transpose(1, 2), None
     # Imported here, because torch has it only since 2.10.
     from torch.nn.attention.varlen import varlen_attn
 
-    takes = inspect.signature(varlen_attn).parameters
-    if "enable_gqa" not in takes:  # before torch 2.12
-        key, value = (each.repeat_interleave(query.shape[1] // each.shape[1], 1) for each in (key, value))
-    usual: dict[str, Any] = {
-        **({"enable_gqa": True} if "enable_gqa" in takes else {}),
-        **({"window_size": (-1, 0)} if "window_size" in takes else {"is_causal": True}),
-        **({"scale": scaling} if "scale" in takes else {}),
+    supported = inspect.signature(varlen_attn).parameters
+    if "enable_gqa" not in supported:  # before torch 2.12
+        key, value = (tensor.repeat_interleave(query.shape[1] // tensor.shape[1], 1) for tensor in (key, value))
+    options: dict[str, Any] = {
+        **({"enable_gqa": True} if "enable_gqa" in supported else {}),
+        **({"window_size": (-1, 0)} if "window_size" in supported else {"is_causal": True}),
+        **({"scale": scaling} if "scale" in supported else {}),
     }
-    q, k, v = (each[0].transpose(0, 1).to(torch.bfloat16).contiguous() for each in (query, key, value))
-    ends32 = cu_seq_lens_q.to(torch.int32)
-    said: Any = varlen_attn(q, k, v, ends32, ends32, max_length_q, max_length_q, **usual)
-    return said[None].to(query.dtype), None
+    q, k, v = (tensor[0].transpose(0, 1).to(torch.bfloat16).contiguous() for tensor in (query, key, value))
+    cu_seqlens = cu_seq_lens_q.to(torch.int32)
+    output: Any = varlen_attn(q, k, v, cu_seqlens, cu_seqlens, max_length_q, max_length_q, **options)
+    return output[None].to(query.dtype), None
 
 
 AttentionInterface.register(VARLEN, attend)
 
 
-def lengths(count: int, longest: int) -> list[int]:
-    """Response lengths as in competition mathematics: log-normal around 600 of 3,072 tokens, scaled to `longest`."""
+def lengths(count: int, max_length: int) -> list[int]:
+    """Response lengths as in competition mathematics: log-normal around 600 of 3,072 tokens, scaled to `max_length`."""
     rng = random.Random(0)
-    return [max(1, min(longest, int(rng.lognormvariate(6.4, 0.7) * longest / 2048))) for _ in range(count)]
+    return [max(1, min(max_length, int(rng.lognormvariate(6.4, 0.7) * max_length / 2048))) for _ in range(count)]
 
 
 def timed(rig: Rig, groups: list[Group], device: str, rounds: int) -> tuple[float, float | None]:
@@ -84,38 +84,38 @@ def timed(rig: Rig, groups: list[Group], device: str, rounds: int) -> tuple[floa
     scores = rig.score(groups)
     rig.update(groups, scores)
     reset_peak(device)
-    taken = [seconds_of(lambda: rig.update(groups, scores), device)[0] for _ in range(rounds)]
-    return median(taken), peak_gib(device)
+    seconds = [seconds_of(lambda: rig.update(groups, scores), device)[0] for _ in range(rounds)]
+    return median(seconds), peak_gib(device)
 
 
 def main() -> None:
-    given = arguments(__doc__)
-    kept = Kept(given.json)
-    device, vocabulary = given.device, 500 if given.tiny else 150_000
-    shape, count, longest, prompt = (TINY, 4, 12, 3) if given.tiny else (QWEN_1_5B, RESPONSES, LONGEST, PROMPT)
-    rig = build(shape, device, longest, recompute=True, attention=VARLEN)
-    product, published = product_flops(device), published_flops(device)
-    kept.add("large matrix product", product / 1e12, "TFLOP/s")
-    works = {"mixed lengths": lengths(count, longest), f"all of {longest} tokens": [longest] * count}
-    for name, drawn in works.items():
-        groups, seconds = written(drawn, prompt, vocabulary, 4), {}
+    args = arguments(__doc__)
+    results = Kept(args.json)
+    device, vocabulary = args.device, 500 if args.tiny else 150_000
+    shape, count, max_length, prompt = (TINY, 4, 12, 3) if args.tiny else (QWEN_1_5B, RESPONSES, LONGEST, PROMPT)
+    rig = build(shape, device, max_length, recompute=True, attention=VARLEN)
+    matmul_flops, published = product_flops(device), published_flops(device)
+    results.add("large matrix product", matmul_flops / 1e12, "TFLOP/s")
+    workloads = {"mixed lengths": lengths(count, max_length), f"all of {max_length} tokens": [max_length] * count}
+    for name, response_lengths in workloads.items():
+        groups, seconds = written(response_lengths, prompt, vocabulary, 4), {}
         for attention, side in SIDES.items():
             for model in filter(None, (rig.engine.policy, rig.engine.reference)):
                 model.set_attn_implementation(attention)
-            seconds[attention], peak = timed(rig, groups, device, 1 if given.tiny else ROUNDS)
-            told = f"update, {name}, {side}"
-            kept.add(told, seconds[attention], "s")
-            reached = flops_of_update(rig.shape, groups) / seconds[attention]
-            kept.add(f"{told}, of the matrix product", reached / product)
+            seconds[attention], peak = timed(rig, groups, device, 1 if args.tiny else ROUNDS)
+            label = f"update, {name}, {side}"
+            results.add(label, seconds[attention], "s")
+            achieved_flops = flops_of_update(rig.shape, groups) / seconds[attention]
+            results.add(f"{label}, of the matrix product", achieved_flops / matmul_flops)
             if published is not None:
-                kept.add(f"{told}, of the published peak", reached / published)
+                results.add(f"{label}, of the published peak", achieved_flops / published)
             if peak is not None:
-                kept.add(f"{told}, peak memory", peak, "GiB")
-        kept.add(f"{name}: padded / packed", seconds[PADDED] / seconds[VARLEN])
-        kept.add(f"{name}: shared / packed", seconds[TREE_ATTENTION] / seconds[VARLEN])
-    taken_s, sampled = seconds_of(lambda: rig.sample(count // 4, 0), device)
+                results.add(f"{label}, peak memory", peak, "GiB")
+        results.add(f"{name}: padded / packed", seconds[PADDED] / seconds[VARLEN])
+        results.add(f"{name}: shared / packed", seconds[TREE_ATTENTION] / seconds[VARLEN])
+    sampling_s, sampled = seconds_of(lambda: rig.sample(count // 4, 0), device)
     tokens = sum(len(rollout.response_ids) for group in sampled for rollout in group.rollouts)
-    kept.add(f"sampling {count} responses of {longest} tokens", tokens / taken_s, "tokens/s")
+    results.add(f"sampling {count} responses of {max_length} tokens", tokens / sampling_s, "tokens/s")
 
 
 if __name__ == "__main__":

@@ -18,18 +18,18 @@ TOLD = 5
 
 
 def files() -> list[str]:
-    """The files with such tests. Collecting other files would import packages that these tests do not need."""
-    here = "tests/benchmarks"
-    found = [path for path in (ROOT / "tests").rglob("test_*.py") if MARK in path.read_text()]
-    return sorted(str(path.relative_to(ROOT)) for path in found if here not in str(path))
+    """The files with GPU tests. Collecting other files would import packages that these tests do not need."""
+    excluded_folder = "tests/benchmarks"
+    paths = [path for path in (ROOT / "tests").rglob("test_*.py") if MARK in path.read_text()]
+    return sorted(str(path.relative_to(ROOT)) for path in paths if excluded_folder not in str(path))
 
 
 def main() -> None:
-    given = arguments(__doc__)
+    args = arguments(__doc__)
     if importlib.util.find_spec("pytest") is None:
         print(f"{LEFT_OUT}pytest is not installed")
         return
-    kept = Kept(given.json)
+    results = Kept(args.json)
     with tempfile.TemporaryDirectory() as folder:
         report = Path(folder) / "report.xml"
         command = [sys.executable, "-m", "pytest", "-q", "-m", "gpu", f"--junitxml={report}", *files()]
@@ -38,13 +38,15 @@ def main() -> None:
         suite = ET.parse(report).getroot().find("testsuite")
     assert suite is not None
     tests, failures, errors, skipped = (int(suite.get(name, 0)) for name in ("tests", "failures", "errors", "skipped"))
-    kept.add("passed", tests - failures - errors - skipped, "tests")
-    kept.add("failed", failures, "tests")
-    kept.add("could not begin", errors, "tests")
-    kept.add("skipped", skipped, "tests")
-    bad = [(case.get("name", ""), case.find(kind)) for case in suite.iter("testcase") for kind in ("failure", "error")]
-    for name, found in [(name, found) for name, found in bad if found is not None][:TOLD]:
-        kept.add(name, (found.get("message") or "").splitlines()[0][:200])
+    results.add("passed", tests - failures - errors - skipped, "tests")
+    results.add("failed", failures, "tests")
+    results.add("could not begin", errors, "tests")
+    results.add("skipped", skipped, "tests")
+    failure_nodes = [
+        (case.get("name", ""), case.find(kind)) for case in suite.iter("testcase") for kind in ("failure", "error")
+    ]
+    for name, failure in [(name, failure) for name, failure in failure_nodes if failure is not None][:TOLD]:
+        results.add(name, (failure.get("message") or "").splitlines()[0][:200])
 
 
 if __name__ == "__main__":

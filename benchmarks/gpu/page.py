@@ -37,10 +37,14 @@ def text(folder: Path, on_card: bool) -> str:
     machine = read_machine(folder / "machine.json")
     outcomes = folder / "outcomes.json"
     if machine is None or not outcomes.is_file():
-        asked = "\n".join(f"- {title}" for title in TITLES.values())
-        return f"{HEAD}\n\n{NOTHING} Planned measurements:\n\n{asked}\n"
-    ended = json.loads(outcomes.read_text())
-    sections = [section(title, folder / f"{part}.json", ended[part]) for part, title in TITLES.items() if part in ended]
+        planned = "\n".join(f"- {title}" for title in TITLES.values())
+        return f"{HEAD}\n\n{NOTHING} Planned measurements:\n\n{planned}\n"
+    outcome_by_part = json.loads(outcomes.read_text())
+    sections = [
+        section(title, folder / f"{part}.json", outcome_by_part[part])
+        for part, title in TITLES.items()
+        if part in outcome_by_part
+    ]
     paragraphs = [HEAD]
     if not on_card:
         paragraphs.append(ON_A_CPU)
@@ -48,11 +52,11 @@ def text(folder: Path, on_card: bool) -> str:
     return "\n\n".join(paragraphs) + "\n"
 
 
-def section(title: str, kept: Path, outcome: dict[str, str]) -> str:
-    rows = json.loads(kept.read_text()) if kept.is_file() else []
+def section(title: str, results_file: Path, outcome: dict[str, str]) -> str:
+    rows = json.loads(results_file.read_text()) if results_file.is_file() else []
     table = TextTable(["what", "value", "unit"], [list(map(_plain, row)) for row in rows]).markdown() if rows else ""
-    told = "" if outcome["state"] == "ended" else f"{outcome['state'].capitalize()}: {outcome['said'] or 'no words'}."
-    return "\n\n".join(each for each in (f"## {title}", told, table) if each)
+    note = "" if outcome["state"] == "ended" else f"{outcome['state'].capitalize()}: {outcome['said'] or 'no words'}."
+    return "\n\n".join(paragraph for paragraph in (f"## {title}", note, table) if paragraph)
 
 
 def _plain(value: float | str) -> str:

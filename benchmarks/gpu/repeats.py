@@ -23,32 +23,32 @@ def step(device: str, tiny: bool) -> tuple[float, list[tuple[int, ...]], list[to
     shape, prompts, length = (TINY, 2, 4) if tiny else (SMOLLM2, 16, 64)
     rig = build(shape, device, length)
 
-    def once() -> list[tuple[int, ...]]:
+    def sample_and_update() -> list[tuple[int, ...]]:
         groups = rig.sample(prompts, 0)
         rig.update(groups, rig.score(groups))
         return [rollout.response_ids for group in groups for rollout in group.rollouts]
 
-    seconds, tokens = seconds_of(once, device)
+    seconds, tokens = seconds_of(sample_and_update, device)
     return seconds, tokens, fingerprint(rig.engine.policy)
 
 
 def main() -> None:
     os.environ.setdefault("CUBLAS_WORKSPACE_CONFIG", ":4096:8")  # must be set before cuBLAS starts
-    given = arguments(__doc__)
-    kept = Kept(given.json)
+    args = arguments(__doc__)
+    results = Kept(args.json)
     seconds = {}
-    step(given.device, given.tiny)  # warm-up
+    step(args.device, args.tiny)  # warm-up
     for name, deterministic in (("as it is", False), ("deterministic algorithms", True)):
         torch.use_deterministic_algorithms(deterministic, warn_only=True)  # as in a trial; the engine itself is strict
-        runs = [step(given.device, given.tiny) for _ in range(REPEATS)]
+        runs = [step(args.device, args.tiny) for _ in range(REPEATS)]
         seconds[name] = median(run[0] for run in runs)
         first = runs[0]
         same_tokens = all(run[1] == first[1] for run in runs[1:])
         same_weights = all(torch.equal(a, b) for run in runs[1:] for a, b in zip(run[2], first[2], strict=True))
-        kept.add(f"{name}: a step", seconds[name], "s")
-        kept.add(f"{name}: the same tokens {REPEATS} times", "yes" if same_tokens else "no")
-        kept.add(f"{name}: the same weights to the bit", "yes" if same_weights else "no")
-    kept.add("cost", seconds["deterministic algorithms"] / seconds["as it is"], "times the step as it is")
+        results.add(f"{name}: a step", seconds[name], "s")
+        results.add(f"{name}: the same tokens {REPEATS} times", "yes" if same_tokens else "no")
+        results.add(f"{name}: the same weights to the bit", "yes" if same_weights else "no")
+    results.add("cost", seconds["deterministic algorithms"] / seconds["as it is"], "times the step as it is")
 
 
 if __name__ == "__main__":

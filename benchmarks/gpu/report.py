@@ -58,39 +58,39 @@ def main() -> None:
     parser.add_argument("--wheels", type=Path, help="packages to carry along")
     parser.add_argument("--folder", type=Path, default=ROOT / "benchmarks" / "measured" / "gpu")
     parser.add_argument("--docs", type=Path, default=ROOT / "docs")
-    given = parser.parse_args()
-    if unknown := set(given.parts) - PARTS.keys():
+    args = parser.parse_args()
+    if unknown := set(args.parts) - PARTS.keys():
         parser.error(f"no such part: {', '.join(sorted(unknown))}")
-    cuda = device_name() if given.device == "cuda" else None
-    if given.device == "cuda" and cuda is None:
+    gpu_name = device_name() if args.device == "cuda" else None
+    if args.device == "cuda" and gpu_name is None:
         parser.error("no CUDA device here: --device cpu --tiny shows on a processor that the parts run")
-    given.folder.mkdir(parents=True, exist_ok=True)
-    given.docs.mkdir(parents=True, exist_ok=True)
-    with tempfile.TemporaryDirectory() as carried:
-        unpack(given.wheels, Path(carried))
-        this_machine(cuda).write(given.folder / "machine.json")
-        run_parts(given, carried)
+    args.folder.mkdir(parents=True, exist_ok=True)
+    args.docs.mkdir(parents=True, exist_ok=True)
+    with tempfile.TemporaryDirectory() as packages_dir:
+        unpack(args.wheels, Path(packages_dir))
+        this_machine(gpu_name).write(args.folder / "machine.json")
+        run_parts(args, packages_dir)
 
 
-def run_parts(given: argparse.Namespace, carried: str) -> None:
-    deadline = time.monotonic() + 60 * given.minutes
+def run_parts(args: argparse.Namespace, packages_dir: str) -> None:
+    deadline = time.monotonic() + 60 * args.minutes
     outcomes = {}
-    path = os.pathsep.join(filter(None, [str(ROOT), carried, os.environ.get("PYTHONPATH", "")]))
-    for name in given.parts or PARTS:
-        kept = given.folder / f"{name}.json"
-        left = deadline - time.monotonic()
-        kept.unlink(missing_ok=True)
-        limit = min(PARTS[name].seconds * (1 if given.device == "cuda" else PATIENCE), left)
-        command = [sys.executable, "-m", f"benchmarks.gpu.{PARTS[name].module}", "--device", given.device]
-        command += ["--json", str(kept), "--seconds", f"{limit:.0f}"]
-        if given.tiny:
+    path = os.pathsep.join(filter(None, [str(ROOT), packages_dir, os.environ.get("PYTHONPATH", "")]))
+    for name in args.parts or PARTS:
+        results_file = args.folder / f"{name}.json"
+        remaining_s = deadline - time.monotonic()
+        results_file.unlink(missing_ok=True)
+        limit = min(PARTS[name].seconds * (1 if args.device == "cuda" else PATIENCE), remaining_s)
+        command = [sys.executable, "-m", f"benchmarks.gpu.{PARTS[name].module}", "--device", args.device]
+        command += ["--json", str(results_file), "--seconds", f"{limit:.0f}"]
+        if args.tiny:
             command.append("--tiny")
         outcome = Outcome(name, State.left_out, 0.0, "no time was left")
         if limit >= LEAST_S:
             outcome = run(name, command, limit, {"PYTHONPATH": path})
         outcomes[name] = asdict(outcome)
-        (given.folder / "outcomes.json").write_text(json.dumps(outcomes, indent=1) + "\n")
-        write_page(given.folder, given.docs / "studies" / "gpu_benchmarks.md", on_card=given.device == "cuda")
+        (args.folder / "outcomes.json").write_text(json.dumps(outcomes, indent=1) + "\n")
+        write_page(args.folder, args.docs / "studies" / "gpu_benchmarks.md", on_card=args.device == "cuda")
 
 
 def device_name() -> str | None:
@@ -108,8 +108,8 @@ def unpack(wheels: Path | None, folder: Path) -> None:
     if wheels is None:
         return
     for wheel in sorted(wheels.glob("*.whl")):
-        with zipfile.ZipFile(wheel) as opened:
-            opened.extractall(folder)
+        with zipfile.ZipFile(wheel) as zip_file:
+            zip_file.extractall(folder)
 
 
 if __name__ == "__main__":

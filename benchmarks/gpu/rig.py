@@ -77,14 +77,14 @@ class Rig:
 
 
 def whole(groups: Sequence[Group]) -> MiniBatch:
-    [mini] = split_into_mini_batches(groups, compute_advantages(groups, GRPO, 0), 1)
-    return mini
+    [mini_batch] = split_into_mini_batches(groups, compute_advantages(groups, GRPO, 0), 1)
+    return mini_batch
 
 
 def build(
     config: ModelConfig, device: str, length: int, n: int = 4, recompute: bool = False, attention: str | None = None
 ) -> Rig:
-    """Creates a rig whose responses have exactly `length` tokens. The reference model is a copy of the policy.
+    """Builds a trainer whose responses have exactly `length` tokens. The reference model is a copy of the policy.
 
     attention: the name of an attention implementation of transformers; by default that of a trial.
     """
@@ -92,18 +92,18 @@ def build(
     policy = random_model(config, device)
     reference = copy.deepcopy(policy)
     engine_config = EngineConfig(micro_batch_tokens=16_384, logit_chunk_tokens=1024, gradient_checkpointing=recompute)
-    where = torch.device(device)
+    torch_device = torch.device(device)
     for model in (policy, reference):
         if attention is None:
-            configure_attention(model, engine_config, where)
+            configure_attention(model, engine_config, torch_device)
         else:
             model.set_attn_implementation(attention)
     if recompute:
         enable_gradient_checkpointing(policy)
     rollout = RolloutConfig(n=n, max_response_length=length)
     return Rig(
-        TorchEngine(policy, reference, engine_config, OptimConfig(), length, where),
-        NativeSampler(policy, tokenizer, rollout, get_compute_dtype(engine_config, where)),
+        TorchEngine(policy, reference, engine_config, OptimConfig(), length, torch_device),
+        NativeSampler(policy, tokenizer, rollout, get_compute_dtype(engine_config, torch_device)),
         Coin(),
         read_decoder_shape(config),
         n,
@@ -117,13 +117,13 @@ def random_model(config: ModelConfig, device: str = "cpu") -> PreTrainedModel:
     device, because a CPU takes a minute for 1.5 billion random numbers.
     """
     tokenizer = build_character_tokenizer()
-    described = build_hf_config(config, config.vocab_size or len(tokenizer))
-    described.eos_token_id = tokenizer.eos_token_id
-    described.pad_token_id = tokenizer.pad_token_id
+    hf_config = build_hf_config(config, config.vocab_size or len(tokenizer))
+    hf_config.eos_token_id = tokenizer.eos_token_id
+    hf_config.pad_token_id = tokenizer.pad_token_id
     with torch.random.fork_rng(), torch.device(device):
         torch.manual_seed(0)
-        built = AutoModelForCausalLM.from_config(described, attn_implementation="sdpa", dtype=torch.float32)
-    return never_ending(built)
+        model = AutoModelForCausalLM.from_config(hf_config, attn_implementation="sdpa", dtype=torch.float32)
+    return never_ending(model)
 
 
 def written(lengths: Sequence[int], prompt: int, vocabulary: int, n: int) -> list[Group]:
@@ -132,9 +132,11 @@ def written(lengths: Sequence[int], prompt: int, vocabulary: int, n: int) -> lis
     groups = []
     for start in range(0, len(lengths), n):
         problem = Problem(str(start), "", "", "written", "written")
-        said = tuple(rng.randrange(2, vocabulary) for _ in range(prompt))
+        prompt_ids = tuple(rng.randrange(2, vocabulary) for _ in range(prompt))
         rollouts = tuple(
-            Rollout(problem, i, said, tuple(rng.randrange(2, vocabulary) for _ in range(length)), str(i), "length")
+            Rollout(
+                problem, i, prompt_ids, tuple(rng.randrange(2, vocabulary) for _ in range(length)), str(i), "length"
+            )
             for i, length in enumerate(lengths[start : start + n])
         )
         verdicts = tuple(Coin().verify(problem, rollout.response) for rollout in rollouts)

@@ -55,7 +55,7 @@ def sweep(name: str, variants: tuple[str, ...], seeds: int, device: str, steps: 
             "name": name,
             "scale": "tiny",
             "overrides": overrides(steps, tiny),
-            "variants": {each: [f"algorithm={each}"] for each in variants},
+            "variants": {variant: [f"algorithm={variant}"] for variant in variants},
             "seeds": list(range(seeds)),
             "resources": {"cpus": 1, **gpus(device)},
         }
@@ -74,9 +74,9 @@ def run(name: str, folder: Path, *arguments: str) -> tuple[float, list[float]]:
     Raises `CalledProcessError` if the command fails.
     """
     command = [sys.executable, "-P", "-m", "minrl", *arguments, "--runs-dir", str(folder)]
-    begun = time.monotonic()
+    start = time.monotonic()
     subprocess.run(command, check=True, cwd=folder, env=environment())
-    seconds = time.monotonic() - begun
+    seconds = time.monotonic() - start
     # Imported here, because it needs Hydra.
     from minrl.trainer.records.directory import TrialRecord
 
@@ -86,25 +86,25 @@ def run(name: str, folder: Path, *arguments: str) -> tuple[float, list[float]]:
 
 
 def main() -> None:
-    given = arguments(__doc__)
-    kept = Kept(given.json)
-    if lacking := [name for name in NEEDS if importlib.util.find_spec(name) is None]:
-        print(f"{LEFT_OUT}not installed: {', '.join(lacking)}")
+    args = arguments(__doc__)
+    results = Kept(args.json)
+    if missing := [name for name in NEEDS if importlib.util.find_spec(name) is None]:
+        print(f"{LEFT_OUT}not installed: {', '.join(missing)}")
         return
-    steps, seeds, variants = (1, 1, VARIANTS[:2]) if given.tiny else (10, 3, VARIANTS)
+    steps, seeds, variants = (1, 1, VARIANTS[:2]) if args.tiny else (10, 3, VARIANTS)
     with tempfile.TemporaryDirectory() as scratch:
         folder = Path(scratch)
-        reserved = [f"resources.{key}={value}" for key, value in gpus(given.device).items()]
-        settings = ["scale=tiny", f"algorithm={VARIANTS[0]}", *overrides(steps, given.tiny), *reserved]
-        _, alone = run("single", folder, "train", *settings)
-        kept.add("a step of one trial alone", median(alone), "s")
-        text = sweep("shared", variants, seeds, given.device, steps, given.tiny)
-        whole, shared = run_sweep("shared", text, folder)
+        reserved = [f"resources.{key}={value}" for key, value in gpus(args.device).items()]
+        settings = ["scale=tiny", f"algorithm={VARIANTS[0]}", *overrides(steps, args.tiny), *reserved]
+        _, single_step_times = run("single", folder, "train", *settings)
+        results.add("a step of one trial alone", median(single_step_times), "s")
+        text = sweep("shared", variants, seeds, args.device, steps, args.tiny)
+        sweep_s, shared_step_times = run_sweep("shared", text, folder)
     trials = len(variants) * seeds
-    kept.add(f"the sweep of {trials} trials of {steps} steps", whole, "s")
-    kept.add("a step of a trial there", median(shared), "s")
-    kept.add("trials at a time", min(trials, AT_A_TIME) if given.device == "cuda" else "as many as there are cores")
-    kept.add("steps a second, all trials together", len(shared) / whole, "1/s")
+    results.add(f"the sweep of {trials} trials of {steps} steps", sweep_s, "s")
+    results.add("a step of a trial there", median(shared_step_times), "s")
+    results.add("trials at a time", min(trials, AT_A_TIME) if args.device == "cuda" else "as many as there are cores")
+    results.add("steps a second, all trials together", len(shared_step_times) / sweep_s, "1/s")
 
 
 if __name__ == "__main__":

@@ -19,48 +19,48 @@ T = TypeVar("T")
 PROMPTS, LENGTH, ROUNDS = 32, 128, 5
 
 
-def measure(rig: Rig, prompts: int, device: str, rounds: int, kept: Kept) -> tuple[list[Group], dict[str, float]]:
+def measure(rig: Rig, prompts: int, device: str, rounds: int, results: Kept) -> tuple[list[Group], dict[str, float]]:
     """The groups of the last round, and the median seconds of each phase after a warm-up. Stores peak memory."""
-    taken: dict[str, list[float]] = {"sampling": [], "scoring": [], "update": []}
+    seconds_by_phase: dict[str, list[float]] = {"sampling": [], "scoring": [], "update": []}
     peaks: dict[str, float] = {}
     groups: list[Group] = []
 
-    def timed(phase: str, work: Callable[[], T]) -> T:
+    def time_phase(phase: str, work: Callable[[], T]) -> T:
         reset_peak(device)
-        seconds, answer = seconds_of(work, device)
-        taken[phase].append(seconds)
+        seconds, result = seconds_of(work, device)
+        seconds_by_phase[phase].append(seconds)
         peaks[phase] = max(peaks.get(phase, 0.0), peak_gib(device) or 0.0)
-        return answer
+        return result
 
     for number in range(rounds + 1):
-        groups = timed("sampling", partial(rig.sample, prompts, number))
-        scores = timed("scoring", partial(rig.score, groups))
-        timed("update", partial(rig.update, groups, scores))
+        groups = time_phase("sampling", partial(rig.sample, prompts, number))
+        scores = time_phase("scoring", partial(rig.score, groups))
+        time_phase("update", partial(rig.update, groups, scores))
     for phase, peak in peaks.items():
         if device == "cuda":
-            kept.add(f"{phase}, peak memory", peak, "GiB")
-    return groups, {phase: median(seconds[1:]) for phase, seconds in taken.items()}
+            results.add(f"{phase}, peak memory", peak, "GiB")
+    return groups, {phase: median(seconds[1:]) for phase, seconds in seconds_by_phase.items()}
 
 
 def main() -> None:
-    given = arguments(__doc__)
-    kept, device = Kept(given.json), given.device
-    shape, prompts, length, rounds = (TINY, 2, 4, 2) if given.tiny else (SMOLLM2, PROMPTS, LENGTH, ROUNDS)
+    args = arguments(__doc__)
+    results, device = Kept(args.json), args.device
+    shape, prompts, length, rounds = (TINY, 2, 4, 2) if args.tiny else (SMOLLM2, PROMPTS, LENGTH, ROUNDS)
     rig = build(shape, device, length)
-    groups, phases = measure(rig, prompts, device, rounds, kept)
+    groups, phases = measure(rig, prompts, device, rounds, results)
     tokens = sum(len(rollout.response_ids) for group in groups for rollout in group.rollouts)
     for phase, seconds in phases.items():
-        kept.add(phase, seconds, "s")
-    kept.add("a step", sum(phases.values()), "s")
-    kept.add("response tokens a step", tokens)
-    kept.add("sampling", tokens / phases["sampling"], "tokens/s")
-    reached = flops_of_update(rig.shape, groups) / phases["update"]
-    product, published = product_flops(device), published_flops(device)
-    kept.add("update", reached / 1e12, "TFLOP/s")
-    kept.add("large matrix product", product / 1e12, "TFLOP/s")
-    kept.add("update, of the matrix product", reached / product)
+        results.add(phase, seconds, "s")
+    results.add("a step", sum(phases.values()), "s")
+    results.add("response tokens a step", tokens)
+    results.add("sampling", tokens / phases["sampling"], "tokens/s")
+    achieved_flops = flops_of_update(rig.shape, groups) / phases["update"]
+    matmul_flops, published = product_flops(device), published_flops(device)
+    results.add("update", achieved_flops / 1e12, "TFLOP/s")
+    results.add("large matrix product", matmul_flops / 1e12, "TFLOP/s")
+    results.add("update, of the matrix product", achieved_flops / matmul_flops)
     if published is not None:
-        kept.add("update, of the published peak", reached / published)
+        results.add("update, of the published peak", achieved_flops / published)
 
 
 if __name__ == "__main__":

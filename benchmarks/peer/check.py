@@ -45,7 +45,7 @@ class Same:
         return self.loss <= EQUAL and self.norm <= EQUAL
 
 
-def same_update(work: Work, peer: Path, folder: Path) -> Same:
+def same_update(work: Work, trl_interpreter: Path, folder: Path) -> Same:
     """Compares updates, using files in `folder`. Raises `RuntimeError` with TRL's last output if TRL fails."""
     ours, groups = _ours(work)
     responses = folder / "responses.json"
@@ -60,11 +60,17 @@ def same_update(work: Work, peer: Path, folder: Path) -> Same:
             }
         )
     )
-    command = [str(peer), "-m", "benchmarks.peer.given", str(work.write(folder / "check.json")), str(responses)]
-    done = subprocess.run(command, cwd=ROOT, env=environment(), capture_output=True, text=True, timeout=300)
-    if done.returncode:
-        raise RuntimeError(" | ".join(done.stderr.strip().splitlines()[-3:]))
-    theirs = json.loads(done.stdout)
+    command = [
+        str(trl_interpreter),
+        "-m",
+        "benchmarks.peer.given",
+        str(work.write(folder / "check.json")),
+        str(responses),
+    ]
+    process = subprocess.run(command, cwd=ROOT, env=environment(), capture_output=True, text=True, timeout=300)
+    if process.returncode:
+        raise RuntimeError(" | ".join(process.stderr.strip().splitlines()[-3:]))
+    theirs = json.loads(process.stdout)
     pairs = list(zip(ours, zip(theirs["losses"], theirs["norms"], strict=True), strict=True))
     return Same(
         max(abs(a - b) for (a, _), (b, _) in pairs),
@@ -76,13 +82,14 @@ def same_update(work: Work, peer: Path, folder: Path) -> Same:
 def _ours(work: Work) -> tuple[list[tuple[float, float]], list[Group]]:
     """The loss and gradient norm of each update, and the groups of step 1 that were used."""
     config = configuration(work, "grpo")
-    parts = build_components(config, Path(work.model), LocalLauncher())
-    groups = grade_rollouts(parts.task, parts.generator.sample(parts.order.batch(1), work.n, seed=1))
-    [mini] = split_into_mini_batches(groups, compute_advantages(groups, config.algorithm, 0), 1)
-    scores = parts.engine.score([rollout for group in groups for rollout in group.rollouts])
-    told = [parts.engine.update(mini, scores, config.algorithm, work.lr) for _ in range(UPDATES)]
+    components = build_components(config, Path(work.model), LocalLauncher())
+    groups = grade_rollouts(components.task, components.generator.sample(components.order.batch(1), work.n, seed=1))
+    [mini_batch] = split_into_mini_batches(groups, compute_advantages(groups, config.algorithm, 0), 1)
+    scores = components.engine.score([rollout for group in groups for rollout in group.rollouts])
+    update_metrics = [components.engine.update(mini_batch, scores, config.algorithm, work.lr) for _ in range(UPDATES)]
     return [
-        (each[keys.ACTOR_PG_LOSS] + work.kl * each[keys.ACTOR_KL_LOSS], each[keys.ACTOR_GRAD_NORM]) for each in told
+        (metrics[keys.ACTOR_PG_LOSS] + work.kl * metrics[keys.ACTOR_KL_LOSS], metrics[keys.ACTOR_GRAD_NORM])
+        for metrics in update_metrics
     ], groups
 
 

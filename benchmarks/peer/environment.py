@@ -23,20 +23,20 @@ def cache_dir() -> Path:
 
 
 def trl_python() -> Path:
-    """The path of the interpreter.
+    """Returns the path of a Python with TRL, and creates its environment if needed.
 
     Raises `subprocess.CalledProcessError` or `OSError` if the environment cannot be created.
     """
-    if given := os.environ.get(GIVEN):
-        return Path(given)
+    if custom_python := os.environ.get(GIVEN):
+        return Path(custom_python)
     torch, transformers = version("torch").partition("+")[0], version("transformers")
     folder = cache_dir() / f"{TRL.replace('==', '-')}-torch-{torch}-transformers-{transformers}"
-    python, whole = folder / "bin" / "python", folder / "whole"
-    if not whole.exists():
+    python, complete_marker = folder / "bin" / "python", folder / "whole"
+    if not complete_marker.exists():
         print(f"making an environment for {TRL} in {folder}", file=sys.stderr, flush=True)
         venv.create(folder, with_pip=True, clear=True)
-        for wanted in ([f"torch=={torch}"], [TRL, f"transformers=={transformers}"]):
-            command = [str(python), "-m", "pip", "install", "--quiet", *wanted]
+        for requirements in ([f"torch=={torch}"], [TRL, f"transformers=={transformers}"]):
+            command = [str(python), "-m", "pip", "install", "--quiet", *requirements]
             subprocess.run(command, check=True, stdout=sys.stderr)
-        whole.touch()
+        complete_marker.touch()
     return python

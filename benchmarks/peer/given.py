@@ -42,25 +42,25 @@ class Norms(TrainerCallback):  # type: ignore[misc]
 
 
 def main() -> None:
-    work, given = read_work(sys.argv[1]), json.loads(Path(sys.argv[2]).read_text())
-    tell, _ = pipe_ends()
+    work, batch = read_work(sys.argv[1]), json.loads(Path(sys.argv[2]).read_text())
+    send, _ = pipe_ends()
     norms = Norms()
     with tempfile.TemporaryDirectory() as folder:
-        often = {"num_iterations": given["updates"], "logging_strategy": "steps", "logging_steps": 1}
-        args = settings(dataclasses.replace(work, updates=1), folder, given["updates"], **often)
+        overrides = {"num_iterations": batch["updates"], "logging_strategy": "steps", "logging_steps": 1}
+        args = settings(dataclasses.replace(work, updates=1), folder, batch["updates"], **overrides)
 
         def rollouts(prompts: list[str], trainer: Any) -> dict[str, Any]:
-            return {"prompt_ids": given["prompts"], "completion_ids": given["responses"], "logprobs": None}
+            return {"prompt_ids": batch["prompts"], "completion_ids": batch["responses"], "logprobs": None}
 
         def reward(completions: list[str], **named: Any) -> list[float]:
-            return [SCALE * (1.0 if correct else -1.0) for correct in given["correct"]]
+            return [SCALE * (1.0 if correct else -1.0) for correct in batch["correct"]]
 
         trainer = build(work, 1, folder, Losses, args=args, rollout_func=rollouts, reward=reward, callbacks=[norms])
         assert isinstance(trainer, Losses)
         trainer.losses = []
         trainer.meter.begin("")
         trainer.train()
-    tell({"losses": trainer.losses, "norms": norms.norms})
+    send({"losses": trainer.losses, "norms": norms.norms})
 
 
 if __name__ == "__main__":

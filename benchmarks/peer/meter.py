@@ -11,7 +11,7 @@ import torch
 
 
 class Meter:
-    """After `begin`, time is added to the current phase."""
+    """Adds up CPU time and wall time by phase, from the last call of `begin`."""
 
     def __init__(self, device: str) -> None:
         self._cuda = device == "cuda"
@@ -27,8 +27,8 @@ class Meter:
     def enter(self, phase: str) -> None:
         """Ends the current phase and starts another. A phase can be entered several times."""
         now = self._now()
-        for into, before, after in zip((self.processor, self.wall), self._since, now, strict=True):
-            into[self._phase] = into.get(self._phase, 0.0) + after - before
+        for seconds_by_phase, before, after in zip((self.processor, self.wall), self._since, now, strict=True):
+            seconds_by_phase[self._phase] = seconds_by_phase.get(self._phase, 0.0) + after - before
         self._phase, self._since = phase, now
 
     def totals(self) -> dict[str, Any]:

@@ -66,15 +66,15 @@ def main() -> None:
     meter, progress = Meter(work.device), TrialProgress()
     parameters = sum(parameter.numel() for parameter in parts.engine.policy.parameters())  # type: ignore[attr-defined]
     tokenizer = load_tokenizer(work.model)
-    before = forget_peak(work.device == "cuda")
+    initial_mib = forget_peak(work.device == "cuda")
 
-    def one_round() -> Answer:
+    def run_round() -> Answer:
         prompts = encode_prompts(tokenizer, parts.order.batch(progress.step + 1))
         generated, trained = progress.generated_tokens, progress.trained_tokens
         SEARCHED_PAGES.clear()
         meter.begin("sampling")
         metrics = train_step(
-            progress.step + 1, parts, progress, lambda told: meter.enter(PHASES[told.partition(" ")[0]])
+            progress.step + 1, parts, progress, lambda activity: meter.enter(PHASES[activity.partition(" ")[0]])
         )
         return {
             **meter.totals(),
@@ -88,7 +88,7 @@ def main() -> None:
             "accuracy": metrics[keys.REWARD_ACCURACY],
         }
 
-    serve({"parameters": parameters, "held_mib": before, "torch": torch.__version__}, one_round)
+    serve({"parameters": parameters, "held_mib": initial_mib, "torch": torch.__version__}, run_round)
 
 
 if __name__ == "__main__":

@@ -37,41 +37,41 @@ class Metered(GRPOTrainer):  # type: ignore[misc]
     counted: dict[str, float]
     as_ours: torch.autocast  # TRL samples in the type of the weights. If minrl uses bfloat16, TRL must too.
 
-    def _generate_single_turn(self, prompt_ids: Any, *others: Any, **named: Any) -> Any:
+    def _generate_single_turn(self, prompt_ids: Any, *args: Any, **kwargs: Any) -> Any:
         self.meter.enter("sampling")
         with self.as_ours:
-            answer = super()._generate_single_turn(prompt_ids, *others, **named)
+            output = super()._generate_single_turn(prompt_ids, *args, **kwargs)
         self.meter.enter("scoring")
         self.counted["prompt_tokens"] = sum(map(len, prompt_ids))
-        self.counted["response_tokens"] = sum(map(len, answer[0]))
-        self.counted["responses"] = len(answer[0])
-        return answer
+        self.counted["response_tokens"] = sum(map(len, output[0]))
+        self.counted["responses"] = len(output[0])
+        return output
 
-    def _calculate_rewards(self, *given: Any, **named: Any) -> Any:
+    def _calculate_rewards(self, *args: Any, **kwargs: Any) -> Any:
         self.meter.enter("verifying")
-        rewards = super()._calculate_rewards(*given, **named)
+        rewards = super()._calculate_rewards(*args, **kwargs)
         self.counted["accuracy"] = float((rewards > 0).float().mean())
         self.meter.enter("scoring")
         return rewards
 
     def _generate_and_score_completions(self, inputs: Any) -> Any:
-        answer = super()._generate_and_score_completions(inputs)
+        output = super()._generate_and_score_completions(inputs)
         self.meter.enter("updating")
-        return answer
+        return output
 
 
 class MeteredWithTools(Metered):
     """Counts the tokens of all turns. Parsing and running the calls count as sampling, as on minrl's side."""
 
-    def _generate_single_turn(self, *given: Any, **named: Any) -> Any:
-        return GRPOTrainer._generate_single_turn(self, *given, **named)
+    def _generate_single_turn(self, *args: Any, **kwargs: Any) -> Any:
+        return GRPOTrainer._generate_single_turn(self, *args, **kwargs)
 
-    def _generate(self, *given: Any, **named: Any) -> Any:
+    def _generate(self, *args: Any, **kwargs: Any) -> Any:
         self.meter.enter("sampling")
         with self.as_ours:
-            answer = super()._generate(*given, **named)
+            output = super()._generate(*args, **kwargs)
         self.meter.enter("scoring")
-        return answer
+        return output
 
     def _generate_and_score_completions(self, inputs: Any) -> Any:
         SEARCHED_PAGES.clear()
@@ -86,28 +86,30 @@ class MeteredWithTools(Metered):
 class Turns(TrainerCallback):  # type: ignore[misc]
     """Waits for its turn before each sampling phase, and reports the previous round. Stops when the input ends."""
 
-    def __init__(self, trainer: Metered, updates: int, tell: Callable[[Answer], None], hear: Callable[[], bool]):
+    def __init__(
+        self, trainer: Metered, updates: int, send: Callable[[Answer], None], wait_for_round: Callable[[], bool]
+    ):
         self._trainer = trainer
         self._updates = updates
-        self._tell = tell
-        self._hear = hear
-        self._begun = False
+        self._send = send
+        self._wait_for_round = wait_for_round
+        self._has_started = False
 
     def on_step_begin(self, args: Any, state: Any, control: Any, **named: Any) -> None:
         if state.global_step % self._updates:
             return
-        if self._begun:
+        if self._has_started:
             counted = {**self._trainer.counted, "trained_tokens": self._trainer.counted["response_tokens"]}
-            self._tell({**self._trainer.meter.totals(), **counted, "updates": self._updates})
-        self._begun = True
-        if not self._hear():
+            self._send({**self._trainer.meter.totals(), **counted, "updates": self._updates})
+        self._has_started = True
+        if not self._wait_for_round():
             raise SystemExit(0)
         self._trainer.meter.begin("updating")
 
 
-def settings(work: Work, folder: str, steps: int, **others: Any) -> GRPOConfig:
-    """The settings of minrl's GRPO preset for TRL. `others` overrides them."""
-    usual = dict(
+def settings(work: Work, folder: str, steps: int, **overrides: Any) -> GRPOConfig:
+    """The settings of minrl's GRPO preset for TRL. `overrides` overrides them."""
+    defaults = dict(
         output_dir=folder,
         max_steps=steps * work.updates,
         per_device_train_batch_size=work.prompts * work.n // work.updates,
@@ -137,10 +139,10 @@ def settings(work: Work, folder: str, steps: int, **others: Any) -> GRPOConfig:
         dataloader_pin_memory=False,
         seed=work.seed,
     )
-    return GRPOConfig(**{**usual, **others})
+    return GRPOConfig(**{**defaults, **overrides})
 
 
-def build(work: Work, steps: int, folder: str, trainer: type[Metered] = Metered, **others: Any) -> Metered:
+def build(work: Work, steps: int, folder: str, trainer: type[Metered] = Metered, **trainer_kwargs: Any) -> Metered:
     """A trainer with the problems of `steps` steps, in the same order as in minrl."""
     tokenizer = AutoTokenizer.from_pretrained(work.model, padding_side="left")
     if tokenizer.pad_token_id is None:
@@ -155,7 +157,10 @@ def build(work: Work, steps: int, folder: str, trainer: type[Metered] = Metered,
         trainer = MeteredWithTools
         tokenizer.response_template = RESPONSE_TEMPLATE
         rows["prompt"] = [[{"role": "user", "content": problem.prompt}] for problem in problems]
-        others |= {"tools": tools, "args": settings(work, folder, steps, max_tool_calling_iterations=work.turns - 1)}
+        trainer_kwargs |= {
+            "tools": tools,
+            "args": settings(work, folder, steps, max_tool_calling_iterations=work.turns - 1),
+        }
 
     def reward(completions: list[Any], number: list[int], **named: Any) -> list[float]:
         if tools:
@@ -164,29 +169,29 @@ def build(work: Work, steps: int, folder: str, trainer: type[Metered] = Metered,
         plain = [verdict.verdict if isinstance(verdict, Graded) else verdict for verdict in verdicts]
         return [1.0 if verdict is Verdict.correct else -1.0 for verdict in plain]
 
-    built = trainer(
+    instance = trainer(
         model,
-        reward_funcs=others.pop("reward", reward),
-        args=others.pop("args", None) or settings(work, folder, steps),
+        reward_funcs=trainer_kwargs.pop("reward", reward),
+        args=trainer_kwargs.pop("args", None) or settings(work, folder, steps),
         train_dataset=Dataset.from_dict(rows),
         processing_class=tokenizer,
-        **others,
+        **trainer_kwargs,
     )
-    built.meter, built.counted = Meter(work.device), {}
-    built.as_ours = torch.autocast(work.device, torch.bfloat16, enabled=work.dtype == "bfloat16")
-    return built
+    instance.meter, instance.counted = Meter(work.device), {}
+    instance.as_ours = torch.autocast(work.device, torch.bfloat16, enabled=work.dtype == "bfloat16")
+    return instance
 
 
 def main() -> None:
     work, steps = read_work(sys.argv[1]), int(sys.argv[2])
     torch.set_num_threads(work.threads)
-    tell, hear = pipe_ends()
+    send, wait_for_round = pipe_ends()
     with tempfile.TemporaryDirectory() as folder, contextlib.suppress(SystemExit):
         trainer = build(work, steps, folder)
-        trainer.add_callback(Turns(trainer, work.updates, tell, hear))
+        trainer.add_callback(Turns(trainer, work.updates, send, wait_for_round))
         parameters = sum(parameter.numel() for parameter in trainer.model.parameters())
-        before = forget_peak(work.device == "cuda")
-        tell({"parameters": parameters, "held_mib": before, "torch": torch.__version__, "trl": trl.__version__})
+        initial_mib = forget_peak(work.device == "cuda")
+        send({"parameters": parameters, "held_mib": initial_mib, "torch": torch.__version__, "trl": trl.__version__})
         trainer.train()
 
 

@@ -32,11 +32,11 @@ class Side:
 
     def __init__(self, name: str, command: Sequence[str], limit_s: float) -> None:
         self.name = name
-        self._told = tempfile.TemporaryFile("w+")  # noqa: SIM115  # closed by `close`
+        self._stderr = tempfile.TemporaryFile("w+")  # noqa: SIM115  # closed by `close`
         self._process = subprocess.Popen(
-            command, cwd=ROOT, env=environment(), stdin=subprocess.PIPE, stdout=subprocess.PIPE, stderr=self._told
+            command, cwd=ROOT, env=environment(), stdin=subprocess.PIPE, stdout=subprocess.PIPE, stderr=self._stderr
         )
-        self.ready = self._hear(limit_s)
+        self.ready = self._read_message(limit_s)
 
     def turn(self, limit_s: float) -> Answer:
         """Runs one round. Raises `SideError` if there is no answer within `limit_s` seconds."""
@@ -45,8 +45,8 @@ class Side:
             self._process.stdin.write(b"go\n")
             self._process.stdin.flush()
         except BrokenPipeError as error:
-            raise SideError(self._last_words()) from error
-        return self._hear(limit_s)
+            raise SideError(self._describe_exit()) from error
+        return self._read_message(limit_s)
 
     def close(self) -> None:
         """Ends the process if it still runs."""
@@ -55,71 +55,71 @@ class Side:
         for stream in (self._process.stdin, self._process.stdout):
             if stream is not None:
                 stream.close()
-        self._told.close()
+        self._stderr.close()
 
-    def _hear(self, limit_s: float) -> Answer:
+    def _read_message(self, limit_s: float) -> Answer:
         assert self._process.stdout is not None
-        with selectors.DefaultSelector() as waiting:
-            waiting.register(self._process.stdout, selectors.EVENT_READ)
-            if not waiting.select(limit_s):
+        with selectors.DefaultSelector() as selector:
+            selector.register(self._process.stdout, selectors.EVENT_READ)
+            if not selector.select(limit_s):
                 raise SideError(f"{self.name} said nothing in {limit_s:.0f} s")
         line = self._process.stdout.readline()
         if not line:
-            raise SideError(self._last_words())
+            raise SideError(self._describe_exit())
         return dict(json.loads(line))
 
-    def _last_words(self) -> str:
+    def _describe_exit(self) -> str:
         with contextlib.suppress(subprocess.TimeoutExpired):
             self._process.wait(5)  # its output has ended, so the process will end too
-        self._told.seek(0)
-        return f"{self.name} ended: " + " | ".join(self._told.read().strip().splitlines()[-3:])
+        self._stderr.seek(0)
+        return f"{self.name} ended: " + " | ".join(self._stderr.read().strip().splitlines()[-3:])
 
 
 def environment() -> dict[str, str]:
     """The environment of all processes: one thread by default, this checkout's packages, no network, no bars."""
-    own = {"PYTHONPATH": os.pathsep.join(filter(None, [str(ROOT), os.environ.get("PYTHONPATH", "")]))}
+    python_path = {"PYTHONPATH": os.pathsep.join(filter(None, [str(ROOT), os.environ.get("PYTHONPATH", "")]))}
     quiet = {"HF_HUB_OFFLINE": "1", "TOKENIZERS_PARALLELISM": "false", "TQDM_DISABLE": "1", "NO_COLOR": "1"}
-    return {"OMP_NUM_THREADS": "1", "OMP_WAIT_POLICY": "PASSIVE", **os.environ, **own, **quiet}
+    return {"OMP_NUM_THREADS": "1", "OMP_WAIT_POLICY": "PASSIVE", **os.environ, **python_path, **quiet}
 
 
 @contextmanager
 def sides(commands: Mapping[str, Sequence[str]], limit_s: float) -> Iterator[list[Side]]:
     """Starts the processes of `commands` one by one, and ends them after the block."""
-    begun: list[Side] = []
+    workers: list[Side] = []
     try:
         for name, command in commands.items():
-            begun.append(Side(name, command, limit_s))
-        yield begun
+            workers.append(Side(name, command, limit_s))
+        yield workers
     finally:
-        for side in begun:
-            side.close()
+        for worker in workers:
+            worker.close()
 
 
 def rounds(
-    begun: Sequence[Side], seconds: float, most: int, warm_up: int = 1, least: int = 1
+    workers: Sequence[Side], seconds: float, most: int, warm_up: int = 1, least: int = 1
 ) -> Iterator[tuple[int, str, Answer]]:
     """Yields (round, process, answer) for rounds 1, 2, ..., as long as another round fits into `seconds`.
 
     The first `warm_up` rounds are not returned. The `least` next ones are, even if time is up.
     """
-    deadline, longest = time.monotonic() + seconds, 0.0
+    deadline, max_round_s = time.monotonic() + seconds, 0.0
     for number in range(1 - warm_up, most + 1):
-        began = time.monotonic()
-        if number > least and began + longest > deadline:
+        start = time.monotonic()
+        if number > least and start + max_round_s > deadline:
             return
-        for side in begun if number % 2 else reversed(begun):
-            answer = side.turn(limit_s=max(300.0, 2 * seconds))
+        for worker in workers if number % 2 else reversed(workers):
+            answer = worker.turn(limit_s=max(300.0, 2 * seconds))
             if number > 0:
-                yield number, side.name, answer
-        longest = max(longest, time.monotonic() - began) if number > 0 else 0.0
+                yield number, worker.name, answer
+        max_round_s = max(max_round_s, time.monotonic() - start) if number > 0 else 0.0
 
 
-def serve(ready: Answer, one_round: Callable[[], Answer]) -> None:
+def serve(ready: Answer, run_round: Callable[[], Answer]) -> None:
     """The other end of a `Side`: sends `ready`, then runs a round for each line of input."""
-    tell, hear = pipe_ends()
-    tell(ready)
-    while hear():
-        tell(one_round())
+    send, wait_for_round = pipe_ends()
+    send(ready)
+    while wait_for_round():
+        send(run_round())
 
 
 def pipe_ends() -> tuple[Callable[[Answer], None], Callable[[], bool]]:
@@ -127,7 +127,7 @@ def pipe_ends() -> tuple[Callable[[Answer], None], Callable[[], bool]]:
     answers = os.fdopen(os.dup(1), "w")
     os.dup2(2, 1)
 
-    def tell(answer: Answer) -> None:
+    def send(answer: Answer) -> None:
         print(json.dumps(answer), file=answers, flush=True)
 
-    return tell, lambda: bool(sys.stdin.readline())
+    return send, lambda: bool(sys.stdin.readline())

@@ -75,7 +75,7 @@ def never_ending(model: PreTrainedModel) -> PreTrainedModel:
     the head maps it to a large negative logit for the end of sequence. The other logits change by one constant, which
     the softmax ignores. This only makes sense for random weights, because it would ruin a trained model.
     """
-    end = int(model.config.eos_token_id)
+    eos_id = int(model.config.eos_token_id)
     head = model.get_output_embeddings().weight
     embedding = model.get_input_embeddings().weight
     with torch.no_grad():
@@ -85,7 +85,7 @@ def never_ending(model: PreTrainedModel) -> PreTrainedModel:
             layer.mlp.down_proj.weight[0] = 0.0
         if head is not embedding:
             head[:, 0] = 0.0
-        head[end, 0] = NEVER  # is multiplied by the constant after the last norm, which must be at least 1/25
+        head[eos_id, 0] = NEVER  # is multiplied by the constant after the last norm, which must be at least 1/25
     return model
 
 

@@ -33,20 +33,20 @@ BEGIN, FINISH = "<!-- make chaos writes from here -->", "<!-- to here -->"
 OWN_MOUNTS = "MINRL_CHAOS_MOUNTS"
 
 
-def table(ended: Counter[tuple[str, str]], kinds: Sequence[str]) -> str:
+def table(outcome_counts: Counter[tuple[str, str]], kinds: Sequence[str]) -> str:
     rows: list[list[Cell]] = []
     for kind in kinds:
-        counts = [ended[kind, end] for end in ENDS]
+        counts = [outcome_counts[kind, outcome] for outcome in ENDS]
         rows.append([StyledText(KINDS[kind].told, "markdown"), sum(counts), *counts])
-    sums = [sum(ended[kind, end] for kind in kinds) for end in ENDS]
+    sums = [sum(outcome_counts[kind, outcome] for kind in kinds) for outcome in ENDS]
     rows.append([StyledText("together", "bold"), sum(sums), *sums])
     return TextTable(["What is done to a run", "rounds", *ENDS], rows, "lr").markdown()
 
 
-def write_table(page: Path, told: str) -> None:
+def write_table(page: Path, text: str) -> None:
     before, _, rest = page.read_text().partition(BEGIN)
     after = rest.partition(FINISH)[2]
-    page.write_text(f"{before}{BEGIN}\n\n{told}\n\n{FINISH}{after}")
+    page.write_text(f"{before}{BEGIN}\n\n{text}\n\n{FINISH}{after}")
 
 
 def main() -> int:
@@ -56,32 +56,35 @@ def main() -> int:
     parser.add_argument("--seed", type=int, default=0)
     parser.add_argument("--workers", type=int, default=2)
     parser.add_argument("--page", type=Path)
-    given = parser.parse_args()
+    args = parser.parse_args()
     signal.signal(signal.SIGTERM, signal.default_int_handler)
-    kinds = [kind for kind in given.kinds or KINDS if available(kind)]
-    shares = [kind for kind in kinds for _ in range(KINDS[kind].weight)]
+    kinds = [kind for kind in args.kinds or KINDS if available(kind)]
+    weighted_kinds = [kind for kind in kinds for _ in range(KINDS[kind].weight)]
     folder = Path(tempfile.mkdtemp(prefix="minrl-chaos-"))
     prepared = {command: prepare(folder, command) for command in {KINDS[kind].command for kind in kinds}}
-    ended: Counter[tuple[str, str]] = Counter()
-    turns = {kind: count() for kind in kinds}
-    with ProcessPoolExecutor(given.workers, mp_context=SERVER) as pool:
+    outcome_counts: Counter[tuple[str, str]] = Counter()
+    round_counters = {kind: count() for kind in kinds}
+    with ProcessPoolExecutor(args.workers, mp_context=SERVER) as pool:
         rounds = [
-            pool.submit(one_round, prepared[KINDS[kind].command], kind, next(turns[kind]), given.seed, folder)
-            for kind in islice(cycle(shares), given.rounds)
+            pool.submit(one_round, prepared[KINDS[kind].command], kind, next(round_counters[kind]), args.seed, folder)
+            for kind in islice(cycle(weighted_kinds), args.rounds)
         ]
         try:
-            for number, each in enumerate(as_completed(rounds), 1):
-                done = each.result()
-                ended[done.kind, done.end] += 1
-                print(f"{number}/{given.rounds} {done.kind}: {done.end}, {done.seconds:.0f} s {done.why}", flush=True)
+            for number, future in enumerate(as_completed(rounds), 1):
+                result = future.result()
+                outcome_counts[result.kind, result.end] += 1
+                print(
+                    f"{number}/{args.rounds} {result.kind}: {result.end}, {result.seconds:.0f} s {result.why}",
+                    flush=True,
+                )
         except KeyboardInterrupt:
             signal.signal(signal.SIGTERM, signal.SIG_IGN)  # `timeout` sends two
             pool.shutdown(cancel_futures=True)
-    told = table(ended, kinds)
-    print(told)
-    if given.page:
-        write_table(given.page, f"{this_machine().told()}\n\n{told}")
-    if any(end == WRONG for _, end in ended):
+    text = table(outcome_counts, kinds)
+    print(text)
+    if args.page:
+        write_table(args.page, f"{this_machine().told()}\n\n{text}")
+    if any(outcome == WRONG for _, outcome in outcome_counts):
         return 1
     shutil.rmtree(folder)
     return 0

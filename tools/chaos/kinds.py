@@ -18,15 +18,17 @@ import psutil
 from tests.command import Command
 from tools.chaos.place import CUSTOM, CUSTOM_SWEEP, STORE, SWEEP, TRIAL, Place, WrongEndError
 
-Disturb = Callable[
-    [Place, random.Random, float], None
-]  # the place, what is drawn, seconds that an undisturbed run takes
+# The last argument is the duration of an undisturbed run in seconds.
+Disturb = Callable[[Place, random.Random, float], None]
 STOPPED_WITHIN_S = 30.0
 
 
 @dataclass(frozen=True)
 class Kind:
-    """`told` is for the table; `weight` is its share of the rounds; `command` what is disturbed."""
+    """A kind of fault to inject into a run.
+
+    `told` is its label in the table, `weight` its share of the rounds, and `command` the command to disturb.
+    """
 
     told: str
     disturb: Disturb
@@ -34,107 +36,112 @@ class Kind:
     command: Sequence[str] = TRIAL
 
 
-def _kill(place: Place, draw: random.Random, lasts: float) -> None:
-    if draw.random() < 0.3:  # and so during its first start, in which MLflow makes its tables
-        (place.runs / STORE).unlink()
-    for _ in range(draw.choice((1, 1, 2))):
-        command = place.start()
-        time.sleep(draw.uniform(0, lasts))
+def _kill(workspace: Place, rng: random.Random, duration_s: float) -> None:
+    if rng.random() < 0.3:  # and so during its first start, in which MLflow makes its tables
+        (workspace.runs / STORE).unlink()
+    for _ in range(rng.choice((1, 1, 2))):
+        command = workspace.start()
+        time.sleep(rng.uniform(0, duration_s))
         command.send(signal.SIGKILL)
         command.wait()
 
 
-def _stop(number: signal.Signals) -> Disturb:
-    def stop(place: Place, draw: random.Random, lasts: float) -> None:
-        command = place.start()
-        time.sleep(draw.uniform(0, lasts))
-        command.send(number)
+def _stop(signum: signal.Signals) -> Disturb:
+    def stop(workspace: Place, rng: random.Random, duration_s: float) -> None:
+        command = workspace.start()
+        time.sleep(rng.uniform(0, duration_s))
+        command.send(signum)
         code = command.wait(STOPPED_WITHIN_S)
-        if code not in (0, 128 + number, -number):
-            raise WrongEndError(f"exit code {code} after {number.name}")
+        if code not in (0, 128 + signum, -signum):
+            raise WrongEndError(f"exit code {code} after {signum.name}")
 
     return stop
 
 
-def _full_disk(place: Place, draw: random.Random, lasts: float) -> None:
-    """On a disk of its own, which has some room when the run begins, and more for the second command."""
-    used = sum(file.stat().st_size for file in place.runs.rglob("*") if file.is_file())
-    aside = place.folder / "aside"
-    place.runs.rename(aside)
-    place.runs.mkdir()
-    size = used + 400_000 + draw.randrange(1_200_000)
-    subprocess.run(["mount", "-t", "tmpfs", "-o", f"size={size}", "disk", place.runs], check=True)
-    shutil.copytree(aside, place.runs, dirs_exist_ok=True)
-    code = place.start().wait()
+def _full_disk(workspace: Place, rng: random.Random, duration_s: float) -> None:
+    """Runs on a small tmpfs that may fill up, and then enlarges it for the second command."""
+    used = sum(file.stat().st_size for file in workspace.runs.rglob("*") if file.is_file())
+    backup = workspace.folder / "aside"
+    workspace.runs.rename(backup)
+    workspace.runs.mkdir()
+    size = used + 400_000 + rng.randrange(1_200_000)
+    subprocess.run(["mount", "-t", "tmpfs", "-o", f"size={size}", "disk", workspace.runs], check=True)
+    shutil.copytree(backup, workspace.runs, dirs_exist_ok=True)
+    code = workspace.start().wait()
     if code not in (0, 1, 2):
         raise WrongEndError(f"exit code {code} on a full disk")
-    subprocess.run(["mount", "-o", "remount,size=200m", place.runs], check=True)
+    subprocess.run(["mount", "-o", "remount,size=200m", workspace.runs], check=True)
 
 
-def _damage(first: Disturb) -> Disturb:
-    """Of one file, after a run that was stopped or has ended: round after round another, then the next harm."""
+def _damage(run_first: Disturb) -> Disturb:
+    """A fault that corrupts one file after a stopped or finished run.
 
-    def damage(place: Place, draw: random.Random, lasts: float) -> None:
-        first(place, draw, lasts)
-        files = place.files()
-        file = files[place.turn % len(files)]
+    The rounds go through all files, and then through all files again with the next type of corruption.
+    """
+
+    def damage(workspace: Place, rng: random.Random, duration_s: float) -> None:
+        run_first(workspace, rng, duration_s)
+        files = workspace.files()
+        file = files[workspace.turn % len(files)]
         content = file.read_bytes()
-        at = draw.randrange(len(content))
-        flipped = content[:at] + bytes([content[at] ^ (1 << draw.randrange(8))]) + content[at + 1 :]
-        harms = (("emptied", b""), ("cut", content[:at]), ("flipped", flipped))
-        how, harmed = harms[place.turn // len(files) % len(harms)]
-        place.note(f"{file.relative_to(place.folder)} {how} at {at}")
-        file.write_bytes(harmed)
+        offset = rng.randrange(len(content))
+        flipped = content[:offset] + bytes([content[offset] ^ (1 << rng.randrange(8))]) + content[offset + 1 :]
+        corruptions = (("emptied", b""), ("cut", content[:offset]), ("flipped", flipped))
+        label, corrupted = corruptions[workspace.turn // len(files) % len(corruptions)]
+        workspace.note(f"{file.relative_to(workspace.folder)} {label} at {offset}")
+        file.write_bytes(corrupted)
 
     return damage
 
 
-def _finish(place: Place, draw: random.Random, lasts: float) -> None:
-    if place.start().wait() != 0:
+def _finish(workspace: Place, rng: random.Random, duration_s: float) -> None:
+    if workspace.start().wait() != 0:
         raise WrongEndError("an undisturbed run failed")
 
 
-def _store(place: Place, draw: random.Random, lasts: float) -> None:
-    """Lost, put back as it was before the run, cut or written over, while nobody writes it."""
-    file = place.runs / STORE
+def _store(workspace: Place, rng: random.Random, duration_s: float) -> None:
+    """Deletes, rolls back, truncates or overwrites MLflow's database while no process writes to it."""
+    file = workspace.runs / STORE
     backup = file.read_bytes()
-    draw.choice((_kill, _finish))(place, draw, lasts)
-    for beside in place.runs.glob(f"{STORE}-*"):
-        beside.unlink()
-    now = file.read_bytes() if file.exists() else backup
-    how = draw.choice(("lost", "put back", "cut", "written over"))
-    place.note(f"store {how}")
-    if how == "lost":
+    rng.choice((_kill, _finish))(workspace, rng, duration_s)
+    for sidecar in workspace.runs.glob(f"{STORE}-*"):
+        sidecar.unlink()
+    content = file.read_bytes() if file.exists() else backup
+    label = rng.choice(("lost", "put back", "cut", "written over"))
+    workspace.note(f"store {label}")
+    if label == "lost":
         file.unlink(missing_ok=True)
     else:
-        file.write_bytes({"put back": backup, "cut": now[: draw.randrange(len(now))], "written over": b"x" * 5000}[how])
+        file.write_bytes(
+            {"put back": backup, "cut": content[: rng.randrange(len(content))], "written over": b"x" * 5000}[label]
+        )
 
 
-def _move(place: Place, draw: random.Random, lasts: float) -> None:
-    """The whole runs folder, copied or renamed to another name and gone on with there."""
-    _kill(place, draw, lasts)
-    other = place.folder.with_name(f"{place.folder.name} moved")
-    if draw.random() < 0.5:
-        place.folder.rename(other)
+def _move(workspace: Place, rng: random.Random, duration_s: float) -> None:
+    """Kills the run, and copies or renames its folder. The run then resumes in the new folder."""
+    _kill(workspace, rng, duration_s)
+    destination = workspace.folder.with_name(f"{workspace.folder.name} moved")
+    if rng.random() < 0.5:
+        workspace.folder.rename(destination)
     else:
-        shutil.copytree(place.folder, other)
-        place.runs.rename(place.folder / "no runs")
-    place.folder = other
+        shutil.copytree(workspace.folder, destination)
+        workspace.runs.rename(workspace.folder / "no runs")
+    workspace.folder = destination
 
 
-def _starts(place: Place, draw: random.Random, lasts: float) -> None:
-    """Two to five of one run within ten seconds or less: one trains, the others say who does, or find it done."""
+def _starts(workspace: Place, rng: random.Random, duration_s: float) -> None:
+    """Starts the same run two to five times in quick succession. Exactly one of them must train."""
     commands = []
-    within = draw.choice((0.05, 1.0, lasts, 10.0))
-    moments = sorted(draw.uniform(0, within) for _ in range(draw.randint(2, 5)))
-    begun = time.monotonic()
+    window_s = rng.choice((0.05, 1.0, duration_s, 10.0))
+    moments = sorted(rng.uniform(0, window_s) for _ in range(rng.randint(2, 5)))
+    start = time.monotonic()
     for moment in moments:
-        time.sleep(max(0.0, begun + moment - time.monotonic()))
-        commands.append(place.start())
+        time.sleep(max(0.0, start + moment - time.monotonic()))
+        commands.append(workspace.start())
     codes = [command.wait() for command in commands]
     if 0 not in codes or set(codes) - {0, 2}:
         raise WrongEndError(f"exit codes {codes}")
-    trained = place.said.read_text().count("step 6/6")
+    trained = workspace.said.read_text().count("step 6/6")
     if trained != 1:
         raise WrongEndError(f"{trained} of {len(codes)} have trained")
 
@@ -143,34 +150,34 @@ def _starts(place: Place, draw: random.Random, lasts: float) -> None:
 
 
 def _all_of(command: Command) -> list[psutil.Process]:
-    """Of a sweep: its driver first, then Ray's daemons and the trials."""
+    """The processes of a sweep: its driver first, then Ray's daemons and the trials."""
     driver = psutil.Process(command.pid)
     return [driver, *driver.children(recursive=True)]
 
 
-def _signal_all(place: Place, draw: random.Random, lasts: float) -> None:
-    """As systemd and Slurm do."""
-    command = place.start()
-    time.sleep(draw.uniform(0, lasts))
-    number = draw.choice((signal.SIGTERM, signal.SIGUSR1, signal.SIGINT))
+def _signal_all(workspace: Place, rng: random.Random, duration_s: float) -> None:
+    """Sends a stop signal to all processes of the run, as systemd and Slurm do."""
+    command = workspace.start()
+    time.sleep(rng.uniform(0, duration_s))
+    signum = rng.choice((signal.SIGTERM, signal.SIGUSR1, signal.SIGINT))
     if command.running():
         for process in _all_of(command):
             with suppress(psutil.NoSuchProcess):
-                process.send_signal(number)
+                process.send_signal(signum)
     code = command.wait(STOPPED_WITHIN_S * 2)
-    if code not in (0, 128 + number, -number):
-        raise WrongEndError(f"exit code {code} after {number.name}")
+    if code not in (0, 128 + signum, -signum):
+        raise WrongEndError(f"exit code {code} after {signum.name}")
 
 
-def _kill_one(place: Place, draw: random.Random, lasts: float) -> None:
-    """The driver, one of Ray's daemons, or a trial."""
-    command = place.start()
-    time.sleep(draw.uniform(0, lasts))
+def _kill_one(workspace: Place, rng: random.Random, duration_s: float) -> None:
+    """Kills the driver, one of Ray's daemons, or a trial."""
+    command = workspace.start()
+    time.sleep(rng.uniform(0, duration_s))
     if command.running():
         processes = _all_of(command)
-        chosen = processes[0] if draw.random() < 0.3 else draw.choice(processes)
+        chosen = processes[0] if rng.random() < 0.3 else rng.choice(processes)
         with suppress(psutil.NoSuchProcess):
-            place.note(f"{chosen.name()} of {len(processes)} processes killed")
+            workspace.note(f"{chosen.name()} of {len(processes)} processes killed")
             chosen.kill()
     command.wait()
 
@@ -197,7 +204,7 @@ KINDS: Mapping[str, Kind] = {
 
 
 def available(name: str) -> bool:
-    """Whether this machine can do it: a disk of its own needs the right to mount one."""
+    """Whether the fault can be injected. A full disk needs the permission to mount a tmpfs."""
     return name != "disk" or (os.getuid() == 0 and os.access("/proc/self/ns/mnt", os.R_OK))
 
 

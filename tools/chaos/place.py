@@ -51,7 +51,7 @@ class WrongEndError(AssertionError):
 
 @dataclass(frozen=True)
 class Numbers:
-    """All that a trial came to: metrics of every step, but for the machine's, and a hash of its weights."""
+    """A trial's metrics at every step, without machine metrics, and a hash of its weights."""
 
     metrics: dict[int, dict[str, float]]
     weights: str
@@ -59,9 +59,9 @@ class Numbers:
 
 @dataclass
 class Place:
-    """`folder` holds the runs folder and `said`, all that was printed there; `command` is the run that is disturbed.
+    """The folder in which one run of `command` is disturbed.
 
-    `turn` counts the rounds of its kind, for those that are to go through all that there is.
+    `folder` holds the runs folder and the log file `said`. `turn` is the index of the round within its kind of fault.
     """
 
     folder: Path
@@ -77,7 +77,7 @@ class Place:
         return self.folder / "said"
 
     def start(self, *arguments: str) -> Command:
-        """``minrl ARGUMENTS``; the place's own command unless given."""
+        """Starts ``minrl ARGUMENTS``, by default with `command`."""
         return Command(arguments or self.command, self.folder, (self.said, self.said), os.environ)
 
     def prepare(self, runs: Path | None = None) -> None:
@@ -90,32 +90,34 @@ class Place:
             shutil.copytree(runs, self.runs)
 
     def note(self, text: str) -> None:
-        with open(self.said, "a") as said:
-            said.write(f"--- {text}\n")
+        with open(self.said, "a") as log:
+            log.write(f"--- {text}\n")
 
     def files(self) -> list[Path]:
-        """Whatever a command may read back, but for MLflow's own."""
-        inside = (file for file in sorted(self.runs.rglob("*")) if file.is_file() and file.stat().st_size)
-        own = (file for file in inside if ARTIFACTS not in file.parts and STORE not in file.name)
-        return [file for file in own if file.suffix not in (".lock", ".log")]
+        """The files that a command may read back, except MLflow's."""
+        nonempty = (file for file in sorted(self.runs.rglob("*")) if file.is_file() and file.stat().st_size)
+        minrl_files = (file for file in nonempty if ARTIFACTS not in file.parts and STORE not in file.name)
+        return [file for file in minrl_files if file.suffix not in (".lock", ".log")]
 
     def numbers(self) -> dict[str, Numbers]:
-        """Of each trial by its directory. Raises `WrongEndError` where one is not done, or has a step twice."""
+        """The results of each trial by folder. Raises `WrongEndError` if one is not done, or has a step twice."""
         return {
             trial.parent.name: _numbers(TrialRecord(trial.parent)) for trial in self.runs.glob("[!.]*/[!.]*/trial.json")
         }
 
     def doubled(self) -> list[str]:
-        """Points of one run, metric and step that the store has more than once, and runs of one trial."""
+        """Describes the duplicates in MLflow's store: repeated metric values, and several runs of one trial."""
         live = (
             "SELECT run_uuid FROM runs WHERE run_uuid NOT IN "
             f"(SELECT run_uuid FROM tags WHERE key = '{keys.TAG_SUPERSEDED}' AND value = 'true')"
         )
         with closing(sqlite3.connect(self.runs / STORE)) as database:
-            points = database.execute(f"SELECT run_uuid, key, step FROM metrics WHERE run_uuid IN ({live})").fetchall()
-            asked = f"SELECT value FROM tags WHERE key = '{keys.TAG_TRIAL_ID}' AND run_uuid IN ({live})"
-            runs = database.execute(asked).fetchall()
-        return [f"{what} is in the store {n} times" for what, n in Counter([*points, *runs]).items() if n > 1]
+            metric_rows = database.execute(
+                f"SELECT run_uuid, key, step FROM metrics WHERE run_uuid IN ({live})"
+            ).fetchall()
+            query = f"SELECT value FROM tags WHERE key = '{keys.TAG_TRIAL_ID}' AND run_uuid IN ({live})"
+            runs = database.execute(query).fetchall()
+        return [f"{row} is in the store {n} times" for row, n in Counter([*metric_rows, *runs]).items() if n > 1]
 
 
 def _numbers(record: TrialRecord) -> Numbers:
@@ -137,20 +139,20 @@ def _numbers(record: TrialRecord) -> Numbers:
     return Numbers(metrics, weights)
 
 
-def assert_whole(place: Place, expected: Mapping[str, Numbers]) -> None:
-    """Raises `WrongEndError` for other numbers, points twice, and a traceback that anybody saw."""
-    found = place.numbers()
-    if found.keys() != expected.keys():
-        raise WrongEndError(f"the trials {sorted(found)}, not {sorted(expected)}")
+def assert_whole(workspace: Place, expected: Mapping[str, Numbers]) -> None:
+    """Raises `WrongEndError` for different results, duplicates in MLflow, a leftover process or a traceback."""
+    actual = workspace.numbers()
+    if actual.keys() != expected.keys():
+        raise WrongEndError(f"the trials {sorted(actual)}, not {sorted(expected)}")
     for name, numbers in expected.items():
-        if found[name].metrics != numbers.metrics:
+        if actual[name].metrics != numbers.metrics:
             raise WrongEndError(f"{name} has other metrics")
-        if found[name].weights != numbers.weights:
+        if actual[name].weights != numbers.weights:
             raise WrongEndError(f"{name} has other weights")
-    for doubled in place.doubled():
-        raise WrongEndError(doubled)
+    for duplicate in workspace.doubled():
+        raise WrongEndError(duplicate)
     for process in psutil.process_iter(["cwd", "cmdline"]):
-        if process.info["cwd"] == str(place.folder) and "trainer.py" in " ".join(process.info["cmdline"] or ()):
+        if process.info["cwd"] == str(workspace.folder) and "trainer.py" in " ".join(process.info["cmdline"] or ()):
             raise WrongEndError(f"process {process.pid} of the trainer is left")
-    if "Traceback" in place.said.read_text(errors="replace"):
+    if "Traceback" in workspace.said.read_text(errors="replace"):
         raise WrongEndError("a traceback was printed")

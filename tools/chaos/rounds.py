@@ -19,7 +19,7 @@ SAME, DOCTOR, WRONG = ENDS
 
 @dataclass(frozen=True)
 class Prepared:
-    """A runs folder with the base models and a store, what an undisturbed run comes to, and its seconds."""
+    """A runs folder with the base models and a store, and the results and duration of an undisturbed run."""
 
     runs: Path
     expected: Mapping[str, Numbers]
@@ -27,7 +27,7 @@ class Prepared:
 
 
 def prepare(folder: Path, command: Sequence[str]) -> Prepared:
-    first, whole = (Place(folder / f"{' '.join(command[:2])} {which}", command) for which in ("first", "whole"))
+    first, reference = (Place(folder / f"{' '.join(command[:2])} {suffix}", command) for suffix in ("first", "whole"))
     first.prepare()
     _undisturbed(first)
     for sweep in first.runs.glob("[!.]*/"):
@@ -36,22 +36,22 @@ def prepare(folder: Path, command: Sequence[str]) -> Prepared:
     shutil.rmtree(
         first.runs / ".bases" / BASE_RESPONSES_DIR, ignore_errors=True
     )  # so that rounds are disturbed while they ask, too
-    whole.prepare(first.runs)
-    lasts = _undisturbed(whole)
-    return Prepared(first.runs, whole.numbers(), lasts)
+    reference.prepare(first.runs)
+    duration_s = _undisturbed(reference)
+    return Prepared(first.runs, reference.numbers(), duration_s)
 
 
-def _undisturbed(place: Place) -> float:
-    """Its seconds."""
-    begun = time.monotonic()
-    if place.start().wait() != 0:
-        raise SystemExit(f"`minrl {' '.join(place.command)}` failed undisturbed:\n{place.said.read_text()}")
-    return time.monotonic() - begun
+def _undisturbed(workspace: Place) -> float:
+    """Runs the command without a fault, and returns its duration in seconds."""
+    start = time.monotonic()
+    if workspace.start().wait() != 0:
+        raise SystemExit(f"`minrl {' '.join(workspace.command)}` failed undisturbed:\n{workspace.said.read_text()}")
+    return time.monotonic() - start
 
 
 @dataclass(frozen=True)
 class Round:
-    """How one ended, one of `ENDS`, and why not by the same command."""
+    """The result of a round. `end` is one of `ENDS`, and `why` explains why a plain rerun was not enough."""
 
     kind: str
     end: str
@@ -59,30 +59,30 @@ class Round:
     why: str = ""
 
 
-def one_round(prepared: Prepared, kind: str, turn: int, seed: int, folder: Path) -> Round:
-    begun = time.monotonic()
-    place = Place(folder / f"{kind}-{turn}", KINDS[kind].command, turn)
-    place.prepare(prepared.runs)
+def one_round(prepared: Prepared, kind: str, round_index: int, seed: int, folder: Path) -> Round:
+    start = time.monotonic()
+    workspace = Place(folder / f"{kind}-{round_index}", KINDS[kind].command, round_index)
+    workspace.prepare(prepared.runs)
     try:
-        KINDS[kind].disturb(place, random.Random(f"{seed} {kind} {turn}"), prepared.lasts)
-        end, why = _finish(place, prepared.expected)
+        KINDS[kind].disturb(workspace, random.Random(f"{seed} {kind} {round_index}"), prepared.lasts)
+        outcome, reason = _finish(workspace, prepared.expected)
     except Exception as error:  # whatever it is: the others go on
-        told = str(error) if isinstance(error, WrongEndError) else f"{type(error).__name__}: {error}"
-        return Round(kind, WRONG, time.monotonic() - begun, f"{place.folder}: {told}")
+        message = str(error) if isinstance(error, WrongEndError) else f"{type(error).__name__}: {error}"
+        return Round(kind, WRONG, time.monotonic() - start, f"{workspace.folder}: {message}")
     finally:
-        unmount(place.runs)
-    shutil.rmtree(place.folder)
-    return Round(kind, end, time.monotonic() - begun, why)
+        unmount(workspace.runs)
+    shutil.rmtree(workspace.folder)
+    return Round(kind, outcome, time.monotonic() - start, reason)
 
 
-def _finish(place: Place, expected: Mapping[str, Numbers]) -> tuple[str, str]:
-    """Raises `WrongEndError` unless the same command, with the doctor's help where it is needed, ends as expected."""
-    end, why = SAME, ""
-    if place.start().wait() or place.start("doctor").wait():
-        end = DOCTOR
-        why = " | ".join(place.said.read_text(errors="replace").splitlines()[-2:])
-        for arguments in (("doctor", "--fix"), place.command, ("doctor",)):
-            if place.start(*arguments).wait():
+def _finish(workspace: Place, expected: Mapping[str, Numbers]) -> tuple[str, str]:
+    """Reruns the command, with `minrl doctor --fix` if needed. Raises `WrongEndError` if it does not recover."""
+    outcome, reason = SAME, ""
+    if workspace.start().wait() or workspace.start("doctor").wait():
+        outcome = DOCTOR
+        reason = " | ".join(workspace.said.read_text(errors="replace").splitlines()[-2:])
+        for arguments in (("doctor", "--fix"), workspace.command, ("doctor",)):
+            if workspace.start(*arguments).wait():
                 raise WrongEndError(f"`minrl {arguments[0]}` failed after `minrl doctor --fix`")
-    assert_whole(place, expected)
-    return end, why
+    assert_whole(workspace, expected)
+    return outcome, reason

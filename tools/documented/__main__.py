@@ -63,21 +63,21 @@ _FILE = re.compile(r"(<!-- file: (\S+) -->\n```\w*\n).*?(```)", re.DOTALL)
 _TABLE = re.compile(r"(```bash\n(minrl compare .* --markdown)\n```\n\n)(?:\|.*\n)*\n?")
 
 
-def pages(*kinds: re.Pattern[str]) -> list[Path]:
-    """Those with anything of these kinds."""
-    found = sorted([ROOT / "README.md", *DOCS.rglob("*.md"), *(ROOT / "benchmarks" / "studies").glob("*.md")])
-    return [page for page in found if any(kind.search(page.read_text()) for kind in kinds)]
+def pages(*patterns: re.Pattern[str]) -> list[Path]:
+    """The pages whose text matches any of the patterns."""
+    all_pages = sorted([ROOT / "README.md", *DOCS.rglob("*.md"), *(ROOT / "benchmarks" / "studies").glob("*.md")])
+    return [page for page in all_pages if any(pattern.search(page.read_text()) for pattern in patterns)]
 
 
 def with_references(text: str) -> str:
     """The text of a page with today's references and files."""
-    text = _FILE.sub(lambda found: f"{found[1]}{(ROOT / found[2]).read_text()}{found[3]}", text)
-    return _REFERENCE.sub(lambda found: f"{found[1]}\n{REFERENCES[found[2]]().strip()}\n\n{found[3]}", text)
+    text = _FILE.sub(lambda match: f"{match[1]}{(ROOT / match[2]).read_text()}{match[3]}", text)
+    return _REFERENCE.sub(lambda match: f"{match[1]}\n{REFERENCES[match[2]]().strip()}\n\n{match[3]}", text)
 
 
 def with_results(text: str) -> str:
     """The text of a page with what its commands print, from the project's root."""
-    return _TABLE.sub(lambda found: f"{found[1]}{_table(found[2])}\n", text)
+    return _TABLE.sub(lambda match: f"{match[1]}{_table(match[2])}\n", text)
 
 
 def reference_pages() -> list[Path]:
@@ -93,22 +93,22 @@ def result_pages() -> list[Path]:
 
 
 def _table(command: str) -> str:
-    """The first table that it prints."""
+    """Runs the command, and returns the first Markdown table that it prints."""
     lines = dropwhile(lambda line: not line.startswith("|"), _printed(command).splitlines())
     return "".join(f"{line}\n" for line in takewhile(lambda line: line.startswith("|"), lines))
 
 
 def _printed(command: str) -> str:
     output = io.StringIO()
-    given, sys.argv = sys.argv, shlex.split(command)
+    original_argv, sys.argv = sys.argv, shlex.split(command)
     try:
         with contextlib.redirect_stdout(output):
             minrl.main()
-    except SystemExit as ended:
-        if ended.code:  # or a page would lose its table
+    except SystemExit as error:
+        if error.code:  # or a page would lose its table
             raise RuntimeError(f"{command} failed") from None
     finally:
-        sys.argv = given
+        sys.argv = original_argv
     return output.getvalue()
 
 

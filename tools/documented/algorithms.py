@@ -42,9 +42,9 @@ def reference() -> str:
     grpo = _parts(compose(["algorithm=grpo"]).algorithm)
     rows = []
     for name in names:
-        about = linked(first_comment(PRESETS_DIR / "algorithm" / f"{name}.yaml"))
+        description = linked(first_comment(PRESETS_DIR / "algorithm" / f"{name}.yaml"))
         differing = [part for part in _parts(compose([f"algorithm={name}"]).algorithm) if part not in grpo]
-        rows.append((f"`{name}`", about, "; ".join(differing)))
+        rows.append((f"`{name}`", description, "; ".join(differing)))
     return table(HEAD, rows)
 
 
@@ -69,7 +69,7 @@ def _parts(algorithm: AlgorithmConfig) -> list[str]:
 
 
 def advantage(algorithm: AlgorithmConfig) -> str:
-    """``(r - mean(group)) / std(group)``"""
+    """The formula of the advantage, such as ``(r - mean(group)) / std(group)``."""
     if algorithm.advantage is not None:
         return _formula(load_advantage_function(algorithm))
     centred = CENTRED[algorithm.baseline]
@@ -101,7 +101,7 @@ def _rewards(algorithm: AlgorithmConfig) -> str:
 
 
 def _samples(algorithm: AlgorithmConfig) -> str:
-    """What takes part in an update."""
+    """Which groups or responses an update trains on."""
     groups = {
         (True, True): "all groups",
         (False, True): "no all-correct groups",

@@ -18,12 +18,12 @@ def reference() -> str:
 
 
 def _summary(name: str, command: Any) -> str:
-    """`minrl --help` has none for a command such as ``data prepare``: the first line of its help stands in."""
+    """The summary in `minrl --help`. A subcommand such as ``data prepare`` gets the first line of its help."""
     return COMMANDS[name][2] if name in COMMANDS else str(command.help).partition("\n")[0]
 
 
 def commands() -> Iterator[tuple[str, Any]]:
-    """``data prepare``, and the command behind it."""
+    """Yields the full name of each command, such as ``data prepare``, with its Click command."""
     yield from _walk(typer.main.get_command(minrl.app), "")
 
 
@@ -32,5 +32,5 @@ def _walk(command: Any, name: str) -> Iterator[tuple[str, Any]]:
         yield name, command
         return
     context = click.Context(command)
-    for each in command.list_commands(context):
-        yield from _walk(command.resolve_command(context, [each])[1], f"{name} {each}".strip())
+    for subcommand in command.list_commands(context):
+        yield from _walk(command.resolve_command(context, [subcommand])[1], f"{name} {subcommand}".strip())

@@ -8,7 +8,8 @@ from tools.documented.texts import table
 
 
 def reference() -> str:
-    known = {**ENDPOINTS, **PAIR_ENDPOINTS}
+    endpoints = {**ENDPOINTS, **PAIR_ENDPOINTS}
     return table(
-        ("Endpoint", "Measures", "Unit"), [(f"`{name}`", each.words, each.unit) for name, each in known.items()]
+        ("Endpoint", "Measures", "Unit"),
+        [(f"`{name}`", endpoint.words, endpoint.unit) for name, endpoint in endpoints.items()],
     )

@@ -7,10 +7,10 @@ from tools.documented.texts import table
 
 
 def reference() -> str:
-    found = load_gym_audit()
-    usable = ", ".join(f"`{name}`" for name in found["usable"])
+    audit = load_gym_audit()
+    usable = ", ".join(f"`{name}`" for name in audit["usable"])
     by_reason: dict[str, list[str]] = {}
-    for name, why in found["unusable"].items():
-        by_reason.setdefault(why, []).append(f"`{name}`")
-    not_usable = table(("Not usable", "Reason"), [(", ".join(names), why) for why, names in by_reason.items()])
-    return f"Usable in version {found['version']}: {usable}.\n\n{not_usable}"
+    for name, reason in audit["unusable"].items():
+        by_reason.setdefault(reason, []).append(f"`{name}`")
+    not_usable = table(("Not usable", "Reason"), [(", ".join(names), reason) for reason, names in by_reason.items()])
+    return f"Usable in version {audit['version']}: {usable}.\n\n{not_usable}"

@@ -12,11 +12,11 @@ PARTS = {"/mean": "Mean", "/p10": "10th percentile", "/p90": "90th percentile"}
 
 def reference() -> str:
     parts = []
-    for section, about in keys.SECTIONS.items():
+    for section, description in keys.SECTIONS.items():
         title = {"val": "Held-out evaluation", "final": "Evaluation after training", keys.TIMING: "timing_s"}.get(
             section, section
         )
-        parts.append(f"## {title}\n\n{about}\n\n{table(HEAD, _rows(section))}")
+        parts.append(f"## {title}\n\n{description}\n\n{table(HEAD, _rows(section))}")
     return "\n\n".join(parts)
 
 
@@ -27,14 +27,14 @@ def _rows(section: str) -> list[tuple[str, ...]]:
         return [(f"`{section}/<set>/{name}`", text) for name, text in keys.FINAL.items()]
     if section == keys.TIMING:
         return [(f"`{keys.timing_key(phase)}`", text) for phase, text in keys.PHASES.items()]
-    known = texts("minrl/core/keys.py")
-    named = [(name, value) for name, value in vars(keys).items() if name.isupper() and isinstance(value, str)]
+    docstrings = texts("minrl/core/keys.py")
+    constants = [(name, value) for name, value in vars(keys).items() if name.isupper() and isinstance(value, str)]
     rows: list[tuple[str, ...]] = []
-    for name, key in named:
+    for name, key in constants:
         if not key.startswith(f"{section}/"):
             continue
         if key in LENGTH_KEYS_BY_VERDICT:
-            rows += [(f"`{key}{suffix}`", known[name].format(statistic)) for suffix, statistic in PARTS.items()]
+            rows += [(f"`{key}{suffix}`", docstrings[name].format(statistic)) for suffix, statistic in PARTS.items()]
         else:
-            rows.append((f"`{key}`", known[name].format("")))
+            rows.append((f"`{key}`", docstrings[name].format("")))
     return rows

@@ -36,26 +36,26 @@ OUT_OF_REACH = "task.params.out_of_reach"
 def statements() -> str:
     studies = [open_study(archive) for archive in STUDIES.values()]
     rows = [
-        (statement, measured, *(_cell(study, of, against, metric) for study in studies))
-        for statement, measured, of, against, metric in ROWS
+        (statement, measured, *(_cell(study, variant, baseline, metric) for study in studies))
+        for statement, measured, variant, baseline, metric in ROWS
     ]
     return table(("The paper", "Measured", *STUDIES), rows)
 
 
-def _cell(study: Study, of: str, against: str, metric: str | None) -> str:
-    if not {of, against} <= set(study.runs["variant"]):
+def _cell(study: Study, variant: str, baseline: str, metric: str | None) -> str:
+    if not {variant, baseline} <= set(study.runs["variant"]):
         return "not run"
     if metric is None:
-        return _points(study, of, against)
+        return _points(study, variant, baseline)
     if metric == "kl":
-        ratio = study.compare(of, against, "kl").ratio
+        ratio = study.compare(variant, baseline, "kl").ratio
         return f"\N{MULTIPLICATION SIGN}{ratio.value:.2f} ({ratio.low:.2f} to {ratio.high:.2f})"
     logs = all_wrong.late(study.metrics, metric).apply(np.log)
-    return all_wrong.factor(logs[of] - logs[against])
+    return all_wrong.factor(logs[variant] - logs[baseline])
 
 
-def _points(study: Study, of: str, against: str, **options: object) -> str:
-    difference = study.compare(of, against, **options)
+def _points(study: Study, variant: str, baseline: str, **options: object) -> str:
+    difference = study.compare(variant, baseline, **options)
     return f"{100 * difference.effect:+.1f} ± {100 * difference.half_width:.1f}".replace("-", "\N{MINUS SIGN}")
 
 
@@ -64,7 +64,10 @@ def cost_by_share() -> str:
     study = open_study(all_wrong.MEASURED / "out_of_reach.zip")
     shares = study.metrics.query("key == 'group/all_wrong_frac' and variant == 'grpo'").groupby(OUT_OF_REACH)["value"]
     means = shares.mean()
-    costs = [_points(study, "reinforce", "reinforce_remove_all_wrong", at={OUT_OF_REACH: at}) for at in means.index]
+    costs = [
+        _points(study, "reinforce", "reinforce_remove_all_wrong", at={OUT_OF_REACH: axis_value})
+        for axis_value in means.index
+    ]
     return table(("Groups all wrong", *(f"{share:.0%}" for share in means)), [("Their effect, points", *costs)])
 
 

@@ -28,12 +28,12 @@ def parity() -> str:
         "minrl with shuffling minus without": ("grpo_shuffled", "grpo"),
     }
     rows = []
-    for label, (of, against) in pairs.items():
-        found = [
-            study.compare(of, against, endpoint, accept_differences=True)
+    for label, (variant, baseline) in pairs.items():
+        results = [
+            study.compare(variant, baseline, endpoint, accept_differences=True)
             for endpoint in ("score_auc", "accuracy_auc", "end_score")
         ]
-        cells = [f"{100 * each.effect:+.1f} ± {100 * (each.high - each.effect):.1f}" for each in found]
-        rows.append((label, *(cell.replace("-", "\N{MINUS SIGN}") for cell in cells), str(found[0].n)))
+        cells = [f"{100 * result.effect:+.1f} ± {100 * (result.high - result.effect):.1f}" for result in results]
+        rows.append((label, *(cell.replace("-", "\N{MINUS SIGN}") for cell in cells), str(results[0].n)))
     head = ("Difference, points", "held-out accuracy AUC", "training accuracy AUC", "final held-out accuracy", "seeds")
     return table(head, rows)

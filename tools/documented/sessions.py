@@ -38,7 +38,7 @@ def with_outputs(text: str, everything: bool = False) -> str:
 
 
 class _Session:
-    """A user's terminal in a clone."""
+    """Runs a page's commands in a copy of examples/, and tracks the working directory."""
 
     def __init__(self, clone: Path, everything: bool) -> None:
         shutil.copytree(ROOT / "examples", clone / "examples", ignore=shutil.ignore_patterns("runs", "shared"))
@@ -53,7 +53,9 @@ class _Session:
             for command in commands:
                 self._change_folder(command)
             return block[0]
-        body = "".join(f"$ {command}\n{_shortened(self._output(command, options), options)}" for command in commands)
+        body = "".join(
+            f"$ {command}\n{_shortened(self._run_command(command, options), options)}" for command in commands
+        )
         return f"{block.string[block.start() : block.start('body')]}{body}```"
 
     def _change_folder(self, command: str) -> bool:
@@ -61,13 +63,13 @@ class _Session:
             self._folder /= command.removeprefix("cd ")
         return command.startswith("cd ")
 
-    def _output(self, command: str, options: str) -> list[str]:
+    def _run_command(self, command: str, options: str) -> list[str]:
         if self._change_folder(command):
             return []
-        environment = {name: it for name, it in os.environ.items() if not name.startswith(("MINRL_", "MLFLOW_"))}
+        environment = {name: value for name, value in os.environ.items() if not name.startswith(("MINRL_", "MLFLOW_"))}
         path = f"{Path(sys.executable).parent}{os.pathsep}{os.environ['PATH']}"
         environment |= {"PATH": path, "COLUMNS": "110", "NO_COLOR": "1", "PYTHONUNBUFFERED": "1"}
-        done = subprocess.run(
+        process = subprocess.run(
             ["bash", "-c", command],
             cwd=self._folder,
             env=environment,
@@ -76,15 +78,15 @@ class _Session:
             stderr=subprocess.STDOUT,
             text=True,
         )
-        if done.returncode != _number("exit", options):
-            raise RuntimeError(f"`{command}` exited with {done.returncode}:\n{done.stdout}")
-        output = done.stdout.replace(str(self._clone), CLONE).replace(str(ROOT), CLONE)
+        if process.returncode != _number("exit", options):
+            raise RuntimeError(f"`{command}` exited with {process.returncode}:\n{process.stdout}")
+        output = process.stdout.replace(str(self._clone), CLONE).replace(str(ROOT), CLONE)
         return [line.rstrip() for line in output.strip("\n").splitlines()]
 
 
 def _number(name: str, options: str) -> int:
-    found = re.search(rf"{name} (\d+)", options)
-    return int(found[1]) if found else 0
+    match = re.search(rf"{name} (\d+)", options)
+    return int(match[1]) if match else 0
 
 
 def _shortened(lines: list[str], options: str) -> str:

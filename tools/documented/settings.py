@@ -20,11 +20,11 @@ OF_SCALES = ("optim.lr", "rollout.prompts_per_step", "rollout.n", "rollout.max_r
 
 
 def reference() -> str:
-    """A table for each section, the settings that stand alone first."""
+    """A table of the top-level settings, and then a table for each section."""
     parts = [table(HEAD, list(_rows(TrialConfig, "")))]
     for name, section in _sections(TrialConfig, ""):
-        about = inspect.cleandoc(section.__doc__ or "")
-        parts.append(f"## {name}\n\n{about}\n\n{table(HEAD, list(_rows(section, f'{name}.')))}")
+        description = inspect.cleandoc(section.__doc__ or "")
+        parts.append(f"## {name}\n\n{description}\n\n{table(HEAD, list(_rows(section, f'{name}.')))}")
     return "\n\n".join(parts)
 
 
@@ -40,18 +40,18 @@ def presets_reference() -> str:
 
 
 def scales() -> str:
-    """The values that people ask for, as each scale's file sets them."""
+    """A table of the main settings of each scale, as its preset file sets them."""
     rows = []
     for name in list_presets("scale"):
         values = read_yaml(PRESETS_DIR / "scale" / f"{name}.yaml")
-        [sampler] = [each["override /rollout"] for each in values["defaults"] if "override /rollout" in each]
-        cells = [f"{values[section][key]:g}" for section, _, key in (each.partition(".") for each in OF_SCALES)]
+        [sampler] = [entry["override /rollout"] for entry in values["defaults"] if "override /rollout" in entry]
+        cells = [f"{values[section][key]:g}" for section, _, key in (setting.partition(".") for setting in OF_SCALES)]
         rows.append((f"`{name}`", *cells, sampler))
-    return table(("Scale", *(f"`{each}`" for each in OF_SCALES), "Sampler"), rows)
+    return table(("Scale", *(f"`{setting}`" for setting in OF_SCALES), "Sampler"), rows)
 
 
 def names() -> list[str]:
-    """Of every setting, dotted."""
+    """The dotted name of every setting."""
     sections = [("", TrialConfig), *((f"{name}.", section) for name, section in _sections(TrialConfig, ""))]
     return [f"{prefix}{item}" for prefix, section in sections for item in _own(section)]
 
@@ -80,17 +80,17 @@ def _rows(schema: Any, prefix: str) -> Iterator[tuple[str, ...]]:
         yield f"`{prefix}{name}`", f"`{_written(getattr(default, name))}`", text + _choices(hints[name])
 
 
-def _choices(kind: Any) -> str:
+def _choices(annotation: Any) -> str:
     """The values that a setting takes, each with its meaning."""
-    for each in (kind, *get_args(kind)):
-        if isinstance(each, type) and issubclass(each, enum.Enum):
-            known = texts("trainer/config/choices.py")
-            return "".join(f"<br>`{choice.value}`: {known[f'{each.__name__}.{choice.name}']}" for choice in each)
+    for cls in (annotation, *get_args(annotation)):
+        if isinstance(cls, type) and issubclass(cls, enum.Enum):
+            docstrings = texts("trainer/config/choices.py")
+            return "".join(f"<br>`{choice.value}`: {docstrings[f'{cls.__name__}.{choice.name}']}" for choice in cls)
     return ""
 
 
 def _written(value: Any) -> str:
-    """As YAML has it."""
+    """The value as text, with YAML's spelling of None and booleans."""
     if value is None or isinstance(value, bool):
         return {None: "null", True: "true", False: "false"}[value]
     return str(value)

@@ -15,39 +15,39 @@ ROOT = Path(__file__).parents[2]
 
 @cache
 def texts(file: str) -> dict[str, str]:
-    """``Class.name``, or ``NAME`` of a module: its text, in one line."""
+    """Maps each ``Class.name`` and module-level ``NAME`` to the docstring below it, joined into one line."""
     tree = ast.parse((ROOT / file).read_text())
-    found = _below(tree.body, "")
+    docstrings = _below(tree.body, "")
     for node in tree.body:
         if isinstance(node, ast.ClassDef):
-            found |= _below(node.body, f"{node.name}.")
-    return found
+            docstrings |= _below(node.body, f"{node.name}.")
+    return docstrings
 
 
 def _below(body: list[ast.stmt], prefix: str) -> dict[str, str]:
-    found = {}
-    for named, text in pairwise(body):
-        target = named.target if isinstance(named, ast.AnnAssign) else None
-        target = named.targets[0] if isinstance(named, ast.Assign) else target
-        said = text.value if isinstance(text, ast.Expr) else None
-        if isinstance(target, ast.Name) and isinstance(said, ast.Constant) and isinstance(said.value, str):
-            found[f"{prefix}{target.id}"] = " ".join(said.value.split())
-    return found
+    docstrings = {}
+    for assignment, text in pairwise(body):
+        target = assignment.target if isinstance(assignment, ast.AnnAssign) else None
+        target = assignment.targets[0] if isinstance(assignment, ast.Assign) else target
+        literal = text.value if isinstance(text, ast.Expr) else None
+        if isinstance(target, ast.Name) and isinstance(literal, ast.Constant) and isinstance(literal.value, str):
+            docstrings[f"{prefix}{target.id}"] = " ".join(literal.value.split())
+    return docstrings
 
 
 def first_comment(file: Path) -> str:
     """The first paragraph of the comment that a YAML file begins with."""
     lines = [line for line in file.read_text().splitlines() if not line.startswith("# @package")]
-    told = []
+    comment_lines = []
     for line in lines:
         if not line.startswith("# "):
             break
-        told.append(line[2:])
-    return " ".join(told)
+        comment_lines.append(line[2:])
+    return " ".join(comment_lines)
 
 
 def linked(text: str) -> str:
-    """Papers as links."""
+    """Replaces each arXiv id with a Markdown link."""
     return re.sub(r"arXiv (\d{4}\.\d{5})", r"[\1](https://arxiv.org/abs/\1)", text)
 
 
