@@ -20,18 +20,20 @@ from minrl.sweeps.studies.audit.result import Audit
 from minrl.sweeps.studies.audit.run import audit_recording, run_audit
 from minrl.trainer.config.compose import compose
 
-DEFAULT = "algorithm=grpo algorithm.reward=zero_one algorithm.loss_agg_mode=token_mean algorithm.kl_loss_coef=0"
-GRPO, EACH_RESPONSE = {"loss_type": "grpo"}, "loss_agg_mode=seq_mean_token_mean"
-TWICE = {"num_iterations": 2}
-# Arguments of `GRPOConfig`, and the settings of `algorithm` by which they should differ from `DEFAULT`.
+DEFAULT_SETTINGS = (
+    "algorithm=grpo algorithm.reward=zero_one algorithm.loss_agg_mode=token_mean algorithm.kl_loss_coef=0"
+)
+GRPO, PER_RESPONSE_MEAN = {"loss_type": "grpo"}, "loss_agg_mode=seq_mean_token_mean"
+TWO_ITERATIONS = {"num_iterations": 2}
+# Arguments of `GRPOConfig`, and the settings of `algorithm` by which they should differ from `DEFAULT_SETTINGS`.
 CASES: list[tuple[Settings, str]] = [
     ({}, ""),
-    (TWICE, ""),
+    (TWO_ITERATIONS, ""),
     ({"temperature": 0.7}, ""),
-    ({"temperature": 1.2, **TWICE}, ""),
+    ({"temperature": 1.2, **TWO_ITERATIONS}, ""),
     ({"top_p": 0.9}, ""),
     ({"lora": True}, ""),
-    ({"lora": True, "beta": 0.04, **TWICE}, "kl_loss_coef=0.04 kl_loss_type=k3_ratio"),
+    ({"lora": True, "beta": 0.04, **TWO_ITERATIONS}, "kl_loss_coef=0.04 kl_loss_type=k3_ratio"),
     ({"gradient_checkpointing": False, "max_grad_norm": 0.01}, ""),
     ({"gradient_accumulation_steps": 1}, ""),
     ({"gradient_accumulation_steps": 8, "per_device_train_batch_size": 1}, ""),
@@ -40,30 +42,30 @@ CASES: list[tuple[Settings, str]] = [
     ({"max_completion_length": 256}, ""),
     ({"optim": "sgd", "weight_decay": 0.1, "warmup_steps": 100}, ""),
     ({"beta": 0.001}, "kl_loss_coef=0.001 kl_loss_type=k3_ratio"),
-    ({"beta": 0.1, **TWICE}, "kl_loss_coef=0.1 kl_loss_type=k3_ratio"),
-    ({"beta": 0.1, "use_bias_correction_kl": False, **TWICE}, "kl_loss_coef=0.1"),
-    ({"epsilon_high": 0.28, **TWICE}, "clip_ratio_high=0.28"),
-    ({"epsilon": 0.1, **TWICE}, "clip_ratio_low=0.1 clip_ratio_high=0.1"),
-    ({"delta": 1.4, **TWICE}, "clip_ratio_c=1.4"),
+    ({"beta": 0.1, **TWO_ITERATIONS}, "kl_loss_coef=0.1 kl_loss_type=k3_ratio"),
+    ({"beta": 0.1, "use_bias_correction_kl": False, **TWO_ITERATIONS}, "kl_loss_coef=0.1"),
+    ({"epsilon_high": 0.28, **TWO_ITERATIONS}, "clip_ratio_high=0.28"),
+    ({"epsilon": 0.1, **TWO_ITERATIONS}, "clip_ratio_low=0.1 clip_ratio_high=0.1"),
+    ({"delta": 1.4, **TWO_ITERATIONS}, "clip_ratio_c=1.4"),
     ({"scale_rewards": "none"}, "normalize=none"),
-    ({"scale_rewards": "batch", **TWICE}, "normalize=reward_std"),
-    (GRPO, EACH_RESPONSE),
-    ({"steps_per_generation": 8, **GRPO}, EACH_RESPONSE),
-    ({"importance_sampling_level": "sequence", **GRPO, **TWICE}, f"{EACH_RESPONSE} ratio=sequence"),
-    ({"loss_type": "dr_grpo", "scale_rewards": "none", **TWICE}, "loss_agg_mode=constant normalize=none"),
+    ({"scale_rewards": "batch", **TWO_ITERATIONS}, "normalize=reward_std"),
+    (GRPO, PER_RESPONSE_MEAN),
+    ({"steps_per_generation": 8, **GRPO}, PER_RESPONSE_MEAN),
+    ({"importance_sampling_level": "sequence", **GRPO, **TWO_ITERATIONS}, f"{PER_RESPONSE_MEAN} ratio=sequence"),
+    ({"loss_type": "dr_grpo", "scale_rewards": "none", **TWO_ITERATIONS}, "loss_agg_mode=constant normalize=none"),
     ({"entropy_coef": 0.05, "gradient_accumulation_steps": 1}, "entropy_coeff=0.05"),
 ]
-ON_TWO_PROCESSES: list[tuple[Settings, str]] = [(TWICE, ""), ({"lora": True, **GRPO}, EACH_RESPONSE)]
+ON_TWO_PROCESSES: list[tuple[Settings, str]] = [(TWO_ITERATIONS, ""), ({"lora": True, **GRPO}, PER_RESPONSE_MEAN)]
 
 
-def expected(changes: str) -> ExpectedFormula:
-    overrides = [*DEFAULT.split(), *(f"algorithm.{change}" for change in changes.split())]
+def build_expected_formula(changes: str) -> ExpectedFormula:
+    overrides = [*DEFAULT_SETTINGS.split(), *(f"algorithm.{change}" for change in changes.split())]
     formula = derive_formula(compose(overrides).algorithm)
     assert formula is not None
     return ExpectedFormula("its documentation", formula, is_preset=False)
 
 
-def on_two_processes(settings: Settings, changes: str) -> Audit:
+def audit_on_two_processes(settings: Settings, changes: str) -> Audit:
     python, trl = installed(NEWEST)
     launcher = [
         str(python),
@@ -75,10 +77,10 @@ def on_two_processes(settings: Settings, changes: str) -> Audit:
     ]
     script = Path(__file__).with_name("audited") / "trl_script.py"
     os.environ["PYTHONPATH"] = str(trl)
-    return run_audit([*launcher, str(script), json.dumps(settings)], expected(changes), timeout_s=300)
+    return run_audit([*launcher, str(script), json.dumps(settings)], build_expected_formula(changes), timeout_s=300)
 
 
-def show(settings: Settings, audit: Audit, error: str = "") -> None:
+def print_audit_row(settings: Settings, audit: Audit, error: str = "") -> None:
     print(f"| `{json.dumps(settings)}` | {audit.run['processes']} | {audit.outcome} | {error} |", flush=True)
     if audit.exit_code:
         print(audit, file=sys.stderr)
@@ -88,11 +90,11 @@ def main() -> None:
     print("| Settings | Processes | Outcome | Error of minrl's gradient |\n|---|---|---|---|")
     recordings = recorded(NEWEST, [settings for settings, _ in CASES])
     for (settings, changes), recording in zip(CASES, recordings, strict=True):
-        audit = audit_recording(recording, expected(changes))
+        audit = audit_recording(recording, build_expected_formula(changes))
         can_replay = audit.settings and not settings.get("lora")
-        show(settings, audit, f"{largest_error(recording, audit.settings):.1e}" if can_replay else "")
+        print_audit_row(settings, audit, f"{largest_error(recording, audit.settings):.1e}" if can_replay else "")
     for settings, changes in ON_TWO_PROCESSES:
-        show(settings, on_two_processes(settings, changes))
+        print_audit_row(settings, audit_on_two_processes(settings, changes))
 
 
 if __name__ == "__main__":

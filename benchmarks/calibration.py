@@ -34,14 +34,14 @@ from minrl.core.text_table import TextTable
 # Standard deviation of a paired difference on one base model, in relevant differences. In the built-in runs it is 0.008
 # for late accuracy.
 SD = 0.8
-PRECISE = 0.5  # the same with precise evaluations
+PRECISE_SD = 0.5  # the same with precise evaluations
 # Standard deviation between base models, relative to that between seeds, by the prefix of an endpoint's name.
 INTERACTION = {"steady_score": 0.33, "end_score": 0.33, "score": 0.33, "accuracy": 0.8, "entropy": 2.3, "kl": 2.3}
-FAR = 100.0  # relevant differences at which a test always holds
+HUGE_EFFECT = 100.0  # relevant differences at which a test always holds
 
 
 @dataclass(frozen=True)
-class Design:
+class SeedDesign:
     bases: int
     seeds: int  # per base model
 
@@ -53,19 +53,19 @@ class Design:
         return f"{self.bases} x {self.seeds}"
 
 
-DESIGNS = (Design(2, 5), Design(5, 2), Design(10, 1))
+DESIGNS = (SeedDesign(2, 5), SeedDesign(5, 2), SeedDesign(10, 1))
 LOOKS = PlannedLooks((4, 6, 8, 10))  # the looks that `minrl sweep --until-decided` plans for a sweep with four seeds
 
 
 @dataclass(frozen=True)
-class Rate:
+class SimulatedRate:
     """The share of simulations with some result, with its exact two-sided 95% interval (Clopper and Pearson, 1934)."""
 
     hits: int
     of: int
 
     @classmethod
-    def among(cls, studies: NDArray[np.bool_]) -> Rate:
+    def among(cls, studies: NDArray[np.bool_]) -> SimulatedRate:
         return cls(int(studies.sum()), studies.size)
 
     @property
@@ -84,7 +84,7 @@ class Rate:
         return f"{self.share:.3f} ({self.low:.3f} to {self.high:.3f})"
 
 
-class Studies:
+class SimulatedStudies:
     """Simulated differences for a question's tests [studies, units], with their true means.
 
     Each role has one outcome for each endpoint, base model and seed. All roles of a unit share a level, which pairing
@@ -95,7 +95,7 @@ class Studies:
 
     def __init__(
         self,
-        design: Design,
+        design: SeedDesign,
         studies: int,
         rng: np.random.Generator,
         interaction: bool = True,
@@ -133,38 +133,43 @@ class Studies:
         return self._outcomes[endpoint, role]
 
 
-def any_wrong(claims: Sequence[Claim], design: Design, studies: Studies) -> Rate:
+def familywise_error_rate(claims: Sequence[Claim], design: SeedDesign, studies: SimulatedStudies) -> SimulatedRate:
     """The share of studies with any wrong verdict on a question."""
     scope = choose_inference_scope(design.units)
-    return Rate.among(
-        wrong(_simulated(claims, studies), lambda differences: estimate_mean(differences, design.units, scope))
+    return SimulatedRate.among(
+        has_wrong_verdict(
+            _simulate_claim_tests(claims, studies), lambda differences: estimate_mean(differences, design.units, scope)
+        )
     )
 
 
-def any_wrong_at_a_look(claims: Sequence[Claim], studies: Studies) -> Rate:
+def sequential_error_rate(claims: Sequence[Claim], studies: SimulatedStudies) -> SimulatedRate:
     """The share of studies with any wrong verdict at any of `LOOKS`, even if they could have ended earlier.
 
     Each seed has its own base model.
     """
-    tests = _simulated(claims, studies)
+    tests = _simulate_claim_tests(claims, studies)
     wrong_by_look = [
-        wrong(
-            [[(test, differences[..., :n], mean) for test, differences, mean in claim] for claim in tests], _looked_at
+        has_wrong_verdict(
+            [[(test, differences[..., :n], mean) for test, differences, mean in claim] for claim in tests],
+            _estimate_mean_with_looks,
         )
         for n in LOOKS.sizes
     ]
-    return Rate.among(np.any(wrong_by_look, axis=0))
+    return SimulatedRate.among(np.any(wrong_by_look, axis=0))
 
 
-def _looked_at(differences: Array) -> MeanEstimate:
+def _estimate_mean_with_looks(differences: Array) -> MeanEstimate:
     return estimate_mean(differences, looks=LOOKS)
 
 
-def _simulated(claims: Sequence[Claim], studies: Studies) -> list[list[tuple[ComparisonRequest, Array, Array]]]:
+def _simulate_claim_tests(
+    claims: Sequence[Claim], studies: SimulatedStudies
+) -> list[list[tuple[ComparisonRequest, Array, Array]]]:
     return [[(test, studies.differences(test), studies.truth(test)) for test in claim.tests] for claim in claims]
 
 
-def on_the_edge(claims: Sequence[Claim], n: int, studies: int, rng: np.random.Generator) -> Rate:
+def worst_case_error_rate(claims: Sequence[Claim], n: int, studies: int, rng: np.random.Generator) -> SimulatedRate:
     """The share of studies with any wrong verdict in the worst case for the correction, with `n` units.
 
     The first test of each claim lies at the limit of its null hypothesis. All others clearly hold, so that requiring
@@ -179,37 +184,37 @@ def on_the_edge(claims: Sequence[Claim], n: int, studies: int, rng: np.random.Ge
             if test.test is HypothesisKind.equivalence:
                 mean = 0.0
             elif test.direction is Direction.greater:
-                mean = FAR
+                mean = HUGE_EFFECT
             else:
-                mean = -FAR
-            noise = noise / FAR
+                mean = -HUGE_EFFECT
+            noise = noise / HUGE_EFFECT
         return test, (mean + noise) * relevant, np.full(studies, mean * relevant)
 
     tests = [[simulate_test(test, i == 0) for i, test in enumerate(claim.tests)] for claim in claims]
-    return Rate.among(wrong(tests, estimate_mean))
+    return SimulatedRate.among(has_wrong_verdict(tests, estimate_mean))
 
 
-def wrong(
+def has_wrong_verdict(
     claims: Sequence[Sequence[tuple[ComparisonRequest, Array, Array]]], estimator: Callable[[Array], MeanEstimate]
 ) -> NDArray[np.bool_]:
     """Which studies have a wrong verdict [studies]. Claims are lists of tests with differences and true means."""
     decision = decide_claims([[(test, estimator(differences)) for test, differences, _ in claim] for claim in claims])
     is_wrong: NDArray[np.bool_] = np.zeros(decision.p.shape[1:], dtype=bool)
     for row, claim in enumerate(claims):
-        holds, fails, any_small, all_small = truths([(test, mean) for test, _, mean in claim])
+        holds, fails, any_small, all_small = compute_claim_truth([(test, mean) for test, _, mean in claim])
         is_wrong |= decision.supported[row] & ~holds | decision.contradicted[row] & ~fails
         is_wrong |= decision.irrelevant[row] & ~all_small | decision.partial[row] & ~any_small
     return is_wrong
 
 
-def truths(tests: Sequence[tuple[ComparisonRequest, Array]]) -> tuple[Any, Any, Any, Any]:
+def compute_claim_truth(tests: Sequence[tuple[ComparisonRequest, Array]]) -> tuple[Any, Any, Any, Any]:
     """The truth about a claim [studies]: whether it holds, a test fails, one difference is small, and all are small."""
-    holds, fails, small = zip(*(_truth(test, mean) for test, mean in tests), strict=True)
+    holds, fails, small = zip(*(_compute_test_truth(test, mean) for test, mean in tests), strict=True)
     reduce_any, reduce_all = np.logical_or.reduce, np.logical_and.reduce
     return reduce_all(holds), reduce_any(fails), reduce_any(small), reduce_all(small)
 
 
-def _truth(test: ComparisonRequest, mean: Array) -> tuple[Any, Any, Any]:
+def _compute_test_truth(test: ComparisonRequest, mean: Array) -> tuple[Any, Any, Any]:
     relevant = test.relevant or 0.0
     if test.test is HypothesisKind.superiority:
         ahead = mean if test.direction is Direction.greater else -mean
@@ -220,16 +225,18 @@ def _truth(test: ComparisonRequest, mean: Array) -> tuple[Any, Any, Any]:
     return np.abs(mean) < relevant, np.abs(mean) > relevant, all_false
 
 
-def power(claim: Claim, effect: float, design: Design, studies: int, rng: np.random.Generator) -> Rate:
+def simulate_power(
+    claim: Claim, effect: float, design: SeedDesign, studies: int, rng: np.random.Generator
+) -> SimulatedRate:
     """The share of studies in which a single claim is supported, if its first role is better by `effect`."""
     [role] = claim.tests[0].of
-    simulated = Studies(design, studies, rng, effects={role: effect})
+    simulated = SimulatedStudies(design, studies, rng, effects={role: effect})
     scope = choose_inference_scope(design.units)
     estimates = [(test, estimate_mean(simulated.differences(test), design.units, scope)) for test in claim.tests]
-    return Rate(int(decide_claims([estimates]).supported[0].sum()), studies)
+    return SimulatedRate(int(decide_claims([estimates]).supported[0].sum()), studies)
 
 
-def interval_coverage(n: int, studies: int, rng: np.random.Generator) -> Rate:
+def simulate_t_coverage(n: int, studies: int, rng: np.random.Generator) -> SimulatedRate:
     """How often the t interval of late training accuracy contains the true effect, for simulated learning curves.
 
     Two variants have 50 steps with 192 responses each. The numbers of correct responses vary around a learning curve.
@@ -244,13 +251,13 @@ def interval_coverage(n: int, studies: int, rng: np.random.Generator) -> Rate:
         late_means.append(late_mean(Curves(steps, values, np.full(len(values), 50.0), 50)).reshape(studies, n))
     true = effect * float((1 - np.exp(-steps / 8))[steps > 37.5].mean())
     low, high = estimate_mean(late_means[1] - late_means[0]).interval()
-    return Rate(int(((low <= true) & (high >= true)).sum()), studies)
+    return SimulatedRate(int(((low <= true) & (high >= true)).sum()), studies)
 
 
-def bootstrap_coverage(n: int, studies: int, rng: np.random.Generator) -> Rate:
+def simulate_bootstrap_coverage(n: int, studies: int, rng: np.random.Generator) -> SimulatedRate:
     """How often the percentile bootstrap band of normally distributed values contains the true mean."""
     band = bootstrap_band(rng.normal(0, 1, (studies, n)), rng, draws=1000)
-    return Rate(int(((band.low <= 0) & (band.high >= 0)).sum()), studies)
+    return SimulatedRate(int(((band.low <= 0) & (band.high >= 0)).sum()), studies)
 
 
 def main() -> None:
@@ -263,25 +270,27 @@ def main() -> None:
     rows = []
     for question, claims in catalogue.by_question.items():
         for interaction in (True, False):
-            simulations = [(design, Studies(design, args.studies, rng, interaction)) for design in DESIGNS]
-            rates = [any_wrong(claims, design, studies) for design, studies in simulations]
+            simulations = [(design, SimulatedStudies(design, args.studies, rng, interaction)) for design in DESIGNS]
+            rates = [familywise_error_rate(claims, design, studies) for design, studies in simulations]
             rows.append(
                 [f"any wrong verdict, {question}, bases {'differ' if interaction else 'alike'}", *map(str, rates)]
             )
-        precise = Studies(DESIGNS[-1], args.studies, rng, interaction=False, sd=PRECISE)
-        rate = any_wrong(claims, DESIGNS[-1], precise)
+        precise = SimulatedStudies(DESIGNS[-1], args.studies, rng, interaction=False, sd=PRECISE_SD)
+        rate = familywise_error_rate(claims, DESIGNS[-1], precise)
         rows.append([f"any wrong verdict, {question}, precise evaluations", "", "", str(rate)])
-        sequential_rate = any_wrong_at_a_look(claims, Studies(DESIGNS[-1], args.studies, rng))
+        sequential_rate = sequential_error_rate(claims, SimulatedStudies(DESIGNS[-1], args.studies, rng))
         rows.append(
             [f"any wrong verdict, {question}, at any of {len(LOOKS.sizes)} looks", "", "", str(sequential_rate)]
         )
-        worst_case_rate = on_the_edge(claims, 10, args.studies, rng)
+        worst_case_rate = worst_case_error_rate(claims, 10, args.studies, rng)
         rows.append([f"any wrong verdict, {question}, every claim on the edge", "", "", str(worst_case_rate)])
     for effect in (0.5, 1.0, 1.5):
-        rates = [power(claim, -effect, design, args.studies, rng) for design in DESIGNS]
+        rates = [simulate_power(claim, -effect, design, args.studies, rng) for design in DESIGNS]
         rows.append([f"{effect:g} relevant differences are found", *map(str, rates)])
-    rows.append(["t interval covers", "", "", str(interval_coverage(10, args.studies, rng))])
-    rows.append(["bootstrap band covers (descriptive)", "", "", str(bootstrap_coverage(10, args.studies, rng))])
+    rows.append(["t interval covers", "", "", str(simulate_t_coverage(10, args.studies, rng))])
+    rows.append(
+        ["bootstrap band covers (descriptive)", "", "", str(simulate_bootstrap_coverage(10, args.studies, rng))]
+    )
     Console().print(TextTable(["share of studies", *(f"{design} seeds" for design in DESIGNS)], rows, framed=True))
 
 

@@ -24,9 +24,9 @@ from minrl.trainer.sampling.multi_turn.check import build_chat_format
 from minrl.trainer.tasks.calculator import add
 
 VOCABULARY = "HuggingFaceTB/SmolLM2-135M-Instruct"
-LEFT_OUT = re.compile(r"training|_v\d+$|vl|llava|idefics")  # TRL's own variants, further revisions, and images
-SPECIAL = re.compile("<\\|\\w+\\|>|<\\w+_of_turn>|<turn\\|>|<\uff5c[^\uff5c]+\uff5c>|</s>|</assistant>")
-ENDS = re.compile("</s>|</assistant>|end.of.sentence|END_OF_TURN|<\\|eot\\|>|end_sampling")
+SKIPPED_TEMPLATES = re.compile(r"training|_v\d+$|vl|llava|idefics")  # TRL's own variants, further revisions, and images
+SPECIAL_TOKEN_PATTERN = re.compile("<\\|\\w+\\|>|<\\w+_of_turn>|<turn\\|>|<\uff5c[^\uff5c]+\uff5c>|</s>|</assistant>")
+EOS_TOKEN_PATTERN = re.compile("</s>|</assistant>|end.of.sentence|END_OF_TURN|<\\|eot\\|>|end_sampling")
 PROBLEM = Problem("sum", "What is 1 + 2?", "3", "", "")
 CALL = {"id": "call00000", "type": "function", "function": {"name": "add", "arguments": {"a": 1, "b": 2}}}
 WITH_REPLY = [{"role": "assistant", "content": "It is 3."}, {"role": "user", "content": "Are you sure?"}]
@@ -36,16 +36,16 @@ WITH_RESULT: list[dict[str, Any]] = [
 ]
 
 
-class Template:
+class TemplateUnderTest:
     """One chat template, for a task with or without a tool."""
 
     def __init__(self, file: Path, tools: list[Any]) -> None:
         text = file.read_text()
         self.tokenizer = load_tokenizer(VOCABULARY)
         self.tokenizer.chat_template = text
-        specials = sorted({*SPECIAL.findall(text), self.tokenizer.eos_token})
+        specials = sorted({*SPECIAL_TOKEN_PATTERN.findall(text), self.tokenizer.eos_token})
         self.tokenizer.add_special_tokens({"additional_special_tokens": specials})
-        eos_tokens = [token for token in specials if token in CLOSING_TOKENS or ENDS.search(token)]
+        eos_tokens = [token for token in specials if token in CLOSING_TOKENS or EOS_TOKEN_PATTERN.search(token)]
         if file.stem.startswith("glm"):  # the next role ends its turn
             eos_tokens.append("<|user|>")
         self.ends = self.tokenizer.convert_tokens_to_ids(eos_tokens)
@@ -65,9 +65,9 @@ class Template:
         return "differs"
 
 
-def row(file: Path) -> tuple[str, str, str]:
+def check_template_file(file: Path) -> tuple[str, str, str]:
     """The results after a reply and after a call, and whether the template rewrites earlier turns."""
-    plain, with_tool = Template(file, []), Template(file, [add])
+    plain, with_tool = TemplateUnderTest(file, []), TemplateUnderTest(file, [add])
     after_reply = plain.compare(PlayedTurn("", reply="Are you sure?"), WITH_REPLY)
     rewrites = "yes" if any("rewrites" in note for note in plain.dialogue.check_template(PROBLEM)) else "no"
     if not template_supports_tools(with_tool.tokenizer):
@@ -82,8 +82,8 @@ def row(file: Path) -> tuple[str, str, str]:
 def main(folder: str) -> None:
     names: dict[tuple[str, str, str], list[str]] = {}
     for file in sorted(Path(folder).glob("*.jinja")):
-        if not LEFT_OUT.search(file.stem):
-            names.setdefault(row(file), []).append(file.stem)
+        if not SKIPPED_TEMPLATES.search(file.stem):
+            names.setdefault(check_template_file(file), []).append(file.stem)
     print("| After a reply | After a call | Rewrites earlier turns | Templates |\n|---|---|---|---|")
     for results, templates in sorted(names.items()):
         print(f"| {' | '.join(results)} | {', '.join(templates)} |")

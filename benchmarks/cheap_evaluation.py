@@ -13,7 +13,7 @@ import minrl
 
 ACCURACY, PASS_AT_2, PROBLEMS = "final/all/average_at_8", "final/all/pass_at_2", "final/all/problems"
 RESPONSES = 8  # to each problem in these runs
-BENCHMARKS = 1446  # the paper's held-out problems
+NUM_PAPER_PROBLEMS = 1446  # the paper's held-out problems
 
 
 def main() -> None:
@@ -28,7 +28,7 @@ def main() -> None:
     print(f"Training alone gives a paired difference the standard deviation {100 * math.sqrt(train_var):.2f} points.")
     print("\n| Responses | Noise of one accuracy, points | Width of an interval over seeds |\n|---|---|---|")
     for k in (64, 32, 16, 8, 4):
-        noise = response_var / (BENCHMARKS * k)
+        noise = response_var / (NUM_PAPER_PROBLEMS * k)
         print(f"| {k} | {100 * math.sqrt(noise):.2f} | {math.sqrt(1 + 2 * noise / train_var):.3f} |")
 
 

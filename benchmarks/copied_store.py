@@ -41,10 +41,10 @@ from minrl.trainer.records.tracking.parent import (
 )
 from minrl.trainer.records.tracking.store import MlflowTarget
 
-Row = Mapping[str, Any]
+DatabaseRow = Mapping[str, Any]
 
 
-def fill_store(runs_dir: Path, sweep: str) -> None:
+def fill_mlflow_store(runs_dir: Path, sweep: str) -> None:
     """Adds all trials of the sweep to the store of `runs_dir`."""
     uri, rows = default_tracking_uri(runs_dir), read_ledger(runs_dir / sweep)
     prepare_mlflow_store(uri)
@@ -52,9 +52,11 @@ def fill_store(runs_dir: Path, sweep: str) -> None:
     first, *others = (TrialRecord(row.path) for row in rows)
     sync_sweep_to_mlflow(MlflowTarget(uri, parent), sweep, [first])
     with contextlib.closing(sqlite3.connect(runs_dir / "mlflow.db")) as database, database:
-        template = _like(database, str(read_mirror_file(first.path)["run_id"]))
+        template = _read_template_run(database, str(read_mirror_file(first.path)["run_id"]))
         for record in others:
-            for table, rows_of_table in groupby(_rows(record, parent, uri, *template), key=itemgetter(0)):
+            for table, rows_of_table in groupby(
+                _mirror_trial_as_rows(record, parent, uri, *template), key=itemgetter(0)
+            ):
                 values = [row for _, row in rows_of_table]
                 names = ", ".join(f'"{name}"' for name in values[0])
                 placeholders = ", ".join("?" * len(values[0]))
@@ -63,7 +65,7 @@ def fill_store(runs_dir: Path, sweep: str) -> None:
     finish_sweep_run(uri, parent, {row.path.name: str(row.standing) for row in rows})
 
 
-def _like(database: sqlite3.Connection, run_id: str) -> tuple[Row, Row]:
+def _read_template_run(database: sqlite3.Connection, run_id: str) -> tuple[DatabaseRow, DatabaseRow]:
     """The row of a run that MLflow has written, and its tags."""
     cursor = database.execute("SELECT * FROM runs WHERE run_uuid = ?", (run_id,))
     names = [column[0] for column in cursor.description]
@@ -71,7 +73,9 @@ def _like(database: sqlite3.Connection, run_id: str) -> tuple[Row, Row]:
     return dict(zip(names, cursor.fetchone(), strict=True)), tags
 
 
-def _rows(record: TrialRecord, parent: str, uri: str, run: Row, tags: Row) -> Iterator[tuple[str, Row]]:
+def _mirror_trial_as_rows(
+    record: TrialRecord, parent: str, uri: str, run: DatabaseRow, tags: DatabaseRow
+) -> Iterator[tuple[str, DatabaseRow]]:
     """Yields each table with a row for the trial. Also links the trial's files, and marks its folder as sent."""
     run_id, record_id, end = uuid.uuid4().hex, uuid.uuid4().hex, read_final_status(record)
     assert end is not None

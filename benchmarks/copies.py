@@ -31,15 +31,15 @@ from minrl.trainer.rollout import Group, Problem, Verdict
 SEEDS = 10
 EVALUATIONS = 5  # in addition to that at step 0
 PROBLEMS, K, FINAL_K = 96, 4, 32
-SOLVED = 20  # different evaluations during training, from which each trial draws its own
-RECORDED = 8  # problems whose responses are recorded
+NUM_SOLVE_FILES = 20  # different evaluations during training, from which each trial draws its own
+RECORDED_PROBLEMS = 8  # problems whose responses are recorded
 TOKENS = 12  # the length of each response
 NOISE = 0.05  # relative standard deviation of each value, so that runs differ
-ADDING_UP = (keys.PERF_WALL_TIME, keys.PERF_GENERATED_TOKENS, keys.PERF_TRAINED_TOKENS)
+CUMULATIVE_KEYS = (keys.PERF_WALL_TIME, keys.PERF_GENERATED_TOKENS, keys.PERF_TRAINED_TOKENS)
 ENVIRONMENT = {"git_commit": "f" * 40, "git_dirty": False, "hardware": "2 cores", "python": "3.11", "versions": {}}
 
 
-def write_sweep(folder: Path, runs: int, steps: int) -> Path:
+def write_copied_sweep(folder: Path, runs: int, steps: int) -> Path:
     """Writes a finished sweep to ``folder/runs``, and returns its sweep file.
 
     Its variants are GRPO with different clip ratios, with `SEEDS` seeds each.
@@ -70,17 +70,22 @@ def _write_trial(record: TrialRecord, trial: PlannedTrial, steps: int) -> None:
         trial.identity,
         {**ENVIRONMENT, "code_hash": current_results_version(), HELDOUT_COUNT_KEY: PROBLEMS},
     )
-    lines = list(_lines(steps, rng))
+    lines = list(_make_metric_lines(steps, rng))
     record.replace_metrics(lines)
     for step in range(0, steps + 1, max(steps // EVALUATIONS, 1)):
-        (record.path / "eval" / f"step_{step}.parquet").write_bytes(_solved(rng.randrange(SOLVED)))
-        (record.path / "samples" / f"step_{step}.parquet").write_bytes(_samples(step))
+        (record.path / "eval" / f"step_{step}.parquet").write_bytes(
+            _make_solve_counts_parquet(rng.randrange(NUM_SOLVE_FILES))
+        )
+        (record.path / "samples" / f"step_{step}.parquet").write_bytes(_make_samples_parquet(step))
     last = {key: value for key, value in lines[-1].metrics.items() if not key.startswith("val/")}
     accuracy = rng.gauss(0.35, 0.02)
     final = {keys.final_key(keys.VAL_ALL, keys.average_at(FINAL_K)): accuracy}
     final[keys.final_key(keys.VAL_ALL, keys.PROBLEMS)] = PROBLEMS
     write_final_evaluation(
-        record, MetricLine(steps, lines[-1].timestamp_ms + 1000, final), {"k": FINAL_K}, _groups(rng, FINAL_K)
+        record,
+        MetricLine(steps, lines[-1].timestamp_ms + 1000, final),
+        {"k": FINAL_K},
+        _make_random_groups(rng, FINAL_K),
     )
     now = time.time()
     record.write_status(
@@ -89,20 +94,20 @@ def _write_trial(record: TrialRecord, trial: PlannedTrial, steps: int) -> None:
     write_checksums(record.path, record.permanent_files())
 
 
-def _lines(steps: int, rng: random.Random) -> Iterator[MetricLine]:
+def _make_metric_lines(steps: int, rng: random.Random) -> Iterator[MetricLine]:
     """Repeats the recorded steps as often as needed. Cumulative metrics keep growing."""
-    first, *others = _recorded()
+    first, *others = _read_recorded_metrics()
     start_ms = 1_700_000_000_000
     for step in range(steps + 1):
         repeat, index = divmod(step - 1, len(others))
         metrics = {key: value * rng.gauss(1, NOISE) for key, value in (others[index] if step else first).items()}
-        for key in ADDING_UP:
+        for key in CUMULATIVE_KEYS:
             metrics[key] = (others[index][key] + repeat * others[-1][key]) if step else 0.0
         yield MetricLine(step, start_ms + 500 * step, metrics)
 
 
 @cache
-def _recorded() -> Sequence[Mapping[str, float]]:
+def _read_recorded_metrics() -> Sequence[Mapping[str, float]]:
     """The metrics of one run at each step."""
     [runs] = read_archive(BUILT_IN_ARCHIVES_DIR / "recipe.zip", "paper_ablation")
     run_id = runs.runs.loc[runs.runs["variant"] == "grpo", "run_id"].iloc[0]
@@ -110,26 +115,26 @@ def _recorded() -> Sequence[Mapping[str, float]]:
     return [dict(zip(part["key"].astype(str), part["value"], strict=True)) for _, part in metrics.groupby("step")]
 
 
-def _groups(rng: random.Random, k: int) -> list[Group]:
+def _make_random_groups(rng: random.Random, k: int) -> list[Group]:
     verdicts = (Verdict.correct, Verdict.wrong)
-    return [Group(_problem(number), (), tuple(rng.choices(verdicts, k=k))) for number in range(PROBLEMS)]
+    return [Group(_make_problem(number), (), tuple(rng.choices(verdicts, k=k))) for number in range(PROBLEMS)]
 
 
-def _problem(number: int) -> Problem:
+def _make_problem(number: int) -> Problem:
     return Problem(f"sum-{number}", f"{number} + 17 =", str(number + 17), "within_reach", "sum2")
 
 
 @cache
-def _solved(number: int) -> bytes:
+def _make_solve_counts_parquet(number: int) -> bytes:
     """The file with the outcomes of an evaluation during training."""
     with tempfile.TemporaryDirectory() as folder:
         file = Path(folder) / "solved.parquet"
-        write_solve_counts(file, _groups(random.Random(number), K))
+        write_solve_counts(file, _make_random_groups(random.Random(number), K))
         return file.read_bytes()
 
 
 @cache
-def _samples(step: int) -> bytes:
+def _make_samples_parquet(step: int) -> bytes:
     """The file with the responses of an evaluation, which is the same for every trial."""
     entropies = tuple(0.1 * index for index in range(TOKENS))
     rows = [
@@ -151,7 +156,7 @@ def _samples(step: int) -> bytes:
             pieces=("1",) * TOKENS,
             ref_logprobs=tuple(-entropy for entropy in entropies),
         )
-        for problem in map(_problem, range(RECORDED))
+        for problem in map(_make_problem, range(RECORDED_PROBLEMS))
         for index in range(K)
     ]
     with tempfile.TemporaryDirectory() as folder:

@@ -19,7 +19,7 @@ from pathlib import Path
 
 import numpy as np
 
-from benchmarks.page import table
+from benchmarks.page import format_markdown_table
 from minrl.analysis.claims.decision import ClaimStatus, decide_claims
 from minrl.analysis.claims.literature import evaluate_paper_claims
 from minrl.analysis.claims.verdicts import ClaimFinding, ClaimVerdict
@@ -40,29 +40,33 @@ HEAD = ("Processor hours", "Final accuracy from", "Seeds")
 SUBSETS = 50
 
 
-def report(sources: Sequence[Runs], subsets: int = SUBSETS) -> str:
+def format_decided_table(sources: Sequence[Runs], subsets: int = SUBSETS) -> str:
     """The shares of decided claims in Markdown. Raises `ConfigError` for a sweep without final evaluations."""
-    hours = np.sum([_hours(source) for source in sources], axis=0)  # for one seed of all sweeps
+    hours = np.sum([_cpu_hours_per_seed(source) for source in sources], axis=0)  # for one seed of all sweeps
     verdicts_by_source = {
-        "last evaluations": _tested([_without_final(source) for source in sources]),
-        "final": _tested(sources),
+        "last evaluations": _list_tested_verdicts([_drop_final_evaluation(source) for source in sources]),
+        "final": _list_tested_verdicts(sources),
     }
     uses_end_score = [
         any(test.endpoint in END_SCORE_ALIASES for test in verdict.claim.tests)
         for verdict in verdicts_by_source["final"]
     ]
-    max_seeds = min(len(_seeds(verdict)) for verdicts in verdicts_by_source.values() for verdict in verdicts)
+    max_seeds = min(
+        len(_list_common_seeds(verdict)) for verdicts in verdicts_by_source.values() for verdict in verdicts
+    )
     lines = []
     for seeds in range(max_seeds, MIN_UNITS, -1):
         for (name, verdicts), cost in zip(verdicts_by_source.items(), (hours[0], hours.sum()), strict=True):
             affordable_seeds = seeds * hours[0] / cost
-            shares = np.array([_share(verdict, affordable_seeds, subsets) for verdict in verdicts])
+            shares = np.array([_interpolate_decided_share(verdict, affordable_seeds, subsets) for verdict in verdicts])
             cells = [f"{shares.mean():.0%}", f"{shares[uses_end_score].mean():.0%}"]
             lines.append([f"{seeds * hours[0]:.2f}", name, f"{affordable_seeds:.1f}", *cells])
-    return table([*HEAD, f"All {len(uses_end_score)} claims", f"{sum(uses_end_score)} claims on final accuracy"], lines)
+    return format_markdown_table(
+        [*HEAD, f"All {len(uses_end_score)} claims", f"{sum(uses_end_score)} claims on final accuracy"], lines
+    )
 
 
-def _hours(source: Runs) -> tuple[float, float]:
+def _cpu_hours_per_seed(source: Runs) -> tuple[float, float]:
     """Processor hours for one seed of all variants: for training, and for final evaluations."""
     final = estimate_final_eval_seconds(source) * len(source.runs)
     if not final > 0:
@@ -73,36 +77,39 @@ def _hours(source: Runs) -> tuple[float, float]:
     return training * cores, final * cores
 
 
-def _without_final(source: Runs) -> Runs:
+def _drop_final_evaluation(source: Runs) -> Runs:
     """The same runs without their final evaluation, so that claims use the evaluations during training."""
     training_keys = [name for name in source.logged if not name.startswith("final/")]
     return replace(source, metrics=source.metrics[source.metrics["key"].isin(training_keys)])
 
 
-def _tested(sources: Sequence[Runs]) -> list[ClaimVerdict]:
+def _list_tested_verdicts(sources: Sequence[Runs]) -> list[ClaimVerdict]:
     """The verdicts on all built-in claims that these sweeps can test."""
     verdicts = [verdict for result in evaluate_paper_claims(sources).values() for verdict in result.verdicts]
     return [verdict for verdict in verdicts if verdict.status is not ClaimStatus.not_tested]
 
 
-def _share(verdict: ClaimVerdict, seeds: float, subsets: int) -> float:
+def _interpolate_decided_share(verdict: ClaimVerdict, seeds: float, subsets: int) -> float:
     """How often the claim is decided with this number of seeds."""
     low, fraction = divmod(seeds, 1)
-    share_at_low = _decided(verdict, int(low), subsets)
+    share_at_low = _estimate_decided_share(verdict, int(low), subsets)
     return (
         share_at_low
         if fraction == 0
-        else (1 - fraction) * share_at_low + fraction * _decided(verdict, int(low) + 1, subsets)
+        else (1 - fraction) * share_at_low + fraction * _estimate_decided_share(verdict, int(low) + 1, subsets)
     )
 
 
-def _decided(verdict: ClaimVerdict, seeds: int, subsets: int) -> float:
+def _estimate_decided_share(verdict: ClaimVerdict, seeds: int, subsets: int) -> float:
     rng = np.random.default_rng(seeds)  # the same subsets for all claims
-    all_seeds = _seeds(verdict)
+    all_seeds = _list_common_seeds(verdict)
     seed_subsets = [
         rng.choice(all_seeds, seeds, replace=False).tolist() for _ in range(subsets if seeds < len(all_seeds) else 1)
     ]
-    tests = ([(finding.request, _estimate(finding, subset)) for finding in verdict.findings] for subset in seed_subsets)
+    tests = (
+        [(finding.request, _estimate_on_seeds(finding, subset)) for finding in verdict.findings]
+        for subset in seed_subsets
+    )
     return float(
         np.mean(
             [decide_claims([estimates], verdict.family).status(0) is not ClaimStatus.undecided for estimates in tests]
@@ -110,12 +117,12 @@ def _decided(verdict: ClaimVerdict, seeds: int, subsets: int) -> float:
     )
 
 
-def _seeds(verdict: ClaimVerdict) -> list[int]:
+def _list_common_seeds(verdict: ClaimVerdict) -> list[int]:
     """The seeds that all tests of the claim have."""
     return sorted(set.intersection(*(set(finding.pairs.seeds) for finding in verdict.findings)))
 
 
-def _estimate(finding: ClaimFinding, seeds: Sequence[int]) -> MeanEstimate:
+def _estimate_on_seeds(finding: ClaimFinding, seeds: Sequence[int]) -> MeanEstimate:
     chosen = np.isin(finding.pairs.seeds, seeds)
     bases = np.array(finding.pairs.bases)[chosen].tolist()
     return estimate_mean(finding.pairs.values[chosen], bases, choose_inference_scope(bases))
@@ -128,7 +135,7 @@ def main() -> None:
     parser.add_argument("--subsets", type=int, default=SUBSETS)
     args = parser.parse_args()
     try:
-        print(report(open_sources(args.sweeps, args.runs_dir), args.subsets))
+        print(format_decided_table(open_sources(args.sweeps, args.runs_dir), args.subsets))
     except ConfigError as error:
         parser.exit(2, f"{error}\n")
 

@@ -129,7 +129,7 @@ def count_tokens(sampler: str, generator: Any) -> Iterator[TokenCounts]:
             yield counts
 
 
-def play_episodes(generator: TrainingSampler, rules: EpisodeRules, problems: Sequence[Problem]) -> list[Rollout]:
+def sample_episodes(generator: TrainingSampler, rules: EpisodeRules, problems: Sequence[Problem]) -> list[Rollout]:
     rollouts = [rollout for [rollout] in EpisodeSampler(generator, rules).sample(problems, 1, 0)]
     close_episodes([rollout.as_episode() for rollout in rollouts])
     return rollouts
@@ -148,7 +148,7 @@ def format_ratio(count: int, baseline: int) -> str:
     return f"{count:,} ({count / baseline:.2f})"
 
 
-def measure_stops(samplers: Sequence[str]) -> None:
+def measure_stop_strings(samplers: Sequence[str]) -> None:
     problems = [
         Problem(country, EXAMPLES + QUESTION.format(country=country), city, "", "", chat=False)
         for country, city in CAPITALS.items()
@@ -159,7 +159,7 @@ def measure_stops(samplers: Sequence[str]) -> None:
         config = compose([f"rollout={sampler}", "task.max_turns=3", "rollout.temperature=0.7", *settings])
         with closing(build_sampler(config, SMOLLM2, None, CPU, 256)) as generator:
             with count_tokens(sampler, generator) as counts, observe_calls(generator, "sample") as calls:
-                rollouts = play_episodes(generator, EpisodeRules(config, CapitalSearch(), SMOLLM2), problems)
+                rollouts = sample_episodes(generator, EpisodeRules(config, CapitalSearch(), SMOLLM2), problems)
             with count_tokens(sampler, generator) as control:
                 for (requests, *others), _ in calls:
                     generator.sample([replace(request, stop_strings=()) for request in requests], *others)
@@ -169,7 +169,7 @@ def measure_stops(samplers: Sequence[str]) -> None:
         print_row(sampler, turns, kept, *(format_ratio(total, kept) for total in totals))
 
 
-def measure_cache(folder: Path) -> None:
+def measure_prefix_cache(folder: Path) -> None:
     settings = ["engine.dtype=float32", "rollout.max_response_length=2400", f"task.max_turns={TURNS}"]
     config = compose(["rollout=vllm", *settings])
     problems = [replace(problem, chat=False) for problem in SearchTask().train()[:4]]
@@ -181,9 +181,9 @@ def measure_cache(folder: Path) -> None:
             generator.load_weights(model.state_dict().items())
             rules = EpisodeRules(config, EndlessDialogue(reply_words), folder)
             with count_tokens("vllm", generator) as counts:
-                rollouts = play_episodes(generator, rules, problems)
+                rollouts = sample_episodes(generator, rules, problems)
             with count_tokens("vllm", generator) as control, mock.patch.object(generator, "keep_awake"):
-                play_episodes(generator, rules, problems)
+                sample_episodes(generator, rules, problems)
             assert all(len(rollout.as_episode().turns) == TURNS for rollout in rollouts)
             tokens = sum(rollout.num_tokens for rollout in rollouts)
             cells = format_ratio(counts.scheduled, tokens), format_ratio(control.scheduled, tokens)
@@ -196,10 +196,10 @@ def main() -> None:
     parser.add_argument("--samplers", nargs="+", choices=SAMPLERS, default=SAMPLERS)
     args = parser.parse_args()
     if args.case == "stops":
-        measure_stops(args.samplers)
+        measure_stop_strings(args.samplers)
     else:
         with tempfile.TemporaryDirectory() as folder:
-            measure_cache(Path(folder))
+            measure_prefix_cache(Path(folder))
 
 
 if __name__ == "__main__":

@@ -13,17 +13,19 @@ from itertools import product
 
 import numpy as np
 
-from benchmarks.calibration import wrong
-from benchmarks.page import table
+from benchmarks.calibration import has_wrong_verdict
+from benchmarks.page import format_markdown_table
 from minrl.analysis.claims.catalogue import Claim, ComparisonRequest, Direction, HypothesisKind
 from minrl.analysis.claims.decision import ClaimStatus, decide_claims
 from minrl.analysis.claims.outlook import UndecidedClaim, plan_confirmation
 from minrl.analysis.statistics.means import estimate_mean
 
-BETTER = ComparisonRequest("score", ("a",), ("b",), HypothesisKind.superiority, Direction.greater, 1.0)
+SUPERIORITY_TEST = ComparisonRequest("score", ("a",), ("b",), HypothesisKind.superiority, Direction.greater, 1.0)
 
 
-def follow(claims: Sequence[Claim], truth: float, sd: float, n: int, rng: np.random.Generator) -> list[bool]:
+def simulate_following_advice(
+    claims: Sequence[Claim], truth: float, sd: float, n: int, rng: np.random.Generator
+) -> list[bool]:
     """For each study of one user, whether it has a wrong verdict. The first has `n` seeds.
 
     All tests are independent. `truth` and `sd` are in relevant differences.
@@ -33,7 +35,7 @@ def follow(claims: Sequence[Claim], truth: float, sd: float, n: int, rng: np.ran
         simulated_tests = [
             [(test, rng.normal(truth, sd, n), np.array(truth)) for test in claim.tests] for claim in claims
         ]
-        errors.append(bool(wrong(simulated_tests, estimate_mean)))
+        errors.append(bool(has_wrong_verdict(simulated_tests, estimate_mean)))
         estimates = [[(test, estimate_mean(values)) for test, values, _ in tests] for tests in simulated_tests]
         decision = decide_claims(estimates)
         undecided = [
@@ -52,12 +54,12 @@ def main() -> None:
     parser.add_argument("--users", type=int, default=2000)
     users, rng, rows = parser.parse_args().users, np.random.default_rng(0), []
     for family, n, sd in product((1, 9), (5, 10), (1.0, 3.2)):
-        claims = [Claim(number, "", (BETTER,)) for number in range(family)]
-        studies = [follow(claims, 0.0, sd, n, rng) for _ in range(users)]
+        claims = [Claim(number, "", (SUPERIORITY_TEST,)) for number in range(family)]
+        studies = [simulate_following_advice(claims, 0.0, sd, n, rng) for _ in range(users)]
         shares = np.mean([(len(errors) > 1, errors[0], any(errors)) for errors in studies], axis=0)
         rows.append([str(family), str(n), f"{sd:g}", *(f"{share:.1%}" for share in shares)])
     head = ["Claims", "First seeds", "Spread", "Advised to confirm", "Wrong verdict in the first study", "In any study"]
-    print(table(head, rows))
+    print(format_markdown_table(head, rows))
 
 
 if __name__ == "__main__":

@@ -53,7 +53,7 @@ MEASURED = Path(__file__).parent / "measured" / "explain" / "forecast.csv"
 SEED, HELD_OUT_RESPONSES = 500, 8
 ENDPOINTS = {"accuracy": "end_score", ENTROPY: "entropy_late", LENGTH: "length_ratio"}
 # Evaluations change no update.
-OWN = (
+TRIAL_OVERRIDES = (
     f"seed={SEED}",
     "trainer.keep_state=true",
     "evaluation.every=1000",
@@ -65,7 +65,7 @@ OWN = (
 
 
 @dataclass(frozen=True)
-class Archived:
+class ArchivedDifference:
     """A significant difference. one_run: the share of its seeds whose own difference has its sign."""
 
     sweep: str
@@ -78,20 +78,20 @@ class Archived:
     config: TrialConfig
 
 
-def archived() -> list[Archived]:
-    most_seeds: dict[tuple[str, ...], Archived] = {}
+def list_archived_differences() -> list[ArchivedDifference]:
+    most_seeds: dict[tuple[str, ...], ArchivedDifference] = {}
     for file in sorted(ARCHIVES.glob("*.zip")):
         if file.stem == "tuning":
             continue
         for runs in read_archive(file, metric_keys=()):
-            for comparison in _of_sweep(f"{file}:{runs.sweep}", runs):
+            for comparison in _compare_variants_with_grpo(f"{file}:{runs.sweep}", runs):
                 key = compute_trial_id(comparison.baseline), compute_trial_id(comparison.config), comparison.quantity
                 if key not in most_seeds or comparison.seeds > most_seeds[key].seeds:
                     most_seeds[key] = comparison
     return [comparison for comparison in most_seeds.values() if comparison.difference]
 
 
-def _of_sweep(source: str, runs: Runs) -> Iterator[Archived]:
+def _compare_variants_with_grpo(source: str, runs: Runs) -> Iterator[ArchivedDifference]:
     """Yields each variant's differences from GRPO in one sweep. Differences that are not significant are 0."""
     plan = runs.plan
     assert plan is not None
@@ -102,22 +102,26 @@ def _of_sweep(source: str, runs: Runs) -> Iterator[Archived]:
     study = minrl.open_study(source)
     grid: list[Any] = runs.runs[list(runs.axes)].drop_duplicates().to_dict("records") if runs.axes else [{}]
     for axis_values in grid:
-        configs = {name: _config(plan, overrides, axis_values) for name, overrides in plan["variants"].items()}
+        configs = {
+            name: _compose_variant_config(plan, overrides, axis_values) for name, overrides in plan["variants"].items()
+        }
         for name in (name for name, config in configs.items() if _differs_in_update(config, configs["grpo"])):
             for quantity, endpoint in ENDPOINTS.items():
                 result = study.compare(name, "grpo", endpoint, at=axis_values)
                 one_run = float(np.mean(np.sign(result.units["difference"]) == np.sign(result.effect)))
                 suffix = "".join(f", {key}={value}" for key, value in axis_values.items())
                 difference = result.effect if result.p < estimates.ALPHA else 0.0
-                yield Archived(
+                yield ArchivedDifference(
                     runs.sweep + suffix, name, quantity, difference, result.n, one_run, configs["grpo"], configs[name]
                 )
 
 
-def _config(plan: Mapping[str, Any], variant_overrides: Sequence[str], axis_values: Mapping[str, Any]) -> TrialConfig:
+def _compose_variant_config(
+    plan: Mapping[str, Any], variant_overrides: Sequence[str], axis_values: Mapping[str, Any]
+) -> TrialConfig:
     overrides = [f"scale={plan['scale']}", *plan["overrides"], *variant_overrides]
     overrides += [format_override(key, value) for key, value in axis_values.items()]
-    overrides += [*OWN, f"model.base_seed={SEED}"]
+    overrides += [*TRIAL_OVERRIDES, f"model.base_seed={SEED}"]
     if plan["scale"] != "tiny" and not cpu_supports_bfloat16():
         overrides += ["engine.dtype=float32", "model.sft.dtype=float32"]
     return compose(overrides)
@@ -134,7 +138,7 @@ def _differs_in_update(config: TrialConfig, baseline: TrialConfig) -> bool:
     return is_observable and all(key.startswith("algorithm.") for key in differing)
 
 
-def with_accuracy(lab: GradientLab, batch: SharedBatch) -> BatchGradients:
+def measure_with_accuracy_probe(lab: GradientLab, batch: SharedBatch) -> BatchGradients:
     """Adds the gradient of held-out accuracy to the probes."""
     config, heldout = batch.parts.config, list(batch.parts.task.heldout())
     problems = random.Random(config.seed).sample(heldout, min(len(heldout), config.rollout.prompts_per_step))
@@ -154,7 +158,7 @@ def with_accuracy(lab: GradientLab, batch: SharedBatch) -> BatchGradients:
     )
 
 
-def forecasts(differences: list[Archived], runs_dir: Path) -> Iterator[dict[str, object]]:
+def forecast_differences(differences: list[ArchivedDifference], runs_dir: Path) -> Iterator[dict[str, object]]:
     """Trains the baseline that all `differences` share, and yields a row with the forecast of each."""
     config = differences[0].baseline
     trial = TrialRecord(runs_dir / "forecast" / compute_trial_id(config))
@@ -168,7 +172,7 @@ def forecasts(differences: list[Archived], runs_dir: Path) -> Iterator[dict[str,
     start = time.process_time()
     source = SourceCheckpoint("grpo", config, variants, trial.path / "checkpoints" / f"step_{step}", trial, step)
     lab = GradientLab(source, runs_dir, choose_sketch_size(num_batches, len(variants)))
-    batches = [with_accuracy(lab, lab.make_batch(number)) for number in range(num_batches)]
+    batches = [measure_with_accuracy_probe(lab, lab.make_batch(number)) for number in range(num_batches)]
     lab.close()
     probes = estimates.stack_probe_gradients(batches, lab.sketch.scale)
     grpo_updates = estimates.AdamUpdates(batches, "grpo", config.optim.lr)
@@ -192,7 +196,7 @@ def forecasts(differences: list[Archived], runs_dir: Path) -> Iterator[dict[str,
         }
 
 
-def table(rows: pd.DataFrame) -> list[str]:
+def format_forecast_table(rows: pd.DataFrame) -> list[str]:
     rows = rows.assign(right=np.sign(rows["push"]) == np.sign(rows["difference"]))
     rows = rows.assign(confident=rows["push"].abs() > rows["half_width"])
     lines = [
@@ -222,8 +226,8 @@ def main() -> None:
     parser.add_argument("--table", action="store_true", help="print the saved results, and measure nothing")
     options = parser.parse_args()
     if not options.table:
-        by_baseline: dict[str, list[Archived]] = {}
-        for entry in archived():
+        by_baseline: dict[str, list[ArchivedDifference]] = {}
+        for entry in list_archived_differences():
             by_baseline.setdefault(compute_trial_id(entry.baseline), []).append(entry)
         for name, differences in sorted(by_baseline.items(), key=lambda entry: -len(entry[1])):
             file = options.runs_dir / f"{name}.csv"
@@ -232,11 +236,11 @@ def main() -> None:
                 options.only in (None, "toy" if differences[0].baseline.scale == "tiny" else "smollm2")
                 and not file.exists()
             ):
-                pd.DataFrame(forecasts(differences, options.runs_dir)).to_csv(file, index=False)
+                pd.DataFrame(forecast_differences(differences, options.runs_dir)).to_csv(file, index=False)
         pd.concat(map(pd.read_csv, sorted(options.runs_dir.glob("*.csv")))).to_csv(
             MEASURED, index=False, float_format="%.4g"
         )
-    print("\n".join(table(pd.read_csv(MEASURED))))
+    print("\n".join(format_forecast_table(pd.read_csv(MEASURED))))
 
 
 if __name__ == "__main__":

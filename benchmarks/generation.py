@@ -22,8 +22,8 @@ from statistics import median
 import torch
 from rich.console import Console
 
-from benchmarks.peer.work import never_ending
-from benchmarks.results import PROCESSOR, WALL, Writer
+from benchmarks.peer.work import suppress_eos_token
+from benchmarks.results import CPU_TIME, WALL_TIME, CsvResultWriter
 from minrl.core.text_table import TextTable
 from minrl.trainer.config import TrialConfig
 from minrl.trainer.config.compose import compose
@@ -37,7 +37,7 @@ BACKENDS = ("transformers", "native", "vllm")
 
 
 @dataclass
-class Sampled:
+class TimedSampler:
     """A sampler with a model, and its results per round: (tokens, wall time, processor time of this process)."""
 
     backend: str
@@ -65,18 +65,18 @@ class Sampled:
         ]
 
 
-def build(config: TrialConfig, folder: Path, fixed: bool) -> tuple[Sampled, torch.nn.Module]:
+def build_timed_sampler(config: TrialConfig, folder: Path, fixed: bool) -> tuple[TimedSampler, torch.nn.Module]:
     tokenizer = build_character_tokenizer()
     model = build_model(config.model, tokenizer, seed=0)
-    (never_ending(model) if fixed else model).save_pretrained(folder)
+    (suppress_eos_token(model) if fixed else model).save_pretrained(folder)
     tokenizer.save_pretrained(folder)
     policy, start = load_policy(folder, torch.float32), time.perf_counter()
     generator = build_sampler(config, folder, policy, pick_device(config), prompt_tokens=16)
     parameters = sum(parameter.numel() for parameter in policy.parameters())
-    return Sampled(config.rollout.backend, parameters, generator, time.perf_counter() - start), policy
+    return TimedSampler(config.rollout.backend, parameters, generator, time.perf_counter() - start), policy
 
 
-def measure(args: argparse.Namespace, hidden: int, seconds: float) -> list[Sampled]:
+def time_samplers(args: argparse.Namespace, hidden: int, seconds: float) -> list[TimedSampler]:
     """Runs all samplers at one model width in turn, for `args.repeats` rounds after the first, or until time is up."""
     problems = [Problem(str(i), f"{i}+{3 * i}+{7 * i}=", "", "set", "level") for i in range(args.prompts)]
     backends = [backend for backend in BACKENDS if backend != "vllm" or find_spec("vllm") is not None]
@@ -85,7 +85,7 @@ def measure(args: argparse.Namespace, hidden: int, seconds: float) -> list[Sampl
         samplers = []
         for backend in backends:
             folder = Path(stack.enter_context(tempfile.TemporaryDirectory()))
-            sampler, policy = build(configuration(args, hidden, backend), folder, args.fixed)
+            sampler, policy = build_timed_sampler(compose_sampler_config(args, hidden, backend), folder, args.fixed)
             stack.callback(sampler.generator.close)
             samplers.append((sampler, policy))
         for seed in range(args.repeats + 1):
@@ -101,7 +101,7 @@ def measure(args: argparse.Namespace, hidden: int, seconds: float) -> list[Sampl
     return [sampler for sampler, _ in samplers]
 
 
-def configuration(args: argparse.Namespace, hidden: int, backend: str) -> TrialConfig:
+def compose_sampler_config(args: argparse.Namespace, hidden: int, backend: str) -> TrialConfig:
     return compose(
         [
             f"rollout={backend}",
@@ -134,19 +134,23 @@ def main() -> None:
     head = ["parameters", "generator", "start, s", "first, tokens/s", "then, tokens/s", "hand-over, s"]
     rows = []
     for hidden in args.hidden:
-        for sampler in measure(args, hidden, args.seconds / len(args.hidden)):
+        for sampler in time_samplers(args, hidden, args.seconds / len(args.hidden)):
             rows.append(sampler.row())
             if args.csv is not None:
-                keep(Writer(args.csv, "generation"), sampler)
+                write_sampler_timings(CsvResultWriter(args.csv, "generation"), sampler)
     Console().print(TextTable(head, rows, framed=True))
 
 
-def keep(writer: Writer, sampler: Sampled) -> None:
+def write_sampler_timings(writer: CsvResultWriter, sampler: TimedSampler) -> None:
     case = f"{sampler.parameters / 1e6:.1f} M"
     for number, (tokens, wall, processor) in enumerate(sampler.taken[1:], start=1):
-        measurements = {"tokens": ("", float(tokens)), WALL: ("s", wall), "tokens a second": ("1/s", tokens / wall)}
+        measurements = {
+            "tokens": ("", float(tokens)),
+            WALL_TIME: ("s", wall),
+            "tokens a second": ("1/s", tokens / wall),
+        }
         if sampler.backend != "vllm":
-            measurements[PROCESSOR] = ("s", processor)
+            measurements[CPU_TIME] = ("s", processor)
         writer.add_all(case, sampler.backend, measurements, number)
 
 

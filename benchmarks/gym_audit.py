@@ -33,14 +33,14 @@ from minrl.trainer.tasks.environments.gym_items import GymItem, GymRequest, gene
 from minrl.trainer.tasks.environments.reasoning_gym import SCORER
 
 VERSION = "0.1.25"
-ITEMS, AGAIN = 40, 10
+ITEMS, REGENERATED_ITEMS = 40, 10
 LIMIT_S = 60.0  # processor time for creating them
 START_S = 2.0  # processor time until the first item, because the library is imported
 SLOW_S = 3.0  # per item; the few thousand of a trial would take hours
 NONSENSE = ("I do not know", "xyzzy", "???", "[]", "{}", "((((", "-", "a b c")
-TOLD_S = 0.05
-OTHERS_PAID = 0.2  # share of other items' answers that may be right, by chance or because of the type of question
-SHIFTED = """
+MIN_REPORTED_S = 0.05
+MAX_OTHERS_SHARE = 0.2  # share of other items' answers that may be right, by chance or because of the type of question
+SHIFTED_CLOCK_CODE = """
 import datetime, time
 class date(datetime.date):
     @classmethod
@@ -58,7 +58,7 @@ EXCEPTIONS = {"composite": "is a mix of others: write task.params.mix"}
 
 
 @dataclass
-class Tried:
+class GymDatasetResult:
     """The results for one dataset. For wrong answers: how many of how many score 1, and the highest other score."""
 
     name: str
@@ -77,32 +77,32 @@ class Tried:
     by_day: bool = False  # or at random
 
 
-def try_all(names: Sequence[str], file: Path) -> None:
+def audit_datasets(names: Sequence[str], file: Path) -> None:
     """Tests all datasets. Results that are already in the file are kept, because some datasets take minutes."""
-    results = [Tried(**row) for row in json.loads(file.read_text())] if file.is_file() else []
+    results = [GymDatasetResult(**row) for row in json.loads(file.read_text())] if file.is_file() else []
     with GraderProcessPool(SCORER, 1, time_limit_s=20.0, memory_limit_gib=2.0) as pool:
         for name in sorted(set(names) - {result.name for result in results}):
-            results.append(try_one(name, pool))
-            _tell(results, file)
+            results.append(audit_dataset(name, pool))
+            _write_results(results, file)
             print(name, results[-1].fault, results[-1].items, f"{results[-1].seconds:.2g}", flush=True)
     quick = [result for result in results if result.questions and result.seconds < 1]
     slow = [[result] for result in results if result.questions and result.seconds >= 1]
     for batch in [*(quick[i : i + 10] for i in range(0, len(quick), 10)), *slow]:
-        with _elsewhere({"TZ": "Asia/Tokyo", "PYTHONPATH": _shifted()}):
-            for result, differs in zip(batch, _differ(batch), strict=True):
+        with _uncached_environment({"TZ": "Asia/Tokyo", "PYTHONPATH": _write_shifted_clock_module()}):
+            for result, differs in zip(batch, _check_items_differ(batch), strict=True):
                 result.by_day = differs
-        with _elsewhere({}), patch.dict(DETERMINISTIC_ENV, {"PYTHONHASHSEED": "1"}):
-            for result, differs in zip(batch, _differ(batch), strict=True):
+        with _uncached_environment({}), patch.dict(DETERMINISTIC_ENV, {"PYTHONHASHSEED": "1"}):
+            for result, differs in zip(batch, _check_items_differ(batch), strict=True):
                 result.by_hash = differs
-        _tell(results, file)
+        _write_results(results, file)
 
 
-def _tell(results: Sequence[Tried], file: Path) -> None:
+def _write_results(results: Sequence[GymDatasetResult], file: Path) -> None:
     file.write_text(json.dumps([asdict(result) for result in results], indent=1))
 
 
-def try_one(name: str, pool: GraderProcessPool) -> Tried:
-    result, began = Tried(name), os.times()
+def audit_dataset(name: str, pool: GraderProcessPool) -> GymDatasetResult:
+    result, began = GymDatasetResult(name), os.times()
     try:
         items = generate_gym_items([GymRequest(name, {}, 1, ITEMS)], "audit", LIMIT_S)
     except ConfigError as error:
@@ -114,19 +114,19 @@ def try_one(name: str, pool: GraderProcessPool) -> Tried:
     ended = os.times()
     spent = ended.children_user + ended.children_system - began.children_user - began.children_system
     result.items, result.seconds = len(items), max(0.0, spent - START_S) / len(items)
-    result.questions = [(item.question, item.answer) for item in items[:AGAIN]]
-    _score(result, items, pool)
+    result.questions = [(item.question, item.answer) for item in items[:REGENERATED_ITEMS]]
+    _record_answer_scores(result, items, pool)
     return result
 
 
-def _differ(batch: Sequence[Tried]) -> list[bool]:
+def _check_items_differ(batch: Sequence[GymDatasetResult]) -> list[bool]:
     """For each dataset, whether it creates other items in the current environment."""
     try:
         items = generate_gym_items(
             [GymRequest(result.name, {}, 1, len(result.questions)) for result in batch], "audit", 5 * LIMIT_S
         )
     except ConfigError:
-        return _differ(batch[:1]) + _differ(batch[1:]) if len(batch) > 1 else [True]
+        return _check_items_differ(batch[:1]) + _check_items_differ(batch[1:]) if len(batch) > 1 else [True]
     return [
         [(item.question, item.answer) for item in items if item.name == result.name]
         != list(map(tuple, result.questions))
@@ -134,7 +134,7 @@ def _differ(batch: Sequence[Tried]) -> list[bool]:
     ]
 
 
-def _score(result: Tried, items: Sequence[GymItem], pool: GraderProcessPool) -> None:
+def _record_answer_scores(result: GymDatasetResult, items: Sequence[GymItem], pool: GraderProcessPool) -> None:
     def score_answers(pairs: Sequence[tuple[GymItem, str]]) -> list[float]:
         replies = pool.run_requests([json.dumps([item.name, {}, item.literal, answer]) for item, answer in pairs])
         result.lost += replies.count(None)
@@ -143,7 +143,7 @@ def _score(result: Tried, items: Sequence[GymItem], pool: GraderProcessPool) -> 
     result.own = score_answers([(item, item.answer.strip()) for item in items])
     result.nonsense = max(score_answers([(item, text) for item in items for text in NONSENSE if text != item.answer]))
     others = [(item, other.answer.strip()) for item, other in pairwise(items)]
-    changed = [(item, text) for item in items for text in _changed(item.answer.strip())]
+    changed = [(item, text) for item in items for text in _perturb_answer(item.answer.strip())]
     for kind, pairs in (("others", others), ("changed", changed)):
         wrong = [(item, text) for item, text in pairs if text and text != item.answer.strip()]
         wrong_scores = score_answers(wrong)
@@ -154,7 +154,7 @@ def _score(result: Tried, items: Sequence[GymItem], pool: GraderProcessPool) -> 
         result.highest_wrong = max([result.highest_wrong, *(score for score in wrong_scores if score < 1)])
 
 
-def _changed(answer: str) -> Iterator[str]:
+def _perturb_answer(answer: str) -> Iterator[str]:
     """The answer with one character changed, added or removed."""
     yield answer[:-1] + ("7" if answer[-1:] != "7" else "3")
     yield answer + "x"
@@ -162,7 +162,7 @@ def _changed(answer: str) -> Iterator[str]:
 
 
 @contextmanager
-def _elsewhere(environment: Mapping[str, str]) -> Iterator[None]:
+def _uncached_environment(environment: Mapping[str, str]) -> Iterator[None]:
     """Runs the block with another environment for the process that creates items, and without caches."""
     gym_items._load_or_generate.cache_clear()
     with patch.dict(os.environ, environment), patch.object(gym_items, "cache_folder", lambda: None):
@@ -170,15 +170,15 @@ def _elsewhere(environment: Mapping[str, str]) -> Iterator[None]:
     gym_items._load_or_generate.cache_clear()
 
 
-def _shifted() -> str:
+def _write_shifted_clock_module() -> str:
     """A folder with a module that Python imports at its start, and that moves the clock forward by 77 days."""
     folder = Path(tempfile.gettempdir()) / "minrl_shifted_clock"
     folder.mkdir(exist_ok=True)
-    (folder / "sitecustomize.py").write_text(SHIFTED)
+    (folder / "sitecustomize.py").write_text(SHIFTED_CLOCK_CODE)
     return str(folder)
 
 
-def reason(result: Tried) -> str | None:
+def find_unusable_reason(result: GymDatasetResult) -> str | None:
     """Why a dataset is not usable; None if it is."""
     if result.name in EXCEPTIONS:
         return EXCEPTIONS[result.name]
@@ -188,7 +188,7 @@ def reason(result: Tried) -> str | None:
         return "its scorer does not know its own answers again in another process"
     if result.nonsense >= 1:
         return "its scorer gives any text the full score"
-    if result.others[0] > OTHERS_PAID * result.others[1]:
+    if result.others[0] > MAX_OTHERS_SHARE * result.others[1]:
         return f"its scorer gives answers of other items the full score, {result.others[0]} of {result.others[1]}"
     if result.by_day:
         return "makes other items each time"
@@ -197,29 +197,33 @@ def reason(result: Tried) -> str | None:
     return None
 
 
-def table(results: Sequence[Tried], unusable: Mapping[str, str]) -> str:
+def format_audit_tables(results: Sequence[GymDatasetResult], unusable: Mapping[str, str]) -> str:
     """Two tables in Markdown: datasets that are not usable, and remarks on the others."""
     reasons: list[list[Cell]] = [[StyledText(name, "code"), why] for name, why in unusable.items()]
     head = ["Dataset", "An item, ms", "Nonsense", "Another item's answer", "A changed answer", ""]
     rows: list[list[Cell]] = []
     for result in results:
-        if result.name not in unusable and (remark := _remark(result)) is not None:
+        if result.name not in unusable and (remark := _describe_caveats(result)) is not None:
             others, changed = (
                 f"{rewarded} of {total}" if rewarded else "" for rewarded, total in (result.others, result.changed)
             )
-            slow = f"{1000 * result.seconds:.0f}" if result.seconds >= TOLD_S else ""
+            slow = f"{1000 * result.seconds:.0f}" if result.seconds >= MIN_REPORTED_S else ""
             nonsense = f"{result.nonsense:.2f}" if result.nonsense else ""
             rows.append([StyledText(result.name, "code"), slow, nonsense, others, changed, remark])
     return f"{TextTable(['Dataset', 'Not usable, for'], reasons).markdown()}\n\n{TextTable(head, rows).markdown()}"
 
 
-def _remark(result: Tried) -> str | None:
+def _describe_caveats(result: GymDatasetResult) -> str | None:
     """What users should know about a dataset; None if there is nothing."""
     example = " for ".join(f"`{text}`" for text in reversed(result.paid[0])) if result.paid else ""
     short = example if "\n" not in example and len(example) < 70 else ""
     hashed = "other items under another hash seed, which is fixed" if result.by_hash else ""
     has_caveats = (
-        result.seconds >= TOLD_S or result.nonsense > 0 or result.others[0] or result.changed[0] or result.by_hash
+        result.seconds >= MIN_REPORTED_S
+        or result.nonsense > 0
+        or result.others[0]
+        or result.changed[0]
+        or result.by_hash
     )
     return ", ".join(filter(None, (short, hashed))) if has_caveats else None
 
@@ -229,14 +233,14 @@ def main() -> None:
     if command == "tried":
         from reasoning_gym.factory import DATASETS  # only here, because `judged` does not need it
 
-        try_all(sys.argv[3:] or sorted(DATASETS), file)
+        audit_datasets(sys.argv[3:] or sorted(DATASETS), file)
         return
-    results = [Tried(**row) for row in json.loads(file.read_text())]
-    unusable = {result.name: why for result in results if (why := reason(result)) is not None}
+    results = [GymDatasetResult(**row) for row in json.loads(file.read_text())]
+    unusable = {result.name: why for result in results if (why := find_unusable_reason(result)) is not None}
     usable = [result.name for result in results if result.name not in unusable]
     content = {"version": VERSION, "usable": usable, "unusable": unusable}
     AUDIT_FILE.write_text(json.dumps(content, indent=1) + "\n")
-    print(table(results, unusable))
+    print(format_audit_tables(results, unusable))
 
 
 if __name__ == "__main__":

@@ -17,7 +17,7 @@ from pathlib import Path
 import numpy as np
 import pandas as pd
 
-from benchmarks.page import table
+from benchmarks.page import format_markdown_table
 
 ROOT = Path(__file__).parents[1]
 METRICS = ["accuracy", "reward", "entropy", "kl", *(f"metric_{number}" for number in range(16))]
@@ -36,7 +36,7 @@ def write_study(folder: Path, runs: int, steps: int) -> None:
         rows.assign(variant=variant, seed=seed).to_csv(folder / "runs.csv", mode="a", header=not run, index=False)
 
 
-def cost(checkout: Path, arguments: list[str], folder: Path) -> tuple[float, float]:
+def measure_command_cost(checkout: Path, arguments: list[str], folder: Path) -> tuple[float, float]:
     """Processor time in seconds, and peak memory in GB."""
     command = [sys.executable, "-P", "-m", "minrl", *arguments]
     variables = os.environ | {
@@ -66,11 +66,11 @@ def main() -> None:
     with tempfile.TemporaryDirectory() as folder:
         write_study(Path(folder), args.runs, args.steps)
         for arguments in commands:
-            now = cost(ROOT, arguments, Path(folder))
-            before = cost(args.before.resolve(), arguments, Path(folder)) if args.before else None
+            now = measure_command_cost(ROOT, arguments, Path(folder))
+            before = measure_command_cost(args.before.resolve(), arguments, Path(folder)) if args.before else None
             ratios = [f"{new / old:.2f}" for new, old in zip(now, before, strict=True)] if before else ["-", "-"]
             rows.append([" ".join(arguments[:2]), f"{now[0]:.1f}", f"{now[1]:.2f}", *ratios])
-    print(table(["minrl", "Seconds", "GB", "Time, ratio", "Memory, ratio"], rows))
+    print(format_markdown_table(["minrl", "Seconds", "GB", "Time, ratio", "Memory, ratio"], rows))
 
 
 if __name__ == "__main__":

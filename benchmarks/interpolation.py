@@ -17,13 +17,15 @@ from minrl.analysis.statistics.means import ALPHA
 from minrl.core import keys
 from minrl.core.text_table import TextTable
 
-STEPS, EVERY, SEEDS = 50, 10, 10
+STEPS, EVALUATE_EVERY, SEEDS = 50, 10, 10
 NOISE = 0.01  # of one evaluation
-FACTORS = (1, 1.5, 2, 2.5, 3, 4, 8)
+COST_FACTORS = (1, 1.5, 2, 2.5, 3, 4, 8)
 SCORE = keys.val_key(keys.VAL_ALL, keys.average_at(4))
 
 
-def equal_curves(factor: float, rng: np.random.Generator, noise: float = NOISE, every: int = EVERY) -> Runs:
+def simulate_equal_curves(
+    factor: float, rng: np.random.Generator, noise: float = NOISE, every: int = EVALUATE_EVERY
+) -> Runs:
     """Two variants with the same accuracy at equal tokens. It rises from 0.2 to 0.6, and flattens."""
     rows, metric_rows = [], []
     for variant, cost in (("cheap", 1.0), ("dear", factor)):
@@ -40,11 +42,11 @@ def equal_curves(factor: float, rng: np.random.Generator, noise: float = NOISE, 
     )
 
 
-def rates(factor: float, studies: int) -> tuple[float, float, float]:
+def simulate_false_positives(factor: float, studies: int) -> tuple[float, float, float]:
     """The shares of studies with a test, with a star, and with an interval that excludes 0."""
     rng = np.random.default_rng([0, int(10 * factor)])
     differences = [
-        compare_variants([equal_curves(factor, rng)], "dear", "cheap", budget=XAxis.generated_tokens)
+        compare_variants([simulate_equal_curves(factor, rng)], "dear", "cheap", budget=XAxis.generated_tokens)
         for _ in range(studies)
     ]
     intervals = [
@@ -63,7 +65,10 @@ def main() -> None:
     parser = argparse.ArgumentParser(description=__doc__)
     parser.add_argument("--studies", type=int, default=500)
     studies = parser.parse_args().studies
-    rows = [[f"{factor:g} times as much", *(f"{share:.0%}" for share in rates(factor, studies))] for factor in FACTORS]
+    rows = [
+        [f"{factor:g} times as much", *(f"{share:.0%}" for share in simulate_false_positives(factor, studies))]
+        for factor in COST_FACTORS
+    ]
     print(TextTable(["A step costs", "Tested", "False stars", "With straight lines alone"], rows).markdown())
 
 

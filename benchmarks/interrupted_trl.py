@@ -35,10 +35,10 @@ from minrl.trainer.records.directory import LifecycleState, TrialRecord
 from minrl.trainer.records.reevaluation import read_final_metrics
 
 STEPS, PROBLEMS = 40, 8
-PATIENCE_S = 90  # after SIGKILL, Ray's agents need a minute to end
+EXIT_TIMEOUT_S = 90  # after SIGKILL, Ray's agents need a minute to end
 SIGNALS = (signal.SIGINT, signal.SIGTERM, signal.SIGKILL)
-AT_STEPS = range(12, 30)  # after a checkpoint, and well before the end
-MARK = "INTERRUPTED_TRL"  # a variable that all processes of the sweep inherit
+INTERRUPT_STEPS = range(12, 30)  # after a checkpoint, and well before the end
+MARKER_VARIABLE = "INTERRUPTED_TRL"  # a variable that all processes of the sweep inherit
 CURVES = {
     "loss": "loss",
     "reward": keys.REWARD_MEAN,
@@ -97,7 +97,7 @@ def write_model(folder: Path) -> None:
     tokenizer.save_pretrained(folder)
 
 
-def prepare(folder: Path) -> None:
+def write_sweep_inputs(folder: Path) -> None:
     (folder / "tasks").mkdir(parents=True)
     (folder / "tasks" / "sums.yaml").write_text(yaml.safe_dump(TASK))
     (folder / "sums.jsonl").write_text("".join(json.dumps({"a": 2 * i + 3, "b": 12}) + "\n" for i in range(PROBLEMS)))
@@ -106,29 +106,36 @@ def prepare(folder: Path) -> None:
     write_model(folder / "tiny")
 
 
-def own_log(trial: Path) -> list[dict[str, Any]]:
+def read_trainer_log(trial: Path) -> list[dict[str, Any]]:
     """The complete lines that the trainer has logged, over all attempts."""
     file = trial / "output" / "log.jsonl"
     return [json.loads(line) for line in file.read_text().split("\n")[:-1]] if file.exists() else []
 
 
-def trials(folder: Path) -> list[Path]:
+def list_trial_folders(folder: Path) -> list[Path]:
     return sorted(output.parent for output in folder.glob("runs/interrupted/*/output"))
 
 
-def left(folder: Path, known: list[psutil.Process]) -> list[psutil.Process]:
+def list_surviving_processes(folder: Path, known: list[psutil.Process]) -> list[psutil.Process]:
     """The sweep's processes that are alive. Ray overwrites the environment of some, so these must be `known`."""
     return [
         process
         for process in psutil.process_iter(["environ", "status"])
         if process.info["status"] != psutil.STATUS_ZOMBIE
-        and (process in known or (process.info["environ"] or {}).get(MARK) == str(folder))
+        and (process in known or (process.info["environ"] or {}).get(MARKER_VARIABLE) == str(folder))
     ]
 
 
-def sweep(folder: Path, stop: signal.Signals | None, disturbed: set[Path], rows: list[list[Cell]]) -> bool:
+def run_and_interrupt_sweep(
+    folder: Path, stop: signal.Signals | None, disturbed: set[Path], rows: list[list[Cell]]
+) -> bool:
     """Runs `minrl sweep`, and sends it `stop` while a trial trains that is not yet `disturbed`. Adds a row."""
-    variables = {MARK: str(folder), "GLOO_SOCKET_IFNAME": "lo", "HF_HUB_OFFLINE": "1", "OMP_NUM_THREADS": "1"}
+    variables = {
+        MARKER_VARIABLE: str(folder),
+        "GLOO_SOCKET_IFNAME": "lo",
+        "HF_HUB_OFFLINE": "1",
+        "OMP_NUM_THREADS": "1",
+    }
     command = [sys.executable, "-m", "minrl", "sweep", "sweep.yaml", "--allow-command", "--concurrency", "1"]
     known: list[psutil.Process] = []
     interrupted_at, signal_time = "", 0.0
@@ -138,8 +145,8 @@ def sweep(folder: Path, stop: signal.Signals | None, disturbed: set[Path], rows:
         time.sleep(0.1)
         if signal_time:
             continue
-        for trial in set(trials(folder)) - disturbed:
-            if (lines := own_log(trial)) and lines[-1]["step"] in AT_STEPS:
+        for trial in set(list_trial_folders(folder)) - disturbed:
+            if (lines := read_trainer_log(trial)) and lines[-1]["step"] in INTERRUPT_STEPS:
                 known += psutil.Process(process.pid).children(recursive=True)
                 if stop is not None:
                     process.send_signal(stop)
@@ -147,7 +154,7 @@ def sweep(folder: Path, stop: signal.Signals | None, disturbed: set[Path], rows:
                     interrupted_at = f"{trial.name}, step {lines[-1]['step']}"
                     signal_time = time.monotonic()
     ended = time.monotonic()
-    while (alive := left(folder, known)) and time.monotonic() < ended + PATIENCE_S:
+    while (alive := list_surviving_processes(folder, known)) and time.monotonic() < ended + EXIT_TIMEOUT_S:
         time.sleep(0.2)
     seconds = f"{time.monotonic() - (signal_time or ended):.0f}"
     rows.append([stop.name if stop else "none", interrupted_at, process.returncode, len(alive), seconds])
@@ -160,9 +167,9 @@ def sweep(folder: Path, stop: signal.Signals | None, disturbed: set[Path], rows:
     return process.returncode == expected and not alive
 
 
-def check(trial: Path, rows: list[list[Cell]]) -> bool:
+def check_recorded_trial(trial: Path, rows: list[list[Cell]]) -> bool:
     """Compares what minrl has recorded with the files of TRL and of lm-evaluation-harness. Adds a row."""
-    record, lines = TrialRecord(trial), own_log(trial)
+    record, lines = TrialRecord(trial), read_trainer_log(trial)
     status = record.status()
     recorded = {line.step: line.metrics for line in record.metric_lines()}
     theirs = {(line["step"], name): line[key] for line in lines for key, name in CURVES.items() if key in line}
@@ -186,14 +193,14 @@ def check(trial: Path, rows: list[list[Cell]]) -> bool:
     return is_complete and ours == theirs and len(scores) == 1 and finals == scores
 
 
-def run(folder: Path) -> bool:
-    prepare(folder)
+def run_interruption_checks(folder: Path) -> bool:
+    write_sweep_inputs(folder)
     disturbed: set[Path] = set()
     rows: list[list[Cell]] = []
-    passed = [sweep(folder, stop, disturbed, rows) for stop in (*SIGNALS, None)]
+    passed = [run_and_interrupt_sweep(folder, stop, disturbed, rows) for stop in (*SIGNALS, None)]
     print(TextTable(["Signal", "Sent at", "Exit code", "Processes left", "Seconds until all ended"], rows).markdown())
     rows = []
-    checked = [check(trial, rows) for trial in trials(folder)]
+    checked = [check_recorded_trial(trial, rows) for trial in list_trial_folders(folder)]
     head = ["Trial", "State", "Steps trained again", "Equal values", "lm-eval", "minrl"]
     print(f"\n{TextTable(head, rows).markdown()}")
     return all(passed) and checked == [True] * 6
@@ -204,7 +211,7 @@ def main() -> None:
     parser.add_argument("--folder", type=Path, help="a new folder that keeps the runs and logs")
     args = parser.parse_args()
     with tempfile.TemporaryDirectory() as temporary:
-        passed = run((args.folder or Path(temporary)).resolve())
+        passed = run_interruption_checks((args.folder or Path(temporary)).resolve())
     sys.exit(0 if passed else "a check failed: see the tables, and keep the logs with --folder")
 
 

@@ -28,17 +28,17 @@ JUDGEMENTS = Path(__file__).parents[1] / "tests" / "trainer" / "rewards" / "answ
 
 
 @dataclass(frozen=True)
-class Case:
+class LabelledAnswer:
     kind: str
     reference: Reference
     answer: str
     right: bool
 
 
-def written() -> list[Case]:
+def read_labelled_answers() -> list[LabelledAnswer]:
     with JUDGEMENTS.open() as file:
         return [
-            Case(
+            LabelledAnswer(
                 row["kind"],
                 Reference(row["reference"], Expects(row["expects"])),
                 row["answer"],
@@ -48,31 +48,31 @@ def written() -> list[Case]:
         ]
 
 
-def made(folders: Iterable[Path]) -> list[Case]:
-    cases: list[Case] = []
+def generate_labelled_answers(folders: Iterable[Path]) -> list[LabelledAnswer]:
+    cases: list[LabelledAnswer] = []
     for folder in folders:
         expects = Expects(read_answer_type(folder))
         for row in read_prepared_dataset(folder):
             reference = Reference(row.answer, expects)
-            cases += [Case(folder.name, reference, text, True) for text in make_equivalent_forms(reference)]
-            cases += [Case(folder.name, reference, text, False) for text in make_near_misses(reference)]
+            cases += [LabelledAnswer(folder.name, reference, text, True) for text in make_equivalent_forms(reference)]
+            cases += [LabelledAnswer(folder.name, reference, text, False) for text in make_near_misses(reference)]
     return cases
 
 
-def judged(cases: Sequence[Case]) -> list[bool]:
+def grade_with_minrl(cases: Sequence[LabelledAnswer]) -> list[bool]:
     with CheckerPool(2, time_limit_s=10.0) as pool:
         verdicts = pool.check([(case.reference, case.answer) for case in cases])
     return [verdict is Verdict.correct for verdict in verdicts]
 
 
-def by_math_verify(case: Case) -> bool:
+def grade_with_math_verify(case: LabelledAnswer) -> bool:
     from math_verify import parse, verify
 
     reference, answer = (parse(rf"\boxed{{{text}}}") for text in (case.reference.text, case.answer))
     return bool(verify(reference, answer))
 
 
-def table(cases: Sequence[Case], ours: Sequence[bool], theirs: Sequence[bool]) -> None:
+def print_error_table(cases: Sequence[LabelledAnswer], ours: Sequence[bool], theirs: Sequence[bool]) -> None:
     head = ["", "right", "rejected", "rejected by Math-Verify", "wrong", "rewarded", "rewarded by Math-Verify"]
     lines: list[list[Cell]] = []
     for kind in [*dict.fromkeys(case.kind for case in cases), "all"]:
@@ -88,8 +88,12 @@ def main() -> None:
     logging.disable(logging.CRITICAL)
     if sys.argv[1:2] not in (["table"], ["sets"]):
         sys.exit(__doc__)
-    cases = written() if sys.argv[1] == "table" else made(Path(folder) for folder in sys.argv[2:])
-    table(cases, judged(cases), [by_math_verify(case) for case in cases])
+    cases = (
+        read_labelled_answers()
+        if sys.argv[1] == "table"
+        else generate_labelled_answers(Path(folder) for folder in sys.argv[2:])
+    )
+    print_error_table(cases, grade_with_minrl(cases), [grade_with_math_verify(case) for case in cases])
     print("\n" + ", ".join(f"{package} {version}" for package, version in read_checker_versions().items()))
 
 

@@ -47,8 +47,8 @@ UPDATES = (25, 100, 400)
 TEXTS = 32  # of each kind: for training, and for measuring
 
 AdapterState = Mapping[str, Tensor]
-Logits = Callable[[Tensor], Tensor]  # from tokens [texts, length] to logits [texts, length, vocabulary]
-Way = Callable[[AdapterState], Logits]
+LogitsFn = Callable[[Tensor], Tensor]  # from tokens [texts, length] to logits [texts, length, vocabulary]
+AdapterBackend = Callable[[AdapterState], LogitsFn]
 
 
 # --- adapters ---------------------------------------------------------------------------------------------------------
@@ -93,12 +93,12 @@ def model_logits(model: PreTrainedModel, autocast: bool, tokens: Tensor) -> Tens
     return logits
 
 
-def with_model(model: PreTrainedModel, autocast: bool, adapter: AdapterState) -> Logits:
+def make_model_logits_fn(model: PreTrainedModel, autocast: bool, adapter: AdapterState) -> LogitsFn:
     lora.load_checkpoint_state_dict(model, adapter)
     return partial(model_logits, model, autocast)
 
 
-def peft_model(config: TrialConfig, base: str, dtype: torch.dtype) -> PreTrainedModel:
+def build_peft_model(config: TrialConfig, base: str, dtype: torch.dtype) -> PreTrainedModel:
     """Loads the model with peft's adapters in float32, which is peft's default."""
     settings = LoraConfig(r=config.model.lora_rank, lora_alpha=config.model.lora_alpha, target_modules="all-linear")
     model: PreTrainedModel = inject_adapter_in_model(settings, load_policy(base, dtype))
@@ -107,7 +107,9 @@ def peft_model(config: TrialConfig, base: str, dtype: torch.dtype) -> PreTrained
     return model
 
 
-def with_merging(policy: PreTrainedModel, rounding: Callable[[Tensor], Tensor], adapter: AdapterState) -> Logits:
+def make_merged_logits_fn(
+    policy: PreTrainedModel, rounding: Callable[[Tensor], Tensor], adapter: AdapterState
+) -> LogitsFn:
     """Merges the adapter and rounds the weights. States between the layers are float32, as in the trainer."""
     lora.load_checkpoint_state_dict(policy, adapter)
     model = load_policy(policy.name_or_path, torch.float32)
@@ -122,7 +124,7 @@ def round_randomly(weight: Tensor) -> Tensor:
     return (bits >> 16 << 16).view(torch.float32)
 
 
-def with_native_sampler(policy: PreTrainedModel, adapter: AdapterState) -> Logits:
+def make_native_logits_fn(policy: PreTrainedModel, adapter: AdapterState) -> LogitsFn:
     lora.load_checkpoint_state_dict(policy, adapter)
 
     def logits(tokens: Tensor) -> Tensor:
@@ -139,7 +141,7 @@ def with_native_sampler(policy: PreTrainedModel, adapter: AdapterState) -> Logit
 
 
 @contextmanager
-def vllm_way(config: TrialConfig, policy: PreTrainedModel) -> Iterator[Way]:
+def open_vllm_backend(config: TrialConfig, policy: PreTrainedModel) -> Iterator[AdapterBackend]:
     """Reads the logits of prompts from vLLM's model, because its API returns only a few for each token."""
     engine = replace(config.engine, dtype=Dtype.bfloat16)
     config = replace(config, engine=engine, rollout=replace(config.rollout, backend=GeneratorBackend.vllm))
@@ -158,7 +160,7 @@ def vllm_way(config: TrialConfig, policy: PreTrainedModel) -> Iterator[Way]:
             flat_logits: Tensor = model.compute_logits(torch.cat(states))
         return flat_logits.view(*tokens.shape, -1)
 
-    def with_vllm(adapter: AdapterState) -> Logits:
+    def with_vllm(adapter: AdapterState) -> LogitsFn:
         lora.load_checkpoint_state_dict(policy, adapter)
         sampler.load_weights(lora.iter_policy_weights(policy))
         return logits
@@ -167,24 +169,26 @@ def vllm_way(config: TrialConfig, policy: PreTrainedModel) -> Iterator[Way]:
         yield with_vllm
 
 
-def bfloat16_ways(config: TrialConfig, base: str) -> Iterator[tuple[str, Way]]:
+def iter_bfloat16_backends(config: TrialConfig, base: str) -> Iterator[tuple[str, AdapterBackend]]:
     speed_up_cpu_bfloat16(torch.bfloat16, CPU)
     policy = load_policy(base, torch.bfloat16)
     lora.add_lora_adapters(policy, config.model, seed=0)
-    yield "engines, transformers sampler", partial(with_model, policy, True)  # all call it with autocast
-    yield "built-in sampler", partial(with_native_sampler, policy)
+    yield "engines, transformers sampler", partial(make_model_logits_fn, policy, True)  # all call it with autocast
+    yield "built-in sampler", partial(make_native_logits_fn, policy)
     if find_spec("vllm") is not None:
-        with vllm_way(config, policy) as backend:
+        with open_vllm_backend(config, policy) as backend:
             yield "vLLM", backend
-    yield "peft", partial(with_model, peft_model(config, base, torch.bfloat16), False)
-    yield "merged", partial(with_merging, policy, Tensor.bfloat16)
-    yield "merged, random rounding", partial(with_merging, policy, round_randomly)
+    yield "peft", partial(make_model_logits_fn, build_peft_model(config, base, torch.bfloat16), False)
+    yield "merged", partial(make_merged_logits_fn, policy, Tensor.bfloat16)
+    yield "merged, random rounding", partial(make_merged_logits_fn, policy, round_randomly)
 
 
 # --- measuring --------------------------------------------------------------------------------------------------------
 
 
-def changes(backend: Way, adapters: Sequence[AdapterState], texts: Tensor) -> Iterator[tuple[Tensor, Tensor, float]]:
+def compute_logprob_changes(
+    backend: AdapterBackend, adapters: Sequence[AdapterState], texts: Tensor
+) -> Iterator[tuple[Tensor, Tensor, float]]:
     """For each adapter: probabilities and the change of their logarithms [texts, length, vocabulary], and the KL."""
 
     def logprobs(adapter: AdapterState, factor: float) -> Tensor:
@@ -198,7 +202,7 @@ def changes(backend: Way, adapters: Sequence[AdapterState], texts: Tensor) -> It
         yield probabilities, (after - logprobs(adapter, -1)) / 2, kl
 
 
-def share_kept(change: Tensor, exact: Tensor, probabilities: Tensor) -> tuple[float, float]:
+def estimate_share_kept(change: Tensor, exact: Tensor, probabilities: Tensor) -> tuple[float, float]:
     """The weighted slope of `change` on `exact`, and its standard error."""
     weighted = probabilities * exact
     products = (weighted * change).sum((1, 2))
@@ -209,15 +213,21 @@ def share_kept(change: Tensor, exact: Tensor, probabilities: Tensor) -> tuple[fl
 
 
 @torch.no_grad()
-def measure(
+def measure_lora_precision(
     config: TrialConfig, base: str, adapters: Sequence[AdapterState], texts: Tensor
 ) -> dict[str, list[tuple[float, float, float]]]:
     """For each backend and adapter: the share of the update that is kept, its standard error, and the KL."""
-    reference = list(changes(partial(with_model, peft_model(config, base, torch.float32), False), adapters, texts))
+    reference = list(
+        compute_logprob_changes(
+            partial(make_model_logits_fn, build_peft_model(config, base, torch.float32), False), adapters, texts
+        )
+    )
     results = {"peft in float32": [(1.0, 0.0, kl) for _, _, kl in reference]}
-    for name, backend in bfloat16_ways(config, base):
-        pairs = zip(changes(backend, adapters, texts), reference, strict=True)
-        results[name] = [(*share_kept(change, exact, weights), kl) for (_, change, kl), (weights, exact, _) in pairs]
+    for name, backend in iter_bfloat16_backends(config, base):
+        pairs = zip(compute_logprob_changes(backend, adapters, texts), reference, strict=True)
+        results[name] = [
+            (*estimate_share_kept(change, exact, weights), kl) for (_, change, kl), (weights, exact, _) in pairs
+        ]
     return results
 
 
@@ -236,7 +246,7 @@ def main() -> None:
             torch.save((train_adapters(config, base, training, UPDATES), texts), file)
         adapters, texts = torch.load(file)
     rows: list[list[Cell]] = []
-    for name, results in measure(config, base, list(adapters.values()), texts).items():
+    for name, results in measure_lora_precision(config, base, list(adapters.values()), texts).items():
         shares = [f"{100 * share:.0f} ± {100 * error:.0f}%" for share, error, _ in results]
         rows.append([name, *shares, *(f"{kl:.5f}" for _, _, kl in results)])
     head = ["Computed by", *(f"Kept, {count}" for count in adapters), *(f"KL, {count}" for count in adapters)]

@@ -19,7 +19,7 @@ PACKAGES = ("torch", "transformers", "triton", "trl", "ray", "mlflow", "vllm", "
 
 
 @dataclass(frozen=True)
-class Machine:
+class BenchmarkMachine:
     """The hardware and software of a benchmark run.
 
     commit: ends in ``+`` if files were changed. day: the date of the run.
@@ -41,37 +41,39 @@ class Machine:
         file.write_text(json.dumps(asdict(self), indent=1) + "\n")
 
 
-def read_machine(file: Path) -> Machine | None:
-    return Machine(**json.loads(file.read_text())) if file.is_file() else None
+def read_machine(file: Path) -> BenchmarkMachine | None:
+    return BenchmarkMachine(**json.loads(file.read_text())) if file.is_file() else None
 
 
-def this_machine(cuda: str | None = None) -> Machine:
+def detect_machine(cuda: str | None = None) -> BenchmarkMachine:
     """Describes this machine. cuda: the name of the GPU, if one was used; otherwise the processor is named."""
-    hardware = cuda or f"{available_cores()} cores of {_processor()}, {_memory_gib():.0f} GiB, no GPU used"
-    versions = {name: release for name in PACKAGES if (release := _version(name)) is not None}
-    return Machine(hardware, platform.python_version(), versions, _commit(), datetime.now(UTC).date().isoformat())
+    hardware = cuda or f"{available_cores()} cores of {_read_cpu_name()}, {_read_memory_gib():.0f} GiB, no GPU used"
+    versions = {name: release for name in PACKAGES if (release := _find_package_version(name)) is not None}
+    return BenchmarkMachine(
+        hardware, platform.python_version(), versions, _read_git_commit(), datetime.now(UTC).date().isoformat()
+    )
 
 
-def _version(package: str) -> str | None:
+def _find_package_version(package: str) -> str | None:
     try:
         return version(package)
     except PackageNotFoundError:
         return None
 
 
-def _processor() -> str:
+def _read_cpu_name() -> str:
     info = Path("/proc/cpuinfo")
     names = re.findall(r"^model name\s*:\s*(.+)$", info.read_text(), re.MULTILINE) if info.is_file() else []
     return names[0] if names else platform.processor() or platform.machine()
 
 
-def _memory_gib() -> float:
+def _read_memory_gib() -> float:
     info = Path("/proc/meminfo")
     match = re.search(r"^MemTotal:\s*(\d+)", info.read_text(), re.MULTILINE) if info.is_file() else None
     return int(match[1]) / 2**20 if match else 0.0
 
 
-def _commit() -> str:
+def _read_git_commit() -> str:
     def git(*arguments: Sequence[str] | str) -> str:
         return subprocess.run(["git", "-C", ROOT, *map(str, arguments)], capture_output=True, text=True).stdout.strip()
 

@@ -22,9 +22,9 @@ from dataclasses import dataclass
 from multiprocessing import get_context
 from pathlib import Path
 
-from benchmarks.machine import this_machine
-from benchmarks.page import replace_part, table
-from benchmarks.peer.turns import ROOT, environment
+from benchmarks.machine import detect_machine
+from benchmarks.page import format_markdown_table, replace_between_markers
+from benchmarks.peer.turns import ROOT, build_subprocess_env
 from minrl.core.text_table import Cell, StyledText
 
 COMMANDS = {
@@ -54,15 +54,17 @@ class Cost:
     ended: bool
 
 
-Costs = Mapping[int, Mapping[str, Cost]]  # by the number of runs or steps, then by command
+CostsBySize = Mapping[int, Mapping[str, Cost]]  # by the number of runs or steps, then by command
 
 
-def cost(arguments: Sequence[str], folder: Path, limit_s: float) -> Cost:
+def measure_command_cost(arguments: Sequence[str], folder: Path, limit_s: float) -> Cost:
     """Runs minrl in `folder`. Raises `RuntimeError` with the end of its output if it fails."""
     with tempfile.TemporaryFile("w+") as log:
         start = time.monotonic()
         command = [sys.executable, "-P", "-m", "minrl", *arguments]
-        process = subprocess.Popen(command, cwd=folder, env=environment(), stdout=log, stderr=subprocess.STDOUT)
+        process = subprocess.Popen(
+            command, cwd=folder, env=build_subprocess_env(), stdout=log, stderr=subprocess.STDOUT
+        )
         timer = threading.Timer(limit_s, process.kill)
         timer.start()
         _, status, usage = os.wait4(process.pid, 0)
@@ -77,32 +79,32 @@ def cost(arguments: Sequence[str], folder: Path, limit_s: float) -> Cost:
     return Cost(usage.ru_utime + usage.ru_stime, wall_s, usage.ru_maxrss / 1024, not stopped)
 
 
-def measure(runs: int, steps: int, commands: Sequence[str], limit_s: float) -> dict[str, Cost]:
+def measure_commands(runs: int, steps: int, commands: Sequence[str], limit_s: float) -> dict[str, Cost]:
     """The cost of each command on one sweep."""
     costs = {}
     with tempfile.TemporaryDirectory() as scratch:
         folder = Path(scratch)
         # In another process, because the peak memory of a command includes that of the process that starts it.
         with ProcessPoolExecutor(1, get_context("spawn")) as writer:
-            file = writer.submit(_write, folder, runs, steps).result()
+            file = writer.submit(_write_sweep_and_store, folder, runs, steps).result()
         for name in commands:
             arguments = [{"FILE": file.name, "NAME": file.stem}.get(word, word) for word in COMMANDS[name]]
-            costs[name] = cost(arguments, folder, limit_s)
+            costs[name] = measure_command_cost(arguments, folder, limit_s)
             print(f"{runs} runs, {steps} steps, {name}: {costs[name]}", file=sys.stderr, flush=True)
     return costs
 
 
-def _write(folder: Path, runs: int, steps: int) -> Path:
+def _write_sweep_and_store(folder: Path, runs: int, steps: int) -> Path:
     """Writes a sweep with its MLflow store, and returns its sweep file."""
-    from benchmarks.copied_store import fill_store  # here, because they import pandas
-    from benchmarks.copies import write_sweep
+    from benchmarks.copied_store import fill_mlflow_store  # here, because they import pandas
+    from benchmarks.copies import write_copied_sweep
 
-    file = write_sweep(folder, runs, steps)
-    fill_store(folder / "runs", file.stem)
+    file = write_copied_sweep(folder, runs, steps)
+    fill_mlflow_store(folder / "runs", file.stem)
     return file
 
 
-def costs_table(costs_by_size: Costs, unit: str) -> str:
+def format_costs_table(costs_by_size: CostsBySize, unit: str) -> str:
     """One row per command and one column per size, which is a number of `unit`.
 
     The last column is the growth: how many times as long a command takes for the last size as for the previous one.
@@ -112,19 +114,19 @@ def costs_table(costs_by_size: Costs, unit: str) -> str:
     rows: list[list[Cell]] = []
     for name in costs_by_size[sizes[0]]:
         costs = [costs_by_size[size][name] for size in sizes]
-        row: list[Cell] = [StyledText(f"minrl {name}", "code"), *map(_told, costs)]
+        row: list[Cell] = [StyledText(f"minrl {name}", "code"), *map(_format_cost, costs)]
         if growth_header:
-            row.append(_growth(*costs[-2:]))
+            row.append(_format_growth(*costs[-2:]))
         rows.append(row)
-    return table(["Command", *(f"{size:,} {unit}" for size in sizes), *growth_header], rows)
+    return format_markdown_table(["Command", *(f"{size:,} {unit}" for size in sizes), *growth_header], rows)
 
 
-def _told(command_cost: Cost) -> str:
+def _format_cost(command_cost: Cost) -> str:
     prefix = "" if command_cost.ended else "> "
     return f"{prefix}{command_cost.processor_s:.1f} s, {command_cost.peak_mib:,.0f} MiB"
 
 
-def _growth(before: Cost, last: Cost) -> str:
+def _format_growth(before: Cost, last: Cost) -> str:
     return f"{last.processor_s / before.processor_s:.1f}" if before.ended and last.ended else "-"
 
 
@@ -136,16 +138,16 @@ def main() -> None:
     parser.add_argument("--limit", type=float, default=300, help="seconds for each command")
     parser.add_argument("--page", type=Path, default=ROOT / "benchmarks" / "studies" / "speed.md")
     args = parser.parse_args()
-    by_runs = {runs: measure(runs, STEPS, args.commands, args.limit) for runs in args.runs}
-    by_steps = {steps: measure(RUNS, steps, args.commands, args.limit) for steps in args.steps}
-    parts = [f"Measured on {this_machine().told()}"]
+    by_runs = {runs: measure_commands(runs, STEPS, args.commands, args.limit) for runs in args.runs}
+    by_steps = {steps: measure_commands(RUNS, steps, args.commands, args.limit) for steps in args.steps}
+    parts = [f"Measured on {detect_machine().told()}"]
     if by_runs:
-        parts.append(f"{STEPS} steps:\n\n{costs_table(by_runs, 'runs')}")
+        parts.append(f"{STEPS} steps:\n\n{format_costs_table(by_runs, 'runs')}")
     if by_steps:
-        parts.append(f"{RUNS} runs:\n\n{costs_table(by_steps, 'steps')}")
+        parts.append(f"{RUNS} runs:\n\n{format_costs_table(by_steps, 'steps')}")
     text = "\n\n".join(parts)
     if args.commands == list(COMMANDS):
-        replace_part(args.page, BEGIN, END, text)
+        replace_between_markers(args.page, BEGIN, END, text)
     else:
         print(text)
 

@@ -22,7 +22,7 @@ import torch
 from rich.console import Console
 from transformers import PreTrainedModel
 
-from benchmarks.results import PEAK, Writer
+from benchmarks.results import PEAK_MEMORY, CsvResultWriter
 from minrl.core.text_table import TextTable
 from minrl.trainer.config import ModelConfig
 from minrl.trainer.models.build import build_character_tokenizer, build_model
@@ -32,24 +32,24 @@ from minrl.trainer.rollout import Problem, Rollout
 from minrl.trainer.trial.forecast.memory import LOGITS_BYTES
 
 SHAPE = ModelConfig(hidden_size=128, intermediate_size=128, num_layers=1, num_heads=2)
-RESPONSE = 256
+RESPONSE_LENGTH = 256
 CHUNKS = (4096, 1024, 256)
 LIGER = "Liger-Kernel"
-WHOLE = "whole"
-SMALL = 1000
+UNCHUNKED = "whole"
+SMALL_VOCAB = 1000
 
 
 def peak_rss() -> int:
-    """The peak of resident memory in bytes, since the last `forget_peak`."""
+    """The peak of resident memory in bytes, since the last `reset_peak_rss`."""
     lines = Path("/proc/self/status").read_text().splitlines()
     return int(next(line for line in lines if line.startswith("VmHWM")).split()[1]) * 1024
 
 
-def forget_peak() -> None:
+def reset_peak_rss() -> None:
     Path("/proc/self/clear_refs").write_text("5")
 
 
-def liger(model: PreTrainedModel, batch: TokenBatch) -> torch.Tensor:
+def compute_liger_logprobs(model: PreTrainedModel, batch: TokenBatch) -> torch.Tensor:
     from liger_kernel.ops import LigerFusedLinearScaledCrossEntropyFunction
 
     hidden, weight = response_hidden_states(model, batch), model.get_output_embeddings().weight
@@ -58,7 +58,7 @@ def liger(model: PreTrainedModel, batch: TokenBatch) -> torch.Tensor:
     return logprobs
 
 
-def measure(tokens: int, vocabulary: int, head: str, connection: Connection) -> None:
+def measure_forward_backward(tokens: int, vocabulary: int, head: str, connection: Connection) -> None:
     """Sends the peak in bytes, the time in seconds, and a sum over the gradients, which must agree between methods."""
     torch.set_num_threads(1)
     model = build_model(SHAPE, build_character_tokenizer(), 0)
@@ -66,7 +66,8 @@ def measure(tokens: int, vocabulary: int, head: str, connection: Connection) -> 
     model.resize_token_embeddings(vocabulary, mean_resizing=False)
     problem = Problem("benchmark", "", "", "benchmark", "benchmark")
     responses = [
-        tuple((i * 7919 + t * 104729) % vocabulary for t in range(RESPONSE)) for i in range(tokens // RESPONSE)
+        tuple((i * 7919 + t * 104729) % vocabulary for t in range(RESPONSE_LENGTH))
+        for i in range(tokens // RESPONSE_LENGTH)
     ]
     batch = collate_rollouts(
         [Rollout(problem, i, (1,), ids, "", "stop") for i, ids in enumerate(responses)], torch.device("cpu")
@@ -74,13 +75,13 @@ def measure(tokens: int, vocabulary: int, head: str, connection: Connection) -> 
 
     def forward() -> torch.Tensor:
         if head == LIGER:
-            return liger(model, batch)
-        chunk = tokens if head == WHOLE else int(head)
+            return compute_liger_logprobs(model, batch)
+        chunk = tokens if head == UNCHUNKED else int(head)
         return logprobs_and_entropies(model, batch, chunk)[0]
 
     if head == LIGER:
         import liger_kernel.ops  # noqa: F401  # not part of what is measured
-    forget_peak()
+    reset_peak_rss()
     before = peak_rss()
     start = time.perf_counter()
     forward().sum().backward()
@@ -89,10 +90,12 @@ def measure(tokens: int, vocabulary: int, head: str, connection: Connection) -> 
     connection.send((peak_rss() - before, seconds, checksum))
 
 
-def run(tokens: int, vocabulary: int, head: str) -> tuple[int, float, float] | None:
-    """Runs `measure` in a separate process. None if it ended without a result."""
+def measure_in_subprocess(tokens: int, vocabulary: int, head: str) -> tuple[int, float, float] | None:
+    """Runs `measure_forward_backward` in a separate process. None if it ended without a result."""
     receiver, sender = multiprocessing.Pipe(duplex=False)
-    process = multiprocessing.get_context("spawn").Process(target=measure, args=(tokens, vocabulary, head, sender))
+    process = multiprocessing.get_context("spawn").Process(
+        target=measure_forward_backward, args=(tokens, vocabulary, head, sender)
+    )
     process.start()
     sender.close()
     try:
@@ -104,23 +107,23 @@ def run(tokens: int, vocabulary: int, head: str) -> tuple[int, float, float] | N
     return peak, seconds, checksum
 
 
-def table(tokens: int, vocabulary: int) -> TextTable:
+def measure_memory_table(tokens: int, vocabulary: int) -> TextTable:
     """The results of all methods for one vocabulary."""
     table_rows = []
-    for head in (WHOLE, *map(str, (chunk for chunk in CHUNKS if chunk < tokens)), LIGER):
-        measured = run(tokens, vocabulary, head)
+    for head in (UNCHUNKED, *map(str, (chunk for chunk in CHUNKS if chunk < tokens)), LIGER):
+        measured = measure_in_subprocess(tokens, vocabulary, head)
         if measured is None:
             table_rows.append([head, "not installed" if head == LIGER else "failed"])
             continue
         peak, seconds, checksum = measured
-        if head == WHOLE:
+        if head == UNCHUNKED:
             rows = tokens
         elif head == LIGER:
             rows = 512
         else:
             rows = int(head)
         bound = rows * vocabulary * LOGITS_BYTES + 2 * 4 * vocabulary * SHAPE.hidden_size
-        name = {WHOLE: "logits whole", LIGER: "Liger-Kernel (its CPU path)"}.get(head, f"chunks of {head} tokens")
+        name = {UNCHUNKED: "logits whole", LIGER: "Liger-Kernel (its CPU path)"}.get(head, f"chunks of {head} tokens")
         table_rows.append([name, f"{peak / 2**20:,.0f}", f"{bound / 2**20:,.0f}", f"{seconds:.1f}", f"{checksum:.4f}"])
     title = f"{tokens} response tokens, vocabulary {vocabulary:,}, hidden size {SHAPE.hidden_size}"
     return TextTable(
@@ -128,18 +131,18 @@ def table(tokens: int, vocabulary: int) -> TextTable:
     )
 
 
-def compare(tokens: int, vocabulary: int, chunk: int, seconds: float, writer: Writer) -> None:
+def compare_vocabulary_sizes(tokens: int, vocabulary: int, chunk: int, seconds: float, writer: CsvResultWriter) -> None:
     """Measures how much higher the peak is with the large vocabulary, in chunks of logits. Up to three rounds."""
     deadline = time.monotonic() + seconds
     for number in range(1, 4):
-        results = {size: run(tokens, size, str(chunk)) for size in (SMALL, vocabulary)}
+        results = {size: measure_in_subprocess(tokens, size, str(chunk)) for size in (SMALL_VOCAB, vocabulary)}
         peaks = {size: result[0] for size, result in results.items() if result is not None}
         for size, peak in peaks.items():
-            writer.add(f"vocabulary {size:,}", f"chunks of {chunk}", PEAK, "MiB", peak / 2**20, number)
+            writer.add(f"vocabulary {size:,}", f"chunks of {chunk}", PEAK_MEMORY, "MiB", peak / 2**20, number)
         if len(peaks) == 2:
-            above = (peaks[vocabulary] - peaks[SMALL]) / (4 * chunk * vocabulary)
+            above = (peaks[vocabulary] - peaks[SMALL_VOCAB]) / (4 * chunk * vocabulary)
             writer.add(f"vocabulary {vocabulary:,}", f"chunks of {chunk}", "chunks above 1,000", "", above, number)
-            print(f"{above:.2f} chunks of logits above a vocabulary of {SMALL:,}")
+            print(f"{above:.2f} chunks of logits above a vocabulary of {SMALL_VOCAB:,}")
         if time.monotonic() > deadline:
             return
 
@@ -153,11 +156,15 @@ def main() -> None:
     parser.add_argument("--tiny", action="store_true")
     args = parser.parse_args()
     if args.csv is None:
-        Console().print(table(args.tokens, args.vocabulary))
+        Console().print(measure_memory_table(args.tokens, args.vocabulary))
     elif args.tiny:
-        compare(2 * RESPONSE, 2 * SMALL, RESPONSE, 0, Writer(args.csv, "memory"))
+        compare_vocabulary_sizes(
+            2 * RESPONSE_LENGTH, 2 * SMALL_VOCAB, RESPONSE_LENGTH, 0, CsvResultWriter(args.csv, "memory")
+        )
     else:
-        compare(args.tokens, args.vocabulary, CHUNKS[1], args.seconds, Writer(args.csv, "memory"))
+        compare_vocabulary_sizes(
+            args.tokens, args.vocabulary, CHUNKS[1], args.seconds, CsvResultWriter(args.csv, "memory")
+        )
 
 
 if __name__ == "__main__":

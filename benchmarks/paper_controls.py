@@ -27,49 +27,49 @@ from minrl.analysis.figures.paper import LLAMA
 from minrl.core.text_table import align_columns
 from minrl.sweeps.planning.power.statements import PAPER_STATEMENTS, choose_nearest_paper_model
 
-Curves = Mapping[str, TrueCurves]
+CurvesByVariant = Mapping[str, TrueCurves]
 # Effects near the margin need the second number. A control only checks the claim, so it may look twice.
 SEEDS = (20, 300)
-PLANTED = 0.03  # an effect on accuracy, where the paper has none: three margins
-WITHOUT_NUMBERS = (5, 8, 9)  # figure 2 is not digitised, and the paper has no pass@k
+PLANTED_EFFECT = 0.03  # an effect on accuracy, where the paper has none: three margins
+CLAIMS_WITHOUT_NUMBERS = (5, 8, 9)  # figure 2 is not digitised, and the paper has no pass@k
 
 
-def published_curves(claim: Claim, scale: str) -> Curves:
+def published_curves(claim: Claim, scale: str) -> CurvesByVariant:
     """The paper's curves for this claim, of the model that is nearest to the scale's."""
     model = choose_nearest_paper_model(config_from_init(scale))
     return figure_4_curves() if model == LLAMA and "figure 4" in claim.where else paper_curves(model)
 
 
-def plant_claim(curves: Curves, claim: Claim) -> Curves:
+def plant_claim(curves: CurvesByVariant, claim: Claim) -> CurvesByVariant:
     """Adds the claimed effect if the paper's numbers do not show it. Other claims keep the paper's curves."""
     planted = dict(curves)
     if "PPO" in claim.roles:
-        planted |= {"ppo": curves["raft"], "dpo": curves["raft"].shift(-PLANTED)}
+        planted |= {"ppo": curves["raft"], "dpo": curves["raft"].shift(-PLANTED_EFFECT)}
     elif claim.id == 5:
-        planted["raftpp_no_clip"] = curves["raft"].shift(-PLANTED)
+        planted["raftpp_no_clip"] = curves["raft"].shift(-PLANTED_EFFECT)
     elif claim.id == 6:
-        lead = PLANTED * np.sin(2 * np.pi * PAPER_STEPS / PAPER_STEPS[-1])
+        lead = PLANTED_EFFECT * np.sin(2 * np.pi * PAPER_STEPS / PAPER_STEPS[-1])
         planted["raftpp"] = replace(curves["raftpp"], accuracy=curves["grpo"].accuracy + lead)
     elif claim.id in (8, 9):
-        exploring = curves["raftpp"].shift(PLANTED, entropy_factor=2)
+        exploring = curves["raftpp"].shift(PLANTED_EFFECT, entropy_factor=2)
         planted |= dict.fromkeys(("raftpp_clip_higher", "raftpp_entropy_bonus", "reinforce"), exploring)
     elif claim.id == 10:
-        planted["reinforce_remove_all_wrong"] = curves["reinforce_mean_zero"].shift(PLANTED)
+        planted["reinforce_remove_all_wrong"] = curves["reinforce_mean_zero"].shift(PLANTED_EFFECT)
     elif claim.id == 12:
-        planted["reinforce_rej"] = curves["reinforce_rej"].shift(PLANTED)
+        planted["reinforce_rej"] = curves["reinforce_rej"].shift(PLANTED_EFFECT)
     return planted
 
 
-def reverse_effect(curves: Curves, catalogue: ClaimCatalogue, test: ComparisonRequest) -> Curves:
+def reverse_effect(curves: CurvesByVariant, catalogue: ClaimCatalogue, test: ComparisonRequest) -> CurvesByVariant:
     """Makes one test false: its variants change places, or the first leads clearly where it should not."""
     variant, baseline = catalogue.roles[test.of[0]], catalogue.roles[test.against[0]]
     if test.test is HypothesisKind.superiority:
         return {**curves, variant: curves[baseline], baseline: curves[variant]}
-    ahead = curves[baseline].shift(PLANTED)
+    ahead = curves[baseline].shift(PLANTED_EFFECT)
     return {**curves, variant: replace(curves[variant], accuracy=ahead.accuracy, final_accuracy=ahead.final_accuracy)}
 
 
-def run_control(curves: Curves, catalogue: ClaimCatalogue, claim: Claim, scale: str) -> tuple[str, int]:
+def run_control(curves: CurvesByVariant, catalogue: ClaimCatalogue, claim: Claim, scale: str) -> tuple[str, int]:
     """The word that `minrl claims` prints for the claim, and the seeds that this took."""
     needed = {catalogue.roles[role]: curves[catalogue.roles[role]] for role in claim.roles}
     catalogue = replace(catalogue, claims=tuple(replace(other, beside=()) for other in catalogue.claims))
@@ -91,8 +91,8 @@ def main() -> None:
             for scale in SCALES:
                 published = published_curves(claim, scale)
                 true_curves = plant_claim(published, claim)
-                controls = {} if claim.id in WITHOUT_NUMBERS else {"the paper's": published}
-                if claim.notes or claim.id in WITHOUT_NUMBERS:
+                controls = {} if claim.id in CLAIMS_WITHOUT_NUMBERS else {"the paper's": published}
+                if claim.notes or claim.id in CLAIMS_WITHOUT_NUMBERS:
                     controls["planted"] = true_curves
                 controls["opposite"] = reverse_effect(true_curves, catalogue, claim.tests[0])
                 for kind, curves in controls.items():

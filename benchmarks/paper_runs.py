@@ -39,7 +39,7 @@ WITHIN_PROBLEMS = 2 / 3  # of the binomial variance; the rest lies between probl
 STEP_NOISE = 0.08  # of entropy and KL in one step, relative
 # Figure 4's axis ends at this training accuracy, and these curves fall below it at these steps.
 LOWEST_PLOTTED, LEAVE_THE_PLOT = 0.28, {"reinforce": 244, "reinforce_remove_all_correct": 185}
-COPIES = {
+NEAREST_METHODS = {
     "dpo": "raft",
     "raftpp_no_clip": "raft",
     "raftpp_clip_higher": "raftpp",
@@ -81,38 +81,40 @@ def paper_curves(model: str) -> Mapping[str, TrueCurves]:
     table = read_paper_table_1()
     base = table[(table["model"] == model) & table["variant"].isna()]["average"].item()
     finals = load_paper_endpoints(model)["steady_score"]
-    first_entropy = _points(3, model, "grpo", "entropy").iloc[0]
+    first_entropy = _read_figure_curve(3, model, "grpo", "entropy").iloc[0]
     starts = {"accuracy": base, "entropy": first_entropy, "kl_loss": 0.0}
     curves = {}
     for variant in ("grpo", "raftpp"):
         accuracy, entropy, kl = [
-            _interpolate(_points(3, model, variant, metric), start) for metric, start in starts.items()
+            _interpolate_curve(_read_figure_curve(3, model, variant, metric), start) for metric, start in starts.items()
         ]
         curves[variant] = TrueCurves(accuracy, entropy, kl, finals[variant])
     for variant in read_digitised_curves(4)["variant"].unique():
         final = finals.get(variant, finals["reinforce"])  # for the other curve that leaves the plot
-        curves.setdefault(variant, _from_figure_4(variant, curves["grpo"], final))
+        curves.setdefault(variant, _derive_figure_4_curves(variant, curves["grpo"], final))
     raftpp = curves["raftpp"]
     for variant, final in zip(finals.index, finals, strict=True):
         accuracy = base + (raftpp.accuracy - base) * (final - base) / (raftpp.final_accuracy - base)
         curves.setdefault(variant, replace(raftpp, accuracy=accuracy, final_accuracy=final))
-    return {copy: curves[original] for copy, original in COPIES.items()} | curves
+    return {copy: curves[original] for copy, original in NEAREST_METHODS.items()} | curves
 
 
 @cache
 def figure_4_curves() -> Mapping[str, TrueCurves]:
     """`paper_curves` of Llama, with the levels of figure 4. Its GRPO is another run than that of figure 3."""
     curves = paper_curves(LLAMA)
-    accuracy, entropy, kl = (_points(4, LLAMA, "grpo", metric) for metric in ("train_accuracy", "entropy", "kl_loss"))
+    accuracy, entropy, kl = (
+        _read_figure_curve(4, LLAMA, "grpo", metric) for metric in ("train_accuracy", "entropy", "kl_loss")
+    )
     grpo = replace(
         curves["grpo"],
-        accuracy=_interpolate(accuracy, accuracy.iloc[0]),
-        entropy=_interpolate(entropy, entropy.iloc[0]),
-        kl=_interpolate(kl, 0.0),
+        accuracy=_interpolate_curve(accuracy, accuracy.iloc[0]),
+        entropy=_interpolate_curve(entropy, entropy.iloc[0]),
+        kl=_interpolate_curve(kl, 0.0),
     )
     variants = read_digitised_curves(4)["variant"].unique()
-    shown = {variant: _from_figure_4(variant, grpo, curves[variant].final_accuracy) for variant in variants}
-    return shown | {copy: shown[original] for copy, original in COPIES.items() if original in shown}
+    shown = {variant: _derive_figure_4_curves(variant, grpo, curves[variant].final_accuracy) for variant in variants}
+    return shown | {copy: shown[original] for copy, original in NEAREST_METHODS.items() if original in shown}
 
 
 def scale_effects(curves: Mapping[str, TrueCurves], size: float) -> dict[str, TrueCurves]:
@@ -129,28 +131,28 @@ def scale_effects(curves: Mapping[str, TrueCurves], size: float) -> dict[str, Tr
     }
 
 
-def _from_figure_4(variant: str, grpo: TrueCurves, final_accuracy: float) -> TrueCurves:
+def _derive_figure_4_curves(variant: str, grpo: TrueCurves, final_accuracy: float) -> TrueCurves:
     def pair_with_grpo(metric: str) -> tuple[pd.Series, Array]:
-        values, grpo_values = (_points(4, LLAMA, name, metric) for name in (variant, "grpo"))
+        values, grpo_values = (_read_figure_curve(4, LLAMA, name, metric) for name in (variant, "grpo"))
         if metric == "train_accuracy" and variant in LEAVE_THE_PLOT:
             values = pd.concat([values, pd.Series(LOWEST_PLOTTED, [LEAVE_THE_PLOT[variant], PAPER_STEPS[-1]])])
         return values, np.interp(values.index, grpo_values.index, grpo_values)
 
     return TrueCurves(
-        accuracy=grpo.accuracy + _interpolate(np.subtract(*pair_with_grpo("train_accuracy")), 0.0),
-        entropy=grpo.entropy * _interpolate(np.divide(*pair_with_grpo("entropy")), 1.0),
-        kl=grpo.kl * _interpolate(np.divide(*pair_with_grpo("kl_loss")), 1.0),
+        accuracy=grpo.accuracy + _interpolate_curve(np.subtract(*pair_with_grpo("train_accuracy")), 0.0),
+        entropy=grpo.entropy * _interpolate_curve(np.divide(*pair_with_grpo("entropy")), 1.0),
+        kl=grpo.kl * _interpolate_curve(np.divide(*pair_with_grpo("kl_loss")), 1.0),
         final_accuracy=final_accuracy,
     )
 
 
-def _points(figure: int, model: str, variant: str, metric: str) -> pd.Series:
+def _read_figure_curve(figure: int, model: str, variant: str, metric: str) -> pd.Series:
     table = read_digitised_curves(figure)
     chosen = table[(table["model"] == model) & (table["variant"] == variant) & (table["metric"] == metric)]
     return chosen.set_index("step")["value"]
 
 
-def _interpolate(points: pd.Series, start: float) -> Array:
+def _interpolate_curve(points: pd.Series, start: float) -> Array:
     return np.asarray(np.interp(PAPER_STEPS, [0, *points.index], [start, *points]))
 
 

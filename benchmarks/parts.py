@@ -13,14 +13,14 @@ from collections.abc import Mapping, Sequence
 from dataclasses import dataclass
 from enum import StrEnum
 
-from benchmarks.peer.turns import ROOT, environment
+from benchmarks.peer.turns import ROOT, build_subprocess_env
 
-LEFT_OUT = "left out: "  # begins the last line of a part that cannot run here, followed by the reason
+SKIPPED_PREFIX = "left out: "  # begins the last line of a part that cannot run here, followed by the reason
 GRACE_S = 10.0
-LINES, CHARACTERS = 3, 300  # of a part's last output
+TAIL_LINES, TAIL_CHARACTERS = 3, 300  # of a part's last output
 
 
-class State(StrEnum):
+class PartState(StrEnum):
     ended = "ended"
     left_out = "left out"
     stopped = "stopped at its limit"  # results up to then are used
@@ -28,23 +28,25 @@ class State(StrEnum):
 
 
 @dataclass(frozen=True)
-class Outcome:
+class PartOutcome:
     """How a part ended, after how many seconds, and its last output if it failed."""
 
     part: str
-    state: State
+    state: PartState
     seconds: float
     said: str = ""
 
 
-def run(part: str, command: Sequence[str], limit_s: float, env: Mapping[str, str] | None = None) -> Outcome:
+def run_benchmark_part(
+    part: str, command: Sequence[str], limit_s: float, env: Mapping[str, str] | None = None
+) -> PartOutcome:
     """Runs `command` in this checkout, with further environment variables `env`. Then ends its process group."""
     start = time.monotonic()
     with tempfile.TemporaryFile("w+", errors="replace") as log:
         process = subprocess.Popen(
             command,
             cwd=ROOT,
-            env=environment() | dict(env or {}),
+            env=build_subprocess_env() | dict(env or {}),
             stdin=subprocess.DEVNULL,
             stdout=log,
             stderr=subprocess.STDOUT,
@@ -63,19 +65,19 @@ def run(part: str, command: Sequence[str], limit_s: float, env: Mapping[str, str
             process.wait()
         log.seek(0)
         text = log.read().strip()
-    outcome = outcome_of(part, code, text, time.monotonic() - start)
+    outcome = classify_part_outcome(part, code, text, time.monotonic() - start)
     print(f"{text}\n{part}: {outcome.state} after {outcome.seconds:.0f} s\n", file=sys.stderr, flush=True)
     return outcome
 
 
-def outcome_of(part: str, code: int | None, text: str, seconds: float) -> Outcome:
+def classify_part_outcome(part: str, code: int | None, text: str, seconds: float) -> PartOutcome:
     """The outcome of a part that printed `text`. `code` is None if it reached its time limit."""
     lines = text.splitlines() or [""]
-    output_tail = " | ".join(line.strip() for line in lines[-LINES:])[-CHARACTERS:]
+    output_tail = " | ".join(line.strip() for line in lines[-TAIL_LINES:])[-TAIL_CHARACTERS:]
     if code is None:
-        return Outcome(part, State.stopped, seconds, output_tail)
+        return PartOutcome(part, PartState.stopped, seconds, output_tail)
     if code:
-        return Outcome(part, State.failed, seconds, output_tail)
-    if lines[-1].startswith(LEFT_OUT):
-        return Outcome(part, State.left_out, seconds, lines[-1].removeprefix(LEFT_OUT))
-    return Outcome(part, State.ended, seconds)
+        return PartOutcome(part, PartState.failed, seconds, output_tail)
+    if lines[-1].startswith(SKIPPED_PREFIX):
+        return PartOutcome(part, PartState.left_out, seconds, lines[-1].removeprefix(SKIPPED_PREFIX))
+    return PartOutcome(part, PartState.ended, seconds)

@@ -10,8 +10,8 @@ from statistics import median
 
 import pandas as pd
 
-from benchmarks.page import NAMES, PEER, PHASES, Found, found_in
-from benchmarks.results import PROCESSOR, ratios, summary
+from benchmarks.page import CASE_LABELS, PHASES, TRL_CASES, MeasuredResults, read_measured_results
+from benchmarks.results import CPU_TIME, median_and_range, ratios_per_round
 from minrl.analysis.figures.canvas import Drawing, make_subplot_grid
 from minrl.analysis.figures.files import find_browser, write_drawings
 from minrl.analysis.figures.grid import SubplotGrid, make_bar_trace, make_scatter_trace
@@ -24,36 +24,36 @@ CAPTION = (
 )
 
 
-def draw(folder: Path, figures: Path) -> None:
+def write_benchmark_figure(folder: Path, figures: Path) -> None:
     """Writes benchmarks.png to `figures`, if there are results and a browser to draw it."""
-    results = found_in(folder)
+    results = read_measured_results(folder)
     if not results.rows or find_browser() is None:
         return
     with tempfile.TemporaryDirectory() as scratch:
         data = pd.DataFrame([asdict(row) for row in results.rows])
-        *_, picture = write_drawings([Drawing("benchmarks", figure(results), data)], Path(scratch))
+        *_, picture = write_drawings([Drawing("benchmarks", build_benchmark_figure(results), data)], Path(scratch))
         figures.mkdir(parents=True, exist_ok=True)
         shutil.copy(picture, figures)
 
 
-def figure(results: Found) -> SubplotGrid:
+def build_benchmark_figure(results: MeasuredResults) -> SubplotGrid:
     titles = ["A step compared with TRL's", "Where the time goes"]
     grid = make_subplot_grid(titles, 2, 300, list(PHASES), CAPTION, shared_x=False, horizontal_spacing=0.3, left=250)
-    _ratios(grid, results)
-    _phases(grid, results)
+    _plot_speed_ratios(grid, results)
+    _plot_phase_shares(grid, results)
     grid.update_layout(barmode="stack", hovermode="closest", legend_traceorder="normal")
     return grid
 
 
-def _ratios(grid: SubplotGrid, results: Found) -> None:
+def _plot_speed_ratios(grid: SubplotGrid, results: MeasuredResults) -> None:
     names, medians, lows, highs = [], [], [], []
     for case, side in results.pairs("against_trl"):
-        theirs, ours = (results.of("against_trl", case, program, PROCESSOR) for program in ("TRL", side))
-        round_ratios = ratios(theirs, ours)
+        theirs, ours = (results.of("against_trl", case, program, CPU_TIME) for program in ("TRL", side))
+        round_ratios = ratios_per_round(theirs, ours)
         if side == "TRL" or not round_ratios:
             continue
-        stats = summary(round_ratios)
-        names.append(f"{NAMES[case]}, {side}")
+        stats = median_and_range(round_ratios)
+        names.append(f"{CASE_LABELS[case]}, {side}")
         medians.append(stats.middle)
         lows.append(stats.middle - stats.low)
         highs.append(stats.high - stats.middle)
@@ -76,10 +76,10 @@ def _ratios(grid: SubplotGrid, results: Found) -> None:
     grid.update_yaxes(autorange="reversed", nticks=len(names) + 1, row=1, col=1)
 
 
-def _phases(grid: SubplotGrid, results: Found) -> None:
-    cases = [case for case, _ in PEER.values() if (case, "TRL") in results.pairs("against_trl")]
+def _plot_phase_shares(grid: SubplotGrid, results: MeasuredResults) -> None:
+    cases = [case for case, _ in TRL_CASES.values() if (case, "TRL") in results.pairs("against_trl")]
     bars = [(case, side) for case in cases for side in ("TRL", "grpo")]
-    trl_step_seconds = {case: median(results.of("against_trl", case, "TRL", PROCESSOR).values()) for case in cases}
+    trl_step_seconds = {case: median(results.of("against_trl", case, "TRL", CPU_TIME).values()) for case in cases}
     for phase in PHASES:
         phase_seconds = [results.of("against_trl", case, side, phase) for case, side in bars]
         shares = [
@@ -89,7 +89,7 @@ def _phases(grid: SubplotGrid, results: Found) -> None:
         grid.add_trace(
             make_bar_trace(
                 x=shares,
-                y=[f"{NAMES[case]}, {'TRL' if side == 'TRL' else 'minrl'}" for case, side in bars],
+                y=[f"{CASE_LABELS[case]}, {'TRL' if side == 'TRL' else 'minrl'}" for case, side in bars],
                 orientation="h",
                 marker_color=COLOURS[phase],
                 name=phase,

@@ -33,7 +33,7 @@ DESIGNS = (("paper_small", 10, 1.0), ("paper_small", 10, 0.5), ("paper_24gb", 3,
 SWEEPS = ("paper_ablation", "positive_only", "group_size", "word_problems_tuned", "hard_word_problems")
 
 
-def printed_chances(scale: str, seeds: int, size: float, noise_level: int) -> Array:
+def compute_printed_power(scale: str, seeds: int, size: float, noise_level: int) -> Array:
     config = config_from_init(scale)
     model, noise = choose_nearest_paper_model(config), assume_seed_noise(config)[noise_level]
     return np.array(
@@ -41,7 +41,7 @@ def printed_chances(scale: str, seeds: int, size: float, noise_level: int) -> Ar
     )
 
 
-def simulated_rates(scale: str, seeds: int, size: float, noise_level: int, studies: int = STUDIES) -> Array:
+def simulate_support_rates(scale: str, seeds: int, size: float, noise_level: int, studies: int = STUDIES) -> Array:
     """How often each statement is supported in whole simulated studies."""
     config, catalogue = config_from_init(scale), load_paper_statements()
     curves = scale_effects(paper_curves(choose_nearest_paper_model(config)), size)
@@ -54,7 +54,7 @@ def simulated_rates(scale: str, seeds: int, size: float, noise_level: int, studi
     return np.asarray(np.mean(supported, axis=0))
 
 
-def detection_rate(runs: Runs, splits: int = SPLITS) -> tuple[float, float]:
+def estimate_detection_rate(runs: Runs, splits: int = SPLITS) -> tuple[float, float]:
     """Half of the seeds give the printed difference. Returns its mean, and how often the other half then finds it.
 
     The other half has the real noise of two variants, with random signs, and the printed difference as the true one.
@@ -83,12 +83,14 @@ def main() -> None:
     for sweep in SWEEPS:
         runs = load_built_in_runs(sweep)
         assert runs is not None
-        difference, rate = detection_rate(runs)
+        difference, rate = estimate_detection_rate(runs)
         rows.append([sweep, f"{100 * difference:.1f}", f"{rate:.0%}"])
     print("\n".join(align_columns(rows, "lrr")), end="\n\n")
     rows = [["scale", "seeds", "effects", "noise", "1: printed / simulated", "2", "3", "4"]]
     for design, noise_level in product(DESIGNS, (LOW, HIGH)):
-        pairs = zip(printed_chances(*design, noise_level), simulated_rates(*design, noise_level), strict=True)
+        pairs = zip(
+            compute_printed_power(*design, noise_level), simulate_support_rates(*design, noise_level), strict=True
+        )
         cells = [f"{printed:.0%} / {rate:.0%}" for printed, rate in pairs]
         rows.append([*map(str, design), "low" if noise_level == LOW else "high", *cells])
     print("\n".join(align_columns(rows, "lrrlrrrr")))

@@ -13,11 +13,11 @@ from pathlib import Path
 from statistics import median
 
 # Measured in rounds in which the programs alternate, so values of the same round can be divided.
-PROCESSOR, WALL, PEAK = "processor", "wall", "peak"
+CPU_TIME, WALL_TIME, PEAK_MEMORY = "processor", "wall", "peak"
 
 
 @dataclass(frozen=True, slots=True)
-class Row:
+class MeasurementRow:
     part: str
     case: str
     side: str
@@ -28,7 +28,7 @@ class Row:
 
 
 @dataclass(frozen=True, slots=True)
-class Summary:
+class MedianRange:
     """The median of `count` values, with the lowest and the highest."""
 
     middle: float
@@ -37,7 +37,7 @@ class Summary:
     count: int
 
 
-class Writer:
+class CsvResultWriter:
     """Appends rows of one part to a file, which is complete after each call: a part may be killed at its time limit."""
 
     def __init__(self, file: Path, part: str) -> None:
@@ -45,10 +45,10 @@ class Writer:
         file.parent.mkdir(parents=True, exist_ok=True)
         if not file.exists():
             with file.open("w", newline="") as stream:
-                csv.writer(stream).writerow([field.name for field in fields(Row)])
+                csv.writer(stream).writerow([field.name for field in fields(MeasurementRow)])
 
     def add(self, case: str, side: str, quantity: str, unit: str, value: float, round: int = 0) -> None:
-        row = Row(self._part, case, side, quantity, unit, round, float(value))
+        row = MeasurementRow(self._part, case, side, quantity, unit, round, float(value))
         with self._file.open("a", newline="") as stream:
             csv.writer(stream).writerow([f"{v:.6g}" if isinstance(v, float) else v for v in asdict(row).values()])
 
@@ -58,24 +58,26 @@ class Writer:
             self.add(case, side, quantity, unit, value, round)
 
 
-def read(file: Path) -> list[Row]:
+def read_measurements(file: Path) -> list[MeasurementRow]:
     """The rows in the order in which they were written; empty if there is no file."""
     if not file.is_file():
         return []
     with file.open(newline="") as stream:
         return [
-            Row(**{**line, "round": int(line["round"]), "value": float(line["value"])})  # type: ignore[arg-type]
+            MeasurementRow(**{**line, "round": int(line["round"]), "value": float(line["value"])})  # type: ignore[arg-type]
             for line in csv.DictReader(stream)
         ]
 
 
-def summary(values: Iterable[float]) -> Summary:
+def median_and_range(values: Iterable[float]) -> MedianRange:
     """The median, minimum and maximum. Raises `statistics.StatisticsError` if there are no values."""
     ordered = sorted(values)
-    return Summary(median(ordered), ordered[0], ordered[-1], len(ordered))
+    return MedianRange(median(ordered), ordered[0], ordered[-1], len(ordered))
 
 
-def values(rows: Iterable[Row], part: str, case: str, side: str, quantity: str) -> dict[int, float]:
+def select_values_by_round(
+    rows: Iterable[MeasurementRow], part: str, case: str, side: str, quantity: str
+) -> dict[int, float]:
     """The values by round."""
     return {
         row.round: row.value
@@ -84,7 +86,7 @@ def values(rows: Iterable[Row], part: str, case: str, side: str, quantity: str) 
     }
 
 
-def ratios(numerators: Mapping[int, float], denominators: Mapping[int, float]) -> list[float]:
+def ratios_per_round(numerators: Mapping[int, float], denominators: Mapping[int, float]) -> list[float]:
     """The ratio for each round that both have. A slow machine affects both values of a round."""
     return [
         numerators[number] / denominators[number]

@@ -21,8 +21,8 @@ from pathlib import Path
 from statistics import median
 from typing import NamedTuple
 
-HERE = Path(__file__).resolve().parents[1]
-ARCHIVE = str(HERE / "analysis" / "shipped" / "word_problems.zip")
+THIS_CHECKOUT = Path(__file__).resolve().parents[1]
+ARCHIVE = str(THIS_CHECKOUT / "analysis" / "shipped" / "word_problems.zip")
 COMMANDS = {
     "report": ("`report`, 50 runs", ["report", ARCHIVE]),
     "claims": ("`claims`, 50 runs", ["claims", ARCHIVE]),
@@ -36,32 +36,32 @@ SCORES = {
 }
 
 
-class Seconds(NamedTuple):
+class WallAndCpuTime(NamedTuple):
     wall: float
     cpu: float
 
 
-def timed(checkout: Path, arguments: Sequence[str]) -> Seconds:
+def time_minrl_command(checkout: Path, arguments: Sequence[str]) -> WallAndCpuTime:
     """Runs minrl of this checkout in an empty folder. Exits if the command fails."""
     environment = {**os.environ, "PYTHONPATH": str(checkout), "OMP_NUM_THREADS": "1"}
     environment.pop("PYTHONDONTWRITEBYTECODE", None)
     rows = [f"{variant},{seed},{score}\n" for variant, scores in SCORES.items() for seed, score in enumerate(scores)]
     with tempfile.TemporaryDirectory() as folder:
         Path(folder, "scores.csv").write_text("".join(["variant,seed,accuracy\n", *rows]))
-        command, before = [sys.executable, "-m", "minrl", *arguments], _now()
+        command, before = [sys.executable, "-m", "minrl", *arguments], _read_clocks()
         process = subprocess.run(command, cwd=folder, env=environment, capture_output=True, text=True, check=False)
-        after = _now()
+        after = _read_clocks()
     if process.returncode:
         sys.exit(f"minrl {arguments[0]} failed in {checkout}:\n{process.stderr}")
-    return Seconds(after.wall - before.wall, after.cpu - before.cpu)
+    return WallAndCpuTime(after.wall - before.wall, after.cpu - before.cpu)
 
 
-def _now() -> Seconds:
+def _read_clocks() -> WallAndCpuTime:
     usage = resource.getrusage(resource.RUSAGE_CHILDREN)
-    return Seconds(time.perf_counter(), usage.ru_utime + usage.ru_stime)
+    return WallAndCpuTime(time.perf_counter(), usage.ru_utime + usage.ru_stime)
 
 
-def row(label: str, before: Sequence[Seconds], after: Sequence[Seconds]) -> str:
+def format_timing_row(label: str, before: Sequence[WallAndCpuTime], after: Sequence[WallAndCpuTime]) -> str:
     """The medians of wall time, the ratio with its range, and the ratio of CPU time."""
     pairs = list(zip(before, after, strict=True))
     wall = [old.wall / new.wall for old, new in pairs]
@@ -81,14 +81,17 @@ def main() -> None:
         parser.error(f"{args.old} is not a checkout of minrl")
     if args.rounds < 1:
         parser.error(f"--rounds must be at least 1, not {args.rounds}")
-    for checkout in (old, HERE):  # an installed package is compiled, too
+    for checkout in (old, THIS_CHECKOUT):  # an installed package is compiled, too
         packages = [str(checkout / name) for name in ("minrl", "analysis", "dashboards", "sweeps", "trainer")]
         subprocess.run([sys.executable, "-m", "compileall", "-qq", *packages], capture_output=True, check=False)
-        timed(checkout, COMMANDS["compare"][1])  # reads the libraries into the file cache
+        time_minrl_command(checkout, COMMANDS["compare"][1])  # reads the libraries into the file cache
     print("| Command | Before | After | Ratio (range) | Ratio of CPU time |\n|---|--:|--:|--:|--:|")
     for label, arguments in (COMMANDS[name] for name in args.only or COMMANDS):
-        rounds = [(timed(old, arguments), timed(HERE, arguments)) for _ in range(args.rounds)]
-        print(row(label, *zip(*rounds, strict=True)), flush=True)
+        rounds = [
+            (time_minrl_command(old, arguments), time_minrl_command(THIS_CHECKOUT, arguments))
+            for _ in range(args.rounds)
+        ]
+        print(format_timing_row(label, *zip(*rounds, strict=True)), flush=True)
 
 
 if __name__ == "__main__":

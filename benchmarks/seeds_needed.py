@@ -26,13 +26,13 @@ from minrl.core.errors import ConfigError
 from minrl.core.text_table import TextTable
 
 DIFFERENCES = (0.01, 0.02, 0.03, 0.05)
-ONE_SIDED = 0.025  # of a two-sided test at 5%
+ONE_SIDED_ALPHA = 0.025  # of a two-sided test at 5%
 TWO_POINTS = 0.02
 RESAMPLES = 2000
-ENDS = {"last policy": "final_score", "averaged weights": "averaged_score"}
+FINAL_ENDPOINTS = {"last policy": "final_score", "averaged weights": "averaged_score"}
 
 
-def final_evaluations(archive: str) -> pd.DataFrame:
+def read_final_evaluations(archive: str) -> pd.DataFrame:
     """One row for each variant and seed: the accuracy, and its variance from sampling the responses."""
     runs = open_source(archive, Path("runs"))
     if runs.axes:
@@ -47,19 +47,19 @@ def final_evaluations(archive: str) -> pd.DataFrame:
     return pd.DataFrame({"accuracy": by_run["accuracy"].mean(), "variance": by_run["variance"].mean() / by_run.size()})
 
 
-def spread_of_differences(accuracy: pd.DataFrame) -> float:
+def pooled_difference_sd(accuracy: pd.DataFrame) -> float:
     """The standard deviation of the difference between two columns, pooled over all pairs of columns."""
     return float(np.sqrt(np.mean([(accuracy[a] - accuracy[b]).var() for a, b in combinations(accuracy, 2)])))
 
 
-def seeds_needed(difference: float, spread: float) -> int | None:
+def compute_seeds_needed(difference: float, spread: float) -> int | None:
     """The number of seeds with which a paired t test at 5% detects this difference with 80% probability."""
-    return find_min_sample_size(lambda seeds: t_test_power(difference, spread, seeds, ONE_SIDED))
+    return find_min_sample_size(lambda seeds: t_test_power(difference, spread, seeds, ONE_SIDED_ALPHA))
 
 
-def tables(evaluations: pd.DataFrame) -> str:
+def format_seed_tables(evaluations: pd.DataFrame) -> str:
     accuracy = evaluations["accuracy"].unstack("variant")
-    best, spread = accuracy.idxmax(axis="columns"), spread_of_differences(accuracy)
+    best, spread = accuracy.idxmax(axis="columns"), pooled_difference_sd(accuracy)
     rows = []
     for variant, values in accuracy.items():
         numbers = (f"{value:.3f}" for value in values.agg(["mean", "std", "min", "max"]))
@@ -67,29 +67,29 @@ def tables(evaluations: pd.DataFrame) -> str:
     methods = TextTable(["Final accuracy", "Mean", "Standard deviation", "Lowest", "Highest", "Best method in"], rows)
     noise = np.sqrt(evaluations["variance"].mean())
     deviations = f"Standard deviation from sampling alone: {noise:.3f}. Of the difference of two methods: {spread:.3f}."
-    seeds = ["Seeds", *(str(seeds_needed(value, spread)) for value in DIFFERENCES)]
+    seeds = ["Seeds", *(str(compute_seeds_needed(value, spread)) for value in DIFFERENCES)]
     needed = TextTable(["True difference", *map(str, DIFFERENCES)], [seeds])
     return f"{methods.markdown()}\n\n{deviations}\n\n{needed.markdown()}"
 
 
-def both_ends(runs: Runs) -> dict[str, pd.DataFrame]:
-    """The accuracies [seeds, variants] for each of `ENDS`. Empty if the runs have no averaged weights."""
+def last_and_averaged_scores(runs: Runs) -> dict[str, pd.DataFrame]:
+    """The accuracies [seeds, variants] for each of `FINAL_ENDPOINTS`. Empty if the runs have no averaged weights."""
     if keys.AVERAGE_POWER not in runs.logged:
         return {}
     histories, table = RunHistories(runs), runs.runs.set_index("run_id")[["seed", "variant"]]
     return {
         label: table.assign(value=histories.measure(ENDPOINTS[name])).pivot_table("value", "seed", "variant")
-        for label, name in ENDS.items()
+        for label, name in FINAL_ENDPOINTS.items()
     }
 
 
-def ends_table(scores: dict[str, pd.DataFrame]) -> str:
+def format_averaging_table(scores: dict[str, pd.DataFrame]) -> str:
     """Compares the last policy with the averaged weights: spreads, and the ratio of a difference's variances."""
     rows = []
     for label, accuracy in scores.items():
-        spread, means = spread_of_differences(accuracy), accuracy.mean()
+        spread, means = pooled_difference_sd(accuracy), accuracy.mean()
         deviations = (np.sqrt(accuracy.var().mean()), spread, means.std())
-        needed = seeds_needed(TWO_POINTS, spread)
+        needed = compute_seeds_needed(TWO_POINTS, spread)
         rows.append([label, f"{means.mean():.3f}", *(f"{value:.4f}" for value in deviations), str(needed)])
     head = ["End of a run", "Accuracy", "SD between seeds", "SD of a difference", "SD between methods"]
     last, averaged = (accuracy.to_numpy() for accuracy in scores.values())
@@ -104,7 +104,7 @@ def ends_table(scores: dict[str, pd.DataFrame]) -> str:
 
 
 def _variance(accuracy: np.ndarray) -> float:
-    return spread_of_differences(pd.DataFrame(accuracy)) ** 2
+    return pooled_difference_sd(pd.DataFrame(accuracy)) ** 2
 
 
 def main() -> None:
@@ -112,9 +112,9 @@ def main() -> None:
     parser.add_argument("archive")
     try:
         archive = parser.parse_args().archive
-        print(tables(final_evaluations(archive)))
-        if scores := both_ends(open_source(archive, Path("runs"))):
-            print(f"\n{ends_table(scores)}")
+        print(format_seed_tables(read_final_evaluations(archive)))
+        if scores := last_and_averaged_scores(open_source(archive, Path("runs"))):
+            print(f"\n{format_averaging_table(scores)}")
     except ConfigError as error:
         parser.error(str(error))
 

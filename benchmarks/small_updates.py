@@ -61,7 +61,7 @@ def merging_adapters() -> Iterator[None]:
         yield
 
 
-def train(base: Path, *overrides: str) -> TrialComponents:
+def train_toy_model(base: Path, *overrides: str) -> TrialComponents:
     components = build_components(compose([*SETTINGS, *overrides]), base, LocalLauncher())
     progress = TrialProgress()
     average = WeightAverage(components.config.evaluation.average_power)
@@ -71,7 +71,7 @@ def train(base: Path, *overrides: str) -> TrialComponents:
     return components
 
 
-def evaluate(components: TrialComponents) -> tuple[float, float]:
+def evaluate_accuracy_and_kl(components: TrialComponents) -> tuple[float, float]:
     """Held-out accuracy in points, and the KL in thousandths of a nat per token. k3 has less noise than k1."""
     sampled = components.generator.sample(components.task.heldout()[:PROBLEMS], RESPONSES, components.config.seed)
     correct = sum(group.num_correct for group in grade_rollouts(components.task, sampled, components.config.task))
@@ -80,39 +80,41 @@ def evaluate(components: TrialComponents) -> tuple[float, float]:
     return 100 * correct / (RESPONSES * len(sampled)), 1000 * (log_ratio.expm1() - log_ratio).mean().item()
 
 
-def with_interval(values: Sequence[float]) -> str:
+def format_mean_with_interval(values: Sequence[float]) -> str:
     margin = stats.t.ppf(0.975, len(values) - 1) * stats.sem(values)
     return f"{np.mean(values):.2f} ± {margin:.2f}"
 
 
-def lora_table(base: Path, lr: float, seeds: Sequence[int]) -> TextTable:
-    untrained = [evaluate(build_components(compose([f"seed={seed}"]), base, LocalLauncher())) for seed in seeds]
+def measure_lora_table(base: Path, lr: float, seeds: Sequence[int]) -> TextTable:
+    untrained = [
+        evaluate_accuracy_and_kl(build_components(compose([f"seed={seed}"]), base, LocalLauncher())) for seed in seeds
+    ]
     results = {"untrained": untrained}
     for seed in seeds:
         for arm, dtype in ARMS.items():
             with merging_adapters() if "merged" in arm else nullcontext():
-                components = train(
+                components = train_toy_model(
                     base, "model.lora_rank=32", f"optim.lr={lr}", f"engine.dtype={dtype}", f"seed={seed}"
                 )
-                results.setdefault(arm, []).append(evaluate(components))
+                results.setdefault(arm, []).append(evaluate_accuracy_and_kl(components))
             print(f"{arm}, seed {seed}: {results[arm][-1]}", file=sys.stderr)
     rows: list[list[Cell]] = []
     for arm, values in results.items():
         columns = np.hstack([values, np.subtract(values, results["float32"])]).T.tolist()
-        rows.append([arm, *map(with_interval, columns)])
+        rows.append([arm, *map(format_mean_with_interval, columns)])
     return TextTable(("LoRA", "Accuracy", "KL x 1000", "Accuracy - float32", "KL - float32"), rows, "lr")
 
 
-def linear_weights(weights: Mapping[str, Tensor]) -> Tensor:
+def flatten_linear_weights(weights: Mapping[str, Tensor]) -> Tensor:
     return torch.cat([weight.detach().flatten() for name, weight in weights.items() if name.endswith("_proj.weight")])
 
 
-def full_training_table(base: Path, lr: float, seed: int) -> TextTable:
-    before = linear_weights(load_policy(base, torch.float32).state_dict())
-    engine = train(base, f"optim.lr={lr}", "engine.dtype=bfloat16", f"seed={seed}").engine
+def measure_full_training_table(base: Path, lr: float, seed: int) -> TextTable:
+    before = flatten_linear_weights(load_policy(base, torch.float32).state_dict())
+    engine = train_toy_model(base, f"optim.lr={lr}", "engine.dtype=bfloat16", f"seed={seed}").engine
     rows: list[list[Cell]] = []
     for name, weights in {"last": dict(engine.weights()), "averaged": engine.average()}.items():
-        after = linear_weights(weights)
+        after = flatten_linear_weights(weights)
         change = after - before
         rows.append([name, f"{(after.bfloat16() - before) @ change / (change @ change):.0%}"])
     return TextTable(("Weights of full training", "Change kept in bfloat16"), rows, "lr")
@@ -126,7 +128,7 @@ def main() -> None:
     seeds = parse_seeds(args.seeds)
     toy = ensure_base_model(compose([]), args.runs_dir / ".bases")
     model = load_policy(toy, torch.bfloat16)
-    relative_std = linear_weights(model.state_dict()).float().std().item() / WEIGHT_STD
+    relative_std = flatten_linear_weights(model.state_dict()).float().std().item() / WEIGHT_STD
     # Adam moves B by about the learning rate, and A starts at a size of 1 / sqrt(width).
     lora_lr = LORA_LR * relative_std * (model.config.hidden_size / WIDTH) ** 0.5
     full_lr = FULL_LR * relative_std
@@ -135,8 +137,8 @@ def main() -> None:
         base = Path(folder)
         save_model(model, base)
         copy_base_model_files(toy, base)
-        print(full_training_table(base, full_lr, seeds[0]).markdown(padded=True), flush=True)
-        print(lora_table(base, lora_lr, seeds).markdown(padded=True))
+        print(measure_full_training_table(base, full_lr, seeds[0]).markdown(padded=True), flush=True)
+        print(measure_lora_table(base, lora_lr, seeds).markdown(padded=True))
 
 
 if __name__ == "__main__":

@@ -22,7 +22,7 @@ import numpy as np
 import pandas as pd
 import torch
 
-from benchmarks.seeds_needed import both_ends
+from benchmarks.seeds_needed import last_and_averaged_scores
 from minrl.analysis.runs import ALL_KEYS, Runs
 from minrl.analysis.runs.source import open_sources
 from minrl.analysis.statistics.means import Array
@@ -42,8 +42,8 @@ from minrl.trainer.trial.build import build_components
 
 VARIANTS = ("grpo", "raftpp")
 DECAY = {"grpo": 2.0, "raftpp": 1.3}  # the learning rate at the start, as a multiple of the constant one
-SCORES = ((30, 40, 50), (40, 45, 50), (46, 48, 50))
-WEIGHTS = {
+SCORE_STEPS = ((30, 40, 50), (40, 45, 50), (46, 48, 50))
+AVERAGING_WINDOWS = {
     "30, 35 ... 50": range(30, 51, 5),
     "26 to 50": range(26, 51),
     "38 to 50": range(38, 51),
@@ -51,13 +51,13 @@ WEIGHTS = {
 }
 POWERS = (4, 8, 16)  # of `evaluation.average_power`
 COLUMNS = ("variant", "seed", "policy", "accuracy", "accuracy_third", "seconds")
-LAST = "step 50"
+LAST_POLICY = "step 50"
 RESAMPLES = 10_000
 MEASURED = Path(__file__).parent / "measured" / "ends" / "steady_end.csv"
 
 
 @dataclass(frozen=True)
-class End:
+class EndpointScores:
     """The accuracies by one endpoint, and its cost.
 
     accuracy: one row per seed and one column per variant. extra_time: as a share of a trial's time.
@@ -71,7 +71,7 @@ class End:
         return (self.accuracy["raftpp"] - self.accuracy["grpo"]).dropna()
 
 
-def accuracy(components: TrialComponents, number: int) -> tuple[float, float, float]:
+def evaluate_accuracy(components: TrialComponents, number: int) -> tuple[float, float, float]:
     """The accuracy of a final evaluation, that of a third of its responses, and its CPU seconds.
 
     Evaluations with another `number` have other random numbers; 0 has those of the trainer.
@@ -92,7 +92,7 @@ def accuracy(components: TrialComponents, number: int) -> tuple[float, float, fl
     return correct.mean(), correct[:, : round(k / 3)].mean(), time.process_time() - cpu_start
 
 
-def run(variant: str, seed: int, decay: bool, bases: Path) -> Iterator[Sequence[object]]:
+def train_and_evaluate(variant: str, seed: int, decay: bool, bases: Path) -> Iterator[Sequence[object]]:
     """Trains one run, and yields a row for its training and for each policy."""
     decayed = ["optim.schedule=linear", f"optim.lr_scale={DECAY[variant]}"] if decay else []
     config = compose([f"algorithm={variant}", f"seed={seed}", *decayed])
@@ -102,22 +102,26 @@ def run(variant: str, seed: int, decay: bool, bases: Path) -> Iterator[Sequence[
         train_step(step, components, progress, lambda phase: None)
         weights_by_step[step] = {name: weight.detach().clone() for name, weight in components.engine.weights()}
     if decay:
-        yield variant, seed, "decay", *accuracy(components, 0)
+        yield variant, seed, "decay", *evaluate_accuracy(components, 0)
         return
     yield variant, seed, "training", "", "", time.process_time() - cpu_start
-    for name, shares in policies(config.trainer.steps).items():
+    for name, shares in build_averaging_weights(config.trainer.steps).items():
         with torch.no_grad():
             for key, weight in components.engine.weights():
                 weight.copy_(
                     torch.stack([share * weights_by_step[step][key].double() for step, share in shares.items()]).sum(0)
                 )
-        yield variant, seed, name, *accuracy(components, config.trainer.steps - max(shares))
+        yield variant, seed, name, *evaluate_accuracy(components, config.trainer.steps - max(shares))
 
 
-def policies(last: int) -> dict[str, dict[int, float]]:
+def build_averaging_weights(last: int) -> dict[str, dict[int, float]]:
     """The policies to evaluate, each as the share of every step's weights in it."""
-    shares_by_policy = {f"step {step}": {step: 1.0} for step in sorted({step for steps in SCORES for step in steps})}
-    shares_by_policy |= {f"weights {name}": dict.fromkeys(steps, 1 / len(steps)) for name, steps in WEIGHTS.items()}
+    shares_by_policy = {
+        f"step {step}": {step: 1.0} for step in sorted({step for steps in SCORE_STEPS for step in steps})
+    }
+    shares_by_policy |= {
+        f"weights {name}": dict.fromkeys(steps, 1 / len(steps)) for name, steps in AVERAGING_WINDOWS.items()
+    }
     for power in POWERS:
         shares_by_policy[f"power {power}"] = {
             s: (s**power - (s - 1) ** power) / last**power for s in range(1, last + 1)
@@ -125,7 +129,7 @@ def policies(last: int) -> dict[str, dict[int, float]]:
     return shares_by_policy
 
 
-def measure(seeds: Sequence[int], file: Path, bases: Path) -> None:
+def measure_missing_runs(seeds: Sequence[int], file: Path, bases: Path) -> None:
     """Adds the runs that `file` lacks."""
     if not file.exists():
         file.write_text(",".join(COLUMNS) + "\n")
@@ -133,47 +137,49 @@ def measure(seeds: Sequence[int], file: Path, bases: Path) -> None:
         done = {(row["variant"], int(row["seed"]), row["policy"] == "decay") for row in csv.DictReader(text)}
     for run_key in ((variant, seed, decay) for decay in (False, True) for seed in seeds for variant in VARIANTS):
         if run_key not in done:
-            rows = list(run(*run_key, bases))
+            rows = list(train_and_evaluate(*run_key, bases))
             with file.open("a", newline="") as text:
                 csv.writer(text, lineterminator="\n").writerows(rows)
 
 
-def ends(rows: pd.DataFrame) -> dict[str, End]:
+def compute_endpoint_scores(rows: pd.DataFrame) -> dict[str, EndpointScores]:
     """All endpoints of the measured runs. Extra time is a share of training and one final evaluation."""
     wide = rows.pivot_table(index="seed", columns=["policy", "variant"], values=["accuracy", "accuracy_third"])
     seconds = rows.groupby("policy")["seconds"].mean()
-    trial = seconds["training"] + seconds[LAST]
-    endpoints = {"last policy": End(wide["accuracy"][LAST], 0.0)}
-    for steps in SCORES:
+    trial = seconds["training"] + seconds[LAST_POLICY]
+    endpoints = {"last policy": EndpointScores(wide["accuracy"][LAST_POLICY], 0.0)}
+    for steps in SCORE_STEPS:
         names = [f"step {step}" for step in steps]
         title = f"mean score of steps {', '.join(map(str, steps))}"
         whole, third = (sum(wide[column][name] for name in names) / 3 for column in ("accuracy", "accuracy_third"))
-        endpoints[title] = End(whole, seconds[names[:-1]].sum() / trial)
-        endpoints[f"{title}, a third of the responses each"] = End(third, 0.0)
-    averages = {f"mean weights of steps {name}": f"weights {name}" for name in WEIGHTS}
+        endpoints[title] = EndpointScores(whole, seconds[names[:-1]].sum() / trial)
+        endpoints[f"{title}, a third of the responses each"] = EndpointScores(third, 0.0)
+    averages = {f"mean weights of steps {name}": f"weights {name}" for name in AVERAGING_WINDOWS}
     averages |= {f"averaged weights, power {power}": f"power {power}" for power in POWERS}
-    endpoints |= {title: End(wide["accuracy"][name], seconds[name] / trial) for title, name in averages.items()}
+    endpoints |= {
+        title: EndpointScores(wide["accuracy"][name], seconds[name] / trial) for title, name in averages.items()
+    }
     if "decay" in seconds:
-        endpoints["linear decay (changes training)"] = End(wide["accuracy"]["decay"], 0.0)
+        endpoints["linear decay (changes training)"] = EndpointScores(wide["accuracy"]["decay"], 0.0)
     return endpoints
 
 
-def ends_of_sweep(runs: Runs) -> dict[str, End]:
+def read_sweep_endpoint_scores(runs: Runs) -> dict[str, EndpointScores]:
     """The two endpoints that the trainer evaluates. The averaged weights take half of the final evaluation's time."""
-    last, averaged = both_ends(runs).values()
+    last, averaged = last_and_averaged_scores(runs).values()
     seconds = runs.metrics.groupby("key", observed=True)["value"].sum()
     half = seconds[keys.timing_key("final")] / 2
     trial = seconds[keys.timing_key("step")] + seconds[keys.timing_key("evaluate")] + half
-    return {"last policy": End(last, 0.0), "averaged weights": End(averaged, half / trial)}
+    return {"last policy": EndpointScores(last, 0.0), "averaged weights": EndpointScores(averaged, half / trial)}
 
 
-def factors(last: Array, other: Array) -> tuple[Array, Array]:
+def compute_efficiency_gains(last: Array, other: Array) -> tuple[Array, Array]:
     """The ratios of t squared and of variances that `other` gains over `last`: paired differences [..., seeds]."""
     variances = last.var(axis=-1) / other.var(axis=-1)
     return variances * (other.mean(axis=-1) / last.mean(axis=-1)) ** 2, variances
 
 
-def table(endpoints: Mapping[str, End]) -> Iterator[str]:
+def format_endpoint_table(endpoints: Mapping[str, EndpointScores]) -> Iterator[str]:
     """The lines of a table in Markdown. Each endpoint is compared with the first, on the seeds that both have."""
     head = ["End of a run", "Accuracy", "SD", "SD of the difference", "t", "Factor in t²", "Factor in variance"]
     rows = []
@@ -183,8 +189,13 @@ def table(endpoints: Mapping[str, End]) -> Iterator[str]:
         first, differences = both.to_numpy().T
         resamples = np.random.default_rng(0).integers(len(differences), size=(RESAMPLES, len(differences)))
         resamples = resamples[np.ptp(resamples, axis=1) > 0]
-        ranges = np.quantile(factors(first[resamples], differences[resamples]), (0.025, 0.975), axis=1).T
-        gains = [f"{x:.1f} ({a:.1f} to {b:.1f})" for x, (a, b) in zip(factors(first, differences), ranges, strict=True)]
+        ranges = np.quantile(
+            compute_efficiency_gains(first[resamples], differences[resamples]), (0.025, 0.975), axis=1
+        ).T
+        gains = [
+            f"{x:.1f} ({a:.1f} to {b:.1f})"
+            for x, (a, b) in zip(compute_efficiency_gains(first, differences), ranges, strict=True)
+        ]
         if title == next(iter(endpoints)):
             gains = ["1", "1"]
         accuracy = endpoint.accuracy.loc[both.index, list(VARIANTS)]
@@ -213,12 +224,12 @@ def main() -> None:
     parser.add_argument("--runs-dir", type=Path, default=Path("runs"))
     args = parser.parse_args()
     if args.measure:
-        measure(args.measure, args.file, args.runs_dir / ".bases")
+        measure_missing_runs(args.measure, args.file, args.runs_dir / ".bases")
     if args.sweep:
-        endpoints = ends_of_sweep(*open_sources([args.sweep], args.runs_dir, metric_keys=ALL_KEYS))
+        endpoints = read_sweep_endpoint_scores(*open_sources([args.sweep], args.runs_dir, metric_keys=ALL_KEYS))
     else:
-        endpoints = ends(pd.read_csv(args.file))
-    print(*table(endpoints), sep="\n")
+        endpoints = compute_endpoint_scores(pd.read_csv(args.file))
+    print(*format_endpoint_table(endpoints), sep="\n")
 
 
 if __name__ == "__main__":

@@ -22,10 +22,10 @@ from pathlib import Path
 import torch
 from torch import Tensor
 
-from benchmarks.page import spread, table
-from benchmarks.peer.ours import configuration, fixed_length
-from benchmarks.peer.turns import environment
-from benchmarks.peer.work import LONG, LONG_WORK
+from benchmarks.page import format_markdown_table, format_median_range
+from benchmarks.peer.ours import compose_workload_config, make_fixed_length_workload
+from benchmarks.peer.turns import build_subprocess_env
+from benchmarks.peer.work import LONG_MODEL, LONG_WORK
 from minrl.trainer.engines.distributed.launch import LocalLauncher
 from minrl.trainer.engines.distributed.messages import serialize_message
 from minrl.trainer.loop import train_step
@@ -36,10 +36,10 @@ from minrl.trainer.rollout import Problem, Rollout, Scores
 from minrl.trainer.trial.build import build_components
 
 ROUNDS = 5
-PRODUCTS = ("aten::mm", "aten::addmm", "aten::bmm", "aten::baddbmm")
+MATMUL_OPS = ("aten::mm", "aten::addmm", "aten::bmm", "aten::baddbmm")
 
 
-def compared(functions: Mapping[str, Callable[[], object]]) -> str:
+def time_implementations(functions: Mapping[str, Callable[[], object]]) -> str:
     """A table of CPU times, from rounds in which the functions alternate. The first function is the baseline."""
     seconds: dict[str, list[float]] = {name: [] for name in functions}
     for _ in range(ROUNDS + 1):
@@ -49,10 +49,14 @@ def compared(functions: Mapping[str, Callable[[], object]]) -> str:
             seconds[name].append(time.process_time() - start)
     first = next(iter(seconds.values()))[1:]
     rows = [
-        [name, spread(times[1:], 3), spread([a / b for a, b in zip(first, times[1:], strict=True)])]
+        [
+            name,
+            format_median_range(times[1:], 3),
+            format_median_range([a / b for a, b in zip(first, times[1:], strict=True)]),
+        ]
         for name, times in seconds.items()
     ]
-    return table(["Way", "Seconds", "Times as fast as the first"], rows)
+    return format_markdown_table(["Way", "Seconds", "Times as fast as the first"], rows)
 
 
 def sending(responses: int = 4096) -> str:
@@ -65,7 +69,7 @@ def sending(responses: int = 4096) -> str:
     ]
     return "\n\n".join(
         f"{name}:\n\n"
-        + compared(
+        + time_implementations(
             {
                 "pickle": lambda payload=message: pickle.loads(pickle.dumps(payload)),  # type: ignore[misc]
                 "minrl": lambda payload=message: pickle.loads(serialize_message(payload)),  # type: ignore[misc]
@@ -75,7 +79,7 @@ def sending(responses: int = 4096) -> str:
     )
 
 
-def plain_scores(logits: Tensor, targets: Tensor) -> tuple[Tensor, Tensor]:
+def naive_logprobs_and_entropies(logits: Tensor, targets: Tensor) -> tuple[Tensor, Tensor]:
     logprobs = logits.float().log_softmax(-1)
     return logprobs.gather(-1, targets[:, None])[:, 0], -(logprobs.exp() * logprobs).sum(-1)
 
@@ -86,16 +90,16 @@ def logits(tokens: int = 256, vocabulary: int = 151_936, width: int = 1024) -> s
     states, head = torch.randn(tokens, width), torch.randn(vocabulary, width) / 16
     values = states @ head.T
     targets = torch.zeros(tokens, dtype=torch.long)
-    fused = torch.compile(plain_scores)
+    fused = torch.compile(naive_logprobs_and_entropies)
     torch.testing.assert_close(
         fused(values, targets), target_logprobs_and_entropies(values.clone(), targets), rtol=1e-4, atol=1e-4
     )
-    return compared(
+    return time_implementations(
         {
             "minrl": lambda: target_logprobs_and_entropies(
                 values, targets
             ),  # it leaves log-probabilities, which are logits, too
-            "plain PyTorch": lambda: plain_scores(values, targets),
+            "plain PyTorch": lambda: naive_logprobs_and_entropies(values, targets),
             "fused by torch.compile": lambda: fused(values, targets),
             "the head's product": lambda: states @ head.T,
         }
@@ -104,16 +108,16 @@ def logits(tokens: int = 256, vocabulary: int = 151_936, width: int = 1024) -> s
 
 def products() -> str:
     with tempfile.TemporaryDirectory() as folder:
-        work = fixed_length(LONG, *LONG_WORK, updates=4, folder=Path(folder))
-        components = build_components(configuration(work, "grpo"), Path(folder), LocalLauncher())
+        work = make_fixed_length_workload(LONG_MODEL, *LONG_WORK, updates=4, folder=Path(folder))
+        components = build_components(compose_workload_config(work, "grpo"), Path(folder), LocalLauncher())
         progress = TrialProgress()
         step_s = train_step(1, components, progress, lambda _: None)["timing_s/step"]
         with torch.profiler.profile() as profile:
             train_step(2, components, progress, lambda _: None)
     seconds = {event.key: event.self_cpu_time_total / 1e6 for event in profile.key_averages()}
-    kinds = {"matrix products": PRODUCTS, "fused attention": tuple(name for name in seconds if "attention" in name)}
+    kinds = {"matrix products": MATMUL_OPS, "fused attention": tuple(name for name in seconds if "attention" in name)}
     shares = {kind: sum(seconds.get(name, 0.0) for name in names) / step_s for kind, names in kinds.items()}
-    return table(
+    return format_markdown_table(
         ["Part", f"Share of a step of {step_s:.1f} s"], [[kind, f"{share:.0%}"] for kind, share in shares.items()]
     )
 
@@ -131,12 +135,12 @@ def sweep(seeds: int = 6) -> str:
             )
             start = time.time()
             command = [sys.executable, "-P", "-m", "minrl", "sweep", "it.yaml"]
-            subprocess.run(command, cwd=folder, env=environment(), check=True, stdout=subprocess.DEVNULL)
+            subprocess.run(command, cwd=folder, env=build_subprocess_env(), check=True, stdout=subprocess.DEVNULL)
             sweep_s = time.time() - start
             statuses = [TrialRecord(path).status() for path in Path(folder, "runs", name).glob("grpo-*")]
             trials_s = sum(status.updated_at - status.started_at for status in statuses if status)
             rows.append([str(trials), f"{sweep_s:.0f}", f"{trials_s:.0f}", f"{sweep_s - trials_s:.0f}"])
-    return table(["Trials", "Sweep, s", "Its trials, s", "Overhead, s"], rows)
+    return format_markdown_table(["Trials", "Sweep, s", "Its trials, s", "Overhead, s"], rows)
 
 
 def main() -> None:

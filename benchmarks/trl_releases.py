@@ -18,11 +18,11 @@ from minrl.sweeps.studies.audit.checks import SOUND_DESCRIPTIONS
 from minrl.sweeps.studies.audit.result import Audit
 from minrl.sweeps.studies.audit.run import audit_recording
 
-REPORTS = "https://github.com/huggingface/trl/issues"
+ISSUES_URL = "https://github.com/huggingface/trl/issues"
 
 
 @dataclass(frozen=True)
-class Case:
+class ReleaseAuditCase:
     """Settings of TRL to audit.
 
     since: the first release with these settings. report: the number of a bug's report, which concerns `part`.
@@ -35,20 +35,22 @@ class Case:
     report: int = 0
 
 
-DEFAULT, WITH_KL = Case("default", "0", {}), Case("KL", "0", {"beta": 0.1})
-TWICE = Case("twice", "0.16", {"beta": 0.1, "num_iterations": 2})
+DEFAULT, WITH_KL = ReleaseAuditCase("default", "0", {}), ReleaseAuditCase("KL", "0", {"beta": 0.1})
+TWO_ITERATIONS = ReleaseAuditCase("twice", "0.16", {"beta": 0.1, "num_iterations": 2})
 SEQUENCE = {"importance_sampling_level": "sequence", "loss_type": "grpo", "use_bias_correction_kl": True}
-REPORTED = (
-    Case("padded prompts", "0", {}, "context", 2708),
-    Case("`temperature=0.7`", "0", {"temperature": 0.7}, "temperature", 3029),
-    Case("`steps_per_generation=4`", "0.18", {"steps_per_generation": 4}, "scale", 6024),
-    Case("`steps_per_generation=1`", "0.18", {"steps_per_generation": 1}, "scale", 6024),
-    Case("`mask_truncated_completions`", "0.17", {"mask_truncated_completions": True}, "average", 6439),
-    Case("sequence ratio with corrected KL", "0.26", {**TWICE.settings, **SEQUENCE}, "KL loss", 6586),
+REPORTED_BUGS = (
+    ReleaseAuditCase("padded prompts", "0", {}, "context", 2708),
+    ReleaseAuditCase("`temperature=0.7`", "0", {"temperature": 0.7}, "temperature", 3029),
+    ReleaseAuditCase("`steps_per_generation=4`", "0.18", {"steps_per_generation": 4}, "scale", 6024),
+    ReleaseAuditCase("`steps_per_generation=1`", "0.18", {"steps_per_generation": 1}, "scale", 6024),
+    ReleaseAuditCase("`mask_truncated_completions`", "0.17", {"mask_truncated_completions": True}, "average", 6439),
+    ReleaseAuditCase(
+        "sequence ratio with corrected KL", "0.26", {**TWO_ITERATIONS.settings, **SEQUENCE}, "KL loss", 6586
+    ),
 )
 
 
-def finding(case: Case, audit: Audit) -> str | None:
+def describe_reported_bug(case: ReleaseAuditCase, audit: Audit) -> str | None:
     """What the audit shows of a reported bug; None if the release does not have it."""
     if audit.unexplained:
         return f"{case.name}: not explained ({', '.join(audit.unexplained)})"
@@ -60,15 +62,17 @@ def finding(case: Case, audit: Audit) -> str | None:
     }
     if is_sound.get(case.part, description == SOUND_DESCRIPTIONS.get(case.part)):
         return None
-    return f'{case.name}: {case.part} "{description}" ([report]({REPORTS}/{case.report}))'
+    return f'{case.name}: {case.part} "{description}" ([report]({ISSUES_URL}/{case.report}))'
 
 
-def row(release: str) -> list[str]:
-    cases = [case for case in (DEFAULT, WITH_KL, TWICE, *REPORTED) if Version(release) >= Version(case.since)]
+def audit_release(release: str) -> list[str]:
+    cases = [
+        case for case in (DEFAULT, WITH_KL, TWO_ITERATIONS, *REPORTED_BUGS) if Version(release) >= Version(case.since)
+    ]
     recordings = recorded(release, [case.settings for case in cases])
     audits = {case.name: audit_recording(recording, None) for case, recording in zip(cases, recordings, strict=True)}
-    default, fullest = audits[DEFAULT.name].parts, audits.get(TWICE.name, audits[WITH_KL.name]).parts
-    findings = [finding(case, audits[case.name]) for case in cases if case.report]
+    default, fullest = audits[DEFAULT.name].parts, audits.get(TWO_ITERATIONS.name, audits[WITH_KL.name]).parts
+    findings = [describe_reported_bug(case, audits[case.name]) for case in cases if case.report]
     return [
         release,
         str(default["average"]),
@@ -86,7 +90,7 @@ def main() -> None:
     print("| TRL | Default loss aggregation | Default KL loss | With `beta=0.1` | Clip | Reported bugs found |")
     print("|---|---|---|---|---|---|")
     for release in releases:
-        print(f"| {' | '.join(row(release))} |", flush=True)
+        print(f"| {' | '.join(audit_release(release))} |", flush=True)
 
 
 if __name__ == "__main__":

@@ -25,30 +25,30 @@ STEPS = np.arange(10, 101, 10)
 SD, MARGIN = 0.02, 0.06  # of a run's level, and of the gate
 HARD = [0.9] + [0.5] * 3 + [0.15] * 8 + [0.0] * 18  # 12%, as on AIME
 EVEN = [0.4] * 30  # 40%, with the most noise
-Curves = Mapping[str, Array]  # [seeds, steps] by variant
-Draw = Callable[[np.random.Generator, int], Curves]
-Event = Callable[[Comparisons, list[str]], bool]  # for the variants of one study
+CurveArrays = Mapping[str, Array]  # [seeds, steps] by variant
+StudySampler = Callable[[np.random.Generator, int], CurveArrays]
+StudyEvent = Callable[[Comparisons, list[str]], bool]  # for the variants of one study
 
 
-def accuracies(rng: np.random.Generator, seeds: int, gain: float = 0.0, sd: float = SD) -> Array:
+def draw_accuracy_curves(rng: np.random.Generator, seeds: int, gain: float = 0.0, sd: float = SD) -> Array:
     """A rising curve for each seed, evaluated on 400 problems."""
     levels = 0.3 + 0.003 * STEPS + gain + rng.normal(0, sd, (seeds, 1))
     return np.asarray(rng.binomial(400, levels) / 400)
 
 
-def two(gain: float) -> Draw:
-    return lambda rng, seeds: {"a": accuracies(rng, seeds, gain), "b": accuracies(rng, seeds)}
+def make_two_variant_sampler(gain: float) -> StudySampler:
+    return lambda rng, seeds: {"a": draw_accuracy_curves(rng, seeds, gain), "b": draw_accuracy_curves(rng, seeds)}
 
 
-def four(rng: np.random.Generator, seeds: int) -> Curves:
+def draw_four_variants(rng: np.random.Generator, seeds: int) -> CurveArrays:
     """The variants of a side share most of their noise, and one varies three times as much."""
     shared = rng.normal(0, 2 * SD, (2, seeds, 1))
     spreads = {"a": 3 * SD, "b": SD, "c": SD, "d": SD}
     sides = {"a": 0, "b": 0, "c": 1, "d": 1}
-    return {name: accuracies(rng, seeds, sd=sd) + shared[sides[name]] for name, sd in spreads.items()}
+    return {name: draw_accuracy_curves(rng, seeds, sd=sd) + shared[sides[name]] for name, sd in spreads.items()}
 
 
-def skewed(mean: float) -> Draw:
+def make_skewed_kl_sampler(mean: float) -> StudySampler:
     """KL whose logarithm varies by 0.8 in one variant, and by 0.2 in the other. mean: of the first logarithm."""
     logs = {"a": (mean, 0.8), "b": (0.0, 0.2)}
     return lambda rng, seeds: {
@@ -56,19 +56,19 @@ def skewed(mean: float) -> Draw:
     }
 
 
-def thirty_problems(evaluations: int, chances: Sequence[float]) -> Draw:
+def make_30_problem_sampler(evaluations: int, chances: Sequence[float]) -> StudySampler:
     """Two equal variants that do not learn, with one response to each problem. chances: of solving each."""
 
-    def draw(rng: np.random.Generator, seeds: int) -> Curves:
+    def draw(rng: np.random.Generator, seeds: int) -> CurveArrays:
         return {name: (rng.random((seeds, evaluations, 30)) < chances).mean(axis=2).round(4) for name in "ab"}
 
     return draw
 
 
-def collapsing(variant_chance: float, baseline_chance: float, draw: Draw) -> Draw:
+def add_random_collapses(variant_chance: float, baseline_chance: float, draw: StudySampler) -> StudySampler:
     """With these chances, a run of each side solves nothing in its last three evaluations."""
 
-    def with_collapses(rng: np.random.Generator, seeds: int) -> Curves:
+    def with_collapses(rng: np.random.Generator, seeds: int) -> CurveArrays:
         curves = draw(rng, seeds)
         for side, chance in zip(curves.values(), (variant_chance, baseline_chance), strict=True):
             side[rng.random(seeds) < chance, -3:] = 0.0
@@ -77,72 +77,84 @@ def collapsing(variant_chance: float, baseline_chance: float, draw: Draw) -> Dra
     return with_collapses
 
 
-def one_collapse(rng: np.random.Generator, seeds: int) -> Curves:
-    curves = thirty_problems(11, EVEN)(rng, seeds)
+def draw_with_one_collapse(rng: np.random.Generator, seeds: int) -> CurveArrays:
+    curves = make_30_problem_sampler(11, EVEN)(rng, seeds)
     curves["a"][0, -3:] = 0.0
     return curves
 
 
-def star(metric: str) -> Event:
+def make_significance_event(metric: str) -> StudyEvent:
     """The event that the first half of the variants differs significantly from the second half."""
     return lambda runs, variants: (
         runs.difference(tuple(variants[: len(variants) // 2]), tuple(variants[len(variants) // 2 :]), metric).p < ALPHA
     )
 
 
-def excludes_0(runs: Comparisons, variants: list[str]) -> bool:
+def kl_interval_excludes_zero(runs: Comparisons, variants: list[str]) -> bool:
     difference = runs.difference(variants[0], variants[1], "kl")
     return difference.low * difference.high > 0
 
 
-def gate(answer: GateOutcome) -> Event:
+def make_gate_event(answer: GateOutcome) -> StudyEvent:
     return lambda runs, variants: (
         evaluate_requirements(runs, variants[0], variants[1], [Requirement("accuracy", True, -MARGIN)])[0].answer
         is answer
     )
 
 
-def does_not_fail(runs: Comparisons, variants: list[str]) -> bool:
-    return not gate(GateOutcome.opposite)(runs, variants)
+def gate_does_not_fail(runs: Comparisons, variants: list[str]) -> bool:
+    return not make_gate_event(GateOutcome.opposite)(runs, variants)
 
 
-ROWS: Mapping[str, tuple[Draw, str, Event]] = {
-    "star, equal variants": (two(0), "accuracy", star("accuracy")),
-    "star of a contrast, equal sides": (four, "accuracy", star("accuracy")),
-    "star of skewed KL as a ratio, equal geometric means": (skewed(0), "kl", star("kl")),
-    "interval of skewed KL in nats excludes 0, equal means": (skewed((0.2**2 - 0.8**2) / 2), "kl", excludes_0),
-    "gate passes, loss at the margin": (two(-MARGIN), "accuracy", gate(GateOutcome.shown)),
-    "gate fails, no loss": (two(0), "accuracy", gate(GateOutcome.opposite)),
-    "gate fails, no loss, 30 hard problems, 11 evaluations": (
-        thirty_problems(11, HARD),
+ROWS: Mapping[str, tuple[StudySampler, str, StudyEvent]] = {
+    "star, equal variants": (make_two_variant_sampler(0), "accuracy", make_significance_event("accuracy")),
+    "star of a contrast, equal sides": (draw_four_variants, "accuracy", make_significance_event("accuracy")),
+    "star of skewed KL as a ratio, equal geometric means": (
+        make_skewed_kl_sampler(0),
+        "kl",
+        make_significance_event("kl"),
+    ),
+    "interval of skewed KL in nats excludes 0, equal means": (
+        make_skewed_kl_sampler((0.2**2 - 0.8**2) / 2),
+        "kl",
+        kl_interval_excludes_zero,
+    ),
+    "gate passes, loss at the margin": (
+        make_two_variant_sampler(-MARGIN),
         "accuracy",
-        gate(GateOutcome.opposite),
+        make_gate_event(GateOutcome.shown),
+    ),
+    "gate fails, no loss": (make_two_variant_sampler(0), "accuracy", make_gate_event(GateOutcome.opposite)),
+    "gate fails, no loss, 30 hard problems, 11 evaluations": (
+        make_30_problem_sampler(11, HARD),
+        "accuracy",
+        make_gate_event(GateOutcome.opposite),
     ),
     "gate fails, no loss, 30 even problems, 11 evaluations": (
-        thirty_problems(11, EVEN),
+        make_30_problem_sampler(11, EVEN),
         "accuracy",
-        gate(GateOutcome.opposite),
+        make_gate_event(GateOutcome.opposite),
     ),
     "gate fails, no loss, 30 even problems, 6 evaluations": (
-        thirty_problems(6, EVEN),
+        make_30_problem_sampler(6, EVEN),
         "accuracy",
-        gate(GateOutcome.opposite),
+        make_gate_event(GateOutcome.opposite),
     ),
     "gate fails, no loss, 30 even problems, 1 evaluation": (
-        thirty_problems(1, EVEN),
+        make_30_problem_sampler(1, EVEN),
         "accuracy",
-        gate(GateOutcome.opposite),
+        make_gate_event(GateOutcome.opposite),
     ),
-    "gate misses a collapse to 0, 30 even problems": (one_collapse, "accuracy", does_not_fail),
+    "gate misses a collapse to 0, 30 even problems": (draw_with_one_collapse, "accuracy", gate_does_not_fail),
     "gate fails, 1 in 10 runs of both sides collapses": (
-        collapsing(0.1, 0.1, two(0)),
+        add_random_collapses(0.1, 0.1, make_two_variant_sampler(0)),
         "accuracy",
-        gate(GateOutcome.opposite),
+        make_gate_event(GateOutcome.opposite),
     ),
 }
 
 
-def events(row: str, rng: np.random.Generator, seeds: int) -> list[bool]:
+def simulate_events(row: str, rng: np.random.Generator, seeds: int) -> list[bool]:
     """Whether the row's event occurs in each of `BATCH` studies.
 
     The studies are read together because that is faster. No pair depends on other runs.
@@ -166,7 +178,7 @@ def main() -> None:
     for number, name in enumerate(ROWS):
         generators = {seeds: np.random.default_rng([number, seeds]) for seeds in SEEDS}
         rates = [
-            np.mean([events(name, rng, seeds) for _ in range(max(1, studies // BATCH))])
+            np.mean([simulate_events(name, rng, seeds) for _ in range(max(1, studies // BATCH))])
             for seeds, rng in generators.items()
         ]
         rows.append([name, *(f"{rate:.1%}" for rate in rates)])

@@ -95,7 +95,7 @@ def with_random_verdicts(groups: list[Group]) -> list[Group]:
     return graded
 
 
-def forward(rollouts: Iterable[Rollout], config: TrialConfig) -> int:
+def count_forward_flops(rollouts: Iterable[Rollout], config: TrialConfig) -> int:
     """The FLOPs of one forward pass. A prompt counts once for its responses, and the last token predicts nothing."""
     rollouts = list(rollouts)
     prompts = sum(map(len, {rollout.prompt_ids for rollout in rollouts}))
@@ -105,7 +105,7 @@ def forward(rollouts: Iterable[Rollout], config: TrialConfig) -> int:
     return 2 * (body * (prompts + predicted - len(rollouts)) + shape.head_parameters * predicted)
 
 
-def needed_for_updates(batches: Sequence[MiniBatch], config: TrialConfig) -> int:
+def min_update_flops(batches: Sequence[MiniBatch], config: TrialConfig) -> int:
     """The FLOPs that the updates need.
 
     Each response with a gradient needs forward, backward, the reference for KL, and the old policy for ratios.
@@ -114,8 +114,8 @@ def needed_for_updates(batches: Sequence[MiniBatch], config: TrialConfig) -> int
     total = 0
     for number, mini in enumerate(batches):
         trained_rollouts = [sample.rollout for sample in mini.samples if sample.advantage or algorithm.kl_loss_coef]
-        policy = forward(trained_rollouts, config)
-        base = forward(trained_rollouts, with_settings(config, {"model.lora_rank": 0}))
+        policy = count_forward_flops(trained_rollouts, config)
+        base = count_forward_flops(trained_rollouts, with_settings(config, {"model.lora_rank": 0}))
         weight_gradients = policy - base if config.model.lora_rank else policy
         total += 2 * policy + weight_gradients
         if algorithm.kl_loss_coef:
@@ -125,15 +125,15 @@ def needed_for_updates(batches: Sequence[MiniBatch], config: TrialConfig) -> int
     return total
 
 
-def needed_for_sampling(groups: Sequence[Group], config: TrialConfig) -> int:
+def min_sampling_flops(groups: Sequence[Group], config: TrialConfig) -> int:
     """The FLOPs needed to sample the batch. Dynamic sampling needs all groups up to the one that fills it."""
     size = config.rollout.prompts_per_step
     if config.algorithm.rejected is Rejected.resample:
         size = [index for index, group in enumerate(groups) if group.mixed][size - 1] + 1
-    return forward((rollout for group in groups[:size] for rollout in group.rollouts), config)
+    return count_forward_flops((rollout for group in groups[:size] for rollout in group.rollouts), config)
 
 
-class Meter:
+class FlopMeter:
     """Counts the operations of an engine's methods in this process."""
 
     def __init__(self) -> None:
@@ -146,7 +146,7 @@ class Meter:
     @contextmanager
     def _counting(self) -> Iterator[None]:
         counter = FlopCounterMode(display=False)
-        counter.mod_tracker = cast(Any, _NoModules())
+        counter.mod_tracker = cast(Any, _NullModuleTracker())
         with counter:
             yield
         by_operator = counter.get_flop_counts().get("Global", {})
@@ -157,7 +157,7 @@ class Meter:
         return operations
 
 
-class _NoModules:
+class _NullModuleTracker:
     """Replaces torch's module tracker, whose hooks disturb those of ZeRO-3."""
 
     parents = frozenset(["Global"])
@@ -171,20 +171,22 @@ class _MeteredLauncher(LocalLauncher):
     module = "benchmarks.work"
 
 
-def meter_of_shards() -> None:
-    meter = Meter()
+def attach_meter_to_shards() -> None:
+    meter = FlopMeter()
     meter.watch(DeepSpeedShard)
     cast(Any, DeepSpeedShard).meter = meter
 
 
 @dataclass
-class Counted:
+class FlopTotals:
     spent: int = 0
     needed: int = 0
     calls: int = 0
 
 
-def count(components: TrialComponents, config: TrialConfig, meter: Meter, steps: int = STEPS) -> Counted:
+def count_step_flops(
+    components: TrialComponents, config: TrialConfig, meter: FlopMeter, steps: int = STEPS
+) -> FlopTotals:
     """The totals of `steps` steps with the settings of `config`. Of several steps, the first does not count."""
     calls: list[list[Group]] = []
     batches: list[MiniBatch] = []
@@ -200,7 +202,7 @@ def count(components: TrialComponents, config: TrialConfig, meter: Meter, steps:
         return update(mini, *others)
 
     engine.update = recording_update
-    totals, progress = Counted(), TrialProgress()
+    totals, progress = FlopTotals(), TrialProgress()
     for number in range(1, steps + 1):
         calls.clear()
         batches.clear()
@@ -208,25 +210,27 @@ def count(components: TrialComponents, config: TrialConfig, meter: Meter, steps:
         in_engine = meter.take() if config.engine.ranks == 1 else sum(engine._controller.call("shard.meter.take"))
         groups = [group for call in calls for group in call]
         if number > 1 or steps == 1:
-            totals.spent += in_engine + forward((rollout for group in groups for rollout in group.rollouts), config)
-            totals.needed += needed_for_updates(batches, config) + needed_for_sampling(groups, config)
+            totals.spent += in_engine + count_forward_flops(
+                (rollout for group in groups for rollout in group.rollouts), config
+            )
+            totals.needed += min_update_flops(batches, config) + min_sampling_flops(groups, config)
             totals.calls += len(calls)
     engine.update = update
     return totals
 
 
-def print_operations(setup: str, bases: Path) -> None:
+def print_setup_flop_ratios(setup: str, bases: Path) -> None:
     settings = [*SETTINGS, *SETUPS[setup]]
     config = compose(settings)
     components = build_components(config, ensure_base_model(config, bases), _MeteredLauncher())
-    meter = Meter()
+    meter = FlopMeter()
     if config.engine.ranks == 1:
         meter.watch(components.engine)
     print(f"\n| {setup} | By default | With the savings | Calls of the sampler |\n|---|---|---|---|")
     try:
         for name, overrides in METHODS.items():
-            plain = count(components, compose([*settings, *overrides]), meter)
-            saving = count(components, compose([*settings, *overrides, *SAVINGS]), meter)
+            plain = count_step_flops(components, compose([*settings, *overrides]), meter)
+            saving = count_step_flops(components, compose([*settings, *overrides, *SAVINGS]), meter)
             ratios = " | ".join(f"{totals.spent / totals.needed:.2f}" for totals in (plain, saving))
             calls = " and ".join(f"{totals.calls / (STEPS - 1):g}" for totals in (plain, saving))
             print(f"| {name} | {ratios} | {calls} |", flush=True)
@@ -316,7 +320,7 @@ def shrink_config(config: TrialConfig) -> TrialConfig:
     return with_settings(config, settings)
 
 
-def count_shrunk_step(config: TrialConfig) -> float:
+def measure_shrunk_flop_ratio(config: TrialConfig) -> float:
     """The spent operations of one step, divided by the needed ones."""
     config, device = shrink_config(config), torch.device("cpu")
     shape = build_hf_config(config.model, read_decoder_shape(config.model).vocab_size)
@@ -326,23 +330,25 @@ def count_shrunk_step(config: TrialConfig) -> float:
         AutoModelForCausalLM.from_config(shape).save_pretrained(folder)
         policy, reference = load_training_models(Path(folder), dtype, config, device)
     engine = TorchEngine(policy, reference, config.engine, config.optim, config.rollout.max_response_length, device)
-    meter = Meter()
+    meter = FlopMeter()
     meter.watch(engine)
     problems = [Problem(str(number), "", "", "set", "level") for number in range(PROBLEMS)]
     sampler = cast(Any, _RandomSampler(config))
     components = TrialComponents(config, sampler, ProblemOrder(problems, PROBLEMS, config.seed), sampler, engine)
-    totals = count(components, config, meter, steps=1)
+    totals = count_step_flops(components, config, meter, steps=1)
     return totals.spent / totals.needed
 
 
-def print_scales(scales: Sequence[str], settings: Sequence[str]) -> None:
+def print_scale_flop_ratios(scales: Sequence[str], settings: Sequence[str]) -> None:
     print("\n| Scale | GRPO | RAFT |\n|---|--:|--:|")
     for scale in scales:
-        grpo, raft = (count_shrunk_step(config_from_init(scale, variant, *settings)) for variant in ("grpo", "raft"))
+        grpo, raft = (
+            measure_shrunk_flop_ratio(config_from_init(scale, variant, *settings)) for variant in ("grpo", "raft")
+        )
         print(f"| `{scale}` | {grpo:.3f} | {raft:.3f} |", flush=True)
 
 
-def host_seconds(*settings: str) -> float:
+def measure_host_seconds(*settings: str) -> float:
     """The processor time of a step's own code at the paper's shape. All GPUs wait for it."""
     config = compose(["scale=paper_qwen_7b", *settings])
     problems = [Problem(str(number), "", "", "set", "level") for number in range(100_000)]
@@ -361,20 +367,20 @@ def main() -> None:
     parser.add_argument("--scales", nargs="*", choices=list(SAVINGS_BY_SCALE), default=list(SAVINGS_BY_SCALE))
     parser.add_argument("--set", nargs="*", default=[], help="settings for `minrl init`")
     arguments = parser.parse_args()
-    print_scales(arguments.scales, arguments.set)
+    print_scale_flop_ratios(arguments.scales, arguments.set)
     if not arguments.setups:
         return
     with tempfile.TemporaryDirectory() as bases:
         for setup in arguments.setups:
-            print_operations(setup, Path(bases))
+            print_setup_flop_ratios(setup, Path(bases))
     print("\n| Host seconds of a step | By default | With the savings |\n|---|---|---|")
     for name in ("GRPO", "RAFT++", "DAPO"):
-        saving = host_seconds(*METHODS[name], "rollout.score_problems=64", "rollout.resample_ahead=true")
-        print(f"| {name} | {host_seconds(*METHODS[name]):.1f} | {saving:.1f} |")
+        saving = measure_host_seconds(*METHODS[name], "rollout.score_problems=64", "rollout.resample_ahead=true")
+        print(f"| {name} | {measure_host_seconds(*METHODS[name]):.1f} | {saving:.1f} |")
 
 
 if __name__ == "__main__":
-    meter_of_shards()
+    attach_meter_to_shards()
     is_other_rank = sys.argv[-1].isdigit()  # the launcher passes the id of rank 0's process
     if is_other_rank:
         run_worker_rank(read_rank_config())

@@ -42,8 +42,8 @@ settings.load_profile("mutation")
 
 ROOT = Path(__file__).parent.parent
 EQUIVALENT = ROOT / "tools/mutation_equivalent.yaml"
-OURS = {"conftest", "minrl", "tests"}
-KEPT = (
+PROJECT_PACKAGES = {"conftest", "minrl", "tests"}
+NEVER_RELOADED = (
     "minrl.trainer.config",
     "minrl.core.errors",
     "minrl.core.files",
@@ -90,7 +90,7 @@ TESTS = {  # module: files of its tests, the nearest first
         "tests/analysis/claims/test_advice.py",
     ],
 }
-SWAPPED = {
+OPERATOR_SWAPS = {
     ast.Lt: ast.LtE,
     ast.LtE: ast.Lt,
     ast.Gt: ast.GtE,
@@ -113,8 +113,8 @@ SWAPPED = {
     ast.BitAnd: ast.BitOr,
     ast.BitOr: ast.BitAnd,
 }
-NAMES = {"min": "max", "max": "min", "minimum": "maximum", "maximum": "minimum", "any": "all", "all": "any"}
-SMALL = (ast.Constant, ast.Name, ast.Attribute, ast.UnaryOp)  # shown with what they stand in
+NAME_SWAPS = {"min": "max", "max": "min", "minimum": "maximum", "maximum": "minimum", "any": "all", "all": "any"}
+SMALL_NODE_TYPES = (ast.Constant, ast.Name, ast.Attribute, ast.UnaryOp)  # shown with what they stand in
 
 
 @dataclass(frozen=True)
@@ -127,52 +127,52 @@ class Mutant:
     text: str
 
 
-def changes(node: Any) -> Iterator[ast.AST]:
+def iter_node_mutations(node: Any) -> Iterator[ast.AST]:
     """Yields the mutated nodes that can replace `node`."""
     match node:
         case ast.Compare():
             for i, op in enumerate(node.ops):
-                yield _with(node, ops=[*node.ops[:i], SWAPPED[type(op)](), *node.ops[i + 1 :]])
-        case ast.BinOp() | ast.BoolOp() | ast.AugAssign() if type(node.op) in SWAPPED:
-            yield _with(node, op=SWAPPED[type(node.op)]())
+                yield _copy_node_with(node, ops=[*node.ops[:i], OPERATOR_SWAPS[type(op)](), *node.ops[i + 1 :]])
+        case ast.BinOp() | ast.BoolOp() | ast.AugAssign() if type(node.op) in OPERATOR_SWAPS:
+            yield _copy_node_with(node, op=OPERATOR_SWAPS[type(node.op)]())
         case ast.UnaryOp(op=ast.Not() | ast.USub()):
             yield node.operand
         case ast.Constant(value=bool()):
             yield ast.Constant(not node.value)
         case ast.Constant(value=int() | float()):
             yield ast.Constant(node.value + 1)
-        case ast.Name() if node.id in NAMES:
-            yield _with(node, id=NAMES[node.id])
-        case ast.Attribute() if node.attr in NAMES:
-            yield _with(node, attr=NAMES[node.attr])
+        case ast.Name() if node.id in NAME_SWAPS:
+            yield _copy_node_with(node, id=NAME_SWAPS[node.id])
+        case ast.Attribute() if node.attr in NAME_SWAPS:
+            yield _copy_node_with(node, attr=NAME_SWAPS[node.attr])
         case ast.Call():
             for keyword in node.keywords:
                 if keyword.arg != "strict":
-                    yield _with(node, keywords=[other for other in node.keywords if other is not keyword])
+                    yield _copy_node_with(node, keywords=[other for other in node.keywords if other is not keyword])
         case ast.Return(value=ast.expr() as value) if ast.unparse(value) != "None":
             yield ast.Return(ast.Constant(None))
         case ast.If(test=ast.Name("TYPE_CHECKING")):
             return
         case ast.If() | ast.IfExp() if not isinstance(node.test, ast.Compare | ast.UnaryOp):
-            yield _with(node, test=ast.UnaryOp(ast.Not(), node.test))
-    if isinstance(node, ast.AugAssign | ast.Raise | ast.Continue | ast.Break) or _acts(node):
+            yield _copy_node_with(node, test=ast.UnaryOp(ast.Not(), node.test))
+    if isinstance(node, ast.AugAssign | ast.Raise | ast.Continue | ast.Break) or _is_side_effect_statement(node):
         yield ast.Pass()
 
 
-def _acts(node: Any) -> bool:
+def _is_side_effect_statement(node: Any) -> bool:
     """Whether it is a statement that is there for its effect: a call, or an assignment into something."""
     if isinstance(node, ast.Assign):
         return all(isinstance(target, ast.Attribute | ast.Subscript) for target in node.targets)
     return isinstance(node, ast.Expr) and not isinstance(node.value, ast.Constant)
 
 
-def _with(node: ast.AST, **fields: Any) -> ast.AST:
+def _copy_node_with(node: ast.AST, **fields: Any) -> ast.AST:
     changed = copy.copy(node)
     vars(changed).update(fields)
     return changed
 
 
-def mutate(tree: ast.Module, module: str) -> Iterator[Mutant]:
+def iter_mutants(tree: ast.Module, module: str) -> Iterator[Mutant]:
     """Yields every mutant. It mutates `tree` in place, and undoes each change before the next one."""
     number = 0
 
@@ -190,13 +190,13 @@ def mutate(tree: ast.Module, module: str) -> Iterator[Mutant]:
                     continue
                 if isinstance(child, ast.keyword) and child.arg == "strict":
                     continue
-                context = enclosing if isinstance(child, SMALL) and enclosing is not None else None
-                for changed in changes(child):
+                context = enclosing if isinstance(child, SMALL_NODE_TYPES) and enclosing is not None else None
+                for changed in iter_node_mutations(child):
                     before = ast.unparse(context or child)
                     holder[key] = ast.fix_missing_locations(ast.copy_location(changed, child))
                     after = ast.unparse(context or changed)
                     line = getattr(child, "lineno", 0)
-                    yield Mutant(module, number, line, f"{function or 'module'}: {_difference(before, after)}")
+                    yield Mutant(module, number, line, f"{function or 'module'}: {_format_change(before, after)}")
                     holder[key] = child
                     number += 1
                 is_context = isinstance(child, ast.expr | ast.Assign | ast.Return) and not isinstance(
@@ -207,7 +207,7 @@ def mutate(tree: ast.Module, module: str) -> Iterator[Mutant]:
     yield from visit(tree, "", None)
 
 
-def _difference(before: str, after: str, around: int = 30) -> str:
+def _format_change(before: str, after: str, around: int = 30) -> str:
     """Formats ``before -> after`` on one line, with about `around` characters of context."""
     min_length = min(len(before), len(after))
     start = next((i for i in range(min_length) if before[i] != after[i]), min_length)
@@ -216,32 +216,32 @@ def _difference(before: str, after: str, around: int = 30) -> str:
     return " -> ".join(" ".join(text[first : len(text) - last].split()) for text in (before, after))
 
 
-def run(module: str, folder: Path) -> int:
+def run_module_tests(module: str, folder: Path) -> int:
     """Returns pytest's exit code for a module's tests: 0 if all pass, 1 if one fails, 2 if an import fails."""
     options = ["-xq", "--tb=no", "--assert=plain", "-m", MARKS, "-p", "no:cacheprovider", "--basetemp", f"{folder}/tmp"]
     return next((code for file in TESTS[module] if (code := int(pytest.main([*options, file])))), 0)
 
 
-def forget() -> None:
+def unload_project_modules() -> None:
     """Removes the project's modules from `sys.modules`, except those that import none of `TESTS`."""
     for name in list(sys.modules):
-        if name.partition(".")[0] in OURS and not name.startswith(KEPT):
+        if name.partition(".")[0] in PROJECT_PACKAGES and not name.startswith(NEVER_RELOADED):
             del sys.modules[name]
 
 
-def attempt(mutant: Mutant, seconds: float, folder: Path) -> str:
+def run_tests_on_mutant(mutant: Mutant, seconds: float, folder: Path) -> str:
     """Runs the mutant's tests in a fork. Returns "survived", "killed", "import" or "time"."""
     if not (child := os.fork()):
         try:
             resource.setrlimit(resource.RLIMIT_CPU, (int(seconds), int(seconds)))
             tree = ast.parse(Path(mutant.module).read_text())
-            next(candidate for candidate in mutate(tree, mutant.module) if candidate.number == mutant.number)
+            next(candidate for candidate in iter_mutants(tree, mutant.module) if candidate.number == mutant.number)
             name = "minrl." + mutant.module.removesuffix(".py").replace("/", ".")
             code = compile(tree, mutant.module, "exec")
             get_code = SourceFileLoader.get_code
             SourceFileLoader.get_code = lambda self, fullname: code if fullname == name else get_code(self, fullname)  # type: ignore
-            forget()
-            os._exit(run(mutant.module, folder))
+            unload_project_modules()
+            os._exit(run_module_tests(mutant.module, folder))
         finally:
             os._exit(70)
     _, status = os.waitpid(child, 0)
@@ -257,7 +257,7 @@ def main() -> None:
     parser.add_argument("modules", nargs="*", metavar="MODULE[:LINE]")
     args = parser.parse_args()
     began_at = time.monotonic()
-    all_mutants = [mutant for module in TESTS for mutant in mutate(ast.parse(Path(module).read_text()), module)]
+    all_mutants = [mutant for module in TESTS for mutant in iter_mutants(ast.parse(Path(module).read_text()), module)]
     wanted = [m for m in all_mutants if not args.modules or {m.module, f"{m.module}:{m.line}"} & set(args.modules)]
     sample = sorted(random.Random(args.seed).sample(wanted, min(args.sample, len(wanted))), key=all_mutants.index)
     reasons = yaml.safe_load(EQUIVALENT.read_text())  # module: reason: changes
@@ -271,13 +271,15 @@ def main() -> None:
     with tempfile.TemporaryDirectory() as name:
         for module, mutants in groupby(sample, lambda mutant: mutant.module):
             start = time.process_time()
-            if run(module, Path(name)):  # here, so that forks find torch, other libraries and presets loaded
+            if run_module_tests(
+                module, Path(name)
+            ):  # here, so that forks find torch, other libraries and presets loaded
                 sys.exit(f"without any change a test of {module} fails: python -m pytest {' '.join(TESTS[module])}")
             limit = 5 + 2 * (time.process_time() - start)
-            forget()
+            unload_project_modules()
             gc.freeze()
             for mutant in mutants:
-                result = attempt(mutant, limit, Path(name))
+                result = run_tests_on_mutant(mutant, limit, Path(name))
                 if result == "survived" and (module, mutant.text) in equivalent:
                     result = "equivalent"
                 counts[module][result] += 1

@@ -31,15 +31,15 @@ INSTALL = [*UV, "pip", "install", "--quiet", "--python", sys.executable]
 CONSTRAINTS = ["--constraint", str(ROOT / "constraints.txt")]
 
 FOLDERS = ("trainer", "sweeps", "analysis", "dashboards")  # at the top of the repository, and inside the package
-LEFT_OUT = "analysis/notebooks/"  # the wheel has them in BUNDLE, without their outputs
+NOTEBOOKS_DIR = "analysis/notebooks/"  # the wheel has them in BUNDLE, without their outputs
 BUNDLE = "minrl/core/starter_files.json"
-LARGEST = 21e6  # bytes of the wheel; the included studies take 18 MB
+MAX_WHEEL_BYTES = 21e6  # bytes of the wheel; the included studies take 18 MB
 
 PYTHONS = ("3.11", "3.12", "3.13", "3.14")
 SOURCES_ONLY = ("antlr4-python3-runtime", "cellpylib", "deepspeed", "pycosat", "zss")  # published without wheels
-TOGETHER = ("data", "models", "environments", "verifiers", "notebooks", "cluster", "wandb", "s3", "dev")
+COMPATIBLE_EXTRAS = ("data", "models", "environments", "verifiers", "notebooks", "cluster", "wandb", "s3", "dev")
 
-SECONDS_LONG = [  # a base model and a trial that take seconds
+FAST_OVERRIDES = [  # a base model and a trial that take seconds
     "model.hidden_size=16",
     "model.intermediate_size=32",
     "model.num_layers=1",
@@ -57,7 +57,7 @@ SECONDS_LONG = [  # a base model and a trial that take seconds
 ]
 SWEEP = {
     "name": "small",
-    "overrides": SECONDS_LONG,
+    "overrides": FAST_OVERRIDES,
     "variants": {"grpo": ["algorithm=grpo"], "raft": ["algorithm=raft"]},
     "seeds": [0, 1],
 }
@@ -70,7 +70,7 @@ from minrl.sweeps.file import spec
 assert trainer.MINE and load_spec is spec.load_spec and minrl.__version__[0].isdigit()
 print(ascii(str(minrl.open_study("shipped").compare("raftpp", "grpo"))))
 """
-EARLIER = """
+FORMER_IMPORTS_SCRIPT = """
 import analysis, trainer.errors, minrl
 assert analysis.open_study is minrl.open_study and trainer.errors.ConfigError is minrl.ConfigError
 """
@@ -102,16 +102,18 @@ SCORES = "variant,seed,accuracy\n" + "".join(
 )
 
 
-def build(folder: Path) -> Path:
+def build_wheel(folder: Path) -> Path:
     """Builds the wheel from the source distribution, and checks that the checkout builds the same wheel."""
-    run([*UV, "build", "--quiet", "--out-dir", folder / "from_sdist", ROOT])
-    run([*UV, "build", "--quiet", "--wheel", "--out-dir", folder / "direct", ROOT])
+    run_command([*UV, "build", "--quiet", "--out-dir", folder / "from_sdist", ROOT])
+    run_command([*UV, "build", "--quiet", "--wheel", "--out-dir", folder / "direct", ROOT])
     [wheel], [direct] = (sorted(Path(folder, name).glob("*.whl")) for name in ("from_sdist", "direct"))
-    expect(wheel.read_bytes() == direct.read_bytes(), "the source distribution builds another wheel than the checkout")
+    exit_unless(
+        wheel.read_bytes() == direct.read_bytes(), "the source distribution builds another wheel than the checkout"
+    )
     return wheel
 
 
-def check_contents(wheel: Path) -> None:
+def check_wheel_contents(wheel: Path) -> None:
     """The wheel has every file of the packages, and nothing else."""
     actual = {name for name in zipfile.ZipFile(wheel).namelist() if ".dist-info/" not in name}
     list_command = [
@@ -127,14 +129,16 @@ def check_contents(wheel: Path) -> None:
         *FOLDERS,
     ]
     files = [
-        name for name in run(list_command).splitlines() if not name.startswith(LEFT_OUT) and (ROOT / name).is_file()
+        name
+        for name in run_command(list_command).splitlines()
+        if not name.startswith(NOTEBOOKS_DIR) and (ROOT / name).is_file()
     ]
     expected = {f"minrl/{name.removeprefix('minrl/')}".removeprefix("minrl/former/") for name in files}
     expected.add(BUNDLE)
-    expect(
+    exit_unless(
         actual == expected, f"the wheel lacks {sorted(expected - actual)} and has {sorted(actual - expected)} too much"
     )
-    expect(wheel.stat().st_size < LARGEST, f"the wheel has {wheel.stat().st_size / 1e6:.0f} MB")
+    exit_unless(wheel.stat().st_size < MAX_WHEEL_BYTES, f"the wheel has {wheel.stat().st_size / 1e6:.0f} MB")
 
 
 def check_commands(folder: Path) -> None:
@@ -143,64 +147,70 @@ def check_commands(folder: Path) -> None:
     for name in FOLDERS:  # a user's own folders may have these names
         (folder / name).mkdir()
         (folder / name / "__init__.py").write_text("raise ImportError('a package of the user hides one of minrl')")
-    train = ("train", "algorithm=grpo", *SECONDS_LONG)
-    two_at_a_time(
-        lambda: minrl(folder, "sweep", "small.yaml", shows="4"),
-        lambda: minrl(folder, "sweep", shows="quickstart"),
-        lambda: minrl(folder, "sweep", "quickstart", "--dry-run", shows="trials"),
-        lambda: minrl(folder, *train, "--runs-dir", "others", shows="policy"),  # else one waits for the other's base
-        lambda: minrl(folder, "claims", "tiny.zip", shows="on the toy task decide"),
+    train = ("train", "algorithm=grpo", *FAST_OVERRIDES)
+    run_two_at_a_time(
+        lambda: run_minrl(folder, "sweep", "small.yaml", shows="4"),
+        lambda: run_minrl(folder, "sweep", shows="quickstart"),
+        lambda: run_minrl(folder, "sweep", "quickstart", "--dry-run", shows="trials"),
+        lambda: run_minrl(
+            folder, *train, "--runs-dir", "others", shows="policy"
+        ),  # else one waits for the other's base
+        lambda: run_minrl(folder, "claims", "tiny.zip", shows="on the toy task decide"),
     )
-    two_at_a_time(
-        lambda: minrl(folder, "report", "small", "--out", "report.html"),
+    run_two_at_a_time(
+        lambda: run_minrl(folder, "report", "small", "--out", "report.html"),
         lambda: check_starter_files(folder),
-        lambda: minrl(folder, "status", "word_problems.zip", shows="50 done"),
-        lambda: minrl(folder, "dashboard", "small", "--export", "page.html"),
-        lambda: minrl(folder, "figures", "small", "--no-png", shows="index.html"),
-        lambda: minrl(folder, "compare", "small", "--against", "grpo", shows="raft"),
+        lambda: run_minrl(folder, "status", "word_problems.zip", shows="50 done"),
+        lambda: run_minrl(folder, "dashboard", "small", "--export", "page.html"),
+        lambda: run_minrl(folder, "figures", "small", "--no-png", shows="index.html"),
+        lambda: run_minrl(folder, "compare", "small", "--against", "grpo", shows="raft"),
     )
     for page in ("report.html", "page.html"):
-        expect("raft" in (folder / page).read_text(), f"{page} does not show the sweep")
+        exit_unless("raft" in (folder / page).read_text(), f"{page} does not show the sweep")
 
 
 def check_starter_files(folder: Path) -> None:
     """`minrl init` writes all notebooks, the examples and the manual, and a notebook answers its question."""
-    for name, source in (("notebooks", LEFT_OUT), ("examples", "examples")):
-        minrl(folder, "init", name, shows=f"wrote {name}")
-        expected = set(run(["git", "-C", ROOT / source, "ls-files"]).splitlines())
+    for name, source in (("notebooks", NOTEBOOKS_DIR), ("examples", "examples")):
+        run_minrl(folder, "init", name, shows=f"wrote {name}")
+        expected = set(run_command(["git", "-C", ROOT / source, "ls-files"]).splitlines())
         written = {str(file.relative_to(folder / name)) for file in (folder / name).rglob("*") if file.is_file()}
-        expect(written == expected, f"minrl init {name} differs from the checkout in {sorted(written ^ expected)}")
-    minrl(folder, "init", "docs", shows="wrote docs")
-    expect((folder / "docs" / "reference" / "settings.md").is_file(), "minrl init docs does not write the settings")
+        exit_unless(written == expected, f"minrl init {name} differs from the checkout in {sorted(written ^ expected)}")
+    run_minrl(folder, "init", "docs", shows="wrote docs")
+    exit_unless(
+        (folder / "docs" / "reference" / "settings.md").is_file(), "minrl init docs does not write the settings"
+    )
     cells = json.loads((folder / "notebooks" / "02_filtering.ipynb").read_text(encoding="utf-8"))["cells"]
     first_cell = next("".join(cell["source"]) for cell in cells if cell["cell_type"] == "code")
     opening, _, answer = first_cell.rpartition("\n")
     script = f"{opening}\nprint(ascii({answer}))"
-    output = run([PYTHON, "-c", script], cwd=folder / "notebooks", env=environment(folder, {}))
-    expect("dropping all-wrong groups raises" in output, f"the notebook does not answer its question:\n{output}")
+    output = run_command([PYTHON, "-c", script], cwd=folder / "notebooks", env=build_isolated_env(folder, {}))
+    exit_unless("dropping all-wrong groups raises" in output, f"the notebook does not answer its question:\n{output}")
 
 
 def check_scripts(folder: Path, python: Path, **variables: str) -> None:
     """A user's modules do not hide those of minrl, and imports of earlier releases give the same objects."""
     folder.mkdir()
-    run([python, "-c", EARLIER], cwd=folder, env=environment(folder, variables))
+    run_command([python, "-c", FORMER_IMPORTS_SCRIPT], cwd=folder, env=build_isolated_env(folder, variables))
     (folder / "trainer.py").write_text("MINE = True")
     (folder / "analysis.py").write_text(SCRIPT)
-    output = run([python, "analysis.py"], cwd=folder, env=environment(folder, variables))
-    expect("+0.018" in output, f"analysis.py does not show the difference:\n{output}")
+    output = run_command([python, "analysis.py"], cwd=folder, env=build_isolated_env(folder, variables))
+    exit_unless("+0.018" in output, f"analysis.py does not show the difference:\n{output}")
 
 
-def check_small(scratch: Path, full_wheel: Path, runs: Path) -> None:
+def check_skinny_package(scratch: Path, full_wheel: Path, runs: Path) -> None:
     """Checks that minrl-skinny has the same files, takes a quarter of the space, and needs no Linux-only API."""
-    run([*UV, "build", "--quiet", "--wheel", "--out-dir", scratch / "skinny", ROOT / "skinny"])
+    run_command([*UV, "build", "--quiet", "--wheel", "--out-dir", scratch / "skinny", ROOT / "skinny"])
     [wheel] = (scratch / "skinny").glob("*.whl")
-    expect(checksums(wheel) == checksums(full_wheel), "minrl-skinny has other files than minrl")
+    exit_unless(
+        read_wheel_checksums(wheel) == read_wheel_checksums(full_wheel), "minrl-skinny has other files than minrl"
+    )
     python = scratch / "small" / "bin" / "python"
-    run([*UV, "venv", "--quiet", "--python", sys.executable, python.parents[1]])
-    run([*UV, "pip", "install", "--quiet", "--python", python, *CONSTRAINTS, wheel])
-    small, full = megabytes(python.parents[1]), megabytes(Path(sys.prefix))
+    run_command([*UV, "venv", "--quiet", "--python", sys.executable, python.parents[1]])
+    run_command([*UV, "pip", "install", "--quiet", "--python", python, *CONSTRAINTS, wheel])
+    small, full = measure_venv_mb(python.parents[1]), measure_venv_mb(Path(sys.prefix))
     print(f"minrl-skinny takes {small:.0f} MB as uv installs it, and minrl {full:.0f} MB as make does, with bytecode.")
-    expect(small < full / 4, "the small installation takes more than a quarter of the full one")
+    exit_unless(small < full / 4, "the small installation takes more than a quarter of the full one")
 
     folder, site_dir = scratch / "laptop", scratch / "hiding"
     site_dir.mkdir()
@@ -208,8 +218,8 @@ def check_small(scratch: Path, full_wheel: Path, runs: Path) -> None:
     variables = {**ASCII, "PYTHONPATH": str(site_dir)}
     shutil.copytree(runs, folder / "runs")
     (folder / "scores.csv").write_text(SCORES, encoding="utf-8")
-    run_skinny = partial(minrl, folder, python=python, **variables)
-    two_at_a_time(
+    run_skinny = partial(run_minrl, folder, python=python, **variables)
+    run_two_at_a_time(
         lambda: check_scripts(scratch / "small_scripts", python, **variables),
         lambda: run_skinny("report", "word_problems.zip", shows=".html"),
         lambda: run_skinny("compare", "scores.csv", "--against", "grpo", shows="größer"),
@@ -231,36 +241,41 @@ def check_small(scratch: Path, full_wheel: Path, runs: Path) -> None:
         run_skinny(*arguments, shows="[full]", code=2)
     run_skinny("init", "paper", shows="[full]", code=2)
     advice = run_skinny("sweep", "quickstart", shows="[full]", code=2).partition(": uv ")[2]
-    expect(sorted(folder.rglob("*")) == before, "a command that needs the full installation has written a file")
-    added = run([*UV, *shlex.split(advice), "--dry-run", *CONSTRAINTS])
-    expect(all(f"+ {name}==" in added for name in ("torch", "ray", "mlflow")), f"uv {advice} would add:\n{added}")
+    exit_unless(sorted(folder.rglob("*")) == before, "a command that needs the full installation has written a file")
+    added = run_command([*UV, *shlex.split(advice), "--dry-run", *CONSTRAINTS])
+    exit_unless(all(f"+ {name}==" in added for name in ("torch", "ray", "mlflow")), f"uv {advice} would add:\n{added}")
 
     source = f"minrl-skinny @ git+{ROOT.as_uri()}#subdirectory=skinny"
     uvx = [*UV, "tool", "run", "--quiet", "--python", sys.executable, *CONSTRAINTS, "--from", source, "minrl"]
-    advice = run([*uvx, "sweep"], code=2, cwd=folder)
-    expect("uvx --from 'minrl-skinny[full] @ git+" in advice and "#subdirectory=skinny" in advice, advice)
+    advice = run_command([*uvx, "sweep"], code=2, cwd=folder)
+    exit_unless("uvx --from 'minrl-skinny[full] @ git+" in advice and "#subdirectory=skinny" in advice, advice)
 
 
 def check_dashboard(command: list[str | Path], folder: Path, variables: dict[str, str]) -> None:
     """The server answers at the address that it prints."""
-    options = {"cwd": folder, "env": environment(folder, variables), "encoding": "utf-8", "start_new_session": True}
+    options = {
+        "cwd": folder,
+        "env": build_isolated_env(folder, variables),
+        "encoding": "utf-8",
+        "start_new_session": True,
+    }
     with subprocess.Popen(command, stdout=subprocess.PIPE, stderr=subprocess.STDOUT, **options) as server:
         try:
             address = next((match[0] for line in server.stdout if (match := re.search(r"http://\S+", line))), "")
-            expect(bool(address), "minrl dashboard prints no address")
+            exit_unless(bool(address), "minrl dashboard prints no address")
             direct, page = urllib.request.build_opener(urllib.request.ProxyHandler({})), b""
             for _ in range(300):
                 with suppress(OSError):
                     page = direct.open(address, timeout=30).read()
                     break
                 time.sleep(0.1)
-            expect(b"<html" in page, f"minrl dashboard does not answer at {address}")
+            exit_unless(b"<html" in page, f"minrl dashboard does not answer at {address}")
         finally:
             with suppress(ProcessLookupError):
                 os.killpg(server.pid, signal.SIGTERM)
 
 
-def checksums(wheel: Path) -> dict[str, int]:
+def read_wheel_checksums(wheel: Path) -> dict[str, int]:
     return {
         member.filename: member.CRC
         for member in zipfile.ZipFile(wheel).infolist()
@@ -268,26 +283,26 @@ def checksums(wheel: Path) -> dict[str, int]:
     }
 
 
-def megabytes(folder: Path) -> float:
+def measure_venv_mb(folder: Path) -> float:
     return sum(file.stat().st_size for file in (folder / "lib").rglob("*") if file.is_file()) / 1e6
 
 
 def check_git_url(folder: Path) -> None:
     """``pip install git+URL`` gives a command that trains, and its trials name the commit."""
-    run([*INSTALL, "--no-deps", f"minrl @ git+{ROOT.as_uri()}"])
-    minrl(folder, "train", "algorithm=raft", *SECONDS_LONG, shows="policy")
+    run_command([*INSTALL, "--no-deps", f"minrl @ git+{ROOT.as_uri()}"])
+    run_minrl(folder, "train", "algorithm=raft", *FAST_OVERRIDES, shows="policy")
     [trial] = folder.glob("runs/single/raft*")
-    commit = run(["git", "-C", ROOT, "rev-parse", "HEAD"]).strip()
+    commit = run_command(["git", "-C", ROOT, "rev-parse", "HEAD"]).strip()
     recorded = json.loads((trial / "environment.json").read_text())["git_commit"]
-    expect(recorded == commit, f"the trial names the commit {recorded} instead of {commit}")
+    exit_unless(recorded == commit, f"the trial names the commit {recorded} instead of {commit}")
     check_scripts(folder.with_name("git_scripts"), PYTHON)
 
 
-def resolutions() -> dict[str, subprocess.Popen[str]]:
+def start_dependency_resolvers() -> dict[str, subprocess.Popen[str]]:
     """Starts processes that resolve all dependencies for each supported Python version. Installs nothing."""
     command = [*UV, "pip", "compile", "--quiet", "--python-platform", "x86_64-manylinux_2_31", "--only-binary", ":all:"]
     command += [part for name in SOURCES_ONLY for part in ("--no-binary", name)]
-    extras = [part for name in TOGETHER for part in ("--extra", name)]
+    extras = [part for name in COMPATIBLE_EXTRAS for part in ("--extra", name)]
     options_by_label = {"all extras but gpu": [*CONSTRAINTS, *extras], "the extra gpu": ["--extra", "gpu"]}
     return {
         f"{label}, Python {python}": subprocess.Popen(
@@ -301,18 +316,20 @@ def resolutions() -> dict[str, subprocess.Popen[str]]:
     }
 
 
-def minrl(
+def run_minrl(
     folder: Path, *arguments: str, shows: str = "", code: int = 0, python: Path = PYTHON, **variables: str
 ) -> str:
     """Runs the command that is installed for `python` in `folder`, and returns its output."""
     start = time.monotonic()
-    output = run([python.with_name("minrl"), *arguments], code, cwd=folder, env=environment(folder, variables))
+    output = run_command(
+        [python.with_name("minrl"), *arguments], code, cwd=folder, env=build_isolated_env(folder, variables)
+    )
     print(f"{time.monotonic() - start:5.1f} s  minrl {' '.join(arguments[:3])}", flush=True)
-    expect(shows in output, f"minrl {' '.join(arguments)} does not show {shows!r}:\n{output}")
+    exit_unless(shows in output, f"minrl {' '.join(arguments)} does not show {shows!r}:\n{output}")
     return output
 
 
-def environment(folder: Path, variables: dict[str, str]) -> dict[str, str]:
+def build_isolated_env(folder: Path, variables: dict[str, str]) -> dict[str, str]:
     """Environment variables that hide the checkout and the user's home folder."""
     inherited = {
         name: value for name, value in os.environ.items() if not name.startswith(("MINRL_", "MLFLOW_", "PYTHONPATH"))
@@ -323,39 +340,41 @@ def environment(folder: Path, variables: dict[str, str]) -> dict[str, str]:
     return {**inherited, "HOME": str(home), "NO_COLOR": "1", "COLUMNS": "200", **variables}
 
 
-def two_at_a_time(*calls: Callable[[], object]) -> None:
+def run_two_at_a_time(*calls: Callable[[], object]) -> None:
     with ThreadPoolExecutor(2) as pool:
         for future in [pool.submit(call) for call in calls]:
             future.result()
 
 
-def run(command: list[str | Path], code: int = 0, **options: object) -> str:
+def run_command(command: list[str | Path], code: int = 0, **options: object) -> str:
     words = list(map(str, command))
     process = subprocess.run(words, stdout=subprocess.PIPE, stderr=subprocess.STDOUT, encoding="utf-8", **options)
-    expect(process.returncode == code, f"{' '.join(words)} ends with {process.returncode}:\n{process.stdout}")
+    exit_unless(process.returncode == code, f"{' '.join(words)} ends with {process.returncode}:\n{process.stdout}")
     return process.stdout
 
 
-def expect(condition: bool, message: str) -> None:
+def exit_unless(condition: bool, message: str) -> None:
     if not condition:
         sys.exit(f"error: {message}")
 
 
 def main() -> None:
     with tempfile.TemporaryDirectory(prefix="minrl-package-") as scratch:
-        resolving = resolutions()
-        wheel = build(Path(scratch))
-        check_contents(wheel)
-        run([*INSTALL, "--compile-bytecode", *CONSTRAINTS, wheel])  # which looks at every file of the environment
+        resolving = start_dependency_resolvers()
+        wheel = build_wheel(Path(scratch))
+        check_wheel_contents(wheel)
+        run_command(
+            [*INSTALL, "--compile-bytecode", *CONSTRAINTS, wheel]
+        )  # which looks at every file of the environment
         empty = Path(scratch, "empty")
         empty.mkdir()
         check_commands(empty)
         check_scripts(Path(scratch, "scripts"), PYTHON)
-        check_small(Path(scratch), wheel, empty / "runs")
+        check_skinny_package(Path(scratch), wheel, empty / "runs")
         check_git_url(empty)
         for label, process in resolving.items():
             _, stderr = process.communicate()
-            expect(process.returncode == 0, f"no versions go together for {label}:\n{stderr}")
+            exit_unless(process.returncode == 0, f"no versions go together for {label}:\n{stderr}")
     print("The package works.")
 
 

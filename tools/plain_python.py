@@ -18,10 +18,10 @@ _TRUTH_NAME = re.compile(r"_?(is|are|has|have|was|with|needs|may|can|does|uses)(
 _TRUTH_CALLS = {"all", "any", "bool", "isinstance", "startswith", "endswith", "exists"}
 
 
-def findings(tree: ast.AST) -> Iterator[tuple[int, str]]:
+def find_tricks(tree: ast.AST) -> Iterator[tuple[int, str]]:
     """The line and the advice for each trick."""
     for node in ast.walk(tree):
-        if _is_product_with_truth(node):
+        if _is_sequence_times_bool(node):
             yield node.lineno, "a product with a truth value: write an if statement"
         if isinstance(node, ast.IfExp) and any(isinstance(part, ast.IfExp) for part in (node.body, node.orelse)):
             yield node.lineno, "a nested conditional expression: write if statements"
@@ -41,10 +41,12 @@ def _is_one_starred_item(node: ast.AST) -> bool:
     return isinstance(node.elts[0], ast.Starred) and isinstance(node.elts[0].ctx, ast.Load)
 
 
-def _is_product_with_truth(node: ast.AST) -> bool:
+def _is_sequence_times_bool(node: ast.AST) -> bool:
     if not isinstance(node, ast.BinOp) or not isinstance(node.op, ast.Mult):
         return False
-    return (_is_sequence(node.left) and _is_truth(node.right)) or (_is_truth(node.left) and _is_sequence(node.right))
+    return (_is_sequence(node.left) and _looks_boolean(node.right)) or (
+        _looks_boolean(node.left) and _is_sequence(node.right)
+    )
 
 
 def _is_sequence(node: ast.expr) -> bool:
@@ -53,18 +55,18 @@ def _is_sequence(node: ast.expr) -> bool:
     return isinstance(node, ast.JoinedStr | ast.List | ast.Tuple | ast.ListComp)
 
 
-def _is_truth(node: ast.expr) -> bool:
+def _looks_boolean(node: ast.expr) -> bool:
     """Whether the expression's syntax or name suggests a bool."""
     if isinstance(node, ast.Compare | ast.BoolOp):
         return True
     if isinstance(node, ast.UnaryOp):
         return isinstance(node.op, ast.Not)
     if isinstance(node, ast.Call):
-        return _name(node.func) in _TRUTH_CALLS or _is_truth(node.func)
-    return _TRUTH_NAME.fullmatch(_name(node)) is not None
+        return _get_identifier(node.func) in _TRUTH_CALLS or _looks_boolean(node.func)
+    return _TRUTH_NAME.fullmatch(_get_identifier(node)) is not None
 
 
-def _name(node: ast.expr) -> str:
+def _get_identifier(node: ast.expr) -> str:
     if isinstance(node, ast.Attribute):
         return node.attr
     return node.id if isinstance(node, ast.Name) else ""
@@ -83,7 +85,7 @@ def main() -> None:
         f"{file.relative_to(ROOT)}:{line}: {advice}"
         for file in files
         if file.parent != FROZEN
-        for line, advice in sorted(set(findings(ast.parse(file.read_text()))))
+        for line, advice in sorted(set(find_tricks(ast.parse(file.read_text()))))
     ]
     sys.exit("\n".join(lines) or None)
 

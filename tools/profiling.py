@@ -21,7 +21,7 @@ import pytest
 
 from tests.command import Command
 
-SHOWN = 25  # rows of each table
+MAX_ROWS = 25  # rows of each table
 PACKAGES = (
     "torch",
     "transformers",
@@ -33,23 +33,25 @@ PACKAGES = (
     "minrl.cli.sweep",
 )
 
-Times = dict[str, list[float]]  # name: seconds, once for each time it happened
+SecondsByName = dict[str, list[float]]  # name: seconds, once for each time it happened
 
 
-class Profile:
+class ProfilingPlugin:
     """Collects the timings of one pytest process. The main process also receives those of its workers."""
 
     def __init__(self) -> None:
-        self.measured: dict[str, Times] = {part: defaultdict(list) for part in ("tests", "fixtures", "processes")}
+        self.measured: dict[str, SecondsByName] = {
+            part: defaultdict(list) for part in ("tests", "fixtures", "processes")
+        }
 
     @pytest.hookimpl(wrapper=True)
     def pytest_runtest_protocol(self, item: pytest.Item) -> Generator[None, Any, Any]:
-        with Timed(self.measured["tests"], item.nodeid):
+        with BlockTimer(self.measured["tests"], item.nodeid):
             return (yield)
 
     @pytest.hookimpl(wrapper=True)
     def pytest_fixture_setup(self, fixturedef: pytest.FixtureDef[Any]) -> Generator[None, Any, Any]:
-        with Timed(self.measured["fixtures"], f"{fixturedef.baseid}::{fixturedef.argname}"):
+        with BlockTimer(self.measured["fixtures"], f"{fixturedef.baseid}::{fixturedef.argname}"):
             return (yield)
 
     def pytest_sessionstart(self) -> None:
@@ -62,7 +64,7 @@ class Profile:
         times = self.measured["processes"]
 
         def timed_init(process: Any, command: Any, *rest: Any, **options: Any) -> None:
-            process.profile = (_named(command), perf_counter())
+            process.profile = (_abbreviate_command(command), perf_counter())
             start(process, command, *rest, **options)
 
         def timed_wait(process: Any, *rest: Any, **options: Any) -> int:
@@ -84,22 +86,22 @@ class Profile:
                 self.measured[part][name] += seconds
 
     def pytest_terminal_summary(self, terminalreporter: Any, config: pytest.Config) -> None:
-        self.measured["imports"] = {name: [_import_seconds(name)] for name in PACKAGES}
-        files: Times = defaultdict(list)
+        self.measured["imports"] = {name: [_time_import(name)] for name in PACKAGES}
+        files: SecondsByName = defaultdict(list)
         for name, seconds in self.measured["tests"].items():
             files[name.partition("::")[0]] += seconds
         for part, times in {"files": files, **self.measured}.items():
             total = sum(map(sum, times.values()))
             terminalreporter.section(f"{part}: {total:.0f} s", sep="-")
-            for name, seconds in sorted(times.items(), key=lambda row: -sum(row[1]))[:SHOWN]:
+            for name, seconds in sorted(times.items(), key=lambda row: -sum(row[1]))[:MAX_ROWS]:
                 terminalreporter.write_line(f"{sum(seconds):8.2f} s {len(seconds):5} x  {name}")
         file = Path(config.rootpath, ".pytest_cache", "profile.json")
         file.parent.mkdir(exist_ok=True)
         file.write_text(json.dumps(self.measured, indent=1))
 
 
-class Timed:
-    def __init__(self, times: Times, name: str) -> None:
+class BlockTimer:
+    def __init__(self, times: SecondsByName, name: str) -> None:
         self.times, self.name = times, name
 
     def __enter__(self) -> None:
@@ -109,12 +111,12 @@ class Timed:
         self.times[self.name].append(perf_counter() - self.began)
 
 
-def _named(command: Any) -> str:
+def _abbreviate_command(command: Any) -> str:
     words = [command] if isinstance(command, (str, bytes, os.PathLike)) else list(command)
     return " ".join([os.path.basename(os.fsdecode(words[0])), *map(str, words[1:4])])[:90]
 
 
-def _import_seconds(package: str) -> float:
+def _time_import(package: str) -> float:
     """The seconds that a new interpreter needs to import the package, with a warm file cache."""
     began = perf_counter()
     subprocess.run([sys.executable, "-c", f"import {package}"], check=True, capture_output=True)
@@ -122,4 +124,4 @@ def _import_seconds(package: str) -> float:
 
 
 def pytest_configure(config: pytest.Config) -> None:
-    config.pluginmanager.register(Profile(), "minrl-profile")
+    config.pluginmanager.register(ProfilingPlugin(), "minrl-profile")

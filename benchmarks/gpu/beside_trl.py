@@ -14,65 +14,86 @@ from pathlib import Path
 from statistics import median
 from typing import Any
 
-from benchmarks.gpu.card import Kept, arguments
-from benchmarks.gpu.rig import SMOLLM2, TINY, random_model
-from benchmarks.parts import LEFT_OUT
-from benchmarks.results import PEAK, WALL, Writer, ratios, read, summary, values
+from benchmarks.gpu.card import JsonResultWriter, parse_part_arguments
+from benchmarks.gpu.rig import SMOLLM2, TINY, build_random_model
+from benchmarks.parts import SKIPPED_PREFIX
+from benchmarks.results import (
+    PEAK_MEMORY,
+    WALL_TIME,
+    CsvResultWriter,
+    median_and_range,
+    ratios_per_round,
+    read_measurements,
+    select_values_by_round,
+)
 from minrl.trainer.models.build import build_character_tokenizer
 
 PHASES = ("sampling", "scoring", "updating")
-NEEDS = ("hydra", "omegaconf")  # for minrl's trainer
-SHARE = 0.5  # share of the part's time for rounds; models and imports need the rest
+REQUIRED_PACKAGES = ("hydra", "omegaconf")  # for minrl's trainer
+ROUNDS_TIME_SHARE = 0.5  # share of the part's time for rounds; models and imports need the rest
 
 
 def main() -> None:
-    args = arguments(__doc__)
-    results = Kept(args.json)
+    args = parse_part_arguments(__doc__)
+    results = JsonResultWriter(args.json)
     trl_interpreter = os.environ.get("MINRL_TRL_PYTHON") or (
         sys.executable if importlib.util.find_spec("trl") else None
     )
-    missing = [name for name in NEEDS if importlib.util.find_spec(name) is None] + ([] if trl_interpreter else ["trl"])
+    missing = [name for name in REQUIRED_PACKAGES if importlib.util.find_spec(name) is None] + (
+        [] if trl_interpreter else ["trl"]
+    )
     if trl_interpreter is None or missing:
-        print(f"{LEFT_OUT}not installed: {', '.join(missing)}")
+        print(f"{SKIPPED_PREFIX}not installed: {', '.join(missing)}")
         return
     # Imported here, because this needs the packages that were just checked.
-    from benchmarks.against_trl import PART, TRL, Case, measure
-    from benchmarks.peer.work import Work
+    from benchmarks.against_trl import PART, TRL, SpeedCase, measure_case
+    from benchmarks.peer.work import StepWorkload
 
     with tempfile.TemporaryDirectory() as scratch:
         folder = Path(scratch)
-        random_model(TINY if args.tiny else SMOLLM2).save_pretrained(folder / "model")
+        build_random_model(TINY if args.tiny else SMOLLM2).save_pretrained(folder / "model")
         build_character_tokenizer().save_pretrained(folder / "model")
         prompts, length = (2, 4) if args.tiny else (32, 128)
         dtype = "bfloat16" if args.device == "cuda" else "float32"
         sizes: dict[str, Any] = {"prompts": prompts, "n": 4, "length": length, "updates": 2}
-        work = Work(
+        work = StepWorkload(
             str(folder / "model"), "benchmarks.peer.work:Coin", **sizes, lr=1e-6, dtype=dtype, device=args.device
         )
         csv = folder / "rounds.csv"
         try:
-            seconds = 1.0 if args.tiny else SHARE * args.seconds
-            measure(Case("smollm2", work, fixed=True), Path(trl_interpreter), seconds, folder, Writer(csv, PART))
+            seconds = 1.0 if args.tiny else ROUNDS_TIME_SHARE * args.seconds
+            measure_case(
+                SpeedCase("smollm2", work, fixed=True),
+                Path(trl_interpreter),
+                seconds,
+                folder,
+                CsvResultWriter(csv, PART),
+            )
         finally:
-            rows = read(csv)
+            rows = read_measurements(csv)
             ours, theirs = (
-                {quantity: values(rows, PART, "smollm2", side, quantity) for quantity in (WALL, PEAK, *PHASES)}
+                {
+                    quantity: select_values_by_round(rows, PART, "smollm2", side, quantity)
+                    for quantity in (WALL_TIME, PEAK_MEMORY, *PHASES)
+                }
                 for side in ("grpo", TRL)
             )
-            if ours[WALL] and theirs[WALL]:
-                keep(results, ours, theirs)
+            if ours[WALL_TIME] and theirs[WALL_TIME]:
+                write_comparison(results, ours, theirs)
 
 
-def keep(results: Kept, ours: dict[str, dict[int, float]], theirs: dict[str, dict[int, float]]) -> None:
+def write_comparison(
+    results: JsonResultWriter, ours: dict[str, dict[int, float]], theirs: dict[str, dict[int, float]]
+) -> None:
     """Stores the results. Both arguments contain the values by quantity and round."""
-    for quantity in (WALL, *PHASES):
-        name = "a step" if quantity == WALL else quantity
+    for quantity in (WALL_TIME, *PHASES):
+        name = "a step" if quantity == WALL_TIME else quantity
         results.add(f"{name}, ours", median(ours[quantity].values()), "s")
         results.add(f"{name}, TRL's", median(theirs[quantity].values()), "s")
-    ratio = summary(ratios(theirs[WALL], ours[WALL]))
+    ratio = median_and_range(ratios_per_round(theirs[WALL_TIME], ours[WALL_TIME]))
     results.add("TRL / ours", ratio.middle, f"{ratio.low:.2f} to {ratio.high:.2f}, {ratio.count} rounds")
-    results.add("peak memory, ours", max(ours[PEAK].values()) / 1024, "GiB")
-    results.add("peak memory, TRL's", max(theirs[PEAK].values()) / 1024, "GiB")
+    results.add("peak memory, ours", max(ours[PEAK_MEMORY].values()) / 1024, "GiB")
+    results.add("peak memory, TRL's", max(theirs[PEAK_MEMORY].values()) / 1024, "GiB")
 
 
 if __name__ == "__main__":

@@ -17,7 +17,7 @@ from minrl.trainer.config.accelerators import ACCELERATORS
 T = TypeVar("T")
 
 
-class Kept:
+class JsonResultWriter:
     """A part's results as (quantity, value, unit), where the value is a number or text.
 
     The file is complete after each call.
@@ -33,7 +33,7 @@ class Kept:
         print(f"{quantity}: {value if isinstance(value, str) else f'{value:.4g}'} {unit}".rstrip(), flush=True)
 
 
-def arguments(description: str | None) -> argparse.Namespace:
+def parse_part_arguments(description: str | None) -> argparse.Namespace:
     """The arguments of every part: device, json, seconds and tiny."""
     parser = argparse.ArgumentParser(description=description)
     parser.add_argument("--device", choices=["cuda", "cpu"], default="cuda")
@@ -48,7 +48,7 @@ def synchronize(device: str) -> None:
         torch.cuda.synchronize()
 
 
-def seconds_of(work: Callable[[], T], device: str) -> tuple[float, T]:
+def time_call(work: Callable[[], T], device: str) -> tuple[float, T]:
     """The wall time until the device has finished, and the result of `work`."""
     synchronize(device)
     start = time.perf_counter()
@@ -57,15 +57,15 @@ def seconds_of(work: Callable[[], T], device: str) -> tuple[float, T]:
     return time.perf_counter() - start, result
 
 
-def product_flops(device: str, side: int = 8192) -> float:
+def measure_matmul_flops(device: str, side: int = 8192) -> float:
     """The operations per second of a large matrix product: bfloat16 on a GPU, float32 on a CPU. Median of five."""
     dtype, side = (torch.bfloat16, side) if device == "cuda" else (torch.float32, 512)
     a, b = (torch.randn(side, side, device=device, dtype=dtype) for _ in range(2))
-    seconds = [seconds_of(lambda: a @ b, device)[0] for _ in range(7)]
+    seconds = [time_call(lambda: a @ b, device)[0] for _ in range(7)]
     return 2 * side**3 / median(seconds[2:])
 
 
-def published_flops(device: str) -> float | None:
+def find_published_flops(device: str) -> float | None:
     """The manufacturer's dense bfloat16 performance of this GPU. None for a CPU, and for GPUs not in `ACCELERATORS`."""
     if device != "cuda":
         return None
@@ -75,11 +75,11 @@ def published_flops(device: str) -> float | None:
     return ACCELERATORS[max(matches, key=len)].tflops * 1e12 if matches else None
 
 
-def reset_peak(device: str) -> None:
+def reset_peak_memory(device: str) -> None:
     if device == "cuda":
         torch.cuda.reset_peak_memory_stats()
 
 
-def peak_gib(device: str) -> float | None:
-    """The peak memory of tensors on the GPU since `reset_peak`; None on a CPU, where it cannot be separated."""
+def peak_memory_gib(device: str) -> float | None:
+    """The peak memory of tensors on the GPU since `reset_peak_memory`; None on a CPU, where it cannot be separated."""
     return torch.cuda.max_memory_allocated() / 2**30 if device == "cuda" else None

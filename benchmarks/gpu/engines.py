@@ -7,23 +7,23 @@ import subprocess
 import tempfile
 from pathlib import Path
 
-from benchmarks.gpu.card import Kept, arguments
-from benchmarks.gpu.sharing import NEEDS, run_sweep, sweep
-from benchmarks.parts import LEFT_OUT
+from benchmarks.gpu.card import JsonResultWriter, parse_part_arguments
+from benchmarks.gpu.sharing import REQUIRED_PACKAGES, format_sweep_file, run_sweep
+from benchmarks.parts import SKIPPED_PREFIX
 
 ENGINES = {"vllm": "rollout=vllm", "deepspeed": "engine=deepspeed"}
 
 
 def main() -> None:
-    args = arguments(__doc__)
-    results = Kept(args.json)
-    missing = [name for name in NEEDS if importlib.util.find_spec(name) is None]
+    args = parse_part_arguments(__doc__)
+    results = JsonResultWriter(args.json)
+    missing = [name for name in REQUIRED_PACKAGES if importlib.util.find_spec(name) is None]
     installed = [name for name in ENGINES if importlib.util.find_spec(name) is not None]
     if missing or not installed:
-        print(f"{LEFT_OUT}not installed: {', '.join(missing or ENGINES)}")
+        print(f"{SKIPPED_PREFIX}not installed: {', '.join(missing or ENGINES)}")
         return
     for name in installed:
-        spec = sweep(name, ("grpo",), 1, args.device, 2, args.tiny).replace("rollout=native", ENGINES[name])
+        spec = format_sweep_file(name, ("grpo",), 1, args.device, 2, args.tiny).replace("rollout=native", ENGINES[name])
         with tempfile.TemporaryDirectory() as scratch:
             try:
                 seconds, steps = run_sweep(name, spec, Path(scratch))

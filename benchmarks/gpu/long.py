@@ -21,17 +21,32 @@ from torch import Tensor
 from torch.nn.functional import scaled_dot_product_attention
 from transformers import AttentionInterface
 
-from benchmarks.gpu.card import Kept, arguments, peak_gib, product_flops, published_flops, reset_peak, seconds_of
-from benchmarks.gpu.rig import QWEN_1_5B, TINY, Rig, build, flops_of_update, written
+from benchmarks.gpu.card import (
+    JsonResultWriter,
+    find_published_flops,
+    measure_matmul_flops,
+    parse_part_arguments,
+    peak_memory_gib,
+    reset_peak_memory,
+    time_call,
+)
+from benchmarks.gpu.rig import (
+    QWEN_1_5B,
+    TINY,
+    BenchmarkTrainer,
+    build_benchmark_trainer,
+    count_update_flops,
+    make_random_groups,
+)
 from minrl.trainer.models.tree_attention import TREE_ATTENTION
 from minrl.trainer.rollout import Group
 
 VARLEN, PADDED = "varlen", "sdpa"
-SIDES = {VARLEN: "packed, varlen", TREE_ATTENTION: "shared, in rows", PADDED: "padded"}
-RESPONSES, LONGEST, PROMPT, ROUNDS = 16, 2048, 128, 2
+ATTENTION_LABELS = {VARLEN: "packed, varlen", TREE_ATTENTION: "shared, in rows", PADDED: "padded"}
+RESPONSES, MAX_LENGTH, PROMPT_LENGTH, ROUNDS = 16, 2048, 128, 2
 
 
-def attend(
+def varlen_attention_forward(
     module: torch.nn.Module,
     query: Tensor,
     key: Tensor,
@@ -70,42 +85,47 @@ def attend(
     return output[None].to(query.dtype), None
 
 
-AttentionInterface.register(VARLEN, attend)
+AttentionInterface.register(VARLEN, varlen_attention_forward)
 
 
-def lengths(count: int, max_length: int) -> list[int]:
+def draw_response_lengths(count: int, max_length: int) -> list[int]:
     """Response lengths as in competition mathematics: log-normal around 600 of 3,072 tokens, scaled to `max_length`."""
     rng = random.Random(0)
     return [max(1, min(max_length, int(rng.lognormvariate(6.4, 0.7) * max_length / 2048))) for _ in range(count)]
 
 
-def timed(rig: Rig, groups: list[Group], device: str, rounds: int) -> tuple[float, float | None]:
+def measure_update(rig: BenchmarkTrainer, groups: list[Group], device: str, rounds: int) -> tuple[float, float | None]:
     """The time of an update in seconds and the peak memory in GiB, after a warm-up."""
     scores = rig.score(groups)
     rig.update(groups, scores)
-    reset_peak(device)
-    seconds = [seconds_of(lambda: rig.update(groups, scores), device)[0] for _ in range(rounds)]
-    return median(seconds), peak_gib(device)
+    reset_peak_memory(device)
+    seconds = [time_call(lambda: rig.update(groups, scores), device)[0] for _ in range(rounds)]
+    return median(seconds), peak_memory_gib(device)
 
 
 def main() -> None:
-    args = arguments(__doc__)
-    results = Kept(args.json)
+    args = parse_part_arguments(__doc__)
+    results = JsonResultWriter(args.json)
     device, vocabulary = args.device, 500 if args.tiny else 150_000
-    shape, count, max_length, prompt = (TINY, 4, 12, 3) if args.tiny else (QWEN_1_5B, RESPONSES, LONGEST, PROMPT)
-    rig = build(shape, device, max_length, recompute=True, attention=VARLEN)
-    matmul_flops, published = product_flops(device), published_flops(device)
+    shape, count, max_length, prompt = (
+        (TINY, 4, 12, 3) if args.tiny else (QWEN_1_5B, RESPONSES, MAX_LENGTH, PROMPT_LENGTH)
+    )
+    rig = build_benchmark_trainer(shape, device, max_length, recompute=True, attention=VARLEN)
+    matmul_flops, published = measure_matmul_flops(device), find_published_flops(device)
     results.add("large matrix product", matmul_flops / 1e12, "TFLOP/s")
-    workloads = {"mixed lengths": lengths(count, max_length), f"all of {max_length} tokens": [max_length] * count}
+    workloads = {
+        "mixed lengths": draw_response_lengths(count, max_length),
+        f"all of {max_length} tokens": [max_length] * count,
+    }
     for name, response_lengths in workloads.items():
-        groups, seconds = written(response_lengths, prompt, vocabulary, 4), {}
-        for attention, side in SIDES.items():
+        groups, seconds = make_random_groups(response_lengths, prompt, vocabulary, 4), {}
+        for attention, side in ATTENTION_LABELS.items():
             for model in filter(None, (rig.engine.policy, rig.engine.reference)):
                 model.set_attn_implementation(attention)
-            seconds[attention], peak = timed(rig, groups, device, 1 if args.tiny else ROUNDS)
+            seconds[attention], peak = measure_update(rig, groups, device, 1 if args.tiny else ROUNDS)
             label = f"update, {name}, {side}"
             results.add(label, seconds[attention], "s")
-            achieved_flops = flops_of_update(rig.shape, groups) / seconds[attention]
+            achieved_flops = count_update_flops(rig.shape, groups) / seconds[attention]
             results.add(f"{label}, of the matrix product", achieved_flops / matmul_flops)
             if published is not None:
                 results.add(f"{label}, of the published peak", achieved_flops / published)
@@ -113,7 +133,7 @@ def main() -> None:
                 results.add(f"{label}, peak memory", peak, "GiB")
         results.add(f"{name}: padded / packed", seconds[PADDED] / seconds[VARLEN])
         results.add(f"{name}: shared / packed", seconds[TREE_ATTENTION] / seconds[VARLEN])
-    sampling_s, sampled = seconds_of(lambda: rig.sample(count // 4, 0), device)
+    sampling_s, sampled = time_call(lambda: rig.sample(count // 4, 0), device)
     tokens = sum(len(rollout.response_ids) for group in sampled for rollout in group.rollouts)
     results.add(f"sampling {count} responses of {max_length} tokens", tokens / sampling_s, "tokens/s")
 

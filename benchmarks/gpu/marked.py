@@ -9,15 +9,15 @@ import tempfile
 import xml.etree.ElementTree as ET
 from pathlib import Path
 
-from benchmarks.gpu.card import Kept, arguments
-from benchmarks.parts import LEFT_OUT
+from benchmarks.gpu.card import JsonResultWriter, parse_part_arguments
+from benchmarks.parts import SKIPPED_PREFIX
 from benchmarks.peer.turns import ROOT
 
 MARK = "pytest.mark.gpu"
-TOLD = 5
+MAX_FAILURES_SHOWN = 5
 
 
-def files() -> list[str]:
+def list_gpu_test_files() -> list[str]:
     """The files with GPU tests. Collecting other files would import packages that these tests do not need."""
     excluded_folder = "tests/benchmarks"
     paths = [path for path in (ROOT / "tests").rglob("test_*.py") if MARK in path.read_text()]
@@ -25,14 +25,14 @@ def files() -> list[str]:
 
 
 def main() -> None:
-    args = arguments(__doc__)
+    args = parse_part_arguments(__doc__)
     if importlib.util.find_spec("pytest") is None:
-        print(f"{LEFT_OUT}pytest is not installed")
+        print(f"{SKIPPED_PREFIX}pytest is not installed")
         return
-    results = Kept(args.json)
+    results = JsonResultWriter(args.json)
     with tempfile.TemporaryDirectory() as folder:
         report = Path(folder) / "report.xml"
-        command = [sys.executable, "-m", "pytest", "-q", "-m", "gpu", f"--junitxml={report}", *files()]
+        command = [sys.executable, "-m", "pytest", "-q", "-m", "gpu", f"--junitxml={report}", *list_gpu_test_files()]
         plugins = [] if importlib.util.find_spec("pytest_timeout") else ["-o", "timeout=", "-W", "ignore"]
         subprocess.run([*command, *plugins], cwd=ROOT)
         suite = ET.parse(report).getroot().find("testsuite")
@@ -45,7 +45,9 @@ def main() -> None:
     failure_nodes = [
         (case.get("name", ""), case.find(kind)) for case in suite.iter("testcase") for kind in ("failure", "error")
     ]
-    for name, failure in [(name, failure) for name, failure in failure_nodes if failure is not None][:TOLD]:
+    for name, failure in [(name, failure) for name, failure in failure_nodes if failure is not None][
+        :MAX_FAILURES_SHOWN
+    ]:
         results.add(name, (failure.get("message") or "").splitlines()[0][:200])
 
 

@@ -12,35 +12,35 @@ from statistics import median
 
 import torch
 
-from benchmarks.gpu.card import Kept, arguments, seconds_of
-from benchmarks.gpu.rig import SMOLLM2, TINY, build, fingerprint
+from benchmarks.gpu.card import JsonResultWriter, parse_part_arguments, time_call
+from benchmarks.gpu.rig import SMOLLM2, TINY, build_benchmark_trainer, clone_weights
 
 REPEATS = 3
 
 
-def step(device: str, tiny: bool) -> tuple[float, list[tuple[int, ...]], list[torch.Tensor]]:
+def run_seeded_step(device: str, tiny: bool) -> tuple[float, list[tuple[int, ...]], list[torch.Tensor]]:
     """The time in seconds, the tokens of each response, and the weights after the update."""
     shape, prompts, length = (TINY, 2, 4) if tiny else (SMOLLM2, 16, 64)
-    rig = build(shape, device, length)
+    rig = build_benchmark_trainer(shape, device, length)
 
     def sample_and_update() -> list[tuple[int, ...]]:
         groups = rig.sample(prompts, 0)
         rig.update(groups, rig.score(groups))
         return [rollout.response_ids for group in groups for rollout in group.rollouts]
 
-    seconds, tokens = seconds_of(sample_and_update, device)
-    return seconds, tokens, fingerprint(rig.engine.policy)
+    seconds, tokens = time_call(sample_and_update, device)
+    return seconds, tokens, clone_weights(rig.engine.policy)
 
 
 def main() -> None:
     os.environ.setdefault("CUBLAS_WORKSPACE_CONFIG", ":4096:8")  # must be set before cuBLAS starts
-    args = arguments(__doc__)
-    results = Kept(args.json)
+    args = parse_part_arguments(__doc__)
+    results = JsonResultWriter(args.json)
     seconds = {}
-    step(args.device, args.tiny)  # warm-up
+    run_seeded_step(args.device, args.tiny)  # warm-up
     for name, deterministic in (("as it is", False), ("deterministic algorithms", True)):
         torch.use_deterministic_algorithms(deterministic, warn_only=True)  # as in a trial; the engine itself is strict
-        runs = [step(args.device, args.tiny) for _ in range(REPEATS)]
+        runs = [run_seeded_step(args.device, args.tiny) for _ in range(REPEATS)]
         seconds[name] = median(run[0] for run in runs)
         first = runs[0]
         same_tokens = all(run[1] == first[1] for run in runs[1:])

@@ -21,17 +21,17 @@ import zipfile
 from dataclasses import asdict, dataclass
 from pathlib import Path
 
-from benchmarks.gpu.page import write_page
-from benchmarks.machine import this_machine
-from benchmarks.parts import Outcome, State, run
+from benchmarks.gpu.page import write_gpu_page
+from benchmarks.machine import detect_machine
+from benchmarks.parts import PartOutcome, PartState, run_benchmark_part
 from benchmarks.peer.turns import ROOT
 
-PATIENCE = 10  # factor for CPUs, where imports and Ray take longer than the measurement
-LEAST_S = 15.0  # a part is not started with less time
+CPU_TIME_FACTOR = 10  # factor for CPUs, where imports and Ray take longer than the measurement
+MIN_PART_S = 15.0  # a part is not started with less time
 
 
 @dataclass(frozen=True)
-class Part:
+class GpuBenchmarkPart:
     """A module of this package, and its time limit in seconds."""
 
     module: str
@@ -39,13 +39,13 @@ class Part:
 
 
 PARTS = {
-    "tests": Part("marked", 90),
-    "smollm2": Part("smollm2", 60),
-    "trl": Part("beside_trl", 100),
-    "sweep": Part("sharing", 90),
-    "long": Part("long", 80),
-    "determinism": Part("repeats", 40),
-    "engines": Part("engines", 180),
+    "tests": GpuBenchmarkPart("marked", 90),
+    "smollm2": GpuBenchmarkPart("smollm2", 60),
+    "trl": GpuBenchmarkPart("beside_trl", 100),
+    "sweep": GpuBenchmarkPart("sharing", 90),
+    "long": GpuBenchmarkPart("long", 80),
+    "determinism": GpuBenchmarkPart("repeats", 40),
+    "engines": GpuBenchmarkPart("engines", 180),
 }
 
 
@@ -61,14 +61,14 @@ def main() -> None:
     args = parser.parse_args()
     if unknown := set(args.parts) - PARTS.keys():
         parser.error(f"no such part: {', '.join(sorted(unknown))}")
-    gpu_name = device_name() if args.device == "cuda" else None
+    gpu_name = describe_gpu() if args.device == "cuda" else None
     if args.device == "cuda" and gpu_name is None:
         parser.error("no CUDA device here: --device cpu --tiny shows on a processor that the parts run")
     args.folder.mkdir(parents=True, exist_ok=True)
     args.docs.mkdir(parents=True, exist_ok=True)
     with tempfile.TemporaryDirectory() as packages_dir:
-        unpack(args.wheels, Path(packages_dir))
-        this_machine(gpu_name).write(args.folder / "machine.json")
+        unpack_wheels(args.wheels, Path(packages_dir))
+        detect_machine(gpu_name).write(args.folder / "machine.json")
         run_parts(args, packages_dir)
 
 
@@ -80,20 +80,20 @@ def run_parts(args: argparse.Namespace, packages_dir: str) -> None:
         results_file = args.folder / f"{name}.json"
         remaining_s = deadline - time.monotonic()
         results_file.unlink(missing_ok=True)
-        limit = min(PARTS[name].seconds * (1 if args.device == "cuda" else PATIENCE), remaining_s)
+        limit = min(PARTS[name].seconds * (1 if args.device == "cuda" else CPU_TIME_FACTOR), remaining_s)
         command = [sys.executable, "-m", f"benchmarks.gpu.{PARTS[name].module}", "--device", args.device]
         command += ["--json", str(results_file), "--seconds", f"{limit:.0f}"]
         if args.tiny:
             command.append("--tiny")
-        outcome = Outcome(name, State.left_out, 0.0, "no time was left")
-        if limit >= LEAST_S:
-            outcome = run(name, command, limit, {"PYTHONPATH": path})
+        outcome = PartOutcome(name, PartState.left_out, 0.0, "no time was left")
+        if limit >= MIN_PART_S:
+            outcome = run_benchmark_part(name, command, limit, {"PYTHONPATH": path})
         outcomes[name] = asdict(outcome)
         (args.folder / "outcomes.json").write_text(json.dumps(outcomes, indent=1) + "\n")
-        write_page(args.folder, args.docs / "studies" / "gpu_benchmarks.md", on_card=args.device == "cuda")
+        write_gpu_page(args.folder, args.docs / "studies" / "gpu_benchmarks.md", on_card=args.device == "cuda")
 
 
-def device_name() -> str | None:
+def describe_gpu() -> str | None:
     """The name and memory of the first CUDA device; None if there is none."""
     import torch
 
@@ -103,7 +103,7 @@ def device_name() -> str | None:
     return f"{torch.cuda.get_device_name(0)}, {memory:.0f} GiB"
 
 
-def unpack(wheels: Path | None, folder: Path) -> None:
+def unpack_wheels(wheels: Path | None, folder: Path) -> None:
     """Unpacks wheels, which are archives of files for site-packages. This also works without pip."""
     if wheels is None:
         return

@@ -11,7 +11,7 @@ import torch
 from torch import Tensor
 from transformers import AutoModelForCausalLM, PreTrainedModel
 
-from benchmarks.peer.work import Coin, never_ending
+from benchmarks.peer.work import Coin, suppress_eos_token
 from minrl.trainer.algorithm.advantage import compute_advantages
 from minrl.trainer.algorithm.mini_batches import MiniBatch, split_into_mini_batches
 from minrl.trainer.config import AlgorithmConfig, EngineConfig, ModelConfig, OptimConfig, RolloutConfig
@@ -55,7 +55,7 @@ TINY = ModelConfig(
 
 
 @dataclass
-class Rig:
+class BenchmarkTrainer:
     """An engine on `device` with a sampler. The methods do a step of `trainer.loop`, without its metrics."""
 
     engine: TorchEngine
@@ -73,23 +73,23 @@ class Rig:
 
     def update(self, groups: Sequence[Group], scores: Scores) -> None:
         """One update on all groups."""
-        self.engine.update(whole(groups), scores, GRPO, lr=1e-6)
+        self.engine.update(make_single_mini_batch(groups), scores, GRPO, lr=1e-6)
 
 
-def whole(groups: Sequence[Group]) -> MiniBatch:
+def make_single_mini_batch(groups: Sequence[Group]) -> MiniBatch:
     [mini_batch] = split_into_mini_batches(groups, compute_advantages(groups, GRPO, 0), 1)
     return mini_batch
 
 
-def build(
+def build_benchmark_trainer(
     config: ModelConfig, device: str, length: int, n: int = 4, recompute: bool = False, attention: str | None = None
-) -> Rig:
+) -> BenchmarkTrainer:
     """Builds a trainer whose responses have exactly `length` tokens. The reference model is a copy of the policy.
 
     attention: the name of an attention implementation of transformers; by default that of a trial.
     """
     tokenizer = build_character_tokenizer()
-    policy = random_model(config, device)
+    policy = build_random_model(config, device)
     reference = copy.deepcopy(policy)
     engine_config = EngineConfig(micro_batch_tokens=16_384, logit_chunk_tokens=1024, gradient_checkpointing=recompute)
     torch_device = torch.device(device)
@@ -101,7 +101,7 @@ def build(
     if recompute:
         enable_gradient_checkpointing(policy)
     rollout = RolloutConfig(n=n, max_response_length=length)
-    return Rig(
+    return BenchmarkTrainer(
         TorchEngine(policy, reference, engine_config, OptimConfig(), length, torch_device),
         NativeSampler(policy, tokenizer, rollout, get_compute_dtype(engine_config, torch_device)),
         Coin(),
@@ -110,7 +110,7 @@ def build(
     )
 
 
-def random_model(config: ModelConfig, device: str = "cpu") -> PreTrainedModel:
+def build_random_model(config: ModelConfig, device: str = "cpu") -> PreTrainedModel:
     """A model with random weights that never ends a response early.
 
     Its vocabulary has `config.vocab_size` entries, including those of the character tokenizer. It is created on the
@@ -123,10 +123,10 @@ def random_model(config: ModelConfig, device: str = "cpu") -> PreTrainedModel:
     with torch.random.fork_rng(), torch.device(device):
         torch.manual_seed(0)
         model = AutoModelForCausalLM.from_config(hf_config, attn_implementation="sdpa", dtype=torch.float32)
-    return never_ending(model)
+    return suppress_eos_token(model)
 
 
-def written(lengths: Sequence[int], prompt: int, vocabulary: int, n: int) -> list[Group]:
+def make_random_groups(lengths: Sequence[int], prompt: int, vocabulary: int, n: int) -> list[Group]:
     """Groups of `n` responses with random tokens, which no model sampled. About half of the responses are correct."""
     rng = random.Random(0)
     groups = []
@@ -144,7 +144,7 @@ def written(lengths: Sequence[int], prompt: int, vocabulary: int, n: int) -> lis
     return groups
 
 
-def flops_of_update(shape: DecoderShape, groups: Sequence[Group]) -> float:
+def count_update_flops(shape: DecoderShape, groups: Sequence[Group]) -> float:
     """The operations that an update needs for its own tokens, with the prompt counted for each response.
 
     Padding, and what gradient checkpointing computes again, are not included.
@@ -157,6 +157,6 @@ def flops_of_update(shape: DecoderShape, groups: Sequence[Group]) -> float:
     return 3 * total
 
 
-def fingerprint(model: PreTrainedModel) -> list[Tensor]:
+def clone_weights(model: PreTrainedModel) -> list[Tensor]:
     """A copy of the current weights, for exact comparison."""
     return [parameter.detach().clone() for parameter in model.parameters()]

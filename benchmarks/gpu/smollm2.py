@@ -11,25 +11,35 @@ from functools import partial
 from statistics import median
 from typing import TypeVar
 
-from benchmarks.gpu.card import Kept, arguments, peak_gib, product_flops, published_flops, reset_peak, seconds_of
-from benchmarks.gpu.rig import SMOLLM2, TINY, Rig, build, flops_of_update
+from benchmarks.gpu.card import (
+    JsonResultWriter,
+    find_published_flops,
+    measure_matmul_flops,
+    parse_part_arguments,
+    peak_memory_gib,
+    reset_peak_memory,
+    time_call,
+)
+from benchmarks.gpu.rig import SMOLLM2, TINY, BenchmarkTrainer, build_benchmark_trainer, count_update_flops
 from minrl.trainer.rollout import Group
 
 T = TypeVar("T")
 PROMPTS, LENGTH, ROUNDS = 32, 128, 5
 
 
-def measure(rig: Rig, prompts: int, device: str, rounds: int, results: Kept) -> tuple[list[Group], dict[str, float]]:
+def measure_phases(
+    rig: BenchmarkTrainer, prompts: int, device: str, rounds: int, results: JsonResultWriter
+) -> tuple[list[Group], dict[str, float]]:
     """The groups of the last round, and the median seconds of each phase after a warm-up. Stores peak memory."""
     seconds_by_phase: dict[str, list[float]] = {"sampling": [], "scoring": [], "update": []}
     peaks: dict[str, float] = {}
     groups: list[Group] = []
 
     def time_phase(phase: str, work: Callable[[], T]) -> T:
-        reset_peak(device)
-        seconds, result = seconds_of(work, device)
+        reset_peak_memory(device)
+        seconds, result = time_call(work, device)
         seconds_by_phase[phase].append(seconds)
-        peaks[phase] = max(peaks.get(phase, 0.0), peak_gib(device) or 0.0)
+        peaks[phase] = max(peaks.get(phase, 0.0), peak_memory_gib(device) or 0.0)
         return result
 
     for number in range(rounds + 1):
@@ -43,19 +53,19 @@ def measure(rig: Rig, prompts: int, device: str, rounds: int, results: Kept) -> 
 
 
 def main() -> None:
-    args = arguments(__doc__)
-    results, device = Kept(args.json), args.device
+    args = parse_part_arguments(__doc__)
+    results, device = JsonResultWriter(args.json), args.device
     shape, prompts, length, rounds = (TINY, 2, 4, 2) if args.tiny else (SMOLLM2, PROMPTS, LENGTH, ROUNDS)
-    rig = build(shape, device, length)
-    groups, phases = measure(rig, prompts, device, rounds, results)
+    rig = build_benchmark_trainer(shape, device, length)
+    groups, phases = measure_phases(rig, prompts, device, rounds, results)
     tokens = sum(len(rollout.response_ids) for group in groups for rollout in group.rollouts)
     for phase, seconds in phases.items():
         results.add(phase, seconds, "s")
     results.add("a step", sum(phases.values()), "s")
     results.add("response tokens a step", tokens)
     results.add("sampling", tokens / phases["sampling"], "tokens/s")
-    achieved_flops = flops_of_update(rig.shape, groups) / phases["update"]
-    matmul_flops, published = product_flops(device), published_flops(device)
+    achieved_flops = count_update_flops(rig.shape, groups) / phases["update"]
+    matmul_flops, published = measure_matmul_flops(device), find_published_flops(device)
     results.add("update", achieved_flops / 1e12, "TFLOP/s")
     results.add("large matrix product", matmul_flops / 1e12, "TFLOP/s")
     results.add("update, of the matrix product", achieved_flops / matmul_flops)

@@ -13,9 +13,9 @@ import sys
 from dataclasses import dataclass
 from pathlib import Path
 
-from benchmarks.peer.ours import configuration
-from benchmarks.peer.turns import ROOT, environment
-from benchmarks.peer.work import Work, read_work
+from benchmarks.peer.ours import compose_workload_config
+from benchmarks.peer.turns import ROOT, build_subprocess_env
+from benchmarks.peer.work import StepWorkload, read_workload
 from minrl.core import keys
 from minrl.trainer.algorithm.advantage import compute_advantages
 from minrl.trainer.algorithm.mini_batches import split_into_mini_batches
@@ -25,7 +25,7 @@ from minrl.trainer.rollout import Group
 from minrl.trainer.trial.build import build_components
 
 UPDATES = 3
-EQUAL = 1e-5
+TOLERANCE = 1e-5
 
 
 @dataclass(frozen=True)
@@ -42,12 +42,12 @@ class Same:
 
     @property
     def holds(self) -> bool:
-        return self.loss <= EQUAL and self.norm <= EQUAL
+        return self.loss <= TOLERANCE and self.norm <= TOLERANCE
 
 
-def same_update(work: Work, trl_interpreter: Path, folder: Path) -> Same:
+def compare_update_with_trl(work: StepWorkload, trl_interpreter: Path, folder: Path) -> Same:
     """Compares updates, using files in `folder`. Raises `RuntimeError` with TRL's last output if TRL fails."""
-    ours, groups = _ours(work)
+    ours, groups = _run_minrl_updates(work)
     responses = folder / "responses.json"
     rollouts = [rollout for group in groups for rollout in group.rollouts]
     responses.write_text(
@@ -67,7 +67,7 @@ def same_update(work: Work, trl_interpreter: Path, folder: Path) -> Same:
         str(work.write(folder / "check.json")),
         str(responses),
     ]
-    process = subprocess.run(command, cwd=ROOT, env=environment(), capture_output=True, text=True, timeout=300)
+    process = subprocess.run(command, cwd=ROOT, env=build_subprocess_env(), capture_output=True, text=True, timeout=300)
     if process.returncode:
         raise RuntimeError(" | ".join(process.stderr.strip().splitlines()[-3:]))
     theirs = json.loads(process.stdout)
@@ -79,9 +79,9 @@ def same_update(work: Work, trl_interpreter: Path, folder: Path) -> Same:
     )
 
 
-def _ours(work: Work) -> tuple[list[tuple[float, float]], list[Group]]:
+def _run_minrl_updates(work: StepWorkload) -> tuple[list[tuple[float, float]], list[Group]]:
     """The loss and gradient norm of each update, and the groups of step 1 that were used."""
-    config = configuration(work, "grpo")
+    config = compose_workload_config(work, "grpo")
     components = build_components(config, Path(work.model), LocalLauncher())
     groups = grade_rollouts(components.task, components.generator.sample(components.order.batch(1), work.n, seed=1))
     [mini_batch] = split_into_mini_batches(groups, compute_advantages(groups, config.algorithm, 0), 1)
@@ -94,4 +94,4 @@ def _ours(work: Work) -> tuple[list[tuple[float, float]], list[Group]]:
 
 
 if __name__ == "__main__":
-    print(same_update(read_work(sys.argv[1]), Path(sys.argv[2]), Path(sys.argv[3])))
+    print(compare_update_with_trl(read_workload(sys.argv[1]), Path(sys.argv[2]), Path(sys.argv[3])))

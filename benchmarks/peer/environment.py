@@ -13,8 +13,8 @@ import venv
 from importlib.metadata import version
 from pathlib import Path
 
-GIVEN = "MINRL_TRL_PYTHON"
-TRL = "trl==1.20.0"  # the newest version when the numbers in docs/studies/benchmarks.md were measured
+TRL_PYTHON_VARIABLE = "MINRL_TRL_PYTHON"
+TRL_PIN = "trl==1.20.0"  # the newest version when the numbers in docs/studies/benchmarks.md were measured
 
 
 def cache_dir() -> Path:
@@ -22,20 +22,20 @@ def cache_dir() -> Path:
     return Path(os.environ.get("XDG_CACHE_HOME", "") or Path.home() / ".cache") / "minrl"
 
 
-def trl_python() -> Path:
+def ensure_trl_python() -> Path:
     """Returns the path of a Python with TRL, and creates its environment if needed.
 
     Raises `subprocess.CalledProcessError` or `OSError` if the environment cannot be created.
     """
-    if custom_python := os.environ.get(GIVEN):
+    if custom_python := os.environ.get(TRL_PYTHON_VARIABLE):
         return Path(custom_python)
     torch, transformers = version("torch").partition("+")[0], version("transformers")
-    folder = cache_dir() / f"{TRL.replace('==', '-')}-torch-{torch}-transformers-{transformers}"
+    folder = cache_dir() / f"{TRL_PIN.replace('==', '-')}-torch-{torch}-transformers-{transformers}"
     python, complete_marker = folder / "bin" / "python", folder / "whole"
     if not complete_marker.exists():
-        print(f"making an environment for {TRL} in {folder}", file=sys.stderr, flush=True)
+        print(f"making an environment for {TRL_PIN} in {folder}", file=sys.stderr, flush=True)
         venv.create(folder, with_pip=True, clear=True)
-        for requirements in ([f"torch=={torch}"], [TRL, f"transformers=={transformers}"]):
+        for requirements in ([f"torch=={torch}"], [TRL_PIN, f"transformers=={transformers}"]):
             command = [str(python), "-m", "pip", "install", "--quiet", *requirements]
             subprocess.run(command, check=True, stdout=sys.stderr)
         complete_marker.touch()

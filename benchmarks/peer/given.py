@@ -16,14 +16,16 @@ from typing import Any
 
 from transformers import TrainerCallback
 
-from benchmarks.peer.theirs import Metered, build, settings
-from benchmarks.peer.turns import pipe_ends
-from benchmarks.peer.work import read_work
+from benchmarks.peer.theirs import MeteredGRPOTrainer, build_grpo_config, build_trl_trainer
+from benchmarks.peer.turns import open_parent_channel
+from benchmarks.peer.work import read_workload
 
-SCALE = 1000.0  # of the rewards: TRL adds 1e-4 to the standard deviation and minrl 1e-6, which then makes no difference
+REWARD_SCALE = (
+    1000.0  # of the rewards: TRL adds 1e-4 to the standard deviation and minrl 1e-6, which then makes no difference
+)
 
 
-class Losses(Metered):
+class LossRecordingTrainer(MeteredGRPOTrainer):
     losses: list[float]
 
     def _compute_loss(self, model: Any, inputs: Any) -> Any:
@@ -32,7 +34,7 @@ class Losses(Metered):
         return loss
 
 
-class Norms(TrainerCallback):  # type: ignore[misc]
+class GradNormCallback(TrainerCallback):  # type: ignore[misc]
     def __init__(self) -> None:
         self.norms: list[float] = []
 
@@ -42,21 +44,23 @@ class Norms(TrainerCallback):  # type: ignore[misc]
 
 
 def main() -> None:
-    work, batch = read_work(sys.argv[1]), json.loads(Path(sys.argv[2]).read_text())
-    send, _ = pipe_ends()
-    norms = Norms()
+    work, batch = read_workload(sys.argv[1]), json.loads(Path(sys.argv[2]).read_text())
+    send, _ = open_parent_channel()
+    norms = GradNormCallback()
     with tempfile.TemporaryDirectory() as folder:
         overrides = {"num_iterations": batch["updates"], "logging_strategy": "steps", "logging_steps": 1}
-        args = settings(dataclasses.replace(work, updates=1), folder, batch["updates"], **overrides)
+        args = build_grpo_config(dataclasses.replace(work, updates=1), folder, batch["updates"], **overrides)
 
         def rollouts(prompts: list[str], trainer: Any) -> dict[str, Any]:
             return {"prompt_ids": batch["prompts"], "completion_ids": batch["responses"], "logprobs": None}
 
         def reward(completions: list[str], **named: Any) -> list[float]:
-            return [SCALE * (1.0 if correct else -1.0) for correct in batch["correct"]]
+            return [REWARD_SCALE * (1.0 if correct else -1.0) for correct in batch["correct"]]
 
-        trainer = build(work, 1, folder, Losses, args=args, rollout_func=rollouts, reward=reward, callbacks=[norms])
-        assert isinstance(trainer, Losses)
+        trainer = build_trl_trainer(
+            work, 1, folder, LossRecordingTrainer, args=args, rollout_func=rollouts, reward=reward, callbacks=[norms]
+        )
+        assert isinstance(trainer, LossRecordingTrainer)
         trainer.losses = []
         trainer.meter.begin("")
         trainer.train()

@@ -10,7 +10,7 @@ from typing import Any
 import torch
 
 
-class Meter:
+class PhaseMeter:
     """Adds up CPU time and wall time by phase, from the last call of `begin`."""
 
     def __init__(self, device: str) -> None:
@@ -38,7 +38,7 @@ class Meter:
             "processor": sum(self.processor.values()),
             "wall": sum(self.wall.values()),
             "phases": self.wall if self._cuda else self.processor,
-            "peak_mib": peak_mib(self._cuda),
+            "peak_mib": peak_memory_mib(self._cuda),
         }
 
     def _now(self) -> tuple[float, float]:
@@ -47,8 +47,8 @@ class Meter:
         return time.process_time(), time.perf_counter()
 
 
-def peak_mib(cuda: bool) -> float:
-    """The peak memory in MiB since `forget_peak`: of tensors on a GPU, otherwise the process's resident memory."""
+def peak_memory_mib(cuda: bool) -> float:
+    """The peak memory in MiB since `reset_peak_mib`: of tensors on a GPU, otherwise the process's resident memory."""
     if cuda:
         return torch.cuda.max_memory_allocated() / 2**20
     try:
@@ -58,7 +58,7 @@ def peak_mib(cuda: bool) -> float:
         return resource.getrusage(resource.RUSAGE_SELF).ru_maxrss / 1024
 
 
-def forget_peak(cuda: bool) -> float:
+def reset_peak_mib(cuda: bool) -> float:
     """Resets the peak, and returns the memory in use now, in MiB, for comparison with later peaks."""
     if cuda:
         torch.cuda.reset_peak_memory_stats()
@@ -67,4 +67,4 @@ def forget_peak(cuda: bool) -> float:
             Path("/proc/self/clear_refs").write_text("5")
         except OSError:
             return 0.0  # not supported everywhere; the peak is then that since the process started
-    return peak_mib(cuda)
+    return peak_memory_mib(cuda)

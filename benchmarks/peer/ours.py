@@ -2,7 +2,7 @@
 
     python -m benchmarks.peer.ours WORK ALGORITHM
 
-WORK is a file with `Work`. The sampler is `native`.
+WORK is a file with `StepWorkload`. The sampler is `native`.
 """
 
 from __future__ import annotations
@@ -13,10 +13,10 @@ from pathlib import Path
 
 import torch
 
-from benchmarks.peer.meter import Meter, forget_peak
+from benchmarks.peer.meter import PhaseMeter, reset_peak_mib
 from benchmarks.peer.tool_work import SEARCHED_PAGES
-from benchmarks.peer.turns import Answer, serve
-from benchmarks.peer.work import Work, never_ending, read_work
+from benchmarks.peer.turns import WorkerMessage, serve
+from benchmarks.peer.work import StepWorkload, read_workload, suppress_eos_token
 from minrl.core import keys
 from minrl.trainer.config import ModelConfig, TaskConfig, TrialConfig
 from minrl.trainer.config.choices import Dtype
@@ -32,15 +32,17 @@ from minrl.trainer.trial.memory import free_memory_and_reset_peak
 PHASES = {"sampling": "sampling", "checking": "verifying", "scoring": "scoring", "updating": "updating"}
 
 
-def fixed_length(shape: ModelConfig, prompts: int, length: int, updates: int, folder: Path) -> Work:
+def make_fixed_length_workload(
+    shape: ModelConfig, prompts: int, length: int, updates: int, folder: Path
+) -> StepWorkload:
     """Work with four responses of exactly `length` tokens per prompt, from a model with random weights in `folder`."""
     tokenizer = build_character_tokenizer()
-    never_ending(build_model(shape, tokenizer, 0)).save_pretrained(folder)
+    suppress_eos_token(build_model(shape, tokenizer, 0)).save_pretrained(folder)
     tokenizer.save_pretrained(folder)
-    return Work(str(folder), "benchmarks.peer.work:Coin", prompts, n=4, length=length, updates=updates)
+    return StepWorkload(str(folder), "benchmarks.peer.work:Coin", prompts, n=4, length=length, updates=updates)
 
 
-def configuration(work: Work, algorithm: str) -> TrialConfig:
+def compose_workload_config(work: StepWorkload, algorithm: str) -> TrialConfig:
     """The configuration of a trial of scale tiny, with the sizes, model and task of `work`."""
     config = compose(["scale=tiny", "rollout=native", f"algorithm={algorithm}", f"seed={work.seed}"])
     engine = replace(config.engine, threads=work.threads, dtype=Dtype(work.dtype))
@@ -59,16 +61,16 @@ def configuration(work: Work, algorithm: str) -> TrialConfig:
 
 
 def main() -> None:
-    work, algorithm = read_work(sys.argv[1]), sys.argv[2]
-    config = configuration(work, algorithm)
+    work, algorithm = read_workload(sys.argv[1]), sys.argv[2]
+    config = compose_workload_config(work, algorithm)
     free_memory_and_reset_peak(config)  # sets up the memory allocator, as each trial does
     parts = build_components(config, Path(work.model), LocalLauncher())
-    meter, progress = Meter(work.device), TrialProgress()
+    meter, progress = PhaseMeter(work.device), TrialProgress()
     parameters = sum(parameter.numel() for parameter in parts.engine.policy.parameters())  # type: ignore[attr-defined]
     tokenizer = load_tokenizer(work.model)
-    initial_mib = forget_peak(work.device == "cuda")
+    initial_mib = reset_peak_mib(work.device == "cuda")
 
-    def run_round() -> Answer:
+    def run_round() -> WorkerMessage:
         prompts = encode_prompts(tokenizer, parts.order.batch(progress.step + 1))
         generated, trained = progress.generated_tokens, progress.trained_tokens
         SEARCHED_PAGES.clear()

@@ -22,18 +22,18 @@ from datasets import Dataset
 from transformers import AutoModelForCausalLM, AutoTokenizer, TrainerCallback
 from trl import GRPOConfig, GRPOTrainer
 
-from benchmarks.peer.meter import Meter, forget_peak
+from benchmarks.peer.meter import PhaseMeter, reset_peak_mib
 from benchmarks.peer.tool_work import RESPONSE_TEMPLATE, SEARCHED_PAGES
-from benchmarks.peer.turns import Answer, pipe_ends
-from benchmarks.peer.work import Work, read_work
+from benchmarks.peer.turns import WorkerMessage, open_parent_channel
+from benchmarks.peer.work import StepWorkload, read_workload
 from minrl.trainer.models.prompts import render_prompts
 from minrl.trainer.rollout import Graded, Verdict
 
 
-class Metered(GRPOTrainer):  # type: ignore[misc]
+class MeteredGRPOTrainer(GRPOTrainer):  # type: ignore[misc]
     """Measures the phases of a step. TRL samples within its scoring phase: the rest of that phase counts as scoring."""
 
-    meter: Meter
+    meter: PhaseMeter
     counted: dict[str, float]
     as_ours: torch.autocast  # TRL samples in the type of the weights. If minrl uses bfloat16, TRL must too.
 
@@ -60,7 +60,7 @@ class Metered(GRPOTrainer):  # type: ignore[misc]
         return output
 
 
-class MeteredWithTools(Metered):
+class MeteredToolTrainer(MeteredGRPOTrainer):
     """Counts the tokens of all turns. Parsing and running the calls count as sampling, as on minrl's side."""
 
     def _generate_single_turn(self, *args: Any, **kwargs: Any) -> Any:
@@ -83,11 +83,15 @@ class MeteredWithTools(Metered):
         return batch
 
 
-class Turns(TrainerCallback):  # type: ignore[misc]
+class RoundCallback(TrainerCallback):  # type: ignore[misc]
     """Waits for its turn before each sampling phase, and reports the previous round. Stops when the input ends."""
 
     def __init__(
-        self, trainer: Metered, updates: int, send: Callable[[Answer], None], wait_for_round: Callable[[], bool]
+        self,
+        trainer: MeteredGRPOTrainer,
+        updates: int,
+        send: Callable[[WorkerMessage], None],
+        wait_for_round: Callable[[], bool],
     ):
         self._trainer = trainer
         self._updates = updates
@@ -107,7 +111,7 @@ class Turns(TrainerCallback):  # type: ignore[misc]
         self._trainer.meter.begin("updating")
 
 
-def settings(work: Work, folder: str, steps: int, **overrides: Any) -> GRPOConfig:
+def build_grpo_config(work: StepWorkload, folder: str, steps: int, **overrides: Any) -> GRPOConfig:
     """The settings of minrl's GRPO preset for TRL. `overrides` overrides them."""
     defaults = dict(
         output_dir=folder,
@@ -142,7 +146,13 @@ def settings(work: Work, folder: str, steps: int, **overrides: Any) -> GRPOConfi
     return GRPOConfig(**{**defaults, **overrides})
 
 
-def build(work: Work, steps: int, folder: str, trainer: type[Metered] = Metered, **trainer_kwargs: Any) -> Metered:
+def build_trl_trainer(
+    work: StepWorkload,
+    steps: int,
+    folder: str,
+    trainer: type[MeteredGRPOTrainer] = MeteredGRPOTrainer,
+    **trainer_kwargs: Any,
+) -> MeteredGRPOTrainer:
     """A trainer with the problems of `steps` steps, in the same order as in minrl."""
     tokenizer = AutoTokenizer.from_pretrained(work.model, padding_side="left")
     if tokenizer.pad_token_id is None:
@@ -154,12 +164,12 @@ def build(work: Work, steps: int, folder: str, trainer: type[Metered] = Metered,
         "number": list(range(len(problems))),
     }
     if tools := list(getattr(task, "tools", ())):
-        trainer = MeteredWithTools
+        trainer = MeteredToolTrainer
         tokenizer.response_template = RESPONSE_TEMPLATE
         rows["prompt"] = [[{"role": "user", "content": problem.prompt}] for problem in problems]
         trainer_kwargs |= {
             "tools": tools,
-            "args": settings(work, folder, steps, max_tool_calling_iterations=work.turns - 1),
+            "args": build_grpo_config(work, folder, steps, max_tool_calling_iterations=work.turns - 1),
         }
 
     def reward(completions: list[Any], number: list[int], **named: Any) -> list[float]:
@@ -172,25 +182,25 @@ def build(work: Work, steps: int, folder: str, trainer: type[Metered] = Metered,
     instance = trainer(
         model,
         reward_funcs=trainer_kwargs.pop("reward", reward),
-        args=trainer_kwargs.pop("args", None) or settings(work, folder, steps),
+        args=trainer_kwargs.pop("args", None) or build_grpo_config(work, folder, steps),
         train_dataset=Dataset.from_dict(rows),
         processing_class=tokenizer,
         **trainer_kwargs,
     )
-    instance.meter, instance.counted = Meter(work.device), {}
+    instance.meter, instance.counted = PhaseMeter(work.device), {}
     instance.as_ours = torch.autocast(work.device, torch.bfloat16, enabled=work.dtype == "bfloat16")
     return instance
 
 
 def main() -> None:
-    work, steps = read_work(sys.argv[1]), int(sys.argv[2])
+    work, steps = read_workload(sys.argv[1]), int(sys.argv[2])
     torch.set_num_threads(work.threads)
-    send, wait_for_round = pipe_ends()
+    send, wait_for_round = open_parent_channel()
     with tempfile.TemporaryDirectory() as folder, contextlib.suppress(SystemExit):
-        trainer = build(work, steps, folder)
-        trainer.add_callback(Turns(trainer, work.updates, send, wait_for_round))
+        trainer = build_trl_trainer(work, steps, folder)
+        trainer.add_callback(RoundCallback(trainer, work.updates, send, wait_for_round))
         parameters = sum(parameter.numel() for parameter in trainer.model.parameters())
-        initial_mib = forget_peak(work.device == "cuda")
+        initial_mib = reset_peak_mib(work.device == "cuda")
         send({"parameters": parameters, "held_mib": initial_mib, "torch": torch.__version__, "trl": trl.__version__})
         trainer.train()
 

@@ -14,9 +14,9 @@ from benchmarks.peer.work import Coin
 from minrl.trainer.models.build import build_character_tokenizer
 from minrl.trainer.rollout import Problem
 
-LONGEST_TURN, CHOICES = 64, 4
+MAX_TURN_WORDS, CHOICES = 64, 4
 # Each word, call and answer is one token. After a word of WORDS[k], the model writes k more words.
-WORDS = [[f"<{remaining}.{choice}>" for choice in range(CHOICES)] for remaining in range(LONGEST_TURN)]
+WORDS = [[f"<{remaining}.{choice}>" for choice in range(CHOICES)] for remaining in range(MAX_TURN_WORDS)]
 CALLS = [f"<tool_call>{json.dumps({'name': 'search', 'arguments': {'page': i}})}</tool_call>" for i in range(CHOICES)]
 ANSWERS = [f"<answer {i}>" for i in range(CHOICES)]
 RESULT_WORDS = [f"<r{i}>" for i in range(64)]

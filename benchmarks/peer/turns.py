@@ -20,25 +20,30 @@ from pathlib import Path
 from typing import Any
 
 ROOT = Path(__file__).parent.parent.parent
-Answer = dict[str, Any]
+WorkerMessage = dict[str, Any]
 
 
 class SideError(RuntimeError):
     """A process has ended or not answered in time. The message contains its last output."""
 
 
-class Side:
+class BenchmarkWorker:
     """A process that runs one round on request. `ready` is its first message, after loading."""
 
     def __init__(self, name: str, command: Sequence[str], limit_s: float) -> None:
         self.name = name
         self._stderr = tempfile.TemporaryFile("w+")  # noqa: SIM115  # closed by `close`
         self._process = subprocess.Popen(
-            command, cwd=ROOT, env=environment(), stdin=subprocess.PIPE, stdout=subprocess.PIPE, stderr=self._stderr
+            command,
+            cwd=ROOT,
+            env=build_subprocess_env(),
+            stdin=subprocess.PIPE,
+            stdout=subprocess.PIPE,
+            stderr=self._stderr,
         )
         self.ready = self._read_message(limit_s)
 
-    def turn(self, limit_s: float) -> Answer:
+    def turn(self, limit_s: float) -> WorkerMessage:
         """Runs one round. Raises `SideError` if there is no answer within `limit_s` seconds."""
         assert self._process.stdin is not None
         try:
@@ -57,7 +62,7 @@ class Side:
                 stream.close()
         self._stderr.close()
 
-    def _read_message(self, limit_s: float) -> Answer:
+    def _read_message(self, limit_s: float) -> WorkerMessage:
         assert self._process.stdout is not None
         with selectors.DefaultSelector() as selector:
             selector.register(self._process.stdout, selectors.EVENT_READ)
@@ -75,7 +80,7 @@ class Side:
         return f"{self.name} ended: " + " | ".join(self._stderr.read().strip().splitlines()[-3:])
 
 
-def environment() -> dict[str, str]:
+def build_subprocess_env() -> dict[str, str]:
     """The environment of all processes: one thread by default, this checkout's packages, no network, no bars."""
     python_path = {"PYTHONPATH": os.pathsep.join(filter(None, [str(ROOT), os.environ.get("PYTHONPATH", "")]))}
     quiet = {"HF_HUB_OFFLINE": "1", "TOKENIZERS_PARALLELISM": "false", "TQDM_DISABLE": "1", "NO_COLOR": "1"}
@@ -83,21 +88,21 @@ def environment() -> dict[str, str]:
 
 
 @contextmanager
-def sides(commands: Mapping[str, Sequence[str]], limit_s: float) -> Iterator[list[Side]]:
+def start_workers(commands: Mapping[str, Sequence[str]], limit_s: float) -> Iterator[list[BenchmarkWorker]]:
     """Starts the processes of `commands` one by one, and ends them after the block."""
-    workers: list[Side] = []
+    workers: list[BenchmarkWorker] = []
     try:
         for name, command in commands.items():
-            workers.append(Side(name, command, limit_s))
+            workers.append(BenchmarkWorker(name, command, limit_s))
         yield workers
     finally:
         for worker in workers:
             worker.close()
 
 
-def rounds(
-    workers: Sequence[Side], seconds: float, most: int, warm_up: int = 1, least: int = 1
-) -> Iterator[tuple[int, str, Answer]]:
+def run_alternating_rounds(
+    workers: Sequence[BenchmarkWorker], seconds: float, most: int, warm_up: int = 1, least: int = 1
+) -> Iterator[tuple[int, str, WorkerMessage]]:
     """Yields (round, process, answer) for rounds 1, 2, ..., as long as another round fits into `seconds`.
 
     The first `warm_up` rounds are not returned. The `least` next ones are, even if time is up.
@@ -114,20 +119,20 @@ def rounds(
         max_round_s = max(max_round_s, time.monotonic() - start) if number > 0 else 0.0
 
 
-def serve(ready: Answer, run_round: Callable[[], Answer]) -> None:
-    """The other end of a `Side`: sends `ready`, then runs a round for each line of input."""
-    send, wait_for_round = pipe_ends()
+def serve(ready: WorkerMessage, run_round: Callable[[], WorkerMessage]) -> None:
+    """The other end of a `BenchmarkWorker`: sends `ready`, then runs a round for each line of input."""
+    send, wait_for_round = open_parent_channel()
     send(ready)
     while wait_for_round():
         send(run_round())
 
 
-def pipe_ends() -> tuple[Callable[[Answer], None], Callable[[], bool]]:
+def open_parent_channel() -> tuple[Callable[[WorkerMessage], None], Callable[[], bool]]:
     """Functions for sending an answer and for waiting for input. Other output is redirected to standard error."""
     answers = os.fdopen(os.dup(1), "w")
     os.dup2(2, 1)
 
-    def send(answer: Answer) -> None:
+    def send(answer: WorkerMessage) -> None:
         print(json.dumps(answer), file=answers, flush=True)
 
     return send, lambda: bool(sys.stdin.readline())

@@ -20,15 +20,20 @@ from minrl.trainer.custom_code.task_protocols import Task
 from minrl.trainer.data.order import ProblemOrder
 from minrl.trainer.rollout import Problem, Verdict
 
-CONSTANT, NEVER = 1.0, -1000.0  # for `never_ending`; a token with a logit of -40 is sampled once in e^40 tokens
-SMALL = ModelConfig(max_positions=256)  # the built-in toy model, 0.2 M parameters
-MIDDLE = ModelConfig(hidden_size=256, intermediate_size=1024, num_layers=4, num_heads=8, max_positions=256)  # 4.2 M
-LONG = replace(MIDDLE, max_positions=512)
+CONSTANT, EOS_WEIGHT = (
+    1.0,
+    -1000.0,
+)  # for `suppress_eos_token`; a token with a logit of -40 is sampled once in e^40 tokens
+SMALL_MODEL = ModelConfig(max_positions=256)  # the built-in toy model, 0.2 M parameters
+MEDIUM_MODEL = ModelConfig(
+    hidden_size=256, intermediate_size=1024, num_layers=4, num_heads=8, max_positions=256
+)  # 4.2 M
+LONG_MODEL = replace(MEDIUM_MODEL, max_positions=512)
 LONG_WORK = 8, 256  # prompts, and tokens of a response
 
 
 @dataclass(frozen=True)
-class Work:
+class StepWorkload:
     """One step: `prompts` x `n` responses of at most `length` tokens, split into `updates` updates.
 
     `model` is a folder, and `task` a ``module:Class``. `clip` is that of minrl's presets, and is set in TRL.
@@ -64,11 +69,11 @@ class Work:
         return load_task(TaskConfig(self.task, self.params))
 
 
-def read_work(file: Path | str) -> Work:
-    return Work(**json.loads(Path(file).read_text()))
+def read_workload(file: Path | str) -> StepWorkload:
+    return StepWorkload(**json.loads(Path(file).read_text()))
 
 
-def never_ending(model: PreTrainedModel) -> PreTrainedModel:
+def suppress_eos_token(model: PreTrainedModel) -> PreTrainedModel:
     """Changes the weights of `model` so that it never samples its end of sequence, with any sampler.
 
     The first coordinate of the residual stream becomes a constant that no layer changes. All embeddings contain it, and
@@ -85,7 +90,7 @@ def never_ending(model: PreTrainedModel) -> PreTrainedModel:
             layer.mlp.down_proj.weight[0] = 0.0
         if head is not embedding:
             head[:, 0] = 0.0
-        head[eos_id, 0] = NEVER  # is multiplied by the constant after the last norm, which must be at least 1/25
+        head[eos_id, 0] = EOS_WEIGHT  # is multiplied by the constant after the last norm, which must be at least 1/25
     return model
 
 

@@ -12,7 +12,15 @@ import plotly.graph_objects as go
 from layout import GRID, lay_out
 from plotly.subplots import make_subplots
 
-from benchmarks.all_wrong import ACCURACY, ARCHIVE, LENGTH, effect, late, points, read
+from benchmarks.all_wrong import (
+    ACCURACY,
+    ARCHIVE,
+    LENGTH,
+    all_wrong_effect,
+    format_points,
+    last_quarter_means,
+    read_runs_and_metrics,
+)
 from minrl.analysis.figures.images import ImageRequest, render_images
 
 ROWS = {
@@ -26,8 +34,8 @@ NOTE = "Toy model, about 90% of groups all wrong, after 50 steps. Dots: 10 seeds
 
 
 def figure() -> go.Figure:
-    _, metrics = read(ARCHIVE)
-    accuracy, length = late(metrics, ACCURACY), late(metrics, LENGTH)
+    _, metrics = read_runs_and_metrics(ARCHIVE)
+    accuracy, length = last_quarter_means(metrics, ACCURACY), last_quarter_means(metrics, LENGTH)
     drawn = make_subplots(cols=2, shared_yaxes=True, column_widths=[0.64, 0.36], horizontal_spacing=0.04)
     jitter = np.linspace(-0.07, 0.07, len(accuracy))
     for row, average in enumerate(ROWS):
@@ -40,7 +48,7 @@ def figure() -> go.Figure:
                 drawn.add_scatter(x=seeds, y=row + shift + jitter, marker=dots, name=name, showlegend=first, **cell)
                 bar = {"symbol": "line-ns", "size": 19, "line": {"color": "#222222", "width": 2.5}}
                 drawn.add_scatter(x=[seeds.mean()], y=[row + shift], marker=bar, showlegend=False, **cell)
-        text = f"<b>{points(effect(accuracy, average))}</b><br>points"
+        text = f"<b>{format_points(all_wrong_effect(accuracy, average))}</b><br>points"
         drawn.add_annotation(x=44.5, y=row, text=text, showarrow=False, font_color=GROUPS["keep"][1], row=1, col=1)
     for between in (0.5, 1.5):
         drawn.add_hline(between, line={"color": "#BBBBBB", "width": 1})

@@ -9,7 +9,18 @@ import pandas as pd
 import pytest
 
 from benchmarks import all_wrong
-from benchmarks.all_wrong import ACCURACY, ARCHIVE, KL, LENGTH, REMEDIES, ROOT, effect, interval, late, share
+from benchmarks.all_wrong import (
+    ACCURACY,
+    ARCHIVE,
+    KL,
+    LENGTH,
+    REMEDIES,
+    ROOT,
+    all_wrong_effect,
+    last_quarter_means,
+    mean_with_t_interval,
+    ratio_with_fieller_interval,
+)
 from minrl import open_study
 from minrl.sweeps.file.spec import SPECS_DIR, load_spec
 
@@ -21,7 +32,7 @@ METHODS = (ROOT / "benchmarks" / "studies" / "all_wrong.md").read_text()
 
 @pytest.fixture(scope="module")
 def archive() -> Archive:
-    return all_wrong.read(ARCHIVE)
+    return all_wrong.read_runs_and_metrics(ARCHIVE)
 
 
 @pytest.mark.parametrize(
@@ -33,7 +44,7 @@ def archive() -> Archive:
     ],
 )
 def test_each_planned_trial_ran_once_at_the_commit_of_the_plan(sweep, file, commit, bases) -> None:
-    spec, (runs, _) = load_spec(sweep), all_wrong.read(file)
+    spec, (runs, _) = load_spec(sweep), all_wrong.read_runs_and_metrics(file)
     assert sorted(zip(runs["variant"], runs["seed"], strict=True)) == sorted(product(spec.variants, spec.seeds))
     assert set(zip(runs["state"], runs["git_commit"].str[:8], strict=True)) == {("done", commit)}
     assert {str(dirty).lower() for dirty in runs["git_dirty"]} == {"false"}
@@ -45,9 +56,9 @@ def test_minrl_and_pandas_agree_on_the_planned_tests(archive: Archive) -> None:
     _, metrics = archive
     study = open_study(ARCHIVE)
     values = {
-        "steady_score": late(metrics, ACCURACY),
-        "length_ratio": late(metrics, LENGTH).apply(np.log),
-        "kl_ratio": late(metrics, KL).apply(np.log),
+        "steady_score": last_quarter_means(metrics, ACCURACY),
+        "length_ratio": last_quarter_means(metrics, LENGTH).apply(np.log),
+        "kl_ratio": last_quarter_means(metrics, KL).apply(np.log),
     }
     keep, drop, random = ([f"{groups}_token_mean", f"{groups}_constant"] for groups in ("keep", "drop", "random"))
     interaction = ["keep_per_response", "drop_token_mean"], ["keep_token_mean", "drop_per_response"]
@@ -60,7 +71,7 @@ def test_minrl_and_pandas_agree_on_the_planned_tests(archive: Archive) -> None:
         ("steady_score", drop, random, 1),
     ]
     for endpoint, of, against, sign in planned:
-        expected = interval(values[endpoint][of].mean(axis=1) - values[endpoint][against].mean(axis=1))
+        expected = mean_with_t_interval(values[endpoint][of].mean(axis=1) - values[endpoint][against].mean(axis=1))
         found = study.compare(of, against, endpoint)
         assert (found.effect, found.low, found.high) == pytest.approx(expected)
         assert set(np.sign(expected)) == {sign}
@@ -68,32 +79,45 @@ def test_minrl_and_pandas_agree_on_the_planned_tests(archive: Archive) -> None:
 
 def test_the_pages_have_the_numbers_of_the_archive(archive: Archive) -> None:
     _, metrics = archive
-    assert all_wrong.effects_table(metrics) in FINDINGS
-    assert all_wrong.variants_table(metrics) in METHODS
-    total, rest = (effect(late(metrics, ACCURACY), average) for average in ("per_response", "token_mean"))
-    assert f"{all_wrong.points(rest - total).removeprefix('+')} points more" in FINDINGS
-    assert "{:.0%} of their cost ({:.0%} to {:.0%})".format(*share(total - rest, total)) in FINDINGS
-    steps = all_wrong.steps_to_equal_tokens(metrics, [*all_wrong.AVERAGES])
+    assert all_wrong.format_effects_table(metrics) in FINDINGS
+    assert all_wrong.format_variants_table(metrics) in METHODS
+    total, rest = (
+        all_wrong_effect(last_quarter_means(metrics, ACCURACY), average) for average in ("per_response", "token_mean")
+    )
+    assert f"{all_wrong.format_points(rest - total).removeprefix('+')} points more" in FINDINGS
+    assert (
+        "{:.0%} of their cost ({:.0%} to {:.0%})".format(*ratio_with_fieller_interval(total - rest, total)) in FINDINGS
+    )
+    steps = all_wrong.steps_to_equal_tokens(metrics, [*all_wrong.LOSS_AGGREGATIONS])
     assert f"at step {steps.min():.0f} to {steps.max():.0f} of" in FINDINGS
     assert f"`keep` for {steps.mean():.0f} on average" in METHODS
 
 
 def test_minrl_pandas_and_the_pages_agree_on_smollm2() -> None:
-    metrics = all_wrong.smollm2()
-    length, accuracy = late(metrics, LENGTH).apply(np.log), late(metrics, all_wrong.ACCURACY_OF_8)
-    values = {"steady_score": accuracy, "length_ratio": length, "kl_ratio": late(metrics, KL).apply(np.log)}
+    metrics = all_wrong.read_smollm2_metrics()
+    length, accuracy = (
+        last_quarter_means(metrics, LENGTH).apply(np.log),
+        last_quarter_means(metrics, all_wrong.ACCURACY_OF_8),
+    )
+    values = {
+        "steady_score": accuracy,
+        "length_ratio": length,
+        "kl_ratio": last_quarter_means(metrics, KL).apply(np.log),
+    }
     sweeps = {
         "per_response": (open_study(all_wrong.CONFIRMATION), "reinforce", "reinforce_remove_all_wrong"),
         "token_mean": (open_study(all_wrong.SMOLLM2), "keep_token_mean", "drop_token_mean"),
     }
     for (average, (study, keep, drop)), endpoint in product(sweeps.items(), values):
         found = study.compare(keep, drop, endpoint)
-        assert (found.effect, found.low, found.high) == pytest.approx(interval(effect(values[endpoint], average)))
-    assert all_wrong.effects_table(metrics, all_wrong.ACCURACY_OF_8) in FINDINGS
-    assert all_wrong.factor(all_wrong.interaction(length)) in FINDINGS
-    assert all_wrong.points(all_wrong.interaction(accuracy)) in FINDINGS
-    assert all_wrong.smollm2_table(metrics) in METHODS
-    assert all_wrong.predictions_table(metrics) in METHODS
+        assert (found.effect, found.low, found.high) == pytest.approx(
+            mean_with_t_interval(all_wrong_effect(values[endpoint], average))
+        )
+    assert all_wrong.format_effects_table(metrics, all_wrong.ACCURACY_OF_8) in FINDINGS
+    assert all_wrong.format_ratio(all_wrong.aggregation_interaction(length)) in FINDINGS
+    assert all_wrong.format_points(all_wrong.aggregation_interaction(accuracy)) in FINDINGS
+    assert all_wrong.format_smollm2_table(metrics) in METHODS
+    assert all_wrong.format_predictions_table(metrics) in METHODS
 
 
 def test_the_commands_for_equal_trained_tokens_print_the_table_below_them(minrl) -> None:
@@ -108,7 +132,7 @@ def test_the_commands_for_equal_trained_tokens_print_the_table_below_them(minrl)
 
 def test_the_page_counts_the_seeds_on_which_both_sweeps_begin_alike() -> None:
     """Their base models come from two processors, and the study pairs them by seed."""
-    metrics = all_wrong.smollm2()
+    metrics = all_wrong.read_smollm2_metrics()
     first = metrics[(metrics["step"] == 1) & metrics["key"].isin([LENGTH, "reward/accuracy"])]
     is_equal = first.groupby(["key", "seed"], observed=True)["value"].nunique().groupby("seed").max() == 1
     assert f"equal for {is_equal.sum()} of the {len(is_equal)} seeds" in METHODS
@@ -123,15 +147,17 @@ def remedies():
 
 
 def test_minrl_pandas_and_the_pages_agree_on_the_remedies(remedies) -> None:
-    runs, metrics = all_wrong.read(REMEDIES)
+    runs, metrics = all_wrong.read_runs_and_metrics(REMEDIES)
     for variant, found in remedies.items():
-        assert (found.effect, *found.interval) == pytest.approx(interval(all_wrong.at_equal_tokens(metrics, variant)))
-    assert all_wrong.remedies_table(metrics) in FINDINGS
-    last = late(metrics, all_wrong.ACCURACY_OF_8)
-    leads = [all_wrong.points(last[name] - last["drop"]).removeprefix("+") for name in ("replay", "curriculum")]
+        assert (found.effect, *found.interval) == pytest.approx(
+            mean_with_t_interval(all_wrong.gain_at_equal_tokens(metrics, variant))
+        )
+    assert all_wrong.format_remedies_table(metrics) in FINDINGS
+    last = last_quarter_means(metrics, all_wrong.ACCURACY_OF_8)
+    leads = [all_wrong.format_points(last[name] - last["drop"]).removeprefix("+") for name in ("replay", "curriculum")]
     assert "replay leads by {} points and the curriculum by {}".format(*leads) in FINDINGS
-    assert all_wrong.costs_table(runs, metrics) in METHODS
-    assert all_wrong.tuning_table(*all_wrong.read(all_wrong.TUNING)) in METHODS
+    assert all_wrong.format_costs_table(runs, metrics) in METHODS
+    assert all_wrong.format_tuning_table(*all_wrong.read_runs_and_metrics(all_wrong.TUNING)) in METHODS
 
 
 def test_only_a_comparison_at_steps_has_remarks_on_unequal_steps(remedies) -> None:
@@ -145,4 +171,4 @@ def test_only_a_comparison_at_steps_has_remarks_on_unequal_steps(remedies) -> No
 
 def test_a_share_of_a_constant_total_has_the_t_interval_of_the_part() -> None:
     part = pd.Series([1.0, 2.0, 4.0, 5.0])
-    assert share(part, pd.Series([10.0] * 4)) == pytest.approx(interval(part / 10))
+    assert ratio_with_fieller_interval(part, pd.Series([10.0] * 4)) == pytest.approx(mean_with_t_interval(part / 10))

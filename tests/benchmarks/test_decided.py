@@ -7,7 +7,7 @@ from dataclasses import replace
 import pandas as pd
 import pytest
 
-from benchmarks.decided import report
+from benchmarks.decided import format_decided_table
 from minrl.analysis.runs import Runs
 from minrl.core import keys
 from minrl.core.errors import ConfigError
@@ -45,7 +45,7 @@ def test_equal_time_is_enough_for_fewer_seeds_with_a_final_evaluation(sweep: Run
     Without any spread, n seeds have p = 2^-n. Each of two claims needs p <= 0.05 / 4, which seven seeds reach. 9 x 1.5
     / 2 = 6.75 seeds therefore decide in 75% of cases.
     """
-    _, _, *lines = report([sweep], subsets=2).splitlines()
+    _, _, *lines = format_decided_table([sweep], subsets=2).splitlines()
     assert lines[:6] == [
         "| 15.00 | last evaluations | 10.0 | 0% | 0% |",
         "| 15.00 | final | 7.5 | 100% | 100% |",
@@ -59,4 +59,4 @@ def test_equal_time_is_enough_for_fewer_seeds_with_a_final_evaluation(sweep: Run
 def test_a_sweep_without_final_evaluations_is_named(sweep: Runs) -> None:
     during = sweep.metrics[~sweep.metrics["key"].isin([FINAL, PROBLEMS, keys.timing_key("final")])]
     with pytest.raises(ConfigError, match="minrl reevaluate no_ratio"):
-        report([replace(sweep, metrics=during)])
+        format_decided_table([replace(sweep, metrics=during)])

@@ -15,12 +15,12 @@ import pytest
 import torch
 
 from benchmarks.gpu import repeats, report, sharing
-from benchmarks.gpu.card import published_flops
-from benchmarks.gpu.long import PADDED, VARLEN, lengths
-from benchmarks.gpu.marked import files
-from benchmarks.gpu.rig import GRPO, TINY, build, whole, written
-from benchmarks.gpu.sharing import AT_A_TIME, gpus
-from benchmarks.parts import Outcome, outcome_of
+from benchmarks.gpu.card import find_published_flops
+from benchmarks.gpu.long import PADDED, VARLEN, draw_response_lengths
+from benchmarks.gpu.marked import list_gpu_test_files
+from benchmarks.gpu.rig import GRPO, TINY, build_benchmark_trainer, make_random_groups, make_single_mini_batch
+from benchmarks.gpu.sharing import TRIALS_PER_GPU, trial_gpu_resources
+from benchmarks.parts import PartOutcome, classify_part_outcome
 from minrl.core import keys
 from minrl.trainer.config.accelerators import ACCELERATORS
 from tests.in_process import run_minrl
@@ -45,15 +45,15 @@ def run(folder: Path, monkeypatch: pytest.MonkeyPatch, *parts: str) -> tuple[dic
 @pytest.fixture
 def in_process(monkeypatch: pytest.MonkeyPatch, run_module: RunModule, capsys: pytest.CaptureFixture[str]) -> None:
     """Parts run in this process; the tests of a GPU, which pytest runs, in one of their own, as all do in a report."""
-    start = report.run
+    start = report.run_benchmark_part
 
-    def light(part: str, command: Sequence[str], limit_s: float, own: Mapping[str, str]) -> Outcome:
+    def light(part: str, command: Sequence[str], limit_s: float, own: Mapping[str, str]) -> PartOutcome:
         if part == "tests":
             return start(part, command, limit_s, own)
         run_module(*command[2:])
-        return outcome_of(part, 0, capsys.readouterr().out.strip(), 0.0)
+        return classify_part_outcome(part, 0, capsys.readouterr().out.strip(), 0.0)
 
-    monkeypatch.setattr(report, "run", light)
+    monkeypatch.setattr(report, "run_benchmark_part", light)
 
 
 @pytest.mark.thorough
@@ -95,9 +95,7 @@ def test_the_engines_that_are_installed_run(tmp_path: Path, monkeypatch: pytest.
 
 @pytest.mark.skipif(find_spec("trl") is not None, reason="TRL is installed")
 @pytest.mark.usefixtures("in_process")
-def test_the_trainer_beside_trl_is_left_out_where_there_is_none(
-    tmp_path: Path, monkeypatch: pytest.MonkeyPatch
-) -> None:
+def test_the_trl_comparison_is_skipped_without_trl(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.delenv("MINRL_TRL_PYTHON", raising=False)
     outcomes, _ = run(tmp_path, monkeypatch, "trl")
     assert (outcomes["trl"]["state"], outcomes["trl"]["said"]) == ("left out", "not installed: trl")
@@ -109,7 +107,7 @@ def test_a_part_without_time_is_left_out_and_the_page_is_there(tmp_path: Path, m
     assert outcomes["smollm2"]["said"] in page
 
 
-def test_without_a_card_the_report_says_how_to_try_it(
+def test_without_a_gpu_the_report_suggests_the_cpu_mode(
     monkeypatch: pytest.MonkeyPatch, capsys: pytest.CaptureFixture[str]
 ) -> None:
     if torch.cuda.is_available():
@@ -120,34 +118,34 @@ def test_without_a_card_the_report_says_how_to_try_it(
     assert "--device cpu --tiny" in capsys.readouterr().err
 
 
-def test_carried_wheels_can_be_imported(tmp_path: Path) -> None:
+def test_unpacked_wheels_can_be_imported(tmp_path: Path) -> None:
     with ZipFile(tmp_path / "some-1-py3-none-any.whl", "w") as wheel:
         wheel.writestr("some/__init__.py", "x = 1")
-    report.unpack(tmp_path, tmp_path / "carried")
+    report.unpack_wheels(tmp_path, tmp_path / "carried")
     assert (tmp_path / "carried" / "some" / "__init__.py").read_text() == "x = 1"
-    report.unpack(None, tmp_path / "none")
+    report.unpack_wheels(None, tmp_path / "none")
 
 
 def test_packed_and_padded_updates_are_the_same_update() -> None:
-    groups = written(lengths(8, 24), prompt=3, vocabulary=500, n=4)
+    groups = make_random_groups(draw_response_lengths(8, 24), prompt=3, vocabulary=500, n=4)
     found = []
     for attention in (VARLEN, PADDED):
-        rig = build(TINY, "cpu", 24, attention=attention)
+        rig = build_benchmark_trainer(TINY, "cpu", 24, attention=attention)
         scores = rig.score(groups)
-        found.append([rig.engine.update(whole(groups), scores, GRPO, lr=1e-3) for _ in range(2)])
+        found.append([rig.engine.update(make_single_mini_batch(groups), scores, GRPO, lr=1e-3) for _ in range(2)])
     for packed, padded in zip(*found, strict=True):
         for key in (keys.ACTOR_PG_LOSS, keys.ACTOR_KL_LOSS, keys.ACTOR_GRAD_NORM):
             assert packed[key] == pytest.approx(padded[key], rel=1e-4, abs=1e-6)
 
 
 def test_trials_that_share_a_gpu_all_fit_on_it() -> None:
-    assert 0.99 < AT_A_TIME * gpus("cuda")["gpus"] <= 1
+    assert 0.99 < TRIALS_PER_GPU * trial_gpu_resources("cuda")["gpus"] <= 1
 
 
-def test_a_gpu_is_compared_with_its_own_figure(monkeypatch: pytest.MonkeyPatch) -> None:
+def test_a_gpu_is_compared_with_its_published_flops(monkeypatch: pytest.MonkeyPatch) -> None:
     for name, key in (("NVIDIA L40S", "l40s-48gb"), ("NVIDIA L4", "l4-24gb"), ("NVIDIA H200", "h200-141gb")):
         monkeypatch.setattr(torch.cuda, "get_device_name", lambda name=name: name)
-        assert published_flops("cuda") == ACCELERATORS[key].tflops * 1e12
+        assert find_published_flops("cuda") == ACCELERATORS[key].tflops * 1e12
 
 
 def test_vllm_can_start_twice_before_the_time_is_up() -> None:
@@ -166,12 +164,12 @@ def test_an_operation_without_a_deterministic_kernel_does_not_end_the_comparison
         weights = torch.zeros(3).put_(torch.tensor([1]), torch.tensor([2.0]))
         return 0.5, [(1,)], [weights]
 
-    monkeypatch.setattr(repeats, "step", step)
+    monkeypatch.setattr(repeats, "run_seeded_step", step)
     with pytest.warns(UserWarning, match="does not have a deterministic implementation"):
         run_module("benchmarks.gpu.repeats", "--device", "cpu", "--tiny", "--json", str(tmp_path / "found.json"))
     found = {what: value for what, value, _ in json.loads((tmp_path / "found.json").read_text())}
     assert found["deterministic algorithms: the same weights to the bit"] == "yes"
 
 
-def test_the_tests_of_a_card_are_found() -> None:
-    assert "tests/trainer/test_gpu.py" in files()
+def test_gpu_test_files_are_found() -> None:
+    assert "tests/trainer/test_gpu.py" in list_gpu_test_files()

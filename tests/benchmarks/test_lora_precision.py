@@ -8,7 +8,7 @@ from pathlib import Path
 import pytest
 import torch
 
-from benchmarks.lora_precision import measure, train_adapters
+from benchmarks.lora_precision import measure_lora_precision, train_adapters
 from minrl.trainer.config.compose import compose
 from minrl.trainer.models.build import build_character_tokenizer, build_model
 
@@ -20,7 +20,10 @@ def test_minrl_keeps_an_update_that_merging_and_peft_lose(tmp_path: Path) -> Non
     build_character_tokenizer().save_pretrained(tmp_path)
     texts = torch.randint(2, 90, (768, 24), generator=torch.Generator().manual_seed(0))
     adapters = train_adapters(config, str(tmp_path), texts, [10])
-    kept = {name: share for name, [(share, _, _)] in measure(config, str(tmp_path), [adapters[10]], texts).items()}
+    kept = {
+        name: share
+        for name, [(share, _, _)] in measure_lora_precision(config, str(tmp_path), [adapters[10]], texts).items()
+    }
     assert ("vLLM" in kept) is (find_spec("vllm") is not None)
     assert kept.pop("merged") < 0.5
     assert kept.pop("peft") < 0.5

@@ -11,9 +11,9 @@ import pytest
 import torch
 
 from benchmarks.bench import PARTS
-from benchmarks.gpu.rig import TINY, flops_of_update, written
-from benchmarks.peer.environment import trl_python
-from benchmarks.results import read
+from benchmarks.gpu.rig import TINY, count_update_flops, make_random_groups
+from benchmarks.peer.environment import ensure_trl_python
+from benchmarks.results import read_measurements
 from minrl.trainer.models.build import build_character_tokenizer, build_model
 from minrl.trainer.trial.forecast.shapes import read_decoder_shape
 
@@ -35,7 +35,7 @@ def test_a_part_writes_what_the_page_reads(
     monkeypatch.setenv("XDG_CACHE_HOME", cache_folder)
     csv = tmp_path / "rows.csv"
     run_module(*PARTS[name].command, "--csv", csv, "--seconds", 0, "--tiny")
-    rows = read(csv)
+    rows = read_measurements(csv)
     assert {row.quantity for row in rows} == QUANTITIES[name]
     assert {row.round for row in rows} >= {1}
     assert all(row.value > 0 for row in rows)
@@ -43,7 +43,7 @@ def test_a_part_writes_what_the_page_reads(
 
 def test_a_given_environment_is_taken(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setenv("MINRL_TRL_PYTHON", os.path.join("some", "python"))
-    assert trl_python() == Path("some/python")
+    assert ensure_trl_python() == Path("some/python")
 
 
 def test_operations_of_a_pass_are_those_of_its_products() -> None:
@@ -63,5 +63,5 @@ def test_operations_of_a_pass_are_those_of_its_products() -> None:
 
 def test_operations_of_an_update_are_three_forward_passes() -> None:
     sizes = read_decoder_shape(TINY)
-    groups = written([5, 5, 5, 5], 3, 100, 4)
-    assert flops_of_update(sizes, groups) == pytest.approx(3 * 4 * sizes.forward_flops(8, 5, 4))
+    groups = make_random_groups([5, 5, 5, 5], 3, 100, 4)
+    assert count_update_flops(sizes, groups) == pytest.approx(3 * 4 * sizes.forward_flops(8, 5, 4))

@@ -11,13 +11,13 @@ from pathlib import Path
 import pytest
 import torch
 
-from benchmarks.against_trl import PART, TRL, Case, check_tokens, measure, real
-from benchmarks.peer.check import same_update
-from benchmarks.peer.environment import GIVEN
-from benchmarks.peer.ours import configuration
-from benchmarks.peer.turns import Side, SideError, rounds, sides
-from benchmarks.peer.work import Coin, Stories, Work, never_ending, read_work
-from benchmarks.results import PROCESSOR, Writer, read, values
+from benchmarks.against_trl import PART, TRL, SpeedCase, check_equal_token_counts, measure_case, real
+from benchmarks.peer.check import compare_update_with_trl
+from benchmarks.peer.environment import TRL_PYTHON_VARIABLE
+from benchmarks.peer.ours import compose_workload_config
+from benchmarks.peer.turns import BenchmarkWorker, SideError, run_alternating_rounds, start_workers
+from benchmarks.peer.work import Coin, StepWorkload, Stories, read_workload, suppress_eos_token
+from benchmarks.results import CPU_TIME, CsvResultWriter, read_measurements, select_values_by_round
 from minrl.trainer.config import ModelConfig
 from minrl.trainer.config.choices import Architecture
 from minrl.trainer.config.compose import compose
@@ -32,12 +32,12 @@ ECHO = "from benchmarks.peer.turns import serve; serve({'name': %r}, lambda: {'r
 
 
 @pytest.fixture(scope="module")
-def work(tmp_path_factory: pytest.TempPathFactory) -> Work:
+def work(tmp_path_factory: pytest.TempPathFactory) -> StepWorkload:
     folder = tmp_path_factory.mktemp("never_ending")
     tokenizer = build_character_tokenizer()
-    never_ending(build_model(SHAPE, tokenizer, 0)).save_pretrained(folder)
+    suppress_eos_token(build_model(SHAPE, tokenizer, 0)).save_pretrained(folder)
     tokenizer.save_pretrained(folder)
-    return Work(str(folder), "benchmarks.peer.work:Coin", prompts=4, n=4, length=8, updates=2)
+    return StepWorkload(str(folder), "benchmarks.peer.work:Coin", prompts=4, n=4, length=8, updates=2)
 
 
 @pytest.mark.parametrize("tied", [True, False])
@@ -48,7 +48,7 @@ def test_a_never_ending_model_draws_full_responses_by_every_sampler(
 ) -> None:
     shape = dataclasses.replace(SHAPE, architecture=family, tie_embeddings=tied, initializer_range=scale)
     tokenizer = build_character_tokenizer()
-    model = never_ending(build_model(shape, tokenizer, 0))
+    model = suppress_eos_token(build_model(shape, tokenizer, 0))
     config = compose([f"rollout.max_response_length={LENGTH}"]).rollout
     problems = Coin().train()[:16]
     for sampler in (
@@ -69,12 +69,12 @@ def test_an_ordinary_model_of_that_size_does_end() -> None:
     assert min(len(rollout.response_ids) for rollout in drawn) < LENGTH
 
 
-def test_work_is_read_as_written_and_gives_the_trial_s_own_problems(work: Work, tmp_path: Path) -> None:
-    again = read_work(work.write(tmp_path / "work.json"))
+def test_work_is_read_as_written_and_gives_the_trial_s_own_problems(work: StepWorkload, tmp_path: Path) -> None:
+    again = read_workload(work.write(tmp_path / "work.json"))
     assert again == work
     assert [problem.id for problem in again.problems(2)] == [problem.id for problem in work.problems(2)]
     assert len(again.problems(2)) == 8
-    config = configuration(work, "grpo")
+    config = compose_workload_config(work, "grpo")
     assert (config.algorithm.clip_ratio_low, config.algorithm.clip_ratio_high) == (work.clip, work.clip)
     assert config.optim.warmup_updates == 0
 
@@ -92,33 +92,33 @@ def test_rewards_of_both_tasks_mix() -> None:
 
 
 @pytest.mark.long
-def test_sides_take_turns_and_the_order_turns_round() -> None:
+def test_workers_run_in_alternating_order() -> None:
     commands: dict[str, Sequence[str]] = {name: [sys.executable, "-c", ECHO % (name, name)] for name in "ab"}
-    with sides(commands, limit_s=60) as begun:
+    with start_workers(commands, limit_s=60) as begun:
         assert [side.ready["name"] for side in begun] == ["a", "b"]
-        taken = [(number, name, answer["round"]) for number, name, answer in rounds(begun, 60, most=2)]
+        taken = [(number, name, answer["round"]) for number, name, answer in run_alternating_rounds(begun, 60, most=2)]
     assert taken == [(1, "a", "a"), (1, "b", "b"), (2, "b", "b"), (2, "a", "a")]
 
 
 @pytest.mark.long
-def test_a_side_that_ends_says_why() -> None:
+def test_a_worker_that_exits_reports_why() -> None:
     with pytest.raises(SideError, match=r"broken ended: .*ValueError: for this"):
-        Side("broken", [sys.executable, "-c", "raise ValueError('for this')"], limit_s=60)
+        BenchmarkWorker("broken", [sys.executable, "-c", "raise ValueError('for this')"], limit_s=60)
 
 
 @pytest.mark.long
-def test_a_round_of_ours_has_the_tokens_that_it_says(work: Work, tmp_path: Path) -> None:
+def test_a_minrl_round_reports_its_token_counts(work: StepWorkload, tmp_path: Path) -> None:
     file = str(work.write(tmp_path / "work.json"))
-    with sides({"grpo": [sys.executable, "-m", "benchmarks.peer.ours", file, "grpo"]}, limit_s=200) as begun:
-        answers = [answer for _, _, answer in rounds(begun, 30, most=2)]
+    with start_workers({"grpo": [sys.executable, "-m", "benchmarks.peer.ours", file, "grpo"]}, limit_s=200) as begun:
+        answers = [answer for _, _, answer in run_alternating_rounds(begun, 30, most=2)]
     assert len(answers) == 2
     for answer in answers:
-        check_tokens({"grpo": answer}, work)
+        check_equal_token_counts({"grpo": answer}, work)
         assert answer["processor"] == pytest.approx(sum(answer["phases"].values()))
         assert set(answer["phases"]) >= {"sampling", "scoring", "updating"}
     other = {**answers[0], "response_tokens": answers[0]["response_tokens"] - 1}
     with pytest.raises(RuntimeError, match="not the same work"):
-        check_tokens({"grpo": answers[0], TRL: other}, work)
+        check_equal_token_counts({"grpo": answers[0], TRL: other}, work)
 
 
 @pytest.mark.long
@@ -130,13 +130,15 @@ def test_real_work_is_that_of_the_scale(cache_folder: str, monkeypatch: pytest.M
     assert {problem.split_set for problem in case.work.load().heldout()} == {"within_reach", "out_of_reach"}
 
 
-@pytest.mark.skipif(GIVEN not in os.environ, reason=f"{GIVEN} names no environment with TRL")
-def test_an_update_is_trl_s_and_so_are_the_tokens(work: Work, tmp_path: Path) -> None:
-    peer = Path(os.environ[GIVEN])
-    same = same_update(work, peer, tmp_path)
+@pytest.mark.skipif(
+    TRL_PYTHON_VARIABLE not in os.environ, reason=f"{TRL_PYTHON_VARIABLE} names no environment with TRL"
+)
+def test_update_and_token_counts_match_trl(work: StepWorkload, tmp_path: Path) -> None:
+    peer = Path(os.environ[TRL_PYTHON_VARIABLE])
+    same = compare_update_with_trl(work, peer, tmp_path)
     assert same.holds
     assert same.largest_loss > 1e-3  # at the first update it is zero on both sides
     csv = tmp_path / "rounds.csv"
-    measure(Case("small", work, fixed=True), peer, 5, tmp_path, Writer(csv, PART))
+    measure_case(SpeedCase("small", work, fixed=True), peer, 5, tmp_path, CsvResultWriter(csv, PART))
     for side in ("grpo", TRL):
-        assert values(read(csv), PART, "small", side, PROCESSOR)[1] > 0
+        assert select_values_by_round(read_measurements(csv), PART, "small", side, CPU_TIME)[1] > 0

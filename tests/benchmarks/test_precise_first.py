@@ -4,13 +4,13 @@ from __future__ import annotations
 
 import numpy as np
 
-from benchmarks.precise_first import any_wrong, simulate
+from benchmarks.precise_first import simulate_null_study, wrong_verdict_rate
 
 
 def test_a_choice_before_the_first_test_keeps_the_error_rate() -> None:
     rng = np.random.default_rng(0)
-    studies = [simulate(rng) for _ in range(100)]
+    studies = [simulate_null_study(rng) for _ in range(100)]
     assert len({study.responses for study in studies}) > 1  # it does depend on the study
     chosen = np.array([study.chosen for study in studies])
-    assert any_wrong([chosen]).low <= 0.05
-    assert any_wrong([chosen + 0.1]).share == 1
+    assert wrong_verdict_rate([chosen]).low <= 0.05
+    assert wrong_verdict_rate([chosen + 0.1]).share == 1

@@ -5,33 +5,41 @@ from __future__ import annotations
 import pandas as pd
 import pytest
 
-from benchmarks.seeds_needed import both_ends, ends_table, final_evaluations, seeds_needed, spread_of_differences
+from benchmarks.seeds_needed import (
+    compute_seeds_needed,
+    format_averaging_table,
+    last_and_averaged_scores,
+    pooled_difference_sd,
+    read_final_evaluations,
+)
 from minrl.analysis.runs.archive import BUILT_IN_ARCHIVES_DIR, read_archive
 from minrl.api.opening import open_study
 
 
 def test_the_spread_is_pooled_over_all_pairs() -> None:
     accuracy = pd.DataFrame({"a": [0.0, 0.0, 0.0], "b": [1.0, 2.0, 3.0], "c": [2.0, 4.0, 6.0]})
-    assert spread_of_differences(accuracy) == pytest.approx(2**0.5)  # the variances are 1, 4 and 1
+    assert pooled_difference_sd(accuracy) == pytest.approx(2**0.5)  # the variances are 1, 4 and 1
 
 
 @pytest.mark.parametrize(("effect_size", "seeds"), [(0.5, 34), (0.8, 15), (1.0, 10)])
 def test_seeds_are_those_of_the_usual_tables_for_a_paired_t_test(effect_size: float, seeds: int) -> None:
-    assert seeds_needed(effect_size * 0.03, 0.03) == seeds
+    assert compute_seeds_needed(effect_size * 0.03, 0.03) == seeds
 
 
 def test_both_ends_are_compared_on_the_same_seeds():
     last = pd.DataFrame({"a": [0.5, 0.5, 0.5], "b": [0.56, 0.6, 0.64]})  # the differences have an SD of 0.04
-    text = ends_table({"last policy": last, "averaged weights": last / 2})
+    text = format_averaging_table({"last policy": last, "averaged weights": last / 2})
     rows = [[cell.strip() for cell in line.split("|")[1:-1]] for line in text.splitlines()[2:4]]
     assert rows[0] == ["last policy", "0.550", "0.0283", "0.0400", "0.0707", "34"]
     assert rows[1] == ["averaged weights", "0.275", "0.0141", "0.0200", "0.0354", "10"]
     assert "4.0 (4.0 to 4.0" in text
-    assert both_ends(read_archive(BUILT_IN_ARCHIVES_DIR / "word_problems.zip")[0]) == {}, "it has no averaged weights"
+    assert last_and_averaged_scores(read_archive(BUILT_IN_ARCHIVES_DIR / "word_problems.zip")[0]) == {}, (
+        "it has no averaged weights"
+    )
 
 
 def test_the_outcomes_of_the_included_study_give_its_logged_accuracies() -> None:
     metrics = open_study("word_problems.zip").metrics
     logged = metrics[metrics["key"] == "final/all/average_at_8"].set_index(["variant", "seed"])["value"].to_dict()
     assert len(logged) == 50
-    assert final_evaluations("word_problems.zip")["accuracy"].to_dict() == pytest.approx(logged)
+    assert read_final_evaluations("word_problems.zip")["accuracy"].to_dict() == pytest.approx(logged)

@@ -7,16 +7,16 @@ from itertools import product
 import pytest
 from scipy import stats
 
-from benchmarks.bench import MEASURED
+from benchmarks.bench import MEASURED_DIR
 from minrl import open_study
 from minrl.analysis.runs.archive import BUILT_IN_ARCHIVES_DIR, read_archive
 from minrl.sweeps.file.spec import SPECS_DIR, load_spec
 
 HARD = BUILT_IN_ARCHIVES_DIR / "hard_word_problems.zip"
-NEW_SEEDS = MEASURED / "hard_word_problems_confirm.zip"
+NEW_SEEDS = MEASURED_DIR / "hard_word_problems_confirm.zip"
 
 
-@pytest.mark.parametrize("archive", [HARD, MEASURED / "hard_word_problems_responses.zip"])
+@pytest.mark.parametrize("archive", [HARD, MEASURED_DIR / "hard_word_problems_responses.zip"])
 def test_the_hard_study_has_each_planned_trial_once_on_one_base_model(archive):
     spec, [runs] = load_spec(SPECS_DIR / "hard_word_problems.yaml"), read_archive(archive)
     table = runs.runs

@@ -8,8 +8,8 @@ from typing import TYPE_CHECKING
 
 import pytest
 
-from benchmarks.copied_store import fill_store
-from benchmarks.copies import write_sweep
+from benchmarks.copied_store import fill_mlflow_store
+from benchmarks.copies import write_copied_sweep
 from minrl.dashboards.documents.session import DashboardSession
 from tests.dashboards.browsing import look_at, opened, until
 
@@ -23,8 +23,8 @@ pytestmark = pytest.mark.long
 
 @pytest.mark.thorough
 def test_search_filters_while_typing_and_marks_what_it_finds(tmp_path: Path, browser: Browser, serve: Serve) -> None:
-    sweep = write_sweep(tmp_path, runs=2, steps=5).stem
-    fill_store(tmp_path / "runs", sweep)
+    sweep = write_copied_sweep(tmp_path, runs=2, steps=5).stem
+    fill_mlflow_store(tmp_path / "runs", sweep)
     with serve(DashboardSession([sweep], tmp_path / "runs")) as address, opened(browser) as page:
         assert look_at(page, address, "samples") is None
         assert page.get_by_text("Responses to 8 of the 96 held-out problems were recorded.").is_visible()
@@ -44,8 +44,8 @@ def test_search_filters_while_typing_and_marks_what_it_finds(tmp_path: Path, bro
 
 
 def test_a_phone_shows_every_seed_and_every_variant(tmp_path: Path, browser: Browser, serve: Serve) -> None:
-    sweep = write_sweep(tmp_path, runs=10, steps=5).stem
-    fill_store(tmp_path / "runs", sweep)
+    sweep = write_copied_sweep(tmp_path, runs=10, steps=5).stem
+    fill_mlflow_store(tmp_path / "runs", sweep)
     phone = {"width": 390, "height": 800}
     with serve(DashboardSession([sweep], tmp_path / "runs")) as address, opened(browser, viewport=phone) as page:
         for view, part, number in (("board", ".trial", 10), ("samples", ".columns section", 2)):

@@ -15,11 +15,11 @@ from tools.documented import commands, sessions, settings
 from tools.documented.__main__ import (
     DOCS,
     ROOT,
-    reference_pages,
-    result_pages,
-    session_pages,
-    with_references,
-    with_results,
+    list_console_pages,
+    list_reference_pages,
+    list_result_pages,
+    refresh_references,
+    refresh_result_tables,
 )
 
 EXAMPLE_SWEEPS = [file for file in sorted(ROOT.glob("examples/*/*.yaml")) if "\nvariants:" in file.read_text()]
@@ -29,36 +29,38 @@ def is_study(page: Path) -> bool:
     return page.parent.name == "studies"
 
 
-@pytest.mark.parametrize("page", [page for page in reference_pages() if not is_study(page)], ids=lambda page: page.stem)
+@pytest.mark.parametrize(
+    "page", [page for page in list_reference_pages() if not is_study(page)], ids=lambda page: page.stem
+)
 def test_references_are_up_to_date(page: Path) -> None:
-    assert with_references(page.read_text()) == page.read_text(), "run `make docs`"
+    assert refresh_references(page.read_text()) == page.read_text(), "run `make docs`"
 
 
 @pytest.mark.long
-@pytest.mark.parametrize("page", [*filter(is_study, reference_pages())], ids=lambda page: page.stem)
+@pytest.mark.parametrize("page", [*filter(is_study, list_reference_pages())], ids=lambda page: page.stem)
 def test_generated_tables_of_studies_are_up_to_date(page: Path) -> None:
-    assert with_references(page.read_text()) == page.read_text(), "run `make docs`"
+    assert refresh_references(page.read_text()) == page.read_text(), "run `make docs`"
 
 
 @pytest.mark.long
-@pytest.mark.parametrize("page", result_pages(), ids=lambda page: page.stem)
+@pytest.mark.parametrize("page", list_result_pages(), ids=lambda page: page.stem)
 def test_tables_are_what_their_commands_print(page: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.chdir(ROOT)
-    assert with_results(page.read_text()) == page.read_text(), "run `make docs`"
+    assert refresh_result_tables(page.read_text()) == page.read_text(), "run `make docs`"
 
 
 @pytest.mark.long
-@pytest.mark.parametrize("page", session_pages(), ids=lambda page: page.stem)
+@pytest.mark.parametrize("page", list_console_pages(), ids=lambda page: page.stem)
 def test_outputs_are_what_their_commands_print(page: Path) -> None:
-    assert sessions.with_outputs(page.read_text()) == page.read_text(), "run `make notebooks`"
+    assert sessions.refresh_console_outputs(page.read_text()) == page.read_text(), "run `make notebooks`"
 
 
 @pytest.mark.long
 @pytest.mark.thorough
 @pytest.mark.timeout(1800)
-@pytest.mark.parametrize("page", session_pages(), ids=lambda page: page.stem)
+@pytest.mark.parametrize("page", list_console_pages(), ids=lambda page: page.stem)
 def test_the_commands_that_train_succeed(page: Path) -> None:
-    assert "Traceback" not in sessions.with_outputs(page.read_text(), everything=True)
+    assert "Traceback" not in sessions.refresh_console_outputs(page.read_text(), everything=True)
 
 
 @pytest.mark.long
@@ -85,7 +87,7 @@ def entries(*names: str) -> set[str]:
 def test_every_setting_and_preset_has_an_entry() -> None:
     algorithms = {f"algorithm={name}" for name in entries("algorithms")}
     chosen = {f"{group}={name}" for group in PRESET_GROUPS for name in list_presets(group)}
-    assert {*settings.names(), *chosen} - entries("settings") - algorithms == set()
+    assert {*settings.list_setting_names(), *chosen} - entries("settings") - algorithms == set()
 
 
 def test_every_metric_has_an_entry() -> None:
@@ -93,4 +95,4 @@ def test_every_metric_has_an_entry() -> None:
 
 
 def test_every_command_has_an_entry() -> None:
-    assert {f"minrl {name}" for name, _ in commands.commands()} <= entries("commands")
+    assert {f"minrl {name}" for name, _ in commands.iter_commands()} <= entries("commands")

@@ -73,7 +73,7 @@ def written(page: Path) -> Iterator[list[str]]:
 
 @pytest.mark.parametrize("page", PAGES, ids=lambda page: page.stem)
 def test_commands_in_pages_have_the_options_and_settings_that_they_use(page: Path) -> None:
-    known: dict[str, Any] = dict(commands.commands())
+    known: dict[str, Any] = dict(commands.iter_commands())
     for words in written(page):
         name = " ".join(words[:2]) if " ".join(words[:2]) in known else words[0]
         if name.startswith("-"):

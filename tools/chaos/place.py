@@ -23,8 +23,8 @@ from tests.sweeps.conftest import SECOND_LONG
 
 # Of weights that every step changes: answers are all wrong, and plain Reinforce learns from that, too.
 SETTINGS = (*SECOND_LONG, "trainer.steps=6", "trainer.checkpoint_every=2")
-TRIAL = ("train", "algorithm=reinforce", *SETTINGS)
-SWEEP = ("sweep", "small.yaml")
+TRAIN_COMMAND = ("train", "algorithm=reinforce", *SETTINGS)
+SWEEP_COMMAND = ("sweep", "small.yaml")
 SWEEP_FILE = {
     "name": "small",
     "seeds": [0],
@@ -32,8 +32,8 @@ SWEEP_FILE = {
     "overrides": list(SETTINGS),
     "concurrency": 1,  # the cores are shared with another round
 }
-CUSTOM = ("work", "custom.yaml", "--allow-command")
-CUSTOM_SWEEP = ("sweep", "custom.yaml", "--allow-command")
+CUSTOM_COMMAND = ("work", "custom.yaml", "--allow-command")
+CUSTOM_SWEEP_COMMAND = ("sweep", "custom.yaml", "--allow-command")
 CUSTOM_FILE = {
     "name": "custom",
     "seeds": [0],
@@ -50,7 +50,7 @@ class WrongEndError(AssertionError):
 
 
 @dataclass(frozen=True)
-class Numbers:
+class MetricsAndWeights:
     """A trial's metrics at every step, without machine metrics, and a hash of its weights."""
 
     metrics: dict[int, dict[str, float]]
@@ -58,14 +58,14 @@ class Numbers:
 
 
 @dataclass
-class Place:
+class ChaosWorkspace:
     """The folder in which one run of `command` is disturbed.
 
     `folder` holds the runs folder and the log file `said`. `turn` is the index of the round within its kind of fault.
     """
 
     folder: Path
-    command: Sequence[str] = TRIAL
+    command: Sequence[str] = TRAIN_COMMAND
     turn: int = 0
 
     @property
@@ -99,10 +99,11 @@ class Place:
         minrl_files = (file for file in nonempty if ARTIFACTS not in file.parts and STORE not in file.name)
         return [file for file in minrl_files if file.suffix not in (".lock", ".log")]
 
-    def numbers(self) -> dict[str, Numbers]:
+    def numbers(self) -> dict[str, MetricsAndWeights]:
         """The results of each trial by folder. Raises `WrongEndError` if one is not done, or has a step twice."""
         return {
-            trial.parent.name: _numbers(TrialRecord(trial.parent)) for trial in self.runs.glob("[!.]*/[!.]*/trial.json")
+            trial.parent.name: _read_metrics_and_weights(TrialRecord(trial.parent))
+            for trial in self.runs.glob("[!.]*/[!.]*/trial.json")
         }
 
     def doubled(self) -> list[str]:
@@ -120,7 +121,7 @@ class Place:
         return [f"{row} is in the store {n} times" for row, n in Counter([*metric_rows, *runs]).items() if n > 1]
 
 
-def _numbers(record: TrialRecord) -> Numbers:
+def _read_metrics_and_weights(record: TrialRecord) -> MetricsAndWeights:
     status = record.status()
     lines = record.metric_lines()
     if status is None or status.state is not LifecycleState.done:
@@ -136,10 +137,10 @@ def _numbers(record: TrialRecord) -> Numbers:
     if is_custom:
         metrics[-1] = dict(read_final_metrics(record))
     weights = hashlib.sha256(model.read_bytes()).hexdigest()
-    return Numbers(metrics, weights)
+    return MetricsAndWeights(metrics, weights)
 
 
-def assert_whole(workspace: Place, expected: Mapping[str, Numbers]) -> None:
+def assert_run_recovered(workspace: ChaosWorkspace, expected: Mapping[str, MetricsAndWeights]) -> None:
     """Raises `WrongEndError` for different results, duplicates in MLflow, a leftover process or a traceback."""
     actual = workspace.numbers()
     if actual.keys() != expected.keys():

@@ -10,26 +10,28 @@ from dataclasses import dataclass
 from pathlib import Path
 
 from minrl.trainer.records.cached_folders import BASE_RESPONSES_DIR
-from tools.chaos.kinds import KINDS, unmount
-from tools.chaos.place import ARTIFACTS, Numbers, Place, WrongEndError, assert_whole
+from tools.chaos.kinds import FAULT_KINDS, unmount
+from tools.chaos.place import ARTIFACTS, ChaosWorkspace, MetricsAndWeights, WrongEndError, assert_run_recovered
 
-ENDS = ("by the same command", "after `minrl doctor --fix`", "wrong")
-SAME, DOCTOR, WRONG = ENDS
+OUTCOMES = ("by the same command", "after `minrl doctor --fix`", "wrong")
+RECOVERED, REPAIRED, FAILED = OUTCOMES
 
 
 @dataclass(frozen=True)
-class Prepared:
+class UndisturbedRun:
     """A runs folder with the base models and a store, and the results and duration of an undisturbed run."""
 
     runs: Path
-    expected: Mapping[str, Numbers]
+    expected: Mapping[str, MetricsAndWeights]
     lasts: float
 
 
-def prepare(folder: Path, command: Sequence[str]) -> Prepared:
-    first, reference = (Place(folder / f"{' '.join(command[:2])} {suffix}", command) for suffix in ("first", "whole"))
+def prepare_undisturbed_run(folder: Path, command: Sequence[str]) -> UndisturbedRun:
+    first, reference = (
+        ChaosWorkspace(folder / f"{' '.join(command[:2])} {suffix}", command) for suffix in ("first", "whole")
+    )
     first.prepare()
-    _undisturbed(first)
+    _time_undisturbed_run(first)
     for sweep in first.runs.glob("[!.]*/"):
         if sweep.name != ARTIFACTS:
             shutil.rmtree(sweep)
@@ -37,11 +39,11 @@ def prepare(folder: Path, command: Sequence[str]) -> Prepared:
         first.runs / ".bases" / BASE_RESPONSES_DIR, ignore_errors=True
     )  # so that rounds are disturbed while they ask, too
     reference.prepare(first.runs)
-    duration_s = _undisturbed(reference)
-    return Prepared(first.runs, reference.numbers(), duration_s)
+    duration_s = _time_undisturbed_run(reference)
+    return UndisturbedRun(first.runs, reference.numbers(), duration_s)
 
 
-def _undisturbed(workspace: Place) -> float:
+def _time_undisturbed_run(workspace: ChaosWorkspace) -> float:
     """Runs the command without a fault, and returns its duration in seconds."""
     start = time.monotonic()
     if workspace.start().wait() != 0:
@@ -50,8 +52,8 @@ def _undisturbed(workspace: Place) -> float:
 
 
 @dataclass(frozen=True)
-class Round:
-    """The result of a round. `end` is one of `ENDS`, and `why` explains why a plain rerun was not enough."""
+class ChaosRoundResult:
+    """The result of a round. `end` is one of `OUTCOMES`, and `why` explains why a plain rerun was not enough."""
 
     kind: str
     end: str
@@ -59,30 +61,30 @@ class Round:
     why: str = ""
 
 
-def one_round(prepared: Prepared, kind: str, round_index: int, seed: int, folder: Path) -> Round:
+def run_chaos_round(prepared: UndisturbedRun, kind: str, round_index: int, seed: int, folder: Path) -> ChaosRoundResult:
     start = time.monotonic()
-    workspace = Place(folder / f"{kind}-{round_index}", KINDS[kind].command, round_index)
+    workspace = ChaosWorkspace(folder / f"{kind}-{round_index}", FAULT_KINDS[kind].command, round_index)
     workspace.prepare(prepared.runs)
     try:
-        KINDS[kind].disturb(workspace, random.Random(f"{seed} {kind} {round_index}"), prepared.lasts)
-        outcome, reason = _finish(workspace, prepared.expected)
+        FAULT_KINDS[kind].disturb(workspace, random.Random(f"{seed} {kind} {round_index}"), prepared.lasts)
+        outcome, reason = _resume_and_verify(workspace, prepared.expected)
     except Exception as error:  # whatever it is: the others go on
         message = str(error) if isinstance(error, WrongEndError) else f"{type(error).__name__}: {error}"
-        return Round(kind, WRONG, time.monotonic() - start, f"{workspace.folder}: {message}")
+        return ChaosRoundResult(kind, FAILED, time.monotonic() - start, f"{workspace.folder}: {message}")
     finally:
         unmount(workspace.runs)
     shutil.rmtree(workspace.folder)
-    return Round(kind, outcome, time.monotonic() - start, reason)
+    return ChaosRoundResult(kind, outcome, time.monotonic() - start, reason)
 
 
-def _finish(workspace: Place, expected: Mapping[str, Numbers]) -> tuple[str, str]:
+def _resume_and_verify(workspace: ChaosWorkspace, expected: Mapping[str, MetricsAndWeights]) -> tuple[str, str]:
     """Reruns the command, with `minrl doctor --fix` if needed. Raises `WrongEndError` if it does not recover."""
-    outcome, reason = SAME, ""
+    outcome, reason = RECOVERED, ""
     if workspace.start().wait() or workspace.start("doctor").wait():
-        outcome = DOCTOR
+        outcome = REPAIRED
         reason = " | ".join(workspace.said.read_text(errors="replace").splitlines()[-2:])
         for arguments in (("doctor", "--fix"), workspace.command, ("doctor",)):
             if workspace.start(*arguments).wait():
                 raise WrongEndError(f"`minrl {arguments[0]}` failed after `minrl doctor --fix`")
-    assert_whole(workspace, expected)
+    assert_run_recovered(workspace, expected)
     return outcome, reason

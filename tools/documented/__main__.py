@@ -39,66 +39,66 @@ from tools.documented import (
 ROOT = Path(__file__).parents[2]
 DOCS = ROOT / "docs"
 REFERENCES: dict[str, Callable[[], str]] = {
-    "algorithms": algorithms.reference,
-    "averaged weights on SmolLM2": real_model.averaged,
-    "commands": commands.reference,
-    "cost of all-wrong groups by their share": paper.cost_by_share,
-    "effect of the division by step": paper.division_by_step,
-    "the statements of the paper": paper.statements,
-    "endpoints": endpoints.reference,
-    "datasets of reasoning-gym": environments.reference,
-    "metrics": metrics.reference,
-    "model families": model_families.reference,
-    "parity with TRL": real_model.parity,
-    "prices": prices.price_table,
-    "scales": settings.scales,
-    "seeds needed": real_model.needed,
-    "settings": settings.reference,
-    "presets": settings.presets_reference,
-    "study file": sweep_files.study_keys,
-    "sweep file": sweep_files.keys,
+    "algorithms": algorithms.format_reference,
+    "averaged weights on SmolLM2": real_model.format_weight_averaging,
+    "commands": commands.format_reference,
+    "cost of all-wrong groups by their share": paper.format_all_wrong_cost_table,
+    "effect of the division by step": paper.format_length_division_table,
+    "the statements of the paper": paper.format_statements_table,
+    "endpoints": endpoints.format_reference,
+    "datasets of reasoning-gym": environments.format_reference,
+    "metrics": metrics.format_reference,
+    "model families": model_families.format_reference,
+    "parity with TRL": real_model.format_trl_parity,
+    "prices": prices.format_price_table,
+    "scales": settings.format_scales_table,
+    "seeds needed": real_model.format_seeds_needed,
+    "settings": settings.format_reference,
+    "presets": settings.format_presets_table,
+    "study file": sweep_files.format_study_keys,
+    "sweep file": sweep_files.format_sweep_keys,
 }
 _REFERENCE = re.compile(r"(<!-- generated: ([\w -]+) -->\n).*?(<!-- end -->)", re.DOTALL)
 _FILE = re.compile(r"(<!-- file: (\S+) -->\n```\w*\n).*?(```)", re.DOTALL)
 _TABLE = re.compile(r"(```bash\n(minrl compare .* --markdown)\n```\n\n)(?:\|.*\n)*\n?")
 
 
-def pages(*patterns: re.Pattern[str]) -> list[Path]:
+def find_pages_matching(*patterns: re.Pattern[str]) -> list[Path]:
     """The pages whose text matches any of the patterns."""
     all_pages = sorted([ROOT / "README.md", *DOCS.rglob("*.md"), *(ROOT / "benchmarks" / "studies").glob("*.md")])
     return [page for page in all_pages if any(pattern.search(page.read_text()) for pattern in patterns)]
 
 
-def with_references(text: str) -> str:
+def refresh_references(text: str) -> str:
     """The text of a page with today's references and files."""
     text = _FILE.sub(lambda match: f"{match[1]}{(ROOT / match[2]).read_text()}{match[3]}", text)
     return _REFERENCE.sub(lambda match: f"{match[1]}\n{REFERENCES[match[2]]().strip()}\n\n{match[3]}", text)
 
 
-def with_results(text: str) -> str:
+def refresh_result_tables(text: str) -> str:
     """The text of a page with what its commands print, from the project's root."""
-    return _TABLE.sub(lambda match: f"{match[1]}{_table(match[2])}\n", text)
+    return _TABLE.sub(lambda match: f"{match[1]}{_capture_first_table(match[2])}\n", text)
 
 
-def reference_pages() -> list[Path]:
-    return pages(_REFERENCE, _FILE)
+def list_reference_pages() -> list[Path]:
+    return find_pages_matching(_REFERENCE, _FILE)
 
 
-def session_pages() -> list[Path]:
-    return pages(sessions.BLOCK)
+def list_console_pages() -> list[Path]:
+    return find_pages_matching(sessions.CONSOLE_BLOCK)
 
 
-def result_pages() -> list[Path]:
-    return pages(_TABLE)
+def list_result_pages() -> list[Path]:
+    return find_pages_matching(_TABLE)
 
 
-def _table(command: str) -> str:
+def _capture_first_table(command: str) -> str:
     """Runs the command, and returns the first Markdown table that it prints."""
-    lines = dropwhile(lambda line: not line.startswith("|"), _printed(command).splitlines())
+    lines = dropwhile(lambda line: not line.startswith("|"), _capture_output(command).splitlines())
     return "".join(f"{line}\n" for line in takewhile(lambda line: line.startswith("|"), lines))
 
 
-def _printed(command: str) -> str:
+def _capture_output(command: str) -> str:
     output = io.StringIO()
     original_argv, sys.argv = sys.argv, shlex.split(command)
     try:
@@ -118,16 +118,16 @@ def main() -> None:
     parser.add_argument("--guides", nargs="*", type=Path, metavar="PAGE", help="run all commands of these or all pages")
     options = parser.parse_args()
     if options.guides is not None:
-        for page in options.guides or session_pages():
-            page.write_text(sessions.with_outputs(page.read_text(), everything=True))
+        for page in options.guides or list_console_pages():
+            page.write_text(sessions.refresh_console_outputs(page.read_text(), everything=True))
         return
-    for page in reference_pages():
-        page.write_text(with_references(page.read_text()))
+    for page in list_reference_pages():
+        page.write_text(refresh_references(page.read_text()))
     if not options.references:
-        for page in result_pages():
-            page.write_text(with_results(page.read_text()))
-        for page in session_pages():
-            page.write_text(sessions.with_outputs(page.read_text()))
+        for page in list_result_pages():
+            page.write_text(refresh_result_tables(page.read_text()))
+        for page in list_console_pages():
+            page.write_text(sessions.refresh_console_outputs(page.read_text()))
 
 
 if __name__ == "__main__":

@@ -18,7 +18,7 @@ from minrl.trainer.config.choices import (
 )
 from minrl.trainer.config.compose import compose
 from minrl.trainer.config.preset_files import PRESETS_DIR, list_presets, precompose_algorithms
-from tools.documented.texts import first_comment, linked, table
+from tools.documented.texts import format_table, link_arxiv_ids, read_first_comment
 
 HEAD = ("`algorithm=`", "Method", "Differs from GRPO")
 CENTRED = {
@@ -36,28 +36,32 @@ DIVISORS = {
 }
 
 
-def reference() -> str:
+def format_reference() -> str:
     names = list_presets("algorithm")
     precompose_algorithms(names)  # composes them at once
-    grpo = _parts(compose(["algorithm=grpo"]).algorithm)
+    grpo = _describe_algorithm(compose(["algorithm=grpo"]).algorithm)
     rows = []
     for name in names:
-        description = linked(first_comment(PRESETS_DIR / "algorithm" / f"{name}.yaml"))
-        differing = [part for part in _parts(compose([f"algorithm={name}"]).algorithm) if part not in grpo]
+        description = link_arxiv_ids(read_first_comment(PRESETS_DIR / "algorithm" / f"{name}.yaml"))
+        differing = [part for part in _describe_algorithm(compose([f"algorithm={name}"]).algorithm) if part not in grpo]
         rows.append((f"`{name}`", description, "; ".join(differing)))
-    return table(HEAD, rows)
+    return format_table(HEAD, rows)
 
 
-def _parts(algorithm: AlgorithmConfig) -> list[str]:
+def _describe_algorithm(algorithm: AlgorithmConfig) -> list[str]:
     """The method as short phrases, which are equal where two methods agree."""
     if algorithm.objective is Objective.dpo:
         return [f"loss `-log sigmoid({algorithm.dpo_beta} (log(π/ref) of correct - of wrong))`"]
-    parts = [f"rewards {_rewards(algorithm)}", _samples(algorithm), f"`A = {advantage(algorithm)}`"]
+    parts = [
+        f"rewards {_describe_rewards(algorithm)}",
+        _describe_kept_samples(algorithm),
+        f"`A = {format_advantage(algorithm)}`",
+    ]
     if algorithm.random_reward is not None:
         parts.append("random rewards")
     if weight := algorithm.zero_variance_weight:
         parts.append(f"`A = {weight:g} H` if all are correct, `-{weight:g} (max H - H)` if all are wrong")
-    parts += [_loss(algorithm), f"KL {algorithm.kl_loss_coef:g}" if algorithm.kl_loss_coef else "no KL"]
+    parts += [_describe_loss(algorithm), f"KL {algorithm.kl_loss_coef:g}" if algorithm.kl_loss_coef else "no KL"]
     if algorithm.clip_ratio_c is not None and algorithm.loss is None:
         parts.append(f"dual clip {algorithm.clip_ratio_c:g}")
     if algorithm.entropy_coeff:
@@ -68,10 +72,10 @@ def _parts(algorithm: AlgorithmConfig) -> list[str]:
     return parts
 
 
-def advantage(algorithm: AlgorithmConfig) -> str:
+def format_advantage(algorithm: AlgorithmConfig) -> str:
     """The formula of the advantage, such as ``(r - mean(group)) / std(group)``."""
     if algorithm.advantage is not None:
-        return _formula(load_advantage_function(algorithm))
+        return _read_formula(load_advantage_function(algorithm))
     centred = CENTRED[algorithm.baseline]
     if algorithm.normalize is Normalize.whiten:
         return f"whiten({centred})"
@@ -80,27 +84,27 @@ def advantage(algorithm: AlgorithmConfig) -> str:
     return f"{f'({centred})' if ' - ' in centred else centred} / {DIVISORS[algorithm.normalize]}"
 
 
-def _loss(algorithm: AlgorithmConfig) -> str:
+def _describe_loss(algorithm: AlgorithmConfig) -> str:
     low, high = algorithm.clip_ratio_low, algorithm.clip_ratio_high
     if algorithm.loss is not None:
-        return f"loss `{_formula(load_loss_function(algorithm))}`"
+        return f"loss `{_read_formula(load_loss_function(algorithm))}`"
     if algorithm.ratio is Ratio.none:
         return "loss `-A log π`"
     return "no clip" if low is None or high is None else f"clip {1 - low:g} to {1 + high:g}"
 
 
-def _formula(custom: CustomFunction) -> str:
+def _read_formula(custom: CustomFunction) -> str:
     """The first line of a custom function's docstring."""
     return (inspect.getdoc(custom.function) or "").partition("\n")[0]
 
 
-def _rewards(algorithm: AlgorithmConfig) -> str:
+def _describe_rewards(algorithm: AlgorithmConfig) -> str:
     return {Reward.pm1: "1, -1", Reward.zero_one: "1, 0", Reward.score: "score"}.get(
         algorithm.reward, f"{algorithm.positive_weight}, -1"
     )
 
 
-def _samples(algorithm: AlgorithmConfig) -> str:
+def _describe_kept_samples(algorithm: AlgorithmConfig) -> str:
     """Which groups or responses an update trains on."""
     groups = {
         (True, True): "all groups",

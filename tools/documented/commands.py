@@ -10,27 +10,30 @@ import typer
 
 import minrl
 from minrl.cli.main import COMMANDS
-from tools.documented.texts import table
+from tools.documented.texts import format_table
 
 
-def reference() -> str:
-    return table(("Command", "Use"), [(f"`minrl {name}`", _summary(name, command)) for name, command in commands()])
+def format_reference() -> str:
+    return format_table(
+        ("Command", "Use"),
+        [(f"`minrl {name}`", _get_command_summary(name, command)) for name, command in iter_commands()],
+    )
 
 
-def _summary(name: str, command: Any) -> str:
+def _get_command_summary(name: str, command: Any) -> str:
     """The summary in `minrl --help`. A subcommand such as ``data prepare`` gets the first line of its help."""
     return COMMANDS[name][2] if name in COMMANDS else str(command.help).partition("\n")[0]
 
 
-def commands() -> Iterator[tuple[str, Any]]:
+def iter_commands() -> Iterator[tuple[str, Any]]:
     """Yields the full name of each command, such as ``data prepare``, with its Click command."""
-    yield from _walk(typer.main.get_command(minrl.app), "")
+    yield from _walk_subcommands(typer.main.get_command(minrl.app), "")
 
 
-def _walk(command: Any, name: str) -> Iterator[tuple[str, Any]]:
+def _walk_subcommands(command: Any, name: str) -> Iterator[tuple[str, Any]]:
     if not hasattr(command, "list_commands"):
         yield name, command
         return
     context = click.Context(command)
     for subcommand in command.list_commands(context):
-        yield from _walk(command.resolve_command(context, [subcommand])[1], f"{name} {subcommand}".strip())
+        yield from _walk_subcommands(command.resolve_command(context, [subcommand])[1], f"{name} {subcommand}".strip())

@@ -8,7 +8,7 @@ from pathlib import Path
 FAMILIES_FILE = Path(__file__).parents[2] / "tests" / "model_families.py"
 
 
-def reference() -> str:
+def format_reference() -> str:
     lines = ["| Family | LoRA | vLLM | Packing | Class in transformers |", "|---|---|---|---|---|"]
     for family in runpy.run_path(str(FAMILIES_FILE))["FAMILIES"].values():
         lora = "without the experts" if family.has_experts else "yes"

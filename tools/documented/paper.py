@@ -6,7 +6,7 @@ import numpy as np
 
 from benchmarks import all_wrong
 from minrl import Study, open_study
-from tools.documented.texts import table
+from tools.documented.texts import format_table
 
 STUDIES = {"Toy task": "recipe.zip", "SmolLM2, easy": "word_problems.zip", "SmolLM2, hard": "hard_word_problems.zip"}
 # The paper's statement, what is measured, the two variants, and the metric of a ratio (None for accuracy).
@@ -33,48 +33,48 @@ ROWS = (
 OUT_OF_REACH = "task.params.out_of_reach"
 
 
-def statements() -> str:
+def format_statements_table() -> str:
     studies = [open_study(archive) for archive in STUDIES.values()]
     rows = [
-        (statement, measured, *(_cell(study, variant, baseline, metric) for study in studies))
+        (statement, measured, *(_format_comparison(study, variant, baseline, metric) for study in studies))
         for statement, measured, variant, baseline, metric in ROWS
     ]
-    return table(("The paper", "Measured", *STUDIES), rows)
+    return format_table(("The paper", "Measured", *STUDIES), rows)
 
 
-def _cell(study: Study, variant: str, baseline: str, metric: str | None) -> str:
+def _format_comparison(study: Study, variant: str, baseline: str, metric: str | None) -> str:
     if not {variant, baseline} <= set(study.runs["variant"]):
         return "not run"
     if metric is None:
-        return _points(study, variant, baseline)
+        return _format_difference(study, variant, baseline)
     if metric == "kl":
         ratio = study.compare(variant, baseline, "kl").ratio
         return f"\N{MULTIPLICATION SIGN}{ratio.value:.2f} ({ratio.low:.2f} to {ratio.high:.2f})"
-    logs = all_wrong.late(study.metrics, metric).apply(np.log)
-    return all_wrong.factor(logs[variant] - logs[baseline])
+    logs = all_wrong.last_quarter_means(study.metrics, metric).apply(np.log)
+    return all_wrong.format_ratio(logs[variant] - logs[baseline])
 
 
-def _points(study: Study, variant: str, baseline: str, **options: object) -> str:
+def _format_difference(study: Study, variant: str, baseline: str, **options: object) -> str:
     difference = study.compare(variant, baseline, **options)
     return f"{100 * difference.effect:+.1f} ± {100 * difference.half_width:.1f}".replace("-", "\N{MINUS SIGN}")
 
 
-def cost_by_share() -> str:
+def format_all_wrong_cost_table() -> str:
     """What all-wrong groups cost Reinforce at each share of them."""
     study = open_study(all_wrong.MEASURED / "out_of_reach.zip")
     shares = study.metrics.query("key == 'group/all_wrong_frac' and variant == 'grpo'").groupby(OUT_OF_REACH)["value"]
     means = shares.mean()
     costs = [
-        _points(study, "reinforce", "reinforce_remove_all_wrong", at={OUT_OF_REACH: axis_value})
+        _format_difference(study, "reinforce", "reinforce_remove_all_wrong", at={OUT_OF_REACH: axis_value})
         for axis_value in means.index
     ]
-    return table(("Groups all wrong", *(f"{share:.0%}" for share in means)), [("Their effect, points", *costs)])
+    return format_table(("Groups all wrong", *(f"{share:.0%}" for share in means)), [("Their effect, points", *costs)])
 
 
-def division_by_step() -> str:
+def format_length_division_table() -> str:
     """What the division by length adds to the effect of all-wrong groups, at each evaluation."""
-    _, metrics = all_wrong.read(all_wrong.ARCHIVE)
+    _, metrics = all_wrong.read_runs_and_metrics(all_wrong.ARCHIVE)
     scores = metrics[(metrics["key"] == all_wrong.HELD_OUT) & (metrics["step"] > 0)]
     by_step = dict(iter(scores.pivot_table("value", ["step", "seed"], "variant").groupby("step")))
-    effects = [all_wrong.points(all_wrong.interaction(values)) for values in by_step.values()]
-    return table(("Step", *map(str, by_step)), [("Effect of the division, points", *effects)])
+    effects = [all_wrong.format_points(all_wrong.aggregation_interaction(values)) for values in by_step.values()]
+    return format_table(("Step", *map(str, by_step)), [("Effect of the division, points", *effects)])

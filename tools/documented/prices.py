@@ -7,7 +7,7 @@ from minrl.sweeps.file.spec import find_sweep_file, load_spec
 from minrl.sweeps.planning.estimate.totals import forecast_sweep_totals
 from minrl.sweeps.planning.gpu_settings import add_recommended_gpu_settings
 from minrl.sweeps.planning.trials import expand_to_trials
-from tools.documented.texts import table
+from tools.documented.texts import format_table
 
 STUDIES = (
     ("paper_small", "paper_small", "Qwen2.5-Math-1.5B with LoRA"),
@@ -18,7 +18,7 @@ STUDIES = (
 )
 
 
-def price_table() -> str:
+def format_price_table() -> str:
     rows = []
     for sweep, scale, model in STUDIES:
         spec = add_recommended_gpu_settings(
@@ -28,4 +28,4 @@ def price_table() -> str:
         low, high = totals.gpu_hours_range
         needs = (totals.machine, f"{low:,.0f} to {high:,.0f}", f"{totals.disk_bytes / 2**30:,.0f}")
         rows.append((f"`{sweep}`", f"`{scale}`", model, str(len(spec.seeds)), *needs))
-    return table(("Sweep", "`--scale`", "Model", "Seeds", "GPUs of a trial", "GPU-hours", "Disk, GiB"), rows)
+    return format_table(("Sweep", "`--scale`", "Model", "Seeds", "GPUs of a trial", "GPU-hours", "Disk, GiB"), rows)

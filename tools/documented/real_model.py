@@ -3,25 +3,27 @@
 from __future__ import annotations
 
 from benchmarks import seeds_needed
-from benchmarks.bench import MEASURED
+from benchmarks.bench import MEASURED_DIR
 from minrl.analysis.runs.archive import BUILT_IN_ARCHIVES_DIR, read_archive
 from minrl.api.opening import open_study
-from tools.documented.texts import table
+from tools.documented.texts import format_table
 
 ARCHIVE = BUILT_IN_ARCHIVES_DIR / "word_problems.zip"
 
 
-def needed() -> str:
-    return seeds_needed.tables(seeds_needed.final_evaluations(str(ARCHIVE)))
+def format_seeds_needed() -> str:
+    return seeds_needed.format_seed_tables(seeds_needed.read_final_evaluations(str(ARCHIVE)))
 
 
-def averaged() -> str:
+def format_weight_averaging() -> str:
     [runs] = read_archive(BUILT_IN_ARCHIVES_DIR / "hard_word_problems.zip")
-    return seeds_needed.ends_table(seeds_needed.both_ends(runs))
+    return seeds_needed.format_averaging_table(seeds_needed.last_and_averaged_scores(runs))
 
 
-def parity() -> str:
-    study = open_study([str(ARCHIVE), *(str(MEASURED / f"word_problems_{name}.zip") for name in ("trl", "shuffled"))])
+def format_trl_parity() -> str:
+    study = open_study(
+        [str(ARCHIVE), *(str(MEASURED_DIR / f"word_problems_{name}.zip") for name in ("trl", "shuffled"))]
+    )
     pairs = {
         "minrl minus TRL": ("grpo", "trl"),
         "minrl with shuffling minus TRL": ("grpo_shuffled", "trl"),
@@ -36,4 +38,4 @@ def parity() -> str:
         cells = [f"{100 * result.effect:+.1f} ± {100 * (result.high - result.effect):.1f}" for result in results]
         rows.append((label, *(cell.replace("-", "\N{MINUS SIGN}") for cell in cells), str(results[0].n)))
     head = ("Difference, points", "held-out accuracy AUC", "training accuracy AUC", "final held-out accuracy", "seeds")
-    return table(head, rows)
+    return format_table(head, rows)

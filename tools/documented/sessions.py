@@ -20,41 +20,41 @@ import tempfile
 from pathlib import Path
 
 ROOT = Path(__file__).parents[2]
-BLOCK = re.compile(r"(?:<!-- output: (?P<options>[^>]*) -->\n)?```console\n(?P<body>.*?)```", re.DOTALL)
+CONSOLE_BLOCK = re.compile(r"(?:<!-- output: (?P<options>[^>]*) -->\n)?```console\n(?P<body>.*?)```", re.DOTALL)
 CLONE = "~/minrl"  # stands for the temporary folder in outputs
-COPIES = "MINRL_GUIDE_COPIES"
+COPIES_VARIABLE = "MINRL_GUIDE_COPIES"
 
 
-def commands_in(body: str) -> list[str]:
+def parse_commands(body: str) -> list[str]:
     """The commands of a block, each with its continuation lines."""
     return re.findall(r"^\$ ((?:.*\\\n)*.*)$", body, re.MULTILINE)
 
 
-def with_outputs(text: str, everything: bool = False) -> str:
+def refresh_console_outputs(text: str, everything: bool = False) -> str:
     """The page with today's outputs. everything: also runs the blocks whose output varies."""
     with tempfile.TemporaryDirectory() as folder:
-        session = _Session(Path(folder), everything)
-        return BLOCK.sub(session.rewritten, text)
+        session = _ConsoleRunner(Path(folder), everything)
+        return CONSOLE_BLOCK.sub(session.rewritten, text)
 
 
-class _Session:
+class _ConsoleRunner:
     """Runs a page's commands in a copy of examples/, and tracks the working directory."""
 
     def __init__(self, clone: Path, everything: bool) -> None:
         shutil.copytree(ROOT / "examples", clone / "examples", ignore=shutil.ignore_patterns("runs", "shared"))
-        if COPIES in os.environ:
-            (clone / "copies").symlink_to(os.environ[COPIES])
+        if COPIES_VARIABLE in os.environ:
+            (clone / "copies").symlink_to(os.environ[COPIES_VARIABLE])
         self._clone, self._folder, self._everything = clone, clone, everything
 
     def rewritten(self, block: re.Match[str]) -> str:
-        options, commands = block["options"] or "", commands_in(block["body"])
-        lacks_data = "needs copies" in options and COPIES not in os.environ
+        options, commands = block["options"] or "", parse_commands(block["body"])
+        lacks_data = "needs copies" in options and COPIES_VARIABLE not in os.environ
         if lacks_data or ("varies" in options and not self._everything):
             for command in commands:
                 self._change_folder(command)
             return block[0]
         body = "".join(
-            f"$ {command}\n{_shortened(self._run_command(command, options), options)}" for command in commands
+            f"$ {command}\n{_truncate_output(self._run_command(command, options), options)}" for command in commands
         )
         return f"{block.string[block.start() : block.start('body')]}{body}```"
 
@@ -78,19 +78,19 @@ class _Session:
             stderr=subprocess.STDOUT,
             text=True,
         )
-        if process.returncode != _number("exit", options):
+        if process.returncode != _parse_int_option("exit", options):
             raise RuntimeError(f"`{command}` exited with {process.returncode}:\n{process.stdout}")
         output = process.stdout.replace(str(self._clone), CLONE).replace(str(ROOT), CLONE)
         return [line.rstrip() for line in output.strip("\n").splitlines()]
 
 
-def _number(name: str, options: str) -> int:
+def _parse_int_option(name: str, options: str) -> int:
     match = re.search(rf"{name} (\d+)", options)
     return int(match[1]) if match else 0
 
 
-def _shortened(lines: list[str], options: str) -> str:
-    first, last = _number("first", options), _number("last", options)
+def _truncate_output(lines: list[str], options: str) -> str:
+    first, last = _parse_int_option("first", options), _parse_int_option("last", options)
     if 0 < first + last < len(lines):
         dots = [] if "no dots" in options else ["..."]
         lines = [*lines[:first], *dots, *lines[len(lines) - last :]]

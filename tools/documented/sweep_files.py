@@ -4,17 +4,17 @@ from __future__ import annotations
 
 from minrl.analysis.imports.study_file import description
 from minrl.sweeps.file.spec import REQUIRED_KEYS, SWEEP_KEYS
-from tools.documented.texts import table
+from tools.documented.texts import format_table
 
 
-def keys() -> str:
+def format_sweep_keys() -> str:
     rows = [
         (f"`{key}`", f"`{example}`", text + (" Required." if key in REQUIRED_KEYS else ""))
         for key, (example, text) in SWEEP_KEYS.items()
     ]
-    return table(("Key", "Example", "Meaning"), rows)
+    return format_table(("Key", "Example", "Meaning"), rows)
 
 
-def study_keys() -> str:
+def format_study_keys() -> str:
     rows = [(f"`{name}`", f"`{key.example}`", key.text) for name, key in description.KEYS.items()]
-    return table(("Key", "Example", "Meaning"), rows)
+    return format_table(("Key", "Example", "Meaning"), rows)

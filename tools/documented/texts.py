@@ -14,17 +14,17 @@ ROOT = Path(__file__).parents[2]
 
 
 @cache
-def texts(file: str) -> dict[str, str]:
+def read_attribute_docstrings(file: str) -> dict[str, str]:
     """Maps each ``Class.name`` and module-level ``NAME`` to the docstring below it, joined into one line."""
     tree = ast.parse((ROOT / file).read_text())
-    docstrings = _below(tree.body, "")
+    docstrings = _collect_docstrings(tree.body, "")
     for node in tree.body:
         if isinstance(node, ast.ClassDef):
-            docstrings |= _below(node.body, f"{node.name}.")
+            docstrings |= _collect_docstrings(node.body, f"{node.name}.")
     return docstrings
 
 
-def _below(body: list[ast.stmt], prefix: str) -> dict[str, str]:
+def _collect_docstrings(body: list[ast.stmt], prefix: str) -> dict[str, str]:
     docstrings = {}
     for assignment, text in pairwise(body):
         target = assignment.target if isinstance(assignment, ast.AnnAssign) else None
@@ -35,7 +35,7 @@ def _below(body: list[ast.stmt], prefix: str) -> dict[str, str]:
     return docstrings
 
 
-def first_comment(file: Path) -> str:
+def read_first_comment(file: Path) -> str:
     """The first paragraph of the comment that a YAML file begins with."""
     lines = [line for line in file.read_text().splitlines() if not line.startswith("# @package")]
     comment_lines = []
@@ -46,12 +46,12 @@ def first_comment(file: Path) -> str:
     return " ".join(comment_lines)
 
 
-def linked(text: str) -> str:
+def link_arxiv_ids(text: str) -> str:
     """Replaces each arXiv id with a Markdown link."""
     return re.sub(r"arXiv (\d{4}\.\d{5})", r"[\1](https://arxiv.org/abs/\1)", text)
 
 
-def table(head: tuple[str, ...], rows: list[tuple[str, ...]]) -> str:
+def format_table(head: tuple[str, ...], rows: list[tuple[str, ...]]) -> str:
     """A table of cells that are written in Markdown, as the texts in the source are."""
     first, *others = ([StyledText(cell, "markdown") for cell in line] for line in (head, *rows))
     return TextTable(first, others).markdown()

@@ -5,7 +5,7 @@ import pandas as pd
 import pytest
 from scipy import stats
 
-from benchmarks.few_seeds import compared, rate
+from benchmarks.few_seeds import compare_final_scores, simulate_event_rate
 from minrl.analysis.compare.advice import NextStepKind, suggest_next_step
 from minrl.analysis.compare.baseline_table import build_difference_frame, compare_with_baseline, format_table_legend
 from minrl.analysis.compare.comparisons import Comparisons, compare_variants
@@ -209,7 +209,9 @@ def test_advice_never_names_more_than_ten_seeds():
 @pytest.mark.parametrize(("new", "first_seed"), [(4, 0), (4, 40), (1, 40), (2, 0)])
 def test_simulations_give_the_result_of_the_command(new, first_seed):
     difference = compare_variants([scores(NEW[:new], OLD[: 4 if new == 1 else new], first_seed)], "new", "old")
-    simulated = compared(np.array(NEW[:new]), np.array(OLD[: 4 if new == 1 else new]), paired=not first_seed)
+    simulated = compare_final_scores(
+        np.array(NEW[:new]), np.array(OLD[: 4 if new == 1 else new]), paired=not first_seed
+    )
     fields = ("effect", "low", "high", "p", "repeat_range")
     assert simulated.method == difference.method
     assert [getattr(simulated, it) for it in fields] == pytest.approx(
@@ -221,4 +223,4 @@ def test_simulations_give_the_result_of_the_command(new, first_seed):
     "row", ["star, Welch", "one run outside the range of repeats", "alarm of one run, loss at the margin"]
 )
 def test_the_error_rate_is_about_5_percent(row):
-    assert 0.02 < rate(row, "normal", 5, 500, is_right=False) < 0.08
+    assert 0.02 < simulate_event_rate(row, "normal", 5, 500, is_right=False) < 0.08

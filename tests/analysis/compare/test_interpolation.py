@@ -5,7 +5,7 @@ from __future__ import annotations
 import numpy as np
 import pytest
 
-from benchmarks.interpolation import equal_curves
+from benchmarks.interpolation import simulate_equal_curves
 from minrl.analysis.claims.catalogue import Claim, ClaimCatalogue, ComparisonRequest, Direction, HypothesisKind
 from minrl.analysis.claims.decision import ClaimStatus
 from minrl.analysis.claims.evaluate import evaluate_claims
@@ -18,7 +18,7 @@ TOKENS = XAxis.generated_tokens
 
 
 def study(factor: float, **options):
-    return [equal_curves(factor, np.random.default_rng(0), **options)]
+    return [simulate_equal_curves(factor, np.random.default_rng(0), **options)]
 
 
 def test_a_budget_before_the_first_evaluation_has_no_test_and_the_advice_works() -> None:

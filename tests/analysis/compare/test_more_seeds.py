@@ -6,7 +6,7 @@ import numpy as np
 import pytest
 from scipy import stats
 
-from benchmarks.few_seeds import compared
+from benchmarks.few_seeds import compare_final_scores
 from minrl.analysis.compare import requirements
 from minrl.analysis.compare.advice import NextStep, NextStepKind, suggest_next_step
 from minrl.analysis.compare.difference import PairedDifference
@@ -20,7 +20,7 @@ SD = 0.02  # of a pair's difference
 
 def study(seeds: int, sd: float, mean: float = 0.0) -> PairedDifference:
     """Accuracies whose differences have exactly this mean and spread."""
-    return compared(0.5 + mean + sd * stats.zscore(np.arange(seeds), ddof=1), np.full(seeds, 0.5), True)
+    return compare_final_scores(0.5 + mean + sd * stats.zscore(np.arange(seeds), ddof=1), np.full(seeds, 0.5), True)
 
 
 def step_of(difference: PairedDifference, seconds: float | None = None) -> NextStep:

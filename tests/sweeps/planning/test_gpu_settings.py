@@ -77,11 +77,11 @@ def test_the_variant_that_needs_the_most_memory_decides():
 
 @pytest.mark.long
 def test_the_engine_spends_at_most_a_tenth_more_than_needed(tmp_path):
-    from benchmarks.work import count_shrunk_step
+    from benchmarks.work import measure_shrunk_flop_ratio
 
     config = written(tmp_path, scale="paper_qwen_1_5b", variant="raft")
     recomputing = with_settings(config, {"engine.gradient_checkpointing": True})
-    assert 1 <= count_shrunk_step(config) <= 1.1 < count_shrunk_step(recomputing)
+    assert 1 <= measure_shrunk_flop_ratio(config) <= 1.1 < measure_shrunk_flop_ratio(recomputing)
 
 
 def test_the_forecast_includes_dynamic_sampling():

@@ -61,13 +61,13 @@ def test_the_effects_are_those_of_the_papers_table_and_figures():
 @pytest.mark.long
 def test_printed_chances_agree_with_verdicts_on_simulated_runs():
     design = ("paper_small", 6, 1.0, printed_power.LOW)  # few seeds, so that the chances are far from 100%
-    rates = printed_power.simulated_rates(*design, studies=300)  # the tolerance is then 3.5 standard errors
-    assert printed_power.printed_chances(*design) == pytest.approx(rates, abs=0.1)
+    rates = printed_power.simulate_support_rates(*design, studies=300)  # the tolerance is then 3.5 standard errors
+    assert printed_power.compute_printed_power(*design) == pytest.approx(rates, abs=0.1)
 
 
 @pytest.mark.long
 def test_the_printed_difference_is_found_on_other_seeds_of_real_runs():
-    _, rate = printed_power.detection_rate(load_built_in_runs("word_problems_tuned"), splits=15)
+    _, rate = printed_power.estimate_detection_rate(load_built_in_runs("word_problems_tuned"), splits=15)
     assert rate == pytest.approx(0.8, abs=0.1)
 
 

@@ -12,7 +12,7 @@ import pytest
 import torch
 from transformers import AutoConfig, AutoModelForCausalLM
 
-from benchmarks.episode_tokens import count_tokens, play_episodes
+from benchmarks.episode_tokens import count_tokens, sample_episodes
 from minrl.trainer.config.compose import compose
 from minrl.trainer.custom_code.open_episodes import close_episodes
 from minrl.trainer.models.build import load_tokenizer
@@ -82,9 +82,9 @@ def test_vllm_keeps_its_prefix_cache_between_turns_until_the_weights_change(samp
     task = SimpleNamespace(stops=list("()#"), reply=lambda problem, episode: "0123456789" * 10)
     rules = EpisodeRules(config, task, base)
     with count_tokens("vllm", generator) as counts:
-        [rollout] = play_episodes(generator, rules, [PROBLEM])
+        [rollout] = sample_episodes(generator, rules, [PROBLEM])
     with count_tokens("vllm", generator) as uncached, mock.patch.object(generator, "keep_awake"):
-        play_episodes(generator, rules, [PROBLEM])
+        sample_episodes(generator, rules, [PROBLEM])
     assert len(rollout.episode.turns) == 20
     assert rollout.num_tokens - 1 <= counts.scheduled <= 1.5 * rollout.num_tokens < uncached.scheduled
     assert_logprobs_match(model, rollout)
