@@ -88,7 +88,7 @@ def test_a_sweep_continues_without_the_submitting_machine(
     # Sent from code that no node has: the packages lie where the command is given, and so count before the others.
     changed = tmp_path / "code"
     shutil.copytree(ROOT / "minrl", changed / "minrl", ignore=shutil.ignore_patterns("__pycache__", *EXCLUDED_FOLDERS))
-    results = changed / "minrl" / "trainer" / "record" / "results.py"
+    results = changed / "minrl" / "trainer" / "records" / "result_versions.py"
     results.write_text(results.read_text().replace(current_results_version(), "sent"))
     submit[1] = str(tmp_path / "small.yaml")
     sender = start_python(submit, changed)
