@@ -54,7 +54,7 @@ assert keys is minrl.core.keys and Standing is ledger.TrialState and fold is led
 for name in json.load(open({str(EARLIER)!r})):
     if name in {REMOVED!r}:
         continue
-    if ".specs.trl_" in name:  # these scripts need TRL
+    if ".specs.trl_" in name or "vllm_adapters" in name:  # these need TRL or vLLM
         assert importlib.util.find_spec(name), name
         continue
     module = importlib.import_module(name)

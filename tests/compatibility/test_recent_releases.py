@@ -1,4 +1,4 @@
-"""Runs of 0.3.0 to 0.5.0: averaged weights, reward functions, `step.state`, a fork, study and baseline files, tools.
+"""Runs of 0.3.0 to 0.6.0: averaged weights, reward functions, `step.state`, a fork, study and baseline files, tools.
 
 `expected/` in each sample has what its release printed. To keep the samples small, finished trials have no
 checkpoint, and only GRPO with seed 0 has its policy.
@@ -22,7 +22,7 @@ from minrl.trainer.trial.run import run_trial
 from tests.compatibility.conftest import Stored
 from tests.in_process import own_modules, run_minrl
 
-THREE, FOUR, FIVE = "d4e887a0", "a9e210c5", "a1388d46"
+THREE, FOUR, FIVE, SIX = "d4e887a0", "a9e210c5", "a1388d46", "d7dd3d69"
 COMPARISONS = {  # the file in expected/, and the arguments of `minrl compare`
     THREE: {
         **{
@@ -39,6 +39,7 @@ COMPARISONS = {  # the file in expected/, and the arguments of `minrl compare`
         "fin.gate.json": "fin --of remember --against fin_grpo.json --require 'accuracy >= -0.5'",
     },
     FIVE: {f"{name}.compare.json": f"{name} --against grpo" for name in ("fin", "fin.zip")},
+    SIX: {f"{name}.compare.json": f"{name} --against grpo" for name in ("fin", "fin.zip")},
 }
 
 
@@ -47,7 +48,7 @@ def numbers(output: dict) -> dict:
     return {(each["of"], each["metric"]): [each[key] for key in keys] for each in output["comparisons"]}
 
 
-@pytest.mark.parametrize("stored", [THREE, FOUR, FIVE], indirect=True)
+@pytest.mark.parametrize("stored", [THREE, FOUR, FIVE, SIX], indirect=True)
 def test_comparisons_keep_their_numbers_and_exit_codes(stored: Stored) -> None:
     for file, arguments in COMPARISONS[stored.release].items():
         done = run_minrl(["compare", *shlex.split(arguments), "--json"], stored.folder, {"HOME": str(stored.folder)})
@@ -57,7 +58,7 @@ def test_comparisons_keep_their_numbers_and_exit_codes(stored: Stored) -> None:
             assert numbers(found)[name] == [pytest.approx(difference), pytest.approx(interval), *counts], (file, name)
 
 
-@pytest.mark.parametrize("stored", [THREE, FOUR, FIVE], indirect=True)
+@pytest.mark.parametrize("stored", [THREE, FOUR, FIVE, SIX], indirect=True)
 def test_states_and_notes(stored: Stored) -> None:
     for file in (stored.folder / "expected").glob("*.status.json"):
         found = json.loads(stored.minrl("status", file.name.removesuffix(".status.json"), "--json"))
@@ -83,7 +84,7 @@ def submission(stored: Stored, tmp_path: Path, monkeypatch: pytest.MonkeyPatch):
 
 @pytest.mark.parametrize(
     ("stored", "sweep"),
-    [(THREE, "fin"), (THREE, "rew"), (THREE, "cmd"), (FOUR, "fin"), (FIVE, "fin")],
+    [(THREE, "fin"), (THREE, "rew"), (THREE, "cmd"), (FOUR, "fin"), (FIVE, "fin"), (SIX, "fin")],
     indirect=["stored"],
 )
 def test_finished_sweeps_are_found_done(submission, sweep: str) -> None:
@@ -91,7 +92,7 @@ def test_finished_sweeps_are_found_done(submission, sweep: str) -> None:
     assert {row.standing for row in submitted.read_rows(submitted.plan_trials())} == {TrialState.done}
 
 
-@pytest.mark.parametrize(("stored", "step"), [(THREE, 11), (FOUR, 10), (FIVE, 8)], indirect=["stored"])
+@pytest.mark.parametrize(("stored", "step"), [(THREE, 11), (FOUR, 10), (FIVE, 8), (SIX, 8)], indirect=["stored"])
 def test_an_interrupted_trial_resumes_with_its_state(submission, stored: Stored, step: int) -> None:
     submitted = submission("intr")
     [trial] = [
@@ -103,3 +104,8 @@ def test_an_interrupted_trial_resumes_with_its_state(submission, stored: Stored,
     steps.close()
     if stored.release == FOUR:
         assert record.metric_lines()[-1].metrics["method/calls"] == step + 1
+
+
+@pytest.mark.parametrize("stored", [FIVE, SIX], indirect=True)
+def test_multi_turn_trials_with_earlier_rules_are_reported(stored: Stored) -> None:
+    assert ("upgrading.md" in stored.minrl("status", "fin")) == (stored.release == FIVE)
