@@ -176,14 +176,17 @@ def _former_attribute(module: str, name: str) -> Any:
         return list(PUBLIC_IN_ANALYSIS)
     if module == "analysis" and name in PUBLIC_IN_ANALYSIS:
         return getattr(sys.modules["minrl"], name)
+    missing = f"module 'minrl.{module}' has no attribute {name!r}"
+    if name.startswith("__") or _module_exists(f"minrl.{module}.{name}"):  # ordinary imports ask for these
+        raise AttributeError(missing)
     target = _load_table()["names"].get(module, {}).get(name)
     if target is not None:
         home, _, current = target.rpartition(":")
         return getattr(importlib.import_module(f"minrl.{home or module}"), current)
     for package in _former_packages().get(name, ()):
-        if current_name(package) == f"minrl.{module}" and not _module_exists(f"minrl.{module}.{name}"):
+        if current_name(package) == f"minrl.{module}":
             return importlib.import_module(f"minrl.{package}.{name}")
-    raise AttributeError(f"module 'minrl.{module}' has no attribute {name!r}")
+    raise AttributeError(missing)
 
 
 @cache
