@@ -1,1 +1,1 @@
-"""What surrounds the steps of a trial: checks before it, evaluations, checkpoints, and its end."""
+"""Checks, builds and runs a trial. Start with `run.py`."""

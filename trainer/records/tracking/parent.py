@@ -1,4 +1,4 @@
-"""Everything that sweeps and trials write to MLflow. The rest of the project imports it from here.
+"""Creates and finishes a sweep's run in MLflow, and copies its trials there.
 
 There is one experiment, with one run per sweep (the parent) and one run per trial (`MlflowMirror`).
 """
