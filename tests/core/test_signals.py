@@ -32,6 +32,6 @@ def _said(call: str, seconds: float) -> subprocess.CompletedProcess[str]:
 
 @pytest.mark.long
 def test_an_interrupt_that_falls_into_a_finalizer_is_not_lost() -> None:
-    heard = _said("repeat_lost_interrupts()", 30)
+    heard = _said("resend_lost_interrupts()", 30)
     assert (heard.stdout, heard.stderr) == ("interrupted\n", "")
     assert _said("", 0.1).stdout == "lost\n"  # what Python does by itself
