@@ -151,10 +151,7 @@ if any(each.endswith("dashboard/agent.py") for each in sys.orig_argv) and not os
     os._exit(1)
 """)
     path = os.pathsep.join([environment["PYTHONPATH"], str(tmp_path)])
-    script = (
-        RAY
-        + "assert [process.name() for process in psutil.Process().children() if is_process_alive(process.pid)] == []"
-    )
+    script = RAY + "assert [child.name() for child in psutil.Process().children() if is_process_alive(child.pid)] == []"
     variables = {**environment, "PYTHONPATH": path, "RAY_raylet_start_wait_time_s": "15"}
     done = subprocess.run([sys.executable, "-c", script], env=variables, capture_output=True, text=True, timeout=240)
     assert done.returncode == 0, done.stderr
