@@ -108,7 +108,7 @@ _MODULES = {
 }
 
 # In a checkout, four packages are links to folders at the top. Git on Windows writes links as plain files.
-if not os.path.isdir(os.path.join(__path__[0], "analysis")):
+if not all(os.path.isdir(os.path.join(__path__[0], name)) for name in ("trainer", "sweeps", "analysis", "dashboards")):
     __path__.append(os.path.dirname(__path__[0]))
 
 

@@ -1,10 +1,16 @@
 """Runs one training trial, from its configuration to a directory of results."""
 
 import logging
+import os
 
+from minrl.core.clone_check import check_package_links
 from minrl.core.moved import keep_former_names
 
+check_package_links()
 keep_former_names(__name__)
 
 # transformers imports DeepSpeed if it is installed. On a machine without a GPU, DeepSpeed then prints this line.
 logging.getLogger("DeepSpeed").addFilter(lambda record: "Setting accelerator to CPU" not in str(record.msg))
+
+# Otherwise transformers downloads and runs kernels from the Hugging Face Hub, which no trial's id covers.
+os.environ.setdefault("USE_HUB_KERNELS", "NO")

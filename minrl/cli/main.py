@@ -17,6 +17,7 @@ import subprocess
 import sys
 from collections.abc import Iterator
 from contextlib import contextmanager, nullcontext
+from functools import cache
 from typing import Annotated, Any, NoReturn
 
 import typer
@@ -150,6 +151,7 @@ def _register_placeholder(name: str, panel: str, summary: str) -> None:
     app.command(name, help=summary, rich_help_panel=panel)(placeholder)
 
 
+@cache
 def _import_command(name: str) -> Any:
     """Imports a command from its module. Typer turns an application with one function into a command, not a group."""
     module, _, attribute = COMMANDS[name][0].partition(":")
@@ -223,9 +225,12 @@ def _add_manual_hint(message: str) -> str:
 
 
 def _run_app_and_report_errors() -> None:
-    from minrl.trainer.custom_code.loading import wrap_custom_code_errors  # needs only the standard library
-
     try:
+        # These need only the standard library. In a clone without its links, importing the trainer is an error.
+        from minrl.core.clone_check import warn_if_in_other_clone
+        from minrl.trainer.custom_code.loading import wrap_custom_code_errors
+
+        warn_if_in_other_clone()
         with wrap_custom_code_errors():
             app(prog_name="minrl")
     except ValueError as error:
