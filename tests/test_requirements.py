@@ -7,6 +7,7 @@ import sys
 import tomllib
 from pathlib import Path
 
+import pytest
 from packaging.requirements import Requirement
 from packaging.utils import canonicalize_name
 
@@ -55,3 +56,20 @@ def test_the_lock_for_gpus_has_the_tested_versions() -> None:
     for name in ("torch", "transformers", "deepspeed", "ray", "mlflow", "hydra-core", "pandas", "plotly", "peft"):
         assert locked[name] == tested[name], name
     assert [str(each) for each in REQUIRED if locked[canonicalize_name(each.name)] not in each.specifier] == []
+
+
+USED_INTERNALS = """choreographer deepspeed hydra-core kaleido latex2sympy2-extended math-verify mlflow omegaconf
+peft ray reasoning-gym torch transformers verifiers vllm wandb"""
+
+
+@pytest.mark.parametrize("name", USED_INTERNALS.split())
+def test_no_untested_release_is_admitted_of_a_library_whose_internals_are_used(name):
+    tested = pins((ROOT / "constraints-gpu.txt").read_text() + (ROOT / "constraints.txt").read_text())
+    tested["mlflow"] = "3.19.0"  # by `make test-package` and `make test-newest`
+    requirement = next(each for each in (*REQUIRED, *OPTIONAL) if each.name == name)
+    assert [limit.version for limit in requirement.specifier if limit.operator in ("<=", "==")] == [tested[name]]
+
+
+def test_the_oldest_admitted_transformers_is_tested_with_vllm():
+    [requirement] = [each for each in REQUIRED if each.name == "transformers"]
+    assert f">={pins((ROOT / 'Makefile').read_text())['transformers']}" in map(str, requirement.specifier)

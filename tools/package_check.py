@@ -1,7 +1,8 @@
 """Builds minrl and minrl-skinny, installs them and uses them as a user does: ``make test-package``.
 
 Runs with the Python of an environment that has torch and uv, and installs minrl there. It uses only the standard
-library, because the wheel must bring everything else.
+library, because the wheel must bring everything else. Like `pip install`, it takes the newest versions that
+pyproject.toml admits, and not those of constraints.txt.
 """
 
 from __future__ import annotations
@@ -22,6 +23,7 @@ from collections.abc import Callable
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import suppress
 from functools import partial
+from importlib.metadata import version
 from pathlib import Path
 
 ROOT = Path(__file__).parents[1]
@@ -57,7 +59,11 @@ FAST_OVERRIDES = [  # a base model and a trial that take seconds
 ]
 SWEEP = {
     "name": "small",
-    "overrides": FAST_OVERRIDES,
+    "concurrency": 1,  # a second process would spend its time on imports
+    "overrides": [
+        "model.path=model",
+        *(override for override in FAST_OVERRIDES if not override.startswith("model.")),
+    ],
     "variants": {"grpo": ["algorithm=grpo"], "raft": ["algorithm=raft"]},
     "seeds": [0, 1],
 }
@@ -147,14 +153,10 @@ def check_commands(folder: Path) -> None:
     for name in FOLDERS:  # a user's own folders may have these names
         (folder / name).mkdir()
         (folder / name / "__init__.py").write_text("raise ImportError('a package of the user hides one of minrl')")
-    train = ("train", "algorithm=grpo", *FAST_OVERRIDES)
     run_two_at_a_time(
-        lambda: run_minrl(folder, "sweep", "small.yaml", shows="4"),
+        lambda: check_training(folder),
         lambda: run_minrl(folder, "sweep", shows="quickstart"),
         lambda: run_minrl(folder, "sweep", "quickstart", "--dry-run", shows="trials"),
-        lambda: run_minrl(
-            folder, *train, "--runs-dir", "others", shows="policy"
-        ),  # else one waits for the other's base
         lambda: run_minrl(folder, "claims", "tiny.zip", shows="on the toy task decide"),
     )
     run_two_at_a_time(
@@ -167,6 +169,15 @@ def check_commands(folder: Path) -> None:
     )
     for page in ("report.html", "page.html"):
         exit_unless("raft" in (folder / page).read_text(), f"{page} does not show the sweep")
+
+
+def check_training(folder: Path) -> None:
+    """Trains a toy model. A sweep then loads it from a folder, in the same way as any pretrained model."""
+    run_minrl(folder, "train", "algorithm=grpo", *FAST_OVERRIDES, "--runs-dir", "others", shows="policy")
+    [policy] = folder.glob("others/single/*/policy")
+    shutil.copytree(policy, folder / "model")
+    run_minrl(folder, "sweep", "small.yaml", shows="4")
+    exit_unless(len(list(folder.glob("runs/small/*/policy"))) == 4, "the sweep has not saved four models")
 
 
 def check_starter_files(folder: Path) -> None:
@@ -207,7 +218,7 @@ def check_skinny_package(scratch: Path, full_wheel: Path, runs: Path) -> None:
     )
     python = scratch / "small" / "bin" / "python"
     run_command([*UV, "venv", "--quiet", "--python", sys.executable, python.parents[1]])
-    run_command([*UV, "pip", "install", "--quiet", "--python", python, *CONSTRAINTS, wheel])
+    run_command([*UV, "pip", "install", "--quiet", "--python", python, wheel])
     small, full = measure_venv_mb(python.parents[1]), measure_venv_mb(Path(sys.prefix))
     print(f"minrl-skinny takes {small:.0f} MB as uv installs it, and minrl {full:.0f} MB as make does, with bytecode.")
     exit_unless(small < full / 4, "the small installation takes more than a quarter of the full one")
@@ -242,11 +253,11 @@ def check_skinny_package(scratch: Path, full_wheel: Path, runs: Path) -> None:
     run_skinny("init", "paper", shows="[full]", code=2)
     advice = run_skinny("sweep", "quickstart", shows="[full]", code=2).partition(": uv ")[2]
     exit_unless(sorted(folder.rglob("*")) == before, "a command that needs the full installation has written a file")
-    added = run_command([*UV, *shlex.split(advice), "--dry-run", *CONSTRAINTS])
+    added = run_command([*UV, *shlex.split(advice), "--dry-run"])
     exit_unless(all(f"+ {name}==" in added for name in ("torch", "ray", "mlflow")), f"uv {advice} would add:\n{added}")
 
     source = f"minrl-skinny @ git+{ROOT.as_uri()}#subdirectory=skinny"
-    uvx = [*UV, "tool", "run", "--quiet", "--python", sys.executable, *CONSTRAINTS, "--from", source, "minrl"]
+    uvx = [*UV, "tool", "run", "--quiet", "--python", sys.executable, "--from", source, "minrl"]
     advice = run_command([*uvx, "sweep"], code=2, cwd=folder)
     exit_unless("uvx --from 'minrl-skinny[full] @ git+" in advice and "#subdirectory=skinny" in advice, advice)
 
@@ -290,7 +301,7 @@ def measure_venv_mb(folder: Path) -> float:
 def check_git_url(folder: Path) -> None:
     """``pip install git+URL`` gives a command that trains, and its trials name the commit."""
     run_command([*INSTALL, "--no-deps", f"minrl @ git+{ROOT.as_uri()}"])
-    run_minrl(folder, "train", "algorithm=raft", *FAST_OVERRIDES, shows="policy")
+    run_minrl(folder, "train", "algorithm=raft", *SWEEP["overrides"], shows="policy")
     [trial] = folder.glob("runs/single/raft*")
     commit = run_command(["git", "-C", ROOT, "rev-parse", "HEAD"]).strip()
     recorded = json.loads((trial / "environment.json").read_text())["git_commit"]
@@ -331,9 +342,8 @@ def run_minrl(
 
 def build_isolated_env(folder: Path, variables: dict[str, str]) -> dict[str, str]:
     """Environment variables that hide the checkout and the user's home folder."""
-    inherited = {
-        name: value for name, value in os.environ.items() if not name.startswith(("MINRL_", "MLFLOW_", "PYTHONPATH"))
-    }
+    hidden = ("MINRL_", "MLFLOW_", "PYTHONPATH", "PYTHONDONTWRITEBYTECODE", "USE_HUB_KERNELS")
+    inherited = {name: value for name, value in os.environ.items() if not name.startswith(hidden)}
     home = folder.with_name("home")
     home.mkdir(exist_ok=True)
     inherited["RAY_worker_niceness"] = "0"  # else trials wait for the commands that run next to them
@@ -363,9 +373,7 @@ def main() -> None:
         resolving = start_dependency_resolvers()
         wheel = build_wheel(Path(scratch))
         check_wheel_contents(wheel)
-        run_command(
-            [*INSTALL, "--compile-bytecode", *CONSTRAINTS, wheel]
-        )  # which looks at every file of the environment
+        run_command([*INSTALL, "--upgrade", "--compile-bytecode", wheel, f"torch=={version('torch')}"])
         empty = Path(scratch, "empty")
         empty.mkdir()
         check_commands(empty)

@@ -8,7 +8,7 @@ from functools import cached_property
 from pathlib import Path
 from typing import Any
 
-from transformers import AutoConfig, PreTrainedTokenizerBase
+from transformers import PreTrainedTokenizerBase
 
 from minrl.core.errors import ConfigError, make_damaged_error
 from minrl.core.files import parse_user_path
@@ -16,6 +16,7 @@ from minrl.trainer.config import ModelConfig, TrialConfig
 from minrl.trainer.config.machine import check_adapter_merged, check_models_available
 from minrl.trainer.config.pretrained import HUB_NAMES, fetched_model_folder
 from minrl.trainer.models.build import load_tokenizer
+from minrl.trainer.models.loading import load_hf_config
 from minrl.trainer.records.checksums import find_checksum_mismatches
 from minrl.trainer.records.directory import TrialRecord
 from minrl.trainer.records.trial_ids import base_model_hash
@@ -45,11 +46,7 @@ class EvaluatedModel:
     @cached_property
     def positions(self) -> int | None:
         """The most tokens of prompt and response together; None if the model's configuration sets no limit."""
-        try:
-            hf_config = AutoConfig.from_pretrained(self.place, trust_remote_code=False).get_text_config()
-        except (OSError, ValueError, KeyError) as error:
-            lines = str(error).strip().splitlines() or [type(error).__name__]
-            raise ConfigError(f"no model at {self.place}: {lines[0]}") from error
+        hf_config = load_hf_config(self.place).get_text_config()
         return getattr(hf_config, "max_position_embeddings", None)
 
 

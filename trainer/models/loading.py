@@ -21,6 +21,7 @@ from transformers import AutoConfig, PreTrainedConfig, PreTrainedModel
 
 from minrl.core.errors import ConfigError
 from minrl.core.values import join_truncated
+from minrl.trainer.config.hub import is_in_hub_cache
 from minrl.trainer.models.weight_files import read_meta_tensors
 
 DEQUANTIZABLE_METHODS = ("fp8", "mxfp4")  # transformers expands these without further packages
@@ -52,7 +53,10 @@ def load_checked_model(path: Path | str, dtype: torch.dtype, attention: str | No
 def inspect_model(folder: Path) -> ModelInventory:
     """Makes the checks of `load_checked_model` from the headers of the files, without memory for any weight."""
     stored = read_meta_tensors(folder)
-    model, unexpected = _load_pretrained(folder, None, state_dict=dict(stored), device_map="meta", dtype=torch.float32)
+    # The meta device has no kernels, even if the user has turned them on.
+    model, unexpected = _load_pretrained(
+        folder, None, state_dict=dict(stored), device_map="meta", dtype=torch.float32, use_kernels=False
+    )
     loaded = {name.removeprefix(f"{model.base_model_prefix}.") for name in model.state_dict()}
     others = [name for name in stored if name.removeprefix(f"{model.base_model_prefix}.") not in loaded]
     patterns = [*(model._keys_to_ignore_on_load_unexpected or ()), r"rotary_emb\.inv_freq$", r"\.position_ids$"]
@@ -99,14 +103,26 @@ def read_quantization(hf_config: PreTrainedConfig) -> str | None:
 
 @contextmanager
 def translate_loading_errors(path: Path | str) -> Iterator[None]:
-    """Turns errors of transformers for a missing, corrupted or unknown model into a one-line `ConfigError`."""
+    """Turns an error of transformers into a one-line `ConfigError`.
+
+    transformers raises the same classes for a missing model and for its own faults. So only the files tell which it is.
+    """
     try:
         yield
     except StrictDataclassError as error:
         raise ConfigError(f"the config.json of {path} is invalid: {' '.join(str(error).split())}") from error
     except (OSError, ValueError, KeyError, ImportError, SafetensorError) as error:
-        lines = str(error).strip().splitlines() or [type(error).__name__]
-        raise ConfigError(f"no model at {path}: {lines[0]}") from error
+        reason = str(error).strip().partition("\n")[0].rstrip(".")
+        if isinstance(error, OSError | ValueError) and not _has_config_file(path):
+            raise ConfigError(f"no model at {path}: {reason}") from error
+        raise ConfigError(
+            f"transformers {transformers.__version__} cannot load the model at {path} ({type(error).__name__}: "
+            f"{reason}). Check the model's files, and your packages with `pip check`"
+        ) from error
+
+
+def _has_config_file(path: Path | str) -> bool:
+    return Path(path, "config.json").is_file() or is_in_hub_cache(str(path), "config.json")
 
 
 def _choose_model_class(config: PreTrainedConfig) -> tuple[type[PreTrainedModel], PreTrainedConfig]:
@@ -178,7 +194,7 @@ def _is_language_model_tensor(name: str, model: PreTrainedModel) -> bool:
 
 def _keep_dequantized(model: PreTrainedModel, dtype: torch.dtype) -> None:
     """Keeps transformers from quantizing the weights again when it saves them with an unquantized config.json."""
-    # Needed until tests/upstream/test_transformers.py::test_dequantized_models_are_saved_with_scales fails.
+    # Needed before 5.27: tests/upstream/test_transformers.py::test_dequantized_models_are_saved_with_scales
     model._weight_conversions = [
         conversion
         for conversion in model._weight_conversions

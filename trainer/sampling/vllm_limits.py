@@ -24,11 +24,9 @@ WORKSPACE_BYTES = 3 * 2**29
 def compute_kv_cache_budget(memory: int, hf_config: PretrainedConfig, dtype: torch.dtype) -> int:
     """Bytes for the cache in vLLM's share of a GPU's `memory`. Raises `ConfigError` if nothing is left for it."""
     # Imported here because it takes seconds, and the checks of a configuration do not need it.
-    import torch
-    from transformers import AutoModelForCausalLM
+    from minrl.trainer.models.loading import build_meta_model
 
-    with torch.device("meta"):
-        model = AutoModelForCausalLM.from_config(hf_config)
+    model = build_meta_model(hf_config)
     weights = int(sum(parameter.numel() for parameter in model.parameters())) * dtype.itemsize
     if (cache_bytes := memory - weights - WORKSPACE_BYTES) <= 0:
         raise ConfigError(

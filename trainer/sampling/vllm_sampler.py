@@ -1,9 +1,7 @@
 """Samples with vLLM in the trial's own process. Weights are copied in memory after every update.
 
-This code supports the CUDA and CPU builds of vLLM 0.26 to 0.33. The GPU path and sleep mode have not been run on a GPU.
-Version 0.33 has no CPU build, so it was checked only by reading its source: the options of ``LLM``, ``generate``,
-``collective_rpc("reload_weights")``, ``reset_prefix_cache``, ``sleep``, ``wake_up`` and ``SamplingParams`` still exist,
-and generation_config.json still ends responses in the same way.
+This code supports the CUDA and CPU builds of vLLM. The GPU path and sleep mode have not been run on a GPU.
+`tests/upstream/test_vllm.py` has what it assumes of vLLM's internals.
 
 vLLM is imported in functions and isolated (`vllm_isolation`), because it changes the process that imports it.
 """
