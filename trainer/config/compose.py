@@ -18,7 +18,13 @@ from minrl.core.errors import ConfigError, did_you_mean
 from minrl.core.limits import check_override_nesting
 from minrl.trainer.config.backslashes import check_no_lost_backslash
 from minrl.trainer.config.model import LORA_LR_FACTOR
-from minrl.trainer.config.preset_files import PRESET_GROUPS, compose_presets, list_presets, warn_if_legacy_preset
+from minrl.trainer.config.preset_files import (
+    PRESET_GROUPS,
+    compose_presets,
+    copy_schema,
+    list_presets,
+    warn_if_legacy_preset,
+)
 from minrl.trainer.config.pretrained import HUB_NAMES
 from minrl.trainer.config.schema import (
     EXACT_CLEANING,
@@ -131,12 +137,24 @@ def _merge_into_schema(content: dict[str, Any]) -> TrialConfig:
     from omegaconf.errors import OmegaConfBaseException
 
     try:
-        config = cast(
-            TrialConfig, OmegaConf.to_object(OmegaConf.merge(_structured_schema(), OmegaConf.create(content)))
-        )
+        merged = OmegaConf.unsafe_merge(copy_schema(), OmegaConf.create(_drop_defaults(content, TrialConfig())))
+        config = cast(TrialConfig, OmegaConf.to_object(merged))
     except OmegaConfBaseException as error:
         raise ConfigError(_format_omegaconf_error(error)) from error
     return _rename_former_stop_metrics(config)
+
+
+def _drop_defaults(content: dict[str, Any], defaults: Any) -> dict[str, Any]:
+    """The entries that differ from those of a dataclass in value or type. OmegaConf then has few left to check."""
+    changed = dict(content)
+    for key, default in vars(defaults).items():
+        if key not in content:
+            continue
+        if is_dataclass(default) and isinstance(content[key], dict):
+            changed[key] = _drop_defaults(content[key], default)
+        elif repr(content[key]) == repr(_to_plain_data(default)):
+            del changed[key]
+    return changed
 
 
 def flatten_config(config: TrialConfig) -> dict[str, str | int | float | bool | None]:
@@ -166,7 +184,6 @@ def _to_plain_data(value: Any) -> Any:
 
 
 def _compose_dict_config(overrides: Sequence[str]) -> DictConfig:
-    from omegaconf import OmegaConf
     from omegaconf.errors import OmegaConfBaseException
 
     overrides = list(map(fix_surrogates, overrides))
@@ -181,7 +198,7 @@ def _compose_dict_config(overrides: Sequence[str]) -> DictConfig:
     if rewards and rewards[-1] != "null" and has_data and "task.name" not in keys:
         choices.setdefault("task", "data")
     try:
-        content = cast("DictConfig", OmegaConf.merge(compose_presets(choices)))
+        content = compose_presets(choices)
         preset_lora_rank = content.model.lora_rank
         for override in overrides:
             if override_key(override) not in PRESET_GROUPS:
@@ -241,14 +258,6 @@ def _rename_former_stop_metrics(config: TrialConfig) -> TrialConfig:
     return replace(config, trainer=replace(trainer, stop_at=stop_at, stop_below=stop_below))
 
 
-@cache
-def _structured_schema() -> Any:
-    """The cached OmegaConf schema of `TrialConfig`. Do not change it."""
-    from omegaconf import OmegaConf
-
-    return OmegaConf.structured(TrialConfig)
-
-
 def _apply_override(content: Any, text: str) -> None:
     """Applies one override to `content`, like Hydra."""
     from omegaconf import OmegaConf
@@ -275,6 +284,7 @@ def _apply_override(content: Any, text: str) -> None:
     del parent[name]
 
 
+@cache
 def _parse_override(text: str) -> Override:
     """Parses an override with a single value.
 

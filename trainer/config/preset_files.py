@@ -2,6 +2,9 @@
 
 from __future__ import annotations
 
+import glob
+import os
+import pickle
 from collections.abc import Iterable, Mapping
 from contextlib import AbstractContextManager
 from functools import cache
@@ -41,21 +44,38 @@ def warn_if_legacy_preset(group: str, name: str) -> None:
 
 
 def _list_presets_in(folder: Path) -> list[str]:
-    return [path.relative_to(folder).with_suffix("").as_posix() for path in folder.rglob("*.yaml")]
+    files = glob.glob("**/*.yaml", root_dir=folder, recursive=True)
+    return [file.removesuffix(".yaml").replace(os.sep, "/") for file in files]
 
 
 def compose_presets(choices: Mapping[str, str]) -> DictConfig:
-    """The configuration of the presets in `choices` (group to name). Copy it, do not change it.
+    """A new configuration with the presets in `choices` (group to name).
 
-    Hydra needs a tenth of a second for this, and the trials of a sweep differ more often in seeds than in presets. So
-    each choice is composed once per process, and choices that differ only in an algorithm of `precompose_algorithms`
-    share one.
+    Hydra needs a third of a second for this, and the trials of a sweep differ more often in seeds than in presets.
+    So each choice is composed once per process, and choices that differ only in an algorithm of `precompose_algorithms`
+    share one. The caches hold pickles, which load seven times as fast as OmegaConf copies.
     """
     if choices.get("algorithm") not in _precomposed:
-        return _compose_with_hydra(frozenset(choices.items()))
-    return _merge_precomposed_algorithm(
-        frozenset(item for item in choices.items() if item[0] != "algorithm"), choices["algorithm"]
-    )
+        return _unpickle_config(_compose_with_hydra(frozenset(choices.items())))
+    other_choices = frozenset(item for item in choices.items() if item[0] != "algorithm")
+    return _unpickle_config(_merge_precomposed_algorithm(other_choices, choices["algorithm"]))
+
+
+def copy_schema() -> DictConfig:
+    """A new configuration with the defaults of `TrialConfig`, without any preset."""
+    return _unpickle_config(_pickle_schema())
+
+
+@cache
+def _pickle_schema() -> bytes:
+    from omegaconf import OmegaConf  # imported here for the reason in `_compose_with_hydra`
+
+    return pickle.dumps(OmegaConf.structured(TrialConfig))
+
+
+def _unpickle_config(pickled: bytes) -> DictConfig:
+    config: DictConfig = pickle.loads(pickled)
+    return config
 
 
 def precompose_algorithms(algorithms: Iterable[str]) -> None:
@@ -76,16 +96,16 @@ def precompose_algorithms(algorithms: Iterable[str]) -> None:
 
 
 @cache
-def _merge_precomposed_algorithm(other_choices: frozenset[tuple[str, str]], algorithm: str) -> DictConfig:
+def _merge_precomposed_algorithm(other_choices: frozenset[tuple[str, str]], algorithm: str) -> bytes:
     from omegaconf import OmegaConf  # imported here for the reason in `_compose_with_hydra`
 
-    config = _compose_with_hydra(other_choices).copy()
+    config = _unpickle_config(_compose_with_hydra(other_choices))
     config.algorithm = OmegaConf.merge(OmegaConf.structured(AlgorithmConfig), _precomposed[algorithm])
-    return config
+    return pickle.dumps(config)
 
 
 @cache
-def _compose_with_hydra(choices: frozenset[tuple[str, str]]) -> DictConfig:
+def _compose_with_hydra(choices: frozenset[tuple[str, str]]) -> bytes:
     # Imported here because much of this package works without presets, and Hydra takes half of its import time.
     from hydra import compose
     from omegaconf import OmegaConf
@@ -94,7 +114,7 @@ def _compose_with_hydra(choices: frozenset[tuple[str, str]]) -> DictConfig:
     with _initialize_hydra():
         config = compose("config", [*(f"{group}={name}" for group, name in sorted(choices)), *_search_path_overrides()])
     OmegaConf.set_struct(config, False)  # overrides have been checked, and may remove keys
-    return config
+    return pickle.dumps(config)
 
 
 def _search_path_overrides() -> list[str]:
@@ -113,4 +133,4 @@ def _register_schema() -> None:
     # Imported here for the same reason.
     from hydra.core.config_store import ConfigStore
 
-    ConfigStore.instance().store(name="trial_config", node=TrialConfig)
+    ConfigStore.instance().store(name="trial_config", node=copy_schema())
