@@ -86,8 +86,10 @@ def find_crossover_steps(histories: RunHistories, first: list[str], second: list
     NaN if this never happens, or if the first run was never ahead.
     """
     curve = _smooth_rows(histories.curve(keys.REWARD_ACCURACY))
-    leads = (pd.Series(curve.loc[a] - curve.loc[b], dtype=float) for a, b in zip(first, second, strict=True))
-    return np.array([_find_overtaking_step(lead) for lead in leads])
+    # As arrays, because mypy needs minutes for the difference of two rows of a data frame.
+    leads: Array = curve.loc[first].to_numpy(dtype=float) - curve.loc[second].to_numpy(dtype=float)
+    steps = [_find_overtaking_step(pd.Series(lead, index=curve.columns)) for lead in leads]
+    return np.array(steps)
 
 
 def _find_overtaking_step(lead: pd.Series[float]) -> float:

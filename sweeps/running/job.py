@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import gc
 import logging
 from collections.abc import Callable, Generator, Mapping
 from dataclasses import dataclass, field
@@ -11,6 +10,7 @@ from pathlib import Path
 from typing import TYPE_CHECKING, Any
 
 from minrl.core.errors import NewProcessError, RankDiedError, ServiceError
+from minrl.core.garbage import freeze_imports
 from minrl.sweeps.storage.objects import ObjectStorage
 from minrl.sweeps.storage.trial import SyncedTrialStorage, TrialStorage
 from minrl.trainer.config import ResourcesConfig, TrialConfig, needs_base_training
@@ -89,12 +89,8 @@ def _keeps_models_in_memory(config: TrialConfig) -> bool:
 @cache
 def import_trainer() -> Callable[..., Generator[TrialStatus, None, None]]:
     """Returns `trainer.trial.run.run_trial`. The first call takes seconds, mostly for PyTorch and transformers."""
-    gc.disable()  # garbage collection would take a tenth of the time and free nothing
-    try:
+    with freeze_imports():
         from minrl.trainer.trial.run import run_trial  # only in the trial's process, because the driver needs no torch
-    finally:
-        gc.freeze()
-        gc.enable()
     return run_trial
 
 

@@ -14,6 +14,7 @@ from types import TracebackType
 from typing import Self
 
 from minrl.core.errors import ConfigError
+from minrl.core.garbage import freeze_imports
 from minrl.core.host import available_cores
 from minrl.core.nonfatal import protect_output
 from minrl.core.signals import STOP_SIGNALS
@@ -121,9 +122,8 @@ def _train_base_model(name: str, config: TrialConfig, bases_dir: Path, sender: C
     """Trains a base model. Sends the share of completed steps repeatedly, then None, or an error message."""
     for signal_number in STOP_SIGNALS:  # the driver receives them too, and then ends this process
         signal.signal(signal_number, signal.SIG_IGN)
-    from minrl.trainer.trial.base_models.ensure import (
-        ensure_base_model,  # only in this process, because the driver needs no torch
-    )
+    with freeze_imports():  # only in this process, because the driver needs no torch
+        from minrl.trainer.trial.base_models.ensure import ensure_base_model
 
     try:
         ensure_base_model(config, bases_dir, lambda step, steps, loss: sender.send(step / steps), name)

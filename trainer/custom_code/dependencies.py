@@ -66,13 +66,15 @@ def find_module_dependencies(module: str, file: Path) -> dict[str, Path]:
 def modules_loaded_from(sources: Iterable[Path]) -> dict[str, ModuleType]:
     """The modules that this process has imported from these files, by name."""
     files = {file.resolve() for file in sources}
-    names = {file.name for file in files}
+    if not files:
+        return {}
+    names = tuple(file.name for file in files)
     modules = sys.modules.copy()  # another thread may import during any loop over the original
     loaded = {name: getattr(module, "__dict__", {}).get("__file__") for name, module in modules.items()}
     return {
         name: modules[name]
         for name, file in loaded.items()
-        if isinstance(file, str) and os.path.basename(file) in names and Path(file).resolve() in files
+        if isinstance(file, str) and file.endswith(names) and Path(file).resolve() in files
     }
 
 

@@ -8,9 +8,9 @@ from __future__ import annotations
 import os
 import sys
 import sysconfig
-from collections import deque
+from collections import OrderedDict
 from contextlib import suppress
-from functools import cache
+from functools import cache, lru_cache
 from types import FrameType
 from typing import Any
 from urllib.parse import unquote, urlsplit
@@ -22,9 +22,8 @@ _SYSTEM_FOLDERS = ("/dev/", "/proc/", "/sys/", "/etc/", "/usr/lib/", "/usr/share
 
 # By source file: the paths that its code has read, and for each whether that happened during an import.
 recorded_reads: dict[str, dict[str, bool]] = {}
-_recorded_writes: deque[tuple[str, str]] = deque(
-    maxlen=MAX_FILES
-)  # source files, each with a path that its code has written
+# Source files, each with a path that its code has written. The oldest come first.
+_recorded_writes: OrderedDict[tuple[str, str], None] = OrderedDict()
 
 
 @cache
@@ -59,7 +58,9 @@ def _record_access(event: str, arguments: tuple[Any, ...], frame: FrameType) -> 
         if path in paths or (source, path) in _recorded_writes:
             continue
         if is_output:
-            _recorded_writes.append((source, path))
+            _recorded_writes[source, path] = None
+            if len(_recorded_writes) > MAX_FILES:
+                _recorded_writes.popitem(last=False)
         elif exists and len(paths) < MAX_FILES:
             paths[path] = is_import
 
@@ -82,6 +83,7 @@ def _find_callers(frame: FrameType | None) -> tuple[set[str], bool]:
     return sources, is_import
 
 
+@lru_cache(maxsize=MAX_FILES)  # each access asks this for every frame of the stack
 def _is_library(path: str) -> bool:
     folders = ("/site-packages/", "/dist-packages/", ".dist-info/", ".egg-info/")
     return path.startswith(("<", _STANDARD_LIBRARY)) or any(folder in path for folder in folders)

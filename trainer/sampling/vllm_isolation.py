@@ -17,11 +17,12 @@ import os
 from collections.abc import Iterable, Iterator
 from contextlib import ExitStack, contextmanager
 from functools import cache
-from gc import freeze  # imported by name, because gc.freeze does nothing while vLLM runs
 from typing import Any, TypeVar
 
 import torch
 import torch.distributed.distributed_c10d as c10d
+
+from minrl.core.garbage import freeze_imports
 
 VLLM_ENVIRONMENT = {
     "VLLM_ENABLE_V1_MULTIPROCESSING": "0",  # in this process: weights by reference, and the same schedule every time
@@ -118,12 +119,8 @@ def import_vllm_class() -> Any:
     A vLLM engine collects garbage eight times between its start and end. The modules are frozen here, which saves three
     seconds per trial.
     """
-    gc.disable()
-    try:
+    with freeze_imports():
         from vllm import LLM  # here, because it may only be imported inside the `VllmIsolation` block
-    finally:
-        freeze()
-        gc.enable()
     return LLM
 
 

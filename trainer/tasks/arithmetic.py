@@ -17,7 +17,7 @@ import math
 import random
 from collections.abc import Iterator, Mapping, Sequence
 from dataclasses import dataclass
-from functools import cached_property
+from functools import cached_property, lru_cache
 from typing import ClassVar
 
 from minrl.core.seeds import derive_seed
@@ -170,19 +170,27 @@ class ArithmeticTask:
         """`count` different problems, divided among the levels, in mixed order."""
         problems: list[Problem] = []
         for name, level, wanted in self._shares(split, count):
-            rng = random.Random(derive_seed(self.seed, "arithmetic", split, name))
-            by_prompt: dict[str, Problem] = {}
-            for _ in range(200 * wanted):
-                if len(by_prompt) == wanted:
-                    break
-                numbers = _sample_operands(rng, level)
-                if is_held_out(format_sum_prompt(numbers)) == held_out:
-                    by_prompt[format_sum_prompt(numbers)] = _build_problem(name, level, numbers)
-            if len(by_prompt) < wanted:
+            sums = _draw_distinct_sums(level, wanted, held_out, derive_seed(self.seed, "arithmetic", split, name))
+            if len(sums) < wanted:
                 raise ValueError(_describe_too_few_problems(name, wanted, split))
-            problems += by_prompt.values()
+            problems += [_build_problem(name, level, numbers) for numbers in sums]
         random.Random(derive_seed(self.seed, "arithmetic", split)).shuffle(problems)
         return problems
+
+
+@lru_cache(maxsize=32)  # the checks of a sweep and each of its trials ask for the same sums
+def _draw_distinct_sums(level: Level, count: int, held_out: bool, seed: int) -> tuple[tuple[int, ...], ...]:
+    """The operands of `count` different sums of one split, or of fewer if it finds no more."""
+    rng = random.Random(seed)
+    by_prompt: dict[str, tuple[int, ...]] = {}
+    for _ in range(200 * count):
+        if len(by_prompt) == count:
+            break
+        numbers = _sample_operands(rng, level)
+        prompt = format_sum_prompt(numbers)
+        if is_held_out(prompt) == held_out:
+            by_prompt[prompt] = numbers
+    return tuple(by_prompt.values())
 
 
 def check_share(name: str, share: object) -> None:

@@ -14,6 +14,7 @@ from minrl.core.addresses import default_tracking_uri
 from minrl.core.commands import format_cli_command
 from minrl.core.errors import ConfigError, SyncError
 from minrl.core.files import parse_user_path
+from minrl.core.garbage import freeze_imports
 from minrl.core.keys import SINGLE
 from minrl.core.nonfatal import warn_on_error
 from minrl.core.signals import StopSignalHandler
@@ -141,8 +142,9 @@ def _train_with_progress(
 
     The base model comes first, where Ctrl-C may stop at once.
     """
-    from minrl.trainer.trial.base_models.ensure import ensure_base_model
-    from minrl.trainer.trial.run import run_locked_trial
+    with freeze_imports():
+        from minrl.trainer.trial.base_models.ensure import ensure_base_model
+        from minrl.trainer.trial.run import run_locked_trial
 
     with warn_on_error("the description of the trial"):
         print(f"{identity.run_name}: {record.path}\n{describe_planned_run(config)}", flush=True)

@@ -33,7 +33,8 @@ def render_seed_spread_markdown(runs: Runs) -> str | None:
     for grid_cell, style in assign_series_styles(runs.points).items():
         if grid_cell in table.index:
             cells = ["-" if math.isnan(sd) else f"{sd:.3f}" for sd in table.loc[grid_cell].to_numpy()]
-            count = "-".join(map(str, dict.fromkeys(seeds.loc[grid_cell])))
+            limits = seeds.loc[grid_cell].to_numpy()
+            count = "-".join(map(str, dict.fromkeys(limits)))
             rows.append([style.name, *cells, count])
     lines.append(TextTable(["method", *(f"step {step:.0f}" for step in table.columns), "runs"], rows, "lr").markdown())
     lines += [
