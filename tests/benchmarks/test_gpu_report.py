@@ -93,10 +93,10 @@ def test_the_engines_that_are_installed_run(tmp_path: Path, monkeypatch: pytest.
     assert f"| vllm{': the second step' if find_spec('vllm') else ''} |" in page
 
 
-@pytest.mark.skipif(find_spec("trl") is not None, reason="TRL is installed")
 @pytest.mark.usefixtures("in_process")
 def test_the_trl_comparison_is_skipped_without_trl(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.delenv("MINRL_TRL_PYTHON", raising=False)
+    monkeypatch.setitem(sys.modules, "trl", None)  # as if it were not installed
     outcomes, _ = run(tmp_path, monkeypatch, "trl")
     assert (outcomes["trl"]["state"], outcomes["trl"]["said"]) == ("left out", "not installed: trl")
 

@@ -130,14 +130,18 @@ def test_real_work_is_that_of_the_scale(cache_folder: str, monkeypatch: pytest.M
     assert {problem.split_set for problem in case.work.load().heldout()} == {"within_reach", "out_of_reach"}
 
 
+@pytest.mark.long
+def test_updates_match_trl(work: StepWorkload, tmp_path: Path) -> None:
+    same = compare_update_with_trl(work, Path(os.environ.get(TRL_PYTHON_VARIABLE, sys.executable)), tmp_path)
+    assert same.holds
+    assert same.largest_loss > 1e-3  # at the first update it is zero on both sides
+
+
 @pytest.mark.skipif(
     TRL_PYTHON_VARIABLE not in os.environ, reason=f"{TRL_PYTHON_VARIABLE} names no environment with TRL"
 )
-def test_update_and_token_counts_match_trl(work: StepWorkload, tmp_path: Path) -> None:
+def test_the_benchmark_times_equal_token_counts(work: StepWorkload, tmp_path: Path) -> None:
     peer = Path(os.environ[TRL_PYTHON_VARIABLE])
-    same = compare_update_with_trl(work, peer, tmp_path)
-    assert same.holds
-    assert same.largest_loss > 1e-3  # at the first update it is zero on both sides
     csv = tmp_path / "rounds.csv"
     measure_case(SpeedCase("small", work, fixed=True), peer, 5, tmp_path, CsvResultWriter(csv, PART))
     for side in ("grpo", TRL):

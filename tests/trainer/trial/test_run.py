@@ -13,12 +13,15 @@ from collections.abc import Callable, Generator, Sequence
 from dataclasses import replace
 from pathlib import Path
 
+import pyarrow.parquet as pq
 import pytest
 
 from minrl.core import keys
 from minrl.core.errors import ConfigError, MachineError
 from minrl.trainer.config import TrialConfig
 from minrl.trainer.config.preset_files import list_presets
+from minrl.trainer.custom_code.task_loading import load_task
+from minrl.trainer.data.order import ProblemOrder
 from minrl.trainer.records.directory import LifecycleState, MetricLine, TrialIdentity, TrialRecord, TrialStatus
 from minrl.trainer.records.owner import HEARTBEAT_FILE, lock_trial_dir
 from minrl.trainer.records.samples import read_samples
@@ -546,3 +549,29 @@ def test_freed_tensors_between_others_go_back_to_the_system() -> None:
     )
     done = subprocess.run([sys.executable, "-c", code], capture_output=True, text=True, check=True)
     assert float(done.stdout) > 200, "of the 256 MiB that were freed"
+
+
+@pytest.mark.parametrize("tuning", [False, True])
+def test_tuning_evaluates_on_training_problems_that_it_leaves_out(
+    tuning, tmp_path, tiny_config, bases_dir, monkeypatch
+):
+    trained, batch = set(), ProblemOrder.batch
+
+    def record_batch(*arguments):
+        problems = batch(*arguments)
+        trained.update(problem.id for problem in problems)
+        return problems
+
+    monkeypatch.setattr(ProblemOrder, "batch", record_batch)
+    config = tiny_config(f"evaluation.tuning={tuning}", "evaluation.final_k=2", "rollout.prompts_per_step=24")
+    record = run(config, tmp_path / "trial", bases_dir)
+    task = load_task(config.task)
+    train, heldout = ({problem.id for problem in problems} for problems in (task.train(), task.heldout()))
+    assert trained <= train
+    assert train.isdisjoint(heldout)
+    during_training, final = list(record.path.glob("eval/step_*.parquet")), record.final_files()
+    assert (len(during_training), len(final)) == (3, 2)
+    for file in (*during_training, *final):
+        evaluated = set(pq.read_table(file)["problem_id"].to_pylist())
+        assert evaluated
+        assert evaluated <= (train - trained if tuning else heldout), file
