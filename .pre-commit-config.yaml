@@ -9,8 +9,8 @@ repos:
         language: system
         types_or: [python, jupyter]
       - id: check
-        name: make check
-        entry: make check
+        name: make test
+        entry: make test
         language: system
         pass_filenames: false
         always_run: true

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import gc
+import json
 import os
 import re
 import shutil
@@ -10,7 +11,8 @@ import signal
 import sqlite3
 import subprocess
 import sys
-from collections.abc import Callable, Generator
+from collections.abc import Callable, Generator, Sequence
+from functools import cache
 from pathlib import Path
 
 import pytest
@@ -24,6 +26,7 @@ ROOT = Path(__file__).parent.parent
 
 # Files whose long tests take more than 20 s together, in the order of their time.
 LONGEST = (
+    "test_main_path.py",
     "test_simulated_gpu.py",
     "test_at_paper_scale.py",
     "test_deepspeed.py",
@@ -54,6 +57,13 @@ LONGEST = (
     "test_object_storage.py",
     "test_distributed.py",
 )
+
+CORE_PATHS = {
+    ROOT / "tests" / line
+    for line in (ROOT / "tests" / "core_tests.txt").read_text().splitlines()
+    if line and not line.startswith("#")
+}
+NOT_FAST = {"long", "deepspeed", "upstream", "vllm", "postgres", "chaos", "gpu", "fetch", "machines"}
 
 MARK = re.compile(r"pytest\.mark\.(\w+)")
 MARKS_OF_A_FILE = re.compile(r"^pytestmark = (\[$.*?^\]|.*?$)", re.MULTILINE | re.DOTALL)
@@ -119,6 +129,18 @@ def store_uri(initialised_database: Path, tmp_path: Path, monkeypatch: pytest.Mo
     return default_tracking_uri(tmp_path)
 
 
+@pytest.fixture
+def checked_here(monkeypatch: pytest.MonkeyPatch) -> None:
+    """Answers are compared in this process, by the same code: each process of a pool would first import SymPy."""
+    from minrl.trainer.rewards.answers.processes import GraderProcessPool
+    from minrl.trainer.rewards.answers.worker import check_answer
+
+    def ask(pool: GraderProcessPool, requests: Sequence[str]) -> list[str]:
+        return [check_answer(*json.loads(request)) for request in requests]
+
+    monkeypatch.setattr(GraderProcessPool, "run_requests", ask)
+
+
 def pytest_configure() -> None:
     """Sets what processes of tests inherit.
 
@@ -141,8 +163,20 @@ def pytest_ignore_collect(collection_path: Path, config: pytest.Config) -> bool 
     text = collection_path.read_text()
     of_all = MARK.findall("".join(MARKS_OF_A_FILE.findall(text)))
     possible = [of_all, *([*of_all, name] for name in {*MARK.findall(text)}), MARK.findall(text)]
+    if _is_core_file(collection_path):
+        possible.append([*of_all, "core"])
     selects = Expression.compile(config.option.markexpr).evaluate
     return None if any(selects(lambda name, marks=marks: name in marks) for marks in possible) else True
+
+
+def pytest_itemcollected(item: pytest.Item) -> None:
+    if _is_core_file(item.path) and NOT_FAST.isdisjoint(mark.name for mark in item.iter_markers()):
+        item.add_marker(pytest.mark.core)
+
+
+@cache
+def _is_core_file(path: Path) -> bool:
+    return not CORE_PATHS.isdisjoint([path, *path.parents])
 
 
 @pytest.hookimpl(wrapper=True)
@@ -153,14 +187,15 @@ def pytest_collection() -> Generator[None, object, object]:
         return (yield)
     finally:
         _freeze_modules()
+        gc.set_threshold(20_000)  # with the default, it scans the same data frames and models again and again
         gc.enable()
 
 
 @pytest.hookimpl(wrapper=True)
-def pytest_runtest_protocol(item: pytest.Item, nextitem: pytest.Item | None) -> Generator[None, object, object]:
-    """After each file of tests, Ray, vLLM or others may be there that had not been imported."""
+def pytest_runtest_protocol() -> Generator[None, object, object]:
+    """After a test, Ray, vLLM or others may be there that had not been imported."""
     done = yield
-    if (nextitem is None or nextitem.path != item.path) and len(sys.modules) > frozen_modules + 100:
+    if len(sys.modules) > frozen_modules + 100:
         _freeze_modules()
     return done
 

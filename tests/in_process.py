@@ -71,14 +71,15 @@ def _restored() -> Iterator[None]:
 @contextmanager
 def own_modules() -> Iterator[None]:
     """Puts back Python's path, and forgets modules from outside the installed packages and the checkout."""
-    path, modules = list(sys.path), set(sys.modules)
+    path, modules = list(sys.path), list(sys.modules)
     try:
         yield
     finally:
         sys.path[:] = path
-        for name in set(sys.modules) - modules:
-            if not _installed(sys.modules[name], path):
-                del sys.modules[name]
+        if list(sys.modules) != modules:  # most tests import nothing, and this is far quicker than the sets
+            for name in set(sys.modules) - set(modules):
+                if not _installed(sys.modules[name], path):
+                    del sys.modules[name]
         for module, function in KEPT_BY_NAME:
             if module in sys.modules:
                 getattr(sys.modules[module], function).cache_clear()

@@ -13,6 +13,8 @@ from pathlib import Path
 
 import pytest
 
+from tests.conftest import CORE_PATHS
+
 ROOT = Path(__file__).parent.parent
 PACKAGES = ("minrl/core", "trainer", "analysis", "sweeps", "dashboards", "minrl/api", "minrl/cli")
 HEAVY = ("torch", "ray", "vllm", "transformers", "deepspeed", "mlflow", "pandas", "plotly", "numpy", "hydra")
@@ -251,3 +253,9 @@ def test_no_mark_of_a_file_is_inside_a_string() -> None:
         if re.search("^pytestmark = ", text, re.MULTILINE):
             assignments = [ast.unparse(node) for node in ast.parse(text).body if isinstance(node, ast.Assign)]
             assert any(each.startswith("pytestmark = ") for each in assignments), path
+
+
+def test_the_listed_core_tests_exist() -> None:
+    """`make test` would silently lose a renamed file."""
+    assert CORE_PATHS
+    assert [path for path in CORE_PATHS if not path.exists()] == []

@@ -16,7 +16,7 @@ jobs:
     strategy:
       fail-fast: false
       matrix:
-        target: [test, test-long, test-vllm, test-rare, test-oldest, test-newest]
+        target: [test-fast, test-long, test-vllm, test-rare, test-oldest, test-newest]
     steps:
       - uses: actions/checkout@v4
       - uses: ./.github/actions/prepare

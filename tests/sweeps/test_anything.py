@@ -12,7 +12,8 @@ import json
 import math
 import os
 import sys
-from collections.abc import Iterator
+from collections.abc import Callable
+from concurrent.futures import ProcessPoolExecutor
 from dataclasses import dataclass, field
 from datetime import date
 from pathlib import Path
@@ -31,6 +32,9 @@ from minrl.trainer.config import default_settings
 from minrl.trainer.config.compose import config_from_dict, config_to_dict
 from minrl.trainer.config.preset_files import PRESET_GROUPS, list_presets
 from minrl.trainer.records.trial_ids import compute_trial_id
+from tests.command import SERVER
+
+pytestmark = pytest.mark.long
 
 USUAL = 60
 CASES = int(os.environ.get("MINRL_CASES", USUAL))
@@ -172,13 +176,17 @@ class Watch:
 
 
 WATCH = Watch()
-sys.addaudithook(WATCH)
 
 
-@pytest.fixture(scope="module")
-def folder(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Path]:
+def run_watched(test: Callable[[Path], None], place: Path) -> None:
+    """Runs a test in another process, because an audit hook would slow all later tests of this one."""
+    with ProcessPoolExecutor(1, mp_context=SERVER) as pool:
+        pool.submit(_run_with_hook, test, place).result()
+
+
+def _run_with_hook(test: Callable[[Path], None], place: Path) -> None:
     """The current directory, with a runs folder, and nobody's settings. The network is another machine's affair."""
-    place = tmp_path_factory.mktemp("anything")
+    sys.addaudithook(WATCH)
     (place / "runs").mkdir()
     with pytest.MonkeyPatch.context() as patch:
         patch.chdir(place)
@@ -188,7 +196,7 @@ def folder(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Path]:
         for name in ("MINRL_RUNS_DIR", "MLFLOW_TRACKING_URI"):
             patch.delenv(name, raising=False)
         dry_run(place, yaml.safe_dump(GOOD))  # what is imported is imported now
-        yield place
+        test(place)
 
 
 @dataclass(frozen=True)
@@ -259,24 +267,31 @@ def check_recorded(trial: PlannedTrial) -> None:
     assert compute_trial_id(recorded) == compute_trial_id(trial.config) == trial.identity.trial_id
 
 
-@pytest.mark.thorough
-@pytest.mark.long
 @settings(
     max_examples=CASES,
     deadline=None,
     database=None,
     derandomize=CASES == USUAL,
-    suppress_health_check=[HealthCheck.too_slow, HealthCheck.data_too_large, HealthCheck.function_scoped_fixture],
+    suppress_health_check=[HealthCheck.too_slow, HealthCheck.data_too_large],
 )
 @given(text=text, options=options)
-@pytest.mark.timeout(0 if CASES > USUAL else 300)
-def test_a_sweep_file_is_planned_or_rejected_in_one_line(folder: Path, text: str, options: list[str]) -> None:
+def check_drawn_files(folder: Path, text: str, options: list[str]) -> None:
     event(check(folder, text, *options))
 
 
-def test_a_good_file_is_planned(folder: Path) -> None:
+def check_good_files(folder: Path) -> None:
     assert check(folder, yaml.safe_dump(GOOD)) == "planned"
     assert check(folder, yaml.safe_dump(GOOD), "--add-seeds=5-7") == "planned"
     assert check(folder, yaml.safe_dump(GOOD | {"name": ".."})) == "refused"
     with pytest.raises(ConfigError):
         load_spec(folder / "nowhere.yaml")
+
+
+@pytest.mark.thorough
+@pytest.mark.timeout(0 if CASES > USUAL else 300)
+def test_a_sweep_file_is_planned_or_rejected_in_one_line(tmp_path: Path) -> None:
+    run_watched(check_drawn_files, tmp_path)
+
+
+def test_a_good_file_is_planned(tmp_path: Path) -> None:
+    run_watched(check_good_files, tmp_path)

@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import json
 from collections.abc import Callable, Iterator, Sequence
 from pathlib import Path
 
@@ -67,18 +66,6 @@ def modules_of_its_own() -> Iterator[None]:
     """Several tests write a module, such as parity.py, and import it: the next test has another one of that name."""
     with own_modules():
         yield
-
-
-@pytest.fixture
-def checked_here(monkeypatch: pytest.MonkeyPatch) -> None:
-    """Answers are compared in this process, by the same code: each process of a pool would first import SymPy."""
-    from minrl.trainer.rewards.answers.processes import GraderProcessPool
-    from minrl.trainer.rewards.answers.worker import check_answer
-
-    def ask(pool: GraderProcessPool, requests: Sequence[str]) -> list[str]:
-        return [check_answer(*json.loads(request)) for request in requests]
-
-    monkeypatch.setattr(GraderProcessPool, "run_requests", ask)
 
 
 @pytest.fixture(scope="session")

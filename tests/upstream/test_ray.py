@@ -48,14 +48,23 @@ def last_line(script: str, folder: Path, **environment: str) -> str:
     return output.splitlines()[-1]
 
 
-def test_path_of_workers(tmp_path: Path) -> None:
+@pytest.fixture(scope="module")
+def seen(tmp_path_factory: pytest.TempPathFactory) -> dict[str, str]:
+    """What the script `OBSERVE` has seen of one Ray, which has a token and no usable home folder."""
+    folder = tmp_path_factory.mktemp("ray")
+    (folder / "home").touch()  # a file, because root can write to a read-only folder
+    variables = {"HOME": str(folder / "home"), "RAY_AUTH_TOKEN": "a" * 64, "TUNE_DISABLE_SIGINT_HANDLER": "1"}
+    return json.loads(last_line(OBSERVE, folder, **variables))
+
+
+def test_path_of_workers(seen: dict[str, str]) -> None:
     """Ray puts the driver's current directory first on the path of its workers, where a user's `profile.py` hides
     Python's own. Workarounds: trainer/custom_code/loading.py and sweeps/ray_tune/connection.py.
     """
-    script = f"import sys\n{START}\nprint(ray.get(ray.remote(lambda: sys.path[0]).remote()))"
-    assert last_line(script, tmp_path) == str(tmp_path)
+    assert seen["first on the path"] == seen["current folder"]
 
 
+@pytest.mark.usefixtures("seen")  # which starts with a token
 def test_local_token(tmp_path: Path) -> None:
     """`ray.init` writes a token into the user's home, unless RAY_AUTH_TOKEN is set. Workaround:
     sweeps/ray_tune/connection.py.
@@ -64,7 +73,6 @@ def test_local_token(tmp_path: Path) -> None:
     home.touch()  # a file, because root can write to a read-only folder
     script = f"import sys\nsys.excepthook = lambda kind, *_: print(kind.__name__)\n{START}\nprint('started')"
     assert last_line(script, tmp_path, HOME=str(home)) == "NotADirectoryError"
-    assert last_line(script, tmp_path, HOME=str(home), RAY_AUTH_TOKEN="a" * 64) == "started"
 
 
 def test_loopback(tmp_path: Path) -> None:
@@ -102,9 +110,11 @@ asyncio.run(usage_stats_head.UsageStatsHead.run(AsyncMock(usage_stats_enabled=Fa
     assert last_line(script, tmp_path) == "a request"
 
 
-STOPPED = f"""
+OBSERVE = f"""
+import json
 import os
 import signal
+import sys
 import time
 {START}
 from ray import tune
@@ -126,16 +136,19 @@ class SendSignal(tune.Callback):
 
 
 signal.signal(signal.SIGUSR1, lambda *_: received.append("signal"))
-results = tune.Tuner(count, run_config=tune.RunConfig(callbacks=[SendSignal()], verbose=0)).fit()
-print(received, results.num_errors, results[0].metrics["step"] < STEPS - 1)
+seen = {{"current folder": os.getcwd(), "first on the path": ray.get(ray.remote(lambda: sys.path[0]).remote())}}
+config = tune.RunConfig(callbacks=[SendSignal()], verbose=0, storage_path=os.getcwd())
+results = tune.Tuner(count, run_config=config).fit()
+seen["after the signal"] = f"{{received}} {{results.num_errors}} {{results[0].metrics['step'] < STEPS - 1}}"
+print(json.dumps(seen))
 """
 
 
-def test_sigusr1(tmp_path: Path) -> None:
+def test_sigusr1(seen: dict[str, str]) -> None:
     """`Tuner.fit` does not call the program's handler of SIGUSR1. It stops its trials and returns without an error.
     Workaround: sweeps/ray_tune/tuner.py.
     """
-    assert last_line(STOPPED, tmp_path, TUNE_DISABLE_SIGINT_HANDLER="1") == "[] 0 True"
+    assert seen["after the signal"] == "[] 0 True"
 
 
 def test_memory_kill() -> None:

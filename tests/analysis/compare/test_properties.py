@@ -131,12 +131,12 @@ HARMS = {
 
 
 @pytest.mark.parametrize("seed", range(4))
-@pytest.mark.parametrize("harm", HARMS)
-def test_a_damaged_new_run_never_passes_the_gate(seed, harm):
+def test_a_damaged_new_run_never_passes_the_gate(seed):
     rng, old, new = random_study(seed, gain=0.2)
     old, new = (each.assign(status="finished", eval_set="hard") for each in (old, new))
     assert result(old, new)[1] == 0
-    assert result(old, HARMS[harm](new, new["seed"] == rng.choice(new["seed"])))[1] == 3
+    is_damaged = new["seed"] == rng.choice(new["seed"])
+    assert {name: result(old, harm(new, is_damaged))[1] for name, harm in HARMS.items()} == dict.fromkeys(HARMS, 3)
 
 
 @studies
@@ -149,8 +149,7 @@ def test_all_new_runs_are_in_the_test(seed):
 
 
 @studies
-@pytest.mark.parametrize("change", ["other ids", "fewer", "empty"])
-def test_other_problems_never_pass(seed, change):
+def test_other_problems_never_pass(seed):
     rng = np.random.default_rng(seed)
     old, new = by_problem(rng, "old"), by_problem(rng, "new", 0.3)
     assert result(old, new, margin=-0.1)[1] == 0
@@ -160,5 +159,6 @@ def test_other_problems_never_pass(seed, change):
         "fewer": new[~lost],
         "empty": new.assign(correct=new["correct"].mask(lost)),
     }
-    row, code = result(old, changed[change], margin=-0.1)
-    assert (code, row["significant"]) == (3, False)
+    for change, table in changed.items():
+        row, code = result(old, table, margin=-0.1)
+        assert (code, row["significant"]) == (3, False), change

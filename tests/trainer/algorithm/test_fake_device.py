@@ -15,7 +15,7 @@ from torch.utils.checkpoint import checkpoint
 from minrl.core import keys
 from minrl.trainer.algorithm.fake_device import FakeDeviceMode
 from minrl.trainer.config import TrialConfig
-from minrl.trainer.config.preset_files import list_presets
+from minrl.trainer.config.preset_files import list_presets, precompose_algorithms
 from minrl.trainer.custom_code.task_loading import load_task
 from minrl.trainer.engines.distributed.launch import LocalLauncher
 from minrl.trainer.engines.forward_backward import MicroBatchRunner
@@ -78,6 +78,7 @@ def step(second: FakeDeviceMode, tiny_config: Configure, bases_dir: Path) -> Ste
 
 @pytest.mark.parametrize("preset", list_presets("algorithm"))
 def test_a_step_of_each_algorithm(step: Step, preset: str) -> None:
+    precompose_algorithms(list_presets("algorithm"))
     assert step(f"algorithm={preset}") == []
 
 

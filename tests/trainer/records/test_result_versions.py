@@ -33,6 +33,7 @@ CHECKED = (
 )
 
 
+@pytest.mark.core
 @pytest.mark.long
 def test_a_few_steps_give_the_recorded_numbers(
     tiny_config: Callable[..., TrialConfig], bases_dir: Path, tmp_path: Path

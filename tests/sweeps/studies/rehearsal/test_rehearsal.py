@@ -165,7 +165,7 @@ def test_a_reward_that_hangs_on_a_tower_of_powers(rehearse):
 
 
 @pytest.mark.long
-@pytest.mark.usefixtures("in_this_process")
+@pytest.mark.usefixtures("in_this_process", "checked_here")
 class TestChecks:
     @pytest.mark.parametrize(
         "settings",
