@@ -195,11 +195,12 @@ def _is_language_model_tensor(name: str, model: PreTrainedModel) -> bool:
 def _keep_dequantized(model: PreTrainedModel, dtype: torch.dtype) -> None:
     """Keeps transformers from quantizing the weights again when it saves them with an unquantized config.json."""
     # Needed before 5.27: tests/upstream/test_transformers.py::test_dequantized_models_are_saved_with_scales
-    model._weight_conversions = [
-        conversion
-        for conversion in model._weight_conversions
-        if not any("Dequantize" in type(step).__name__ for step in getattr(conversion, "operations", ()))
-    ]
+    if hasattr(model, "_weight_conversions"):
+        model._weight_conversions = [
+            conversion
+            for conversion in model._weight_conversions
+            if not any("Dequantize" in type(step).__name__ for step in getattr(conversion, "operations", ()))
+        ]
     for parameter in model.parameters():
         parameter.data = parameter.data.to(dtype)
 
