@@ -128,14 +128,17 @@ def test_the_comparison_is_a_paired_t_test(study, trials):
     assert difference.p == pytest.approx(expected.pvalue)
 
 
-def test_the_figure_shows_the_mean_of_each_variant(study, trials):
+def test_the_figure_shows_the_mean_and_the_range_of_each_variant(study, trials):
     key = "val/all/average_at_4"
     figure = study.figure(key)
     for variant, label in (("grpo", "GRPO"), ("raftpp", "RAFT++")):
-        expected = pd.DataFrame([read_curve(trials[variant, seed], key) for seed in SEEDS]).mean()
+        curves = pd.DataFrame([read_curve(trials[variant, seed], key) for seed in SEEDS])
         [line] = [trace for trace in figure.data if trace.name == label and trace.hovertemplate]
-        assert list(line.x) == list(expected.index)
-        assert list(line.y) == pytest.approx(list(expected), abs=1e-4)
+        assert list(line.x) == [0, 2, 3]
+        assert list(line.y) == pytest.approx(list(curves.mean()), abs=1e-4)
+        [band] = [trace for trace in figure.data if trace.fill and trace.legendgroup == line.legendgroup]
+        assert list(band.x) == [0, 2, 3, 3, 2, 0]
+        assert list(band.y) == pytest.approx([*curves.max(), *curves.min()[::-1]], abs=1e-4)
 
 
 def test_the_command_writes_the_figures(runs_dir, tmp_path):

@@ -32,6 +32,7 @@ def test_parameters_become_numbers_and_booleans_where_they_are(store: Store) -> 
     assert table["optim.lr"].tolist() == [0.0002] * 4
     assert table["rollout.n"].tolist() == [4] * 4
     assert table["algorithm.keep_all_wrong"].dtype == bool
+    assert table["algorithm.keep_all_wrong"].all()
     assert table["algorithm.baseline"].tolist() == ["none"] * 4
     assert table["algorithm.clip_ratio_c"].isna().all()
     assert table["seed"].dtype == "int64"

@@ -265,3 +265,15 @@ def test_seeds_are_read_as_on_a_command_line(text: str, seeds: tuple[int, ...]) 
 def test_an_invalid_seed_list_is_rejected(text: str) -> None:
     with pytest.raises(ConfigError, match="not a list of seeds"):
         parse_seeds(text)
+
+
+def test_each_option_of_a_sweep_has_its_own_value(write_spec) -> None:
+    spec = load_spec(write_spec(budget="2 h", grace="90 s", retries=5, concurrency=3, priority=["raft"]))
+    assert (spec.budget_s, spec.grace_s, spec.retries, spec.concurrency) == (7200, 90, 5, 3)
+    assert list(spec.priority) == ["raft"]
+
+
+def test_a_variants_value_wins_over_the_common_one(write_spec) -> None:
+    spec = load_spec(write_spec(overrides=["rollout.n=6"], variants={"common": [], "own": ["rollout.n=8"]}))
+    sizes = {trial.identity.variant: trial.config.rollout.n for trial in expand_to_trials(spec)}
+    assert sizes == {"common": 6, "own": 8}

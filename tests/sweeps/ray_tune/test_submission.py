@@ -162,3 +162,15 @@ def test_only_one_machine_writes_to_a_sqlite_store(
     monkeypatch.setattr("minrl.sweeps.ray_tune.submission.check_cluster", lambda *_: None)
     sweep(*options)
     assert [store is not None for store in stores] == [written_by_trials]
+
+
+def test_a_trial_whose_process_died_without_a_record_fails_the_sweep(
+    minrl: Minrl, write_spec: WriteSpec, recorded_here: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    def work(job: TrialJob) -> str | None:
+        return "planted death" if job.identity.variant == "raft" else recorded(job)
+
+    monkeypatch.setattr("minrl.sweeps.ray_tune.tuner.run_jobs", partial(run_jobs, work))
+    code, printed = minrl("sweep", str(write_spec()), "--offline")
+    assert code == 1, printed
+    assert "raft, seed 0: planted death" in printed

@@ -210,3 +210,10 @@ def test_the_greedy_response_is_that_of_generate_and_takes_the_most_likely_token
     with torch.no_grad():
         logits = policy(torch.tensor([[*rollout.prompt_ids, *rollout.response_ids]])).logits[0]
     assert tuple(logits.argmax(-1)[len(rollout.prompt_ids) - 1 : -1].tolist()) == rollout.response_ids
+
+
+def test_an_eos_token_at_the_length_limit_is_no_truncation(policy: PreTrainedModel) -> None:
+    groups = generator(policy, replace(ROLLOUT, max_response_length=2)).sample(PROBLEMS, 16, seed=3)
+    at_limit = [rollout for group in groups for rollout in group if len(rollout.response_ids) == 2]
+    endings = {(rollout.response_ids[-1] in ENDS, rollout.finish_reason) for rollout in at_limit}
+    assert endings == {(True, "stop"), (False, "length")}
