@@ -165,15 +165,18 @@ def simulate_runs(
     ratio_sd: float = 0.1,
 ) -> Runs:
     """Runs of each variant. training_sd, ratio_sd: what training adds to the noise of one seed's difference."""
-    rows, points = [], []
+    rows: list[dict[str, Any]] = []
+    points: dict[str, list[Any]] = {"run": [], "step": [], "key": [], "value": []}
+    key_codes: dict[str, int] = {}
     for variant, true_curves in curves.items():
-        run_ids = [f"{variant}-{seed}" for seed in range(seeds)]
-        names = {"variant": variant, "point": variant}
-        rows.append(pd.DataFrame({"run_id": run_ids, "trial_id": run_ids, "seed": range(seeds), **names}))
         for key, (steps, values) in _draw_metrics(true_curves, config, seeds, rng, training_sd, ratio_sd).items():
-            seed = np.repeat(np.arange(seeds), len(steps))
-            columns = {"run_id": np.array(run_ids)[seed], **names, "seed": seed, "step": np.tile(steps, seeds)}
-            points.append(pd.DataFrame({**columns, "key": key, "value": values.ravel()}))
+            points["run"].append(len(rows) + np.repeat(np.arange(seeds), len(steps)))
+            points["step"].append(np.tile(steps, seeds))
+            points["key"].append(np.full(values.size, key_codes.setdefault(key, len(key_codes))))
+            points["value"].append(values.ravel())
+        for seed in range(seeds):
+            run_id = f"{variant}-{seed}"
+            rows.append({"run_id": run_id, "trial_id": run_id, "seed": seed, "variant": variant, "point": variant})
     facts: dict[str, Any] = {
         "sweep": "simulated",
         "scale": config.scale,
@@ -182,9 +185,14 @@ def simulate_runs(
         "git_dirty": False,
     }
     settings = {"model.base_seed": 0, "trainer.steps": config.trainer.steps, "rollout.n": config.rollout.n}
-    table = pd.concat(rows, ignore_index=True).assign(code_hash="0", git_commit="0", **facts, **settings)
-    metrics = pd.concat(points, ignore_index=True).assign(timestamp=pd.Timestamp(0, tz="UTC"))
-    metrics = metrics.astype(dict.fromkeys(("run_id", "variant", "point", "key"), "category"))
+    table = pd.DataFrame(rows).assign(code_hash="0", git_commit="0", **facts, **settings)
+    columns = {name: np.concatenate(parts) for name, parts in points.items()}
+    labels = table[["run_id", "variant", "point"]].astype("category").assign(seed=table["seed"])
+    metrics = labels.take(columns["run"]).reset_index(drop=True)
+    metrics["step"] = columns["step"]
+    metrics["key"] = pd.Categorical(list(key_codes)).take(columns["key"])
+    metrics["value"] = columns["value"]
+    metrics["timestamp"] = pd.Timestamp(0, tz="UTC")
     return Runs("simulated", table, metrics, (), tuple(curves))
 
 

@@ -49,7 +49,9 @@ def read_final_evaluations(archive: str) -> pd.DataFrame:
 
 def pooled_difference_sd(accuracy: pd.DataFrame) -> float:
     """The standard deviation of the difference between two columns, pooled over all pairs of columns."""
-    return float(np.sqrt(np.mean([(accuracy[a] - accuracy[b]).var() for a, b in combinations(accuracy, 2)])))
+    differences = [first - second for first, second in combinations(accuracy.to_numpy(dtype=float).T, 2)]
+    variances = np.nanvar(differences, axis=1, ddof=1)
+    return float(np.sqrt(variances.mean()))
 
 
 def compute_seeds_needed(difference: float, spread: float) -> int | None:

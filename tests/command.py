@@ -19,18 +19,21 @@ LONGEST_S = 180.0
 
 # A process without threads, in which no test has changed anything: what it forks is as new as what a shell starts.
 SERVER = get_context("forkserver")
-SERVER.set_forkserver_preload(
-    [
-        "mlflow.store.tracking.sqlalchemy_store",
-        "transformers.models.llama.modeling_llama",
-        "transformers.models.qwen2.modeling_qwen2",
-        "minrl.cli.train",
-        "minrl.trainer.trial.run",
-        "minrl.sweeps.ray_tune.submission",
-        "minrl.sweeps.ray_tune.tuner",
-        __name__,
-    ]
-)
+PRELOADED = [
+    "mlflow.store.tracking.sqlalchemy_store",
+    "peft",
+    "transformers.models.auto.tokenization_auto",
+    "transformers.models.llama.modeling_llama",
+    "transformers.models.qwen2.modeling_qwen2",
+    "minrl.cli.train",
+    "minrl.trainer.trial.run",
+    "minrl.sweeps.ray_tune.submission",
+    "minrl.sweeps.ray_tune.tuner",
+    "tests.sweeps.studies.audit.forked",
+    __name__,
+    "tests.freeze_server",
+]
+SERVER.set_forkserver_preload(PRELOADED)
 
 
 class Command:

@@ -29,6 +29,9 @@ LONGEST = (
     "test_main_path.py",
     "test_simulated_gpu.py",
     "test_at_paper_scale.py",
+    "test_formulas.py",
+    "test_model_families.py",
+    "test_frozen_weights.py",
     "test_deepspeed.py",
     "test_rehearsal.py",
     "test_notebooks.py",
@@ -192,10 +195,10 @@ def pytest_collection() -> Generator[None, object, object]:
 
 
 @pytest.hookimpl(wrapper=True)
-def pytest_runtest_protocol() -> Generator[None, object, object]:
-    """After a test, Ray, vLLM or others may be there that had not been imported."""
+def pytest_runtest_protocol(item: pytest.Item, nextitem: pytest.Item | None) -> Generator[None, object, object]:
+    """A test may have imported Ray or vLLM, and a file of tests leaves caches."""
     done = yield
-    if len(sys.modules) > frozen_modules + 100:
+    if nextitem is None or nextitem.path != item.path or len(sys.modules) > frozen_modules + 100:
         _freeze_modules()
     return done
 

@@ -212,7 +212,7 @@ def test_a_file_that_a_page_names_is_there_with_what_it_names_in_it(page: str) -
     """Like ``loop.py: learning_rate``, from any folder on; NAME and PACKAGE stand for the reader's own."""
     files, missing = project_files(), []
     for name, _, symbol in re.findall(r"`([\w./-]+\.(py|yaml|toml))(?:: (\w+))?`", (ROOT / page).read_text()):
-        found = [path for path in files if f"/{path.relative_to(ROOT).as_posix()}".endswith(f"/{name}")]
+        found = [path for path in files if path.as_posix().endswith(f"/{name}")]
         if not re.search("NAME|PACKAGE", name) and not any(symbol in path.read_text() for path in found):
             missing.append(f"{name} {symbol}".strip())
     of_a_user = {

@@ -233,8 +233,9 @@ def _build_verdict(
         level = as_float(decision.level[row])
         doubt = _find_deciding_doubt(findings, status, family)
         p_opposite = _compute_opposite_p_value(findings, level)
-    ended = runs.runs.loc[runs.runs["state"].isin(keys.ENDED), ["variant", "state", "sweep"]]
-    states = {role: ended["state"][ended["variant"] == catalogue.roles[role]].tolist() for role in claim.roles}
+    rows = zip(runs.read_column("variant"), runs.read_column("state"), runs.read_column("sweep"), strict=True)
+    ended = [(variant, state, sweep) for variant, state, sweep in rows if state in keys.ENDED]
+    states = {role: [state for variant, state, _ in ended if variant == catalogue.roles[role]] for role in claim.roles}
     existing = {*runs.variants, *(trial["variant"] for trial in runs.missing)}
     verdict = ClaimVerdict(
         claim=claim,
@@ -245,7 +246,7 @@ def _build_verdict(
         needed=None,
         diverged={role: (role_states.count("diverged"), len(role_states)) for role, role_states in states.items()},
         stopped={role: (role_states.count("stopped"), len(role_states)) for role, role_states in states.items()},
-        sweeps=tuple(dict.fromkeys(ended["sweep"].astype(str))),
+        sweeps=tuple(dict.fromkeys(str(sweep) for _, _, sweep in ended)),
         kinds=tuple(list_run_setups(runs, {catalogue.roles[role] for role in claim.roles} & existing)),
         to_run=advice.describe_needed_runs(claim, pairs),
         more_seeds=None,

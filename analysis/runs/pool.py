@@ -169,6 +169,8 @@ def _check_same_scale(sources: Sequence[Runs]) -> None:
 
 def _check_same_setup(column: str, tables: Sequence[pd.DataFrame], axes: tuple[str, ...], accept: bool) -> None:
     """Raises `ConfigError` for sweeps of different models or tasks, unless a sweep varies the model or task itself."""
+    if len(tables) < 2:
+        return
     with_column = [known for table in tables if column in table and len(known := table.dropna(subset=[column]))]
     varied = any(axis.startswith(f"{column}.") for axis in axes)
     for first, second in itertools.combinations(with_column, 2):

@@ -66,16 +66,27 @@ def find_module_dependencies(module: str, file: Path) -> dict[str, Path]:
 def modules_loaded_from(sources: Iterable[Path]) -> dict[str, ModuleType]:
     """The modules that this process has imported from these files, by name."""
     files = {file.resolve() for file in sources}
-    if not files:
-        return {}
-    names = tuple(file.name for file in files)
     modules = sys.modules.copy()  # another thread may import during any loop over the original
-    loaded = {name: getattr(module, "__dict__", {}).get("__file__") for name, module in modules.items()}
+    names = tuple(file.name for file in files)
     return {
         name: modules[name]
-        for name, file in loaded.items()
-        if isinstance(file, str) and file.endswith(names) and Path(file).resolve() in files
+        for name, file in _list_module_files(modules).items()
+        if file.endswith(names) and Path(file).resolve() in files
     }
+
+
+_last_module_files: tuple[dict[str, ModuleType], dict[str, str]] = ({}, {})
+
+
+def _list_module_files(modules: dict[str, ModuleType]) -> dict[str, str]:
+    """The file of each module that has one. A trial asks often, and its thousands of modules rarely change."""
+    global _last_module_files
+    last_modules, files = _last_module_files
+    if modules != last_modules:
+        found = {name: getattr(module, "__dict__", {}).get("__file__") for name, module in modules.items()}
+        files = {name: file for name, file in found.items() if isinstance(file, str)}
+        _last_module_files = modules, files
+    return files
 
 
 def hash_helper_modules(config: TrialConfig) -> dict[str, str]:

@@ -13,6 +13,7 @@ import math
 import os
 import sqlite3
 from collections.abc import Iterator
+from functools import cache
 from pathlib import Path
 from urllib.parse import unquote, urlparse
 
@@ -45,9 +46,14 @@ def has_current_schema(file: Path) -> bool:
     """Whether the file has all tables of the installed MLflow; False if it does not exist."""
     if not file.is_file():
         return False
+    return _read_schema_revision(file) == _find_latest_schema_revision()
+
+
+@cache  # MLflow runs the file of each migration for this
+def _find_latest_schema_revision() -> str:
     from mlflow.store.db.utils import _get_latest_schema_revision
 
-    return bool(_read_schema_revision(file) == _get_latest_schema_revision())
+    return str(_get_latest_schema_revision())
 
 
 def query_metric_values(database: sqlite3.Connection, run_id: str) -> dict[tuple[str, int, int], float]:

@@ -1,6 +1,5 @@
 """Records a training script in a forked process. A new one would spend most of its time importing transformers."""
 
-import multiprocessing
 import os
 import runpy
 import sys
@@ -9,16 +8,13 @@ from pathlib import Path
 
 from minrl.sweeps.studies.audit.recording import build_probe_recording, read_events
 from minrl.sweeps.studies.audit.running import write_probe_files
+from tests.command import SERVER
 
-PRELOADED = [__name__, "transformers.models.llama.modeling_llama", "transformers.models.auto.tokenization_auto", "peft"]
 
-
-def recorded(script, *arguments, preloaded=()):
-    processes = multiprocessing.get_context("forkserver")
-    processes.set_forkserver_preload([*PRELOADED, *preloaded])
+def recorded(script, *arguments):
     with tempfile.TemporaryDirectory() as folder:
         write_probe_files(Path(folder))
-        process = processes.Process(target=_run, args=(folder, str(script), arguments))
+        process = SERVER.Process(target=_run, args=(folder, str(script), arguments))
         process.start()
         process.join()
         assert process.exitcode == 0
