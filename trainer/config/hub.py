@@ -12,6 +12,7 @@ from collections.abc import Iterator
 from contextlib import contextmanager
 from functools import cache
 from http import HTTPStatus
+from importlib.util import find_spec
 from pathlib import Path
 from typing import Literal
 
@@ -129,27 +130,32 @@ def _without_progress_bars() -> Iterator[None]:
             enable_progress_bars()
 
 
+def find_cached_file(name: str, file: str) -> Path | None:
+    """`file` of the model `name`, if it has been downloaded. The small installation has no client, and finds none."""
+    if not is_hub_name(name) or find_spec("huggingface_hub") is None:
+        return None
+    from huggingface_hub import errors, try_to_load_from_cache
+
+    try:
+        path = try_to_load_from_cache(name, file)
+    except errors.HFValidationError:  # the name of a folder that is not on this machine
+        return None
+    return Path(path) if isinstance(path, str) else None
+
+
 def is_in_hub_cache(name: str, file: str) -> bool:
     """Whether `file` of the model `name` has been downloaded before."""
-    from huggingface_hub import try_to_load_from_cache
-
-    return is_hub_name(name) and isinstance(try_to_load_from_cache(name, file), str)
+    return find_cached_file(name, file) is not None
 
 
 def find_cached_model_commit(name: str) -> str | None:
     """The newest commit of the model `name` in the cache; None for a model that is not there."""
-    from huggingface_hub import try_to_load_from_cache
-
-    config_path = try_to_load_from_cache(name, "config.json") if is_hub_name(name) else None
-    return (
-        Path(config_path).parent.name if isinstance(config_path, str) else None
-    )  # <cache>/models--.../snapshots/<commit>
+    config_file = find_cached_file(name, "config.json")  # in <cache>/models--.../snapshots/<commit>
+    return None if config_file is None else config_file.parent.name
 
 
 def find_cached_model_folder(name: str) -> Path | None:
     """The folder of the model `name` in the cache; None unless the configurations of model and tokenizer are there."""
-    from huggingface_hub import try_to_load_from_cache
-
-    files = [try_to_load_from_cache(name, file) for file in ("config.json", "tokenizer_config.json")]
-    folders = {Path(file).parent if isinstance(file, str) else None for file in files}
+    files = [find_cached_file(name, file) for file in ("config.json", "tokenizer_config.json")]
+    folders = {None if file is None else file.parent for file in files}
     return folders.pop() if len(folders) == 1 else None

@@ -6,6 +6,7 @@ from __future__ import annotations
 
 import json
 import os
+import sys
 from collections.abc import Callable
 from pathlib import Path
 
@@ -13,7 +14,7 @@ import pytest
 
 from minrl.core import keys
 from minrl.trainer.config import TrialConfig
-from minrl.trainer.config.compose import compose
+from minrl.trainer.config.compose import compose, config_to_dict
 from minrl.trainer.records.directory import MODEL_HASH_KEY, TrialIdentity, TrialRecord
 from minrl.trainer.records.result_versions import (
     RESULTS_VERSIONS,
@@ -92,3 +93,12 @@ def test_a_base_model_belongs_to_its_task() -> None:
     )
     assert own == toy_training_version(None)
     assert len({own, arithmetic, later}) == 3
+
+
+@pytest.mark.parametrize("path", ["/elsewhere/model", "models/my--copy", "nobody/model"])
+@pytest.mark.parametrize("is_skinny", [False, True])
+def test_a_trial_can_be_read_without_its_model(path, is_skinny, monkeypatch) -> None:
+    settings = config_to_dict(compose([f"model.path={path}"]))
+    if is_skinny:
+        monkeypatch.setitem(sys.modules, "huggingface_hub", None)
+    assert describe_version_changes({"code_hash": current_results_version()}, settings) is None

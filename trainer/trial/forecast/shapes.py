@@ -21,7 +21,7 @@ from minrl.core.files import parse_user_path
 from minrl.core.values import read_yaml
 from minrl.trainer.config import ModelConfig
 from minrl.trainer.config.choices import Architecture
-from minrl.trainer.config.hub import download_model_config
+from minrl.trainer.config.hub import download_model_config, find_cached_file
 from minrl.trainer.config.preset_files import PRESETS_DIR
 from minrl.trainer.config.run_names import TOY_VOCAB_SIZE
 
@@ -132,14 +132,7 @@ def find_model_config_file(path: str | None) -> Path | None:
     local = parse_user_path(path, "model.path") / "config.json"
     if local.is_file():
         return local
-    from huggingface_hub import try_to_load_from_cache
-    from huggingface_hub.errors import HFValidationError
-
-    try:
-        cached = try_to_load_from_cache(path, "config.json")
-    except HFValidationError:  # not a hub name either, which is reported when the model is loaded
-        return None
-    return Path(cached) if isinstance(cached, str) else _fetched_configs.get(path)
+    return find_cached_file(path, "config.json") or _fetched_configs.get(path)
 
 
 def fetch_model_config(path: str) -> None:
