@@ -8,6 +8,8 @@ from functools import cache
 
 import pytest
 import torch
+import transformers
+from packaging.version import Version
 from safetensors.torch import load_file, save_file
 
 from minrl.core.errors import ConfigError
@@ -217,10 +219,13 @@ def test_a_checkpoint_with_the_vision_part_in_its_optimizer_resumes(base, settin
 @pytest.mark.parametrize("name", FAMILIES)
 def test_only_families_that_keep_sequences_apart_are_packed(base, name, monkeypatch):
     model = load_policy(base, torch.float32)
+    packs = FAMILIES[name].packs
+    if name == "gemma3" and Version(transformers.__version__) >= Version("5.27"):
+        packs = False  # transformers no longer allows flash-attn, which would ignore the mask of images
     for checked in (model, inspect_model(base).model):
-        assert (find_packing_obstacle(checked) is None) == FAMILIES[name].packs
+        assert (find_packing_obstacle(checked) is None) == packs
     assert logprob_gap(model, load_policy(base, torch.float32)) == 0
-    if not FAMILIES[name].packs:
+    if not packs:
         monkeypatch.setattr(attention, "choose_attention_backend", lambda *_: attention.FLASH_ATTENTION)
         attention.configure_attention(model, EngineConfig(), CPU)
         assert not attention.uses_packed_sequences(model)
