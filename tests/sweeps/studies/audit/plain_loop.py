@@ -13,7 +13,7 @@ from dataclasses import dataclass
 import minrl_probe as probe
 import torch
 from torch.utils.checkpoint import checkpoint
-from transformers import AutoTokenizer, LlamaForCausalLM
+from transformers import AutoTokenizer, Cache, LlamaForCausalLM
 
 
 @dataclass
@@ -224,7 +224,8 @@ def cut_gradients(model, options):
 
         def checkpointed(states, **named):
             if torch.is_grad_enabled():
-                named["past_key_values"] = None
+                # The name of the cache's argument depends on the release of transformers.
+                named = {name: value for name, value in named.items() if not isinstance(value, Cache)}
             return checkpoint(lambda states: forward(states, **named), states, use_reentrant=True)
 
         layer.forward = checkpointed
