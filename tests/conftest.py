@@ -19,6 +19,7 @@ import pytest
 from _pytest.mark.expression import Expression
 
 from minrl.core.nonfatal import STRICT_VARIABLE
+from minrl.core.signals import STOP_SIGNALS
 from tests.command import Command
 from tests.in_process import run_minrl
 
@@ -144,15 +145,19 @@ def checked_here(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(GraderProcessPool, "run_requests", ask)
 
 
-def pytest_configure() -> None:
-    """Sets what processes of tests inherit.
+def pytest_runtest_setup() -> None:
+    """Lets the processes of a test receive signals, whatever the shell or an earlier test has ignored or blocked.
 
-    A job that a shell starts in the background ignores SIGINT, and one of nohup SIGHUP: so would every process that a
-    test stops by them.
+    A job that a shell starts in the background ignores SIGINT, and one of nohup SIGHUP. Python does not notice what
+    compiled code sets, so the handlers are set in any case.
     """
-    for number, usual in ((signal.SIGINT, signal.default_int_handler), (signal.SIGHUP, signal.SIG_DFL)):
-        if signal.getsignal(number) is signal.SIG_IGN:
-            signal.signal(number, usual)
+    signal.signal(signal.SIGINT, signal.default_int_handler)
+    signal.signal(signal.SIGHUP, signal.SIG_DFL)
+    signal.pthread_sigmask(signal.SIG_UNBLOCK, STOP_SIGNALS)
+
+
+def pytest_configure() -> None:
+    """Sets what processes of tests inherit."""
     os.environ[STRICT_VARIABLE] = "1"  # a bug in an estimate or a display must fail its test
     # Half of what DeepSpeed's operators take to compile is optimization. No user gets those of this folder.
     os.environ["TORCH_EXTENSIONS_DIR"] = str(ROOT / ".pytest_cache" / "operators")

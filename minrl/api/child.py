@@ -98,6 +98,8 @@ def _run_child_process(folder: str, module_dirs: Sequence[Path]) -> int:
 def _relay_output_until_exit(process: subprocess.Popen[bytes], streams: tuple[TextIO, TextIO]) -> None:
     """Prints the process's output until it ends. Its own children may keep the pipes open for longer."""
     interrupt: KeyboardInterrupt | None = None
+    # A Ctrl-C within `poll` can leave its lock taken, and the process would then never seem to end.
+    threading.Thread(target=process.wait, daemon=True).start()
     with selectors.DefaultSelector() as selector:
         for pipe, stream in zip((process.stdout, process.stderr), streams, strict=True):
             if pipe is not None:
@@ -106,7 +108,7 @@ def _relay_output_until_exit(process: subprocess.Popen[bytes], streams: tuple[Te
                 )
         while True:
             try:
-                has_ended = process.poll() is not None
+                has_ended = process.returncode is not None
                 if not _relay_pending_output(selector, 0 if has_ended else 0.1) and has_ended:
                     break
             except KeyboardInterrupt as error:

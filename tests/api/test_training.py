@@ -131,7 +131,8 @@ def work():
     for number in (signal.SIGINT, signal.SIGTERM):
         signal.signal(number, lambda got, _: (time.sleep(0.3), Path("stopped").write_text(str(got)), sys.exit()))
     Path("pid").write_text(f"{os.getpid()}.")
-    time.sleep(120)
+    for _ in range(1200):  # a signal just before a sleep does not end it
+        time.sleep(0.1)
 """
 
 
