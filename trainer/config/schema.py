@@ -344,6 +344,8 @@ class TrainerConfig:
     """Continue another variant of the same seed from one of its steps, with its optimizer state: `VARIANT@STEP`."""
     trunks: str | None = None
     """Written by minrl: the settings of the variants that `start_from` and `model.others` name."""
+    keep_earlier_models: bool = field(default=True, metadata=OPERATIONAL)
+    """When a finished trial continues, keep its models in `ends/step_<k>/`. Its evaluations always stay there."""
 
 
 @dataclass

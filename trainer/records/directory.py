@@ -8,6 +8,7 @@
     samples/step_<k>.parquet   eval/step_<k>.json, .parquet   checkpoints/step_<k>/   policy/   policies/step_<k>/
     evaluation.json   final/step_<k>.parquet   the final evaluation (`trainer.records.reevaluation`)
     policies/averaged/   averaged/step_<k>.parquet   the averaged weights, and their part of that evaluation
+    ends/step_<k>/     the trial as it had finished before it took more steps (`trainer.records.earlier_ends`)
     SHA256SUMS         checksums of a finished trial's permanent files, for `sha256sum --check`
 
 Metric lines never change. A resumed trial that repeats a step keeps the existing line with its timestamp, so that

@@ -29,6 +29,7 @@ from minrl.trainer.records.directory import (
     TrialRecord,
     TrialStatus,
 )
+from minrl.trainer.records.earlier_ends import save_earlier_end
 from minrl.trainer.records.input_hashes import find_changed_inputs
 from minrl.trainer.records.legacy_chats import has_formerly_dropped_messages
 from minrl.trainer.records.reevaluation import delete_final_evaluation
@@ -208,10 +209,12 @@ def with_setting_values(config: TrialConfig, values: Mapping[str, object]) -> Tr
 def update_record_for_resume(record: TrialRecord, config: TrialConfig) -> TrialStatus | None:
     """Resumes a trial with `config`, and returns its status; None if it has none yet.
 
-    The record keeps each change with its time and step. A finished trial continues if `config` has more steps and the
-    trial has kept its last state. MLflow gets a new run, because it cannot change a run's parameters.
+    The record keeps each change with its time and step. A finished trial continues if `config` has more steps, and
+    keeps its earlier end. MLflow gets a new run, because it cannot change a run's parameters.
     """
     status = record.status()
+    if status is not None and has_more_steps(status, config.trainer.steps):
+        save_earlier_end(record, status.step, config.trainer.keep_earlier_models)
     settings = diff_configs(record.config(), config)
     if settings:
         _record_change(record, status, {"settings": settings})

@@ -43,6 +43,7 @@ from minrl.core.files import parse_user_path
 from minrl.core.limits import MAX_VALUES, LimitError
 from minrl.core.tables.sizes import check_text_size
 from minrl.core.terminal import escape_unprintable
+from minrl.trainer.records.earlier_ends import skip_earlier_ends
 
 Item = TypeVar("Item")
 
@@ -199,6 +200,7 @@ def _walk_files(folder: Path, skipped: dict[Path, str]) -> Iterator[Path]:
     Links to folders are not followed: W&B's ``latest-run`` repeats another run.
     """
     for directory, folders, names in os.walk(folder):
+        skip_earlier_ends(folders, names)
         if Path(directory) != folder and any(marks <= set(names) for marks in _SKIPPED_FOLDER_MARKS):
             if "pyvenv.cfg" not in names and _MINRL_OUTPUT_FOLDERS.isdisjoint(
                 Path(directory).relative_to(folder).parts[:-1]

@@ -27,6 +27,7 @@ from minrl.core.errors import ConfigError, did_you_mean
 from minrl.core.limits import check_value_count, iter_file_lines
 from minrl.core.tables import normalize_column_name
 from minrl.core.values import join_truncated
+from minrl.trainer.records.earlier_ends import skip_earlier_ends
 
 VALUE_COLUMN = "value"  # the column of a single number in JSON, and of the cells that `columns` moves to rows
 TOOL_FORMATS = {tool.kind: tool for tool in FORMATS if tool.kind != "sidecars"}
@@ -135,6 +136,7 @@ def _walk_visible_files(folder: Path, start: Path) -> Iterator[str]:
         return True
 
     for directory, folders, names in os.walk(top, followlinks=True):
+        skip_earlier_ends(folders, names)
         visible = sorted(name for name in folders if not name.startswith(".") or "__" in name)
         folders[:] = [name for name in visible if is_new(Path(directory, name))]
         prefix = os.path.normpath(os.path.join(start, os.path.relpath(directory, top)))
