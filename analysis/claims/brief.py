@@ -23,7 +23,7 @@ from minrl.analysis.compare.difference import PLUS_MINUS
 from minrl.analysis.compare.more_seeds import MIN_USEFUL_POWER
 from minrl.analysis.compare.notes import RUN_NOTE_KINDS, exclude_note_kinds
 from minrl.analysis.compare.request import format_log_ratio
-from minrl.analysis.compare.run_usage import join_with_conjunction
+from minrl.analysis.compare.run_usage import drop_pending_runs, join_with_conjunction, summarize_issues_by_variant
 from minrl.analysis.measures.endpoints import LOG_RATIO, SHARE
 from minrl.analysis.runs.replicates import format_seed_ranges
 from minrl.core.values import pluralize
@@ -126,8 +126,9 @@ def _iter_verdict_caveats(verdict: ClaimVerdict) -> Iterator[str]:
         return
     if verdict.note:
         yield verdict.note
-    if verdict.marks:
-        yield f"{verdict.marks}."
+    settled_runs = [drop_pending_runs(finding.pairs.accounts) for finding in verdict.findings]
+    if marks := dict.fromkeys(mark for runs in settled_runs for mark in summarize_issues_by_variant(runs)):
+        yield f"{'; '.join(marks)}."
     if verdict.doubt is not None:
         yield f"{describe_doubt(verdict)}."
     yield from (*note_welch_and_collapses(verdict, format_finding_effect), *note_skewed_differences(verdict))

@@ -39,6 +39,7 @@ from minrl.analysis.measures.budget import is_budget_logged
 from minrl.analysis.measures.x_axis import XAxis
 from minrl.analysis.runs import Runs, drafts
 from minrl.analysis.runs.comparability import check_comparable, list_varied_settings
+from minrl.analysis.runs.in_progress import select_finished_results
 from minrl.analysis.runs.pool import pool_sweeps
 from minrl.analysis.runs.setups import list_run_setups
 from minrl.analysis.runs.slices import find_averaged_axes
@@ -127,7 +128,7 @@ def evaluate_claims(
     Raises `ConfigError` if the compared runs differ in settings that a claim does not allow. With `accept` this is only
     a warning.
     """
-    pooled = pool_sweeps(sources, accept)
+    pooled = pool_sweeps([select_finished_results(source) for source in sources], accept)
     tuned = list_tuned_settings(sources)
     catalogue = (catalogue or load_claims()).with_allowed_differences(list_varied_settings(sources), tuned)
     if confirms := find_preregistered_claims(sources, catalogue, confirm):

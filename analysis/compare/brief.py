@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Iterator, Sequence
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 from math import isfinite
 
 from minrl.analysis.compare import run_usage
@@ -172,7 +172,8 @@ def _summarize_main_result(main: Sequence[EndpointColumn]) -> str:
         subject = "the difference" if len(ranked) == 1 else "any of these differences"
         return f"With one run each, {subject} may be chance."
     if any(min(difference.counts) < MIN_UNITS for difference in compared):
-        return f"{_describe_sample_size(compared)} are too few for a test."
+        verb = "is" if all(difference.counts == (1, 1) for difference in compared) else "are"
+        return f"{_describe_sample_size(compared)} {verb} too few for a test."
     return "These runs have too few base models for a test."
 
 
@@ -216,8 +217,8 @@ def _describe_sample_size(differences: Sequence[PairedDifference]) -> str:
         difference.method is not ComparisonMethod.welch and len(set(difference.counts)) == 1
         for difference in differences
     )
-    span = f"{counts[0]} to {counts[-1]}" if len(counts) > 1 else str(counts[0])
-    text = f"{span} seeds" if are_pairs else f"{span} runs"
+    unit = "seed" if are_pairs else "run"
+    text = f"{counts[0]} to {counts[-1]} {unit}s" if len(counts) > 1 else pluralize(counts[0], unit)
     collapsed = len({run.run_id for difference in differences for run in difference.accounts if run.collapse})
     if collapsed:
         text += f" with {pluralize(collapsed, 'collapse')}"
@@ -302,7 +303,7 @@ def _format_effect_and_interval(difference: PairedDifference, is_ratio: bool) ->
 
 def _format_row_remark(ranked: AdjustedDifference, column: EndpointColumn) -> str:
     """The verdict, or what there is in place of a test, and what is special about the row's runs."""
-    difference = ranked.difference
+    difference = _hide_pending_runs(ranked.difference)
     if not difference.n or difference.failure:
         verdict = "not compared"
     elif difference.is_tested:
@@ -325,9 +326,18 @@ def _format_row_remark(ranked: AdjustedDifference, column: EndpointColumn) -> st
 # --- caveats ----------------------------------------------------------------------------------------------------------
 
 
+def _hide_pending_runs(difference: PairedDifference) -> PairedDifference:
+    """Removes the marks and notes on trials that are still to come. `describe_unfinished_trials` has named them."""
+    accounts = tuple(run_usage.drop_pending_runs(difference.accounts))
+    if len(accounts) == len(difference.accounts):
+        return difference
+    notes = (*run_usage.build_run_notes(accounts), *exclude_note_kinds(difference.notes, *RUN_NOTE_KINDS))
+    return replace(difference, accounts=accounts, notes=notes)
+
+
 def _list_caveats(main: Sequence[EndpointColumn], stated_reason: str | None) -> Iterator[str]:
     """Yields the caveats of these columns, except `stated_reason`, which the answer already gives."""
-    differences = [result.difference for column in main for result in column.ranked]
+    differences = [_hide_pending_runs(result.difference) for column in main for result in column.ranked]
     for difference in differences:
         if difference.untested not in (None, stated_reason):
             yield f"{_format_side_name(difference, 0)} is not compared, because {difference.untested}."

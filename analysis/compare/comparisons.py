@@ -17,6 +17,7 @@ from typing import Any
 import numpy as np
 import pandas as pd
 
+from minrl.analysis.compare.conditions import make_settings_failure
 from minrl.analysis.compare.difference import PairedDifference, estimate_difference
 from minrl.analysis.compare.estimator import ComparisonMethod, get_planned_looks
 from minrl.analysis.compare.interval_width import WidthAnalyzer, WidthBreakdown
@@ -54,6 +55,7 @@ from minrl.analysis.measures.pair_endpoints import PAIR_ENDPOINTS
 from minrl.analysis.measures.x_axis import XAxis
 from minrl.analysis.runs import Runs, is_imported, slices
 from minrl.analysis.runs.comparability import list_varied_settings
+from minrl.analysis.runs.in_progress import select_finished_results
 from minrl.analysis.runs.pool import pool_sweeps
 from minrl.analysis.runs.tuning import has_tuning_runs, reject_tuning_runs
 from minrl.analysis.runs.untrained import UNTRAINED_VARIANT, add_untrained_variant
@@ -124,9 +126,10 @@ class Comparisons:
 
         variants: all by default, also those that are only planned.
         checks: whether to reject runs that differ in more than their sweeps vary, and those of `minrl tune`.
-        warns: differing settings cause a warning instead of an error. Unlike `accept`, it accepts no failed condition.
+        warns: differing settings cause a warning and a failed condition instead of an error.
         The other arguments are those of `compare_variants`.
         """
+        sources = [select_finished_results(source) for source in sources]
         pooled = pool_sweeps(sources, accept or warns)
         planned = [str(trial["variant"]) for trial in pooled.missing]
         runs = add_untrained_variant(slices.select_by_settings(pooled, at or {}), variants or ())
@@ -348,8 +351,9 @@ class Comparisons:
         sides = list_side_variants(of), list_side_variants(against)
         self.runs.check_variants([name for side in sides for name in side if name not in self.variants])
         selection = select_compared_runs(self.runs, *sides, at)
+        differing = []
         if self._checks:
-            check_comparable_settings(self.runs, selection, self._varied_settings, self._warns)
+            differing = check_comparable_settings(self.runs, selection, self._varied_settings, self._warns)
         request = ComparisonRequest(
             self.resolve_endpoint(endpoint), *sides, HypothesisKind.description, at=at or {}, budget=self.budget
         )
@@ -359,7 +363,10 @@ class Comparisons:
             if request.endpoint == BENCHMARK_MEAN
             else request
         )
-        return request, compute_unit_differences(self.runs, selection, request, self.options)
+        values = compute_unit_differences(self.runs, selection, request, self.options)
+        if differing and not self.options.accept:
+            values = replace(values, conditions=(*values.conditions, make_settings_failure(differing)))
+        return request, values
 
     def _add_problem_interval(self, difference: PairedDifference, definition: Endpoint) -> PairedDifference:
         """Adds the interval over problems to the difference of two single runs."""

@@ -28,6 +28,7 @@ from minrl.analysis.statistics.means import MIN_UNITS
 from minrl.core.values import join_truncated
 
 SAME_MEASURE, SAME_PROBLEMS, SAME_STEPS = "same measure", "same problems", "same steps"
+SAME_SETTINGS = "same settings"
 UNAMBIGUOUS_IMPORT = "one reading of the files"
 ONE_VALUE, ALL_RUNS = "one value for each run", "every run accounted for"
 TOO_FEW_EVALUATIONS = "too few evaluations"
@@ -95,6 +96,12 @@ class Condition:
 def make_acceptable_failure(name: str, reason: str, remedy: str, mark: str) -> Condition:
     """A failed condition that the user may intend, and can override with --accept-differences."""
     return Condition(name, ConditionState.fails, reason, remedy + _OR_ACCEPT, mark, is_acceptable=True)
+
+
+def make_settings_failure(settings: list[str]) -> Condition:
+    """The failed condition for views that still show runs which `minrl compare` rejects for these settings."""
+    reason = f"the runs also differ in {join_truncated(settings, 3)}"
+    return make_acceptable_failure(SAME_SETTINGS, reason, "compare runs that differ in nothing else", "other settings")
 
 
 def check_not_draft(runs: ComparedRuns, names_metric: bool) -> list[Condition]:

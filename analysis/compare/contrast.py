@@ -35,6 +35,7 @@ from minrl.analysis.runs.untrained import has_untrained
 from minrl.analysis.statistics.means import ALPHA
 from minrl.core.errors import ConfigError
 from minrl.core.text_table import Cell, StyledText, TextTable
+from minrl.core.values import pluralize
 
 # The rows of the table for minrl's trainer. For other runs, their headlines come first.
 TABLE_ROWS = (
@@ -270,4 +271,4 @@ def _describe_sample_size(difference: PairedDifference) -> str:
     if difference.method is ComparisonMethod.welch:
         return f"{difference.counts[0]} and {difference.counts[1]} runs"
     num_bases = len(difference.by_base)
-    return f"{difference.n} seeds" + (f" on {num_bases} bases" if num_bases > 1 else "")
+    return pluralize(difference.n, "seed") + (f" on {num_bases} bases" if num_bases > 1 else "")

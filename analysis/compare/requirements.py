@@ -438,7 +438,7 @@ def format_requirement_result(result: RequirementResult) -> list[str]:
         else format_fallback_interval(difference, 4)
     )
     is_paired = difference.method is ComparisonMethod.paired
-    runs = f"{difference.n} seeds" if is_paired else "{} and {} runs".format(*difference.counts)
+    runs = pluralize(difference.n, "seed") if is_paired else "{} and {} runs".format(*difference.counts)
     if difference.until is not None:
         runs += f", up to step {difference.until}"
     texts = [f"{heading}: {_describe_outcome(result)} ({', '.join(filter(None, (size, interval, runs)))})"]

@@ -69,6 +69,15 @@ def has_one_run_per_cell(accounts: Sequence[RunUsage]) -> bool:
     return 0 < len(accounts) == len({run.point for run in accounts})
 
 
+def drop_pending_runs(accounts: Sequence[RunUsage]) -> list[RunUsage]:
+    """Leaves out unfinished trials and their waiting partners, for views that have one line on all of them."""
+    pending = (CompletionStatus.unfinished, CompletionStatus.missing)
+    seeds = {run.seed for run in accounts if run.condition in pending}
+    return [
+        run for run in accounts if run.condition not in pending and not (run.unused == NO_PARTNER and run.seed in seeds)
+    ]
+
+
 def _should_name_seeds(accounts: Sequence[RunUsage]) -> bool:
     """Whether texts name the seeds. Single runs of another trainer often have none, and need none."""
     return not has_one_run_per_cell(accounts) or all(run.is_planned for run in accounts)

@@ -19,6 +19,7 @@ from minrl.analysis.compare.run_usage import RunUsage
 from minrl.analysis.measures.statuses import CompletionStatus, name_planned_cell
 from minrl.analysis.runs import UNTRAINED_SUFFIX, Runs, find_seedless_run_ids, is_imported
 from minrl.analysis.runs.comparability import (
+    SettingDifference,
     check_comparable,
     find_varying_columns,
     may_have_config_mismatch,
@@ -229,31 +230,37 @@ def _mask_runs_with_setting(pool: Runs, key: str, value: Any) -> npt.NDArray[np.
     )
 
 
-def check_comparable_settings(pool: Runs, selection: RunSelection, may_differ: Collection[str], accept: bool) -> None:
+def check_comparable_settings(
+    pool: Runs, selection: RunSelection, may_differ: Collection[str], accept: bool
+) -> list[str]:
     """Raises `ConfigError` if settings differ within a variant, or between two variants and not in `may_differ`.
 
-    accept: only warns, once for the same runs.
+    accept: only warns, once for the same runs, and returns the names of these settings.
     """
     if selection.absent:
-        return
+        return []
     pool.cached(warn_of_mixed_cleaning, lambda: warn_of_mixed_cleaning(pool))
     trained = [run for run in selection.runs if run.has_ended and not run.run_id.endswith(UNTRAINED_SUFFIX)]
     variants = sorted({run.variant for run in trained})
     groups = [([variant], pool.axes) for variant in variants]
     if not is_imported(pool):  # the import has already warned about the settings of another trainer
         groups.append((variants, (*pool.axes, *may_differ)))
+    differing = []
     for members, allowed in groups:
         run_ids = [run.run_id for run in trained if run.variant in members]
 
-        def check(run_ids: list[str] = run_ids, allowed: tuple[str, ...] = allowed) -> None:
-            if may_have_config_mismatch(find_varying_columns(pool, run_ids), allowed):
-                table = pool.cached(_select_varying_columns, lambda: _select_varying_columns(pool.runs))
-                check_comparable(replace(pool, runs=table.loc[run_ids].reset_index()), allowed, accept)
+        def check(run_ids: list[str] = run_ids, allowed: tuple[str, ...] = allowed) -> list[SettingDifference]:
+            if not may_have_config_mismatch(find_varying_columns(pool, run_ids), allowed):
+                return []
+            table = pool.cached(_select_varying_columns, lambda: _select_varying_columns(pool.runs))
+            return check_comparable(replace(pool, runs=table.loc[run_ids].reset_index()), allowed, accept)
 
-        pool.cached((check_comparable_settings, accept, *run_ids, *allowed), check)  # many claims use the same runs
+        # Many claims use the same runs.
+        differing += pool.cached((check_comparable_settings, accept, *run_ids, *allowed), check)
+    return sorted({difference.key for difference in differing})
 
 
-_ID_COLUMNS = ("variant", "point", "sweep", "seed", "model", "task")
+_ID_COLUMNS = ("variant", "point", "sweep", "seed", "state", "model", "task")
 
 
 def _select_varying_columns(table: pd.DataFrame) -> pd.DataFrame:

@@ -654,6 +654,8 @@ class _DifferenceBuilder:
 
     def _find_cutoff_step(self, trained: Sequence[RunUsage]) -> int | None:
         histories, key = self.histories, self.endpoint.key
+        if histories.runs.until is not None and {run.length for run in trained} == {histories.runs.until}:
+            return histories.runs.until
         by_run = dict(zip(histories.run_ids, histories.last_compared_steps(key).tolist(), strict=True))
         horizons = {by_run[str(run.run_id)] for run in trained}
         is_cut = len(horizons) == 1 and max(horizons) < max(run.length for run in trained)

@@ -19,6 +19,7 @@ from minrl.analysis.imports.options import ReadOptions as ReadOptions  # command
 from minrl.analysis.imports.study_file.description import STUDY_FILE_NAME, find_study_file, load_study_files
 from minrl.analysis.runs import ALL_KEYS, IMPORTED, Runs, drafts
 from minrl.analysis.runs.archive import ARCHIVE_SUFFIX
+from minrl.analysis.runs.in_progress import select_end_at_step
 from minrl.analysis.runs.load import ReadProgress
 from minrl.analysis.runs.manifest import is_safe_folder_name
 from minrl.analysis.runs.source import find_imported_archive, make_results_file_name, open_sources, parse_archive_source
@@ -48,6 +49,7 @@ class ResolvedSources:
     lines, warnings: how they were read. See also `list_stored_import_warnings`.
     arguments: the words that open the same runs in another command.
     baselines: the runs of baseline files.
+    until: the step of the earlier end at which minrl's sweeps are read.
     """
 
     own: tuple[str, ...]
@@ -58,6 +60,7 @@ class ResolvedSources:
     warnings: tuple[str, ...] = ()
     arguments: tuple[str, ...] = ()
     baselines: tuple[Runs, ...] = ()
+    until: int | None = None
 
     @property
     def others(self) -> list[Runs]:
@@ -80,6 +83,7 @@ class ResolvedSources:
     ) -> list[Runs]:
         """minrl's own runs as `open_sources` returns them, then the others."""
         sweeps = open_sources(self.own, self.runs_dir, self.tracking_uri, metric_keys, progress, environments)
+        sweeps = [select_end_at_step(runs, self.until) for runs in sweeps]
         for stored in self.baselines:
             name = stored.runs["variant"].iloc[0]
             if any(other is not stored and name in set(other.runs["variant"]) for other in (*sweeps, *self.others)):
@@ -119,7 +123,11 @@ def resolve_sources(
         warnings = (*opened.warnings, *result.warnings)
         opened = replace(opened, study=result.study.runs(), lines=tuple(result.lines), warnings=warnings)
     elif flags:
-        raise _make_unused_option_error(flags, sweeps, runs_dir, command)
+        if sweeps and all(parse_archive_source(name, runs_dir)[0] is None for name in sweeps):
+            opened = replace(opened, until=options.until)
+            flags = replace(options, until=None).arguments()
+        if flags:
+            raise _make_unused_option_error(flags, sweeps, runs_dir, command)
     if not baseline_files:
         return opened
     from minrl.analysis.imports.baseline_runs import read_baseline  # only here, because it needs the readers

@@ -29,6 +29,7 @@ T = TypeVar("T")
 ALL_KEYS = ("*",)
 IMPORTED = "imported"  # marks the plan of runs that another tool logged, and names their folder in the runs folder
 WITHOUT_SEED = "without_seed"  # in the plan of imported runs
+STOP_REASON = "stop_reason"  # in a trial of `Runs.plan` that the user has stopped
 UNTRAINED_SUFFIX = (
     "@0"  # suffix of run ids that stand for the untrained model: in minrl's runs, "abc@0" is step 0 of run "abc"
 )
@@ -78,6 +79,8 @@ class Runs:
     baseline, main_metrics: the variant and the endpoints that the user has chosen for all views, the main one first.
     base_origins: the seed of each base model that `renumber_bases` has given another number.
     folders: the trial folders that were read, by run_id. The records of other runs are at `source`.
+    earlier_end: while finished trials take more steps, the step of their earlier end, which comparisons then use.
+    until: the step of the earlier end, if the runs were read as they were there (`analysis.runs.in_progress`).
 
     Do not change the data frames in place, because results are cached. `dataclasses.replace` gives an empty cache.
     """
@@ -102,6 +105,8 @@ class Runs:
     main_metrics: tuple[str, ...] = ()
     base_origins: Mapping[int, int] = field(default_factory=dict, repr=False)
     labelled_axes: tuple[str, ...] = ()
+    earlier_end: int | None = None
+    until: int | None = None
 
     def select(self, variants: Collection[str]) -> Runs:
         """Keeps only these variants. Raises `ConfigError` for a variant that the sweep does not have."""
@@ -224,12 +229,12 @@ class Runs:
 
     @cached_property
     def missing(self) -> tuple[Mapping[str, Any], ...]:
-        """The planned trials that have no run, as the plan lists them: variant, seed, axes, trial_id."""
+        """The planned trials that are still to start, as the plan lists them: variant, seed, axes, trial_id."""
         if self.known_missing is not None:
             return self.known_missing
         planned = (self.plan or {}).get("trials", ())
         started = set(self.runs["trial_id"].dropna().tolist()) if planned else set()
-        return tuple(trial for trial in planned if trial["trial_id"] not in started)
+        return tuple(trial for trial in planned if trial["trial_id"] not in started and STOP_REASON not in trial)
 
     @cached_property
     def last_steps(self) -> npt.NDArray[np.float64]:

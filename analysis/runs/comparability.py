@@ -25,36 +25,36 @@ from minrl.analysis.runs.stores.history import matches_any_glob
 from minrl.core import keys
 from minrl.core.errors import ConfigError
 from minrl.trainer.config.run_names import short_model_name
-from minrl.trainer.config.schema import LOOSE_CLEANING
+from minrl.trainer.config.schema import LOOSE_CLEANING, operational_settings
 from minrl.trainer.records.result_versions import current_version_labels
 
 log = logging.getLogger(__name__)
 
+_FINAL_K = "evaluation.final_k"
+_FINAL_SIZE_KEYS = (_FINAL_K, "evaluation.final_problems")
+_EVALUATE_KEY = "program.evaluate"
+# These change what is measured, so `find_config_mismatch` checks them, although a trial can resume with other values.
+# Within a sweep, `analysis.runs.in_progress` gives all runs their planned steps.
+_MEASURING_SETTINGS = {"trainer.steps", *_FINAL_SIZE_KEYS, _EVALUATE_KEY}
 # Settings that cannot change a result, or by which runs are paired.
 IGNORED_SETTINGS = (
+    *sorted(operational_settings() - _MEASURING_SETTINGS),
     "seed",
     "scale",
     "resources.*",
     "model.base_seed",
     keys.PARAM_BASE_WEIGHTS,
-    "trainer.checkpoint_every",
-    "evaluation.record_problems",
-    "model.lora_merge",
     # Runs of earlier releases lack the next three, and mostly have the same data (`warn_of_mixed_cleaning`).
     "task.data.*",
     "task.clean",
     "task.clean_version",
     "trainer.trunks",  # it follows from trainer.start_from and model.others
-    # runs that differ in it are compared by their last policies (`analysis.measures.end_scores`)
-    "evaluation.average_power",
 )
 DEPENDENT_SETTINGS = {"model.lora_rank": "optim.lr"}  # the default of the second setting depends on the first
 MAX_LISTED_DIFFERENCES = 12
 _MODEL_KEY = "model.path"
 _COMMAND_KEY = "program.command"
 _HELDOUT = "heldout"
-_FINAL_K = "evaluation.final_k"
-_FINAL_SIZE_KEYS = (_FINAL_K, "evaluation.final_problems")
 _DATA_PREFIXES = (
     "task.",
     "evaluation.",
@@ -90,7 +90,7 @@ def check_comparable(runs: Runs, allowed: Collection[str], accept: bool = False)
     varied = ", ".join(allowed) or "their seeds"
     lines = [
         f"{first} and {second} differ in more than {varied}: compare runs that differ in nothing else, "
-        "or accept the difference"
+        "or add --accept-differences"
     ]
     lines += [
         f"  {difference.key}: {difference.first} | {difference.second}"
@@ -148,7 +148,11 @@ def find_config_mismatch(runs: Runs, allowed: Collection[str]) -> tuple[str, str
         table[keys.PARAM_CONTENTS].isna().any() or matches_any_glob(_MODEL_KEY, patterns)
     ):
         columns.remove(keys.PARAM_CONTENTS)  # runs of earlier versions do not have it
-    if _FINAL_K in table:  # a run without a final evaluation is compared in late accuracy
+    if _EVALUATE_KEY in columns and table.loc[table["state"] == "done", _EVALUATE_KEY].nunique() < 2:
+        columns.remove(_EVALUATE_KEY)  # only finished runs have its results
+    if table["sweep"].nunique() == 1:  # `analysis.measures.end_scores` chooses an evaluation that all runs share
+        columns = [name for name in columns if name not in _FINAL_SIZE_KEYS]
+    elif _FINAL_K in table:  # a run without a final evaluation is compared in late accuracy
         evaluated = table[table[_FINAL_K].notna()]
         columns = [
             name for name in columns if name not in _FINAL_SIZE_KEYS or evaluated[name].nunique(dropna=False) > 1
@@ -206,6 +210,14 @@ def list_varied_settings(sources: Sequence[Runs]) -> tuple[str, ...]:
     algorithm may differ.
     """
     return tuple(dict.fromkeys(name for source in sources for name in _list_varied_in_sweep(source)))
+
+
+def is_studied_setting(runs: Runs, name: str) -> bool:
+    """Whether a setting can explain a difference between variants. A harmless one can if a sweep varies it."""
+    if name not in _FINAL_SIZE_KEYS and not matches_any_glob(name, IGNORED_SETTINGS):
+        return True
+    varied = runs.cached(list_varied_settings, lambda: list_varied_settings(runs.pooled_from or (runs,)))
+    return name in operational_settings() and matches_any_glob(name, varied)
 
 
 def _list_varied_in_sweep(source: Runs) -> Sequence[str]:

@@ -13,7 +13,7 @@ from typing import Any
 import numpy as np
 import pandas as pd
 
-from minrl.analysis.runs import Runs
+from minrl.analysis.runs import STOP_REASON, Runs
 from minrl.analysis.runs.frames import format_grid_cell
 from minrl.analysis.runs.replicates import format_seed_ranges
 from minrl.core.values import join_truncated
@@ -81,7 +81,10 @@ def describe_unfinished_trials(runs: Runs) -> str | None:
             reasons = sorted(set(trials["reason"].dropna())) if state is RunState.stopped else []
             reason_text = f": {join_truncated(reasons, 2, ', ')}" if reasons else ""
             parts.append(f"{len(trials)} {state} ({_format_cells_and_seeds(trials)}{reason_text})")
-    return f"sweep {runs.sweep} is incomplete: of {len(table)} trials {', '.join(parts)}"
+    line = f"sweep {runs.sweep} is incomplete: of {len(table)} trials {', '.join(parts)}"
+    if runs.earlier_end is not None:
+        line += f"; comparisons use the earlier end at step {runs.earlier_end} for now"
+    return line
 
 
 def _format_cells_and_seeds(trials: pd.DataFrame) -> str:
@@ -113,6 +116,8 @@ def _build_planned_row(entry: Mapping[str, Any], row: Mapping[str, Any] | None) 
         **axes,
     }
     if row is None:
-        return {**trial, "standing": RunState.missing, "step": 0, "last_point": pd.NaT, "reason": pd.NA}
+        row = {"state": RunState.missing, "step": 0, "last_point": pd.NaT, "reason": pd.NA}
+    if STOP_REASON in entry and row["state"] in (RunState.missing, RunState.interrupted, RunState.failed):
+        row = {**row, "state": RunState.stopped, "reason": entry[STOP_REASON] or pd.NA}
     progress = {name: row[name] for name in ("step", "last_point", "reason")}
     return {**trial, **progress, "standing": RunState(row["state"])}

@@ -4,11 +4,13 @@ from __future__ import annotations
 
 import os
 from collections.abc import Callable, Mapping, Sequence
+from dataclasses import replace
 from pathlib import Path
 from typing import Any
 
 from minrl.analysis.runs import ALL_KEYS, Runs
 from minrl.analysis.runs.frames import build_metric_table, build_run_table
+from minrl.analysis.runs.in_progress import add_stop_requests, apply_plan_to_runs, choose_earlier_end
 from minrl.analysis.runs.stores import RunStore, StoredRun
 from minrl.analysis.runs.stores.artifacts import read_json_artifact
 from minrl.analysis.runs.stores.cache import DiskHistoryCache, MemoryHistoryCache
@@ -50,25 +52,28 @@ def load_sweep_runs(
         trials = [run for run in store.runs(sweep, "trial") if run.is_current]
         if not trials:
             raise make_unknown_sweep_error(sweep, store.list_sweeps(), redact_credentials(uri))
-        table, axes = build_run_table(trials)
+        plans = (
+            read_json_artifact(store, parent, PLAN_FILE) for parent in store.runs(sweep, "sweep") if parent.is_current
+        )
+        plan = next((plan for plan in plans if plan is not None), None)
+        if plan is not None and isinstance(store, CombinedStore):
+            plan = add_stop_requests(plan, Path(store.identity, sweep))
+        folders = store.local if isinstance(store, CombinedStore) else {}
+        table, axes = build_run_table(apply_plan_to_runs(trials, plan, folders))
         by_id = {run.run_id: run for run in trials}
         history = _read_metric_history(
             store, [by_id[run_id] for run_id in table["run_id"]], metric_keys, history_cache, progress
         )
         unread, history = history.list_unmatched_keys(metric_keys), history.select_metrics(metric_keys)
-        plans = (
-            read_json_artifact(store, parent, PLAN_FILE) for parent in store.runs(sweep, "sweep") if parent.is_current
-        )
-        plan = next((plan for plan in plans if plan is not None), None)
         recorded = _read_environments(store, trials) if environments else ()
     if not len(history):
         status = _format_status_command(sweep, store.identity if isinstance(store, CombinedStore) else uri)
         raise ConfigError(f"sweep {sweep!r} has {pluralize(len(table), 'trial')} but no metric yet: see {status}")
     names = tuple(dict.fromkeys(table["point"]))
     metrics = build_metric_table(history, table, axes)
-    folders = store.local if isinstance(store, CombinedStore) else {}
     source = uri if len(folders) < len(trials) else str(Path(store.identity, sweep))
-    return Runs(sweep, table, metrics, axes, names, plan, recorded, source, unread=unread, folders=folders)
+    runs = Runs(sweep, table, metrics, axes, names, plan, recorded, source, unread=unread, folders=folders)
+    return replace(runs, earlier_end=choose_earlier_end(runs))
 
 
 def load_trials(folders: Sequence[Path], metric_keys: Sequence[str]) -> Runs | None:

@@ -14,13 +14,12 @@ import pandas as pd
 
 from minrl.analysis.runs import Runs
 from minrl.analysis.runs.comparability import (
-    IGNORED_SETTINGS,
     SettingDifference,
     format_settings_table,
+    is_studied_setting,
     select_known_differences,
 )
 from minrl.analysis.runs.frames import NON_CONFIG_COLUMNS, format_setting_value
-from minrl.analysis.runs.stores.history import matches_any_glob
 from minrl.analysis.runs.tuning import drop_tuned_settings
 from minrl.core.values import join_truncated
 from minrl.trainer.config import default_settings
@@ -83,9 +82,7 @@ def select_studied_settings(runs: Runs) -> pd.DataFrame:
     and axes.
     """
     table = get_settings_by_variant(runs)
-    return table.loc[
-        [str(key) for key in table.index if not matches_any_glob(str(key), (*IGNORED_SETTINGS, *runs.axes))]
-    ]
+    return table.loc[[str(key) for key in table.index if key not in runs.axes and is_studied_setting(runs, str(key))]]
 
 
 def list_differing_settings(settings: pd.DataFrame, first: str, second: str) -> list[SettingDifference]:

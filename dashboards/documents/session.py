@@ -20,6 +20,7 @@ from minrl.analysis.imports.opening import ResolvedSources
 from minrl.analysis.publication.verdicts.files import build_verdict_frame
 from minrl.analysis.runs import Runs, is_imported
 from minrl.analysis.runs.archive import ARCHIVE_SUFFIX, read_archive
+from minrl.analysis.runs.in_progress import select_end_at_step
 from minrl.analysis.runs.load import load_sweep_runs
 from minrl.analysis.runs.pool import pool_sweeps
 from minrl.analysis.runs.samples import SAMPLES_FOLDER, SOLVED_FOLDER
@@ -42,7 +43,7 @@ class RunsSnapshot:
 
     sources: tuple[Runs, ...]
     version: int
-    accept_differences: bool = False  # for verdicts and conditions; everything else only warns about differences
+    accept_differences: bool = False  # without it, runs with other settings are shown, but get no test or verdict
     _verdicts: dict[str | None, pd.DataFrame] = field(default_factory=dict, init=False)
 
     @cached_property
@@ -105,6 +106,7 @@ class DashboardSession:
         )
         self.given, self.runs_dir, self.title = sources.arguments, runs_dir, sources.label
         self._minrl_sources, self._imported_runs = sources.own, sources.others
+        self._until = sources.until
         self.sent = False  # whether the page is a file for other users, which must not name folders of this machine
         self._accept_differences = accept_differences
         self._against = against
@@ -178,10 +180,16 @@ class DashboardSession:
     def _refresh_snapshot(self) -> None:
         start_time = time.monotonic()
         sources = (
-            *(runs for source in self._minrl_sources for runs in self._load_source(source)),
+            *(
+                select_end_at_step(runs, self._until)
+                for source in self._minrl_sources
+                for runs in self._load_source(source)
+            ),
             *self._imported_runs,
         )
-        fingerprint = [(len(runs.metrics), tuple(runs.runs["run_id"]), tuple(runs.runs["state"])) for runs in sources]
+        fingerprint = [
+            (len(runs.metrics), tuple(runs.runs["run_id"]), tuple(runs.runs["state"]), runs.plan) for runs in sources
+        ]
         if self._snapshot is None or fingerprint != self._fingerprint:
             version = 1 if self._snapshot is None else self._snapshot.version + 1
             selected = apply_user_choices(sources, self._against, self._metrics, self._accept_differences)

@@ -49,7 +49,7 @@ def test_only_studied_settings_may_differ(pair: Runs) -> None:
         check_comparable(changed(runs, "optim.lr", [2e-4, 2e-4, 1e-4, 2e-4]), ["algorithm.normalize"])
     assert str(caught.value).splitlines() == [
         "grpo seed 0 of pair and raftpp seed 0 of pair differ in more than algorithm.normalize: compare runs that "
-        "differ in nothing else, or accept the difference",
+        "differ in nothing else, or add --accept-differences",
         "  optim.lr: 0.0002 | 0.0001",
     ]
 
