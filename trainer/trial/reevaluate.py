@@ -71,6 +71,7 @@ def _evaluate_base_model(record: TrialRecord, planned: EvaluationPlan, bases_dir
 
     def evaluate() -> Sequence[Group]:
         task = load_task(planned.config.task)  # the policies' evaluation has closed its own
+        task.heldout()  # a task may grade only problems that it has made
         base_plan = replace(
             planned,
             asked=replace(planned.asked, seed=BASE_MODEL_SEED),

@@ -19,6 +19,7 @@ from minrl.dashboards.documents.session import DashboardSession
 from minrl.sweeps.planning.ledger import TrialRow, TrialState
 from minrl.sweeps.progress.table import build_sweep_summary_table
 from minrl.trainer.config.base_evaluation import NO_BASE_EVALUATION
+from minrl.trainer.config.compose import compose
 from minrl.trainer.custom_code.trial_hashes import module_source_hash
 from minrl.trainer.evaluation.size import EvaluationSize
 from minrl.trainer.records.cached_folders import BASE_RESPONSES_DIR, ensure_cached_folder
@@ -29,6 +30,7 @@ from minrl.trainer.records.trial_ids import compute_trial_id, task_hash
 from minrl.trainer.trial.base_models.ensure import ensure_base_model
 from minrl.trainer.trial.reevaluate import reevaluate_trial
 from minrl.trainer.trial.run import run_trial
+from tests.in_process import own_modules
 
 SETTINGS = ("evaluation.final_k=8", "evaluation.final_problems=10", "trainer.steps=2", "optim.lr=0.01")
 LORA = ("model.lora_rank=4", "evaluation.average_power=1")
@@ -107,6 +109,20 @@ def test_base_evaluation_equals_evaluating_the_saved_base_model(overrides, train
     [warning] = reevaluate_trial(record.path, EvaluationSize(8, 5), tmp_path)
     assert "base model is missing" in warning
     assert not base_metrics(record)
+
+
+def test_a_reward_gets_its_row_of_the_data_file_in_a_reevaluation(tmp_path, tiny_config, bases_dir):
+    data, reward = tmp_path / "rows.csv", tmp_path / "grade.py"
+    data.write_text("question,answer\n" + "".join(f"{number}+0=,{number}\n" for number in range(10, 70)))
+    reward.write_text("def grade(completions, answer, **_):\n    return [int(each) % 2 for each in answer]\n")
+    settings = [f"model.path={ensure_base_model(tiny_config(), bases_dir)}", "rollout.prompts_per_step=4", *SETTINGS]
+    config = compose([*settings, f"task.params.train={data}", "task.params.chat=false", f"task.reward={reward}:grade"])
+    record = TrialRecord(tmp_path / "sweep" / "a")
+    with own_modules():
+        list(run_trial(config, TrialIdentity("sweep", "a", 0, "0" * 16), record.path, tmp_path / ".bases", None))
+        in_trial = base_metrics(record)[ACCURACY]
+        reevaluate_trial(record.path, EvaluationSize(3, 10), tmp_path, [str(reward)])
+    assert 0 < base_metrics(record)["base_final/all/average_at_3"] == in_trial < 1
 
 
 def test_other_grading_code_is_another_measurement(tiny_config, tmp_path):
