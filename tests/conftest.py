@@ -33,6 +33,7 @@ LONGEST = (
     "test_formulas.py",
     "test_model_families.py",
     "test_frozen_weights.py",
+    "test_processes.py",
     "test_deepspeed.py",
     "test_rehearsal.py",
     "test_notebooks.py",

@@ -670,6 +670,8 @@ class _DifferenceBuilder:
         def make_note(label: str, text: str) -> tuple[ComparisonNote]:
             return (ComparisonNote(NoteKind.steps, self.selection.variants, text, label),)
 
+        if until is not None and until == self.histories.runs.until:
+            return make_note(f"compared up to step {until}", "the trials had ended there before they trained on")
         if until is not None:
             return make_note(f"compared up to step {until}", "the last step at which all complete runs can be compared")
         lengths = {

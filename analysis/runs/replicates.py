@@ -13,6 +13,7 @@ import pandas as pd
 
 from minrl.analysis.runs import Runs
 from minrl.core import keys
+from minrl.core.seeds import format_seed_ranges as format_seed_ranges
 
 BASE_SEED = "model.base_seed"
 BaseModelIds = Sequence[str | None]  # of the base model of each run; None for a pretrained model
@@ -156,14 +157,3 @@ def _read_base_records(runs: Runs) -> Iterator[_BaseRecord]:
         # The number of cores does not matter, because base models are trained with their own number of threads.
         processor = re.sub(r"^\d+ cores of ", "", hardware) if has_processor else None
         yield _BaseRecord(seed, None if weights is None else str(weights), processor)
-
-
-def format_seed_ranges(seeds: Iterable[int]) -> str:
-    """Formats seeds with consecutive ones as ranges: ``0-4, 7``."""
-    spans: list[list[int]] = []
-    for seed in sorted(seeds):
-        if spans and seed == spans[-1][1] + 1:
-            spans[-1][1] = seed
-        else:
-            spans.append([seed, seed])
-    return ", ".join(str(low) if low == high else f"{low}-{high}" for low, high in spans)

@@ -19,6 +19,7 @@ import sys
 import tempfile
 import threading
 from collections.abc import Sequence
+from contextlib import nullcontext
 from pathlib import Path
 from typing import Any, TextIO
 
@@ -31,16 +32,22 @@ from minrl.core.terminal import escape_terminal_output
 from minrl.trainer.custom_code.loading import wrap_custom_code_errors
 
 CALL_FILE, RESULT_FILE = "call", "result"  # files in a folder that only this user can read
+DETACHED_FILE = "detached"
+
+_detached = threading.Event()
 
 
-def call_in_child(function: str, *arguments: Any, path: Sequence[Path] = (), **options: Any) -> Any:
+def call_in_child(
+    function: str, *arguments: Any, path: Sequence[Path] = (), may_detach: bool = False, **options: Any
+) -> Any:
     """Returns what ``module:function`` returns, or raises its `ConfigError`, `MachineError` or `OSError`.
 
     path: further folders with modules. After Ctrl-C, raises `KeyboardInterrupt` when the process has ended.
+    may_detach: the function may call `detach_from_caller`.
     """
     with tempfile.TemporaryDirectory(prefix="minrl-") as folder:
         Path(folder, CALL_FILE).write_bytes(_pickle_with_byte_paths((function, arguments, options)))
-        exit_code = _run_child_process(folder, path)
+        exit_code = _run_child_process(folder, path, may_detach)
         if not Path(folder, RESULT_FILE).is_file():
             cause = f"by signal {-exit_code}, perhaps out of memory" if exit_code < 0 else f"with exit code {exit_code}"
             raise MachineError(f"minrl's process ended {cause}: see its output above. Call again to resume")
@@ -62,7 +69,7 @@ def _pickle_with_byte_paths(value: Any) -> bytes:
         return file.getvalue()
 
 
-def _run_child_process(folder: str, module_dirs: Sequence[Path]) -> int:
+def _run_child_process(folder: str, module_dirs: Sequence[Path], may_detach: bool) -> int:
     is_checkout = (OWN.parent / "pyproject.toml").is_file()  # which may not be installed
     folders = [os.environ.get("PYTHONPATH", ""), *map(str, module_dirs)]
     if is_checkout:
@@ -71,13 +78,14 @@ def _run_child_process(folder: str, module_dirs: Sequence[Path]) -> int:
     environment = {**os.environ, **child_variables}
     streams = sys.stdout, sys.stderr
     is_terminal = sys.stdout is sys.__stdout__ and sys.stderr is sys.__stderr__ and os.isatty(1) and os.isatty(2)
+    is_terminal = is_terminal and not may_detach
     if not is_terminal:
         environment.pop("FORCE_COLOR", None)  # Jupyter sets it, but cannot redraw a live table
     output = None if is_terminal else subprocess.PIPE
     read_fd, write_fd = os.pipe()
-    command = [sys.executable, "-P", "-m", __name__, folder, str(read_fd)]
+    command = [sys.executable, "-P", "-c", f"import {__name__} as child; child.main()", folder, str(read_fd)]
     try:
-        with subprocess.Popen(
+        process = subprocess.Popen(
             command,
             stdin=subprocess.DEVNULL,
             stdout=output,
@@ -85,18 +93,17 @@ def _run_child_process(folder: str, module_dirs: Sequence[Path]) -> int:
             env=environment,
             pass_fds=[read_fd],
             start_new_session=True,  # or it would receive a Ctrl-C twice, and the second one does not wait for steps
-        ) as process:
-            try:
-                _relay_output_until_exit(process, streams)
-            finally:
-                os.close(write_fd)
-            return process.returncode
+        )
+        with process.stdout or nullcontext(), process.stderr or nullcontext():
+            _relay_output_until_exit(process, streams, folder)
+        return process.returncode or 0
     finally:
+        os.close(write_fd)
         os.close(read_fd)
 
 
-def _relay_output_until_exit(process: subprocess.Popen[bytes], streams: tuple[TextIO, TextIO]) -> None:
-    """Prints the process's output until it ends. Its own children may keep the pipes open for longer."""
+def _relay_output_until_exit(process: subprocess.Popen[bytes], streams: tuple[TextIO, TextIO], folder: str) -> None:
+    """Prints the process's output until it ends or detaches. Its own children may keep the pipes open for longer."""
     interrupt: KeyboardInterrupt | None = None
     # A Ctrl-C within `poll` can leave its lock taken, and the process would then never seem to end.
     threading.Thread(target=process.wait, daemon=True).start()
@@ -108,7 +115,7 @@ def _relay_output_until_exit(process: subprocess.Popen[bytes], streams: tuple[Te
                 )
         while True:
             try:
-                has_ended = process.returncode is not None
+                has_ended = process.returncode is not None or Path(folder, DETACHED_FILE).exists()
                 if not _relay_pending_output(selector, 0 if has_ended else 0.1) and has_ended:
                     break
             except KeyboardInterrupt as error:
@@ -146,17 +153,35 @@ def _execute_pickled_call(folder: Path, parent_fd: int) -> None:
         result = error
     except KeyboardInterrupt:
         sys.exit(128 + signal.SIGINT)
-    if folder.is_dir():
+    if _detached.is_set():
+        if isinstance(result, Exception):
+            sys.exit(f"error: {result}")
+    elif folder.is_dir():
         (folder / RESULT_FILE).write_bytes(_pickle_with_byte_paths(result))
+
+
+def detach_from_caller(result: Any, log: Path) -> None:
+    """Runs in the child: lets `call_in_child` return `result`, and continues alone. Errors then go to the `log`."""
+    _detached.set()
+    signal.signal(signal.SIGHUP, signal.SIG_IGN)
+    sys.stdout.flush()
+    with open(os.devnull, "w") as devnull, open(log, "a") as errors:
+        os.dup2(devnull.fileno(), 1)
+        os.dup2(errors.fileno(), 2)
+    folder = Path(sys.argv[1])
+    (folder / RESULT_FILE).write_bytes(_pickle_with_byte_paths(result))
+    (folder / DETACHED_FILE).touch()
 
 
 def _stop_when_parent_exits(parent_fd: int) -> None:
     os.read(parent_fd, 1)  # returns when the caller has closed its end
+    if _detached.is_set():
+        return
     devnull = os.open(os.devnull, os.O_WRONLY)
     for output in (1, 2):
         os.dup2(devnull, output)
     os.kill(os.getpid(), signal.SIGTERM)
 
 
-if __name__ == "__main__":
+def main() -> None:
     _execute_pickled_call(Path(sys.argv[1]), int(sys.argv[2]))

@@ -2,20 +2,32 @@
 
 from __future__ import annotations
 
+import os
 from collections.abc import Mapping, Sequence
+from contextlib import AbstractContextManager
 from dataclasses import dataclass, replace
 from pathlib import Path
 
+from minrl.api.child import call_in_child, detach_from_caller
 from minrl.api.consent import collect_allowed_modules
 from minrl.core.addresses import default_tracking_uri
 from minrl.core.errors import ConfigError
 from minrl.core.former import print_note_once
 from minrl.core.seeds import parse_seeds
 from minrl.core.terminal import open_console
-from minrl.sweeps.file.changes import NO_CHANGES, SweepChanges, apply_sweep_changes
+from minrl.sweeps.file.changes import (
+    ALL_TRIALS,
+    NO_CHANGES,
+    SweepChanges,
+    apply_sweep_changes,
+    select_in_existing_sweep,
+)
 from minrl.sweeps.file.spec import Scalar, SweepSpec, find_sweep_file, list_built_in_modules, load_spec
 from minrl.sweeps.file.writing import write_changed_sweep_file
 from minrl.sweeps.other_trainers.consent import require_command_consent
+from minrl.sweeps.planning.code import hash_from_copy
+from minrl.sweeps.planning.trials import read_plan
+from minrl.sweeps.progress.conclusion import print_next_commands
 from minrl.sweeps.running.preparation import Submission, check_machine
 from minrl.sweeps.storage.objects import ObjectStorage
 from minrl.sweeps.studies.rehearsal.results import Rehearsal
@@ -44,15 +56,29 @@ class SweepRequest:
     allow_command: bool = False
     reuse: Sequence[str] = ()
     changes: SweepChanges = NO_CHANGES
+    keep_code: bool | None = None
+    detach: bool = False
+    waits: bool = True  # for the end of a sweep that another process runs
 
     def build_submission(self) -> Submission:
         """Reads the sweep file. Raises `ConfigError` for a mistake in it or in the options."""
         runs_dir = self.runs_dir.resolve()
         spec = self._load_sweep_spec(runs_dir)
-        if self.changes != NO_CHANGES:
-            spec, notes = apply_sweep_changes(spec, self.changes)
+        plan = read_plan(runs_dir / spec.name) if self.confirm is None else None
+        changes = self.changes if plan is None else replace(self.changes, seeds=None, variants=())
+        if changes != NO_CHANGES:
+            spec, notes = apply_sweep_changes(spec, changes)
             for note in notes:
                 print_note_once(note)
+        added_seeds = parse_seeds(self.add_seeds) if self.add_seeds else ()
+        selection = ALL_TRIALS
+        if plan is not None:
+            spec, selection = select_in_existing_sweep(spec, self.changes, plan)
+        if selection.seeds is not None:
+            chosen_seeds = (*selection.seeds, *added_seeds)
+            added_seeds = tuple(seed for seed in chosen_seeds if seed not in spec.seeds)
+            # --until-decided chooses further seeds itself.
+            selection = replace(selection, seeds=None if self.until_decided else chosen_seeds)
         allowed = [*self.allow_code, *spec.allowed_code]
         submission = Submission(
             spec=replace(
@@ -60,13 +86,17 @@ class SweepRequest:
             ),
             runs_dir=runs_dir,
             uri=None if self.offline else self.tracking_uri or default_tracking_uri(runs_dir),
-            added_seeds=parse_seeds(self.add_seeds) if self.add_seeds else (),
+            added_seeds=added_seeds,
             address=self.address,
             concurrency=self.concurrency,
             rerun_changed=self.rerun_changed,
             notify=self.notify or spec.notify,
             storage=ObjectStorage(self.storage) if self.storage else None,
             reuse=tuple(self.reuse),
+            selection=selection,
+            keep_code=self.keep_code,
+            allow_code=tuple(self.allow_code),
+            waits=self.waits or self.until_decided is not None,
         )
         if self.confirm is None:
             return submission
@@ -94,19 +124,45 @@ class SweepRequest:
 
 def run_sweep(request: SweepRequest) -> tuple[str, int]:
     """Trains the unfinished trials. Returns the sweep's name and the exit code."""
-    from minrl.sweeps.ray_tune.submission import submit_sweep  # only here, because a dry run does not need it
-
     if request.machine is not None:
         raise ConfigError("--machine needs --dry-run: it plans a sweep for another machine")
     submission = request.build_submission()
     if request.changes != NO_CHANGES and submission.spec.program is None and request.confirm is None:
         submission = _write_changed_sweep_file(request, submission)
     request.check_consent(submission.spec)
+    if not request.detach:
+        return _run_submission(request, submission)
+    name, exit_code = call_in_child(f"{__name__}:_run_detached", request, submission, may_detach=True)
+    return name, exit_code
+
+
+def _run_detached(request: SweepRequest, submission: Submission) -> tuple[str, int]:
+    """Runs in a new process, and lets its caller return when the trials begin."""
+    name = submission.spec.name
+    logs: list[Path] = []
+
+    def on_start(log: Path) -> None:
+        logs.append(log)
+        if len(logs) > 1:  # a further look of --until-decided
+            return
+        console = open_console()
+        console.print(f"{name} runs in the background, as process {os.getpid()}")
+        steps = [(f"status {name}", "its trials"), (f"logs {name}", "its output"), (f"stop {name}", "to pause it")]
+        print_next_commands(steps, submission.runs_dir, None, console)
+        detach_from_caller((name, 0), log)
+
+    return _run_submission(request, replace(submission, on_start=on_start))
+
+
+def _run_submission(request: SweepRequest, submission: Submission) -> tuple[str, int]:
+    from minrl.sweeps.ray_tune.submission import submit_sweep  # only here, because a dry run does not need it
+
     if request.until_decided is not None:
         from minrl.sweeps.studies.claims.deciding import submit_until_decided  # only here, because it needs pandas
 
         claim_ids = parse_seeds(request.until_decided)
-        exit_code = submit_until_decided(submission, claim_ids, request.max_seeds, request.claims, open_console())
+        with _ignore_later_edits(submission):
+            exit_code = submit_until_decided(submission, claim_ids, request.max_seeds, request.claims, open_console())
         return submission.spec.name, exit_code
     if request.max_seeds is not None or (request.claims is not None and request.confirm is None):
         option = "--claims" if request.max_seeds is None else "--max-seeds"
@@ -114,12 +170,21 @@ def run_sweep(request: SweepRequest) -> tuple[str, int]:
     return submission.spec.name, submit_sweep(submission, open_console())
 
 
+def _ignore_later_edits(submission: Submission) -> AbstractContextManager[None]:
+    """Gives all submissions of one command the same code, so that an edit does not start its study again."""
+    trials = [trial for trial in submission.plan_trials(missing=[]) if trial.kept_from is None]
+    return hash_from_copy({file: content for trial in trials for file, content in trial.code.items()})
+
+
 def _write_changed_sweep_file(request: SweepRequest, submission: Submission) -> Submission:
     """Writes the changed sweep to a file, because the commands that minrl suggests later must name this very sweep."""
+    original = load_spec(find_sweep_file(request.file))
+    if submission.selection != ALL_TRIALS and replace(submission.spec, allowed_code=()) == original:
+        return submission
     missing: list[str] = []
     trials = submission.plan_trials(missing)
     check_machine(submission, trials, missing=missing)  # a mistake must leave no file
-    file = write_changed_sweep_file(load_spec(find_sweep_file(request.file)), submission.spec)
+    file = write_changed_sweep_file(original, submission.spec)
     print_note_once(f"the sweep with these changes is in {file}")
     return replace(
         submission, spec=replace(submission.spec, source=str(file), allowed_code=_list_allowed_modules(submission.spec))
@@ -162,4 +227,5 @@ def run_tuning(request: SweepRequest, over: Mapping[str, Sequence[Scalar]] | Non
     search = build_tuning_sweep(submission.spec, grid, tuning_seeds)
     file = choose_tuned_file_path(submission.spec)
     request.check_consent(search)
-    return search.name, file, tune_sweep(submission, grid, tuning_seeds, file, open_console())
+    with _ignore_later_edits(replace(submission, spec=search)):
+        return search.name, file, tune_sweep(submission, grid, tuning_seeds, file, open_console())

@@ -125,6 +125,7 @@ def sweep(
     allow_code: str | Sequence[str] = (),
     allow_command: bool = False,
     reuse: PathLike | Sequence[PathLike] = (),
+    keep_code: bool | None = None,
 ) -> Study:
     """Trains every variant with every seed, like ``minrl sweep``. Call it again to resume.
 
@@ -148,6 +149,8 @@ def sweep(
         allow_code: Python modules or files with custom code that may run.
         allow_command: Whether the command in a sweep file may run without confirmation. A dict's command always may.
         reuse: Archives whose finished trials are used instead of training them again.
+        keep_code: Whether variants stay on their submitted code after you have edited it. By default, only those do
+            that were kept before.
 
     Returns:
         The sweep's runs.
@@ -184,6 +187,7 @@ def sweep(
             allow_code=_as_path_strings(allow_code),
             allow_command=allow_command or isinstance(spec, Mapping),
             reuse=_as_path_strings(reuse),
+            keep_code=keep_code,
         )
         name, exit_code = call_in_child("minrl.api.sweeping:run_sweep", request, path=path)
     _check_sweep_exit_code(exit_code, name)

@@ -8,6 +8,7 @@ from typing import Annotated
 import typer
 
 from minrl.cli.help import PlainHelpCommand, make_typer_app
+from minrl.cli.options import RunsDir, StoredSweep, SubmittedAt
 
 Address = Annotated[
     str, typer.Option(envvar="RAY_ADDRESS", help="Job server of the Ray cluster, usually http://HEAD:8265.")
@@ -50,7 +51,8 @@ def submit_command(
     [bold]minrl submit my.yaml --address http://head:8265 --runs-dir /shared/runs[/]
 
     Sends the sweep file and the Python and YAML files next to it. All options of
-    `minrl sweep` work, for example --add-seeds 5-9. Submit again to resume.
+    `minrl sweep` work, for example --add-seeds 5-9. Submit again to resume, or to
+    change the running sweep.
     """
     from minrl.core.errors import ConfigError
     from minrl.core.terminal import open_console
@@ -62,7 +64,8 @@ def submit_command(
         raise ConfigError(f"--runs-dir {runs_dir} is a path on the cluster's nodes: write it from /, as /shared/runs")
     path = find_sweep_file(file)
     spec, built_in = load_spec(path), path.parent == SPECS_DIR
-    options = context.args
+    options = [option for option in context.args if option != "--detach"]  # the cluster would end such a process
+    wait = wait and "--detach" not in context.args
     if spec.program is not None and not built_in and ALLOW_COMMAND not in options:
         confirm_command(spec)  # here, because the cluster has no terminal
         options = [*options, ALLOW_COMMAND]
@@ -77,15 +80,39 @@ def submit_command(
         raise typer.Exit(exit_code)
 
 
-def logs_command(sweep: SweepName, address: Address) -> None:
-    """Show the output of a submitted sweep until it ends. Ctrl-C does not stop the sweep.
+def logs_command(
+    sweep: SweepName,
+    follow: Annotated[bool, typer.Option("--follow/--no-follow", help="Show new output until the sweep ends.")] = True,
+    runs_dir: RunsDir = Path("runs"),
+    address: SubmittedAt = None,
+    storage: StoredSweep = None,
+) -> None:
+    """Show the output of a sweep until it ends. Ctrl-C does not stop the sweep.
 
-    [bold]minrl logs my_ablation --address http://head:8265[/]
+    [bold]minrl logs my_ablation[/]                              of `minrl sweep`, or of all workers
+    [bold]minrl logs my_ablation --address http://head:8265[/]   of a submitted sweep
+
+    Each trial also has a log.txt in its folder.
     """
-    from minrl.core.terminal import open_console
-    from minrl.sweeps.ray_tune.clusters.jobs import connect_to_job_server, get_newest_job, stream_job_logs
+    from contextlib import suppress
 
-    client = connect_to_job_server(address)
-    exit_code = stream_job_logs(client, get_newest_job(client, sweep).submission_id, open_console())
-    if exit_code:
-        raise typer.Exit(exit_code)
+    from minrl.core.terminal import open_console
+    from minrl.sweeps.progress.logs import follow_logs
+    from minrl.sweeps.running.repair.leftovers import is_sweep_running
+    from minrl.sweeps.storage.shared_folder import open_shared_sweep_folder
+
+    console = open_console()
+    if address is not None and storage is None:
+        from minrl.sweeps.ray_tune.clusters.jobs import connect_to_job_server, get_newest_job, stream_job_logs
+
+        client = connect_to_job_server(address)
+        job = get_newest_job(client, sweep).submission_id
+        if not follow:
+            console.print(client.get_job_logs(job), end="", soft_wrap=True)
+        elif exit_code := stream_job_logs(client, job, console):
+            raise typer.Exit(exit_code)
+        return
+    shared = open_shared_sweep_folder(sweep, runs_dir, storage)
+    with suppress(KeyboardInterrupt):
+        for text in follow_logs(shared, lambda: follow and is_sweep_running(shared)):
+            console.print(text, end="", soft_wrap=True)

@@ -9,11 +9,13 @@ from rich.console import Console
 from minrl.core.nonfatal import warn_on_error
 from minrl.core.terminal import escape_unprintable
 from minrl.core.values import pluralize
+from minrl.sweeps.planning.code import use_kept_code
 from minrl.sweeps.planning.commands import format_training_command
 from minrl.sweeps.planning.estimate.duration import compute_local_concurrency
 from minrl.sweeps.planning.estimate.machine_plan import print_machine_plan
 from minrl.sweeps.planning.estimate.needs import print_disk_needs, print_estimates, print_memory_needs, print_warning
 from minrl.sweeps.planning.estimate.totals import VariantsByEstimate, describe_gpu_cost
+from minrl.sweeps.planning.ledger import FINISHED_STATES
 from minrl.sweeps.planning.trials import (
     PlannedTrial,
     collect_base_model_configs,
@@ -23,6 +25,7 @@ from minrl.sweeps.planning.trials import (
 from minrl.sweeps.progress.matrix import render_status_matrix
 from minrl.sweeps.progress.table import format_state_counts, print_differing_settings
 from minrl.sweeps.running.preparation import Submission, check_sweep_data, find_machine_problems
+from minrl.sweeps.running.submitting import print_plan_changes
 from minrl.sweeps.storage.bases import describe_base_models
 from minrl.sweeps.storage.trial_reuse import find_reusable_trials
 from minrl.trainer.config.accelerators import MachineSpec, parse_machine
@@ -44,6 +47,7 @@ def print_sweep_plan(submission: Submission, console: Console, machine: str | No
     with warn_on_error("the description of the sweep"):
         title = f"{submission.spec.name}: {pluralize(len(rows), 'trial')}, {format_state_counts(rows)}"
         console.print(title, style="bold")
+        print_plan_changes(submission, trials, console)
         description = "; ".join(
             filter(None, (describe_setup(trials), "" if has_custom_trainer else f"scale {submission.spec.scale}"))
         )
@@ -56,9 +60,8 @@ def print_sweep_plan(submission: Submission, console: Console, machine: str | No
         *submission.find_archived(unfinished),
     }
     to_run = [trial for trial in unfinished if trial.identity.trial_id not in reusable_ids]
-    done = f"{len(rows) - len(unfinished)} done" + (
-        f", {len(reusable_ids)} done in other sweeps" if reusable_ids else ""
-    )
+    num_done = sum(row.standing in FINISHED_STATES and not submission.has_to_run(row) for row in rows)
+    done = f"{num_done} done" + (f", {len(reusable_ids)} done in other sweeps" if reusable_ids else "")
     console.print(f"{len(to_run)} to run, {done}; nothing was written")
     submission.report_not_reused(to_run, console)
     if target_machine is None:
@@ -84,7 +87,8 @@ def print_sweep_plan(submission: Submission, console: Console, machine: str | No
 
 def _print_example_prompt(trial: PlannedTrial, console: Console) -> None:
     """Prints one whole prompt as the model will see it, and its reference. Control characters are escaped."""
-    example = first_problem_and_prompt(trial.config)
+    with use_kept_code(trial):
+        example = first_problem_and_prompt(trial.config)
     if example is None:
         return
     problem, text = example

@@ -61,6 +61,9 @@ StorageUri = Annotated[
         show_default=False,
     ),
 ]
+SubmittedAt = Annotated[
+    str | None, typer.Option(envvar="RAY_ADDRESS", help="Ray cluster of a submitted sweep, e.g. http://HEAD:8265.")
+]
 StoredSweep = Annotated[
     str | None,
     typer.Option("--storage", metavar="URI", help="Object storage that contains the sweep.", show_default=False),

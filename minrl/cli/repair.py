@@ -17,6 +17,9 @@ def doctor_command(
         typer.Argument(parser=parse_runs_dir, metavar="[RUNS]", help="Runs folder."),
     ] = None,
     fix: Annotated[bool, typer.Option("--fix", help="Apply the suggested repairs.")] = False,
+    remove_retired: Annotated[
+        list[str] | None, typer.Option(metavar="SWEEP", help="Delete the retired trials of this sweep; repeatable.")
+    ] = None,
     runs_dir: RunsDir = Path("runs"),
     tracking_uri: TrackingUri = None,
 ) -> None:
@@ -28,6 +31,9 @@ def doctor_command(
     Reads every file, and compares MLflow's store with the trial folders.
     Corrupted files are moved aside. If something must be computed again, run
     the sweep or trial again: the results are the same.
+
+    Also lists retired trials, which a sweep file no longer has. They are no
+    problem, and --fix keeps them.
 
     Exit codes: 0 no problems left, 1 problems found.
     """
@@ -42,6 +48,7 @@ def doctor_command(
     if not folder.is_dir():
         raise ConfigError(f"there is no folder {folder}: name the runs folder, as in `minrl doctor runs`")
     console = open_console()
+    _report_retired_trials(folder, remove_retired or [])
     num_unrepaired = num_faults = 0
     for fault in chain(find_file_faults(folder), find_mlflow_faults(folder, tracking_uri)):
         num_faults += 1
@@ -57,6 +64,28 @@ def doctor_command(
         )
         raise typer.Exit(1)
     console.print(f"{num_faults} problems repaired: run their sweeps again" if num_faults else "nothing is wrong")
+
+
+def _report_retired_trials(runs_dir: Path, sweeps_to_clean: list[str]) -> None:
+    from rich.filesize import decimal
+
+    from minrl.core.commands import format_cli_command
+    from minrl.core.terminal import open_console
+    from minrl.core.values import pluralize
+    from minrl.sweeps.planning.ledger import require_sweep
+    from minrl.sweeps.running.repair.retired import list_retired_trials, remove_retired_trials
+
+    console = open_console(soft_wrap=True)
+    for sweep in [require_sweep(name, runs_dir) for name in sweeps_to_clean]:
+        removed = remove_retired_trials(sweep, runs_dir)
+        size = decimal(sum(trial.size for trial in removed))
+        console.print(f"{sweep}: removed {pluralize(len(removed), 'retired trial')} ({size})")
+    for sweep, trials in list_retired_trials(runs_dir).items():
+        size = decimal(sum(trial.size for trial in trials))
+        command = format_cli_command(f"doctor --remove-retired {sweep}", runs_dir)
+        console.print(f"{sweep} has {pluralize(len(trials), 'retired trial')} ({size}): `{command}` deletes them")
+        for trial in trials:
+            console.print(f"  {trial.path} ({decimal(trial.size)}): {trial.progress}")
 
 
 def sync_command(

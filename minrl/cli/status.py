@@ -28,7 +28,7 @@ def status_command(
 
     [bold]minrl status[/]                 all sweeps with their notes, newest first
     [bold]minrl status demo[/]            variants x seeds
-    [bold]minrl status demo --trials[/]   one line for each trial
+    [bold]minrl status demo --trials[/]   one line for each trial and submission
     [bold]minrl status demo --watch[/]    updates while the sweep runs
 
     With --storage, the records of the trials are first copied to the runs folder.
@@ -46,6 +46,7 @@ def status_command(
     from minrl.core.errors import ConfigError
     from minrl.core.terminal import open_console
     from minrl.sweeps.planning.ledger import list_sweep_names, make_no_sweep_error, read_ledger
+    from minrl.sweeps.running.repair.leftovers import describe_runners
     from minrl.sweeps.storage.shared_folder import open_shared_sweep_folder
 
     console = open_console()
@@ -78,6 +79,8 @@ def status_command(
         print_sweep_history(runs_dir, console)
     elif shared_folder is not None and (not watch or watch_until_finished(shared_folder, console)):
         print_sweep_status(shared_folder.path, trials, console)
+        for line in describe_runners(shared_folder):
+            console.print(line, soft_wrap=True)
 
 
 def note_command(

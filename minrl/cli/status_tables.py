@@ -10,9 +10,9 @@ from pathlib import Path
 from rich.console import Console
 
 from minrl.core.text_table import Cell, StyledText, TextTable
-from minrl.sweeps.planning.ledger import CachedLedger, TrialRow, read_ledger
+from minrl.sweeps.planning.ledger import TrialRow, make_following_ledger, read_ledger
 from minrl.sweeps.planning.trials import read_plan
-from minrl.sweeps.progress.history import list_submitted_sweeps
+from minrl.sweeps.progress.history import describe_submissions, list_submitted_sweeps
 from minrl.sweeps.progress.matrix import render_status_matrix
 from minrl.sweeps.progress.table import build_trial_table, format_state_counts, print_trial_details
 from minrl.sweeps.progress.views import SweepProgress, load_progress_timing, watch_sweep
@@ -33,6 +33,8 @@ def print_sweep_status(sweep_dir: Path, trials: bool, console: Console) -> None:
     """Prints a table of variants and seeds, or one line per trial with `trials`, and further details below."""
     rows, plan = read_ledger(sweep_dir), read_plan(sweep_dir) or {}
     print_trial_rows(sweep_dir.name, plan.get("of", ""), rows, trials, console)
+    for line in describe_submissions(sweep_dir, limit=None if trials else 1):
+        console.print(line, style="dim", soft_wrap=True)
 
 
 def print_archive_status(source: str, runs_dir: Path, trials: bool, as_json: bool, console: Console) -> None:
@@ -66,9 +68,7 @@ def watch_until_finished(shared: SharedFolder, console: Console) -> bool:
     plan = read_plan(sweep_dir)
     assert plan is not None, "who names a sweep has found its plan"
     progress_options = {"since": plan["submitted_at"], **load_progress_timing(sweep_dir)}
-    progress = SweepProgress(
-        CachedLedger(sweep_dir, plan["trials"]), sweep_dir.name, plan.get("of", ""), **progress_options
-    )
+    progress = SweepProgress(make_following_ledger(sweep_dir), sweep_dir.name, plan.get("of", ""), **progress_options)
     if progress.description and not console.is_terminal:  # the live table has it as a heading
         console.print(progress.description, soft_wrap=True)
     try:

@@ -35,6 +35,17 @@ ReuseStale = Annotated[
 class SweepOptions:
     """The options that only this command has."""
 
+    detach: Annotated[
+        bool, typer.Option("--detach", help="Return after the checks, and run in the background, also after a logout.")
+    ] = False
+    keep_code: Annotated[
+        bool | None,
+        typer.Option(
+            "--keep-code/--no-keep-code",
+            help="Keep variants on their submitted code after you have edited it, until --no-keep-code.",
+            show_default=False,
+        ),
+    ] = None
     machine: Annotated[
         str | None,
         typer.Option(
@@ -116,8 +127,11 @@ def sweep_command(
     Run the same command again to resume after Ctrl-C, a crash or a used-up
     budget. Finished trials are skipped. A failed trial does not stop the others.
 
+    To change a sweep, edit its file and run the command again, also while it runs.
+    On an existing sweep, --seeds and --variants only choose what runs now.
+
     Exit codes: 0 success, 1 a trial or the rehearsal failed, 2 invalid input,
-    130 after Ctrl-C, 143 after SIGTERM.
+    130 after Ctrl-C, 143 after SIGTERM or `minrl stop`.
     """
     from minrl.api.sweeping import SweepRequest, run_rehearsal, run_sweep
     from minrl.sweeps.file.changes import SweepChanges
@@ -127,9 +141,11 @@ def sweep_command(
         return
     changes = SweepChanges.from_options(settings, changing.scale, changing.seeds, changing.variants)
     values = options_to_kwargs(options, more_seeds, scheduling, location, reporting, consent)
-    request = SweepRequest(file=file, changes=changes, **values)
+    request = SweepRequest(file=file, changes=changes, waits=False, **values)
     if rehearse and dry_run:
         raise ConfigError("--dry-run trains nothing, and --rehearse trains a little: give one of them")
+    if rehearse and request.detach:
+        raise ConfigError("--rehearse cannot run in the background: leave out --detach")
     if rehearse:
         raise typer.Exit(0 if run_rehearsal(request).passed else 1)
     if dry_run:

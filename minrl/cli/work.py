@@ -35,7 +35,7 @@ def work_command(
 
     Storage must support conditional writes, as S3 does. Workers copy only records
     to their runs folders: at the end, `minrl sweep` with the same --storage copies the
-    models, too. Do not run it next to workers.
+    models, too.
 
     Exit codes: 0 success, 1 a trial failed, 2 invalid input, 130 after Ctrl-C,
     143 after SIGTERM.

@@ -8,6 +8,7 @@ from __future__ import annotations
 
 import hashlib
 import re
+from collections.abc import Iterable
 
 from minrl.core.errors import ConfigError
 
@@ -33,3 +34,14 @@ def parse_seeds(text: str) -> tuple[int, ...]:
             raise ConfigError(f"{text!r} are more than {MAX_NUM_SEEDS:,} seeds: write for example 5-9")
         seeds += range(first, last + 1)
     return tuple(dict.fromkeys(seeds))
+
+
+def format_seed_ranges(seeds: Iterable[int]) -> str:
+    """Formats seeds with consecutive ones as ranges: ``0-4, 7``."""
+    spans: list[list[int]] = []
+    for seed in sorted(seeds):
+        if spans and seed == spans[-1][1] + 1:
+            spans[-1][1] = seed
+        else:
+            spans.append([seed, seed])
+    return ", ".join(str(low) if low == high else f"{low}-{high}" for low, high in spans)

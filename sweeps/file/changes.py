@@ -2,8 +2,9 @@
 
 from __future__ import annotations
 
-from collections.abc import Sequence
+from collections.abc import Collection, Mapping, Sequence
 from dataclasses import dataclass, replace
+from typing import Any
 
 from minrl.core.errors import ConfigError, did_you_mean
 from minrl.core.seeds import parse_seeds
@@ -45,14 +46,47 @@ class SweepChanges:
 NO_CHANGES = SweepChanges()
 
 
+@dataclass(frozen=True)
+class TrialSelection:
+    """The variants and seeds that run now. None stands for all."""
+
+    variants: Collection[str] | None = None
+    seeds: Collection[int] | None = None
+
+    def includes(self, variant: str, seed: int) -> bool:
+        return (self.variants is None or variant in self.variants) and (self.seeds is None or seed in self.seeds)
+
+
+ALL_TRIALS = TrialSelection()
+
+
+def select_in_existing_sweep(
+    spec: SweepSpec, changes: SweepChanges, plan: Mapping[str, Any]
+) -> tuple[SweepSpec, TrialSelection]:
+    """Applies ``--seeds`` and ``--variants`` to a sweep that has a plan, and leaves out nothing of that plan.
+
+    The result lacks the selected seeds that the file does not have: the caller adds them.
+    """
+    variants = seeds = None
+    if changes.variants:
+        variants = tuple(select_variants(spec, changes.variants).variants)
+        spec = select_variants(spec, [label for label in spec.variants if label in (*variants, *plan["variants"])])
+    if changes.seeds is not None:
+        seeds = parse_seeds(changes.seeds)
+        from_file = [seed for seed in spec.seeds if seed in (*seeds, *plan["seeds"])]
+        planned = [seed for seed in plan["seeds"] if seed not in plan.get("added_seeds", ())]
+        spec = replace(spec, seeds=tuple(dict.fromkeys([*from_file, *planned])))
+    return spec, TrialSelection(variants, seeds)
+
+
 def apply_sweep_changes(spec: SweepSpec, changes: SweepChanges) -> tuple[SweepSpec, list[str]]:
     """The changed sweep, and a note for everything else that had to change. Raises `ConfigError` for a mistake."""
-    if spec.program is not None and replace(changes, seeds=None) != NO_CHANGES:
-        raise ConfigError(f"{spec.name} runs a custom trainer, so only --seeds applies: edit its file for the rest")
+    if spec.program is not None and replace(changes, seeds=None, variants=()) != NO_CHANGES:
+        raise ConfigError(f"{spec.name} runs a custom trainer, so only --seeds and --variants apply: edit its file")
     scale, settings = _split_scale_from_settings(changes)
     notes: list[str] = []
     if changes.variants:
-        spec = _select_variants(spec, changes.variants)
+        spec = select_variants(spec, changes.variants)
     original_scale = spec.scale
     is_rescaled = scale not in (None, original_scale) and spec.is_built_in
     spec = replace(spec, scale=scale or spec.scale)
@@ -92,7 +126,7 @@ def _split_scale_from_settings(changes: SweepChanges) -> tuple[str | None, list[
     return scale, settings
 
 
-def _select_variants(spec: SweepSpec, labels: Sequence[str]) -> SweepSpec:
+def select_variants(spec: SweepSpec, labels: Sequence[str]) -> SweepSpec:
     """Keeps these variants, and those that they continue or use."""
     for label in labels:
         if label not in spec.variants:
@@ -155,4 +189,4 @@ def _drop_unsupported_variants(spec: SweepSpec, notes: list[str]) -> SweepSpec:
     if not possible:
         raise next(iter(errors.values()))
     notes += [f"left out the variant {label}: {error}" for label, error in errors.items()]
-    return _select_variants(spec, possible)
+    return select_variants(spec, possible)

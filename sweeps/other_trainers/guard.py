@@ -1,6 +1,6 @@
 """Runs a shell command, and owns all of its processes: none outlives it, or the process that started this one.
 
-    python guard.py COMMAND [LOCK [TEMPORARY_FOLDER]]
+    python guard.py COMMAND [LOCK [TEMPORARY_FOLDER [TEMPORARY_FILE...]]]
 
 Standard input controls it. A line sends SIGTERM to all processes, which may then take any time. If it closes after
 that, they are killed at once. If it closes without a line, the parent is gone: they get SIGTERM and `ORPHAN_GRACE_S`.
@@ -50,7 +50,7 @@ def build_shell_argv(command: str) -> list[str]:
     return [bash, "--posix", *braces, "-e", "-o", "pipefail", "-c", command]
 
 
-def main(command: str, lock: str | None = None, temporary: str | None = None) -> int:
+def main(command: str, lock: str | None = None, temporary: str | None = None, *temporary_files: str) -> int:
     for stop_signal in _STOP_SIGNALS:  # they are for minrl, which passes them on through standard input
         signal.signal(stop_signal, signal.SIG_IGN)
     if lock is not None and not _acquire_lock(lock):
@@ -65,6 +65,8 @@ def main(command: str, lock: str | None = None, temporary: str | None = None) ->
     _kill_descendants()
     if temporary is not None:
         shutil.rmtree(temporary, ignore_errors=True)
+    for file in temporary_files:
+        Path(file).unlink(missing_ok=True)
     return code
 
 

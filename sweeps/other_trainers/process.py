@@ -8,12 +8,15 @@ import socket
 import subprocess
 import sys
 import tempfile
-from collections.abc import Iterator, Mapping
+from collections.abc import Iterator, Mapping, Sequence
 from contextlib import contextmanager, suppress
 from pathlib import Path
 from typing import IO
 
 from minrl.core.errors import MachineError
+from minrl.core.locks import acquire_file_lock
+from minrl.sweeps.other_trainers.scripts import place_submitted_scripts
+from minrl.sweeps.planning.command_files import find_command_code
 from minrl.sweeps.planning.commands import OUTPUT_DIR, format_shell_command
 from minrl.trainer.config import TrialConfig
 
@@ -50,23 +53,30 @@ def start_trial_command(config: TrialConfig, variant: str, path: Path, command: 
     """Runs a command of the trial in the folder `path`. After the block, none of its processes is left."""
     with _reserve_free_port() as port:
         text = format_shell_command(command, config, variant, path, port)
+        text, scripts = place_submitted_scripts(text, find_command_code(config, variant, command or ""), path)
         variables = _build_env_vars(config, path / OUTPUT_DIR, port)
         with start_guarded_command(
-            text, path.absolute() / COMMAND_LOCK_FILE, config.program.folder, variables
+            text, path.absolute() / COMMAND_LOCK_FILE, config.program.folder, variables, temporary_files=scripts
         ) as running:
             yield running
 
 
 @contextmanager
 def start_guarded_command(
-    text: str, lock: Path, folder: Path | str | None, variables: Mapping[str, str], output: IO[bytes] | None = None
+    text: str,
+    lock: Path,
+    folder: Path | str | None,
+    variables: Mapping[str, str],
+    output: IO[bytes] | None = None,
+    temporary_files: Sequence[Path] = (),
 ) -> Iterator[RunningCommand]:
     """Runs a shell command in `folder`. After the block, none of its processes is left.
 
     output: a file for all that it prints; by default it prints like this process.
+    temporary_files: are removed when the command has ended, even if this process is killed.
     """
     temp_dir = tempfile.mkdtemp(prefix="t")
-    arguments = [sys.executable, "-I", "-S", str(GUARD_SCRIPT), text, str(lock), temp_dir]
+    arguments = [sys.executable, "-I", "-S", str(GUARD_SCRIPT), text, str(lock), temp_dir, *map(str, temporary_files)]
     process = subprocess.Popen(
         arguments,
         bufsize=0,
@@ -82,6 +92,16 @@ def start_guarded_command(
         assert process.stdin is not None
         process.stdin.close()
         process.wait()
+
+
+def is_command_running(path: Path) -> bool:
+    """Whether a process of the command of the trial in `path` is left."""
+    try:
+        with open(path / COMMAND_LOCK_FILE) as lock:
+            acquire_file_lock(lock, wait=False, shared=True)
+    except OSError as error:
+        return isinstance(error, BlockingIOError)
+    return False
 
 
 def wait_for_previous_attempt(path: Path) -> None:

@@ -20,6 +20,7 @@ from minrl.sweeps.other_trainers.results import record_evaluation_results
 from minrl.sweeps.planning.command_files import (
     NAMED_FILES_KEY,
     hash_command_files,
+    hash_writable_files,
     record_input_files,
     record_written_files,
 )
@@ -212,13 +213,13 @@ class _TrainerAttempt:
         yield self._finish(end)
 
     def _train(self) -> Generator[TrialStatus, None, EarlyStop]:
-        files = hash_command_files(self._config, self._variant)
+        files = hash_writable_files(self._config, self._variant)
         if not self._resumes:
-            record_input_files(self._record, files)
+            record_input_files(self._record, hash_command_files(self._config, self._variant))
         try:
             result = yield from self._run_command(self._program.resume if self._resumes else self._program.command)
         finally:
-            record_written_files(self._record, files, hash_command_files(self._config, self._variant))
+            record_written_files(self._record, files, hash_writable_files(self._config, self._variant))
         if isinstance(result, EarlyStop):
             return result
         self._record_new_logs(include_last=True, required=not result)

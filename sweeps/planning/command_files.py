@@ -10,9 +10,14 @@ import os
 import re
 import shlex
 from collections.abc import Mapping
+from dataclasses import replace
 from pathlib import Path
 from typing import Any
 
+from minrl.core.code_copy import (
+    find_copied_source,
+    read_from_copy,
+)
 from minrl.trainer.config import TrialConfig
 from minrl.trainer.config.external_trainer import (
     find_command_files,
@@ -23,11 +28,41 @@ from minrl.trainer.custom_code.file_hashes import hash_files
 from minrl.trainer.records.directory import PROGRAM_KEY, TrialRecord
 
 NAMED_FILES_KEY, WRITTEN_FILES_KEY = "named", "wrote"  # in the entry `PROGRAM_KEY` of environment.json
+SCRIPT_SUFFIXES = (".py", ".sh", ".bash", ".zsh", ".pl", ".rb", ".r", ".jl", ".js", ".lua")
+CONFIG_SUFFIXES = (".yaml", ".yml", ".toml", ".ini", ".cfg", ".gin")
+MAX_CODE_BYTES = 2**20
 _PLACEHOLDER = re.compile(r"{{|}}|{(\w+)(?::([^{}]*))?}")
 
 
 def hash_command_files(config: TrialConfig, variant: str) -> dict[str, str]:
     """Hashes each file that the command names. Programs with an absolute path, such as Python, are left out."""
+    return hash_files(_find_named_files(config, variant))
+
+
+def hash_writable_files(config: TrialConfig, variant: str) -> dict[str, str]:
+    """Hashes the named files as they are on the disk, except scripts: if these change, the user has edited them."""
+    with read_from_copy({}):
+        files = _find_named_files(config, variant)
+        return hash_files({name: file for name, file in files.items() if not _is_script(file)})
+
+
+def find_command_code(config: TrialConfig, variant: str, command: str) -> dict[str, Path]:
+    """The scripts and configuration files that one of the trial's commands names. Other files count as data."""
+    program = replace(config.program, command=command)
+    files = find_command_files(program) | _find_named_files(replace(config, program=program), variant)
+    return {name: file for name, file in files.items() if find_copied_source(file) is not None or _is_code(file)}
+
+
+def _is_code(file: Path) -> bool:
+    return (file.suffix.lower() in CONFIG_SUFFIXES or _is_script(file)) and file.stat().st_size <= MAX_CODE_BYTES
+
+
+def _is_script(file: Path) -> bool:
+    with open(file, "rb") as content:
+        return file.suffix.lower() in SCRIPT_SUFFIXES or content.read(2) == b"#!"
+
+
+def _find_named_files(config: TrialConfig, variant: str) -> dict[str, Path]:
     values = {**config.program.values, "seed": str(config.seed), "variant": variant}
 
     def fill_placeholder(match: re.Match[str]) -> str:
@@ -44,13 +79,14 @@ def hash_command_files(config: TrialConfig, variant: str) -> dict[str, str]:
     paths = {
         name: Path(config.program.folder, name) for name in sorted(names - set(find_command_files(config.program)))
     }
-    return hash_files({name: path for name, path in paths.items() if _is_input_file(name, path)})
+    return {name: path for name, path in paths.items() if _is_input_file(name, path)}
 
 
 def _is_input_file(name: str, path: Path) -> bool:
     is_program = Path(name).is_absolute() and "\0" not in name and os.access(path, os.X_OK)
     is_system = name.startswith(("/dev/", "/proc/", "/sys/"))
-    return not is_program and not is_system and os.path.isfile(path) and os.access(path, os.R_OK)
+    is_readable = (os.path.isfile(path) and os.access(path, os.R_OK)) or find_copied_source(path) is not None
+    return not is_program and not is_system and is_readable
 
 
 def record_input_files(record: TrialRecord, files: Mapping[str, str]) -> None:

@@ -4,9 +4,10 @@ from __future__ import annotations
 
 import os
 import shutil
-from collections.abc import Mapping, Sequence
+from collections.abc import Callable, Mapping, Sequence
 from dataclasses import asdict, dataclass, field
 from enum import StrEnum
+from functools import lru_cache
 from pathlib import Path
 from shlex import quote
 from typing import Any
@@ -124,6 +125,11 @@ def list_sweep_names(runs_dir: Path) -> list[str]:
     return sorted(plan.parent.name for plan in runs_dir.glob(f"*/{PLAN_FILE}"))
 
 
+def list_trial_folders(sweep_dir: Path) -> list[Path]:
+    """The folders of all trials that have started, including retired ones."""
+    return sorted(file.parent for file in sweep_dir.glob("[!.]*/trial.json"))
+
+
 def find_newest_sweep(runs_dir: Path) -> str:
     """The sweep that was submitted last. Raises `ConfigError` if there is none."""
     plans = sorted(runs_dir.glob(f"*/{PLAN_FILE}"), key=lambda plan: plan.stat().st_mtime)
@@ -196,6 +202,16 @@ class CachedLedger:
             if row.standing in FINISHED_OR_FAILED or row.standing is TrialState.planned:
                 self._idle_rows[status_file] = mtime_ns, row
         return row
+
+
+def make_following_ledger(sweep_dir: Path) -> Callable[[], list[TrialRow]]:
+    """Like `CachedLedger`, but always for the newest plan."""
+
+    @lru_cache(1)
+    def open_ledger(plan_time_ns: int) -> CachedLedger:
+        return CachedLedger(sweep_dir, (read_plan(sweep_dir) or {}).get("trials", ()))
+
+    return lambda: open_ledger((sweep_dir / PLAN_FILE).stat().st_mtime_ns)()
 
 
 def _read_trial_row(sweep_dir: Path, entry: Mapping[str, Any], glance: bool) -> TrialRow:

@@ -14,25 +14,35 @@ from dataclasses import dataclass, replace
 from pathlib import Path
 from typing import Any
 
+from minrl.core.code_copy import (
+    read_source,
+)
 from minrl.core.errors import ConfigError, DamagedError
 from minrl.sweeps.file.spec import SweepSpec
+from minrl.sweeps.planning.code import hash_from_copy, list_code_files, use_kept_code
 from minrl.sweeps.planning.command_files import NAMED_FILES_KEY, has_unchanged_inputs, hash_command_files
 from minrl.sweeps.planning.commands import select_training_values
+from minrl.sweeps.planning.submissions import SubmissionRecord, load_code
 from minrl.sweeps.planning.trials import PlannedTrial, expand_to_trials, read_plan
 from minrl.trainer.config import TrialConfig, needs_base_training
-from minrl.trainer.config.compose import config_from_dict, config_to_dict, override_key
+from minrl.trainer.config.compose import config_from_dict, config_to_dict, flatten_config, override_key
 from minrl.trainer.config.external_trainer import list_placeholder_names
+from minrl.trainer.config.schema import operational_settings
+from minrl.trainer.custom_code.task_loading import canonical_task_name, modules_named_in_task_params
+from minrl.trainer.custom_code.unused_functions import differs_only_in_unused_functions
 from minrl.trainer.records.base_model import find_recorded_base_id
 from minrl.trainer.records.directory import PROGRAM_KEY, TrialRecord
 from minrl.trainer.records.input_hashes import INPUTS_KEY, find_changed_inputs
 from minrl.trainer.records.result_versions import RESULTS_VERSIONS
 from minrl.trainer.records.resuming import (
     apply_user_changes,
+    diff_configs,
     find_changed_defaults,
     is_same_experiment,
     read_original_config,
     restore_earlier_defaults,
     why_results_outdated,
+    with_setting_values,
 )
 from minrl.trainer.records.trial_ids import command_fingerprint, compute_trial_and_base_ids, compute_trial_id
 
@@ -48,12 +58,64 @@ class RecordedCell:
     ids: Mapping[int, str]
 
 
-def apply_recorded_settings(spec: SweepSpec, trials: Sequence[PlannedTrial], sweep_dir: Path) -> list[PlannedTrial]:
+class SubmittedInputs:
+    """Compares the data, models and code of submitted trials with today's. `folder` has the sweep file."""
+
+    def __init__(self, sweep_dir: Path, folder: Path, history: Sequence[SubmissionRecord]) -> None:
+        self._sweep_dir, self._folder = sweep_dir, folder
+        self._newest = {name: record for record in reversed(history) for name in record.trials}
+        self._answers: dict[tuple[str, str], bool] = {}
+
+    def are_unchanged(self, directory: str) -> bool:
+        """Whether at most unused functions have changed since the trial in this folder was last submitted."""
+        record = self._newest.get(directory)
+        if record is None:
+            return False
+        entry = record.entries[directory]
+        cell = _make_cell_key(entry["variant"], entry["axes"])
+        if (record.name, cell) not in self._answers:
+            self._answers[record.name, cell] = self._compare(record, directory, cell)
+        return self._answers[record.name, cell]
+
+    def _compare(self, record: SubmissionRecord, directory: str, cell: str) -> bool:
+        settings = record.plan["settings"]
+        if _inputs_match_plan(settings, cell):
+            return True
+        content = _get_planned_settings(settings, cell)
+        config = config_from_dict(content)
+        try:
+            if modules_named_in_task_params(config.task):  # another package chooses which of their functions run
+                return False
+            submitted = load_code(self._sweep_dir, record.trials[directory].code, self._folder)
+            files = list_code_files(config, record.entries[directory]["variant"])
+        except ConfigError:  # one of the two versions is gone
+            return False
+        values = " ".join(map(str, [*flatten_config(config).values(), canonical_task_name(config.task.name)]))
+        if not differs_only_in_unused_functions(submitted, {str(file): read_source(file) for file in files}, values):
+            return False
+        with hash_from_copy(submitted):
+            return _inputs_match_plan(settings, cell)
+
+
+def is_recorded_trial(trial: PlannedTrial, record: TrialRecord, inputs: SubmittedInputs) -> bool:
+    """Whether the record has the same experiment as `trial`, with the same data, model and code."""
+    command = trial.config.program.command
+    if command is not None:
+        is_relabelled = record.identity().variant != trial.identity.variant
+        return not (is_relabelled and "variant" in list_placeholder_names(command)) and _matches_record(trial, record)
+    if not is_same_experiment(record.config(), trial.config):
+        return False
+    return inputs.are_unchanged(record.path.name) or _inputs_match_record(record, has_planned_id=True)
+
+
+def apply_recorded_settings(
+    spec: SweepSpec, trials: Sequence[PlannedTrial], sweep_dir: Path, inputs: SubmittedInputs | None = None
+) -> list[PlannedTrial]:
     """Gives the trials the settings and ids from earlier submissions of the sweep."""
     if spec.program is not None:  # releases of minrl do not change the settings of other trainers
         return [_with_recorded_id(trial, sweep_dir) for trial in trials]
     plan = read_plan(sweep_dir)
-    recorded = _read_recorded_cells(plan, sweep_dir) if plan else {}
+    recorded = _read_recorded_cells(plan, sweep_dir, inputs) if plan else {}
     if plan is None or not recorded:
         return list(trials)
     earlier = _recompose_planned_configs(plan, spec) if _was_sweep_file_edited(plan, spec) else None
@@ -121,7 +183,7 @@ def pin_recorded_base_models(
     for trial in trials:
         if trial.base in pinned or not needs_base_training(trial.config.model):
             continue
-        record = TrialRecord(sweep_dir / trial.directory)
+        record = TrialRecord(sweep_dir / (trial.origin or trial.directory))
         base = find_recorded_base_id(record, trial.config, bases_dir)
         if base is not None and not (rerun_changed and why_results_outdated(record)):
             pinned[trial.base] = base
@@ -160,7 +222,9 @@ def _copy_seeds(recorded: TrialConfig, config: TrialConfig) -> TrialConfig:
     return replace(recorded, seed=config.seed, model=replace(recorded.model, base_seed=config.model.base_seed))
 
 
-def _read_recorded_cells(plan: Mapping[str, Any], sweep_dir: Path) -> dict[str, RecordedCell]:
+def _read_recorded_cells(
+    plan: Mapping[str, Any], sweep_dir: Path, inputs: SubmittedInputs | None
+) -> dict[str, RecordedCell]:
     """The original configurations by variant and axes: from the first started trial of each, or else from the plan."""
     entries: dict[str, list[Mapping[str, Any]]] = {}
     for entry in plan["trials"]:
@@ -170,14 +234,29 @@ def _read_recorded_cells(plan: Mapping[str, Any], sweep_dir: Path) -> dict[str, 
         record = next(filter(_is_readable, (TrialRecord(sweep_dir / entry["directory"]) for entry in planned)), None)
         if record is not None:
             settings = plan.get("settings", {})
-            has_same_inputs = _inputs_match_record(record, cell in settings.get("ids", {})) or _inputs_match_plan(
-                settings, cell
+            has_same_inputs = (
+                _inputs_match_record(record, cell in settings.get("ids", {}))
+                or _inputs_match_plan(settings, cell)
+                or (inputs is not None and inputs.are_unchanged(record.path.name))
             )
             ids = {entry["seed"]: entry["trial_id"] for entry in planned} if has_same_inputs else {}
-            cells[cell] = RecordedCell(record.config(), ids)
+            cells[cell] = RecordedCell(_with_planned_harmless_settings(record.config(), settings, cell), ids)
         elif cell in plan.get("settings", {}).get("points", {}):
-            cells[cell] = RecordedCell(config_from_dict(_get_planned_settings(plan["settings"], cell)), {})
+            # A trial may be starting, or the user has stopped it before its start.
+            has_folder = any((sweep_dir / entry["directory"]).exists() for entry in planned)
+            keeps_ids = has_folder and inputs is not None and inputs.are_unchanged(planned[0]["directory"])
+            ids = {entry["seed"]: entry["trial_id"] for entry in planned} if keeps_ids else {}
+            cells[cell] = RecordedCell(config_from_dict(_get_planned_settings(plan["settings"], cell)), ids)
     return cells
+
+
+def _with_planned_harmless_settings(config: TrialConfig, settings: Mapping[str, Any], cell: str) -> TrialConfig:
+    """A recorded configuration with the `OPERATIONAL` settings of the plan. A record gets them only when it resumes."""
+    if cell not in settings.get("points", {}):
+        return config
+    changed = diff_configs(config, config_from_dict(_get_planned_settings(settings, cell)))
+    values = {key: planned for key, (_, planned) in changed.items() if key in operational_settings()}
+    return with_setting_values(config, values) if values else config
 
 
 def _list_variant_keys(spec: SweepSpec, trial: PlannedTrial) -> set[str]:
@@ -272,8 +351,16 @@ def build_plan_settings(trials: Sequence[PlannedTrial]) -> dict[str, Any]:
         if cell not in cells:
             content = config_to_dict(trial.config)
             cells[cell] = {name: section for name, section in content.items() if section != common[name]}
-            ids[cell] = compute_trial_id(trial.config)
+            with use_kept_code(trial):
+                ids[cell] = compute_trial_id(trial.config)
     return {"common": common, "points": cells, "ids": ids}
+
+
+def read_planned_configs(plan: Mapping[str, Any]) -> dict[str, TrialConfig]:
+    """The configuration of each trial by the name of its folder, with the seeds of its variant's first trial."""
+    settings = plan["settings"]
+    configs = {cell: config_from_dict(_get_planned_settings(settings, cell)) for cell in settings["points"]}
+    return {entry["directory"]: configs[_make_cell_key(entry["variant"], entry["axes"])] for entry in plan["trials"]}
 
 
 def _get_planned_settings(settings: Mapping[str, Any], cell: str) -> dict[str, Any]:

@@ -11,11 +11,15 @@ import re
 import time
 from collections import defaultdict
 from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
-from dataclasses import dataclass, replace
+from dataclasses import dataclass, field, replace
 from functools import partial
 from pathlib import Path
 from typing import Any
 
+from minrl.core.code_copy import (
+    CodeCopy,
+    read_from_copy,
+)
 from minrl.core.errors import ConfigError, MissingError, did_you_mean
 from minrl.core.files import RUNS_FORMAT_VERSION
 from minrl.core.values import format_scalar
@@ -47,6 +51,9 @@ class PlannedTrial:
 
     former_id: of a custom trainer's trial in releases whose ids did not cover its label and named files.
     forks: the steps at which trials of the sweep share their training with it.
+    code: the copy of its custom code, or of its trainer's scripts.
+    kept_from: the number of the submission whose code it stays on, although the files have changed.
+    origin: a folder in the sweep's folder that has this trial under another name. The trial starts as a copy of it.
     """
 
     identity: TrialIdentity
@@ -54,6 +61,9 @@ class PlannedTrial:
     base: str
     former_id: str | None = None
     forks: ForkPlan = NO_FORKS
+    code: CodeCopy = field(default_factory=dict, repr=False)
+    kept_from: int | None = None
+    origin: str | None = None
 
     @property
     def directory(self) -> str:
@@ -400,7 +410,8 @@ def _build_plan_entry(trial: PlannedTrial) -> dict[str, Any]:
         "steps": trial.config.trainer.steps,
     }
     if trial.config.program.evaluate:
-        entry["evaluate"] = external.hash_evaluate_command(trial.config, identity.variant)
+        with read_from_copy(trial.code):
+            entry["evaluate"] = external.hash_evaluate_command(trial.config, identity.variant)
     return entry
 
 

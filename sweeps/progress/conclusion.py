@@ -63,10 +63,12 @@ def print_sweep_summary(
     sweep_argument: str,
     outcome: SweepComparison | None,
     test: str | None = None,
+    is_selection_done: bool = False,
 ) -> None:
     """Prints the summary, failed trials with their logs, and how to continue.
 
     test: the arguments of minrl that test the claims, if the sweep is a confirmation.
+    is_selection_done: whether the trials of ``--seeds`` and ``--variants`` are finished.
     """
     sweep = rows[0].path.parent.name
     console.print(f"{sweep}: {format_state_counts(rows)}", style="bold")
@@ -85,16 +87,24 @@ def print_sweep_summary(
         console.print(
             f"the budget is used up with {num_left} of {len(rows)} trials left: run the same command again to resume"
         )
+    elif is_selection_done and num_left:
+        console.print(f"{num_left} of {len(rows)} trials left: run the sweep without --seeds and --variants for them")
     elif has_failed:
         console.print("next: read the logs, then run the same command again for the failed trials")
     elif num_left:
         console.print(f"{num_left} of {len(rows)} trials left: run the same command again to resume")
     elif test is not None:
         print_next_commands([(test, "the verdicts")], runs_dir, uri, console)
-    elif not TrialRecord(rows[0].path).config().evaluation.tuning:  # `minrl tune` prints its own next step
+    elif (
+        first := _find_started(rows)
+    ) and not first.config().evaluation.tuning:  # `minrl tune` prints its own next step
         print_next_commands(
             suggest_next_commands(rows, sweep_argument, uri is not None, outcome), runs_dir, uri, console
         )
+
+
+def _find_started(rows: Sequence[TrialRow]) -> TrialRecord | None:
+    return next((record for row in rows if (record := TrialRecord(row.path)).exists), None)
 
 
 def print_sweep_finding(outcome: SweepComparison, console: Console) -> None:

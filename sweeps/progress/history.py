@@ -1,4 +1,4 @@
-"""Lists the sweeps of a runs folder, newest first, with their notes."""
+"""Lists the sweeps of a runs folder, newest first, with their notes and submissions."""
 
 from __future__ import annotations
 
@@ -10,6 +10,7 @@ from pathlib import Path
 from minrl.core.encodings import fix_surrogates
 from minrl.core.errors import ConfigError, DamagedError
 from minrl.sweeps.planning.ledger import TrialRow, list_sweep_names, read_trial_rows
+from minrl.sweeps.planning.submissions import read_submissions
 from minrl.sweeps.planning.trials import read_plan
 
 NOTES_FILE = "notes.md"  # one line per note; users may edit this file
@@ -59,6 +60,17 @@ def _read_submitted_sweep(folder: Path, glance: bool) -> SubmittedSweep:
     assert plan is not None, "a sweep is known by its plan"
     rows = read_trial_rows(folder, plan["trials"], glance)
     return SubmittedSweep(folder.name, plan["submitted_at"], plan.get("about", ""), notes, rows)
+
+
+def describe_submissions(sweep_dir: Path, limit: int | None = None) -> list[str]:
+    """One line for each of the newest submissions, oldest first."""
+    lines = []
+    for record in reversed(read_submissions(sweep_dir, limit)):
+        parts = [f"submission {record.number}", format_utc_time(record.plan["submitted_at"]), f"by {record.user}"]
+        if record.commit:
+            parts.append(f"commit {record.commit[:8]}{' with changes' if record.dirty else ''}")
+        lines.append(f"{', '.join(parts)}: {record.changes}")
+    return lines
 
 
 def read_notes(folder: Path) -> list[str]:

@@ -15,6 +15,7 @@ from minrl.core.durations import format_duration
 from minrl.core.text_table import Cell, StyledText, TextTable
 from minrl.core.values import join_truncated
 from minrl.sweeps.planning.ledger import FINISHED_STATES, TrialRow, TrialState
+from minrl.sweeps.planning.plan_changes import format_trial_names
 from minrl.sweeps.progress.late_metrics import SUMMARY_METRICS, measure_summary_endpoints
 from minrl.sweeps.progress.matrix import STATE_COLOURS, compute_fraction_done, format_metric, mean_or_none
 from minrl.trainer.config.base_evaluation import NO_BASE_EVALUATION
@@ -195,11 +196,20 @@ def format_trial_details(rows: Sequence[TrialRow]) -> list[Text]:
     num_outdated = sum(bool(row.other_code) for row in rows)
     if num_outdated:
         lines.append(Text(f"{num_outdated} computed by an earlier version of the trainer, whose numbers may differ"))
+    by_error: dict[str, list[TrialRow]] = {}
     for row in rows:
         if row.standing is TrialState.failed:
-            log = "" if row.path.is_file() else f"\n  log: {row.path / 'log.txt'}"  # an archive has no logs
-            lines.append(Text(f"failed: {row.name}: {row.reason or _describe_step_and_reason(row)}{log}", "red"))
+            by_error.setdefault(describe_failure(row), []).append(row)
+    for first, *others in by_error.values():
+        names = f"{len(others) + 1} trials ({format_trial_names([first, *others])})" if others else first.name
+        log = "" if first.path.is_file() else f"\n  log: {first.path / 'log.txt'}"  # an archive has no logs
+        lines.append(Text(f"failed: {names}: {first.reason or _describe_step_and_reason(first)}{log}", "red"))
     return lines
+
+
+def describe_failure(row: TrialRow) -> str:
+    """The error without the trial's folder, so that it is equal for trials that share it."""
+    return (row.reason or _describe_step_and_reason(row)).replace(row.path.name, "")
 
 
 def _describe_trials_in_state(
@@ -228,6 +238,8 @@ def _describe_restarts(rows: Sequence[TrialRow]) -> list[Text]:
 
 
 def _describe_step_and_reason(row: TrialRow) -> str:
+    if row.ended_at is not None and row.standing is TrialState.interrupted:
+        return f"step {row.progress}, was done there, and waits for its further steps"
     return f"step {row.progress}" + (f", {row.reason}" if row.reason else "")
 
 

@@ -4,7 +4,9 @@ from __future__ import annotations
 
 import time
 from collections.abc import Callable, Iterator, Sequence
-from contextlib import AbstractContextManager, contextmanager
+from contextlib import AbstractContextManager, ExitStack, contextmanager
+from dataclasses import replace
+from functools import partial
 from pathlib import Path
 from types import TracebackType
 from typing import Any, Self
@@ -22,7 +24,12 @@ from minrl.sweeps.planning.ledger import FINISHED_OR_FAILED, TrialRow, TrialStat
 from minrl.sweeps.progress.late_metrics import SUMMARY_METRICS
 from minrl.sweeps.progress.matrix import compute_fraction_done, format_metric, render_status_matrix
 from minrl.sweeps.progress.stalls import StallDetector
-from minrl.sweeps.progress.table import format_progress_headline, format_trial_details, format_trial_warnings
+from minrl.sweeps.progress.table import (
+    describe_failure,
+    format_progress_headline,
+    format_trial_details,
+    format_trial_warnings,
+)
 from minrl.trainer.trial.display.progress import PROGRESS_DISPLAY, held_out_accuracy
 
 SUMMARY_EVERY_S = 30.0
@@ -176,9 +183,13 @@ class LiveView:
 class PlainView:
     """The view for logs: one line for each trial that ends, and a summary every half minute."""
 
-    def __init__(self, console: Console, progress: SweepProgress, activity: str = "") -> None:
+    def __init__(
+        self, console: Console, progress: SweepProgress, activity: str = "", prints_warnings: bool = True
+    ) -> None:
         self._console, self._progress = console, progress
         self._activity = activity
+        self._prints_warnings = prints_warnings
+        self._first_with_error: dict[str, str] = {}
         self._last_summary_at = time.monotonic()
         self._printed_ids: set[str] = set()
 
@@ -190,7 +201,8 @@ class PlainView:
 
     def __exit__(self, kind: type[BaseException] | None, error: BaseException | None, tb: TracebackType | None) -> None:
         self._print_ended_trials(self._progress.rows(now=True))
-        _print_new_warnings(self._console, self._progress)
+        if self._prints_warnings:
+            _print_new_warnings(self._console, self._progress)
 
     def refresh(self, activity: str = "") -> None:
         """Prints immediately what all trials are waiting for. Its progress is part of the next summary."""
@@ -198,7 +210,8 @@ class PlainView:
             self.print_line(_strip_progress(activity))
         self._activity = activity
         self._print_ended_trials(self._progress.rows())
-        _print_new_warnings(self._console, self._progress)
+        if self._prints_warnings:
+            _print_new_warnings(self._console, self._progress)
         if time.monotonic() - self._last_summary_at >= SUMMARY_EVERY_S:
             self._last_summary_at = time.monotonic()
             phase = activity or _describe_running_phases(self._progress.rows())
@@ -214,7 +227,13 @@ class PlainView:
                 self._printed_ids.discard(row.trial_id)
             elif row.trial_id not in self._printed_ids:
                 self._printed_ids.add(row.trial_id)
-                self.print_line(_describe_ended_trial(row))
+                self.print_line(_describe_ended_trial(self._shorten_known_error(row)))
+
+    def _shorten_known_error(self, row: TrialRow) -> TrialRow:
+        if row.standing is not TrialState.failed:
+            return row
+        first = self._first_with_error.setdefault(describe_failure(row), row.name)
+        return row if first == row.name else replace(row, reason=f"with the same error as {first}")
 
 
 def make_progress_view(
@@ -229,13 +248,14 @@ def make_progress_view(
 class NonfatalView:
     """The view of a process that runs trials. Its errors are only warnings."""
 
-    def __init__(self, opened: LiveView | PlainView | None) -> None:
-        self._view = opened
+    def __init__(self, opened: LiveView | PlainView | None, log: PlainView | None = None) -> None:
+        self._view, self._log = opened, log
 
     def refresh(self, activity: str = "") -> None:
-        if self._view is not None:
-            with warn_on_error(PROGRESS_DISPLAY):
-                self._view.refresh(activity)
+        for view in (self._view, self._log):
+            if view is not None:
+                with warn_on_error(PROGRESS_DISPLAY):
+                    view.refresh(activity)
 
     def print_line(self, text: str) -> None:
         if self._view is not None:
@@ -244,9 +264,17 @@ class NonfatalView:
 
 
 @contextmanager
-def open_nonfatal_view(console: Console, progress: SweepProgress, activity: str = "") -> Iterator[NonfatalView]:
-    with open_display(PROGRESS_DISPLAY, lambda: make_progress_view(console, progress, activity)) as opened:
-        yield NonfatalView(opened)
+def open_nonfatal_view(
+    console: Console, progress: SweepProgress, activity: str = "", log: Console | None = None
+) -> Iterator[NonfatalView]:
+    """Opens the view. If it is a live table, the `log` gets plain lines instead."""
+    with ExitStack() as stack:
+        plain = None
+        if log is not None and console.is_terminal:
+            make_view = partial(PlainView, log, progress, activity, prints_warnings=False)  # the table's reach the log
+            plain = stack.enter_context(open_display(PROGRESS_DISPLAY, make_view))
+        with open_display(PROGRESS_DISPLAY, lambda: make_progress_view(console, progress, activity)) as opened:
+            yield NonfatalView(opened, plain)
 
 
 def watch_sweep(console: Console, progress: SweepProgress, is_running: Callable[[], bool]) -> None:

@@ -37,6 +37,7 @@ RAY_ENV_VARS = {
     "TUNE_DISABLE_AUTO_CALLBACK_LOGGERS": "1",
     "TUNE_DISABLE_SIGINT_HANDLER": "1",
     "TUNE_GLOBAL_CHECKPOINT_S": "inf",  # trials have their own checkpoints, so Tune's are never used
+    "TUNE_MAX_PENDING_TRIALS_PG": "200",  # with a searcher, Tune would start only one process at a time
     "TUNE_PRINT_ALL_TRIAL_ERRORS": "0",
 }
 START_TIMEOUT_S = 60  # for Ray's server, which takes longer than Ray's own 20 seconds if all cores are busy
@@ -55,11 +56,12 @@ class _SlowStartError(MachineError):
 
 @contextmanager
 def connect_to_ray(
-    address: str | None, stop: StopRequest, trials: Sequence[TrialConfig], concurrency: int | None
+    address: str | None, stop: StopRequest, trials: Sequence[TrialConfig] = (), concurrency: int | None = None
 ) -> Iterator[None]:
     """Starts Ray, or connects to the cluster at `address`. After the block, all processes started here have ended.
 
-    `trials` will run, `concurrency` at a time. A nested block uses the same Ray, and ends it.
+    `trials` will run, `concurrency` at a time. Without them, Ray gets all cores. A nested block uses the same Ray, and
+    ends it.
     """
     os.environ.update(RAY_ENV_VARS)
     try:
@@ -176,7 +178,7 @@ def _start_local_ray(trials: Sequence[TrialConfig], concurrency: int | None) -> 
         with _disable_ray_constant("ENABLE_RAY_CLUSTER"), _disable_ray_constant("RAY_ENABLE_UV_RUN_RUNTIME_ENV"):
             ray.init(
                 address="local",
-                num_cpus=_count_needed_cpus(trials, concurrency),
+                num_cpus=_count_needed_cpus(trials, concurrency) if trials else available_cores(),
                 include_dashboard=False,
                 object_store_memory=OBJECT_STORE_BYTES,
                 **_prepare_init_options(),

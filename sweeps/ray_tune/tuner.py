@@ -1,14 +1,15 @@
 """Runs trials with Ray Tune: each in its own process, as many at a time as the resources allow.
 
-Tune is only used for scheduling. It stores nothing that a sweep needs: the state of each trial is in its folder, and
-resuming a sweep starts a new Tune run with the unfinished trials.
+Tune is only used for scheduling. It stores nothing that a sweep needs: the state of each trial is in its folder. A
+`Searcher` hands it one job after another, so jobs can arrive while others run.
 """
 
 from __future__ import annotations
 
+import itertools
 import pickle
 import tempfile
-from collections.abc import Callable, Iterator, Mapping, Sequence
+from collections.abc import Callable, Iterator, Mapping
 from contextlib import contextmanager
 from pathlib import Path
 from typing import Any
@@ -17,42 +18,28 @@ from ray import tune
 from ray.air.execution._internal.actor_manager import RayActorManager
 from ray.exceptions import OutOfMemoryError, RayActorError
 from ray.tune import Callback, Stopper
+from ray.tune.search import Searcher
 
 from minrl.sweeps.ray_tune.connection import connect_to_ray
 from minrl.sweeps.ray_tune.ranks import make_placement_group
+from minrl.sweeps.ray_tune.scheduling import JobSchedule
 from minrl.sweeps.ray_tune.trial import SweepTrainable
 from minrl.sweeps.running.job import ERROR_KEY, REQUEUE_KEY, TrialJob
-from minrl.sweeps.storage.stopping import StopRequest
 
 
-def run_jobs(
-    jobs: Sequence[TrialJob],
-    concurrency: int | None,
-    retries: int,
-    address: str | None,
-    stop: StopRequest,
-    on_tick: Callable[[], None],
-    on_failure: Callable[[int, str], None],
-) -> dict[int, str]:
-    """Runs each job until it ends, fails, or is stopped. Returns the errors by the job's index.
+def run_jobs(schedule: JobSchedule, on_tick: Callable[[], None]) -> None:
+    """Runs each job until it ends, fails, or is stopped. Calls `on_tick` at least once per second.
 
     If a trial's process or machine dies, the trial resumes from its checkpoint wherever resources are free, at most
-    `retries` times. Trials that have only trained a trunk, or would wait for one, run in a further round.
-
-    on_tick: called several times per second.
-    on_failure: called for the first failed job, with its index and error.
+    `retries` times.
     """
-    with connect_to_ray(address, stop, [job.config for job in jobs], concurrency), _treat_oom_as_actor_death():
+    submission, stop = schedule.queue.submission, schedule.queue.stop
+    with connect_to_ray(submission.address, stop), _treat_oom_as_actor_death():
         try:
-            watcher = _TrialWatcher(stop, on_tick, on_failure)
             stop.trials_run = True
-            waiting = list(range(len(jobs)))
-            while waiting:
-                watcher.later.clear()
+            while not schedule.is_over():
                 with tempfile.TemporaryDirectory(prefix="minrl-tune-", ignore_cleanup_errors=True) as scratch:
-                    _build_tuner(jobs, waiting, concurrency, retries, watcher, scratch).fit()
-                waiting = [] if stop.is_requested() else sorted(watcher.later)
-            return watcher.errors
+                    _build_tuner(schedule, on_tick, scratch).fit()
         finally:
             stop.trials_run = False
 
@@ -78,45 +65,75 @@ def _treat_oom_as_actor_death() -> Iterator[None]:
         RayActorManager._actor_task_failed = task_failed
 
 
-def _build_tuner(
-    jobs: Sequence[TrialJob],
-    job_indices: list[int],
-    concurrency: int | None,
-    retries: int,
-    watcher: _TrialWatcher,
-    scratch: str,
-) -> tune.Tuner:
-    def get_resources(config: Mapping[str, Any]) -> tune.PlacementGroupFactory:
-        job = jobs[config["index"]]
-        return make_placement_group(job.config, job.gpus)
+def _build_tuner(schedule: JobSchedule, on_tick: Callable[[], None], scratch: str) -> tune.Tuner:
+    reuse_actors = not any(job.needs_new_process for job in schedule.waiting)
 
-    reuse_actors = not any(job.needs_new_process for job in jobs)
-    trainable = tune.with_resources(tune.with_parameters(SweepTrainable, jobs=list(jobs)), get_resources)
+    def get_resources(config: Mapping[str, Any]) -> tune.PlacementGroupFactory:
+        job: TrialJob = config["job"]
+        group = make_placement_group(job.config, 0 if job.devices else job.gpus)
+        if not (reuse_actors and job.needs_new_process):
+            return group
+        # Tune reuses a process only for equal resources. So a job that came later asks for a few bytes more.
+        bundles = [{**bundle, "memory": config["number"]} for bundle in group.bundles]
+        return tune.PlacementGroupFactory(bundles, strategy=group.strategy)
+
+    watcher = _TrialWatcher(schedule, on_tick)
+    searcher = _JobSearcher(schedule, on_tick, reuse_actors)
     return tune.Tuner(
-        trainable,
-        param_space={"index": tune.grid_search(job_indices)},
-        tune_config=tune.TuneConfig(max_concurrent_trials=concurrency, reuse_actors=reuse_actors),
+        tune.with_resources(SweepTrainable, get_resources),
+        tune_config=tune.TuneConfig(search_alg=searcher, num_samples=-1, reuse_actors=reuse_actors),
         run_config=tune.RunConfig(
             name="sweep",
             storage_path=scratch,
             verbose=0,
             stop=_StopWhenIdle(watcher),
             callbacks=[watcher],
-            failure_config=tune.FailureConfig(max_failures=retries),
+            failure_config=tune.FailureConfig(max_failures=schedule.queue.submission.spec.retries),
             checkpoint_config=tune.CheckpointConfig(checkpoint_at_end=False),
         ),
     )
 
 
-class _TrialWatcher(Callback):  # type: ignore[misc]  # Ray ships no types
-    """Tracks running trials and their errors, and calls `on_tick` regularly."""
+class _JobSearcher(Searcher):  # type: ignore[misc]  # Ray ships no types
+    """Suggests the jobs of the schedule."""
 
-    def __init__(self, stop: StopRequest, on_tick: Callable[[], None], on_failure: Callable[[int, str], None]) -> None:
-        self.stop = stop
-        self.errors: dict[int, str] = {}
-        self.running: set[int] = set()
-        self.later: set[int] = set()
-        self._on_tick, self._on_failure = on_tick, on_failure
+    def __init__(self, schedule: JobSchedule, on_tick: Callable[[], None], reuses_processes: bool) -> None:
+        super().__init__()
+        self._schedule, self._on_tick = schedule, on_tick
+        self._reuses_processes = reuses_processes
+        self._numbers = itertools.count(1)
+
+    def __reduce__(self) -> tuple[type[Searcher], tuple[()]]:
+        """Like `_TrialWatcher.__reduce__`."""
+        return Searcher, ()
+
+    def suggest(self, trial_id: str) -> dict[str, Any] | str | None:
+        schedule = self._schedule
+        if not schedule.queue.running:  # Tune then calls no callback
+            self._on_tick()
+        if schedule.is_over():
+            return str(Searcher.FINISHED)
+        # A process that waits for its next job would keep its GPU. So such jobs wait for the next run of Tune.
+        if self._reuses_processes and any(job.gpus for job in schedule.waiting):
+            return str(Searcher.FINISHED)
+        job = schedule.start_next()
+        return None if job is None else {"job": job, "number": next(self._numbers)}
+
+    def on_trial_complete(self, trial_id: str, result: Any = None, error: bool = False) -> None:
+        """`_TrialWatcher` does this, because it also gets the error."""
+
+    def save(self, checkpoint_path: str) -> None:
+        """There is nothing to save, but Tune expects a file."""
+        Path(checkpoint_path).touch()
+
+
+class _TrialWatcher(Callback):  # type: ignore[misc]
+    """Tracks running trials, reports their ends to the schedule, and calls `on_tick` regularly."""
+
+    def __init__(self, schedule: JobSchedule, on_tick: Callable[[], None]) -> None:
+        self.stop = schedule.queue.stop
+        self.running: set[str] = set()
+        self._schedule, self._on_tick = schedule, on_tick
 
     def __reduce__(self) -> tuple[type[Callback], tuple[()]]:
         """Tune pickles its callbacks for a restore that is never used, and a display cannot be pickled."""
@@ -134,27 +151,19 @@ class _TrialWatcher(Callback):  # type: ignore[misc]  # Ray ships no types
         self._on_tick()
 
     def on_trial_start(self, iteration: int, trials: list[Any], trial: Any, **info: Any) -> None:
-        self.running.add(trial.config["index"])
+        self.running.add(trial.trial_id)
 
     def on_trial_recover(self, iteration: int, trials: list[Any], trial: Any, **info: Any) -> None:
-        self.running.discard(trial.config["index"])  # until resources are free
+        self.running.discard(trial.trial_id)  # until resources are free
 
     def on_trial_complete(self, iteration: int, trials: list[Any], trial: Any, **info: Any) -> None:
-        self.running.discard(trial.config["index"])
-        if REQUEUE_KEY in trial.last_result:
-            self.later.add(trial.config["index"])
-        if ERROR_KEY in trial.last_result:
-            self._record_failure(trial.config["index"], trial.last_result[ERROR_KEY])
+        self.running.discard(trial.trial_id)
+        result = trial.last_result
+        self._schedule.finish(trial.config["job"].path.name, result.get(ERROR_KEY), REQUEUE_KEY in result)
 
     def on_trial_error(self, iteration: int, trials: list[Any], trial: Any, **info: Any) -> None:
-        index = trial.config["index"]
-        self.running.discard(index)
-        self._record_failure(index, _describe_trial_error(trial))
-
-    def _record_failure(self, index: int, error: str) -> None:
-        if not self.errors:
-            self._on_failure(index, error)
-        self.errors[index] = error
+        self.running.discard(trial.trial_id)
+        self._schedule.finish(trial.config["job"].path.name, _describe_trial_error(trial))
 
 
 def _describe_trial_error(trial: Any) -> str:

@@ -6,7 +6,7 @@ system. So trials on a cluster write only to their folders, and the driver write
 
 from __future__ import annotations
 
-from collections.abc import Callable, Iterator, Sequence
+from collections.abc import Callable, Iterable, Iterator
 from contextlib import AbstractContextManager, contextmanager, nullcontext, suppress
 from pathlib import Path
 
@@ -42,7 +42,7 @@ def lock_sqlite_store(uri: str | None) -> Iterator[None]:
 
 @contextmanager
 def mirror_trials_to_mlflow(
-    trials: Sequence[Path],
+    list_trials: Callable[[], Iterable[Path]],
     tracking: MlflowTarget | None,
     store_lock: Callable[[], AbstractContextManager[None]] = nullcontext,
 ) -> Iterator[None]:
@@ -53,10 +53,11 @@ def mirror_trials_to_mlflow(
     if tracking is None:
         yield
         return
-    mirrors = [_IncrementalMirror(path, tracking) for path in trials]
+    mirrors: dict[Path, _IncrementalMirror] = {}
 
     def send_all_trials() -> None:
-        for mirror in mirrors:
+        for path in list_trials():
+            mirror = mirrors.setdefault(path, _IncrementalMirror(path, tracking))
             if not repeater.is_stopped:
                 with store_lock():
                     mirror.send_new_records()

@@ -10,26 +10,20 @@ from rich.console import Console
 from minrl.core.errors import ConfigError, MachineError
 from minrl.core.nonfatal import warn_on_error
 from minrl.sweeps.planning.ledger import FINISHED_STATES, TrialRow, TrialState
-from minrl.sweeps.planning.trials import PlannedTrial, get_sweep_cli_argument
+from minrl.sweeps.planning.trials import get_sweep_cli_argument
 from minrl.sweeps.progress.conclusion import finish_mlflow_sweep_run, print_sweep_summary
 from minrl.sweeps.progress.notifications import format_notification, send_notification
 from minrl.sweeps.progress.table import SweepComparison
-from minrl.sweeps.running.preparation import Submission
-from minrl.sweeps.storage.stopping import StopRequest
+from minrl.sweeps.running.queue import JobQueue
 from minrl.trainer.records.tracking.store import MlflowTarget
 
 
-def finish_sweep(
-    submission: Submission,
-    trials: Sequence[PlannedTrial],
-    rows: Sequence[TrialRow],
-    description: str,
-    tracking: MlflowTarget | None,
-    stop: StopRequest,
-    console: Console,
-) -> int:
+def finish_sweep(queue: JobQueue, rows: Sequence[TrialRow], tracking: MlflowTarget | None, console: Console) -> int:
     """Stores and prints the results. `rows` are the final states of the trials. Returns the exit code."""
-    finish_mlflow_sweep_run(rows, trials, description, tracking)
+    submission, stop = queue.submission, queue.stop
+    description = queue.record.plan["of"]
+    finish_mlflow_sweep_run(rows, list(queue.trials.values()), description, tracking)
+    selected = [row for row in rows if row.path.name in queue.jobs]
     with warn_on_error("--notify"):
         send_notification(submission.notify, submission.spec.name, format_notification(submission.spec.name, rows))
     is_finished = all(row.standing in FINISHED_STATES for row in rows)
@@ -42,9 +36,18 @@ def finish_sweep(
         sweep_argument = get_sweep_cli_argument(submission.spec)
         test = None if submission.confirms is None else submission.confirms.test
         print_sweep_summary(
-            rows, description, stop, submission.runs_dir, submission.uri, console, sweep_argument, comparison, test
+            rows,
+            description,
+            stop,
+            submission.runs_dir,
+            submission.uri,
+            console,
+            sweep_argument,
+            comparison,
+            test,
+            is_selection_done=all(row.standing in FINISHED_STATES for row in selected),
         )
-    return stop.exit_code or int(any(row.standing is TrialState.failed for row in rows))
+    return stop.exit_code or int(any(row.standing is TrialState.failed for row in selected))
 
 
 def compare_sweep_variants(sweep: str, runs_dir: Path, uri: str | None) -> SweepComparison | None:

@@ -3,14 +3,19 @@
 from __future__ import annotations
 
 import logging
+import os
 from collections.abc import Callable, Generator, Mapping
+from contextlib import ExitStack
 from dataclasses import dataclass, field
 from functools import cache
 from pathlib import Path
 from typing import TYPE_CHECKING, Any
 
-from minrl.core.errors import NewProcessError, RankDiedError, ServiceError
+from minrl.core.code_copy import CodeCopy, read_from_copy
+from minrl.core.errors import MachineError, NewProcessError, RankDiedError, ServiceError
 from minrl.core.garbage import freeze_imports
+from minrl.sweeps.planning.code import run_from_copy
+from minrl.sweeps.running.gpus import use_reserved_gpus
 from minrl.sweeps.storage.objects import ObjectStorage
 from minrl.sweeps.storage.trial import SyncedTrialStorage, TrialStorage
 from minrl.trainer.config import ResourcesConfig, TrialConfig, needs_base_training
@@ -37,10 +42,13 @@ REQUEUE_KEY = "later"  # key of the last result of a trial that must continue in
 class TrialJob:
     """What a worker process needs to run a trial.
 
-    The trial stops before its next step once `stop_file` has content. With `storage`, the paths are those of the
-    driver, and nodes work on their own disks (`sweeps.storage.trial`). `inputs` are hashes of what the trial
-    reads, taken when the sweep started. `beside` is the folder of the sweep file if the task's module is in it. `gpus`
-    is what each rank reserves; default: `resources.gpus`.
+    The trial stops before its next step once `stop_file` asks for that. With `storage`, the paths are those of the
+    driver, and nodes work on their own disks (`sweeps.storage.trial`).
+
+    beside: the folder of the sweep file, if custom modules are in it. cwd: where the sweep was submitted.
+    inputs: the hashes of its data at that time. code: the copy of its code.
+    gpus: what each rank reserves; default: `resources.gpus`. devices: the GPUs, unless Ray assigns them.
+    submission: the name of the submission.
     """
 
     config: TrialConfig
@@ -55,12 +63,28 @@ class TrialJob:
     storage: ObjectStorage | None = None
     gpus: float | None = None
     forks: ForkPlan = NO_FORKS
+    code: CodeCopy = field(default_factory=dict)
+    cwd: Path | None = None
+    devices: tuple[str, ...] = ()
+    submission: str = ""
+
+    def __repr__(self) -> str:
+        return self.key  # Tune names folders after it
+
+    @property
+    def key(self) -> str:
+        """The line that stops this job, but not the same trial of a later submission."""
+        return f"{self.path.name} of {self.submission}"
+
+    @property
+    def cpus(self) -> float:
+        return self.config.resources.cpus * self.config.engine.ranks
 
     @property
     def needs_new_process(self) -> bool:
         """Whether the next trial needs another process. This one keeps GPU memory, or the traces of custom code."""
-        configs = (self.config, *(trunk.config for trunk in list_trunks_recursively(self.config)))
-        return bool(self.config.resources.gpus) or any(map(has_custom_code, configs)) or self.leaves_after_trunk
+        imports_code = bool(self.code) and self.config.program.command is None
+        return bool(self.config.resources.gpus) or imports_code or self.leaves_after_trunk
 
     @property
     def leaves_after_trunk(self) -> bool:
@@ -77,8 +101,8 @@ class TrialJob:
 
     def make_trial_storage(self) -> TrialStorage:
         if self.storage is None:
-            return TrialStorage(self.path, self.bases_dir, self.stop_file)
-        return SyncedTrialStorage(self.storage, f"{self.path.parent.name}/{self.path.name}", self.stop_file)
+            return TrialStorage(self.path, self.bases_dir, self.stop_file, self.key)
+        return SyncedTrialStorage(self.storage, f"{self.path.parent.name}/{self.path.name}", self.stop_file, self.key)
 
 
 def _keeps_models_in_memory(config: TrialConfig) -> bool:
@@ -113,6 +137,11 @@ class TrialRunner:
         self._storage = job.make_trial_storage()
         path = self._storage.path
         redirect_output_to_log(path / LOG_FILE)
+        self._has_gpus = not job.devices or use_reserved_gpus(job.path, job.devices, path)
+        if job.cwd is not None and job.cwd.is_dir():
+            os.chdir(job.cwd)
+        self._code = ExitStack()
+        self._code.enter_context(read_from_copy(job.code) if job.config.program.command else run_from_copy(job.code))
         self._statuses: Generator[TrialStatus, None, None]
         if job.config.program.command is not None:
             from minrl.sweeps.other_trainers.run import run_custom_trainer  # only here, because it needs pandas
@@ -141,6 +170,8 @@ class TrialRunner:
             self.close()
             return {"done": True}
         try:
+            if not self._has_gpus:
+                raise MachineError("the reservation of its GPU is gone: run the sweep again")
             if not self._has_started:
                 if has_custom_code(self._job.config):
                     from minrl.trainer.custom_code.isolation import (
@@ -152,18 +183,18 @@ class TrialRunner:
                 self._has_started = True
             next(self._statuses)
         except StopIteration:
-            self._storage.close()
+            self.close()
             return {"done": True}
         except NewProcessError as reason:
             log.info("%s", reason)
-            self._storage.close()
+            self.close()
             return {"done": True, REQUEUE_KEY: True}
         except (RankDiedError, ServiceError) as error:
             log.exception("a rank of the trial is gone" if isinstance(error, RankDiedError) else "a service is gone")
             raise
         except Exception as error:
             log.exception("the trial failed")
-            self._storage.close()
+            self.close()
             return {"done": True, ERROR_KEY: f"{type(error).__name__}: {error}".splitlines()[0]}
         # Problems with storage are not the trial's fault, so this may raise, and the trial restarts elsewhere.
         self._storage.save_progress()
@@ -171,5 +202,6 @@ class TrialRunner:
 
     def close(self) -> None:
         """Lets the trial write its checkpoint and status if it has not ended yet."""
-        self._statuses.close()
+        with self._code:
+            self._statuses.close()
         self._storage.close()

@@ -1,32 +1,40 @@
-"""Prepares a sweep before its trials run: checks the machine, writes the plan, and handles trials of other code."""
+"""Prepares a sweep before its trials run: checks the machine, builds the plan, and handles trials of other code."""
 
 from __future__ import annotations
 
 import math
-from collections.abc import Iterator, Mapping, Sequence
-from dataclasses import dataclass
+from collections.abc import Callable, Iterator, Mapping, Sequence
+from contextlib import suppress
+from dataclasses import dataclass, replace
 from pathlib import Path
 from typing import TYPE_CHECKING, Any
 
 from rich.console import Console
 
+from minrl.core.code_copy import differs_from_file
 from minrl.core.durations import format_duration
 from minrl.core.errors import ConfigError, MissingError
 from minrl.core.host import available_cores
 from minrl.core.machine_check import MachineFinding, raise_if_fatal
 from minrl.core.nonfatal import warn_on_error
 from minrl.core.terminal import escape_unprintable
+from minrl.sweeps.file.changes import ALL_TRIALS, TrialSelection, select_variants
 from minrl.sweeps.file.spec import SweepSpec
+from minrl.sweeps.planning.code import attach_code, run_from_copy, use_kept_code
+from minrl.sweeps.planning.earlier_trials import adopt_earlier_trials
 from minrl.sweeps.planning.equal_tokens import describe_sparse_evaluations
 from minrl.sweeps.planning.estimate.duration import compute_local_concurrency
 from minrl.sweeps.planning.estimate.needs import estimate_local_seconds, print_warning
 from minrl.sweeps.planning.evaluation_mismatches import describe_evaluation_mismatches
+from minrl.sweeps.planning.kept_code import find_kept_code
 from minrl.sweeps.planning.ledger import FINISHED_STATES, TrialRow, read_trial_rows
 from minrl.sweeps.planning.recorded_settings import (
+    SubmittedInputs,
     apply_recorded_settings,
     build_plan_settings,
     pin_recorded_base_models,
 )
+from minrl.sweeps.planning.submissions import SubmissionRecord, read_submissions
 from minrl.sweeps.planning.trials import (
     PlannedTrial,
     build_plan,
@@ -35,19 +43,19 @@ from minrl.sweeps.planning.trials import (
     expand_to_trials,
     list_all_seeds,
     read_plan,
-    write_plan,
 )
 from minrl.sweeps.running.job import TrialJob
 from minrl.sweeps.running.repair.leftovers import SUPERSEDED_DIR, has_checkpoint, supersede_trials
 from minrl.sweeps.storage.bases import find_missing_base_models
 from minrl.sweeps.storage.objects import ObjectStorage
 from minrl.sweeps.storage.other_cleaning import describe_cleaning_mismatches, has_cleaning_override
+from minrl.sweeps.storage.presence import list_live_workers
+from minrl.sweeps.storage.shared_folder import SharedFolder
 from minrl.sweeps.storage.trial_reuse import find_reusable_trials
-from minrl.trainer.custom_code.loading import get_code_search_folder
 from minrl.trainer.custom_code.task_loading import data_path_parameters
 from minrl.trainer.custom_code.undeclared_files import describe_undeclared_files
 from minrl.trainer.records.directory import TrialRecord
-from minrl.trainer.records.input_hashes import hash_trial_inputs
+from minrl.trainer.records.input_hashes import clear_code_caches
 from minrl.trainer.records.result_versions import current_results_version
 from minrl.trainer.records.resuming import why_results_outdated
 from minrl.trainer.records.tracking.parent import ensure_sweep_run
@@ -84,6 +92,10 @@ class Submission:
     storage: shared by the nodes of a cluster or the workers, if they do not share the runs folder.
     reuse: archives whose finished trials are not trained again.
     confirms: set if the sweep is a confirmation (`sweeps.studies.claims.confirming`).
+    selection: the trials that run now.
+    keep_code, allow_code: see `find_kept_code`.
+    waits: whether to wait for the end of the sweep if another process runs it.
+    on_start: gets the sweep's log once the checks have passed, and this process runs the trials.
     """
 
     spec: SweepSpec
@@ -98,6 +110,11 @@ class Submission:
     storage: ObjectStorage | None = None
     reuse: tuple[str, ...] = ()
     confirms: ClaimConfirmation | None = None
+    selection: TrialSelection = ALL_TRIALS
+    keep_code: bool | None = None
+    allow_code: tuple[str, ...] = ()
+    waits: bool = True
+    on_start: Callable[[Path], None] | None = None
 
     @property
     def sweep_dir(self) -> Path:
@@ -109,24 +126,54 @@ class Submission:
 
     def plan_trials(self, missing: list[str] | None = None) -> list[PlannedTrial]:
         """All trials. Missing models and datasets are added to `missing`; without it, they raise an error."""
-        trials = expand_to_trials(
-            self.spec, list_all_seeds(self.spec, self.sweep_dir, self.added_seeds), missing, self.runs_dir
-        )
+        clear_code_caches()
+        history = read_submissions(self.sweep_dir)
+        kept_code = find_kept_code(self.spec, self.sweep_dir, history, self.keep_code, self.allow_code)
+        trials = []
+        for variant, kept in kept_code.items():
+            # A variant that now names a function or a parameter that the copy lacks gets today's code.
+            with suppress(ConfigError), run_from_copy(kept.code):
+                on_copy = self._plan_variants([variant], history, missing)
+                if any(differs_from_file(content, file) for trial in on_copy for file, content in trial.code.items()):
+                    trials += [replace(trial, kept_from=kept.number) for trial in on_copy]
+        kept_variants = {trial.identity.variant for trial in trials}
+        if others := [variant for variant in self.spec.variants if variant not in kept_variants]:
+            trials += self._plan_variants(others, history, missing)
+        seed_order = {seed: index for index, seed in enumerate(self._list_seeds())}
+        variant_order = {variant: index for index, variant in enumerate(self.spec.variants)}
+        trials.sort(key=lambda trial: (seed_order[trial.identity.seed], variant_order[trial.identity.variant]))
+        return pin_recorded_base_models(trials, self.sweep_dir, self.bases_dir, self.rerun_changed)
+
+    def _list_seeds(self) -> tuple[int, ...]:
+        return list_all_seeds(self.spec, self.sweep_dir, self.added_seeds)
+
+    def _plan_variants(
+        self, variants: Sequence[str], history: Sequence[SubmissionRecord], missing: list[str] | None
+    ) -> list[PlannedTrial]:
+        spec = select_variants(self.spec, variants)
+        inputs = SubmittedInputs(self.sweep_dir, spec.folder, history)
+        trials = expand_to_trials(spec, self._list_seeds(), missing, self.runs_dir)
         recorded_dir = self.sweep_dir
         if (
             self.confirms is not None and read_plan(recorded_dir) is None
         ):  # it starts with the settings of the first sweep
             recorded_dir = self.runs_dir / self.confirms.sweep
-        trials = apply_recorded_settings(self.spec, trials, recorded_dir)
+        trials = apply_recorded_settings(spec, trials, recorded_dir, inputs)
         if self.reuse and read_plan(recorded_dir) is None and not has_cleaning_override(self.spec):
             from minrl.sweeps.storage.archives import adopt_archived_cleaning  # as in `find_archived`
 
             trials = adopt_archived_cleaning(self.reuse, trials)
-        return pin_recorded_base_models(trials, self.sweep_dir, self.bases_dir, self.rerun_changed)
+        trials = adopt_earlier_trials(attach_code(trials), self.sweep_dir, inputs)
+        wanted = set(variants)
+        return [trial for trial in trials if trial.identity.variant in wanted]
 
     def read_rows(self, trials: Sequence[PlannedTrial]) -> list[TrialRow]:
-        """The current state of the trials (`read_rows`)."""
-        return read_trial_rows(self.sweep_dir, build_plan_entries(trials))
+        """The current state of the trials. One that is still to be copied has the state and path of its origin."""
+        entries = build_plan_entries(trials)
+        for trial, entry in zip(trials, entries, strict=True):
+            if trial.origin is not None and not (self.sweep_dir / trial.directory).exists():
+                entry["directory"] = trial.origin
+        return read_trial_rows(self.sweep_dir, entries)
 
     def find_archived(self, trials: Sequence[PlannedTrial]) -> Mapping[str, ArchivedTrial]:
         """Which of the trials are finished in the archives of `reuse`, by trial id."""
@@ -161,20 +208,29 @@ class Submission:
         return f"it takes about {format_duration(seconds)} here{condition}"
 
     def has_to_run(self, row: TrialRow) -> bool:
-        return row.standing not in FINISHED_STATES or (self.rerun_changed and bool(row.other_code))
+        is_due = row.standing not in FINISHED_STATES or (self.rerun_changed and bool(row.other_code))
+        return is_due and self.selection.includes(row.variant, row.seed)
 
 
 def check_machine(
-    submission: Submission, trials: Sequence[PlannedTrial], console: Console | None = None, missing: Sequence[str] = ()
+    submission: Submission,
+    trials: Sequence[PlannedTrial],
+    console: Console | None = None,
+    missing: Sequence[str] = (),
+    is_worker: bool = False,
 ) -> None:
-    """Raises `ConfigError` with all problems of this machine, and all that is `missing`. Otherwise prints warnings."""
+    """Raises `ConfigError` with all problems of this machine, and all that is `missing`. Otherwise prints warnings.
+
+    If workers run the sweep, another submission may come from a machine that cannot train it.
+    """
     for trial in trials:
         if submission.storage is not None and trial.config.trainer.trunks is not None:
             raise ConfigError(
                 f"{submission.spec.source}: {trial.identity.variant} needs the training of another variant, which "
                 "machines cannot share through --storage: use a runs folder that all of them can read"
             )
-    findings = list(find_machine_problems(submission, trials))
+    trains_here = is_worker or not list_live_workers(SharedFolder(submission.sweep_dir))
+    findings = list(find_machine_problems(submission, trials)) if trains_here else []
     findings += [MachineFinding("missing", f"{submission.spec.source}: {text}") for text in missing]
     warnings = raise_if_fatal(findings)
     if console is not None:
@@ -250,19 +306,19 @@ def check_sweep_data(submission: Submission, trials: Sequence[PlannedTrial], con
     trials_by_data: dict[str, PlannedTrial] = {}
     to_run = set()
     for trial, row in zip(trials, submission.read_rows(trials), strict=True):
-        data_key = data_cache_key(trial.config)
+        with use_kept_code(trial):
+            data_key = data_cache_key(trial.config)
+            has_files = bool(data_path_parameters(trial.config.task.name))
         if submission.has_to_run(row):
             to_run.add(data_key)
-        if data_key in to_run or data_path_parameters(
-            trial.config.task.name
-        ):  # files of finished trials may have a leak
+        if data_key in to_run or has_files:  # files of finished trials may have a leak
             trials_by_data.setdefault(data_key, trial)
     notes = list(describe_evaluation_mismatches(trials))
     if to_run:
         notes += describe_sparse_evaluations(trials)
     for data_key, trial in trials_by_data.items():
         try:
-            with console.status("checking the data"):
+            with console.status("checking the data"), use_kept_code(trial):
                 notes += summarize_data(trial.config).notes
         except MissingError:
             continue
@@ -270,7 +326,7 @@ def check_sweep_data(submission: Submission, trials: Sequence[PlannedTrial], con
             if data_key in to_run:
                 raise ConfigError(f"{submission.spec.source}: variant {trial.identity.variant}: {error}") from error
             notes.append(str(error))
-    for config in {repr(trial.config.task): trial.config for trial in trials}.values():
+    for config in {repr(trial.config.task): trial.config for trial in trials if trial.kept_from is None}.values():
         notes += describe_undeclared_files(config)
     for note in dict.fromkeys(notes):
         print_warning(escape_unprintable(note), console)
@@ -298,13 +354,6 @@ def handle_outdated_trials(to_run: Sequence[TrialRow], submission: Submission, c
         console.print(f"{len(to_restart)} start again from step 0: their records are kept in {old_dir}", soft_wrap=True)
 
 
-def register_sweep(submission: Submission, trials: Sequence[PlannedTrial], description: str) -> MlflowTarget | None:
-    """Writes the plan, and creates the sweep's run in MLflow. `description` names the models and tasks."""
-    plan = build_submission_plan(submission, trials, description)
-    write_plan(submission.sweep_dir, plan)
-    return ensure_mlflow_parent_run(submission, plan)
-
-
 def build_submission_plan(submission: Submission, trials: Sequence[PlannedTrial], description: str) -> dict[str, Any]:
     """The content of plan.json."""
     looks = submission.looks or (read_plan(submission.sweep_dir) or {}).get("looks", ())
@@ -322,9 +371,13 @@ def ensure_mlflow_parent_run(submission: Submission, plan: Mapping[str, Any]) ->
 
 
 def build_trial_job(
-    submission: Submission, trial: PlannedTrial, tracking: MlflowTarget | None, stop_file: Path, gpus: float
+    submission: Submission,
+    trial: PlannedTrial,
+    tracking: MlflowTarget | None,
+    stop_file: Path,
+    record: SubmissionRecord,
 ) -> TrialJob:
-    """What the trial's process needs. `gpus` is what each rank reserves."""
+    """What the trial's process needs."""
     return TrialJob(
         config=trial.config,
         identity=trial.identity,
@@ -333,9 +386,10 @@ def build_trial_job(
         bases_dir=submission.bases_dir.resolve(),
         tracking=tracking,
         stop_file=stop_file.resolve(),
-        beside=get_code_search_folder(),
         storage=submission.storage,
-        inputs=hash_trial_inputs(trial.config),
-        gpus=gpus,
+        inputs=record.trials[trial.directory].inputs,
+        gpus=record.trials[trial.directory].gpus,
+        code=trial.code,
+        submission=record.name,
         forks=trial.forks,
     )

@@ -3,15 +3,16 @@
 from __future__ import annotations
 
 import multiprocessing
+import os
 import signal
 import time
 from collections import deque
-from collections.abc import Callable, Mapping
+from collections.abc import Callable, Mapping, Sequence
 from multiprocessing.connection import Connection
 from multiprocessing.process import BaseProcess
 from pathlib import Path
 from types import TracebackType
-from typing import Self
+from typing import NamedTuple, Self
 
 from minrl.core.errors import ConfigError
 from minrl.core.garbage import freeze_imports
@@ -19,29 +20,45 @@ from minrl.core.host import available_cores
 from minrl.core.nonfatal import protect_output
 from minrl.core.signals import STOP_SIGNALS
 from minrl.core.values import pluralize
+from minrl.sweeps.planning.code import run_from_copy
+from minrl.sweeps.planning.trials import PlannedTrial, collect_base_model_configs
 from minrl.trainer.config import TrialConfig, is_pretrained
+from minrl.trainer.custom_code.loading import set_code_search_folder
 
 POLL_S = 0.2
+
+
+class BaseModelJob(NamedTuple):
+    """The first trial that needs a base model, with the folder of its modules and its GPUs."""
+
+    trial: PlannedTrial
+    beside: Path | None
+    devices: Sequence[str]
 
 
 class BaseModelTraining:
     """Trains missing base models while the block runs, each in its own process. Leaving the block ends them.
 
-    They start in the order of the trials, as many at once as there are cores (one at a time on a GPU), so that the
+    They start in the order of the trials, as many at once as there are cores (or reserved GPUs), so that the
     first trials can run while other base models are trained. Trials do not train them: if two trials waited for one
     base model and the first was stopped, the second would have to start from the beginning.
     """
 
-    def __init__(self, bases: Mapping[str, TrialConfig], bases_dir: Path) -> None:
-        missing = find_missing_base_models(bases, bases_dir)
-        self._waiting = deque(missing.items())
-        self._concurrency = max(1, min(map(_compute_max_concurrency, missing.values()), default=1))
+    def __init__(self, bases_dir: Path) -> None:
+        self._waiting: deque[BaseModelJob] = deque()
         self._bases_dir = bases_dir
         self._running: dict[str, tuple[BaseProcess, Connection]] = {}
-        self._progress_by_model = dict.fromkeys(missing, 0.0)
+        self._progress_by_model: dict[str, float] = {}
+
+    def add(self, trial: PlannedTrial, beside: Path | None = None, devices: Sequence[str] = ()) -> None:
+        """Trains the trial's base model if it is missing. See `TrialJob` for `beside` and `devices`."""
+        missing = find_missing_base_models(collect_base_model_configs([trial]), self._bases_dir)
+        if missing and trial.base not in self._progress_by_model:
+            self._progress_by_model[trial.base] = 0.0
+            self._waiting.append(BaseModelJob(trial, beside, devices))
+            self._start_waiting_models()
 
     def __enter__(self) -> Self:
-        self._start_waiting_models()
         return self
 
     def __exit__(self, kind: type[BaseException] | None, error: BaseException | None, tb: TracebackType | None) -> None:
@@ -71,20 +88,21 @@ class BaseModelTraining:
         return sum(self._progress_by_model.values()) / len(self._progress_by_model) if self._running else None
 
     def _start_waiting_models(self) -> None:
-        while self._waiting and len(self._running) < self._concurrency:
-            name, config = self._waiting.popleft()
+        while self._waiting and len(self._running) < _compute_max_concurrency(self._waiting[0]):
+            job = self._waiting.popleft()
             receiver, sender = multiprocessing.Pipe(duplex=False)
             process = multiprocessing.get_context("spawn").Process(
-                target=_train_base_model, args=(name, config, self._bases_dir, sender)
+                target=_train_base_model, args=(job, self._bases_dir, sender)
             )
             process.start()
             sender.close()
-            self._running[name] = (process, receiver)
+            self._running[job.trial.base] = (process, receiver)
 
 
-def _compute_max_concurrency(config: TrialConfig) -> int:
+def _compute_max_concurrency(job: BaseModelJob) -> int:
+    config = job.trial.config
     recipe = config.model.sft if is_pretrained(config.model) else config.model.base
-    return 1 if config.resources.gpus > 0 else available_cores() // recipe.threads
+    return 1 if config.resources.gpus > 0 and not job.devices else max(1, available_cores() // recipe.threads)
 
 
 def find_missing_base_models(bases: Mapping[str, TrialConfig], bases_dir: Path) -> dict[str, TrialConfig]:
@@ -118,15 +136,21 @@ def _receive_progress(receiver: Connection) -> float | str | None:
 
 
 @protect_output()
-def _train_base_model(name: str, config: TrialConfig, bases_dir: Path, sender: Connection) -> None:
+def _train_base_model(job: BaseModelJob, bases_dir: Path, sender: Connection) -> None:
     """Trains a base model. Sends the share of completed steps repeatedly, then None, or an error message."""
     for signal_number in STOP_SIGNALS:  # the driver receives them too, and then ends this process
         signal.signal(signal_number, signal.SIG_IGN)
+    if job.devices:
+        os.environ["CUDA_VISIBLE_DEVICES"] = ",".join(job.devices)
+    if job.beside is not None:
+        set_code_search_folder(job.beside)
+    trial = job.trial
     with freeze_imports():  # only in this process, because the driver needs no torch
         from minrl.trainer.trial.base_models.ensure import ensure_base_model
 
     try:
-        ensure_base_model(config, bases_dir, lambda step, steps, loss: sender.send(step / steps), name)
+        with run_from_copy(trial.code):
+            ensure_base_model(trial.config, bases_dir, lambda step, steps, loss: sender.send(step / steps), trial.base)
         sender.send(None)
     except ConfigError as error:
         sender.send(str(error))

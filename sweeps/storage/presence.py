@@ -18,6 +18,7 @@ from minrl.sweeps.storage.shared_folder import WORKERS_DIR, SharedFolder
 from minrl.trainer.records.owner import HEARTBEAT_S, HEARTBEAT_TIMEOUT_S, is_process_alive
 
 PROCESS_FILE = "process.json"  # its time is the worker's newest heartbeat
+WAITING_FILE = ".waiting"  # next to the stop file of a runner: what its next trial waits for
 MAX_HEARTBEAT_DELAY_S = 3 * HEARTBEAT_S  # a network file system may show a heartbeat a minute late
 DISCONNECT_TIMEOUT_S = HEARTBEAT_TIMEOUT_S - 2 * HEARTBEAT_S  # without an answer of the storage
 

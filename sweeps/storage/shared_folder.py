@@ -18,12 +18,12 @@ from typing import Any
 from uuid import uuid4
 
 from minrl.core.errors import ConfigError, MachineError
-from minrl.core.files import read_json, write_json
+from minrl.core.files import read_bytes, read_json, write_json
 from minrl.core.repeater import PeriodicThread
 from minrl.sweeps.planning.ledger import require_sweep
 from minrl.sweeps.planning.trials import PLAN_FILE
 from minrl.sweeps.storage.objects import ObjectStorage, SyncedFolder, get_object_mtime
-from minrl.sweeps.storage.stopping import STOP_FILE
+from minrl.sweeps.storage.stopping import STOP_FILE, add_stop_line
 from minrl.sweeps.storage.sync import LOCAL_ONLY_FOLDERS, SYNC_INTERVAL_S, is_record_file
 
 WORKERS_DIR = ".workers"  # has a folder for each worker
@@ -46,6 +46,12 @@ class SharedFolder:
 
     def read(self, name: str) -> dict[str, Any]:
         return read_json(self.path / name)
+
+    def read_bytes(self, name: str) -> bytes:
+        return read_bytes(self.path / name)
+
+    def list_file_sizes(self, folder: str) -> dict[str, int]:
+        return {file.name: file.stat().st_size for file in (self.path / folder).glob("[!.]*")}
 
     def read_mtime(self, name: str) -> float:
         """In seconds since the epoch, by the clock of the disk or the storage."""
@@ -78,7 +84,7 @@ class SharedFolder:
 
     def stop(self, worker: str) -> None:
         """Asks a worker to end after its current step."""
-        (self.path / WORKERS_DIR / worker / STOP_FILE).write_text("stop\n")  # in place, see `is_sweep_stop_requested`
+        add_stop_line(self.path / WORKERS_DIR / worker / STOP_FILE)
 
     # --- the records of trials ----------------------------------------------------------------------------------------
 
@@ -122,6 +128,12 @@ class ObjectStorageFolder(SharedFolder):
     def read(self, name: str) -> dict[str, Any]:
         content: dict[str, Any] = json.loads(self._storage.read(self._get_object_name(name)))
         return content
+
+    def read_bytes(self, name: str) -> bytes:
+        return self._storage.read(self._get_object_name(name))
+
+    def list_file_sizes(self, folder: str) -> dict[str, int]:
+        return {name: info["size"] for name, info in self._storage.list_objects(self._get_object_name(folder)).items()}
 
     def read_mtime(self, name: str) -> float:
         folder, _, file = self._get_object_name(name).rpartition("/")

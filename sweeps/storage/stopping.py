@@ -1,7 +1,8 @@
-"""Stops a sweep. A signal or an exceeded time budget is written to a file, which all trials read before each step."""
+"""Stops a runner, or one of its jobs. Each request is a line in a file, which the trials read before each step."""
 
 from __future__ import annotations
 
+import signal
 import time
 from collections.abc import Iterator
 from contextlib import contextmanager, suppress
@@ -11,22 +12,39 @@ from minrl.core.files import read_bytes
 from minrl.core.signals import StopSignalHandler
 
 STOP_FILE = ".stop"
+STOP_ALL = "stop"
+CLOSED = "closed"  # the runner is ending, and takes no further submission
+
+
+def read_stop_lines(file: Path) -> list[str]:
+    """The lines of a stop file: `STOP_ALL`, `CLOSED`, or the key of a job.
+
+    The file exists from the start of the runner and is empty. Other hosts see new content at once, but on NFS a new
+    file can take up to a minute to appear.
+    """
+    try:
+        return read_bytes(file).decode().splitlines()
+    except FileNotFoundError:
+        return []
+
+
+def add_stop_line(file: Path, line: str = STOP_ALL) -> None:
+    if line not in read_stop_lines(file):
+        with open(file, "a") as lines:
+            lines.write(f"{line}\n")
 
 
 def is_sweep_stop_requested(file: Path) -> bool:
-    """Whether a `StopRequest` has asked the trials of this sweep to stop.
+    """Whether all trials of this runner are to stop."""
+    return STOP_ALL in read_stop_lines(file)
 
-    The file exists from the start of the sweep and is empty. Other hosts see new content at once, but on NFS a new file
-    can take up to a minute to appear.
-    """
-    try:
-        return bool(read_bytes(file))
-    except FileNotFoundError:
-        return False
+
+def is_runner_ending(file: Path) -> bool:
+    return not {STOP_ALL, CLOSED}.isdisjoint(read_stop_lines(file))
 
 
 class StopRequest:
-    """Stops a sweep after a signal or an exceeded budget.
+    """Stops a sweep after a signal, `minrl stop` or an exceeded budget.
 
     After the first signal, trials finish their step and write a checkpoint. `KeyboardInterrupt` is raised at once by a
     second signal, by any signal while no trial runs (`trials_run` is False), and if trials take longer than `grace_s`
@@ -34,10 +52,19 @@ class StopRequest:
     only the runs folder with the driver.
     """
 
-    def __init__(self, sweep_dir: Path, budget_s: float | None, grace_s: float | None = None) -> None:
+    def __init__(
+        self,
+        sweep_dir: Path,
+        budget_s: float | None,
+        grace_s: float | None = None,
+        command_exit_code: int = 128 + signal.SIGTERM,
+    ) -> None:
         self.file = sweep_dir / STOP_FILE
         self.trials_run = False
         self.grace_over = False
+        self._is_by_command = False
+        self._owns_file = False
+        self._command_exit_code = command_exit_code
         self._signals = StopSignalHandler(self._on_first_signal)
         self._deadline = None if budget_s is None else time.monotonic() + budget_s
         self._grace_s = grace_s
@@ -63,15 +90,21 @@ class StopRequest:
     def fresh_stop_file(self) -> Iterator[None]:
         """Removes the request of an earlier submission that was killed. Removes that of this one after the block."""
         self.file.write_bytes(b"")
+        self._owns_file = True
         try:
             yield
         finally:
-            with suppress(FileNotFoundError):  # other workers have dismissed this one
-                self.file.write_bytes(b"")
+            with suppress(OSError):  # other workers have dismissed this one, or the disk is full
+                self.file.write_text(f"{CLOSED}\n")
 
-    def _write_stop_file(self) -> None:
-        if not is_sweep_stop_requested(self.file):
-            self.file.write_text("stop\n")
+    def stop_job(self, key: str) -> None:
+        """Lets one job finish its step and write a checkpoint."""
+        add_stop_line(self.file, key)
+
+    def close(self) -> None:
+        """Shows later submissions that this runner will not take them."""
+        with suppress(OSError):  # they fail on a full disk, too
+            add_stop_line(self.file, CLOSED)
 
     @property
     def over_budget(self) -> bool:
@@ -80,8 +113,11 @@ class StopRequest:
     def is_requested(self) -> bool:
         """Whether to stop. The driver calls this regularly, which also checks the budget and the grace period."""
         if self.over_budget:
-            self._write_stop_file()
-        if self._signals.number is None:
+            add_stop_line(self.file)
+        elif self._owns_file and not self._signalled_at and is_sweep_stop_requested(self.file):
+            self._is_by_command = True
+            self._signalled_at = time.monotonic()
+        if self._signals.number is None and not self._is_by_command:
             return self.over_budget
         if self.trials_run and self._grace_s is not None and time.monotonic() - self._signalled_at > self._grace_s:
             self.grace_over = True
@@ -90,8 +126,8 @@ class StopRequest:
 
     @property
     def exit_code(self) -> int | None:
-        """130 after SIGINT, 143 after SIGTERM, as in a shell; None without a signal."""
-        return self._signals.exit_code
+        """130 after SIGINT, 143 after SIGTERM, `command_exit_code` after `minrl stop`, or None."""
+        return self._signals.exit_code or (self._command_exit_code if self._is_by_command else None)
 
     def _on_first_signal(self) -> None:
         self._signalled_at = time.monotonic()
@@ -99,4 +135,4 @@ class StopRequest:
             return
         if not self.trials_run:
             raise KeyboardInterrupt
-        self._write_stop_file()
+        add_stop_line(self.file)

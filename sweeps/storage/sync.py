@@ -11,7 +11,7 @@ from typing import Self
 from minrl.core.errors import MachineError
 from minrl.core.repeater import PeriodicThread
 from minrl.sweeps.storage.objects import ObjectStorage, SyncedFolder
-from minrl.sweeps.storage.stopping import STOP_FILE, is_sweep_stop_requested
+from minrl.sweeps.storage.stopping import CLOSED, STOP_FILE, read_stop_lines
 from minrl.sweeps.storage.trial import BASES_DIR, STOP_OBJECT, download_base_model, has_base_model, upload_base_model
 from minrl.trainer.records.directory import POLICIES_DIR
 from minrl.trainer.records.stop_request import STOP_FILE as TRIAL_STOP_FILE
@@ -26,7 +26,9 @@ LARGE_FOLDERS = (
     "output",
     "abandoned",
 )  # folders that are fetched only at the end
+LOGS_DIR = "sweep-logs"  # each runner sends its own log
 LOCAL_ONLY_FOLDERS = (
+    LOGS_DIR,
     "figures",
     "explain",
 )  # subfolders that are not synchronised, because only the driver's machine uses them
@@ -40,7 +42,7 @@ class StorageSync:
         self._synced_folder = SyncedFolder(storage, sweep_dir.name, sweep_dir, exclude=LOCAL_ONLY_FOLDERS)
         self._bases_to_upload: set[str] = set()
         self._stopped: set[str] = set()  # trials whose stop request is already in the storage
-        self._is_stop_sent = False  # the same for the whole sweep
+        self._sent_stop_lines: list[str] = []
         self._repeater = PeriodicThread(self._sync_once, SYNC_INTERVAL_S, "synchronises the sweep with its storage")
 
     def download(self) -> None:
@@ -52,7 +54,7 @@ class StorageSync:
 
     def with_base_models(self, bases: Iterable[str]) -> Self:
         """Downloads the base models that the storage has. The others are uploaded once they are trained."""
-        self._bases_to_upload = {name for name in bases if not self._download_base_model(name)}
+        self._bases_to_upload |= {name for name in bases if not self._download_base_model(name)}
         return self
 
     def __enter__(self) -> Self:
@@ -72,9 +74,10 @@ class StorageSync:
 
     def _sync_once(self) -> None:
         try:
-            if not self._is_stop_sent and is_sweep_stop_requested(self._sweep_dir / STOP_FILE):
-                self._storage.write(f"{self._sweep_dir.name}/{STOP_OBJECT}", b"")
-                self._is_stop_sent = True
+            lines = [line for line in read_stop_lines(self._sweep_dir / STOP_FILE) if line != CLOSED]
+            if lines != self._sent_stop_lines:
+                self._storage.write(f"{self._sweep_dir.name}/{STOP_OBJECT}", "\n".join(lines).encode())
+                self._sent_stop_lines = lines
             self._upload_stop_requests()
             self._upload_base_models()
             self._synced_folder.pull(is_record_file)
@@ -89,7 +92,9 @@ class StorageSync:
                 self._stopped.add(trial)
 
     def _upload_base_models(self) -> None:
-        for name in [name for name in self._bases_to_upload if (self._sweep_dir.parent / BASES_DIR / name).is_dir()]:
+        for name in [
+            name for name in self._bases_to_upload.copy() if (self._sweep_dir.parent / BASES_DIR / name).is_dir()
+        ]:
             upload_base_model(self._storage, name, self._sweep_dir.parent / BASES_DIR)
             self._bases_to_upload.remove(name)
 

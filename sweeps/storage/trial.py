@@ -15,7 +15,7 @@ from pathlib import Path
 from minrl.core.files import atomic_folder
 from minrl.sweeps.storage.bases import wait_for_base_model
 from minrl.sweeps.storage.objects import BackgroundUploader, ObjectStorage, SyncedFolder
-from minrl.sweeps.storage.stopping import is_sweep_stop_requested
+from minrl.sweeps.storage.stopping import STOP_ALL, read_stop_lines
 from minrl.trainer.records.log import LOG_FILE
 from minrl.trainer.records.owner import HEARTBEAT_S, is_process_alive, wait_for_remote_owner
 from minrl.trainer.records.stop_request import STOP_FILE
@@ -23,20 +23,24 @@ from minrl.trainer.records.stop_request import STOP_FILE
 SCRATCH_VARIABLE = "MINRL_SCRATCH"  # sets a folder on a node's fast disk; by default the system's temporary folder
 BASES_DIR = ".bases"
 READY_SUFFIX = ".ready"  # appended to a base model's name when all of its files are in storage
-STOP_OBJECT = "stop"  # within the sweep's folder
+STOP_OBJECT = "stop"  # within the sweep's folder: a copy of the driver's stop file
 POLL_INTERVAL_S = 1.0  # interval for checking whether to stop, and whether a base model is ready
 
 
 class TrialStorage:
-    """The folders of a trial and of base models, on a disk that all nodes and the driver share."""
+    """The folders of a trial and of base models, on a disk that all nodes and the driver share.
 
-    def __init__(self, path: Path, bases_dir: Path, stop_file: Path) -> None:
+    job: the line in the stop file that stops only this trial.
+    """
+
+    def __init__(self, path: Path, bases_dir: Path, stop_file: Path, job: str = STOP_ALL) -> None:
         self.path = path
         self.bases_dir = bases_dir
         self._stop_file = stop_file
+        self._stop_lines = {STOP_ALL, job}
 
     def should_stop(self) -> bool:
-        return is_sweep_stop_requested(self._stop_file)
+        return not self._stop_lines.isdisjoint(read_stop_lines(self._stop_file))
 
     def wait_until_ready(self, base: str | None) -> bool:
         """Waits until the trial can start here; False if it has to stop first. `base` is a base model to wait for."""
@@ -54,12 +58,12 @@ class TrialStorage:
 class SyncedTrialStorage(TrialStorage):
     """Both folders on the node's own disk, synchronised with `storage`. There the trial's folder is called `name`."""
 
-    def __init__(self, storage: ObjectStorage, name: str, stop_file: Path) -> None:
+    def __init__(self, storage: ObjectStorage, name: str, stop_file: Path, job: str = STOP_ALL) -> None:
         scratch_dir = Path(os.environ.get(SCRATCH_VARIABLE, tempfile.gettempdir()), f"minrl-{os.getuid()}")
         scratch_dir /= hashlib.sha256(storage.uri.encode()).hexdigest()[:12]
         _remove_orphaned_folders(scratch_dir)
         super().__init__(
-            scratch_dir / f"{socket.gethostname()}:{os.getpid()}" / name, scratch_dir / BASES_DIR, stop_file
+            scratch_dir / f"{socket.gethostname()}:{os.getpid()}" / name, scratch_dir / BASES_DIR, stop_file, job
         )
         self._storage, self._name = storage, name
         self._stop_name = f"{name.partition('/')[0]}/{STOP_OBJECT}"
@@ -74,7 +78,9 @@ class SyncedTrialStorage(TrialStorage):
         if super().should_stop():  # by a process on this machine
             return True
         if not self._stopped and time.monotonic() >= self._polled_at + POLL_INTERVAL_S:
-            self._stopped = self._storage.exists(self._stop_name)
+            with suppress(FileNotFoundError):
+                lines = self._storage.read(self._stop_name).decode().splitlines()
+                self._stopped = not self._stop_lines.isdisjoint(lines)
             self._polled_at = time.monotonic()
             if self._uploader is not None and not (self.path / STOP_FILE).exists():
                 with suppress(FileNotFoundError):  # no user has stopped this trial

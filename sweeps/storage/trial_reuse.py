@@ -6,6 +6,7 @@ The sweep copies such a trial instead of running it again, so the copy remains i
 from __future__ import annotations
 
 import shutil
+from collections import Counter
 from collections.abc import Iterator, Sequence
 from contextlib import contextmanager
 from dataclasses import asdict
@@ -14,8 +15,15 @@ from threading import Event, Thread
 
 from minrl.core.errors import DamagedError
 from minrl.core.files import link_or_copy, write_checksummed_json
-from minrl.sweeps.planning.ledger import FINISHED_STATES, TrialRow, list_sweep_names, read_trial_rows
+from minrl.sweeps.planning.ledger import (
+    FINISHED_STATES,
+    TrialRow,
+    list_sweep_names,
+    list_trial_folders,
+    read_trial_rows,
+)
 from minrl.sweeps.planning.trials import PlannedTrial, read_plan
+from minrl.sweeps.storage.shared_folder import SharedFolder
 from minrl.trainer.records.base_model import find_recorded_base_id
 from minrl.trainer.records.directory import MIRROR_FILE, TrialRecord
 from minrl.trainer.records.owner import HEARTBEAT_FILE
@@ -48,7 +56,7 @@ def find_reusable_trials(trials: Sequence[PlannedTrial], runs_dir: Path, but: st
 
 def _is_reusable_for(row: TrialRow, trial: PlannedTrial) -> bool:
     """Whether `row` has the results of `trial`. With equal ids, it may still have an earlier release's base model."""
-    if row.standing not in FINISHED_STATES or row.other_code:
+    if row.standing not in FINISHED_STATES or row.other_code or 0 < trial.config.trainer.steps < row.step:
         return False
     return find_recorded_base_id(TrialRecord(row.path), trial.config, row.path.parents[1] / ".bases") in (
         None,
@@ -66,6 +74,28 @@ def copy_reusable_trials(trials: Sequence[PlannedTrial], sweep_dir: Path) -> dic
     for trial_id, row in reusable.items():
         _copy_trial_folder(row.path, sweep_dir / unstarted[trial_id].directory, unstarted[trial_id])
     return {trial_id: row.path.parent.name for trial_id, row in reusable.items()}
+
+
+def copy_from_origin(trial: PlannedTrial, shared: SharedFolder) -> None:
+    """Creates the folder of a trial that the sweep has under another name, or as the earlier end of a longer one."""
+    target = shared.path / trial.directory
+    if trial.origin is None or target.exists():
+        return
+    with (
+        shared.edit_trial_folder(shared.path / Path(trial.origin).parts[0], with_models=True),
+        shared.edit_trial_folder(target),
+    ):
+        if TrialRecord(shared.path / trial.origin).exists:
+            _copy_trial_folder(shared.path / trial.origin, target, trial)
+
+
+def unlink_replaced_mirrors(trials: Sequence[PlannedTrial], sweep_dir: Path) -> None:
+    """Lets MLflow get trials again that return to a former name. It shows only the newest run of each id."""
+    planned = {entry["directory"] for entry in (read_plan(sweep_dir) or {}).get("trials", ())}
+    num_folders = Counter(folder.name.rpartition("-")[2] for folder in list_trial_folders(sweep_dir))
+    for trial in trials:
+        if trial.directory not in planned and num_folders[trial.directory.rpartition("-")[2]] > 1:
+            (sweep_dir / trial.directory / MIRROR_FILE).unlink(missing_ok=True)
 
 
 @contextmanager
@@ -97,10 +127,10 @@ def _copy_trial_folder(source: Path, target: Path, trial: PlannedTrial) -> None:
     """Copies a trial's folder so that it appears only when it is complete."""
     staging_dir = target.parent / f"{STAGING_PREFIX}.{target.name}"  # workers copy several at the same time
     shutil.rmtree(staging_dir, ignore_errors=True)
-    shutil.copytree(
-        source, staging_dir, copy_function=link_or_copy, ignore=shutil.ignore_patterns(MIRROR_FILE, HEARTBEAT_FILE)
-    )
+    status = TrialRecord(source).status()
+    copy = link_or_copy if status is not None and status.state.final else shutil.copy2  # training changes files
+    shutil.copytree(source, staging_dir, copy_function=copy, ignore=shutil.ignore_patterns(MIRROR_FILE, HEARTBEAT_FILE))
     write_checksummed_json(staging_dir / "trial.json", asdict(trial.identity))
     record = TrialRecord(staging_dir)
-    record.write_environment({**record.environment(), "taken_from": source.parent.name})
+    record.write_environment({**record.environment(), "taken_from": source.relative_to(target.parents[1]).parts[0]})
     staging_dir.rename(target)

@@ -18,7 +18,8 @@ from minrl.analysis.runs.archive import read_archive
 from minrl.analysis.runs.comparability import warn_of_mixed_cleaning
 from minrl.sweeps.file.spec import load_spec
 from minrl.sweeps.planning.ledger import TrialState
-from minrl.sweeps.running.preparation import Submission, register_sweep
+from minrl.sweeps.planning.trials import write_plan
+from minrl.sweeps.running.preparation import Submission, build_submission_plan
 from minrl.sweeps.storage.archives import restore_archived_trials
 from minrl.sweeps.storage.trial_reuse import find_reusable_trials
 from minrl.trainer.custom_code.task_loading import load_task
@@ -75,7 +76,7 @@ def test_an_archive_gives_its_data_to_the_whole_sweep(sweep, capsys):
     trials = submission.plan_trials()
     assert SETTINGS[sweep] in capsys.readouterr().err
     assert all(has_data_of(sweep, trial) for trial in trials)
-    register_sweep(submission, trials, "")
+    write_plan(submission.sweep_dir, build_submission_plan(submission, trials, ""))
     assert len(restore_archived_trials(submission.find_archived(trials), trials, submission.sweep_dir)) == 1
     assert submit("new", runs="other").plan_trials() == trials
 

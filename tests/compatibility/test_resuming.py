@@ -10,7 +10,8 @@ import pytest
 
 from minrl.core import keys
 from minrl.sweeps.file.spec import load_spec
-from minrl.sweeps.running.preparation import Submission, register_sweep
+from minrl.sweeps.planning.trials import write_plan
+from minrl.sweeps.running.preparation import Submission, build_submission_plan
 from minrl.trainer.records.base_model import BASE_ID, base_model_metadata, find_recorded_base_id
 from minrl.trainer.records.directory import TrialRecord
 from minrl.trainer.records.result_versions import current_results_version
@@ -80,7 +81,7 @@ def test_trials_that_were_trained_again_keep_their_folders(interrupted: Submissi
     again = replace(interrupted, rerun_changed=True)
     trials = again.plan_trials()
     assert (trials[0].base == BASES[stored.release]) == (stored.release == "1564c43")
-    register_sweep(again, trials, "")
+    write_plan(again.sweep_dir, build_submission_plan(again, trials, ""))
     for trial in trials:
         shutil.rmtree(again.sweep_dir / trial.directory, ignore_errors=True)
         TrialRecord(again.sweep_dir / trial.directory).create(

@@ -106,7 +106,7 @@ def test_the_trial_of_a_node_that_died_is_resumed_on_another_one(
     worker = work("d", spec)
     printed, _ = worker.communicate()
     assert worker.returncode == 0, printed
-    assert "waiting for a free GPU, or for trials whose workers may be gone" in printed
+    assert "waiting for trials whose workers may be gone" in printed
     (row,) = read_ledger(shared / "small")
     assert (row.standing, row.step, row.died) == (TrialState.done, 4, 1)
 

@@ -5,7 +5,7 @@ from __future__ import annotations
 import os
 import socket
 import time
-from collections.abc import Callable, Mapping, Sequence
+from collections.abc import Callable
 from contextlib import nullcontext
 from functools import partial
 from pathlib import Path
@@ -14,37 +14,22 @@ from typing import TYPE_CHECKING, Self
 import pytest
 
 from minrl.core import keys
-from minrl.trainer.config import TrialConfig
+from minrl.trainer.config import needs_base_training
 from minrl.trainer.records.directory import LifecycleState, TrialRecord, TrialStatus
 from minrl.trainer.records.result_versions import current_results_version
 
 if TYPE_CHECKING:  # it brings Ray, which most tests need not import
+    from minrl.sweeps.ray_tune.scheduling import JobSchedule
     from minrl.sweeps.running.job import TrialJob
-    from minrl.sweeps.storage.stopping import StopRequest
 
 
-def run_jobs(
-    work: Callable[[TrialJob], str | None],
-    jobs: Sequence[TrialJob],
-    concurrency: int | None,
-    retries: int,
-    address: str | None,
-    stop: StopRequest,
-    on_tick: Callable[[], None],
-    on_failure: Callable[[int, str], None],
-) -> dict[int, str]:
-    """Does `work`, which returns an error or None, for each job until a stop is requested; the errors by index."""
-    errors: dict[int, str] = {}
-    for index, job in enumerate(jobs):
+def run_jobs(work: Callable[[TrialJob], str | None], schedule: JobSchedule, on_tick: Callable[[], None]) -> None:
+    """Does `work`, which returns an error or None, for each job until a stop is requested."""
+    on_tick()
+    while not schedule.is_over():
+        if (job := schedule.start_next()) is not None:
+            schedule.finish(job.path.name, work(job))
         on_tick()
-        if stop.is_requested():
-            break
-        error = work(job)
-        if error is not None:
-            if not errors:
-                on_failure(index, error)
-            errors[index] = error
-    return errors
 
 
 def trained(job: TrialJob) -> str | None:
@@ -53,7 +38,7 @@ def trained(job: TrialJob) -> str | None:
     from minrl.sweeps.running.job import ERROR_KEY  # here, for it brings what a trial needs
 
     trial = SweepTrainable.__new__(SweepTrainable)  # its constructor needs a cluster
-    trial.setup({"index": 0}, jobs=[job])
+    trial.setup({"job": job})
     while not (result := trial.step()):
         pass
     error: str | None = result.get(ERROR_KEY)
@@ -64,7 +49,7 @@ def train_here(monkeypatch: pytest.MonkeyPatch) -> None:
     """Has `minrl` train a sweep's trials in this process."""
     monkeypatch.setattr("minrl.sweeps.ray_tune.submission._start_ray_early", lambda *_: nullcontext())
     monkeypatch.setattr("minrl.sweeps.ray_tune.tuner.run_jobs", partial(run_jobs, trained))
-    monkeypatch.setattr("minrl.sweeps.ray_tune.submission.BaseModelTraining", BasesHere)
+    monkeypatch.setattr("minrl.sweeps.ray_tune.driver.BaseModelTraining", BasesHere)
     monkeypatch.setattr(
         "minrl.sweeps.running.job.redirect_output_to_log", lambda path: None
     )  # it would take what pytest prints, too
@@ -84,7 +69,10 @@ def recorded(job: TrialJob) -> None:
 class NoBases:
     """`sweeps.storage.bases.BaseModelTraining` for trials that start from nothing."""
 
-    def __init__(self, bases: Mapping[str, TrialConfig], bases_dir: Path) -> None: ...
+    def __init__(self, bases_dir: Path) -> None:
+        self.bases_dir = bases_dir
+
+    def add(self, trial, beside=None, devices=()) -> None: ...
 
     def __enter__(self) -> Self:
         return self
@@ -98,8 +86,10 @@ class NoBases:
 class BasesHere(NoBases):
     """The same for trials that are trained: the bases are made first, in this process."""
 
-    def __init__(self, bases: Mapping[str, TrialConfig], bases_dir: Path) -> None:
+    def add(self, trial, beside=None, devices=()) -> None:
+        from minrl.sweeps.planning.code import run_from_copy
         from minrl.trainer.trial.base_models.ensure import ensure_base_model  # here, for it brings PyTorch
 
-        for config in bases.values():
-            ensure_base_model(config, bases_dir)
+        if needs_base_training(trial.config.model) and not (self.bases_dir / trial.base).is_dir():
+            with run_from_copy(trial.code):
+                ensure_base_model(trial.config, self.bases_dir, base=trial.base)

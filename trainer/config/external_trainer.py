@@ -11,6 +11,9 @@ from dataclasses import dataclass, field
 from functools import cache
 from pathlib import Path
 
+from minrl.core.code_copy import (
+    source_exists,
+)
 from minrl.core.errors import ConfigError, did_you_mean
 from minrl.trainer.config.choices import OPERATIONAL
 from minrl.trainer.config.shell import PLACEHOLDER_CHAR, PlaceholderSlot, QuoteContext
@@ -208,7 +211,7 @@ def find_command_files(program: ProgramConfig) -> dict[str, Path]:
         for word in split_command_without_outputs(program.command or "")
         if "{" not in word
     }
-    return {word: path for word, path in sorted(paths.items()) if os.path.isfile(path) and not Path(word).is_absolute()}
+    return {word: path for word, path in sorted(paths.items()) if source_exists(path) and not Path(word).is_absolute()}
 
 
 def split_command_without_outputs(command: str) -> list[str]:

@@ -16,6 +16,10 @@ from pathlib import Path
 from types import ModuleType
 from typing import Any
 
+from minrl.core.code_copy import (
+    find_copied_source,
+    get_active_copy,
+)
 from minrl.core.errors import ConfigError
 from minrl.core.former import print_note_once
 from minrl.core.moved import OWN, PACKAGES
@@ -50,6 +54,11 @@ def find_custom_module_files(config: TrialConfig) -> dict[str, Path]:
         for sources, helpers in _iter_sources_and_helpers(config)
         for name, file in (sources | helpers).items()
     }
+
+
+def list_custom_source_files(config: TrialConfig) -> list[Path]:
+    """The files of `find_custom_module_files`, also if modules in two folders have the same name."""
+    return [file for sources, helpers in _iter_sources_and_helpers(config) for file in (sources | helpers).values()]
 
 
 def loaded_custom_modules(config: TrialConfig) -> dict[str, ModuleType]:
@@ -146,6 +155,9 @@ def _local_folders() -> list[Path]:
 
 
 def file_mtime_and_size(file: Path) -> tuple[int, int]:
+    """A key for caches, which changes with the file. A copy has its hash in place of a time."""
+    if (copied := find_copied_source(file)) is not None:
+        return hash(tuple(get_active_copy().items())), len(copied)
     stat = file.stat()
     return stat.st_mtime_ns, stat.st_size
 

@@ -16,6 +16,9 @@ from collections.abc import Iterable, Iterator, Mapping
 from fnmatch import fnmatchcase
 from pathlib import Path
 
+from minrl.core.code_copy import (
+    find_copied_source,
+)
 from minrl.core.errors import ConfigError
 from minrl.core.files import cache_folder, write_json
 
@@ -40,6 +43,9 @@ def hash_files(files: Mapping[str, Path]) -> dict[str, str]:
     uncached: dict[str, Path] = {}
     cache = _read_cache()
     for name, file in files.items():
+        if (copied := find_copied_source(file)) is not None:
+            digests[name] = hashlib.sha256(copied).hexdigest()
+            continue
         entry = cache.get(os.path.realpath(file), [])
         signature = _stat_signature(file)
         if signature[0] >= MIN_CACHED_BYTES and entry[:-1] == signature:

@@ -23,6 +23,11 @@ from types import ModuleType
 from typing import TYPE_CHECKING, Any
 
 from minrl.core.checkout import search_checkout_last
+from minrl.core.code_copy import (
+    CopyLoader,
+    read_source,
+    source_exists,
+)
 from minrl.core.errors import ConfigError, DivergedError, MachineError, RankDiedError, did_you_mean
 from minrl.core.files import is_module_name, parse_user_path
 from minrl.core.moved import OWN, PACKAGES, own_module, users_spec
@@ -120,9 +125,11 @@ def find_module_file(module: str, folder: Path) -> Path | None:
     """The file of ``a.b`` in `folder`: a/b/__init__.py or a/b.py. A named file must be inside it. Imports nothing."""
     if is_python_file_name(module):
         path = Path(os.path.abspath(folder / parse_user_path(module, "file")))
-        return path if path.is_relative_to(os.path.abspath(folder)) and path.is_file() else None
+        return path if path.is_relative_to(os.path.abspath(folder)) and source_exists(path) else None
     stem = folder.joinpath(*module.split("."))
-    return next((file for file in (stem / "__init__.py", stem.with_name(f"{stem.name}.py")) if file.is_file()), None)
+    return next(
+        (file for file in (stem / "__init__.py", stem.with_name(f"{stem.name}.py")) if source_exists(file)), None
+    )
 
 
 def find_package_spec(package: str) -> ModuleSpec | None:
@@ -188,8 +195,8 @@ def module_import_name(module: str, file: Path) -> str:
     is_package = file.name == "__init__.py"
     parts = [] if is_package else [file.stem.replace(".", "_")]
     folder = file.parent
-    if is_package or _RELATIVE_IMPORT.search(file.read_bytes()):
-        while (folder / "__init__.py").is_file() and folder.name:
+    if is_package or _RELATIVE_IMPORT.search(read_source(file)):
+        while source_exists(folder / "__init__.py") and folder.name:
             parts, folder = [folder.name, *parts], folder.parent
     return ".".join(parts)
 
@@ -210,7 +217,7 @@ def list_code_search_folders() -> list[Path]:
 def _resolve_source_file(label: str, path: str) -> Path:
     folders = list_code_search_folders()
     relative = parse_user_path(path, "file")
-    file = next((folder / relative for folder in folders if (folder / relative).is_file()), None)
+    file = next((folder / relative for folder in folders if source_exists(folder / relative)), None)
     if file is None:
         raise ConfigError(f"{label}: file {path} not found in {' or '.join(dict.fromkeys(map(str, folders[:2])))}")
     return file.resolve()
@@ -226,7 +233,7 @@ def _import_file(path: str, file: Path) -> ModuleType:
     if str(root) not in sys.path:
         sys.path.append(str(root))
     importlib.invalidate_caches()
-    for imported in _IMPORT.findall(file.read_text(errors="replace")):
+    for imported in _IMPORT.findall(read_source(file).decode(errors="replace")):
         other = find_shadowing_module(imported, root) if find_module_file(imported, root) else None
         if other is not None and os.path.isabs(other) and not other.startswith((sys.prefix, sys.base_prefix)):
             raise ImportError(f"{imported} next to it is hidden by {other}: give one of them another name")
@@ -237,7 +244,7 @@ def _import_file(path: str, file: Path) -> ModuleType:
         raise ImportError(f"its package is hidden by {hidden_by}")
     name = f"{name}_{hashlib.sha256(bytes(file)).hexdigest()[:8]}"
     if name not in sys.modules:
-        spec = importlib.util.spec_from_file_location(name, file)
+        spec = importlib.util.spec_from_file_location(name, file, loader=CopyLoader(name, str(file)))
         assert spec is not None
         assert spec.loader is not None
         module = sys.modules[name] = importlib.util.module_from_spec(spec)  # dataclasses and pickle look it up

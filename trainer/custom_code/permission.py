@@ -11,6 +11,9 @@ from __future__ import annotations
 from collections.abc import Collection
 from pathlib import Path
 
+from minrl.core.code_copy import (
+    source_exists,
+)
 from minrl.core.errors import ConfigError
 from minrl.core.files import is_module_name
 from minrl.core.moved import own_module, stored_name
@@ -92,7 +95,7 @@ def _check_file_allowed(path: str, label: str, allowed: Collection[str], folder:
 
     So a path with ``../`` cannot reach other folders.
     """
-    if folder is not None and (folder / path).is_file():
+    if folder is not None and source_exists(folder / path):
         set_code_search_folder(folder)
     if path in allowed or path.removesuffix(".py") in allowed:
         return

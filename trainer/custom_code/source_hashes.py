@@ -13,6 +13,10 @@ from dataclasses import dataclass, field
 from pathlib import Path
 from threading import Lock
 
+from minrl.core.code_copy import (
+    read_source,
+)
+
 _PARSE_LOCK = Lock()
 
 
@@ -23,7 +27,7 @@ def parse_python_file(file: Path) -> ast.Module:
     raises `SystemError` if two parse at once. The dashboard answers from several threads.
     """
     with _PARSE_LOCK:
-        return ast.parse(file.read_bytes())
+        return ast.parse(read_source(file))
 
 
 def hash_module_asts(files: Mapping[str, Path], extra: Iterable[str] = ()) -> str:

@@ -19,6 +19,10 @@ from importlib.metadata import PackageNotFoundError, version
 from pathlib import Path
 from typing import Any
 
+from minrl.core.code_copy import (
+    read_source,
+    source_exists,
+)
 from minrl.core.errors import ConfigError, MissingError
 from minrl.core.installation import format_install_command
 from minrl.core.moved import OWN, PACKAGES, own_module
@@ -65,7 +69,7 @@ def find_custom_task_file(name: str) -> Path | None:
     if is_python_file_name(module):
         return resolve_module_and_file(name)[1]
     file = getattr(sys.modules.get(module), "__file__", None)
-    return None if own_module(module) or file is None or not Path(file).is_file() else Path(file)
+    return None if own_module(module) or file is None or not source_exists(file) else Path(file)
 
 
 @cache
@@ -115,7 +119,7 @@ def list_tool_docstrings(task: TaskConfig) -> list[str]:
 
 def _mentions_tools(module: str, file: Path) -> bool:
     return any(
-        _TOOLS.search(source.read_bytes())
+        _TOOLS.search(read_source(source))
         for source in collect_source_files(module_import_name(module, file), file).values()
     )
 
@@ -238,5 +242,5 @@ def _hash_docstring_readers(files: dict[str, Path]) -> list[str]:
     In other files, docstrings do not count.
     """
     signs = (b"__doc__", b"getdoc", b"Toolset")  # verifiers describes the tools of a Toolset by their docstrings
-    texts = [file.read_bytes() for file in files.values()]
+    texts = [read_source(file) for file in files.values()]
     return [hashlib.sha256(text).hexdigest() for text in texts if any(sign in text for sign in signs)]

@@ -126,11 +126,16 @@ def read_git_state() -> tuple[str | None, bool | None]:
         return from_env.partition(" ")[0], " " in from_env
     if installed := installed_commit():
         return installed, False
-    for folder in (OWN, Path.cwd()):
-        commit = _run_git(folder, "rev-parse", "HEAD")
-        if commit:
-            return commit, bool(_run_git(folder, "status", "--porcelain", "--untracked-files=no"))
-    return None, None
+    commit, dirty = read_repository_state(OWN)
+    return (commit, dirty) if commit else read_repository_state(Path.cwd())
+
+
+def read_repository_state(folder: Path) -> tuple[str | None, bool | None]:
+    """Commit and dirty flag of the repository that contains `folder`; None without one."""
+    commit = _run_git(folder, "rev-parse", "HEAD")
+    if not commit:
+        return None, None
+    return commit, bool(_run_git(folder, "status", "--porcelain", "--untracked-files=no"))
 
 
 def _run_git(folder: Path, *arguments: str) -> str | None:

@@ -1,6 +1,6 @@
-"""Hashes a trial's data and custom code when its sweep starts, and compares them when the trial starts.
+"""Hashes a trial's data and custom code for its record, and finds out which of them have changed.
 
-Hours may lie between the two. If a file changed in between, the trial's id would no longer match its data.
+A sweep copies code, but not data. So a trial compares its data with those of its submission when it starts.
 """
 
 from __future__ import annotations
@@ -15,10 +15,10 @@ from minrl.core.files import parse_user_path
 from minrl.trainer.config import ModelConfig, TaskConfig, TrialConfig
 from minrl.trainer.config.external_trainer import find_command_files
 from minrl.trainer.config.model import parse_variant_at_step
-from minrl.trainer.config.trunks import trunks_by_setting
+from minrl.trainer.config.trunks import list_trunks_recursively
 from minrl.trainer.custom_code import trial_hashes
 from minrl.trainer.custom_code.approved_hashes import TASK_CODE_KEY, hash_task_modules
-from minrl.trainer.custom_code.dependencies import FILE_KEY_PREFIX, iter_nested_strings
+from minrl.trainer.custom_code.dependencies import iter_nested_strings
 from minrl.trainer.custom_code.file_hashes import hash_files
 from minrl.trainer.custom_code.task_loading import data_path_parameters
 from minrl.trainer.records import trial_ids
@@ -31,29 +31,29 @@ INPUTS_KEY, WRITTEN_FILES_KEY = "inputs", "written_files"
 def hash_trial_inputs(config: TrialConfig) -> dict[str, str]:
     """The hash of each input of a trial, as its id includes it. Data that are not on this machine are left out."""
     if config.program.command is not None:
-        return hash_files(find_command_files(config.program))
-    paths = {
-        label: path
-        for key in data_path_parameters(config.task.name)
-        for label, path in _paths_in_parameter(config, key)
-    }
-    data = {label: trial_ids.hash_path_contents(path) for label, path in paths.items() if path.exists()}
+        return hash_trial_data(config)
     code = {
         f"module {module}": digest
-        for module, digest in (hash_task_modules(config.task) | trial_hashes.hash_algorithm_modules(config)).items()
+        for trial in (*(trunk.config for trunk in list_trunks_recursively(config)), config)
+        for module, digest in (hash_task_modules(trial.task) | trial_hashes.hash_algorithm_modules(trial)).items()
     }
-    others = {
-        f"model.others.{name}": path
-        for name, path in config.model.others.items()
-        if parse_variant_at_step(path) is None
-    }
-    models = {label: str(trial_ids.pretrained_model_hash(ModelConfig(path))) for label, path in others.items()}
-    trunk_inputs = {
-        label: digest
-        for trunk in trunks_by_setting(config).values()
-        for label, digest in hash_trial_inputs(trunk.config).items()
-    }
-    return trunk_inputs | data | code | models | trial_ids.hash_code_dependencies(config)
+    return hash_trial_data(config) | code | trial_ids.hash_code_dependencies(config)
+
+
+def hash_trial_data(config: TrialConfig) -> dict[str, str]:
+    """The hashes of the datasets and other models of a trial and its trunks, or of the files that its command names."""
+    if config.program.command is not None:
+        return hash_files(find_command_files(config.program))
+    hashes = {}
+    for trial in (*(trunk.config for trunk in list_trunks_recursively(config)), config):
+        for key in data_path_parameters(trial.task.name):
+            for label, path in _paths_in_parameter(trial, key):
+                if path.exists():
+                    hashes[label] = trial_ids.hash_path_contents(path)
+        for name, model in trial.model.others.items():
+            if parse_variant_at_step(model) is None:
+                hashes[f"model.others.{name}"] = str(trial_ids.pretrained_model_hash(ModelConfig(model)))
+    return hashes
 
 
 def input_hashes_entry(config: TrialConfig) -> dict[str, Any]:
@@ -94,24 +94,22 @@ def is_dataset_input(label: str, task: TaskConfig) -> bool:
 
 def clear_hash_caches() -> None:
     """Makes this process read data and code again for their hashes."""
-    for cached_function in (
-        trial_ids.hash_path_contents,
-        trial_hashes.task_source_hash,
-        trial_hashes.module_source_hash,
-    ):
-        cached_function.cache_clear()
+    trial_ids.hash_path_contents.cache_clear()
+    clear_code_caches()
+
+
+def clear_code_caches() -> None:
+    """Makes this process read code again for its hashes."""
+    trial_hashes.task_source_hash.cache_clear()
+    trial_hashes.module_source_hash.cache_clear()
+    data_path_parameters.cache_clear()
 
 
 def check_inputs_unchanged(config: TrialConfig, recorded: Mapping[str, str]) -> None:
-    """Raises `ConfigError` if an input in `recorded` (from `hash_trial_inputs`) has changed since."""
-    clear_hash_caches()
-    current = hash_trial_inputs(config)
-    # A file in a parameter may be an output of earlier trials.
-    changed = [
-        label
-        for label, digest in recorded.items()
-        if current.get(label, digest) != digest and not label.startswith(FILE_KEY_PREFIX)
-    ]
+    """Raises `ConfigError` if an input in `recorded` (from `hash_trial_data`) has changed since."""
+    trial_ids.hash_path_contents.cache_clear()
+    current = hash_trial_data(config)
+    changed = [label for label, digest in recorded.items() if current.get(label, digest) != digest]
     if changed:
         raise ConfigError(
             f"{' and '.join(changed)} changed after the sweep started: run the same command again to train on the new "

@@ -9,9 +9,13 @@ from dataclasses import dataclass
 
 import torch
 
+from minrl.core.code_copy import (
+    import_from_copy,
+)
 from minrl.core.nonfatal import protect_output
 from minrl.trainer.config import every_rank_samples
 from minrl.trainer.config.device import pick_device
+from minrl.trainer.custom_code.loading import set_code_search_folder
 from minrl.trainer.engines.deepspeed_frozen import FrozenModelsShard
 from minrl.trainer.engines.deepspeed_shard import DeepSpeedShard
 from minrl.trainer.engines.distributed.controller import run_command_loop
@@ -56,7 +60,9 @@ def build_rank_worker(rank_config: RankConfig, world: TrialProcessGroup) -> Rank
 
 def run_worker_rank(rank_config: RankConfig) -> None:
     """Runs a rank other than 0. Returns when rank 0 ends the trial, and raises an error if rank 0 is gone."""
-    with TrialProcessGroup(rank_config) as world:
+    if rank_config.beside is not None:
+        set_code_search_folder(rank_config.beside)
+    with import_from_copy(rank_config.code), TrialProcessGroup(rank_config) as world:
         worker = build_rank_worker(rank_config, world)
         run_command_loop(worker, world)
         worker.shard.close()

@@ -3,7 +3,9 @@
 from __future__ import annotations
 
 import asyncio
+import json
 import logging
+import math
 import os
 import shlex
 import shutil
@@ -23,6 +25,7 @@ from minrl.core.files import is_module_name
 from minrl.core.moved import OWN, PACKAGES
 from minrl.sweeps.file.spec import SweepSpec
 from minrl.sweeps.ray_tune.clusters.checks import check_reachable
+from minrl.sweeps.running.submitting import AUTHOR_VARIABLE, describe_author
 from minrl.trainer.config import ProgramConfig
 from minrl.trainer.config.external_trainer import find_command_files
 from minrl.trainer.custom_code.loading import find_module_file, is_python_file_name
@@ -67,14 +70,12 @@ def submit_job(
     file: None for a built-in sweep.
     requirements: a file with packages that Ray installs on the nodes for this job.
     """
-    running = list_newest_jobs(client).get(spec.name)
-    if running is not None and not running.status.is_terminal():
-        raise ConfigError(f"{spec.name} runs there already, as {running.submission_id}: `minrl logs` follows it")
     sweep = spec.name if file is None else file.name
     command = ["minrl", "sweep", sweep, "--address", "auto", "--runs-dir", runs_dir, *options]
     grace_s = (DEFAULT_GRACE_S if spec.grace_s is None else spec.grace_s) + SHUTDOWN_S
     commit, dirty = read_git_state()
     variables = {"RAY_JOB_STOP_WAIT_TIME_S": str(round(grace_s)), "COLUMNS": "120"}
+    variables[AUTHOR_VARIABLE] = json.dumps(describe_author(Path.cwd() if file is None else file.parent))
     if commit:
         variables[COMMIT_ENV_VAR] = f"{commit} dirty" if dirty else commit
     with _build_job_folder(spec, file) as folder:
@@ -167,8 +168,11 @@ def _copy_scripts(program: ProgramConfig, folder: str) -> None:
 
 
 def list_newest_jobs(client: JobSubmissionClient) -> dict[str, JobDetails]:
-    """The newest job of each sweep, by the sweep's name."""
-    jobs = sorted(client.list_jobs(), key=lambda job: job.start_time or 0)
+    """The job that runs each sweep, or else the one that has ended last, by the sweep's name.
+
+    A job for a running sweep only hands over its submission, so the oldest running job counts.
+    """
+    jobs = sorted(client.list_jobs(), key=lambda job: (job.end_time or math.inf, -(job.start_time or 0)))
     return {job.metadata[SWEEP_KEY]: job for job in jobs if SWEEP_KEY in (job.metadata or {})}
 
 

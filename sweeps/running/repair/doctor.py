@@ -16,6 +16,7 @@ from pathlib import Path
 from minrl.core.errors import ConfigError, DamagedError
 from minrl.core.files import read_checksummed_json
 from minrl.core.terminal import with_progress_bar
+from minrl.sweeps.planning.submissions import find_corrupted_code, list_submission_files
 from minrl.sweeps.planning.trials import PLAN_COPY, PLAN_FILE
 from minrl.sweeps.running.repair.leftovers import SUPERSEDED_DIR, make_superseded_path
 from minrl.sweeps.storage.trial_reuse import STAGING_PREFIX
@@ -52,6 +53,7 @@ def find_file_faults(runs_dir: Path) -> Iterator[FileFault]:
     """Finds the faults of all files in `runs_dir`, sweep by sweep. Changes nothing."""
     for sweep_dir in sorted(path for path in runs_dir.iterdir() if path.is_dir() and not path.name.startswith(".")):
         yield from _find_plan_faults(sweep_dir)
+        yield from _find_submission_faults(sweep_dir)
         trials = with_progress_bar(sorted(sweep_dir.iterdir()), f"reading {sweep_dir.name}")
         records = (TrialRecord(path) for path in trials if _is_trial_folder(path))
         yield from [
@@ -85,6 +87,14 @@ def _find_plan_faults(sweep_dir: Path) -> Iterator[FileFault]:
                 "it is removed; the sweep's command writes it again (with --add-seeds, where seeds were added)",
                 file.unlink,
             )
+
+
+def _find_submission_faults(sweep_dir: Path) -> Iterator[FileFault]:
+    """Checks the history and the copies of code. No result depends on them."""
+    corrupted = [file for file in list_submission_files(sweep_dir) if not _is_intact(file)]
+    for file in (*corrupted, *find_corrupted_code(sweep_dir)):
+        set_aside = partial(file.rename, file.with_name(f".{file.name}.damaged"))
+        yield FileFault(file, DAMAGED, "it is set aside; the trials keep their results", set_aside)
 
 
 def _is_intact(file: Path) -> bool:

@@ -7,25 +7,28 @@ import shutil
 import socket
 import time
 from collections.abc import Iterator, Sequence
-from contextlib import ExitStack, contextmanager
+from contextlib import ExitStack, contextmanager, suppress
 from pathlib import Path
 
 from rich.console import Console
 
 from minrl.core.errors import ConfigError, DamagedError
 from minrl.core.locks import hold_file_lock
-from minrl.core.values import join_truncated
+from minrl.core.values import join_truncated, pluralize
 from minrl.sweeps.planning.ledger import TrialRow, TrialState
 from minrl.sweeps.progress.views import ReadRows
-from minrl.sweeps.storage.presence import list_live_workers
-from minrl.sweeps.storage.shared_folder import SharedFolder
+from minrl.sweeps.storage.presence import WAITING_FILE, list_live_workers
+from minrl.sweeps.storage.shared_folder import WORKERS_DIR, SharedFolder
+from minrl.sweeps.storage.stopping import STOP_FILE, is_runner_ending
 from minrl.trainer.records.directory import SUPERSEDED_DIR as SUPERSEDED_DIR
 from minrl.trainer.records.directory import TrialRecord
 from minrl.trainer.records.owner import describe_owner, is_process_alive
 from minrl.trainer.records.tracking.parent import mark_trial_superseded
 
 SWEEP_LOCK_FILE = ".lock"  # in the sweep's folder; contains the process that holds it
+DRIVER_MARK = "driver"  # in that file, unless the process repairs or evaluates trials
 MAX_LISTED_TRIALS = 4  # trials named in one line
+MAX_CLOCK_OFFSET_S = 3600.0  # between this machine and a file server
 ORPHANS_WAIT_S = 30.0  # Ray ends the trials of a killed driver within a few seconds
 
 
@@ -34,8 +37,8 @@ class SweepRunningError(ConfigError):
 
 
 @contextmanager
-def lock_sweep(sweep_dir: Path) -> Iterator[None]:
-    """Allows one submission of a sweep at a time. The operating system releases the lock when the process ends."""
+def lock_sweep(sweep_dir: Path, is_driver: bool = False) -> Iterator[None]:
+    """Allows one process to write a sweep's trials. The operating system releases the lock when the process ends."""
     with ExitStack() as stack:
         try:
             file = stack.enter_context(hold_file_lock(sweep_dir / SWEEP_LOCK_FILE, wait=False))
@@ -43,7 +46,7 @@ def lock_sweep(sweep_dir: Path) -> Iterator[None]:
             holder = "`minrl work`" if list_live_workers(SharedFolder(sweep_dir)) else "another `minrl sweep`"
             raise SweepRunningError(f"{sweep_dir} is being run by {holder}: wait for it, or stop it first") from None
         file.truncate(0)
-        file.write(f"{os.getpid()} {socket.gethostname()}")
+        file.write(f"{os.getpid()} {socket.gethostname()} {DRIVER_MARK if is_driver else ''}")
         file.flush()
         try:
             yield
@@ -70,13 +73,40 @@ def is_sweep_running(shared: SharedFolder) -> bool:
 
     Drivers on other hosts cannot be checked. They count as running until they clear the lock's file.
     """
-    if list_live_workers(shared):
-        return True
+    return bool(list_live_workers(shared) or read_lock_holder(shared.path))
+
+
+def read_lock_holder(sweep_dir: Path) -> list[str]:
+    """The id and host of the process in `lock_sweep`, and perhaps `DRIVER_MARK`; empty if there is none."""
     try:
-        pid, host = (shared.path / SWEEP_LOCK_FILE).read_text().split()
+        pid, host, *marks = (sweep_dir / SWEEP_LOCK_FILE).read_text().split()
+        locked_at = (sweep_dir / SWEEP_LOCK_FILE).stat().st_mtime
     except (FileNotFoundError, ValueError):
-        return False
-    return host != socket.gethostname() or is_process_alive(int(pid))
+        return []
+    is_alive = host != socket.gethostname() or is_process_alive(int(pid), locked_at + MAX_CLOCK_OFFSET_S)
+    return [pid, host, *marks] if is_alive else []
+
+
+def list_runner_folders(shared: SharedFolder) -> list[Path]:
+    """The folder with the stop file of each process that runs the sweep."""
+    workers = [shared.path / WORKERS_DIR / worker for worker in list_live_workers(shared)]
+    return [shared.path, *workers] if DRIVER_MARK in read_lock_holder(shared.path)[2:] else workers
+
+
+def describe_runners(shared: SharedFolder) -> list[str]:
+    """Lines on who runs the sweep, and what its trials wait for; empty if nothing runs it."""
+    folders = list_runner_folders(shared)
+    if not folders:
+        return []
+    holder = read_lock_holder(shared.path)
+    who = f"process {holder[0]} on {holder[1]}" if holder else pluralize(len(folders), "worker")
+    if all(is_runner_ending(folder / STOP_FILE) for folder in folders):
+        return [f"run by {who}, and about to stop"]
+    lines = [f"run by {who}"]
+    for folder in folders:
+        with suppress(FileNotFoundError):
+            lines += (folder / WAITING_FILE).read_text(errors="replace").splitlines()
+    return list(dict.fromkeys(lines))
 
 
 def wait_for_orphaned_trials(read_rows: ReadRows, console: Console) -> list[TrialRow]:
@@ -108,10 +138,14 @@ def describe_resumed_trials(to_run: Sequence[TrialRow]) -> list[str]:
     started = [row for row in to_run if row.standing is not TrialState.planned]
     resuming = []
     restarting = []
+    shown_errors: set[str | None] = set()
     for row in started:
         step = _find_resume_step(row)
         total = f" of {row.steps}" if row.steps else ""
-        failed = f" after it failed ({row.reason})" if row.standing is TrialState.failed else ""
+        failed = ""
+        if row.standing is TrialState.failed:
+            failed = " after it failed" + ("" if row.reason in shown_errors else f" ({row.reason})")
+            shown_errors.add(row.reason)
         if step is not None:
             resuming.append(f"{row.name} from step {step}{total}{failed}")
         elif row.ended_at is not None:

@@ -1,4 +1,4 @@
-"""Stops one trial of a sweep for good, or lets it run again. The other trials continue."""
+"""Stops sweeps until they are run again, or some of their trials for good."""
 
 from __future__ import annotations
 
@@ -8,12 +8,70 @@ from contextlib import suppress
 from dataclasses import replace
 
 from minrl.core.errors import ConfigError, DamagedError, did_you_mean
-from minrl.sweeps.planning.ledger import FINISHED_STATES, TrialRow, TrialState
+from minrl.core.values import join_truncated
+from minrl.sweeps.planning.ledger import FINISHED_STATES, TrialRow, TrialState, read_ledger
+from minrl.sweeps.running.repair.leftovers import list_runner_folders
+from minrl.sweeps.storage.presence import stop_workers
+from minrl.sweeps.storage.shared_folder import SharedFolder
+from minrl.sweeps.storage.stopping import STOP_FILE as RUNNER_STOP_FILE
+from minrl.sweeps.storage.stopping import add_stop_line
 from minrl.trainer.records.checksums import CHECKSUMS_FILE
 from minrl.trainer.records.directory import LifecycleState, TrialRecord, TrialStatus
 from minrl.trainer.records.owner import lock_trial_dir
 from minrl.trainer.records.reevaluation import delete_final_evaluation
 from minrl.trainer.records.stop_request import STOP_FILE, read_stop_request, request_stop
+
+
+def stop_sweeps(sweeps: Sequence[SharedFolder]) -> list[str]:
+    """Asks all that run the sweeps to stop. Returns a message for each. Raises `ConfigError` if none is running."""
+    messages = []
+    has_stopped = False
+    for shared in sweeps:
+        name = shared.path.name
+        if num_workers := stop_workers(shared):
+            subject = "1 worker ends after its" if num_workers == 1 else f"{num_workers} workers end after their"
+            messages.append(f"{name}: {subject} current step: run `minrl work` again to resume")
+        elif list_runner_folders(shared):
+            add_stop_line(shared.path / RUNNER_STOP_FILE)
+            messages.append(f"{name} stops after the current steps: run `minrl sweep` again to resume")
+        else:
+            messages.append(f"{name} has no workers, and is not running")
+            continue
+        has_stopped = True
+    if not has_stopped:
+        raise ConfigError(f"{'; '.join(messages)}. Add --trial NAME to stop one trial, or --address for a cluster")
+    return messages
+
+
+def stop_trials(
+    sweeps: Sequence[SharedFolder], names: Sequence[str], variants: Sequence[str], reason: str, undo: bool = False
+) -> list[str]:
+    """Stops the named trials and those of the `variants` in each sweep, or undoes that. Returns a message for each.
+
+    Raises `ConfigError` without any change if a name is unknown, or if there is nothing to do for any trial.
+    """
+    chosen = [(shared, row) for shared in sweeps for row in _select_rows(read_ledger(shared.path), names, variants)]
+    messages, obstacles = [], []
+    # Waiting trials come first, so that none takes the place of one that has just stopped.
+    for shared, row in sorted(chosen, key=lambda pair: pair[1].standing is TrialState.running):
+        prefix = f"{shared.path.name}: " if len(sweeps) > 1 else ""
+        try:
+            with shared.edit_trial_folder(row.path):
+                messages.append(prefix + (undo_trial_stop(row) if undo else stop_trial(row, reason)))
+        except ConfigError as error:
+            obstacles.append(f"{prefix}{error}")
+    if not messages:
+        raise ConfigError(join_truncated(obstacles, 3, "; "))
+    return messages + obstacles
+
+
+def _select_rows(rows: Sequence[TrialRow], names: Sequence[str], variants: Sequence[str]) -> list[TrialRow]:
+    known = list(dict.fromkeys(row.variant for row in rows))
+    for variant in variants:
+        if variant not in known:
+            raise ConfigError(f"no variant {variant!r}{did_you_mean(variant, known)}; there: {', '.join(known)}")
+    paths = {find_trial(rows, name).path for name in names}
+    return [row for row in rows if row.path in paths or row.variant in variants]
 
 
 def find_trial(rows: Sequence[TrialRow], name: str) -> TrialRow:

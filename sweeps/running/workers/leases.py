@@ -57,6 +57,10 @@ class LeaseManager:
         self._shared, self._worker_name = shared, worker_name
         self._monitor = WorkerMonitor(shared)
         self._released: dict[str, TrialLease] = {}  # which no longer change
+        self.allow_retries(rows)
+
+    def allow_retries(self, rows: Sequence[TrialRow]) -> None:
+        """Lets this worker train the trials once more that have failed so far."""
         newest = self.read_newest()
         self._failed_before = {
             row.path.name: _get_lease_number(newest.get(row.path.name))

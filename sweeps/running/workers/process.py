@@ -45,6 +45,8 @@ class TrialProcess:
     def start_job(self, job: TrialJob) -> None:
         """Sends the job to the process. If a new process dies before it has the job, `wait` reports that."""
         self._is_reusable = not job.needs_new_process
+        if job.devices:  # a process can choose its GPUs only once
+            self.kill()
         if self._running is not None and not self._send_job(
             job
         ):  # it died while it was idle, which is no trial's fault

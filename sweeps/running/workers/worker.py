@@ -18,42 +18,44 @@ from typing import Any
 
 from rich.console import Console
 
-from minrl.core.addresses import parse_sqlite_path
 from minrl.core.errors import DamagedError, MachineError
-from minrl.core.nonfatal import warn_on_error
-from minrl.sweeps.planning.estimate.gpu_sharing import choose_gpu_reservations
-from minrl.sweeps.planning.ledger import FINISHED_STATES, CachedLedger, TrialRow, TrialState
+from minrl.core.nonfatal import open_display, warn_on_error
+from minrl.core.values import pluralize
+from minrl.sweeps.planning.ledger import FINISHED_STATES, TrialRow, TrialState
+from minrl.sweeps.planning.submissions import SUBMISSION_KEY, SubmissionRecord
 from minrl.sweeps.planning.trials import (
-    PLAN_FILE,
     PlannedTrial,
     build_plan_entries,
     collect_base_model_configs,
     describe_setup,
     read_plan,
-    sort_by_priority,
-    write_plan,
 )
+from minrl.sweeps.progress.logs import SWEEP_LOG, save_output
 from minrl.sweeps.progress.notifications import send_notification
 from minrl.sweeps.progress.views import NonfatalView, SweepProgress, open_nonfatal_view
 from minrl.sweeps.running.central_mirror import lock_sqlite_store, mirror_trials_to_mlflow
 from minrl.sweeps.running.ending import finish_sweep
 from minrl.sweeps.running.preparation import (
     Submission,
-    build_submission_plan,
-    build_trial_job,
     check_machine,
     check_sweep_data,
     ensure_mlflow_parent_run,
     handle_outdated_trials,
 )
+from minrl.sweeps.running.queue import JobQueue
 from minrl.sweeps.running.repair.leftovers import lock_sweep_shared
-from minrl.sweeps.running.workers.gpus import reserve_gpus
+from minrl.sweeps.running.submitting import (
+    build_submission_record,
+    lock_submissions,
+    print_plan_changes,
+    publish_submission,
+)
 from minrl.sweeps.running.workers.leases import LeaseManager, TrialAvailability, TrialLease
 from minrl.sweeps.running.workers.process import TrialProcess, TrialProcessResult
 from minrl.sweeps.storage.bases import BaseModelTraining
 from minrl.sweeps.storage.presence import WorkerPresence, list_live_workers
 from minrl.sweeps.storage.shared_folder import ObjectStorageFolder, SharedFolder
-from minrl.sweeps.storage.stopping import StopRequest, is_sweep_stop_requested
+from minrl.sweeps.storage.stopping import StopRequest
 from minrl.sweeps.storage.trial import STOP_OBJECT, has_base_model, upload_base_model
 from minrl.sweeps.storage.trial_reuse import copy_reusable_trials
 from minrl.trainer.records.directory import CRASH_COUNT_KEY, LifecycleState, TrialRecord, TrialStatus
@@ -77,59 +79,60 @@ def run_worker(submission: Submission, console: Console) -> int:
     if submission.storage is not None:
         missing.clear()
         trials = submission.plan_trials(missing)  # includes seeds that were added elsewhere
-    if all(row.standing in FINISHED_STATES for row in submission.read_rows(trials)):
+    is_finished = all(row.standing in FINISHED_STATES for row in submission.read_rows(trials))
+    if is_finished and _has_same_trials(trials, sweep_dir):
         console.print(f"{spec.name}: all {len(trials)} trials have ended, so nothing is left to train")
         return 0
-    check_machine(replace(submission, concurrency=1), trials, console, missing)  # a worker trains one at a time
+    check_machine(replace(submission, concurrency=1), trials, console, missing, is_worker=True)  # one trial at a time
     check_sweep_data(submission, trials, console)
-    description = ""
-    with warn_on_error("the description of the sweep"):
-        description = describe_setup(trials)
-    with lock_sweep_shared(sweep_dir), shared.keep_refreshed():
-        tracking = _register_shared_sweep(submission, shared, trials, description)
+    with (
+        lock_sweep_shared(sweep_dir),
+        shared.keep_refreshed(),
+        open_display(SWEEP_LOG, partial(save_output, shared, console)) as log,
+    ):
+        record, tracking = _register_shared_sweep(submission, shared, trials, console)
         stop = None
         try:
             with WorkerPresence(shared) as presence:
-                stop = StopRequest(presence.folder, spec.budget_s, spec.grace_s)
-                worker = SweepWorker(submission, trials, description, shared, presence, tracking, stop, console)
+                stop = StopRequest(presence.folder, spec.budget_s, spec.grace_s, command_exit_code=0)
                 with stop.fresh_stop_file():
+                    queue = JobQueue(submission, record, trials, shared, tracking, stop, console)
+                    worker = SweepWorker(queue, shared, presence, console)
                     stop.install()
                     try:
-                        worker.run()
+                        worker.run(log.console if log else None)
                     except KeyboardInterrupt:
                         if stop.exit_code is None:
                             raise
                         if stop.grace_over:
                             console.print(f"the step has not ended within the {spec.grace_s:g} s of grace")
-            return _finish_sweep_if_last(
-                worker.failed, submission, trials, description, shared, tracking, stop, console
-            )
+            return _finish_sweep_if_last(worker.failed, queue, shared, tracking, console)
         except KeyboardInterrupt:  # a signal after the last trial
             if stop is None or stop.exit_code is None:
                 raise
             return stop.exit_code
 
 
+def _has_same_trials(trials: Sequence[PlannedTrial], sweep_dir: Path) -> bool:
+    """Whether the sweep's plan has exactly these trials, and each has its folder."""
+    is_planned = build_plan_entries(trials) == (read_plan(sweep_dir) or {}).get("trials")
+    return is_planned and not any(trial.origin for trial in trials)
+
+
 def _finish_sweep_if_last(
-    failed: bool,
-    submission: Submission,
-    trials: Sequence[PlannedTrial],
-    description: str,
-    shared: SharedFolder,
-    tracking: MlflowTarget | None,
-    stop: StopRequest,
-    console: Console,
+    failed: bool, queue: JobQueue, shared: SharedFolder, tracking: MlflowTarget | None, console: Console
 ) -> int:
     """Concludes the sweep if this worker is the last. Returns the exit code."""
     shared.refresh()
-    rows = submission.read_rows(trials)
+    rows = queue.read_rows()
     if num_others := len(list_live_workers(shared)):
         num_left = sum(row.standing not in FINISHED_STATES for row in rows)
         others_text = "another" if num_others == 1 else f"{num_others} others"
         console.print(f"this worker ends: {num_left} of {len(rows)} trials are left to {others_text}")
-        return stop.exit_code or int(failed)
-    with lock_sqlite_store(submission.uri):
-        return finish_sweep(submission, trials, rows, description, tracking, stop, console)
+        return queue.stop.exit_code or int(failed)
+    with lock_sqlite_store(queue.submission.uri):
+        queue.send_plan_to_mlflow()  # a retired trial may have got its run only after its retirement
+        return finish_sweep(queue, rows, tracking, console)
 
 
 def _open_shared_folder(submission: Submission) -> SharedFolder:
@@ -144,101 +147,114 @@ def _open_shared_folder(submission: Submission) -> SharedFolder:
 
 
 def _register_shared_sweep(
-    submission: Submission, shared: SharedFolder, trials: Sequence[PlannedTrial], description: str
-) -> MlflowTarget | None:
-    """Writes the plan, unless other workers have written the same one, and creates the sweep's run in MLflow."""
-    plan = build_submission_plan(submission, trials, description)
-    stored_plan = read_plan(submission.sweep_dir)
-    is_unchanged = stored_plan is not None and _serialize_without_time(stored_plan) == _serialize_without_time(plan)
-    if not is_unchanged or not list_live_workers(shared):
-        write_plan(submission.sweep_dir, plan)
-        shared.publish(submission.sweep_dir / PLAN_FILE)
+    submission: Submission, shared: SharedFolder, trials: Sequence[PlannedTrial], console: Console
+) -> tuple[SubmissionRecord, MlflowTarget | None]:
+    """Submits the sweep, unless other workers run the same plan, and creates the sweep's run in MLflow."""
+    description = ""
+    with warn_on_error("the description of the sweep"):
+        description = describe_setup(trials)
+    console.print(f"{submission.spec.name}: {pluralize(len(trials), 'trial')}")
+    changes = print_plan_changes(submission, trials, console)
+    with lock_submissions(shared.path):
+        record = replace(build_submission_record(submission, trials, description, changes, console), by_worker=True)
+        stored_plan = read_plan(shared.path) or {}
+        if _serialize_without_time(stored_plan) == _serialize_without_time(record.plan) and list_live_workers(shared):
+            record = replace(record, plan=stored_plan)
+        else:
+            publish_submission(shared, record, trials)
     with lock_sqlite_store(submission.uri):
         if submission.uri is not None:
             prepare_mlflow_store(submission.uri)
-        return ensure_mlflow_parent_run(submission, plan)
+        return record, ensure_mlflow_parent_run(submission, record.plan)
 
 
 def _serialize_without_time(plan: Mapping[str, Any]) -> str:
-    return json.dumps({**plan, "submitted_at": None})
+    return json.dumps({**plan, "submitted_at": None, SUBMISSION_KEY: None})
 
 
 class SweepWorker:
     """Leases the free trials of a sweep, and trains one after another."""
 
-    def __init__(
-        self,
-        submission: Submission,
-        trials: Sequence[PlannedTrial],
-        description: str,
-        shared: SharedFolder,
-        presence: WorkerPresence,
-        tracking: MlflowTarget | None,
-        stop: StopRequest,
-        console: Console,
-    ) -> None:
+    def __init__(self, queue: JobQueue, shared: SharedFolder, presence: WorkerPresence, console: Console) -> None:
         self.failed = False  # whether a trial has failed here
-        self._submission = submission
-        self._trials = sort_by_priority(submission.spec, trials)
+        self._queue, self._submission = queue, queue.submission
         self._presence = presence
         self._shared = shared
-        self._stop, self._console = stop, console
-        # Several machines must not write to an SQLite file at the same time, so this process writes there, in turn.
-        self._sqlite_tracking = tracking if tracking is not None and parse_sqlite_path(tracking.uri) else None
-        gpus = choose_gpu_reservations(trials, False, console)
-        self._jobs = {
-            trial.identity.trial_id: build_trial_job(
-                submission, trial, None if self._sqlite_tracking else tracking, stop.file, gpus[trial.identity.trial_id]
-            )
-            for trial in trials
-        }
-        self._leases = LeaseManager(shared, presence.name, submission.read_rows(trials))
-        ledger = CachedLedger(submission.sweep_dir, build_plan_entries(trials))
-        self._progress = SweepProgress(ledger, submission.spec.name, description, since=time.time())
+        self._stop, self._console = queue.stop, console
+        self._sqlite_tracking = queue.central_tracking
+        self._leases = LeaseManager(shared, presence.name, queue.read_rows())
+        self._progress = SweepProgress(
+            queue.glance_at_rows, shared.path.name, queue.record.plan["of"], since=time.time()
+        )
         if list_live_workers(shared) == [presence.name]:
             with warn_on_error(PROGRESS_DISPLAY):
-                self._progress.save_timing(submission.sweep_dir)
+                self._progress.save_timing(shared.path)
 
-    def run(self) -> None:
+    def run(self, log: Console | None) -> None:
         """Trains trials until others train all that are left, or until this worker is to stop."""
-        with TrialProcess() as process, open_nonfatal_view(self._console, self._progress) as view:
+        with TrialProcess() as process, open_nonfatal_view(self._console, self._progress, log=log) as view:
             while not self._should_stop():
                 outcome = self._train_next(process, view)
                 if outcome is TrialAvailability.over:
-                    return
+                    if self._queue.close_unless_resubmitted():
+                        return
+                    self._on_submission()
                 if outcome is TrialAvailability.unclear:
-                    view.refresh("waiting for a free GPU, or for trials whose workers may be gone")
+                    view.refresh(self._queue.waiting_for or "waiting for trials whose workers may be gone")
                     time.sleep(RETRY_INTERVAL_S)
 
     def _should_stop(self) -> bool:
-        """Whether this worker is to stop: by a signal, its budget, or `minrl stop`."""
-        return self._stop.is_requested() or is_sweep_stop_requested(self._stop.file)
+        """Takes a newer submission. Returns whether a signal, the budget or `minrl stop` ends this worker."""
+        if self._queue.follow():
+            self._on_submission()
+        return self._stop.is_requested()
+
+    def _on_submission(self) -> None:
+        if not self._queue.record.by_worker:  # a new worker does both itself
+            self._leases.allow_retries(self._queue.read_rows())
+            with lock_sqlite_store(self._submission.uri):
+                self._queue.send_plan_to_mlflow()
 
     def _train_next(self, process: TrialProcess, view: NonfatalView) -> TrialAvailability:
         """Trains the first free trial. Otherwise returns `unclear` if one may become free soon, or else `over`."""
         # Leases come first: if a trial can then be taken, nobody has trained it since, and its row is up to date.
         newest = self._leases.read_newest()
+        queue = self._queue
         outcome = TrialAvailability.over
+        lacks_gpus = False
         self._shared.refresh()
-        rows = {row.trial_id: row for row in self._submission.read_rows(self._trials)}
-        for trial in self._trials:
-            row = rows[trial.identity.trial_id]
-            job = self._jobs[trial.identity.trial_id]
-            previous_lease = newest.get(row.path.name)
-            availability = self._leases.check_availability(row, previous_lease)
-            if availability is TrialAvailability.free:
-                with reserve_gpus(job.gpus or 0.0, job.config.engine.ranks) as has_gpus:
-                    lease = self._leases.acquire(row, previous_lease) if has_gpus else None
-                    if lease is not None:
-                        (row,) = self._submission.read_rows([trial])  # it may show more now (`LeaseManager.acquire`)
-                        if row.standing in FINISHED_STATES:
-                            self._leases.release(lease)
-                        else:
-                            self._train_leased_trial(trial, row, lease, process, view)
-                        return availability
+        for row in queue.read_rows(list(queue.jobs)):
+            name = row.path.name
+            availability = self._leases.check_availability(row, newest.get(name))
+            if availability is TrialAvailability.free and not queue.is_origin_running(name):
+                if queue.start(name) is None:
+                    lacks_gpus = True
+                elif self._lease_and_train(row, newest.get(name), process, view):
+                    return availability
             if availability in (TrialAvailability.free, TrialAvailability.unclear):
                 outcome = TrialAvailability.unclear
+        queue.report_waiting(lacks_gpus)
         return outcome
+
+    def _lease_and_train(
+        self, row: TrialRow, previous: TrialLease | None, process: TrialProcess, view: NonfatalView
+    ) -> bool:
+        """Trains a job that the queue has started. Returns False if another worker was faster."""
+        queue, name = self._queue, row.path.name
+        try:
+            lease = self._leases.acquire(row, previous)
+            if lease is None:
+                return False
+            queue.report_waiting(lacks_gpus=False)
+            queue.copy_origin(name)
+            [row] = queue.read_rows([name])  # it may show more now (`LeaseManager.acquire`)
+            if row.standing in FINISHED_STATES:
+                self._leases.release(lease)
+            else:
+                self._train_leased_trial(queue.trials[name], row, lease, process, view)
+            return True
+        finally:
+            queue.finish(name)
 
     def _train_leased_trial(
         self, trial: PlannedTrial, row: TrialRow, lease: TrialLease, process: TrialProcess, view: NonfatalView
@@ -290,12 +306,12 @@ class SweepWorker:
         train_base = self._train_base if self._submission.storage is None else self._train_stored_base
         if not train_base(trial, view):
             return TrialProcessResult()
-        job = self._jobs[trial.identity.trial_id]
+        job = self._queue.running[trial.directory]
         self._stop.trials_run = True
         try:
             process.start_job(job)
             with mirror_trials_to_mlflow(
-                [job.path], self._sqlite_tracking, partial(lock_sqlite_store, self._submission.uri)
+                lambda: [job.path], self._sqlite_tracking, partial(lock_sqlite_store, self._submission.uri)
             ):
                 while (result := process.wait(POLL_S)) is None:
                     view.refresh(STOPPING_MESSAGE if self._should_stop() else "")
@@ -310,7 +326,9 @@ class SweepWorker:
 
     def _train_base(self, trial: PlannedTrial, view: NonfatalView) -> bool:
         """Trains the trial's base model if this runs folder lacks it. Returns False if this worker is to stop first."""
-        with BaseModelTraining(collect_base_model_configs([trial]), self._submission.bases_dir) as bases:
+        job = self._queue.running[trial.directory]
+        with BaseModelTraining(self._submission.bases_dir) as bases:
+            bases.add(trial, job.beside, job.devices)
             while (share := bases.progress()) is not None:
                 view.refresh(f"training the base model: {share:.0%}")
                 if self._should_stop():

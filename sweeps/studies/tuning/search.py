@@ -32,7 +32,7 @@ from minrl.core.values import format_scalar, pluralize
 from minrl.sweeps.file.command import format_command_setting
 from minrl.sweeps.file.spec import SPECS_DIR, Scalar, SweepSpec
 from minrl.sweeps.file.values import TuningRecord
-from minrl.sweeps.planning.ledger import FINISHED_STATES
+from minrl.sweeps.planning.ledger import FINISHED_STATES, read_ledger
 from minrl.sweeps.planning.trials import expand_to_trials, format_override, read_plan
 from minrl.sweeps.ray_tune.submission import submit_sweep
 from minrl.sweeps.running.preparation import Submission
@@ -104,7 +104,7 @@ def tune_sweep(submission: Submission, grid: TuningGrid, seeds: Sequence[int], f
             later = ", ".join(variant for variant in tuning.spec.variants if variant not in chosen)
             console.print(f"\ntuning {later}, with trunks and teachers at their best values", soft_wrap=True)
         exit_code = submit_sweep(tuning, console)
-        if exit_code or any(row.standing not in FINISHED_STATES for row in tuning.read_rows(tuning.plan_trials())):
+        if exit_code or any(row.standing not in FINISHED_STATES for row in read_ledger(tuning.sweep_dir)):
             return exit_code
         runs = open_source(
             tuning.spec.name, submission.runs_dir, submission.uri, METRICS if spec.program is None else ALL_KEYS

@@ -169,3 +169,13 @@ def test_trials_resumed_after_a_crash_share_one_line() -> None:
     told = "resumed after a process had died: grpo, seed 1; grpo, seed 2, 2 times; grpo, seed 3, 3 times; "
     assert [line.plain for line in format_trial_details(rows)] == [f"{told}grpo, seed 4, 4 times and 2 more"]
     assert format_trial_details([replace(ROW, standing=TrialState.done)]) == []
+
+
+def test_an_error_that_trials_share_is_printed_once(tmp_path):
+    reasons = ["no module x in a-seed0", "no module x in a-seed1", "out of memory"]
+    rows = [
+        TrialRow("a", seed, {}, str(seed), tmp_path / f"a-seed{seed}", TrialState.failed, 0, 4, reason=reason)
+        for seed, reason in enumerate(reasons)
+    ]
+    shared, other = (line.plain for line in format_trial_details(rows))
+    assert ("a seeds 0-1" in shared, "no module x" in shared, "out of memory" in other) == (True, True, True)

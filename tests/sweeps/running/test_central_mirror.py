@@ -40,7 +40,7 @@ def test_metrics_and_files_arrive_while_the_trial_runs(
     prepare_mlflow_store(uri)
     client = MlflowClient(uri)
     record = TrialRecord(tmp_path / "demo" / "grpo-seed0")
-    with mirror_trials_to_mlflow([record.path, tmp_path / "demo" / "not-begun"], MlflowTarget(uri)):
+    with mirror_trials_to_mlflow(lambda: [record.path, tmp_path / "demo" / "not-begun"], MlflowTarget(uri)):
         record.create(compose(["algorithm=grpo"]), TrialIdentity("demo", "grpo", 0, "0" * 16), {})
         record.write_status(TrialStatus(LifecycleState.running, 0, 9, 1.0, 2.0, 1, "far.away"))
         record.append_metrics(0, {"reward/mean": 0.5})

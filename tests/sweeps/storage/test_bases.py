@@ -14,7 +14,6 @@ from minrl.sweeps.file.spec import load_spec
 from minrl.sweeps.planning.trials import PlannedTrial, collect_base_model_configs, expand_to_trials
 from minrl.sweeps.storage import bases
 from minrl.sweeps.storage.bases import BaseModelTraining, describe_base_models
-from minrl.trainer.config import TrialConfig
 
 WriteSpec = Callable[..., Path]
 
@@ -49,8 +48,9 @@ def test_given_models_need_no_base(write_spec: WriteSpec, tmp_path: Path) -> Non
     assert describe_base_models(collect_base_model_configs(trials), tmp_path) is None
 
 
-def make_when_told(name: str, config: TrialConfig, bases_dir: Path, answer: Connection) -> None:
+def make_when_told(job: bases.BaseModelJob, bases_dir: Path, answer: Connection) -> None:
     """In the place of training: makes a base's folder once there is a file `go`."""
+    name = job.trial.base
     (bases_dir / f"{name}.begun").touch()
     while not (bases_dir / "go").exists():
         time.sleep(0.01)
@@ -65,7 +65,9 @@ def test_base_models_are_trained_sequentially_on_one_core(
     monkeypatch.setattr(bases, "available_cores", lambda: 1)
     monkeypatch.setattr(bases, "_train_base_model", make_when_told)
     first, second = collect_base_model_configs(own_bases[:4])
-    with BaseModelTraining(collect_base_model_configs(own_bases[:4]), tmp_path) as training:
+    with BaseModelTraining(tmp_path) as training:
+        for trial in own_bases[:4]:
+            training.add(trial)
         while not (tmp_path / f"{first}.begun").exists():  # or pytest ends it
             assert training.progress() == 0
             time.sleep(0.01)

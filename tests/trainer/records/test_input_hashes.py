@@ -8,7 +8,6 @@ from types import SimpleNamespace
 import pytest
 
 from minrl.core.errors import ConfigError
-from minrl.trainer.config import TaskConfig
 from minrl.trainer.config.compose import compose
 from minrl.trainer.records import input_hashes
 from minrl.trainer.records.input_hashes import check_inputs_unchanged, hash_trial_inputs
@@ -41,15 +40,3 @@ def test_training_data_count_for_an_evaluation_if_the_held_out_problems_are_part
     changed = input_hashes.find_changed_eval_inputs(SimpleNamespace(environment=lambda: environment), config.task)
     assert [input_hashes.is_dataset_input(place, config.task) for place in changed] == [True] * (not has_held_out_set)
     assert not input_hashes.is_dataset_input("module train", config.task)
-
-
-def test_a_module_that_changed_after_the_sweep_started_is_named(monkeypatch: pytest.MonkeyPatch) -> None:
-    config = compose(["algorithm=grpo", "task=arithmetic"])
-    code = {"slow": "1"}
-    monkeypatch.setattr(
-        input_hashes, "hash_task_modules", lambda task: dict(code) if isinstance(task, TaskConfig) else {}
-    )
-    noted = hash_trial_inputs(config)
-    code["slow"] = "2"
-    with pytest.raises(ConfigError, match=r"^module slow changed after the sweep started"):
-        check_inputs_unchanged(config, noted)

@@ -13,23 +13,29 @@ import sys
 import threading
 import time
 from collections.abc import Sequence
-from dataclasses import dataclass
+from dataclasses import dataclass, field
 from pathlib import Path
 from typing import Protocol
 
 import torch
 
+from minrl.core.code_copy import (
+    CodeCopy,
+    get_active_copy,
+)
 from minrl.core.errors import ConfigError
 from minrl.core.signals import STOP_SIGNALS
 from minrl.trainer.config import TrialConfig
 from minrl.trainer.config.device import runs_on_gpu
+from minrl.trainer.custom_code.loading import get_code_search_folder
 
 
 @dataclass(frozen=True)
 class RankConfig:
     """Everything that a process needs to join. Rank 0 waits for it at `host` and `port`.
 
-    `prompt_tokens` is the approximate length of the longest prompts, which only rank 0 has read.
+    `prompt_tokens` is the approximate length of the longest prompts, which only rank 0 has read. With `code` and
+    `beside`, the rank finds the same custom code as rank 0.
     """
 
     config: TrialConfig
@@ -39,6 +45,8 @@ class RankConfig:
     prompt_tokens: int
     host: str = "127.0.0.1"
     port: int = 0
+    code: CodeCopy = field(default_factory=get_active_copy)
+    beside: Path | None = field(default_factory=get_code_search_folder)
 
 
 class RankLauncher(Protocol):

@@ -104,7 +104,7 @@ def test_a_sweep_is_shown_and_stopped_from_any_machine(
         assert (code, "small: 2 done" in printed) == (0, True), printed
     with WorkerPresence(ObjectStorageFolder(recorded_here / "small", ObjectStorage(storage[1]))):
         code, printed = minrl("sweep", str(write_spec()), "--offline", *elsewhere)
-        assert (code, "small is being run by `minrl work`" in printed) == (2, True), printed
+        assert (code, "follows submission 2" in printed) == (0, True), printed
         assert minrl("stop", "small", *elsewhere) == (
             0,
             "1 worker ends after its current step: run `minrl work` again to resume\n",

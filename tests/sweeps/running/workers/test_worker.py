@@ -133,7 +133,7 @@ def test_a_worker_that_is_stopped_frees_its_trial_with_a_checkpoint(
     process = start("work", spec, "--offline")
     wait_until(lambda: any(row.step >= 2 for row in rows(trained_here)), process)
     code, printed = minrl("sweep", spec, "--offline")
-    assert (code, "is being run by `minrl work`" in printed) == (2, True), printed
+    assert (code, "follows submission 2" in printed) == (0, True), printed
     worker = psutil.Process(process.pid)
     for each in [worker, *worker.children(recursive=True)]:  # as `scancel` does it
         each.send_signal(signal.SIGTERM)

@@ -1,0 +1,200 @@
+"""Describes what a submission keeps, adds, continues, trains again and retires, with the reasons and the steps."""
+
+from __future__ import annotations
+
+import os
+from collections import Counter, defaultdict
+from collections.abc import Callable, Iterator, Mapping, Sequence
+from contextlib import suppress
+from dataclasses import dataclass
+from enum import StrEnum
+from pathlib import Path
+
+from minrl.core.code_copy import differs_from_file
+from minrl.core.errors import DamagedError
+from minrl.core.seeds import format_seed_ranges
+from minrl.core.values import format_scalar, join_truncated, pluralize
+from minrl.sweeps.planning.ledger import FINISHED_STATES, TrialRow, TrialState, read_trial_rows
+from minrl.sweeps.planning.submissions import hash_code, read_submissions
+from minrl.sweeps.planning.trials import PlannedTrial, read_plan
+from minrl.trainer.config.schema import TRUNKS_KEY, operational_settings
+from minrl.trainer.custom_code.trial_hashes import list_custom_code_settings
+from minrl.trainer.records.directory import TrialRecord
+from minrl.trainer.records.resuming import diff_configs
+
+MAX_LISTED = 4  # variants, settings or files in one line
+KEEP_CODE_HINT = "to keep these variants on their submitted code instead, run the sweep with --keep-code"
+
+
+class PlanAction(StrEnum):
+    """What a submission does with a trial, in the order of printing."""
+
+    keep = "keep"
+    add = "add"
+    resume = "continue"
+    train_again = "train again"
+    leave = "leave for later"
+    retire = "retire"
+
+
+@dataclass(frozen=True)
+class TrialChange:
+    """What happens to one trial. steps: how many it still trains; 0 if that is unknown."""
+
+    row: TrialRow
+    action: PlanAction
+    reason: str
+    steps: int = 0
+    is_code_edit: bool = False
+
+
+class PlanComparison:
+    """Compares planned trials with the sweep's last submission. `folder` has the sweep file.
+
+    reused: for the ids of trials that are finished elsewhere, the name of that sweep or archive.
+    """
+
+    def __init__(
+        self, sweep_dir: Path, folder: Path, has_to_run: Callable[[TrialRow], bool], reused: Mapping[str, str]
+    ) -> None:
+        self._sweep_dir, self._folder = sweep_dir, folder
+        self._has_to_run = has_to_run
+        self._reused = reused
+        entries = (read_plan(sweep_dir) or {}).get("trials", [])
+        self._previous = {row.name: row for row in read_trial_rows(sweep_dir, entries, glance=True)}
+        self._labels = {row.label for row in self._previous.values()}
+        self._submitted = next((record.trials for record in read_submissions(sweep_dir, limit=1)), {})
+
+    def list_changes(self, trials: Sequence[PlannedTrial], rows: Sequence[TrialRow]) -> list[TrialChange]:
+        changes = [self._find_change(trial, row) for trial, row in zip(trials, rows, strict=True)]
+        names = {row.name for row in rows}
+        still_used = {name for trial in trials for name in (trial.directory, trial.origin)}
+        for name, row in self._previous.items():
+            if row.path.name in still_used:
+                continue
+            if name not in names:
+                changes.append(TrialChange(row, PlanAction.retire, "no longer in the sweep; nothing is deleted"))
+            elif row.standing is not TrialState.planned:
+                length = f" with {pluralize(row.steps, 'step')}" if row.steps else ""
+                reason = f"the former version{length}; undo the edit to bring it back"
+                changes.append(TrialChange(row, PlanAction.retire, reason))
+        return changes
+
+    def _find_change(self, trial: PlannedTrial, row: TrialRow) -> TrialChange:
+        previous = self._previous.get(row.name)
+        source = ""
+        if trial.origin is not None:
+            label = TrialRecord(row.path).identity().point
+            source = f" at step {row.step}" if label == row.label else f", formerly {label}"
+        elif previous is None or previous.path != row.path:
+            source = ", brought back"
+        if not self._has_to_run(row):
+            if row.standing in FINISHED_STATES:
+                return TrialChange(row, PlanAction.keep, f"{row.standing}{source}")
+            return TrialChange(row, PlanAction.leave, "not selected")
+        if row.standing is not TrialState.planned:
+            return _describe_started_trial(trial, row, source)
+        if row.trial_id in self._reused:
+            return TrialChange(row, PlanAction.keep, f"done in {self._reused[row.trial_id]}")
+        if previous is None:
+            return TrialChange(row, PlanAction.add, "new seed" if row.label in self._labels else "new", row.steps)
+        if previous.standing is TrialState.planned:
+            return TrialChange(row, PlanAction.resume, "not started yet", row.steps)
+        return self._describe_replacement(trial, row, previous)
+
+    def _describe_replacement(self, trial: PlannedTrial, row: TrialRow, previous: TrialRow) -> TrialChange:
+        differences: dict[str, tuple[object, object]] = {}
+        with suppress(DamagedError, FileNotFoundError):  # the reason is then less exact
+            differences = diff_configs(TrialRecord(previous.path).config(), trial.config)
+        texts = {key: _describe_setting_change(key, *values) for key, values in differences.items()}
+        settings = [text for key, text in texts.items() if key not in operational_settings()]
+        files = []
+        if (submitted := self._submitted.get(previous.path.name)) is not None:
+            hashes = hash_code(trial.code, self._folder)
+            files = [f"{name} changed" for name, digest in submitted.code.items() if hashes.get(name, digest) != digest]
+        reasons = settings + files
+        if not reasons and "trainer.steps" in texts:
+            reasons = [texts["trainer.steps"]]
+        reason = join_truncated(reasons, MAX_LISTED, ", ") or "its data, its model or what its code reads changed"
+        return TrialChange(row, PlanAction.train_again, reason, row.steps, is_code_edit=bool(files) and not settings)
+
+
+def _describe_setting_change(key: str, before: object, after: object) -> str:
+    if key == TRUNKS_KEY:
+        return "a variant that it needs changed"
+    if key == "program.command":
+        return "the command changed"
+    return f"{key.removeprefix('program.values.')} changed from {format_scalar(before)} to {format_scalar(after)}"
+
+
+def _describe_started_trial(trial: PlannedTrial, row: TrialRow, source: str) -> TrialChange:
+    if row.standing in FINISHED_STATES:
+        return TrialChange(row, PlanAction.train_again, "--rerun-changed", row.steps)
+    is_ahead = row.standing is TrialState.running or trial.config.program.resume is not None
+    step = row.step if is_ahead else TrialRecord(row.path).checkpoint_step() or 0
+    steps_left = max(0, row.steps - step)
+    if row.ended_at is None:
+        return TrialChange(row, PlanAction.resume, f"{row.standing}{source}", steps_left)
+    kept = "evaluation and model" if trial.config.trainer.keep_earlier_models else "evaluation"
+    reason = f"now {row.steps} steps; keeps the {kept} of step {row.ended_at}"
+    if step:
+        return TrialChange(row, PlanAction.resume, reason, steps_left)
+    return TrialChange(row, PlanAction.train_again, f"no checkpoint, and {reason}", steps_left)
+
+
+def format_changes(changes: Sequence[TrialChange]) -> Iterator[str]:
+    """One line for each action and reason: ``add 2 trials (100 steps): grpo seeds 3-4: new seed``."""
+    for action in PlanAction:
+        by_reason = defaultdict(list)
+        for change in changes:
+            if change.action is action:
+                by_reason[change.reason].append(change)
+        for reason, group in by_reason.items():
+            steps = sum(change.steps for change in group)
+            cost = f", {pluralize(steps, 'step')}" if steps else ""
+            names = format_trial_names([change.row for change in group])
+            yield f"  {action}: {pluralize(len(group), 'trial')}{cost} ({names}): {reason}"
+    if any(change.is_code_edit for change in changes):
+        yield KEEP_CODE_HINT
+
+
+def format_trial_names(rows: Sequence[TrialRow]) -> str:
+    """``grpo seeds 0-2; raft seed 1``."""
+    seeds_by_label = defaultdict(list)
+    for row in rows:
+        seeds_by_label[row.label].append(row.seed)
+    names = [
+        f"{label} seed{'s' if len(seeds) > 1 else ''} {format_seed_ranges(sorted(seeds))}"
+        for label, seeds in seeds_by_label.items()
+    ]
+    return join_truncated(names, MAX_LISTED, "; ")
+
+
+def count_changes(changes: Sequence[TrialChange]) -> str:
+    """``keep 6, add 3``."""
+    counts = Counter(change.action for change in changes)
+    return ", ".join(f"{action} {counts[action]}" for action in PlanAction if counts[action])
+
+
+def describe_kept_code(trials: Sequence[PlannedTrial]) -> Iterator[str]:
+    """A line for each variant that does not run the user's present files."""
+    for variant, trial in {trial.identity.variant: trial for trial in trials if trial.kept_from is not None}.items():
+        files = [os.path.relpath(file) for file, content in trial.code.items() if differs_from_file(content, file)]
+        yield (
+            f"{variant} stays on the code of submission {trial.kept_from}, without your edits of "
+            f"{join_truncated(files, MAX_LISTED, ', ')}: --no-keep-code applies them"
+        )
+
+
+def describe_mixed_code(trials: Sequence[PlannedTrial]) -> Iterator[str]:
+    """Warnings about variants that name the same function or command, but run different versions of it."""
+    first_users: dict[str, PlannedTrial] = {}
+    for variant, trial in {trial.identity.variant: trial for trial in trials}.items():
+        names = [name for _, name in list_custom_code_settings(trial.config)]
+        for name in ["your trainer"] if trial.config.program.command else names:
+            first = first_users.setdefault(name, trial)
+            if any(first.code.get(file, content) != content for file, content in trial.code.items()):
+                yield (
+                    f"warning: {first.identity.variant} and {variant} run {name} from different versions of your "
+                    "files, so a difference between them may come from your edit"
+                )

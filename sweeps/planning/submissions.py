@@ -1,0 +1,179 @@
+"""The history of a sweep. Each submission has its plan, its code, and all else that is needed to run its trials.
+
+submissions/<number>-<random>.json   never changes; plan.json names the newest
+submissions/code/<hash>/<file>       each version of a file, stored once
+"""
+
+from __future__ import annotations
+
+import hashlib
+import logging
+import os
+from collections.abc import Mapping, Sequence
+from contextlib import suppress
+from dataclasses import asdict, dataclass
+from functools import cached_property
+from pathlib import Path
+from typing import Any
+
+from minrl.core.code_copy import CodeCopy, differs_from_file, normalize_code_path
+from minrl.core.errors import ConfigError, DamagedError, make_damaged_error
+from minrl.core.files import (
+    RUNS_FORMAT_VERSION,
+    cache_folder,
+    read_bytes,
+    read_checksummed_json,
+    write_atomically,
+    write_checksummed_json,
+)
+
+SUBMISSIONS_DIR = "submissions"
+SUBMISSION_KEY = "submission"  # in plan.json: the name of the newest submission
+
+log = logging.getLogger(__name__)
+
+
+@dataclass(frozen=True)
+class SubmittedTrial:
+    """What a runner needs besides the trial's entry in the plan. See `PlannedTrial` and `TrialJob`.
+
+    code: the SHA-256 of each file, by its path from the folder of the sweep file.
+    is_selected: whether it is to run now.
+    """
+
+    base: str
+    base_seed: int
+    forks: Sequence[Any]
+    code: Mapping[str, str]
+    inputs: Mapping[str, str]
+    gpus: float
+    is_selected: bool
+    origin: str | None
+    kept_from: int | None
+
+
+@dataclass(frozen=True)
+class SubmissionRecord:
+    """One submission of a sweep.
+
+    commit, dirty: of the repository with the sweep file.
+    folder: of the sweep file. cwd: of the command. beside: the folder with custom modules, seen from `folder`.
+    changes: how many trials it kept, added and so on.
+    trials: by the names of their folders, in the order in which they start.
+    """
+
+    user: str
+    host: str
+    commit: str | None
+    dirty: bool | None
+    folder: str
+    cwd: str
+    beside: str | None
+    by_worker: bool
+    concurrency: int | None
+    changes: str
+    plan: Mapping[str, Any]
+    trials: Mapping[str, SubmittedTrial]
+    format: int = RUNS_FORMAT_VERSION
+
+    @property
+    def name(self) -> str:
+        return str(self.plan[SUBMISSION_KEY])
+
+    @property
+    def number(self) -> int:
+        return int(self.name.partition("-")[0])
+
+    @cached_property
+    def entries(self) -> dict[str, Mapping[str, Any]]:
+        """The plan's entries by the names of their folders."""
+        return {entry["directory"]: entry for entry in self.plan["trials"]}
+
+
+def list_submission_files(sweep_dir: Path) -> list[Path]:
+    """The files of all submissions, oldest first."""
+    return sorted((sweep_dir / SUBMISSIONS_DIR).glob("[0-9]*-*.json"), key=lambda file: (len(file.name), file.name))
+
+
+def get_submission_file(sweep_dir: Path, name: str) -> Path:
+    return sweep_dir / SUBMISSIONS_DIR / f"{Path(name).name}.json"
+
+
+def read_submission(file: Path) -> SubmissionRecord:
+    """Raises `DamagedError` for a corrupted file."""
+    content = read_checksummed_json(file)
+    try:
+        trials = {name: SubmittedTrial(**trial) for name, trial in content["trials"].items()}
+        return SubmissionRecord(**{**content, "trials": trials})
+    except (KeyError, TypeError) as error:
+        raise make_damaged_error(file, "an entry is missing or unknown") from error
+
+
+def read_submissions(sweep_dir: Path, limit: int | None = None) -> list[SubmissionRecord]:
+    """The submissions, newest first. A corrupted one is left out with a warning."""
+    records = []
+    for file in list_submission_files(sweep_dir)[::-1][:limit]:
+        try:
+            records.append(read_submission(file))
+        except DamagedError as error:
+            log.warning("%s", error)
+    return records
+
+
+def write_submission(sweep_dir: Path, record: SubmissionRecord) -> Path:
+    """Writes the record, and remembers outside the runs folder that this user has submitted it."""
+    file = get_submission_file(sweep_dir, record.name)
+    write_checksummed_json(file, asdict(record))
+    if (receipt := _get_receipt(file)) is not None:
+        with suppress(OSError):  # with a read-only home folder, the user has to allow the code explicitly
+            write_atomically(receipt, "")
+    return file
+
+
+def is_own_submission(file: Path) -> bool:
+    """Whether this user has submitted it. The file's owner does not show that: it may have been copied here."""
+    receipt = _get_receipt(file)
+    return receipt is not None and os.path.exists(receipt)
+
+
+def _get_receipt(file: Path) -> Path | None:
+    folder = cache_folder()
+    return None if folder is None else folder / SUBMISSIONS_DIR / hashlib.sha256(read_bytes(file)).hexdigest()
+
+
+# --- code -------------------------------------------------------------------------------------------------------------
+
+
+def hash_code(code: CodeCopy, folder: Path) -> dict[str, str]:
+    """`SubmittedTrial.code` for a sweep file in `folder`."""
+    root = folder.resolve()
+    return {os.path.relpath(file, root): hashlib.sha256(content).hexdigest() for file, content in code.items()}
+
+
+def store_code(sweep_dir: Path, name: str, content: bytes) -> Path:
+    """Stores a version of a file, unless an intact copy of it is there."""
+    file = get_stored_code_file(sweep_dir, name, hashlib.sha256(content).hexdigest())
+    if differs_from_file(content, file):
+        write_atomically(file, content)
+    return file
+
+
+def load_code(sweep_dir: Path, hashes: Mapping[str, str], folder: Path) -> CodeCopy:
+    """The stored code, for a sweep file that is now in `folder`. Raises `ConfigError` if it is changed or gone."""
+    code = {}
+    for name, digest in hashes.items():
+        file = get_stored_code_file(sweep_dir, name, digest)
+        if not file.is_file() or hashlib.sha256(content := read_bytes(file)).hexdigest() != digest:
+            raise ConfigError(f"{file}, the submitted copy of {name}, is changed or gone: add --no-keep-code")
+        code[normalize_code_path(folder.resolve() / name)] = content
+    return code
+
+
+def find_corrupted_code(sweep_dir: Path) -> list[Path]:
+    files = sorted(filter(Path.is_file, (sweep_dir / SUBMISSIONS_DIR).glob("code/*/[!.]*")))
+    return [file for file in files if not hashlib.sha256(read_bytes(file)).hexdigest().startswith(file.parent.name)]
+
+
+def get_stored_code_file(sweep_dir: Path, name: str, digest: str) -> Path:
+    visible_name = Path(name).name.lstrip(".")  # object storage gets no hidden files
+    return sweep_dir / SUBMISSIONS_DIR / "code" / digest[:16] / visible_name

@@ -1,0 +1,149 @@
+"""Runs a submitted sweep with Ray Tune to its end, with its base models, its display and its log."""
+
+from __future__ import annotations
+
+import os
+import time
+from collections.abc import Sequence
+from contextlib import nullcontext
+from functools import partial
+from pathlib import Path
+
+from rich.console import Console
+
+from minrl.core.nonfatal import open_display, warn_on_error
+from minrl.sweeps.planning.estimate.duration import compute_local_concurrency
+from minrl.sweeps.planning.ledger import FINISHED_STATES, TrialRow
+from minrl.sweeps.planning.submissions import SubmissionRecord
+from minrl.sweeps.planning.trials import (
+    PlannedTrial,
+)
+from minrl.sweeps.progress.conclusion import finish_mlflow_sweep_run, mark_failed_if_error
+from minrl.sweeps.progress.logs import SWEEP_LOG, SweepLog, save_output
+from minrl.sweeps.progress.views import NonfatalView, SweepProgress, open_nonfatal_view
+from minrl.sweeps.ray_tune.scheduling import JobSchedule
+from minrl.sweeps.running.central_mirror import mirror_trials_to_mlflow
+from minrl.sweeps.running.ending import finish_sweep
+from minrl.sweeps.running.preparation import (
+    Submission,
+    ensure_mlflow_parent_run,
+)
+from minrl.sweeps.running.queue import JobQueue
+from minrl.sweeps.storage.bases import BaseModelTraining
+from minrl.sweeps.storage.shared_folder import SharedFolder
+from minrl.sweeps.storage.stopping import StopRequest
+from minrl.sweeps.storage.sync import StorageSync
+from minrl.sweeps.storage.trial_reuse import mirror_reused_in_background
+from minrl.trainer.records.directory import MIRROR_FILE
+from minrl.trainer.trial.display.progress import PROGRESS_DISPLAY
+
+
+def drive_sweep(
+    submission: Submission,
+    record: SubmissionRecord,
+    trials: Sequence[PlannedTrial],
+    shared: SharedFolder,
+    storage_sync: StorageSync | None,
+    stop: StopRequest,
+    console: Console,
+) -> int:
+    """Runs the trials of this submission and of later ones, and sums up. Returns the exit code."""
+    tracking = ensure_mlflow_parent_run(submission, record.plan)
+    queue = JobQueue(submission, record, trials, shared, tracking, stop, console)
+    with open_display(SWEEP_LOG, partial(save_output, shared, console)) as log:
+        if log is not None:
+            log.console.print(f"submission {record.number} by {record.user}: {record.changes}", soft_wrap=True)
+        unsent = [row.path for row in queue.read_rows() if _is_finished_and_unsent(row)]
+        try:
+            with storage_sync or nullcontext(), mirror_reused_in_background(unsent, tracking):
+                errors = _run_with_progress(queue, storage_sync, console, log)
+        except BaseException:  # after an error of Ray or a second signal, MLflow must not show a running sweep
+            stop.close()
+            finish_mlflow_sweep_run(queue.read_rows(), list(queue.trials.values()), queue.record.plan["of"], tracking)
+            raise
+        if queue.record is not record:
+            queue.send_plan_to_mlflow()  # a retired trial may have got its run only after its retirement
+        rows = [mark_failed_if_error(row, errors.get(row.path.name)) for row in queue.read_rows()]
+        return finish_sweep(queue, rows, tracking, console)
+
+
+def _is_finished_and_unsent(row: TrialRow) -> bool:
+    return row.standing in FINISHED_STATES and not (row.path / MIRROR_FILE).exists()
+
+
+def _run_with_progress(
+    queue: JobQueue, storage_sync: StorageSync | None, console: Console, log: SweepLog | None
+) -> dict[str, str]:
+    """Trains the base models and runs the trials, while showing their progress. Returns errors by trial folder."""
+    submission = queue.submission
+    to_run = _list_unfinished_trials(queue)
+    while not to_run:
+        if queue.close_unless_resubmitted():
+            return {}
+        to_run = _list_unfinished_trials(queue)
+    progress = _start_progress(queue, to_run, console)
+    if submission.on_start is not None:
+        submission.on_start(log.file if log else Path(os.devnull))
+    from minrl.sweeps.ray_tune.tuner import run_jobs  # only here, because a finished sweep needs no Ray
+
+    mirrored: set[Path] = set()
+    with (
+        BaseModelTraining(submission.bases_dir) as bases,
+        open_nonfatal_view(console, progress, "starting Ray", log.console if log else None) as view,
+        mirror_trials_to_mlflow(mirrored.copy, queue.central_tracking),
+    ):
+        schedule = JobSchedule(queue, bases, storage_sync)
+
+        def on_tick() -> None:
+            schedule.follow()
+            mirrored.update(job.path for job in queue.running.values())
+            _update_progress(view, progress, bases, queue)
+
+        run_jobs(schedule, on_tick)
+    queue.follow()  # for the summary, if a submission came just before a stop
+    return schedule.errors
+
+
+def _list_unfinished_trials(queue: JobQueue) -> list[PlannedTrial]:
+    rows = queue.read_rows(list(queue.jobs))
+    return [queue.trials[row.path.name] for row in rows if row.standing not in FINISHED_STATES]
+
+
+def print_expected_time(submission: Submission, to_run: Sequence[PlannedTrial], console: Console) -> float | None:
+    expected_s = None
+    with warn_on_error("the time estimate"):
+        expected_s = submission.estimate_seconds(to_run) if to_run else None
+        if expected_s is not None:
+            console.print(submission.describe_time(to_run, expected_s))
+    return expected_s
+
+
+def _start_progress(queue: JobQueue, to_run: Sequence[PlannedTrial], console: Console) -> SweepProgress:
+    """Prints the expected time, and saves it for other processes."""
+    submission, record = queue.submission, queue.record
+    expected_s = print_expected_time(submission, to_run, console)
+    concurrency = record.concurrency
+    if submission.address is None:
+        with warn_on_error("the time estimate"):
+            concurrency = compute_local_concurrency(to_run[0].config, concurrency, queue.jobs[to_run[0].directory].gpus)
+    progress = SweepProgress(
+        queue.glance_at_rows, submission.spec.name, record.plan["of"], concurrency, time.time(), expected_s
+    )
+    with warn_on_error(PROGRESS_DISPLAY):
+        progress.save_timing(submission.sweep_dir)
+    return progress
+
+
+def _update_progress(view: NonfatalView, progress: SweepProgress, bases: BaseModelTraining, queue: JobQueue) -> None:
+    """Runs several times per second: starts waiting base models, and shows what the trials are waiting for."""
+    if queue.stop.is_requested():
+        view.refresh("stopping: running trials finish their step and write a checkpoint")
+        return
+    base_progress = bases.progress()
+    if base_progress is not None:
+        view.refresh(f"training base models, each once: {base_progress:.0%}")
+    elif queue.waiting_for and not queue.running:
+        view.refresh(queue.waiting_for)
+    else:
+        with warn_on_error(PROGRESS_DISPLAY):
+            view.refresh("" if progress.has_started() else "starting the trials' processes")

@@ -1,0 +1,123 @@
+"""Chooses the job that Ray Tune gets next. Needs no Ray."""
+
+from __future__ import annotations
+
+import time
+
+from minrl.core.host import available_cores
+from minrl.sweeps.planning.ledger import FINISHED_STATES
+from minrl.sweeps.planning.trials import collect_base_model_configs
+from minrl.sweeps.progress.notifications import send_notification
+from minrl.sweeps.running.job import TrialJob
+from minrl.sweeps.running.queue import JobQueue
+from minrl.sweeps.storage.bases import BaseModelTraining
+from minrl.sweeps.storage.sync import StorageSync
+
+GPU_RETRY_S = 1.0
+TRUNK_RETRY_S = 20.0  # each look at a trunk costs a new process
+CORES_TOLERANCE = 1e-6
+
+
+class JobSchedule:
+    """The unfinished jobs of a `JobQueue`. Each submission runs each of them once.
+
+    Attributes:
+        errors: Those of failed trials, by the names of their folders.
+    """
+
+    def __init__(self, queue: JobQueue, bases: BaseModelTraining, storage_sync: StorageSync | None) -> None:
+        self.queue = queue
+        self.errors: dict[str, str] = {}
+        self._bases, self._storage_sync = bases, storage_sync
+        self._cores = available_cores()
+        self._next_try_at = 0.0
+        self._waiting: dict[str, float] = {}  # the earliest start of each job
+        self._list_waiting_jobs()
+
+    @property
+    def waiting(self) -> list[TrialJob]:
+        return [self.queue.jobs[name] for name in self._waiting]
+
+    def follow(self) -> None:
+        """Takes a newer submission, if there is one."""
+        if self.queue.follow():
+            self._on_submission()
+
+    def is_over(self) -> bool:
+        """Whether no further job will start."""
+        if self.queue.stop.is_requested():
+            return True
+        while not self._waiting and not self.queue.running:
+            if self.queue.close_unless_resubmitted():
+                return True
+            self._on_submission()
+        return False
+
+    def start_next(self) -> TrialJob | None:
+        """The first job that has room. On this machine, it has its GPUs, and Tune can start it at once."""
+        queue = self.queue
+        now = time.monotonic()
+        if now < self._next_try_at or len(queue.running) >= (queue.record.concurrency or float("inf")):
+            return None
+        free_cores = self._cores - sum(job.cpus for job in queue.running.values()) + CORES_TOLERANCE
+        unavailable: set[tuple[float | None, int]] = set()
+        for name, earliest in list(self._waiting.items()):
+            job = queue.jobs[name]
+            gpu_need = job.gpus, job.config.engine.ranks
+            lacks_cores = queue.submission.address is None and job.cpus > free_cores
+            if (queue.running and (lacks_cores or now < earliest)) or gpu_need in unavailable:
+                continue
+            if queue.is_origin_running(name):
+                continue
+            queue.copy_origin(name)
+            if self._is_finished(name):
+                del self._waiting[name]
+            elif (started := queue.start(name)) is None:
+                unavailable.add(gpu_need)
+            else:
+                del self._waiting[name]
+                self.errors.pop(name, None)
+                self._bases.add(queue.trials[name], started.beside, started.devices)
+                queue.report_waiting(lacks_gpus=False)
+                return started
+        queue.report_waiting(lacks_gpus=bool(unavailable))
+        self._next_try_at = now + GPU_RETRY_S
+        return None
+
+    def finish(self, name: str, error: str | None = None, needs_new_process: bool = False) -> None:
+        """Records the end of a job. It waits again if a later submission wants more of it."""
+        job = self.queue.finish(name)
+        self._next_try_at = 0.0
+        if name not in self.queue.jobs:
+            return
+        if needs_new_process:
+            self._waiting[name] = time.monotonic() + TRUNK_RETRY_S
+        elif self._is_resubmitted(job) and not self._is_finished(name):
+            self._waiting = {name: 0.0, **self._waiting}
+        elif error is not None:
+            if not self.errors:
+                sweep = job.identity.sweep
+                message = f"{sweep}: {job.identity.run_name} has failed: {error}"
+                send_notification(self.queue.submission.notify, sweep, message)
+            self.errors[name] = error
+
+    def _is_resubmitted(self, job: TrialJob) -> bool:
+        return job.submission != self.queue.record.name
+
+    def _is_finished(self, name: str) -> bool:
+        return self.queue.read_rows([name])[0].standing in FINISHED_STATES
+
+    def _on_submission(self) -> None:
+        self.queue.send_plan_to_mlflow()
+        self._list_waiting_jobs()
+
+    def _list_waiting_jobs(self) -> None:
+        queue = self.queue
+        names = [name for name in queue.jobs if name not in queue.running and not self._is_finished(name)]
+        self._waiting = dict.fromkeys(names, 0.0)
+        self._next_try_at = 0.0
+        if self._storage_sync is not None:
+            self._storage_sync.with_base_models(collect_base_model_configs(queue.trials[name] for name in names))
+        for name in names:
+            if not queue.jobs[name].gpus:  # the others get the GPU of their first trial
+                self._bases.add(queue.trials[name], queue.jobs[name].beside)

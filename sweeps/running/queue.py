@@ -1,0 +1,240 @@
+"""The jobs of a runner, which is Ray Tune's driver or a worker. They follow the sweep's newest submission."""
+
+from __future__ import annotations
+
+import os
+import socket
+from collections.abc import Sequence
+from contextlib import suppress
+from dataclasses import replace
+from functools import cache
+from pathlib import Path
+
+from rich.console import Console
+
+from minrl.core.addresses import parse_sqlite_path
+from minrl.core.code_copy import CodeCopy
+from minrl.core.errors import ConfigError, DamagedError
+from minrl.core.values import pluralize
+from minrl.sweeps.planning.ledger import CachedLedger, TrialRow, TrialState, read_trial_rows
+from minrl.sweeps.planning.recorded_settings import read_planned_configs
+from minrl.sweeps.planning.submissions import (
+    SUBMISSION_KEY,
+    SubmissionRecord,
+    get_submission_file,
+    is_own_submission,
+    load_code,
+    read_submission,
+)
+from minrl.sweeps.planning.trials import PLAN_FILE, PlannedTrial, read_plan
+from minrl.sweeps.running.gpus import describe_gpu_users, list_visible_gpus, release_gpus, reserve_gpus
+from minrl.sweeps.running.job import TrialJob
+from minrl.sweeps.running.preparation import Submission, build_trial_job
+from minrl.sweeps.running.submitting import lock_submissions
+from minrl.sweeps.storage.presence import WAITING_FILE
+from minrl.sweeps.storage.shared_folder import SharedFolder
+from minrl.sweeps.storage.stopping import StopRequest
+from minrl.sweeps.storage.trial_reuse import copy_from_origin
+from minrl.trainer.config.external_trainer import list_command_placeholders
+from minrl.trainer.config.trunks import ForkPlan, list_trunks_recursively
+from minrl.trainer.custom_code.trial_hashes import list_custom_code_settings
+from minrl.trainer.records.directory import TrialIdentity
+from minrl.trainer.records.tracking.parent import ensure_sweep_run
+from minrl.trainer.records.tracking.store import MlflowTarget
+
+
+class JobQueue:
+    """Knows which jobs are wanted, gives them GPUs, and stops those that a later submission has removed.
+
+    The runner's own `submission` decides where trials run and log, also after later ones.
+
+    Attributes:
+        trials: All trials of the newest submission, by the names of their folders.
+        jobs: Those that are to run unless they are finished, in the order of their start.
+        running: The jobs between `start` and `finish`.
+        central_tracking: Set if the runner sends the trials to MLflow, because machines must not share an SQLite file.
+        waiting_for: Why the next job cannot start; empty if it can.
+    """
+
+    def __init__(
+        self,
+        submission: Submission,
+        record: SubmissionRecord,
+        trials: Sequence[PlannedTrial],
+        shared: SharedFolder,
+        tracking: MlflowTarget | None,
+        stop: StopRequest,
+        console: Console,
+    ) -> None:
+        self.submission, self.stop = submission, stop
+        self.running: dict[str, TrialJob] = {}
+        self.waiting_for = ""
+        has_machines = record.by_worker or submission.address is not None or submission.storage is not None
+        self.central_tracking = tracking if has_machines and tracking and parse_sqlite_path(tracking.uri) else None
+        self._tracking = tracking
+        self._shared, self._console = shared, console
+        self._own_code = {_describe_executed_code(trial) for trial in trials}
+        self._plan_version: tuple[int, int] | None = None
+        self._list_gpus = cache(list_visible_gpus)
+        (stop.file.parent / WAITING_FILE).unlink(missing_ok=True)
+        self._take_submission(record, trials, is_trusted=True)
+
+    # --- submissions --------------------------------------------------------------------------------------------------
+
+    def follow(self) -> bool:
+        """Takes a newer submission, and returns whether there was one. One that cannot be read changes nothing."""
+        sweep_dir = self._shared.path
+        try:
+            stat = (sweep_dir / PLAN_FILE).stat()
+            if self._plan_version == (stat.st_ino, stat.st_mtime_ns):
+                return False
+            self._plan_version = stat.st_ino, stat.st_mtime_ns
+            name = (read_plan(sweep_dir) or {}).get(SUBMISSION_KEY, self.record.name)
+            if name == self.record.name:
+                return False
+            self._shared.refresh()
+            file = get_submission_file(sweep_dir, name)
+            record = read_submission(file)
+            if record.by_worker and record.entries == self.record.entries and record.host != socket.gethostname():
+                return False  # the same trials, perhaps with the paths of another machine
+            trials = self._load_trials(record)
+        except OSError:  # it has not arrived on this machine yet, or is just being replaced
+            self._plan_version = None
+            return False
+        except (ConfigError, DamagedError) as error:
+            self._console.print(f"warning: the newest submission is not followed: {error}", soft_wrap=True)
+            return False
+        self._console.print(f"submission {record.number} by {record.user}: {record.changes}", soft_wrap=True)
+        has_same_owner = self.submission.storage is None and file.stat().st_uid == os.getuid()
+        self._take_submission(record, trials, is_trusted=has_same_owner or is_own_submission(file))
+        return True
+
+    def close_unless_resubmitted(self) -> bool:
+        """Returns False if there is a newer submission. Otherwise this runner gets no further ones."""
+        with lock_submissions(self._shared.path):
+            self._shared.refresh()
+            self._plan_version = None
+            if self.follow():
+                return False
+            self.stop.close()
+            return True
+
+    def send_plan_to_mlflow(self) -> None:
+        """Updates the sweep's run, and hides retired trials there. A failure does not stop the sweep."""
+        if self._tracking is not None:
+            try:
+                ensure_sweep_run(self._tracking.uri, self.submission.spec.name, self.record.plan)
+            except ConfigError as error:
+                self._console.print(f"warning: {error}", soft_wrap=True)
+
+    def _has_local_paths(self, record: SubmissionRecord) -> bool:
+        """If not, the folders of this runner replace those of the submission."""
+        return record.host == socket.gethostname() and self.submission.address is None
+
+    def _find_folder(self, record: SubmissionRecord) -> Path:
+        return Path(record.folder) if self._has_local_paths(record) else self.submission.spec.folder.resolve()
+
+    def _load_trials(self, record: SubmissionRecord) -> list[PlannedTrial]:
+        folder = self._find_folder(record)
+        copies: dict[str, CodeCopy] = {}
+        trials = []
+        for name, config in read_planned_configs(record.plan).items():
+            entry, submitted = record.entries[name], record.trials[name]
+            if repr(submitted.code) not in copies:
+                copies[repr(submitted.code)] = load_code(self._shared.path, submitted.code, folder)
+            model = replace(config.model, base_seed=submitted.base_seed)
+            program = replace(config.program, folder=str(folder)) if config.program.command else config.program
+            own_forks, other_forks = submitted.forks
+            trial = PlannedTrial(
+                TrialIdentity(record.plan["name"], entry["variant"], entry["seed"], entry["trial_id"], entry["axes"]),
+                replace(config, seed=entry["seed"], model=model, program=program),
+                submitted.base,
+                forks=ForkPlan(tuple(own_forks), tuple((label, tuple(steps)) for label, steps in other_forks)),
+                code=copies[repr(submitted.code)],
+                origin=submitted.origin,
+            )
+            trials.append(trial)
+        return trials
+
+    def _take_submission(self, record: SubmissionRecord, trials: Sequence[PlannedTrial], is_trusted: bool) -> None:
+        self.record = record
+        self.trials = {trial.directory: trial for trial in trials}
+        self._ledger = CachedLedger(self._shared.path, record.plan["trials"])
+        selected = [self.trials[name] for name, submitted in record.trials.items() if submitted.is_selected]
+        allowed = [trial for trial in selected if is_trusted or _describe_executed_code(trial) in self._own_code]
+        if len(allowed) < len(selected):
+            self._console.print(
+                f"warning: {pluralize(len(selected) - len(allowed), 'trial')} will not run here, because this account "
+                "has not submitted their code: if you trust it, run the sweep with these files yourself",
+                soft_wrap=True,
+            )
+        beside = None if record.beside is None else (self._find_folder(record) / record.beside).resolve()
+        cwd = Path(record.cwd) if self._has_local_paths(record) else None
+        tracking = None if self.central_tracking else self._tracking
+        self.jobs: dict[str, TrialJob] = {}
+        for trial in allowed:
+            job = build_trial_job(self.submission, trial, tracking, self.stop.file, record)
+            self.jobs[trial.directory] = replace(job, beside=beside, cwd=cwd)
+        for name, job in self.running.items():
+            if name not in self.trials or self.trials[name].config.trainer.steps != job.config.trainer.steps:
+                self.stop.stop_job(job.key)
+
+    # --- trials -------------------------------------------------------------------------------------------------------
+
+    def read_rows(self, names: Sequence[str] | None = None) -> list[TrialRow]:
+        """The state of the trials in these folders; by default of all."""
+        entries = self.record.entries
+        return read_trial_rows(self._shared.path, [entries[name] for name in (entries if names is None else names)])
+
+    def glance_at_rows(self) -> list[TrialRow]:
+        """`read_rows` for a display."""
+        return self._ledger()
+
+    def is_origin_running(self, name: str) -> bool:
+        """Whether the trial still runs under its former name."""
+        origin = self.trials[name].origin
+        if origin is None:
+            return False
+        [row] = read_trial_rows(self._shared.path, [{**self.record.entries[name], "directory": origin}], glance=True)
+        return origin in self.running or row.standing is TrialState.running
+
+    def copy_origin(self, name: str) -> None:
+        """Creates the trial's folder from that of its former name, if it has one."""
+        copy_from_origin(self.trials[name], self._shared)
+
+    def start(self, name: str) -> TrialJob | None:
+        """The job with its GPUs; None if too few are free. On a cluster, Ray assigns them later."""
+        job = self.jobs[name]
+        if job.gpus and self.submission.address is None:
+            devices = reserve_gpus(job.path, self._list_gpus(), job.gpus, job.config.engine.ranks)
+            if devices is None:
+                return None
+            job = replace(job, devices=devices)
+        self.running[name] = job
+        return job
+
+    def finish(self, name: str) -> TrialJob:
+        """Releases the GPUs of a job that has ended, and returns the job."""
+        job = self.running.pop(name)
+        if job.devices:
+            release_gpus(job.path)
+        return job
+
+    def report_waiting(self, lacks_gpus: bool) -> None:
+        """Records for `minrl status` whether trials wait for GPUs, and who has them."""
+        text = f"waiting for a free GPU: {describe_gpu_users(self._list_gpus())}" if lacks_gpus else ""
+        if text != self.waiting_for:
+            self.waiting_for = text
+            with suppress(OSError):  # no display ends a sweep
+                (self.stop.file.parent / WAITING_FILE).write_text(text)
+
+
+def _describe_executed_code(trial: PlannedTrial) -> tuple[object, ...]:
+    """All that chooses which code a trial runs. It imports nothing, so a task's parameters count as a whole."""
+    program = trial.config.program
+    commands = [program.command or "", program.resume or "", program.evaluate or ""]
+    values = {**program.values, "variant": trial.identity.variant}
+    fields = (field for command in commands for field in list_command_placeholders(command) if field.place.runs)
+    configs = (trial.config, *(trunk.config for trunk in list_trunks_recursively(trial.config)))
+    names = {repr((config.task.name, config.task.params, list_custom_code_settings(config))) for config in configs}
+    return *commands, *(values.get(field.name) for field in fields), frozenset(names), frozenset(trial.code.items())

@@ -1,0 +1,149 @@
+"""Adds a submission to a sweep's history, for `minrl sweep` and `minrl work`, and prints what it changes."""
+
+from __future__ import annotations
+
+import getpass
+import json
+import os
+import socket
+from collections.abc import Mapping, Sequence
+from contextlib import AbstractContextManager
+from pathlib import Path
+from typing import IO, Any
+from uuid import uuid4
+
+from rich.console import Console
+
+from minrl.core.code_copy import normalize_code_path
+from minrl.core.locks import hold_file_lock
+from minrl.core.nonfatal import warn_on_error
+from minrl.sweeps.planning.code import use_kept_code
+from minrl.sweeps.planning.estimate.gpu_sharing import choose_gpu_reservations
+from minrl.sweeps.planning.plan_changes import (
+    PlanComparison,
+    count_changes,
+    describe_kept_code,
+    describe_mixed_code,
+    format_changes,
+)
+from minrl.sweeps.planning.submissions import (
+    SUBMISSION_KEY,
+    SubmissionRecord,
+    SubmittedTrial,
+    hash_code,
+    list_submission_files,
+    read_submissions,
+    store_code,
+    write_submission,
+)
+from minrl.sweeps.planning.trials import PLAN_FILE, PlannedTrial, read_plan, sort_by_priority, write_plan
+from minrl.sweeps.running.preparation import Submission, build_submission_plan
+from minrl.sweeps.storage.shared_folder import SharedFolder
+from minrl.sweeps.storage.trial_reuse import find_reusable_trials, unlink_replaced_mirrors
+from minrl.trainer.custom_code.loading import get_code_search_folder
+from minrl.trainer.records.environment import read_repository_state
+from minrl.trainer.records.input_hashes import hash_trial_data
+
+SUBMIT_LOCK_FILE = ".submit.lock"  # in the sweep's folder
+AUTHOR_VARIABLE = "MINRL_AUTHOR"  # `minrl submit` sends the result of `describe_author` to the cluster
+
+
+def lock_submissions(sweep_dir: Path) -> AbstractContextManager[IO[str]]:
+    """Keeps other submissions, and the end of a runner, waiting until the block has ended."""
+    return hold_file_lock(sweep_dir / SUBMIT_LOCK_FILE)
+
+
+def print_plan_changes(submission: Submission, trials: Sequence[PlannedTrial], console: Console) -> str:
+    """Prints what the submission keeps, adds, continues, trains again and retires. Returns the counts in one line."""
+    for line in (*describe_kept_code(trials), *describe_mixed_code(trials)):
+        console.print(line, soft_wrap=True)
+    with warn_on_error("the list of changes"):
+        rows = submission.read_rows(trials)
+        to_run = [trial for trial, row in zip(trials, rows, strict=True) if submission.has_to_run(row)]
+        reused = dict.fromkeys(submission.find_archived(to_run), "an archive")
+        for trial_id, row in find_reusable_trials(to_run, submission.runs_dir, but=submission.spec.name).items():
+            reused[trial_id] = row.path.parent.name
+        comparison = PlanComparison(submission.sweep_dir, submission.spec.folder, submission.has_to_run, reused)
+        changes = comparison.list_changes(trials, rows)
+        for line in format_changes(changes):
+            console.print(line, soft_wrap=True)
+        return count_changes(changes)
+    return ""
+
+
+def describe_author(folder: Path) -> dict[str, Any]:
+    """The user, and the state of the repository that contains `folder`."""
+    if sent := os.environ.get(AUTHOR_VARIABLE):
+        return dict(json.loads(sent))
+    try:
+        user = getpass.getuser()
+    except (KeyError, OSError):  # a container's user may have no name
+        user = str(os.getuid())
+    commit, dirty = read_repository_state(folder)
+    return {"user": user, "commit": commit, "dirty": dirty}
+
+
+def build_submission_record(
+    submission: Submission, trials: Sequence[PlannedTrial], description: str, changes: str, console: Console
+) -> SubmissionRecord:
+    """The sweep's next submission. Call this and `publish_submission` within `lock_submissions`."""
+    spec, sweep_dir = submission.spec, submission.sweep_dir
+    numbers = [int(file.name.partition("-")[0]) for file in list_submission_files(sweep_dir)]
+    plan = build_submission_plan(submission, trials, description)
+    plan |= {"id": _find_sweep_id(sweep_dir), SUBMISSION_KEY: f"{max(numbers, default=0) + 1:04d}-{uuid4().hex[:8]}"}
+    gpus = choose_gpu_reservations(trials, submission.address is not None, console)
+    inputs_by_cell: dict[str, Mapping[str, str]] = {}
+    submitted = {}
+    for trial in sort_by_priority(spec, trials):
+        identity = trial.identity
+        if identity.point not in inputs_by_cell:
+            inputs_by_cell[identity.point] = _hash_uncopied_inputs(trial)
+        submitted[trial.directory] = SubmittedTrial(
+            base=trial.base,
+            base_seed=trial.config.model.base_seed,
+            forks=[trial.forks.own, trial.forks.by_label],
+            code=hash_code(trial.code, spec.folder),
+            inputs=inputs_by_cell[identity.point],
+            gpus=gpus[identity.trial_id],
+            is_selected=submission.selection.includes(identity.variant, identity.seed),
+            origin=trial.origin,
+            kept_from=trial.kept_from,
+        )
+    beside = get_code_search_folder()
+    return SubmissionRecord(
+        **describe_author(Path.cwd() if spec.is_built_in else spec.folder),
+        host=socket.gethostname(),
+        folder=str(spec.folder.resolve()),
+        cwd=os.getcwd(),
+        beside=None if beside is None else os.path.relpath(beside, spec.folder.resolve()),
+        by_worker=False,
+        concurrency=submission.concurrency or spec.concurrency,
+        changes=changes,
+        plan=plan,
+        trials=submitted,
+    )
+
+
+def _hash_uncopied_inputs(trial: PlannedTrial) -> dict[str, str]:
+    with use_kept_code(trial):
+        hashes = hash_trial_data(trial.config)
+    folder = trial.config.program.folder
+    return {
+        name: digest for name, digest in hashes.items() if normalize_code_path(Path(folder, name)) not in trial.code
+    }
+
+
+def _find_sweep_id(sweep_dir: Path) -> str:
+    """The id that the sweep got at its first submission, or a new one."""
+    plan = read_plan(sweep_dir) or next((record.plan for record in read_submissions(sweep_dir, limit=1)), {})
+    return str(plan.get("id") or uuid4().hex)
+
+
+def publish_submission(shared: SharedFolder, record: SubmissionRecord, trials: Sequence[PlannedTrial]) -> None:
+    """Writes the code, the record, and last the plan. Runners follow the submission from then on."""
+    for name, content in {file for trial in trials for file in trial.code.items()}:
+        shared.publish(store_code(shared.path, name, content))
+    shared.publish(write_submission(shared.path, record))
+    unlink_replaced_mirrors(trials, shared.path)
+    write_plan(shared.path, record.plan)
+    shared.publish(shared.path / PLAN_FILE)
