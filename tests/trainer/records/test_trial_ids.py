@@ -50,6 +50,7 @@ OTHERS = {
 }
 WITHOUT_EFFECT = {
     *("scale", "resources.cpus", "resources.accelerator", "trainer.keep_state", "model.lora_merge"),
+    "trainer.keep_earlier_models",
     *("trainer.keep_policy_every", "engine.stored_layers"),
     *("engine.ranks", "engine.zero_stage", "engine.offload"),  # how the work is spread: rounding
     *(f"model.sft.{name}" for name in vars(SftRecipe())),  # of a given model alone
