@@ -30,7 +30,8 @@ def stop_sweeps(sweeps: Sequence[SharedFolder]) -> list[str]:
         name = shared.path.name
         if num_workers := stop_workers(shared):
             subject = "1 worker ends after its" if num_workers == 1 else f"{num_workers} workers end after their"
-            messages.append(f"{name}: {subject} current step: run `minrl work` again to resume")
+            prefix = f"{name}: " if len(sweeps) > 1 else ""
+            messages.append(f"{prefix}{subject} current step: run `minrl work` again to resume")
         elif list_runner_folders(shared):
             add_stop_line(shared.path / RUNNER_STOP_FILE)
             messages.append(f"{name} stops after the current steps: run `minrl sweep` again to resume")
