@@ -57,12 +57,15 @@ def test_corrupted_files_are_named_and_the_suggested_command_repairs_them(
     assert f"{len(harmed) + 1} problems" in printed
     code, printed = minrl("doctor", "--fix")
     assert code == 0, printed
-    assert minrl("doctor") == (0, "nothing is wrong\n")
+    code, after_repair = minrl("doctor")
+    assert code == 0
+    assert after_repair.endswith("nothing is wrong\n")
+    assert "1 retired trial" in after_repair, "a repair deletes no trial"
 
     code, printed = minrl("sweep", spec, "--offline")
     assert code == 0, printed
     assert [row.standing for row in read_ledger(sweep)] == [TrialState.done] * 4
-    assert minrl("doctor") == (0, "nothing is wrong\n")
+    assert minrl("doctor") == (0, after_repair)
     assert weights.read_bytes() == whole
     for trial in (first, second):
         assert TrialRecord(trial).metric_lines() == before[trial]
