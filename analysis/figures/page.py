@@ -42,8 +42,8 @@ _DEFAULT_HEIGHT = 620  # in pixels, for figures from earlier versions
 _MARGINS = 40  # of a figure's page, in pixels
 
 
-def render_figure_html(figure: PlotlyDict, heading: FigureHeading) -> str:
-    """An interactive page.
+def render_figure_html(figure: PlotlyDict, heading: FigureHeading, embeds_plotly: bool = False) -> str:
+    """An interactive page. Unless it embeds Plotly, it needs `PLOTLY_JS_FILE` next to it.
 
     Its head has the finding and the height, which `read_heading_and_height` reads for the index.
     """
@@ -53,10 +53,10 @@ def render_figure_html(figure: PlotlyDict, heading: FigureHeading) -> str:
         f'<meta name=description content="{escape(heading.finding)}">',
         f"<meta name=height content={figure['layout']['height']}>",
         f"<style>{STYLE}</style>",
-        f'<script src="{PLOTLY_JS_FILE}"></script>',
+        "" if embeds_plotly else f'<script src="{PLOTLY_JS_FILE}"></script>',
     ]
     config = {"displaylogo": False, "responsive": False}
-    plot = to_html(figure, config, full_html=False, include_plotlyjs=False, validate=False)
+    plot = to_html(figure, config, full_html=False, include_plotlyjs=embeds_plotly, validate=False)
     label = escape(" ".join(filter(None, (heading.title, heading.finding))))
     body = [
         f'<div class=scrolls tabindex=0 role=group aria-label="{label}">{plot}</div>',

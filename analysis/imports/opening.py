@@ -31,6 +31,7 @@ from minrl.core.errors import ConfigError, did_you_mean
 from minrl.core.files import parse_user_path, read_json
 from minrl.core.values import join_truncated
 from minrl.trainer.records.plan import PLAN_FILE
+from minrl.trainer.records.tracking.sweep_choice import strip_sweep_id
 
 if TYPE_CHECKING:
     from minrl.analysis.imports.study import ImportResult
@@ -238,7 +239,9 @@ class _SourceClassifier:
             try:
                 with translate_store_errors(self._uri):
                     store = open_store(self._uri)
-                    if store.runs(name, "trial") or store.runs(name, "sweep"):
+                    if any(
+                        store.runs(name if is_folder else strip_sweep_id(name), kind) for kind in ("sweep", "trial")
+                    ):
                         return True
                     sweeps, searched = [] if is_folder else store.list_sweeps(), redact_credentials(self._uri)
             except ConfigError as error:

@@ -38,6 +38,7 @@ from minrl.core.errors import ConfigError
 from minrl.core.files import atomic_path
 from minrl.core.installation import installed_version
 from minrl.core.terminal import with_progress_bar
+from minrl.trainer.records.source import list_private_files
 
 RECORDED_PACKAGES = ("mlflow", "numpy", "pandas", "pyarrow")
 _ZSTD_LEVEL = 19  # zstd level: slow, but an archive is written only once
@@ -53,12 +54,15 @@ def write_archive(
     metric_keys: Sequence[str] | None = None,
     samples: bool = False,
     replace: bool = True,
+    logs: bool = False,
+    code: bool = False,
 ) -> dict[str, Any]:
     """Writes `sources` to `path` and returns the manifest. If writing fails, no file is left.
 
     metric_keys: shell patterns of the metrics to keep; by default all except ``timing_s/*``.
     samples: also includes the responses of the models.
     replace: if False, a file at `path` is an error, even one that appears during writing.
+    logs, code: also includes these files of the trials.
 
     Raises `ConfigError` if two sweeps have the same name, or if the patterns match no metric of a sweep.
     """
@@ -73,7 +77,7 @@ def write_archive(
     entries = []
     for runs in sources:
         entry, files = _serialize_sweep(runs, metric_keys, folders)
-        members |= files
+        members |= files | _read_private_files(runs, logs, code)
         entries.append(entry)
     return _write_zip_with_manifest(path, entries, members, replace)
 
@@ -125,6 +129,18 @@ def _serialize_sweep(
     }
     entry = _build_manifest_entry(runs, len(metrics), recorded)
     return entry, members | {name: _list_table_to_parquet(content) for name, content in recorded.items()}
+
+
+def _read_private_files(runs: Runs, logs: bool, code: bool) -> dict[str, bytes]:
+    if (logs or code) and not set(runs.runs["run_id"]) <= set(runs.folders):
+        raise ConfigError(
+            f"logs and code come from trial folders, which {runs.sweep!r} lacks here: export without them"
+        )
+    return {
+        f"{_sweep_folder_name(runs)}/trials/{file.relative_to(trial.parent).as_posix()}": file.read_bytes()
+        for trial in sorted(runs.folders.values())
+        for file in list_private_files(trial, logs, code)
+    }
 
 
 def _sweep_folder_name(runs: Runs) -> str:

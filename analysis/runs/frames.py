@@ -105,7 +105,7 @@ def _build_run_row(run: StoredRun, axes: Mapping[str, Any]) -> dict[str, Any]:
         "scale": tags.get(keys.TAG_SCALE),
         "state": tags.get(keys.TAG_STATE, "running"),
         "finish_reason": tags.get(keys.TAG_FINISH_REASON),
-        "git_commit": tags.get(keys.TAG_GIT_COMMIT),
+        "git_commit": run.minrl_commit,
         "git_dirty": tags.get(keys.TAG_GIT_DIRTY) == "true",
         "code_hash": tags.get(keys.TAG_CODE_HASH),
         "hardware": tags.get(keys.TAG_HARDWARE),

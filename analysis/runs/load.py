@@ -17,6 +17,7 @@ from minrl.analysis.runs.stores.cache import DiskHistoryCache, MemoryHistoryCach
 from minrl.analysis.runs.stores.combined import CombinedStore, open_sweep_store
 from minrl.analysis.runs.stores.folders import FolderStore, read_trials
 from minrl.analysis.runs.stores.history import MetricHistory, add_former_metric_names, concat_histories
+from minrl.analysis.runs.stores.one_sweep import select_sweep
 from minrl.analysis.runs.stores.open import open_store, translate_store_errors
 from minrl.core import keys
 from minrl.core.addresses import parse_sqlite_path, redact_credentials
@@ -24,6 +25,7 @@ from minrl.core.commands import format_cli_command
 from minrl.core.errors import ConfigError, did_you_mean
 from minrl.core.values import pluralize
 from minrl.trainer.records.plan import PLAN_FILE
+from minrl.trainer.records.tracking.sweep_choice import strip_sweep_id
 
 ReadProgress = Callable[[int, int], None]  # arguments: runs read so far, runs to read
 
@@ -37,7 +39,7 @@ def load_sweep_runs(
     environments: bool = False,
     runs_dir: Path | None = None,
 ) -> Runs:
-    """The trials of `sweep` in the store at `uri`, without superseded ones.
+    """The trials of `sweep` (``NAME`` or ``NAME@ID``) in the store at `uri`, without superseded ones.
 
     metric_keys: shell patterns of the metrics to read (``rollout/*``).
     cache: a runs folder or memory. All metrics are then read and cached for the next call.
@@ -47,7 +49,8 @@ def load_sweep_runs(
     it yet.
     """
     with translate_store_errors(uri):
-        store = open_store(uri) if runs_dir is None else open_sweep_store(sweep, runs_dir, uri)
+        store = select_sweep(open_store(uri), sweep) if runs_dir is None else open_sweep_store(sweep, runs_dir, uri)
+        sweep = strip_sweep_id(sweep)
         history_cache = DiskHistoryCache(cache, store.identity, sweep) if isinstance(cache, Path) else cache
         trials = [run for run in store.runs(sweep, "trial") if run.is_current]
         if not trials:
@@ -131,8 +134,7 @@ def _read_metric_history(
 def _read_environments(store: RunStore, trials: Sequence[StoredRun]) -> tuple[Mapping[str, Any], ...]:
     """environment.json of one run for each combination of commit, code and hardware, without the host's name."""
     distinct = {
-        tuple(run.tags.get(tag) for tag in (keys.TAG_GIT_COMMIT, keys.TAG_CODE_HASH, keys.TAG_HARDWARE)): run
-        for run in trials
+        (run.minrl_commit, run.tags.get(keys.TAG_CODE_HASH), run.tags.get(keys.TAG_HARDWARE)): run for run in trials
     }
     files = [read_json_artifact(store, run, "environment.json") for run in distinct.values()]
     return tuple(

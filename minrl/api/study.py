@@ -236,7 +236,13 @@ class Study(StudyRuns):
         return file
 
     def export(
-        self, path: PathLike, keys: str | Sequence[str] | None = None, samples: bool = False, force: bool = False
+        self,
+        path: PathLike,
+        keys: str | Sequence[str] | None = None,
+        samples: bool = False,
+        force: bool = False,
+        logs: bool = False,
+        code: bool = False,
     ) -> dict[str, Any]:
         """Writes the runs to an archive, like ``minrl export``.
 
@@ -245,6 +251,8 @@ class Study(StudyRuns):
             keys: Patterns of the metrics to include, such as ``"rollout/*"``. Defaults to all but ``timing_s/*``.
             samples: Whether to include the responses.
             force: Whether to replace an existing file.
+            logs: Whether to include the logs of the trials, which may hold secrets.
+            code: Whether to include the submitted code, which may hold secrets.
 
         Returns:
             The archive's manifest.
@@ -257,7 +265,7 @@ class Study(StudyRuns):
         """
         check_archive_path(target := parse_user_path(os.fspath(path), "path"), force)
         patterns = None if keys is None else [former.current_metric_name(key) for key in as_string_list(keys)]
-        return write_archive(target, self._sources, patterns, samples, force)
+        return write_archive(target, self._sources, patterns, samples, force, logs, code)
 
 
 def check_archive_path(path: Path, force: bool) -> None:

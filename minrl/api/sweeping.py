@@ -10,6 +10,7 @@ from pathlib import Path
 
 from minrl.api.child import call_in_child, detach_from_caller
 from minrl.api.consent import collect_allowed_modules
+from minrl.api.mlflow_pages import write_mlflow_pages
 from minrl.core.addresses import default_tracking_uri
 from minrl.core.errors import ConfigError
 from minrl.core.former import print_note_once
@@ -95,6 +96,7 @@ class SweepRequest:
             reuse=tuple(self.reuse),
             selection=selection,
             keep_code=self.keep_code,
+            write_pages=write_mlflow_pages,
             allow_code=tuple(self.allow_code),
             waits=self.waits or self.until_decided is not None,
         )

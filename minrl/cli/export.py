@@ -35,6 +35,8 @@ def export_command(
     samples: Annotated[
         bool, typer.Option("--samples", help="Include responses, which makes the archive much larger.")
     ] = False,
+    logs: Annotated[bool, typer.Option("--logs", help="Include the trials' logs, which may hold secrets.")] = False,
+    code: Annotated[bool, typer.Option("--code", help="Include the submitted code, which may hold secrets.")] = False,
     force: Annotated[bool, typer.Option("--force", help="Replace the archive if it exists.")] = False,
     *,
     location: LocationOptions,
@@ -64,7 +66,7 @@ def export_command(
         "export", sources, reading.to_read_options(), location.runs_dir, location.tracking_uri
     )
     sweeps = read_runs(resolved_sources, ALL_KEYS, PrintedNotes(), environments=True)
-    manifest = Study(sweeps).export(target, keys=patterns, samples=samples, force=force)
+    manifest = Study(sweeps).export(target, keys=patterns, samples=samples, force=force, logs=logs, code=code)
     for line in describe_incomplete_sweeps(sweeps):
         typer.echo(line)
     for entry in manifest["sweeps"]:

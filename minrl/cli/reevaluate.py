@@ -7,6 +7,7 @@ from typing import Annotated
 
 import typer
 
+from minrl.api.mlflow_pages import write_mlflow_pages
 from minrl.cli.options import AllowCode, Offline, Overrides, RunsDir, TrackingUri
 
 
@@ -64,7 +65,14 @@ def reevaluate_command(
     exit_code = reevaluate_sweep(sweep, size, runs_dir, console, concurrency, address, allowed_code, object_storage)
     if exit_code < 2 and not offline:
         exit_code = max(
-            exit_code, sync_to_mlflow([sweep], runs_dir, tracking_uri or default_tracking_uri(runs_dir), console)
+            exit_code,
+            sync_to_mlflow(
+                [sweep],
+                runs_dir,
+                tracking_uri or default_tracking_uri(runs_dir),
+                console,
+                write_pages=write_mlflow_pages,
+            ),
         )
     if exit_code:
         raise typer.Exit(exit_code)

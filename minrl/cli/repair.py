@@ -7,6 +7,7 @@ from typing import Annotated
 
 import typer
 
+from minrl.api.mlflow_pages import write_mlflow_pages
 from minrl.cli.options import RunsDir, TrackingUri
 from minrl.core.files import parse_runs_dir
 
@@ -94,7 +95,7 @@ def sync_command(
     ] = None,
     policy: Annotated[
         list[str] | None,
-        typer.Option(metavar="VARIANT", help="Also store the trained models of this variant in MLflow; repeatable."),
+        typer.Option(metavar="NAME", help="Also store the models of this variant or run in MLflow; repeatable."),
     ] = None,
     runs_dir: RunsDir = Path("runs"),
     tracking_uri: TrackingUri = None,
@@ -104,6 +105,7 @@ def sync_command(
     [bold]minrl sync[/]                           all sweeps and trials of `minrl train`
     [bold]minrl sync demo[/]                      one sweep
     [bold]minrl sync demo --policy reinforce[/]   also store trained models
+    [bold]minrl sync demo --policy grpo-seed2[/]  or only one
 
     Use it after MLflow's store was unreachable, lost or restored from a backup.
     Nothing is stored twice.
@@ -115,7 +117,12 @@ def sync_command(
     from minrl.sweeps.running.repair.syncing import sync_to_mlflow
 
     exit_code = sync_to_mlflow(
-        sweeps or (), runs_dir, tracking_uri or default_tracking_uri(runs_dir), open_console(), policy or ()
+        sweeps or (),
+        runs_dir,
+        tracking_uri or default_tracking_uri(runs_dir),
+        open_console(),
+        policy or (),
+        write_mlflow_pages,
     )
     if exit_code:
         raise typer.Exit(exit_code)

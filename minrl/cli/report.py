@@ -63,7 +63,11 @@ def report_command(
         )
 
         for sweep in session.live_sweep_names:
-            log_sweep_artifacts(session.tracking_uri, sweep, [path])
+            log_sweep_artifacts(session.tracking_uri, sweep, [path], sweep_dir=runs_dir / sweep)
             log_sweep_artifacts(
-                session.tracking_uri, sweep, sorted((runs_dir / sweep / "figures").glob("*.png")), "figures"
+                session.tracking_uri,
+                sweep,
+                sorted((runs_dir / sweep / "figures").glob("*.png")),
+                "figures",
+                runs_dir / sweep,
             )

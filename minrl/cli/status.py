@@ -7,7 +7,7 @@ from typing import Annotated
 
 import typer
 
-from minrl.cli.options import RunsDir, StoredSweep
+from minrl.cli.options import RunsDir, StoredSweep, TrackingUri
 from minrl.core.installation import require_full_install
 
 
@@ -23,6 +23,7 @@ def status_command(
         str | None, typer.Option(help="Ray cluster of a submitted sweep, e.g. http://HEAD:8265.")
     ] = None,
     storage: StoredSweep = None,
+    tracking_uri: TrackingUri = None,
 ) -> None:
     """Show which trials are planned, running, done or failed.
 
@@ -32,13 +33,15 @@ def status_command(
     [bold]minrl status demo --watch[/]    updates while the sweep runs
 
     With --storage, the records of the trials are first copied to the runs folder.
+    A sweep that the runs folder lacks is read from --tracking-uri.
     """
     import json
 
     from minrl.analysis.runs import IMPORTED
-    from minrl.analysis.runs.source import parse_archive_source
+    from minrl.analysis.runs.source import parse_archive_source, resolve_sweep_name
     from minrl.cli.status_tables import (
         print_archive_status,
+        print_store_status,
         print_sweep_history,
         print_sweep_status,
         watch_until_finished,
@@ -63,8 +66,17 @@ def status_command(
         return
     if sweep is None and storage is not None:
         raise ConfigError("--storage needs a sweep's name")
+    local_names = list_sweep_names(runs_dir)
+    is_local = bool(local_names) or (runs_dir / IMPORTED).is_dir()
+    if sweep is not None:
+        is_local = resolve_sweep_name(sweep) in local_names or Path(sweep).name in local_names
+    if tracking_uri is not None and storage is None and not is_local:
+        if watch:
+            raise ConfigError(f"--watch needs the sweep in {runs_dir}: `minrl dashboard` follows it in MLflow")
+        print_store_status(sweep, runs_dir, tracking_uri, trials, as_json, console)
+        return
     shared_folder = None if sweep is None else open_shared_sweep_folder(sweep, runs_dir, storage)
-    names = list_sweep_names(runs_dir) if shared_folder is None else [shared_folder.path.name]
+    names = local_names if shared_folder is None else [shared_folder.path.name]
     imported = sorted(file.stem for file in (runs_dir / IMPORTED).glob("*.zip")) if sweep is None else []
     if imported and not as_json:
         console.print(f"imported: {', '.join(imported)}")
@@ -87,20 +99,22 @@ def note_command(
     sweep: Annotated[str, typer.Argument(help="Name of a sweep.")],
     text: Annotated[str | None, typer.Argument(help="Text of the note; without it, shows the notes.")] = None,
     runs_dir: RunsDir = Path("runs"),
+    tracking_uri: TrackingUri = None,
 ) -> None:
     """Add a note to a sweep, or show its notes.
 
     [bold]minrl note demo "Reinforce drifts after 20 steps"[/]
     [bold]minrl note demo[/]
 
-    `minrl status` and the dashboard show notes. They are in notes.md in the
-    sweep's folder, which you can edit.
+    `minrl status`, the dashboard and MLflow show notes. They are in notes.md in
+    the sweep's folder, which you can edit.
     """
     from minrl.sweeps.planning.ledger import require_sweep
-    from minrl.sweeps.progress.history import add_note, read_notes
+    from minrl.sweeps.progress.history import add_note, read_notes, send_notes_to_mlflow
 
     folder = runs_dir / require_sweep(sweep, runs_dir)
     if text is not None:
         add_note(folder, text)
+        send_notes_to_mlflow(folder, tracking_uri)
     for note in read_notes(folder):
         print(note)

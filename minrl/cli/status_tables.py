@@ -9,8 +9,11 @@ from pathlib import Path
 
 from rich.console import Console
 
+from minrl.analysis.runs.manifest import is_safe_folder_name
+from minrl.core.addresses import redact_credentials
+from minrl.core.errors import ConfigError
 from minrl.core.text_table import Cell, StyledText, TextTable
-from minrl.sweeps.planning.ledger import TrialRow, make_following_ledger, read_ledger
+from minrl.sweeps.planning.ledger import TrialRow, make_following_ledger, make_no_sweep_error, read_ledger
 from minrl.sweeps.planning.trials import read_plan
 from minrl.sweeps.progress.history import describe_submissions, list_submitted_sweeps
 from minrl.sweeps.progress.matrix import render_status_matrix
@@ -37,13 +40,33 @@ def print_sweep_status(sweep_dir: Path, trials: bool, console: Console) -> None:
         console.print(line, style="dim", soft_wrap=True)
 
 
-def print_archive_status(source: str, runs_dir: Path, trials: bool, as_json: bool, console: Console) -> None:
-    """Prints the sweeps of an archive, or an imported study, like `print_sweep_status` or as JSON."""
+def print_store_status(
+    sweep: str | None, runs_dir: Path, uri: str, trials: bool, as_json: bool, console: Console
+) -> None:
+    """Prints a sweep that only MLflow has. Without a name, it lists the store's sweeps."""
+    from minrl.analysis.runs.stores.open import open_store, translate_store_errors  # only here, because it needs NumPy
+
+    if sweep is not None:
+        print_archive_status(sweep, runs_dir, trials, as_json, console, uri)
+        return
+    with translate_store_errors(uri):
+        names = [name for name in open_store(uri).list_sweeps() if is_safe_folder_name(name)]
+    if not names:
+        raise make_no_sweep_error(runs_dir)
+    if trials or as_json:
+        raise ConfigError(f"{'--json' if as_json else '--trials'} needs a sweep's name: {', '.join(names)}")
+    console.print(f"sweeps in {redact_credentials(uri)}: {', '.join(names)}", soft_wrap=True)
+
+
+def print_archive_status(
+    source: str, runs_dir: Path, trials: bool, as_json: bool, console: Console, uri: str | None = None
+) -> None:
+    """Prints an archive, an imported study or a sweep in the store `uri`, like `print_sweep_status` or as JSON."""
     from minrl.analysis.runs.setups import describe_table_setup  # only here, because pandas takes a second to import
     from minrl.analysis.runs.source import find_imported_archive, open_sources
     from minrl.sweeps.progress.imported import build_archive_trial_rows
 
-    sweeps = open_sources([source], runs_dir)
+    sweeps = open_sources([source], runs_dir, uri)
     if as_json:
         records = [{"sweep": runs.sweep, **row.to_dict()} for runs in sweeps for row in build_archive_trial_rows(runs)]
         print(json.dumps(records, indent=1))

@@ -24,6 +24,7 @@ from minrl.core.errors import ConfigError
 from minrl.core.terminal import open_console
 from minrl.dashboards.ports import HOST, find_free_port
 from minrl.sweeps.planning.ledger import find_newest_sweep, list_sweep_names, reject_archive
+from minrl.trainer.records.plan import read_sweep_id
 
 DEFAULT_PORT = 5000
 START_TIMEOUT_S = 120.0
@@ -90,7 +91,9 @@ def _find_sweep_url_path(uri: str, sweep: str | None, runs_dir: Path, console: C
 
     sweep_name = sweep or (find_newest_sweep(runs_dir) if list_sweep_names(runs_dir) else None)
     try:
-        page, num_trials = prepare_sweep_page(uri, sweep_name)
+        page, num_trials = prepare_sweep_page(
+            uri, sweep_name, read_sweep_id(runs_dir / sweep_name) if sweep_name else None
+        )
     except store_error_types() as error:
         _print_unwrapped(console, f"MLflow cannot show the sweep: {format_store_error(error, uri)}")
         return ""

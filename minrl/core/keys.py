@@ -231,8 +231,18 @@ PERF_PEAK_MEMORY = "perf/peak_memory_gib"
 # Metrics of time and machine. All others are equal for two equal trials.
 MACHINE_SECTIONS = (f"{TIMING}/", PERF_TOKENS_PER_S, PERF_WALL_TIME, PERF_PEAK_MEMORY)
 
-# In MLflow there is one experiment, with a parent run per sweep and a child run per trial.
-EXPERIMENT = "minrl"
+# MLflow has a parent run per sweep and a child run per trial.
+EXPERIMENT = "minrl"  # unless MLFLOW_EXPERIMENT_NAME is set
+TAG_EXPERIMENT = (
+    "minrl.experiment"  # the experiment's name: on a sweep's run, and on the experiment so that it is found
+)
+USED_EXPERIMENTS_FILTER = f"tags.`{TAG_EXPERIMENT}` != ''"
+TAG_SWEEP_ID = "minrl.sweep_id"
+TAG_USER = "mlflow.user"
+TAG_FILE_TAGS = "minrl.file_tags"  # JSON object: the tags that came from the sweep file
+TAG_PAGE_VERSION = "minrl.page"  # checksum of what the run's page was last made from
+TAG_VERDICT, TAG_NOTES = "minrl.verdict", "minrl.notes"  # of a sweep
+SCORE_PERCENT = "held-out accuracy"  # only in MLflow: `minrl.core.run_score`, in percent
 TAG_KIND = "minrl.kind"  # "sweep" or "trial"
 TAG_SWEEP = "minrl.sweep"
 TAG_VARIANT = "minrl.variant"
@@ -247,12 +257,13 @@ TAG_TASK = "minrl.task"  # readable: "math (math500)"
 TAG_HELDOUT = "minrl.heldout"  # number of held-out problems in evaluations, once it is known
 TAG_OF = "minrl.of"  # of a sweep: models, tasks and held-out problems of its trials, readable
 TAG_NOTE = "mlflow.note.content"  # the run's description in MLflow's interface
-TAG_NOTED = "minrl.noted"  # of a sweep: checksum of the description that minrl wrote, to recognise a user's
+TAG_NOTED = "minrl.noted"  # checksum of the description that minrl wrote, to recognise a user's
 TAG_STATE = "minrl.state"  # a value of `trainer.records.directory.LifecycleState`
 ENDED_EARLY = ("diverged", "stopped")
 ENDED = ("done", *ENDED_EARLY)  # the states of trials that do not continue
 TAG_FINISH_REASON = "minrl.finish_reason"
-TAG_GIT_COMMIT = "mlflow.source.git.commit"
+TAG_GIT_COMMIT = "mlflow.source.git.commit"  # of the user's repository; without one, of minrl
+TAG_MINRL_COMMIT = "minrl.git_commit"  # empty if it is unknown; earlier releases have it in `TAG_GIT_COMMIT`
 TAG_GIT_DIRTY = "minrl.git_dirty"  # "true" or "false"
 TAG_CODE_HASH = "minrl.code_hash"
 TAG_HARDWARE = "minrl.hardware"
@@ -269,6 +280,9 @@ TAG_POINT = "variant"  # groups charts: the variant with its axis values, under 
 TAG_VIEW = "mlflow.sharedViewState."  # on the experiment, followed by a sweep's name: that sweep's view in MLflow
 
 
+_SYSTEM_METRIC = re.compile(
+    r"system/(cpu|system|trial|gpu_\d+)_(memory_usage_megabytes|utilization_percentage|power_usage_watts)"
+)
 _REFUSED = re.compile(r"[^A-Za-z0-9_. -]")
 _LONGEST = 100  # characters of a set's name; MLflow allows 250 for a whole key
 
@@ -388,6 +402,16 @@ def method_key(name: str) -> str:
 
 def timing_key(phase: str) -> str:
     return f"{TIMING}/{phase}"
+
+
+def is_page_metric(key: str) -> bool:
+    """Whether minrl adds this metric to a run only for MLflow's pages."""
+    return key == SCORE_PERCENT or _SYSTEM_METRIC.fullmatch(key) is not None
+
+
+def is_reserved_tag(key: str) -> bool:
+    """Whether MLflow or minrl sets this tag, and not a user."""
+    return key == TAG_POINT or key.startswith(("minrl.", "mlflow."))
 
 
 def is_machine_metric(key: str) -> bool:

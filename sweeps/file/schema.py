@@ -7,8 +7,8 @@ from typing import Any
 from minrl.sweeps.file.spec import REQUIRED_KEYS, SWEEP_KEYS
 
 _KEYS_BY_JSON_TYPE = {
-    "object": ("variants", "axes", "resources", "stop", "tuned"),
-    "array": ("overrides", "priority"),
+    "object": ("variants", "axes", "resources", "stop", "tuned", "tags"),
+    "array": ("overrides", "priority", "upload"),
     "integer": ("concurrency", "retries"),
     "string": ("scale", "notify"),
 }

@@ -31,7 +31,9 @@ from minrl.sweeps.file.values import (
     parse_number_mapping,
     parse_price,
     parse_stop_rules,
+    parse_tags,
     parse_tuning_record,
+    parse_upload,
     parse_webhook_url,
     require_valid_value,
 )
@@ -62,6 +64,8 @@ SWEEP_KEYS = {  # key: example and description
     "priority": ("[grpo]", "Runs these variants first, with all seeds."),
     "price": ("2.50 EUR", "Price of a GPU hour, for the cost estimate of `--dry-run`."),
     "notify": ("https://chat.example/x", "Webhook (Slack format) for the first failure and the end."),
+    "tags": ("{project: rlvr}", "Tags of the sweep's runs in MLflow."),
+    "upload": ("[logs, code]", "What an MLflow server [also gets](mlflow.md#logs-and-code); default: neither."),
     "command": (
         "python train.py --seed {seed}",
         "Runs your trainer: [custom trainers](custom_trainers.md).",
@@ -139,6 +143,8 @@ class SweepSpec:
     tuned: TuningRecord | None = None
     # Set by `minrl tune`: the values of the axes at which a variant is the trunk or teacher of others.
     held: Mapping[str, Mapping[str, Scalar]] = field(default_factory=dict, kw_only=True)
+    tags: Mapping[str, str] = field(default_factory=dict, kw_only=True)
+    upload: tuple[str, ...] = field(default=(), kw_only=True)
 
     @property
     def folder(self) -> Path:
@@ -256,6 +262,8 @@ def _build_spec(content: Any, source: str) -> SweepSpec:
         price=parse_price(content.get("price")),
         notify=parse_webhook_url(content.get("notify")),
         program=program,
+        tags=parse_tags(content.get("tags")),
+        upload=parse_upload(content.get("upload")),
         tuned=parse_tuning_record(content.get("tuned")),
     )
 

@@ -2,11 +2,13 @@
 
 from __future__ import annotations
 
+import json
 import re
 from collections.abc import Mapping, Sequence
 from dataclasses import dataclass, field
 from typing import Any
 
+from minrl.core import keys
 from minrl.core.errors import ConfigError, did_you_mean
 from minrl.core.values import parse_scalar
 
@@ -16,6 +18,7 @@ MAX_RETRIES = 100
 MAX_TRIALS = 10_000
 SECONDS_PER_UNIT = {"hours": 3600.0, "minutes": 60.0, "seconds": 1.0}
 TIME_UNITS = {"h": "hours", "min": "minutes", "s": "seconds"}
+MAX_TAGS_LENGTH = 4000  # characters; one tag in MLflow records them all
 VALID_VALUE_HINTS = {  # key: description of valid values, with an example
     "scale": "the name of a preset, e.g. scale: tiny",
     "variants": "a mapping of labels to overrides, e.g. variants: {grpo: [algorithm=grpo]}",
@@ -28,6 +31,8 @@ VALID_VALUE_HINTS = {  # key: description of valid values, with an example
     "budget": "a time, e.g. budget: 2 h",
     "grace": "a time, e.g. grace: 90 s",
     "retries": f"a whole number from 0 to {MAX_RETRIES}, e.g. {DEFAULT_RETRIES}",
+    "tags": "a mapping of names to texts, e.g. tags: {project: rlvr}",
+    "upload": "a list with logs, code or both, e.g. upload: [logs, code]",
     "priority": "a list of variants, e.g. priority: [grpo]",
     "price": "an amount for a GPU and an hour, e.g. price: 2.50 EUR",
     "notify": "the address of a webhook, https://... (commands are for `minrl sweep --notify`)",
@@ -62,6 +67,28 @@ def parse_number_mapping(value: Any, key: str, known: tuple[str, ...]) -> dict[s
         if not is_bounded_number(number) or number < 0:
             raise ConfigError(f"{key}.{name} must be a number from 0 on, e.g. 1.5, not {number!r}")
     return {name: float(number) for name, number in (value or {}).items()}
+
+
+def parse_tags(value: Any) -> dict[str, str]:
+    require_valid_value(value is None or isinstance(value, dict), "tags", value)
+    tags = {}
+    for name, text in (value or {}).items():
+        if not isinstance(name, str) or keys.mlflow_safe_name(name) != name or name.startswith("."):
+            raise ConfigError(f"tags: {name!r} is not a valid name: use ASCII letters, digits, spaces and _ . -")
+        if keys.is_reserved_tag(name):
+            raise ConfigError(f"tags: minrl or MLflow sets {name!r}: choose another name")
+        if type(text) not in (str, int):  # YAML would turn 1.10 into 1.1, and no into False
+            raise ConfigError(f"tags.{name} must be a text, not {text!r}: put it in quotes")
+        tags[name] = str(text)
+    if len(json.dumps(tags)) > MAX_TAGS_LENGTH:
+        raise ConfigError(f"tags have over {MAX_TAGS_LENGTH} characters: use `minrl note` for long texts")
+    return tags
+
+
+def parse_upload(value: Any) -> tuple[str, ...]:
+    kinds = [] if value is None else value
+    require_valid_value(isinstance(kinds, list) and all(kind in ("logs", "code") for kind in kinds), "upload", value)
+    return tuple(kinds)
 
 
 def is_bounded_number(value: Any) -> bool:

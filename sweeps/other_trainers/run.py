@@ -40,6 +40,7 @@ from minrl.trainer.records.directory import (
 from minrl.trainer.records.environment import collect_environment
 from minrl.trainer.records.owner import lock_trial_dir, run_heartbeat
 from minrl.trainer.records.reevaluation import delete_final_evaluation, read_all_metric_lines, read_final_eval_settings
+from minrl.trainer.records.system_metrics import record_system_metrics
 from minrl.trainer.records.tracking.background import BackgroundMirror
 from minrl.trainer.records.tracking.mirror import MlflowMirror
 from minrl.trainer.records.tracking.store import MlflowTarget
@@ -92,7 +93,7 @@ def run_custom_trainer(
                 NAMED_FILES_KEY: hash_command_files(config, identity.variant),
             }
             record.create(config, identity, {**collect_environment(), PROGRAM_KEY: program})
-        with run_heartbeat(path) as report_phase:
+        with run_heartbeat(path) as report_phase, record_system_metrics(path, config.resources.gpus > 0):
             wait_for_previous_attempt(path)
             if status is not None and (status.state is LifecycleState.done or record.environment().get(TRAINED_KEY)):
                 reason = (

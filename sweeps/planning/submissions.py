@@ -26,6 +26,7 @@ from minrl.core.files import (
     write_atomically,
     write_checksummed_json,
 )
+from minrl.trainer.records.source import TrialSource
 
 SUBMISSIONS_DIR = "submissions"
 SUBMISSION_KEY = "submission"  # in plan.json: the name of the newest submission
@@ -83,6 +84,10 @@ class SubmissionRecord:
     @property
     def number(self) -> int:
         return int(self.name.partition("-")[0])
+
+    @property
+    def source(self) -> TrialSource:
+        return TrialSource(self.user, Path(self.plan["file"]).name, self.commit, self.dirty)
 
     @cached_property
     def entries(self) -> dict[str, Mapping[str, Any]]:

@@ -1,12 +1,9 @@
-"""Ends a submission: stores its results in MLflow, and prints them with commands for the next steps."""
+"""Prints the results at the end of a submission, with commands for the next steps."""
 
 from __future__ import annotations
 
-import html
-import re
 import shlex
-import statistics
-from collections.abc import Collection, Iterable, Iterator, Mapping, Sequence
+from collections.abc import Collection, Iterable, Iterator, Sequence
 from dataclasses import replace
 from pathlib import Path
 
@@ -16,41 +13,18 @@ from rich.text import Text
 from minrl.core import keys
 from minrl.core.commands import format_cli_command
 from minrl.core.nonfatal import warn_on_error
-from minrl.core.text_table import Cell, StyledText, TextTable
 from minrl.sweeps.planning.ledger import FINISHED_STATES, TrialRow, TrialState
-from minrl.sweeps.planning.trials import PlannedTrial, find_differing_settings
-from minrl.sweeps.progress.late_metrics import HELD_OUT_PREFIX, LateMeansByLabel, compute_late_means
 from minrl.sweeps.progress.table import (
     SweepComparison,
     build_sweep_summary_table,
-    describe_trials_not_done,
-    format_settings_by_variant,
     format_state_counts,
     print_trial_details,
 )
 from minrl.sweeps.storage.stopping import StopRequest
 from minrl.trainer.config.run_names import append_final_problem_count
 from minrl.trainer.records.directory import LifecycleState, TrialRecord
-from minrl.trainer.records.tracking.parent import SweepRunSummary, finish_sweep_run, sync_sweep_to_mlflow
-from minrl.trainer.records.tracking.store import MlflowTarget
 
 RECOMMENDED_SEEDS = 5  # enough to show a large difference
-
-
-def finish_mlflow_sweep_run(
-    rows: Sequence[TrialRow], trials: Sequence[PlannedTrial], description: str, tracking: MlflowTarget | None
-) -> None:
-    """Sends missing results to MLflow, and ends the sweep's run there with a summary."""
-    if tracking is None or tracking.parent_run_id is None:
-        return
-    sweep = trials[0].identity.sweep
-    sync_sweep_to_mlflow(tracking, sweep, (TrialRecord(row.path) for row in rows))
-    summary = None
-    with warn_on_error("the summary for MLflow"):
-        summary = build_mlflow_summary(rows, sweep, description, find_differing_settings(trials))
-    finish_sweep_run(
-        tracking.uri, tracking.parent_run_id, {row.path.name: get_final_mlflow_state(row) for row in rows}, summary
-    )
 
 
 def print_sweep_summary(
@@ -170,95 +144,3 @@ def print_next_commands(steps: Iterable[tuple[str, str]], runs_dir: Path, uri: s
     console.print("next:")
     for text, purpose in commands.items():
         console.print(Text.assemble("  ", (text.ljust(width), "bold"), (f"  # {purpose}", "dim")), soft_wrap=True)
-
-
-# --- results ----------------------------------------------------------------------------------------------------------
-# Writes the description of a finished sweep's run in MLflow: results of its variants, and how they differ.
-#
-# Text from models and sweep files is escaped, so that it contains no markup.
-
-
-HEADINGS = {
-    keys.REWARD_ACCURACY: "training accuracy",
-    keys.ROLLOUT_ENTROPY: "entropy (nats)",
-    keys.ROLLOUT_KL_K1: "KL to the base model (nats)",
-}
-_MAX_LIST_CHARS = 3000  # characters for each of two lists, because MLflow cuts descriptions at 8000
-_MARKUP = re.compile(r"([\\`*_{}\[\]()#+.!~=|:-])")
-
-
-def build_mlflow_summary(
-    rows: Sequence[TrialRow], sweep: str, description: str, differing: Mapping[str, Mapping[str, str]]
-) -> SweepRunSummary:
-    """The results of trials that have ended.
-
-    differing: from `sweeps.planning.trials.find_differing_settings`.
-    description: names the trials' models and tasks.
-    """
-    late = compute_late_means(rows)
-    means = {
-        keys.late_mean_key(key, label): statistics.fmean(values)
-        for label, metrics in late.items()
-        for key, values in metrics.items()
-    }
-    num_finished = sum(row.standing in FINISHED_STATES for row in rows)
-    resume_hint = "" if num_finished == len(rows) else " Run the same `minrl sweep` again to continue the others."
-    parts = [
-        escape_markup(description),
-        f"{num_finished} of {len(rows)} trials have ended ({format_state_counts(rows)}).{resume_hint}",
-    ]
-    if means:
-        parts += [
-            "Means over the last quarter of the steps:",
-            "\n".join(_format_means_table(late, describe_trials_not_done(rows))),
-        ]
-    parts += [
-        "What differs:",
-        "\n".join(_truncate_lines([f"- {line}" for line in _format_differing_settings(differing)])),
-        f"Next: `minrl report {sweep}` writes the result, the curves and the models' responses to one HTML file.",
-    ]
-    return SweepRunSummary("\n\n".join(parts), means)
-
-
-def escape_markup(text: str) -> str:
-    """Escapes text for Markdown and HTML."""
-    return _MARKUP.sub(r"\\\1", html.escape(text, quote=False)).replace("@", "&#64;")
-
-
-def _format_means_table(late: LateMeansByLabel, marks: Mapping[str, str]) -> list[str]:
-    logged = {key: None for metrics in late.values() for key in metrics}
-    headings = [HEADINGS.get(key, f"held-out accuracy, average@{key.removeprefix(HELD_OUT_PREFIX)}") for key in logged]
-    rows = [_build_means_row(label, metrics, list(logged), marks.get(label)) for label, metrics in late.items()]
-    head, rule, *lines = TextTable(["variant", "seeds", *headings], rows, "lr").markdown().split("\n")
-    return [head, rule, *_truncate_lines(lines)]
-
-
-def _build_means_row(
-    label: str, metrics: Mapping[str, Sequence[float]], logged: Sequence[str], mark: str | None
-) -> list[Cell]:
-    seeds = str(max(map(len, metrics.values()), default=0)) + (f" ({mark})" if mark else "")
-    cells = [f"{statistics.fmean(metrics[key]):.3f}" if key in metrics else "-" for key in logged]
-    return [
-        StyledText(escape_markup(label), "markdown"),
-        seeds,
-        *cells,
-    ]  # `escape_markup` also prevents mentions and bare links
-
-
-def _format_differing_settings(differing: Mapping[str, Mapping[str, str]]) -> list[str]:
-    return [
-        f"**{escape_markup(label)}**: {escape_markup(settings) or '-'}"
-        for label, settings in format_settings_by_variant(differing).items()
-    ]
-
-
-def _truncate_lines(lines: Sequence[str]) -> list[str]:
-    """As many complete lines as fit."""
-    fitting_lines: list[str] = []
-    chars_left = _MAX_LIST_CHARS
-    for line in lines:
-        chars_left -= len(line) + 1
-        if chars_left < 0:
-            return [*fitting_lines, f"\nand {len(lines) - len(fitting_lines)} more"]
-        fitting_lines.append(line)
-    return fitting_lines

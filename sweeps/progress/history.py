@@ -2,18 +2,24 @@
 
 from __future__ import annotations
 
+import logging
 from collections.abc import Sequence
 from dataclasses import dataclass
 from datetime import UTC, datetime
+from importlib.util import find_spec
 from pathlib import Path
 
+from minrl.core.addresses import default_tracking_uri, parse_sqlite_path, redact_credentials
 from minrl.core.encodings import fix_surrogates
 from minrl.core.errors import ConfigError, DamagedError
 from minrl.sweeps.planning.ledger import TrialRow, list_sweep_names, read_trial_rows
 from minrl.sweeps.planning.submissions import read_submissions
 from minrl.sweeps.planning.trials import read_plan
+from minrl.trainer.records.directory import MIRROR_FILE
 
 NOTES_FILE = "notes.md"  # one line per note; users may edit this file
+
+log = logging.getLogger(__name__)
 
 
 @dataclass(frozen=True)
@@ -93,3 +99,25 @@ def add_note(folder: Path, text: str) -> None:
     separator = "" if existing.endswith("\n") or not existing else "\n"  # an editor may not end the last line
     with (folder / NOTES_FILE).open("a", encoding="utf-8") as file:
         file.write(f"{separator}{datetime.now(UTC):%Y-%m-%d} {note}\n")
+
+
+def send_notes_to_mlflow(folder: Path, tracking_uri: str | None) -> None:
+    """Updates the notes of the sweep's run, or warns. Does nothing for a sweep that is not in MLflow."""
+    if not any(folder.glob(f"*/{MIRROR_FILE}")):
+        return
+    uri = tracking_uri or default_tracking_uri(folder.parent)
+    file = parse_sqlite_path(uri)
+    reason = f"{redact_credentials(uri)} has no run of this sweep"
+    if find_spec("mlflow") is None:
+        reason = "its package is not installed"
+    elif file is None or file.is_file():
+        # Only here, because `minrl status` does not need them.
+        from minrl.trainer.records.tracking.parent import send_sweep_notes
+        from minrl.trainer.records.tracking.store import format_store_error, store_error_types
+
+        try:
+            if send_sweep_notes(uri, folder, read_notes(folder)):
+                return
+        except store_error_types() as error:
+            reason = format_store_error(error, uri)
+    log.warning("the note is saved, but MLflow lacks it (%s): `minrl sync` sends it", reason)

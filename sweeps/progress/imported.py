@@ -8,6 +8,7 @@ from pathlib import Path
 from minrl.analysis.runs import Runs
 from minrl.analysis.runs.archive import read_archive
 from minrl.analysis.runs.completeness import get_trial_states
+from minrl.core.addresses import redact_credentials
 from minrl.sweeps.planning.ledger import TrialRow, TrialState
 from minrl.sweeps.progress.logged_warnings import find_run_warnings
 
@@ -34,7 +35,7 @@ def build_archive_trial_rows(runs: Runs) -> list[TrialRow]:
             seed=int(trial["seed"]),
             axes={axis: trial[axis] for axis in runs.axes},
             trial_id=str(trial["trial_id"]),
-            path=Path(runs.source),
+            path=Path(redact_credentials(runs.source)),
             standing=TrialState.planned if trial["standing"] == "missing" else TrialState(str(trial["standing"])),
             step=int(trial["step"]),
             steps=int(trial["steps"]) or max_step,

@@ -202,7 +202,7 @@ def format_trial_details(rows: Sequence[TrialRow]) -> list[Text]:
             by_error.setdefault(describe_failure(row), []).append(row)
     for first, *others in by_error.values():
         names = f"{len(others) + 1} trials ({format_trial_names([first, *others])})" if others else first.name
-        log = "" if first.path.is_file() else f"\n  log: {first.path / 'log.txt'}"  # an archive has no logs
+        log = f"\n  log: {first.path / 'log.txt'}" if _is_in_runs_folder(first) else ""
         lines.append(Text(f"failed: {names}: {first.reason or _describe_step_and_reason(first)}{log}", "red"))
     return lines
 
@@ -261,3 +261,8 @@ def group_trials_by_warning(warnings: Iterable[tuple[str, Sequence[str]]]) -> di
 def print_trial_details(rows: Sequence[TrialRow], console: Console) -> None:
     for line in (*format_trial_details(rows), *format_trial_warnings(rows).values()):
         console.print(line, soft_wrap=True)
+
+
+def _is_in_runs_folder(row: TrialRow) -> bool:
+    """Otherwise its path is an archive, or the address of an MLflow store."""
+    return not row.path.is_file() and not row.path.parts[0].endswith(":")

@@ -18,12 +18,13 @@ from minrl.sweeps.planning.submissions import SubmissionRecord
 from minrl.sweeps.planning.trials import (
     PlannedTrial,
 )
-from minrl.sweeps.progress.conclusion import finish_mlflow_sweep_run, mark_failed_if_error
+from minrl.sweeps.progress.conclusion import mark_failed_if_error
 from minrl.sweeps.progress.logs import SWEEP_LOG, SweepLog, save_output
 from minrl.sweeps.progress.views import NonfatalView, SweepProgress, open_nonfatal_view
 from minrl.sweeps.ray_tune.scheduling import JobSchedule
 from minrl.sweeps.running.central_mirror import mirror_trials_to_mlflow
 from minrl.sweeps.running.ending import finish_sweep
+from minrl.sweeps.running.mlflow_run import finish_mlflow_sweep_run, send_ended_trials
 from minrl.sweeps.running.preparation import (
     Submission,
     ensure_mlflow_parent_run,
@@ -59,12 +60,13 @@ def drive_sweep(
                 errors = _run_with_progress(queue, storage_sync, console, log)
         except BaseException:  # after an error of Ray or a second signal, MLflow must not show a running sweep
             stop.close()
-            finish_mlflow_sweep_run(queue.read_rows(), list(queue.trials.values()), queue.record.plan["of"], tracking)
+            send_ended_trials(queue.read_rows(), queue.tracking)
+            finish_mlflow_sweep_run(queue.read_rows(), queue.record.plan, queue.tracking)
             raise
         if queue.record is not record:
             queue.send_plan_to_mlflow()  # a retired trial may have got its run only after its retirement
         rows = [mark_failed_if_error(row, errors.get(row.path.name)) for row in queue.read_rows()]
-        return finish_sweep(queue, rows, tracking, console)
+        return finish_sweep(queue, rows, console)
 
 
 def _is_finished_and_unsent(row: TrialRow) -> bool:

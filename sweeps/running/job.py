@@ -14,6 +14,7 @@ from typing import TYPE_CHECKING, Any
 from minrl.core.code_copy import CodeCopy, read_from_copy
 from minrl.core.errors import MachineError, NewProcessError, RankDiedError, ServiceError
 from minrl.core.garbage import freeze_imports
+from minrl.core.nonfatal import warn_on_error
 from minrl.sweeps.planning.code import run_from_copy
 from minrl.sweeps.running.gpus import use_reserved_gpus
 from minrl.sweeps.storage.objects import ObjectStorage
@@ -23,10 +24,12 @@ from minrl.trainer.config.choices import EngineBackend, GeneratorBackend
 from minrl.trainer.config.trunks import NO_FORKS, ForkPlan, list_trunks_recursively
 from minrl.trainer.custom_code.loading import set_code_search_folder
 from minrl.trainer.custom_code.trial_hashes import has_custom_code
-from minrl.trainer.records.directory import TrialIdentity, TrialStatus
+from minrl.trainer.records.directory import TrialIdentity, TrialRecord, TrialStatus
 from minrl.trainer.records.input_hashes import check_inputs_unchanged
 from minrl.trainer.records.log import LOG_FILE, redirect_output_to_log
+from minrl.trainer.records.source import TrialSource, write_trial_source
 from minrl.trainer.records.stop_request import read_stop_request
+from minrl.trainer.records.tracking.parent import sync_sweep_to_mlflow
 from minrl.trainer.records.tracking.store import MlflowTarget
 
 if TYPE_CHECKING:  # it brings torch
@@ -67,6 +70,7 @@ class TrialJob:
     cwd: Path | None = None
     devices: tuple[str, ...] = ()
     submission: str = ""
+    source: TrialSource | None = None
 
     def __repr__(self) -> str:
         return self.key  # Tune names folders after it
@@ -180,6 +184,8 @@ class TrialRunner:
 
                     reset_custom_modules(self._job.config)  # before the next line imports a custom task
                 check_inputs_unchanged(self._job.config, self._job.inputs)
+                if self._job.source is not None:
+                    write_trial_source(self._storage.path, self._job.source, self._job.code)
                 self._has_started = True
             next(self._statuses)
         except StopIteration:
@@ -194,6 +200,9 @@ class TrialRunner:
             raise
         except Exception as error:
             log.exception("the trial failed")
+            if self._job.tracking is not None and (record := TrialRecord(self._storage.path)).exists:
+                with warn_on_error("the traceback for MLflow"):
+                    sync_sweep_to_mlflow(self._job.tracking, self._job.identity.sweep, [record])
             self.close()
             return {"done": True, ERROR_KEY: f"{type(error).__name__}: {error}".splitlines()[0]}
         # Problems with storage are not the trial's fault, so this may raise, and the trial restarts elsewhere.

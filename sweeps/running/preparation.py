@@ -45,6 +45,7 @@ from minrl.sweeps.planning.trials import (
     read_plan,
 )
 from minrl.sweeps.running.job import TrialJob
+from minrl.sweeps.running.mlflow_run import PageWriter, open_sweep_run
 from minrl.sweeps.running.repair.leftovers import SUPERSEDED_DIR, has_checkpoint, supersede_trials
 from minrl.sweeps.storage.bases import find_missing_base_models
 from minrl.sweeps.storage.objects import ObjectStorage
@@ -58,7 +59,6 @@ from minrl.trainer.records.directory import TrialRecord
 from minrl.trainer.records.input_hashes import clear_code_caches
 from minrl.trainer.records.result_versions import current_results_version
 from minrl.trainer.records.resuming import why_results_outdated
-from minrl.trainer.records.tracking.parent import ensure_sweep_run
 from minrl.trainer.records.tracking.store import MlflowTarget
 from minrl.trainer.trial.machine_needs import Workload, find_disk_and_memory_problems, find_setup_problems
 from minrl.trainer.trial.preflight import data_cache_key, summarize_data
@@ -96,6 +96,7 @@ class Submission:
     keep_code, allow_code: see `find_kept_code`.
     waits: whether to wait for the end of the sweep if another process runs it.
     on_start: gets the sweep's log once the checks have passed, and this process runs the trials.
+    write_pages: for the sweep's run in MLflow.
     """
 
     spec: SweepSpec
@@ -115,6 +116,7 @@ class Submission:
     allow_code: tuple[str, ...] = ()
     waits: bool = True
     on_start: Callable[[Path], None] | None = None
+    write_pages: PageWriter | None = None
 
     @property
     def sweep_dir(self) -> Path:
@@ -358,6 +360,10 @@ def build_submission_plan(submission: Submission, trials: Sequence[PlannedTrial]
     """The content of plan.json."""
     looks = submission.looks or (read_plan(submission.sweep_dir) or {}).get("looks", ())
     plan = build_plan(submission.spec, trials, current_results_version())
+    if submission.spec.tags:
+        plan["tags"] = dict(submission.spec.tags)
+    if submission.spec.upload:
+        plan["upload"] = list(submission.spec.upload)
     if submission.confirms is not None:
         plan["confirms"] = dict(submission.confirms.claims)
     return {**plan, "settings": build_plan_settings(trials), "of": description, "looks": list(looks)}
@@ -367,7 +373,7 @@ def ensure_mlflow_parent_run(submission: Submission, plan: Mapping[str, Any]) ->
     """Creates the sweep's run in MLflow if it is missing; None for a sweep without MLflow."""
     if submission.uri is None:
         return None
-    return MlflowTarget(submission.uri, ensure_sweep_run(submission.uri, submission.spec.name, plan))
+    return open_sweep_run(submission.uri, submission.sweep_dir, plan)
 
 
 def build_trial_job(
@@ -391,5 +397,6 @@ def build_trial_job(
         gpus=record.trials[trial.directory].gpus,
         code=trial.code,
         submission=record.name,
+        source=replace(record.source, inputs=record.trials[trial.directory].inputs),
         forks=trial.forks,
     )

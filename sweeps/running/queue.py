@@ -29,6 +29,7 @@ from minrl.sweeps.planning.submissions import (
 from minrl.sweeps.planning.trials import PLAN_FILE, PlannedTrial, read_plan
 from minrl.sweeps.running.gpus import describe_gpu_users, list_visible_gpus, release_gpus, reserve_gpus
 from minrl.sweeps.running.job import TrialJob
+from minrl.sweeps.running.mlflow_run import open_sweep_run
 from minrl.sweeps.running.preparation import Submission, build_trial_job
 from minrl.sweeps.running.submitting import lock_submissions
 from minrl.sweeps.storage.presence import WAITING_FILE
@@ -39,7 +40,6 @@ from minrl.trainer.config.external_trainer import list_command_placeholders
 from minrl.trainer.config.trunks import ForkPlan, list_trunks_recursively
 from minrl.trainer.custom_code.trial_hashes import list_custom_code_settings
 from minrl.trainer.records.directory import TrialIdentity
-from minrl.trainer.records.tracking.parent import ensure_sweep_run
 from minrl.trainer.records.tracking.store import MlflowTarget
 
 
@@ -52,7 +52,7 @@ class JobQueue:
         trials: All trials of the newest submission, by the names of their folders.
         jobs: Those that are to run unless they are finished, in the order of their start.
         running: The jobs between `start` and `finish`.
-        central_tracking: Set if the runner sends the trials to MLflow, because machines must not share an SQLite file.
+        tracking: The sweep in MLflow, with the tags of the newest submission.
         waiting_for: Why the next job cannot start; empty if it can.
     """
 
@@ -70,14 +70,19 @@ class JobQueue:
         self.running: dict[str, TrialJob] = {}
         self.waiting_for = ""
         has_machines = record.by_worker or submission.address is not None or submission.storage is not None
-        self.central_tracking = tracking if has_machines and tracking and parse_sqlite_path(tracking.uri) else None
-        self._tracking = tracking
+        self._is_central = bool(has_machines and tracking and parse_sqlite_path(tracking.uri))
+        self.tracking = tracking
         self._shared, self._console = shared, console
         self._own_code = {_describe_executed_code(trial) for trial in trials}
         self._plan_version: tuple[int, int] | None = None
         self._list_gpus = cache(list_visible_gpus)
         (stop.file.parent / WAITING_FILE).unlink(missing_ok=True)
         self._take_submission(record, trials, is_trusted=True)
+
+    @property
+    def central_tracking(self) -> MlflowTarget | None:
+        """Set if the runner sends the trials to MLflow, because machines must not share an SQLite file."""
+        return self.tracking if self._is_central else None
 
     # --- submissions --------------------------------------------------------------------------------------------------
 
@@ -121,9 +126,10 @@ class JobQueue:
 
     def send_plan_to_mlflow(self) -> None:
         """Updates the sweep's run, and hides retired trials there. A failure does not stop the sweep."""
-        if self._tracking is not None:
+        if self.tracking is not None:
             try:
-                ensure_sweep_run(self._tracking.uri, self.submission.spec.name, self.record.plan)
+                opened = open_sweep_run(self.tracking.uri, self._shared.path, self.record.plan)
+                self.tracking = replace(self.tracking, parent_run_id=opened.parent_run_id)
             except ConfigError as error:
                 self._console.print(f"warning: {error}", soft_wrap=True)
 
@@ -170,7 +176,9 @@ class JobQueue:
             )
         beside = None if record.beside is None else (self._find_folder(record) / record.beside).resolve()
         cwd = Path(record.cwd) if self._has_local_paths(record) else None
-        tracking = None if self.central_tracking else self._tracking
+        if self.tracking is not None and is_trusted:  # no other account decides what this one uploads
+            self.tracking = self.tracking.with_plan(record.plan)
+        tracking = None if self.central_tracking else self.tracking
         self.jobs: dict[str, TrialJob] = {}
         for trial in allowed:
             job = build_trial_job(self.submission, trial, tracking, self.stop.file, record)

@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import getpass
 import json
 import os
 import socket
@@ -43,6 +42,8 @@ from minrl.sweeps.storage.trial_reuse import find_reusable_trials, unlink_replac
 from minrl.trainer.custom_code.loading import get_code_search_folder
 from minrl.trainer.records.environment import read_repository_state
 from minrl.trainer.records.input_hashes import hash_trial_data
+from minrl.trainer.records.plan import get_sweep_id
+from minrl.trainer.records.source import get_user_name
 
 SUBMIT_LOCK_FILE = ".submit.lock"  # in the sweep's folder
 AUTHOR_VARIABLE = "MINRL_AUTHOR"  # `minrl submit` sends the result of `describe_author` to the cluster
@@ -75,12 +76,8 @@ def describe_author(folder: Path) -> dict[str, Any]:
     """The user, and the state of the repository that contains `folder`."""
     if sent := os.environ.get(AUTHOR_VARIABLE):
         return dict(json.loads(sent))
-    try:
-        user = getpass.getuser()
-    except (KeyError, OSError):  # a container's user may have no name
-        user = str(os.getuid())
     commit, dirty = read_repository_state(folder)
-    return {"user": user, "commit": commit, "dirty": dirty}
+    return {"user": get_user_name(), "commit": commit, "dirty": dirty}
 
 
 def build_submission_record(
@@ -136,7 +133,7 @@ def _hash_uncopied_inputs(trial: PlannedTrial) -> dict[str, str]:
 def _find_sweep_id(sweep_dir: Path) -> str:
     """The id that the sweep got at its first submission, or a new one."""
     plan = read_plan(sweep_dir) or next((record.plan for record in read_submissions(sweep_dir, limit=1)), {})
-    return str(plan.get("id") or uuid4().hex)
+    return get_sweep_id(plan) if plan else uuid4().hex
 
 
 def publish_submission(shared: SharedFolder, record: SubmissionRecord, trials: Sequence[PlannedTrial]) -> None:

@@ -28,7 +28,6 @@ GUARDS = (
 )
 # These store states, count problems, find files or pass a line to the console.
 NO_DISPLAYS = (
-    "finish_mlflow_sweep_run",
     "get_final_mlflow_state",
     "mark_failed_if_error",
     "get_grid_cell_name",

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import hashlib
 from collections.abc import Mapping
 from pathlib import Path
 from typing import Any
@@ -30,3 +31,19 @@ def read_plan(sweep_dir: Path) -> dict[str, Any] | None:
             return read_checksummed_json(sweep_dir / PLAN_COPY)
         except (FileNotFoundError, DamagedError):
             raise error from None
+
+
+def get_sweep_id(plan: Mapping[str, Any]) -> str:
+    """The sweep's lasting id. The plan of an earlier release has none, so it is derived from its name and time."""
+    if plan.get("id"):
+        return str(plan["id"])
+    return hashlib.sha256(f"{plan.get('name')} {plan.get('submitted_at')}".encode()).hexdigest()[:32]
+
+
+def read_sweep_id(sweep_dir: Path) -> str | None:
+    """None if the folder has no intact plan."""
+    try:
+        plan = read_plan(sweep_dir) if sweep_dir.is_dir() else None
+    except DamagedError:
+        return None
+    return None if plan is None else get_sweep_id(plan)

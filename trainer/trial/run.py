@@ -62,6 +62,7 @@ from minrl.trainer.records.result_versions import current_results_version
 from minrl.trainer.records.resuming import OVERRIDES_KEY, update_record_for_resume
 from minrl.trainer.records.samples import write_samples
 from minrl.trainer.records.solve_counts import write_solve_counts
+from minrl.trainer.records.system_metrics import record_system_metrics
 from minrl.trainer.records.tracking.background import start_background_mirror
 from minrl.trainer.records.tracking.store import MlflowTarget
 from minrl.trainer.records.trial_ids import base_model_hash, pretrained_model_hash
@@ -158,6 +159,7 @@ def run_locked_trial(
     try:
         with (
             run_heartbeat(path) as set_phase,
+            record_system_metrics(path, config.resources.gpus > 0),
             wrap_custom_code_errors(SystemExit),
         ):  # an exit of custom code is no interruption
             yield from trial.run(set_phase, forks, until)

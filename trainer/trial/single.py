@@ -29,11 +29,13 @@ from minrl.trainer.custom_code.permission import check_algorithm_code_allowed, c
 from minrl.trainer.custom_code.trial_hashes import has_custom_code
 from minrl.trainer.records.base_model import find_recorded_base_id
 from minrl.trainer.records.directory import TrialIdentity, TrialRecord, TrialStatus
+from minrl.trainer.records.environment import read_repository_state
 from minrl.trainer.records.owner import lock_trial_dir
 from minrl.trainer.records.reevaluation import read_all_metric_lines
 from minrl.trainer.records.repair import repair_trial_record
 from minrl.trainer.records.result_versions import legacy_multi_turn_warnings
 from minrl.trainer.records.resuming import find_trial_to_resume, has_more_steps, why_results_outdated
+from minrl.trainer.records.source import TrialSource, get_user_name, write_trial_source
 from minrl.trainer.records.trial_ids import base_model_hash, compute_trial_and_base_ids
 from minrl.trainer.trial.display.no_signal import read_custom_code_warnings, read_no_signal_warnings
 from minrl.trainer.trial.display.progress import format_trial_summary, open_base_training_display, open_trial_display
@@ -153,6 +155,7 @@ def _train_with_progress(
             print(resume_note, flush=True)
     with open_base_training_display(open_console()) as on_step:
         ensure_base_model(config, runs_dir / ".bases", on_step, base)
+    write_trial_source(record.path, TrialSource(get_user_name(), "minrl train", *read_repository_state(Path.cwd())), {})
     stop = StopSignalHandler()
     stop.install()
     warned: set[str] = set()

@@ -107,7 +107,9 @@ def _tag_parent_runs(runs: Mapping[str, LoggedRun]) -> list[LoggedRun]:
     for run_id, run in runs.items():
         tags = {key: value for key, value in run.tags.items() if not key.startswith("mlflow.")}
         is_parent = tags.get(keys.TAG_KIND) == "sweep" or (run_id in parents and not run.metrics)
-        marked.append(replace(run, tags=tags | ({PARENT_TAG: "true"} if is_parent else {})))
+        is_own = keys.TAG_KIND in tags
+        metrics = {key: series for key, series in run.metrics.items() if not (is_own and keys.is_page_metric(key))}
+        marked.append(replace(run, metrics=metrics, tags=tags | ({PARENT_TAG: "true"} if is_parent else {})))
     return marked
 
 

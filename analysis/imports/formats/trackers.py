@@ -21,6 +21,7 @@ from minrl.analysis.imports.formats.mlflow_runs import (
 from minrl.analysis.imports.groups import group_into_lists
 from minrl.analysis.imports.options import ReadOptions
 from minrl.analysis.imports.pieces import FilePart, RunPiece
+from minrl.core import keys
 from minrl.core.errors import ConfigError
 from minrl.core.values import join_truncated
 
@@ -58,6 +59,11 @@ def build_tracker_part(
     """A part for runs that the tracker has named."""
     parents = [run.name for run in runs if PARENT_TAG in run.tags]
     notes = [f"left out runs that only group other runs ({join_truncated(parents, 3)})"] if parents else []
+    if sweeps := sorted({run.tags[keys.TAG_SWEEP] for run in runs if keys.TAG_SWEEP in run.tags}):
+        notes.append(
+            f"this store has sweeps of minrl ({join_truncated(sweeps, 3)}): to read one with its plan, name the sweep, "
+            "and give the store as --tracking-uri"
+        )
     return FilePart(
         kind, [RunPiece(run) for run in runs if PARENT_TAG not in run.tags], file, notes=notes, counter=counter
     )

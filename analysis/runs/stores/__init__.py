@@ -9,7 +9,7 @@ from dataclasses import dataclass
 from typing import Any, Protocol
 
 from minrl.analysis.runs.stores.history import MetricHistory
-from minrl.core.keys import TAG_PLANNED, TAG_SUPERSEDED
+from minrl.core.keys import TAG_GIT_COMMIT, TAG_MINRL_COMMIT, TAG_PLANNED, TAG_SUPERSEDED
 
 _ENDED_STATUSES = ("FINISHED", "FAILED", "KILLED")
 
@@ -51,6 +51,10 @@ class StoredRun:
     artifact_uri: str = ""
     keys: Sequence[str] = ()
     stamp: str | None = None
+
+    @property
+    def minrl_commit(self) -> str | None:
+        return self.tags.get(TAG_MINRL_COMMIT, self.tags.get(TAG_GIT_COMMIT)) or None
 
     @property
     def is_current(self) -> bool:

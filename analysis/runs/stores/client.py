@@ -17,6 +17,7 @@ from minrl.analysis.runs.stores.history import HistoryRow, MetricHistory, build_
 from minrl.core import keys
 from minrl.core.addresses import RUNS_PER_PAGE, redact_credentials, redact_secrets_in_text
 from minrl.core.errors import ConfigError
+from minrl.trainer.records.tracking.store import list_used_experiments
 
 if TYPE_CHECKING:
     from mlflow import MlflowClient
@@ -30,7 +31,7 @@ os.environ.setdefault("MLFLOW_ENABLE_ARTIFACTS_PROGRESS_BAR", "false")
 
 
 class ClientStore:
-    """The project's experiment in the store at `uri`. Methods raise MlflowException if the store does not answer."""
+    """minrl's experiments in the store at `uri`. Methods raise MlflowException if the store does not answer."""
 
     def __init__(self, uri: str) -> None:
         from mlflow import MlflowClient
@@ -83,15 +84,13 @@ class ClientStore:
             return None
 
     def _search_runs(self, condition: str) -> list[Run]:
-        experiment = self._client.get_experiment_by_name(keys.EXPERIMENT)
-        if experiment is None:
+        experiments = list_used_experiments(self._client)
+        if not experiments:
             return []
         runs: list[Run] = []
         token = None
         while True:
-            page = self._client.search_runs(
-                [experiment.experiment_id], condition, max_results=RUNS_PER_PAGE, page_token=token
-            )
+            page = self._client.search_runs(experiments, condition, max_results=RUNS_PER_PAGE, page_token=token)
             runs += page
             token = page.token
             if not token:

@@ -11,13 +11,16 @@ from pathlib import Path
 from minrl.analysis.runs.stores import RunStore, StoredRun
 from minrl.analysis.runs.stores.folders import TAG_SENT_TO, FolderStore, newest_first_key, warn_once
 from minrl.analysis.runs.stores.history import MetricHistory
+from minrl.analysis.runs.stores.one_sweep import OneSweepStore, select_sweep
 from minrl.analysis.runs.stores.open import open_store, translate_store_errors
 from minrl.core import keys
 from minrl.core.addresses import default_tracking_uri, parse_sqlite_path, redact_credentials
 from minrl.core.errors import ConfigError
 from minrl.core.values import join_truncated, pluralize
 from minrl.trainer.records.directory import SUPERSEDED_DIR, LifecycleState
+from minrl.trainer.records.plan import get_sweep_id, read_sweep_id
 from minrl.trainer.records.tracking.contents import read_mirror_file
+from minrl.trainer.records.tracking.sweep_choice import NO_ID, get_tagged_sweep_id
 
 MAX_NAMED_TRIALS = 3  # trials in one warning
 
@@ -30,10 +33,15 @@ def open_sweep_store(sweep: str, runs_dir: Path, uri: str) -> RunStore:
     folders = FolderStore(runs_dir)
     planned = folders.list_trial_folders(sweep)
     if planned is None:
-        return open_store(uri)
+        return select_sweep(open_store(uri), sweep)
     if uri in (default_tracking_uri(runs_dir), os.environ.get("MLFLOW_TRACKING_URI")):
         return CombinedStore(folders, sweep, uri)
-    store = open_store(uri)
+    own_id = read_sweep_id(runs_dir / sweep)
+    store = select_sweep(open_store(uri), sweep, own_id)
+    if any(get_tagged_sweep_id(run.tags) not in (own_id, NO_ID) for run in store.runs(sweep, "trial")):
+        warn_once(
+            f"{sweep} in {redact_credentials(uri)} is another sweep than {runs_dir / sweep}: only the name is equal"
+        )
     in_store = {run.tags.get(keys.TAG_TRIAL_ID) for run in store.runs(sweep, "trial") if run.is_current}
     if unsent := [run for run in folders.runs(sweep, "trial") if run.tags[keys.TAG_TRIAL_ID] not in in_store]:
         warn_once(
@@ -54,7 +62,7 @@ class CombinedStore:
         self._folders, self._sweep, self._uri = folders, sweep, uri
         self._sweep_dir = Path(folders.identity, sweep)
         local = folders.runs(sweep, "trial")  # before MLflow, so that every run id in a folder already exists there
-        self._store, stored = self._read_mlflow_trials()
+        self._store, stored = self._read_mlflow_trials(local)
         remote = self._select_remote_runs(local, stored)
         replaced = {_get_trial_id(run) for run in remote}
         local = [run for run in local if _get_trial_id(run) not in replaced]
@@ -89,7 +97,7 @@ class CombinedStore:
         is_local = run.run_id in self.local or run.tags[keys.TAG_KIND] == "sweep"
         return self._folders if is_local or self._store is None else self._store
 
-    def _read_mlflow_trials(self) -> tuple[RunStore | None, list[StoredRun]]:
+    def _read_mlflow_trials(self, local: Sequence[StoredRun]) -> tuple[RunStore | None, list[StoredRun]]:
         """MLflow's store and all its trials of the sweep. No store if there is none, or if it cannot be read."""
         file = parse_sqlite_path(self._uri)
         if file is not None and not file.is_file():
@@ -97,10 +105,19 @@ class CombinedStore:
         try:
             with translate_store_errors(self._uri):
                 store = open_store(self._uri)
-                return store, store.runs(self._sweep, "trial")
+                own = OneSweepStore(store, self._select_own_runs(store.runs(self._sweep, "trial"), local))
+                return own, own.runs(self._sweep, "trial")
         except ConfigError as error:
             warn_once(f"only the folders in {self._sweep_dir} are read, because {error}")
             return None, []
+
+    def _select_own_runs(self, named: Sequence[StoredRun], local: Sequence[StoredRun]) -> list[StoredRun]:
+        """The runs with the sweep's id. Until there are any, a sweep of an earlier release has those without an id."""
+        plan = self._folders.plan(self._sweep) or {}
+        local_ids = {run.run_id for run in local}
+        sweep_ids = {get_tagged_sweep_id(run.tags) for run in named if run.run_id in local_ids} | {get_sweep_id(plan)}
+        own = [run for run in named if get_tagged_sweep_id(run.tags) in sweep_ids]
+        return own if own or "id" in plan else [run for run in named if get_tagged_sweep_id(run.tags) == NO_ID]
 
     def _select_remote_runs(self, local: Sequence[StoredRun], stored: Sequence[StoredRun]) -> list[StoredRun]:
         """The runs to read from MLflow. The plan in the runs folder decides which trials belong to the sweep."""

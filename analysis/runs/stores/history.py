@@ -5,7 +5,7 @@ Ten million values must fit into memory, so runs and metrics are indices into tw
 
 from __future__ import annotations
 
-from collections.abc import Iterable, Iterator, Sequence
+from collections.abc import Callable, Iterable, Iterator, Sequence
 from dataclasses import dataclass, replace
 from fnmatch import fnmatchcase
 from typing import Any
@@ -47,6 +47,14 @@ class MetricHistory:
         """Keeps only metrics whose names match one of these shell patterns."""
         wanted = np.array([matches_any_glob(key, patterns) for key in self.keys], dtype=bool)
         return self if wanted.all() else self._take_rows(wanted[self.key])
+
+    def drop_metrics(self, is_dropped: Callable[[str], bool]) -> MetricHistory:
+        wanted = np.array([not is_dropped(key) for key in self.keys], dtype=bool)
+        if wanted.all():
+            return self
+        kept = self._take_rows(wanted[self.key])
+        new_codes = np.cumsum(wanted, dtype=np.int32) - 1
+        return replace(kept, keys=tuple(key for key in self.keys if not is_dropped(key)), key=new_codes[kept.key])
 
     def list_unmatched_keys(self, patterns: Sequence[str]) -> tuple[str, ...]:
         """The names of the metrics that `select_metrics` removes."""

@@ -31,7 +31,7 @@ log = logging.getLogger(__name__)
 
 TIMEOUT_S = 60.0
 NUM_THREADS = 4
-MAX_RUNS_PER_REQUEST, MAX_VALUES_PER_REQUEST = 100, 25_000  # the server's own limits
+MAX_RUNS_PER_REQUEST, MAX_VALUES_PER_REQUEST, MAX_EXPERIMENTS = 100, 25_000, 50_000  # the server's own limits
 _API = "/api/2.0/mlflow"
 _BULK_ROUTE = "/ajax-api/2.0/mlflow/metrics/get-history-bulk"
 _ARTIFACTS_ROUTE = "/api/2.0/mlflow-artifacts/artifacts"
@@ -41,14 +41,14 @@ RequestSender = Callable[..., requests.Response]  # (method, route, params= or j
 
 
 class ServerStore:
-    """The project's experiment on the server at `uri`.
+    """minrl's experiments on the server at `uri`.
 
     Raises `ConfigError` if no server answers, and errors of requests if it rejects a request.
     """
 
     def __init__(self, uri: str) -> None:
         self.identity = uri
-        self.experiment = keys.EXPERIMENT
+        self.experiment: str | None = None  # to read only the one of this name
         self._send = _make_request_sender(uri)
 
     def list_sweeps(self) -> list[str]:
@@ -108,16 +108,27 @@ class ServerStore:
 
     # --- runs -------------------------------------------------------------------------------------------------------
 
+    def _list_experiment_ids(self) -> list[str]:
+        name = self.experiment or keys.EXPERIMENT
+        response = self._send("GET", f"{_API}/experiments/get-by-name", params={"experiment_name": name})
+        is_missing = response.status_code == HTTPStatus.NOT_FOUND
+        experiments = [] if is_missing else [_parse_json_or_raise(response)["experiment"]]
+        if self.experiment is None:
+            query = {"filter": keys.USED_EXPERIMENTS_FILTER, "max_results": MAX_EXPERIMENTS}
+            response = self._send("POST", f"{_API}/experiments/search", json=query)
+            if response.status_code != HTTPStatus.NOT_FOUND:
+                experiments += _parse_json_or_raise(response).get("experiments", [])
+        return sorted({experiment["experiment_id"] for experiment in experiments})
+
     def _search_runs(self, condition: str) -> list[dict[str, Any]]:
-        response = self._send("GET", f"{_API}/experiments/get-by-name", params={"experiment_name": self.experiment})
-        if response.status_code == HTTPStatus.NOT_FOUND:
+        experiments = self._list_experiment_ids()
+        if not experiments:
             return []
-        experiment = _parse_json_or_raise(response)["experiment"]["experiment_id"]
         runs: list[dict[str, Any]] = []
         token = ""
         while True:
             paging = {"max_results": RUNS_PER_PAGE, "page_token": token}
-            query = {"experiment_ids": [experiment], "filter": condition, **paging}
+            query = {"experiment_ids": experiments, "filter": condition, **paging}
             page = _parse_json_or_raise(self._send("POST", f"{_API}/runs/search", json=query))
             runs += page.get("runs", [])
             token = page.get("next_page_token", "")

@@ -34,12 +34,16 @@ _HISTORY_SQL = (
 _STAMP_SQL = (
     "SELECT rowid FROM metrics INDEXED BY index_metrics_run_uuid WHERE run_uuid = ? ORDER BY rowid DESC LIMIT 1"
 )
+_IS_USED_SQL = (
+    "(experiment.name = ? OR experiment.experiment_id IN "
+    f"(SELECT experiment_id FROM experiment_tags WHERE key = '{keys.TAG_EXPERIMENT}'))"
+)
 _FROM_RUNS_SQL = (
     "FROM runs AS run "
     "JOIN experiments AS experiment ON experiment.experiment_id = run.experiment_id "
     "JOIN tags AS kind ON kind.run_uuid = run.run_uuid AND kind.key = ? AND kind.value = ? "
     "JOIN tags AS sweep ON sweep.run_uuid = run.run_uuid AND sweep.key = ? AND sweep.value = ? "
-    "WHERE experiment.name = ? AND run.lifecycle_stage = 'active' "
+    f"WHERE {_IS_USED_SQL} AND run.lifecycle_stage = 'active' "
 )
 _RUNS_SQL = (
     f"SELECT run.run_uuid, run.start_time, run.artifact_uri {_FROM_RUNS_SQL} ORDER BY run.start_time DESC, run.run_uuid"
@@ -52,7 +56,7 @@ _SWEEPS_SQL = (
     "SELECT DISTINCT sweep.value FROM runs AS run "
     "JOIN experiments AS experiment ON experiment.experiment_id = run.experiment_id "
     "JOIN tags AS sweep ON sweep.run_uuid = run.run_uuid AND sweep.key = ? "
-    "WHERE experiment.name = ? AND run.lifecycle_stage = 'active'"
+    f"WHERE {_IS_USED_SQL} AND run.lifecycle_stage = 'active'"
 )
 
 
@@ -62,16 +66,16 @@ def open_sqlite(file: Path) -> SqliteStore | None:
         database = sqlite3.connect(_read_only_uri(file), uri=True, timeout=BUSY_TIMEOUT_S, isolation_level=None)
         database.execute(f"PRAGMA cache_size = -{_CACHE_KIB}")
         revisions = database.execute("SELECT version_num FROM alembic_version").fetchall()
-        experiments = database.execute("SELECT count(*) FROM experiments WHERE name = ?", (keys.EXPERIMENT,)).fetchone()
+        namesakes = database.execute("SELECT name FROM experiments GROUP BY name HAVING count(*) > 1").fetchall()
     except sqlite3.DatabaseError:  # not a database, a missing table, or a journal that needs write access
         return None
-    # Several experiments with this name belong to different workspaces.
-    is_supported = len(revisions) == 1 and revisions[0][0] in SUPPORTED_REVISIONS and experiments[0] <= 1
+    # Several experiments with one name belong to different workspaces.
+    is_supported = len(revisions) == 1 and revisions[0][0] in SUPPORTED_REVISIONS and not namesakes
     return SqliteStore(file, database) if is_supported else None
 
 
 class SqliteStore:
-    """The project's experiment in one SQLite file."""
+    """minrl's experiments in one SQLite file."""
 
     def __init__(self, file: Path, database: sqlite3.Connection) -> None:
         self.identity = str(file.resolve())

@@ -167,7 +167,7 @@ def supersede_trials(rows: Sequence[TrialRow], sweep: str, uri: str | None) -> N
     """Moves trials of other code to another folder, because results of different code cannot form one trial."""
     for row in rows:
         if uri is not None:
-            mark_trial_superseded(uri, row.trial_id, sweep)
+            mark_trial_superseded(uri, row.trial_id, sweep, row.path.parent)
         shutil.move(row.path, make_superseded_path(row.path))
 
 

@@ -9,31 +9,41 @@ from rich.console import Console
 
 from minrl.core.errors import ConfigError, did_you_mean
 from minrl.core.keys import SINGLE
+from minrl.core.nonfatal import warn_on_error
 from minrl.core.terminal import with_progress_bar
+from minrl.core.values import join_truncated
 from minrl.sweeps.planning.ledger import list_sweep_names, read_ledger, reject_archive
 from minrl.sweeps.planning.trials import read_plan
-from minrl.sweeps.progress.conclusion import get_final_mlflow_state
+from minrl.sweeps.running.ending import compare_sweep_variants
+from minrl.sweeps.running.mlflow_run import PageWriter, finish_mlflow_sweep_run, open_sweep_run
 from minrl.sweeps.running.repair.leftovers import SweepRunningError, lock_sweep
 from minrl.trainer.records.directory import TrialRecord
 from minrl.trainer.records.repair import find_record_damage
 from minrl.trainer.records.tracking.parent import (
     UnsyncedData,
-    ensure_sweep_run,
     find_unsynced_data,
-    finish_sweep_run,
     prepare_mlflow_store,
     resend_trial_to_mlflow,
+    update_run_pages,
 )
-from minrl.trainer.records.tracking.policies import log_policies_to_mlflow
+from minrl.trainer.records.tracking.policies import has_final_policy, log_policies_to_mlflow
 from minrl.trainer.records.tracking.store import MlflowTarget, explain_store_errors
+
+BEST_SEED_NOTE = "The best of several seeds overstates its score. Report the mean, or evaluate it on new problems."
 
 
 def sync_to_mlflow(
-    names: Sequence[str], runs_dir: Path, uri: str, console: Console, policies: Collection[str] = ()
+    names: Sequence[str],
+    runs_dir: Path,
+    uri: str,
+    console: Console,
+    policies: Collection[str] = (),
+    write_pages: PageWriter | None = None,
 ) -> int:
     """Updates the store from the folders of these sweeps, or of all sweeps without names. Prints one line per sweep.
 
-    policies: variants whose trained models are logged to MLflow.
+    policies: variants, or names or folders of runs, whose trained models are logged to MLflow.
+    write_pages: for the sweeps' runs.
 
     Returns the exit code, which is 1 if something is still missing. Raises `ConfigError` for an unknown name, and if
     the store does not answer.
@@ -47,20 +57,15 @@ def sync_to_mlflow(
         if name not in known:
             raise ConfigError(f"no sweep {name!r} in {runs_dir}{did_you_mean(name, known)}; there: {', '.join(known)}")
     sweeps = list(dict.fromkeys(names or known))
-    _check_variants(policies, [runs_dir / name for name in sweeps])
+    _check_policy_names(policies, [runs_dir / name for name in sweeps])
     prepare_mlflow_store(uri)
     is_complete = True
     for name in sweeps:
         try:
             with lock_sweep(runs_dir / name), explain_store_errors(uri):
-                line, num_incomplete = _sync_sweep(name, runs_dir / name, uri, console)
+                line, num_incomplete = _sync_sweep(name, runs_dir / name, uri, write_pages)
                 if policies:
-                    records = [
-                        record
-                        for record in _list_intact_records(runs_dir / name)
-                        if record.identity().variant in policies
-                    ]
-                    line += f"; {_format_count(log_policies_to_mlflow(uri, records), 'new model')}"
+                    line += f"; {_send_policies(policies, runs_dir / name, uri)}"
         except SweepRunningError as error:
             line, num_incomplete = f"{name}: {error}", 1
         console.print(line, soft_wrap=True)
@@ -76,15 +81,29 @@ def list_syncable_sweeps(runs_dir: Path) -> list[str]:
     return names
 
 
-def _check_variants(variants: Collection[str], folders: Sequence[Path]) -> None:
-    known = (
-        {record.identity().variant for folder in folders for record in _list_intact_records(folder)}
-        if variants
-        else set()
-    )
-    for variant in variants:
-        if variant not in known:
-            raise ConfigError(f"no trial is of a variant {variant!r}{did_you_mean(variant, sorted(known))}")
+def _check_policy_names(names: Collection[str], folders: Sequence[Path]) -> None:
+    if not names:
+        return
+    known = {name for folder in folders for record in _list_intact_records(folder) for name in _list_names(record)}
+    for name in names:
+        if name not in known:
+            raise ConfigError(f"--policy: no run or variant {name!r}{did_you_mean(name, sorted(known))}")
+
+
+def _list_names(record: TrialRecord) -> set[str]:
+    return {record.identity().variant, record.identity().run_name, record.path.name}
+
+
+def _send_policies(names: Collection[str], sweep_dir: Path, uri: str) -> str:
+    """Logs the models of the named variants and runs, and returns what to print."""
+    records = _list_intact_records(sweep_dir)
+    chosen = [record for record in records if _list_names(record).intersection(names)]
+    text = _format_count(log_policies_to_mlflow(uri, chosen), "new model")
+    if lacking := [record.identity().run_name for record in chosen if not has_final_policy(record)]:
+        text += f"; no finished model of {join_truncated(lacking, 3)}"
+    if chosen and len(records) > 1:
+        text += f"\n{BEST_SEED_NOTE}"
+    return text
 
 
 def _list_intact_records(sweep_dir: Path) -> list[TrialRecord]:
@@ -96,20 +115,23 @@ def _list_intact_records(sweep_dir: Path) -> list[TrialRecord]:
     ]
 
 
-def _sync_sweep(sweep: str, sweep_dir: Path, uri: str, console: Console) -> tuple[str, int]:
+def _sync_sweep(sweep: str, sweep_dir: Path, uri: str, write_pages: PageWriter | None) -> tuple[str, int]:
     """The line to print, and the number of trials that are still incomplete."""
     plan, records = read_plan(sweep_dir), list_trial_records(sweep_dir)
     num_corrupted = sum(next(find_record_damage(record), None) is not None for record in records)
-    tracking = MlflowTarget(uri, ensure_sweep_run(uri, sweep, plan) if plan is not None else None)
+    tracking = MlflowTarget(uri) if plan is None else open_sweep_run(uri, sweep_dir, plan)
     compared = find_unsynced_data(tracking, sweep, with_progress_bar(records, f"comparing {sweep} with MLflow"))
     gaps = [gap for gap in compared if gap]
     for gap in with_progress_bar(gaps, f"sending {sweep}"):
         if not resend_trial_to_mlflow(tracking, gap):
             break
     unsent = [gap for gap in find_unsynced_data(tracking, sweep, [gap.record for gap in gaps]) if gap] if gaps else []
-    if tracking.parent_run_id is not None:
-        states = {row.path.name: get_final_mlflow_state(row) for row in read_ledger(sweep_dir)}
-        finish_sweep_run(uri, tracking.parent_run_id, states)
+    update_run_pages(tracking, compared)
+    if plan is not None:
+        comparison = None
+        with warn_on_error("the comparison of the variants"):
+            comparison = compare_sweep_variants(sweep, sweep_dir.parent, uri)
+        finish_mlflow_sweep_run(read_ledger(sweep_dir), plan, tracking, comparison, write_pages)
     suffix = f"; {_format_count(num_corrupted, 'damaged trial')} left out: see `minrl doctor`" if num_corrupted else ""
     return f"{sweep}: {_describe_sync_result(compared, gaps, unsent)}{suffix}", len(unsent) + num_corrupted
 

@@ -106,7 +106,7 @@ def run_worker(submission: Submission, console: Console) -> int:
                             raise
                         if stop.grace_over:
                             console.print(f"the step has not ended within the {spec.grace_s:g} s of grace")
-            return _finish_sweep_if_last(worker.failed, queue, shared, tracking, console)
+            return _finish_sweep_if_last(worker.failed, queue, shared, console)
         except KeyboardInterrupt:  # a signal after the last trial
             if stop is None or stop.exit_code is None:
                 raise
@@ -119,9 +119,7 @@ def _has_same_trials(trials: Sequence[PlannedTrial], sweep_dir: Path) -> bool:
     return is_planned and not any(trial.origin for trial in trials)
 
 
-def _finish_sweep_if_last(
-    failed: bool, queue: JobQueue, shared: SharedFolder, tracking: MlflowTarget | None, console: Console
-) -> int:
+def _finish_sweep_if_last(failed: bool, queue: JobQueue, shared: SharedFolder, console: Console) -> int:
     """Concludes the sweep if this worker is the last. Returns the exit code."""
     shared.refresh()
     rows = queue.read_rows()
@@ -132,7 +130,7 @@ def _finish_sweep_if_last(
         return queue.stop.exit_code or int(failed)
     with lock_sqlite_store(queue.submission.uri):
         queue.send_plan_to_mlflow()  # a retired trial may have got its run only after its retirement
-        return finish_sweep(queue, rows, tracking, console)
+        return finish_sweep(queue, rows, console)
 
 
 def _open_shared_folder(submission: Submission) -> SharedFolder:
@@ -181,7 +179,6 @@ class SweepWorker:
         self._presence = presence
         self._shared = shared
         self._stop, self._console = queue.stop, console
-        self._sqlite_tracking = queue.central_tracking
         self._leases = LeaseManager(shared, presence.name, queue.read_rows())
         self._progress = SweepProgress(
             queue.glance_at_rows, shared.path.name, queue.record.plan["of"], since=time.time()
@@ -271,10 +268,10 @@ class SweepWorker:
                 with self._shared.edit_trial_folder(row.path):
                     self._report_failure(trial, row, result.error)
         self._leases.release(lease)
-        if self._sqlite_tracking is not None:
+        if self._queue.central_tracking is not None:
             self._shared.refresh()
             with lock_sqlite_store(self._submission.uri):
-                sync_sweep_to_mlflow(self._sqlite_tracking, self._submission.spec.name, [TrialRecord(row.path)])
+                sync_sweep_to_mlflow(self._queue.central_tracking, self._submission.spec.name, [TrialRecord(row.path)])
 
     def _prepare_trial(self, trial: PlannedTrial, row: TrialRow, lease: TrialLease, view: NonfatalView) -> bool:
         """Handles what earlier processes have left of a trial. Returns False if it is not to be trained."""
@@ -311,7 +308,7 @@ class SweepWorker:
         try:
             process.start_job(job)
             with mirror_trials_to_mlflow(
-                lambda: [job.path], self._sqlite_tracking, partial(lock_sqlite_store, self._submission.uri)
+                lambda: [job.path], self._queue.central_tracking, partial(lock_sqlite_store, self._submission.uri)
             ):
                 while (result := process.wait(POLL_S)) is None:
                     view.refresh(STOPPING_MESSAGE if self._should_stop() else "")

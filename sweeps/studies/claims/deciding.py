@@ -147,7 +147,7 @@ def _reevaluate_and_sync(submission: Submission, size: EvaluationSize, console: 
     )
     if exit_code or submission.uri is None:
         return exit_code
-    return sync_to_mlflow([spec.name], submission.runs_dir, submission.uri, console)
+    return sync_to_mlflow([spec.name], submission.runs_dir, submission.uri, console, write_pages=submission.write_pages)
 
 
 def _test_claims(

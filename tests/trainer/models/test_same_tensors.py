@@ -263,6 +263,6 @@ def test_the_copy_in_mlflow_has_all_tensors_of_the_policy(base, tmp_path):
     from minrl.trainer.records.tracking.policies import _save_mlflow_model
 
     policy = save(build_engine(base), base)
-    _save_mlflow_model(TrialRecord(tmp_path), "m-1", str(tmp_path / "logged"))
+    _save_mlflow_model(TrialRecord(tmp_path), "m-1", str(tmp_path / "logged"), tmp_path / "policy")
     logged = load_file(tmp_path / "logged" / "model" / "model.safetensors")
     torch.testing.assert_close(logged, load_file(policy / "model.safetensors"), rtol=0, atol=0)

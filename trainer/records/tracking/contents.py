@@ -14,6 +14,7 @@ from typing import Any, NamedTuple
 from minrl.core import keys
 from minrl.core.errors import DamagedError
 from minrl.core.files import read_checksummed_json
+from minrl.core.run_score import CURVE_PREFIX, compute_late_accuracy, find_score_key, find_scored_weights
 from minrl.trainer.config.compose import flatten_config, flatten_config_dict
 from minrl.trainer.config.run_names import build_run_description
 from minrl.trainer.records.directory import (
@@ -30,6 +31,9 @@ from minrl.trainer.records.directory import (
     list_saved_steps,
 )
 from minrl.trainer.records.owner import is_owner_alive
+from minrl.trainer.records.reevaluation import read_all_metric_lines
+from minrl.trainer.records.source import read_trial_source
+from minrl.trainer.records.tracking.annotations import build_source_tags
 
 MAX_PARAM_LENGTH = 6000  # MLflow's limit
 SAMPLES_TABLE = "samples.json"
@@ -59,6 +63,33 @@ class LoggedMetricValue(NamedTuple):
     step: int
     timestamp_ms: int
     value: float
+
+
+class TrialScore(NamedTuple):
+    """A trial's held-out accuracy (`minrl.core.run_score`), from the metric `key`, and the weights that earned it."""
+
+    key: str
+    value: float
+    step: int
+    timestamp_ms: int
+    weights: Path | None
+
+
+def read_trial_score(record: TrialRecord) -> TrialScore | None:
+    """The score of a finished trial; None without a held-out evaluation."""
+    lines = read_all_metric_lines(record)
+    key = find_score_key({key for line in lines for key in line.metrics})
+    if key is None:
+        return None
+    curve = {line.step: line.metrics[key] for line in lines if key in line.metrics}
+    value: float | None = curve[max(curve)]
+    last = lines[-1]
+    if key.startswith(CURVE_PREFIX):
+        config = record.config()
+        value = compute_late_accuracy(curve, last.step, last.step if config.program.command else config.trainer.steps)
+    if value is None:
+        return None
+    return TrialScore(key, value, last.step, last.timestamp_ms, find_scored_weights(record.path, key))
 
 
 def read_final_status(record: TrialRecord) -> RunEnd | None:
@@ -141,8 +172,11 @@ def format_mlflow_param(value: str | int | float | bool | None) -> str:
 
 
 def read_run_tags(record: TrialRecord, parent_run_id: str | None) -> dict[str, str]:
-    """The tags of the trial's run: its identity, model, task and environment."""
-    return build_run_tags(flatten_config(record.config()), record.environment(), record.identity(), parent_run_id)
+    """The tags of the trial's run: its identity, model, task, environment and source."""
+    tags = build_run_tags(flatten_config(record.config()), record.environment(), record.identity(), parent_run_id)
+    if (source := read_trial_source(record.path)) is not None:
+        tags |= {keys.TAG_MINRL_COMMIT: tags.get(keys.TAG_GIT_COMMIT, ""), **build_source_tags(source)}
+    return tags
 
 
 def build_run_tags(

@@ -125,13 +125,17 @@ _LOCATION_COLUMNS = {"runs": "artifact_uri", "logged_models": "artifact_location
 def _update_artifact_locations(file: Path) -> None:
     """Corrects the locations of artifacts after a runs folder was moved or copied: MLflow stores absolute paths.
 
-    Locations that a user chose stay: only the project's experiment is corrected, and only if its artifacts were next to
+    Locations that a user chose stay: only minrl's experiments are corrected, and only if their artifacts were next to
     the database before.
     """
     new_dir = file.parent / ARTIFACTS_DIR
     with sqlite_transaction(file) as database:
         execute = database.execute
-        rows = execute("SELECT experiment_id, artifact_location FROM experiments WHERE name = ?", (keys.EXPERIMENT,))
+        rows = execute(
+            "SELECT experiment_id, artifact_location FROM experiments "
+            "WHERE name = ? OR experiment_id IN (SELECT experiment_id FROM experiment_tags WHERE key = ?)",
+            (keys.EXPERIMENT, keys.TAG_EXPERIMENT),
+        )
         for experiment, stored_uri in rows.fetchall():
             old_dir = _to_local_path(stored_uri or "")
             if old_dir is None or old_dir == new_dir or old_dir.name != ARTIFACTS_DIR:

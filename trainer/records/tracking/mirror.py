@@ -15,7 +15,6 @@ import math
 import time
 import uuid
 from collections.abc import Callable, Iterable, Sequence
-from dataclasses import replace
 from pathlib import Path
 from typing import TYPE_CHECKING
 
@@ -23,7 +22,9 @@ from minrl.core import keys
 from minrl.core.addresses import redact_credentials
 from minrl.core.files import write_checksummed_json
 from minrl.trainer.records.directory import MIRROR_FILE, LifecycleState, MetricLine, TrialRecord
+from minrl.trainer.records.plan import read_sweep_id
 from minrl.trainer.records.reevaluation import read_all_metric_lines
+from minrl.trainer.records.tracking.annotations import select_user_tags, set_changed_tags
 from minrl.trainer.records.tracking.contents import (
     RUN_STATUS,
     SAMPLES_TABLE,
@@ -36,15 +37,19 @@ from minrl.trainer.records.tracking.contents import (
     read_samples_table,
 )
 from minrl.trainer.records.tracking.missing import UnsyncedData
+from minrl.trainer.records.tracking.run_page import list_former_descriptions, update_run_page
 from minrl.trainer.records.tracking.store import (
     FileStoreError,
     MlflowTarget,
     check_store_reachable,
     connect_to_mlflow,
     deduplicate_runs,
+    drop_superseded_runs,
+    find_trial_runs,
     format_store_error,
     get_or_create_experiment,
     search_runs_by_tags,
+    send_metric_values,
     tag_runs_superseded,
     wrap_file_store_errors,
 )
@@ -58,7 +63,8 @@ FLUSH_SECONDS = 2.0
 FLUSH_LINES = 20
 BACK_OFF_S = 30.0  # between attempts to reach a store that does not answer; each attempt may take a few seconds
 UPLOAD_FAILED_WARNING = "MLflow could not store %s (%s): `minrl sync` sends files once its file store works"
-MAX_METRICS_PER_BATCH, MAX_PARAMS_PER_BATCH = 1000, 100  # MLflow's limits
+MAX_PARAMS_PER_BATCH = 100  # MLflow's limit
+PAGE_SECONDS = 30.0  # between updates of the log and the system metrics
 
 
 def resend_trial_to_mlflow(tracking: MlflowTarget, missing: UnsyncedData) -> bool:
@@ -93,6 +99,8 @@ class MlflowMirror:
         self._unsent_files: set[Path] = set()
         self._retry_files_at = -math.inf
         self._warned_of_files = False
+        self._update_page_at = -math.inf
+        self._sweep_id: str | None = None
         self._try_send(lambda: None)
 
     @property
@@ -129,7 +137,7 @@ class MlflowMirror:
         self._retry_at = -math.inf  # this is the last attempt, so do not wait
         self._retry_files_at = math.inf
         self.flush()
-        self._retry_files_at = -math.inf
+        self._retry_files_at = self._update_page_at = -math.inf
         self._try_send(lambda: self._end_run(state, reason, at_ms))
 
     def replay(self, lines: Sequence[MetricLine]) -> None:
@@ -137,13 +145,7 @@ class MlflowMirror:
 
         Raises what the store raises. Sending a line twice is harmless.
         """
-        from mlflow.entities import Metric
-
-        metrics = [
-            Metric(point.key, point.value, point.timestamp_ms, point.step) for point in list_metric_values(lines)
-        ]
-        for start in range(0, len(metrics), MAX_METRICS_PER_BATCH):
-            self._active_client.log_batch(self._run_id, metrics=metrics[start : start + MAX_METRICS_PER_BATCH])
+        send_metric_values(self._active_client, self._run_id, list_metric_values(lines))
 
     # --- failures of the store --------------------------------------------------------------------------------------
 
@@ -167,11 +169,12 @@ class MlflowMirror:
         self._try_send_files()
 
     def _try_send_files(self) -> None:
-        """Sends the files that the store lacks, unless that has just failed."""
-        if not self._unsent_files or time.monotonic() < self._retry_files_at:
+        """Updates the run's page and sends the files that the store lacks, unless that has just failed."""
+        if time.monotonic() < self._retry_files_at:
             return
         try:
             with wrap_file_store_errors():
+                self._update_page_if_due()
                 self._send_files(sorted(path for path in self._unsent_files if path.exists()))
         except FileStoreError as error:
             self._retry_files_at = time.monotonic() + BACK_OFF_S
@@ -184,6 +187,12 @@ class MlflowMirror:
             self._warned_of_files = True
             return
         self._unsent_files.clear()
+
+    def _update_page_if_due(self) -> None:
+        if time.monotonic() >= self._update_page_at:
+            self._update_page_at = time.monotonic() + PAGE_SECONDS
+            client = self._active_client
+            update_run_page(client, client.get_run(self._run_id), self._record, self._tracking)
 
     def _catch_up(self) -> None:
         """Finds or creates the run, and sends everything that the directory holds."""
@@ -215,49 +224,70 @@ class MlflowMirror:
         self._write_mirror_file(
             record_id, run_id=None
         )  # first, so that the run is found again after a crash in create_run
-        experiment = get_or_create_experiment(self._active_client, self._tracking.uri)
-        run_id = self._find_run_id(experiment, record_id) or self._create_run(experiment, record_id)
+        experiment, self._sweep_id = self._locate_sweep()
+        run_id = self._find_run_id(None, record_id) or self._create_run(experiment, record_id)
         self._write_mirror_file(record_id, run_id)
         return run_id
 
-    def _find_run_id(self, experiment: str, record_id: str) -> str | None:
+    def _locate_sweep(self) -> tuple[str, str | None]:
+        """The sweep's experiment and id. They come from its run, because a node of a cluster may know neither."""
+        from mlflow.exceptions import MlflowException
+
+        client, parents = self._active_client, []
+        if self._tracking.parent_run_id is not None:
+            try:
+                parents = [client.get_run(self._tracking.parent_run_id)]
+            except MlflowException as error:
+                if error.error_code != "RESOURCE_DOES_NOT_EXIST":  # the store may have been replaced
+                    raise
+        sweep_id = parents[0].data.tags.get(keys.TAG_SWEEP_ID) if parents else read_sweep_id(self._record.path.parent)
+        if not parents and sweep_id is not None:
+            parents = list(search_runs_by_tags(client, None, {keys.TAG_KIND: "sweep", keys.TAG_SWEEP_ID: sweep_id}))
+        if parents and parents[0].info.lifecycle_stage == "active":
+            return str(parents[0].info.experiment_id), sweep_id
+        return get_or_create_experiment(client, self._tracking.uri), sweep_id
+
+    def _find_run_id(self, experiment: str | None, record_id: str) -> str | None:
         run = deduplicate_runs(
             self._active_client, search_runs_by_tags(self._active_client, experiment, {keys.TAG_RECORD: record_id})
         )
         return None if run is None else str(run.info.run_id)
 
     def _create_run(self, experiment: str, record_id: str) -> str:
+        """Creates a run that replaces the trial's earlier ones, with the tags and description that users gave them."""
         identity, status = self._record.identity(), self._record.status()
-        tag_runs_superseded(self._active_client, experiment, identity.trial_id, identity.sweep)
+        earlier = find_trial_runs(self._active_client, identity.trial_id, identity.sweep, self._sweep_id)
+        tag_runs_superseded(self._active_client, earlier)
+        tags = self._read_tags() | {keys.TAG_RECORD: record_id}
+        if earlier:
+            newest = max(drop_superseded_runs(earlier) or earlier, key=lambda run: run.info.end_time or 0)
+            tags |= select_user_tags(newest.data.tags, list_former_descriptions(self._record))
         run = self._active_client.create_run(
             experiment,
             start_time=int(status.started_at * 1000) if status else None,
-            tags=read_run_tags(self._record, self._tracking.parent_run_id) | {keys.TAG_RECORD: record_id},
+            tags=tags,
             run_name=identity.run_name,
         )
         return self._find_run_id(experiment, record_id) or str(run.info.run_id)
+
+    def _read_tags(self) -> dict[str, str]:
+        tags = read_run_tags(self._record, self._tracking.parent_run_id)
+        return tags if self._sweep_id is None else tags | {keys.TAG_SWEEP_ID: self._sweep_id}
 
     def _write_mirror_file(self, record_id: str, run_id: str | None) -> None:
         content = {"record": record_id, "run_id": run_id, "uri": redact_credentials(self._tracking.uri)}
         write_checksummed_json(self._record.path / MIRROR_FILE, content)
 
     def _send_settings(self) -> None:
-        """Sends tags, and parameters that the run lacks: MLflow cannot change one, and a crash may have left only some.
+        """Sends tags, and parameters that the run lacks: MLflow cannot change one, and a crash may leave only some."""
+        from mlflow.entities import Param
 
-        The names of the model, the task and the held-out problems become the run's description, unless a user has
-        written one.
-        """
-        from mlflow.entities import Param, RunTag
-
-        stored = self._active_client.get_run(self._run_id).data
-        params = [Param(key, text) for key, text in read_run_params(self._record).items() if key not in stored.params]
+        run = self._active_client.get_run(self._run_id)
+        params = [Param(key, text) for key, text in read_run_params(self._record).items() if key not in run.data.params]
         for start in range(0, len(params), MAX_PARAMS_PER_BATCH):
             self._active_client.log_batch(self._run_id, params=params[start : start + MAX_PARAMS_PER_BATCH])
-        names = self._record.names()
-        tags = read_run_tags(self._record, self._tracking.parent_run_id)
-        if stored.tags.get(keys.TAG_NOTE) in (None, "", str(names), str(replace(names, heldout=None))):
-            tags[keys.TAG_NOTE] = str(names)
-        self._active_client.log_batch(self._run_id, tags=[RunTag(key, tag) for key, tag in tags.items()])
+        set_changed_tags(self._active_client, run, self._read_tags())
+        self._update_page_at = -math.inf
 
     def _send_files(self, paths: Iterable[Path]) -> None:
         folders = set()

@@ -13,7 +13,7 @@ import math
 import sqlite3
 from collections.abc import Iterable, Iterator, Mapping
 from contextlib import nullcontext
-from dataclasses import dataclass
+from dataclasses import dataclass, field
 from pathlib import Path
 from typing import TYPE_CHECKING, Any
 
@@ -70,6 +70,7 @@ class UnsyncedData:
     - `twins`: the number of additional live runs of the same directory
     - `other`: the run holds points that are not in the directory. Only a new run can correct that.
     - `only_newer`: it lacks nothing but settings that were added after the release that ran the trial
+    - `run`: the trial's live run, as it was compared
     """
 
     record: TrialRecord
@@ -80,6 +81,7 @@ class UnsyncedData:
     twins: int = 0
     other: bool = False
     only_newer: bool = False
+    run: Run | None = field(default=None, compare=False, repr=False)
 
     def __bool__(self) -> bool:
         return bool(self.points or self.files or self.settings or self.twins or self.other)
@@ -125,11 +127,9 @@ def _connect_if_exists(uri: str) -> MlflowClient | None:
 
 def _fetch_runs_by_record(client: MlflowClient, sweep: str) -> dict[str, list[Run]]:
     """The sweep's runs, by the id in the `MIRROR_FILE` file of the directory that they copy."""
-    experiment = client.get_experiment_by_name(keys.EXPERIMENT)
     runs: dict[str, list[Run]] = {}
-    if experiment is not None:
-        for run in search_runs_by_tags(client, str(experiment.experiment_id), {keys.TAG_SWEEP: sweep}):
-            runs.setdefault(run.data.tags.get(keys.TAG_RECORD, ""), []).append(run)
+    for run in search_runs_by_tags(client, None, {keys.TAG_SWEEP: sweep}):
+        runs.setdefault(run.data.tags.get(keys.TAG_RECORD, ""), []).append(run)
     return runs
 
 
@@ -165,7 +165,7 @@ def _compare_with_store(
     only_newer = not (num_missing or files or duplicates or has_conflict) and all(
         _is_newer_setting(name, run, record) for name in settings
     )
-    return UnsyncedData(record, end, num_missing, files, settings, duplicates, has_conflict, only_newer)
+    return UnsyncedData(record, end, num_missing, files, settings, duplicates, has_conflict, only_newer, run)
 
 
 def _unsynced_settings(run: Run, record: TrialRecord, end: RunEnd, parent: str | None) -> Iterator[str]:
@@ -217,7 +217,7 @@ def _compare_all_values(
 
 def _has_conflicting_values(local: Mapping[MetricValueId, float], stored: Mapping[MetricValueId, float]) -> bool:
     """Whether the store has a value of one of the trial's metrics that the trial's directory does not have."""
-    logged = {key for key, _, _ in local}
+    logged = {key for key, _, _ in local if not keys.is_page_metric(key)}
     return any(not _is_close(local.get(value_id), value) for value_id, value in stored.items() if value_id[0] in logged)
 
 

@@ -1,6 +1,6 @@
 """Creates and finishes a sweep's run in MLflow, and copies its trials there.
 
-There is one experiment, with one run per sweep (the parent) and one run per trial (`MlflowMirror`).
+There is one run per sweep (the parent) and one run per trial (`MlflowMirror`). All have the sweep's name and id.
 """
 
 from __future__ import annotations
@@ -8,18 +8,32 @@ from __future__ import annotations
 import logging
 import math
 import time
-import zlib
-from collections.abc import Iterable, Mapping, Set
-from dataclasses import dataclass
+from collections.abc import Callable, Iterable, Mapping, Sequence, Set
+from dataclasses import dataclass, field
 from pathlib import Path
+from tempfile import TemporaryDirectory
 from typing import TYPE_CHECKING, Any
 
 from minrl.core import keys
 from minrl.core.addresses import redact_credentials, suggest_store_fix
 from minrl.core.errors import ConfigError
+from minrl.core.nonfatal import warn_on_error
 from minrl.trainer.records.directory import LifecycleState, TrialRecord
+from minrl.trainer.records.plan import get_sweep_id, read_sweep_id
+from minrl.trainer.records.source import TrialSource
+from minrl.trainer.records.tracking.annotations import (
+    MAX_TAG_LENGTH,
+    apply_file_tags,
+    build_description_tags,
+    build_source_tags,
+    escape_markup,
+    format_run_link,
+    set_changed_tags,
+)
+from minrl.trainer.records.tracking.earlier_runs import find_own_runs_without_id
 from minrl.trainer.records.tracking.mirror import UPLOAD_FAILED_WARNING, MlflowMirror, resend_trial_to_mlflow
 from minrl.trainer.records.tracking.missing import UnsyncedData, find_unsynced_data
+from minrl.trainer.records.tracking.run_page import update_run_page
 from minrl.trainer.records.tracking.store import (
     FileStoreError,
     MlflowTarget,
@@ -27,15 +41,17 @@ from minrl.trainer.records.tracking.store import (
     connect_to_mlflow,
     deduplicate_runs,
     explain_store_errors,
+    find_trial_runs,
     format_store_error,
     get_or_create_experiment,
     prepare_mlflow_store,
     search_runs_by_tags,
+    search_sweep_runs,
     store_error_types,
     tag_runs_superseded,
     wrap_file_store_errors,
 )
-from minrl.trainer.records.tracking.view import save_sweep_view, sweep_page_path
+from minrl.trainer.records.tracking.view import save_sweep_view, select_shown_trials
 
 if TYPE_CHECKING:
     from mlflow import MlflowClient
@@ -56,27 +72,37 @@ __all__ = [
     "sync_sweep_to_mlflow",
 ]
 
+NOTES_HEADING = "\n\n**Notes**\n\n"
+
 log = logging.getLogger(__name__)
 
 
-def ensure_sweep_run(uri: str, sweep: str, plan: Mapping[str, Any]) -> str:
+def ensure_sweep_run(
+    uri: str, sweep: str, plan: Mapping[str, Any], sweep_dir: Path | None = None, source: TrialSource | None = None
+) -> str:
     """The id of the sweep's run, which is created if it is missing, with the plan as its artifact plan.json.
+
+    sweep_dir: shows which runs of earlier releases belong to the sweep.
 
     Call `prepare_mlflow_store` first. Raises `ConfigError` if the store rejects the run.
     """
     try:
-        client = connect_to_mlflow(uri)
-        experiment = get_or_create_experiment(client, uri)
-        tags = {keys.TAG_KIND: "sweep", keys.TAG_SWEEP: sweep}
-        run = deduplicate_runs(client, search_runs_by_tags(client, experiment, tags))
+        client, sweep_id = connect_to_mlflow(uri), get_sweep_id(plan)
+        runs = _claim_sweep_runs(client, uri, sweep, sweep_id, sweep_dir)
+        trials = [run for run in runs if run.data.tags.get(keys.TAG_KIND) == "trial"]
+        run = deduplicate_runs(client, [run for run in runs if run.data.tags.get(keys.TAG_KIND) == "sweep"])
         if run is None:
-            created = client.create_run(experiment, tags=tags, run_name=sweep)
-            run = deduplicate_runs(client, search_runs_by_tags(client, experiment, tags)) or created
+            experiment = trials[0].info.experiment_id if trials else get_or_create_experiment(client, uri)
+            identity = {keys.TAG_KIND: "sweep", keys.TAG_SWEEP: sweep, keys.TAG_SWEEP_ID: sweep_id}
+            origin = build_source_tags(source) | {keys.TAG_EXPERIMENT: client.get_experiment(experiment).name}
+            created = client.create_run(experiment, tags=identity | origin, run_name=sweep)
+            run = deduplicate_runs(client, search_runs_by_tags(client, experiment, identity)) or created
         run_id = str(run.info.run_id)
         client.update_run(run_id, status="RUNNING")
-        _set_run_description(client, run, str(plan.get("of", "")))
+        _describe_submission(client, run, str(plan.get("of", "")), source)
+        apply_file_tags(client, run, plan.get("tags", {}))
         _send_json(client, uri, run_id, plan, "plan.json")
-        _tag_unplanned_trials(client, experiment, sweep, {str(trial["trial_id"]) for trial in plan.get("trials", ())})
+        _tag_unplanned_trials(client, trials, {str(trial["trial_id"]) for trial in plan.get("trials", ())})
     except store_error_types() as error:
         advice = suggest_store_fix(uri, str(error))
         message = f"the MLflow store rejects the run of sweep {sweep!r} ({format_store_error(error, uri)})"
@@ -93,18 +119,30 @@ def _send_json(client: MlflowClient, uri: str, run_id: str, content: Mapping[str
         log.warning(UPLOAD_FAILED_WARNING, f"the sweep's {name}", format_store_error(error, uri))
 
 
-def _set_run_description(client: MlflowClient, run: Run, description: str) -> None:
-    """Sets the description of the sweep's run (its model and task), unless a user has written one."""
-    is_generated = run.data.tags.get(keys.TAG_NOTE, "") in ("", run.data.tags.get(keys.TAG_OF))
-    tags = [keys.TAG_OF, keys.TAG_NOTE] if is_generated else [keys.TAG_OF]
-    for tag in tags:
-        if description and run.data.tags.get(tag) != description:
-            client.set_tag(run.info.run_id, tag, description)
+def _claim_sweep_runs(client: MlflowClient, uri: str, sweep: str, sweep_id: str, sweep_dir: Path | None) -> list[Run]:
+    """The sweep's parent and trials. Those of earlier releases get its id."""
+    named = search_runs_by_tags(client, None, {keys.TAG_SWEEP: sweep})
+    earlier = [] if sweep_dir is None else find_own_runs_without_id(named, sweep_dir, uri)
+    for run in earlier:
+        client.set_tag(run.info.run_id, keys.TAG_SWEEP_ID, sweep_id)
+    return [run for run in named if run.data.tags.get(keys.TAG_SWEEP_ID) == sweep_id] + earlier
 
 
-def _tag_unplanned_trials(client: MlflowClient, experiment: str, sweep: str, trial_ids: Set[str]) -> None:
+def _describe_submission(client: MlflowClient, run: Run, setup: str, source: TrialSource | None) -> None:
+    """`setup` names the model and the task. It is the run's description until there are results."""
+    tags = build_source_tags(source)
+    if keys.TAG_USER in run.data.tags:  # the first user stays the owner
+        tags.pop(keys.TAG_USER, None)
+    if setup:
+        tags[keys.TAG_OF] = setup
+    if setup and run.data.tags.get(keys.TAG_NOTE, "") in ("", run.data.tags.get(keys.TAG_OF)):
+        tags[keys.TAG_NOTE] = setup
+    set_changed_tags(client, run, tags)
+
+
+def _tag_unplanned_trials(client: MlflowClient, trials: Iterable[Run], trial_ids: Set[str]) -> None:
     """Tags trials that an edited sweep file no longer includes, so that figures do not count them as seeds."""
-    for run in search_runs_by_tags(client, experiment, {keys.TAG_KIND: "trial", keys.TAG_SWEEP: sweep}):
+    for run in trials:
         planned = run.data.tags[keys.TAG_TRIAL_ID] in trial_ids
         tag = run.data.tags.get(keys.TAG_PLANNED)
         if planned and tag is not None:
@@ -115,10 +153,20 @@ def _tag_unplanned_trials(client: MlflowClient, experiment: str, sweep: str, tri
 
 @dataclass(frozen=True)
 class SweepRunSummary:
-    """The results of a sweep: a description in Markdown, and numbers by metric key."""
+    """The results of a sweep: a description in Markdown, and numbers by metric key.
+
+    verdict: the answer of `minrl compare`, as plain text.
+    pages: the titles of HTML files by their names. `write_pages` writes them to a folder.
+    version: changes with the results. The pages are written only if the run has another version.
+    """
 
     description: str
     metrics: Mapping[str, float]
+    verdict: str = ""
+    notes: Sequence[str] = ()
+    pages: Mapping[str, str] = field(default_factory=dict)
+    write_pages: Callable[[Path], None] | None = None
+    version: str = ""
 
 
 def finish_sweep_run(uri: str, run_id: str, states: Mapping[str, str], results: SweepRunSummary | None = None) -> None:
@@ -141,25 +189,68 @@ def finish_sweep_run(uri: str, run_id: str, states: Mapping[str, str], results: 
             _log_sweep_summary(client, client.get_run(run_id), results)
         client.set_terminated(run_id, status)
         _send_json(client, uri, run_id, states, "states.json")
+        if results is not None:
+            _send_pages(client, uri, client.get_run(run_id), results)
     except store_error_types() as error:
         advice = suggest_store_fix(uri, str(error)) or "run the same command again to send them"
         log.warning("MLflow lacks the sweep's final states (%s): %s", format_store_error(error, uri), advice)
 
 
-def log_sweep_artifacts(uri: str, sweep: str, files: Iterable[Path], folder: str | None = None) -> None:
+def _send_pages(client: MlflowClient, uri: str, run: Run, results: SweepRunSummary) -> None:
+    if results.write_pages is None or run.data.tags.get(keys.TAG_PAGE_VERSION) == results.version:
+        return
+    with TemporaryDirectory() as folder:
+        with warn_on_error("the report for MLflow"):
+            results.write_pages(Path(folder))
+        try:
+            with wrap_file_store_errors():
+                client.log_artifacts(run.info.run_id, folder)
+        except FileStoreError as error:
+            log.warning(UPLOAD_FAILED_WARNING, "the sweep's report", format_store_error(error, uri))
+            return
+        if all(Path(folder, name).exists() for name in results.pages):
+            client.set_tag(run.info.run_id, keys.TAG_PAGE_VERSION, results.version)
+
+
+def find_sweep_run(client: MlflowClient, uri: str, sweep: str, sweep_dir: Path | None) -> Run | None:
+    """The run of the sweep in `sweep_dir`. If there is no such sweep, `choose_sweep_id` decides."""
+    if sweep_dir is not None and (sweep_id := read_sweep_id(sweep_dir)) is not None:
+        runs = _claim_sweep_runs(client, uri, sweep, sweep_id, sweep_dir)
+    else:
+        runs = search_sweep_runs(client, sweep)
+    return deduplicate_runs(client, [run for run in runs if run.data.tags.get(keys.TAG_KIND) == "sweep"])
+
+
+def send_sweep_notes(uri: str, sweep_dir: Path, notes: Sequence[str]) -> bool:
+    """Returns False if the store has no run of the sweep. Raises one of `store_error_types`."""
+    check_store_reachable(uri)
+    client = connect_to_mlflow(uri)
+    run = find_sweep_run(client, uri, sweep_dir.name, sweep_dir)
+    if run is not None:
+        _describe_sweep_run(client, run, run.data.tags.get(keys.TAG_NOTE, "").partition(NOTES_HEADING)[0], notes)
+    return run is not None
+
+
+def _describe_sweep_run(client: MlflowClient, run: Run, text: str, notes: Sequence[str]) -> None:
+    """The notes are also a tag, because a user may have replaced the description. The newest comes first."""
+    if notes:
+        text += NOTES_HEADING + "\n".join(f"- {escape_markup(note)}" for note in reversed(notes))
+    tags = build_description_tags(run, text)
+    if notes or keys.TAG_NOTES in run.data.tags:
+        tags[keys.TAG_NOTES] = "\n".join(reversed(notes))[:MAX_TAG_LENGTH]
+    set_changed_tags(client, run, tags)
+
+
+def log_sweep_artifacts(
+    uri: str, sweep: str, files: Iterable[Path], folder: str | None = None, sweep_dir: Path | None = None
+) -> None:
     """Copies files to the artifacts of the sweep's run.
 
     Raises `ConfigError` if the store does not answer or has no such run.
     """
     with explain_store_errors(uri):
         client = connect_to_mlflow(uri)
-        experiment = client.get_experiment_by_name(keys.EXPERIMENT)
-        tags = {keys.TAG_KIND: "sweep", keys.TAG_SWEEP: sweep}
-        run = (
-            deduplicate_runs(client, search_runs_by_tags(client, experiment.experiment_id, tags))
-            if experiment
-            else None
-        )
+        run = find_sweep_run(client, uri, sweep, sweep_dir)
         if run is None:
             raise ConfigError(
                 f"the MLflow store {redact_credentials(uri)} has no run of a sweep {sweep!r}: `minrl sync` sends it"
@@ -175,12 +266,21 @@ def _log_sweep_summary(client: MlflowClient, run: Run, results: SweepRunSummary)
     A mean that no longer exists becomes NaN. The step of a metric counts its revisions, because MLflow keeps all values
     and shows the last.
     """
-    from mlflow.entities import Metric, RunTag  # after `connect_to_mlflow` has set MLflow's environment
+    from mlflow.entities import Metric  # after `connect_to_mlflow` has set MLflow's environment
 
     experiment, tags = run.info.experiment_id, run.data.tags
-    save_sweep_view(client, experiment, tags[keys.TAG_SWEEP])
-    link = f"[Curves by variant]({sweep_page_path(experiment, tags[keys.TAG_SWEEP])})"
-    text = f"{link}\n\n{results.description}"
+    identity = {key: tags[key] for key in (keys.TAG_SWEEP, keys.TAG_SWEEP_ID)}
+    trials = select_shown_trials(search_runs_by_tags(client, experiment, identity))
+    links = [f"[Curves by variant]({save_sweep_view(client, trials)})"] if trials else []
+    links += [
+        format_run_link(title, experiment, run.info.run_id, f"artifacts/{name}")
+        for name, title in results.pages.items()
+    ]
+    verdict = f"**{escape_markup(results.verdict)}**" if results.verdict else ""
+    text = "\n\n".join(filter(None, (verdict, " · ".join(links), results.description)))
+    _describe_sweep_run(client, run, text, results.notes)
+    if results.verdict or keys.TAG_VERDICT in tags:
+        set_changed_tags(client, run, {keys.TAG_VERDICT: results.verdict[:MAX_TAG_LENGTH]})
     now = round(time.time() * 1000)
     logged, run_id = run.data.metrics, run.info.run_id
     means = dict.fromkeys(logged, math.nan) | dict(results.metrics)
@@ -188,21 +288,25 @@ def _log_sweep_summary(client: MlflowClient, run: Run, results: SweepRunSummary)
         key: value for key, value in means.items() if key not in logged or not _equal_or_both_nan(value, logged[key])
     }
     steps = {key: len(client.get_metric_history(run_id, key)) if key in logged else 0 for key in revised}
-    old_note = tags.get(keys.TAG_NOTE, "")
-    is_generated = old_note in ("", tags.get(keys.TAG_OF)) or tags.get(keys.TAG_NOTED) == _checksum(old_note)
-    client.log_batch(
-        run_id,
-        metrics=[Metric(key, value, now, steps[key]) for key, value in revised.items()],
-        tags=[RunTag(keys.TAG_NOTE, text), RunTag(keys.TAG_NOTED, _checksum(text))] if is_generated else [],
-    )
+    client.log_batch(run_id, metrics=[Metric(key, value, now, steps[key]) for key, value in revised.items()])
 
 
 def _equal_or_both_nan(value: float, other: float) -> bool:
     return value == other or (math.isnan(value) and math.isnan(other))
 
 
-def _checksum(text: str) -> str:
-    return f"{zlib.crc32(text.encode()):08x}"
+def update_run_pages(tracking: MlflowTarget, compared: Iterable[UnsyncedData]) -> None:
+    """Updates the pages of the runs that lack nothing else. Raises one of `store_error_types`."""
+    client = connect_to_mlflow(tracking.uri)
+    failure = None
+    for trial in compared:
+        if trial.run is not None and not trial:
+            try:
+                update_run_page(client, trial.run, trial.record, tracking)
+            except FileStoreError as error:
+                failure = format_store_error(error, tracking.uri)
+    if failure:
+        log.warning(UPLOAD_FAILED_WARNING, "logs or code", failure)
 
 
 def sync_sweep_to_mlflow(tracking: MlflowTarget, sweep: str, records: Iterable[TrialRecord]) -> None:
@@ -211,9 +315,12 @@ def sync_sweep_to_mlflow(tracking: MlflowTarget, sweep: str, records: Iterable[T
     Trials may have ended offline, and the store may have been lost or restored from a backup since.
     """
     try:
-        for unsynced in find_unsynced_data(tracking, sweep, records, thorough=False):
+        compared = find_unsynced_data(tracking, sweep, records, thorough=False)
+        for unsynced in compared:
             if unsynced and not resend_trial_to_mlflow(tracking, unsynced):
                 return  # the store does not answer, and each further trial would cost seconds
+        if compared:
+            update_run_pages(tracking, compared)
     except store_error_types() as error:
         advice = suggest_store_fix(tracking.uri, str(error)) or "run the same command again to send it"
         log.warning(
@@ -224,8 +331,9 @@ def sync_sweep_to_mlflow(tracking: MlflowTarget, sweep: str, records: Iterable[T
         )
 
 
-def mark_trial_superseded(uri: str, trial_id: str, sweep: str) -> None:
+def mark_trial_superseded(uri: str, trial_id: str, sweep: str, sweep_dir: Path | None = None) -> None:
     """Marks the sweep's runs of this trial as replaced, before other code runs the trial again."""
     with explain_store_errors(uri):
         client = connect_to_mlflow(uri)
-        tag_runs_superseded(client, get_or_create_experiment(client, uri), trial_id, sweep)
+        sweep_id = None if sweep_dir is None else read_sweep_id(sweep_dir)
+        tag_runs_superseded(client, find_trial_runs(client, trial_id, sweep, sweep_id))

@@ -1,7 +1,7 @@
 """Logs trained policies as MLflow models, so that users can register, compare and serve them there.
 
-They have MLflow's transformers flavour, so `mlflow.transformers.load_model` loads them. Each model names the trial's
-run as its source, and that run does not change. Policies are sent only on request, because their weights are copied.
+They have MLflow's transformers flavour, so `mlflow.transformers.load_model` loads them. A model has the weights that
+earned its run's accuracy, and their metrics. Policies are sent only on request, because their weights are copied.
 
 MLflow and transformers are imported when the first policy is sent, because they take seconds.
 """
@@ -10,6 +10,7 @@ from __future__ import annotations
 
 import tempfile
 from collections.abc import Iterable
+from dataclasses import replace
 from importlib.metadata import version
 from pathlib import Path
 from typing import TYPE_CHECKING
@@ -18,9 +19,10 @@ from minrl.core import keys
 from minrl.core.errors import make_damaged_error
 from minrl.trainer.config.machine import check_adapter_merged
 from minrl.trainer.records.checksums import find_checksum_mismatches
-from minrl.trainer.records.directory import LifecycleState, TrialRecord
-from minrl.trainer.records.tracking.contents import read_mirror_file
-from minrl.trainer.records.tracking.store import connect_to_mlflow, wrap_file_store_errors
+from minrl.trainer.records.directory import AVERAGED_POLICY_DIR, LifecycleState, TrialRecord
+from minrl.trainer.records.reevaluation import read_all_metric_lines
+from minrl.trainer.records.tracking.contents import TrialScore, list_metric_values, read_mirror_file, read_trial_score
+from minrl.trainer.records.tracking.store import connect_to_mlflow, send_metric_values, wrap_file_store_errors
 
 if TYPE_CHECKING:
     from mlflow import MlflowClient
@@ -38,12 +40,12 @@ def log_policies_to_mlflow(uri: str, records: Iterable[TrialRecord]) -> int:
     one of `store_error_types`.
     """
     client = connect_to_mlflow(uri)
-    return sum(_log_policy(client, record) for record in records if _is_done(record))
+    return sum(_log_policy(client, record) for record in records if has_final_policy(record))
 
 
-def _is_done(record: TrialRecord) -> bool:
+def has_final_policy(record: TrialRecord) -> bool:
     status = record.status()
-    return status is not None and status.state is LifecycleState.done
+    return status is not None and status.state is LifecycleState.done and (record.path / "policy").is_dir()
 
 
 def _log_policy(client: MlflowClient, record: TrialRecord) -> bool:
@@ -53,24 +55,44 @@ def _log_policy(client: MlflowClient, record: TrialRecord) -> bool:
     run = client.get_run(str(read_mirror_file(record.path)["run_id"]))
     experiment = run.info.experiment_id
     name = record.path.name.replace(".", "_")  # MLflow allows no dots in names
+    score = read_trial_score(record)
+    policy = (score.weights if score else None) or record.path / "policy"
+    if policy != record.path / "policy":
+        name += f"-{policy.name}"
     for model in client.search_logged_models([experiment], f"source_run_id = '{run.info.run_id}' AND name = '{name}'"):
         if model.status == LoggedModelStatus.READY:
             return False
         client.delete_logged_model(model.model_id)  # an earlier upload was interrupted
-    check_adapter_merged(record.path / "policy")
-    if changed_files := find_checksum_mismatches(record.path, below="policy/"):
+    check_adapter_merged(policy)
+    if changed_files := find_checksum_mismatches(record.path, below=f"{policy.relative_to(record.path).as_posix()}/"):
         raise make_damaged_error(changed_files[0], "its content has changed")
     params = {key: run.data.tags[tag] for key, tag in MODEL_TABLE_TAGS.items() if tag in run.data.tags}
     model = client.create_logged_model(experiment, name, run.info.run_id, params=params)
     with tempfile.TemporaryDirectory() as folder:
-        _save_mlflow_model(record, model.model_id, f"{folder}/model")
+        _save_mlflow_model(record, model.model_id, f"{folder}/model", policy)
         with wrap_file_store_errors():
             client.log_model_artifacts(model.model_id, f"{folder}/model")
+    _link_metrics(client, run.info.run_id, model.model_id, record, policy, score)
     client.finalize_logged_model(model.model_id, LoggedModelStatus.READY)
     return True
 
 
-def _save_mlflow_model(record: TrialRecord, model_id: str, folder: str) -> None:
+def _link_metrics(
+    client: MlflowClient, run_id: str, model_id: str, record: TrialRecord, policy: Path, score: TrialScore | None
+) -> None:
+    """Gives the model the metrics of its own weights. The run has the same points already, so it gets no new ones."""
+    from mlflow.entities import LoggedModelOutput
+
+    section = "averaged/" if policy == record.path / AVERAGED_POLICY_DIR else "final/"
+    last = read_all_metric_lines(record)[-1]
+    metrics = {key: value for key, value in last.metrics.items() if key.startswith(section)}
+    if score is not None and score.weights is not None:
+        metrics[keys.SCORE_PERCENT] = 100 * score.value
+    send_metric_values(client, run_id, list_metric_values([replace(last, metrics=metrics)]), model_id)
+    client.log_outputs(run_id, [LoggedModelOutput(model_id, last.step)])
+
+
+def _save_mlflow_model(record: TrialRecord, model_id: str, folder: str, policy: Path) -> None:
     """Writes the policy from loaded objects: given only the folder, MLflow 3.17 fails with transformers 5.23."""
     import mlflow.transformers
     from mlflow.models import Model
@@ -82,7 +104,6 @@ def _save_mlflow_model(record: TrialRecord, model_id: str, folder: str) -> None:
     from minrl.trainer.models.saving import valid_generation_settings
 
     disable_progress_bar()
-    policy = record.path / "policy"
     model = load_checked_model(policy, load_hf_config(policy).dtype)
     # MLflow records this as the model's origin and looks for a licence there, so it must not be a name on a hub.
     model.name_or_path = f"minrl/{record.path.parent.name}/{record.path.name}"

@@ -15,8 +15,8 @@ import re
 import sqlite3
 from collections.abc import Iterator, Mapping, Sequence
 from contextlib import contextmanager
-from dataclasses import dataclass, field
-from typing import TYPE_CHECKING
+from dataclasses import dataclass, field, replace
+from typing import TYPE_CHECKING, Any
 from urllib.parse import urlsplit
 
 from minrl.core import keys
@@ -30,14 +30,24 @@ from minrl.core.addresses import (
     uri_scheme,
 )
 from minrl.core.errors import ConfigError
+from minrl.trainer.records.source import get_user_name
 from minrl.trainer.records.tracking.database import DEFAULT_LOCATION_TAG, default_artifact_uri, prepare_database
+from minrl.trainer.records.tracking.sweep_choice import (
+    choose_sweep_id,
+    get_experiment_name,
+    get_tagged_sweep_id,
+    strip_sweep_id,
+)
 
 if TYPE_CHECKING:
     from mlflow import MlflowClient
     from mlflow.entities import Run
 
+    from minrl.trainer.records.tracking.contents import LoggedMetricValue
+
 DATABASE_SCHEMES = ("sqlite", "postgresql", "mysql", "mssql")
 PROBE_TIMEOUT_S = 3
+MAX_METRICS_PER_BATCH = 1000  # MLflow's limit
 MAX_ERROR_LENGTH = 600  # characters; a server may answer with a whole page
 URI_ADVICE = "use sqlite:///<file>, http(s)://<host>:<port> or postgresql://<user>@<host>/<database>"
 
@@ -56,10 +66,18 @@ log = logging.getLogger(__name__)
 
 @dataclass(frozen=True)
 class MlflowTarget:
-    """Where a trial is copied to: the store, and the run of its sweep there (None for a single trial)."""
+    """Where a trial is copied to: the store, and the run of its sweep there (None for a single trial).
+
+    tags, upload: as in the sweep file. With None, the tags of runs stay as they are.
+    """
 
     uri: str = field(repr=False)  # it may hold a password
     parent_run_id: str | None = None
+    tags: Mapping[str, str] | None = None
+    upload: tuple[str, ...] = ()
+
+    def with_plan(self, plan: Mapping[str, Any]) -> MlflowTarget:
+        return replace(self, tags=plan.get("tags", {}), upload=tuple(plan.get("upload", ())))
 
 
 def connect_to_mlflow(uri: str) -> MlflowClient:
@@ -190,33 +208,49 @@ def _find_proxy(uri: str) -> str | None:
 
 
 def get_or_create_experiment(client: MlflowClient, uri: str) -> str:
-    """The id of the project's experiment, which is created if it is missing."""
+    """The id of the experiment for new sweeps, which is created if it is missing."""
     from mlflow.exceptions import MlflowException
 
-    experiment = client.get_experiment_by_name(keys.EXPERIMENT)
+    name = get_experiment_name()
+    experiment = client.get_experiment_by_name(name)
     if experiment is None:
         file = parse_sqlite_path(uri)
-        location, tags = (default_artifact_uri(file), dict([DEFAULT_LOCATION_TAG])) if file else (None, None)
+        location, tags = (default_artifact_uri(file), dict([DEFAULT_LOCATION_TAG])) if file else (None, {})
         try:
-            return str(client.create_experiment(keys.EXPERIMENT, artifact_location=location, tags=tags))
+            return str(client.create_experiment(name, location, tags | {keys.TAG_EXPERIMENT: name}))
         except MlflowException:  # another sweep was faster, or the answer to a first request was lost
-            experiment = client.get_experiment_by_name(keys.EXPERIMENT)
+            experiment = client.get_experiment_by_name(name)
             if experiment is None:
                 raise
     if experiment.lifecycle_stage == "deleted":  # by a user on MLflow's page; the name stays taken
         client.restore_experiment(experiment.experiment_id)
-        log.warning("restored the experiment %s, which was deleted in MLflow", keys.EXPERIMENT)
+        log.warning("restored the experiment %s, which was deleted in MLflow", name)
+    if name != keys.EXPERIMENT and keys.TAG_EXPERIMENT not in experiment.tags:
+        client.set_experiment_tag(experiment.experiment_id, keys.TAG_EXPERIMENT, name)
     return str(experiment.experiment_id)
 
 
-def search_runs_by_tags(client: MlflowClient, experiment: str, tags: Mapping[str, str]) -> Sequence[Run]:
-    """The runs that have all these tags, newest first, without deleted runs."""
+def list_used_experiments(client: MlflowClient) -> list[str]:
+    """The ids of the experiments that minrl has logged to."""
+    page = client.search_experiments(filter_string=keys.USED_EXPERIMENTS_FILTER)
+    experiments = [client.get_experiment_by_name(keys.EXPERIMENT), *page]
+    while page.token:
+        page = client.search_experiments(filter_string=keys.USED_EXPERIMENTS_FILTER, page_token=page.token)
+        experiments += page
+    return sorted({str(experiment.experiment_id) for experiment in experiments if experiment is not None})
+
+
+def search_runs_by_tags(client: MlflowClient, experiment: str | None, tags: Mapping[str, str]) -> Sequence[Run]:
+    """The runs that have all these tags, newest first, without deleted runs. None searches all used experiments."""
+    experiments = list_used_experiments(client) if experiment is None else [experiment]
+    if not experiments:
+        return []
     query = " and ".join(f"tags.`{key}` = '{value}'" for key, value in tags.items())
     runs: list[Run] = []
     token: str | None = None
     while True:
         page = client.search_runs(
-            [experiment],
+            experiments,
             filter_string=query,
             max_results=RUNS_PER_PAGE,
             order_by=["attributes.start_time DESC"],
@@ -228,10 +262,35 @@ def search_runs_by_tags(client: MlflowClient, experiment: str, tags: Mapping[str
             return runs
 
 
-def tag_runs_superseded(client: MlflowClient, experiment: str, trial_id: str, sweep: str) -> None:
-    """Marks the sweep's runs of this trial as replaced by a newer one."""
-    for run in search_runs_by_tags(client, experiment, {keys.TAG_TRIAL_ID: trial_id, keys.TAG_SWEEP: sweep}):
+def search_sweep_runs(client: MlflowClient, reference: str, own_id: str | None = None) -> list[Run]:
+    """The parent and the trials of the sweep that `choose_sweep_id` chooses, without superseded runs."""
+    name = strip_sweep_id(reference).replace("'", "")
+    runs = drop_superseded_runs(search_runs_by_tags(client, None, {keys.TAG_SWEEP: name}))
+    sweep_id = choose_sweep_id(reference, ((run.data.tags, run.info.start_time) for run in runs), own_id)
+    return [run for run in runs if get_tagged_sweep_id(run.data.tags) == sweep_id]
+
+
+def find_trial_runs(client: MlflowClient, trial_id: str, sweep: str, sweep_id: str | None) -> list[Run]:
+    """The sweep's runs of this trial, newest first. Without an id, those that no other user has started."""
+    runs = search_runs_by_tags(client, None, {keys.TAG_TRIAL_ID: trial_id, keys.TAG_SWEEP: sweep})
+    runs = [run for run in runs if run.data.tags.get(keys.TAG_SWEEP_ID) == sweep_id]
+    return [run for run in runs if sweep_id or run.data.tags.get(keys.TAG_USER) in (None, get_user_name())]
+
+
+def tag_runs_superseded(client: MlflowClient, runs: Sequence[Run]) -> None:
+    """Marks the runs as replaced by a newer one."""
+    for run in runs:
         client.set_tag(run.info.run_id, keys.TAG_SUPERSEDED, "true")
+
+
+def send_metric_values(
+    client: MlflowClient, run_id: str, points: Sequence[LoggedMetricValue], model_id: str | None = None
+) -> None:
+    from mlflow.entities import Metric
+
+    metrics = [Metric(point.key, point.value, point.timestamp_ms, point.step, model_id) for point in points]
+    for start in range(0, len(metrics), MAX_METRICS_PER_BATCH):
+        client.log_batch(run_id, metrics=metrics[start : start + MAX_METRICS_PER_BATCH])
 
 
 def drop_superseded_runs(runs: Sequence[Run]) -> list[Run]:

@@ -21,8 +21,9 @@ from minrl.trainer.records.tracking.store import (
     check_store_reachable,
     connect_to_mlflow,
     drop_superseded_runs,
-    search_runs_by_tags,
+    search_sweep_runs,
 )
+from minrl.trainer.records.tracking.sweep_choice import NO_ID, get_experiment_name, get_tagged_sweep_id
 
 if TYPE_CHECKING:
     from mlflow import MlflowClient
@@ -35,48 +36,51 @@ _MAIN, _HELD_OUT = "by-variant", "held-out"  # ids of the first two sections
 _IGNORED_PARAMS = ("seed", keys.PARAM_BASE_WEIGHTS, keys.PARAM_CONTENTS)  # follow from the seed, or are hashes
 
 
-def prepare_sweep_page(uri: str, sweep: str | None) -> tuple[str, int]:
+def prepare_sweep_page(uri: str, sweep: str | None, own_id: str | None = None) -> tuple[str, int]:
     """The path of a sweep's page on the MLflow server, and the number of the sweep's trials there.
 
     Without a sweep, or if the store does not have it, this is the page of all runs, and 0. Also writes the sweep's
-    view. Raises one of `store_error_types`.
+    view. own_id: that of the sweep in the runs folder. Raises one of `store_error_types`.
     """
     check_store_reachable(uri)
     client = connect_to_mlflow(uri)
-    stored = client.get_experiment_by_name(keys.EXPERIMENT)
-    if stored is None:
-        return "", 0
-    experiment = str(stored.experiment_id)
-    num_trials = save_sweep_view(client, experiment, sweep) if sweep else 0
-    return sweep_page_path(experiment, sweep if num_trials else None), num_trials
+    trials = select_shown_trials(search_sweep_runs(client, sweep, own_id)) if sweep else []
+    if trials and (own_id is None or get_tagged_sweep_id(trials[0].data.tags) in (own_id, NO_ID)):
+        return save_sweep_view(client, trials), len(trials)
+    experiment = client.get_experiment_by_name(get_experiment_name())
+    return "" if experiment is None else sweep_page_path(str(experiment.experiment_id), None), 0
 
 
-def sweep_page_path(experiment: str, sweep: str | None) -> str:
-    view = {"viewStateShareKey": keys.mlflow_safe_name(sweep)} if sweep else {}
+def select_shown_trials(runs: Sequence[Run]) -> list[Run]:
+    trials = [run for run in drop_superseded_runs(runs) if run.data.tags.get(keys.TAG_KIND) == "trial"]
+    return [run for run in trials if run.data.tags.get(keys.TAG_PLANNED) != "false"]
+
+
+def sweep_page_path(experiment: str, view_key: str | None) -> str:
+    view = {"viewStateShareKey": view_key} if view_key else {}
     mode = {"compareRunsMode": "CHART", "workflowType": "machine_learning"}  # MLflow's default is its mode for GenAI
     return f"#/experiments/{experiment}/runs?{urlencode({**view, **mode})}"
 
 
-def save_sweep_view(client: MlflowClient, experiment: str, sweep: str) -> int:
-    """Writes the view of a sweep if it has changed, and returns how many trials it shows.
+def save_sweep_view(client: MlflowClient, trials: Sequence[Run]) -> str:
+    """Writes the view of one sweep's trials if it has changed, and returns the path of its page.
 
-    Without trials it writes none.
+    The view has the sweep's name. If another sweep's view has that name, the id is added.
     """
-    runs = drop_superseded_runs(
-        search_runs_by_tags(client, experiment, {keys.TAG_SWEEP: sweep, keys.TAG_KIND: "trial"})
-    )
-    trials = [run for run in runs if run.data.tags.get(keys.TAG_PLANNED) != "false"]
-    if not trials:
-        return 0
     _migrate_tags(client, trials)
-    tag = keys.TAG_VIEW + keys.mlflow_safe_name(sweep)
-    state = _to_json_with_sections(_build_view_state(sweep, trials), trials)
-    old_view = json.loads(client.get_experiment(experiment).tags.get(tag, "{}"))
+    experiment, tags = str(trials[0].info.experiment_id), trials[0].data.tags
+    sweep, sweep_id = tags[keys.TAG_SWEEP], get_tagged_sweep_id(tags)
+    views = client.get_experiment(experiment).tags
+    name, view_key = sweep, keys.mlflow_safe_name(sweep)
+    if json.loads(views.get(keys.TAG_VIEW + view_key, "{}")).get("sweepId", NO_ID) not in (sweep_id, NO_ID):
+        name, view_key = f"{sweep}@{sweep_id[:8]}", f"{view_key}-{sweep_id[:8]}"
+    state = _to_json_with_sections(_build_view_state(sweep, sweep_id, trials), trials)
+    old_view = json.loads(views.get(keys.TAG_VIEW + view_key, "{}"))
     if old_view.get("state") != state:
         now = round(time.time() * 1000)
-        view = {"name": sweep, "createdAt": old_view.get("createdAt", now), "updatedAt": now, "state": state}
-        client.set_experiment_tag(experiment, tag, json.dumps(view))
-    return len(trials)
+        view = {"name": name, "sweepId": sweep_id, "createdAt": old_view.get("createdAt", now), "updatedAt": now}
+        client.set_experiment_tag(experiment, keys.TAG_VIEW + view_key, json.dumps({**view, "state": state}))
+    return sweep_page_path(experiment, view_key)
 
 
 def _migrate_tags(client: MlflowClient, trials: Sequence[Run]) -> None:
@@ -93,9 +97,10 @@ def _migrate_tags(client: MlflowClient, trials: Sequence[Run]) -> None:
             client.delete_tag(run.info.run_id, keys.TAG_PLANNED)
 
 
-def _build_view_state(sweep: str, trials: Sequence[Run]) -> dict[str, Any]:
+def _build_view_state(sweep: str, sweep_id: str, trials: Sequence[Run]) -> dict[str, Any]:
     """The view in MLflow's format. Runs are sorted by seed, so that a large sweep's first page has every variant."""
     conditions = {keys.TAG_SWEEP: f"= '{sweep}'", keys.TAG_KIND: "= 'trial'"}
+    conditions[keys.TAG_SWEEP_ID] = "IS NULL" if sweep_id == NO_ID else f"= '{sweep_id}'"
     conditions |= dict.fromkeys((keys.TAG_SUPERSEDED, keys.TAG_PLANNED), "IS NULL")
     # A window of 1440 x 900 has room for one row of three charts. These metrics cover all responses, so they mean the
     # same for every variant. The titles of held-out accuracies are too long for a third of that row.
@@ -114,13 +119,14 @@ def _build_view_state(sweep: str, trials: Sequence[Run]) -> dict[str, Any]:
         <= RUNS_PER_PAGE,  # it takes the charts' width, but has the button that loads more runs
         "selectedColumns": [
             f"tags.`{keys.TAG_SEED}`",
+            f"metrics.`{keys.SCORE_PERCENT}`",
             *(f"params.`{name}`" for name in _varying_params(trials)),
-            *(f"metrics.`{key}`" for key in charts),
+            *(f"metrics.`{key}`" for key in main),
         ],
         "isAccordionReordered": True,  # otherwise sections are sorted by name
         "compareRunSections": [
             _build_section(_MAIN, "by variant", columns=3),
-            _build_section(_HELD_OUT, "held-out accuracy"),
+            _build_section(_HELD_OUT, "held-out curve"),
         ],
         "compareRunCharts": [_build_line_chart(key, section) for key, section in charts.items()],
     }

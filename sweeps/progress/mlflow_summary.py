@@ -1,0 +1,126 @@
+"""Describes a sweep's run in MLflow: the verdict, the results of its variants, and how they differ.
+
+Text from models and sweep files is escaped, so that it contains no markup.
+"""
+
+from __future__ import annotations
+
+import statistics
+from collections.abc import Mapping, Sequence
+from typing import Any
+
+from minrl.core import keys
+from minrl.core.run_score import format_percent
+from minrl.core.text_table import Cell, StyledText, TextTable
+from minrl.sweeps.planning.ledger import FINISHED_STATES, TrialRow, TrialState
+from minrl.sweeps.planning.recorded_settings import read_planned_configs
+from minrl.sweeps.planning.trials import PlannedTrial, find_differing_settings
+from minrl.sweeps.progress.history import read_notes
+from minrl.sweeps.progress.late_metrics import HELD_OUT_PREFIX, LateMeansByLabel, compute_late_means
+from minrl.sweeps.progress.table import (
+    SweepComparison,
+    describe_trials_not_done,
+    format_settings_by_variant,
+    format_state_counts,
+)
+from minrl.trainer.records.directory import TrialIdentity
+from minrl.trainer.records.tracking.annotations import compute_checksum, escape_markup, format_code_block
+from minrl.trainer.records.tracking.parent import SweepRunSummary
+
+HEADINGS = {
+    keys.REWARD_ACCURACY: "training accuracy",
+    keys.ROLLOUT_ENTROPY: "entropy (nats)",
+    keys.ROLLOUT_KL_K1: "KL to the base model (nats)",
+}
+_MAX_LIST_CHARS = 1500  # for each of four lists, because MLflow cuts descriptions at 8000
+
+
+def build_mlflow_summary(
+    rows: Sequence[TrialRow], plan: Mapping[str, Any], comparison: SweepComparison | None
+) -> SweepRunSummary:
+    """The results of trials that have ended."""
+    late = compute_late_means(rows)
+    means = {
+        keys.late_mean_key(key, label): statistics.fmean(values)
+        for label, metrics in late.items()
+        for key, values in metrics.items()
+    }
+    num_finished = sum(row.standing in FINISHED_STATES for row in rows)
+    resume_hint = "" if num_finished == len(rows) else " Run the same `minrl sweep` again to continue the others."
+    parts = [
+        "\n".join(_truncate_lines(format_code_block("\n".join(comparison.lines)).split("\n"))) if comparison else "",
+        escape_markup(plan.get("of", "")),
+        f"{num_finished} of {len(rows)} trials have ended ({format_state_counts(rows)}).{resume_hint}",
+        "\n".join(_truncate_lines([_describe_failure(row) for row in rows if row.standing is TrialState.failed])),
+    ]
+    if means:
+        parts += [
+            "Means over the last quarter of the steps:",
+            "\n".join(_format_means_table(late, describe_trials_not_done(rows))),
+        ]
+    if differing := _format_differing_settings(_find_differing_settings(rows, plan)):
+        parts += ["What differs:", "\n".join(_truncate_lines([f"- {line}" for line in differing]))]
+    notes = read_notes(rows[0].path.parent)
+    return SweepRunSummary(
+        "\n\n".join(filter(None, parts)),
+        means,
+        verdict=comparison.finding if comparison else "",
+        notes=notes,
+        version=compute_checksum(repr([notes, [(row.path.name, row.standing, row.metrics) for row in rows]])),
+    )
+
+
+def _describe_failure(row: TrialRow) -> str:
+    return f"- {escape_markup(f'{row.label}, seed {row.seed} has failed: {str(row.reason)[:300]}')}"
+
+
+def _find_differing_settings(rows: Sequence[TrialRow], plan: Mapping[str, Any]) -> Mapping[str, Mapping[str, str]]:
+    """Empty for the plans of early releases, which lack the settings."""
+    if "settings" not in plan:
+        return {}
+    configs = read_planned_configs(plan)
+    identities = {row.path.name: TrialIdentity("", row.variant, row.seed, row.trial_id, row.axes) for row in rows}
+    return find_differing_settings([PlannedTrial(identity, configs[name], "") for name, identity in identities.items()])
+
+
+def _format_means_table(late: LateMeansByLabel, marks: Mapping[str, str]) -> list[str]:
+    logged = {key: None for metrics in late.values() for key in metrics}
+    headings = [HEADINGS.get(key, f"held-out curve, average@{key.removeprefix(HELD_OUT_PREFIX)}") for key in logged]
+    rows = [_build_means_row(label, metrics, list(logged), marks.get(label)) for label, metrics in late.items()]
+    head, rule, *lines = TextTable(["variant", "seeds", *headings], rows, "lr").markdown().split("\n")
+    return [head, rule, *_truncate_lines(lines)]
+
+
+def _build_means_row(
+    label: str, metrics: Mapping[str, Sequence[float]], logged: Sequence[str], mark: str | None
+) -> list[Cell]:
+    seeds = str(max(map(len, metrics.values()), default=0)) + (f" ({mark})" if mark else "")
+    cells = [_format_mean(key, statistics.fmean(metrics[key])) if key in metrics else "-" for key in logged]
+    return [
+        StyledText(escape_markup(label), "markdown"),
+        seeds,
+        *cells,
+    ]  # `escape_markup` also prevents mentions and bare links
+
+
+def _format_mean(key: str, mean: float) -> str:
+    return f"{mean:.3f}" if key in (keys.ROLLOUT_ENTROPY, keys.ROLLOUT_KL_K1) else format_percent(mean)
+
+
+def _format_differing_settings(differing: Mapping[str, Mapping[str, str]]) -> list[str]:
+    return [
+        f"**{escape_markup(label)}**: {escape_markup(settings) or '-'}"
+        for label, settings in format_settings_by_variant(differing).items()
+    ]
+
+
+def _truncate_lines(lines: Sequence[str]) -> list[str]:
+    """As many complete lines as fit."""
+    fitting_lines: list[str] = []
+    chars_left = _MAX_LIST_CHARS
+    for line in lines:
+        chars_left -= len(line) + 1
+        if chars_left < 0:
+            return [*fitting_lines, f"\nand {len(lines) - len(fitting_lines)} more"]
+        fitting_lines.append(line)
+    return fitting_lines

@@ -1,0 +1,59 @@
+"""Opens and finishes a sweep's run in MLflow, in the same way for Ray Tune, workers and `minrl sync`."""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Mapping, Sequence
+from contextlib import suppress
+from dataclasses import replace
+from functools import partial
+from pathlib import Path
+from typing import Any
+
+from minrl.core.errors import DamagedError
+from minrl.core.nonfatal import warn_on_error
+from minrl.sweeps.planning.ledger import FINISHED_STATES, TrialRow
+from minrl.sweeps.planning.submissions import SUBMISSION_KEY, get_submission_file, read_submission
+from minrl.sweeps.progress.conclusion import get_final_mlflow_state
+from minrl.sweeps.progress.mlflow_summary import build_mlflow_summary
+from minrl.sweeps.progress.table import SweepComparison
+from minrl.trainer.records.directory import TrialRecord
+from minrl.trainer.records.tracking.parent import ensure_sweep_run, finish_sweep_run, sync_sweep_to_mlflow
+from minrl.trainer.records.tracking.store import MlflowTarget
+
+RESULT_PAGE, REPORT_PAGE = "result.html", "report.html"
+# Writes both pages of the sweep in the first folder to the second. It is passed in, because it needs `dashboards`.
+PageWriter = Callable[[Path, Path], None]
+
+
+def open_sweep_run(uri: str, sweep_dir: Path, plan: Mapping[str, Any]) -> MlflowTarget:
+    """Creates or updates the sweep's run. Raises `ConfigError` if the store rejects it."""
+    source = None
+    if SUBMISSION_KEY in plan:
+        with suppress(FileNotFoundError, DamagedError):  # `minrl doctor` reports it; the run then has no author
+            source = read_submission(get_submission_file(sweep_dir, plan[SUBMISSION_KEY])).source
+    return MlflowTarget(uri, ensure_sweep_run(uri, sweep_dir.name, plan, sweep_dir, source)).with_plan(plan)
+
+
+def send_ended_trials(rows: Sequence[TrialRow], tracking: MlflowTarget | None) -> None:
+    if tracking is not None:
+        sync_sweep_to_mlflow(tracking, rows[0].path.parent.name, (TrialRecord(row.path) for row in rows))
+
+
+def finish_mlflow_sweep_run(
+    rows: Sequence[TrialRow],
+    plan: Mapping[str, Any],
+    tracking: MlflowTarget | None,
+    comparison: SweepComparison | None = None,
+    write_pages: PageWriter | None = None,
+) -> None:
+    """Ends the sweep's run with its results. Call `send_ended_trials` first."""
+    if tracking is None or tracking.parent_run_id is None:
+        return
+    summary = None
+    with warn_on_error("the summary for MLflow"):
+        summary = build_mlflow_summary(rows, plan, comparison)
+        if write_pages is not None and any(row.standing in FINISHED_STATES and row.metrics for row in rows):
+            pages = {RESULT_PAGE: "Main figure", REPORT_PAGE: "Report"}
+            summary = replace(summary, pages=pages, write_pages=partial(write_pages, rows[0].path.parent))
+    states = {row.path.name: get_final_mlflow_state(row) for row in rows}
+    finish_sweep_run(tracking.uri, tracking.parent_run_id, states, summary)

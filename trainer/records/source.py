@@ -1,0 +1,72 @@
+"""Who has started a trial, and with which files. This is not in environment.json, which archives include."""
+
+from __future__ import annotations
+
+import getpass
+import logging
+import os
+import shutil
+from collections.abc import Mapping
+from dataclasses import asdict, dataclass, field
+from pathlib import Path
+
+from minrl.core.code_copy import CodeCopy
+from minrl.core.errors import DamagedError
+from minrl.core.files import read_checksummed_json, write_atomically, write_checksummed_json
+from minrl.trainer.records.log import LOG_FILE
+
+SOURCE_FILE = "source.json"
+CODE_DIR = "code"
+
+log = logging.getLogger(__name__)
+
+
+@dataclass(frozen=True)
+class TrialSource:
+    """The content of source.json.
+
+    name: the sweep file, or the command.
+    commit, dirty: of the user's repository; None without one.
+    inputs: the hashes of the data.
+    """
+
+    user: str
+    name: str
+    commit: str | None
+    dirty: bool | None
+    inputs: Mapping[str, str] = field(default_factory=dict)
+
+
+def get_user_name() -> str:
+    try:
+        return getpass.getuser()
+    except (KeyError, OSError):  # a container's user may have no name
+        return str(os.getuid())
+
+
+def write_trial_source(trial: Path, source: TrialSource, code: CodeCopy) -> None:
+    """Writes source.json, and a copy of the code for readers, which stays with the trial if another sweep reuses it."""
+    shutil.rmtree(trial / CODE_DIR, ignore_errors=True)
+    root = os.path.commonpath([os.path.dirname(file) for file in code]) if code else ""
+    for file, content in code.items():
+        write_atomically(trial / CODE_DIR / os.path.relpath(file, root), content)
+    write_checksummed_json(trial / SOURCE_FILE, asdict(source))
+
+
+def read_trial_source(trial: Path) -> TrialSource | None:
+    """None for a trial of an earlier release, and with a warning if the file is corrupted."""
+    try:
+        return TrialSource(**read_checksummed_json(trial / SOURCE_FILE))
+    except FileNotFoundError:
+        return None
+    except (DamagedError, TypeError):
+        log.warning("%s is corrupted, so the trial's author is unknown: delete the file", trial / SOURCE_FILE)
+        return None
+
+
+def list_private_files(trial: Path, logs: bool, code: bool) -> list[Path]:
+    """The trial's log and code, which may hold secrets. Links are left out: the folder may come from someone else."""
+    files = [trial / LOG_FILE] if logs else []
+    if code:
+        files += sorted((trial / CODE_DIR).rglob("*"))
+    return [file for file in files if file.is_file() and file.resolve().is_relative_to(trial.resolve())]

@@ -1,0 +1,196 @@
+"""Completes the page of a trial's run: its description, tags, datasets, accuracy, system metrics, log and code.
+
+No result is read from these. So a run that lacks them is not damaged, and any later sync adds them.
+"""
+
+from __future__ import annotations
+
+import json
+import os
+from collections.abc import Iterator, Mapping, Sequence
+from dataclasses import replace
+from pathlib import Path
+from tempfile import TemporaryDirectory
+from typing import TYPE_CHECKING
+
+from minrl.core import keys
+from minrl.core.addresses import parse_sqlite_path
+from minrl.trainer.records.directory import LifecycleState, MetricLine, TrialRecord
+from minrl.trainer.records.input_hashes import INPUTS_KEY
+from minrl.trainer.records.log import LOG_FILE
+from minrl.trainer.records.source import CODE_DIR, TrialSource, list_private_files, read_trial_source
+from minrl.trainer.records.system_metrics import SYSTEM_FILE, read_system_metrics
+from minrl.trainer.records.tracking.annotations import (
+    apply_file_tags,
+    build_description_tags,
+    compute_checksum,
+    escape_markup,
+    format_code_block,
+    format_run_link,
+    set_changed_tags,
+)
+from minrl.trainer.records.tracking.contents import SAMPLES_TABLE, TrialScore, list_metric_values, read_trial_score
+from minrl.trainer.records.tracking.store import MlflowTarget, send_metric_values, wrap_file_store_errors
+
+if TYPE_CHECKING:
+    from mlflow import MlflowClient
+    from mlflow.entities import Run
+
+MAX_LOG_BYTES = 5_000_000  # of a longer log, MLflow gets the end
+MAX_EXCERPT_BYTES, MAX_EXCERPT_LINES = 2000, 12  # of the log, in the description of a failed trial
+MAX_DIGEST_LENGTH, MAX_DATASET_NAME_LENGTH = 36, 500  # MLflow's limits
+
+
+def update_run_page(client: MlflowClient, run: Run, record: TrialRecord, tracking: MlflowTarget) -> None:
+    """Sends nothing if nothing has changed. Raises what the store raises; files come last."""
+    if tracking.tags is not None:
+        apply_file_tags(client, run, tracking.tags)
+    is_local = parse_sqlite_path(tracking.uri) is not None and run.info.artifact_uri.startswith(("file:", "/"))
+    files = list_private_files(
+        record.path, logs=is_local or "logs" in tracking.upload, code=is_local or "code" in tracking.upload
+    )
+    sizes = [file.stat().st_size for file in (*files, record.path / SYSTEM_FILE) if file.exists()]
+    state = run.data.tags.get(keys.TAG_STATE)
+    trial_keys = sorted(key for key in run.data.metrics if not keys.is_page_metric(key))
+    version = compute_checksum(
+        repr([sizes, state, run.info.end_time, trial_keys, record.path.resolve(), record.names()])
+    )
+    if run.data.tags.get(keys.TAG_PAGE_VERSION) == version:
+        return
+    source = read_trial_source(record.path)
+    score = read_trial_score(record) if state in keys.ENDED else None
+    system = read_system_metrics(record.path)
+    _send_page_metrics(client, run, system, score)
+    _send_datasets(client, run, record, source)
+    description = _describe_run(run, record, source, score, system, files)
+    set_changed_tags(client, run, build_description_tags(run, description, list_former_descriptions(record)))
+    with wrap_file_store_errors():
+        _send_private_files(client, run.info.run_id, record.path, files)
+    client.set_tag(run.info.run_id, keys.TAG_PAGE_VERSION, version)
+
+
+def list_former_descriptions(record: TrialRecord) -> list[str]:
+    """What earlier releases have written as the run's description."""
+    names = record.names()
+    return [str(names), str(replace(names, heldout=None))]
+
+
+def _send_page_metrics(client: MlflowClient, run: Run, system: Sequence[MetricLine], score: TrialScore | None) -> None:
+    newest = {point.key: point.timestamp for point in run.data.to_proto().metrics}
+    lines = list(system)
+    if score is not None:
+        lines.append(MetricLine(score.step, score.timestamp_ms, {keys.SCORE_PERCENT: 100 * score.value}))
+    unsent = [point for point in list_metric_values(lines) if point.timestamp_ms > newest.get(point.key, -1)]
+    send_metric_values(client, run.info.run_id, unsent)
+
+
+def _send_datasets(client: MlflowClient, run: Run, record: TrialRecord, source: TrialSource | None) -> None:
+    """Sends each data file with the hash that the trial's id includes. A task without files is named instead."""
+    from mlflow.entities import Dataset, DatasetInput
+
+    if run.inputs is not None and run.inputs.dataset_inputs:
+        return
+    recorded = record.environment().get(INPUTS_KEY, {}).get("hashes", {})
+    hashes = {label: digest for label, digest in recorded.items() if label.startswith("task.params.")}
+    if record.config().program.command is not None:
+        hashes = dict(source.inputs) if source else {}
+    datasets = [
+        (label.removeprefix("task.params."), digest, "local", {"uri": label.rpartition("=")[2]})
+        for label, digest in hashes.items()
+    ]
+    if not datasets and record.config().program.command is None:
+        task = record.config().task
+        digest = compute_checksum(json.dumps([task.name, task.params], sort_keys=True))
+        datasets = [(record.names().task, digest, "code", {"tags": {"task": task.name}})]
+    inputs = [
+        DatasetInput(Dataset(name[:MAX_DATASET_NAME_LENGTH], digest[:MAX_DIGEST_LENGTH], kind, json.dumps(origin)))
+        for name, digest, kind, origin in datasets
+    ]
+    if inputs:
+        client.log_inputs(run.info.run_id, inputs)
+
+
+def _send_private_files(client: MlflowClient, run_id: str, trial: Path, files: Sequence[Path]) -> None:
+    for file in files:
+        if file != trial / LOG_FILE:
+            client.log_artifact(run_id, str(file), file.parent.relative_to(trial).as_posix())
+            continue
+        with TemporaryDirectory() as folder:  # a copy, because the log may grow during the upload
+            note = b"[the trial's folder has the beginning]\n" if file.stat().st_size > MAX_LOG_BYTES else b""
+            Path(folder, LOG_FILE).write_bytes(note + _read_end(file, MAX_LOG_BYTES))
+            client.log_artifact(run_id, os.path.join(folder, LOG_FILE))
+
+
+def _read_end(file: Path, num_bytes: int) -> bytes:
+    with file.open("rb") as stream:
+        stream.seek(max(0, file.stat().st_size - num_bytes))
+        return stream.read(num_bytes)
+
+
+# --- description ------------------------------------------------------------------------------------------------------
+
+
+def _describe_run(
+    run: Run,
+    record: TrialRecord,
+    source: TrialSource | None,
+    score: TrialScore | None,
+    system: Sequence[MetricLine],
+    files: Sequence[Path],
+) -> str:
+    facts = [escape_markup(str(record.names()))]
+    if score is not None:
+        facts.append(f"**Held-out accuracy:** {100 * score.value:.1f}%, from `{score.key}`")
+    scored_weights = score.weights if score is not None else None
+    if (weights := scored_weights or record.path / "policy").is_dir():
+        host = record.environment().get("host", "its machine")
+        label = "Weights with this accuracy" if scored_weights else "Last weights"
+        facts.append(f"**{label}:** {escape_markup(f'{weights.resolve()} (trained on {host})')}")
+    if source is not None:
+        facts.append(f"**Source:** {escape_markup(_describe_source(source))}")
+    if peaks := _describe_peak_memory(system):
+        facts.append(f"**Most memory in the system metrics:** {peaks}")
+    if set(list_private_files(record.path, logs=True, code=True)) - set(files):
+        facts.append("To send the log and the code to this server, add `upload: [logs, code]` to the sweep file")
+    paragraphs = [
+        *_describe_early_end(run.data.tags, record.path / LOG_FILE if record.path / LOG_FILE in files else None),
+        " · ".join(_list_links(run, record, files)),
+        "\n".join(f"- {fact}" for fact in facts),
+    ]
+    return "\n\n".join(filter(None, paragraphs))
+
+
+def _describe_early_end(tags: Mapping[str, str], log_file: Path | None) -> Iterator[str]:
+    state = tags.get(keys.TAG_STATE)
+    if state in (LifecycleState.failed, *keys.ENDED_EARLY):
+        yield f"**This trial has {state}:** {escape_markup(tags.get(keys.TAG_FINISH_REASON, '')[:MAX_EXCERPT_BYTES])}"
+    if state == LifecycleState.failed and log_file is not None:
+        text = _read_end(log_file, MAX_EXCERPT_BYTES).decode(errors="replace").replace("\0", "")
+        yield format_code_block("\n".join(text.splitlines()[-MAX_EXCERPT_LINES:]))
+
+
+def _list_links(run: Run, record: TrialRecord, files: Sequence[Path]) -> Iterator[str]:
+    experiment, run_id = run.info.experiment_id, run.info.run_id
+    if any((record.path / "samples").glob("*.parquet")):
+        yield format_run_link("Responses", experiment, run_id, f"artifacts/{SAMPLES_TABLE}")
+    if record.path / LOG_FILE in files:
+        yield format_run_link("Log", experiment, run_id, f"artifacts/{LOG_FILE}")
+    if any(file != record.path / LOG_FILE for file in files):
+        yield format_run_link("Code", experiment, run_id, f"artifacts/{CODE_DIR}")
+    if keys.TAG_PARENT in run.data.tags:
+        yield format_run_link("Result of the sweep", experiment, run.data.tags[keys.TAG_PARENT])
+
+
+def _describe_source(source: TrialSource) -> str:
+    if source.commit is None:
+        return f"{source.name}, run by {source.user}, outside a git repository"
+    return f"{source.name}, run by {source.user}, commit {source.commit[:8]}{' with changes' if source.dirty else ''}"
+
+
+def _describe_peak_memory(system: Sequence[MetricLine]) -> str:
+    memory = [point for point in list_metric_values(system) if point.key.endswith("memory_usage_megabytes")]
+    peaks = []
+    for prefix, place in (("system/trial_", "in the trial's processes"), ("system/gpu_", "on a GPU")):
+        if values := [point.value for point in memory if point.key.startswith(prefix)]:
+            peaks.append(f"{max(values):,.0f} MB {place}")
+    return ", ".join(peaks)
