@@ -7,9 +7,11 @@ from __future__ import annotations
 
 import statistics
 from collections.abc import Mapping, Sequence
+from pathlib import Path
 from typing import Any
 
 from minrl.core import keys
+from minrl.core.errors import ConfigError, MachineError
 from minrl.core.run_score import format_percent
 from minrl.core.text_table import Cell, StyledText, TextTable
 from minrl.sweeps.planning.ledger import FINISHED_STATES, TrialRow, TrialState
@@ -18,7 +20,6 @@ from minrl.sweeps.planning.trials import PlannedTrial, find_differing_settings
 from minrl.sweeps.progress.history import read_notes
 from minrl.sweeps.progress.late_metrics import HELD_OUT_PREFIX, LateMeansByLabel, compute_late_means
 from minrl.sweeps.progress.table import (
-    SweepComparison,
     describe_trials_not_done,
     format_settings_by_variant,
     format_state_counts,
@@ -35,10 +36,8 @@ HEADINGS = {
 _MAX_LIST_CHARS = 1500  # for each of four lists, because MLflow cuts descriptions at 8000
 
 
-def build_mlflow_summary(
-    rows: Sequence[TrialRow], plan: Mapping[str, Any], comparison: SweepComparison | None
-) -> SweepRunSummary:
-    """The results of trials that have ended."""
+def build_mlflow_summary(rows: Sequence[TrialRow], plan: Mapping[str, Any], verdict: Sequence[str]) -> SweepRunSummary:
+    """The results of trials that have ended. verdict: from `describe_verdict`, or empty."""
     late = compute_late_means(rows)
     means = {
         keys.late_mean_key(key, label): statistics.fmean(values)
@@ -48,7 +47,7 @@ def build_mlflow_summary(
     num_finished = sum(row.standing in FINISHED_STATES for row in rows)
     resume_hint = "" if num_finished == len(rows) else " Run the same `minrl sweep` again to continue the others."
     parts = [
-        "\n".join(_truncate_lines(format_code_block("\n".join(comparison.lines)).split("\n"))) if comparison else "",
+        "\n".join(_truncate_lines(format_code_block("\n".join(verdict[1:])).split("\n"))),
         escape_markup(plan.get("of", "")),
         f"{num_finished} of {len(rows)} trials have ended ({format_state_counts(rows)}).{resume_hint}",
         "\n".join(_truncate_lines([_describe_failure(row) for row in rows if row.standing is TrialState.failed])),
@@ -58,16 +57,40 @@ def build_mlflow_summary(
             "Means over the last quarter of the steps:",
             "\n".join(_format_means_table(late, describe_trials_not_done(rows))),
         ]
-    if differing := _format_differing_settings(_find_differing_settings(rows, plan)):
+    if "settings" in plan:  # the plans of early releases lack them
+        differing = _format_differing_settings(_find_differing_settings(rows, plan))
         parts += ["What differs:", "\n".join(_truncate_lines([f"- {line}" for line in differing]))]
     notes = read_notes(rows[0].path.parent)
     return SweepRunSummary(
         "\n\n".join(filter(None, parts)),
         means,
-        verdict=comparison.finding if comparison else "",
+        verdict=verdict[0] if verdict else "",
         notes=notes,
         version=compute_checksum(repr([notes, [(row.path.name, row.standing, row.metrics) for row in rows]])),
     )
+
+
+def describe_verdict(sweep_dir: Path) -> list[str]:
+    """The answer of `minrl compare` and the lines of its table, or the reason why it gives none."""
+    # Imported here, because this takes a second, and trials should not wait for it.
+    from minrl.analysis.compare.baseline_table import compare_with_baseline
+    from minrl.analysis.compare.brief import build_brief
+    from minrl.analysis.compare.comparisons import Comparisons
+    from minrl.analysis.figures.differences import choose_baseline
+    from minrl.analysis.runs.axis_labels import label_by_axes, varies_only_axes
+    from minrl.analysis.runs.source import open_source
+
+    try:
+        runs = open_source(sweep_dir.name, sweep_dir.parent)
+        if varies_only_axes([runs]):
+            runs = label_by_axes(runs)
+        if runs.runs["variant"].nunique() < 2:
+            return []
+        comparisons = Comparisons([runs])
+        brief = build_brief(comparisons, compare_with_baseline(comparisons, choose_baseline(runs)))
+    except (ConfigError, MachineError) as error:
+        return f"No verdict: {error}".splitlines()
+    return [brief.answer, *brief.body]
 
 
 def _describe_failure(row: TrialRow) -> str:
@@ -75,9 +98,6 @@ def _describe_failure(row: TrialRow) -> str:
 
 
 def _find_differing_settings(rows: Sequence[TrialRow], plan: Mapping[str, Any]) -> Mapping[str, Mapping[str, str]]:
-    """Empty for the plans of early releases, which lack the settings."""
-    if "settings" not in plan:
-        return {}
     configs = read_planned_configs(plan)
     identities = {row.path.name: TrialIdentity("", row.variant, row.seed, row.trial_id, row.axes) for row in rows}
     return find_differing_settings([PlannedTrial(identity, configs[name], "") for name, identity in identities.items()])

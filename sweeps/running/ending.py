@@ -14,7 +14,7 @@ from minrl.sweeps.planning.trials import get_sweep_cli_argument
 from minrl.sweeps.progress.conclusion import print_sweep_summary
 from minrl.sweeps.progress.notifications import format_notification, send_notification
 from minrl.sweeps.progress.table import SweepComparison
-from minrl.sweeps.running.mlflow_run import finish_mlflow_sweep_run, send_ended_trials
+from minrl.sweeps.running.mlflow_run import finish_mlflow_sweep_run
 from minrl.sweeps.running.queue import JobQueue
 
 
@@ -22,18 +22,16 @@ def finish_sweep(queue: JobQueue, rows: Sequence[TrialRow], console: Console) ->
     """Stores and prints the results. `rows` are the final states of the trials. Returns the exit code."""
     submission, stop = queue.submission, queue.stop
     description = queue.record.plan["of"]
-    send_ended_trials(rows, queue.tracking)
+    finish_mlflow_sweep_run(rows, queue.record.plan, queue.tracking, submission.write_pages, stop.exit_code is not None)
     selected = [row for row in rows if row.path.name in queue.jobs]
     with warn_on_error("--notify"):
         send_notification(submission.notify, submission.spec.name, format_notification(submission.spec.name, rows))
     is_finished = all(row.standing in FINISHED_STATES for row in rows)
-    has_time = stop.exit_code is None  # after a signal, the process should end quickly
     comparison = None
-    if is_finished or (has_time and queue.tracking is not None):
-        with warn_on_error("the comparison of the variants"):
-            comparison = compare_sweep_variants(submission.spec.name, submission.runs_dir, submission.uri)
-    write_pages = submission.write_pages if has_time else None
-    finish_mlflow_sweep_run(rows, queue.record.plan, queue.tracking, comparison, write_pages)
+    with warn_on_error("the comparison of the variants"):
+        comparison = (
+            compare_sweep_variants(submission.spec.name, submission.runs_dir, submission.uri) if is_finished else None
+        )
     with warn_on_error("the summary"):
         sweep_argument = get_sweep_cli_argument(submission.spec)
         test = None if submission.confirms is None else submission.confirms.test
@@ -45,7 +43,7 @@ def finish_sweep(queue: JobQueue, rows: Sequence[TrialRow], console: Console) ->
             submission.uri,
             console,
             sweep_argument,
-            comparison if is_finished else None,
+            comparison,
             test,
             is_selection_done=all(row.standing in FINISHED_STATES for row in selected),
         )

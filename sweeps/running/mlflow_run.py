@@ -14,8 +14,7 @@ from minrl.core.nonfatal import warn_on_error
 from minrl.sweeps.planning.ledger import FINISHED_STATES, TrialRow
 from minrl.sweeps.planning.submissions import SUBMISSION_KEY, get_submission_file, read_submission
 from minrl.sweeps.progress.conclusion import get_final_mlflow_state
-from minrl.sweeps.progress.mlflow_summary import build_mlflow_summary
-from minrl.sweeps.progress.table import SweepComparison
+from minrl.sweeps.progress.mlflow_summary import build_mlflow_summary, describe_verdict
 from minrl.trainer.records.directory import TrialRecord
 from minrl.trainer.records.tracking.parent import ensure_sweep_run, finish_sweep_run, sync_sweep_to_mlflow
 from minrl.trainer.records.tracking.store import MlflowTarget
@@ -34,26 +33,27 @@ def open_sweep_run(uri: str, sweep_dir: Path, plan: Mapping[str, Any]) -> Mlflow
     return MlflowTarget(uri, ensure_sweep_run(uri, sweep_dir.name, plan, sweep_dir, source)).with_plan(plan)
 
 
-def send_ended_trials(rows: Sequence[TrialRow], tracking: MlflowTarget | None) -> None:
-    if tracking is not None:
-        sync_sweep_to_mlflow(tracking, rows[0].path.parent.name, (TrialRecord(row.path) for row in rows))
-
-
 def finish_mlflow_sweep_run(
     rows: Sequence[TrialRow],
     plan: Mapping[str, Any],
     tracking: MlflowTarget | None,
-    comparison: SweepComparison | None = None,
     write_pages: PageWriter | None = None,
+    is_interrupted: bool = False,
 ) -> None:
-    """Ends the sweep's run with its results. Call `send_ended_trials` first."""
+    """Sends what MLflow lacks of the trials, and ends the sweep's run with its results.
+
+    is_interrupted: the process should end quickly, so the run gets no verdict and no pages.
+    """
     if tracking is None or tracking.parent_run_id is None:
         return
+    sweep_dir = rows[0].path.parent
+    sync_sweep_to_mlflow(tracking, sweep_dir.name, (TrialRecord(row.path) for row in rows))
+    has_results = not is_interrupted and any(row.standing in FINISHED_STATES for row in rows)
     summary = None
     with warn_on_error("the summary for MLflow"):
-        summary = build_mlflow_summary(rows, plan, comparison)
-        if write_pages is not None and any(row.standing in FINISHED_STATES and row.metrics for row in rows):
+        summary = build_mlflow_summary(rows, plan, describe_verdict(sweep_dir) if has_results else [])
+        if write_pages is not None and has_results:
             pages = {RESULT_PAGE: "Main figure", REPORT_PAGE: "Report"}
-            summary = replace(summary, pages=pages, write_pages=partial(write_pages, rows[0].path.parent))
+            summary = replace(summary, pages=pages, write_pages=partial(write_pages, sweep_dir))
     states = {row.path.name: get_final_mlflow_state(row) for row in rows}
     finish_sweep_run(tracking.uri, tracking.parent_run_id, states, summary)

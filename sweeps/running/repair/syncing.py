@@ -9,12 +9,10 @@ from rich.console import Console
 
 from minrl.core.errors import ConfigError, did_you_mean
 from minrl.core.keys import SINGLE
-from minrl.core.nonfatal import warn_on_error
 from minrl.core.terminal import with_progress_bar
 from minrl.core.values import join_truncated
 from minrl.sweeps.planning.ledger import list_sweep_names, read_ledger, reject_archive
 from minrl.sweeps.planning.trials import read_plan
-from minrl.sweeps.running.ending import compare_sweep_variants
 from minrl.sweeps.running.mlflow_run import PageWriter, finish_mlflow_sweep_run, open_sweep_run
 from minrl.sweeps.running.repair.leftovers import SweepRunningError, lock_sweep
 from minrl.trainer.records.directory import TrialRecord
@@ -126,12 +124,10 @@ def _sync_sweep(sweep: str, sweep_dir: Path, uri: str, write_pages: PageWriter |
         if not resend_trial_to_mlflow(tracking, gap):
             break
     unsent = [gap for gap in find_unsynced_data(tracking, sweep, [gap.record for gap in gaps]) if gap] if gaps else []
-    update_run_pages(tracking, compared)
-    if plan is not None:
-        comparison = None
-        with warn_on_error("the comparison of the variants"):
-            comparison = compare_sweep_variants(sweep, sweep_dir.parent, uri)
-        finish_mlflow_sweep_run(read_ledger(sweep_dir), plan, tracking, comparison, write_pages)
+    if plan is None:
+        update_run_pages(tracking, compared)
+    else:
+        finish_mlflow_sweep_run(read_ledger(sweep_dir), plan, tracking, write_pages)
     suffix = f"; {_format_count(num_corrupted, 'damaged trial')} left out: see `minrl doctor`" if num_corrupted else ""
     return f"{sweep}: {_describe_sync_result(compared, gaps, unsent)}{suffix}", len(unsent) + num_corrupted
 

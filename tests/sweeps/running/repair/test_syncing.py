@@ -67,7 +67,7 @@ def synced(tmp_path: Path, store_uri: str) -> Synced:
 
 @pytest.mark.usefixtures("trials")
 def test_logging_policies_requires_a_known_variant(tmp_path: Path, store_uri: str) -> None:
-    with pytest.raises(ConfigError, match=r"no trial is of a variant 'grp' \(did you mean 'grpo'"):
+    with pytest.raises(ConfigError, match=r"variant 'grp' \(did you mean 'grpo'"):
         sync_to_mlflow((), tmp_path, store_uri, Console(quiet=True), ["grp"])
 
 

@@ -31,6 +31,7 @@ from minrl.trainer.config.compose import compose, flatten_config
 from minrl.trainer.records.directory import MIRROR_FILE, LifecycleState, TrialIdentity, TrialRecord, TrialStatus
 from minrl.trainer.records.samples import SampleRow, write_samples
 from minrl.trainer.records.tracking import mirror
+from minrl.trainer.records.tracking.annotations import escape_markup
 from minrl.trainer.records.tracking.contents import read_mirror_file
 from minrl.trainer.records.tracking.mirror import MlflowMirror
 from minrl.trainer.records.tracking.parent import (
@@ -112,13 +113,13 @@ def test_a_run_says_its_model_its_task_and_its_heldout_problems(store_uri: str, 
     run = MlflowMirror(MlflowTarget(store_uri), record)
     (found,) = _runs(store_uri, model="qwen-0.5b", task="parity:Parity")
     assert keys.TAG_HELDOUT not in found.data.tags
-    assert found.data.tags[keys.TAG_NOTE] == "qwen-0.5b; parity:Parity"
+    assert found.data.tags[keys.TAG_NOTE].endswith(escape_markup("qwen-0.5b; parity:Parity"))
     record.write_heldout_count(40)
     record.write_environment({**record.environment(), "deterministic": "held", "base_weights": "c0ffee"})
     run.log_names()
     (found,) = _runs(store_uri, heldout="40", deterministic="held")
     assert found.data.params[keys.PARAM_BASE_WEIGHTS] == "c0ffee"
-    assert found.data.tags[keys.TAG_NOTE] == "qwen-0.5b; parity:Parity, 40 held-out problems"
+    assert found.data.tags[keys.TAG_NOTE].endswith(escape_markup("qwen-0.5b; parity:Parity, 40 held-out problems"))
     MlflowClient(store_uri).set_tag(found.info.run_id, keys.TAG_NOTE, "the good one")
     MlflowMirror(MlflowTarget(store_uri), record)
     (found,) = _runs(store_uri, heldout="40")

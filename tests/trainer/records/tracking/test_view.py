@@ -67,7 +67,9 @@ def test_runs_of_an_earlier_version_are_shown_and_those_that_no_longer_count_are
     for run in client.search_runs(["1"]):
         client.delete_tag(run.info.run_id, keys.TAG_POINT)
         client.set_tag(run.info.run_id, keys.TAG_PLANNED, "true")
-    ensure_sweep_run(store_uri, "demo", {"trials": [{"trial_id": records[0].identity().trial_id}]})
+    ensure_sweep_run(
+        store_uri, "demo", {"trials": [{"trial_id": records[0].identity().trial_id}]}, records[0].path.parent
+    )
     assert prepare_sweep_page(store_uri, "demo")[1] == 1
     (shown,) = client.search_runs(["1"], _view(store_uri)["state"]["searchFilter"])
     assert (shown.data.tags[keys.TAG_SEED], shown.data.tags[keys.TAG_POINT]) == ("0", "grpo")
@@ -89,5 +91,6 @@ def test_a_view_is_written_once_and_none_for_what_the_store_does_not_have(store_
     assert _view(store_uri) == before
     assert list(MlflowClient(store_uri).get_experiment("1").tags) == [
         "minrl.artifacts",
+        keys.TAG_EXPERIMENT,
         "mlflow.sharedViewState.demo",
     ]

@@ -1,0 +1,110 @@
+"""What the page of a trial's run shows besides its curves."""
+
+from __future__ import annotations
+
+import sys
+import time
+from dataclasses import replace
+from pathlib import Path
+from types import SimpleNamespace
+
+import pytest
+from mlflow import MlflowClient
+
+from minrl.analysis.runs.load import load_sweep_runs
+from minrl.core import keys
+from minrl.trainer.records import system_metrics
+from minrl.trainer.records.directory import MIRROR_FILE, LifecycleState, MetricLine
+from minrl.trainer.records.input_hashes import INPUTS_KEY
+from minrl.trainer.records.reevaluation import write_final_metrics
+from minrl.trainer.records.source import TrialSource, list_private_files, write_trial_source
+from minrl.trainer.records.tracking.parent import find_unsynced_data, sync_sweep_to_mlflow
+from minrl.trainer.records.tracking.store import MlflowTarget
+
+
+@pytest.fixture
+def send(store_uri, seen):
+    def send_and_read(record, **options):
+        sync_sweep_to_mlflow(MlflowTarget(store_uri, **options), "demo", [record])
+        (run,) = seen.live(store_uri)
+        return run
+
+    return send_and_read
+
+
+def test_a_run_has_its_source_data_accuracy_and_memory(ended, send, store_uri, monkeypatch):
+    record = ended()
+    write_trial_source(record.path, TrialSource("user1", "week.yaml", "a" * 40, False), {"/project/ideas.py": b"x = 1"})
+    hashes = {"task.params.train=sums.csv": "d" * 16, "module ideas": "e" * 16}
+    record.write_environment({**record.environment(), INPUTS_KEY: {"hashes": hashes}})
+    accuracies = {"final/all/average_at_8": 0.25, "averaged/all/average_at_8": 0.5}
+    write_final_metrics(record, MetricLine(3, 2_000_000, accuracies), {})
+    monkeypatch.setattr(system_metrics, "FIRST_PAUSE_S", 0.01)
+    with system_metrics.record_system_metrics(record.path, has_gpus=False):
+        while not system_metrics.read_system_metrics(record.path):
+            time.sleep(0.01)
+
+    run = send(record)
+    assert (run.info.user_id, run.data.tags[keys.TAG_GIT_COMMIT]) == ("user1", "a" * 40)
+    (data,) = run.inputs.dataset_inputs
+    assert (data.dataset.name, data.dataset.digest) == ("train=sums.csv", "d" * 16)
+    assert run.data.metrics[keys.SCORE_PERCENT] == 50
+    assert run.data.metrics["system/trial_memory_usage_megabytes"] > 20
+    assert [file.path for file in MlflowClient(store_uri).list_artifacts(run.info.run_id, "code")] == ["code/ideas.py"]
+    assert not any(find_unsynced_data(MlflowTarget(store_uri), "demo", [record]))
+    runs = load_sweep_runs(store_uri, "demo")
+    assert set(runs.metrics["key"]) == {*record.metric_lines()[0].metrics, *accuracies}
+    assert list(runs.runs["git_commit"]) == ["f" * 40], "results name minrl's commit"
+
+
+def test_a_traceback_arrives_after_the_end_and_stays_text(ended, send, store_uri, tmp_path):
+    record = ended(state=LifecycleState.failed)
+    record.write_status(replace(record.status(), reason="KeyError: ![x](http://example.org)"))
+    assert "Traceback" not in send(record).data.tags[keys.TAG_NOTE]
+    (record.path / "log.txt").write_text("Traceback\n```\n<img src=x>\n")
+    run = send(record)
+    assert "\n\n    Traceback\n    ```\n    <img src=x>\n" in run.data.tags[keys.TAG_NOTE]
+    assert "![x]" not in run.data.tags[keys.TAG_NOTE]
+    copy = MlflowClient(store_uri).download_artifacts(run.info.run_id, "log.txt", str(tmp_path))
+    assert Path(copy).read_text() == (record.path / "log.txt").read_text()
+
+
+def test_a_continued_trial_keeps_what_a_user_wrote(ended, send, store_uri):
+    record = ended()
+    first = send(record, tags={"project": "sums", "stage": "pilot", "old": "yes"})
+    written = {"checked": "yes", "stage": "main", keys.TAG_NOTE: "Looks odd"}
+    for key, value in written.items():
+        MlflowClient(store_uri).set_tag(first.info.run_id, key, value)
+    (record.path / MIRROR_FILE).unlink()  # as a change of a setting does
+    second = send(record, tags={"project": "code", "stage": "pilot"})
+    assert second.info.run_id != first.info.run_id
+    assert second.data.tags.items() >= (written | {"project": "code"}).items()
+    assert "old" not in second.data.tags
+
+
+def test_a_link_to_another_file_is_no_log(ended, tmp_path):
+    record = ended()
+    (tmp_path / "key").write_text("secret")
+    (record.path / "log.txt").symlink_to(tmp_path / "key")
+    assert list_private_files(record.path, logs=True, code=True) == []
+
+
+def test_only_the_trials_own_gpus_are_measured(monkeypatch):
+    driver = SimpleNamespace(
+        NVMLError=RuntimeError,
+        nvmlInit=lambda: None,
+        nvmlDeviceGetCount=lambda: 4,
+        nvmlDeviceGetHandleByIndex=lambda index: index,
+        nvmlDeviceGetMemoryInfo=lambda gpu: SimpleNamespace(used=gpu * 1e9),
+        nvmlDeviceGetUtilizationRates=lambda gpu: SimpleNamespace(gpu=10 * gpu),
+        nvmlDeviceGetPowerUsage=lambda gpu: gpu * 100_000,
+    )
+    monkeypatch.setitem(sys.modules, "pynvml", driver)
+    monkeypatch.setenv("CUDA_VISIBLE_DEVICES", "3")
+    measured = system_metrics.measure_gpus()
+    assert measured == {
+        "gpu_0_memory_usage_megabytes": 3000,
+        "gpu_0_utilization_percentage": 30,
+        "gpu_0_power_usage_watts": 300,
+    }
+    assert all(keys.is_page_metric(f"system/{name}") for name in measured)
