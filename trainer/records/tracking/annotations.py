@@ -32,7 +32,8 @@ def format_code_block(text: str) -> str:
 
 def format_run_link(text: str, experiment: str, run_id: str, page: str = "") -> str:
     """A link to a run, or to one of its pages, such as ``artifacts/log.txt``."""
-    return f"[{escape_markup(text)}]({f'#/experiments/{experiment}/runs/{run_id}/{page}'.rstrip('/')})"
+    path = f"#/experiments/{experiment}/runs/{run_id}/{page}".rstrip("/")
+    return f"[{escape_markup(text)}]({path}?workflowType=machine_learning)"
 
 
 def compute_checksum(text: str) -> str:

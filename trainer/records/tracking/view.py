@@ -99,7 +99,7 @@ def _migrate_tags(client: MlflowClient, trials: Sequence[Run]) -> None:
 
 def _build_view_state(sweep: str, sweep_id: str, trials: Sequence[Run]) -> dict[str, Any]:
     """The view in MLflow's format. Runs are sorted by seed, so that a large sweep's first page has every variant."""
-    conditions = {keys.TAG_SWEEP: f"= '{sweep}'"}
+    conditions = {keys.TAG_SWEEP: f"= '{sweep}'", keys.TAG_KIND: "= 'trial'"}
     conditions[keys.TAG_SWEEP_ID] = "IS NULL" if sweep_id == NO_ID else f"= '{sweep_id}'"
     conditions |= dict.fromkeys((keys.TAG_SUPERSEDED, keys.TAG_PLANNED), "IS NULL")
     # A window of 1440 x 900 has room for one row of three charts. These metrics cover all responses, so they mean the
@@ -121,7 +121,7 @@ def _build_view_state(sweep: str, sweep_id: str, trials: Sequence[Run]) -> dict[
             f"tags.`{keys.TAG_SEED}`",
             f"metrics.`{keys.SCORE_PERCENT}`",
             *(f"params.`{name}`" for name in _varying_params(trials)),
-            *(f"metrics.`{key}`" for key in main),
+            *(f"metrics.`{key}`" for key in main if key != keys.REWARD_ACCURACY),
         ],
         "isAccordionReordered": True,  # otherwise sections are sorted by name
         "compareRunSections": [
