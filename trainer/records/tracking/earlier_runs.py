@@ -42,3 +42,10 @@ def find_own_runs_without_id(runs: Sequence[Run], sweep_dir: Path, uri: str) -> 
     if not own or others:
         return own
     return own + [run for run in without_id if run.data.tags.get(keys.TAG_KIND) == "sweep"]
+
+
+def find_runs_replaced_by_others(own: Sequence[Run], sweep_dir: Path) -> list[Run]:
+    """The runs of present trials that only an equal trial of another sweep has replaced."""
+    live = {run.data.tags.get(keys.TAG_TRIAL_ID) for run in own if keys.TAG_SUPERSEDED not in run.data.tags}
+    present = {read_mirror_file(folder).get("run_id") for folder in sweep_dir.glob("*/")}
+    return [run for run in own if run.info.run_id in present and run.data.tags.get(keys.TAG_TRIAL_ID) not in live]

@@ -174,8 +174,11 @@ class MlflowMirror:
             return
         try:
             with wrap_file_store_errors():
-                self._update_page_if_due()
-                self._send_files(sorted(path for path in self._unsent_files if path.exists()))
+                try:
+                    self._send_files(sorted(path for path in self._unsent_files if path.exists()))
+                    self._unsent_files.clear()
+                finally:  # most of the page needs no file store
+                    self._update_page_if_due()
         except FileStoreError as error:
             self._retry_files_at = time.monotonic() + BACK_OFF_S
             if not self._warned_of_files:
@@ -185,8 +188,6 @@ class MlflowMirror:
                     format_store_error(error, self._tracking.uri),
                 )
             self._warned_of_files = True
-            return
-        self._unsent_files.clear()
 
     def _update_page_if_due(self) -> None:
         if time.monotonic() >= self._update_page_at:

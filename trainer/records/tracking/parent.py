@@ -30,7 +30,7 @@ from minrl.trainer.records.tracking.annotations import (
     format_run_link,
     set_changed_tags,
 )
-from minrl.trainer.records.tracking.earlier_runs import find_own_runs_without_id
+from minrl.trainer.records.tracking.earlier_runs import find_own_runs_without_id, find_runs_replaced_by_others
 from minrl.trainer.records.tracking.mirror import UPLOAD_FAILED_WARNING, MlflowMirror, resend_trial_to_mlflow
 from minrl.trainer.records.tracking.missing import UnsyncedData, find_unsynced_data
 from minrl.trainer.records.tracking.run_page import update_run_page
@@ -123,9 +123,13 @@ def _claim_sweep_runs(client: MlflowClient, uri: str, sweep: str, sweep_id: str,
     """The sweep's parent and trials. Those of earlier releases get its id."""
     named = search_runs_by_tags(client, None, {keys.TAG_SWEEP: sweep})
     earlier = [] if sweep_dir is None else find_own_runs_without_id(named, sweep_dir, uri)
+    own = [run for run in named if run.data.tags.get(keys.TAG_SWEEP_ID) == sweep_id] + earlier
+    if sweep_dir is not None and earlier:
+        for run in find_runs_replaced_by_others(own, sweep_dir):
+            client.delete_tag(run.info.run_id, keys.TAG_SUPERSEDED)
     for run in earlier:
         client.set_tag(run.info.run_id, keys.TAG_SWEEP_ID, sweep_id)
-    return [run for run in named if run.data.tags.get(keys.TAG_SWEEP_ID) == sweep_id] + earlier
+    return own
 
 
 def _describe_submission(client: MlflowClient, run: Run, setup: str, source: TrialSource | None) -> None:

@@ -30,7 +30,12 @@ from minrl.trainer.records.tracking.annotations import (
     set_changed_tags,
 )
 from minrl.trainer.records.tracking.contents import SAMPLES_TABLE, TrialScore, list_metric_values, read_trial_score
-from minrl.trainer.records.tracking.store import MlflowTarget, send_metric_values, wrap_file_store_errors
+from minrl.trainer.records.tracking.store import (
+    MlflowTarget,
+    send_metric_values,
+    store_error_types,
+    wrap_file_store_errors,
+)
 
 if TYPE_CHECKING:
     from mlflow import MlflowClient
@@ -106,7 +111,11 @@ def _send_datasets(client: MlflowClient, run: Run, record: TrialRecord, source: 
         DatasetInput(Dataset(name[:MAX_DATASET_NAME_LENGTH], digest[:MAX_DIGEST_LENGTH], kind, json.dumps(origin)))
         for name, digest, kind, origin in datasets
     ]
-    if inputs:
+    if not inputs:
+        return
+    try:
+        client.log_inputs(run.info.run_id, inputs)
+    except store_error_types():  # another trial may have added the same dataset at this moment
         client.log_inputs(run.info.run_id, inputs)
 
 

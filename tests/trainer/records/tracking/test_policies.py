@@ -16,7 +16,8 @@ from minrl.core.addresses import default_tracking_uri
 from minrl.core.errors import DamagedError
 from minrl.trainer.models.build import build_character_tokenizer, build_model
 from minrl.trainer.records.checksums import write_checksums
-from minrl.trainer.records.directory import LifecycleState, TrialRecord
+from minrl.trainer.records.directory import LifecycleState, MetricLine, TrialRecord
+from minrl.trainer.records.reevaluation import write_final_metrics
 from minrl.trainer.records.tracking.parent import sync_sweep_to_mlflow
 from minrl.trainer.records.tracking.policies import log_policies_to_mlflow
 from minrl.trainer.records.tracking.store import MlflowTarget, prepare_mlflow_store
@@ -67,6 +68,24 @@ def test_mlflow_loads_a_policy_also_after_the_runs_folder_was_moved(
     assert loaded.tokenizer("12 + 7 =")["input_ids"] == build_character_tokenizer()("12 + 7 =")["input_ids"]
     assert all(torch.equal(weight, expected[name]) for name, weight in loaded.model.state_dict().items())
     assert str(runs.parent) not in next(runs.rglob("MLmodel")).read_text()
+
+
+@pytest.mark.long
+def test_a_model_has_the_weights_that_earned_its_accuracy(trial: TrialRecord, runs: Path) -> None:
+    averaged, uri = trial.path / "policies" / "averaged", default_tracking_uri(runs)
+    shutil.copytree(trial.path / "policy", averaged)
+    expected = build_model(trial.config().model, build_character_tokenizer(), seed=1)
+    expected.save_pretrained(averaged)
+    accuracies = {"final/all/average_at_8": 0.25, "averaged/all/average_at_8": 0.5}
+    write_final_metrics(trial, MetricLine(3, 2_000_000, accuracies), {})
+    sync_sweep_to_mlflow(MlflowTarget(uri), "demo", [trial])
+    assert log_policies_to_mlflow(uri, [trial]) == 1
+    (model,) = _logged(runs)
+    metrics = {metric.key: metric.value for metric in model.metrics}
+    assert metrics == {keys.SCORE_PERCENT: 50, "averaged/all/average_at_8": 0.5}
+    assert len(MlflowClient(uri).get_metric_history(model.source_run_id, keys.SCORE_PERCENT)) == 1
+    loaded = AutoModelForCausalLM.from_pretrained(next(runs.rglob("MLmodel")).with_name("model"))
+    torch.testing.assert_close(loaded.state_dict(), expected.state_dict(), rtol=0, atol=0)
 
 
 @pytest.mark.long

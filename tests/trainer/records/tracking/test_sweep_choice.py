@@ -71,6 +71,7 @@ def test_runs_without_an_id_go_only_to_the_sweep_that_made_them(store_uri, ended
     client = MlflowClient(store_uri)
     for run in client.search_runs(["1"]):
         client.delete_tag(run.info.run_id, keys.TAG_SWEEP_ID)
+    client.set_tag(seen.live(store_uri)[0].info.run_id, keys.TAG_SUPERSEDED, "true")  # by a third sweep
     before = {run.info.run_id: run.data.tags for run in client.search_runs(["1"])}
 
     send(store_uri, other, "aa22")
