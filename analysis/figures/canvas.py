@@ -20,6 +20,7 @@ from minrl.analysis.figures.style import FONT_FAMILY, GRID_COLOUR, MUTED_COLOUR,
 from minrl.core.escapes import escape_plotly
 
 SCREEN_WIDTH = 1080  # pixels; fits two columns of a paper at twice the resolution, or the window of a laptop
+PAGE_WIDTH = 648  # pixels, which are 6.75 inches
 _LEFT_MARGIN, _LEGEND_ROW_HEIGHT, _ROW_GAP = 66, 21, 62
 TITLED_ROW_GAP = 86
 LINE_SPACING = 1.3  # Plotly's distance between lines of text, in units of the font size
@@ -51,15 +52,19 @@ T = TypeVar("T")
 
 @dataclass(frozen=True)
 class OutputSize:
-    """The space for a figure, and the size of its text, in pixels. An inch has 96."""
+    """The space for a figure, and the size of its text, in pixels. An inch has 96.
+
+    stretch: multiplies the height of the panels. They never get lower than their texts need.
+    """
 
     width: int
     font: float
     height: float = math.inf
+    stretch: float = 1
 
     @property
     def is_print(self) -> bool:
-        return math.isfinite(self.height)
+        return self.width <= PAGE_WIDTH
 
 
 @dataclass(frozen=True)
@@ -75,6 +80,7 @@ class Drawing:
     """A figure made by `make_subplot_grid`, with the name of its files and a table of exactly the values that it shows.
 
     not_shown: further rows for its CSV file. printed: lays it out for a paper; None uses the layout of `printing`.
+    fitted: the figure from `fit_drawing`, which is shown in place of `grid`.
     """
 
     name: str
@@ -82,6 +88,11 @@ class Drawing:
     data: pd.DataFrame
     not_shown: tuple[pd.DataFrame, ...] = ()
     printed: Callable[[OutputSize], list[PlotlyDict]] | None = None
+    fitted: PlotlyDict | None = None
+
+    @property
+    def spec(self) -> PlotlyDict:
+        return self.fitted or self.grid.spec
 
     @property
     def heading(self) -> FigureHeading:
@@ -90,7 +101,7 @@ class Drawing:
     @cached_property
     def figure(self) -> go.Figure:
         """The figure as an object of Plotly, which checks all of its values."""
-        return go.Figure(self.grid.spec)
+        return go.Figure(self.spec)
 
 
 def make_subplot_grid(
@@ -175,8 +186,8 @@ def make_base_layout(font: float) -> PlotlyDict:
 
 
 def estimate_text_width(text: str, font: float, bold: bool = False) -> float:
-    """Estimates the pixel width of a line of plain text. It is never below the width in Helvetica or Arial."""
-    return sum(_estimate_char_width(letter) for letter in text) * font * (1.08 if bold else 1)
+    """Estimates the pixel width of a line of plain text. It allows for DejaVu Sans, the widest of the fonts."""
+    return sum(_estimate_char_width(letter) for letter in text) * font * (1.14 if bold else 1)
 
 
 def _estimate_char_width(letter: str) -> float:
@@ -185,9 +196,16 @@ def _estimate_char_width(letter: str) -> float:
         return 0.36
     if letter in "MWmw%@" or east_asian_width(letter) in "WF":
         return 1.0
+    if letter in "+=<>±#&~\N{MINUS SIGN}":
+        return 0.84
     if letter.isupper():
         return 0.76
-    return 0.58
+    return 0.56 if letter in "cksz_" else 0.63
+
+
+def join_plotly_lines(lines: Sequence[str]) -> str:
+    """Joins lines of plain text. In a notebook, Plotly would take text between dollar signs for LaTeX."""
+    return "<br>".join(map(escape_plotly, lines)).replace("$", "&#36;")
 
 
 def wrap_to_pixel_width(text: str, width: float, font: float, bold: bool = False) -> list[str]:

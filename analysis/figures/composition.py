@@ -20,7 +20,7 @@ from minrl.analysis.figures.findings import (
     mean_by_grid_cell,
 )
 from minrl.analysis.figures.grid import PlotlyDict
-from minrl.analysis.figures.panels import get_series_styles
+from minrl.analysis.figures.panels import choose_smoothing_window, get_series_styles
 from minrl.analysis.figures.style import BLUE, ORANGE, SKY, SeriesStyle
 from minrl.analysis.measures.curves import compute_mean_curves
 from minrl.analysis.measures.outcomes import compute_late_means
@@ -45,12 +45,19 @@ def draw_group_composition(runs: Runs, x: XAxis) -> Drawing:
     columns = _choose_num_columns(runs)
     legend_names = [style.name for style in LAYER_STYLES.values()]
     note = "A group is the responses to one prompt"
+    window, smoothing_note = choose_smoothing_window(runs, by_default=False)
     titles = [style.name for style in styles.values()]
     heading = FigureHeading("Groups with right, wrong and both kinds of answers", _describe_mixed_group_share(runs))
     figure = make_subplot_grid(
-        titles, columns, 190, legend_names, build_caption(runs, note, band=False), heading=heading, shared_yaxes=True
+        titles,
+        columns,
+        190,
+        legend_names,
+        build_caption(runs, note, smoothing_note, band=False),
+        heading=heading,
+        shared_yaxes=True,
     )
-    data = pd.concat([compute_mean_curves(runs, key, x) for key in LAYER_STYLES], ignore_index=True)
+    data = pd.concat([compute_mean_curves(runs, key, x, window) for key in LAYER_STYLES], ignore_index=True)
     rows = data.groupby(["point", "key"]).indices
     for index, (series, (row, column)) in enumerate(zip(styles, figure.cells, strict=False)):
         for key, layer in LAYER_STYLES.items():

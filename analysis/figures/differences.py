@@ -19,6 +19,7 @@ from minrl.analysis.compare.curves import (
     pair_runs_with_baseline,
     subtract_paired_curves,
 )
+from minrl.analysis.figures.appearance import Appearance, get_appearance, use_appearance
 from minrl.analysis.figures.canvas import (
     ROW_LABEL_MARGIN,
     Drawing,
@@ -55,6 +56,7 @@ from minrl.analysis.figures.style import (
     is_built_in_variant,
     parse_variant_name,
 )
+from minrl.analysis.figures.units import choose_display_unit
 from minrl.analysis.measures.benchmarks import BENCHMARK_MEAN, find_benchmark_metrics, find_untrained_variant
 from minrl.analysis.measures.headlines import choose_headline_endpoints, choose_table_endpoints, is_measured_by
 from minrl.analysis.measures.histories import RunHistories
@@ -84,7 +86,8 @@ def draw_difference_curves(runs: Runs, x: XAxis, against: str | None = None, unp
     unmatched = find_unpaired_cells(pairs)
     styles = {series: style for series, style in get_series_styles(runs).items() if series in pair_counts}
     panels = _select_comparable_panels(runs, pairs)
-    titles = [f"{_wrap_column_title(panel, len(panels))}</b><br>{panel.unit}<b>" for panel in panels]
+    units = {panel: choose_display_unit(runs, panel.key, panel.unit) for panel in panels}
+    titles = [f"{_wrap_column_title(panel, len(panels))}</b><br>{units[panel].difference_name}<b>" for panel in panels]
     titles += [""] * (len(panels) * (len(styles) - 1))
     text = build_caption(runs, *_build_caption_notes(runs, pair_counts, unmatched, against, x), band=False, paired=True)
     height = min(_MAX_ROW_HEIGHT, max(_MIN_ROW_HEIGHT, _TOTAL_HEIGHT // len(styles)))
@@ -95,7 +98,8 @@ def draw_difference_curves(runs: Runs, x: XAxis, against: str | None = None, unp
     tables = []
     for column, panel in enumerate(panels, start=1):
         table, y_range = _compute_curves_and_y_range(runs, pairs, pair_counts, panel, x)
-        series_tables = split_by_grid_cell(table)
+        y_range = units[panel].convert_range(y_range)
+        series_tables = split_by_grid_cell(units[panel].convert_table(table))
         for row, (series, style) in enumerate(styles.items(), start=1):
             if series in series_tables:
                 curve = (
@@ -144,7 +148,8 @@ def choose_baseline(runs: Runs, requested: str | None = None) -> str:
         controls = sorted(filter(_has_control_name, present), key=lambda name: (len(_split_into_words(name)), name))
     grpo = find_preset_labels(runs, [DEFAULT_BASELINE]).values()
     preferred = [*controls, *grpo, find_untrained_variant(runs), declared_baseline, *planned]
-    ordered = [str(name) for name in (*preferred, *map(parse_variant_name, get_series_styles(runs))) if name]
+    with use_appearance(Appearance()):  # the user's order must not change the baseline
+        ordered = [str(name) for name in (*preferred, *map(parse_variant_name, get_series_styles(runs))) if name]
     measured = _variants_with_main_metric(runs) if is_imported(runs) else present
     return next((name for name in ordered if name in measured), ordered[0])
 
@@ -199,12 +204,8 @@ def _select_comparable_panels(runs: Runs, pairs: pd.DataFrame) -> list[MetricPan
 
 
 def _wrap_column_title(panel: MetricPanel, columns: int) -> str:
-    """Wraps the title of an imported metric, which has no unit and can be wider than a panel."""
-    return (
-        panel.title
-        if panel.unit
-        else "<br>".join(map(safe_figure_label, textwrap.wrap(panel.title, _TITLE_CHARS // columns)))
-    )
+    """Wraps a title that is wider than a panel."""
+    return "<br>".join(map(safe_figure_label, textwrap.wrap(panel.title, _TITLE_CHARS // columns)))
 
 
 def _format_figure_title(runs: Runs, against: str, is_unpaired: bool) -> str:
@@ -233,8 +234,8 @@ def _build_caption_notes(
         notes.append(f"Line: mean over {units}; band: its 95% interval, at each step by itself")
     if min(pair_counts.values()) < MIN_UNITS and not is_single_run_import(runs):
         notes.append(f"Thin lines: single {units}, where there are fewer than {MIN_UNITS}, which have no interval")
-    window, smoothing_note = choose_smoothing_window(runs)
-    if window == 1:
+    window, smoothing_note = choose_smoothing_window(runs, panels=select_comparison_panels(runs))
+    if window == 1 or get_appearance().window:
         notes.append(smoothing_note)
     elif not is_imported(runs):
         notes.append(f"Curves are centred running means over {window} steps, except for held-out accuracy")
@@ -296,6 +297,6 @@ def _add_difference_traces(
         return
     for (base, seed), pair in table.groupby(["base", "seed"]):
         line_options = {"mode": "lines", "line": {"color": style.colour, "width": 1.1}}
-        hover = f"%{{y:.4f}}  (base {base:g}, seed {seed:g})"
+        hover = f"%{{y:.4g}}  (base {base:g}, seed {seed:g})"
         trace = make_series_trace(style, None, x=pair["x"], y=pair["mean"], hovertemplate=hover, **line_options)
         figure.add_trace(trace, row, column)

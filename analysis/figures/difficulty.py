@@ -14,7 +14,6 @@ from typing import Any
 import pandas as pd
 
 from minrl.analysis.compare.comparisons import Comparisons
-from minrl.analysis.compare.difference import format_effect_with_error
 from minrl.analysis.compare.ranking import AdjustedDifference, apply_holm_correction
 from minrl.analysis.figures.canvas import Drawing, FigureHeading, add_legend, make_series_trace, make_subplot_grid
 from minrl.analysis.figures.caption import build_caption
@@ -23,11 +22,13 @@ from minrl.analysis.figures.findings import (
     PLUS_MINUS_NOTE,
     TOO_FEW_PAIRS_NOTE,
     empty_while_running,
+    format_effect_in_points,
     get_variant_display_names,
 )
 from minrl.analysis.figures.grid import PlotlyDict, SubplotGrid
 from minrl.analysis.figures.panels import make_held_out_panel
-from minrl.analysis.figures.style import MUTED_COLOUR, TEXT_COLOUR, SeriesStyle, assign_series_styles
+from minrl.analysis.figures.style import MUTED_COLOUR, TEXT_COLOUR, SeriesStyle, assign_escaped_styles
+from minrl.analysis.figures.units import choose_display_unit
 from minrl.analysis.measures.end_scores import STEADY_SCORE
 from minrl.analysis.measures.outcomes import compute_late_means
 from minrl.analysis.runs import Runs
@@ -68,7 +69,7 @@ def draw_effect_by_difficulty(
     """
     against, others = choose_baseline(runs, against), others or {}
     variants = [str(name) for name in runs.runs["variant"].unique()]
-    styles = {name: style for name, style in assign_series_styles(variants).items() if name != against}
+    styles = {name: style for name, style in assign_escaped_styles(variants).items() if name != against}
     baseline, axes = get_variant_display_names(variants)[against], find_difficulty_axes(runs)
     endpoints = _select_endpoints(runs)
     panel_marks = _compute_differences(runs, against, list(styles), _list_axis_combinations(runs, axes), endpoints)
@@ -97,12 +98,16 @@ def draw_effect_by_difficulty(
         titles, len(panel_marks), 380, legend_names, text, heading, shared_x=False, horizontal_spacing=0.1
     )
     for column, (table, marks) in enumerate(zip(tables, panel_marks, strict=True), start=1):
-        _add_panel(figure, table.dropna(subset=["all_wrong", "mean"]), styles, list(others), column)
-        unit = f"Minus {baseline}, {marks[0].ranked.difference.unit}"
+        difference = marks[0].ranked.difference
+        unit = choose_display_unit(runs, difference.metric, difference.unit)
+        _add_panel(figure, unit.convert_table(table.dropna(subset=["all_wrong", "mean"])), styles, list(others), column)
+        y_title = f"Minus {escape_plotly(baseline)}, {unit.difference_name}"
         figure.update_yaxes(
-            title_text=unit, zeroline=True, zerolinecolor=TEXT_COLOUR, zerolinewidth=1.5, row=1, col=column
+            title_text=y_title, zeroline=True, zerolinecolor=TEXT_COLOUR, zerolinewidth=1.5, row=1, col=column
         )
-    figure.update_xaxes(title_text=f"All-wrong groups of {baseline}, late", range=[-0.04, 1.04], tickformat=".0%")
+    figure.update_xaxes(
+        title_text=f"All-wrong groups of {escape_plotly(baseline)}, late", range=[-0.04, 1.04], tickformat=".0%"
+    )
     add_legend(figure, styles, marks=True)
     return Drawing("difficulty", figure, pd.concat(tables, ignore_index=True))
 
@@ -241,8 +246,8 @@ def _make_error_bar_trace(
         mode=mode,
         line={"color": style.colour, "dash": style.dash, "width": 1.8},
         marker={"symbol": symbols, "size": size, "color": style.colour, "line": {"width": 1.5, "color": style.colour}},
-        hovertemplate=f"{style.name}, %{{customdata[0]}}, %{{customdata[1]:.0%}} all wrong: %{{y:.4f}}  "
-        "(%{customdata[2]:.4f} to %{customdata[3]:.4f}, n = %{customdata[4]})<extra></extra>",
+        hovertemplate=f"{style.name}, %{{customdata[0]}}, %{{customdata[1]:.0%}} all wrong: %{{y:.4g}}  "
+        "(%{customdata[2]:.4g} to %{customdata[3]:.4g}, n = %{customdata[4]})<extra></extra>",
     )
 
 
@@ -295,7 +300,7 @@ def _describe_easiest_and_hardest(
         significant = [mark.ranked.difference for mark in tested if mark.place == condition and mark.ranked.is_clear]
         listing = (
             join_truncated(
-                [f"{names[difference.of]} {format_effect_with_error(difference)}" for difference in significant],
+                [f"{names[difference.of]} {format_effect_in_points(difference)}" for difference in significant],
                 _MAX_LISTED_NAMES,
             )
             or "none"

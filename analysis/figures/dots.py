@@ -4,16 +4,17 @@ from __future__ import annotations
 
 import math
 from collections.abc import Iterable, Mapping, Sequence
-from html import escape
+from html import escape, unescape
 from typing import Any
 
 import pandas as pd
 
+from minrl.analysis.figures.appearance import escape_label
 from minrl.analysis.figures.grid import SubplotGrid, make_scatter_trace
-from minrl.core.escapes import MAX_LABEL_CHARS, safe_figure_label
+from minrl.core.escapes import MAX_LABEL_CHARS
 
 _MARKERS = {"mode": "markers", "showlegend": False, "cliponaxis": False}
-SHARE_BOUNDS, UNBOUNDED = (0.0, 1.0), (-math.inf, math.inf)
+SHARE_BOUNDS, PERCENT_BOUNDS, UNBOUNDED = (0.0, 1.0), (0.0, 100.0), (-math.inf, math.inf)
 _MIN_LABEL_WIDTH, _CHAR_WIDTH = 262, 7.3  # pixels: minimum width of the labels, and width of a letter
 _BOLD_FACTOR = 1.08
 
@@ -55,7 +56,7 @@ def add_dots_with_error_bars(
 
 def _format_hover_label(label: str) -> str:
     """The full text of a label that is shortened on the axis."""
-    return f"<br>{escape(label, quote=False)}" if len(label) > MAX_LABEL_CHARS else ""
+    return f"<br>{escape(unescape(label), quote=False)}" if len(label) > MAX_LABEL_CHARS else ""
 
 
 def compute_error_bar_lengths(
@@ -67,8 +68,10 @@ def compute_error_bar_lengths(
 
 def describe_clipped_intervals(low: pd.Series[Any], high: pd.Series[Any]) -> list[str]:
     """A note for the caption if intervals of shares go beyond 0 or 1; otherwise empty."""
-    is_clipped = (low < 0).any() or (high > 1).any()
-    return ["Intervals that reach below 0 or above 1 are cut off; the table has the full values"] if is_clipped else []
+    is_clipped = (low < SHARE_BOUNDS[0]).any() or (high > SHARE_BOUNDS[1]).any()
+    return (
+        ["Intervals that reach below 0% or above 100% are cut off; the table has the full values"] if is_clipped else []
+    )
 
 
 def add_run_markers(figure: SubplotGrid, values: pd.DataFrame, colours: Sequence[str], row: int, column: int) -> None:
@@ -87,7 +90,7 @@ def estimate_label_margin(labels: Iterable[str]) -> int:
 def _format_tick_label(label: str) -> str:
     """A label as text. ``<b>`` around the whole label comes from the figure itself and marks a heading."""
     is_heading = label.startswith("<b>") and label.endswith("</b>")
-    return f"<b>{safe_figure_label(label[3:-4])}</b>" if is_heading else safe_figure_label(label)
+    return f"<b>{escape_label(label[3:-4])}</b>" if is_heading else escape_label(label)
 
 
 def set_category_y_axis(figure: SubplotGrid, labels: Sequence[str], row: int, column: int, shown: bool = True) -> None:

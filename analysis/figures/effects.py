@@ -11,9 +11,10 @@ from typing import Any
 import pandas as pd
 
 from minrl.analysis.compare.comparisons import Comparisons
-from minrl.analysis.compare.difference import PairedDifference, format_effect_with_error
+from minrl.analysis.compare.difference import PairedDifference
 from minrl.analysis.compare.estimator import ComparisonMethod
 from minrl.analysis.compare.ranking import apply_holm_correction
+from minrl.analysis.figures.appearance import get_appearance
 from minrl.analysis.figures.canvas import Drawing, FigureHeading, make_subplot_grid
 from minrl.analysis.figures.caption import build_caption
 from minrl.analysis.figures.dots import (
@@ -23,19 +24,33 @@ from minrl.analysis.figures.dots import (
     estimate_label_margin,
     set_category_y_axis,
 )
-from minrl.analysis.figures.findings import PLUS_MINUS_NOTE, TOO_FEW_PAIRS_NOTE, empty_while_running
+from minrl.analysis.figures.findings import (
+    PLUS_MINUS_NOTE,
+    TOO_FEW_PAIRS_NOTE,
+    empty_while_running,
+    format_effect_in_points,
+    get_variant_display_names,
+)
 from minrl.analysis.figures.needs import find_preset_labels
 from minrl.analysis.figures.panels import (
     ACCURACY_PANEL,
     ENTROPY_PANEL,
     MetricPanel,
     choose_kl_panel,
+    describe_score_source,
     make_held_out_panel,
 )
 from minrl.analysis.figures.ranges import add_off_axis_arrows, find_inlier_limits, pad_axis_range, tighten_axis_limits
-from minrl.analysis.figures.style import TEXT_COLOUR, add_spaces_around_equals, assign_series_styles, parse_axis_label
+from minrl.analysis.figures.style import (
+    TEXT_COLOUR,
+    add_spaces_around_equals,
+    assign_escaped_styles,
+    find_requested_position,
+    parse_axis_label,
+)
+from minrl.analysis.figures.units import choose_display_unit
 from minrl.analysis.measures.end_scores import STEADY_SCORE
-from minrl.analysis.measures.outcomes import find_end_accuracy_key, is_averaged_weights_key
+from minrl.analysis.measures.outcomes import find_end_accuracy_key
 from minrl.analysis.measures.statuses import CompletionStatus, format_status_counts
 from minrl.analysis.runs import Runs
 from minrl.analysis.runs.axis_labels import label_by_axes, varies_only_axes
@@ -49,6 +64,7 @@ from minrl.analysis.runs.settings import (
 from minrl.analysis.runs.tuning import has_tuning_runs
 from minrl.analysis.statistics.factorial import FactorLevels, build_factorial_contrasts
 from minrl.analysis.statistics.means import MIN_UNITS
+from minrl.core.escapes import escape_plotly
 from minrl.core.values import join_truncated
 
 _ROW_HEIGHT = 23  # pixels
@@ -80,6 +96,14 @@ class EffectContrast:
     @property
     def treated(self) -> str:
         return max(self.weights, key=lambda variant: self.weights[variant])
+
+    @property
+    def display_name(self) -> str:
+        """`label`, or the names of the pair if the user has labelled one of them."""
+        if len(self.weights) != 2 or not self.weights.keys() & get_appearance().labels.keys():
+            return self.label
+        names = get_variant_display_names(self.weights)
+        return " - ".join(names[variant] for variant in self.weights)
 
 
 def _make_pair_contrast(switch: str, label: str, treated: str, control: str) -> EffectContrast:
@@ -184,22 +208,23 @@ class _ForestPlotRow:
         if (cost := next(iter(self.differences.values())).cost) and cost.is_large:
             remarks.append(str(cost))
         axis_label = f", {add_spaces_around_equals(self.place)}" if self.place else ""
-        return f"{self.effect.label}{axis_label}  ({'; '.join(filter(None, remarks))})"
+        return f"{escape_plotly(self.effect.display_name)}{axis_label}  ({'; '.join(filter(None, remarks))})"
 
 
 def draw_effects_forest_plot(runs: Runs) -> Drawing:
     """Draws panels for held-out and training accuracy, KL and entropy, with a row per effect and axis values."""
     runs = _use_axes_as_variants(runs)
-    measured = measure_effects(runs)
+    measured = sorted(measure_effects(runs), key=lambda row: find_requested_position(row.point))
     table, pair_differences = build_effect_tables(measured)
     outcomes = list(_build_outcome_panels(runs))
-    styles = assign_series_styles(runs.points)
+    styles = assign_escaped_styles(runs.points)
     notes = [
         f"Differences of runs with the same base model, seed and values of the axes{_describe_markers(table)}; in "
         "brackets the number of pairs",
-        "Late: mean over the last quarter of the steps; final: the evaluation after training; all over sampled "
-        "responses, before any filter",
+        "Late: mean over the last quarter of the steps; all over sampled responses, before any filter",
     ]
+    if outcomes[0].markers:
+        notes.append(f"Held-out accuracy: {describe_score_source(outcomes[0].key)}")
     notes += list_scored_sample_notes(runs)
     differences = [difference for row in measured for difference in row.differences.values()]
     if any(
@@ -209,7 +234,9 @@ def draw_effects_forest_plot(runs: Runs) -> Drawing:
     if any(switch.startswith("Factorial") for switch in table["switch"]):
         notes.append("Factorial: main effects over both values of the other setting, and their interaction")
     shown_variants = {variant for row in measured for variant in row.effect.weights}
-    if others := [variant for variant in runs.variants if variant not in shown_variants]:
+    if others := [
+        get_appearance().labels.get(variant, variant) for variant in runs.variants if variant not in shown_variants
+    ]:
         notes.append(f"Not shown, because not one part away from another variant: {join_truncated(others, 8)}")
     rows = _list_row_labels(table)
     titles = [outcome.title for outcome in outcomes]
@@ -222,17 +249,20 @@ def draw_effects_forest_plot(runs: Runs) -> Drawing:
         titles, len(outcomes), _ROW_HEIGHT * len(rows), [], text, heading, left=estimate_label_margin(rows), **grid
     )
     for column, outcome in enumerate(outcomes, start=1):
-        estimates = table[table["outcome"] == outcome.key]
-        marks = pair_differences[pair_differences["outcome"] == outcome.key]
+        unit = choose_display_unit(runs, outcome.key, outcome.unit)
+        estimates = unit.convert_table(table[table["outcome"] == outcome.key])
+        marks = unit.convert_table(pair_differences[pair_differences["outcome"] == outcome.key])
         add_run_markers(figure, marks, [styles[cell].colour for cell in marks["point"]], 1, column)
         x_range = _x_range_without_outliers(estimates, marks)
         bounds = (x_range[0], x_range[1]) if x_range else UNBOUNDED
         colours = [styles[cell].colour for cell in estimates["point"]]
-        add_dots_with_error_bars(figure, estimates, colours, 1, column, digits=4, bounds=bounds)
+        add_dots_with_error_bars(
+            figure, estimates, colours, 1, column, digits=2 if unit.is_percent else 4, bounds=bounds
+        )
         set_category_y_axis(figure, rows, 1, column, shown=column == 1)
         figure.add_vline(x=0, line={"color": TEXT_COLOUR, "width": 1, "dash": "dash"}, row=1, col=column)
         figure.update_xaxes(
-            title_text=outcome.unit, range=x_range, nticks=4, tickangle=0, tickfont_size=11, row=1, col=column
+            title_text=unit.difference_name, range=x_range, nticks=4, tickangle=0, tickfont_size=11, row=1, col=column
         )
         if x_range:
             row_styles = {
@@ -276,9 +306,9 @@ def _describe_significant_effects(runs: Runs, rows: Sequence[_ForestPlotRow]) ->
     row, top = max(significant or tested, key=lambda pair: abs(pair[1].difference.effect))
     difference = top.difference
     switch = row.effect.switch if len(row.effect.switch) <= _MAX_CHANGE_NAME_LENGTH else ""
-    name = ", ".join(filter(None, (switch, row.effect.label, row.place)))
+    name = ", ".join(filter(None, (switch, row.effect.display_name, row.place)))
     units = "runs" if difference.method is ComparisonMethod.welch else "pairs"
-    largest = f"{name}: {format_effect_with_error(difference)} ({difference.n} {units}; {PLUS_MINUS_NOTE})"
+    largest = f"{name}: {format_effect_in_points(difference)} ({difference.n} {units}; {PLUS_MINUS_NOTE})"
     doubts = [result.difference.doubt for _, result in tested if result.is_in_doubt]
     doubt = f". Not counted: {len(doubts)} that would depend on {doubts[0]}" if doubts else ""
     if len(tested) == 1:
@@ -372,13 +402,7 @@ def _build_outcome_panels(runs: Runs) -> list[MetricPanel]:
     if evaluated is None:
         return late
     key = find_end_accuracy_key(runs, evaluated.key)
-    if key == evaluated.key:
-        when = "late"
-    elif is_averaged_weights_key(key):
-        when = "averaged weights"
-    else:
-        when = "final"
-    held_out_outcome = MetricPanel(key, f"Held-out, {when}", evaluated.unit, markers=True)
+    held_out_outcome = MetricPanel(key, "Held-out accuracy", evaluated.unit, markers=True)
     return [held_out_outcome, *late]
 
 

@@ -57,7 +57,7 @@ def write_drawings(
         rendered = executor.submit(render_images, list(images.values()))
         write_atomically(folder / PLOTLY_JS_FILE, get_plotlyjs().encode())
         for drawing in with_progress_bar(drawings, "writing figures"):
-            texts = {"html": render_figure_html(drawing.grid.spec, drawing.heading)}
+            texts = {"html": render_figure_html(drawing.spec, drawing.heading)}
             texts["csv"] = frame_to_csv(pd.concat([drawing.data, *drawing.not_shown]))
             if pictures and isinstance(width, str):
                 texts["txt"] = _format_caption_file(drawing)
@@ -77,7 +77,7 @@ def _build_image_requests(
     print_formats = [extension for extension in pictures if extension != "png" and isinstance(width, str)]
     scale = IMAGE_SCALE if width is None or isinstance(width, str) else width / drawing.grid.layout["width"]
     screen_formats = [extension for extension in pictures if extension not in print_formats]
-    images = {f"{name}.{extension}": ImageRequest(drawing.grid.spec, extension, scale) for extension in screen_formats}
+    images = {f"{name}.{extension}": ImageRequest(drawing.spec, extension, scale) for extension in screen_formats}
     parts, notes = lay_out_for_print(drawing, str(width)) if print_formats else ([], [])
     for number, part in enumerate(parts, start=1):
         stem = name if number == 1 else f"{name}_part{number}"

@@ -12,9 +12,10 @@ import numpy as np
 import pandas as pd
 
 from minrl.analysis.compare.comparisons import Comparisons
-from minrl.analysis.compare.difference import PLUS_MINUS
+from minrl.analysis.compare.difference import PLUS_MINUS, PairedDifference
 from minrl.analysis.compare.estimator import ComparisonMethod
 from minrl.analysis.compare.notes import RUN_NOTE_KINDS, exclude_note_kinds
+from minrl.analysis.compare.percentage_points import format_in_points
 from minrl.analysis.compare.ranking import (
     SINGLE_RUN_CAVEAT,
     rank_at_primary_endpoints,
@@ -23,6 +24,7 @@ from minrl.analysis.compare.ranking import (
 )
 from minrl.analysis.figures.caption import is_single_run_import
 from minrl.analysis.figures.style import assign_series_styles
+from minrl.analysis.figures.units import choose_display_unit
 from minrl.analysis.measures.headlines import choose_headline_endpoints, choose_table_endpoints
 from minrl.analysis.measures.number_format import LARGE_SCALE, TINY_SCALE
 from minrl.analysis.measures.outcomes import compute_late_means, has_single_runs
@@ -33,6 +35,7 @@ from minrl.analysis.statistics.means import MIN_UNITS
 
 P = ParamSpec("P")
 MAX_DECIMALS = 8
+PERCENT_FORMAT = "{:.1f}%"
 PLUS_MINUS_NOTE = f"{PLUS_MINUS} half of the 95% interval"
 TOO_FEW_PAIRS_NOTE = f"Fewer than {MIN_UNITS} pairs of runs a variant: too few to show a difference"
 
@@ -96,6 +99,12 @@ def describe_main_finding(comparisons: Comparisons, baseline: str, shown: Collec
     return ". ".join(filter(None, [text, *_list_comparison_notes(comparisons, baseline)]))
 
 
+def format_effect_in_points(difference: PairedDifference) -> str:
+    """Formats a tested difference of accuracies as ``+1.8 ± 0.8 points``, with half of its 95% interval."""
+    margin = format_in_points(difference, difference.half_width, sign="")
+    return f"{format_in_points(difference, difference.effect)} {PLUS_MINUS} {margin} points"
+
+
 def list_imported_run_notes(runs: Runs, baseline: str) -> list[str]:
     """Notes that apply to all comparisons of imported runs, such as the step at which they are compared."""
     return _list_comparison_notes(Comparisons([runs], checks=False), baseline) if is_imported(runs) else []
@@ -120,12 +129,16 @@ def get_variant_display_names(variants: Collection[str]) -> dict[str, str]:
 @empty_while_running
 def describe_late_means(runs: Runs, metrics: Mapping[str, str]) -> str:
     """The late values of the variants for each metric in `metrics` (key: description)."""
-    by_run = {description: compute_late_means(runs, key) for key, description in metrics.items()}
+    units = {description: choose_display_unit(runs, key) for key, description in metrics.items()}
+    formats = {description: PERCENT_FORMAT if unit.is_percent else "" for description, unit in units.items()}
+    by_run = {
+        description: units[description].factor * compute_late_means(runs, key) for key, description in metrics.items()
+    }
     by_run = {description: values for description, values in by_run.items() if np.isfinite(values).any()}
     if not by_run:
         return ""
     listing = "; ".join(
-        f"{description} {format_values_or_range(runs, mean_by_grid_cell(runs, values))}"
+        f"{description} {format_values_or_range(runs, mean_by_grid_cell(runs, values), formats[description])}"
         for description, values in by_run.items()
     )
     num_missing = max(int((~np.isfinite(values)).sum()) for values in by_run.values())
@@ -134,13 +147,14 @@ def describe_late_means(runs: Runs, metrics: Mapping[str, str]) -> str:
     return f"{'Scores' if runs.has_one_step else 'Late in training'}: {listing}" + (f" ({method})" if method else "")
 
 
-def format_values_or_range(runs: Runs, values: pd.Series[float]) -> str:
+def format_values_or_range(runs: Runs, values: pd.Series[float], number_format: str = "") -> str:
     """Formats one value per grid cell: both with their names if there are two, otherwise as a range."""
     if len(values) != 2:
-        return format_value_range(values)
+        return format_value_range(values, number_format)
     names = get_legend_names(runs)
     order = [cell for cell in names if cell in values.index]
-    numbers = format_with_same_decimals(*(values[cell] for cell in order))
+    pair = [values[cell] for cell in order]
+    numbers = list(map(number_format.format, pair)) if number_format else format_with_same_decimals(*pair)
     return ", ".join(f"{names[cell]} {number}" for cell, number in zip(order, numbers, strict=True))
 
 

@@ -10,11 +10,11 @@ from dataclasses import replace
 from minrl.analysis.figures.canvas import Drawing, FigureHeading
 from minrl.analysis.figures.differences import choose_baseline
 from minrl.analysis.figures.findings import (
+    PERCENT_FORMAT,
     describe_averaging,
     describe_late_means,
     empty_while_running,
     format_values_or_range,
-    format_with_same_decimals,
     list_imported_run_notes,
     mean_by_grid_cell,
 )
@@ -23,7 +23,6 @@ from minrl.analysis.figures.panels import (
     ACCURACY_PANEL,
     ENTROPY_PANEL,
     choose_kl_panel,
-    choose_smoothing_window,
     describe_measured_responses,
     draw_curve_panels,
     get_metric_descriptions,
@@ -81,11 +80,8 @@ def _describe_held_out_change(runs: Runs) -> str:
     after = compute_late_means(runs, held_out_panel.key)
     if before.empty or after.isna().all():
         return ""
-    last = format_values_or_range(runs, mean_by_grid_cell(runs, after))
-    return (
-        f"Held-out accuracy: {format_with_same_decimals(before.mean())[0]} before training, late in training {last} "
-        f"({describe_averaging(runs)})"
-    )
+    last = format_values_or_range(runs, 100 * mean_by_grid_cell(runs, after), PERCENT_FORMAT)
+    return f"Held-out curve: {before.mean():.1%} before training, late in training {last} ({describe_averaging(runs)})"
 
 
 def draw_ablation_curves(runs: Runs, x: XAxis) -> Drawing:
@@ -94,9 +90,8 @@ def draw_ablation_curves(runs: Runs, x: XAxis) -> Drawing:
         "Reward, KL and entropy of every variant", describe_late_means(runs, get_metric_descriptions(runs))
     )
     panels = [REWARD_PANEL, choose_kl_panel(runs), ENTROPY_PANEL]
-    window, smoothing_note = choose_smoothing_window(runs)
     return draw_curve_panels(
-        "ablation", runs, x, panels, 3, [smoothing_note, describe_measured_responses(runs)], heading, window
+        "ablation", runs, x, panels, 3, [describe_measured_responses(runs)], heading, is_smoothed=True
     )
 
 
@@ -113,7 +108,7 @@ def draw_metric_curves(runs: Runs, x: XAxis, metric_keys: Sequence[str]) -> Draw
     panels = [make_metric_panel(runs, key) for key in metric_keys]
     heading = FigureHeading("Logged metrics", describe_late_means(runs, {panel.key: panel.title for panel in panels}))
     notes = list_scored_sample_notes(runs) if any(panel.key.startswith("rollout/") for panel in panels) else []
-    return draw_curve_panels("metrics", runs, x, panels, min(2, len(panels)), notes, heading)
+    return draw_curve_panels("metrics", runs, x, panels, min(2, len(panels)), notes, heading, smooth_markers=True)
 
 
 def _resolve_metric_key(runs: Runs, name: str) -> str:

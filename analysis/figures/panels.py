@@ -3,12 +3,13 @@
 from __future__ import annotations
 
 from collections.abc import Iterable, Mapping, Sequence
-from dataclasses import dataclass, replace
+from dataclasses import dataclass
 from itertools import islice
 
 import numpy as np
 import pandas as pd
 
+from minrl.analysis.figures.appearance import escape_label, get_appearance
 from minrl.analysis.figures.canvas import (
     Drawing,
     FigureHeading,
@@ -20,19 +21,19 @@ from minrl.analysis.figures.canvas import (
 from minrl.analysis.figures.caption import build_caption
 from minrl.analysis.figures.grid import PlotlyDict, SubplotGrid, make_scatter_trace
 from minrl.analysis.figures.ranges import add_off_axis_arrows, find_metric_axis_limits, pad_axis_range
-from minrl.analysis.figures.style import SeriesStyle, assign_series_styles
+from minrl.analysis.figures.style import SeriesStyle, assign_escaped_styles
+from minrl.analysis.figures.units import choose_display_unit
 from minrl.analysis.measures.benchmarks import BENCHMARK_MEAN, find_benchmark_metrics
 from minrl.analysis.measures.curves import compute_mean_curves
 from minrl.analysis.measures.endpoints import HELD_OUT_PREFIX, get_endpoint
 from minrl.analysis.measures.headlines import choose_headline_endpoints, choose_table_endpoints
 from minrl.analysis.measures.metric_aliases import map_imported_metric_names
-from minrl.analysis.measures.outcomes import find_held_out_keys
+from minrl.analysis.measures.outcomes import describe_final_evaluation, find_held_out_keys
 from minrl.analysis.measures.x_axis import XAxis
 from minrl.analysis.runs import Runs, is_imported
 from minrl.analysis.runs.scoring import describe_scored_sample
 from minrl.analysis.statistics.means import Array
 from minrl.core import keys
-from minrl.core.escapes import safe_figure_label
 
 ACCURACY_UNIT = "share correct"
 Curve = Mapping[str, Array]  # x, mean, low, high and seeds [steps]
@@ -85,11 +86,24 @@ def describe_measured_responses(runs: Runs) -> str:
     return "Training accuracy, entropy and KL are over all sampled responses, before any filter"
 
 
-def choose_smoothing_window(runs: Runs) -> tuple[int, str]:
-    """The window of running means, and the note for the caption. A window as long as the runs would flatten them."""
+def choose_smoothing_window(runs: Runs, by_default: bool = True, panels: Sequence[MetricPanel] = ()) -> tuple[int, str]:
+    """The window of running means, and the note for the caption. A window as long as the runs would flatten them.
+
+    by_default: whether the figure is smoothed if the user sets no window.
+    panels: if one has markers, the note says that it is not smoothed.
+    """
+    window = get_appearance().window
+    if window == 1:
+        return 1, "Curves are not smoothed"
+    exception = ", except for curves with markers" if any(panel.markers for panel in panels) else ""
+    if window is not None:
+        note = f"Each run's curve is a centred running mean over {window} logged values{exception}"
+        return window, f"{note}; tests use the raw values"
+    if not by_default:
+        return 1, ""
     if runs.metrics["step"].max() <= SMOOTHING_WINDOW:
         return 1, "Curves are not smoothed"
-    return SMOOTHING_WINDOW, f"Every seed's curve is a centred running mean over {SMOOTHING_WINDOW} steps"
+    return SMOOTHING_WINDOW, f"Every seed's curve is a centred running mean over {SMOOTHING_WINDOW} steps{exception}"
 
 
 def draw_curve_panels(
@@ -100,17 +114,24 @@ def draw_curve_panels(
     columns: int,
     notes: Sequence[str],
     heading: FigureHeading,
-    window: int = 1,
+    is_smoothed: bool = False,
+    smooth_markers: bool = False,
 ) -> Drawing:
-    """Draws one line per grid cell in each panel, with a band over seeds, and one legend for all panels."""
+    """Draws one line per grid cell in each panel, with a band over seeds, and one legend for all panels.
+
+    is_smoothed: also if the user sets no window. smooth_markers: the window applies to panels with markers, too.
+    """
     styles = get_series_styles(runs)
+    window, smoothing_note = choose_smoothing_window(runs, is_smoothed, [] if smooth_markers else panels)
     tables = []
     for panel in panels:
-        table = compute_mean_curves(runs, panel.key, x, 1 if panel.markers else window)
+        table = compute_mean_curves(runs, panel.key, x, 1 if panel.markers and not smooth_markers else window)
         tables.append(table if panel.points is None else table[table["point"].isin(panel.points)])
-    titles = [safe_figure_label(panel.title) for panel in panels]
+    titles = [escape_label(panel.title) for panel in panels]
     legend_names = [style.name for style in styles.values()]
-    figure = make_subplot_grid(titles, columns, 270, legend_names, build_curves_caption(runs, tables, *notes), heading)
+    figure = make_subplot_grid(
+        titles, columns, 270, legend_names, build_curves_caption(runs, tables, smoothing_note, *notes), heading
+    )
     for (row, column), panel, table in zip(figure.cells, panels, tables, strict=False):
         add_metric_panel(figure, runs, table, panel, row, column)
     data = pd.concat(tables, ignore_index=True).drop_duplicates(ignore_index=True)
@@ -147,30 +168,36 @@ def add_metric_panel(
 ) -> None:
     """Draws `table`, the curves of the panel's metric. The y range ignores outlying runs."""
     styles = get_series_styles(runs)
-    add_curves(figure, table, styles, row, column, panel.markers)
-    figure.update_yaxes(title_text=panel.unit, rangemode=panel.range_mode, row=row, col=column)
+    unit = choose_display_unit(runs, panel.key, panel.unit)
+    add_curves(figure, unit.convert_table(table), styles, row, column, panel.markers)
+    figure.update_yaxes(title_text=unit.name, rangemode=panel.range_mode, row=row, col=column)
     if not _has_bands(table):
         table = table.assign(low=table["mean"], high=table["mean"])
     if limits := find_metric_axis_limits(runs, panel.key, table):
-        y_range = pad_axis_range(limits, panel.range_mode == "tozero")
+        y_range = unit.convert_range(pad_axis_range(limits, panel.range_mode == "tozero"))
         figure.update_yaxes(range=y_range, row=row, col=column)
-        add_off_axis_arrows(figure, table, styles, y_range, row, column)
+        add_off_axis_arrows(figure, unit.convert_table(table), styles, y_range, row, column)
 
 
 def get_series_styles(runs: Runs) -> dict[str, SeriesStyle]:
     """Returns the style of each selected grid cell, in the order of the legend. Names are escaped for HTML."""
     selected = set(runs.selected_cells)
-    return {
-        series: replace(style, name=safe_figure_label(style.name))
-        for series, style in assign_series_styles(runs.points).items()
-        if series in selected
-    }
+    return {series: style for series, style in assign_escaped_styles(runs.points).items() if series in selected}
 
 
 def make_held_out_panel(runs: Runs) -> MetricPanel | None:
     """Makes the panel of average@k over all held-out problems, for the largest k; None if nothing was evaluated."""
     key, k = find_held_out_keys(runs).get(keys.VAL_ALL, ("", 0))
-    return MetricPanel(key, f"Held-out accuracy (average@{k})", ACCURACY_UNIT, markers=True) if key else None
+    return (
+        MetricPanel(key, f"Held-out accuracy during training (average@{k})", ACCURACY_UNIT, markers=True)
+        if key
+        else None
+    )
+
+
+def describe_score_source(key: str) -> str:
+    """For captions: how the held-out accuracy that `minrl compare` tests comes from the metric `key`."""
+    return describe_final_evaluation(key) if key.startswith(keys.AFTER_TRAINING) else LATE_MEAN_TEXT
 
 
 def choose_kl_panel(runs: Runs) -> MetricPanel:

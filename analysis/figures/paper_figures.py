@@ -11,6 +11,7 @@ from dataclasses import replace
 
 import pandas as pd
 
+from minrl.analysis.figures.appearance import get_appearance, use_appearance
 from minrl.analysis.figures.canvas import (
     TITLED_ROW_GAP,
     Drawing,
@@ -22,13 +23,13 @@ from minrl.analysis.figures.canvas import (
 from minrl.analysis.figures.caption import build_caption
 from minrl.analysis.figures.differences import choose_baseline
 from minrl.analysis.figures.dots import (
-    SHARE_BOUNDS,
+    PERCENT_BOUNDS,
     add_dots_with_error_bars,
     add_run_markers,
     describe_clipped_intervals,
     set_category_y_axis,
 )
-from minrl.analysis.figures.findings import describe_baseline_differences, describe_late_means
+from minrl.analysis.figures.findings import describe_baseline_differences, describe_late_means, get_legend_names
 from minrl.analysis.figures.grid import PlotlyDict, SubplotGrid, merge_properties
 from minrl.analysis.figures.metrics import REWARD_PANEL
 from minrl.analysis.figures.needs import find_preset_labels
@@ -42,16 +43,15 @@ from minrl.analysis.figures.overlay import (
 )
 from minrl.analysis.figures.panels import (
     ACCURACY_PANEL,
-    ACCURACY_UNIT,
     ENTROPY_PANEL,
     KL_K3_PANEL,
-    LATE_MEAN_TEXT,
     add_curves,
     add_metric_panel,
     build_curves_caption,
     choose_kl_panel,
     choose_smoothing_window,
     describe_measured_responses,
+    describe_score_source,
     draw_curve_panels,
     get_metric_descriptions,
     get_series_styles,
@@ -62,13 +62,12 @@ from minrl.analysis.figures.panels import (
 )
 from minrl.analysis.figures.paper import ARXIV, LLAMA, QWEN, read_digitised_curves, read_paper_table_1
 from minrl.analysis.figures.style import SeriesStyle, assign_series_styles, parse_variant_name
+from minrl.analysis.figures.units import PERCENT, choose_display_unit
 from minrl.analysis.measures.benchmarks import find_benchmark_metrics, is_mean_of_sets
 from minrl.analysis.measures.curves import CURVE_COLUMNS, compute_mean_curves
 from minrl.analysis.measures.outcomes import (
     compute_late_means,
-    describe_final_evaluation,
     find_end_accuracy_key,
-    is_averaged_weights_key,
     list_base_seed_per_run,
 )
 from minrl.analysis.measures.x_axis import XAxis
@@ -111,18 +110,10 @@ def draw_paper_figure_1(runs: Runs, x: XAxis) -> Drawing:
     styles, panel = get_series_styles(runs), make_held_out_panel(runs)
     assert panel is not None  # figures are drawn only if their requirements are met
     key = find_end_accuracy_key(all_runs, panel.key)
+    smoothing_note = "Curves are not smoothed" if get_appearance().window else ""
     table = compute_mean_curves(runs, panel.key, x).assign(source=SOURCE_RUNS)
-    if key == panel.key:
-        final_title = "Late in training"
-    elif is_averaged_weights_key(key):
-        final_title = "Averaged weights"
-    else:
-        final_title = "Final evaluation"
-    titles = [panel.title, final_title, "Paper, table 1: average of three sets"]
-    notes = [
-        f"{final_title}: {LATE_MEAN_TEXT if key == panel.key else describe_final_evaluation(key)}, one mark for each "
-        "run"
-    ]
+    titles = [panel.title, "Held-out accuracy", "Paper, table 1: average of three sets"]
+    notes = [f"Held-out accuracy: {describe_score_source(key)}, one mark for each run"]
     if runs.runs["point"].duplicated().any():
         notes[0] += ", mean and half width of the 95% t interval over runs"
     values = runs.runs[["point"]].assign(
@@ -140,16 +131,16 @@ def draw_paper_figure_1(runs: Runs, x: XAxis) -> Drawing:
         f"{SHORT_MODEL_NAMES[QWEN]}"
     )
     legend_names = [style.name for style in styles.values()]
-    text = build_curves_caption(runs, [table], *notes)
+    text = build_curves_caption(runs, [table], smoothing_note, *notes)
     finding = describe_baseline_differences(all_runs, choose_baseline(runs), labels.values()) if x is XAxis.step else ""
     heading = FigureHeading("Held-out accuracy (the paper's figure 1)", finding)
     grid: PlotlyDict = {"column_widths": [0.62, 0.38], "horizontal_spacing": 0.25, "tall_first": True}
     figure = make_subplot_grid(
         titles, 2, 190, legend_names, text, heading, shared_x=False, row_gap=TITLED_ROW_GAP, **grid
     )
-    add_curves(figure, table, styles, 1, 1, panel.markers)
+    add_curves(figure, PERCENT.convert_table(table), styles, 1, 1, panel.markers)
     figure.update_xaxes(title_text=x.label, range=[0, 1.01 * table["x"].max()], row=1, col=1)
-    figure.update_yaxes(title_text=panel.unit, nticks=10, row=1, col=1)
+    figure.update_yaxes(title_text=PERCENT.name, nticks=10, row=1, col=1)
     tables = [
         table,
         _add_final_results_panel(figure, values, styles, final).assign(key=key),
@@ -174,22 +165,24 @@ def _add_final_results_panel(
     """Draws the final results of all runs at the top right, with their numbers. Returns the rows for the table."""
     label = {}
     for series, mean, _, high, _ in final.itertuples(index=False, name=None):
-        label[series] = f"{_short_name(styles[series])}  {mean:.3f}" + (
-            "" if math.isnan(high) else f" ± {high - mean:.3f}"
-        )
-    means, run_values = (table.assign(label=table["point"].map(label)) for table in (final, values))
+        name = styles[series].name if get_appearance().labels else _short_name(styles[series])
+        label[series] = f"{name}  {100 * mean:.1f}" + ("" if math.isnan(high) else f" ± {100 * (high - mean):.1f}")
+    means, run_values = (
+        PERCENT.convert_table(table).assign(label=table["point"].map(label)) for table in (final, values)
+    )
     add_run_markers(figure, run_values, [styles[series].colour for series in values["point"]], 1, 2)
-    add_dots_with_error_bars(figure, means, [style.colour for style in styles.values()], 1, 2, bounds=SHARE_BOUNDS)
+    add_dots_with_error_bars(figure, means, [style.colour for style in styles.values()], 1, 2, bounds=PERCENT_BOUNDS)
     set_category_y_axis(figure, list(label.values()), 1, 2)
-    figure.update_xaxes(title_text="share correct", nticks=5, row=1, col=2)
+    figure.update_xaxes(title_text=PERCENT.name, nticks=5, row=1, col=2)
     return final.rename(columns={"value": "mean", "n": "seeds"}).assign(source=SOURCE_FINAL)
 
 
 def _add_table_1_panel(figure: SubplotGrid) -> pd.DataFrame:
     """Draws the averages of table 1 at the bottom right, with their numbers. Returns the rows for the table."""
     table = read_paper_table_1().dropna(subset=["variant"])
-    variant_styles = assign_series_styles(FIGURE_1_VARIANTS)
-    average = {(row["variant"], row["model"]): f"{row['average']:.3f}" for row in table.to_dict("records")}
+    with use_appearance(replace(get_appearance(), labels={})):  # these are the paper's runs, and not the user's
+        variant_styles = assign_series_styles(FIGURE_1_VARIANTS)
+    average = {(row["variant"], row["model"]): f"{100 * row['average']:.1f}" for row in table.to_dict("records")}
     label = {
         variant: f"{_short_name(style)}  " + " | ".join(average.get((variant, model), "-") for model in _SYMBOLS)
         for variant, style in variant_styles.items()
@@ -197,11 +190,11 @@ def _add_table_1_panel(figure: SubplotGrid) -> pd.DataFrame:
     heading = "<b>LLaMA ■ | Qwen ◆</b>"
     for model, symbol in _SYMBOLS.items():
         part = table[table["model"] == model]
-        dots = pd.DataFrame({"label": part["variant"].map(label), "value": part["average"], "n": 1})
+        dots = pd.DataFrame({"label": part["variant"].map(label), "value": 100 * part["average"], "n": 1})
         colours = [variant_styles[variant].colour for variant in part["variant"]]
         add_dots_with_error_bars(figure, dots.assign(low=float("nan"), high=float("nan")), colours, 2, 2, symbol)
     set_category_y_axis(figure, [heading, *label.values()], 2, 2)
-    figure.update_xaxes(title_text="share correct (average@16)", nticks=6, row=2, col=2)
+    figure.update_xaxes(title_text="percent (average@16)", nticks=6, row=2, col=2)
     plotted = pd.DataFrame({"point": table["variant"], "key": table["model"] + ": average", "mean": table["average"]})
     return plotted.assign(seeds=1, source=SOURCE_TABLE_1)
 
@@ -221,9 +214,8 @@ def draw_paper_figure_2(runs: Runs, x: XAxis) -> Drawing:
     ]
     finding = describe_late_means(runs, {ACCURACY_PANEL.key: "training accuracy", ENTROPY_PANEL.key: "entropy"})
     heading = FigureHeading("What ratio and clip do to RAFT (the paper's figure 2)", finding)
-    window, smoothing_note = choose_smoothing_window(runs)
     return draw_curve_panels(
-        "paper_figure_2", runs, x, panels, 3, [smoothing_note, describe_measured_responses(runs)], heading, window
+        "paper_figure_2", runs, x, panels, 3, [describe_measured_responses(runs)], heading, is_smoothed=True
     )
 
 
@@ -237,7 +229,8 @@ def draw_paper_figure_3(runs: Runs, x: XAxis) -> Drawing:
         f"Paper, {SHORT_MODEL_NAMES[model]}: accuracy and {name}" for model in models for name in ("entropy", "KL loss")
     ]
     notes = [f"Solid: {accuracy.title.lower()}, left axis; dotted: entropy or KL, right axis"]
-    notes += list_scored_sample_notes(runs)
+    _, smoothing_note = choose_smoothing_window(runs, panels=[accuracy])
+    notes += [smoothing_note, *list_scored_sample_notes(runs)]
     if models:
         notes.append(
             f"{_describe_paper_source(3)}; the entropies of {SHORT_MODEL_NAMES[LLAMA]} show the order of methods, not "
@@ -245,9 +238,8 @@ def draw_paper_figure_3(runs: Runs, x: XAxis) -> Drawing:
         )
     legend_names = [style.name for style in styles.values()]
     text = build_caption(runs, *notes, band=False)
-    heading = FigureHeading(
-        "RAFT++ and GRPO (the paper's figure 3)", describe_late_means(runs, get_metric_descriptions(runs))
-    )
+    pair = " and ".join(get_legend_names(runs)[variant] for variant in labels.values())
+    heading = FigureHeading(f"{pair} (the paper's figure 3)", describe_late_means(runs, get_metric_descriptions(runs)))
     figure = make_subplot_grid(
         [*OVERLAY_TITLES, *titles], 2, 230, legend_names, text, heading, row_gap=TITLED_ROW_GAP, **DUAL_AXIS_LAYOUT
     )
@@ -271,9 +263,9 @@ def _add_paper_overlay(
     tables = [accuracy]
     for column, (metric, panel) in enumerate(_FIGURE_3_PANELS.items(), start=1):
         tables.append(_read_paper_curves(3, model, metric, labels))
-        _add_paper_curves(figure, accuracy, styles, row, column, "solid")
+        _add_paper_curves(figure, PERCENT.convert_table(accuracy), styles, row, column, "solid")
         _add_paper_curves(figure, tables[-1], styles, row, column, SECONDARY_DASH, secondary_y=True)
-        figure.update_yaxes(title_text=f"Average@16, {ACCURACY_UNIT}", row=row, col=column)
+        figure.update_yaxes(title_text=f"Average@16, {PERCENT.name}", row=row, col=column)
         title = f"{panel.title}, as plotted" if metric == "entropy" else f"KL loss, {panel.unit}"
         figure.update_yaxes(title_text=title, **SECONDARY_AXIS_STYLE, row=row, col=column)
     return pd.concat(tables, ignore_index=True)
@@ -309,9 +301,10 @@ def draw_paper_figure_4(runs: Runs, x: XAxis) -> Drawing:
         add_metric_panel(figure, runs, tables[-1], panel, 1, column)
         if with_paper:
             tables.append(_read_paper_curves(4, LLAMA, metric, labels))
-            _add_paper_curves(figure, tables[-1], styles, 2, column)
-            unit = "as plotted" if metric == "entropy" else _FIGURE_4_PANELS[metric].unit
-            figure.update_yaxes(title_text=unit, rangemode=panel.range_mode, row=2, col=column)
+            unit = choose_display_unit(runs, panel.key, _FIGURE_4_PANELS[metric].unit)
+            _add_paper_curves(figure, unit.convert_table(tables[-1]), styles, 2, column)
+            y_title = "as plotted" if metric == "entropy" else unit.name
+            figure.update_yaxes(title_text=y_title, rangemode=panel.range_mode, row=2, col=column)
     data = pd.concat(tables, ignore_index=True)
     configure_shared_x_axis(figure, data[data["source"] == SOURCE_RUNS], x.label, panels=3)
     if with_paper:

@@ -9,16 +9,17 @@ import pandas as pd
 
 from minrl.analysis.figures.canvas import Drawing, FigureHeading, add_legend, make_series_trace, make_subplot_grid
 from minrl.analysis.figures.caption import build_caption
-from minrl.analysis.figures.dots import SHARE_BOUNDS, compute_error_bar_lengths, describe_clipped_intervals
+from minrl.analysis.figures.dots import PERCENT_BOUNDS, compute_error_bar_lengths, describe_clipped_intervals
 from minrl.analysis.figures.findings import (
+    PERCENT_FORMAT,
     describe_averaging,
     empty_while_running,
     format_values_or_range,
-    format_with_same_decimals,
 )
 from minrl.analysis.figures.grid import PlotlyDict
 from minrl.analysis.figures.panels import LATE_MEAN_TEXT, get_series_styles
 from minrl.analysis.figures.style import GREY, SeriesStyle
+from minrl.analysis.figures.units import PERCENT
 from minrl.analysis.measures.outcomes import (
     compute_late_means,
     covers_all_problems,
@@ -55,13 +56,13 @@ def draw_pass_at_k(runs: Runs) -> Drawing:
         titles, columns, 330, legend_names, build_caption(runs, *notes, band=False), heading, shared_x=False
     )
     for name, (row, column) in zip(sets, figure.cells, strict=False):
-        rows = data[data["set"] == name]
+        rows = PERCENT.convert_table(data[data["set"] == name])
         for series, style in {"": BASE_MODEL_STYLE, **styles}.items():
             figure.add_trace(_make_error_bar_trace(rows[rows["point"] == series], style, series), row, column)
         ks = sorted(set(rows["k"]))
         limits = [math.log10(ks[0]) - _MARGIN, math.log10(ks[-1]) + _MARGIN]
         figure.update_xaxes(title_text="k", type="log", tickvals=ks, ticktext=ks, range=limits, row=row, col=column)
-        y_title = "pass@k, share of problems" if column == 1 else None
+        y_title = "pass@k, percent of problems" if column == 1 else None
         figure.update_yaxes(title_text=y_title, rangemode="nonnegative", row=row, col=column)
     add_legend(figure, {"": BASE_MODEL_STYLE, **styles})
     return Drawing("pass_at_k", figure, data)
@@ -77,8 +78,8 @@ def _describe_pass_at_k_change(runs: Runs, data: pd.DataFrame) -> str:
     if before.empty or after.empty:
         return ""
     set_suffix = "" if first_set["set"].iloc[0] == keys.VAL_ALL else f" on {first_set['set'].iloc[0]}"
-    base, max_k = format_with_same_decimals(before.iloc[0])[0], at_max_k["k"].iloc[0]
-    late = format_values_or_range(runs, after)
+    base, max_k = f"{before.iloc[0]:.1%}", at_max_k["k"].iloc[0]
+    late = format_values_or_range(runs, 100 * after, PERCENT_FORMAT)
     return f"pass@{max_k}{set_suffix}: {base} before training, late in training {late} ({describe_averaging(runs)})"
 
 
@@ -123,7 +124,7 @@ def _compute_pass_at_k_intervals(runs: Runs, name: str, by_k: dict[int, str]) ->
 
 
 def _make_error_bar_trace(rows: pd.DataFrame, style: SeriesStyle, series: str) -> PlotlyDict:
-    upper, lower = compute_error_bar_lengths(rows["mean"], rows["low"], rows["high"], SHARE_BOUNDS)
+    upper, lower = compute_error_bar_lengths(rows["mean"], rows["low"], rows["high"], PERCENT_BOUNDS)
     return make_series_trace(
         style,
         series,
@@ -136,6 +137,6 @@ def _make_error_bar_trace(rows: pd.DataFrame, style: SeriesStyle, series: str) -
         line={"color": style.colour, "dash": style.dash, "width": 1.6},
         marker={"size": 6},
         cliponaxis=False,
-        hovertemplate=f"{style.name}, k = %{{customdata[0]}}: %{{y:.4f}}  (%{{customdata[1]:.4f}} to "
-        "%{customdata[2]:.4f}, n = %{customdata[3]})<extra></extra>",
+        hovertemplate=f"{style.name}, k = %{{customdata[0]}}: %{{y:.2f}}  (%{{customdata[1]:.2f}} to "
+        "%{customdata[2]:.2f}, n = %{customdata[3]})<extra></extra>",
     )

@@ -29,6 +29,7 @@ from minrl.analysis.figures.ranges import (
     tighten_axis_limits,
 )
 from minrl.analysis.figures.style import SeriesStyle
+from minrl.analysis.figures.units import PERCENT
 from minrl.analysis.measures.curves import compute_mean_curves
 from minrl.analysis.measures.outcomes import compute_late_means
 from minrl.analysis.runs import Runs
@@ -64,17 +65,18 @@ def _draw_metric_vs_metric(name: str, title: str, runs: Runs, x: MetricPanel, y:
     grid: dict[str, Any] = {"shared_x": False, "horizontal_spacing": 0.11}
     titles = ["Path of training", "Late in training"]
     figure = make_subplot_grid(titles, 2, 400, legend_names, build_caption(runs, *notes, band=False), heading, **grid)
-    paths, late_means = _compute_mean_trajectories(runs, x, y), _compute_late_means(runs, x, y)
+    tables = _compute_mean_trajectories(runs, x, y), _compute_late_means(runs, x, y)
+    paths, late_means = map(PERCENT.convert_table, tables)
     for series, style in styles.items():
         _add_trajectory(figure, paths[paths["point"] == series], style, series)
         _add_late_mean_markers(figure, late_means[late_means["point"] == series], style, series)
     figure.update_xaxes(title_text=f"{x.title}, {x.unit}", showgrid=True)
-    figure.update_yaxes(title_text=f"{y.title}, {y.unit}")
+    figure.update_yaxes(title_text=f"{y.title}, {PERCENT.name}")
     late = late_means.loc[late_means["what"] == RUN, "x"]
     for column, table in enumerate((paths, late_means), start=1):
         _clip_x_axis_to_inliers(figure, table, find_inlier_limits(np.zeros(len(late)), late), styles, column)
     add_legend(figure, styles, marks=True)
-    return Drawing(name, figure, pd.concat([paths, late_means], ignore_index=True))
+    return Drawing(name, figure, pd.concat(tables, ignore_index=True))
 
 
 def _clip_x_axis_to_inliers(
@@ -156,7 +158,7 @@ def _add_late_mean_markers(figure: SubplotGrid, late_means: pd.DataFrame, style:
 def _make_trace_with_hover(
     rows: pd.DataFrame, style: SeriesStyle, series: str, label: str, **trace_options: Any
 ) -> PlotlyDict:
-    hover = f"{style.name}, {label}: %{{x:.4f}}, %{{y:.4f}}<extra></extra>"
+    hover = f"{style.name}, {label}: %{{x:.4f}}, %{{y:.2f}}<extra></extra>"
     return make_series_trace(
         style, series, x=rows["x"], y=rows["mean"], cliponaxis=False, hovertemplate=hover, **trace_options
     )

@@ -4,15 +4,15 @@ from __future__ import annotations
 
 import math
 import textwrap
-from collections.abc import Sequence
+from collections.abc import Mapping, Sequence
 from dataclasses import dataclass
-from functools import partial
 from itertools import accumulate
 from typing import Any
 
 import pandas as pd
 
 from minrl.analysis.compare.comparisons import Comparisons
+from minrl.analysis.figures.appearance import get_appearance, use_appearance
 from minrl.analysis.figures.canvas import (
     LINE_SPACING,
     SCREEN_WIDTH,
@@ -21,6 +21,7 @@ from minrl.analysis.figures.canvas import (
     OutputSize,
     estimate_text_width,
     get_plot_area_height,
+    join_plotly_lines,
     lay_out_heading_and_caption,
     make_base_layout,
     split_into_pages,
@@ -37,7 +38,15 @@ from minrl.analysis.figures.result_data import (
     build_result_figure_data,
     convert_shares_to_percent,
 )
-from minrl.analysis.figures.style import BLUE, GREY, GRID_COLOUR, MUTED_COLOUR, TEXT_COLOUR, VERMILLION
+from minrl.analysis.figures.style import (
+    BLUE,
+    GREY,
+    GRID_COLOUR,
+    MUTED_COLOUR,
+    TEXT_COLOUR,
+    VERMILLION,
+    find_requested_colour,
+)
 from minrl.analysis.measures.headlines import choose_table_endpoints
 from minrl.analysis.runs import Runs
 from minrl.core.escapes import escape_plotly
@@ -66,23 +75,26 @@ def result_skip_reason(runs: Runs) -> str | None:
 
 def draw_result_figure(runs: Runs, against: str | None = None) -> Drawing:
     """The main endpoint, and below it each benchmark. against: the baseline, by default `choose_baseline`."""
-    content = build_result_figure_data(Comparisons([runs], checks=False), choose_baseline(runs, against))
+    comparisons = Comparisons([runs], checks=False)
+    content = build_result_figure_data(comparisons, choose_baseline(runs, against))
     notes = [note.capitalized for note in content.notes]
     text = build_caption(runs, content.key, *notes, band=False, paired=True, unfinished=not notes)
     is_compared = any(row.is_baseline for row in content.panels[0].rows)
     title = f"Result: every run, and the difference from {content.against_name}" if is_compared else "Result: every run"
-    figure = SubplotGrid(**lay_out_result_pages(content, SCREEN_SIZE)[0])
+    shown = convert_shares_to_percent(content, comparisons)
+    figure = SubplotGrid(**lay_out_result_pages(shown, SCREEN_SIZE)[0])
     lines = round(figure.layout["margin"]["t"] / LINE_SPACING / SCREEN_SIZE.font)
     figure.update_layout(
         meta={**vars(FigureHeading(title, content.finding)), "caption": text, "entries": [], "lines": lines}
     )
     lay_out_heading_and_caption(figure, SCREEN_WIDTH, get_plot_area_height(figure))
-    return Drawing(
-        "result",
-        figure,
-        _result_to_frame(content),
-        printed=partial(lay_out_result_pages, convert_shares_to_percent(content)),
-    )
+    appearance = get_appearance()
+
+    def lay_out_pages(medium: OutputSize) -> list[PlotlyDict]:
+        with use_appearance(appearance):
+            return lay_out_result_pages(shown, medium)
+
+    return Drawing("result", figure, _result_to_frame(content), printed=lay_out_pages)
 
 
 def lay_out_result_pages(content: ResultFigureData, medium: OutputSize) -> list[PlotlyDict]:
@@ -135,6 +147,9 @@ class _ResultLayout:
         self.rows = content.panels[0].rows
         name_width = medium.width * (0.27 if self.is_wide else 0.36)
         self.names = _wrap_variant_names([row.name for row in self.rows], name_width, self.font)
+        # Next to the user's colours, only the numbers show significance by their colour.
+        other_colour = GREY if get_appearance().colours else None
+        self.colours = {row.label: find_requested_colour(row.label) or other_colour for row in self.rows}
         self.marks = [
             [line for part in row.mark.split(", ") for line in wrap_to_pixel_width(part, name_width, self.font)]
             for row in self.rows
@@ -217,14 +232,14 @@ class _ResultLayout:
         size = min(0.95 * font, 0.5 * min(heights), max(0.5 * font, width / 18))
         traces = [
             *_make_guide_line_traces(panel, row_centres, scale["range"], sum(heights)),
-            *_make_run_and_mean_traces(panel, row_centres, size, width),
+            *_make_run_and_mean_traces(panel, row_centres, size, width, self.colours),
         ]
         spec["data"] += [trace | {"xaxis": x, "yaxis": y} for trace in traces]
         above = {"yref": f"{y} domain", "y": 1, "yanchor": "bottom", "xanchor": "left", "align": "left"}
         above |= {"showarrow": False, "borderpad": 0, "borderwidth": 0, "yshift": font / 4}
         shift = self.edge - self.left if group.is_main else 0
         title = {
-            "text": f"<b>{_join_plotly_lines(self._wrap_panel_title(group, panel))}</b>",
+            "text": f"<b>{join_plotly_lines(self._wrap_panel_title(group, panel))}</b>",
             "xref": f"{x} domain",
             "x": 0,
             "xshift": shift,
@@ -237,7 +252,7 @@ class _ResultLayout:
             )
             if column.heading:
                 layout["annotations"].append(
-                    above | {"text": _join_plotly_lines(column.heading), "xref": x_text, "x": x_offset}
+                    above | {"text": join_plotly_lines(column.heading), "xref": x_text, "x": x_offset}
                 )
             x_offset += column.width(font)
 
@@ -257,6 +272,8 @@ class _ResultLayout:
                 )
             ]
         heading = f"minus {self.against_name}"
+        if panel.unit == "%":
+            heading += ", points"
         if self.is_wide:
             if any(row.p is not None for row in panel.rows):
                 heading += " (95%\N{NO-BREAK SPACE}interval)"
@@ -291,7 +308,7 @@ class _ResultLayout:
         """Formats the name of each row, with its note on incomplete or unused runs below."""
         faint = f'<br><span style="color:{MUTED_COLOUR}">{{}}</span>'
         return [
-            _join_plotly_lines(name) + "".join(faint.format(escape_plotly(line)) for line in mark)
+            join_plotly_lines(name) + "".join(faint.format(escape_plotly(line)) for line in mark)
             for name, mark in zip(self.names, self._get_status_lines(group), strict=True)
         ]
 
@@ -311,12 +328,14 @@ class _ResultLayout:
             max(len(name) + len(mark), *map(len, numbers))
             for name, mark, *numbers in zip(self.names, self._get_status_lines(group), *cells, strict=True)
         ]
-        return [(LINE_SPACING * count + space) * self.font for count in lines]
+        return [(LINE_SPACING * count + space * self.medium.stretch) * self.font for count in lines]
 
 
 def _wrap_variant_names(names: Sequence[str], width: float, font: float) -> list[list[str]]:
     """The lines of each name. Very long names lose their middle lines, unless they could then be confused."""
     wrapped_names = [wrap_to_pixel_width(name, width, font) or [""] for name in names]
+    if get_appearance().is_fitted:
+        return wrapped_names
     short = [
         [lines[0], f"{lines[1][:-1]}\N{HORIZONTAL ELLIPSIS}", lines[-1]] if len(lines) > _MAX_NAME_LINES else lines
         for lines in wrapped_names
@@ -339,7 +358,7 @@ def _make_guide_line_traces(
 
 
 def _make_run_and_mean_traces(
-    panel: ResultPanel, row_centres: Sequence[float], size: float, width: float
+    panel: ResultPanel, row_centres: Sequence[float], size: float, width: float, colours: Mapping[str, str | None]
 ) -> list[PlotlyDict]:
     """A trace with the runs, and one with the means."""
     values = [dot.value for row in panel.rows for dot in row.dots]
@@ -357,7 +376,8 @@ def _make_run_and_mean_traces(
         "hovertext": [_wrap_hover_text(f"{row.name}, {dot.text}") for row, dot, _ in placed],
         "marker": {
             "color": [
-                COLOURS[row.side] if dot.kind in ("complete", "unused") else TEXT_COLOUR for row, dot, _ in placed
+                (colours[row.label] or COLOURS[row.side]) if dot.kind in ("complete", "unused") else TEXT_COLOUR
+                for row, dot, _ in placed
             ],
             "symbol": [SYMBOLS[dot.kind] for _, dot, _ in placed],
             "opacity": [0.6 if complete else 1 for complete in is_complete],
@@ -398,7 +418,7 @@ def _make_number_column_trace(
         "x": [x_offset] * len(rows),
         "y": row_centres,
         "textposition": "middle right",
-        "text": list(map(_join_plotly_lines, column.cells)),
+        "text": list(map(join_plotly_lines, column.cells)),
         "textfont": {
             "color": [COLOURS[row.side] if row.side and column.is_difference else TEXT_COLOUR for row in rows]
         },
@@ -440,12 +460,8 @@ def _format_starred_difference(row: VariantRow, interval: str = "") -> str:
     return text
 
 
-def _join_plotly_lines(lines: Sequence[str]) -> str:
-    return "<br>".join(map(escape_plotly, lines))
-
-
 def _wrap_hover_text(text: str) -> str:
-    return _join_plotly_lines(textwrap.wrap(text, 70))
+    return join_plotly_lines(textwrap.wrap(text, 70))
 
 
 def _result_to_frame(content: ResultFigureData) -> pd.DataFrame:

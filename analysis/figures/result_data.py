@@ -30,10 +30,16 @@ from minrl.analysis.compare.ranking import (
     rank_variants_by_endpoint,
 )
 from minrl.analysis.compare.run_usage import RunUsage
+from minrl.analysis.figures.appearance import get_appearance
 from minrl.analysis.figures.findings import describe_main_finding, get_variant_display_names, use_unicode_minus
-from minrl.analysis.figures.style import add_spaces_around_equals, assign_series_styles, parse_axis_label
+from minrl.analysis.figures.style import (
+    add_spaces_around_equals,
+    assign_series_styles,
+    find_requested_position,
+    parse_axis_label,
+)
+from minrl.analysis.figures.units import choose_display_unit
 from minrl.analysis.measures.benchmarks import BENCHMARK_MEAN
-from minrl.analysis.measures.endpoints import SHARE
 from minrl.analysis.measures.headlines import (
     choose_headline_endpoints,
     choose_primary_endpoints,
@@ -160,7 +166,7 @@ def build_result_figure_data(comparisons: Comparisons, against: str) -> ResultFi
         )
         panels.append(ResultPanel(endpoint, measured.words, measured.unit, endpoint in main, tuple(rows)))
     if panels:
-        order = {row.label: index for index, row in enumerate(panels[0].rows)}
+        order = {row.label: (find_requested_position(row.label), index) for index, row in enumerate(panels[0].rows)}
         panels = [replace(panel, rows=tuple(sorted(panel.rows, key=lambda row: order[row.label]))) for panel in panels]
     notes = merge_difference_notes([entry.difference for ranked in by_endpoint.values() for entry in ranked])
     finding = _describe_running_progress(runs) or (
@@ -171,27 +177,31 @@ def build_result_figure_data(comparisons: Comparisons, against: str) -> ResultFi
     )
 
 
-def convert_shares_to_percent(result: ResultFigureData) -> ResultFigureData:
-    """The panels of shares in percent, like the table for a paper. The finding and the notes stay as they are."""
-    shares = [
-        panel for panel in result.panels if panel.unit == SHARE and all(abs(row.mean or 0) <= 1 for row in panel.rows)
-    ]
-    has_narrow_interval = any(0 < (row.half or 0) < 0.001 for panel in shares for row in panel.rows)
+def convert_shares_to_percent(result: ResultFigureData, comparisons: Comparisons) -> ResultFigureData:
+    """The panels of accuracies in percent, like the table for a paper. The finding and the notes stay as they are."""
+    factors = {}
+    for panel in result.panels:
+        key = comparisons.get_endpoint_definition(panel.endpoint).key
+        if (unit := choose_display_unit(comparisons.runs, key, panel.unit)).is_percent:
+            factors[panel.endpoint] = unit.factor
+    has_narrow_interval = any(
+        0 < factors.get(panel.endpoint, 0) * (row.half or 0) < 0.1 for panel in result.panels for row in panel.rows
+    )
     decimals = 2 if has_narrow_interval else 1
     panels = []
     for panel in result.panels:
-        if panel in shares:
-            rows = tuple(_convert_row_to_percent(row, decimals) for row in panel.rows)
+        if panel.endpoint in factors:
+            rows = tuple(_convert_row_to_percent(row, factors[panel.endpoint], decimals) for row in panel.rows)
             panels.append(replace(panel, unit="%", rows=rows))
         else:
             panels.append(panel)
     return replace(result, panels=tuple(panels))
 
 
-def _convert_row_to_percent(row: VariantRow, decimals: int) -> VariantRow:
+def _convert_row_to_percent(row: VariantRow, factor: float, decimals: int) -> VariantRow:
     def format_percent(value: float | None, sign: str = "") -> str:
         # Scaling a Decimal is exact, so the percentage rounds as the share does.
-        return "" if value is None else use_unicode_minus(f"{Decimal(value).scaleb(2):{sign}.{decimals}f}")
+        return "" if value is None else use_unicode_minus(f"{Decimal(value) * Decimal(factor):{sign}.{decimals}f}")
 
     texts = {"mean_text": format_percent(row.mean), "difference": format_percent(row.effect, "+") or row.difference}
     if row.low is not None:
@@ -202,8 +212,8 @@ def _convert_row_to_percent(row: VariantRow, decimals: int) -> VariantRow:
     elif row.interval:
         texts["interval"] = f"({row.spread} {PLUS_MINUS} {format_percent(row.half)})"
     shares = {name: getattr(row, name) for name in ("mean", "effect", "low", "high", "half")}
-    numbers = {name: 100 * share for name, share in shares.items() if share is not None}
-    dots = tuple(replace(dot, value=100 * dot.value) for dot in row.dots)
+    numbers = {name: factor * share for name, share in shares.items() if share is not None}
+    dots = tuple(dot.with_value(factor * dot.value, f"{format_percent(dot.value)}%") for dot in row.dots)
     return VariantRow(**(vars(row) | texts | numbers | {"dots": dots}))
 
 
@@ -399,5 +409,6 @@ def _describe_markers(panels: Sequence[ResultPanel], against: str) -> str:
         description for kind, description in _INTERVAL_LEGEND.items() if any(row.spread == kind for row in rows)
     ]
     if any(row.side or (row.low or 0) * (row.high or 0) > 0 for row in rows):
-        sentences.append("Star and colour: significant after Holm's correction (5%); the intervals are not corrected")
+        mark = "Star" if get_appearance().colours else "Star and colour"
+        sentences.append(f"{mark}: significant after Holm's correction (5%); the intervals are not corrected")
     return ". ".join(sentences)

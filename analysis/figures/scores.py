@@ -13,12 +13,13 @@ from minrl.analysis.figures.differences import choose_baseline
 from minrl.analysis.figures.dots import estimate_label_margin, set_category_y_axis
 from minrl.analysis.figures.findings import describe_baseline_differences
 from minrl.analysis.figures.grid import make_bar_trace
-from minrl.analysis.figures.style import TEXT_COLOUR, assign_series_styles
+from minrl.analysis.figures.style import TEXT_COLOUR, assign_series_styles, find_requested_position
+from minrl.analysis.figures.units import choose_display_unit
 from minrl.analysis.measures.benchmarks import find_benchmark_metrics, find_untrained_variant
 from minrl.analysis.measures.headlines import choose_primary_endpoints, choose_table_endpoints
 from minrl.analysis.measures.number_format import format_metric_value
 from minrl.analysis.runs import Runs, is_imported
-from minrl.core.escapes import safe_figure_label
+from minrl.core.escapes import escape_plotly, safe_figure_label
 
 _ROW_HEIGHT = 26  # pixels
 _MAX_COLUMNS = 3
@@ -44,10 +45,11 @@ def draw_score_bars(runs: Runs, against: str | None = None) -> Drawing:
     )
     styles = dict(
         sorted(
-            assign_series_styles(comparisons.variants).items(), key=lambda item: item[0] != find_untrained_variant(runs)
+            assign_series_styles(comparisons.variants).items(),
+            key=lambda item: (find_requested_position(item[0]), item[0] != find_untrained_variant(runs)),
         )
     )
-    labels = [style.name for style in styles.values()]
+    labels = [escape_plotly(style.name) for style in styles.values()]
     text = build_caption(runs, f"Dashed line: {styles[against].name}", band=False)
     num_columns = min(_MAX_COLUMNS, len(endpoints)) if len(endpoints) != _MAX_COLUMNS + 1 else 2
     grid: dict[str, Any] = {"shared_x": False, "horizontal_spacing": 0.04, "left": estimate_label_margin(labels)}
@@ -59,9 +61,16 @@ def draw_score_bars(runs: Runs, against: str | None = None) -> Drawing:
     tables = []
     for name, (row, column) in zip(endpoints, figure.cells, strict=False):
         means = pd.Series({variant: comparisons.variant_mean(variant, name) for variant in styles})
-        bar_labels = [format_metric_value(mean, comparisons.display_scale(name), 3) for mean in means]
+        endpoint = comparisons.get_endpoint_definition(name)
+        unit = choose_display_unit(runs, endpoint.key, endpoint.unit)
+        shown = unit.factor * means
+        if unit.is_percent:
+            bar_labels = [format_metric_value(mean, 1, 1) for mean in shown]
+            figure.update_xaxes(title_text=unit.name, row=row, col=column)
+        else:
+            bar_labels = [format_metric_value(mean, comparisons.display_scale(name), 3) for mean in shown]
         bars = {
-            "x": means,
+            "x": shown,
             "y": labels,
             "text": bar_labels,
             "marker_color": [style.colour for style in styles.values()],
@@ -71,9 +80,8 @@ def draw_score_bars(runs: Runs, against: str | None = None) -> Drawing:
         set_category_y_axis(figure, labels, row, column, shown=column == 1)
         if pd.notna(means[against]):
             figure.add_vline(
-                x=means[against], line={"color": TEXT_COLOUR, "width": 1, "dash": "dash"}, row=row, col=column
+                x=shown[against], line={"color": TEXT_COLOUR, "width": 1, "dash": "dash"}, row=row, col=column
             )
-        key = comparisons.get_endpoint_definition(name).key
-        tables.append(pd.DataFrame({"variant": means.index, "key": key, "mean": means.to_numpy()}))
+        tables.append(pd.DataFrame({"variant": means.index, "key": endpoint.key, "mean": means.to_numpy()}))
     figure.update_yaxes(showgrid=False)
     return Drawing("scores", figure, pd.concat(tables, ignore_index=True))

@@ -15,11 +15,15 @@ from minrl.analysis.figures.canvas import (
 )
 from minrl.analysis.figures.caption import build_caption
 from minrl.analysis.figures.grid import PlotlyDict
-from minrl.analysis.figures.panels import ACCURACY_PANEL, ACCURACY_UNIT, LATE_MEAN_TEXT, make_held_out_panel
-from minrl.analysis.figures.style import SeriesStyle, assign_series_styles
+from minrl.analysis.figures.panels import (
+    ACCURACY_PANEL,
+    describe_score_source,
+    make_held_out_panel,
+)
+from minrl.analysis.figures.style import SeriesStyle, assign_escaped_styles
+from minrl.analysis.figures.units import PERCENT
 from minrl.analysis.measures.outcomes import (
     compute_late_means,
-    describe_final_evaluation,
     find_end_accuracy_key,
     list_base_seed_per_run,
 )
@@ -27,7 +31,6 @@ from minrl.analysis.runs import Runs
 from minrl.analysis.runs.frames import format_setting_value
 from minrl.analysis.runs.slices import find_averaged_axes
 from minrl.analysis.statistics.intervals import t_interval
-from minrl.core import keys
 
 _DODGE_STEP = 0.012  # distance between the variants' intervals at one value, as a share of the panel
 _MAX_DODGE_WIDTH = 0.25  # largest width of the intervals at one value, as a share of the distance between values
@@ -35,13 +38,12 @@ _MAX_DODGE_WIDTH = 0.25  # largest width of the intervals at one value, as a sha
 
 def draw_setting_sensitivity(runs: Runs) -> Drawing:
     """One panel per axis. Its values are evenly spaced, so that a grid of learning rates looks as on a log scale."""
-    styles = assign_series_styles(tuple(dict.fromkeys(map(str, runs.runs["variant"]))))
+    styles = assign_escaped_styles(tuple(dict.fromkeys(map(str, runs.runs["variant"]))))
     axes = find_averaged_axes(runs)
     table = _compute_accuracy_by_setting(runs)
     held_out_panel = make_held_out_panel(runs)
     key = find_end_accuracy_key(runs, held_out_panel.key) if held_out_panel else ""
-    evaluation_note = describe_final_evaluation(key) if key.startswith(keys.AFTER_TRAINING) else LATE_MEAN_TEXT
-    metric_note = f"{'Held-out' if held_out_panel else 'Training'} accuracy: {evaluation_note}"
+    metric_note = f"{'Held-out' if held_out_panel else 'Training'} accuracy: {describe_score_source(key)}"
     has_intervals = bool(table["high"].notna().any())
     intervals = "Vertical lines are 95% t intervals of the mean, which include differences between base models"
     note = f"{metric_note}. {intervals if has_intervals else 'There are too few seeds for intervals'}"
@@ -49,7 +51,7 @@ def draw_setting_sensitivity(runs: Runs) -> Drawing:
     legend_names = [style.name for style in styles.values()]
     text = build_caption(runs, note, band=False)
     columns = min(2, len(axes))
-    title = "Held-out accuracy" if held_out_panel else "Training accuracy"
+    title = "Held-out accuracy" if held_out_panel else "Training accuracy, late"
     figure = make_subplot_grid(
         [title] * len(axes), columns, 300, legend_names, text, heading, shared_x=False, row_gap=TITLED_ROW_GAP
     )
@@ -57,7 +59,9 @@ def draw_setting_sensitivity(runs: Runs) -> Drawing:
         names = list(map(format_setting_value, values))
         dodge_step = min(_DODGE_STEP * len(names), _MAX_DODGE_WIDTH / len(styles)) if has_intervals else 0
         for index, (variant, style) in enumerate(styles.items()):
-            subset = table[(table["axis"] == axis) & (table["variant"] == variant)]
+            subset = PERCENT.convert_table(
+                table[(table["axis"] == axis) & (table["variant"] == variant)], ("mean", "low", "high")
+            )
             shift = (index - (len(styles) - 1) / 2) * dodge_step
             figure.add_trace(
                 _make_error_bar_trace(
@@ -67,7 +71,7 @@ def draw_setting_sensitivity(runs: Runs) -> Drawing:
                 column,
             )
         figure.update_xaxes(title_text=axis, tickvals=list(range(len(names))), ticktext=names, row=row, col=column)
-        figure.update_yaxes(title_text=ACCURACY_UNIT if column == 1 else None, row=row, col=column)
+        figure.update_yaxes(title_text=PERCENT.name if column == 1 else None, row=row, col=column)
     add_legend(figure, styles)
     return Drawing("sensitivity", figure, table)
 
@@ -83,8 +87,8 @@ def _make_error_bar_trace(variant: str, subset: pd.DataFrame, x: list[float], st
         mode="lines+markers",
         line={"color": style.colour, "dash": style.dash, "width": 2},
         marker={"symbol": style.symbol, "size": 8, "color": style.colour},
-        hovertemplate=f"{style.name}, %{{customdata[0]}}: %{{y:.4f}}  (%{{customdata[1]:.4f}} to "
-        "%{customdata[2]:.4f}, n = %{customdata[3]})<extra></extra>",
+        hovertemplate=f"{style.name}, %{{customdata[0]}}: %{{y:.2f}}  (%{{customdata[1]:.2f}} to "
+        "%{customdata[2]:.2f}, n = %{customdata[3]})<extra></extra>",
     )
 
 

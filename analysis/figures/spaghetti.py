@@ -19,7 +19,7 @@ from minrl.analysis.figures.canvas import (
     set_axis_defaults,
 )
 from minrl.analysis.figures.caption import build_caption
-from minrl.analysis.figures.findings import empty_while_running, format_with_same_decimals
+from minrl.analysis.figures.findings import empty_while_running
 from minrl.analysis.figures.grid import SubplotGrid
 from minrl.analysis.figures.panels import (
     ACCURACY_PANEL,
@@ -27,6 +27,7 @@ from minrl.analysis.figures.panels import (
     MetricPanel,
     add_curves,
     choose_kl_panel,
+    choose_smoothing_window,
     describe_measured_responses,
     get_series_styles,
     list_unplotted_kl_keys,
@@ -39,6 +40,7 @@ from minrl.analysis.figures.ranges import (
     tighten_axis_limits,
 )
 from minrl.analysis.figures.style import DASHES, SeriesStyle
+from minrl.analysis.figures.units import choose_display_unit
 from minrl.analysis.measures.curves import compute_mean_curves, compute_run_curves
 from minrl.analysis.measures.outcomes import compute_late_means
 from minrl.analysis.measures.x_axis import XAxis
@@ -57,15 +59,19 @@ def draw_seed_curves(runs: Runs, x: XAxis) -> Drawing:
     note = "Thin: single runs"
     if len(dashes) > 1:
         note += "".join(f", base {base} {dash}" for base, dash in dashes.items())
-    titles = [f"{panel.title}, {panel.unit}" for panel in panels] + [""] * (len(panels) * (len(styles) - 1))
-    text = build_caption(runs, note, describe_measured_responses(runs))
+    units = {panel: choose_display_unit(runs, panel.key, panel.unit) for panel in panels}
+    titles = [f"{panel.title}, {units[panel].name}" for panel in panels] + [""] * (len(panels) * (len(styles) - 1))
+    window, smoothing_note = choose_smoothing_window(runs, by_default=False)
+    text = build_caption(runs, note, smoothing_note, describe_measured_responses(runs))
     heading = FigureHeading("Every run by itself", _describe_run_variation(runs))
     grid: dict[str, Any] = {"left": ROW_LABEL_MARGIN, "row_gap": _ROW_GAP, "horizontal_spacing": 0.055}
     figure = make_subplot_grid(titles, len(panels), _ROW_HEIGHT, [], text, heading, **grid)
     dash_by_run, tables = _assign_run_dashes(runs, dashes), []
     for column, panel in enumerate(panels, start=1):
-        per_run = compute_run_curves(runs, panel.key, x)
-        mean = compute_mean_curves(runs, panel.key, x)
+        per_run = compute_run_curves(runs, panel.key, x, window)
+        mean = compute_mean_curves(runs, panel.key, x, window)
+        tables.append(_join_mean_curves(per_run, mean))
+        per_run, mean = map(units[panel].convert_table, (per_run, mean))
         y_range = _compute_shared_y_range(per_run, mean, panel)
         runs_by_series = split_by_grid_cell(per_run)
         mean_by_series = split_by_grid_cell(mean)
@@ -76,13 +82,12 @@ def draw_seed_curves(runs: Runs, x: XAxis) -> Drawing:
                 if y_range:
                     add_off_axis_arrows(figure, mean_by_series[series], {series: style}, y_range, row, column)
         figure.update_yaxes(range=y_range, col=column)
-        tables.append(_join_mean_curves(per_run, mean))
     add_row_labels(figure, dict.fromkeys((style.name for style in styles.values()), ""))
     data = pd.concat(tables, ignore_index=True)
     set_axis_defaults(figure, "y", nticks=5)
     configure_shared_x_axis(figure, data, x.label)
     not_shown = tuple(
-        _join_mean_curves(compute_run_curves(runs, key, x), compute_mean_curves(runs, key, x))
+        _join_mean_curves(compute_run_curves(runs, key, x, window), compute_mean_curves(runs, key, x, window))
         for key in list_unplotted_kl_keys(runs, panels)
     )
     return Drawing("seed_curves", figure, data, not_shown)
@@ -100,13 +105,9 @@ def _describe_run_variation(runs: Runs) -> str:
     spans = (by_cell.max() - by_cell.min())[by_cell.count() > 1]
     if spans.empty:
         return ""
-    text = (
-        f"In late training accuracy the runs of one variant are up to {format_with_same_decimals(spans.max())[0]} apart"
-    )
+    text = f"In late training accuracy the runs of one variant are up to {100 * spans.max():.1f} points apart"
     means = by_cell.mean().dropna()
-    return text + (
-        f", the variants' means {format_with_same_decimals(means.max() - means.min())[0]}" if len(means) > 1 else ""
-    )
+    return text + (f", the variants' means {100 * (means.max() - means.min()):.1f} points" if len(means) > 1 else "")
 
 
 def _compute_shared_y_range(per_run: pd.DataFrame, mean: pd.DataFrame, panel: MetricPanel) -> list[float] | None:

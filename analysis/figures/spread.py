@@ -18,12 +18,14 @@ from minrl.analysis.figures.caption import build_caption
 from minrl.analysis.figures.findings import empty_while_running, format_values_or_range
 from minrl.analysis.figures.panels import (
     MetricPanel,
+    choose_smoothing_window,
     get_series_styles,
     make_held_out_panel,
     make_line_options,
     select_comparison_panels,
 )
 from minrl.analysis.figures.ranges import split_by_grid_cell
+from minrl.analysis.figures.units import choose_display_unit
 from minrl.analysis.measures.curves import compute_run_curves
 from minrl.analysis.measures.x_axis import XAxis
 from minrl.analysis.runs import Runs
@@ -50,29 +52,33 @@ def seed_spread_skip_reason(runs: Runs) -> str | None:
 def draw_seed_spread(runs: Runs, x: XAxis) -> Drawing:
     """Draws the standard deviation between seeds, with one panel per metric and one line per grid cell."""
     styles, panels = get_series_styles(runs), select_comparison_panels(runs)
-    text = build_caption(runs, CAPTION_NOTE, band=False, paired=True)
+    window, smoothing_note = choose_smoothing_window(runs, by_default=False, panels=panels)
+    text = build_caption(runs, CAPTION_NOTE, smoothing_note, band=False, paired=True)
     heading = FigureHeading("Spread between seeds", _describe_final_sd(runs))
     titles = [safe_figure_label(panel.title) for panel in panels]
     legend_names = [style.name for style in styles.values()]
     figure = make_subplot_grid(titles, 2, 270, legend_names, text, heading)
-    data = compute_sd_across_seeds(runs, panels, x)
+    data = compute_sd_across_seeds(runs, panels, x, window)
     for panel, (row, column) in zip(panels, figure.cells, strict=False):
-        for series, curve in split_by_grid_cell(data[data["key"] == panel.key]).items():
+        unit = choose_display_unit(runs, panel.key, panel.unit)
+        for series, curve in split_by_grid_cell(unit.convert_table(data[data["key"] == panel.key])).items():
             if (style := styles.get(series)) is not None:
                 line_options = make_line_options(style, style.dash, panel.markers)
-                line_options |= {"customdata": curve["seeds"], "hovertemplate": "%{y:.4f}  (seeds: %{customdata})"}
+                line_options |= {"customdata": curve["seeds"], "hovertemplate": "%{y:.4g}  (seeds: %{customdata})"}
                 figure.add_trace(
                     make_series_trace(style, series, x=curve["x"], y=curve["sd"], **line_options), row, column
                 )
-        figure.update_yaxes(title_text=panel.unit, rangemode="tozero", row=row, col=column)
+        figure.update_yaxes(title_text=unit.difference_name, rangemode="tozero", row=row, col=column)
     configure_shared_x_axis(figure, data, x.label)
     add_legend(figure, styles)
     return Drawing("seed_spread", figure, data)
 
 
-def compute_sd_across_seeds(runs: Runs, panels: Sequence[MetricPanel], x: XAxis) -> pd.DataFrame:
+def compute_sd_across_seeds(runs: Runs, panels: Sequence[MetricPanel], x: XAxis, window: int = 1) -> pd.DataFrame:
     """Columns point, key, x, mean, sd and seeds, wherever at least `MIN_RUNS_FOR_SD` runs have a value."""
-    per_run = pd.concat(compute_run_curves(runs, panel.key, x) for panel in panels).astype({"value": float})
+    per_run = pd.concat(
+        compute_run_curves(runs, panel.key, x, 1 if panel.markers else window) for panel in panels
+    ).astype({"value": float})
     table = per_run.groupby(["point", "key", "x"], sort=False)["value"].agg(mean="mean", sd="std", seeds="count")
     enough: pd.DataFrame = table[table["seeds"] >= MIN_RUNS_FOR_SD]
     return enough.reset_index().sort_values("x", kind="stable", ignore_index=True)
@@ -84,8 +90,7 @@ def _describe_final_sd(runs: Runs) -> str:
     if held_out_panel is None:
         return ""
     spread = compute_sd_across_seeds(runs, [held_out_panel], XAxis.step).groupby("point", sort=False)["sd"].last()
-    return (
-        ""
-        if spread.empty
-        else f"Standard deviation of held-out accuracy at the end: {format_values_or_range(runs, spread)}"
-    )
+    if spread.empty:
+        return ""
+    points = format_values_or_range(runs, 100 * spread, "{:.1f}")
+    return f"Standard deviation at the end of the held-out curve: {points} points"

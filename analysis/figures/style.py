@@ -14,9 +14,20 @@ from dataclasses import dataclass, replace
 from functools import lru_cache
 from itertools import cycle, product
 
+from minrl.analysis.figures.appearance import escape_label, get_appearance
+
 BLACK, ORANGE, SKY, GREEN = "#000000", "#E69F00", "#56B4E9", "#009E73"
 BLUE, VERMILLION, PURPLE, GREY = "#0072B2", "#D55E00", "#CC79A7", "#7F7F7F"
 INDIGO, WINE = "#332288", "#882255"
+NAMED_COLOURS = {"black": BLACK, "grey": GREY, "blue": BLUE, "sky": SKY, "indigo": INDIGO, "green": GREEN}
+NAMED_COLOURS |= {
+    "orange": ORANGE,
+    "vermillion": VERMILLION,
+    "red": "#CC3311",
+    "purple": PURPLE,
+    "wine": WINE,
+    "gray": GREY,
+}
 _AXIS_ASSIGNMENT = re.compile(r"((?:^|, )[\w./]+)=")
 DASHES = ("solid", "dash", "dot", "dashdot", "longdash", "longdashdot")
 SYMBOLS = ("circle", "diamond", "square", "triangle-up", "cross", "x")  # the symbol for each dash
@@ -114,8 +125,47 @@ def assign_series_styles(cells: Sequence[str]) -> dict[str, SeriesStyle]:
     shows the variant and the dash the axis values. With only one variant, more variants than colours, or more
     combinations of values than dashes, the first cell of each variant gets the variant's style, and the others are
     treated like further variants.
+
+    The user's `Appearance` overrides names, colours and order.
     """
-    return dict(_assign_styles_cached(tuple(cells)))
+    appearance, defaults = get_appearance(), _assign_styles_cached(tuple(cells))
+    if not (appearance.labels or appearance.colours or appearance.order):
+        return dict(defaults)
+    styles = {}
+    for cell in sorted(defaults, key=find_requested_position):
+        variant, style = parse_variant_name(cell), defaults[cell]
+        colour = find_requested_colour(cell) or appearance.substitutes.get(style.colour, style.colour)
+        if variant in appearance.labels:
+            parts = appearance.labels[variant], add_spaces_around_equals(parse_axis_label(cell))
+            style = replace(style, name=", ".join(filter(None, parts)))
+        styles[cell] = replace(style, name=appearance.labels.get(cell, style.name), colour=colour)
+    return styles
+
+
+def assign_escaped_styles(cells: Sequence[str]) -> dict[str, SeriesStyle]:
+    """`assign_series_styles` with names that are escaped for Plotly."""
+    return {cell: replace(style, name=escape_label(style.name)) for cell, style in assign_series_styles(cells).items()}
+
+
+def find_requested_position(cell: str) -> int:
+    """The place of a grid cell or its variant in the user's order. All that it does not name share the last place."""
+    order = get_appearance().order
+    return next((order.index(name) for name in (cell, parse_variant_name(cell)) if name in order), len(order))
+
+
+def find_requested_colour(cell: str) -> str | None:
+    """The colour that the user has given to a grid cell or its variant."""
+    colours = get_appearance().colours
+    return colours.get(cell) or colours.get(parse_variant_name(cell))
+
+
+def choose_substitute_colours(cells: Sequence[str]) -> dict[str, str]:
+    """An unused colour for each default colour that the user has given to another variant, as long as some are left."""
+    requested = {code.upper() for code in get_appearance().colours.values()}
+    defaults = _assign_styles_cached(tuple(cells))
+    remaining = {style.colour for cell, style in defaults.items() if not find_requested_colour(cell)}
+    unused = [code for code in _COLOURS if code not in requested | remaining]
+    return dict(zip(sorted(requested & remaining), unused, strict=False))
 
 
 @lru_cache(maxsize=32)  # the dashboard requests the looks of the same points repeatedly

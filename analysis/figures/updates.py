@@ -7,9 +7,25 @@ from textwrap import wrap
 
 import pandas as pd
 
-from minrl.analysis.figures.canvas import ROW_LABEL_MARGIN, Drawing, FigureHeading, add_legend, make_subplot_grid
+from minrl.analysis.figures.canvas import (
+    ROW_LABEL_MARGIN,
+    Drawing,
+    FigureHeading,
+    add_legend,
+    join_plotly_lines,
+    make_subplot_grid,
+)
 from minrl.analysis.figures.grid import PlotlyDict, make_bar_trace, make_scatter_trace
-from minrl.analysis.figures.style import BLUE, ORANGE, SKY, TEXT_COLOUR, VERMILLION, SeriesStyle, assign_series_styles
+from minrl.analysis.figures.style import (
+    BLUE,
+    ORANGE,
+    SKY,
+    TEXT_COLOUR,
+    VERMILLION,
+    SeriesStyle,
+    assign_series_styles,
+    find_requested_position,
+)
 from minrl.analysis.runs import Runs
 from minrl.analysis.runs.explanation import (
     ALL_RESPONSES,
@@ -46,7 +62,7 @@ def draw_saved_explanation(runs: Runs) -> Drawing:
 def draw_update_contributions(explanation: Explanation) -> Drawing:
     """One row for each variant. The bars of the kinds add up to the whole update."""
     total = sum(explanation.responses.values())
-    variants = explanation.variants
+    variants = {name: explanation.variants[name] for name in sorted(explanation.variants, key=find_requested_position)}
     kind_styles = {
         kind: SeriesStyle(f"{kind} ({count / total:.0%})", colour, "solid")
         for (kind, count), colour in zip(explanation.responses.items(), _COLOURS, strict=True)
@@ -65,6 +81,7 @@ def draw_update_contributions(explanation: Explanation) -> Drawing:
     grid: PlotlyDict = {"left": ROW_LABEL_MARGIN, "shared_x": False, "shared_yaxes": True, "horizontal_spacing": 0.03}
     figure = make_subplot_grid(titles, len(_PANELS), height, legend_names, caption, heading, **grid)
     data = explanation.table[explanation.table["quantity"].isin(list(_PANELS))]
+    data = data.sort_values("variant", key=lambda names: names.map(find_requested_position), kind="stable")
     for column, (quantity, (_, unit)) in enumerate(_PANELS.items(), start=1):
         for kind, rows in data[data["quantity"] == quantity].groupby("kind", sort=False):
             if kind != ALL_RESPONSES:
@@ -80,7 +97,7 @@ def draw_update_contributions(explanation: Explanation) -> Drawing:
         label = variant_styles[name].name
         if name in hidden:
             label += "*"
-        names.append("<br>".join(wrap(label, _LABEL_CHARS)))
+        names.append(join_plotly_lines(wrap(label, _LABEL_CHARS)))
     figure.update_yaxes(
         tickvals=list(range(len(names))), ticktext=names, range=[len(names) - 0.5, -0.5], showgrid=False
     )

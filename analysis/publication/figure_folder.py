@@ -9,8 +9,10 @@ from typing import Any
 
 from minrl.analysis.compare.user_names import apply_user_choices, find_metric, find_variant, find_variants
 from minrl.analysis.figures import draw_all_figures, get_figure_definitions
+from minrl.analysis.figures.appearance import Appearance, use_appearance
 from minrl.analysis.figures.canvas import Drawing
 from minrl.analysis.figures.files import find_browser, write_drawings
+from minrl.analysis.figures.fitting import fit_drawing
 from minrl.analysis.figures.metrics import draw_metric_curves
 from minrl.analysis.figures.page import write_index_page
 from minrl.analysis.measures.x_axis import XAxis
@@ -47,6 +49,7 @@ def draw_sweep_figures(
     axis_values: Mapping[str, Any],
     metrics: Sequence[str],
     accept_differences: bool,
+    appearance: Appearance,
 ) -> DrawnFigures:
     """Selects the runs and draws all their figures.
 
@@ -60,10 +63,14 @@ def draw_sweep_figures(
             raise ConfigError(f"--against {against} is not among --variants {','.join(labels)}: add it there")
         runs = runs.select(labels)
     check_comparable(runs, list_varied_settings([runs]), accept_differences)
-    metric_drawings = [draw_metric_curves(runs, x, [find_metric(runs, name) for name in metrics])] if metrics else []
-    [runs] = apply_user_choices([runs], None, metrics, accept_differences)
-    drawings, skip_reasons = draw_all_figures(runs, x, against=against)
-    return DrawnFigures(runs, x, against, [*drawings, *metric_drawings], skip_reasons)
+    with use_appearance(appearance):
+        metric_drawings = (
+            [draw_metric_curves(runs, x, [find_metric(runs, name) for name in metrics])] if metrics else []
+        )
+        [runs] = apply_user_choices([runs], None, metrics, accept_differences)
+        drawings, skip_reasons = draw_all_figures(runs, x, against=against)
+    drawings = [fit_drawing(drawing) if appearance.is_fitted else drawing for drawing in (*drawings, *metric_drawings)]
+    return DrawnFigures(runs, x, against, drawings, skip_reasons)
 
 
 def choose_output_folders(sweeps: Sequence[Runs], runs_dir: Path, out: Path | None) -> list[Path]:

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Collection, Mapping, Sequence
+from dataclasses import replace
 from html import escape
 from typing import Any
 
@@ -10,7 +11,10 @@ import pandas as pd
 import plotly.graph_objects as go
 
 from minrl.analysis.compare.user_names import find_variant, find_variants, require_logged_metric, select_variants_at
-from minrl.analysis.figures import FIGURES_WITH_BASELINE, get_figure_definitions
+from minrl.analysis.figures import FIGURES_WITH_BASELINE, SUMMARIES, get_figure_definitions
+from minrl.analysis.figures.appearance import use_appearance
+from minrl.analysis.figures.canvas import Drawing
+from minrl.analysis.figures.fitting import fit_drawing, parse_appearance
 from minrl.analysis.figures.metrics import draw_metric_curves
 from minrl.analysis.figures.needs import CurveFigure
 from minrl.analysis.figures.printing import check_figure_width
@@ -65,6 +69,15 @@ def figure(
     x: str = "step",
     at: Mapping[str, Any] | None = None,
     against: str | None = None,
+    *,
+    labels: Mapping[str, str] | None = None,
+    colors: Mapping[str, str] | None = None,
+    order: str | Sequence[str] = (),
+    window: int | None = None,
+    title: str | None = None,
+    caption: bool | None = None,
+    width: int | str | None = None,
+    height: int | None = None,
 ) -> go.Figure | Html:
     """Draws a figure of ``minrl figures``, or a metric's curves with their mean and range over seeds.
 
@@ -77,13 +90,24 @@ def figure(
         at: Selects runs by the values of axes, such as ``{"rollout.n": 4}``.
         against: The baseline of "result", "differences", "scores" and "difficulty". Defaults to grpo, or else the first
             variant.
+        labels: Names for variants as plain text, such as ``{"raftpp": "Ours"}``.
+        colors: Colours for variants, such as ``{"raftpp": "#0072B2", "grpo": "grey"}``.
+        order: The variants that come first in legends and rows.
+        window: The number of logged values in a centred running mean of each curve. 1 turns smoothing off. Curves
+            with markers are smoothed only if ``name`` is a metric.
+        title: Replaces the title. "" removes it.
+        caption: Whether to show the finding, the caption and the default title. Defaults to True, except for the
+            widths "column" and "page".
+        width: "column" (3.25 in), "page" (6.75 in), or at least 300 pixels. An inch has 96 pixels.
+        height: The height in pixels. By default, it follows from the content.
 
     Returns:
-        A Plotly figure, with axes in the metric's unit. If the runs lack what it needs, the result is a placeholder
+        A Plotly figure, with accuracies in percent. If the runs lack what it needs, the result is a placeholder
         that displays the reason. Its ``show`` and ``write_html`` raise `ConfigError`.
 
     Raises:
-        ConfigError: If a name, variant, setting or x axis is unknown, or ``against`` is given for another figure.
+        ConfigError: If a name, variant, colour, setting or x axis is unknown, the size is too small, or the figure has
+            no use for ``against`` or ``window``.
 
     Example:
         >>> figure = study.figure("rollout/entropy", ["raftpp", "grpo"])
@@ -98,21 +122,31 @@ def figure(
             f"against={against!r} is for {', '.join(FIGURES_WITH_BASELINE)}, not for {name!r}: leave it out"
         )
     axis = parse_x_axis(x)
-    labels = find_variants(study._sources, variants)
-    study._pooled.check_variants([label for label in labels or () if not is_built_in_variant(label)])
+    if window is not None and name in SUMMARIES:
+        raise ConfigError(f"window={window!r} is for curves over training, not for {name!r}: leave it out")
+    appearance = parse_appearance([study._pooled], labels, colors, as_string_list(order), window)
+    if any(option is not None for option in (title, caption, width, height)):
+        appearance = replace(appearance, is_fitted=True)
+    selected = find_variants(study._sources, variants)
+    study._pooled.check_variants([label for label in selected or () if not is_built_in_variant(label)])
     slices.require_recorded_settings(study._pooled, [key for key in at or () if key not in default_settings()])
-    if labels and against:
-        labels = [*labels, against]
+    if selected and against:
+        selected = [*selected, against]
     try:
-        runs = select_variants_at(study._pooled, labels, at or {})
+        runs = select_variants_at(study._pooled, selected, at or {})
     except ConfigError as error:
         return NoFigure(escape(f"No {name}: {error}.", quote=False))
-    if name not in figures_by_name:
-        return draw_metric_curves(runs, axis, [name]).figure
-    draw_figure = figures_by_name[name]
-    drawing = draw_figure(runs, axis) if isinstance(draw_figure, CurveFigure) else draw_figure(runs)
-    if drawing is None:
-        return NoFigure(escape(f"No {name}: {figures_by_name[name].skip_reason(runs)}.", quote=False))
+    definition = figures_by_name.get(name)
+    drawing: Drawing | None
+    with use_appearance(appearance):
+        if definition is None:
+            drawing = draw_metric_curves(runs, axis, [name])
+        else:
+            drawing = definition(runs, axis) if isinstance(definition, CurveFigure) else definition(runs)
+        if drawing is None:
+            return NoFigure(escape(f"No {name}: {figures_by_name[name].skip_reason(runs)}.", quote=False))
+    if appearance.is_fitted:
+        drawing = fit_drawing(drawing, width, height, title, caption)
     return drawing.figure
 
 
@@ -125,6 +159,10 @@ def figures(
     at: Mapping[str, Any] | None = None,
     metrics: str | Sequence[str] = (),
     accept_differences: bool = False,
+    labels: Mapping[str, str] | None = None,
+    colors: Mapping[str, str] | None = None,
+    order: str | Sequence[str] = (),
+    window: int | None = None,
 ) -> dict[str, go.Figure]:
     """Draws all figures that these runs allow, and logs which ones are left out.
 
@@ -135,6 +173,10 @@ def figures(
         at: Selects runs by the values of axes, such as ``{"rollout.n": 4}``.
         metrics: Adds the figure "metrics" with their curves. "result" shows the first next to the main result.
         accept_differences: Allows runs that differ in their evaluation, or in settings that the sweep does not vary.
+        labels: Names for variants, as in `Study.figure`.
+        colors: Colours for variants, as in `Study.figure`.
+        order: The variants that come first.
+        window: The number of logged values in running means, as in `Study.figure`.
 
     Returns:
         The Plotly figures by name.
@@ -144,8 +186,9 @@ def figures(
     """
     runs = pool_sweeps(study._sources, accept_differences)
     variant_names = None if variants is None else as_string_list(variants)
+    appearance = parse_appearance([runs], labels, colors, as_string_list(order), window)
     figure_set = draw_sweep_figures(
-        runs, variant_names, against, parse_x_axis(x), at or {}, as_string_list(metrics), accept_differences
+        runs, variant_names, against, parse_x_axis(x), at or {}, as_string_list(metrics), accept_differences, appearance
     )
     if figure_set.left_out:
         study._notes.add(f"no {', '.join(figure_set.left_out)}: figure(NAME) gives the reason")
@@ -165,6 +208,10 @@ def save_figures(
     pool: bool = False,
     formats: str | Sequence[str] = (),
     width: int | str | None = None,
+    labels: Mapping[str, str] | None = None,
+    colors: Mapping[str, str] | None = None,
+    order: str | Sequence[str] = (),
+    window: int | None = None,
 ) -> list[dict[str, Any]]:
     """Writes the figures as HTML and CSV, with tables and index.html, like ``minrl figures``.
 
@@ -179,6 +226,10 @@ def save_figures(
         pool: Whether to draw all sweeps together. Otherwise each gets its own folder.
         formats: Any of "png", "svg" and "pdf". They need Chrome or Chromium.
         width: The width in pixels. "column" (3.25 in) and "page" (6.75 in) write PDF files for a paper.
+        labels: Names for variants, as in `Study.figure`.
+        colors: Colours for variants, as in `Study.figure`.
+        order: The variants that come first.
+        window: The number of logged values in running means, as in `Study.figure`.
 
     Returns:
         One dict per folder, with the keys sweep, page, figures, findings, pictures (the formats written), files, notes
@@ -197,10 +248,18 @@ def save_figures(
     sweeps = (
         [pool_sweeps(study._sources, accept_differences)] if pool else list(map(align_single_run_seeds, study._sources))
     )
+    appearance = parse_appearance(sweeps, labels, colors, as_string_list(order), window)
     # All are drawn before the first file is written, so that an unknown variant or metric leaves no files.
     figure_sets = [
         draw_sweep_figures(
-            runs, variant_names, against, parse_x_axis(x), at or {}, as_string_list(metrics), accept_differences
+            runs,
+            variant_names,
+            against,
+            parse_x_axis(x),
+            at or {},
+            as_string_list(metrics),
+            accept_differences,
+            appearance,
         )
         for runs in sweeps
     ]

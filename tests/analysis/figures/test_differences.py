@@ -16,6 +16,7 @@ from minrl.analysis.runs import Runs
 from minrl.analysis.runs.load import load_sweep_runs
 from minrl.core import keys
 from minrl.core.errors import ConfigError
+from tests.analysis.figures.percent import expected_points
 
 if TYPE_CHECKING:
     from tests.analysis.conftest import Planted, Store
@@ -80,7 +81,7 @@ def test_every_row_of_the_table_is_drawn_and_nothing_else(x: XAxis, store: Store
     drawing = FIGURES["differences"](load_sweep_runs(store.uri, "pair", METRIC_KEYS), x)
     assert drawing is not None
     shown = {point for trace in drawing.figure.data for point in zip(trace.x, trace.y, strict=True)}
-    assert shown == set(zip(drawing.data["x"], drawing.data["mean"], strict=True))
+    assert shown == expected_points(drawing.data, "mean")
     assert drawing.data["key"].nunique() == 4
     assert [axis.title.text for axis in drawing.figure.select_xaxes() if axis.title.text] == [x.label] * 4
 

@@ -66,10 +66,10 @@ def test_each_difference_stands_at_the_share_that_the_baseline_has_measured(runs
     expected = compare_variants([runs], "reinforce", "grpo", at={AXIS: "school"})
     assert accuracy.iloc[0][["low", "high"]].tolist() == [expected.low, expected.high]
     line = drawing.figure.data[0]
-    assert (list(line.x), list(line.y)) == (accuracy["all_wrong"].tolist(), accuracy["mean"].tolist())
+    assert (list(line.x), list(line.y)) == (accuracy["all_wrong"].tolist(), (100 * accuracy["mean"]).tolist())
     assert list(line.marker.symbol) == ["circle", "circle-open", "circle"]
     assert "<b>" not in str(line.customdata)
-    assert "10% all wrong: Reinforce +0.100 ± 0.025; at 80% all wrong: Reinforce -0.200" in drawing.heading.finding
+    assert "10% all wrong: Reinforce +10.0 ± 2.5 points; at 80% all wrong: Reinforce -20.0" in drawing.heading.finding
 
 
 def test_another_baseline_has_its_own_shares(runs):
@@ -95,7 +95,7 @@ def test_two_seeds_have_no_interval_and_places_without_a_pair_are_named(shared_s
     drawing = draw_effect_by_difficulty(study(shared_store, "few", seeds=2, without=without))
     assert drawing.data["low"].isna().all()
     assert not drawing.data["significant"].any()
-    assert list(drawing.figure.data[0].y) == pytest.approx([-0.205])
+    assert list(drawing.figure.data[0].y) == pytest.approx([-20.5])
     text = drawing.grid.layout["meta"]["caption"]
     assert f"{AXIS} = college" in text
     assert f"reinforce at {AXIS} = school" in text

@@ -21,6 +21,7 @@ from minrl.analysis.runs.load import load_sweep_runs
 from minrl.analysis.runs.replicates import format_seed_ranges
 from minrl.core import keys
 from minrl.trainer.config.preset_files import list_presets
+from tests.analysis.figures.percent import expected_points
 
 if TYPE_CHECKING:
     from tests.analysis.conftest import Planted, Store
@@ -60,7 +61,7 @@ def test_a_figure_draws_every_row_of_its_table_and_nothing_else(name: str, x: XA
     assert drawing is not None
     lines = [trace for trace in drawing.figure.data if trace.x[0] is not None and trace.fill != "toself"]
     shown = {pair for trace in lines for pair in zip(trace.x, trace.y, strict=True)}
-    assert shown == set(zip(drawing.data["x"], drawing.data["mean"], strict=True))
+    assert shown == expected_points(drawing.data, "mean")
 
 
 @pytest.mark.parametrize("name", FIGURES)
@@ -116,7 +117,7 @@ def test_seed_curves_draw_every_run_of_the_table_behind_its_mean(x: XAxis, draw:
     lines = [trace for trace in drawing.figure.data if trace.fill != "toself"]
     shown = {(x, y) for trace in lines for x, y in zip(trace.x, trace.y, strict=True) if x == x}  # NaN between two runs
     table = drawing.data
-    assert shown == {*zip(table["x"], table["value"], strict=True), *zip(table["x"], table["mean"], strict=True)}
+    assert shown == expected_points(table, "value") | expected_points(table, "mean")
     assert table.groupby(["point", "key"])["run_id"].nunique().tolist() == [2] * 6
 
 
@@ -196,7 +197,7 @@ def test_axes_carry_units(draw: Draw) -> None:
     assert drawing is not None
     assert drawing.figure.layout.xaxis.title.text == "training time (s)"
     titles = [axis.title.text for axis in drawing.figure.select_yaxes()]
-    assert titles == ["share correct", "nats per token (k3)", "nats per token"]
+    assert titles == ["percent", "nats per token (k3)", "nats per token"]
 
 
 def test_the_caption_names_sweep_seeds_band_and_commit(pair: Runs) -> None:

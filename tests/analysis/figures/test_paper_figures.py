@@ -56,9 +56,9 @@ def test_figure_1_shows_final_numbers_with_intervals_and_the_papers_table(shared
     paper = drawing.data[drawing.data["source"] == "paper, table 1"]
     assert paper.loc[paper["point"] == "dpo", "mean"].tolist() == [0.488]
     titles = [str(note.text) for note in drawing.figure.layout.annotations]
-    assert "<b>Held-out accuracy (average@4)</b>" in titles
+    assert "<b>Held-out accuracy during training (average@4)</b>" in titles
     ends = [t.x[0] + t.error_x.array[0] for t in drawing.figure.data if t.error_x.array is not None and t.name is None]
-    assert max(ends) == pytest.approx(1), "a share is no larger"
+    assert max(ends) == pytest.approx(100), "a percentage is no larger"
     assert any("are cut off" in title for title in titles), "and the caption says so"
 
 

@@ -27,7 +27,7 @@ def numbers(figure: go.Figure) -> list[str]:
 def test_every_run_is_a_dot_in_the_row_of_its_variant(planted: Planted) -> None:
     drawing = draw_result_figure(planted(TWO, seeds=range(10), stopped={("grpo", 4): 12}))
     [dots], axis = drawing.figure.select_traces({"name": "runs"}), drawing.figure.layout.yaxis
-    assert list(dots.x) == drawing.data["value"].tolist()
+    assert list(dots.x) == (100 * drawing.data["value"]).tolist()
     rows = [min((0, 1), key=lambda row: abs(axis.tickvals[row] - y)) for y in dots.y]
     assert rows == [0] * 10 + [1] * 10
     assert axis.ticktext[0] == "RAFT++"
@@ -39,7 +39,7 @@ def test_every_run_is_a_dot_in_the_row_of_its_variant(planted: Planted) -> None:
 def test_the_baseline_can_be_chosen(planted: Planted) -> None:
     study = Study([planted(TWO, seeds=range(4))])
     difference = study.compare("grpo", "raftpp")
-    expected = f"{difference.effect:+.3f} ({difference.low:.3f} to {difference.high:.3f})*".replace(
+    expected = f"{100 * difference.effect:+.1f} ({100 * difference.low:.1f} to {100 * difference.high:.1f})*".replace(
         "-", "\N{MINUS SIGN}"
     )
     figure = study.figure("result", against="raftpp")

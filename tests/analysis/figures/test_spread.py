@@ -11,6 +11,7 @@ from minrl.analysis.publication.tables.spread import render_seed_spread_markdown
 from minrl.analysis.runs.load import load_sweep_runs
 from minrl.core import keys
 from tests.analysis.conftest import SCORE
+from tests.analysis.figures.percent import expected_points
 
 
 @pytest.fixture(scope="module")
@@ -45,7 +46,7 @@ def test_the_standard_deviation_by_hand(three):
     shown = {
         place for line in drawing.figure.data if line.x[0] is not None for place in zip(line.x, line.y, strict=True)
     }
-    assert shown == set(zip(drawing.data["x"], drawing.data["sd"], strict=True))
+    assert shown == expected_points(drawing.data, "sd")
 
 
 def test_the_table_by_hand(planted):
