@@ -132,7 +132,7 @@ def test_the_figure_shows_the_mean_and_the_range_of_each_variant(study, trials):
     key = "val/all/average_at_4"
     figure = study.figure(key)
     for variant, label in (("grpo", "GRPO"), ("raftpp", "RAFT++")):
-        curves = pd.DataFrame([read_curve(trials[variant, seed], key) for seed in SEEDS])
+        curves = 100 * pd.DataFrame([read_curve(trials[variant, seed], key) for seed in SEEDS])
         [line] = [trace for trace in figure.data if trace.name == label and trace.hovertemplate]
         assert list(line.x) == [0, 2, 3]
         assert list(line.y) == pytest.approx(list(curves.mean()), abs=1e-4)
