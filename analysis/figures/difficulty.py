@@ -93,6 +93,8 @@ def draw_effect_by_difficulty(
     )
     endpoint_names = [marks[0].ranked.difference.endpoint for marks in panel_marks]
     titles = [f"{name[0].upper()}{name[1:]}" for name in endpoint_names]
+    if endpoints[0] == STEADY_SCORE:
+        titles[0] = "Held-out accuracy"
     legend_names = [style.name for style in styles.values()]
     figure = make_subplot_grid(
         titles, len(panel_marks), 380, legend_names, text, heading, shared_x=False, horizontal_spacing=0.1

@@ -5,7 +5,7 @@ from __future__ import annotations
 import math
 import textwrap
 from collections.abc import Mapping, Sequence
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 from itertools import accumulate
 from typing import Any
 
@@ -47,7 +47,9 @@ from minrl.analysis.figures.style import (
     VERMILLION,
     find_requested_colour,
 )
+from minrl.analysis.measures.endpoints import AVERAGED_PREFIX, FINAL_PREFIX
 from minrl.analysis.measures.headlines import choose_table_endpoints
+from minrl.analysis.measures.outcomes import describe_final_evaluation, find_end_accuracy_key
 from minrl.analysis.runs import Runs
 from minrl.core.escapes import escape_plotly
 
@@ -77,11 +79,11 @@ def draw_result_figure(runs: Runs, against: str | None = None) -> Drawing:
     """The main endpoint, and below it each benchmark. against: the baseline, by default `choose_baseline`."""
     comparisons = Comparisons([runs], checks=False)
     content = build_result_figure_data(comparisons, choose_baseline(runs, against))
+    shown, score_note = _name_held_out_panels(convert_shares_to_percent(content, comparisons), comparisons)
     notes = [note.capitalized for note in content.notes]
-    text = build_caption(runs, content.key, *notes, band=False, paired=True, unfinished=not notes)
+    text = build_caption(runs, content.key, score_note, *notes, band=False, paired=True, unfinished=not notes)
     is_compared = any(row.is_baseline for row in content.panels[0].rows)
     title = f"Result: every run, and the difference from {content.against_name}" if is_compared else "Result: every run"
-    shown = convert_shares_to_percent(content, comparisons)
     figure = SubplotGrid(**lay_out_result_pages(shown, SCREEN_SIZE)[0])
     lines = round(figure.layout["margin"]["t"] / LINE_SPACING / SCREEN_SIZE.font)
     figure.update_layout(
@@ -95,6 +97,20 @@ def draw_result_figure(runs: Runs, against: str | None = None) -> Drawing:
             return lay_out_result_pages(shown, medium)
 
     return Drawing("result", figure, _result_to_frame(content), printed=lay_out_pages)
+
+
+def _name_held_out_panels(content: ResultFigureData, comparisons: Comparisons) -> tuple[ResultFigureData, str]:
+    """Calls the evaluation that `minrl compare` tests "held-out accuracy". Also returns a note on its source."""
+    score_key = find_end_accuracy_key(comparisons.runs, "")
+    panels, note = [], ""
+    for panel in content.panels:
+        endpoint, title = comparisons.get_endpoint_definition(panel.endpoint), panel.title
+        if endpoint.key in (AVERAGED_PREFIX, FINAL_PREFIX) and endpoint.uses(score_key):
+            title, note = "held-out accuracy", f"Held-out accuracy: {describe_final_evaluation(score_key)}"
+        elif endpoint.key == FINAL_PREFIX:
+            title = "held-out accuracy of last weights"
+        panels.append(replace(panel, title=title))
+    return replace(content, panels=tuple(panels)), note
 
 
 def lay_out_result_pages(content: ResultFigureData, medium: OutputSize) -> list[PlotlyDict]:

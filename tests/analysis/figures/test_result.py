@@ -12,6 +12,7 @@ from minrl.analysis.figures import SUMMARIES
 from minrl.analysis.figures.canvas import estimate_text_width, wrap_to_pixel_width
 from minrl.analysis.figures.printing import lay_out_for_print
 from minrl.analysis.figures.result import draw_result_figure
+from minrl.analysis.runs.archive import BUILT_IN_ARCHIVES_DIR, read_archive
 from minrl.api.study import Study
 from minrl.core.errors import ConfigError
 from tests.analysis.conftest import SCORE, Planted
@@ -47,6 +48,13 @@ def test_the_baseline_can_be_chosen(planted: Planted) -> None:
     assert numbers(figure)[-2:] == ["baseline", expected]
     with pytest.raises(ConfigError, match="learning_curves"):
         study.figure("learning_curves", against="raftpp")
+
+
+def test_the_tested_accuracy_has_its_plain_name_and_the_table_keeps_the_endpoint() -> None:
+    drawing = draw_result_figure(read_archive(BUILT_IN_ARCHIVES_DIR / "word_problems.zip")[0])
+    assert drawing.figure.layout.annotations[0].text == "<b>held-out accuracy (%)</b>"
+    assert "Held-out accuracy: the final evaluation" in drawing.figure.layout.meta["caption"]
+    assert drawing.data["endpoint"].iloc[0] == "final held-out accuracy"
 
 
 def test_result_is_the_first_figure_and_scores_is_still_drawn(tmp_path: Path) -> None:
