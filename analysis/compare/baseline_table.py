@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections import Counter
 from collections.abc import Collection, Mapping, Sequence
 from dataclasses import dataclass, replace
-from math import nan
+from math import isfinite, nan
 
 import pandas as pd
 
@@ -15,13 +15,17 @@ from minrl.analysis.compare.difference import (
     PLUS_MINUS,
     PairedDifference,
     describe_endpoint,
-    format_effect_with_error,
-    format_in_metric_scale,
     format_ratio_and_interval,
     format_side_name,
 )
 from minrl.analysis.compare.footnotes import describe_collapse_effects, describe_test_methods, list_unchecked_notes
 from minrl.analysis.compare.notes import ComparisonNote
+from minrl.analysis.compare.percentage_points import (
+    add_table_unit,
+    format_table_effect,
+    format_table_number,
+    is_share_of_correct,
+)
 from minrl.analysis.compare.ranking import (
     SINGLE_RUN_CAVEAT,
     AdjustedDifference,
@@ -34,7 +38,7 @@ from minrl.analysis.measures import headlines
 from minrl.analysis.measures.benchmarks import BENCHMARK_MEAN
 from minrl.analysis.measures.budget import describe_budget, metric_supports_budget
 from minrl.analysis.measures.end_scores import END_SCORE_ALIASES
-from minrl.analysis.measures.endpoints import LATE, SHARE, Endpoint
+from minrl.analysis.measures.endpoints import LATE, Endpoint
 from minrl.analysis.measures.x_axis import XAxis
 from minrl.analysis.runs import Runs, drafts
 from minrl.core.text_table import TextTable
@@ -85,7 +89,7 @@ class EndpointColumn:
 
     @property
     def words(self) -> str:
-        return self.definition.words
+        return self.definition.label
 
     @property
     def definition(self) -> Endpoint:
@@ -339,11 +343,7 @@ def format_difference_rows(
     """
     first = columns[0].ranked[0].difference
     head = [f"minus {names[first.against]}{first.budget.at_equal}", *map(_format_heading, columns)]
-    rows = {
-        first.against: [
-            format_in_metric_scale(column.ranked[0].difference, column.level, sign="") for column in columns
-        ]
-    }
+    rows = {first.against: [_format_baseline_level(column) for column in columns]}
     for column in columns:
         for result in column.ranked:
             rows.setdefault(result.difference.of, []).append(format_starred_difference(result))
@@ -373,11 +373,15 @@ def _sort_column(column: EndpointColumn, variants: Sequence[str]) -> EndpointCol
 
 
 def _format_heading(column: EndpointColumn, unit: bool = True) -> str:
-    """The endpoint with its unit, which is left out for a share."""
-    name = column.ranked[0].difference.unit
-    return column.words if name in ("", SHARE) or not unit else f"{column.words}, {name}"
+    return add_table_unit(column.words, column.ranked[0].difference) if unit else column.words
+
+
+def _format_baseline_level(column: EndpointColumn) -> str:
+    difference = column.ranked[0].difference
+    text = format_table_number(difference, column.level, sign="")
+    return f"{text}%" if is_share_of_correct(difference) and isfinite(column.level) else text
 
 
 def format_starred_difference(ranked: AdjustedDifference, digits: int = 4) -> str:
-    """``+0.0181 ± 0.0084 *``, with a star if it is significant. The interval is left out if there is no test."""
-    return format_effect_with_error(ranked.difference, digits) + (" *" if ranked.is_clear else "  ")
+    """``+1.81 ± 0.84 *``, with a star if it is significant. The interval is left out if there is no test."""
+    return format_table_effect(ranked.difference, digits) + (" *" if ranked.is_clear else "  ")

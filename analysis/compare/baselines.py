@@ -211,7 +211,7 @@ def _build_run_record(
 def _describe_suitable_margins(comparisons: Comparisons, variant: str, endpoint: str, num_runs: int) -> list[str]:
     sd, scale = comparisons.variant_sd(variant, endpoint), comparisons.display_scale(endpoint)
     mean, spread = (format_metric_value(value, scale, 3) for value in (comparisons.variant_mean(variant, endpoint), sd))
-    lines = [f"{comparisons.get_endpoint_definition(endpoint).words}: mean {mean}, standard deviation {spread}."]
+    lines = [f"{comparisons.get_endpoint_definition(endpoint).label}: mean {mean}, standard deviation {spread}."]
     table = comparisons.runs.runs[comparisons.runs.runs["variant"] == variant]
     seeds = dict(zip(table["run_id"], table["seed"], strict=True))
     collapsed_seeds = [str(seed) for run, seed in seeds.items() if run in comparisons.collapses.by_run]

@@ -15,7 +15,7 @@ from minrl.analysis.compare.dependence import format_equal_token_caveat, rank_co
 from minrl.analysis.compare.difference import PLUS_MINUS, PairedDifference, describe_endpoint, format_ratio_and_interval
 from minrl.analysis.compare.estimator import ComparisonMethod
 from minrl.analysis.compare.notes import RUN_NOTE_KINDS, ComparisonNote, NoteKind, exclude_note_kinds
-from minrl.analysis.compare.percentage_points import format_in_points, get_display_unit
+from minrl.analysis.compare.percentage_points import format_in_points, get_display_unit, percentage_point_size
 from minrl.analysis.compare.ranking import AdjustedDifference, are_single_runs
 from minrl.analysis.compare.run_usage import join_with_conjunction
 from minrl.analysis.measures.endpoints import AVERAGED_PREFIX, KL_TO_BASE, METRIC_PREFIX
@@ -26,7 +26,7 @@ from minrl.analysis.statistics.means import MIN_UNITS
 from minrl.core.text_table import align_columns
 from minrl.core.values import join_truncated, pluralize
 
-AVERAGED_WEIGHTS_NOTE = "The evaluation after training uses weights averaged over the late steps, to lower the noise."
+AVERAGED_WEIGHTS_NOTE = "Held-out accuracy is measured on weights averaged over the late steps, to lower the noise."
 _MAX_NAMED = 3  # variants in the answer
 _MAX_ROWS, _MAX_DRAFT_ROWS = 20, 8  # rows of the table, and of a draft's table
 _DIRECTIONS = (("higher", True), ("lower", False))
@@ -141,7 +141,7 @@ def _summarize_main_result(main: Sequence[EndpointColumn]) -> str:
     """One sentence. If there are several main results, it is about the first with a clear difference."""
     column = _find_deciding_column(main)
     ranked = column.ranked
-    endpoint_suffix = f" in {ranked[0].difference.endpoint}" if len(main) > 1 else ""
+    endpoint_suffix = f" in {ranked[0].difference.label}" if len(main) > 1 else ""
     compared = [result.difference for result in ranked if result.difference.n and not result.difference.failure]
     if (first := _find_blocked_comparison(column)) is not None:
         return (
@@ -259,8 +259,6 @@ def _format_table(column: EndpointColumn) -> list[str]:
 
 def _format_title(column: EndpointColumn, first: PairedDifference, is_ratio: bool) -> str:
     words = column.definition.timed_subject + first.budget.at_equal
-    if column.definition.key == AVERAGED_PREFIX:  # `AVERAGED_WEIGHTS_NOTE` explains it below the table
-        words = "held-out accuracy after training"
     relation = "times that of" if is_ratio else _describe_subtraction(first)
     title = f"{_capitalize_title(words, first)}, {relation} {_format_side_name(first, 1)}"
     if first.ratio is None:
@@ -281,7 +279,10 @@ def _describe_subtraction(difference: PairedDifference) -> str:
 def _format_baseline_mean(column: EndpointColumn, first: PairedDifference) -> str:
     """The baseline's mean, unless the rows are compared with it at different steps."""
     ends = {result.difference.until for result in column.ranked if result.difference.n}
-    return f" ({format_in_points(first, column.level, '')})" if isfinite(column.level) and len(ends) < 2 else ""
+    if not isfinite(column.level) or len(ends) > 1:
+        return ""
+    unit = "" if percentage_point_size(first) is None else "%"
+    return f" ({format_in_points(first, column.level, '')}{unit})"
 
 
 def _capitalize_title(words: str, difference: PairedDifference) -> str:
@@ -319,7 +320,7 @@ def _format_row_remark(ranked: AdjustedDifference, column: EndpointColumn) -> st
     has_other_endpoint = difference.n and describe_endpoint(difference) != column.words
     cost = str(difference.cost) if difference.cost and difference.cost.is_large else ""
     return "; ".join(
-        filter(None, (verdict, cost, difference.mark, f"in {difference.endpoint}" if has_other_endpoint else ""))
+        filter(None, (verdict, cost, difference.mark, f"in {difference.label}" if has_other_endpoint else ""))
     )
 
 

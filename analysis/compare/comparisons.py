@@ -35,7 +35,13 @@ from minrl.analysis.measures.benchmarks import (
 from minrl.analysis.measures.budget import EqualBudgetCurves, check_budget_supported
 from minrl.analysis.measures.collapses import CollapseDetector
 from minrl.analysis.measures.cost import estimate_training_seconds
-from minrl.analysis.measures.end_scores import END_SCORE, END_SCORE_ALIASES, STEADY_SCORE, EndScoreResolver
+from minrl.analysis.measures.end_scores import (
+    END_SCORE,
+    END_SCORE_ALIASES,
+    STEADY_SCORE,
+    EndScoreResolver,
+    label_end_score,
+)
 from minrl.analysis.measures.endpoints import (
     ENDPOINTS,
     LOG_RATIO,
@@ -295,6 +301,7 @@ class Comparisons:
             hint = f"{suggestion}; endpoints: {', '.join(ENDPOINTS)}"
             raise ConfigError(f"{endpoint!r} is neither an endpoint nor a metric of these runs{hint}")
         definition = with_declared_unit(self._build_benchmark_mean() if is_mean else get_endpoint(endpoint), runs)
+        definition = label_end_score(endpoint, definition, (*runs.logged, *runs.unread))
         if name := next((name for name, key in self.benchmarks.items() if key == endpoint), None):
             definition = definition.with_description(*label_end_metric(endpoint, name))
         # A final score has no early and late steps.
@@ -303,7 +310,7 @@ class Comparisons:
         ):
             return (
                 definition
-                if definition.curve_words == definition.words
+                if definition.curve_words == definition.label
                 else definition.with_description("", definition.subject)
             )
         return definition
@@ -319,7 +326,7 @@ class Comparisons:
         """Like `compare_variants`, but raises `NoPairError` if no unit has both variants measured."""
         difference = self.try_compare(of, against, endpoint)
         if not difference.n:
-            reason = f"cannot be compared in {difference.endpoint}: {difference.untested}"
+            reason = f"cannot be compared in {difference.label}: {difference.untested}"
             raise NoPairError(f"{difference.of} and {difference.against} {reason}")
         return difference
 

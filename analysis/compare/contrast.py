@@ -11,7 +11,6 @@ from minrl.analysis.compare.difference import (
     describe_endpoint,
     format_confidence_interval,
     format_fallback_interval,
-    format_in_metric_scale,
 )
 from minrl.analysis.compare.estimator import ComparisonMethod
 from minrl.analysis.compare.footnotes import (
@@ -20,11 +19,16 @@ from minrl.analysis.compare.footnotes import (
     describe_test_methods,
     list_unchecked_notes,
 )
+from minrl.analysis.compare.percentage_points import (
+    add_table_unit,
+    format_points_suffix,
+    format_table_number,
+)
 from minrl.analysis.compare.ranking import AdjustedDifference, summarize_rankings
 from minrl.analysis.measures import headlines
 from minrl.analysis.measures.budget import describe_budget
 from minrl.analysis.measures.end_scores import END_SCORE, STEADY_SCORE
-from minrl.analysis.measures.endpoints import AFTER, ENDPOINTS, LATE, SHARE
+from minrl.analysis.measures.endpoints import AFTER, ENDPOINTS, LATE
 from minrl.analysis.measures.metric_aliases import is_logged
 from minrl.analysis.measures.outcomes import has_single_runs
 from minrl.analysis.measures.x_axis import XAxis
@@ -150,19 +154,27 @@ def summarize_contrast(by_endpoint: Mapping[str, PairedDifference], sizes: bool 
     name, headline = next(iter(by_endpoint.items()))
     of, against = headline.of, headline.against
     if headline.untested is not None:
-        return f"There is no test of {of} and {against} in {headline.endpoint}: {headline.untested}."
+        return f"There is no test of {of} and {against} in {headline.label}: {headline.untested}."
     names = {of: of, against: against}
     if not headline.is_tested:
         return summarize_rankings([[AdjustedDifference(headline, headline.p)]], names, sizes=sizes)[0]
-    evidence = f"(95% interval {format_confidence_interval(headline)}, {_describe_sample_size(headline)})"
+    evidence = (
+        f"(95% interval {format_confidence_interval(headline, format_table_number)}, {_describe_sample_size(headline)})"
+    )
     units = f" ({_describe_sample_size(headline)})"
     if _is_significant(headline):
-        size = f"{format_in_metric_scale(headline, abs(headline.effect), sign='')} {evidence}"
-        text = f"{of} is {_choose_word_by_sign(headline, 'above', 'below')} {against} in {headline.endpoint}"
+        size = (
+            f"{format_table_number(headline, abs(headline.effect), sign='')}{format_points_suffix(headline)} {evidence}"
+        )
+        text = f"{of} is {_choose_word_by_sign(headline, 'above', 'below')} {against} in {headline.label}"
         text += f" by {size}" if sizes else units
     else:
-        text = f"No difference in {headline.endpoint} is shown between {of} and {against}"
-        text += f": {format_in_metric_scale(headline, headline.effect)} {evidence}" if sizes else units
+        text = f"No difference in {headline.label} is shown between {of} and {against}"
+        text += (
+            f": {format_table_number(headline, headline.effect)}{format_points_suffix(headline)} {evidence}"
+            if sizes
+            else units
+        )
         if headline.is_in_doubt:
             text += f", because this depends on {headline.doubt}"
     if headline.method is ComparisonMethod.paired and len({mean > 0 for mean in headline.by_base.values()}) > 1:
@@ -206,8 +218,7 @@ def build_endpoints_table(by_endpoint: Mapping[str, PairedDifference]) -> TextTa
         if difference is None:
             rows.append([ENDPOINTS["score" if name == END_SCORE else name].heading, "-", "-", "-", "-"])
             continue
-        words = describe_endpoint(difference)
-        heading = words if difference.unit in ("", SHARE) else f"{words}, {difference.unit}"
+        heading = add_table_unit(describe_endpoint(difference), difference)
         row = [heading, *_format_statistics(difference)]
         if issues_heading:
             row.append(difference.marks)
@@ -253,9 +264,12 @@ _STATISTICS_HEADINGS = ("difference", "95% interval", "p", "n")
 
 def _format_statistics(difference: PairedDifference) -> tuple[str, str, str, str]:
     tested = difference.is_tested
-    interval = format_confidence_interval(difference) if tested else format_fallback_interval(difference, 4) or "-"
+    if tested:
+        interval = format_confidence_interval(difference, format_table_number)
+    else:
+        interval = format_fallback_interval(difference, 4, format_table_number) or "-"
     n = ", ".join(map(str, dict.fromkeys(difference.counts)))
-    return format_in_metric_scale(difference, difference.effect), interval, f"{difference.p:.2g}" if tested else "-", n
+    return format_table_number(difference, difference.effect), interval, f"{difference.p:.2g}" if tested else "-", n
 
 
 def _is_significant(difference: PairedDifference) -> bool:

@@ -9,7 +9,12 @@ from __future__ import annotations
 from collections.abc import Mapping, Sequence
 
 from minrl.analysis.compare.comparisons import Comparisons, Side
-from minrl.analysis.compare.difference import PairedDifference, format_in_metric_scale
+from minrl.analysis.compare.difference import PairedDifference
+from minrl.analysis.compare.percentage_points import (
+    add_table_unit,
+    format_points_suffix,
+    format_table_number,
+)
 from minrl.analysis.compare.ranking import AdjustedDifference, apply_holm_correction, are_single_runs, rank_variants
 from minrl.analysis.measures.budget import metric_supports_budget
 from minrl.analysis.measures.end_scores import END_SCORE_ALIASES, FINAL_EVAL_ENDPOINTS, STEADY_SCORE
@@ -115,7 +120,8 @@ def _significant_sign(ranked: AdjustedDifference) -> int:
 
 
 def _format_starred_effect(ranked: AdjustedDifference) -> str:
-    return f"{ranked.difference.effect:+.3f}{'*' if ranked.is_clear else ''}"
+    difference, star = ranked.difference, "*" if ranked.is_clear else ""
+    return format_table_number(difference, difference.effect, 3) + star + format_points_suffix(difference)
 
 
 def build_axis_value_tables(comparisons: Comparisons, against: str, endpoint: str) -> list[TextTable]:
@@ -134,7 +140,8 @@ def build_axis_value_tables(comparisons: Comparisons, against: str, endpoint: st
         variants = dict.fromkeys(name for value_results in by_variant for name in value_results)
         if not variants:
             continue
-        words = next(result.difference.endpoint for value_results in ranked for result in value_results)
+        first = next(result.difference for value_results in ranked for result in value_results)
+        words = add_table_unit(first.label, first)
         header = [
             f"minus {against}",
             *(f"{axis.rsplit('.', 1)[-1]} = {format_setting_value(value)}" for value in values),
@@ -159,7 +166,7 @@ def _format_cell(ranked: AdjustedDifference | None) -> str:
     if ranked is None:
         return "-"
     star = "*" if ranked.is_clear else " "
-    return format_in_metric_scale(ranked.difference, ranked.difference.effect, 3) + star
+    return format_table_number(ranked.difference, ranked.difference.effect, 3) + star
 
 
 def _format_significant_count(ranked: Sequence[AdjustedDifference]) -> str:

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Collection, Mapping, Sequence
+from collections.abc import Callable, Collection, Mapping, Sequence
 from dataclasses import dataclass, field
 from functools import lru_cache
 from math import exp, inf, isfinite, nan
@@ -188,6 +188,11 @@ class PairedDifference(_ComparedRuns, _Significance, _Effect, _Subject):
         return self.estimate
 
     @property
+    def label(self) -> str:
+        """What was measured, as tables name it."""
+        return self.definition.shown_as or self.endpoint
+
+    @property
     def failure(self) -> Condition | None:
         """All failed `conditions`, merged under the name of the first. None if all hold."""
         return merge_failed_conditions(self.conditions)
@@ -301,31 +306,40 @@ class PairedDifference(_ComparedRuns, _Significance, _Effect, _Subject):
         return "; ".join([f"{text}, n = {n}", *self.notes])
 
 
+NumberFormat = Callable[[PairedDifference, float, int, str], str]  # takes the arguments of `format_in_metric_scale`
+
+
 def format_in_metric_scale(difference: PairedDifference, value: float, digits: int = 4, sign: str = "+") -> str:
     """A number of this comparison as text. A share gets `digits` decimals."""
     return format_metric_value(value, difference.scale, digits, sign)
 
 
-def format_effect_with_error(difference: PairedDifference, digits: int = 3) -> str:
+def format_effect_with_error(
+    difference: PairedDifference, digits: int = 3, format_number: NumberFormat = format_in_metric_scale
+) -> str:
     """Formats the effect as ``+0.018 ± 0.008``, with half of the 95% or fallback interval; a dash without runs."""
     if not difference.n:
         return "-"
-    effect = format_in_metric_scale(difference, difference.effect, digits)
+    effect = format_number(difference, difference.effect, digits, "+")
     if difference.is_tested:
-        return f"{effect} {_format_half_width(difference, digits)}"
-    return f"{effect} ({fallback})" if (fallback := format_fallback_interval(difference, digits)) else effect
-
-
-def format_confidence_interval(difference: PairedDifference) -> str:
-    """Formats the 95% interval as ``+0.0149 to +0.0255``."""
+        return f"{effect} {_format_half_width(difference, digits, format_number)}"
     return (
-        f"{format_in_metric_scale(difference, difference.low)} to {format_in_metric_scale(difference, difference.high)}"
+        f"{effect} ({fallback})"
+        if (fallback := format_fallback_interval(difference, digits, format_number))
+        else effect
     )
+
+
+def format_confidence_interval(
+    difference: PairedDifference, format_number: NumberFormat = format_in_metric_scale
+) -> str:
+    """Formats the 95% interval as ``+0.0149 to +0.0255``."""
+    return " to ".join(format_number(difference, end, 4, "+") for end in (difference.low, difference.high))
 
 
 def describe_endpoint(difference: PairedDifference) -> str:
     """The endpoint without its budget, for texts that name the budget only once."""
-    return difference.definition.words
+    return difference.definition.label
 
 
 def format_ratio_and_interval(difference: PairedDifference) -> tuple[str, str]:
@@ -336,10 +350,12 @@ def format_ratio_and_interval(difference: PairedDifference) -> tuple[str, str]:
     return f"{TIMES}{value:.2f}", interval
 
 
-def format_fallback_interval(difference: PairedDifference, digits: int = 3) -> str:
+def format_fallback_interval(
+    difference: PairedDifference, digits: int = 3, format_number: NumberFormat = format_in_metric_scale
+) -> str:
     """``repeats ± 0.031`` or ``problems ± 0.020``: what stands in for the interval of a test; "" if nothing does."""
     kind = fallback_interval_kind(difference)
-    return f"{kind} {_format_half_width(difference, digits)}" if kind else ""
+    return f"{kind} {_format_half_width(difference, digits, format_number)}" if kind else ""
 
 
 def fallback_interval_kind(difference: PairedDifference) -> str:
@@ -349,8 +365,8 @@ def fallback_interval_kind(difference: PairedDifference) -> str:
     return "repeats" if isfinite(difference.repeat_range) else ""
 
 
-def _format_half_width(difference: PairedDifference, digits: int) -> str:
-    return f"{PLUS_MINUS} {format_in_metric_scale(difference, difference.half_width, digits, '')}"
+def _format_half_width(difference: PairedDifference, digits: int, format_number: NumberFormat) -> str:
+    return f"{PLUS_MINUS} {format_number(difference, difference.half_width, digits, '')}"
 
 
 def estimate_difference(

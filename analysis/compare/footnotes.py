@@ -5,8 +5,12 @@ from __future__ import annotations
 from collections.abc import Callable, Iterable, Mapping, Sequence
 
 from minrl.analysis.compare.conditions import describe_unchecked
-from minrl.analysis.compare.difference import PairedDifference, format_effect_with_error
+from minrl.analysis.compare.difference import PairedDifference
 from minrl.analysis.compare.estimator import ComparisonMethod
+from minrl.analysis.compare.percentage_points import (
+    format_points_suffix,
+    format_table_effect,
+)
 from minrl.analysis.compare.run_usage import NO_PARTNER, count_collapses, join_with_conjunction
 from minrl.analysis.statistics.means import MIN_UNITS
 from minrl.core.values import join_truncated
@@ -43,11 +47,11 @@ def _describe_method_scope(
     members: Sequence[PairedDifference], all_differences: Sequence[PairedDifference], names: Mapping[str, str]
 ) -> str:
     variants = list(dict.fromkeys(member.of for member in members))
-    endpoints = list(dict.fromkeys(member.endpoint for member in members))
+    endpoints = list(dict.fromkeys(member.label for member in members))
     variant_names = join_truncated([names.get(name, name) for name in variants], 4)
     if sum(difference.of in variants for difference in all_differences) == len(members):
         return variant_names
-    covers_endpoints = sum(difference.endpoint in endpoints for difference in all_differences) == len(members)
+    covers_endpoints = sum(difference.label in endpoints for difference in all_differences) == len(members)
     return join_truncated(endpoints, 2) if covers_endpoints else f"{variant_names} in {join_truncated(endpoints, 2)}"
 
 
@@ -92,17 +96,17 @@ def _format_count_range(numbers: Iterable[int]) -> str:
 
 def describe_collapse_effects(
     differences: Sequence[PairedDifference],
-    format_effect: Callable[[PairedDifference], str] = format_effect_with_error,
+    format_effect: Callable[[PairedDifference], str] = format_table_effect,
     unit: str = "",
 ) -> list[str]:
     """Describes the differences of one endpoint with and without their collapsed runs."""
     parts = [
-        f"{difference.of} {format_effect(difference)}{unit} with them, "
+        f"{difference.of} {format_effect(difference)}{unit or format_points_suffix(difference)} with them, "
         f"{format_effect(difference.without_collapsed)} without"
         for difference in differences
         if difference.without_collapsed is not None
     ]
-    return [f"effect of collapsed runs on {differences[0].endpoint}: {'; '.join(parts)}"] if parts else []
+    return [f"effect of collapsed runs on {differences[0].label}: {'; '.join(parts)}"] if parts else []
 
 
 def describe_collapsed_variants(differences: Sequence[PairedDifference], names: Mapping[str, str]) -> str:

@@ -8,9 +8,14 @@ from math import inf, isnan
 from typing import Any
 
 from minrl.analysis.compare.comparisons import Comparisons, Side, list_side_variants
-from minrl.analysis.compare.difference import PairedDifference, format_effect_with_error, format_in_metric_scale
+from minrl.analysis.compare.difference import PairedDifference
 from minrl.analysis.compare.estimator import Doubt
 from minrl.analysis.compare.footnotes import describe_collapsed_variants
+from minrl.analysis.compare.percentage_points import (
+    format_points_suffix,
+    format_table_effect,
+    format_table_number,
+)
 from minrl.analysis.compare.run_usage import has_one_run_per_cell, join_with_conjunction
 from minrl.analysis.measures.headlines import choose_primary_endpoints
 from minrl.analysis.statistics.holm import holm_adjust
@@ -128,6 +133,7 @@ def summarize_rankings(
     names: Mapping[str, str],
     intervals: bool = False,
     sizes: bool = True,
+    names_evaluation: bool = False,
 ) -> list[str]:
     """Summarises each `rank_variants` in a sentence, with the variants' names from `names`.
 
@@ -135,19 +141,22 @@ def summarize_rankings(
     several rankings have too few runs for a test, only the last of them mentions it.
     intervals: adds half of the 95% interval to each difference, for a sentence without its table.
     sizes: includes the differences. A page that shows them in a picture leaves them out.
+    names_evaluation: for a sentence above curves, which show another evaluation than the tested one.
     """
 
     def format_variant(difference: PairedDifference) -> str:
         if not sizes:
             return names[difference.of]
         text = (
-            format_effect_with_error(difference)
+            format_table_effect(difference)
             if intervals and difference.is_tested
-            else format_in_metric_scale(difference, difference.effect, 3)
+            else format_table_number(difference, difference.effect, 3)
         )
-        return f"{names[difference.of]} ({text})"
+        return f"{names[difference.of]} ({text}{format_points_suffix(difference)})"
 
-    summaries = [_summarize_ranking(ranked, names, format_variant, intervals) for ranked in by_endpoint]
+    summaries = [
+        _summarize_ranking(ranked, names, format_variant, intervals, names_evaluation) for ranked in by_endpoint
+    ]
     last = max((index for index, (_, caveat) in enumerate(summaries) if caveat), default=None)
     return [f"{text} {caveat}." if index == last else text for index, (text, caveat) in enumerate(summaries)]
 
@@ -158,12 +167,16 @@ def are_single_runs(ranked: Sequence[AdjustedDifference]) -> bool:
 
 
 def _summarize_ranking(
-    ranked: Sequence[AdjustedDifference], names: Mapping[str, str], format_variant: VariantFormatter, intervals: bool
+    ranked: Sequence[AdjustedDifference],
+    names: Mapping[str, str],
+    format_variant: VariantFormatter,
+    intervals: bool,
+    names_evaluation: bool,
 ) -> tuple[str, str]:
     """The finding, and what its runs cannot show; "" if they allow a test."""
     first = ranked[0].difference
     against = names[first.against]
-    endpoint = first.endpoint
+    endpoint = first.endpoint if names_evaluation else first.label
     regular = [result for result in ranked if result.difference.untested is None and not result.is_in_doubt]
     tested = [result for result in regular if result.difference.is_tested]
     exceptions = _describe_withheld_verdicts(ranked, names, format_variant)
@@ -301,7 +314,7 @@ def _describe_above_and_below(
 
 def _rounded_sign(difference: PairedDifference) -> int:
     """0 if the difference is written as 0."""
-    rounded = float(format_in_metric_scale(difference, difference.effect, 3))
+    rounded = float(format_table_number(difference, difference.effect, 3))
     return (rounded > 0) - (rounded < 0)
 
 

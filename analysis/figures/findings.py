@@ -76,7 +76,10 @@ def describe_main_finding(comparisons: Comparisons, baseline: str, shown: Collec
         [entry for entry in ranked if shown is None or entry.difference.of in shown] for ranked in rankings
     ]
     statements = summarize_rankings(
-        list(filter(None, shown_rankings)), get_variant_display_names(comparisons.variants), intervals=True
+        list(filter(None, shown_rankings)),
+        get_variant_display_names(comparisons.variants),
+        intervals=True,
+        names_evaluation=True,
     )
     if not statements and has_single_runs(runs) and len(comparisons.variants) > 1:
         statements = [SINGLE_RUN_CAVEAT]

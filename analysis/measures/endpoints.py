@@ -183,9 +183,10 @@ class Endpoint:
     With the unit `LOG_RATIO`, comparisons subtract the logarithms of these numbers.
     better: 1 or -1 if a study file states that higher or lower values are better.
     when, what: the parts of `words`, if they name a time: `EARLY`, `LATE` or `AFTER`, and ``entropy``.
+    shown_as: replaces `words` in `label`. Programs select rows by `words`, so these cannot change.
     """
 
-    words: str  # description in tables
+    words: str  # description in JSON, CSV files and data frames
     unit: str
     key: str
     measure: Callable[[Curves], Array]
@@ -193,10 +194,16 @@ class Endpoint:
     better: int = 0
     when: str = field(default="", compare=False)
     what: str = field(default="", compare=False)
+    shown_as: str = field(default="", compare=False)
+
+    @property
+    def label(self) -> str:
+        """The description in tables and sentences."""
+        return self.shown_as or self.words
 
     def with_description(self, when: str, what: str) -> Endpoint:
         """The same endpoint with another description."""
-        return replace(self, words=f"{when} {what}" if when else what, when=when, what=what)
+        return replace(self, words=f"{when} {what}" if when else what, when=when, what=what, shown_as="")
 
     @property
     def subject(self) -> str:
@@ -206,12 +213,12 @@ class Endpoint:
     @property
     def timed_subject(self) -> str:
         """``late response length``, also for the ratio of these lengths."""
-        return f"{self.when} {self.what}" if self.when else self.words
+        return f"{self.when} {self.what}" if self.when and not self.shown_as else self.label
 
     @property
     def curve_words(self) -> str:
         """The description for texts that are not about the late mean, but about its curve."""
-        return self.what if self.when == LATE and self.unit != LOG_RATIO else self.words
+        return self.what if self.when == LATE and self.unit != LOG_RATIO else self.label
 
     @property
     def heading(self) -> str:

@@ -11,15 +11,20 @@ import pandas as pd
 
 from minrl.analysis.compare import run_usage
 from minrl.analysis.compare.baseline_table import EndpointColumn
-from minrl.analysis.compare.difference import PLUS_MINUS, PairedDifference, format_effect_with_error
+from minrl.analysis.compare.difference import PLUS_MINUS, PairedDifference
 from minrl.analysis.compare.estimator import ComparisonMethod
 from minrl.analysis.compare.notes import RUN_NOTE_KINDS, ComparisonNote, exclude_note_kinds
+from minrl.analysis.compare.percentage_points import (
+    format_points_suffix,
+    format_table_effect,
+)
 from minrl.analysis.compare.run_usage import join_with_conjunction
 from minrl.analysis.imports.opening import list_stored_import_warnings
 from minrl.analysis.measures.benchmarks import BENCHMARK_MEAN
 from minrl.analysis.measures.cumulative_cost import pivot_metric_by_step
 from minrl.analysis.measures.endpoints import EARLY, LATE
 from minrl.analysis.measures.histories import complete_metric_key
+from minrl.analysis.measures.outcomes import is_averaged_weights_key
 from minrl.analysis.measures.statuses import FAILED_STATUSES
 from minrl.analysis.measures.x_axis import XAxis
 from minrl.analysis.publication.paper_table import describe_holm_correction
@@ -230,7 +235,8 @@ def _describe_endpoint(results: PublicationResults, column: EndpointColumn) -> s
     measured = comparisons.get_endpoint_definition(column.endpoint)
     key = complete_metric_key(measured.key, comparisons.runs.logged)
     logged = [logged_name for logged_name, minrl_key in comparisons.names.items() if minrl_key == key != logged_name]
-    text = f"the metric {key}" if measured.words == key else f"the {measured.words}"
+    words = measured.words if is_averaged_weights_key(key) else measured.label  # a paper must name the averaging
+    text = f"the metric {key}" if words == key else f"the {words}"
     if logged:
         text += f" (logged as {join_with_conjunction(logged, 'or')})"
     return text
@@ -291,7 +297,7 @@ def _describe_test_scope(
     """Names the variants that used a test, as ``for A and B, ``. Adds endpoints if a variant used several tests."""
     by_endpoints: dict[str, list[str]] = {}
     for variant in dict.fromkeys(difference.of for difference in members):
-        endpoints = [difference.endpoint for difference in members if difference.of == variant]
+        endpoints = [difference.label for difference in members if difference.of == variant]
         is_all = len(endpoints) == sum(difference.of == variant for difference in compared)
         by_endpoints.setdefault("" if is_all else f" in {join_with_conjunction(endpoints)}", []).append(variant)
     subjects = [_join_variant_names(results, variants) + scope for scope, variants in by_endpoints.items()]
@@ -346,7 +352,7 @@ def _describe_failed_runs(results: PublicationResults) -> Iterator[str]:
             if difference.n or run.unused != run_usage.NO_PARTNER  # these count in the comparisons of other variants
         ]
         lines = (*run_usage.build_run_notes(renamed_runs), *exclude_note_kinds(difference.notes, *RUN_NOTE_KINDS))
-        by_endpoint.setdefault(difference.definition.words, []).extend(lines)
+        by_endpoint.setdefault(difference.definition.label, []).extend(lines)
     if not_compared := {difference.of for difference in differences} - {
         difference.of for difference in differences if difference.n
     }:
@@ -369,7 +375,8 @@ def _describe_collapsed_runs(results: PublicationResults) -> Iterator[str]:
     column = (results.main or results.columns)[0]
     runs = [run for difference in results.differences for run in difference.accounts]
     effects = [
-        f"{format_effect_with_error(rest)} instead of {format_effect_with_error(ranked.difference)} for "
+        f"{format_table_effect(rest)}{format_points_suffix(rest)} instead of "
+        f"{format_table_effect(ranked.difference)} for "
         f"{results.names[rest.of]}"
         for ranked in column.ranked
         if (rest := ranked.difference.without_collapsed) is not None
@@ -390,7 +397,7 @@ def _describe_collapsed_runs(results: PublicationResults) -> Iterator[str]:
         is_tested = any(ranked.difference.is_tested for ranked in column.ranked)
         half = f" ({PLUS_MINUS} half of the 95% interval)" if is_tested else ""
         yield (
-            f"Without them, the difference in {column.ranked[0].difference.endpoint} is "
+            f"Without them, the difference in {column.ranked[0].difference.label} is "
             f"{join_with_conjunction(effects)}{half}."
         )
 

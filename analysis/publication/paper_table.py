@@ -207,7 +207,10 @@ def _format_seed_count(results: PublicationResults, variant: str) -> str:
 
 
 def _get_endpoint_description(column: EndpointColumn) -> str:
-    return _get_endpoint(column).words
+    endpoint = _get_endpoint(column)
+    return (
+        endpoint.words if is_averaged_weights_key(endpoint.key) else endpoint.label
+    )  # a paper must name the averaging
 
 
 def _get_endpoint(column: EndpointColumn) -> Endpoint:

@@ -10,8 +10,8 @@ from typing import Any
 import numpy as np
 import pandas as pd
 
-from minrl.analysis.measures.end_scores import END_SCORE
-from minrl.analysis.measures.outcomes import find_end_accuracy_key, find_held_out_keys
+from minrl.analysis.measures.outcomes import find_held_out_keys
+from minrl.analysis.measures.run_scores import measure_run_scores
 from minrl.analysis.runs import Runs
 from minrl.analysis.runs.completeness import get_trial_states
 from minrl.core import keys
@@ -30,8 +30,8 @@ def board(session: DashboardSession) -> dict[str, Any]:
     """Returns the state of all trials. Each entry of `sweeps` has name, submitted (text), seeds and rows.
 
     Each row has a point, and a cell for each seed, which is None if this trial is not planned. A cell has standing,
-    step, steps, accuracy (held-out, or else training), seconds_left, doing, reason and alarms. problem: why there are
-    no metrics yet.
+    step, steps, accuracy (`TrialRow.accuracy`), is_score (whether that is the held-out accuracy of a finished trial),
+    seconds_left, doing, reason and alarms. problem: why there are no metrics yet.
     """
     problem, sources = None, dict[str, Runs]()
     try:
@@ -76,6 +76,7 @@ def _build_trial_cell(row: TrialRow, session: DashboardSession, trial_alarms: Se
         "step": row.step,
         "steps": row.steps,
         "accuracy": row.accuracy,
+        "is_score": row.score is not None,
         "seconds_left": row.seconds_left if running else None,
         "doing": row.doing,
         "reason": reason,
@@ -89,12 +90,12 @@ def _build_board_from_runs(runs: Runs) -> dict[str, Any]:
         runs = replace(runs, runs=runs.runs.assign(trial_id=runs.runs["trial_id"].fillna(runs.runs["run_id"])))
     alarms_by_trial = find_trial_alarms(runs)
     held_out = find_held_out_keys(runs).get(keys.VAL_ALL)
-    accuracy_rows = runs.metrics[
-        runs.metrics["key"]
-        == (find_end_accuracy_key(runs, held_out[0], END_SCORE) if held_out else keys.REWARD_ACCURACY)
-    ]
+    accuracy_rows = runs.metrics[runs.metrics["key"] == (held_out[0] if held_out else keys.REWARD_ACCURACY)]
     last = accuracy_rows.groupby("run_id", observed=True)["value"].last()
     accuracy = dict(zip(runs.runs["trial_id"], last.reindex(runs.runs["run_id"]), strict=True))
+    trial_ids = dict(zip(runs.runs["run_id"], runs.runs["trial_id"], strict=True))
+    scores = {trial_ids[run_id]: score.value for run_id, score in measure_run_scores(runs).items()}
+    accuracy |= scores
     cells = []
     for row in get_trial_states(runs).to_dict("records"):
         value = accuracy.get(row["trial_id"])
@@ -104,6 +105,7 @@ def _build_board_from_runs(runs: Runs) -> dict[str, Any]:
             "steps": _nan_to_none(row["steps"]),
             "doing": None,
             "accuracy": _nan_to_none(value),
+            "is_score": row["trial_id"] in scores,
             "seconds_left": None,
             "reason": _nan_to_none(row["reason"]),
             "alarms": alarms_by_trial.get(str(row["trial_id"]), []),

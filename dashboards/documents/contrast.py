@@ -20,9 +20,9 @@ from minrl.dashboards.documents.session import DashboardSession
 def contrast(session: DashboardSession, of: str, against: str | None = None, budget: str = "step") -> dict[str, Any]:
     """Variant `of` minus variant `against`, at equal `budget`.
 
-    Returns sentence; notes on runs; settings: key, first, second; rows: endpoint, unit, effect, low, high, p, n, runs
-    (those that are not complete), text (effect, low and high in `unit`, which is points for an accuracy). Without a
-    test there is no interval and no p, but there may be a spread: that of repeats, or over problems.
+    Returns sentence; notes on runs; settings: key, first, second; rows: endpoint, label, unit, effect, low, high, p, n,
+    runs (those that are not complete), text (effect, low and high in `unit`, which is points for an accuracy). Without
+    a test there is no interval and no p, but there may be a spread: that of repeats, or over problems.
     """
     snapshot = session.get_snapshot()
     baseline = choose_baseline(get_displayed_runs(snapshot), against)
@@ -51,6 +51,7 @@ def _build_difference_row(difference: PairedDifference) -> dict[str, Any]:
     effect, low, high = to_json_numbers(values)
     return {
         "endpoint": difference.definition.words,
+        "label": difference.definition.label,
         "unit": formatter.unit,
         "n": difference.n,
         "effect": effect,

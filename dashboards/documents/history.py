@@ -8,6 +8,7 @@ from typing import Any
 
 from minrl.dashboards.documents.session import DashboardSession
 from minrl.sweeps.progress.history import SubmittedSweep, list_submitted_sweeps
+from minrl.sweeps.progress.variant_scores import measure_variant_scores
 
 
 def history(session: DashboardSession) -> dict[str, Any]:
@@ -29,7 +30,8 @@ def _summarize_sweep(sweep: SubmittedSweep, is_shown: bool) -> dict[str, Any]:
     for row in sweep.rows:
         if (accuracy := row.accuracy) is not None:
             accuracies.setdefault(row.label, []).append(accuracy)
-    means = [fmean(values) for values in accuracies.values()]
+    scores = measure_variant_scores(sweep.rows)
+    means = [scores[label].mean if label in scores else fmean(values) for label, values in accuracies.items()]
     return {
         "name": sweep.name,
         "submitted": sweep.date,

@@ -16,7 +16,7 @@ from minrl.analysis.figures.panels import (
     select_comparison_panels,
 )
 from minrl.analysis.measures.benchmarks import find_benchmark_metrics
-from minrl.analysis.measures.endpoints import PASS_PREFIX
+from minrl.analysis.measures.endpoints import METRIC_PREFIX, PASS_PREFIX, get_endpoint
 from minrl.analysis.runs import Runs, is_imported
 from minrl.analysis.runs.scoring import describe_scored_sample
 from minrl.core import keys
@@ -149,6 +149,7 @@ def _panel_to_dict(panel: MetricPanel) -> dict[str, Any]:
         "metric": panel.key,
         "title": panel.title,
         "unit": panel.unit,
+        "percent": get_endpoint(METRIC_PREFIX + panel.key).is_share,  # the page multiplies its curves by 100
         "markers": panel.markers,
         "zero": panel.range_mode == "tozero",
     }

@@ -32,6 +32,7 @@ from minrl.analysis.statistics.means import MIN_UNITS
 from minrl.core import keys
 from minrl.core.commands import format_cli_command
 from minrl.core.installation import minrl_executable
+from minrl.core.run_score import format_percent
 from minrl.dashboards.documents.percent_format import EndpointFormatter
 from minrl.dashboards.documents.session import DashboardSession, RunsSnapshot
 from minrl.sweeps.file.spec import list_built_in_sweeps
@@ -71,7 +72,12 @@ def build_main_result_table(
     before = {**before, **{variant: value for variant, value in final_bases.items() if value is not None}}
     is_final = is_imported(runs) and runs.has_one_step
     has_before = not is_imported(runs) or (bool(before.keys() - {find_untrained_variant(runs)}) and not is_final)
-    format_mean = formatter.format_mean if formatter else lambda value: format_metric_value(value, scale, 3)
+
+    def format_mean(value: float) -> str:
+        if formatter:
+            return formatter.format_mean(value)
+        return (format_percent(value) or "-") if measured.is_share else format_metric_value(value, scale, 3)
+
     after = {
         variant: _format_final_or_latest(
             comparisons.variant_mean(variant, endpoint, against if ranked else None), newest.get(variant), format_mean
@@ -90,6 +96,7 @@ def build_main_result_table(
 
     is_after_training = endpoint in FINAL_EVAL_ENDPOINTS
     title = measured.words if runs.has_one_step and not is_after_training else measured.subject
+    title = measured.shown_as or title
     if endpoint in (*ENDPOINTS, BENCHMARK_MEAN):
         title = title.capitalize()
     if not is_final:

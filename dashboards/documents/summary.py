@@ -149,7 +149,10 @@ def _build_ablation_table(snapshot: RunsSnapshot, columns: Sequence[EndpointColu
 def _convert_result_to_percent(snapshot: RunsSnapshot, result: ResultFigureData) -> ResultFigureData:
     """Converts accuracies to percent. Panels without a baseline have no differences, and keep their unit."""
     panels = []
-    for panel in result.panels:
+    for plotted in result.panels:
+        panel = replace(
+            plotted, title=snapshot.comparisons.get_endpoint_definition(plotted.endpoint).shown_as or plotted.title
+        )
         others = [row.label for row in panel.rows if not row.is_baseline]
         if len(others) < len(panel.rows):
             formatter = EndpointFormatter.from_differences(
@@ -301,7 +304,7 @@ def _build_held_out_table(
         grid_cells = list(table.drop_duplicates(["method", "point"])["point"].astype(str))
         text = _show_difference_in_points(text, grid_cells, set_differences)
     return {
-        "title": "Every variant on each benchmark" if is_imported(runs) else "Held-out accuracy at the end, by set",
+        "title": "Every variant on each benchmark" if is_imported(runs) else "Held-out accuracy, by set",
         "head": ["variant", *text.head[1:]],
         "rows": text.rows,
         "note": text.note,
@@ -326,7 +329,7 @@ def _show_difference_in_points(
     }
     formatter = EndpointFormatter.from_differences(mean_differences.values())
     unit = ", points" if formatter.is_points else ""
-    column = [table.head[index] + unit]
+    column = [table.head[index].removesuffix(unit) + unit]
     column += [
         formatter.format_difference(mean_differences[grid_cell]) if grid_cell in mean_differences else ""
         for grid_cell in grid_cells

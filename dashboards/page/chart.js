@@ -117,29 +117,41 @@ export function aboutBands(curves, meaning) {
 
 /** Limits an axis to 0 to 1, because Plotly would draw a single accuracy from -1 to 1. */
 export const SHARES = { clipmin: 0, clipmax: 1 };
+export const PERCENTS = { clipmin: 0, clipmax: 100 };
+
+/** The unit that a panel is drawn in. Accuracies are in percent, and their `paired` differences in points. */
+export function unitOf({ unit, percent }, paired = false) {
+  if (!percent) return unit;
+  return paired ? "points" : "%";
+}
+
+function inPercent(line) {
+  const scale = (values) => values?.map((value) => (value === null ? null : 100 * value));
+  return { ...line, mean: scale(line.mean), low: scale(line.low), high: scale(line.high), digits: 2 };
+}
 
 /**
  * One trace per line in `lines` (a document of curves), with a band if there are few lines. Single runs are thin lines.
  * `along` names the x axis. `paired` lines are differences, and their bands are intervals. `alone`: each line is one run.
  */
-export function curveTraces(lines, points, { markers = false, unit = "", along = "step", paired = false, alone = false } = {}) {
-  const shown = lines.map((line) => [line, points.get(line.point)]).filter(([, point]) => point);
+export function curveTraces(lines, points, { markers = false, unit = "", percent = false, along = "step", paired = false, alone = false } = {}) {
+  const shown = lines.map((line) => [percent ? inPercent(line) : line, points.get(line.point)]).filter(([, point]) => point);
   const banded = shown.length > MOST_BANDS ? [] : shown.filter(([line]) => line.low && line.seeds.some((count) => count > 1));
   const bands = banded.map(([line, point]) => band(line, point, banded.length));
-  const means = ([line, point]) => mean(line, point, markers, along, unit, alone ? null : paired ? ofPairs : ofSeeds);
+  const means = ([line, point]) => mean(line, point, markers, along, unitOf({ unit, percent }, paired), alone ? null : paired ? ofPairs : ofSeeds);
   return [...bands, ...shown.map((each) => (each[0].low ? means(each) : single(...each, along)))];
 }
 
-const written = (value) => (value && Math.abs(value) < 0.001 ? value.toExponential(2) : value.toFixed(4));
-const span = (low, high) => `${written(low)} to ${written(high)}`;
+const written = (value, digits = 4) => (value && Math.abs(value) < 0.001 ? value.toExponential(2) : value.toFixed(digits));
+const span = (low, high, digits) => `${written(low, digits)} to ${written(high, digits)}`;
 
 /** Describes a mean over seeds. A single run has no range. */
-function ofSeeds(low, high, seeds) {
-  return seeds > 1 && low !== null ? `${seeds} seeds: ${span(low, high)}` : `${seeds} seed${seeds > 1 ? "s" : ""}`;
+function ofSeeds(low, high, seeds, digits) {
+  return seeds > 1 && low !== null ? `${seeds} seeds: ${span(low, high, digits)}` : `${seeds} seed${seeds > 1 ? "s" : ""}`;
 }
 
-function ofPairs(low, high, pairs) {
-  return low === null ? `${pairs} run${pairs > 1 ? "s" : ""}: too few for an interval` : `95% interval ${span(low, high)}, ${pairs} runs`;
+function ofPairs(low, high, pairs, digits) {
+  return low === null ? `${pairs} run${pairs > 1 ? "s" : ""}: too few for an interval` : `95% interval ${span(low, high, digits)}, ${pairs} runs`;
 }
 
 /** The prefix of the CSS class that Plotly gives to a variant's lines in each chart. */
@@ -155,7 +167,7 @@ function letters(text) {
 
 /** ``GRPO, training step 20: 0.3412``. */
 function valueAt(name, along, line, at) {
-  return `${name}, ${along} ${line.x[at].toLocaleString("en", { maximumSignificantDigits: 6 })}: ${written(line.mean[at])}`;
+  return `${name}, ${along} ${line.x[at].toLocaleString("en", { maximumSignificantDigits: 6 })}: ${written(line.mean[at], line.digits)}`;
 }
 
 function mean(line, point, markers, along, unit, told) {
@@ -167,7 +179,7 @@ function mean(line, point, markers, along, unit, told) {
     line: { color: inkOf(point), dash: point.dash, width: 2 },
     marker: { size: 5 },
     hoverinfo: "none",
-    read: (at) => `${valueAt(point.name, along, line, at)} ${unit}${told ? ` (${told(line.low[at], line.high[at], line.seeds[at])})` : ""}`,
+    read: (at) => `${valueAt(point.name, along, line, at)} ${unit}${told ? ` (${told(line.low[at], line.high[at], line.seeds[at], line.digits)})` : ""}`,
   };
 }
 

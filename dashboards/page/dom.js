@@ -53,6 +53,13 @@ export function number(value, digits = 3) {
   return value === null || value === undefined ? "–" : value.toFixed(digits);
 }
 
+/** A share in percent. It rounds ties to the even digit, as the terminal does: 0.0625 is "6.2%". */
+export function percent(share) {
+  if (share === null || share === undefined) return "–";
+  const value = 100 * share;
+  return `${number(value % 1 === 0.25 ? value - 0.05 : value, 1)}%`;
+}
+
 /** A difference with its sign. */
 export function signed(value, digits = 3) {
   const rounded = value === null || value === undefined ? value : Number(value.toFixed(digits)); // never "-0.000"

@@ -1,6 +1,6 @@
 /** Sections of panels with one curve per variant, and their controls. All views with curves use this. */
 
-import { SHARES, aboutBands, curveTraces, draw, plotly } from "./chart.js";
+import { PERCENTS, SHARES, aboutBands, curveTraces, draw, plotly, unitOf } from "./chart.js";
 import { get, offers } from "./documents.js";
 import { choice, copyButton, h } from "./dom.js";
 import { holds } from "./hits.js";
@@ -109,7 +109,7 @@ function figureOf(panel, drawn, overview) {
       const { x = "step", window } = drawn.get(panel.metric)?.asked ?? {};
       return `open_study(${JSON.stringify(overview.title)}).curves(${JSON.stringify(panel.metric)}, x=${JSON.stringify(x)}${window ? `, window=${window}` : ""})`;
     };
-    const heading = h("figcaption", {}, h("b", { title: panel.metric }, panel.title), panel.unit ? ` ${panel.unit}` : "", note, copyButton("Python", python));
+    const heading = h("figcaption", {}, h("b", { title: panel.metric }, panel.title), unitOf(panel) ? ` ${unitOf(panel)}` : "", note, copyButton("Python", python));
     drawn.set(panel.metric, { chart, note, figure: h("figure", {}, heading, chart) });
   }
   return drawn.get(panel.metric).figure;
@@ -125,14 +125,14 @@ async function drawPanel(place, panel, points, overview, { x, window, runs, log,
   const shown = [lines, single, log, [...points.keys()].join("|")];
   if (place.shown?.every((each, at) => each === shown[at])) return; // a setting of another panel has changed
   const along = overview.x.find((axis) => axis.id === (asked.x ?? "step")).label;
-  const bounds = panel.unit.startsWith("share") && !log ? { autorangeoptions: SHARES } : {};
+  const bounds = (panel.percent || panel.unit.startsWith("share")) && !log ? { autorangeoptions: panel.percent ? PERCENTS : SHARES } : {};
   const layout = {
     ...(height ? { height } : {}),
     xaxis: { title: { text: along }, autorangeoptions: { clipmin: 0 } },
     yaxis: { type: log ? "log" : "linear", rangemode: panel.zero ? "tozero" : "normal", ...bounds },
   };
   const means = single.length ? lines.map((line) => ({ ...line, low: line.low.map(() => null) })) : lines;
-  const traces = [...curveTraces(single, points, { along }), ...curveTraces(means, points, { ...panel, along, alone: overview.single })];
+  const traces = [...curveTraces(single, points, { along, percent: panel.percent }), ...curveTraces(means, points, { ...panel, along, alone: overview.single })];
   await draw(place.chart, traces, layout, `${panel.title} of ${points.size} variants`);
   if (place.chart.isConnected) place.shown = shown; // otherwise a search has removed it, perhaps before it was drawn
 }

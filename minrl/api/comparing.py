@@ -53,7 +53,7 @@ def compare(
         of: A variant, or several for a contrast, which uses their mean in each seed. A label such as ``"grpo, n=8"``
             names a variant at one value of an axis.
         against: The baseline, in the same form.
-        endpoint: An endpoint or a logged metric. "steady_score" is the final held-out accuracy, of the averaged weights
+        endpoint: An endpoint or a logged metric. "steady_score" is the held-out accuracy, of the averaged weights
             if all runs have them. "end_score" is that of the last policy. Others include "accuracy_late",
             "entropy_late" and "kl_late" (in nats, tested as a ratio). A metric is compared by its mean over the last
             quarter of the steps.

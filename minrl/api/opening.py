@@ -112,7 +112,7 @@ def open_study(
     sources = replace(sources, lines=_strip_temp_paths(sources.lines), warnings=_strip_temp_paths(sources.warnings))
     study = read_study(sources, notes, environments=True)
     report_sweep_caveats(study._sources, notes)
-    study.runs  # noqa: B018  # raises now if the sources cannot be pooled
+    study._pooled  # noqa: B018  # raises now if the sources cannot be pooled
     return study
 
 

@@ -15,6 +15,7 @@ import pandas as pd
 
 from minrl.analysis.compare.user_names import find_variants, select_present_variants
 from minrl.analysis.imports.opening import ResolvedSources
+from minrl.analysis.measures.run_scores import add_score_columns
 from minrl.analysis.runs.archive import ARCHIVE_SUFFIX
 from minrl.analysis.runs.archive_writer import write_archive
 from minrl.analysis.runs.completeness import get_trial_states
@@ -72,7 +73,7 @@ class Study(StudyRuns):
     save_figures = drawing.save_figures
 
     def __repr__(self) -> str:
-        runs = self.runs
+        runs = self._pooled.runs
         names = ", ".join(source.sweep for source in self._sources)
         return (
             f"<Study {names}: {pluralize(len(runs), 'run')} of "
@@ -91,8 +92,13 @@ class Study(StudyRuns):
         - heldout: the number of held-out problems, or NaN if it is unknown.
         - seed (int), git_dirty (bool), started (UTC).
         - One column per setting, such as ``algorithm.clip_ratio_high``, with numbers, bools or strings.
+        - score: the run's held-out accuracy, as a share. NaN if the run has not finished or was not evaluated. The best
+          of several runs overstates its score, because the choice favours lucky evaluations.
+        - score_key: the metric of `score`. For a curve, ``val/...``, the score is its mean over the last quarter.
+        - weights: the folder of the model that earned `score`. It is missing if the model is not in the runs folder,
+          and if the score comes from a curve.
         """
-        return self._pooled.runs
+        return self._pooled.cached(add_score_columns, lambda: add_score_columns(self._pooled))
 
     @property
     def metrics(self) -> pd.DataFrame:

@@ -9,6 +9,9 @@ from typing import TYPE_CHECKING
 
 import typer
 
+from minrl.analysis.compare.percentage_points import (
+    add_table_unit,
+)
 from minrl.analysis.measures.x_axis import XAxis
 from minrl.core.escapes import escape_markdown
 from minrl.core.text_table import TextTable
@@ -75,7 +78,7 @@ def print_single_change_pairs(comparisons: Comparisons, markdown: bool, metrics:
             are_named=False,
         )
     pairs, left_out = compare_single_changes(comparisons)
-    console.print(f"Variants that differ in one part, by {pairs[0][1].endpoint}:")
+    console.print(f"Variants that differ in one part, by {add_table_unit(pairs[0][1].label, pairs[0][1])}:")
     table = build_changes_table(pairs)
     if console.is_terminal and not markdown and open_console(width=PIPE_WIDTH).measure(table).maximum > console.width:
         table = build_narrow_changes_table(pairs)

@@ -7,12 +7,12 @@ import shutil
 from collections.abc import Callable, Mapping, Sequence
 from dataclasses import asdict, dataclass, field
 from enum import StrEnum
-from functools import lru_cache
+from functools import cached_property, lru_cache
 from pathlib import Path
 from shlex import quote
 from typing import Any
 
-from minrl.core import keys
+from minrl.core import keys, run_score
 from minrl.core.errors import ConfigError, DamagedError, did_you_mean
 from minrl.core.nonfatal import warn_on_error
 from minrl.core.values import format_axis_values
@@ -32,7 +32,7 @@ from minrl.trainer.records.result_versions import legacy_multi_turn_warnings
 from minrl.trainer.records.resuming import has_more_steps, why_results_outdated
 from minrl.trainer.records.stop_request import read_stop_request
 from minrl.trainer.trial.display.no_signal import read_no_signal_warnings
-from minrl.trainer.trial.display.progress import held_out_accuracy
+from minrl.trainer.trial.display.progress import extract_held_out_curve, held_out_accuracy
 
 
 class TrialState(StrEnum):
@@ -90,10 +90,29 @@ class TrialRow:
         """The variant with the values of the sweep's axes, as in figures and tables."""
         return ", ".join([self.variant, *format_axis_values(self.axes)])
 
+    @cached_property
+    def late_accuracy(self) -> float | None:
+        """The mean of a finished trial's held-out curve over the last quarter of the steps."""
+        if run_score.read_accuracy(self.metrics, run_score.CURVE_PREFIX) is None:
+            return None
+        curve = extract_held_out_curve(TrialRecord(self.path).metric_lines())
+        return run_score.compute_late_accuracy(curve, self.step, self.steps or self.step)
+
+    @property
+    def has_final_evaluation(self) -> bool:
+        return run_score.read_accuracy(self.metrics, run_score.FINAL_PREFIX) is not None
+
+    @property
+    def score(self) -> float | None:
+        """The held-out accuracy (`minrl.core.run_score`); None until the trial has finished."""
+        if self.standing not in FINISHED_STATES:
+            return None
+        return held_out_accuracy(self.metrics) if self.has_final_evaluation else self.late_accuracy
+
     @property
     def accuracy(self) -> float | None:
-        """The newest held-out accuracy, or the training accuracy if nothing was evaluated yet."""
-        held_out = held_out_accuracy(self.metrics)
+        """`score`, or else the newest point of the held-out curve, or else the training accuracy."""
+        held_out = held_out_accuracy(self.metrics) if self.score is None else self.score
         return self.metrics.get(keys.REWARD_ACCURACY) if held_out is None else held_out
 
     @property

@@ -2,14 +2,31 @@
 
 from __future__ import annotations
 
-from dataclasses import replace
+from dataclasses import dataclass, replace
+from functools import cached_property
 from pathlib import Path
+from typing import Any
 
+from minrl.analysis.measures.run_scores import measure_late_accuracies
 from minrl.analysis.runs import Runs
 from minrl.analysis.runs.archive import read_archive
 from minrl.analysis.runs.completeness import get_trial_states
 from minrl.sweeps.planning.ledger import TrialRow, TrialState
 from minrl.sweeps.progress.logged_warnings import find_run_warnings
+
+
+@dataclass(frozen=True)
+class _LoggedTrialRow(TrialRow):
+    """A trial without a folder, from which its curve could be read."""
+
+    logged_late_accuracy: float | None = None
+
+    @cached_property
+    def late_accuracy(self) -> float | None:
+        return self.logged_late_accuracy
+
+    def to_dict(self) -> dict[str, Any]:
+        return {name: value for name, value in super().to_dict().items() if name != "logged_late_accuracy"}
 
 
 def read_archive_trial_rows(study: Path) -> list[TrialRow]:
@@ -28,8 +45,9 @@ def build_archive_trial_rows(runs: Runs) -> list[TrialRow]:
     trials = get_trial_states(replace(runs, runs=table)).fillna({"steps": 0, "reason": ""})
     max_step = int(trials["step"].max())  # stands in for the planned steps of other trainers
     warnings = {trial_ids[run_id]: tuple(lines) for run_id, lines in find_run_warnings(runs).items()}
+    late = {trial_ids[run_id]: value for run_id, value in measure_late_accuracies(runs).items()}
     return [
-        TrialRow(
+        _LoggedTrialRow(
             variant=str(trial["variant"]),
             seed=int(trial["seed"]),
             axes={axis: trial[axis] for axis in runs.axes},
@@ -41,6 +59,7 @@ def build_archive_trial_rows(runs: Runs) -> list[TrialRow]:
             metrics=metrics.get(trial["trial_id"], {}),
             reason=None if trial["reason"] in ("", trial["standing"]) else trial["reason"],
             warnings=warnings.get(trial["trial_id"], ()),
+            logged_late_accuracy=late.get(trial["trial_id"]),
         )
         for trial in trials.to_dict("records")
     ]

@@ -12,12 +12,20 @@ from rich.text import Text
 
 from minrl.core import keys
 from minrl.core.durations import format_duration
+from minrl.core.run_score import format_percent
 from minrl.core.text_table import Cell, StyledText, TextTable
 from minrl.core.values import join_truncated
 from minrl.sweeps.planning.ledger import FINISHED_STATES, TrialRow, TrialState
 from minrl.sweeps.planning.plan_changes import format_trial_names
 from minrl.sweeps.progress.late_metrics import SUMMARY_METRICS, measure_summary_endpoints
-from minrl.sweeps.progress.matrix import STATE_COLOURS, compute_fraction_done, format_metric, mean_or_none
+from minrl.sweeps.progress.matrix import (
+    SCORE_HEADING,
+    STATE_COLOURS,
+    compute_fraction_done,
+    format_summary_metrics,
+    mean_or_none,
+)
+from minrl.sweeps.progress.variant_scores import list_score_notes, measure_variant_scores
 from minrl.trainer.config.base_evaluation import NO_BASE_EVALUATION
 from minrl.trainer.records.directory import TrialRecord
 from minrl.trainer.trial.display.progress import held_out_accuracy
@@ -27,8 +35,17 @@ MAX_LISTED_TRIALS = 4  # maximum number of trials that are described individuall
 
 
 def build_trial_table(rows: Sequence[TrialRow]) -> TextTable:
-    """One row per trial: state, step, the newest accuracy, entropy and KL, and the time left."""
-    headings = ["\nvariant", "\nseed", "\nstate", "\nstep", "training\naccuracy", "last\nentropy", "last\nKL"]
+    """One row per trial: state, step, held-out accuracy, the newest training metrics, and the time left."""
+    headings = [
+        "\nvariant",
+        "\nseed",
+        "\nstate",
+        "\nstep",
+        SCORE_HEADING,
+        "training\naccuracy",
+        "last\nentropy",
+        "last\nKL",
+    ]
     if any(row.standing is TrialState.running for row in rows):
         headings.append("\ntime left")
     lines: list[list[Cell]] = []
@@ -38,7 +55,8 @@ def build_trial_table(rows: Sequence[TrialRow]) -> TextTable:
             row.seed,
             StyledText(_describe_state(row), STATE_COLOURS.get(row.standing, "dim")),
             row.progress,
-            *(format_metric(row.metrics.get(key)) for key in SUMMARY_METRICS),
+            format_percent(row.score),
+            *format_summary_metrics(map(row.metrics.get, SUMMARY_METRICS)),
         ]
         if row.standing is TrialState.running:
             cells.append(format_duration(row.seconds_left))
@@ -75,23 +93,23 @@ def build_sweep_summary_table(rows: Sequence[TrialRow], outcome: SweepComparison
 
     A note follows if before and after are from different evaluations.
     """
-    number_headings = ["\nseeds", "held-out\nbefore", "accuracy\nafter", "\nentropy", "\nKL"]
+    number_headings = ["\nseeds", "before\ntraining", SCORE_HEADING, "\nentropy", "\nKL"]
     marks = {**describe_trials_not_done(rows), **(outcome.marks if outcome else {})}
     by_label: dict[str, list[TrialRow]] = {row.label: [] for row in rows}
     for row in rows:
         if row.standing in FINISHED_STATES:
             by_label[row.label].append(row)
     trial_levels, is_final = measure_summary_endpoints(rows) if outcome is None else ({}, False)
+    scores = measure_variant_scores(rows)
     notes = []
     lines = []
     for label, ended in by_label.items():
         if outcome is None:
-            values = [
-                format_metric(mean_or_none(trial_values))
-                for trial_values in trial_levels.get(label, [[]] * len(SUMMARY_METRICS))
-            ]
+            values = format_summary_metrics(map(mean_or_none, trial_levels.get(label, [[]] * len(SUMMARY_METRICS))))
+            if label in scores:  # a variant can have a better evaluation than the one that all trials share
+                values[0], is_final = format_percent(scores[label].mean), scores[label].is_final
         else:
-            values = list(map(format_metric, outcome.levels.get(label, [None] * len(SUMMARY_METRICS))))
+            values = format_summary_metrics(outcome.levels.get(label, [None] * len(SUMMARY_METRICS)))
             is_final = label in outcome.final_variants
         initial_accuracy = _compute_base_model_accuracy(ended) if is_final else None
         if initial_accuracy is None:
@@ -99,7 +117,8 @@ def build_sweep_summary_table(rows: Sequence[TrialRow], outcome: SweepComparison
             if is_final and initial_accuracy is not None:
                 notes = [Text(NO_BASE_EVALUATION, "dim")]
         mark = [marks.get(label, "")] if marks else []
-        lines.append([label, str(len(ended)), format_metric(initial_accuracy), *values, *mark])
+        lines.append([label, str(len(ended)), format_percent(initial_accuracy), *values, *mark])
+    notes += [Text(note, "dim") for note in list_score_notes(scores)]
     headings = ["\nvariant", *number_headings]
     if marks:
         headings.append("\nruns")

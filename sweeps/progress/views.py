@@ -19,10 +19,15 @@ from minrl.core.durations import format_duration
 from minrl.core.errors import DamagedError
 from minrl.core.files import read_checksummed_json, write_checksummed_json
 from minrl.core.nonfatal import open_display, warn_on_error
+from minrl.core.run_score import CURVE_NAME, LATE_NAME, SCORE_NAME, format_percent
 from minrl.sweeps.planning.estimate.duration import estimate_seconds_left
 from minrl.sweeps.planning.ledger import FINISHED_OR_FAILED, TrialRow, TrialState
 from minrl.sweeps.progress.late_metrics import SUMMARY_METRICS
-from minrl.sweeps.progress.matrix import compute_fraction_done, format_metric, render_status_matrix
+from minrl.sweeps.progress.matrix import (
+    compute_fraction_done,
+    format_summary_metrics,
+    render_status_matrix,
+)
 from minrl.sweeps.progress.stalls import StallDetector
 from minrl.sweeps.progress.table import (
     describe_failure,
@@ -34,7 +39,7 @@ from minrl.trainer.trial.display.progress import PROGRESS_DISPLAY, held_out_accu
 
 SUMMARY_EVERY_S = 30.0
 MAX_DETAIL_LINES = 5  # maximum number of details in a live display
-RESERVED_LINES = 4  # its other lines: the heading of the table, two for the legend, one for the cursor
+RESERVED_LINES = 5  # its other lines: two for the heading of the table, two for the legend, one for the cursor
 PROGRESS_FILE = ".progress.json"
 ReadRows = Callable[[], list[TrialRow]]
 
@@ -302,9 +307,12 @@ def _strip_progress(activity: str) -> str:
 
 
 def _describe_ended_trial(row: TrialRow) -> str:
-    train_accuracy, entropy, kl = (format_metric(row.metrics.get(key)) for key in SUMMARY_METRICS)
-    held_out = format_metric(held_out_accuracy(row.metrics))
-    accuracy = f"held-out accuracy {held_out}" if held_out else f"training accuracy {train_accuracy}"
+    train_accuracy, entropy, kl = format_summary_metrics(map(row.metrics.get, SUMMARY_METRICS))
+    if row.score is None:
+        label, held_out = CURVE_NAME, format_percent(held_out_accuracy(row.metrics))
+    else:
+        label, held_out = SCORE_NAME if row.has_final_evaluation else LATE_NAME, format_percent(row.score)
+    accuracy = f"{label} {held_out}" if held_out else f"training accuracy {train_accuracy}"
     optional_metrics = {"last entropy": entropy, "last KL": kl}  # other trainers may not log them
     numbers = [accuracy, *(f"{name} {value}" for name, value in optional_metrics.items() if value)]
     summary = ", ".join(numbers) if train_accuracy or held_out else "no steps"

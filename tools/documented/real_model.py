@@ -37,5 +37,5 @@ def format_trl_parity() -> str:
         ]
         cells = [f"{100 * result.effect:+.1f} ± {100 * (result.high - result.effect):.1f}" for result in results]
         rows.append((label, *(cell.replace("-", "\N{MINUS SIGN}") for cell in cells), str(results[0].n)))
-    head = ("Difference, points", "held-out accuracy AUC", "training accuracy AUC", "final held-out accuracy", "seeds")
+    head = ("Difference, points", "held-out accuracy AUC", "training accuracy AUC", "held-out accuracy", "seeds")
     return format_table(head, rows)

@@ -15,6 +15,7 @@ from rich.progress import BarColumn, Progress, TextColumn, TimeElapsedColumn
 from rich.text import Text
 
 from minrl.core.durations import format_clock
+from minrl.core.run_score import format_percent
 from minrl.core.text_table import TextTable
 from minrl.trainer.config.device import runs_on_gpu
 from minrl.trainer.config.sampling import DEFAULT_SAMPLING, eval_sampling_options
@@ -139,10 +140,10 @@ def show_sampling_progress(console: Console, plan: EvaluationPlan) -> Iterator[C
 
 
 def format_sampling_progress(status: SamplingProgress, seconds: float) -> str:
-    """``120/500 problems  average 0.412  checking  0:35 left``: the progress, and an estimate of the remaining time."""
+    """``120/500 problems  average 41.2%  checking  0:35 left``: the progress, and an estimate of the remaining time."""
     parts = [f"{status.done:,}/{status.total:,} problems"]
     if status.accuracy is not None:
-        parts.append(f"average {status.accuracy:.3f}")
+        parts.append(f"average {format_percent(status.accuracy)}")
     parts.append(status.doing)
     if 0 < status.done < status.total:
         parts.append(f"{format_clock(seconds / status.done * (status.total - status.done))} left")
@@ -197,7 +198,7 @@ def _build_accuracy_table(
     for label, row in rows:
         cells = [f"{row.problems:,}", _format_share(row.average), _format_interval(row.interval)]
         if has_score:
-            cells.append(_format_share(row.score))
+            cells.append(DASH if row.score is None else f"{row.score:.3f}")
         cells += [_format_share(row.passed[j]) for j in sizes]
         if has_majority:
             cells.append(_format_share(row.majority))
@@ -234,9 +235,9 @@ def build_comparison_table(plan: EvaluationPlan, result: EvaluationResult) -> Sh
     for label, row in _iter_labelled_rows(result.comparison):
         p = _format_p_value(row.p)
         counts = [f"{number:,}" for number in (row.better, row.equal, row.worse)]
-        lines.append((label, [f"{row.difference:+.3f}", _format_interval(row.interval, "+"), p, *counts]))
+        lines.append((label, [f"{100 * row.difference:+.1f}", _format_interval(row.interval, "+"), p, *counts]))
     columns = [f"average@{plan.asked.k}", "95% interval", "p", "better", "equal", "worse"]
-    return _build_table(f"{first} minus {second}, paired by problem", columns, lines)
+    return _build_table(f"{first} minus {second}, paired by problem, in points", columns, lines)
 
 
 def _iter_labelled_rows(by_subset: Mapping[str, Mapping[str, Row]]) -> Iterator[tuple[str, Row]]:
@@ -265,7 +266,7 @@ def _wrap_heading(heading: str, cells: Sequence[str]) -> tuple[str, int]:
 
 
 def _format_share(value: float | None) -> str:
-    return DASH if value is None else f"{value:.3f}"
+    return format_percent(value) or DASH
 
 
 def _format_p_value(p: float | None) -> str:
@@ -286,4 +287,6 @@ def _format_percent(value: float) -> str:
 
 
 def _format_interval(bounds: tuple[float, float] | None, sign: str = "") -> str:
-    return DASH if bounds is None else f"{bounds[0]:{sign}.3f}..{bounds[1]:{sign}.3f}"
+    """An interval of accuracies in percent, or with a `sign`, of their differences in points."""
+    unit = "" if sign else "%"
+    return DASH if bounds is None else f"{100 * bounds[0]:{sign}.1f} to {100 * bounds[1]:{sign}.1f}{unit}"

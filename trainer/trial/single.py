@@ -208,7 +208,7 @@ def _print_summary(status: TrialStatus, record: TrialRecord, runs_dir: Path) -> 
     path = record.path / "policy" if done else record.path
     print(f"{status.state}{f' ({status.reason})' if status.reason else ''}: {path}")
     with warn_on_error("the summary"):
-        for line in format_trial_summary(read_all_metric_lines(record)):
+        for line in format_trial_summary(read_all_metric_lines(record), status.steps if status.state.final else None):
             print(line)
     if done:
         print("next:", format_cli_command(f"evaluate {shlex.quote(str(record.path))} --show 4", runs_dir))

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Hashable, Mapping, Sequence
+from collections.abc import Callable, Hashable, Mapping, Sequence
 from dataclasses import dataclass
 from math import isnan, nan
 from typing import Any
@@ -11,13 +11,21 @@ import pandas as pd
 
 from minrl.analysis.compare.baseline_table import LATE_MEAN, list_all_variants, merge_difference_notes
 from minrl.analysis.compare.comparisons import Comparisons
-from minrl.analysis.compare.difference import PLUS_MINUS, format_effect_with_error
+from minrl.analysis.compare.difference import PLUS_MINUS
+from minrl.analysis.compare.percentage_points import (
+    add_table_unit,
+    format_table_effect,
+)
 from minrl.analysis.compare.ranking import AdjustedDifference, apply_holm_correction
 from minrl.analysis.figures.differences import choose_baseline
 from minrl.analysis.measures.benchmarks import BENCHMARK_MEAN, choose_mean_heading, find_untrained_variant
-from minrl.analysis.measures.number_format import compute_display_scale, format_metric_value
+from minrl.analysis.measures.number_format import compute_display_scale, format_metric_value, format_share_in_points
 from minrl.analysis.measures.outcomes import describe_final_evaluation, find_end_accuracy_keys
-from minrl.analysis.publication.tables.final_scores import compute_final_scores, has_final_base_evaluation
+from minrl.analysis.publication.tables.final_scores import (
+    are_all_sets_accuracies,
+    compute_final_scores,
+    has_final_base_evaluation,
+)
 from minrl.analysis.runs import Runs, is_imported
 from minrl.analysis.runs.untrained import has_untrained
 from minrl.core import keys
@@ -109,6 +117,11 @@ def format_score_table(
     with_difference: adds the column with the mean's difference.
     """
     scale = compute_display_scale(table["mean"])
+    in_percent = scale <= 1 and are_all_sets_accuracies(runs)
+
+    def format_value(value: float) -> str:
+        return format_share_in_points(value) if in_percent else format_metric_value(value, scale, 3)
+
     sets = dict(zip(table["set"], table["k"], strict=True))
     against = next((entry.difference.against for entry in ranked.values()), "")
     mean_column = next((name for _, name in ranked), None)
@@ -119,24 +132,26 @@ def format_score_table(
         cells = {row["set"]: row for row in method_rows.to_dict("records")}
         row = [str(method) if names is None else names.get(str(grid_cell), str(method))]
         for name in sets:
-            text = _format_mean_with_interval(cells[name], scale, intervals)
+            text = _format_mean_with_interval(cells[name], format_value, intervals)
             if has_stars:
                 entry = ranked.get((str(grid_cell), name))
                 text += " *" if entry and entry.is_clear else "  "
             row.append(text)
         if mean_column is not None and with_difference:
             mean_difference = ranked.get((str(grid_cell), mean_column))
-            row.append(format_effect_with_error(mean_difference.difference) if mean_difference else "")
+            row.append(format_table_effect(mean_difference.difference) if mean_difference else "")
         if has_runs:
             row.append(_format_run_count(method_rows))
         rows.append(row)
     with_k = not is_imported(runs) or len({k for name, k in sets.items() if name != mean_column} - {0}) > 1
     head = [_format_column_heading(name, k if with_k and name != mean_column else 0, runs) for name, k in sets.items()]
     if mean_column is not None and with_difference:
-        head.append(f"{mean_column} minus {against}")
+        head.append(add_table_unit(f"{mean_column} minus {against}", next(iter(ranked.values())).difference))
     if has_runs:
         head.append("runs")
     note = _build_table_note(table, runs, against if has_stars else "", intervals, with_difference)
+    if in_percent:
+        note = f"In percent. {note}".rstrip()
     return FormattedScoreTable(["method", *head], rows, note)
 
 
@@ -181,11 +196,9 @@ def _format_run_count(method_rows: pd.DataFrame) -> str:
     return f"{method_rows['runs'].max()}{f' ({status_note})' if status_note else ''}"
 
 
-def _format_mean_with_interval(row: Row, scale: float, interval: bool) -> str:
-    """``0.500 ± 0.248``: the mean and half of the interval from a row of `compute_final_scores`; a dash if there is
+def _format_mean_with_interval(row: Row, format_value: Callable[[float], str], interval: bool) -> str:
+    """``50.0 ± 24.8``: the mean and half of the interval from a row of `compute_final_scores`; a dash if there is
     none.
     """
     half_width = row["high"] - row["mean"] if interval else nan
-    return format_metric_value(row["mean"], scale, 3) + (
-        "" if isnan(half_width) else f" {PLUS_MINUS} {format_metric_value(half_width, scale, 3)}"
-    )
+    return format_value(row["mean"]) + ("" if isnan(half_width) else f" {PLUS_MINUS} {format_value(half_width)}")

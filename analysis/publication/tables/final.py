@@ -9,6 +9,7 @@ from minrl.analysis.figures.differences import choose_baseline
 from minrl.analysis.figures.findings import list_imported_run_notes
 from minrl.analysis.figures.paper import ARXIV, TABLE_1_SETS, read_paper_table_1
 from minrl.analysis.measures.benchmarks import find_benchmark_metrics
+from minrl.analysis.measures.number_format import format_share_in_points
 from minrl.analysis.measures.outcomes import find_end_accuracy_keys, find_held_out_keys
 from minrl.analysis.publication.tables.benchmarks import compute_benchmark_differences, format_score_table
 from minrl.analysis.publication.tables.final_scores import compute_final_scores, has_final_base_evaluation
@@ -44,9 +45,9 @@ def render_final_scores_markdown(runs: Runs, paper: bool = True, against: str | 
     text = format_score_table(
         table, runs, compute_benchmark_differences(Comparisons([runs], checks=False), against) if is_tested else {}
     )
-    lines = format_markdown_header(runs, "scores at the end" if is_imported(runs) else "held-out accuracy at the end")
+    lines = format_markdown_header(runs, "scores at the end" if is_imported(runs) else "held-out accuracy")
     lines.append(TextTable(text.head, text.rows, "lr").markdown())
-    lines += ["", escape_markdown(text.note) if is_imported(runs) else f"Share correct. {text.note}"]
+    lines += ["", escape_markdown(text.note) if is_imported(runs) else text.note]
     lines += [escape_markdown(f"{line}.") for line in list_imported_run_notes(runs, against)]
     base_seeds = list_base_seeds(runs)
     if len(base_seeds) > 1:
@@ -65,10 +66,10 @@ def format_markdown_header(runs: Runs, title: str) -> list[str]:
 
 
 def _render_paper_table_1() -> str:
-    """The paper's table 1 as shares. It has one run per method, so no intervals."""
+    """The paper's table 1 in percent. It has one run per method, so no intervals."""
     rows = [
-        [row["model"], row["method"], *(f"{row[name]:.3f}" for name in TABLE_1_SETS)]
+        [row["model"], row["method"], *(format_share_in_points(row[name]) for name in TABLE_1_SETS)]
         for row in read_paper_table_1().to_dict("records")
     ]
     table = TextTable(["model", "method", *TABLE_1_SETS.values()], rows, "llr")
-    return f"## The paper's table 1 ({ARXIV}): average@16, one run a method\n\n{table.markdown()}\n"
+    return f"## The paper's table 1 ({ARXIV}): average@16 in percent, one run a method\n\n{table.markdown()}\n"

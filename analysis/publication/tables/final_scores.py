@@ -20,7 +20,7 @@ from minrl.analysis.measures.benchmarks import (
     with_benchmark_mean,
 )
 from minrl.analysis.measures.endpoints import METRIC_PREFIX, get_endpoint
-from minrl.analysis.measures.headlines import choose_primary_endpoints
+from minrl.analysis.measures.headlines import choose_primary_endpoints, classify_metric, is_accuracy
 from minrl.analysis.measures.histories import RunHistories
 from minrl.analysis.measures.outcomes import (
     compute_late_means,
@@ -107,6 +107,12 @@ def has_final_base_evaluation(runs: Runs) -> bool:
     """
     final_keys = [key for key, _ in find_end_accuracy_keys(runs).values() if key.startswith(keys.AFTER_TRAINING)]
     return bool(final_keys) and all(read_base_evaluation(runs, key) is not None for key in final_keys)
+
+
+def are_all_sets_accuracies(runs: Runs) -> bool:
+    """Whether every set of `compute_final_scores` is measured by an accuracy, and none by a reward or a loss."""
+    metrics = [key for set_keys in _find_keys_by_set(with_benchmark_mean(runs)).values() for key in set_keys.end]
+    return all(get_endpoint(METRIC_PREFIX + key).is_share or is_accuracy(classify_metric(key)) for key in metrics)
 
 
 def _find_keys_by_set(runs: Runs) -> dict[str, _HeldOutSetKeys]:

@@ -23,6 +23,7 @@ from minrl.analysis.runs.setups import describe_table_setup
 from minrl.analysis.statistics.descriptive import interquartile_mean
 from minrl.core import keys
 from minrl.core.escapes import escape_markdown
+from minrl.core.run_score import format_percent
 from minrl.core.text_table import TextTable
 
 
@@ -44,14 +45,20 @@ def tabulate_late_means(runs: Runs, key: str) -> pd.DataFrame:
     return table.assign(mean=table.mean(axis=1), IQM=[interquartile_mean(row[np.isfinite(row)]) for row in values])
 
 
-def render_means_markdown(table: pd.DataFrame, marked: Mapping[str, str] | None = None) -> str:
-    """Renders the table as Markdown, with dashes for missing values. `marked` has notes by grid cell."""
+def render_means_markdown(table: pd.DataFrame, marked: Mapping[str, str] | None = None, is_share: bool = False) -> str:
+    """Renders the table as Markdown, with dashes for missing values. `marked` has notes by grid cell.
+
+    is_share: the values are accuracies, which it writes in percent.
+    """
     rows = []
     scale = compute_display_scale(table.to_numpy().ravel(), is_score=False)
     for name, row in table.iterrows():
-        cells = [
-            format_metric_value(value, scale if scale < TINY_SCALE or scale >= LARGE_SCALE else 1.0, 3) for value in row
-        ]
+        if is_share:
+            cells = [format_percent(value) or "-" for value in row]
+        else:
+            cells = [
+                format_metric_value(value, 1.0 if TINY_SCALE <= scale < LARGE_SCALE else scale, 3) for value in row
+            ]
         mark = f" ({marked[str(name)]})" if marked and name in marked else ""
         rows.append([f"{name}{mark}", *cells])
     return TextTable(["variant", *map(str, table.columns)], rows, "lr").markdown()
@@ -67,7 +74,7 @@ def _get_metric_headings(runs: Runs) -> dict[str, str]:
     }
     logged = sorted(set(runs.metrics["key"]))
     held_out = {
-        key: f"held-out accuracy, average@{key.removeprefix(HELD_OUT_PREFIX)}"
+        key: f"late held-out accuracy, average@{key.removeprefix(HELD_OUT_PREFIX)}"
         for key in logged
         if key.startswith(HELD_OUT_PREFIX)
     }
@@ -97,7 +104,8 @@ def build_late_means_report(runs: Runs) -> tuple[str, pd.DataFrame]:
     is_single = is_single_run_import(runs)
     for key, heading in headings.items():
         table = tables[key][["mean"]].rename(columns={"mean": "value"}) if is_single else tables[key]
-        text.append(f"## {heading}\n\n{render_means_markdown(table, marked=marked[key])}")
+        is_share = get_endpoint(METRIC_PREFIX + key).is_share
+        text.append(f"## {heading}\n\n{render_means_markdown(table, marked[key], is_share)}")
     if not tables:
         return "\n\n".join(text) + "\n", pd.DataFrame(columns=["metric", "point"])
     frames = [table.rename_axis("point").reset_index().assign(metric=key) for key, table in tables.items()]

@@ -2,13 +2,12 @@
 
 from __future__ import annotations
 
-import math
-
 import numpy as np
 
 from minrl.analysis.figures.panels import make_held_out_panel
 from minrl.analysis.figures.spread import MIN_RUNS_FOR_SD, compute_sd_across_seeds
 from minrl.analysis.figures.style import assign_series_styles
+from minrl.analysis.measures.number_format import format_share_in_points
 from minrl.analysis.measures.x_axis import XAxis
 from minrl.analysis.publication.tables.final import format_markdown_header
 from minrl.analysis.runs import Runs
@@ -32,13 +31,14 @@ def render_seed_spread_markdown(runs: Runs) -> str | None:
     rows = []
     for grid_cell, style in assign_series_styles(runs.points).items():
         if grid_cell in table.index:
-            cells = ["-" if math.isnan(sd) else f"{sd:.3f}" for sd in table.loc[grid_cell].to_numpy()]
+            cells = [format_share_in_points(sd) for sd in table.loc[grid_cell].to_numpy()]
             limits = seeds.loc[grid_cell].to_numpy()
             count = "-".join(map(str, dict.fromkeys(limits)))
             rows.append([style.name, *cells, count])
     lines.append(TextTable(["method", *(f"step {step:.0f}" for step in table.columns), "runs"], rows, "lr").markdown())
     lines += [
         "",
-        f"It includes the noise of sampling the responses. A dash: fewer than {MIN_RUNS_FOR_SD} runs have this step.",
+        "In points. It includes the noise of sampling the responses. "
+        f"A dash: fewer than {MIN_RUNS_FOR_SD} runs have this step.",
     ]
     return "\n".join(lines) + "\n"

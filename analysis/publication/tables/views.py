@@ -110,7 +110,7 @@ def _format_endpoint_value(comparisons: Comparisons, endpoint: str, value: float
 
 def _format_endpoint_title(comparisons: Comparisons, endpoint: str, of_curve: bool = False) -> str:
     measured = comparisons.get_endpoint_definition(endpoint)
-    description = measured.curve_words if of_curve else measured.words
+    description = measured.curve_words if of_curve else measured.label
     if measured.is_share:
         return f"{description}, in points"
     if measured.unit:

@@ -1,7 +1,7 @@
 /** Every trial of the sweep with its state, progress and problems. */
 
 import { again } from "../documents.js";
-import { duration, h, number, table } from "../dom.js";
+import { duration, h, percent, table } from "../dom.js";
 import { refill } from "../refill.js";
 
 export const title = "Board";
@@ -32,7 +32,7 @@ function sweep({ name, submitted, seeds, rows }) {
     {},
     h("h3", {}, name, " ", h("small", {}, submitted)),
     h("p", {}, counts.join(", "), left ? `; running trials need up to ${duration(left)} more` : ""),
-    h("p", { class: "faint" }, "Numbers are the latest accuracy, held-out if the trial has an evaluation."),
+    h("p", { class: "faint" }, "Numbers are each trial's held-out accuracy. In brackets: the newest point of its held-out curve, or else of its training accuracy."),
     concern.length ? h("div", { class: "concern" }, h("h4", {}, "Look at"), h("ul", {}, concern)) : null,
     (seeds.length + 1) * COLUMN <= document.getElementById("view").clientWidth
       ? table(["variant", ...seeds.map((seed) => `seed ${seed}`)], rows.map((row) => [row.point, ...row.cells.map((cell) => trial(cell))]))
@@ -66,7 +66,7 @@ function trial(cell, seed) {
     "div",
     { class: `trial ${cell.standing}`, title: [`step ${cell.step} of ${cell.steps ?? "?"}`, ...troubles(cell)].join("\n") },
     h("span", {}, cell.alarms.length ? "⚠ " : "", named),
-    h("b", {}, number(cell.accuracy)),
+    h("b", {}, cell.is_score || cell.accuracy === null ? percent(cell.accuracy) : `(${percent(cell.accuracy)})`),
     running ? h("progress", { value: share, max: 1, "aria-label": `${Math.round(100 * share)}% of its steps` }) : null,
     cell.seconds_left ? h("small", {}, `${duration(cell.seconds_left)} left`) : null,
   );

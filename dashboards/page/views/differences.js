@@ -1,6 +1,6 @@
 /** Every variant minus a baseline, paired by run. This shows differences that overlapping bands hide. */
 
-import { aboutBands, colour, curveTraces, draw, plotly } from "../chart.js";
+import { aboutBands, colour, curveTraces, draw, plotly, unitOf } from "../chart.js";
 import { get, offers } from "../documents.js";
 import { chance, choice, h, notShown, prose, table } from "../dom.js";
 import { legend, shownPoints } from "../points.js";
@@ -48,7 +48,7 @@ function differences(place) {
     for (const panel of panels) {
       if (!drawn.has(panel.metric)) {
         const chart = h("div", { class: "chart" });
-        drawn.set(panel.metric, { chart, figure: h("figure", {}, h("figcaption", {}, h("b", {}, panel.title), ` ${panel.unit}`), chart) });
+        drawn.set(panel.metric, { chart, figure: h("figure", {}, h("figcaption", {}, h("b", {}, panel.title), ` ${unitOf(panel, true)}`), chart) });
       }
     }
     if (charts.children.length !== panels.length) charts.replaceChildren(...panels.map((panel) => drawn.get(panel.metric).figure));
@@ -89,7 +89,7 @@ function endpoints({ rows }, isSingle) {
   const interval = (row) => (row.low === null ? row.spread || "–" : `${row.text[1]} to ${row.text[2]}`);
   const marked = rows.some((row) => row.runs);
   const cells = rows.map((row) => [
-    row.endpoint + (row.unit && `, ${row.unit}`),
+    row.label + (row.unit && `, ${row.unit}`),
     row.n ? row.text[0] : "–",
     ...(single ? [] : [interval(row), chance(row.p), String(row.n)]),
     ...(marked ? [row.runs] : []),

@@ -1,7 +1,7 @@
 /** All sweeps of the runs folder with their notes. Each opens on its own page. */
 
 import { again } from "../documents.js";
-import { h, number, prose, table } from "../dom.js";
+import { h, percent, prose, table } from "../dom.js";
 import { refill } from "../refill.js";
 
 export const title = "History";
@@ -27,6 +27,6 @@ function line({ name, submitted, about, notes, states, accuracy, shown, problem 
 
 function span(accuracy) {
   if (accuracy === null) return "–";
-  const [low, high] = accuracy.map((each) => number(each));
+  const [low, high] = accuracy.map((each) => percent(each));
   return low === high ? low : `${low} to ${high}`;
 }

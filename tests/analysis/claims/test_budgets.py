@@ -45,7 +45,7 @@ def test_a_variant_that_leads_only_by_its_tokens_is_named(runs: Runs) -> None:
     comparisons = Comparisons([runs])
     line = describe_equal_token_changes(comparisons, "grpo")
     assert line is not None
-    assert line.partition("): ")[2] == "dear +0.403* → +0.003 (*: significant)."
+    assert line.partition("): ")[2] == "dear +40.3* points → +0.3 points (*: significant)."
     assert describe_equal_token_changes(comparisons.at_budget(XAxis.generated_tokens), "grpo") is None
 
 

@@ -40,7 +40,7 @@ def test_a_comparison_shows_at_which_values_it_holds(sources: list[Runs]) -> Non
     assert (variant, count) == ("mine", "above at 2 and below at 1 of 3")
     effects = [comparisons.try_compare("mine", "grpo", "score", {"optim.lr": rate}).effect for rate in GAINS]
     assert effects == pytest.approx([*GAINS.values()], abs=0.005)
-    assert cells == [f"{effect:+.3f}*" for effect in effects]
+    assert cells == [f"{100 * effect:+.1f}*" for effect in effects]
     assert build_axis_value_tables(Comparisons(sources[:1]), "grpo", "score") == []
 
 

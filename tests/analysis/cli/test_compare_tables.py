@@ -17,9 +17,9 @@ def test_a_table_of_final_scores_is_compared_by_seed(minrl: Minrl) -> None:
     done = minrl("compare", SCORES, *asked, "--details")
     assert done.returncode == 0, done.stderr
     rows = [line.split() for line in done.stdout.splitlines()]
-    assert ["minus", "grpo", "held-out", "accuracy"] in rows
-    assert ["grpo", "0.6450"] in rows
-    assert ["raftpp", "-0.0350", "\N{PLUS-MINUS SIGN}", "0.0455"] in rows
+    assert ["minus", "grpo", "held-out", "accuracy,", "points"] in rows
+    assert ["grpo", "64.50%"] in rows
+    assert ["raftpp", "-3.50", "\N{PLUS-MINUS SIGN}", "4.55"] in rows
 
 
 def test_a_table_without_settings_is_compared_with_grpo(minrl: Minrl) -> None:

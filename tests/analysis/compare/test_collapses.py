@@ -44,7 +44,7 @@ def test_the_row_counts_collapses_and_the_difference_is_also_given_without_them(
     assert difference.without_collapsed.p == pytest.approx(stats.ttest_rel(np.delete(new, 2), np.delete(OLD, 2)).pvalue)
     assert difference.runs.query("collapsed")["run_id"].tolist() == ["new-2"]
     assert "collapsed" in summarize_headlines(columns, NAMES)[0]
-    assert any("+0.048" in line for line in list_table_notes(columns))
+    assert any("+4.8 " in line for line in list_table_notes(columns))
 
 
 @pytest.mark.parametrize(

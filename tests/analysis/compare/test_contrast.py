@@ -59,12 +59,12 @@ def test_what_was_logged_too_late_for_an_early_mean_has_a_reason(planted: Plante
 def test_the_sentence_says_which_is_above_by_how_much_and_what_else_is_apart(planted: Planted) -> None:
     runs = planted({"grpo": {}, "mine": {SCORE: 0.05, ENTROPY: -0.1}}, range(6), noise=0.0)
     difference = Comparisons([runs]).difference("mine", "grpo", "score")
-    interval = f"{difference.low:+.4f} to {difference.high:+.4f}"
+    interval = f"{100 * difference.low:+.2f} to {100 * difference.high:+.2f}"
     assert summary(runs) == (
-        f"mine is above grpo in late held-out accuracy by 0.0500 (95% interval {interval}, 6 seeds); "
+        f"mine is above grpo in late held-out accuracy by 5.00 points (95% interval {interval}, 6 seeds); "
         "with mine late entropy is lower."
     )
-    assert summary(runs, "grpo", "mine").startswith("grpo is below mine in late held-out accuracy by 0.0500")
+    assert summary(runs, "grpo", "mine").startswith("grpo is below mine in late held-out accuracy by 5.00 points")
 
 
 def test_a_sentence_names_its_budget_once() -> None:
@@ -78,7 +78,7 @@ def test_a_sentence_names_its_budget_once() -> None:
 def test_the_summary_separates_no_significant_difference_from_too_few_pairs(planted: Planted) -> None:
     runs = planted({"grpo": {}, "mine": {}}, range(5))
     assert re.match(
-        r"No difference in late held-out accuracy is shown between mine and grpo: [+-]0\.00\d\d \(", summary(runs)
+        r"No difference in late held-out accuracy is shown between mine and grpo: [+-]0\.\d\d points \(", summary(runs)
     )
     for seeds in ([0], [0, 1]):  # two that agree would make a t test sure
         few = planted({"grpo": {}, "mine": {SCORE: 0.5}}, seeds, noise=0.0)

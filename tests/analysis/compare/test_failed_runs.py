@@ -74,7 +74,7 @@ def test_a_variant_whose_runs_all_diverged_comes_last_and_has_no_star(planted: P
     assert (other.difference.of, other.is_clear) == ("other", True)
     assert new.difference.low > 0
     assert (new.is_clear, new.is_in_doubt, new.difference.doubt) == (False, True, Doubt.failed_runs)
-    assert "new (+0.0" in summarize_rankings([[other, new]], NAMES)[0].partition(";")[2]
+    assert "new (+4.9 points)" in summarize_rankings([[other, new]], NAMES)[0].partition(";")[2]
     head, rows = format_difference_rows(compare_with_baseline(Comparisons([runs]), "old")[:1], NAMES)
     assert (head[-1], rows[-1][0], rows[-1][-1]) == ("runs", "new", "10 diverged")
     assert "*" not in rows[-1][1]

@@ -66,19 +66,24 @@ def test_all_views_agree(sweep: str, minrl: Minrl, tmp_path: Path) -> None:
     rows = table[table["endpoint"] == table["endpoint"].iloc[0]].set_index("of")
     assert set(rows.index) == labels.keys() - {against}
 
-    def cells(digits: int) -> dict[str, str]:
+    def cells(digits: int, factor: int = 1) -> dict[str, str]:
         halves = {
-            of: f" {PM} {(row.high - row.low) / 2:.{digits}f}" if row.n >= 3 else "" for of, row in rows.iterrows()
+            of: f" {PM} {factor * (row.high - row.low) / 2:.{digits}f}" if row.n >= 3 else ""
+            for of, row in rows.iterrows()
         }
-        halves |= {of: f" (repeats {PM} {half:.{digits}f})" for of, half in rows["repeat_range"].dropna().items()}
-        return {of: f"{row.effect:+.{digits}f}{halves[of]}{' *' * row.significant}" for of, row in rows.iterrows()}
+        halves |= {
+            of: f" (repeats {PM} {factor * half:.{digits}f})" for of, half in rows["repeat_range"].dropna().items()
+        }
+        return {
+            of: f"{factor * row.effect:+.{digits}f}{halves[of]}{' *' * row.significant}" for of, row in rows.iterrows()
+        }
 
-    starred = {of: cell.removesuffix(" *") for of, cell in cells(3).items() if cell.endswith("*")}
-    effects = {of: cell.partition(" ")[0] for of, cell in starred.items()}
+    starred = {of: cell.replace(" *", " points") for of, cell in cells(1, 100).items() if cell.endswith("*")}
+    effects = {of: cell.partition(" ")[0] + " points" for of, cell in starred.items()}
 
     printed = minrl("compare", sweep, "--against", against, "--markdown").stdout
     lines = [[cell.strip() for cell in line.split("|")[1:3]] for line in printed.splitlines() if line.startswith("|")]
-    assert dict(lines[3 : 3 + len(rows)]) == cells(4)
+    assert dict(lines[3 : 3 + len(rows)]) == cells(2, 100)
     assert named(" ".join(printed.split()).partition(" In ")[2].partition(". ")[0], labels) == effects
 
     finding = study.figure("differences", against=against).layout.meta["finding"]
@@ -106,11 +111,11 @@ def test_runs_of_two_trainers_have_one_difference(minrl: Minrl, tmp_path: Path) 
     study = open_study(sweeps, tmp_path)
     difference = study.compare("grpo", "trl", accept_differences=True)
     finding = study.figure("differences", ["grpo", "trl"], against="trl").layout.meta["finding"]
-    assert f"({difference.effect:+.3f} {PM} {(difference.high - difference.low) / 2:.3f})" in finding
+    assert f"({100 * difference.effect:+.1f} {PM} {100 * (difference.high - difference.low) / 2:.1f} points)" in finding
 
     printed = minrl("compare", *sweeps, "--of", "grpo", "--against", "trl", "--accept-differences", "--details").stdout
     rows = {line.partition("  ")[0]: line for line in printed.splitlines()}
-    assert f"{difference.low:+.4f} to {difference.high:+.4f}" in rows["final held-out accuracy"]
+    assert f"{100 * difference.low:+.2f} to {100 * difference.high:+.2f}" in rows["held-out accuracy, points"]
     assert "trl: 5 without a value" in rows["late KL to the base, nats"]  # TRL logs another estimator
 
 

@@ -35,7 +35,7 @@ def test_the_files_match_the_python_api_and_do_not_change_the_output(minrl, tmp_
     assert (tmp_path / "summary.md").read_text() == publication.summary()
     low, high = stats.ttest_rel(NEW, OLD).confidence_interval()
     rows = Page(publication.summary()).rows
-    assert rows[1:3] == [["old", "0.6100"], ["new", f"+0.0600 ± {(high - low) / 2:.4f} *"]]
+    assert rows[1:3] == [["old", "61.00%"], ["new", f"+6.00 ± {100 * (high - low) / 2:.2f} *"]]
     assert all(cell in done.stdout for row in rows for cell in row)
 
 

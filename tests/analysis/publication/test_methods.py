@@ -30,7 +30,7 @@ def test_a_tuned_sweep_on_a_real_model() -> None:
     assert not lacking(
         text,
         *("SmolLM2-135M-Instruct", "10 runs (seeds 0-9)", "50 training steps", "16 prompts", "4 responses per prompt"),
-        *("final held-out accuracy", "8 responses to each of 256", "paired t test", "Holm", "4 comparisons"),
+        *("is the held-out accuracy", "8 responses to each of 256", "paired t test", "Holm", "4 comparisons"),
         *("optim.lr_scale over 0.333, 1 and 3", "seed 1000", "leaves out none"),
     )
     assert "recorded" not in text
@@ -91,7 +91,7 @@ def test_a_variant_without_a_finished_run_does_not_leave_out_the_baseline(plante
 def test_a_collapsed_run_is_named_with_its_effect() -> None:
     values = {"old": [0.5, 0.52, 0.49, 0.51, 0.5], "new": [0.6, 0.62, 0.1, 0.62, 0.59]}
     text = methods(imported({(name, n): {ACCURACY: it} for name, own in values.items() for n, it in enumerate(own)}))
-    assert not lacking(text, "Collapsed: new seed 2", "is +0.100 ±", "instead of +0.002 ±")
+    assert not lacking(text, "Collapsed: new seed 2", "is +10.0 ±", "instead of +0.2 ±")
     assert "No complete run collapsed" not in text
 
 

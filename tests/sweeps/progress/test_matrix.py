@@ -21,6 +21,8 @@ def _row(
     label: str, seed: int, standing: TrialState = TrialState.planned, step: int = 0, accuracy: float = 0.25
 ) -> TrialRow:
     metrics = {HELD_OUT: accuracy} if step else {}
+    if step and standing is TrialState.done:
+        metrics[keys.final_key(keys.VAL_ALL, keys.average_at(16))] = accuracy
     return TrialRow(label, seed, {}, f"{label}{seed}", Path(label), standing, step, 50, metrics)
 
 
@@ -41,7 +43,7 @@ def test_every_built_in_sweep_fits_with_one_line_and_a_distinct_name_per_variant
         for variant in spec.variants
         for axes in points
     ]
-    lines = _shown(rows, width)[1 : 1 + len(spec.variants) * len(points)]
+    lines = _shown(rows, width)[2 : 2 + len(spec.variants) * len(points)]
     assert max(map(len, lines)) <= width
     assert len({line.split("  ")[0] for line in lines}) == len(lines)
     assert all(line.endswith("98%") for line in lines)
@@ -49,21 +51,22 @@ def test_every_built_in_sweep_fits_with_one_line_and_a_distinct_name_per_variant
 
 def test_few_seeds_are_shown_as_words() -> None:
     rows = [_row("grpo", 0, TrialState.done, 50), _row("grpo", 1, TrialState.running, 20, 0.75), _row("raft", 0)]
-    heading, grpo, raft = _shown(rows, 80)
+    above, heading, grpo, raft = _shown(rows, 80)
+    assert above.split() == ["held-out"]
     assert heading.split() == [
         "variant",
         "seed",
         "0",
         "seed",
         "1",
-        "held-out",
+        "accuracy",
         "last",
         "entropy",
         "last",
         "KL",
         "steps",
     ]
-    assert grpo.split() == ["grpo", "done", "running", "40%", "0.250", "70%"]
+    assert grpo.split() == ["grpo", "done", "running", "40%", "25.0%", "70%"]
     assert raft.split() == ["raft", "planned", "0%"]
 
 
@@ -71,8 +74,8 @@ def test_many_seeds_are_shown_as_marks_that_differ_without_colour() -> None:
     standings = [standing for standing in TrialState if standing is not TrialState.running]
     rows = [_row("grpo", seed, standing) for seed, standing in enumerate(standings)]
     rows += [_row("grpo", seed, TrialState.running, 20) for seed in range(len(standings), 10)]
-    heading, grpo, *legend = _shown(rows, 80)
-    assert heading.split() == ["variant", *map(str, range(10)), "held-out", "steps"]
+    _, heading, grpo, *legend = _shown(rows, 80)
+    assert heading.split() == ["variant", *map(str, range(10)), "accuracy", "steps"]
     marks = grpo.split()[1:11]
     assert len(set(marks)) == len(TrialState)
     assert marks[len(standings)] == "40"
@@ -82,9 +85,9 @@ def test_many_seeds_are_shown_as_marks_that_differ_without_colour() -> None:
 
 def test_accuracy_is_of_the_seeds_that_have_ended_and_in_brackets_before() -> None:
     begun = [_row("grpo", 0, TrialState.running, 10, 0.5), _row("grpo", 1)]
-    assert _shown(begun, 80)[1].split()[4] == "(0.500)"
+    assert _shown(begun, 80)[2].split()[4] == "(50.0%)"
     ended = [*begun, _row("grpo", 2, TrialState.done, 50, 0.25)]
-    assert "0.250" in _shown(ended, 80)[1]
+    assert "25.0%" in _shown(ended, 80)[2]
 
 
 def test_seeds_that_do_not_fit_wrap_to_a_second_line() -> None:
@@ -92,9 +95,10 @@ def test_seeds_that_do_not_fit_wrap_to_a_second_line() -> None:
     shown = _shown(rows, 80)
     assert " ".join(shown[:2]).split() == [
         *map(str, range(15)),
+        "held-out",
         "variant",
         *map(str, range(15, 30)),
-        "held-out",
+        "accuracy",
         "steps",
     ]
     assert " ".join(shown).count("\N{CHECK MARK}") == 31  # one in the legend
@@ -102,7 +106,7 @@ def test_seeds_that_do_not_fit_wrap_to_a_second_line() -> None:
 
 def test_a_short_terminal_prefers_running_variants() -> None:
     rows = [_row("done", 0, TrialState.done, 50), _row("planned", 0), _row("running", 0, TrialState.running, 9)]
-    _, *shown, legend = _shown(rows, 80, lines=1)
+    _, _, *shown, legend = _shown(rows, 80, lines=1)
     assert [line.split()[0] for line in shown] == ["running"]
     assert legend.endswith("and 2 more variants")
 

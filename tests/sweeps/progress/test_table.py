@@ -92,10 +92,10 @@ def test_the_end_of_a_sweep_shows_what_compare_says(tmp_path: Path) -> None:
     console = Console(file=StringIO(), width=80)
     console.print(build_sweep_summary_table(rows, outcome))
     _, heading, *lines = console.file.getvalue().splitlines()  # type: ignore[attr-defined]
-    assert heading.split() == ["variant", "seeds", "before", "after", "entropy", "KL"]
+    assert heading.split() == ["variant", "seeds", "training", "accuracy", "entropy", "KL"]
     assert [line.split() for line in lines] == [
-        ["grpo", "1", "0.250", "0.500", "0.125"],
-        ["raft", "1", "0.375", "0.250"],  # its trainer logs no KL
+        ["grpo", "1", "25.0%", "0.500", "0.125"],
+        ["raft", "1", "37.5%", "0.250"],  # its trainer logs no KL
         ["lost", "1"],
     ]
 
@@ -117,7 +117,7 @@ def test_without_a_comparison_the_summary_has_the_same_estimators(tmp_path: Path
     """Accuracy of the final evaluation, entropy and KL over the last quarter of the steps."""
     final = {keys.final_key(keys.VAL_ALL, keys.average_at(32)): 0.25, keys.ROLLOUT_KL_K1: 1.0}
     done = trial(tmp_path / "a", 0.5, 8, final, steps=8, standing=TrialState.done)
-    assert closing([done]) == [["grpo", "1", "0.250", "7.500", "1.000"]]
+    assert closing([done]) == [["grpo", "1", "25.0%", "7.500", "1.000"]]
 
 
 def closing(rows: list[TrialRow]) -> list[list[str]]:
@@ -129,13 +129,13 @@ def closing(rows: list[TrialRow]) -> list[list[str]]:
 def test_the_summary_names_an_unfinished_trial_and_does_not_average_it(tmp_path: Path) -> None:
     done = trial(tmp_path / "a", 0.2, 8, steps=8, standing=TrialState.done)
     interrupted = trial(tmp_path / "b", 0.8, 7, steps=8, seed=1, standing=TrialState.interrupted)
-    assert closing([done, interrupted]) == [["grpo", "1", "0.200", "7.500", "1", "interrupted"]]
+    assert closing([done, interrupted]) == [["grpo", "1", "20.0%", "7.500", "1", "interrupted"]]
 
 
 def test_a_variant_with_fewer_steps_has_its_own_late_means_in_the_summary(tmp_path: Path) -> None:
     long = trial(tmp_path / "a", 0.2, 40, steps=40, standing=TrialState.done)
     short = trial(tmp_path / "b", 0.3, 20, steps=20, variant="short", standing=TrialState.done)
-    assert closing([long, short]) == [["grpo", "1", "0.200", "35.500"], ["short", "1", "0.300", "18.000"]]
+    assert closing([long, short]) == [["grpo", "1", "20.0%", "35.500"], ["short", "1", "30.0%", "18.000"]]
 
 
 def test_a_watcher_shows_the_same_time_left_as_the_driver(tmp_path: Path) -> None:
@@ -153,14 +153,16 @@ def test_the_log_line_of_an_ended_trial_agrees_with_the_summary() -> None:
     """A step's accuracy is that of a few problems it trains on, and is called so where nothing else is known."""
     step = {keys.REWARD_ACCURACY: 0.5, keys.ROLLOUT_ENTROPY: 0.1, keys.ROLLOUT_KL_K1: 0.02}
     ended = replace(ROW, standing=TrialState.done, step=80, metrics=step)
-    evaluated = replace(ended, trial_id="other", metrics={**step, keys.val_key(keys.VAL_ALL, keys.average_at(4)): 0.25})
+    evaluated = replace(
+        ended, trial_id="other", metrics={**step, keys.final_key(keys.VAL_ALL, keys.average_at(4)): 0.25}
+    )
     answers = iter([[replace(ROW), replace(ROW, trial_id="other")], [ended, evaluated]])
     console = Console(file=StringIO(), width=100)
     with make_progress_view(console, SweepProgress(lambda: next(answers), "mine", "a toy")):
         pass
     assert console.file.getvalue().splitlines() == [  # type: ignore[attr-defined]
-        "grpo, seed 0: done at step 80/80, training accuracy 0.500, last entropy 0.100, last KL 0.020",
-        "grpo, seed 0: done at step 80/80, held-out accuracy 0.250, last entropy 0.100, last KL 0.020",
+        "grpo, seed 0: done at step 80/80, training accuracy 50.0%, last entropy 0.100, last KL 0.020",
+        "grpo, seed 0: done at step 80/80, held-out accuracy 25.0%, last entropy 0.100, last KL 0.020",
     ]
 
 

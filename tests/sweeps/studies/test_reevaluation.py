@@ -35,7 +35,7 @@ def test_finished_trials_are_evaluated_again_and_compared(
     code, output = minrl("reevaluate", "small", "--k", "8")  # without Ray
     assert (code, "2 trials are done, 0 to evaluate" in output) == (0, True), output
     code, output = minrl("compare", "small", "--of", "raft", "--against", "grpo", "--details")
-    row = next(line for line in output.splitlines() if line.startswith("final held-out accuracy"))
+    row = next(line for line in output.splitlines() if line.startswith("held-out accuracy, points"))
     assert row.split()[-1] == "1"
 
 

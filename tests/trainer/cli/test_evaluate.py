@@ -160,14 +160,14 @@ def test_what_is_undefined_is_a_dash() -> None:
     console = Console(width=80, record=True, file=io.StringIO())
     by: MetricsBySubset = {"all": {"all": row}, "sets": {"s": row}, "difficulties": {"d": row}}
     console.print(next(iter(build_metric_tables("m", by))))
-    assert console.export_text().split()[-4:] == ["all", "1", "1.000", "-"]
+    assert console.export_text().split()[-4:] == ["all", "1", "100.0%", "-"]
 
 
 def test_progress_is_extrapolated_from_what_is_done() -> None:
     assert format_sampling_progress(SamplingProgress(0, 500, "sampling", None), 3.0) == "0/500 problems  sampling"
     assert (
         format_sampling_progress(SamplingProgress(100, 500, "checking", 0.25), 30.0)
-        == "100/500 problems  average 0.250  checking  2:00 left"
+        == "100/500 problems  average 25.0%  checking  2:00 left"
     )
 
 

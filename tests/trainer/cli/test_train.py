@@ -64,13 +64,14 @@ def test_a_run_shows_its_steps_and_leaves_a_policy_that_can_be_evaluated(
     client = MlflowClient(default_tracking_uri(tmp_path / "runs"))
     [mirrored] = client.search_runs([client.get_experiment_by_name(keys.EXPERIMENT).experiment_id])
     assert mirrored.info.status == "FINISHED"
-    done, heading, *reached, spent, following = trained.stdout.splitlines()[-7:]
+    done, heading, *reached, score, spent, following = trained.stdout.splitlines()[-8:]
     place = f"runs/single/{record.path.name}"
     assert done == f"done: {place}/policy"
     assert heading.split() == ["beginning", "end"]
-    assert [line[:17].strip() for line in reached] == ["held-out accuracy", "entropy", "KL (k3)"]
+    assert [line[:17].strip() for line in reached] == ["held-out curve", "entropy", "KL (k3)"]
     held_out = [held_out_accuracy(line.metrics) for line in record.metric_lines()]
-    assert reached[0].split()[2:] == [f"{accuracy:.3f}" for accuracy in (held_out[0], held_out[-1])]
+    assert reached[0].split()[2:] == [f"{accuracy:.1%}" for accuracy in (held_out[0], held_out[-1])]
+    assert score.startswith(f"late held-out accuracy {held_out[-1]:.1%} ")
     assert spent.endswith("evaluations included")
     with contextlib.chdir(tmp_path):  # the path of the program depends on the folder that it runs in
         assert following == f"next: {minrl_executable()} evaluate {place} --show 4"

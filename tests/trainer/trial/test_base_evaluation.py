@@ -169,10 +169,10 @@ def test_tables_show_the_base_evaluation_or_note_that_measurements_differ(train)
     row = add_model_and_task_columns(compute_final_scores(runs), runs).iloc[0]
     assert (row["method"], row["k"], row["runs"], int(row["heldout_problems"])) == ("Base", 8, 1, 10)
     assert row["mean"] == pytest.approx(accuracy)
-    assert summarise(record).splitlines()[2].split()[2] == f"{accuracy:.3f}"
+    assert summarise(record).splitlines()[2].split()[2] == f"{accuracy:.1%}"
     assert NO_BASE_EVALUATION not in render_final_scores_markdown(runs) + summarise(record)
     page = show_answer(record)
-    assert page["rows"][0][1] == f"{accuracy:.3f}"
+    assert page["rows"][0][1] == f"{accuracy:.1%}"
     assert NO_BASE_EVALUATION not in page["method"]
 
     earlier = {key: value for key, value in read_final_metrics(record).items() if key not in base_metrics(record)}

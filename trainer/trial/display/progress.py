@@ -11,14 +11,16 @@ from rich.console import Console
 from rich.progress import BarColumn, Progress, ProgressColumn, Task, TextColumn
 from rich.text import Text
 
-from minrl.core import keys
+from minrl.core import keys, run_score
 from minrl.core.durations import format_clock
 from minrl.core.nonfatal import open_display, warn_on_error
+from minrl.core.run_score import format_percent, read_accuracy
 from minrl.trainer.records.directory import MetricLine, TrialStatus
 
+PERCENT_FORMAT = "%"
 STEP_COLUMNS = (  # heading, metric, format
     ("reward", keys.REWARD_MEAN, "+.3f"),
-    ("accuracy", keys.REWARD_ACCURACY, ".3f"),
+    ("accuracy", keys.REWARD_ACCURACY, PERCENT_FORMAT),
     ("entropy", keys.ROLLOUT_ENTROPY, ".3f"),
     ("KL", keys.ROLLOUT_KL_K1, ".4f"),
     ("tokens/s", keys.PERF_TOKENS_PER_S, ",.0f"),
@@ -153,15 +155,14 @@ def _open_base_progress(console: Console) -> Iterator[Callable[[int, int, float]
 
 
 def format_step_line(status: TrialStatus, seconds_left: float | None) -> str:
-    """``step 12/80  reward +0.016  accuracy 0.508  entropy 0.412  KL 0.0031  tokens/s 9,100  1:10 left``.
+    """``step 12/80  reward +0.016  accuracy 50.8%  entropy 0.412  KL 0.0031  tokens/s 9,100  1:10 left``.
 
-    A missing metric is a dash. After the first evaluation, the line includes the newest accuracy, ``held-out 0.398``.
+    A missing metric is a dash. After the first evaluation, the line includes the newest one, ``held-out curve 39.8%``.
     Step 0 is only an evaluation, and shows its metrics. A step without any update is marked.
     """
-    accuracy = held_out_accuracy(status.metrics)
+    accuracy = read_accuracy(status.metrics, run_score.CURVE_PREFIX)
     columns = STEP_COLUMNS if status.step or accuracy is None else EVAL_COLUMNS
-    heading = "held-out" if columns is STEP_COLUMNS else "held-out accuracy"
-    held_out = [] if accuracy is None else [f"{heading} {accuracy:.3f}"]
+    held_out = [] if accuracy is None else [f"{run_score.CURVE_NAME} {format_percent(accuracy)}"]
     values = [f"{heading} {_format_metric(status.metrics, key, spec)}" for heading, key, spec in columns]
     insert_at = 2 if columns is STEP_COLUMNS else 0
     left = [] if seconds_left is None else [f"{format_clock(seconds_left)} left"]
@@ -170,49 +171,68 @@ def format_step_line(status: TrialStatus, seconds_left: float | None) -> str:
 
 
 def held_out_accuracy(metrics: Mapping[str, float]) -> float | None:
-    """Average@k over all held-out problems, for any k: of the final evaluation if there is one, else of the newest."""
-    names = (keys.final_key(keys.VAL_ALL, "average_at_"), keys.val_key(keys.VAL_ALL, "average_at_"))
-    return next((value for name in names for key, value in metrics.items() if key.startswith(name)), None)
+    """The accuracy of the final evaluation if there is one, and otherwise the newest point of the held-out curve."""
+    key = run_score.find_score_key(metrics)
+    return None if key is None else metrics[key]
 
 
-def format_trial_summary(lines: Sequence[MetricLine]) -> Iterator[str]:
-    """The metrics at a trial's beginning and end, and how long it took::
+def extract_held_out_curve(lines: Sequence[MetricLine]) -> dict[int, float]:
+    """The accuracy of each evaluation during training, by step."""
+    accuracies = ((line.step, read_accuracy(line.metrics, run_score.CURVE_PREFIX)) for line in lines)
+    return {step: accuracy for step, accuracy in accuracies if accuracy is not None}
+
+
+def format_trial_summary(lines: Sequence[MetricLine], planned_steps: int | None = None) -> Iterator[str]:
+    """The metrics at a trial's beginning and end, its accuracy, and how long it took::
 
                      beginning     end
-    held-out accuracy    0.312   0.398
+    held-out curve       31.2%   39.8%
     entropy              0.812   0.431
     KL (k3)                  0  0.0120
-    final evaluation: held-out accuracy 0.391 (256 problems, 32 responses each)
-    averaged weights: held-out accuracy 0.402
-    base model in the same evaluation: held-out accuracy 0.305
+    held-out accuracy 40.2% (averaged weights, 256 problems, 32 responses each)
+    last weights in the same evaluation: 39.1%
+    base model in the same evaluation: 30.5%
     in 0:42, evaluations included
+
+    planned_steps: of a trial that has ended. Without a final evaluation, its accuracy depends on them.
     """
-    prefix = keys.val_key(keys.VAL_ALL, "average_at_")
-    evaluated = [line.metrics for line in lines if any(key.startswith(prefix) for key in line.metrics)]
+    evaluated = [line.metrics for line in lines if any(key.startswith(run_score.CURVE_PREFIX) for key in line.metrics)]
     if evaluated:
         first, last = evaluated[0], evaluated[-1]
-        rows = [("held-out accuracy", *(f"{held_out_accuracy(metrics):.3f}" for metrics in (first, last)))]
+        rows = [(run_score.CURVE_NAME, *(format_percent(held_out_accuracy(metrics)) for metrics in (first, last)))]
         rows += [
             (heading, *(_format_metric(metrics, key, spec) for metrics in (first, last)))
             for heading, key, spec in EVAL_COLUMNS
         ]
         for heading, before, after in (("", "beginning", "end"), *rows):
             yield f"{heading:17}  {before:>9}  {after:>7}"
-    newest = {key: value for line in lines for key, value in line.metrics.items()}
-    for key, accuracy in newest.items():
-        if key.startswith(final := keys.final_key(keys.VAL_ALL, "average_at_")):
-            size = (
-                f"{newest[keys.final_key(keys.VAL_ALL, keys.PROBLEMS)]:.0f} problems, {key.removeprefix(final)} "
-                "responses"
-            )
-            yield f"final evaluation: held-out accuracy {accuracy:.3f} ({size} each)"
-        elif key.startswith(keys.averaged_key(keys.VAL_ALL, keys.AVERAGE_AT)):
-            yield f"averaged weights: held-out accuracy {accuracy:.3f}"
-        elif key.startswith(keys.base_final_key(keys.VAL_ALL, keys.AVERAGE_AT)):
-            yield f"base model in the same evaluation: held-out accuracy {accuracy:.3f}"
+    yield from _describe_score(lines, planned_steps)
     phases = [keys.timing_key(phase) for phase in ("step", "evaluate", "final")]
     seconds = sum(line.metrics.get(phase, 0.0) for line in lines for phase in phases)
     yield f"in {format_clock(seconds)}, evaluations included"
+
+
+def _describe_score(lines: Sequence[MetricLine], planned_steps: int | None) -> Iterator[str]:
+    """The trial's held-out accuracy, and the other results of its final evaluation."""
+    newest = {key: value for line in lines for key, value in line.metrics.items()}
+    key = run_score.find_score_key(newest)
+    if key is None:
+        return
+    if key.startswith(run_score.CURVE_PREFIX):
+        if planned_steps is not None:
+            late = run_score.compute_late_accuracy(extract_held_out_curve(lines), lines[-1].step, planned_steps)
+            if late is not None:
+                yield f"{run_score.LATE_NAME} {format_percent(late)} (mean over the last quarter of the steps)"
+        return
+    is_averaged = key.startswith(run_score.AVERAGED_PREFIX)
+    weights = "averaged weights" if is_averaged else "last weights"
+    problems = newest[keys.final_key(keys.VAL_ALL, keys.PROBLEMS)]
+    size = f"{problems:.0f} problems, {key.rpartition('_')[2]} responses each"
+    yield f"{run_score.SCORE_NAME} {format_percent(newest[key])} ({weights}, {size})"
+    if is_averaged:
+        yield f"last weights in the same evaluation: {format_percent(read_accuracy(newest, run_score.FINAL_PREFIX))}"
+    if (base := newest.get(keys.to_base_final_key(key))) is not None:
+        yield f"base model in the same evaluation: {format_percent(base)}"
 
 
 def _describe_skipped_updates(metrics: Mapping[str, float]) -> list[str]:
@@ -244,7 +264,9 @@ class EtaEstimator:
 
 
 def _format_metric(metrics: Mapping[str, float], key: str, spec: str) -> str:
-    return format_keeping_nonzero(metrics[key], spec) if key in metrics else "-"
+    if key not in metrics:
+        return "-"
+    return format_percent(metrics[key]) if spec == PERCENT_FORMAT else format_keeping_nonzero(metrics[key], spec)
 
 
 def format_keeping_nonzero(value: float, spec: str) -> str:

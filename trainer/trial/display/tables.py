@@ -5,7 +5,9 @@ from __future__ import annotations
 from collections.abc import Mapping
 from typing import Any
 
+from minrl.core import keys
 from minrl.core.machine_check import format_bytes
+from minrl.core.run_score import format_percent
 from minrl.core.text_table import TextTable
 from minrl.trainer.trial.forecast.estimate import RESERVED_GIB, TrialEstimate
 
@@ -111,8 +113,11 @@ def format_with_si_prefix(value: float) -> str:
 def _difficulty_table(title: str, rows: Mapping[str, Mapping[str, float]]) -> TextTable:
     columns = list(next(iter(rows.values())))
     head = ["difficulty", *(HEADINGS.get(column, column.replace("_at_", "@")) for column in columns)]
-    lines = [
-        [name, *(f"{row[key]:.0f}" if key == "problems" else f"{row[key]:.3f}" for key in columns)]
-        for name, row in rows.items()
-    ]
+    lines = [[name, *(_format_report_value(key, row[key]) for key in columns)] for name, row in rows.items()]
     return TextTable(head, lines, "lr", title, framed=True)
+
+
+def _format_report_value(key: str, value: float) -> str:
+    if key == keys.PROBLEMS:
+        return f"{value:.0f}"
+    return f"{value:.3f}" if key.startswith(keys.SCORE) else format_percent(value)

@@ -43,9 +43,9 @@ def test_the_interval_is_a_t_interval_over_runs(evaluated: Store) -> None:
 def test_the_markdown_has_a_column_a_set_and_the_papers_table_below(evaluated: Store) -> None:
     text = render_final_scores_markdown(load_sweep_runs(evaluated.uri, "s"))
     assert "| method | all, average@4 | hard, average@4 | runs |" in text
-    assert "| GRPO | 0.500 ± 0.248 | 0.200 ± 0.000 | 3 |" in text
-    assert "| RAFT++ | 0.700 | - | 1 (1 without a value) |" in text
-    assert "| Qwen2.5-Math-7B-base | Reinforce-Rej | 0.819 | 0.442 | 0.431 | 0.564 |" in text
+    assert "| GRPO | 50.0 ± 24.8 | 20.0 ± 0.0 | 3 |" in text
+    assert "| RAFT++ | 70.0 | - | 1 (1 without a value) |" in text
+    assert "| Qwen2.5-Math-7B-base | Reinforce-Rej | 81.9 | 44.2 | 43.1 | 56.4 |" in text
     assert "Reinforce-Rej" not in render_final_scores_markdown(load_sweep_runs(evaluated.uri, "s"), paper=False)
 
 

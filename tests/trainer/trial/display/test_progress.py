@@ -32,7 +32,7 @@ def test_a_line_has_step_reward_entropy_kl_speed_and_time_left() -> None:
         keys.PERF_TOKENS_PER_S: 9123.4,
     }
     assert format_step_line(status(12, **metrics), 70.0) == (
-        "step 12/80  reward +0.016  accuracy 0.508  entropy 0.412  KL 0.0031  tokens/s 9,123  1:10 left"
+        "step 12/80  reward +0.016  accuracy 50.8%  entropy 0.412  KL 0.0031  tokens/s 9,123  1:10 left"
     )
 
 
@@ -47,11 +47,10 @@ def test_step_0_shows_what_its_evaluation_found() -> None:
         keys.val_key("all", "kl_k3"): 0.0,
     }
     assert (
-        format_step_line(status(0, **found), None)
-        == "step 0/80  held-out accuracy 0.254  entropy 0.500  KL (k3) 0.0000"
+        format_step_line(status(0, **found), None) == "step 0/80  held-out curve 25.4%  entropy 0.500  KL (k3) 0.0000"
     )
     later = format_step_line(status(1, **found, **{keys.REWARD_MEAN: -0.1, keys.REWARD_ACCURACY: 0.45}), None)
-    assert later.startswith("step 1/80  reward -0.100  accuracy 0.450  held-out 0.254  entropy -  KL -")
+    assert later.startswith("step 1/80  reward -0.100  accuracy 45.0%  held-out curve 25.4%  entropy -  KL -")
 
 
 def test_a_step_that_trained_on_nothing_says_so() -> None:
@@ -68,8 +67,8 @@ def test_a_final_evaluation_is_shown_with_its_size() -> None:
     steps += [MetricLine(1, 0, {"val/all/average_at_4": 0.5, "timing_s/step": 3.0, "timing_s/evaluate": 2.0})]
     final = {"final/all/problems": 256.0, "final/all/average_at_32": 0.375, "timing_s/final": 4.0}
     _, accuracy, *_, said, spent = format_trial_summary([*steps, MetricLine(1, 0, final)])
-    assert accuracy.split()[-2:] == ["0.250", "0.500"]
-    assert said == "final evaluation: held-out accuracy 0.375 (256 problems, 32 responses each)"
+    assert accuracy.split()[-2:] == ["25.0%", "50.0%"]
+    assert said == "held-out accuracy 37.5% (last weights, 256 problems, 32 responses each)"
     assert spent == "in 0:11, evaluations included"
 
 

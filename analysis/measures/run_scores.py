@@ -1,0 +1,56 @@
+"""Measures the held-out accuracy of each run (`minrl.core.run_score`), and finds the weights that earned it."""
+
+from __future__ import annotations
+
+from typing import NamedTuple
+
+import pandas as pd
+
+from minrl.analysis.measures.outcomes import compute_late_means
+from minrl.analysis.runs import Runs
+from minrl.core.run_score import CURVE_PREFIX, find_score_key, find_scored_weights
+
+
+class RunScore(NamedTuple):
+    """A run's held-out accuracy as a share, and the metric that it comes from."""
+
+    value: float
+    key: str
+
+
+def measure_run_scores(runs: Runs) -> dict[str, RunScore]:
+    """The score of each finished run that has one, by run_id."""
+    return _measure_preferred_keys(runs, set(runs.logged))
+
+
+def measure_late_accuracies(runs: Runs) -> dict[str, float]:
+    """The late mean of each finished run's held-out curve, by run_id."""
+    curve_keys = {key for key in runs.logged if key.startswith(CURVE_PREFIX)}
+    return {run_id: score.value for run_id, score in _measure_preferred_keys(runs, curve_keys).items()}
+
+
+def _measure_preferred_keys(runs: Runs, candidates: set[str]) -> dict[str, RunScore]:
+    scores: dict[str, RunScore] = {}
+    while (key := find_score_key(candidates)) is not None:
+        for run_id, value in compute_late_means(runs, key).dropna().items():
+            scores.setdefault(str(run_id), RunScore(float(value), key))
+        candidates = candidates - {key}
+    return scores
+
+
+def add_score_columns(runs: Runs) -> pd.DataFrame:
+    """The run table with the columns that `Study.runs` adds. An imported setting with such a name keeps its column."""
+    scores = measure_run_scores(runs)
+    folders = {run_id: folder for part in runs.pooled_from or (runs,) for run_id, folder in part.folders.items()}
+    weights = {
+        run_id: str(path)
+        for run_id, score in scores.items()
+        if run_id in folders and (path := find_scored_weights(folders[run_id], score.key))
+    }
+    run_ids = runs.runs["run_id"]
+    columns = {
+        "score": run_ids.map({run_id: score.value for run_id, score in scores.items()}).astype("float64"),
+        "score_key": run_ids.map({run_id: score.key for run_id, score in scores.items()}).astype("string"),
+        "weights": run_ids.map(weights).astype("string"),
+    }
+    return runs.runs.assign(**{name: column for name, column in columns.items() if name not in runs.runs})
