@@ -12,6 +12,7 @@ from minrl.analysis.figures import SUMMARIES
 from minrl.analysis.figures.canvas import estimate_text_width, wrap_to_pixel_width
 from minrl.analysis.figures.printing import lay_out_for_print
 from minrl.analysis.figures.result import draw_result_figure
+from minrl.analysis.runs.archive import BUILT_IN_ARCHIVES_DIR, read_archive
 from minrl.api.study import Study
 from minrl.core.errors import ConfigError
 from tests.analysis.conftest import SCORE, Planted
@@ -27,7 +28,7 @@ def numbers(figure: go.Figure) -> list[str]:
 def test_every_run_is_a_dot_in_the_row_of_its_variant(planted: Planted) -> None:
     drawing = draw_result_figure(planted(TWO, seeds=range(10), stopped={("grpo", 4): 12}))
     [dots], axis = drawing.figure.select_traces({"name": "runs"}), drawing.figure.layout.yaxis
-    assert list(dots.x) == drawing.data["value"].tolist()
+    assert list(dots.x) == (100 * drawing.data["value"]).tolist()
     rows = [min((0, 1), key=lambda row: abs(axis.tickvals[row] - y)) for y in dots.y]
     assert rows == [0] * 10 + [1] * 10
     assert axis.ticktext[0] == "RAFT++"
@@ -39,7 +40,7 @@ def test_every_run_is_a_dot_in_the_row_of_its_variant(planted: Planted) -> None:
 def test_the_baseline_can_be_chosen(planted: Planted) -> None:
     study = Study([planted(TWO, seeds=range(4))])
     difference = study.compare("grpo", "raftpp")
-    expected = f"{difference.effect:+.3f} ({difference.low:.3f} to {difference.high:.3f})*".replace(
+    expected = f"{100 * difference.effect:+.1f} ({100 * difference.low:.1f} to {100 * difference.high:.1f})*".replace(
         "-", "\N{MINUS SIGN}"
     )
     figure = study.figure("result", against="raftpp")
@@ -47,6 +48,13 @@ def test_the_baseline_can_be_chosen(planted: Planted) -> None:
     assert numbers(figure)[-2:] == ["baseline", expected]
     with pytest.raises(ConfigError, match="learning_curves"):
         study.figure("learning_curves", against="raftpp")
+
+
+def test_the_tested_accuracy_has_its_plain_name_and_the_table_keeps_the_endpoint() -> None:
+    drawing = draw_result_figure(read_archive(BUILT_IN_ARCHIVES_DIR / "word_problems.zip")[0])
+    assert drawing.figure.layout.annotations[0].text == "<b>held-out accuracy (%)</b>"
+    assert "Held-out accuracy: the final evaluation" in drawing.figure.layout.meta["caption"]
+    assert drawing.data["endpoint"].iloc[0] == "final held-out accuracy"
 
 
 def test_result_is_the_first_figure_and_scores_is_still_drawn(tmp_path: Path) -> None:

@@ -11,6 +11,7 @@ from minrl.analysis.publication.tables.spread import render_seed_spread_markdown
 from minrl.analysis.runs.load import load_sweep_runs
 from minrl.core import keys
 from tests.analysis.conftest import SCORE
+from tests.analysis.figures.percent import expected_points
 
 
 @pytest.fixture(scope="module")
@@ -45,7 +46,7 @@ def test_the_standard_deviation_by_hand(three):
     shown = {
         place for line in drawing.figure.data if line.x[0] is not None for place in zip(line.x, line.y, strict=True)
     }
-    assert shown == set(zip(drawing.data["x"], drawing.data["sd"], strict=True))
+    assert shown == expected_points(drawing.data, "sd")
 
 
 def test_the_table_by_hand(planted):
@@ -56,5 +57,5 @@ def test_the_table_by_hand(planted):
     ended = (logged["variant"] == "grpo") & (logged["seed"] == 2) & (logged["step"] > 10)
     lines = render_seed_spread_markdown(replace(runs, metrics=logged[~ended])).splitlines()
     assert "| method | step 0 | step 5 | step 10 | step 15 | step 20 | runs |" in lines
-    assert "| RAFT++ | 0.000 | 0.050 | 0.100 | 0.150 | 0.200 | 3 |" in lines
-    assert "| GRPO | 0.000 | 0.050 | 0.100 | - | - | 3 |" in lines
+    assert "| RAFT++ | 0.0 | 5.0 | 10.0 | 15.0 | 20.0 | 3 |" in lines
+    assert "| GRPO | 0.0 | 5.0 | 10.0 | - | - | 3 |" in lines
