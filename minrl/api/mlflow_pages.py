@@ -5,9 +5,12 @@ from __future__ import annotations
 from html import escape
 from pathlib import Path
 
+FIGURE_WIDTH = 580  # pixels: MLflow's frame for a file, in a window of 1440
+
 
 def write_mlflow_pages(sweep_dir: Path, folder: Path) -> None:
     """Writes the main figure and the report. If the runs give none, its page says why."""
+    from minrl.analysis.figures.fitting import fit_drawing
     from minrl.analysis.figures.page import render_figure_html
     from minrl.analysis.figures.result import draw_result_figure, result_skip_reason
     from minrl.core.errors import ConfigError
@@ -21,7 +24,7 @@ def write_mlflow_pages(sweep_dir: Path, folder: Path) -> None:
         runs = session.get_snapshot().runs
         if reason := result_skip_reason(runs):
             raise ConfigError(reason)
-        drawing = draw_result_figure(runs)
+        drawing = fit_drawing(draw_result_figure(runs), FIGURE_WIDTH, caption=True)
         html = render_figure_html(drawing.grid.spec, drawing.heading, embeds_plotly=True)
         (folder / RESULT_PAGE).write_text(html, encoding="utf-8")
     except ConfigError as error:

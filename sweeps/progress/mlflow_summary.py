@@ -14,7 +14,7 @@ from minrl.core import keys
 from minrl.core.errors import ConfigError, MachineError
 from minrl.core.run_score import format_percent
 from minrl.core.text_table import Cell, StyledText, TextTable
-from minrl.sweeps.planning.ledger import FINISHED_STATES, TrialRow, TrialState
+from minrl.sweeps.planning.ledger import TrialRow, TrialState
 from minrl.sweeps.planning.recorded_settings import read_planned_configs
 from minrl.sweeps.planning.trials import PlannedTrial, find_differing_settings
 from minrl.sweeps.progress.history import read_notes
@@ -24,6 +24,7 @@ from minrl.sweeps.progress.table import (
     format_settings_by_variant,
     format_state_counts,
 )
+from minrl.sweeps.progress.variant_scores import measure_variant_scores
 from minrl.trainer.records.directory import TrialIdentity
 from minrl.trainer.records.tracking.annotations import compute_checksum, escape_markup, format_code_block
 from minrl.trainer.records.tracking.parent import SweepRunSummary
@@ -44,12 +45,14 @@ def build_mlflow_summary(rows: Sequence[TrialRow], plan: Mapping[str, Any], verd
         for label, metrics in late.items()
         for key, values in metrics.items()
     }
-    num_finished = sum(row.standing in FINISHED_STATES for row in rows)
-    resume_hint = "" if num_finished == len(rows) else " Run the same `minrl sweep` again to continue the others."
+    scores = {
+        f"{keys.SCORE_PERCENT}/{keys.mlflow_safe_name(label)}": 100 * score.mean
+        for label, score in measure_variant_scores(rows).items()
+    }
     parts = [
         "\n".join(_truncate_lines(format_code_block("\n".join(verdict[1:])).split("\n"))),
         escape_markup(plan.get("of", "")),
-        f"{num_finished} of {len(rows)} trials have ended ({format_state_counts(rows)}).{resume_hint}",
+        f"Trials: {format_state_counts(rows)}.",
         "\n".join(_truncate_lines([_describe_failure(row) for row in rows if row.standing is TrialState.failed])),
     ]
     if means:
@@ -63,7 +66,7 @@ def build_mlflow_summary(rows: Sequence[TrialRow], plan: Mapping[str, Any], verd
     notes = read_notes(rows[0].path.parent)
     return SweepRunSummary(
         "\n\n".join(filter(None, parts)),
-        means,
+        scores | means,
         verdict=verdict[0] if verdict else "",
         notes=notes,
         version=compute_checksum(repr([notes, [(row.path.name, row.standing, row.metrics) for row in rows]])),

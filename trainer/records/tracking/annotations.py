@@ -5,6 +5,7 @@ from __future__ import annotations
 import html
 import json
 import re
+import textwrap
 import zlib
 from collections.abc import Collection, Mapping
 from typing import TYPE_CHECKING
@@ -17,17 +18,19 @@ if TYPE_CHECKING:
     from mlflow.entities import Run
 
 MAX_TAG_LENGTH = 8000  # MLflow's limit
-_MARKUP = re.compile(r"([\\`*_{}\[\]()#+.!~=|:-])")
+_CODE_WIDTH = 90  # characters; a wider block pushes the rest of MLflow's page off the screen
+_MARKUP = re.compile(r"([\\`*_{}\[\]()#+.!~=|-])")
 
 
 def escape_markup(text: str) -> str:
     """Escapes text for Markdown and HTML."""
-    return _MARKUP.sub(r"\\\1", html.escape(text, quote=False)).replace("@", "&#64;")
+    return _MARKUP.sub(r"\\\1", html.escape(text, quote=False)).replace("@", "&#64;").replace(":", "&#58;")
 
 
 def format_code_block(text: str) -> str:
     """Markdown that shows the text as it is. Unlike a fence, an indentation cannot be ended by the text."""
-    return "\n".join(f"    {line}" for line in text.splitlines())
+    lines = [part for line in text.splitlines() for part in textwrap.wrap(line, _CODE_WIDTH) or [""]]
+    return "\n".join(f"    {line}" for line in lines)
 
 
 def format_run_link(text: str, experiment: str, run_id: str, page: str = "") -> str:

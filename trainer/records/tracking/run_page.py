@@ -15,6 +15,7 @@ from typing import TYPE_CHECKING
 
 from minrl.core import keys
 from minrl.core.addresses import parse_sqlite_path
+from minrl.trainer.config.run_names import append_final_problem_count
 from minrl.trainer.records.directory import LifecycleState, MetricLine, TrialRecord
 from minrl.trainer.records.input_hashes import INPUTS_KEY
 from minrl.trainer.records.log import LOG_FILE
@@ -42,7 +43,7 @@ if TYPE_CHECKING:
     from mlflow.entities import Run
 
 MAX_LOG_BYTES = 5_000_000  # of a longer log, MLflow gets the end
-MAX_EXCERPT_BYTES, MAX_EXCERPT_LINES = 2000, 12  # of the log, in the description of a failed trial
+MAX_EXCERPT_BYTES, MAX_EXCERPT_LINES = 2000, 5  # of the log, in the description of a failed trial
 MAX_DIGEST_LENGTH, MAX_DATASET_NAME_LENGTH = 36, 500  # MLflow's limits
 
 
@@ -147,7 +148,8 @@ def _describe_run(
     system: Sequence[MetricLine],
     files: Sequence[Path],
 ) -> str:
-    facts = [escape_markup(str(record.names()))]
+    """MLflow shows only the first four lines until the reader asks for more."""
+    facts = []
     if score is not None:
         facts.append(f"**Held-out accuracy:** {100 * score.value:.1f}%, from `{score.key}`")
     scored_weights = score.weights if score is not None else None
@@ -158,12 +160,14 @@ def _describe_run(
     if source is not None:
         facts.append(f"**Source:** {escape_markup(_describe_source(source))}")
     if peaks := _describe_peak_memory(system):
-        facts.append(f"**Most memory in the system metrics:** {peaks}")
+        facts.append(f"**Memory:** up to {peaks}")
     if set(list_private_files(record.path, logs=True, code=True)) - set(files):
         facts.append("To send the log and the code to this server, add `upload: [logs, code]` to the sweep file")
+    num_problems = run.data.metrics.get(keys.final_key(keys.VAL_ALL, keys.PROBLEMS))
+    facts.append(escape_markup(append_final_problem_count(str(record.names()), [num_problems])))
     paragraphs = [
-        *_describe_early_end(run.data.tags, record.path / LOG_FILE if record.path / LOG_FILE in files else None),
         " · ".join(_list_links(run, record, files)),
+        *_describe_early_end(run.data.tags, record.path / LOG_FILE if record.path / LOG_FILE in files else None),
         "\n".join(f"- {fact}" for fact in facts),
     ]
     return "\n\n".join(filter(None, paragraphs))
