@@ -45,6 +45,7 @@ _PRESET_STYLES = {
     "reinforce_rej_batch_mean": ("Reinforce-Rej + batch mean", BLUE, "dash"),
     "reinforce_random_removal": ("Reinforce + random removal", GREY, "dot"),
     "random_reward": ("Random rewards", GREY, "longdash"),
+    "shuffled_rewards": ("Shuffled rewards", GREY, "longdashdot"),
     "ppo": ("PPO", SKY, "solid"),
     "dpo": ("Iterative DPO", PURPLE, "solid"),
     "rloo": ("RLOO", VERMILLION, "dash"),

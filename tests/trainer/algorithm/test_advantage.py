@@ -134,8 +134,8 @@ def agree(found: list[float | None], wanted: list[float | None]) -> bool:
 
 
 def test_every_preset_has_numbers_worked_by_hand() -> None:
-    """But DPO (test_preference_pairs.py) and random rewards, which are drawn; PPO's are those before its critic."""
-    assert sorted([*BY_HAND, "dpo", "random_reward"]) == list_presets("algorithm")
+    """But DPO (test_preference_pairs.py) and the controls, which are random; PPO's are those before its critic."""
+    assert sorted([*BY_HAND, "dpo", "random_reward", "shuffled_rewards"]) == list_presets("algorithm")
 
 
 @pytest.mark.parametrize("correct", range(5))
@@ -373,6 +373,17 @@ def test_random_rewards_have_their_probability_whatever_the_verdicts(make_group:
     assert wrong == right
     assert sum(sum(credit.kept) for credit in wrong) == pytest.approx(500, abs=60)  # three standard deviations
     assert all(credit.kept == tuple(reward == 1 for reward in credit.rewards) for credit in wrong)
+
+
+@pytest.mark.parametrize("correct", range(5))
+def test_shuffled_rewards_give_the_advantages_of_grpo_to_random_responses(correct: int, make_group: MakeGroup) -> None:
+    group, control = make_group(correct), algorithm("algorithm=shuffled_rewards")
+    groups = [replace(group, problem=replace(group.problem, id=str(number))) for number in range(400)]
+    credits = compute_advantages(groups, control, seed=0)
+    assert credits == compute_advantages(groups, control, seed=0)
+    for credit in credits:
+        assert sorted(credit.advantages, reverse=True) == pytest.approx(expected(GRPO[correct], correct), abs=1e-6)
+    assert sum(credit.advantages[0] for credit in credits) / len(credits) == pytest.approx(0, abs=0.15)
 
 
 def test_filters_and_baselines_see_the_random_rewards(make_group: MakeGroup) -> None:
