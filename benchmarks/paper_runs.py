@@ -7,6 +7,7 @@ study has the paper's effects. Where the paper has no curve, the simulation fill
 - Figure 3 has one accuracy. It stands for training accuracy, held-out accuracy and pass@k.
 - Methods that are only in table 1 have the curves of RAFT++, with their own gain in accuracy.
 - Other variants have no published numbers, and are copies of their nearest method.
+- The control with shuffled rewards stays at the accuracy of the base model.
 """
 
 from __future__ import annotations
@@ -27,7 +28,7 @@ from minrl.core import keys
 from minrl.sweeps.file.changes import SweepChanges, apply_sweep_changes
 from minrl.sweeps.file.spec import find_sweep_file, load_spec
 from minrl.sweeps.planning.gpu_settings import add_recommended_gpu_settings
-from minrl.sweeps.planning.power.statements import load_paper_endpoints
+from minrl.sweeps.planning.power.statements import CONTROL, load_paper_endpoints
 from minrl.trainer.config import TrialConfig
 from minrl.trainer.config.compose import compose
 
@@ -52,18 +53,36 @@ NEAREST_METHODS = {
 
 @dataclass(frozen=True)
 class TrueCurves:
-    """One variant without noise. The curves have a value at each of `PAPER_STEPS`."""
+    """One variant without noise. The curves have a value at each of `PAPER_STEPS`.
+
+    base_accuracy: that of the base model in the final evaluation; by default the start of `accuracy`.
+    """
 
     accuracy: Array
     entropy: Array
     kl: Array
     final_accuracy: float
+    base_accuracy: float | None = None
+
+    @property
+    def start(self) -> float:
+        return float(self.accuracy[0]) if self.base_accuracy is None else self.base_accuracy
+
+    def scale_gain(self, factor: float) -> TrueCurves:
+        """A copy whose gain in accuracy is `factor` times as large."""
+        accuracy = self.accuracy[0] + factor * (self.accuracy - self.accuracy[0])
+        return replace(self, accuracy=accuracy, final_accuracy=self.start + factor * (self.final_accuracy - self.start))
 
     def shift(self, accuracy: float = 0.0, entropy_factor: float = 1.0) -> TrueCurves:
         """A copy with shifted accuracy and scaled entropy. The change builds up over the first 20 steps."""
         trained = np.minimum(1.0, PAPER_STEPS / 20)
         entropy = self.entropy * entropy_factor**trained
-        return TrueCurves(self.accuracy + accuracy * trained, entropy, self.kl, self.final_accuracy + accuracy)
+        return replace(
+            self,
+            accuracy=self.accuracy + accuracy * trained,
+            entropy=entropy,
+            final_accuracy=self.final_accuracy + accuracy,
+        )
 
 
 @cache
@@ -88,7 +107,7 @@ def paper_curves(model: str) -> Mapping[str, TrueCurves]:
         accuracy, entropy, kl = [
             _interpolate_curve(_read_figure_curve(3, model, variant, metric), start) for metric, start in starts.items()
         ]
-        curves[variant] = TrueCurves(accuracy, entropy, kl, finals[variant])
+        curves[variant] = TrueCurves(accuracy, entropy, kl, finals[variant], base)
     for variant in read_digitised_curves(4)["variant"].unique():
         final = finals.get(variant, finals["reinforce"])  # for the other curve that leaves the plot
         curves.setdefault(variant, _derive_figure_4_curves(variant, curves["grpo"], final))
@@ -96,6 +115,7 @@ def paper_curves(model: str) -> Mapping[str, TrueCurves]:
     for variant, final in zip(finals.index, finals, strict=True):
         accuracy = base + (raftpp.accuracy - base) * (final - base) / (raftpp.final_accuracy - base)
         curves.setdefault(variant, replace(raftpp, accuracy=accuracy, final_accuracy=final))
+    curves[CONTROL] = curves["grpo"].scale_gain(0.0)
     return {copy: curves[original] for copy, original in NEAREST_METHODS.items()} | curves
 
 
@@ -114,18 +134,18 @@ def figure_4_curves() -> Mapping[str, TrueCurves]:
     )
     variants = read_digitised_curves(4)["variant"].unique()
     shown = {variant: _derive_figure_4_curves(variant, grpo, curves[variant].final_accuracy) for variant in variants}
+    shown[CONTROL] = grpo.scale_gain(0.0)
     return shown | {copy: shown[original] for copy, original in NEAREST_METHODS.items() if original in shown}
 
 
 def scale_effects(curves: Mapping[str, TrueCurves], size: float) -> dict[str, TrueCurves]:
-    """Multiplies each variant's distance from GRPO by `size`, between 0 and 1."""
+    """Multiplies each variant's gain, and its log ratios to GRPO, by `size`, between 0 and 1."""
     grpo = curves["grpo"]
     return {
-        variant: TrueCurves(
-            accuracy=size * original.accuracy + (1 - size) * grpo.accuracy,
+        variant: replace(
+            original.scale_gain(size),
             entropy=original.entropy**size * grpo.entropy ** (1 - size),
             kl=original.kl**size * grpo.kl ** (1 - size),
-            final_accuracy=size * original.final_accuracy + (1 - size) * grpo.final_accuracy,
         )
         for variant, original in curves.items()
     }
@@ -143,6 +163,7 @@ def _derive_figure_4_curves(variant: str, grpo: TrueCurves, final_accuracy: floa
         entropy=grpo.entropy * _interpolate_curve(np.divide(*pair_with_grpo("entropy")), 1.0),
         kl=grpo.kl * _interpolate_curve(np.divide(*pair_with_grpo("kl_loss")), 1.0),
         final_accuracy=final_accuracy,
+        base_accuracy=grpo.base_accuracy,
     )
 
 
@@ -168,8 +189,10 @@ def simulate_runs(
     rows: list[dict[str, Any]] = []
     points: dict[str, list[Any]] = {"run": [], "step": [], "key": [], "value": []}
     key_codes: dict[str, int] = {}
+    shared = _draw_base_metrics(next(iter(curves.values())).start, config, seeds, rng.spawn(1)[0])
     for variant, true_curves in curves.items():
-        for key, (steps, values) in _draw_metrics(true_curves, config, seeds, rng, training_sd, ratio_sd).items():
+        drawn = _draw_metrics(true_curves, config, seeds, rng, training_sd, ratio_sd)
+        for key, (steps, values) in (drawn | shared).items():
             points["run"].append(len(rows) + np.repeat(np.arange(seeds), len(steps)))
             points["step"].append(np.tile(steps, seeds))
             points["key"].append(np.full(values.size, key_codes.setdefault(key, len(key_codes))))
@@ -185,6 +208,7 @@ def simulate_runs(
         "git_dirty": False,
     }
     settings = {"model.base_seed": 0, "trainer.steps": config.trainer.steps, "rollout.n": config.rollout.n}
+    settings["evaluation.mean_of_sets"] = config.evaluation.mean_of_sets
     table = pd.DataFrame(rows).assign(code_hash="0", git_commit="0", **facts, **settings)
     columns = {name: np.concatenate(parts) for name, parts in points.items()}
     labels = table[["run_id", "variant", "point"]].astype("category").assign(seed=table["seed"])
@@ -194,6 +218,22 @@ def simulate_runs(
     metrics["value"] = columns["value"]
     metrics["timestamp"] = pd.Timestamp(0, tz="UTC")
     return Runs("simulated", table, metrics, (), tuple(curves))
+
+
+def _draw_base_metrics(
+    accuracy: float, config: TrialConfig, seeds: int, rng: np.random.Generator
+) -> dict[str, tuple[Ints, Array]]:
+    """The final evaluation of the base model, which all runs share, and its size."""
+    k = config.evaluation.final_k
+    assert k is not None
+    problems = sum(SET_SIZES[name] for name in config.task.params["eval"])
+    sd = np.sqrt(WITHIN_PROBLEMS * accuracy * (1 - accuracy) / (k * problems))
+    values = {
+        keys.base_final_key(keys.VAL_ALL, keys.average_at(k)): rng.normal(accuracy, sd),
+        keys.base_final_key(keys.VAL_ALL, keys.PROBLEMS): problems,
+        keys.final_key(keys.VAL_ALL, keys.PROBLEMS): problems,
+    }
+    return {key: (np.array([config.trainer.steps]), np.full((seeds, 1), value, float)) for key, value in values.items()}
 
 
 def _draw_metrics(

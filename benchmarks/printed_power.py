@@ -20,13 +20,14 @@ from minrl.analysis.statistics.means import Array
 from minrl.core.text_table import align_columns
 from minrl.sweeps.planning.power.noise import RATIO_SD, TRAINING_SD, assume_seed_noise, measure_seed_noise
 from minrl.sweeps.planning.power.statements import (
+    assume_paper_effects,
     choose_nearest_paper_model,
     load_paper_statements,
     simulate_claim_power,
 )
 from minrl.sweeps.planning.power.summary import estimate_detectable_effect
 
-STUDIES, SPLITS = 200, 40
+STUDIES, SPLITS = 100, 40
 LOW, HIGH = 0, 1  # the ends of the assumed noise
 # The scale, the seeds, and the size of the effects.
 DESIGNS = (("paper_small", 10, 1.0), ("paper_small", 10, 0.5), ("paper_24gb", 3, 1.0), ("paper_llama_3b", 5, 1.0))
@@ -36,16 +37,15 @@ SWEEPS = ("paper_ablation", "positive_only", "group_size", "word_problems_tuned"
 def compute_printed_power(scale: str, seeds: int, size: float, noise_level: int) -> Array:
     config = config_from_init(scale)
     model, noise = choose_nearest_paper_model(config), assume_seed_noise(config)[noise_level]
-    return np.array(
-        [simulate_claim_power(claim, model, seeds, noise, size) for claim in load_paper_statements().claims]
-    )
+    catalogue, effects = load_paper_statements(), assume_paper_effects(model, size)
+    return np.array([simulate_claim_power(catalogue, claim, effects, seeds, noise) for claim in catalogue.claims])
 
 
 def simulate_support_rates(scale: str, seeds: int, size: float, noise_level: int, studies: int = STUDIES) -> Array:
     """How often each statement is supported in whole simulated studies."""
     config, catalogue = config_from_init(scale), load_paper_statements()
     curves = scale_effects(paper_curves(choose_nearest_paper_model(config)), size)
-    needed = {variant: curves[variant] for variant in catalogue.roles.values()}
+    needed = {variant: curves[variant] for variant in catalogue.roles.values() if variant in curves}
     rng = np.random.default_rng(1)
     supported = []
     for _ in range(studies):

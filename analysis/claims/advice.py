@@ -14,7 +14,7 @@ from minrl.analysis.claims.catalogue import Claim, ClaimCatalogue
 from minrl.analysis.claims.claims_file import format_claims_option
 from minrl.analysis.claims.commands import CommandSequence, SuggestedCommand
 from minrl.analysis.claims.confirmations import get_declared_claims, name_confirmation_sweep
-from minrl.analysis.claims.movement import NOT_MOVED
+from minrl.analysis.claims.movement import NO_GAIN, NOT_MOVED
 from minrl.analysis.claims.verdicts import ClaimVerdict
 from minrl.analysis.compare.conditions import TOO_FEW_EVALUATIONS
 from minrl.analysis.compare.interval_width import REEVALUATION_K
@@ -43,7 +43,7 @@ class CommandAdvisor:
         """`options` are further options of `minrl claims` that a test of new seeds needs, each after a space."""
         self._sources = sources
         self._extra_options = options
-        self._roles = catalogue.roles
+        self._catalogue = catalogue
         self._file = catalogue.file
         self._budget = catalogue.budget
 
@@ -59,6 +59,8 @@ class CommandAdvisor:
         ):
             if any(NOT_MOVED in values.conditions for values in pairs):
                 return "a sweep in which the model learns"
+            if any(NO_GAIN in values.conditions for values in pairs):
+                return "a sweep that shows a gain"
             is_sparse = failures[0].mark == TOO_FEW_EVALUATIONS
             return "a sweep with more evaluations" if is_sparse else "runs that can be compared"
         spellings = {name.casefold(): name for source in self._sources for name in _list_sweep_variants(source)}
@@ -218,7 +220,7 @@ class CommandAdvisor:
         return needs_them and all(source.metrics["step"].max() < MIN_STEPS for source in self._sources)
 
     def _list_claim_variants(self, claim: Claim) -> set[str]:
-        return {self._roles[role] for role in claim.roles}
+        return set(self._catalogue.list_needed_variants(claim))
 
 
 def _is_custom_sweep(source: Runs) -> bool:

@@ -8,6 +8,7 @@ from math import exp, isnan
 from minrl.analysis.claims import outlook
 from minrl.analysis.claims.catalogue import HypothesisKind
 from minrl.analysis.claims.decision import ClaimStatus
+from minrl.analysis.claims.gain import format_share, list_share_sentences
 from minrl.analysis.claims.outlook import format_claim_ids, format_in_unit
 from minrl.analysis.claims.sentences import (
     describe_confirmation,
@@ -77,6 +78,8 @@ def format_claim_statement(verdict: ClaimVerdict) -> str:
     """The claim's text. Brackets add which of several tests its row shows, and the margin if it matters."""
     test = verdict.deciding.request
     tests = [finding.request for finding in verdict.findings]
+    if test.share is not None:
+        return f"{verdict.claim.statement} [share of {test.of[0]}]"
     details = []
     if len({request.pair for request in tests}) > 1:
         details.append(test.pair)
@@ -97,6 +100,8 @@ def format_finding_effect(finding: ClaimFinding, effect: float | None = None) ->
 
     effect: formats this value instead of the finding's, without an interval.
     """
+    if effect is None and finding.share is not None:
+        return format_share(finding)
     unit = finding.request.measured.unit
     value = finding.effect if effect is None else effect
     low, high = finding.interval
@@ -111,7 +116,7 @@ def format_finding_effect(finding: ClaimFinding, effect: float | None = None) ->
 def list_claim_caveats(verdicts: Sequence[ClaimVerdict]) -> list[str]:
     """A line for each caveat that these runs cause, with its claims. Then the claims that are not tested."""
     if describe_no_learning(verdicts):  # `summarize_verdicts` has reported these claims
-        verdicts = [verdict for verdict in verdicts if not verdict.has_not_moved]
+        verdicts = [verdict for verdict in verdicts if not (verdict.has_not_moved or verdict.lacks_gain)]
     ids_by_text: dict[str, list[int]] = {}
     for verdict in verdicts:
         for text in dict.fromkeys(_iter_verdict_caveats(verdict)):
@@ -124,6 +129,7 @@ def _iter_verdict_caveats(verdict: ClaimVerdict) -> Iterator[str]:
     if verdict.status is ClaimStatus.not_tested:
         yield from (f"not tested, because {reason}." for reason in _list_failed_conditions(verdict))
         return
+    yield from list_share_sentences(verdict)
     if verdict.note:
         yield verdict.note
     settled_runs = [drop_pending_runs(finding.pairs.accounts) for finding in verdict.findings]

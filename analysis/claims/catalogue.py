@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Mapping
+from collections.abc import Collection, Mapping
 from dataclasses import dataclass, field, replace
 from functools import cached_property
 from pathlib import Path
@@ -51,6 +51,7 @@ class ClaimCatalogue:
 
     roles: the variant for each role. reference: the settings at which runs are compared. questions: claims are
     corrected together within a question. budget: that of all tests that name none.
+    gain: what must hold before any claim is tested: one role beats the base model, and the role `control`.
     """
 
     roles: Mapping[str, str]
@@ -60,6 +61,31 @@ class ClaimCatalogue:
     title: str = "Claims"
     file: Path | None = None
     budget: XAxis = XAxis.step
+    gain: Claim | None = None
+    control: str | None = None
+
+    def for_variants(self, variants: Collection[str]) -> ClaimCatalogue:
+        """The claims for a study with these variants. If it has no control, the tests of the control are left out."""
+        if self.gain is None or self.control is None or self.roles[self.control] in variants:
+            return self
+        gain, *claims = (
+            replace(claim, tests=tuple(test for test in claim.tests if self.control not in test.roles) or claim.tests)
+            for claim in (self.gain, *self.claims)
+        )
+        return replace(self, gain=gain, claims=tuple(claims), control=None)
+
+    def list_needed_variants(self, claim: Claim) -> list[str]:
+        """The variants that a verdict on this claim needs, including those of the gain."""
+        roles = (*claim.roles, *(self.gain.roles if self.gain else ()))
+        return list(dict.fromkeys(self.roles[role] for role in roles))
+
+    @property
+    def gaining_variant(self) -> str | None:
+        """The variant whose gain is tested, or else the first of whose lead a share is taken; None without either."""
+        if self.gain is not None:
+            return self.roles[self.gain.roles[0]]
+        shares = (test for claim in self.claims for test in (*claim.tests, *claim.beside) if test.share is not None)
+        return next((self.roles[test.against[0]] for test in shares), None)
 
     def with_allowed_differences(self, varied: tuple[str, ...], tuned: tuple[str, ...] = ()) -> ClaimCatalogue:
         """Lets variants differ in `varied`, the settings that the sweeps vary, if a claim does not list its own.
@@ -70,7 +96,8 @@ class ClaimCatalogue:
             replace(claim, may_differ=varied if claim.may_differ is None else (*claim.may_differ, *tuned))
             for claim in self.claims
         ]
-        return replace(self, claims=tuple(claims))
+        gain = self.gain and replace(self.gain, may_differ=varied)
+        return replace(self, claims=tuple(claims), gain=gain)
 
     def at_budget(self, budget: XAxis) -> ClaimCatalogue:
         """The same claims, compared at equal `budget` unless a test sets another. The title names the budget."""
@@ -93,6 +120,7 @@ class ClaimCatalogue:
     def metrics(self) -> tuple[str, ...]:
         """The metrics that claims use as endpoints, directly or through endpoints of the claims file."""
         tests = [test for claim in self.claims for test in (*claim.tests, *claim.beside)]
+        tests += self.gain.tests if self.gain else ()
         tests = [test for test in tests if test.custom_endpoint or "/" in test.endpoint]
         metric_keys = [test.custom_endpoint.key if test.custom_endpoint else test.endpoint for test in tests]
         return tuple(dict.fromkeys(f"{key}*" if key.endswith("_at_") else key for key in metric_keys))

@@ -7,6 +7,7 @@
 #   test          superiority      the difference is above or below 0, depending on `direction`
 #                 equivalence      there is no relevant difference in either direction
 #                 non_superiority  the difference is smaller than a relevant one
+#                 share            `of` reaches more than the share `above` of the lead of `leader` over `against`
 #                 description      no test: only the mean is reported
 #   at            settings at which both sides are compared
 # `sweeps` lists the sweeps that create the runs. Roles are the paper's names for the variants of these sweeps.
@@ -282,6 +283,8 @@ claims:
   # effects of the two factorials are only reported.
   - id: 16
     statement: GRPO's edge over Reinforce is its implicit filtering, not its normalisation.
+    notes:
+      supported: "These tests do not show how much of GRPO's lead the filter gives. --claims paper tests that share."
     where: figure 4
     question: filtering
     sweeps: [factorial]

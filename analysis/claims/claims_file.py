@@ -19,10 +19,11 @@ from minrl.analysis.claims.confirmations import strip_confirmation_suffix
 from minrl.analysis.claims.decision import ClaimStatus
 from minrl.analysis.claims.former import upgrade_claims_format
 from minrl.analysis.measures.budget import endpoint_supports_budget
-from minrl.analysis.measures.endpoints import ENDPOINTS, Curves, Endpoint, get_endpoint
+from minrl.analysis.measures.endpoints import ENDPOINTS, LOG_RATIO, Curves, Endpoint, get_endpoint
 from minrl.analysis.measures.pair_endpoints import PAIR_ENDPOINTS
 from minrl.analysis.measures.x_axis import XAxis, parse_budget
 from minrl.analysis.runs.tuning import TUNED_SUFFIX
+from minrl.analysis.runs.untrained import UNTRAINED_VARIANT
 from minrl.analysis.statistics.means import Array
 from minrl.core import former
 from minrl.core.errors import ConfigError, did_you_mean
@@ -36,9 +37,12 @@ CLAIMS_FILE = Path(__file__).with_name("claims.yaml")
 # Claims of other papers. Each file has the name of the sweep that creates its runs.
 PAPERS_DIR = Path(__file__).with_name("papers")
 STUDIES_DIR = Path(__file__).with_name("studies")  # the plans of minrl's own studies, named in the same way
+PAPER_STATEMENTS = "paper_small"  # the built-in file with the four statements
 CLAIM_KEYS = ("statement", "tests", "id", "where", "paper", "question", "sweeps", "may_differ", "beside", "notes")
 TEST_KEYS = ("endpoint", "of", "against", "test", "direction", "at", "picture", "name", "margin", "budget")
-SECTIONS = ("title", "paper", "roles", "reference", "endpoints", "relevant", "questions", "claims")
+SHARE_KEYS = ("leader", "above")
+PILOT_SUFFIX = "_pilot"  # of a sweep that tries another on a few seeds
+SECTIONS = ("title", "paper", "roles", "reference", "endpoints", "relevant", "questions", "gain", "claims")
 
 
 def find_claims_file(name: str | Path | None, sweeps: Sequence[str] = ()) -> Path:
@@ -50,7 +54,7 @@ def find_claims_file(name: str | Path | None, sweeps: Sequence[str] = ()) -> Pat
     built_in = list_sweep_claims_files()
     if name is None:
         sweep = strip_confirmation_suffix(sweeps[0]).removesuffix(TUNED_SUFFIX) if len(sweeps) == 1 else ""
-        return built_in.get(sweep, CLAIMS_FILE)
+        return built_in.get(PAPER_STATEMENTS if sweep == PAPER_STATEMENTS + PILOT_SUFFIX else sweep, CLAIMS_FILE)
     path = parse_user_path(name, "--claims")
     if path.is_file():
         return path
@@ -88,6 +92,7 @@ def load_claims(path: Path = CLAIMS_FILE) -> ClaimCatalogue:
     content = upgrade_claims_format(read_yaml(path), path, CLAIMS_FILE)
     content = _require_mapping(content, str(path), ("relevant", "claims"), SECTIONS)
     reader = _ClaimsParser(path, content)
+    gain = reader.parse_gain(content["gain"]) if "gain" in content else None
     entries = _require_list(content["claims"], f"{path}: claims")
     if not entries:
         raise ConfigError(f"{path}: claims is empty: write at least one, with a statement and tests")
@@ -96,10 +101,10 @@ def load_claims(path: Path = CLAIMS_FILE) -> ClaimCatalogue:
     duplicates = sorted({number for number in ids if ids.count(number) > 1})
     if duplicates:
         raise ConfigError(f"{path}: claim {duplicates[0]} occurs twice: give each claim its own id")
-    roles = reader.roles or {
-        role: role for claim in claims for test in (*claim.tests, *claim.beside) for role in test.roles
-    }
-    return ClaimCatalogue(roles, reader.reference, reader.questions, claims, str(content.get("title", path.stem)), path)
+    tests = [test for claim in filter(None, (*claims, gain)) for test in (*claim.tests, *claim.beside)]
+    roles = reader.roles or {role: role for test in tests for role in test.roles}
+    title, control = str(content.get("title", path.stem)), content.get("gain", {}).get("control")
+    return ClaimCatalogue(roles, reader.reference, reader.questions, claims, title, path, gain=gain, control=control)
 
 
 class _ClaimsParser:
@@ -156,12 +161,27 @@ class _ClaimsParser:
             notes=_parse_notes(entry.get("notes", {}), f"{location}: notes"),
         )
 
+    def parse_gain(self, entry: Any) -> Claim:
+        """The section `gain`, as a claim that one role beats the base model and the control."""
+        location = f"{self._path}: gain"
+        entry = _require_mapping(entry, location, ("endpoint", "of"), ("control",))
+        for key, value in entry.items():
+            if not isinstance(value, str) or value == UNTRAINED_VARIANT:
+                raise ConfigError(f"{location}: {key} must be one name other than base, not {value!r}")
+        self._check_has_levels(entry["endpoint"], location)
+        if self.roles:
+            self.roles.setdefault(UNTRAINED_VARIANT, UNTRAINED_VARIANT)
+        test = {"endpoint": entry["endpoint"], "of": entry["of"], "test": "superiority", "direction": "greater"}
+        baselines = filter(None, (UNTRAINED_VARIANT, entry.get("control")))
+        tests = tuple(self._parse_test(test | {"against": baseline}, location) for baseline in baselines)
+        return Claim(0, f"{entry['of']} learns.", tests)
+
     def _parse_tests(self, entries: Any, location: str) -> tuple[ComparisonRequest, ...]:
         numbered = enumerate(_require_list(entries, f"{location}: tests"), start=1)
         return tuple(self._parse_test(entry, f"{location}, test {number}") for number, entry in numbered)
 
     def _parse_test(self, entry: Any, location: str) -> ComparisonRequest:
-        entry = _require_mapping(entry, location, ("endpoint", "of", "against", "test"), TEST_KEYS)
+        entry = _require_mapping(entry, location, ("endpoint", "of", "against", "test"), (*TEST_KEYS, *SHARE_KEYS))
         endpoint = current_metric_name(str(entry["endpoint"]))
         self._check_endpoint(endpoint, f"{location}: endpoint")
         _check_known(entry["test"], list(HypothesisKind), f"{location}: test")
@@ -169,6 +189,12 @@ class _ClaimsParser:
         of, against = (self._parse_side(entry[side], f"{location}: {side}") for side in ("of", "against"))
         if set(of) == set(against):
             raise ConfigError(f"{location}: {' and '.join(of)} is compared with itself: name another role in against")
+        share = None
+        if kind is HypothesisKind.share:
+            leader, share = self._parse_share(entry, (*of, *against), location)
+            against = (leader, *against)
+        elif misplaced := [key for key in SHARE_KEYS if key in entry]:
+            raise ConfigError(f"{location}: {misplaced[0]} needs `test: share`")
         if endpoint in PAIR_ENDPOINTS and len(of) + len(against) > 2:
             raise ConfigError(f"{location}: {endpoint} compares one role with one: name a single role on each side")
         if ("direction" in entry) != (kind is HypothesisKind.superiority):
@@ -197,7 +223,25 @@ class _ClaimsParser:
             at=self._parse_settings(entry.get("at", {}), f"{location}: at"),
             picture=bool(entry.get("picture", False)),
             name=entry.get("name"),
+            share=share,
         ).at_budget(self._parse_budget(entry, endpoint, location))
+
+    def _parse_share(self, entry: dict[str, Any], roles: Sequence[str], location: str) -> tuple[str, float]:
+        """The leader, and the share of its lead that the test asks for. roles: those in `of` and `against`."""
+        _require_mapping(entry, location, SHARE_KEYS, TEST_KEYS)
+        leader = self._parse_side(entry["leader"], f"{location}: leader")
+        if len(roles) != 2 or len(leader) != 1 or leader[0] in roles:
+            raise ConfigError(f"{location}: a share needs three different roles: one each in of, leader and against")
+        if self.roles.get(leader[0], leader[0]) == UNTRAINED_VARIANT:
+            raise ConfigError(f"{location}: the leader must be a trained variant: name the base model in against")
+        self._check_has_levels(str(entry["endpoint"]), location)
+        if not isinstance(entry["above"], float) or not 0 < entry["above"] < 1:
+            raise ConfigError(f"{location}: above must be between 0 and 1, such as 0.75, not {entry['above']!r}")
+        return leader[0], entry["above"]
+
+    def _check_has_levels(self, endpoint: str, location: str) -> None:
+        if endpoint in PAIR_ENDPOINTS or (endpoint in ENDPOINTS and ENDPOINTS[endpoint].unit == LOG_RATIO):
+            raise ConfigError(f"{location}: {endpoint} measures no gain: use a score, such as steady_score")
 
     def _parse_budget(self, entry: Mapping[str, Any], endpoint: str, location: str) -> XAxis:
         if "budget" not in entry:

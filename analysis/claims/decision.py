@@ -59,7 +59,10 @@ def format_verdict_label(status: ClaimStatus, claim: Claim, failed: ComparisonRe
     """
     if not claim.paper:
         return str(status)
-    equivalences = [test.test is HypothesisKind.equivalence for test in (claim.tests if failed is None else [failed])]
+    tests = claim.tests if failed is None else (failed,)
+    if status is ClaimStatus.contradicted and any(test.test is HypothesisKind.share for test in tests):
+        return FAILS
+    equivalences = [test.test is HypothesisKind.equivalence for test in tests]
     if status is ClaimStatus.contradicted and any(equivalences):
         return NOT_EQUIVALENT if all(equivalences) else FAILS
     return PAPER_LABELS.get(status, str(status))
@@ -87,6 +90,8 @@ def compute_p_values(test: ComparisonRequest, estimate: MeanEstimate) -> PValues
         sides = (estimate.p_value_above(), estimate.p_value_below())
         holds, fails = sides if test.direction is Direction.greater else sides[::-1]
         return PValues(holds, fails, estimate.p_value_within(test.relevant))
+    if test.test is HypothesisKind.share:  # the share is its own margin
+        return PValues(estimate.p_value_above(), estimate.p_value_below(), no_evidence)
     if test.test is HypothesisKind.non_superiority:
         return PValues(estimate.p_value_below(test.relevant), estimate.p_value_above(test.relevant), no_evidence)
     outside = np.minimum(estimate.p_value_above(test.relevant), estimate.p_value_below(-test.relevant))

@@ -21,7 +21,7 @@ from minrl.analysis.claims.claims_file import load_claims
 from minrl.analysis.claims.confirmations import find_preregistered_claims
 from minrl.analysis.claims.decision import ClaimStatus, FamilyDecision, decide_claims
 from minrl.analysis.claims.estimation import EstimatedTest, estimate_claim_test
-from minrl.analysis.claims.movement import NOT_MOVED, are_still_like_base
+from minrl.analysis.claims.movement import NO_GAIN, NOT_MOVED, are_still_like_base, has_training_only_harmed
 from minrl.analysis.claims.outlook import with_outlooks
 from minrl.analysis.claims.sensitivity import restrict_to_axis_value, with_axis_value_verdicts
 from minrl.analysis.claims.study_size import (
@@ -30,12 +30,15 @@ from minrl.analysis.claims.study_size import (
     with_width_breakdowns,
 )
 from minrl.analysis.claims.verdicts import ClaimFinding, ClaimVerdict, list_test_estimates
+from minrl.analysis.compare.conditions import Condition, ConditionState
 from minrl.analysis.compare.estimator import ComparisonMethod, Doubt, get_planned_looks
 from minrl.analysis.compare.interval_width import WidthAnalyzer
 from minrl.analysis.compare.request import ComparisonOptions
 from minrl.analysis.compare.selection import RunSelection, check_comparable_settings, select_compared_runs
 from minrl.analysis.compare.unit_differences import UnitDifferences, compute_unit_differences, with_common_endpoint
 from minrl.analysis.measures.budget import is_budget_logged
+from minrl.analysis.measures.endpoints import FINAL_PASS_PREFIX, PASS_PREFIX
+from minrl.analysis.measures.histories import complete_metric_key
 from minrl.analysis.measures.x_axis import XAxis
 from minrl.analysis.runs import Runs, drafts
 from minrl.analysis.runs.comparability import check_comparable, list_varied_settings
@@ -50,6 +53,13 @@ from minrl.core import keys
 from minrl.core.errors import ConfigError
 
 EstimateFunction = Callable[[ComparisonRequest, UnitDifferences], EstimatedTest]
+ONLY_PASS_AT_ONE = Condition(
+    "several responses to each problem",
+    ConditionState.fails,
+    reason="the runs have only pass@1, which is their accuracy",
+    remedy="evaluate with several responses to each problem, such as evaluation.k=4",
+    mark="only pass@1",
+)
 
 
 def evaluate_claims_with_advice(
@@ -131,6 +141,7 @@ def evaluate_claims(
     pooled = pool_sweeps([select_finished_results(source) for source in sources], accept)
     tuned = list_tuned_settings(sources)
     catalogue = (catalogue or load_claims()).with_allowed_differences(list_varied_settings(sources), tuned)
+    catalogue = catalogue.for_variants({*pooled.variants, *(trial["variant"] for trial in pooled.missing)})
     if confirms := find_preregistered_claims(sources, catalogue, confirm):
         catalogue = replace(catalogue, claims=tuple(claim for claim in catalogue.claims if claim.id in confirms))
     family_sizes = {question: len(claims) for question, claims in catalogue.by_question.items()}
@@ -140,8 +151,8 @@ def evaluate_claims(
     # All settings may differ here. This only warns about runs of different code.
     check_comparable(pooled, allowed=["*"])
     measure_test = partial(estimate_claim_test, looks=get_planned_looks(sources), about=about)
-    runs = add_untrained_variant(pooled, catalogue.roles.values())
-    options = ComparisonOptions(unpaired, accept)
+    runs = add_untrained_variant(pooled, catalogue.roles.values(), catalogue.gaining_variant)
+    options = ComparisonOptions(unpaired, accept, counts_base_noise=catalogue.gaining_variant is not None)
     compute_verdicts = partial(
         _compute_verdicts,
         runs,
@@ -190,6 +201,9 @@ def _compute_verdicts(
     """
     by_id: dict[int, ClaimVerdict] = {}
     run_test = partial(_run_claim_test, runs, options, catalogue, measure_test)
+    # The gain needs no correction: it can only take verdicts away.
+    gain = tuple(run_test(catalogue.gain, test) for test in catalogue.gain.tests) if catalogue.gain else ()
+    run_test = partial(run_test, gain=gain)
     for question, claims in catalogue.by_question.items():
         findings = {claim.id: [run_test(claim, test) for test in claim.tests] for claim in claims}
         tested = [claim for claim in claims if all(finding.measured for finding in findings[claim.id])]
@@ -203,7 +217,7 @@ def _compute_verdicts(
             )
             if plans and verdict.status is ClaimStatus.undecided and verdict.doubt is None:
                 verdict = replace(verdict, needed=estimate_sample_size_range(verdict.findings, verdict.level))
-            by_id[claim.id] = verdict
+            by_id[claim.id] = replace(verdict, gain=gain)
     return [by_id[claim.id] for claim in catalogue.claims]
 
 
@@ -291,18 +305,33 @@ def _run_claim_test(
     measure_test: EstimateFunction,
     claim: Claim,
     test: ComparisonRequest,
+    gain: Sequence[ClaimFinding] = (),
 ) -> ClaimFinding:
     selection = select_runs_for_test(runs, catalogue, claim, test, options.accept)
     test = with_common_endpoint(runs, selection, test, options)
     pairs = compute_unit_differences(runs, selection, test, options)
+    if gain:
+        lacks_gain = any(finding.status is not ClaimStatus.supported for finding in gain)
+    else:
+        lacks_gain = bool(claim.paper) and has_training_only_harmed(runs)
     if pairs.n and claim.paper and are_still_like_base(runs, [catalogue.roles[role] for role in claim.roles]):
         pairs = replace(pairs, conditions=(NOT_MOVED, *pairs.conditions))
+    elif lacks_gain and pairs.n >= MIN_UNITS:  # fewer runs decide nothing anyway, and keep their numbers
+        pairs = replace(pairs, conditions=(NO_GAIN, *pairs.conditions))
+    if pairs.n and claim.paper and _is_pass_at_one(runs, test):
+        pairs = replace(pairs, conditions=(*pairs.conditions, ONLY_PASS_AT_ONE))
     if missing := _explain_untestable(pairs):
         pairs = replace(pairs, values=np.empty(0), bases=(), seeds=(), samples=None, missing=missing)
     if not pairs.n:
         return ClaimFinding(test, pairs, ClaimStatus.not_tested)
     measured = measure_test(test, pairs)
     return ClaimFinding(test, pairs, decide_claims([[(test, measured.estimate)]]).status(0), measured)
+
+
+def _is_pass_at_one(runs: Runs, test: ComparisonRequest) -> bool:
+    """Whether the test leaves the k of pass@k to the runs, and they have only k = 1."""
+    key = test.of_one_run.key
+    return key in (PASS_PREFIX, FINAL_PASS_PREFIX) and complete_metric_key(key, runs.logged) == f"{key}1"
 
 
 def _explain_untestable(pairs: UnitDifferences) -> str:

@@ -72,6 +72,12 @@ def _describe_joint_result(finding: ClaimFinding, joint: JointInterval, article:
     test = finding.request if with_budget else replace(finding.request, budget=XAxis.step)
     relevant = test.relevant or 0.0
     bounds = f"{_format_bound(joint.low, test)} to {_format_bound(joint.high, test)}"
+    if test.share is not None:
+        verb = {1: "reaches more than", 0: "is not shown to reach", -1: "reaches less than"}[joint.direction]
+        if finding.share is None or math.isnan(finding.share.value):
+            return f"{test.of[0]} has no share, because {test.against[0]} is not shown to lead {test.against[1]}"
+        lead = f"{test.against[0]}'s lead over {test.against[1]}"
+        return f"{test.of[0]} {verb} {test.share:.0%} of {lead} in {test.endpoint_words}"
     if -relevant < joint.low and joint.high < relevant:
         relation = f"within {test.margin_words} of"
     elif joint.direction:

@@ -1,4 +1,4 @@
-"""Finds variants that training has not moved away from the base model.
+"""Finds variants that training has not moved away from the base model, or has only harmed.
 
 Such variants are all alike. They would confirm every claim of equivalence and refute every claim of a difference, which
 says nothing about the methods of a paper.
@@ -14,7 +14,7 @@ from minrl.analysis.compare.conditions import Condition, ConditionState
 from minrl.analysis.compare.estimator import two_sided_p_value
 from minrl.analysis.measures.endpoints import HELD_OUT_PREFIX, get_endpoint
 from minrl.analysis.measures.histories import RunHistories
-from minrl.analysis.runs import Runs
+from minrl.analysis.runs import UNTRAINED_SUFFIX, Runs
 from minrl.analysis.statistics.means import Array, estimate_mean
 from minrl.core import keys
 
@@ -30,6 +30,37 @@ NOT_MOVED = Condition(
     remedy="check that some responses are correct, then train longer or raise the learning rate",
     mark="not moved",
 )
+NO_GAIN = Condition(
+    "gain from training",
+    ConditionState.fails,
+    reason="no gain from training is shown",
+    remedy="check the learning rate and the rewards, or train longer or with more seeds",
+    mark="no gain",
+)
+
+
+def has_training_only_harmed(runs: Runs) -> bool:
+    """Whether held-out accuracy has fallen in every variant, and the runs agree on that."""
+    return runs.cached(has_training_only_harmed, lambda: _have_all_cells_fallen(runs))
+
+
+def _have_all_cells_fallen(runs: Runs) -> bool:
+    ended = runs.runs["run_id"][runs.runs["state"].isin(keys.ENDED)]
+    trained = [run for run in ended if not run.endswith(UNTRAINED_SUFFIX)]
+    if not trained:
+        return False
+    histories = RunHistories(runs).select_runs(trained)
+    changes = _compute_score_changes(histories)
+    by_cell = [_drop_non_finite(changes[histories.points == cell]) for cell in set(histories.points)]
+    if not all(len(cell) and cell.mean() <= -MIN_ACCURACY_CHANGE for cell in by_cell):
+        return False
+    return two_sided_p_value(estimate_mean(_drop_non_finite(changes))) <= CHANGE_ALPHA
+
+
+def _compute_score_changes(histories: RunHistories) -> Array:
+    """Late held-out accuracy minus that at step 0 [runs]; NaN if either is missing."""
+    before = histories.curve(HELD_OUT_PREFIX).reindex(columns=[0]).to_numpy(dtype=float)[:, 0]
+    return np.asarray(histories.values(get_endpoint("score")) - before)
 
 
 def are_still_like_base(runs: Runs, variants: Collection[str]) -> bool:
@@ -71,10 +102,9 @@ def _compute_scaled_changes(histories: RunHistories) -> list[Array]:
     def measure_endpoint(endpoint: str) -> Array:
         return histories.values(get_endpoint(endpoint))
 
-    score_before = histories.curve(HELD_OUT_PREFIX).reindex(columns=[0]).to_numpy(dtype=float)[:, 0]
     with np.errstate(divide="ignore", invalid="ignore"):
         changes = [
-            (measure_endpoint("score") - score_before) / MIN_ACCURACY_CHANGE,
+            _compute_score_changes(histories) / MIN_ACCURACY_CHANGE,
             (measure_endpoint("accuracy_late") - measure_endpoint("accuracy_early")) / MIN_ACCURACY_CHANGE,
             np.log(measure_endpoint("entropy_late") / measure_endpoint("entropy_early")) / MIN_ENTROPY_CHANGE,
         ]

@@ -10,11 +10,12 @@ from __future__ import annotations
 from collections.abc import Sequence
 from dataclasses import dataclass, replace
 from functools import cached_property
+from math import isnan
 
 from minrl.analysis.claims.advice import CommandAdvisor
 from minrl.analysis.claims.catalogue import ComparisonRequest, HypothesisKind
 from minrl.analysis.claims.decision import per_claim_alpha
-from minrl.analysis.claims.verdicts import ClaimVerdict, SeedOutlook, list_test_estimates
+from minrl.analysis.claims.verdicts import ClaimFinding, ClaimVerdict, SeedOutlook, list_test_estimates
 from minrl.analysis.compare.more_seeds import (
     MIN_USEFUL_POWER,
     NEW_SEED_COUNTS,
@@ -28,7 +29,7 @@ from minrl.analysis.compare.more_seeds import (
 from minrl.analysis.compare.run_usage import join_with_conjunction
 from minrl.analysis.measures.cost import format_approximate_time
 from minrl.analysis.measures.endpoints import LOG_RATIO, SHARE, STEPS, TOKENS
-from minrl.analysis.statistics.means import MeanEstimate
+from minrl.analysis.statistics.means import MeanEstimate, as_float
 from minrl.analysis.statistics.power import TARGET_POWER
 
 FORECAST_HEADING = f"95% interval with {', '.join(map(str, NEW_SEED_COUNTS))} new seeds"
@@ -158,13 +159,23 @@ def with_outlooks(verdicts: Sequence[ClaimVerdict], advice: CommandAdvisor) -> l
     return list(by_id.values())
 
 
+def _with_share_margin(finding: ClaimFinding) -> ComparisonRequest:
+    """The test for a forecast. The power of a share is that for a variant which reaches the whole lead."""
+    test, share = finding.request, finding.share
+    if test.share is None or share is None or isnan(share.value):
+        return test
+    return replace(test, relevant=(1 - test.share) * as_float(share.whole.mean))
+
+
 def _as_undecided_claim(verdict: ClaimVerdict) -> UndecidedClaim | None:
     """Prepares a claim for a forecast of new seeds.
 
     None if new seeds are no remedy, if another step comes first, or if no test has a spread.
     """
     varying = [
-        (test, estimate) for test, estimate in list_test_estimates(verdict.findings) if has_variance_estimate(estimate)
+        (_with_share_margin(finding), finding.measured.estimate)
+        for finding in verdict.findings
+        if finding.measured and has_variance_estimate(finding.measured.estimate)
     ]
     if not verdict.is_open or verdict.has_few_units or verdict.unfinished or not varying:
         return None

@@ -21,7 +21,8 @@ def restrict_to_axis_value(catalogue: ClaimCatalogue, axis: str, value: Any) -> 
         return tuple(test if axis in test.at else replace(test, at={**test.at, axis: value}) for test in tests)
 
     claims = [replace(claim, tests=restrict_tests(claim.tests), beside=()) for claim in catalogue.claims]
-    return replace(catalogue, claims=tuple(claims))
+    gain = catalogue.gain and replace(catalogue.gain, tests=restrict_tests(catalogue.gain.tests))
+    return replace(catalogue, claims=tuple(claims), gain=gain)
 
 
 def with_axis_value_verdicts(

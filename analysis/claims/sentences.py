@@ -8,8 +8,9 @@ from collections.abc import Callable, Mapping, Sequence
 from minrl.analysis.claims.budgets import describe_budget_verdicts
 from minrl.analysis.claims.catalogue import HypothesisKind
 from minrl.analysis.claims.decision import ClaimStatus
+from minrl.analysis.claims.gain import describe_gain, list_share_sentences
 from minrl.analysis.claims.joint_evidence import list_joint_evidence
-from minrl.analysis.claims.movement import NOT_MOVED
+from minrl.analysis.claims.movement import NO_GAIN, NOT_MOVED
 from minrl.analysis.claims.outlook import describe_claim_next_step, format_claim_ids
 from minrl.analysis.claims.verdicts import ClaimFinding, ClaimVerdict
 from minrl.analysis.compare.request import format_log_ratio
@@ -32,7 +33,8 @@ def explain_verdict(verdict: ClaimVerdict) -> str:
     """The deciding test with its numbers, or what an undecided claim shows, and what else readers must know."""
     if verdict.status is ClaimStatus.not_tested:
         remedy = verdict.to_run[:1].upper() + verdict.to_run[1:]
-        return f"Not tested: {'; '.join(verdict.missing)}. {remedy} would test it."
+        gain = describe_gain([verdict]) if verdict.lacks_gain else ""
+        return " ".join(filter(None, (f"Not tested: {'; '.join(verdict.missing)}.", gain, f"{remedy} would test it.")))
     deciding = verdict.deciding
     evidence = list_joint_evidence(verdict) if verdict.status is ClaimStatus.undecided else []
     if evidence:
@@ -98,6 +100,8 @@ def describe_finding(finding: ClaimFinding) -> str:
     effect_text = (
         f"{format_finding_value(finding.effect, finding, signed=True)} ({interval_text}{describe_sample_size(finding)})"
     )
+    if test.share is not None:
+        return f"{test.pair} in {words}: {effect_text}"
     if test.name is not None:
         return f"the {test.name}, in {words}: {effect_text}"
     of, against = (" and ".join(side) for side in (test.of, test.against))
@@ -141,8 +145,13 @@ def describe_confirmation(verdicts: Sequence[ClaimVerdict]) -> str:
 
 
 def describe_no_learning(verdicts: Sequence[ClaimVerdict]) -> str:
-    """What to say first if no claim is tested because training has changed nothing; otherwise ""."""
+    """What to say first if no claim is tested because training has changed or gained nothing; otherwise ""."""
     is_any_tested = any(verdict.status is not ClaimStatus.not_tested for verdict in verdicts)
+    if not is_any_tested and any(verdict.lacks_gain for verdict in verdicts):
+        if any(finding.measured is None for finding in verdicts[0].gain):
+            return "The gain from training cannot be tested, so the runs decide no claim."
+        reason = NO_GAIN.reason.capitalize() if verdicts[0].gain else "Every variant has lost held-out accuracy"
+        return f"{reason}, so the runs decide no claim. {NO_GAIN.remedy.capitalize()}."
     if is_any_tested or not any(verdict.has_not_moved for verdict in verdicts):
         return ""
     return (
@@ -153,7 +162,8 @@ def describe_no_learning(verdicts: Sequence[ClaimVerdict]) -> str:
 
 def format_verdicts_preface(verdicts: Sequence[ClaimVerdict]) -> str:
     """What readers must know before a table of verdicts; "" for an ordinary study."""
-    return describe_no_learning(verdicts) or describe_confirmation(verdicts)
+    limits = describe_no_learning(verdicts) or describe_confirmation(verdicts)
+    return f"{describe_gain(verdicts)} {limits}".strip()
 
 
 def describe_doubt(verdict: ClaimVerdict) -> str:
@@ -196,6 +206,7 @@ def list_verdict_cautions(verdict: ClaimVerdict) -> list[str]:
     sentences = [] if verdict.doubt is None else [f"{describe_doubt(verdict).capitalize()}."]
     deciding = verdict.deciding
     decided = verdict.status not in (ClaimStatus.undecided, ClaimStatus.not_tested)
+    sentences += list_share_sentences(verdict)
     if verdict.note:
         sentences.append(verdict.note)
     sentences += note_welch_and_collapses(verdict)

@@ -11,7 +11,7 @@ from minrl.analysis.claims.catalogue import Claim, ComparisonRequest, Hypothesis
 from minrl.analysis.claims.commands import CommandSequence
 from minrl.analysis.claims.decision import ClaimStatus, PValues, decide_claims, format_verdict_label
 from minrl.analysis.claims.estimation import EstimatedTest
-from minrl.analysis.claims.movement import NOT_MOVED
+from minrl.analysis.claims.movement import NO_GAIN, NOT_MOVED
 from minrl.analysis.compare.estimator import ComparisonMethod, Doubt, is_interim_look
 from minrl.analysis.compare.interval_width import WidthBreakdown
 from minrl.analysis.compare.more_seeds import SeedForecast
@@ -27,6 +27,7 @@ from minrl.analysis.statistics.means import (
     MeanEstimate,
     as_float,
 )
+from minrl.analysis.statistics.shares import ShareEstimate
 from minrl.core.positional import accept_positional
 from minrl.trainer.config.run_names import RunDescription, format_run_descriptions
 
@@ -50,6 +51,11 @@ class ClaimFinding:
     def n(self) -> int:
         """The number of pairs of runs, or without pairs that of the runs on the smaller side."""
         return self.pairs.n
+
+    @property
+    def share(self) -> ShareEstimate | None:
+        """The estimated share, if this is a test of one and has runs."""
+        return None if self.measured is None else self.measured.share
 
     @property
     def is_welch(self) -> bool:
@@ -83,9 +89,8 @@ class ClaimFinding:
         if self.measured is None:
             return math.nan
         p_values = self.measured.evidence
-        sides = (
-            (p_values.holds, p_values.fails) if self.request.test is HypothesisKind.superiority else (p_values.holds,)
-        )
+        has_two_sides = self.request.test in (HypothesisKind.superiority, HypothesisKind.share)
+        sides = (p_values.holds, p_values.fails) if has_two_sides else (p_values.holds,)
         return min(1.0, 2 * min(map(as_float, sides)))
 
     @property
@@ -148,6 +153,7 @@ class _Result:
     level: the level at which each statement about the claim is tested.
     confirms: the ids of all claims that the runs confirm (`analysis.claims.confirmations`); empty in an ordinary study.
     doubt: why the claim does not have the verdict that the intervals alone would give.
+    gain: the tests of the gain on which the claim rests, if its file names one.
     """
 
     claim: Claim
@@ -160,6 +166,7 @@ class _Result:
     level: float = math.nan
     confirms: tuple[int, ...] = ()
     doubt: Doubt | None = None
+    gain: tuple[ClaimFinding, ...] = ()
 
 
 @dataclass(frozen=True, kw_only=True)
@@ -259,6 +266,17 @@ class ClaimVerdict(_NextRuns, _Sensitivity, _TestedRuns, _Result):
         return any(NOT_MOVED in finding.pairs.conditions for finding in self.findings)
 
     @property
+    def lacks_gain(self) -> bool:
+        """Whether the claim is not tested because no gain from training is shown."""
+        return any(NO_GAIN in finding.pairs.conditions for finding in self.findings)
+
+    @property
+    def awaits_gain(self) -> bool:
+        """Whether it `lacks_gain`, but more seeds could still show one."""
+        statuses = {finding.status for finding in self.gain} - {ClaimStatus.supported}
+        return self.lacks_gain and statuses == {ClaimStatus.undecided}
+
+    @property
     def note(self) -> str:
         """What the claims file says about this verdict; "" if nothing."""
         return self.claim.notes.get(self.status, "")
@@ -305,7 +323,8 @@ class ClaimVerdict(_NextRuns, _Sensitivity, _TestedRuns, _Result):
             )
         if self.status in (ClaimStatus.irrelevant, ClaimStatus.partial):
             return min(tested, key=lambda finding: float(_get_p_values(finding).negligible))
-        return max(tested, key=lambda finding: finding.p)
+        with_value = [finding for finding in tested if finding.share is None or not math.isnan(finding.share.value)]
+        return max(with_value or tested, key=lambda finding: finding.p)
 
     @property
     def missing(self) -> tuple[str, ...]:

@@ -101,6 +101,7 @@ class Doubt(StrEnum):
     problems = "problems that only some runs have"
     before_training = "a difference before training"
     reversal = "the value of an axis"
+    no_lead = "a lead that is not shown"
 
     @property
     def remedy(self) -> str:
@@ -113,6 +114,7 @@ class Doubt(StrEnum):
             Doubt.problems: "evaluate all runs on all problems",
             Doubt.before_training: "use the same base model, task, sampler and engine for both",
             Doubt.reversal: "compare at each value, with --at",
+            Doubt.no_lead: "a share needs a lead, so train longer or use more seeds",
         }[self]
 
 

@@ -17,6 +17,8 @@ from minrl.analysis.measures.histories import AfterStop
 from minrl.analysis.measures.pair_endpoints import PAIR_ENDPOINTS, PairEndpoint
 from minrl.analysis.measures.x_axis import XAxis
 
+SideWeights = tuple[float, ...] | None  # None for equal weights
+
 
 @dataclass(frozen=True)
 class ComparisonOptions:
@@ -25,6 +27,7 @@ class ComparisonOptions:
     unpaired: compares all runs as two samples, also if they form pairs.
     accept: tests also if a condition fails that the user may accept (`analysis.compare.conditions`).
     trusts_names: an imported result that is named like an untrained model is exact, and pairs with every seed.
+    counts_base_noise: intervals include the noise of an evaluation of the base model that the seeds share.
     """
 
     unpaired: bool = False
@@ -32,6 +35,7 @@ class ComparisonOptions:
     after_stop: AfterStop = "carry"
     trusts_names: bool = True
     names_metric: bool = True  # the user has chosen the metric, which answers a draft's question about it
+    counts_base_noise: bool = False
 
 
 class HypothesisKind(StrEnum):
@@ -40,6 +44,7 @@ class HypothesisKind(StrEnum):
     superiority = "superiority"
     equivalence = "equivalence"
     non_superiority = "non_superiority"
+    share = "share"
     description = "description"
 
 
@@ -57,6 +62,8 @@ class ComparisonRequest:
     of, against: variants. In a claim's test they are roles: the paper's names, which the claims file maps to variants.
     relevant: the smallest difference that matters, in the endpoint's unit; None for a description.
     budget: what the compared runs have spent equally (`analysis.measures.budget`).
+    share: makes `against` a weighted mean of a leader and a baseline, with this weight on the leader. The difference is
+    then above 0 if `of` reaches more than this share of the leader's lead.
     """
 
     endpoint: str
@@ -70,6 +77,7 @@ class ComparisonRequest:
     name: str | None = None
     custom_endpoint: Endpoint | None = None  # if `endpoint` is not built in, such as one from a claims file
     budget: XAxis = XAxis.step
+    share: float | None = None
 
     @cached_property
     def measured(self) -> Endpoint | PairEndpoint:
@@ -111,6 +119,11 @@ class ComparisonRequest:
         return self.of + self.against
 
     @property
+    def side_weights(self) -> tuple[SideWeights, SideWeights]:
+        """The weights of the variants in `of`, and of those in `against`."""
+        return None, None if self.share is None else (self.share, 1 - self.share)
+
+    @property
     def words(self) -> str:
         """``late held-out accuracy: RAFT++ - RAFT > 0``."""
         return f"{self.endpoint_words}: {self.pair} {self.wanted}".rstrip()
@@ -124,11 +137,16 @@ class ComparisonRequest:
 
     @property
     def pair(self) -> str:
+        if self.share is not None and self.name is None:
+            leader, baseline = self.against
+            return f"{self.of[0]} \N{MINUS SIGN} ({self.share:g} {leader} + {1 - self.share:g} {baseline})"
         return self.name or f"{_format_side(self.of)} \N{MINUS SIGN} {_format_side(self.against)}"
 
     @property
     def wanted(self) -> str:
         """The condition on the difference, such as ``> 0`` or ``within ±0.02``."""
+        if self.test is HypothesisKind.share:
+            return "> 0"
         is_ratio = self.measured.unit == LOG_RATIO
         if self.test is HypothesisKind.superiority:
             no_effect = format_log_ratio(0.0, 0) if is_ratio else "0"

@@ -16,6 +16,7 @@ from itertools import compress
 import numpy as np
 
 from minrl.analysis.compare import conditions
+from minrl.analysis.compare.base_noise import estimate_shared_base_variance
 from minrl.analysis.compare.before_training import check_initial_scores
 from minrl.analysis.compare.compared_runs import ComparedRuns
 from minrl.analysis.compare.conditions import Condition, ConditionState, merge_failed_conditions
@@ -30,7 +31,7 @@ from minrl.analysis.compare.estimator import (
 )
 from minrl.analysis.compare.notes import ComparisonNote, NoteKind
 from minrl.analysis.compare.provenance import read_provenance
-from minrl.analysis.compare.request import ComparisonOptions, ComparisonRequest
+from minrl.analysis.compare.request import ComparisonOptions, ComparisonRequest, SideWeights
 from minrl.analysis.compare.reversals import SignChange, ValuesBySide, find_sign_change, note_sign_change
 from minrl.analysis.compare.run_usage import NO_PARTNER, NOT_MEASURED, RunUsage, build_run_notes, describe_unused_runs
 from minrl.analysis.compare.same_measure import check_same_measure, note_setting_assumptions
@@ -63,6 +64,7 @@ from minrl.analysis.measures.shared_steps import RunMeasurement, measure_at_shar
 from minrl.analysis.measures.statuses import CompletionStatus, find_run_endings
 from minrl.analysis.measures.x_axis import XAxis
 from minrl.analysis.runs import UNTRAINED_SUFFIX, Runs, get_import_metadata
+from minrl.analysis.runs.untrained import UNTRAINED_VARIANT
 from minrl.analysis.statistics.looks import ONE_LOOK, PlannedLooks
 from minrl.analysis.statistics.means import (
     MIN_UNITS,
@@ -95,6 +97,8 @@ class UnitDifferences:
     until: the last compared step, if some runs are longer. remarks: what else readers must know.
     resolution: if all pairs have the same difference, the smallest gap between their scores.
     cost: at equal steps, what `of` has spent compared with `against`.
+    shared_variance: that of an error which all units have in common.
+    share_ends: for a share, the same comparison with the shares 0 and 1.
     """
 
     values: Array
@@ -114,6 +118,8 @@ class UnitDifferences:
     until: int | None = None
     resolution: float = 0.0
     cost: CostRatio | None = None
+    shared_variance: float = 0.0
+    share_ends: tuple[UnitDifferences, ...] = ()
 
     @property
     def method(self) -> ComparisonMethod:
@@ -162,9 +168,9 @@ class UnitDifferences:
 
         def estimate_case(case: UnitDifferences | SensitivityCase) -> MeanEstimate:
             if case.samples is not None:
-                return case.samples.estimate(looks)
+                return case.samples.estimate(looks).with_shared_variance(self.shared_variance)
             paired = estimate_mean(case.values, case.bases, about or choose_inference_scope(case.bases), looks)
-            return paired.with_resolution(self.resolution)
+            return paired.with_resolution(self.resolution).with_shared_variance(self.shared_variance)
 
         checks = [
             SensitivityCheck(case.doubt, estimate_case(case), case.above, case.below, case.is_for_sign)
@@ -197,7 +203,7 @@ def compute_unit_differences(
         and isinstance(request.measured, Endpoint)
     ):
         request = replace(request, custom_endpoint=with_declared_unit(get_endpoint(request.endpoint), pool))
-    key = UnitDifferences, selection, request.measured, request.budget, repr(request.at), options
+    key = UnitDifferences, selection, request.measured, request.budget, repr(request.at), request.share, options
     return pool.cached(key, lambda: _compute_uncached(pool, selection, request, options))  # claims share tests
 
 
@@ -223,7 +229,10 @@ def _compute_uncached(
     if collapsed := [run.run_id for run in values.accounts if run.collapse and run.used]:
         without = replace(builder, selection=selection.without(collapsed)).values()
         values = replace(values, without=without if without.n else None)
-    if values.n and not builder.is_log and _is_kl(request.measured):
+    if values.n and request.share is not None:
+        ends = [replace(builder, request=replace(request, share=share)).values() for share in (0.0, 1.0)]
+        values = replace(values, share_ends=tuple(ends))
+    elif values.n and not builder.is_log and _is_kl(request.measured):
         ratio = replace(builder, is_ratio=True).values()
         values = replace(values, ratio=ratio if ratio.counts == values.counts and not ratio.failure else None)
     return values
@@ -265,11 +274,12 @@ class _DifferenceBuilder:
         pairs = {pair_key: selection.pairs[pair_key] for pair_key in differences}
         by_unit = _average_by_unit(differences)
         used = {run for row in pairs.values() for run in row}
+        run_weights = _compute_run_weights(pairs, side_size, self.request.side_weights[1])
         is_paired = selection.is_paired(pairs, self.options.unpaired) and not self._has_doubtful_copies(measured)
         if not is_paired and (values := self._compare_unpaired()) is not None:
             all_paired = used == {run.run_id for run in values.accounts if run.used} and self.at_steps
             if all_paired and selection.may_pair(self.options.unpaired):
-                return replace(values, **vars(by_unit), weights=_compute_run_weights(pairs, side_size))
+                return replace(values, **vars(by_unit), weights=run_weights)
             return values
         if not pairs:
             accounts = self.accounts(set())
@@ -279,7 +289,7 @@ class _DifferenceBuilder:
             {pair_key: row[:side_size] for pair_key, row in pairs.items()},
             {pair_key: row[side_size:] for pair_key, row in pairs.items()},
         ]
-        levels = [_average_by_pair_key(side, self._to_test_scale(measured)) for side in sides]
+        levels = self._average_sides(sides, self._to_test_scale(measured))
         resolution = 0.0
         if self.at_steps and not self.is_log:
             scores = [_average_by_unit(side).values for side in levels]
@@ -291,7 +301,7 @@ class _DifferenceBuilder:
         if bias:
             alternatives.append(SensitivityCase(Doubt.interpolation, by_unit.values - bias, by_unit.bases))
         values = UnitDifferences(by_unit.values, by_unit.bases, by_unit.seeds, self.accounts(used), tuple(alternatives))
-        values = replace(values, weights=_compute_run_weights(pairs, side_size), resolution=resolution)
+        values = replace(values, weights=run_weights, resolution=resolution)
         return self._with_conditions(values, sides, list(pairs.values()), measured, sparse_failure)
 
     def _compare_unpaired(self) -> UnitDifferences | None:
@@ -308,7 +318,7 @@ class _DifferenceBuilder:
         )
         if not all(sides):
             return None
-        levels = [_average_by_pair_key(side, numbers) for side in sides]
+        levels = self._average_sides(sides, numbers)
         samples = _build_unpaired_samples(levels, sides)
         if is_confounded_by_base(samples.of.bases, samples.against.bases):
             return None
@@ -360,7 +370,15 @@ class _DifferenceBuilder:
         rows = {
             pair_key: [numbers[run] for run in row] for pair_key, row in pairs.items() if set(row) <= numbers.keys()
         }
-        return {pair_key: _mean(row[:side_size]) - _mean(row[side_size:]) for pair_key, row in rows.items()}
+        weights = self.request.side_weights[1]
+        return {pair_key: _mean(row[:side_size]) - _mean(row[side_size:], weights) for pair_key, row in rows.items()}
+
+    def _average_sides(self, sides: Sequence[RunIdsByPair], numbers: Mapping[str, float]) -> list[dict[PairKey, float]]:
+        """For each side, its mean at each pair key. `numbers` has the values by run_id."""
+        return [
+            {pair_key: _mean([numbers.get(run, np.nan) for run in row], weights) for pair_key, row in side.items()}
+            for side, weights in zip(sides, self.request.side_weights, strict=True)
+        ]
 
     def _has_doubtful_copies(self, measured: Mapping[str, RunMeasurement]) -> bool:
         """Whether the import took a result for the untrained model only by its name, and `trusts_names` is off."""
@@ -380,6 +398,8 @@ class _DifferenceBuilder:
         window = END_OF_BUDGET if isinstance(self.request.measured, PairEndpoint) else None
         if x is XAxis.step:
             return 0.0, None
+        if self.request.share is not None:
+            against = [_drop_untrained(row) for row in against]
         budget = EqualBudgetCurves(self.histories, x)
         if end_steps := budget.find_sparsely_evaluated(self.endpoint, of, against, window):
             earliest_run = min(end_steps, key=end_steps.__getitem__)
@@ -438,6 +458,7 @@ class _DifferenceBuilder:
         lowest, highest = self._find_imputation_bounds(by_run.values() or [0.0])
         for low, high, sign in ((selection.of, selection.against, 1), (selection.against, selection.of, -1)):
             worst = {pair_key: sign * value for pair_key, value in differences.items()}
+            low_weights, high_weights = self.request.side_weights[::sign]
             is_changed = False
             for pair_key, row in selection.grid.items():
                 lows, highs = ([row[name].run_id if name in row else "" for name in side] for side in (low, high))
@@ -450,7 +471,7 @@ class _DifferenceBuilder:
                 if imputed:
                     first = [imputed.get(run, by_run.get(run, np.nan)) for run in lows]
                     second = [imputed.get(run, by_run.get(run, np.nan)) for run in highs]
-                    lead = _mean(first) - _mean(second)
+                    lead = _mean(first, low_weights) - _mean(second, high_weights)
                     if self.request.measured.unit != self.endpoint.unit:  # a step at which curves cross has no sides
                         lead = min(0.0, *(sign * value for value in differences.values()))
                     worst[pair_key] = float(np.fmin(lead, worst.get(pair_key, np.nan)))
@@ -564,6 +585,13 @@ class _DifferenceBuilder:
             groups,
             at_steps,
         )
+        if self.options.counts_base_noise:
+            base_weight = 1 / len(variants[1]) if self.request.share is None else 1 - self.request.share
+            values = replace(values, shared_variance=base_weight**2 * estimate_shared_base_variance(runs, measured))
+        if self.request.share is not None and variants[1][1] == UNTRAINED_VARIANT:
+            # Some checks skip the base model. They must still compare the two trained variants.
+            leaders = [row[0] for row in sides[1].values()]
+            runs = replace(runs, variants=(variants[0], variants[1][:1]), sides=(runs.sides[0], leaders))
         unshared = bound_unshared_effect(runs)
         initial_check = check_initial_scores(runs)
         measure = check_same_measure(runs)
@@ -590,11 +618,9 @@ class _DifferenceBuilder:
         if runs.is_held_out and self.at_steps and self.endpoint.measure is late_mean:
             alternatives += self._make_last_step_case(values, sides, measured)
         if initial_check.scores is not None and not self.options.accept and isinstance(self.request.measured, Endpoint):
-            gains = _recompute_differences(
-                values,
-                sides,
-                {run: measured[run].value - initial_score for run, initial_score in initial_check.scores.items()},
-            )
+            gain_by_run = dict.fromkeys(measured, 0.0)  # the base model has gained nothing
+            gain_by_run |= {run: measured[run].value - initial for run, initial in initial_check.scores.items()}
+            gains = _recompute_differences(values, sides, self._average_sides(sides, gain_by_run))
             alternatives.append(
                 SensitivityCase(Doubt.before_training, gains.values, gains.bases, samples=gains.samples)
             )
@@ -635,7 +661,7 @@ class _DifferenceBuilder:
             return None
         if values.samples is None:
             return find_sign_change(axes, [self._subtract_pairs(self.selection.pairs, measured)], average_pairs_by_unit)
-        levels = [_average_by_pair_key(side, self._to_test_scale(measured)) for side in sides]
+        levels = self._average_sides(sides, self._to_test_scale(measured))
         return find_sign_change(
             axes, levels, lambda part: _build_unpaired_samples(part, sides).to_sensitivity_case(Doubt.reversal)
         )
@@ -648,8 +674,9 @@ class _DifferenceBuilder:
         changes = {run: measurement.last - measurement.value for run, measurement in measured.items()}
         if np.isnan([lasts[run] for run in _list_run_ids(*sides)]).any() or not any(changes.values()):
             return
-        if two_sided_p_value(_recompute_differences(values, sides, changes).estimate(ONE_LOOK)) < _LAST_STEP_ALPHA:
-            last = _recompute_differences(values, sides, lasts)
+        change = _recompute_differences(values, sides, self._average_sides(sides, changes))
+        if two_sided_p_value(replace(change, shared_variance=0.0).estimate(ONE_LOOK)) < _LAST_STEP_ALPHA:
+            last = _recompute_differences(values, sides, self._average_sides(sides, lasts))
             yield SensitivityCase(Doubt.last_step, last.values, last.bases, samples=last.samples)
 
     def _find_cutoff_step(self, trained: Sequence[RunUsage]) -> int | None:
@@ -690,10 +717,9 @@ class _DifferenceBuilder:
 
 
 def _recompute_differences(
-    values: UnitDifferences, sides: Sequence[RunIdsByPair], numbers: Mapping[str, float]
+    values: UnitDifferences, sides: Sequence[RunIdsByPair], levels: Sequence[Mapping[PairKey, float]]
 ) -> UnitDifferences:
-    """Repeats a comparison with other values of its runs. `numbers` has them by run_id."""
-    levels = [_average_by_pair_key(side, numbers) for side in sides]
+    """Repeats a comparison with other `levels` of its two sides."""
     if values.samples is not None:
         return replace(values, samples=_build_unpaired_samples(levels, sides), alternatives=())
     by_unit = _average_by_unit({pair_key: levels[0][pair_key] - levels[1][pair_key] for pair_key in levels[0]})
@@ -717,12 +743,12 @@ def _list_run_ids(*sides: RunIdsByPair) -> list[str]:
     return [run for side in sides for row in side.values() for run in row]
 
 
-def _mean(values: Sequence[float]) -> float:
-    return sum(values) / len(values)
+def _drop_untrained(run_ids: Iterable[str]) -> list[str]:
+    return [run for run in run_ids if not run.endswith(UNTRAINED_SUFFIX)]
 
 
-def _average_by_pair_key(rows: RunIdsByPair, numbers: Mapping[str, float]) -> dict[PairKey, float]:
-    return {pair_key: _mean([numbers.get(run, np.nan) for run in row]) for pair_key, row in rows.items()}
+def _mean(values: Sequence[float], weights: SideWeights = None) -> float:
+    return sum(values) / len(values) if weights is None else float(np.dot(values, weights))
 
 
 def _average_by_unit(values: Mapping[PairKey, float]) -> UnitSample:
@@ -750,7 +776,7 @@ def _label_base_models(origins: Mapping[int, int], seeds: Mapping[int, int]) -> 
     return {base: str(base if len(sizes[origin]) == 1 else origin) for base, origin in origins.items()}
 
 
-def _compute_run_weights(pairs: RunIdsByPair, side_size: int) -> list[dict[str, float]]:
+def _compute_run_weights(pairs: RunIdsByPair, side_size: int, baseline_weights: SideWeights) -> list[dict[str, float]]:
     """For each unit, the weight of every run in its difference. The weights of each side sum to 1 or -1."""
     units: dict[tuple[int, int], list[tuple[str, ...]]] = {}
     for pair_key, row in pairs.items():
@@ -762,7 +788,8 @@ def _compute_run_weights(pairs: RunIdsByPair, side_size: int) -> list[dict[str, 
         for row in rows:
             variant_runs, baseline_runs = row[:side_size], row[side_size:]
             weights |= {run: pair_weight / len(variant_runs) for run in variant_runs}
-            weights |= {run: -pair_weight / len(baseline_runs) for run in baseline_runs}
+            shares = baseline_weights or [1 / len(baseline_runs)] * len(baseline_runs)
+            weights |= {run: -pair_weight * share for run, share in zip(baseline_runs, shares, strict=True)}
         weights_by_unit.append(weights)
     return weights_by_unit
 

@@ -56,6 +56,8 @@ KEY_PATTERNS = (
     f"{AVERAGED_PASS_PREFIX}*",
     keys.averaged_key(keys.VAL_ALL, keys.PROBLEMS),
     keys.AVERAGE_POWER,
+    keys.to_base_final_key(f"{FINAL_PREFIX}*"),
+    keys.base_final_key(keys.VAL_ALL, keys.PROBLEMS),
     keys.RESPONSE_LENGTH_MEAN,
 )
 

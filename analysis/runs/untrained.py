@@ -40,27 +40,33 @@ def _get_last_value_by_run(runs: Runs, key: str) -> pd.Series[float]:
     return rows["value"].groupby(rows["run_id"].astype(str)).last()
 
 
-def add_untrained_variant(runs: Runs, variants: Collection[str]) -> Runs:
+def add_untrained_variant(runs: Runs, variants: Collection[str], like: str | None = None) -> Runs:
     """Adds a run of the variant `base` for each seed, base model and value of the axes, if `variants` contains it.
 
     Its curves are constant: the value of step 0 up to the last step, even if the original run diverged. It has no
     metrics that are not logged at step 0, such as those of training. If the sweep has its own variant with this name,
     nothing is added.
+
+    like: the variant whose base model is meant. With it, `base` also gets the base model's final evaluation.
     """
     if UNTRAINED_VARIANT not in variants or UNTRAINED_VARIANT in runs.variants:
         return runs
     table = runs.runs
     key_columns = ["seed", *(name for name in (BASE_SEED, *runs.axes) if name in table and name != "seed")]
-    ended_first = table.sort_values("state", key=lambda states: ~states.isin(keys.ENDED), kind="stable")
+    preferred_first = table.sort_values("variant", key=lambda labels: ~labels.isin([like]), kind="stable")
+    ended_first = preferred_first.sort_values("state", key=lambda states: ~states.isin(keys.ENDED), kind="stable")
     first = ended_first.drop_duplicates(key_columns)
     untrained = first.assign(
         variant=UNTRAINED_VARIANT, run_id=first["run_id"] + UNTRAINED_SUFFIX, state="done", finish_reason=None
     )
     untrained["point"] = format_grid_cells(untrained, runs.axes)
+    metrics = [runs.metrics, _build_constant_curves(runs.metrics, untrained)]
+    if like is not None:
+        metrics.append(_build_final_evaluation(runs.metrics, untrained))
     return replace(
         runs,
         runs=pd.concat([table, untrained], ignore_index=True),
-        metrics=pd.concat([runs.metrics, _build_constant_curves(runs.metrics, untrained)], ignore_index=True),
+        metrics=pd.concat(metrics, ignore_index=True),
         points=tuple(dict.fromkeys([*runs.points, *untrained["point"]])),
     )
 
@@ -85,3 +91,19 @@ def _build_constant_curves(metrics: pd.DataFrame, untrained: pd.DataFrame) -> pd
     cell_by_run = dict(zip(untrained["run_id"], untrained["point"], strict=True))
     rows = start.merge(steps, on="key")
     return rows.assign(variant=UNTRAINED_VARIANT, point=rows["run_id"].map(cell_by_run))[list(metrics)]
+
+
+def _build_final_evaluation(metrics: pd.DataFrame, untrained: pd.DataFrame) -> pd.DataFrame:
+    """The final metrics of the original runs, with the base model's values. Averaging does not change its weights."""
+    final_keys = [key for key in metrics["key"].unique() if key.startswith(keys.AFTER_TRAINING)]
+    rows = metrics[metrics["key"].isin(final_keys)].astype({"run_id": str, "key": str})
+    rows = rows.assign(run_id=rows["run_id"] + UNTRAINED_SUFFIX)
+    rows = rows[rows["run_id"].isin(untrained["run_id"])]
+    logged = dict(zip(zip(rows["run_id"], rows["key"], strict=True), rows["value"], strict=True))
+    values = [
+        logged.get((run, key if key == keys.AVERAGE_POWER else keys.to_base_final_key(key)), np.nan)
+        for run, key in zip(rows["run_id"], rows["key"], strict=True)
+    ]
+    cell_by_run = dict(zip(untrained["run_id"], untrained["point"], strict=True))
+    rows = rows.assign(variant=UNTRAINED_VARIANT, point=rows["run_id"].map(cell_by_run), value=np.array(values, float))
+    return rows.dropna(subset=["value"])

@@ -100,6 +100,10 @@ class MeanEstimate:
             return self
         return replace(self, se=np.where(self.se > 0, self.se, resolution / self.n))
 
+    def with_shared_variance(self, variance: float) -> MeanEstimate:
+        """Adds the variance of an error that all units have in common. The degrees of freedom stay, which is safe."""
+        return replace(self, se=np.sqrt(self.se**2 + variance), spread=self.sd) if variance else self
+
     @property
     def has_enough_units(self) -> bool:
         """Whether there are enough units for an interval and a verdict (`MIN_UNITS`)."""

@@ -25,7 +25,8 @@ SAVINGS_BY_SCALE = {
     "paper_qwen_1_5b": (
         "rollout.score_problems=64",
         "evaluation.every=10",
-        "evaluation.problems=2000",
+        "evaluation.problems=500",
+        "evaluation.k=4",  # pass@1 would not measure exploration
         "evaluation.final_k=16",
     ),
     "paper_24gb": ("rollout.score_problems=16", "evaluation.every=20"),

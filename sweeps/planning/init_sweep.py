@@ -26,6 +26,7 @@ from minrl.trainer.config.preset_files import PRESETS_DIR, list_presets
 from minrl.trainer.data.prepare.required_datasets import list_required_datasets
 from minrl.trainer.trial.display.tables import format_byte_size
 
+SWEEP_WITH_PILOT = "paper_small"
 LONG_SWEEP_S = 7 * 24 * 3600  # from here on, the output names the cost of a seed
 
 
@@ -75,10 +76,33 @@ def init_sweep_file(
         _print_cost(spec, trials, console)
     with warn_on_error("the power estimate"):
         _print_statistical_power(spec, trials, console)
+    has_pilot = name == SWEEP_WITH_PILOT and any(trial.config.resources.gpus for trial in trials)
+    pilot_file = _write_pilot_file(original, spec, file, console) if has_pilot else None
     with warn_on_error("the list of next commands"):
-        _print_next_commands(spec, trials, file, console)
+        _print_next_commands(spec, trials, file, pilot_file, console)
         _print_claims_command(spec.name, name, console)
     return file
+
+
+def _write_pilot_file(original: SweepSpec, spec: SweepSpec, file: Path, console: Console) -> Path | None:
+    """Writes the sweep's pilot next to `file`, and prints its cost. Returns None if the sweep has no pilot."""
+    from minrl.sweeps.planning.power.pilot import plan_pilot  # as in `_print_statistical_power`
+
+    pilot = plan_pilot(spec)
+    if pilot is None:
+        return None
+    pilot_file = file.with_stem(pilot.name)
+    if pilot_file.exists() or pilot_file.is_symlink():
+        print_warning(f"{pilot_file} exists already, and is kept: check that it has the settings of {file}", console)
+        return pilot_file
+    note = f"this is the pilot of {file.name}, on other seeds. Keep the settings of both files the same"
+    write_new_sweep_file(pilot_file, format_commented_sweep(original, pilot, [note]), original)
+    trials = expand_to_trials(pilot, missing=[])
+    console.print(f"\nwrote {pilot_file}: {len(trials)} trials that show whether the model learns", soft_wrap=True)
+    with warn_on_error("the cost estimate"):
+        if (totals := forecast_sweep_totals(trials)).seconds is not None:
+            console.print(f"estimate for the pilot: {totals.describe_gpu_hours(spec.price)}", soft_wrap=True)
+    return pilot_file
 
 
 def _print_statistical_power(spec: SweepSpec, trials: Sequence[PlannedTrial], console: Console) -> None:
@@ -128,12 +152,17 @@ def _print_cost(spec: SweepSpec, trials: Sequence[PlannedTrial], console: Consol
     console.print("\n".join(lines), soft_wrap=True)
 
 
-def _print_next_commands(spec: SweepSpec, trials: Sequence[PlannedTrial], file: Path, console: Console) -> None:
+def _print_next_commands(
+    spec: SweepSpec, trials: Sequence[PlannedTrial], file: Path, pilot_file: Path | None, console: Console
+) -> None:
     quoted = shlex.quote(str(file))
     commands = []
     if spec.program is None:
         if any(list_required_datasets(trial.config.task) for trial in trials):
             commands.append(f"minrl data prepare {quoted}")
         commands.append(f"minrl sweep {quoted} --rehearse")
+    if pilot_file is not None:
+        commands.append(f"minrl sweep {shlex.quote(str(pilot_file))}")
+        commands.append(f"minrl sweep {quoted} --dry-run    # reads the pilot: is the study worth running?")
     commands += [f"minrl sweep {quoted}", f"minrl figures {spec.name}"]
     console.print("\nnext:\n" + "\n".join(f"  {command}" for command in commands), soft_wrap=True)

@@ -17,6 +17,7 @@ from nbclient import NotebookClient
 
 import minrl.api.opening
 from minrl import Study
+from tests.analysis.conftest import SCORE
 from tests.sweeps.conftest import ROOT, SECOND_LONG
 
 if TYPE_CHECKING:
@@ -127,7 +128,9 @@ def test_notebooks_draw_variants_of_any_name_and_report_what_is_missing(
 @pytest.mark.parametrize("sweep", [pytest.param("paper", marks=pytest.mark.thorough), "paper_small"])
 def test_notebooks_answer_on_the_sweeps_of_the_paper(sweep, planted, monkeypatch):
     variants = yaml.safe_load((ROOT / "sweeps" / "specs" / f"{sweep}.yaml").read_text())["variants"]
-    study = Study([planted({variant: {} for variant in variants}, sweep=sweep)])
+    study = Study(
+        [planted({variant: {SCORE: 0.1 * (variant != "shuffled_rewards")} for variant in variants}, sweep=sweep)]
+    )
     monkeypatch.setattr(minrl.api.opening, "open_study", lambda *_: study)
     for name in ANSWERS:
         names = {}

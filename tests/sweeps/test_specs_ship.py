@@ -55,7 +55,12 @@ TRIALS = {  # variants x axis values x seeds
 OTHER_TRAINERS = ("trl_normalization", "trl_calculator", "trl_parity", "verl_advantages", "minimal_rl")
 STUDIES = ("word_problems", "hard_word_problems", "out_of_reach", "remedies", "tool_use", "dapo_parts")
 FOR_ONE_SCALE = ("demo", "quickstart", "group_size", "lora", "gallery", *STUDIES, *OTHER_TRAINERS)
-AT_ANY_SCALE = {"evaluation.k=16", "model.base_seed=null", "evaluation.mean_of_sets=true"}
+AT_ANY_SCALE = {
+    "evaluation.k=16",
+    "model.base_seed=null",
+    "evaluation.mean_of_sets=true",
+    "algorithm.loss_agg_mode=token_mean",
+}
 
 
 def test_all_built_in_files_are_counted_here() -> None:

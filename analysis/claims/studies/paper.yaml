@@ -3,6 +3,7 @@
 # They have the numbers, statements and tests of ../claims.yaml, without the controls that the paper did not run: an
 # entropy bonus (claim 8), random removal (10), groups of 8 and 16 (14), and a batch mean (16). Claim 1 needs PPO and DPO
 # (the sweep table1), and claim 17 a second model (the sweep families).
+# Unlike there, all claims rest on a gain, and claims 3, 15 and 16 test the shares of paper_small.yaml.
 title: The ablations of "A Minimalist Approach to LLM Reasoning"
 paper: '"A Minimalist Approach to LLM Reasoning: from Rejection Sampling to Reinforce" (arXiv 2504.11343)'
 
@@ -33,6 +34,10 @@ roles:
   Remove all correct: reinforce_remove_all_correct
   Reinforce-Rej: reinforce_rej
   Reinforce-Rej + std: reinforce_rej_std
+  shuffled rewards: shuffled_rewards
+
+# No claim is tested unless GRPO beats the base model, and the control if the study has it.
+gain: {endpoint: steady_score, of: GRPO, control: shuffled rewards}
 
 reference:
   rollout.n: 4
@@ -55,13 +60,14 @@ claims:
       - {endpoint: score_auc, of: RAFT++, against: RAFT, test: superiority, direction: greater}
 
   - id: 3
-    statement: RAFT++ ends close to GRPO.
+    statement: RAFT++ reaches at least 75% of GRPO's gain.
     where: table 1
     question: positive_only
     sweeps: [paper]
-    may_differ: [algorithm.sign, algorithm.baseline, algorithm.normalize]
+    may_differ: [algorithm.sign, algorithm.baseline, algorithm.normalize, algorithm.advantage]
     tests:
-      - {endpoint: steady_score, of: RAFT++, against: GRPO, test: equivalence}
+      - {endpoint: steady_score, of: RAFT++, leader: GRPO, against: base, test: share, above: 0.75}
+      - {endpoint: steady_score, of: RAFT++, against: shuffled rewards, test: superiority, direction: greater}
     beside:
       - {endpoint: steady_score, of: RAFT++, against: GRPO, test: superiority, direction: greater}
 
@@ -202,27 +208,26 @@ claims:
       - {endpoint: accuracy_late, of: GRPO, against: Mean Zero, test: equivalence}
 
   - id: 15
-    statement: Reinforce-Rej is comparable to GRPO, with better KL efficiency.
+    statement: Reinforce-Rej reaches at least 90% of GRPO's gain, with better KL efficiency.
     where: table 1, figure 4
     question: filtering
     sweeps: [paper]
     may_differ: [algorithm.keep_all_wrong, algorithm.keep_all_correct, algorithm.baseline, algorithm.normalize]
     tests:
-      - {endpoint: steady_score, of: Reinforce-Rej, against: GRPO, test: equivalence}
+      - {endpoint: steady_score, of: Reinforce-Rej, leader: GRPO, against: base, test: share, above: 0.9}
       - {endpoint: accuracy_at_common_kl, of: Reinforce-Rej, against: GRPO, test: superiority, direction: greater}
     beside:
       - {endpoint: kl_ratio, of: Reinforce-Rej, against: GRPO, test: superiority, direction: less}
 
   - id: 16
-    statement: GRPO's edge over Reinforce is its implicit filtering, not its normalisation.
+    statement: GRPO leads Reinforce, and its implicit filtering gives over 50% of that lead.
     where: figure 4
     question: filtering
     sweeps: [paper]
     may_differ: [algorithm.keep_all_wrong, algorithm.keep_all_correct, algorithm.baseline, algorithm.normalize]
     tests:
       - {endpoint: accuracy_late, of: GRPO, against: Reinforce, test: superiority, direction: greater}
-      - {endpoint: accuracy_late, of: Reinforce-Rej, against: Reinforce, test: superiority, direction: greater}
-      - {endpoint: accuracy_late, of: Reinforce-Rej + std, against: Reinforce-Rej, test: equivalence}
+      - {endpoint: accuracy_late, of: Reinforce-Rej, leader: GRPO, against: Reinforce, test: share, above: 0.5}
     beside:
       - name: effect of removing all-wrong groups, over both states of the other filter
         endpoint: accuracy_late

@@ -1,6 +1,7 @@
-# The paper's four statements: the planned tests of the sweep paper_small. The sweep `paper` has these variants, too.
+# The paper's four statements: the planned tests of the sweep paper_small.
 #
 # Accuracy is held-out accuracy at the end. In small batches, it is more precise than the training accuracy of figure 4.
+# The paper names no shares: 0.75, 0.5 and 0.9 are minrl's thresholds.
 title: The four statements of "A Minimalist Approach to LLM Reasoning"
 paper: '"A Minimalist Approach to LLM Reasoning: from Rejection Sampling to Reinforce" (arXiv 2504.11343)'
 
@@ -15,7 +16,10 @@ roles:
   Reinforce: reinforce
   Remove all wrong: reinforce_remove_all_wrong
   Reinforce-Rej: reinforce_rej
-  Reinforce-Rej + std: reinforce_rej_std
+  shuffled rewards: shuffled_rewards
+
+# No claim is tested unless GRPO beats the base model, and the control if the study has it.
+gain: {endpoint: steady_score, of: GRPO, control: shuffled rewards}
 
 reference:
   rollout.n: 4
@@ -27,13 +31,14 @@ questions:
 
 claims:
   - id: 1
-    statement: "Correct responses are nearly enough: GRPO ends less than a point above RAFT++."
+    statement: "Correct responses are nearly enough: RAFT++ reaches at least 75% of GRPO's gain."
     where: table 1
     question: positive_only
     sweeps: [paper_small]
-    may_differ: [algorithm.sign, algorithm.baseline, algorithm.normalize]
+    may_differ: [algorithm.sign, algorithm.baseline, algorithm.normalize, algorithm.advantage]
     tests:
-      - {endpoint: steady_score, of: GRPO, against: RAFT++, test: non_superiority}
+      - {endpoint: steady_score, of: RAFT++, leader: GRPO, against: base, test: share, above: 0.75}
+      - {endpoint: steady_score, of: RAFT++, against: shuffled rewards, test: superiority, direction: greater}
 
   - id: 2
     statement: "Without wrong responses, entropy falls: RAFT++ ends with less than GRPO."
@@ -45,22 +50,21 @@ claims:
       - {endpoint: entropy_ratio, of: RAFT++, against: GRPO, test: superiority, direction: less}
 
   - id: 3
-    statement: GRPO gains over Reinforce by dropping all-wrong groups, not by normalizing.
+    statement: "GRPO gains by dropping all-wrong groups: this gives over 50% of its lead over Reinforce."
     where: table 1, figure 4
     question: filtering
     sweeps: [paper_small]
     may_differ: [algorithm.keep_all_wrong, algorithm.baseline, algorithm.normalize]
     tests:
       - {endpoint: steady_score, of: GRPO, against: Reinforce, test: superiority, direction: greater}
-      - {endpoint: steady_score, of: Remove all wrong, against: Reinforce, test: superiority, direction: greater}
-      - {endpoint: steady_score, of: Reinforce-Rej + std, against: Reinforce-Rej, test: non_superiority}
+      - {endpoint: steady_score, of: Remove all wrong, leader: GRPO, against: Reinforce, test: share, above: 0.5}
 
   - id: 4
-    statement: Reinforce-Rej is no worse than GRPO, and needs less KL.
+    statement: "Reinforce-Rej matches GRPO with less KL: it reaches at least 90% of GRPO's gain."
     where: table 1, figure 4
     question: filtering
     sweeps: [paper_small]
     may_differ: [algorithm.keep_all_wrong, algorithm.keep_all_correct, algorithm.baseline, algorithm.normalize]
     tests:
-      - {endpoint: steady_score, of: GRPO, against: Reinforce-Rej, test: non_superiority}
+      - {endpoint: steady_score, of: Reinforce-Rej, leader: GRPO, against: base, test: share, above: 0.9}
       - {endpoint: kl_ratio, of: Reinforce-Rej, against: GRPO, test: superiority, direction: less}

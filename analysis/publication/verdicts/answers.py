@@ -14,6 +14,7 @@ from html import escape
 
 from minrl.analysis.claims import brief
 from minrl.analysis.claims.decision import ClaimStatus
+from minrl.analysis.claims.gain import describe_gain, describe_share
 from minrl.analysis.claims.outlook import format_in_unit
 from minrl.analysis.claims.sentences import describe_no_learning
 from minrl.analysis.claims.verdicts import (
@@ -27,6 +28,7 @@ from minrl.analysis.compare.request import Direction, HypothesisKind
 from minrl.analysis.measures.end_scores import FINAL_EVAL_ENDPOINTS
 from minrl.analysis.measures.endpoints import SHARE
 from minrl.analysis.publication.verdicts.page import VERDICT_CSS, render_badge, sentence_to_html
+from minrl.analysis.runs.untrained import UNTRAINED_VARIANT
 from minrl.core.errors import ConfigError
 
 ACCURACY_ENDPOINTS = (*FINAL_EVAL_ENDPOINTS, "score", "accuracy_late")  # at the end of training; held-out comes first
@@ -63,7 +65,10 @@ IS_ENOUGH_WORDING = {
 
 @dataclass(frozen=True)
 class AblationQuestion:
-    """A change, the variants with and without it, and the words for its outcomes."""
+    """A change, the variants with and without it, and the words for its outcomes.
+
+    Without such words, only a test of a share answers it.
+    """
 
     change: str
     variant: str
@@ -83,6 +88,7 @@ QUESTIONS = {
         AblationQuestion(
             "subtracting the mean in addition to filtering", "reinforce_mean_zero", "reinforce_rej", HELPS_WORDING
         ),
+        AblationQuestion("filtering without any normalization", "reinforce_rej", "grpo", {}),
     ],
 }
 
@@ -111,6 +117,8 @@ def render_answer_html(question: str, verdicts: Sequence[ClaimVerdict], roles: M
     evidence = []
     for ablation in QUESTIONS[question]:
         tests = _choose_tests(ablation, verdicts, roles)
+        if not tests and not ablation.wording:
+            continue
         claim_ids |= {test.verdict.claim.id for test in tests}
         clauses += [_describe_outcome(ablation, test) for test in tests if test.finding.measured is not None]
         no_test = f"not tested (no claim compares the accuracy of {ablation.variant} and {ablation.baseline})"
@@ -118,6 +126,7 @@ def render_answer_html(question: str, verdicts: Sequence[ClaimVerdict], roles: M
             evidence.append(f"<li>{ablation.change.capitalize()}: {sentence_to_html(text)}.</li>")
     claims = [verdict for verdict in verdicts if verdict.claim.id in claim_ids]
     parts = [
+        f"<p>{escape(gain)}</p>" if (gain := describe_gain(verdicts)) else "",
         f"<p style='font-size: 1.2em'><b>{escape(_format_headline(clauses, claims))}</b></p>",
         f"<ul>{''.join(evidence)}</ul>",
         _render_table(claims),
@@ -136,9 +145,29 @@ def _format_headline(clauses: Sequence[str], claims: Sequence[ClaimVerdict]) -> 
 
 def _describe_outcome(ablation: AblationQuestion, test: AblationTest) -> str:
     request = test.finding.request
+    if request.share is not None:
+        return _describe_share_outcome(ablation.change, test)
     accuracy = "training accuracy" if request.endpoint == "accuracy_late" else "held-out accuracy"
     settings = "".join(f" at {key} = {value}" for key, value in request.at.items())
     return ablation.wording[_decide_outcome(test)].format(ablation.change, accuracy=accuracy) + settings
+
+
+def _describe_share_outcome(change: str, test: AblationTest) -> str:
+    request, share = test.finding.request, test.finding.share
+    leader, baseline = request.against
+    if share is not None and share.whole.has_enough_units and math.isnan(share.value):
+        return f"{leader} is not shown to lead {baseline}, so there is no lead that {change} could explain"
+    lead = "gain" if baseline == UNTRAINED_VARIANT else f"lead over {baseline}"
+    threshold = f"{request.share:.0%} of {leader}'s {lead}"
+    low, high = _compute_effect_bounds(test.verdict, test.finding)
+    if low <= 0 <= high:
+        return f"it is unclear whether {change} gives {threshold}"
+    clause = f"{change} gives {'more' if low > 0 else 'less'} than {threshold}"
+    for other in test.verdict.findings:
+        is_control = other.request.of == request.of and other.request.endpoint in ACCURACY_ENDPOINTS
+        if low > 0 and is_control and other.status is not ClaimStatus.supported:
+            clause += f", but is not shown to beat {other.request.against[0]}"
+    return clause
 
 
 def _choose_tests(
@@ -151,8 +180,15 @@ def _choose_tests(
         for finding in verdict.findings:
             request = finding.request
             sides = [[roles[role] for role in side] for side in (request.of, request.against)]
-            if request.endpoint in ACCURACY_ENDPOINTS and sorted(sides) == sorted(wanted):
-                tests.append(AblationTest(verdict, finding, is_reversed=sides != wanted))
+            if request.share is None:
+                is_match = bool(ablation.wording) and sorted(sides) == sorted(wanted)
+            else:
+                is_match = sides[0] == wanted[0] and sides[1] in (
+                    ["grpo", ablation.baseline],
+                    [ablation.baseline, UNTRAINED_VARIANT],
+                )
+            if request.endpoint in ACCURACY_ENDPOINTS and is_match:
+                tests.append(AblationTest(verdict, finding, is_reversed=sides[0] != wanted[0]))
     at_settings = [test for test in tests if test.finding.request.at and test.finding.measured is not None]
     if len(at_settings) > 1:
         return at_settings
@@ -201,6 +237,8 @@ def _bounds_implied_by_status(finding: ClaimFinding, status: ClaimStatus) -> tup
         return -math.inf, math.inf
     if status is ClaimStatus.contradicted:
         return positive if finding.effect > 0 else negative
+    if request.test is HypothesisKind.share:
+        return positive
     if status is ClaimStatus.supported and request.test is HypothesisKind.superiority:
         return positive if request.direction is Direction.greater else negative
     if request.test is HypothesisKind.non_superiority:
@@ -212,6 +250,8 @@ def _describe_evidence(test: AblationTest) -> str:
     finding, request = test.finding, test.finding.request
     if finding.measured is None:
         return f"not tested ({finding.pairs.missing})"
+    if finding.share is not None:
+        return f"{describe_share(finding)}, in {request.endpoint_words}"
     text = f"{request.pair} is {brief.format_finding_effect(finding)} points of {request.endpoint_words}"
     low, high = finding.interval
     outcome = _decide_outcome(test)

@@ -14,6 +14,7 @@ import pandas as pd
 
 from minrl.analysis.claims.decision import ClaimStatus
 from minrl.analysis.claims.former import build_former_claim_columns, build_former_test_columns, note_former_verdicts
+from minrl.analysis.claims.gain import find_compared_step, list_share_sentences
 from minrl.analysis.claims.joint_evidence import describe_partial_support, format_verdict_headline, list_joint_evidence
 from minrl.analysis.claims.outlook import (
     FORECAST_HEADING,
@@ -81,7 +82,11 @@ def build_claim_tests_frame(verdicts: Sequence[ClaimVerdict]) -> pd.DataFrame:
     # Added last, so that the columns of earlier releases keep their places whichever row has them first.
     return table.join(
         pd.DataFrame(
-            [_build_precision_columns(verdict) for verdict in verdicts for _ in (*verdict.findings, *verdict.beside)]
+            [
+                _build_precision_columns(verdict) | _build_share_columns(finding)
+                for verdict in verdicts
+                for finding in (*verdict.findings, *verdict.beside)
+            ]
         )
     )
 
@@ -137,6 +142,20 @@ def _build_precision_columns(verdict: ClaimVerdict) -> dict[str, float | None]:
     return {
         "stated_difference": stated,
         **{name: half_widths.get(num_seeds) for name, num_seeds in HALF_WIDTH_COLUMNS.items()},
+    }
+
+
+def _build_share_columns(finding: ClaimFinding) -> dict[str, float | None]:
+    """The share with its 95% interval, its threshold and its step; nothing for other tests."""
+    if finding.share is None:
+        return {}
+    low, high = finding.share.interval()
+    return {
+        "share": finding.share.value,
+        "share_low": low,
+        "share_high": high,
+        "share_above": finding.request.share,
+        "share_step": find_compared_step(finding),
     }
 
 
@@ -290,6 +309,7 @@ def _verdict_to_dict(verdict: ClaimVerdict) -> dict[str, Any]:
                 for finding in verdict.findings
             ],
             "beside": [_finding_to_detailed_dict(finding) for finding in verdict.beside],
+            "gain": [_finding_to_detailed_dict(finding) for finding in verdict.gain],
         }
     )
 
@@ -306,7 +326,7 @@ def _finding_to_detailed_dict(finding: ClaimFinding) -> dict[str, Any]:
         for condition in pairs.conditions
     ]
     added = {"by_base": _get_effects_by_base_model(finding), "units": units, "conditions": conditions}
-    return _finding_to_record(finding) | build_former_test_columns(finding) | added
+    return _finding_to_record(finding) | build_former_test_columns(finding) | added | _build_share_columns(finding)
 
 
 def _replace_non_finite(value: Any) -> Any:
@@ -367,6 +387,7 @@ def style_commands_as_code(text: str) -> Cell:
 
 def _format_verdict_row(verdict: ClaimVerdict) -> list[Cell]:
     lines = [_format_test_result(finding) for finding in verdict.findings if finding.n]
+    lines += list_share_sentences(verdict)
     lines += [note for note in (verdict.marks, *note_welch_and_collapses(verdict)) if lines and note]
     tests: list[str | StyledText] = [part for line in lines for part in (LINE_BREAK, line)][1:]
     label = (StyledText(verdict.label, "bold"), f", {done}" if (done := describe_partial_support(verdict)) else "")

@@ -205,7 +205,7 @@ def _render_interval_svg(finding: ClaimFinding) -> str:
     """The interval as SVG on its own scale: zero as a line, the relevant difference as dashes, the effect as a dot."""
     low, high = finding.interval
     relevant = finding.request.relevant
-    margins = [] if relevant is None else [-relevant, relevant]
+    margins = [] if relevant is None or finding.share is not None else [-relevant, relevant]
     values = [low, high, finding.effect, *margins]
     axis_limit = 1.1 * max(abs(value) for value in values) if all(map(math.isfinite, values)) else 0.0
     if not axis_limit:

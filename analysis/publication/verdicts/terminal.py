@@ -14,6 +14,7 @@ from rich.text import Text
 from minrl.analysis.claims import brief, outlook
 from minrl.analysis.claims.budgets import describe_budget_verdicts
 from minrl.analysis.claims.decision import ClaimStatus
+from minrl.analysis.claims.gain import describe_gain
 from minrl.analysis.claims.joint_evidence import format_verdict_headline, list_joint_evidence
 from minrl.analysis.claims.sentences import (
     describe_early_end_effect,
@@ -85,8 +86,14 @@ def render_verdict_overview(verdicts: Sequence[ClaimVerdict], width: int) -> Tex
     table = [Text(line) for line in align_columns(rows, "lrll")]
     for line, row, style in zip(table, rows, styles, strict=True):
         line.stylize(style, 0, len(row[0]))
+    gain = [Text(text)] if (text := describe_gain(verdicts)) else []
     return Text("\n").join(
-        [Text(brief.summarize_verdicts(verdicts), "bold"), *table, *map(Text, brief.list_claim_caveats(verdicts))]
+        [
+            *gain,
+            Text(brief.summarize_verdicts(verdicts), "bold"),
+            *table,
+            *map(Text, brief.list_claim_caveats(verdicts)),
+        ]
     )
 
 

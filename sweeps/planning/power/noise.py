@@ -12,6 +12,7 @@ from dataclasses import dataclass
 from pathlib import Path
 from typing import Any
 
+from minrl.analysis.claims.claims_file import PILOT_SUFFIX
 from minrl.analysis.compare.comparisons import Comparisons
 from minrl.analysis.measures.end_scores import STEADY_SCORE
 from minrl.analysis.measures.endpoints import KEY_PATTERNS
@@ -48,10 +49,12 @@ class SeedNoise:
     """The standard deviation of one seed's difference between two variants, by endpoint.
 
     df: the degrees of freedom if that of accuracy is measured; None if it is assumed.
+    base_variance: that of the base model's accuracy, which all seeds share.
     """
 
     sd: Mapping[str, float]
     df: float | None = None
+    base_variance: float = 0.0
 
     @property
     def accuracy_sd(self) -> float:
@@ -62,9 +65,19 @@ def assume_seed_noise(config: TrialConfig) -> list[SeedNoise]:
     """The low and the high end of the noise for trials with these batches and evaluations."""
     accuracy_sds = CUSTOM_TRAINER_SD if config.program.command else _assume_accuracy_sds(config)
     return [
-        SeedNoise({STEADY_SCORE: accuracy_sd, **dict.fromkeys(RATIO_ENDPOINTS, ratio_sd)})
+        SeedNoise(
+            {STEADY_SCORE: accuracy_sd, **dict.fromkeys(RATIO_ENDPOINTS, ratio_sd)},
+            base_variance=bound_base_variance(config, accuracy_sd),
+        )
         for accuracy_sd, ratio_sd in zip(accuracy_sds, RATIO_SD, strict=True)
     ]
+
+
+def bound_base_variance(config: TrialConfig, accuracy_sd: float) -> float:
+    """The variance that `minrl claims` will allow for the base model's accuracy (`analysis.compare.base_noise`)."""
+    if config.program.command or config.evaluation.mean_of_sets:
+        return accuracy_sd**2 / 2
+    return 0.25 / _count_final_responses(config)
 
 
 def _assume_accuracy_sds(config: TrialConfig) -> list[float]:
@@ -118,12 +131,13 @@ def _compute_pooled_sd(comparisons: Comparisons, endpoint: str) -> tuple[float, 
 
 
 def find_similar_runs(spec: SweepSpec, runs_dir: Path, uri: str | None = None) -> Iterator[Runs]:
-    """Runs that show the sweep's noise: its own at this scale, then others with its settings, then included ones."""
+    """Runs that show the sweep's noise: its own at this scale, its pilot, others with its settings, included ones."""
     folders = sorted(file.parent for file in runs_dir.glob(f"*/{PLAN_FILE}"))
-    for folder in sorted(folders, key=lambda folder: folder.name != spec.name):
+    pilot = spec.name + PILOT_SUFFIX
+    for folder in sorted(folders, key=lambda folder: (folder.name != spec.name, folder.name != pilot)):
         try:
             plan = read_plan(folder) or {}
-            is_same_sweep = folder.name == spec.name and plan.get("scale") == spec.scale
+            is_same_sweep = folder.name in (spec.name, pilot) and plan.get("scale") == spec.scale
             if is_same_sweep or (spec.program is None and has_same_settings(spec, plan)):
                 yield load_sweep_runs(uri or default_tracking_uri(runs_dir), folder.name, METRICS, runs_dir=runs_dir)
         except (ConfigError, MachineError) as error:  # no metric yet, or what `minrl compare` reports

@@ -10,17 +10,20 @@ from functools import cache
 import numpy as np
 import pandas as pd
 
-from minrl.analysis.claims.catalogue import Claim, ClaimCatalogue
-from minrl.analysis.claims.claims_file import list_sweep_claims_files, load_claims
+from minrl.analysis.claims.catalogue import Claim, ClaimCatalogue, ComparisonRequest
+from minrl.analysis.claims.claims_file import PAPER_STATEMENTS, list_sweep_claims_files, load_claims
 from minrl.analysis.claims.decision import decide_claims
 from minrl.analysis.figures.paper import LLAMA, QWEN, read_digitised_curves, read_paper_table_1
 from minrl.analysis.measures.end_scores import STEADY_SCORE
-from minrl.analysis.statistics.means import estimate_mean
+from minrl.analysis.runs.untrained import UNTRAINED_VARIANT
+from minrl.analysis.statistics.means import MeanEstimate, estimate_mean
 from minrl.core import keys
 from minrl.sweeps.planning.power.noise import SeedNoise
 from minrl.trainer.config import TrialConfig
 
-PAPER_STATEMENTS = "paper_small"  # the built-in claims file
+# The paper's effects are assumed only from a third of its 300 steps on, and for batches that are not tiny.
+MIN_STEPS, MAX_STEPS, MIN_BATCH = 100, 300, 256
+CONTROL = "shuffled_rewards"
 NUM_SIMULATIONS = 4000  # the standard error of a chance is below one point
 
 
@@ -64,20 +67,45 @@ def _load_late_curve_values(figure: int, model: str, metric: str) -> pd.DataFram
     return late.pivot(index="step", columns="variant", values="value")
 
 
-def simulate_claim_power(claim: Claim, model: str, seeds: int, noise: SeedNoise, effect_size: float = 1.0) -> float:
-    """The chance that one of the statements gets a "yes". effect_size: a factor on all of the paper's effects."""
-    catalogue = load_paper_statements()
+def is_length_covered(config: TrialConfig) -> bool:
+    """Whether the paper's effects may be assumed for runs of this length. That of a custom trainer is unknown."""
+    batch = config.rollout.prompts_per_step * config.rollout.n
+    return not config.program.command and MIN_STEPS <= config.trainer.steps <= MAX_STEPS and batch >= MIN_BATCH
+
+
+def assume_paper_effects(model: str, size: float = 1.0) -> pd.DataFrame:
+    """`load_paper_endpoints` times `size`, with accuracy as the gain over the base model. The control gains nothing."""
+    table = read_paper_table_1()
+    effects = load_paper_endpoints(model).copy()
+    effects[STEADY_SCORE] -= table[(table["model"] == model) & table["variant"].isna()]["average"].item()
+    return size * effects.reindex([*effects.index, UNTRAINED_VARIANT, CONTROL], fill_value=0.0)
+
+
+def simulate_claim_power(
+    catalogue: ClaimCatalogue, claim: Claim, effects: pd.DataFrame, seeds: int, noise: SeedNoise
+) -> float:
+    """The chance that the gain is shown and the claim gets a "yes". effects: as from `assume_paper_effects`."""
+    gain_tests = catalogue.gain.tests if catalogue.gain else ()
     rng = np.random.default_rng(0)
     # A measured noise is uncertain, so each study draws its true one.
     noise_factor = 1.0 if noise.df is None else np.sqrt(noise.df / rng.chisquare(noise.df, (NUM_SIMULATIONS, 1)))
     values = {}  # [studies, seeds], by endpoint and role
-    for endpoint, role in dict.fromkeys((test.endpoint, role) for test in claim.tests for role in test.roles):
-        mean = effect_size * load_paper_endpoints(model)[endpoint][catalogue.roles[role]]
-        values[endpoint, role] = mean + noise_factor * rng.normal(
-            0, noise.sd[endpoint] / np.sqrt(2), (NUM_SIMULATIONS, seeds)
-        )
-    estimates = [
-        (test, estimate_mean(values[test.endpoint, test.of[0]] - values[test.endpoint, test.against[0]]))
-        for test in claim.tests
-    ]
-    return float(decide_claims([estimates], family=len(catalogue.by_question[claim.question])).supported.mean())
+    measured = ((test.endpoint, role) for test in (*claim.tests, *gain_tests) for role in test.roles)
+    for endpoint, role in dict.fromkeys(measured):
+        if role == UNTRAINED_VARIANT:
+            errors = rng.normal(0, np.sqrt(noise.base_variance), (NUM_SIMULATIONS, 1)).repeat(seeds, axis=1)
+        else:
+            errors = noise_factor * rng.normal(0, noise.sd[endpoint] / np.sqrt(2), (NUM_SIMULATIONS, seeds))
+        values[endpoint, role] = effects[endpoint][catalogue.roles[role]] + errors
+
+    def estimate_test(test: ComparisonRequest) -> tuple[ComparisonRequest, MeanEstimate]:
+        weights = dict(zip(test.against, test.side_weights[1] or (1.0,), strict=True))
+        baseline = sum(weight * values[test.endpoint, role] for role, weight in weights.items())
+        estimate = estimate_mean(values[test.endpoint, test.of[0]] - baseline)
+        return test, estimate.with_shared_variance(weights.get(UNTRAINED_VARIANT, 0.0) ** 2 * noise.base_variance)
+
+    family = len(catalogue.by_question[claim.question])
+    is_supported = decide_claims([list(map(estimate_test, claim.tests))], family).supported
+    for test in gain_tests:
+        is_supported &= decide_claims([[estimate_test(test)]]).supported
+    return float(is_supported.mean())

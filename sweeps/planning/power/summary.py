@@ -2,14 +2,18 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterable, Sequence
+from collections.abc import Iterable, Mapping, Sequence
+from dataclasses import replace
 
 import numpy as np
+import pandas as pd
 from rich.console import Console
 
 from minrl.analysis.claims.catalogue import Claim
-from minrl.analysis.claims.claims_file import format_claims_option
+from minrl.analysis.claims.claims_file import PAPER_STATEMENTS, PILOT_SUFFIX, format_claims_option
+from minrl.analysis.measures.end_scores import STEADY_SCORE
 from minrl.analysis.runs import Runs
+from minrl.analysis.runs.untrained import UNTRAINED_VARIANT
 from minrl.analysis.statistics.means import ALPHA, MIN_UNITS, choose_inference_scope, estimate_mean
 from minrl.analysis.statistics.power import TARGET_POWER, min_detectable_difference
 from minrl.core import keys
@@ -17,10 +21,22 @@ from minrl.core.text_table import align_columns
 from minrl.core.values import pluralize
 from minrl.sweeps.file.spec import SweepSpec
 from minrl.sweeps.planning.estimate.needs import print_warning
-from minrl.sweeps.planning.power.noise import SeedNoise, assume_seed_noise, has_same_settings, measure_seed_noise
+from minrl.sweeps.planning.power.noise import (
+    SeedNoise,
+    assume_seed_noise,
+    bound_base_variance,
+    has_same_settings,
+    measure_seed_noise,
+)
+from minrl.sweeps.planning.power.pilot import advise_after_pilot, describe_pilot, evaluate_pilot, explain_unusable_pilot
 from minrl.sweeps.planning.power.statements import (
-    PAPER_STATEMENTS,
+    CONTROL,
+    MAX_STEPS,
+    MIN_BATCH,
+    MIN_STEPS,
+    assume_paper_effects,
     choose_nearest_paper_model,
+    is_length_covered,
     load_paper_statements,
     simulate_claim_power,
 )
@@ -46,11 +62,11 @@ def print_power_analysis(
                 console,
             )
         return None
-    noises, source = _choose_noise(trials, similar_runs)
+    noises, source, pilot_runs = _choose_noise(spec, trials, similar_runs)
     differences = [estimate_detectable_effect(noise, num_seeds, len(spec.variants)) for noise in noises]
     lines = [_describe_detectable_effect(num_seeds, differences), _describe_noise(spec, noises, source)]
     if _is_paper_replication(spec):
-        lines += _describe_statement_power(spec, choose_nearest_paper_model(trials[0].config), num_seeds, noises)
+        lines += _describe_prospects(spec, trials, noises, pilot_runs)
     console.print("\n".join(lines), soft_wrap=True, markup=False)
     return source
 
@@ -68,11 +84,17 @@ def estimate_detectable_effect(noise: SeedNoise, num_seeds: int, variants: int) 
     return min_detectable_difference(noise.accuracy_sd, num_seeds, ALPHA / 2 / comparisons, noise.df)
 
 
-def _choose_noise(trials: Sequence[PlannedTrial], similar_runs: Iterable[Runs]) -> tuple[list[SeedNoise], Runs | None]:
+def _choose_noise(
+    spec: SweepSpec, trials: Sequence[PlannedTrial], similar_runs: Iterable[Runs]
+) -> tuple[list[SeedNoise], Runs | None, Runs | None]:
+    """The noise, the runs that have measured it, and the pilot's runs unless the sweep's own have replaced them."""
+    config, pilot_runs = trials[0].config, None
     for runs in similar_runs:
+        if runs.sweep == spec.name + PILOT_SUFFIX:
+            pilot_runs = runs
         if (noise := measure_seed_noise(runs)) is not None:
-            return [noise], runs
-    return assume_seed_noise(trials[0].config), None
+            return [replace(noise, base_variance=bound_base_variance(config, noise.accuracy_sd))], runs, pilot_runs
+    return assume_seed_noise(config), None, pilot_runs
 
 
 def _describe_detectable_effect(num_seeds: int, differences: Sequence[float]) -> str:
@@ -99,29 +121,57 @@ def _is_paper_replication(spec: SweepSpec) -> bool:
 
 
 def _list_missing_variants(spec: SweepSpec, claim: Claim) -> list[str]:
-    variants = [load_paper_statements().roles[role] for role in claim.roles]
-    return [variant for variant in variants if variant not in spec.variants]
+    variants = load_paper_statements().list_needed_variants(claim)
+    return [variant for variant in variants if variant not in (*spec.variants, UNTRAINED_VARIANT, CONTROL)]
 
 
-def _describe_statement_power(spec: SweepSpec, model: str, num_seeds: int, noises: Sequence[SeedNoise]) -> list[str]:
-    catalogue = load_paper_statements()
-    rows = [[*EFFECT_SIZES, "", "statement"]]
+def _describe_prospects(
+    spec: SweepSpec, trials: Sequence[PlannedTrial], noises: Sequence[SeedNoise], pilot_runs: Runs | None
+) -> list[str]:
+    """The chance of each statement. After a pilot, also its results, and whether the study is worth running."""
+    model = choose_nearest_paper_model(trials[0].config)
+    if pilot_runs is None:
+        effects = {name: assume_paper_effects(model, size) for name, size in EFFECT_SIZES.items()}
+        lines, chances = _tabulate_chances(spec, trials, noises, effects)
+        if chances:
+            gain = _format_point_range([assume_paper_effects(model)[STEADY_SCORE]["grpo"]])
+            lines.append(f"The effects are those of {model}, where GRPO gains {gain}. Smaller gains lower the chances.")
+            lines.append("Figure 4, behind statements 3 and 4, shows only Llama.")
+        return lines
+    if reason := explain_unusable_pilot(spec, pilot_runs):
+        return [reason]
+    pilot = evaluate_pilot(pilot_runs)
+    lines, chances = [], {}
+    if pilot.shows_gain and pilot.lead.measured is not None:
+        lines, chances = _tabulate_chances(spec, trials, noises, {"the pilot's gains": pilot.estimate_effects(model)})
+    if chances:
+        lines.append("These chances take the pilot's means as true, with the paper's shares for the other variants.")
+    return [*describe_pilot(pilot), *lines, advise_after_pilot(pilot, chances)]
+
+
+def _tabulate_chances(
+    spec: SweepSpec, trials: Sequence[PlannedTrial], noises: Sequence[SeedNoise], columns: Mapping[str, pd.DataFrame]
+) -> tuple[list[str], dict[int, float]]:
+    """The lines of a table with a column for each set of effects, and the lowest chance of each statement."""
+    if not all(is_length_covered(trial.config) for trial in trials):
+        lengths = f"{MIN_STEPS} to {MAX_STEPS} steps of at least {MIN_BATCH} responses"
+        return [f"The paper's statements get no chances: minrl assumes their effects only for {lengths}."], {}
+    catalogue, num_seeds = load_paper_statements().for_variants(spec.variants), count_independent_seeds(trials)
+    rows, lowest = [[*columns, "", "statement"]], {}
     for claim in catalogue.claims:
         statement = claim.statement.partition(":")[0].rstrip(".")
         if missing := _list_missing_variants(spec, claim):
-            rows.append(["-", "-", str(claim.id), f"{statement} (needs {', '.join(missing)})"])
+            rows.append([*("-" for _ in columns), str(claim.id), f"{statement} (needs {', '.join(missing)})"])
             continue
-        cells = [
-            _format_percent_range([simulate_claim_power(claim, model, num_seeds, noise, size) for noise in noises])
-            for size in EFFECT_SIZES.values()
+        chances = [
+            [simulate_claim_power(catalogue, claim, effects, num_seeds, noise) for noise in noises]
+            for effects in columns.values()
         ]
-        rows.append([*cells, str(claim.id), statement])
+        lowest[claim.id] = float(np.min(chances))
+        rows.append([*map(_format_percent_range, chances), str(claim.id), statement])
     command = f"minrl claims {spec.name}{format_claims_option(catalogue.file, [spec.name])}"
-    return [
-        f'The chance of a "yes" from `{command}`, if the paper is right:',
-        *(f"  {line}" for line in align_columns(rows, "rrrl")),
-        f"The effects are those of {model}. Figure 4, behind statements 3 and 4, shows only Llama.",
-    ]
+    table = [f"  {line}" for line in align_columns(rows, "r" * len(columns) + "rl")]
+    return [f'The chance of a "yes" from `{command}`, if the paper is right:', *table], lowest
 
 
 def _format_point_range(shares: Sequence[float]) -> str:

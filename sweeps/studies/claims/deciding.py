@@ -90,7 +90,7 @@ def submit_until_decided(
                     f"with {num_seeds} seeds, claim {verdict.claim.id}: {result}", submission.runs_dir, submission.uri
                 )
                 console.print(text, soft_wrap=True)
-        if not any(verdict.status is ClaimStatus.undecided for verdict in verdicts):
+        if not any(verdict.status is ClaimStatus.undecided or verdict.awaits_gain for verdict in verdicts):
             break
     return 0
 
@@ -169,9 +169,10 @@ def _check_claims_testable(claims: Collection[int], catalogue: ClaimCatalogue, s
 def list_compared_variants(claims: Collection[int], catalogue: ClaimCatalogue, spec: SweepSpec) -> set[str]:
     """The variants that these claims compare. Raises `ConfigError` if the sweep lacks one."""
     variants: set[str] = set()
+    catalogue = catalogue.for_variants(spec.variants)
     for claim in catalogue.claims:
         if claim.id in claims:
-            labels = [catalogue.roles[role] for role in claim.roles]
+            labels = catalogue.list_needed_variants(claim)
             if absent := [label for label in labels if label not in (*spec.variants, UNTRAINED_VARIANT)]:
                 raise ConfigError(
                     f"claim {claim.id} compares {', '.join(absent)}, which is not in sweep {spec.name}: name another "

@@ -72,6 +72,7 @@ def list_required_trials(catalogue: ClaimCatalogue, sources: Sequence[Runs], err
     """What each claim needs from planned runs, including its secondary tests."""
     catalogue = catalogue.with_allowed_differences(list_varied_settings(sources))
     runs = add_untrained_variant(pool_sweeps(sources), catalogue.roles.values())
+    catalogue = catalogue.for_variants(runs.variants)
     return [
         _find_claim_trials(claim, runs, catalogue, f"{error_prefix}: claim {claim.id}") for claim in catalogue.claims
     ]
@@ -80,9 +81,10 @@ def list_required_trials(catalogue: ClaimCatalogue, sources: Sequence[Runs], err
 def _find_claim_trials(claim: Claim, runs: Runs, catalogue: ClaimCatalogue, error_prefix: str) -> ClaimTrials:
     trials: set[str] = set()
     units: list[int] = []
-    for test in (*claim.tests, *claim.beside):
+    tests = [(owner, test) for owner in filter(None, (claim, catalogue.gain)) for test in (*owner.tests, *owner.beside)]
+    for owner, test in tests:
         try:
-            selection = select_runs_for_test(runs, catalogue, claim, test)
+            selection = select_runs_for_test(runs, catalogue, owner, test)
             if absent := selection.absent:
                 hint = did_you_mean(absent[0], runs.variants)
                 raise ConfigError(f"there is no trial of {', '.join(absent)}{format_axis_suffix(test.at)}{hint}")

@@ -157,7 +157,8 @@ def test_a_missing_claims_file_is_rejected(tmp_path: Path) -> None:
 def test_built_in_claims_are_of_variants_that_their_sweep_has(path: Path) -> None:
     catalogue, variants = load_claims(path), load_spec(SPECS_DIR / path.name).variants
     assert {claim.sweeps for claim in catalogue.claims} == {(path.stem,)}
-    assert set(catalogue.roles.values()) <= {*variants, UNTRAINED_VARIANT}
+    required = {variant for role, variant in catalogue.roles.items() if role != catalogue.control}
+    assert required <= {*variants, UNTRAINED_VARIANT}
 
 
 def test_a_claims_file_is_found_by_path_by_name_and_by_its_sweep(tmp_path: Path) -> None:

@@ -20,7 +20,7 @@ FLAT = TrueCurves(*(np.full(len(PAPER_STEPS), level) for level in (0.3, 0.2, 1e-
 
 
 def simulate(**curves):
-    curves = dict.fromkeys(STATEMENTS.roles.values(), FLAT) | curves
+    curves = {variant: FLAT for variant in STATEMENTS.roles.values() if variant != "base"} | curves
     return simulate_runs(curves, config_from_init("paper_small"), 10, np.random.default_rng(0))
 
 
@@ -34,13 +34,13 @@ def test_runs_that_learned_nothing_decide_nothing_and_every_view_says_so(tmp_pat
 
 
 def test_a_variant_that_moved_allows_only_its_own_claims():
-    verdicts = evaluate_claims([simulate(raftpp=paper_curves(QWEN)["raftpp"])], STATEMENTS)
+    verdicts = evaluate_claims([simulate(raftpp=paper_curves(QWEN)["raftpp"])], replace(STATEMENTS, gain=None))
     assert [verdict.has_not_moved for verdict in verdicts] == [False, False, True, True]
     assert not describe_no_learning(verdicts)
 
 
 def test_a_users_own_claims_are_still_tested():
-    own = replace(STATEMENTS, claims=(replace(STATEMENTS.claims[0], paper=""),))
+    own = replace(load_claims(), claims=(replace(load_claims().claims[2], paper=""),))
     assert evaluate_claims([simulate()], own)[0].status == "supported"
 
 

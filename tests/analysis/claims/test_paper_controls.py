@@ -63,7 +63,7 @@ def test_claims_over_an_axis_have_both_controls(number, axis, models, scale):
 
 
 def test_a_claim_that_the_papers_own_numbers_do_not_support_says_so():
-    curves = {variant: paper_curves(QWEN)[variant] for variant in PAPER.roles.values()}
+    curves = {variant: paper_curves(QWEN)[variant] for variant in PAPER.roles.values() if variant != "base"}
     runs = simulate_runs(curves, config_from_init("paper_qwen_7b"), 100, np.random.default_rng(0))
     verdicts = evaluate_claims([runs], PAPER, only=[6, 7, 10, 12])
     assert [verdict.claim.id for verdict in verdicts if verdict.status == "supported"] == [7]

@@ -2,9 +2,11 @@
 
 import re
 from dataclasses import replace
+from pathlib import Path
 
 import numpy as np
 import pytest
+from rich.console import Console
 from scipy.stats import ttest_1samp
 
 from benchmarks import printed_power
@@ -12,11 +14,11 @@ from benchmarks.paper_runs import config_from_init, paper_curves, simulate_runs
 from minrl import ConfigError, init
 from minrl.analysis.figures.paper import LLAMA, QWEN
 from minrl.analysis.runs.archive import load_built_in_runs
-from minrl.sweeps.file.spec import load_spec
+from minrl.sweeps.file.spec import find_sweep_file, load_spec
 from minrl.sweeps.planning.estimate.totals import forecast_sweep_totals
 from minrl.sweeps.planning.power.noise import SeedNoise, assume_seed_noise, measure_seed_noise
 from minrl.sweeps.planning.power.statements import load_paper_endpoints, load_paper_statements
-from minrl.sweeps.planning.power.summary import estimate_detectable_effect
+from minrl.sweeps.planning.power.summary import estimate_detectable_effect, print_power_analysis
 from minrl.sweeps.planning.trials import expand_to_trials
 
 
@@ -73,11 +75,51 @@ def test_the_printed_difference_is_found_on_other_seeds_of_real_runs():
 
 def test_the_small_study_has_the_variants_of_its_statements_and_fits_its_budget(capsys):
     spec = load_spec(init("paper_small"))
-    assert set(spec.variants) == set(load_paper_statements().roles.values())
+    assert {*spec.variants, "base"} == set(load_paper_statements().roles.values())
     assert forecast_sweep_totals(expand_to_trials(spec, missing=[])).gpu_hours == pytest.approx(225, rel=0.05)
     printed = capsys.readouterr().out
     assert "assumed" in printed
     assert len(re.findall(r"%  [1-4]  ", printed)) == 4
+    pilot = load_spec(Path("paper_small_pilot.yaml"))
+    assert pilot.overrides == spec.overrides
+    assert not set(pilot.seeds) & set(spec.seeds)
+    assert "minrl sweep paper_small_pilot.yaml" in printed
+
+
+def test_an_existing_pilot_is_kept(capsys):
+    Path("paper_small_pilot.yaml").write_text("mine")
+    init("paper_small", seeds="0-3", variants=["grpo", "reinforce", "shuffled_rewards"])
+    assert Path("paper_small_pilot.yaml").read_text() == "mine"
+    assert "exists already" in capsys.readouterr().out
+
+
+@pytest.mark.parametrize("setting", ["trainer.steps=2", "trainer.steps=3000", "rollout.prompts_per_step=16"])
+def test_other_lengths_of_runs_get_no_chances(setting, capsys):
+    init("paper_small", setting, variants=["grpo", "raftpp"], seeds="0-2")
+    assert "get no chances" in capsys.readouterr().out
+
+
+@pytest.mark.parametrize(
+    ("gains", "seeds", "changes", "words"),
+    [
+        ((0.5, 0.2, 0.0), 3, {}, "is worth running for statements 1, 2, 3 and 4."),
+        ((0.5, 0.5, 0.0), 3, {}, "below 50% for statement 3."),
+        ((0.5, 0.2, 0.5), 3, {}, "not worth running yet"),
+        ((0.0, 0.0, 0.0), 3, {}, "not worth running yet"),
+        ((0.5, 0.2, 0.0), 2, {}, "Finish it first"),
+        ((0.5, 0.2, 0.0), 3, {"overrides": ["optim.lr=1"]}, "run the pilot again"),
+    ],
+)
+def test_the_pilot_shows_whether_the_study_is_worth_running(gains, seeds, changes, words, capsys):
+    spec = load_spec(find_sweep_file("paper_small"))
+    scaled = map(paper_curves(QWEN)["grpo"].scale_gain, gains)
+    curves = dict(zip(("grpo", "reinforce", "shuffled_rewards"), scaled, strict=True))
+    runs = simulate_runs(curves, config_from_init("paper_small"), seeds, np.random.default_rng(0))
+    variants = {variant: list(spec.variants[variant]) for variant in curves}
+    plan = {"scale": spec.scale, "overrides": list(spec.overrides), "variants": variants} | changes
+    pilot = replace(runs, sweep="paper_small_pilot", plan=plan)
+    print_power_analysis(spec, expand_to_trials(spec, missing=[]), [pilot], Console())
+    assert words in capsys.readouterr().out
 
 
 def test_a_statement_without_its_variants_gets_no_chance(capsys):

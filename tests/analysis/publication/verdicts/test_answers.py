@@ -21,7 +21,9 @@ both_sweeps = pytest.mark.parametrize("sweep", ["paper", "paper_small"])
 
 def answer_with_effect(planted: Planted, question: str, effect: float, **options: object) -> str:
     variant, baseline = PAIRS[question]
-    runs = planted({baseline: {}, variant: {SCORE: effect, ACCURACY: effect}}, **options)
+    runs = planted(
+        {baseline: {SCORE: 0.2}, variant: {SCORE: 0.2 + effect, ACCURACY: effect}, "grpo": {SCORE: 0.2}}, **options
+    )
     return unescape(Study([runs]).answer(question).html)
 
 
@@ -29,7 +31,6 @@ def headline(html: str) -> str:
     return re.findall("<b>(.*?)</b>", html)[0]
 
 
-@both_sweeps
 @pytest.mark.parametrize(
     ("question", "effect", "words"),
     [
@@ -42,8 +43,26 @@ def headline(html: str) -> str:
         ("normalization", 0.0, "deviation makes no relevant difference."),
     ],
 )
-def test_the_answer_follows_the_effect(planted, sweep, question, effect, words):
-    assert words in headline(answer_with_effect(planted, question, effect, sweep=sweep))
+def test_the_answer_follows_the_effect(planted, question, effect, words):
+    for sweep in ["planted"] if question == "positive_only" else ["planted", "paper"]:
+        assert words in headline(answer_with_effect(planted, question, effect, sweep=sweep))
+
+
+@pytest.mark.parametrize(
+    ("question", "gains", "words"),
+    [
+        ("positive_only", {"raftpp": 0.18}, "alone gives more than 75% of GRPO's gain."),
+        ("positive_only", {"raftpp": 0.1}, "alone gives less than 75% of GRPO's gain."),
+        ("positive_only", {"raftpp": 0.17, "shuffled_rewards": 0.17}, "but is not shown to beat shuffled rewards"),
+        ("positive_only", {"raftpp": -0.1, "grpo": -0.1}, "No gain from training is shown"),
+        ("filtering", {"reinforce": 0.1, "reinforce_remove_all_wrong": 0.2}, "more than 50% of GRPO's lead over"),
+        ("filtering", {"reinforce": 0.3, "reinforce_remove_all_wrong": 0.3}, "there is no lead"),
+        ("normalization", {"reinforce_rej": 0.2}, "without any normalization gives more than 90%"),
+    ],
+)
+def test_the_answer_follows_the_share(planted, question, gains, words):
+    runs = planted({variant: {SCORE: gain} for variant, gain in ({"grpo": 0.2} | gains).items()}, sweep="paper_small")
+    assert words in unescape(headline(Study([runs]).answer(question).html))
 
 
 @pytest.mark.parametrize("question", PAIRS)
@@ -54,18 +73,18 @@ def test_weak_evidence_gives_no_answer(planted, question, options):
 
 def test_the_answer_agrees_with_the_table_near_the_margin(planted):
     words = set()
-    for thousandths in range(0, 32, 2):
+    for thousandths in range(34, 66, 2):
         html = answer_with_effect(planted, "positive_only", -thousandths / 1000, sweep="paper_small", noise=0.006)
         [word] = re.findall(r">(\w+)</span></td><td class=n>1<", html)
         words.add(word)
-        assert ("is enough to match" in headline(html)) == (word == "yes")
-        assert word != "no" or "falls short" in headline(html)
+        assert ("gives more than" in headline(html)) == (word == "yes")
+        assert word != "no" or "gives less than" in headline(html)
     assert words == {"yes", "unclear", "no"}
 
 
 @both_sweeps
 def test_missing_variants_are_named(planted, sweep):
-    html = Study([planted({"grpo": {}, "reinforce": {}}, sweep=sweep)]).answer("filtering").html
+    html = Study([planted({"grpo": {SCORE: 0.2}, "reinforce": {}}, sweep=sweep)]).answer("filtering").html
     assert headline(html) == "These runs cannot answer this question."
     assert re.search(r"all-wrong groups: not tested \([^)]*reinforce_remove_all_wrong", html)
 
