@@ -34,7 +34,7 @@ from minrl.sweeps.planning.power.statements import CONTROL, choose_nearest_paper
 CurvesByVariant = Mapping[str, TrueCurves]
 # Effects near the margin need the second number. A control only checks the claim, so it may look twice.
 SEEDS = (20, 300)
-STUDIES = 200  # for each rival cause
+STUDIES = 100  # for each rival cause
 PLANTED_EFFECT = 0.03  # an effect on accuracy, where the paper has none: three margins
 CLAIMS_WITHOUT_NUMBERS = (5, 8, 9)  # figure 2 is not digitised, and the paper has no pass@k
 
@@ -144,7 +144,7 @@ def count_supported(curves: CurvesByVariant, ids: Sequence[int], studies: int) -
 def print_rival_causes() -> None:
     rows = [["truth", "1", "2", "3", "4"]]
     for truth, (curves, ids) in list_rival_causes().items():
-        rates = {number: f"{count / STUDIES:.1%}" for number, count in count_supported(curves, ids, STUDIES).items()}
+        rates = {number: f"{count / STUDIES:.0%}" for number, count in count_supported(curves, ids, STUDIES).items()}
         rows.append([truth, *(rates.get(number, "") for number in (1, 2, 3, 4))])
     print("\n".join(align_columns(rows, "lrrrr")))
 

@@ -19,8 +19,9 @@ ROWS = (
         "grpo",
         all_wrong.ENTROPY,
     ),
+    ("**3. GRPO gains over Reinforce**", "GRPO minus Reinforce", "grpo", "reinforce", None),
     (
-        "**3. GRPO gains by dropping all-wrong groups,**",
+        "**by dropping all-wrong groups,**",
         "Reinforce without these groups minus Reinforce",
         "reinforce_remove_all_wrong",
         "reinforce",
