@@ -126,7 +126,7 @@ def _build_view_state(sweep: str, sweep_id: str, trials: Sequence[Run]) -> dict[
         "isAccordionReordered": True,  # otherwise sections are sorted by name
         "compareRunSections": [
             _build_section(_MAIN, "by variant", columns=3),
-            _build_section(_HELD_OUT, "held-out curve"),
+            _build_section(_HELD_OUT, "held-out accuracy during training"),
         ],
         "compareRunCharts": [_build_line_chart(key, section) for key, section in charts.items()],
     }
