@@ -9,9 +9,6 @@ from typing import TYPE_CHECKING
 
 import typer
 
-from minrl.analysis.compare.percentage_points import (
-    add_table_unit,
-)
 from minrl.analysis.measures.x_axis import XAxis
 from minrl.core.escapes import escape_markdown
 from minrl.core.text_table import TextTable
@@ -47,6 +44,7 @@ def print_single_change_pairs(comparisons: Comparisons, markdown: bool, metrics:
         compare_single_changes,
         format_contrast_legend,
     )
+    from minrl.analysis.compare.percentage_points import add_table_unit
     from minrl.analysis.figures.differences import choose_baseline
     from minrl.analysis.measures.headlines import choose_headline_endpoints, choose_primary_endpoints
     from minrl.analysis.measures.outcomes import has_single_runs
