@@ -27,10 +27,10 @@ from minrl.sweeps.planning.power.statements import (
 )
 from minrl.sweeps.planning.power.summary import estimate_detectable_effect
 
-STUDIES, SPLITS = 100, 40
+SPLITS = 40
 LOW, HIGH = 0, 1  # the ends of the assumed noise
-# The scale, the seeds, and the size of the effects.
-DESIGNS = (("paper_small", 10, 1.0), ("paper_small", 10, 0.5), ("paper_24gb", 3, 1.0), ("paper_llama_3b", 5, 1.0))
+# The scale, the seeds, the size of the effects and the noise, with the number of simulated studies.
+DESIGNS = {("paper_small", 6, 1.0, LOW): 300, ("paper_small", 10, 0.5, HIGH): 100}
 SWEEPS = ("paper_ablation", "positive_only", "group_size", "word_problems_tuned", "hard_word_problems")
 
 
@@ -41,7 +41,7 @@ def compute_printed_power(scale: str, seeds: int, size: float, noise_level: int)
     return np.array([simulate_claim_power(catalogue, claim, effects, seeds, noise) for claim in catalogue.claims])
 
 
-def simulate_support_rates(scale: str, seeds: int, size: float, noise_level: int, studies: int = STUDIES) -> Array:
+def simulate_support_rates(scale: str, seeds: int, size: float, noise_level: int, studies: int) -> Array:
     """How often each statement is supported in whole simulated studies."""
     config, catalogue = config_from_init(scale), load_paper_statements()
     curves = scale_effects(paper_curves(choose_nearest_paper_model(config)), size)
@@ -87,12 +87,10 @@ def main() -> None:
         rows.append([sweep, f"{100 * difference:.1f}", f"{rate:.0%}"])
     print("\n".join(align_columns(rows, "lrr")), end="\n\n")
     rows = [["scale", "seeds", "effects", "noise", "1: printed / simulated", "2", "3", "4"]]
-    for design, noise_level in product(DESIGNS, (LOW, HIGH)):
-        pairs = zip(
-            compute_printed_power(*design, noise_level), simulate_support_rates(*design, noise_level), strict=True
-        )
+    for design, studies in DESIGNS.items():
+        pairs = zip(compute_printed_power(*design), simulate_support_rates(*design, studies), strict=True)
         cells = [f"{printed:.0%} / {rate:.0%}" for printed, rate in pairs]
-        rows.append([*map(str, design), "low" if noise_level == LOW else "high", *cells])
+        rows.append([*map(str, design[:-1]), "low" if design[-1] == LOW else "high", *cells])
     print("\n".join(align_columns(rows, "lrrlrrrr")))
 
 
