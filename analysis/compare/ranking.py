@@ -133,7 +133,6 @@ def summarize_rankings(
     names: Mapping[str, str],
     intervals: bool = False,
     sizes: bool = True,
-    names_evaluation: bool = False,
 ) -> list[str]:
     """Summarises each `rank_variants` in a sentence, with the variants' names from `names`.
 
@@ -141,7 +140,6 @@ def summarize_rankings(
     several rankings have too few runs for a test, only the last of them mentions it.
     intervals: adds half of the 95% interval to each difference, for a sentence without its table.
     sizes: includes the differences. A page that shows them in a picture leaves them out.
-    names_evaluation: for a sentence above curves, which show another evaluation than the tested one.
     """
 
     def format_variant(difference: PairedDifference) -> str:
@@ -154,9 +152,7 @@ def summarize_rankings(
         )
         return f"{names[difference.of]} ({text}{format_points_suffix(difference)})"
 
-    summaries = [
-        _summarize_ranking(ranked, names, format_variant, intervals, names_evaluation) for ranked in by_endpoint
-    ]
+    summaries = [_summarize_ranking(ranked, names, format_variant, intervals) for ranked in by_endpoint]
     last = max((index for index, (_, caveat) in enumerate(summaries) if caveat), default=None)
     return [f"{text} {caveat}." if index == last else text for index, (text, caveat) in enumerate(summaries)]
 
@@ -171,12 +167,11 @@ def _summarize_ranking(
     names: Mapping[str, str],
     format_variant: VariantFormatter,
     intervals: bool,
-    names_evaluation: bool,
 ) -> tuple[str, str]:
     """The finding, and what its runs cannot show; "" if they allow a test."""
     first = ranked[0].difference
     against = names[first.against]
-    endpoint = first.endpoint if names_evaluation else first.label
+    endpoint = first.label
     regular = [result for result in ranked if result.difference.untested is None and not result.is_in_doubt]
     tested = [result for result in regular if result.difference.is_tested]
     exceptions = _describe_withheld_verdicts(ranked, names, format_variant)

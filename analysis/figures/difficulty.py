@@ -308,4 +308,4 @@ def _describe_easiest_and_hardest(
             or "none"
         )
         parts.append(f"at {share:.0%} all wrong: {listing}")
-    return f"Significant differences in {tested[0].ranked.difference.endpoint} {'; '.join(parts)} ({PLUS_MINUS_NOTE})"
+    return f"Significant differences in {tested[0].ranked.difference.label} {'; '.join(parts)} ({PLUS_MINUS_NOTE})"

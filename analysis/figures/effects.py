@@ -313,10 +313,10 @@ def _describe_significant_effects(runs: Runs, rows: Sequence[_ForestPlotRow]) ->
     doubt = f". Not counted: {len(doubts)} that would depend on {doubts[0]}" if doubts else ""
     if len(tested) == 1:
         verdict = "significant" if significant else "not significant"
-        return f"The effect on {difference.endpoint} is {verdict}. {largest}{doubt}"
+        return f"The effect on {difference.label} is {verdict}. {largest}{doubt}"
     number = {0: "None", 1: "One"}.get(len(significant), str(len(significant)))
     verb = "are" if len(significant) > 1 else "is"
-    text = f"{number} of {len(tested)} effects on {difference.endpoint} {verb} significant (Holm)"
+    text = f"{number} of {len(tested)} effects on {difference.label} {verb} significant (Holm)"
     text += f". {largest}" if len(significant) == 1 else f". The largest is {largest}"
     return text + doubt
 

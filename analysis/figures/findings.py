@@ -82,7 +82,6 @@ def describe_main_finding(comparisons: Comparisons, baseline: str, shown: Collec
         list(filter(None, shown_rankings)),
         get_variant_display_names(comparisons.variants),
         intervals=True,
-        names_evaluation=True,
     )
     if not statements and has_single_runs(runs) and len(comparisons.variants) > 1:
         statements = [SINGLE_RUN_CAVEAT]

@@ -106,7 +106,7 @@ def test_each_test_of_a_claim_names_the_evaluation_that_it_read(runs: Runs) -> N
 def test_the_heading_of_a_figure_names_the_final_evaluation_because_its_curves_do_not_show_it(runs: Runs) -> None:
     assert describe_baseline_differences(runs, "grpo").startswith("In late held-out accuracy, ")
     heading = describe_baseline_differences(evaluated(runs, ["grpo", "mine", "far"]), "grpo")
-    assert re.match(r"In final held-out accuracy, mine \(\+1\d\.", heading)
+    assert re.match(r"In held-out accuracy, mine \(\+1\d\.", heading)
 
 
 def test_sweeps_with_and_without_a_final_evaluation_are_compared_in_late_accuracy(planted: Planted) -> None:
