@@ -162,7 +162,7 @@ def test_tables_and_figures_lead_with_averaged_weights(runs: Runs) -> None:
     summary = compare_at_all_endpoints(Comparisons([after], ["mine", "grpo"]), "mine", "grpo")
     assert re.match(r"mine is above grpo in held-out accuracy by 3\d\.\d\d points", summarize_contrast(summary))
     assert summary["end_score"].endpoint == "final held-out accuracy"
-    assert re.match(rf"In {OF_AVERAGED}, mine \(\+3\d\.", describe_baseline_differences(after, "grpo"))
+    assert re.match(r"In held-out accuracy, mine \(\+3\d\.", describe_baseline_differences(after, "grpo"))
     assert (find_end_accuracy_key(after, SCORE), find_end_accuracy_key(after, SCORE, "end_score")) == (AVERAGED, FINAL)
 
 
