@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from typing import NamedTuple
+from typing import Any, NamedTuple
 
 import pandas as pd
 
@@ -48,7 +48,7 @@ def add_score_columns(runs: Runs) -> pd.DataFrame:
         if run_id in folders and (path := find_scored_weights(folders[run_id], score.key))
     }
     run_ids = runs.runs["run_id"]
-    columns = {
+    columns: dict[str, pd.Series[Any]] = {
         "score": run_ids.map({run_id: score.value for run_id, score in scores.items()}).astype("float64"),
         "score_key": run_ids.map({run_id: score.key for run_id, score in scores.items()}).astype("string"),
         "weights": run_ids.map(weights).astype("string"),

@@ -94,8 +94,8 @@ class Study(StudyRuns):
         - One column per setting, such as ``algorithm.clip_ratio_high``, with numbers, bools or strings.
         - score: the run's held-out accuracy, as a share. NaN if the run has not finished or was not evaluated. The best
           of several runs overstates its score, because the choice favours lucky evaluations.
-        - score_key: the metric of `score`. For a curve, ``val/...``, the score is its mean over the last quarter.
-        - weights: the folder of the model that earned `score`. It is missing if the model is not in the runs folder,
+        - score_key: the metric of ``score``. For a curve, ``val/...``, the score is its mean over the last quarter.
+        - weights: the folder of the model that earned ``score``. It is missing if the model is not in the runs folder,
           and if the score comes from a curve.
         """
         return self._pooled.cached(add_score_columns, lambda: add_score_columns(self._pooled))

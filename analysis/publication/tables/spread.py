@@ -31,7 +31,7 @@ def render_seed_spread_markdown(runs: Runs) -> str | None:
     rows = []
     for grid_cell, style in assign_series_styles(runs.points).items():
         if grid_cell in table.index:
-            cells = [format_share_in_points(sd) for sd in table.loc[grid_cell].to_numpy()]
+            cells = [format_share_in_points(float(sd)) for sd in table.loc[grid_cell].to_numpy()]
             limits = seeds.loc[grid_cell].to_numpy()
             count = "-".join(map(str, dict.fromkeys(limits)))
             rows.append([style.name, *cells, count])

@@ -252,7 +252,8 @@ def test_endpoint_names_and_descriptions_are_stable() -> None:
     after = {
         f"{when}/all/{name}" for when in ("final", "averaged") for name in ("average_at_*", "pass_at_*", "problems")
     }
-    assert set(KEY_PATTERNS) == trained | after | {"averaged/all/power", keys.RESPONSE_LENGTH_MEAN}
+    base = {"base_final/all/average_at_*", "base_final/all/problems"}
+    assert set(KEY_PATTERNS) == trained | base | after | {"averaged/all/power", keys.RESPONSE_LENGTH_MEAN}
 
 
 @pytest.mark.parametrize(

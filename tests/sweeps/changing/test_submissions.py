@@ -41,7 +41,8 @@ def test_a_submission_records_the_users_commit_and_only_the_code_of_its_trials(s
     second, first = read_submissions(study.sweep_dir)
     assert (first.number, second.number, first.plan["id"]) == (1, 2, second.plan["id"])
     assert first.commit == subprocess.check_output([*git, "rev-parse", "HEAD"], text=True).strip()
-    assert [file.name for file in study.sweep_dir.rglob("*.py")] == ["ideas.py"]
+    assert {file.name for file in study.sweep_dir.rglob("*.py")} == {"ideas.py"}
+    assert len([*study.sweep_dir.glob("submissions/**/*.py")]) == 1
     assert study.minrl("status", "week", "--trials").count(first.commit[:8]) == 2
 
 
@@ -128,7 +129,7 @@ def test_the_copy_of_another_user_needs_permission(finished, tmp_path):
 
 
 def test_a_changed_copy_does_not_run(finished):
-    [copy] = finished.sweep_dir.rglob("ideas.py")
+    [copy] = finished.sweep_dir.glob("submissions/**/ideas.py")
     copy.write_text("raise SystemExit")
     finished.ideas["second"] = 5
     assert str(copy) in finished.submit("--keep-code", codes=(2,))
