@@ -26,7 +26,9 @@ from minrl.sweeps.planning.trials import PlannedTrial, read_plan
 from minrl.sweeps.storage.shared_folder import SharedFolder
 from minrl.trainer.records.base_model import find_recorded_base_id
 from minrl.trainer.records.directory import MIRROR_FILE, TrialRecord
+from minrl.trainer.records.log import LOG_FILE
 from minrl.trainer.records.owner import HEARTBEAT_FILE
+from minrl.trainer.records.system_metrics import SYSTEM_FILE
 from minrl.trainer.records.tracking.parent import sync_sweep_to_mlflow
 from minrl.trainer.records.tracking.store import MlflowTarget
 
@@ -130,6 +132,10 @@ def _copy_trial_folder(source: Path, target: Path, trial: PlannedTrial) -> None:
     status = TrialRecord(source).status()
     copy = link_or_copy if status is not None and status.state.final else shutil.copy2  # training changes files
     shutil.copytree(source, staging_dir, copy_function=copy, ignore=shutil.ignore_patterns(MIRROR_FILE, HEARTBEAT_FILE))
+    for name in (LOG_FILE, SYSTEM_FILE):  # these grow if the trial takes more steps, so they must be no links
+        if (source / name).exists():
+            (staging_dir / name).unlink(missing_ok=True)
+            shutil.copy2(source / name, staging_dir / name)
     write_checksummed_json(staging_dir / "trial.json", asdict(trial.identity))
     record = TrialRecord(staging_dir)
     record.write_environment({**record.environment(), "taken_from": source.relative_to(target.parents[1]).parts[0]})

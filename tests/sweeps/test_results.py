@@ -80,3 +80,12 @@ def test_both_readers_agree_on_reused_replaced_and_removed_trials(
     sweep("--rerun-changed")
     assert len([*runs_dir.glob("small/.superseded/*")]) == 1
     assert list(assert_equal_readers(runs_dir, "small").runs["variant"]) == ["grpo", "raft"]
+
+
+def test_a_reused_trial_has_its_own_log(runs_dir: Path, minrl: Minrl, write_spec: WriteSpec) -> None:
+    assert minrl("sweep", str(write_spec(name="first")), "--offline")[0] == 0
+    original = read_ledger(runs_dir / "first")[0].path / "log.txt"
+    original.write_text("first steps")
+    assert minrl("sweep", str(write_spec()), "--offline")[0] == 0
+    copy = read_ledger(runs_dir / "small")[0].path / "log.txt"
+    assert (copy.read_text(), copy.samefile(original)) == ("first steps", False)

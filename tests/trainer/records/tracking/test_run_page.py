@@ -17,7 +17,7 @@ from minrl.trainer.records import system_metrics
 from minrl.trainer.records.directory import MIRROR_FILE, LifecycleState, MetricLine
 from minrl.trainer.records.input_hashes import INPUTS_KEY
 from minrl.trainer.records.reevaluation import write_final_metrics
-from minrl.trainer.records.source import TrialSource, list_private_files, write_trial_source
+from minrl.trainer.records.source import TrialSource, list_private_files, read_trial_source, write_trial_source
 from minrl.trainer.records.tracking.parent import find_unsynced_data, sync_sweep_to_mlflow
 from minrl.trainer.records.tracking.store import MlflowTarget
 
@@ -108,3 +108,9 @@ def test_only_the_trials_own_gpus_are_measured(monkeypatch):
         "gpu_0_power_usage_watts": 300,
     }
     assert all(keys.is_page_metric(f"system/{name}") for name in measured)
+
+
+def test_stored_samples_of_source_and_system_metrics_open():
+    folder = Path(__file__).with_name("stored_trial")
+    assert read_trial_source(folder).name == "week.yaml"
+    assert [line.step for line in system_metrics.read_system_metrics(folder)] == [0, 1]
