@@ -73,15 +73,25 @@ NOT_FAST = {"long", "deepspeed", "upstream", "vllm", "postgres", "chaos", "gpu",
 MARK = re.compile(r"pytest\.mark\.(\w+)")
 MARKS_OF_A_FILE = re.compile(r"^pytestmark = (\[$.*?^\]|.*?$)", re.MULTILINE | re.DOTALL)
 
+# The speed of the machine decides whether a short trial has system metrics. So only tests that expect them get them.
+SYSTEM_METRICS_VARIABLE = "MLFLOW_ENABLE_SYSTEM_METRICS_LOGGING"
+os.environ[SYSTEM_METRICS_VARIABLE] = "false"
+
 frozen_modules = 0  # how many there were when the garbage collector last looked at them
 
 Minrl = Callable[..., subprocess.CompletedProcess[str]]
 
 
 @pytest.fixture
+def with_system_metrics(monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setenv(SYSTEM_METRICS_VARIABLE, "")
+
+
+@pytest.fixture
 def environment(tmp_path: Path) -> dict[str, str]:
     """Of a user whose current directory is `tmp_path`, with this checkout's packages."""
     kept = {name: value for name, value in os.environ.items() if not name.startswith(("MINRL_", "MLFLOW_"))}
+    kept[SYSTEM_METRICS_VARIABLE] = os.environ[SYSTEM_METRICS_VARIABLE]
     return {**kept, "PYTHONPATH": str(ROOT), "NO_COLOR": "1", "COLUMNS": "100", STRICT_VARIABLE: "1"}
 
 

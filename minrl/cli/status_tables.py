@@ -9,7 +9,6 @@ from pathlib import Path
 
 from rich.console import Console
 
-from minrl.analysis.runs.manifest import is_safe_folder_name
 from minrl.core.addresses import redact_credentials
 from minrl.core.errors import ConfigError
 from minrl.core.text_table import Cell, StyledText, TextTable
@@ -44,6 +43,7 @@ def print_store_status(
     sweep: str | None, runs_dir: Path, uri: str, trials: bool, as_json: bool, console: Console
 ) -> None:
     """Prints a sweep that only MLflow has. Without a name, it lists the store's sweeps."""
+    from minrl.analysis.runs.manifest import is_safe_folder_name
     from minrl.analysis.runs.stores.open import open_store, translate_store_errors  # only here, because it needs NumPy
 
     if sweep is not None:

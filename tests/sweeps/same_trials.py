@@ -11,6 +11,7 @@ from minrl.core import keys
 from minrl.core.addresses import default_tracking_uri
 from minrl.sweeps.planning.ledger import TrialState, read_ledger
 from minrl.trainer.records.directory import TrialRecord
+from minrl.trainer.records.system_metrics import read_system_metrics
 
 
 def assert_same_trials(expected: Path, found: Path) -> None:
@@ -32,7 +33,7 @@ def _numbers(trial: Path) -> list[tuple[int, dict[str, float]]]:
 
 
 def assert_mirror_is_whole(runs_dir: Path) -> None:
-    """One run a trial, and in it each point of metrics.jsonl once."""
+    """One run a trial, and in it each point of metrics.jsonl and system.jsonl once."""
     client = MlflowClient(tracking_uri=default_tracking_uri(runs_dir))
     experiment = client.get_experiment_by_name(keys.EXPERIMENT)
     assert experiment is not None
@@ -40,13 +41,14 @@ def assert_mirror_is_whole(runs_dir: Path) -> None:
         tags = f"tags.`{keys.TAG_KIND}` = 'trial' and tags.`{keys.TAG_TRIAL_ID}` = '{row.trial_id}'"
         (run,) = client.search_runs([experiment.experiment_id], tags)
         assert run.info.status == "FINISHED"
-        written = Counter(
-            (key, line.step, line.timestamp_ms) for line in TrialRecord(row.path).metric_lines() for key in line.metrics
-        )
+        lines = [*TrialRecord(row.path).metric_lines(), *read_system_metrics(row.path)]
+        written = Counter((key, line.step, line.timestamp_ms) for line in lines for key in line.metrics)
         mirrored = Counter(
             (point.key, point.step, point.timestamp)
             for key in run.data.metrics
             for point in client.get_metric_history(run.info.run_id, key)
         )
+        scores = [mirrored.pop(point) for point in list(mirrored) if point[0] == keys.SCORE_PERCENT]
+        assert scores == [1]
         assert mirrored == written
         assert set(written.values()) == {1}

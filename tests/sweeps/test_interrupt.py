@@ -40,6 +40,7 @@ Minrl = Callable[..., tuple[int, str]]
 Start = Callable[..., Started]
 
 
+@pytest.mark.usefixtures("with_system_metrics")
 def test_a_sweep_that_was_stopped_and_killed_ends_like_an_undisturbed_one(
     tmp_path: Path,
     initialised_database: Path,

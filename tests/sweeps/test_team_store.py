@@ -44,6 +44,7 @@ def start_worker(folder, uri):
 
 
 @pytest.mark.long
+@pytest.mark.usefixtures("with_system_metrics")
 def test_two_projects_log_sweeps_of_one_name_to_a_server(mlflow_server, store_uri, tmp_path, minrl):  # noqa: F811
     first, second = tmp_path / "first", tmp_path / "second"
     write_project(first, {"narrow": 3, "wide": 5, "broken": 0}, upload=["logs", "code"], tags={"project": "sums"})

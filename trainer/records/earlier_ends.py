@@ -15,10 +15,19 @@ from minrl.core.files import atomic_folder, link_or_copy, read_bytes, write_atom
 from minrl.trainer.records.checksums import CHECKSUMS_FILE, find_checksum_mismatches, write_checksums
 from minrl.trainer.records.directory import AVERAGED_DIR, FINAL_DIR, POLICIES_DIR, TrialRecord, list_saved_steps
 from minrl.trainer.records.reevaluation import FINAL_EVAL_FILE
+from minrl.trainer.records.system_metrics import SYSTEM_FILE
 
 ENDS_DIR = "ends"
 # These are copied, because a trial appends to its metrics, which would change a hard link, too.
-_COPIED_FILES = ("config.yaml", "trial.json", "environment.json", "status.json", "metrics.jsonl", FINAL_EVAL_FILE)
+_COPIED_FILES = (
+    "config.yaml",
+    "trial.json",
+    "environment.json",
+    "status.json",
+    "metrics.jsonl",
+    FINAL_EVAL_FILE,
+    SYSTEM_FILE,
+)
 _RESULT_DIRS = ("samples", "eval", FINAL_DIR, AVERAGED_DIR)
 _MODEL_DIRS = ("policy", POLICIES_DIR)
 

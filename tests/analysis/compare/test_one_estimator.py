@@ -87,7 +87,7 @@ def test_all_views_agree(sweep: str, minrl: Minrl, tmp_path: Path) -> None:
     assert named(" ".join(printed.split()).partition(" In ")[2].partition(". ")[0], labels) == effects
 
     finding = study.figure("differences", against=against).layout.meta["finding"]
-    assert finding.startswith(f"In {rows['endpoint'].iloc[0]}, ")
+    assert finding.startswith(f"In {study.compare(rows.index[0], against).label}, ")
     assert named(finding, get_variant_display_names(labels)) == starred
 
     summary = build_document(shown, "summary", {})

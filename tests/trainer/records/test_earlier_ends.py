@@ -42,6 +42,7 @@ def finished(tmp_path: Path) -> TrialRecord:
 
 @pytest.mark.long
 @pytest.mark.parametrize("keep_state", ["true", "false"])
+@pytest.mark.usefixtures("with_system_metrics")
 def test_further_training_changes_no_byte_of_the_end(
     tiny_config: Callable[..., TrialConfig], bases_dir: Path, tmp_path: Path, keep_state: str
 ) -> None:

@@ -32,6 +32,7 @@ def send(store_uri, seen):
     return send_and_read
 
 
+@pytest.mark.usefixtures("with_system_metrics")
 def test_a_run_has_its_source_data_accuracy_and_memory(ended, send, store_uri, monkeypatch):
     record = ended()
     write_trial_source(record.path, TrialSource("user1", "week.yaml", "a" * 40, False), {"/project/ideas.py": b"x = 1"})
