@@ -25,7 +25,7 @@ def write_mlflow_pages(sweep_dir: Path, folder: Path) -> None:
         if reason := result_skip_reason(runs):
             raise ConfigError(reason)
         drawing = fit_drawing(draw_result_figure(runs), FIGURE_WIDTH, caption=True)
-        html = render_figure_html(drawing.grid.spec, drawing.heading, embeds_plotly=True)
+        html = render_figure_html(drawing.spec, drawing.heading, embeds_plotly=True)
         (folder / RESULT_PAGE).write_text(html, encoding="utf-8")
     except ConfigError as error:
         for file in (folder / REPORT_PAGE, folder / RESULT_PAGE):

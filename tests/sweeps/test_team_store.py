@@ -12,6 +12,7 @@ import yaml
 from mlflow import MlflowClient
 
 from minrl import open_study
+from minrl.api.mlflow_pages import FIGURE_WIDTH
 from minrl.core import keys
 from minrl.trainer.records.plan import read_sweep_id
 from minrl.trainer.records.tracking.sweep_choice import AmbiguousSweepError
@@ -93,7 +94,7 @@ def test_two_projects_log_sweeps_of_one_name_to_a_server(mlflow_server, store_ur
     assert parent[keys.TAG_VERDICT] in minrl("compare", "ablation", "--runs-dir", "first/runs")[1]
     assert "+20.0" in parent[keys.TAG_NOTE]
     assert "report.html" in files[first_id, "ablation"]
-    assert "Plotly.newPlot" in Path(report).read_text()
+    assert f'"width":{FIGURE_WIDTH}' in Path(report).read_text().rpartition("Plotly.newPlot")[2]
 
     for options, expected in (((), set()), (("--logs",), {"log.txt"}), (("--code",), {"train.sh"})):
         code, printed = minrl("export", "ablation", "out.zip", "--runs-dir", "first/runs", "--force", *options)
