@@ -6,8 +6,8 @@ MLflow is imported only if there is a store to check, because this takes seconds
 from __future__ import annotations
 
 import os
-from collections.abc import Iterator
-from functools import partial
+from collections.abc import Callable, Iterator
+from functools import cache, partial
 from pathlib import Path
 
 from minrl.core.addresses import default_tracking_uri, parse_sqlite_path
@@ -25,6 +25,7 @@ from minrl.trainer.records.tracking.parent import (
     find_unsynced_data,
     prepare_mlflow_store,
     resend_trial_to_mlflow,
+    tag_runs_with_sweep_id,
 )
 from minrl.trainer.records.tracking.store import DamagedStoreError, MlflowTarget, explain_store_errors
 
@@ -93,11 +94,15 @@ def _list_records_or_empty(sweep_dir: Path) -> list[TrialRecord]:
 
 def _find_unsynced_trials(sweep_dir: Path, uri: str) -> Iterator[FileFault]:
     tracking = MlflowTarget(uri, None)
+    tag_runs_once = cache(partial(tag_runs_with_sweep_id, uri, sweep_dir))
     records = with_progress_bar(_list_records_or_empty(sweep_dir), f"comparing {sweep_dir.name} with MLflow")
     for gap in find_unsynced_data(tracking, sweep_dir.name, records):
         if gap and not gap.only_newer:
             yield FileFault(
-                gap.record.path, _describe_missing_data(gap), "it is sent again", partial(_resend_trial, tracking, gap)
+                gap.record.path,
+                _describe_missing_data(gap),
+                "it is sent again",
+                partial(_resend_trial, tracking, gap, tag_runs_once),
             )
 
 
@@ -116,6 +121,7 @@ def _describe_missing_data(gap: UnsyncedData) -> str:
     return "; ".join(problems)
 
 
-def _resend_trial(tracking: MlflowTarget, gap: UnsyncedData) -> None:
+def _resend_trial(tracking: MlflowTarget, gap: UnsyncedData, tag_runs: Callable[[], None]) -> None:
     with lock_sweep(gap.record.path.parent), explain_store_errors(tracking.uri):
+        tag_runs()  # otherwise only this run would get the sweep's id
         resend_trial_to_mlflow(tracking, gap)

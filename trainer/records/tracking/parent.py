@@ -119,6 +119,12 @@ def _send_json(client: MlflowClient, uri: str, run_id: str, content: Mapping[str
         log.warning(UPLOAD_FAILED_WARNING, f"the sweep's {name}", format_store_error(error, uri))
 
 
+def tag_runs_with_sweep_id(uri: str, sweep_dir: Path) -> None:
+    """Gives the sweep's id to its runs of earlier releases. Raises one of `store_error_types`."""
+    if (sweep_id := read_sweep_id(sweep_dir)) is not None:
+        _claim_sweep_runs(connect_to_mlflow(uri), uri, sweep_dir.name, sweep_id, sweep_dir)
+
+
 def _claim_sweep_runs(client: MlflowClient, uri: str, sweep: str, sweep_id: str, sweep_dir: Path | None) -> list[Run]:
     """The sweep's parent and trials. Those of earlier releases get its id."""
     named = search_runs_by_tags(client, None, {keys.TAG_SWEEP: sweep})

@@ -12,6 +12,7 @@ import pytest
 from mlflow import MlflowClient
 from rich.console import Console
 
+from minrl.analysis.runs.load import load_sweep_runs
 from minrl.core import keys
 from minrl.core.addresses import default_tracking_uri
 from minrl.core.errors import ConfigError
@@ -187,3 +188,17 @@ def test_a_broken_store_is_filled_anew(tmp_path: Path, synced: Synced) -> None:
     _mend(tmp_path)
     assert _faults(tmp_path) == {}
     assert synced()[1][0].endswith("nothing was missing")
+
+
+@pytest.mark.long
+@pytest.mark.usefixtures("trials")
+def test_repairing_one_run_keeps_a_sweep_without_an_id_together(tmp_path: Path, store_uri: str, synced: Synced) -> None:
+    synced()
+    client = MlflowClient(store_uri)
+    runs = client.search_runs(["1"], f"tags.`{keys.TAG_SWEEP}` = 'small'")
+    for run in runs:
+        client.delete_tag(run.info.run_id, keys.TAG_SWEEP_ID)
+    trial = next(run for run in runs if run.data.tags[keys.TAG_KIND] == "trial")
+    shutil.rmtree(tmp_path / "mlartifacts" / trial.info.run_id)
+    _mend(tmp_path)
+    assert len(load_sweep_runs(store_uri, "small").runs) == 2
