@@ -24,7 +24,7 @@ from minrl.sweeps.progress.views import NonfatalView, SweepProgress, open_nonfat
 from minrl.sweeps.ray_tune.scheduling import JobSchedule
 from minrl.sweeps.running.central_mirror import mirror_trials_to_mlflow
 from minrl.sweeps.running.ending import finish_sweep
-from minrl.sweeps.running.mlflow_run import finish_mlflow_sweep_run
+from minrl.sweeps.running.mlflow_run import finish_mlflow_sweep_run, send_ended_trials
 from minrl.sweeps.running.preparation import (
     Submission,
     ensure_mlflow_parent_run,
@@ -60,7 +60,9 @@ def drive_sweep(
                 errors = _run_with_progress(queue, storage_sync, console, log)
         except BaseException:  # after an error of Ray or a second signal, MLflow must not show a running sweep
             stop.close()
-            finish_mlflow_sweep_run(queue.read_rows(), queue.record.plan, queue.tracking, is_interrupted=True)
+            rows = queue.read_rows()
+            send_ended_trials(rows, queue.tracking)
+            finish_mlflow_sweep_run(rows, queue.record.plan, queue.tracking, is_interrupted=True)
             raise
         if queue.record is not record:
             queue.send_plan_to_mlflow()  # a retired trial may have got its run only after its retirement

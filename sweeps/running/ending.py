@@ -14,7 +14,7 @@ from minrl.sweeps.planning.trials import get_sweep_cli_argument
 from minrl.sweeps.progress.conclusion import print_sweep_summary
 from minrl.sweeps.progress.notifications import format_notification, send_notification
 from minrl.sweeps.progress.table import SweepComparison
-from minrl.sweeps.running.mlflow_run import finish_mlflow_sweep_run
+from minrl.sweeps.running.mlflow_run import finish_mlflow_sweep_run, send_ended_trials
 from minrl.sweeps.running.queue import JobQueue
 
 
@@ -22,6 +22,7 @@ def finish_sweep(queue: JobQueue, rows: Sequence[TrialRow], console: Console) ->
     """Stores and prints the results. `rows` are the final states of the trials. Returns the exit code."""
     submission, stop = queue.submission, queue.stop
     description = queue.record.plan["of"]
+    send_ended_trials(rows, queue.tracking)
     finish_mlflow_sweep_run(rows, queue.record.plan, queue.tracking, submission.write_pages, stop.exit_code is not None)
     selected = [row for row in rows if row.path.name in queue.jobs]
     with warn_on_error("--notify"):

@@ -33,6 +33,12 @@ def open_sweep_run(uri: str, sweep_dir: Path, plan: Mapping[str, Any]) -> Mlflow
     return MlflowTarget(uri, ensure_sweep_run(uri, sweep_dir.name, plan, sweep_dir, source)).with_plan(plan)
 
 
+def send_ended_trials(rows: Sequence[TrialRow], tracking: MlflowTarget | None) -> None:
+    """Sends what MLflow lacks of these trials."""
+    if tracking is not None:
+        sync_sweep_to_mlflow(tracking, rows[0].path.parent.name, (TrialRecord(row.path) for row in rows))
+
+
 def finish_mlflow_sweep_run(
     rows: Sequence[TrialRow],
     plan: Mapping[str, Any],
@@ -40,14 +46,13 @@ def finish_mlflow_sweep_run(
     write_pages: PageWriter | None = None,
     is_interrupted: bool = False,
 ) -> None:
-    """Sends what MLflow lacks of the trials, and ends the sweep's run with its results.
+    """Ends the sweep's run with its results. Send the trials first.
 
     is_interrupted: the process should end quickly, so the run gets no verdict and no pages.
     """
     if tracking is None or tracking.parent_run_id is None:
         return
     sweep_dir = rows[0].path.parent
-    sync_sweep_to_mlflow(tracking, sweep_dir.name, (TrialRecord(row.path) for row in rows))
     has_results = not is_interrupted and any(row.standing in FINISHED_STATES for row in rows)
     summary = None
     with warn_on_error("the summary for MLflow"):

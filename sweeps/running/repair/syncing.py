@@ -124,9 +124,8 @@ def _sync_sweep(sweep: str, sweep_dir: Path, uri: str, write_pages: PageWriter |
         if not resend_trial_to_mlflow(tracking, gap):
             break
     unsent = [gap for gap in find_unsynced_data(tracking, sweep, [gap.record for gap in gaps]) if gap] if gaps else []
-    if plan is None:
-        update_run_pages(tracking, compared)
-    else:
+    update_run_pages(tracking, compared)
+    if plan is not None:
         finish_mlflow_sweep_run(read_ledger(sweep_dir), plan, tracking, write_pages)
     suffix = f"; {_format_count(num_corrupted, 'damaged trial')} left out: see `minrl doctor`" if num_corrupted else ""
     return f"{sweep}: {_describe_sync_result(compared, gaps, unsent)}{suffix}", len(unsent) + num_corrupted
