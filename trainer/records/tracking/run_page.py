@@ -70,6 +70,8 @@ def update_run_page(client: MlflowClient, run: Run, record: TrialRecord, trackin
     _send_datasets(client, run, record, source)
     description = _describe_run(run, record, source, score, system, files)
     set_changed_tags(client, run, build_description_tags(run, description, list_former_descriptions(record)))
+    if state == LifecycleState.running and keys.TAG_PAGE_VERSION in run.data.tags:  # its code does not change meanwhile
+        files = [file for file in files if file == record.path / LOG_FILE]
     with wrap_file_store_errors():
         _send_private_files(client, run.info.run_id, record.path, files)
     client.set_tag(run.info.run_id, keys.TAG_PAGE_VERSION, version)

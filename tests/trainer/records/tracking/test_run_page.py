@@ -18,6 +18,7 @@ from minrl.trainer.records.directory import MIRROR_FILE, LifecycleState, MetricL
 from minrl.trainer.records.input_hashes import INPUTS_KEY
 from minrl.trainer.records.reevaluation import write_final_metrics
 from minrl.trainer.records.source import TrialSource, list_private_files, read_trial_source, write_trial_source
+from minrl.trainer.records.tracking.mirror import MlflowMirror
 from minrl.trainer.records.tracking.parent import find_unsynced_data, sync_sweep_to_mlflow
 from minrl.trainer.records.tracking.store import MlflowTarget
 
@@ -115,3 +116,15 @@ def test_stored_samples_of_source_and_system_metrics_open():
     folder = Path(__file__).with_name("stored_trial")
     assert read_trial_source(folder).name == "week.yaml"
     assert [line.step for line in system_metrics.read_system_metrics(folder)] == [0, 1]
+
+
+def test_a_running_trial_sends_its_log_again_but_not_its_code(ended, store_uri, monkeypatch):
+    record, sent = ended(), []
+    write_trial_source(record.path, TrialSource("user1", "week.yaml", None, None), {"/project/ideas.py": b"x = 1"})
+    (record.path / "log.txt").write_text("step 1")
+    monkeypatch.setattr(MlflowClient, "log_artifact", lambda client, run, file, *_: sent.append(Path(file).name))
+    monkeypatch.setattr("minrl.trainer.records.tracking.mirror.PAGE_SECONDS", 0)
+    mirror = MlflowMirror(MlflowTarget(store_uri), record)
+    (record.path / "log.txt").write_text("step 1, step 2")
+    mirror.flush()
+    assert (sent.count("log.txt"), sent.count("ideas.py")) == (2, 1)
