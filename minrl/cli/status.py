@@ -38,7 +38,7 @@ def status_command(
     import json
 
     from minrl.analysis.runs import IMPORTED
-    from minrl.analysis.runs.source import parse_archive_source, resolve_sweep_name
+    from minrl.analysis.runs.source import parse_archive_source
     from minrl.cli.status_tables import (
         print_archive_status,
         print_store_status,
@@ -66,17 +66,13 @@ def status_command(
         return
     if sweep is None and storage is not None:
         raise ConfigError("--storage needs a sweep's name")
-    local_names = list_sweep_names(runs_dir)
-    is_local = bool(local_names) or (runs_dir / IMPORTED).is_dir()
-    if sweep is not None:
-        is_local = resolve_sweep_name(sweep) in local_names or Path(sweep).name in local_names
-    if tracking_uri is not None and storage is None and not is_local:
+    if tracking_uri is not None and storage is None and not _is_in_runs_dir(sweep, runs_dir):
         if watch:
             raise ConfigError(f"--watch needs the sweep in {runs_dir}: `minrl dashboard` follows it in MLflow")
         print_store_status(sweep, runs_dir, tracking_uri, trials, as_json, console)
         return
     shared_folder = None if sweep is None else open_shared_sweep_folder(sweep, runs_dir, storage)
-    names = local_names if shared_folder is None else [shared_folder.path.name]
+    names = list_sweep_names(runs_dir) if shared_folder is None else [shared_folder.path.name]
     imported = sorted(file.stem for file in (runs_dir / IMPORTED).glob("*.zip")) if sweep is None else []
     if imported and not as_json:
         console.print(f"imported: {', '.join(imported)}")
@@ -93,6 +89,18 @@ def status_command(
         print_sweep_status(shared_folder.path, trials, console)
         for line in describe_runners(shared_folder):
             console.print(line, soft_wrap=True)
+
+
+def _is_in_runs_dir(sweep: str | None, runs_dir: Path) -> bool:
+    """Whether the runs folder has this sweep. Without a name, whether it has any sweep or imported study."""
+    from minrl.analysis.runs import IMPORTED
+    from minrl.analysis.runs.source import resolve_sweep_name
+    from minrl.sweeps.planning.ledger import list_sweep_names
+
+    names = list_sweep_names(runs_dir)
+    if sweep is None:
+        return bool(names) or (runs_dir / IMPORTED).is_dir()
+    return resolve_sweep_name(sweep) in names or Path(sweep).name in names
 
 
 def note_command(
