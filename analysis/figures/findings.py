@@ -15,7 +15,7 @@ from minrl.analysis.compare.comparisons import Comparisons
 from minrl.analysis.compare.difference import PLUS_MINUS, PairedDifference
 from minrl.analysis.compare.estimator import ComparisonMethod
 from minrl.analysis.compare.notes import RUN_NOTE_KINDS, exclude_note_kinds
-from minrl.analysis.compare.percentage_points import format_in_points
+from minrl.analysis.compare.percentage_points import format_points_suffix, format_table_effect
 from minrl.analysis.compare.ranking import (
     SINGLE_RUN_CAVEAT,
     rank_at_primary_endpoints,
@@ -103,8 +103,7 @@ def describe_main_finding(comparisons: Comparisons, baseline: str, shown: Collec
 
 def format_effect_in_points(difference: PairedDifference) -> str:
     """Formats a tested difference of accuracies as ``+1.8 ± 0.8 points``, with half of its 95% interval."""
-    margin = format_in_points(difference, difference.half_width, sign="")
-    return f"{format_in_points(difference, difference.effect)} {PLUS_MINUS} {margin} points"
+    return format_table_effect(difference) + format_points_suffix(difference)
 
 
 def list_imported_run_notes(runs: Runs, baseline: str) -> list[str]:

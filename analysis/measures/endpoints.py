@@ -26,17 +26,17 @@ import pandas as pd
 from minrl.analysis.runs import Runs, get_import_metadata
 from minrl.analysis.statistics.descriptive import area_under_curve
 from minrl.analysis.statistics.means import Array
-from minrl.core import keys
+from minrl.core import keys, run_score
 
 WINDOW_SHARE = keys.LATE_SHARE  # share of the steps that count as early or late
 MIN_WINDOW_COVERAGE = 0.8  # a run with less than this share of a window's steps gets a note
 SMOOTHING_WINDOW = 5  # length of the centred running mean for comparing two single curves step by step
 
-HELD_OUT_PREFIX = keys.val_key(keys.VAL_ALL, "average_at_")
+HELD_OUT_PREFIX = run_score.CURVE_PREFIX
 PASS_PREFIX = keys.val_key(keys.VAL_ALL, "pass_at_")
-FINAL_PREFIX = keys.final_key(keys.VAL_ALL, "average_at_")
+FINAL_PREFIX = run_score.FINAL_PREFIX
 FINAL_PASS_PREFIX = keys.final_key(keys.VAL_ALL, "pass_at_")
-AVERAGED_PREFIX = keys.averaged_key(keys.VAL_ALL, "average_at_")
+AVERAGED_PREFIX = run_score.AVERAGED_PREFIX
 AVERAGED_PASS_PREFIX = keys.averaged_key(keys.VAL_ALL, "pass_at_")
 SET_ACCURACY = re.compile(r"(?P<when>val|final|averaged)/(?P<set>[^/]+)/(?P<kind>average|pass)_at_(?P<k>\d+)")
 METRIC_PREFIX = "metric:"  # marks a logged metric that has the name of an endpoint, such as a column "score"

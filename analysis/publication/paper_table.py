@@ -208,9 +208,8 @@ def _format_seed_count(results: PublicationResults, variant: str) -> str:
 
 def _get_endpoint_description(column: EndpointColumn) -> str:
     endpoint = _get_endpoint(column)
-    return (
-        endpoint.words if is_averaged_weights_key(endpoint.key) else endpoint.label
-    )  # a paper must name the averaging
+    # A paper must name the averaging.
+    return endpoint.words if is_averaged_weights_key(endpoint.key) else endpoint.label
 
 
 def _get_endpoint(column: EndpointColumn) -> Endpoint:

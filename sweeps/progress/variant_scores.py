@@ -1,6 +1,6 @@
 """The mean held-out accuracy of each variant, from the evaluation that `minrl compare` uses.
 
-It follows `Comparisons.resolve_endpoint` without pandas, which would add a second to `minrl status`.
+It follows `Comparisons.resolve_endpoint` on the states of trials, because a live table cannot load all runs each time.
 """
 
 from __future__ import annotations
