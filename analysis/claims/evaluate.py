@@ -35,7 +35,8 @@ from minrl.analysis.compare.estimator import ComparisonMethod, Doubt, get_planne
 from minrl.analysis.compare.interval_width import WidthAnalyzer
 from minrl.analysis.compare.request import ComparisonOptions
 from minrl.analysis.compare.selection import RunSelection, check_comparable_settings, select_compared_runs
-from minrl.analysis.compare.unit_differences import UnitDifferences, compute_unit_differences, with_common_endpoint
+from minrl.analysis.compare.subtract import compute_unit_differences, with_common_endpoint
+from minrl.analysis.compare.unit_differences import UnitDifferences
 from minrl.analysis.measures.budget import is_budget_logged
 from minrl.analysis.measures.endpoints import FINAL_PASS_PREFIX, PASS_PREFIX
 from minrl.analysis.measures.histories import complete_metric_key

@@ -25,7 +25,8 @@ from minrl.analysis.compare.notes import ComparisonNote, NoteKind
 from minrl.analysis.compare.over_problems import ProblemIntervalEstimator
 from minrl.analysis.compare.request import ComparisonOptions, ComparisonRequest, HypothesisKind
 from minrl.analysis.compare.selection import check_comparable_settings, select_compared_runs
-from minrl.analysis.compare.unit_differences import UnitDifferences, compute_unit_differences, with_common_endpoint
+from minrl.analysis.compare.subtract import compute_unit_differences, with_common_endpoint
+from minrl.analysis.compare.unit_differences import UnitDifferences
 from minrl.analysis.measures.benchmarks import (
     BENCHMARK_MEAN,
     find_benchmark_metrics,
