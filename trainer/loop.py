@@ -14,6 +14,7 @@ from minrl.trainer.algorithm.custom_functions import load_step_function
 from minrl.trainer.config.choices import Rejected
 from minrl.trainer.custom_code.loading import add_location_to_errors
 from minrl.trainer.records.checkpoint import TrialProgress
+from minrl.trainer.step.checked_step import CheckedStep
 from minrl.trainer.step.collect import RolloutCollector, get_refresh_interval
 from minrl.trainer.step.components import TrialComponents
 from minrl.trainer.step.interface import Step
@@ -108,7 +109,7 @@ def end_step(tracker: StepTracker, progress: TrialProgress) -> dict[str, float]:
 def _run_custom_step(components: TrialComponents, tracker: StepTracker) -> None:
     function = load_step_function(components.config.algorithm)
     with add_location_to_errors(function.given, passing=SyncError):
-        returned = function(Step(components, tracker))
+        returned = function(CheckedStep(components, tracker))
     if returned is not None and not tracker.planned_updates:
         raise ConfigError(f"{function.given} returned a {type(returned).__name__}, and must call step.update itself")
     uses_dynamic_sampling = components.config.algorithm.rejected is Rejected.resample

@@ -20,8 +20,8 @@ from minrl.trainer.engines.distributed.launch import LocalLauncher
 from minrl.trainer.loop import begin_step, end_step
 from minrl.trainer.records.checkpoint import TrialProgress
 from minrl.trainer.rollout import Scores
+from minrl.trainer.step.checked_step import CheckedStep
 from minrl.trainer.step.components import TrialComponents
-from minrl.trainer.step.interface import Step
 from minrl.trainer.step.response import Response
 from minrl.trainer.trial.base_models.ensure import ensure_base_model
 from minrl.trainer.trial.build import build_components, close_components
@@ -36,7 +36,7 @@ _DEFAULT_STEP_OVERRIDE = (
 )
 
 
-class OpenStep(Step):
+class OpenStep(CheckedStep):
     """A `Step` that you call yourself, as `open_step` returns it.
 
     It records nothing. To free its models, call `close` or use a ``with`` block.
@@ -99,8 +99,7 @@ class OpenStep(Step):
     def close(self) -> None:
         """Frees the models, and logs the remaining warnings about your method."""
         close_components(self._parts)
-        if self._checker:
-            self._checker.end()
+        self._checker.end()
         self._log_new_warnings(is_over=True)
 
     def __enter__(self) -> Self:

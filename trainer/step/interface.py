@@ -1,6 +1,7 @@
 """What a method can do in one training step. `algorithm.step` names a function of a `Step`.
 
 This interface is public (docs/reference/custom_algorithms.md). minrl's own step in `trainer.loop` uses it, too.
+Custom step functions get a subclass, `CheckedStep`, which also looks for their mistakes.
 """
 
 from __future__ import annotations
@@ -28,6 +29,13 @@ from minrl.trainer.config.sampling import SamplingOptions
 from minrl.trainer.engines.frozen_models import FrozenModels
 from minrl.trainer.rollout import Problem, Rollout, Scores
 from minrl.trainer.sampling.multi_turn.given_responses import attach_to_problems
+from minrl.trainer.step.arguments import (
+    require_groups,
+    require_integer,
+    require_list_of,
+    require_nonempty_groups,
+    require_problems,
+)
 from minrl.trainer.step.components import TrialComponents
 from minrl.trainer.step.partial_scoring import add_scores_for_loss, drop_unmeasured_metrics
 from minrl.trainer.step.response import (
@@ -47,7 +55,6 @@ if TYPE_CHECKING:
     from transformers import PreTrainedTokenizerBase
 
 Groups = TypeVar("Groups", bound=Sequence[Sequence[Response]])
-Item = TypeVar("Item")
 
 
 class Step:
@@ -69,7 +76,6 @@ class Step:
         self._parts = parts
         self._tracker = tracker
         self._collector = tracker.collector
-        self._checker = tracker.checker
 
     def __setattr__(self, name: str, value: object) -> None:
         if not name.startswith("_"):
@@ -86,17 +92,10 @@ class Step:
     @cached_property
     def config(self) -> TrialConfig:
         """The trial's settings, such as ``config.trainer.steps``. Changing one is an error."""
-        config = copy.deepcopy(self._parts.config)
-        if self._checker:
-            self._checker.watch_config(config)
-        return config
+        return copy.deepcopy(self._parts.config)
 
     @property
     def _config(self) -> TrialConfig:
-        if vars(self).get("config", self._parts.config) != self._parts.config:
-            raise ConfigError(
-                "step.config was changed: give the setting to a call, as in step.update(groups, ratio=...)"
-            )
         return self._parts.config
 
     @property
@@ -112,17 +111,12 @@ class Step:
     @property
     def problems(self) -> list[Problem]:
         """All training problems."""
-        return self._watch_problem_list("problems", list(self._parts.order.problems))
+        return list(self._parts.order.problems)
 
     @property
     def batch(self) -> list[Problem]:
         """The problems that all variants of this seed get in this step."""
-        return self._watch_problem_list("batch", self._parts.order.batch(self.number))
-
-    def _watch_problem_list(self, name: str, problems: list[Problem]) -> list[Problem]:
-        if self._checker:
-            self._checker.watch_problem_list(name, problems)
-        return problems
+        return self._parts.order.batch(self.number)
 
     @property
     def tokenizer(self) -> PreTrainedTokenizerBase:
@@ -162,13 +156,7 @@ class Step:
             >>> [len(group) for group in groups]
             [2, 3]
         """
-        sampling = self._sampling_for_temperature(temperature)
-        groups = self._sample_groups(problems, n, sampling)
-        if not self._checker:
-            return groups
-        if problems is not None or n is not None:
-            self._checker.mark_reads_as_used()
-        return self._checker.track_sampled_groups(groups, is_greedy=sampling is not None and sampling.is_greedy)
+        return self._sample_groups(problems, n, self._sampling_for_temperature(temperature))
 
     def _sample_groups(
         self, problems: Iterable[Problem] | None, n: int | Sequence[int] | None, sampling: SamplingOptions | None
@@ -180,14 +168,14 @@ class Step:
         if n is None:
             n = 1 if sampling and sampling.is_greedy else self._config.rollout.n
         if problems is None and not isinstance(n, Iterable):
-            return self._collector.sample_batch(_require_integer(n, "n", minimum=1), sampling)
-        requested = self.batch if problems is None else _require_problems(problems)
+            return self._collector.sample_batch(require_integer(n, "n", minimum=1), sampling)
+        requested = self.batch if problems is None else require_problems(problems)
         sizes = list(n) if isinstance(n, Iterable) else [n] * len(requested)
         if len(sizes) != len(requested):
             raise ConfigError(
                 f"n has {len(sizes)} numbers for {len(requested)} problems: give one number, or one for each"
             )
-        return self._collector.sample(requested, [_require_integer(size, "n", minimum=0) for size in sizes], sampling)
+        return self._collector.sample(requested, [require_integer(size, "n", minimum=0) for size in sizes], sampling)
 
     def _sampling_for_temperature(self, temperature: float | None) -> SamplingOptions | None:
         if temperature is None or temperature == self._config.rollout.temperature:
@@ -215,7 +203,7 @@ class Step:
             >>> response.text
             '12'
         """
-        inputs: list[Any] = _require_list_of(responses, Response | str, "responses")  # type: ignore[arg-type]
+        inputs: list[Any] = require_list_of(responses, Response | str, "responses")  # type: ignore[arg-type]
         rollouts = self._rollouts_for_scoring(inputs, problems)
         texts = [[rollout] for response, rollout in zip(inputs, rollouts, strict=True) if isinstance(response, str)]
         graded = iter(self._collector.grade_rollouts(texts) if texts else ())
@@ -224,8 +212,7 @@ class Step:
             for response, rollout in zip(inputs, rollouts, strict=True)
         ]
         scored = [group[0] for group in self._collector.score(groups)[0]] if groups else []
-        copies = [_copy_with_scores(response, rescored) for response, rescored in zip(inputs, scored, strict=True)]
-        return [self._checker.track_response(response) for response in copies] if self._checker else copies
+        return [_copy_with_scores(response, rescored) for response, rescored in zip(inputs, scored, strict=True)]
 
     def logprobs(
         self, responses: Iterable[Response], model: str = "policy", problems: Iterable[Problem] | None = None
@@ -249,10 +236,8 @@ class Step:
             >>> logprobs[0].shape == group[0].logprobs.shape
             True
         """
-        rollouts = self._rollouts_for_scoring(_require_list_of(responses, Response, "responses"), problems)
+        rollouts = self._rollouts_for_scoring(require_list_of(responses, Response, "responses"), problems)
         if model == "base" or (model == "reference" and not self._frozen.has_reference):
-            if self._checker:
-                self._checker.mark_model_used(model)
             return list(self._score_with_engine(rollouts).ref_logprobs)
         return self._score_with_model(model, rollouts)[0]
 
@@ -273,7 +258,7 @@ class Step:
             ConfigError: If the model is unknown, or the numbers of problems and responses differ.
         """
         return self._score_with_model(
-            model, self._rollouts_for_scoring(_require_list_of(responses, Response, "responses"), problems)
+            model, self._rollouts_for_scoring(require_list_of(responses, Response, "responses"), problems)
         )[1]
 
     def _score_with_engine(self, rollouts: Sequence[Rollout]) -> Scores:
@@ -281,8 +266,6 @@ class Step:
             return self._parts.engine.score(rollouts) if rollouts else Scores([], [], [])
 
     def _score_with_model(self, model: str, rollouts: Sequence[Rollout]) -> tuple[list[Tensor], list[Tensor]]:
-        if self._checker:
-            self._checker.mark_model_used(model)
         if model == "policy":
             scores = self._score_with_engine(rollouts)
             return list(scores.logprobs), list(scores.entropies)
@@ -301,9 +284,7 @@ class Step:
             if any(isinstance(item, str) for item in inputs):
                 raise ConfigError("a text needs its problem: write step.score(texts, problems)")
             return [item for item in inputs if isinstance(item, Rollout)]
-        if self._checker:
-            self._checker.mark_reads_as_used()
-        new_problems = _require_problems(problems)
+        new_problems = require_problems(problems)
         if len(new_problems) != len(inputs):
             raise ConfigError(
                 f"there are {len(new_problems)} problems for {len(inputs)} responses: give one for each response"
@@ -333,7 +314,7 @@ class Step:
             >>> groups = step.assign(step.sample(), normalize="none")
         """
         algorithm = override_algorithm(self._config, settings, ASSIGN_SETTINGS)
-        nonempty_groups = [group for group in _require_groups(groups) if group]
+        nonempty_groups = [group for group in require_groups(groups) if group]
         members = [response for group in nonempty_groups for response in set(group)]
         if len(members) > len(set(members)):
             raise ConfigError(
@@ -341,28 +322,26 @@ class Step:
             )
         with self._collector.clock("score"):
             scores = self._collector.collect_scores([response for group in nonempty_groups for response in group])
-            if self._checker:
-                self._checker.before_assign(nonempty_groups, algorithm, settings)
-            penalties = compute_kl_penalties(scores, algorithm)
-            penalty_sums = [penalty.sum().item() for penalty in penalties]
-            without_random_reward = replace(
-                algorithm, random_reward=None
-            )  # the responses have their random rewards already
-            advantages = compute_advantages(
-                list(map(responses_to_group, nonempty_groups)),
-                without_random_reward,
-                self._tracker.next_seed("assign"),
-                penalty_sums,
-            )
-            advantages = add_gae_advantages(advantages, scores.values or [], algorithm, penalties)
-            advantages = add_zero_variance_advantages(advantages, scores.entropies, algorithm)
-            for group, group_advantages in zip(nonempty_groups, advantages, strict=True):
-                set_advantages(group, group_advantages)
-            if self._checker:
-                self._checker.after_assign(nonempty_groups, algorithm)
-            self._tracker.assigned_with = algorithm
-            self._tracker.log(compute_advantage_metrics(advantages, scores.values))
+            self._set_advantages(nonempty_groups, scores, algorithm)
         return groups
+
+    def _set_advantages(self, groups: list[list[Response]], scores: Scores, algorithm: AlgorithmConfig) -> None:
+        penalties = compute_kl_penalties(scores, algorithm)
+        penalty_sums = [penalty.sum().item() for penalty in penalties]
+        # The responses have their random rewards already.
+        without_random_reward = replace(algorithm, random_reward=None)
+        advantages = compute_advantages(
+            list(map(responses_to_group, groups)),
+            without_random_reward,
+            self._tracker.next_seed("assign"),
+            penalty_sums,
+        )
+        advantages = add_gae_advantages(advantages, scores.values or [], algorithm, penalties)
+        advantages = add_zero_variance_advantages(advantages, scores.entropies, algorithm)
+        for group, group_advantages in zip(groups, advantages, strict=True):
+            set_advantages(group, group_advantages)
+        self._tracker.assigned_with = algorithm
+        self._tracker.log(compute_advantage_metrics(advantages, scores.values))
 
     def update(
         self,
@@ -392,16 +371,20 @@ class Step:
             True
         """
         config = self._config
-        tracker = self._tracker
         algorithm = override_algorithm(config, settings, UPDATE_SETTINGS)
         default_updates = config.trainer.updates_per_step
-        num_updates = default_updates if updates is None else _require_integer(updates, "updates", minimum=1)
+        num_updates = default_updates if updates is None else require_integer(updates, "updates", minimum=1)
         if (scale := require_finite_float(lr_scale, "lr_scale")) < 0:
             raise ConfigError(f"lr_scale={scale} must not be negative")
-        if self._checker:
-            self._checker.record_update_options(scale, is_usual=num_updates == default_updates and scale == 1)
+        return self._run_updates(groups, algorithm, num_updates, scale)
+
+    def _run_updates(
+        self, groups: Sequence[Any], algorithm: AlgorithmConfig, num_updates: int, lr_scale: float
+    ) -> dict[str, float]:
+        config, tracker = self._config, self._tracker
+        default_updates = config.trainer.updates_per_step
         shuffle_seed = tracker.next_seed("shuffle") if config.trainer.shuffle_responses else None
-        batches, scores = self._mini_batches(groups, algorithm, num_updates, shuffle_seed)
+        batches, scores = self._mini_batches(require_nonempty_groups(groups), algorithm, num_updates, shuffle_seed)
         if self._collector.scores_partially:
             with self._collector.clock("score"):
                 scores = add_scores_for_loss(self._parts.engine, batches, scores, algorithm)
@@ -411,7 +394,7 @@ class Step:
                 self._collector.clock.on_phase(f"{PHASE_LABELS['update']} {index + 1} of {num_updates}")
                 if mini_batch.samples:  # without kept samples there is no optimizer step
                     schedule_index = (self.number - 1) * default_updates + index * default_updates // num_updates
-                    lr = scheduled_learning_rate(config, schedule_index) * scale
+                    lr = scheduled_learning_rate(config, schedule_index) * lr_scale
                     metrics = self._parts.engine.update(mini_batch, scores, algorithm, lr)
                     if self._collector.scores_partially:
                         metrics = drop_unmeasured_metrics(metrics, mini_batch, scores, algorithm, num_updates)
@@ -435,14 +418,12 @@ class Step:
         """
         algorithm = override_algorithm(self._config, settings, UPDATE_SETTINGS)
         with self._collector.clock("update"):
-            [mini_batch], scores = self._mini_batches(groups, algorithm, 1, None)
+            [mini_batch], scores = self._mini_batches(require_nonempty_groups(groups), algorithm, 1, None)
             return self._parts.engine.gradient(mini_batch, scores, algorithm)
 
     def _mini_batches(
-        self, inputs: Sequence[Any], algorithm: AlgorithmConfig, num_updates: int, shuffle_seed: int | None
+        self, groups: list[list[Response]], algorithm: AlgorithmConfig, num_updates: int, shuffle_seed: int | None
     ) -> tuple[list[MiniBatch], Scores]:
-        nested = [[item] if isinstance(item, Response) else item for item in inputs]
-        groups = [group for group in _require_groups(nested) if group]
         responses = [response for group in groups for response in group]
         needs_returns = algorithm.baseline is Baseline.critic
         if needs_returns and any(response.returns is None and response.advantage is not None for response in responses):
@@ -454,8 +435,6 @@ class Step:
         if algorithm.tis_clip is not None and any(rollout.logprobs is None for rollout in trained):
             raise ConfigError("tis_clip needs a sampler that returns log-probabilities: set rollout=native or vllm")
         scores = self._collector.collect_scores(responses)
-        if self._checker:
-            self._checker.before_update(groups, algorithm)
         return list(map(self._tracker.move_resampled_last, batches)), scores
 
     def reset_reference(self, mix: float = 1.0) -> None:
@@ -471,8 +450,6 @@ class Step:
         """
         if not 0 <= (share := require_finite_float(mix, "mix")) <= 1:
             raise ConfigError(f"mix={share} must be between 0 and 1")
-        if self._checker:
-            self._checker.record_reference_reset()
         with self._collector.clock("update"):
             self._frozen.reset_reference(self._parts.engine.weights(), share)
 
@@ -498,37 +475,3 @@ def _copy_with_scores(original: Response | str, scored: Response) -> Response:
         return replace(scored, rollout=replace(scored.rollout, logprobs=tuple(scored.logprobs.tolist())))
     names = ("rollout", "logprobs", "entropies", "ref_logprobs", "values")
     return replace(original, **{name: getattr(scored, name) for name in names})
-
-
-def _require_list_of(value: Iterable[Any], item_type: type[Item], name: str) -> list[Item]:
-    items = list(value) if isinstance(value, Iterable) and not isinstance(value, str) else None
-    if items is None or not all(isinstance(item, item_type) for item in items):
-        wrong = value if items is None else next(item for item in items if not isinstance(item, item_type))
-        is_nested = isinstance(wrong, list)
-        hint = "join groups with [r for group in groups for r in group]" if is_nested else "see minrl.Step"
-        verb = "be" if items is None else "contain"
-        raise ConfigError(f"{name} must be a list of {name}, and not {verb} a {type(wrong).__name__}: {hint}")
-    return items
-
-
-def _require_problems(value: Iterable[Problem]) -> list[Problem]:
-    problems = _require_list_of(value, Problem, "problems")
-    for problem in problems:
-        if not (isinstance(problem.prompt, str) and problem.prompt):
-            raise ConfigError(
-                f"problem {problem.id} has the prompt {problem.prompt!r}, which must be a text, and not empty"
-            )
-    return problems
-
-
-def _require_groups(value: Sequence[Sequence[Response]]) -> list[list[Response]]:
-    if not isinstance(value, Sequence) or any(isinstance(item, Response) for item in value):
-        raise ConfigError("groups must be a list of lists of responses, as step.sample returns it")
-    return [_require_list_of(group, Response, "responses") for group in value]
-
-
-def _require_integer(value: Any, name: str, minimum: int) -> int:
-    parsed = require_finite_float(value, name)
-    if parsed != int(parsed) or parsed < minimum:
-        raise ConfigError(f"{name}={parsed:g} must be a whole number of at least {minimum}")
-    return int(parsed)

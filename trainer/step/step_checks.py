@@ -1,12 +1,11 @@
 """Records what the calls of a custom step read, and checks the values that it sets as settings are checked.
 
-The results go to the trial's `Effects`. The built-in step is not checked.
+The results go to the trial's `EffectTracker`. The built-in step is not checked.
 """
 
 from __future__ import annotations
 
-from collections.abc import Collection, Iterable, Iterator, Mapping, Sequence
-from typing import Any
+from collections.abc import Collection, Iterable, Iterator, Sequence
 
 import torch
 
@@ -99,8 +98,8 @@ class StepChecker:
             "above 0",
         )
 
-    def before_assign(self, groups: Groups, algorithm: AlgorithmConfig, settings: Mapping[str, Any]) -> None:
-        self._record_call(groups, bool(settings))
+    def before_assign(self, groups: Groups, algorithm: AlgorithmConfig) -> None:
+        self._record_call(groups, has_arguments=algorithm is not self._parts.config.algorithm)
         call = StepModification(find_caller_location(), "assign")
         names = _fields_read_by_assign(algorithm)
         self._effects.mark_used([_ASSIGN_ACTION])

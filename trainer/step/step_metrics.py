@@ -36,7 +36,7 @@ class StepTracker:
     Attributes:
         ahead: The step's samples, if they were drawn in advance and are not used yet.
         assigned_with: The settings of the last `Step.assign`.
-        checker: Checks a custom step function. None for the built-in step.
+        checker: That of the `CheckedStep`. None for the built-in step.
     """
 
     def __init__(self, components: TrialComponents, collector: RolloutCollector) -> None:
@@ -45,7 +45,7 @@ class StepTracker:
         self.collector = collector
         self.ahead: list[list[Response]] | None = None
         self.assigned_with: AlgorithmConfig | None = None
-        self.checker = None if components.config.algorithm.step is None else StepChecker(components, collector.number)
+        self.checker: StepChecker | None = None
         self.planned_updates = self.trained_tokens = 0
         self._update_metrics: list[Mapping[str, float]] = []
         # The keys are the identities of the token tuples, which copies of a response share.

@@ -25,6 +25,7 @@ from minrl.trainer.engines.frozen_models import FrozenModels
 from minrl.trainer.loop import default_step
 from minrl.trainer.records.checkpoint import TrialProgress
 from minrl.trainer.rollout import Group, Problem, Rollout, Scores
+from minrl.trainer.step.checked_step import CheckedStep
 from minrl.trainer.step.collect import RolloutCollector
 from minrl.trainer.step.components import TrialComponents
 from minrl.trainer.step.effect_tracking import EffectTracker
@@ -151,13 +152,12 @@ class ExplainedVariant:
         parts = replace(batch.parts, config=config, engine=cast(Engine, recorder), frozen=self.frozen)
         parts = replace(parts, state=self.state, effects=self.effects)
         step_metrics = StepTracker(parts, _SharedBatchCollector(batch, parts))
-        step = _RecordedStep(parts, step_metrics, recorder)
         if algorithm.step is None:
-            default_step(step)
+            default_step(_RecordedStep(parts, step_metrics, recorder))
         else:
             try:
                 with add_location_to_errors(algorithm.step, passing=NotExplainedError):
-                    load_step_function(algorithm)(step)
+                    load_step_function(algorithm)(_RecordedCustomStep(parts, step_metrics, recorder))
             except ConfigError as error:  # it may need the state of earlier steps
                 raise NotExplainedError(f"it fails in step {batch.number} without earlier steps: {error}") from error
         if recorder.lacking is not None:  # the function has caught the error
@@ -185,6 +185,10 @@ class _RecordedStep(Step):
         super().update(groups, updates, lr_scale, **settings)
         recorder.lr_scales += [float(lr_scale)] * (len(recorder.losses) - len(recorder.lr_scales))
         return _UnknownMetrics(recorder)
+
+
+class _RecordedCustomStep(_RecordedStep, CheckedStep):
+    """Also checks a custom step function, as a trial does."""
 
 
 class _UnknownMetrics(Mapping[str, float]):
