@@ -8,6 +8,7 @@ from __future__ import annotations
 
 import copy
 import hashlib
+import logging
 import math
 import time
 from dataclasses import dataclass, replace
@@ -22,7 +23,13 @@ from minrl.trainer.loop import train_step
 from minrl.trainer.records.checkpoint import TrialProgress
 from minrl.trainer.step.components import TrialComponents
 from minrl.trainer.step.state import restore_step_state, serialize_step_state
+from minrl.trainer.trial.callbacks import TrialCallback
+from minrl.trainer.trial.code_checks import CustomCodeChecks
+from minrl.trainer.trial.state import RunningTrial
 
+log = logging.getLogger(__name__)
+
+_SECONDS_KEY = "rehearsal_s"  # in environment.json
 NOT_CHECKED = "not checked"  # recorded for a trial that did not ask for the check
 
 
@@ -40,6 +47,34 @@ class DeterminismResult:
         if not self.differs:
             return "held"
         return f"did not hold: {', '.join(self.differs[:3])}" + (" and more" if len(self.differs) > 3 else "")
+
+
+class DeterminismCheck(TrialCallback):
+    """Takes a step twice and undoes it: for `trainer.deterministic`, and once to test a step function."""
+
+    def __init__(self, code_checks: CustomCodeChecks) -> None:
+        self._code_checks = code_checks
+
+    def on_train_begin(self, trial: RunningTrial) -> None:
+        config = trial.config
+        environment = trial.record.environment()
+        step = trial.progress.step + 1
+        is_untested = (
+            config.algorithm.step is not None and _SECONDS_KEY not in environment and step <= config.trainer.steps
+        )
+        environment["deterministic"] = NOT_CHECKED
+        if not (config.trainer.deterministic or is_untested):
+            trial.record.write_environment(environment)
+            return
+        trial.report_phase(0, "taking a step twice")
+        is_exact = config.trainer.deterministic or not config.resources.gpus
+        check = check_determinism(trial.components, min(step, config.trainer.steps), times=2 if is_exact else 1)
+        if config.trainer.deterministic:
+            environment["deterministic"] = str(check)
+            if check.differs:
+                log.warning("trainer.deterministic: a step taken twice %s", check)
+        trial.record.write_environment(environment | {_SECONDS_KEY: round(check.seconds, 3)})
+        self._code_checks.reset_after_test_step(trial, check.differs)
 
 
 def check_determinism(parts: TrialComponents, step: int = 1, times: int = 2) -> DeterminismResult:

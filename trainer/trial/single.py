@@ -147,6 +147,7 @@ def _train_with_progress(
     with freeze_imports():
         from minrl.trainer.trial.base_models.ensure import ensure_base_model
         from minrl.trainer.trial.run import run_locked_trial
+        from minrl.trainer.trial.state import TrialSetup
 
     with warn_on_error("the description of the trial"):
         print(f"{identity.run_name}: {record.path}\n{describe_planned_run(config)}", flush=True)
@@ -160,16 +161,17 @@ def _train_with_progress(
     stop.install()
     warned: set[str] = set()
     with open_trial_display(open_console()) as show:
-        run = run_locked_trial(
+        setup = TrialSetup(
             config,
             identity,
             record.path,
             runs_dir / ".bases",
             tracking,
             on_phase=show.show_phase,
-            given=given,
-            base=base,
+            base_id=base,
+            overrides=given,
         )
+        run = run_locked_trial(setup)
         try:
             for status in run:
                 with warn_on_error("the search for warnings"):

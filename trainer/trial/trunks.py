@@ -30,26 +30,47 @@ from minrl.trainer.records.owner import lock_trial_dir
 from minrl.trainer.records.result_versions import current_results_version
 from minrl.trainer.records.resuming import ID_DIGITS, why_results_outdated
 from minrl.trainer.records.trial_ids import base_model_hash, compute_trial_id, hash_json
+from minrl.trainer.trial.callbacks import TrialCallback
+from minrl.trainer.trial.state import RunningTrial, TrialSetup
 
 POLL_INTERVAL_S = 1.0
 StatusStream = Generator[TrialStatus, None, None]
-# Trains a configuration in a folder that the caller owns, from the base model with an id, up to a step.
-TrainFunction = Callable[[TrialConfig, TrialIdentity, Path, str, int], StatusStream]
+TrainFunction = Callable[[TrialSetup], StatusStream]  # runs a trial in a folder that the caller has locked
+
+
+class TrunkPreparation(TrialCallback):
+    """Copies the steps of the trial's trunk, and provides the policies of other trunks for `model.others`."""
+
+    def __init__(self, train: TrainFunction) -> None:
+        self._train = train
+
+    def before_load(self, trial: RunningTrial) -> Iterator[TrialStatus]:
+        trunks = TrunkManager(trial, self._train)
+        try:
+            with closing(trunks.prepare(trial.setup.forks)) as phases:
+                for phase in phases:
+                    trial.report_phase(0, phase)
+                    yield trial.update_status()
+        except DivergedError as error:
+            yield trial.end(LifecycleState.diverged, str(error))
+            return
+        if trunks.has_taken_over:
+            trial.recorder.read_copied_steps()
+        trial.other_policies = trunks.policies
 
 
 class TrunkManager:
-    """The trunks of the trial in `record`, whose base model has the id `base`.
+    """The trunks of one trial.
 
     After `prepare`, `policies` has the folders for `model.others`, and `has_taken_over` whether steps were copied.
     """
 
-    def __init__(
-        self, config: TrialConfig, record: TrialRecord, bases_dir: Path, base: str, train: TrainFunction
-    ) -> None:
-        self._config = config
-        self._record = record
-        self._bases_dir = bases_dir
-        self._base = base
+    def __init__(self, trial: RunningTrial, train: TrainFunction) -> None:
+        self._config = trial.config
+        self._record = trial.record
+        self._bases_dir = trial.setup.bases_dir
+        self._launcher = trial.setup.launcher
+        self._base = trial.base_id
         self._train = train
         self.policies: dict[str, Path] = {}
         self.has_taken_over = False
@@ -132,7 +153,11 @@ class TrunkManager:
         if source is not None and record.checkpoint_step() is None:
             copy_trial_progress(source, record)
         identity = TrialIdentity(TRUNKS_DIR, trunk.label, trunk.config.seed, compute_trial_id(trunk.config))
-        yield from self._train(_as_trunk_config(trunk.config), identity, record.path, base, trunk.step)
+        config = _as_trunk_config(trunk.config)
+        setup = TrialSetup(
+            config, identity, record.path, self._bases_dir, launcher=self._launcher, base_id=base, trunk_step=trunk.step
+        )
+        yield from self._train(setup)
 
     def _find_finished_trial(self, trunk: Trunk, base: str) -> TrialRecord | None:
         """A trial of the trunk's variant that has ended at the trunk's step, and has kept its state."""

@@ -26,6 +26,7 @@ from minrl.trainer.records.resuming import (
     read_original_config,
 )
 from minrl.trainer.trial.run import run_locked_trial
+from minrl.trainer.trial.state import TrialSetup
 
 FIRST = RESULTS_VERSIONS[0]
 
@@ -36,7 +37,7 @@ def _identity(config: TrialConfig) -> TrialIdentity:
 
 def _run(config: TrialConfig, path: Path, bases_dir: Path, steps: int | None = None) -> TrialRecord:
     """To its end, or for so many steps."""
-    run = run_locked_trial(config, _identity(config), path, bases_dir, None)
+    run = run_locked_trial(TrialSetup(config, _identity(config), path, bases_dir))
     for status in run:
         if status.step == steps:
             run.close()
@@ -182,4 +183,4 @@ def test_a_folder_of_a_newer_release_is_left_alone(tmp_path: Path) -> None:
         record.path / "environment.json", {**record.environment(), "format": RUNS_FORMAT_VERSION + 1}
     )
     with pytest.raises(ConfigError, match="was written by a newer release of minrl: upgrade minrl"):
-        next(run_locked_trial(config, _identity(config), record.path, tmp_path, None))
+        next(run_locked_trial(TrialSetup(config, _identity(config), record.path, tmp_path)))

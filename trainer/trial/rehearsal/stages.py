@@ -40,6 +40,7 @@ from minrl.trainer.sampling.episodes import EpisodeSampler
 from minrl.trainer.step.components import TrialComponents
 from minrl.trainer.trial import memory
 from minrl.trainer.trial.base_models.ensure import ensure_base_model
+from minrl.trainer.trial.callbacks import TrialCallback
 from minrl.trainer.trial.determinism_check import weights_digest
 from minrl.trainer.trial.rehearsal.edge_cases import EdgeCaseRunner, with_small_batch
 from minrl.trainer.trial.rehearsal.fake_samplers import force_mixed_verdicts
@@ -57,6 +58,7 @@ from minrl.trainer.trial.rehearsal.probe import ProbedEngine, describe_attention
 from minrl.trainer.trial.rehearsal.probe_batch import build_probe_batch
 from minrl.trainer.trial.rehearsal.saved_weights import WeightChecksums, check_saved_weights, checksum_engine_weights
 from minrl.trainer.trial.run import run_locked_trial
+from minrl.trainer.trial.state import RunningTrial, TrialSetup
 
 EVAL_PROBLEMS, EVAL_RESPONSES = 2, 2  # problems of an evaluation, and responses to each
 # What one process leaves for the next.
@@ -154,7 +156,7 @@ def run_reload_stage(job: RehearsalJob, events: RehearsalEventWriter) -> None:
             events.send_measurements(fused_gradient_difference=layer.gradient_difference, fused_speed=layer.speed)
 
 
-class _RehearsalTrial:
+class _RehearsalTrial(TrialCallback):
     """Runs a real trial, and exposes its components. With `is_small`, steps take few problems with mixed verdicts."""
 
     def __init__(self, job: RehearsalJob, events: RehearsalEventWriter, is_small: bool) -> None:
@@ -178,19 +180,13 @@ class _RehearsalTrial:
     def _run(self) -> Generator[TrialStatus, None, None]:
         job = self._job
         self._started_at = time.monotonic()
+        bases_dir = job.folder / ".bases"
+        setup = TrialSetup(job.config, job.identity, job.trial_path, bases_dir, job.tracking, on_phase=self._on_phase)
         with lock_trial_dir(job.trial_path):
-            yield from run_locked_trial(
-                job.config,
-                job.identity,
-                job.trial_path,
-                job.folder / ".bases",
-                job.tracking,
-                on_phase=self._on_phase,
-                on_parts=self._on_parts,
-            )
+            yield from run_locked_trial(setup, callbacks=[self])
 
-    def _on_parts(self, parts: TrialComponents) -> TrialComponents:
-        self.parts = parts
+    def on_load(self, trial: RunningTrial) -> None:
+        parts = self.parts = trial.components
         self._events.send_measurements(start_s=time.monotonic() - self._started_at)
         self._events.send("attention", describe_attention(cast("ProbedEngine", parts.engine).policy))
         self.compilation = CompileTimeMeter()  # `start_s` includes what was compiled so far
@@ -205,7 +201,7 @@ class _RehearsalTrial:
         if has_custom_code(parts.config):  # an advantage function also gets the groups of evaluations
             evaluation = replace(evaluation, k=real.k)
         parts = replace(parts, config=replace(parts.config, evaluation=evaluation))
-        return replace(with_small_batch(parts) if self._is_small else parts, regrade=self._on_groups)
+        trial.components = replace(with_small_batch(parts) if self._is_small else parts, regrade=self._on_groups)
 
     def _on_groups(self, groups: list[Group]) -> list[Group]:
         self.called_tools |= list_called_tools(groups)

@@ -1,0 +1,125 @@
+"""Starts or resumes a trial: opens its folder, loads its models, and restores its newest checkpoint."""
+
+from __future__ import annotations
+
+import logging
+import shutil
+
+from minrl.core.errors import MachineError
+from minrl.trainer.config.compose import config_to_dict
+from minrl.trainer.custom_code.approved_hashes import code_folder_entry
+from minrl.trainer.custom_code.isolation import reset_custom_modules
+from minrl.trainer.data.heldout_sample import select_validation_problems
+from minrl.trainer.engines.distributed.launch import LocalLauncher
+from minrl.trainer.evaluation.base_model import BaseModelEvaluation
+from minrl.trainer.models.prompts import build_prompt_frame_record
+from minrl.trainer.records.base_model import base_model_metadata
+from minrl.trainer.records.checkpoint import load_latest_checkpoint
+from minrl.trainer.records.directory import (
+    CRASH_COUNT_KEY,
+    MODEL_HASH_KEY,
+    LifecycleState,
+    TrialRecord,
+    TrialStatus,
+)
+from minrl.trainer.records.environment import collect_environment, with_code_and_model_versions
+from minrl.trainer.records.input_hashes import input_hashes_entry
+from minrl.trainer.records.repair import repair_trial_record
+from minrl.trainer.records.result_versions import current_results_version
+from minrl.trainer.records.resuming import OVERRIDES_KEY, update_record_for_resume
+from minrl.trainer.records.trial_ids import pretrained_model_hash
+from minrl.trainer.step.state import restore_step_state
+from minrl.trainer.trial import memory
+from minrl.trainer.trial.base_models.ensure import ensure_base_model
+from minrl.trainer.trial.build import build_components
+from minrl.trainer.trial.checkpoints import CheckpointSaver
+from minrl.trainer.trial.early_stopping import find_early_stop
+from minrl.trainer.trial.state import RunningTrial, TrialSetup
+
+log = logging.getLogger(__name__)
+
+
+def open_record(setup: TrialSetup) -> tuple[TrialRecord, TrialStatus | None]:
+    """Repairs or creates the trial's folder. Also returns the status that its last process has left."""
+    config = setup.config
+    reset_custom_modules(config)
+    record = TrialRecord(setup.path)
+    repair_trial_record(record, config, setup.identity)
+    status = update_record_for_resume(record, config) if record.exists else record.status()
+    if status is not None and status.state.final:
+        return record, status
+    if not record.exists:
+        metadata = {
+            **collect_environment(),
+            "code_hash": current_results_version(config_to_dict(config)),
+            MODEL_HASH_KEY: pretrained_model_hash(config.model),
+            **input_hashes_entry(config),
+            **code_folder_entry(config.task, setup.path),
+        }
+        if setup.overrides is not None:
+            metadata[OVERRIDES_KEY] = list(setup.overrides)
+        record.create(config, setup.identity, metadata)
+    if status is not None and status.state is LifecycleState.running:  # its last process died silently
+        recorded = record.environment()
+        record.write_environment({**recorded, CRASH_COUNT_KEY: recorded.get(CRASH_COUNT_KEY, 0) + 1})
+    return record, status
+
+
+def load_components(trial: RunningTrial) -> None:
+    """Loads or trains the base model, and builds the task, the sampler and the engine."""
+    memory.free_memory_and_reset_peak(trial.config)
+    trial.report_phase(0, "loading the model")
+    trial.base_model = ensure_base_model(trial.config, trial.setup.bases_dir, base=trial.base_id)
+    reset_custom_modules(trial.config)  # a trunk, or the training of the base model, may have used them
+    launcher = trial.setup.launcher or LocalLauncher()
+    trial.components = build_components(trial.config, trial.base_model, launcher, trial.other_policies)
+
+
+def restore_checkpoint(trial: RunningTrial) -> None:
+    """Restores the newest checkpoint, if there is one, and prepares the trial's evaluations."""
+    components, record = trial.components, trial.record
+    trial.saver = CheckpointSaver(components, record, trial.base_model, trial.average)
+    environment = _describe_environment(trial)
+    _load_newest_state(trial)
+    components.generator.load_weights(components.engine.weights())
+    record.write_environment(environment)
+
+    evaluation = components.config.evaluation
+    trial.base_evaluation = BaseModelEvaluation(components.config, record, trial.setup.bases_dir, trial.base_id)
+    trial.heldout = select_validation_problems(components.task, evaluation.problems, evaluation.tuning)
+    record.write_heldout_count(len(trial.heldout))
+    if trial.recorder.mirror is not None:
+        trial.recorder.mirror.log_names()
+    if trial.progress.step:  # the trial may have been killed while it stopped early
+        metrics = trial.recorder.lines_by_step[trial.progress.step].metrics
+        trial.early_stop = find_early_stop(metrics, trial.config.trainer, record.path)
+
+
+def _load_newest_state(trial: RunningTrial) -> None:
+    record = trial.record
+    checkpoint = load_latest_checkpoint(record.path / "checkpoints")
+    if checkpoint is not None and not record.has_steps(checkpoint[0].step):
+        log.warning("%s lacks steps before its checkpoint: it starts again", record.path / "metrics.jsonl")
+        checkpoint = None  # closes its files, which NFS could not remove otherwise
+        shutil.rmtree(record.path / "checkpoints")
+        trial.recorder.furthest_step = 0
+    if checkpoint is not None:
+        trial.progress, state = checkpoint
+        trial.components.engine.load_state(state)
+        trial.average.load_state(state, trial.components.engine)
+        restore_step_state(trial.components, state)
+    elif trial.config.trainer.start_from is not None:
+        raise MachineError(f"the checkpoint of {record.path} was damaged: run the same command again")
+
+
+def _describe_environment(trial: RunningTrial) -> dict[str, object]:
+    """The recorded environment, with what is known only after the model is loaded."""
+    record = trial.record
+    # This is what the model's template adds by itself. No sample shows it.
+    prompt_frame = build_prompt_frame_record(trial.tokenizer, trial.components.order.batch(1)[0])
+    environment = with_code_and_model_versions(record.environment(), trial.config)
+    environment |= base_model_metadata(record, trial.base_model)
+    if environment.get("code_hash") == current_results_version() and not record.metric_lines():
+        # The version can depend on a model that has only now been downloaded.
+        environment["code_hash"] = current_results_version(config_to_dict(trial.config))
+    return {**environment, **prompt_frame}
