@@ -38,7 +38,7 @@ def test_fine_tuning_sees_right_solutions_of_training_problems(tmp_path):
 
 
 def test_a_response_must_be_one_equation_with_the_answer(tmp_path):
-    task, problem = load(tmp_path, SUMS), Problem("0", "?", "9")
+    task, problem = load(tmp_path, SUMS), Problem("0", "?", "9", "asdiv", "one_step")
     verdicts = [task.verify(problem, text) for text in (" 7 + 2 = 9\n", "7 + 2 = 99", "9", "7 + 2 = 9 = 8")]
     assert verdicts == [Verdict.correct, Verdict.wrong, Verdict.unparsable, Verdict.unparsable]
 
