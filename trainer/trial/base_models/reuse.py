@@ -14,6 +14,7 @@ from pathlib import Path
 
 from minrl.core.errors import DamagedError
 from minrl.core.files import read_json
+from minrl.core.moved import stored_name
 from minrl.core.seeds import derive_seed
 from minrl.trainer.config import TrialConfig
 from minrl.trainer.records.checksums import find_checksum_mismatches
@@ -33,7 +34,7 @@ def hash_toy_training(config: TrialConfig, task: ArithmeticTask) -> str:
     for example in (*skill, *islice(habit, recipe.habit_steps * recipe.batch_size)):
         examples_hash.update(repr(example).encode())
     model = {name: value for name, value in asdict(config.model).items() if name not in TRIAL_ONLY_SETTINGS}
-    version = toy_training_version(ArithmeticTask.__module__)
+    version = toy_training_version(stored_name(ArithmeticTask.__module__))
     return hash_json([model, config.resources.gpus > 0, version, examples_hash.hexdigest()])
 
 
