@@ -8,6 +8,7 @@ from __future__ import annotations
 import difflib
 import runpy
 from collections.abc import Callable, Collection, Mapping, Sequence
+from functools import partial
 from pathlib import Path
 from shlex import quote
 from typing import Any
@@ -16,8 +17,8 @@ import numpy as np
 
 from minrl.analysis.claims.catalogue import Claim, ClaimCatalogue, ComparisonRequest, Direction, HypothesisKind
 from minrl.analysis.claims.confirmations import strip_confirmation_suffix
-from minrl.analysis.claims.decision import ClaimStatus
 from minrl.analysis.claims.former import upgrade_claims_format
+from minrl.analysis.claims.schema import CLAIMS_SCHEMA, describe_place
 from minrl.analysis.measures.budget import endpoint_supports_budget
 from minrl.analysis.measures.endpoints import ENDPOINTS, LOG_RATIO, Curves, Endpoint, get_endpoint
 from minrl.analysis.measures.pair_endpoints import PAIR_ENDPOINTS
@@ -29,6 +30,7 @@ from minrl.core import former
 from minrl.core.errors import ConfigError, did_you_mean
 from minrl.core.files import parse_user_path
 from minrl.core.former import current_metric_name
+from minrl.core.schemas import check_schema
 from minrl.core.values import read_yaml
 from minrl.trainer.config import default_settings
 from minrl.trainer.config.metrics import describe_unknown_metric
@@ -38,11 +40,8 @@ CLAIMS_FILE = Path(__file__).with_name("claims.yaml")
 PAPERS_DIR = Path(__file__).with_name("papers")
 STUDIES_DIR = Path(__file__).with_name("studies")  # the plans of minrl's own studies, named in the same way
 PAPER_STATEMENTS = "paper_small"  # the built-in file with the four statements
-CLAIM_KEYS = ("statement", "tests", "id", "where", "paper", "question", "sweeps", "may_differ", "beside", "notes")
-TEST_KEYS = ("endpoint", "of", "against", "test", "direction", "at", "picture", "name", "margin", "budget")
 SHARE_KEYS = ("leader", "above")
 PILOT_SUFFIX = "_pilot"  # of a sweep that tries another on a few seeds
-SECTIONS = ("title", "paper", "roles", "reference", "endpoints", "relevant", "questions", "gain", "claims")
 
 
 def find_claims_file(name: str | Path | None, sweeps: Sequence[str] = ()) -> Path:
@@ -90,10 +89,13 @@ def load_claims(path: Path = CLAIMS_FILE) -> ClaimCatalogue:
     claims are corrected together.
     """
     content = upgrade_claims_format(read_yaml(path), path, CLAIMS_FILE)
-    content = _require_mapping(content, str(path), ("relevant", "claims"), SECTIONS)
+    try:
+        check_schema(content, CLAIMS_SCHEMA, partial(describe_place, content))
+    except ConfigError as error:
+        raise ConfigError(f"{path}: {error}") from error
     reader = _ClaimsParser(path, content)
     gain = reader.parse_gain(content["gain"]) if "gain" in content else None
-    entries = _require_list(content["claims"], f"{path}: claims")
+    entries = content["claims"]
     if not entries:
         raise ConfigError(f"{path}: claims is empty: write at least one, with a statement and tests")
     claims = tuple(reader.parse_claim(entry, number) for number, entry in enumerate(entries, start=1))
@@ -113,33 +115,29 @@ class _ClaimsParser:
     def __init__(self, path: Path, content: Mapping[str, Any]) -> None:
         self._path = path
         self._paper = content.get("paper", "")
-        self.roles: dict[str, str] = _require_mapping(content.get("roles", {}), f"{path}: roles")
+        self.roles: dict[str, str] = content.get("roles", {})
         by_label: dict[str, str] = {}
         for role, label in self.roles.items():
             other = by_label.setdefault(str(label), role)
             if other is not role:
                 raise ConfigError(f"{path}: roles {other} and {role} are both {label}: give each its own label")
-        self.questions: dict[str, str] = _require_mapping(content.get("questions", {"": ""}), f"{path}: questions")
+        self.questions: dict[str, str] = content.get("questions", {"": ""})
         self.reference = self._parse_settings(content.get("reference", {}), f"{path}: reference")
         self._custom_endpoints = {
-            name: self._parse_endpoint(name, entry)
-            for name, entry in _require_mapping(content.get("endpoints", {}), f"{path}: endpoints").items()
+            name: self._parse_endpoint(name, entry) for name, entry in content.get("endpoints", {}).items()
         }
         self._relevant = {
             current_metric_name(name): self._parse_relevant_difference(current_metric_name(name), entry)
-            for name, entry in _require_mapping(content["relevant"], f"{path}: relevant").items()
+            for name, entry in content["relevant"].items()
         }
 
     def parse_claim(self, entry: Any, number: int) -> Claim:
         """The claim at this position of the file, which is also its id if it has none."""
-        location = f"{self._path}: claim {entry.get('id', number) if isinstance(entry, dict) else number}"
-        entry = _require_mapping(entry, location, ("statement", "tests"), CLAIM_KEYS)
+        location = f"{self._path}: claim {entry.get('id', number)}"
         if not str(entry["statement"] or "").strip():
             raise ConfigError(f"{location}: the statement is empty: write what the claim says")
         question = entry.get("question", next(iter(self.questions)))
         _check_known(question, self.questions, f"{location}: question")
-        if type(entry.get("id", number)) is not int:
-            raise ConfigError(f"{location}: id must be a whole number, not {entry['id']!r}")
         tests = self._parse_tests(entry["tests"], location)
         if not tests or any(test.test is HypothesisKind.description for test in tests):
             raise ConfigError(
@@ -154,20 +152,14 @@ class _ClaimsParser:
             where=str(entry.get("where", "")),
             paper=str(entry.get("paper", self._paper)),
             question=question,
-            sweeps=tuple(map(str, _require_list(entry.get("sweeps", []), f"{location}: sweeps"))),
-            may_differ=None
-            if may_differ is None
-            else tuple(map(str, _require_list(may_differ, f"{location}: may_differ"))),
-            notes=_parse_notes(entry.get("notes", {}), f"{location}: notes"),
+            sweeps=tuple(map(str, entry.get("sweeps", []))),
+            may_differ=None if may_differ is None else tuple(map(str, may_differ)),
+            notes={status: str(text) for status, text in entry.get("notes", {}).items()},
         )
 
     def parse_gain(self, entry: Any) -> Claim:
         """The section `gain`, as a claim that one role beats the base model and the control."""
         location = f"{self._path}: gain"
-        entry = _require_mapping(entry, location, ("endpoint", "of"), ("control",))
-        for key, value in entry.items():
-            if not isinstance(value, str) or value == UNTRAINED_VARIANT:
-                raise ConfigError(f"{location}: {key} must be one name other than base, not {value!r}")
         self._check_has_levels(entry["endpoint"], location)
         if self.roles:
             self.roles.setdefault(UNTRAINED_VARIANT, UNTRAINED_VARIANT)
@@ -177,14 +169,12 @@ class _ClaimsParser:
         return Claim(0, f"{entry['of']} learns.", tests)
 
     def _parse_tests(self, entries: Any, location: str) -> tuple[ComparisonRequest, ...]:
-        numbered = enumerate(_require_list(entries, f"{location}: tests"), start=1)
+        numbered = enumerate(entries, start=1)
         return tuple(self._parse_test(entry, f"{location}, test {number}") for number, entry in numbered)
 
     def _parse_test(self, entry: Any, location: str) -> ComparisonRequest:
-        entry = _require_mapping(entry, location, ("endpoint", "of", "against", "test"), (*TEST_KEYS, *SHARE_KEYS))
         endpoint = current_metric_name(str(entry["endpoint"]))
         self._check_endpoint(endpoint, f"{location}: endpoint")
-        _check_known(entry["test"], list(HypothesisKind), f"{location}: test")
         kind = HypothesisKind(entry["test"])
         of, against = (self._parse_side(entry[side], f"{location}: {side}") for side in ("of", "against"))
         if set(of) == set(against):
@@ -202,11 +192,9 @@ class _ClaimsParser:
             raise ConfigError(
                 f"{location}: {kind} {needs if kind is HypothesisKind.superiority else 'takes no direction'}"
             )
-        if kind is HypothesisKind.superiority:
-            _check_known(entry["direction"], list(Direction), f"{location}: direction")
         relevant = self._relevant.get(endpoint)
         if "margin" in entry:  # for this test only
-            relevant = _require_positive(entry["margin"], f"{location}: margin")
+            relevant = float(entry["margin"])
         if kind is not HypothesisKind.description and relevant is None:
             raise ConfigError(
                 f"{location}: {endpoint} has no smallest difference that matters: add "
@@ -228,15 +216,14 @@ class _ClaimsParser:
 
     def _parse_share(self, entry: dict[str, Any], roles: Sequence[str], location: str) -> tuple[str, float]:
         """The leader, and the share of its lead that the test asks for. roles: those in `of` and `against`."""
-        _require_mapping(entry, location, SHARE_KEYS, TEST_KEYS)
+        if missing := [key for key in SHARE_KEYS if key not in entry]:
+            raise ConfigError(f"{location} lacks {missing[0]}: add the line `{missing[0]}: ...`")
         leader = self._parse_side(entry["leader"], f"{location}: leader")
         if len(roles) != 2 or len(leader) != 1 or leader[0] in roles:
             raise ConfigError(f"{location}: a share needs three different roles: one each in of, leader and against")
         if self.roles.get(leader[0], leader[0]) == UNTRAINED_VARIANT:
             raise ConfigError(f"{location}: the leader must be a trained variant: name the base model in against")
         self._check_has_levels(str(entry["endpoint"]), location)
-        if not isinstance(entry["above"], float) or not 0 < entry["above"] < 1:
-            raise ConfigError(f"{location}: above must be between 0 and 1, such as 0.75, not {entry['above']!r}")
         return leader[0], entry["above"]
 
     def _check_has_levels(self, endpoint: str, location: str) -> None:
@@ -269,7 +256,7 @@ class _ClaimsParser:
             raise ConfigError(
                 f"{location} is an endpoint or a metric already: give yours another name, without a slash"
             )
-        return _load_custom_endpoint(_require_mapping(entry, location, ENDPOINT_KEYS), self._path.parent, location)
+        return _load_custom_endpoint(entry, self._path.parent, location)
 
     def _check_endpoint(self, name: Any, location: str) -> None:
         """Accepts the name of an endpoint, or of a metric, which contains a slash and stands for its late mean."""
@@ -279,53 +266,15 @@ class _ClaimsParser:
             raise ConfigError(f"{location}: {unknown}")
 
     def _parse_relevant_difference(self, endpoint: str, entry: Any) -> float:
-        """A number above 0. It needs a reason, because readers must know what counts as a difference, and why."""
         location = f"{self._path}: relevant"
         self._check_endpoint(endpoint, f"{location}: endpoint")
-        entry = _require_mapping(entry, f"{location}: {endpoint}", ("difference", "because"))
-        return _require_positive(entry["difference"], f"{location}: {endpoint}: difference")
+        return float(entry["difference"])
 
-    def _parse_settings(self, entry: Any, location: str) -> dict[str, Any]:
-        settings = _require_mapping(entry, location)
+    def _parse_settings(self, settings: dict[str, Any], location: str) -> dict[str, Any]:
         for key in settings:
             if not str(key).startswith("task.params."):  # defined by a task
                 _check_known(key, default_settings(), f"{location}: key")
         return settings
-
-
-def _require_mapping(
-    entry: Any, location: str, required: Collection[str] = (), optional: Collection[str] | None = None
-) -> dict[str, Any]:
-    if not isinstance(entry, dict):
-        raise ConfigError(f"{location} must be a mapping, not {entry!r}")
-    if required:
-        for key in entry:  # check these first: a missing key may only be misspelt
-            _check_known(key, dict.fromkeys([*required, *(optional or ())]), f"{location}: key")
-    missing = [key for key in required if key not in entry]
-    if missing:
-        raise ConfigError(f"{location} lacks {missing[0]}: add the line `{missing[0]}: ...`")
-    return entry
-
-
-def _parse_notes(entry: Any, location: str) -> dict[str, str]:
-    notes = _require_mapping(entry, location)
-    for status in notes:
-        _check_known(
-            status, [known for known in ClaimStatus if known is not ClaimStatus.not_tested], f"{location}: verdict"
-        )
-    return {status: str(text) for status, text in notes.items()}
-
-
-def _require_positive(value: Any, location: str) -> float:
-    if isinstance(value, bool) or not isinstance(value, int | float) or not 0 < value < float("inf"):
-        raise ConfigError(f"{location} must be a number above 0, not {value!r}")
-    return float(value)
-
-
-def _require_list(entry: Any, location: str) -> list[Any]:
-    if not isinstance(entry, list):
-        raise ConfigError(f"{location} must be a list, not {entry!r}")
-    return entry
 
 
 def _check_known(name: Any, allowed: Collection[str], location: str) -> None:
@@ -343,9 +292,6 @@ def _check_known(name: Any, allowed: Collection[str], location: str) -> None:
 #
 # uses the function `rises` of ``mine.py``. This file is executed, so read it first if somebody else has written it.
 # Nothing else in a claims file is executed. Installed modules and files in other folders are not searched.
-
-
-ENDPOINT_KEYS = ("metric", "measure", "words", "unit")
 
 
 def _load_custom_endpoint(entry: dict[str, Any], folder: Path, location: str) -> Endpoint:

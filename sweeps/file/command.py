@@ -37,8 +37,6 @@ def parse_program_config(content: Mapping[str, Any], folder: Path) -> ProgramCon
         if key in content:
             raise ConfigError(f"{key} is for minrl's trainer: leave it out, as command names another")
     for key in ("command", "resume", "evaluate"):
-        if not isinstance(content.get(key, ""), str):
-            raise ConfigError(f"{key} must be a text, e.g. {key}: python train.py --seed {{seed}}")
         if "${" in content.get(key, ""):
             raise ConfigError(f"{key}: write $NAME instead of ${{NAME}}, as braces hold settings")
         list_placeholder_names(content.get(key, ""))

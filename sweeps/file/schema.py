@@ -1,31 +1,181 @@
-"""The JSON schema of sweep files, for editors. It checks keys and forms; `spec` also checks what the values mean."""
+"""The keys of a sweep file, and the forms of their values. `spec` checks what the values mean.
+
+The table in docs/reference/sweeps.md and the schema for editors are generated from `SWEEP_KEYS`.
+"""
 
 from __future__ import annotations
 
-from typing import Any
+from typing import NamedTuple
 
-from minrl.sweeps.file.spec import REQUIRED_KEYS, SWEEP_KEYS
+from minrl.core.schemas import DIALECT, Schema, mapping_with_keys
+from minrl.core.seeds import MAX_SEED
+from minrl.sweeps.file.values import MAX_MAGNITUDE, MAX_RETRIES, MAX_TRIALS, SECONDS_PER_UNIT
 
-_KEYS_BY_JSON_TYPE = {
-    "object": ("variants", "axes", "resources", "stop", "tuned", "tags"),
-    "array": ("overrides", "priority", "upload"),
-    "integer": ("concurrency", "retries"),
-    "string": ("scale", "notify"),
+_TEXT = {"title": "a text", "type": "string"}
+_SEED = {"type": "integer", "minimum": 0, "maximum": MAX_SEED}
+_AMOUNT = {"title": "a number from 0 on, e.g. 1.5", "type": "number", "minimum": 0, "maximum": MAX_MAGNITUDE}
+_OVERRIDES: Schema = {
+    "title": "a list of overrides, e.g. [algorithm=grpo, optim.lr=1e-4]",
+    "type": ["array", "null"],
+    "items": {"type": "string"},
 }
-_JSON_TYPES_BY_KEY = {key: [json_type, "null"] for json_type, keys in _KEYS_BY_JSON_TYPE.items() for key in keys}
+_AXIS = {
+    "title": "a list of values, e.g. [4, 8]",
+    "type": "array",
+    "minItems": 1,
+    "items": {"not": {"type": ["array", "object"]}},
+}
+_TIME = mapping_with_keys(dict.fromkeys(SECONDS_PER_UNIT, _AMOUNT)) | {
+    "title": "a time",
+    "type": ["string", "object", "null"],
+    "pattern": r"^\S+ (h|min|s)$",
+}
+_PRICE_PATTERN = r"^\d{1,9}(\.\d{1,9})? ([^\W\d_]{1,9}|[$€£¥])$"
+_TAG = {"title": "a text in quotes", "type": ["string", "integer"]}  # YAML would turn 1.10 into 1.1, and no into False
+# Commands are rejected, because a sweep file may come from someone else.
+_WEBHOOK = {
+    "title": "the address of a webhook (commands are for `minrl sweep --notify`)",
+    "type": ["string", "null"],
+    "pattern": r"^https?://[^/\s]",
+}
+_TUNING_KEYS: dict[str, Schema] = {
+    "over": {"type": "object", "additionalProperties": {"type": "array"}},
+    "seeds": {"type": "array", "items": {"type": "integer"}},
+    "cost": {"type": "object"},
+}
 
 
-def build_sweep_schema() -> dict[str, Any]:
-    keys = {
-        name: {"description": f"{description} Example: {example}"}
-        | ({"type": _JSON_TYPES_BY_KEY[name]} if name in _JSON_TYPES_BY_KEY else {})
-        for name, (example, description) in SWEEP_KEYS.items()
-    }
+class SweepKey(NamedTuple):
+    example: str
+    text: str
+    schema: Schema
+
+
+SWEEP_KEYS = {
+    "name": SweepKey("my_ablation", "Name of the sweep and of its folder.", {"title": "a label"}),
+    "variants": SweepKey(
+        "{grpo: [algorithm=grpo]}",
+        "Label and settings of each variant.",
+        {
+            "title": "a mapping of labels to overrides",
+            "type": "object",
+            "minProperties": 1,
+            "additionalProperties": _OVERRIDES,
+        },
+    ),
+    "seeds": SweepKey(
+        "[0, 1, 2]",
+        "Each variant runs once with each seed.",
+        {"title": "a list of whole numbers from 0 on", "type": "array", "items": _SEED},
+    ),
+    "scale": SweepKey(
+        "tiny",
+        "Preset of model, task and machine; default: `tiny`.",
+        {"title": "the name of a preset", "type": "string"},
+    ),
+    "overrides": SweepKey(
+        "[trainer.steps=60]", "Settings for all trials.", _OVERRIDES | {"title": "a list of overrides"}
+    ),
+    "axes": SweepKey(
+        "{rollout.n: [4, 8]}",
+        "Runs each variant with each value.",
+        {
+            "title": "a mapping of settings to lists of values",
+            "type": ["object", "null"],
+            "additionalProperties": _AXIS,
+        },
+    ),
+    "resources": SweepKey(
+        "{cpus: 1, gpus: 0}",
+        "For each process of a trial; default: those of the scale.",
+        mapping_with_keys({"cpus": _AMOUNT, "gpus": _AMOUNT}) | {"title": "a mapping", "type": ["object", "null"]},
+    ),
+    "concurrency": SweepKey(
+        "2",
+        "Most trials at a time; default: as many as the resources allow.",
+        {
+            "title": f"a whole number from 1 on, {MAX_TRIALS:,} at most",
+            "type": ["integer", "null"],
+            "minimum": 1,
+            "maximum": MAX_TRIALS,
+        },
+    ),
+    "stop": SweepKey(
+        "{reward/accuracy: 0.95, rollout/entropy: < 0.01}",
+        "Finishes a trial when a metric reaches a value, and stops it when one falls below (`<`): "
+        "[stop rules](sweeps.md#stop-trials-early).",
+        {"title": "a mapping of metrics to limits", "type": ["object", "null"]},
+    ),
+    "budget": SweepKey("2 h", "Stops the sweep after this time. Run it again to resume.", _TIME),
+    "grace": SweepKey("90 s", "Time to finish the current steps after an interrupt; default: no limit.", _TIME),
+    "retries": SweepKey(
+        "3",
+        "Restarts of a trial whose process, machine or reward service failed; default: 3.",
+        {"title": f"a whole number from 0 to {MAX_RETRIES}", "type": "integer", "minimum": 0, "maximum": MAX_RETRIES},
+    ),
+    "priority": SweepKey(
+        "[grpo]",
+        "Runs these variants first, with all seeds.",
+        {"title": "a list of variants", "type": ["array", "null"]},
+    ),
+    "price": SweepKey(
+        "2.50 EUR",
+        "Price of a GPU hour, for the cost estimate of `--dry-run`.",
+        {"title": "an amount for a GPU and an hour", "type": ["string", "null"], "pattern": _PRICE_PATTERN},
+    ),
+    "notify": SweepKey("https://chat.example/x", "Webhook (Slack format) for the first failure and the end.", _WEBHOOK),
+    "tags": SweepKey(
+        "{project: rlvr}",
+        "Tags of the sweep's runs in MLflow.",
+        {"title": "a mapping of names to texts", "type": ["object", "null"], "additionalProperties": _TAG},
+    ),
+    "upload": SweepKey(
+        "[logs, code]",
+        "What an MLflow server [also gets](mlflow.md#logs-and-code); default: neither.",
+        {"title": "a list with logs, code or both", "type": ["array", "null"], "items": {"enum": ["logs", "code"]}},
+    ),
+    "command": SweepKey(
+        "python train.py --seed {seed}", "Runs your trainer: [custom trainers](custom_trainers.md).", _TEXT
+    ),
+    "resume": SweepKey(
+        "python train.py --resume {dir}", "Command that continues an interrupted trial of your trainer.", _TEXT
+    ),
+    "metrics": SweepKey(
+        "trl",
+        "Logs of your trainer: `trl`, `verl`, `mlflow`, `tensorboard`, `wandb`, `jsonl` or `{jsonl: PATH}`.",
+        {"title": "the kind of logs"},
+    ),
+    "evaluate": SweepKey(
+        "lm_eval --output_path {results}",
+        "Command that [evaluates the model](custom_trainers.md#evaluate-the-model) after your trainer.",
+        _TEXT,
+    ),
+    "time_limit": SweepKey("12 h", "Stops your trainer after this time, and fails its trial.", _TIME),
+    "silence": SweepKey("30 min", "Restarts your trainer if it prints and logs nothing for this time.", _TIME),
+    "tuned": SweepKey(
+        "{over: {optim.lr_scale: [0.333, 1, 3]}, seeds: [1000, 1001]}",
+        "Written by `minrl tune`: the values and seeds that it tried, and their cost.",
+        mapping_with_keys(_TUNING_KEYS, required=("over", "seeds"))
+        | {"title": "what `minrl tune` writes", "type": ["object", "null"]},
+    ),
+}
+REQUIRED_KEYS = ("name", "variants", "seeds")
+OPTIONAL_KEYS = tuple(key for key in SWEEP_KEYS if key not in REQUIRED_KEYS)
+_PROPERTIES = {
+    name: key.schema | {"title": f"{key.schema['title']}, e.g. {name}: {key.example}", "description": key.text}
+    for name, key in SWEEP_KEYS.items()
+}
+SWEEP_SCHEMA = mapping_with_keys(_PROPERTIES, REQUIRED_KEYS)
+
+
+def build_sweep_schema() -> Schema:
+    """The schema for editors. With `command`, settings have further forms, which minrl converts before its check."""
+    settings = {name: _PROPERTIES[name] for name in ("variants", "overrides", "axes")}
     return {
-        "$schema": "http://json-schema.org/draft-07/schema#",
+        "$schema": DIALECT,
+        **SWEEP_SCHEMA,
         "title": "A sweep file of minrl",
-        "type": "object",
-        "properties": keys,
-        "required": list(REQUIRED_KEYS),
-        "additionalProperties": False,
+        "properties": _PROPERTIES | {name: {"description": SWEEP_KEYS[name].text} for name in settings},
+        "if": {"required": ["command"]},
+        "else": {"properties": settings},
     }

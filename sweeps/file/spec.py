@@ -1,7 +1,4 @@
-"""Reads and checks sweep files. Writes nothing.
-
-The table of keys in docs/reference/sweeps.md is generated from `SWEEP_KEYS`.
-"""
+"""Reads and checks sweep files. Writes nothing."""
 
 from __future__ import annotations
 
@@ -15,27 +12,23 @@ from typing import Any
 from minrl.core.encodings import decode_text
 from minrl.core.errors import ConfigError, did_you_mean
 from minrl.core.files import parse_user_path
-from minrl.core.seeds import MAX_SEED
+from minrl.core.schemas import check_schema
 from minrl.core.seeds import parse_seeds as parse_seeds  # scripts import it from here
 from minrl.core.values import read_yaml
 from minrl.sweeps.file.command import parse_command_settings, parse_program_config
+from minrl.sweeps.file.schema import SWEEP_SCHEMA
 from minrl.sweeps.file.values import (
     DEFAULT_RETRIES,
-    MAX_RETRIES,
     MAX_TRIALS,
     GpuPrice,
     StopRules,
     TuningRecord,
     parse_duration,
-    parse_int_in_range,
     parse_number_mapping,
     parse_price,
     parse_stop_rules,
     parse_tags,
     parse_tuning_record,
-    parse_upload,
-    parse_webhook_url,
-    require_valid_value,
 )
 from minrl.trainer.config.external_trainer import ProgramConfig
 from minrl.trainer.config.model import parse_variant_at_step
@@ -44,50 +37,6 @@ from minrl.trainer.custom_code.loading import find_module_file, split_function_n
 SPECS_DIR = Path(__file__).parents[1] / "specs"
 LABEL_PATTERN = re.compile(r"[A-Za-z0-9_.+-]+")
 MAX_LABEL_LENGTH = 80  # labels are part of folder names, which can have 255 characters
-SWEEP_KEYS = {  # key: example and description
-    "name": ("my_ablation", "Name of the sweep and of its folder."),
-    "variants": ("{grpo: [algorithm=grpo]}", "Label and settings of each variant."),
-    "seeds": ("[0, 1, 2]", "Each variant runs once with each seed."),
-    "scale": ("tiny", "Preset of model, task and machine; default: `tiny`."),
-    "overrides": ("[trainer.steps=60]", "Settings for all trials."),
-    "axes": ("{rollout.n: [4, 8]}", "Runs each variant with each value."),
-    "resources": ("{cpus: 1, gpus: 0}", "For each process of a trial; default: those of the scale."),
-    "concurrency": ("2", "Most trials at a time; default: as many as the resources allow."),
-    "stop": (
-        "{reward/accuracy: 0.95, rollout/entropy: < 0.01}",
-        "Finishes a trial when a metric reaches a value, and stops it when one falls below (`<`): "
-        "[stop rules](sweeps.md#stop-trials-early).",
-    ),
-    "budget": ("2 h", "Stops the sweep after this time. Run it again to resume."),
-    "grace": ("90 s", "Time to finish the current steps after an interrupt; default: no limit."),
-    "retries": ("3", "Restarts of a trial whose process, machine or reward service failed; default: 3."),
-    "priority": ("[grpo]", "Runs these variants first, with all seeds."),
-    "price": ("2.50 EUR", "Price of a GPU hour, for the cost estimate of `--dry-run`."),
-    "notify": ("https://chat.example/x", "Webhook (Slack format) for the first failure and the end."),
-    "tags": ("{project: rlvr}", "Tags of the sweep's runs in MLflow."),
-    "upload": ("[logs, code]", "What an MLflow server [also gets](mlflow.md#logs-and-code); default: neither."),
-    "command": (
-        "python train.py --seed {seed}",
-        "Runs your trainer: [custom trainers](custom_trainers.md).",
-    ),
-    "resume": ("python train.py --resume {dir}", "Command that continues an interrupted trial of your trainer."),
-    "metrics": (
-        "trl",
-        "Logs of your trainer: `trl`, `verl`, `mlflow`, `tensorboard`, `wandb`, `jsonl` or `{jsonl: PATH}`.",
-    ),
-    "evaluate": (
-        "lm_eval --output_path {results}",
-        "Command that [evaluates the model](custom_trainers.md#evaluate-the-model) after your trainer.",
-    ),
-    "time_limit": ("12 h", "Stops your trainer after this time, and fails its trial."),
-    "silence": ("30 min", "Restarts your trainer if it prints and logs nothing for this time."),
-    "tuned": (
-        "{over: {optim.lr_scale: [0.333, 1, 3]}, seeds: [1000, 1001]}",
-        "Written by `minrl tune`: the values and seeds that it tried, and their cost.",
-    ),
-}
-REQUIRED_KEYS = ("name", "variants", "seeds")
-OPTIONAL_KEYS = tuple(key for key in SWEEP_KEYS if key not in REQUIRED_KEYS)
 # Other names in a runs folder: runs of `minrl train`, downloaded models, MLflow's store, and results of the analysis.
 RESERVED_NAMES = ("single", "models", "mlflow.db", "mlartifacts", "claims", "compare", "reports")
 RESERVED_SUFFIXES = (".zip", ".yaml", ".yml")  # commands recognise archives and sweep files by these endings
@@ -232,38 +181,30 @@ def parse_spec(content: Any, source: str) -> SweepSpec:
 
 
 def _build_spec(content: Any, source: str) -> SweepSpec:
-    known = (*REQUIRED_KEYS, *OPTIONAL_KEYS)
-    if not isinstance(content, dict):
-        raise ConfigError(f"a sweep file is a mapping with the keys {', '.join(known)}")
-    for key in content:
-        if key not in known:
-            raise ConfigError(f"unknown key {key!r}{did_you_mean(key, known)}; known: {', '.join(known)}")
-    for key in REQUIRED_KEYS:
-        if key not in content:
-            raise ConfigError(f"{key} is missing: a sweep needs {', '.join(REQUIRED_KEYS)}")
-    program = parse_program_config(content, Path(source).parent)
-    if program is not None:
+    if isinstance(content, dict) and {"command", "variants"} <= content.keys():
         content = {**content, **parse_command_settings(read_yaml(Path(source), as_text=True))}
+    check_schema(content, SWEEP_SCHEMA)
+    program = parse_program_config(content, Path(source).parent)
     return SweepSpec(
         source=source,
         name=parse_sweep_name(content["name"]),
         variants=_parse_variants(content["variants"]),
         seeds=_parse_seed_list(content["seeds"]),
-        scale=_parse_scale(content.get("scale", "tiny")),
+        scale=content.get("scale", "tiny"),
         overrides=_parse_overrides(content.get("overrides"), "overrides"),
         axes=_parse_axes(content.get("axes")),
-        resources=parse_number_mapping(content.get("resources"), "resources", ("cpus", "gpus")),
-        concurrency=_parse_concurrency(content.get("concurrency")),
+        resources=parse_number_mapping(content.get("resources")),
+        concurrency=content.get("concurrency"),
         stop=parse_stop_rules(content.get("stop")),
         budget_s=parse_duration(content.get("budget"), "budget"),
         grace_s=parse_duration(content.get("grace"), "grace"),
-        retries=parse_int_in_range(content.get("retries", DEFAULT_RETRIES), "retries", 0, MAX_RETRIES),
+        retries=content.get("retries", DEFAULT_RETRIES),
         priority=_parse_priority(content.get("priority"), content["variants"]),
         price=parse_price(content.get("price")),
-        notify=parse_webhook_url(content.get("notify")),
+        notify=content.get("notify"),
         program=program,
         tags=parse_tags(content.get("tags")),
-        upload=parse_upload(content.get("upload")),
+        upload=tuple(content.get("upload") or ()),
         tuned=parse_tuning_record(content.get("tuned")),
     )
 
@@ -291,17 +232,7 @@ def parse_sweep_name(value: Any) -> str:
     return name
 
 
-def _parse_concurrency(value: Any) -> int | None:
-    return None if value is None else parse_int_in_range(value, "concurrency", 1, MAX_TRIALS)
-
-
-def _parse_scale(value: Any) -> str:
-    require_valid_value(isinstance(value, str), "scale", value)
-    return str(value)
-
-
 def _parse_variants(value: Any) -> dict[str, tuple[str, ...]]:
-    require_valid_value(isinstance(value, dict) and bool(value), "variants", value)
     return {
         _parse_label(label, "variant"): _parse_overrides(overrides, f"variants.{label}")
         for label, overrides in value.items()
@@ -311,9 +242,6 @@ def _parse_variants(value: Any) -> dict[str, tuple[str, ...]]:
 def _parse_overrides(value: Any, key_path: str) -> tuple[str, ...]:
     if value is None:
         return ()
-    require_valid_value(
-        isinstance(value, list) and all(isinstance(override, str) for override in value), "overrides", value, key_path
-    )
     for override in value:
         key = override.split("=", 1)[0].lstrip("+~")
         if key in ("seed", "scale"):
@@ -328,8 +256,6 @@ def _describe_top_level_key(key: str) -> str:
 
 
 def _parse_seed_list(value: Any) -> tuple[int, ...]:
-    is_valid = isinstance(value, list) and all(type(seed) is int and 0 <= seed <= MAX_SEED for seed in value)
-    require_valid_value(is_valid, "seeds", value)
     if not value:
         raise ConfigError("seeds is empty: write at least one, e.g. seeds: [0, 1, 2]")
     if len(value) > MAX_TRIALS:
@@ -341,17 +267,13 @@ def _parse_seed_list(value: Any) -> tuple[int, ...]:
 
 
 def _parse_axes(value: Any) -> dict[str, tuple[Scalar, ...]]:
-    require_valid_value(value is None or isinstance(value, dict), "axes", value)
-    for key, values in (value or {}).items():
+    for key in value or {}:
         if key in ("seed", "scale"):
             raise ConfigError(f"axes.{key}: use the sweep's own key {_describe_top_level_key(key)}")
-        if not isinstance(values, list) or not values or not all(isinstance(element, Scalar) for element in values):
-            raise ConfigError(f"axes.{key} must be a list of values, e.g. axes: {{{key}: [4, 8]}}, not {values!r}")
     return {key: tuple(values) for key, values in (value or {}).items()}
 
 
 def _parse_priority(value: Any, variants: Mapping[str, Any]) -> tuple[str, ...]:
-    require_valid_value(value is None or isinstance(value, list), "priority", value)
     for label in value or ():
         if str(label) not in variants:
             raise ConfigError(f"priority: there is no variant {label!r}{did_you_mean(str(label), list(variants))}")

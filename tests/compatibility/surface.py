@@ -137,7 +137,7 @@ def _settings(schema: Any, prefix: str = "") -> Iterator[str]:
 
 def _claims_keys() -> list[str]:
     """``claims``, ``claims.tests`` and ``claims.tests.endpoint``, on each level."""
-    modules = ("analysis.claims.reading", "analysis.catalogue")
+    modules = ("analysis.claims.schema", "analysis.claims.reading", "analysis.catalogue")
     known = [_of(name, *modules) for name in ("SECTIONS", "CLAIM_KEYS", "TEST_KEYS")]
     if None in known:
         known = _rejecting(_of("load_claims", *modules), _of("CLAIMS_FILE", *modules))

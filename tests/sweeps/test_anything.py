@@ -26,7 +26,8 @@ from hypothesis import strategies as st
 
 import minrl
 from minrl.core.errors import ConfigError
-from minrl.sweeps.file.spec import OPTIONAL_KEYS, REQUIRED_KEYS, load_spec
+from minrl.sweeps.file.schema import OPTIONAL_KEYS, REQUIRED_KEYS
+from minrl.sweeps.file.spec import load_spec
 from minrl.sweeps.planning.trials import PlannedTrial, build_plan_entries, expand_to_trials
 from minrl.trainer.config import default_settings
 from minrl.trainer.config.compose import config_from_dict, config_to_dict

@@ -14,34 +14,31 @@ from typing import Any, NamedTuple
 from minrl.analysis.imports.options import ROW_NUMBER, ReadOptions
 from minrl.analysis.imports.study_file.templates import list_formula_columns, list_template_columns
 from minrl.core.encodings import decode_text
-from minrl.core.errors import ConfigError, did_you_mean
+from minrl.core.errors import ConfigError
+from minrl.core.schemas import DIALECT, Schema, check_schema, mapping_with_keys, one_of
 from minrl.core.values import UnquotedScalar, parse_scalar, read_yaml
 
 STUDY_FILE_NAME = "study.yaml"
 UNIT_SHARE, UNIT_PERCENT = "share", "percent"
 ROLES = ("variant", "seed", "repeat", "step", "benchmark", "split", "problem", "response")
-DEFAULT_ROLE_COLUMNS = (
-    "variant",
-    "seed",
-    "step",
-    "benchmark",
-    "problem",
-    "response",
-)  # by default, the column of this name
+# By default, each of these roles has the column of its name.
+DEFAULT_ROLE_COLUMNS = ("variant", "seed", "step", "benchmark", "problem", "response")
 _STUDY_FILE_GLOB = "[sS][tT][uU][dD][yY].*"
 _KEY = re.compile(r"^([^\S\n]*)[{'\"]{0,2}(\w+)['\"]?\s*:", re.MULTILINE)  # its indentation, and its name
 _MAX_FILE_BYTES = 8 << 20  # bytes
 
 RowFilter = Mapping[str, tuple[str | None, ...]]  # values by column; None is an empty cell
-Schema = dict[str, Any]
-_TEXT: Schema = {"type": ["string", "number", "boolean"]}
-_CELL: Schema = {"type": ["string", "number", "boolean", "null"]}
-_TEXTS: Schema = {"anyOf": [_TEXT, {"type": "array", "items": _TEXT}]}
-_TEXT_MAPPING: Schema = {"type": "object", "additionalProperties": _TEXT}
-_FILTER: Schema = {"type": "object", "additionalProperties": {"anyOf": [_CELL, {"type": "array", "items": _CELL}]}}
-_OF_METRIC = {"from": _TEXT, "where": _FILTER, "unit": _TEXT, "better": {"enum": ["higher", "lower"]}}
-_METRIC: Schema = {"anyOf": [_CELL, {"type": "object", "properties": _OF_METRIC, "additionalProperties": False}]}
-_REPEAT_RULES = ("first", "last", "mean")
+_SCALAR_TYPES = ["string", "number", "boolean"]
+_CELL: Schema = {"type": [*_SCALAR_TYPES, "null"]}
+_TEXT = _CELL | {"minLength": 1}
+_TEXTS = _TEXT | {"type": [*_CELL["type"], "array"], "items": _TEXT | {"type": _SCALAR_TYPES}}
+_TEXT_MAPPING: Schema = {"type": "object", "additionalProperties": {"type": _SCALAR_TYPES}}
+_FILTER: Schema = {"type": "object", "additionalProperties": {"type": _TEXTS["type"], "items": _CELL}}
+_METRIC: Schema = {
+    "type": [*_CELL["type"], "object"],
+    "properties": {"from": _CELL, "where": _FILTER, "unit": _CELL, "better": one_of(["higher", "lower", None])},
+    "additionalProperties": False,
+}
 
 
 class StudyFileKey(NamedTuple):
@@ -112,7 +109,7 @@ SOURCE_KEYS = {
     "seed": StudyFileKey(
         "train_seed",
         "The column with the training seed. minrl pairs the runs of different variants that have the same seed.",
-        _CELL,
+        _TEXT,
     ),
     "repeat": StudyFileKey(
         "run_id", "The column that identifies the repeated runs of a variant, if they have no seeds.", _TEXT
@@ -126,12 +123,12 @@ SOURCE_KEYS = {
     "step": StudyFileKey(
         "iteration",
         "The column with the training step. Without such a column, each value counts as the final result of its run.",
-        _CELL,
+        _TEXT,
     ),
     "benchmark": StudyFileKey(
         "task",
         "The column that names the benchmark. If there are several benchmarks, the main result is their mean.",
-        _CELL,
+        _TEXT,
     ),
     "condition": StudyFileKey(
         "shots",
@@ -152,13 +149,13 @@ SOURCE_KEYS = {
         "question_id",
         "The column with the id or the text of a problem, if the files have results per problem. The result of a run "
         "is then the mean over its problems.",
-        _CELL,
+        _TEXT,
     ),
     "response": StudyFileKey(
         "sample",
         "The column that identifies a response, if there are several responses to one problem. The result of a "
         "problem is then the mean over its responses.",
-        _CELL,
+        _TEXT,
     ),
     "rename": StudyFileKey(
         "{step: {final: 500}}",
@@ -170,13 +167,13 @@ SOURCE_KEYS = {
         "last",
         "If several values have the same run, metric, step and problem, minrl uses the `first`, the `last` or their "
         "`mean`. Without this key, such duplicates are an error.",
-        {"enum": list(_REPEAT_RULES)},
+        one_of(["first", "last", "mean", None]),
     ),
     "metrics": StudyFileKey(
         "{accuracy: correct / n}",
         "The metrics to read, each from a column or from a formula of columns. The first metric is the main result. A "
         "name with `*` selects all numeric columns that match it.",
-        {"anyOf": [_TEXTS, {"type": "object", "additionalProperties": _METRIC}]},
+        _TEXTS | {"type": [*_TEXTS["type"], "object"], "additionalProperties": _METRIC, "propertyNames": _TEXT},
     ),
 }
 STUDY_LEVEL_KEYS = {
@@ -188,7 +185,11 @@ STUDY_LEVEL_KEYS = {
         "The variant that is the model before training. If it has only one run, minrl treats its result as exact.",
         _TEXT,
     ),
-    "until": StudyFileKey("500", "minrl leaves out all values after this step.", {"type": "integer", "minimum": 0}),
+    "until": StudyFileKey(
+        "500",
+        "minrl leaves out all values after this step.",
+        {"type": ["integer", "string", "null"], "minimum": 0, "pattern": r"^\d+$"},
+    ),
     "sources": StudyFileKey(
         "[{files: a.csv}, {files: b.json}]",
         "A list with one entry for each kind of file. An entry can have any key except `baseline`, `untrained`, "
@@ -328,16 +329,13 @@ def load_study_files(files: Sequence[Path], options: ReadOptions) -> StudyDescri
 def parse_study_file(content: Any, file: Path, options: ReadOptions | None = None) -> StudyDescription:
     """One study from the plain data of a study file. Paths are relative to the folder of `file`."""
     try:
-        _check_keys(content, KEYS, "a study file")
-        content = _apply_option_overrides(content, options or ReadOptions())
+        if isinstance(content, dict):
+            content = _apply_option_overrides(content, options or ReadOptions())
+        check_schema(content, _build_key_schema())
         shared = {key: value for key, value in content.items() if key in SOURCE_KEYS}
         entries = content.get("sources", [{}])
-        _require_valid_value(isinstance(entries, list) and bool(entries), "sources", entries)
-        for entry in entries:
-            _check_keys(entry, SOURCE_KEYS, "each of sources")
         sources = tuple(_parse_source(shared | entry, file.parent) for entry in entries)
-        baseline, untrained, until = (_parse_string(content, key) for key in ("baseline", "untrained", "until"))
-        _require_valid_value(until is None or until.isdecimal(), "until", until)
+        baseline, untrained, until = (content.get(key) for key in ("baseline", "untrained", "until"))
     except ConfigError as error:
         raise ConfigError(f"{file}: {error}") from error
     return StudyDescription(str(file), sources, (content,), baseline, untrained, None if until is None else int(until))
@@ -345,16 +343,18 @@ def parse_study_file(content: Any, file: Path, options: ReadOptions | None = Non
 
 def build_study_file_schema() -> Schema:
     """The JSON schema of study files, for editors."""
-    keys = {name: {"description": key.text, **key.schema} for name, key in KEYS.items()}
-    source = {"type": "object", "properties": {name: keys[name] for name in SOURCE_KEYS}, "additionalProperties": False}
-    return {
-        "$schema": "http://json-schema.org/draft-07/schema#",
-        "title": "A study file of minrl",
-        "type": "object",
-        "properties": keys | {"sources": keys["sources"] | {"items": source}},
-        "additionalProperties": False,
-        "anyOf": [{"required": ["files", "metrics"]}, {"required": ["sources"]}],
+    has_source = [{"required": ["files", "metrics"]}, {"required": ["sources"]}]
+    return {"$schema": DIALECT, **_build_key_schema(), "title": "A study file of minrl", "anyOf": has_source}
+
+
+def _build_key_schema() -> Schema:
+    """It requires no key, because a source can take each from outside the list of sources."""
+    keys = {
+        name: {"title": f"written like `{name}: {key.example}`", "description": key.text, **key.schema}
+        for name, key in KEYS.items()
     }
+    keys["sources"]["items"] = mapping_with_keys({name: keys[name] for name in SOURCE_KEYS})
+    return mapping_with_keys(keys)
 
 
 def _stringify_scalars(value: Any) -> Any:
@@ -381,107 +381,64 @@ def _apply_option_overrides(content: dict[str, Any], options: ReadOptions) -> di
     return merged
 
 
-def _check_keys(content: Any, allowed: Mapping[str, Any], context: str) -> None:
-    if not isinstance(content, dict):
-        raise ConfigError(f"{context} must be a mapping with keys such as {', '.join(list(allowed)[:2])}")
-    for key in content:
-        if key not in allowed:
-            raise ConfigError(
-                f"unknown key {key!r} in {context}{did_you_mean(key, list(allowed))}; known: {', '.join(allowed)}"
-            )
-
-
-def _require_valid_value(is_valid: bool, key: str, value: Any) -> None:
-    if not is_valid:
-        hint = "; a text that begins with a brace needs quotes" if isinstance(value, dict) else ""
-        raise ConfigError(f"{key} must look like `{key}: {KEYS[key].example}`, not like {value!r}{hint}")
-
-
-def _parse_string(content: Mapping[str, Any], key: str) -> str | None:
-    _require_valid_value((value := content.get(key)) is None or (isinstance(value, str) and bool(value)), key, value)
-    return value
-
-
-def _parse_string_list(content: Mapping[str, Any], key: str) -> tuple[str, ...]:
-    value = content.get(key)
-    if value is None:
+def _as_tuple(texts: str | list[str] | None) -> tuple[str, ...]:
+    if texts is None:
         return ()
-    texts = value if isinstance(value, list) else [value]
-    _require_valid_value(all(isinstance(text, str) and text for text in texts), key, value)
-    return tuple(texts)
+    return tuple(texts) if isinstance(texts, list) else (texts,)
 
 
-def _parse_string_mapping(value: Any, key: str) -> dict[str, str]:
-    _require_valid_value(isinstance(value, dict) and all(isinstance(text, str) for text in value.values()), key, value)
-    return dict(value)
-
-
-def _parse_row_filter(value: Any, key: str) -> RowFilter:
-    _require_valid_value(isinstance(value, dict), key, value)
-    by_column = {name: tuple(cells) if isinstance(cells, list) else (cells,) for name, cells in value.items()}
-    _require_valid_value(
-        all(cell is None or isinstance(cell, str) for cells in by_column.values() for cell in cells), key, value
-    )
-    return by_column
+def _parse_row_filter(cells_by_column: Mapping[str, Any]) -> RowFilter:
+    return {name: tuple(cells) if isinstance(cells, list) else (cells,) for name, cells in cells_by_column.items()}
 
 
 def _parse_source(content: Mapping[str, Any], folder: Path) -> StudyFileSource:
     for key in ("files", "metrics"):
         if not content.get(key):
             raise ConfigError(f"{key} is missing: add a line such as `{key}: {KEYS[key].example}`")
-    rows = _parse_string_list(content, "rows")
+    rows = _as_tuple(content.get("rows"))
     if not isinstance(content.get("rows"), list):
         rows = tuple(part for path in rows for part in path.split("."))
-    rename = content.get("rename", {})
-    _require_valid_value(isinstance(rename, dict), "rename", rename)
-    _require_valid_value(content.get("repeats") in (None, *_REPEAT_RULES), "repeats", content.get("repeats"))
     if bool(content.get("split")) != bool(content.get("held_out")):
         raise ConfigError("split and held_out belong together: name the column, and its value with the results")
     return StudyFileSource(
         folder,
-        _parse_string_list(content, "files"),
+        _as_tuple(content.get("files")),
         _parse_metrics(content["metrics"]),
-        {role: _parse_string(content, role) for role in ROLES if role in content},
-        _parse_string_list(content, "ignore"),
-        format=_parse_string(content, "format"),
-        experiment=_parse_string(content, "experiment"),
+        {role: content.get(role) for role in ROLES if role in content},
+        _as_tuple(content.get("ignore")),
+        format=content.get("format"),
+        experiment=content.get("experiment"),
         rows=rows,
-        lines=_parse_string(content, "lines"),
-        columns=_parse_string(content, "columns"),
-        constants=_parse_string_mapping(content.get("set", {}), "set"),
-        parse=_parse_string_mapping(content.get("parse", {}), "parse"),
-        where=_parse_row_filter(content.get("where", {}), "where"),
-        exclude=_parse_row_filter(content.get("exclude", {}), "exclude"),
-        axes=_parse_string_list(content, "axis"),
-        conditions=_parse_string_list(content, "condition"),
-        held_out=_parse_string(content, "held_out"),
-        rename={name: _parse_string_mapping(values, "rename") for name, values in rename.items()},
+        lines=content.get("lines"),
+        columns=content.get("columns"),
+        constants=content.get("set", {}),
+        parse=content.get("parse", {}),
+        where=_parse_row_filter(content.get("where", {})),
+        exclude=_parse_row_filter(content.get("exclude", {})),
+        axes=_as_tuple(content.get("axis")),
+        conditions=_as_tuple(content.get("condition")),
+        held_out=content.get("held_out"),
+        rename=content.get("rename", {}),
         repeats=content.get("repeats"),
     )
 
 
 def _parse_metrics(content: Any) -> tuple[StudyFileMetric, ...]:
-    by_name = (
-        content if isinstance(content, dict) else dict.fromkeys(_parse_string_list({"metrics": content}, "metrics"))
-    )
+    by_name = content if isinstance(content, dict) else dict.fromkeys(_as_tuple(content))
     return tuple(_parse_metric(name, value) for name, value in by_name.items())
 
 
 def _parse_metric(name: str, content: Any) -> StudyFileMetric:
     parts = content if isinstance(content, dict) else {"from": content}
-    _check_keys(parts, _OF_METRIC, f"the metric {name}")
     formula = parts.get("from") or f"{{{name}}}"
     unit = parts.get("unit") or ""
     better = parts.get("better")
-    _require_valid_value(bool(name) and isinstance(formula, str) and isinstance(unit, str), "metrics", {name: content})
     if not formula.strip() or not list_formula_columns(formula):
         raise ConfigError(f"the metric {name} must come from a column, not from {formula!r}")
-    if better not in (None, "higher", "lower"):
-        raise ConfigError(f"better of the metric {name} must be higher or lower, not {better!r}")
     metric = StudyFileMetric(
         name,
         formula,
-        _parse_row_filter(parts.get("where", {}), "where"),
+        _parse_row_filter(parts.get("where", {})),
         unit,
         {"higher": 1, "lower": -1}.get(str(better), 0),
     )
