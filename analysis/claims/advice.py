@@ -97,7 +97,7 @@ class CommandAdvisor:
         """The command that adds seeds to the sweep itself, if its old and new seeds may be tested together.
 
         They may if the sweep has planned looks or trials left, or too few runs for a test. None otherwise, and without
-        a `find_extendable_sweep`.
+        a sweep that can get more seeds.
         """
         source = self.find_extendable_sweep(verdict)
         if source is None:
@@ -139,7 +139,7 @@ class CommandAdvisor:
     def build_confirm_commands(self, verdicts: Sequence[ClaimVerdict], num_seeds: int) -> CommandSequence:
         """The commands that train new seeds, evaluate them like the old ones, and test these claims on them.
 
-        Without a `find_extendable_sweep`, only the command that tests them.
+        Without a sweep that can get more seeds, only the command that tests them.
         """
         source = self.find_extendable_sweep(verdicts[0])
         ids = [verdict.claim.id for verdict in verdicts]

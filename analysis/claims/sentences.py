@@ -260,7 +260,7 @@ def _format_magnitude(value: float, finding: ClaimFinding) -> str:
 
 
 def format_finding_interval(finding: ClaimFinding) -> str:
-    """The interval, or a dash if there are too few units for one (`LEAST`)."""
+    """The interval, or a dash if there are too few units for one (`MIN_UNITS`)."""
     low, high = finding.interval
     return "-" if math.isnan(low) else f"{format_finding_value(low, finding)} to {format_finding_value(high, finding)}"
 

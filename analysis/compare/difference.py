@@ -184,7 +184,7 @@ class PairedDifference(_ComparedRuns, _Significance, _Effect, _Subject):
 
     @property
     def found(self) -> MeanEstimate | None:
-        """The former name of `estimate_mean`."""
+        """The former name of `estimate`."""
         return self.estimate
 
     @property

@@ -22,7 +22,7 @@ from minrl.analysis.statistics.unpaired import (
 class ComparisonMethod(StrEnum):
     """How two variants are compared. The design of the study decides this, never the values.
 
-    paired: a t test of at least `LEAST` pairs. welch: Welch's test, with at least as many runs on each side.
+    paired: a t test of at least `MIN_UNITS` pairs. welch: Welch's test, with at least as many runs on each side.
     repeats: no test. The side with more runs shows how much repeats differ.
     problems: no test. Two single runs have results for each problem, which give an interval for these two models.
     numbers: only the difference is known.

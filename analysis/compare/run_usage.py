@@ -140,7 +140,7 @@ def count_collapses(accounts: Iterable[RunUsage], variant: str) -> tuple[int, in
 
 
 def format_collapse_count(accounts: Iterable[RunUsage], variant: str) -> str:
-    """``1 of 5 collapsed``, or ``describe_collapsed_runs`` for a single run; "" if no run of the variant has."""
+    """``1 of 5 collapsed``, or ``collapsed`` for a single run; "" if no run of the variant has."""
     num_collapsed, num_runs = count_collapses(accounts, variant)
     if not num_collapsed:
         return ""

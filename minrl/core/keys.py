@@ -359,7 +359,7 @@ def extract_score_parts(sample: Mapping[Any, Any]) -> dict[str, float]:
 
 
 def group_varied_key(name: str) -> str:
-    """The key for the share of groups in which ``reward_key``, ``score`` or ``score_<part>`` varies."""
+    """The key for the share of groups in which ``reward``, ``score`` or ``score_<part>`` varies."""
     return f"group/varied/{name}"
 
 

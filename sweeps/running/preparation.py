@@ -204,7 +204,7 @@ class Submission:
         return None if self.address else estimate_local_seconds(trials, self.runs_dir, concurrency)
 
     def describe_time(self, trials: Sequence[PlannedTrial], seconds: float) -> str:
-        """``it takes about 5 min here``, for `plan_trials` that take this many `estimate_seconds`."""
+        """``it takes about 5 min here``, for `trials` that take this many `seconds`."""
         missing = find_missing_base_models(collect_base_model_configs(trials), self.bases_dir)
         condition = ", once its base models are trained" if missing else ""
         return f"it takes about {format_duration(seconds)} here{condition}"

@@ -33,7 +33,7 @@ Settings = Mapping[str, Any]  # a trial's configuration, as nested dictionaries
 
 @dataclass(frozen=True)
 class ResultsVersion:
-    """One version of the trainer's results. Trials record its label as `current_results_version`.
+    """One version of the trainer's results. Trials record its label as ``code_hash``.
 
     `presets` holds values that built-in presets had then and no longer have. They are needed for old trials, which did
     not record what the user wrote.

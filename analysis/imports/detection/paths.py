@@ -24,7 +24,7 @@ _PLACEHOLDER = re.compile(r"\{\w+\}")
 def propose_source_keys(
     placed: Sequence[LabelledPiece], folder: Path, is_in_content: bool, last_step: int
 ) -> dict[str, Any]:
-    """The study file keys that name these files. Paths of different forms get an entry of ``propose_source_keys`` each.
+    """The study file keys that name these files. Paths of different forms get an entry of ``sources`` each.
 
     is_in_content: the files name their runs, so the paths need no placeholders.
     """
@@ -60,7 +60,7 @@ def propose_source_keys(
 
 
 def propose_source_per_file(placed: Sequence[LabelledPiece], folder: Path) -> list[dict[str, Any]]:
-    """An entry of ``propose_source_keys`` for each file, which states its run.
+    """An entry of ``sources`` for each file, which states its run.
 
     Empty if a file holds several variants.
     """
