@@ -90,10 +90,8 @@ def _make_forms_by_type(parsed: ParsedAnswer, text: str) -> list[str]:
             return [rf"\text{{{parsed.text}}}", parsed.text.upper() + "."]
         case ChoiceAnswer():
             return [f"({parsed.letter})", rf"\text{{{parsed.letter}}}", rf"\textbf{{({parsed.letter})}}"]
-        case NamedValue() | Relation() if (
-            len(_split_relation_sides(text)) < 2
-        ):  # the sign is inside brackets, as in \{x | x = 3\}
-            return []
+        case NamedValue() | Relation() if len(_split_relation_sides(text)) < 2:
+            return []  # the sign is inside brackets, as in \{x | x = 3\}
         case NamedValue():
             left, *_, right = _split_relation_sides(text)
             value = right if normalize_name(left) == parsed.name else left
@@ -237,13 +235,17 @@ def _make_misses_by_type(parsed: ParsedAnswer, text: str) -> list[str]:
             changed = f"{text[:1]}{_increment_first_number(text[1:])}" if text[:1] in "([" else f"{text}, 1234567"
             return [changed] if changed != text else []
         case NamedValue() | Relation():
-            left, *_, right = (*_split_relation_sides(text), "")
-            return (
-                [f"{left} = ({right}) + 1"] if _find_equality_sign(text) == "=" and not _make_set_forms(right) else []
-            )
+            return _make_wrong_equations(text)
         case SetUnion():
             return []
     return [] if "infty" in text else [f"({text}) + 1", f"2 \\cdot ({text}) + 3"]
+
+
+def _make_wrong_equations(text: str) -> list[str]:
+    sides = _split_relation_sides(text)
+    if len(sides) < 2 or _find_equality_sign(text) != "=" or _make_set_forms(sides[-1]) or "infty" in text:
+        return []
+    return [f"{sides[0]} = ({sides[-1]}) + 1"]
 
 
 def _make_wrong_numbers(parsed: NumberAnswer) -> list[str]:

@@ -71,6 +71,8 @@ def are_proportional(first: tuple[str, str], second: tuple[str, str], positive: 
         or (positive and not sympy.re(ratios[0]) > 0)
     ):
         return False
+    if not first_difference.free_symbols:  # all numbers are proportional, so e = 2 would equal e = 3
+        return _is_close(ratios[0] ** 2, sympy.S.One)
     return all(_is_close(ratio, ratios[0]) for ratio in ratios)
 
 

@@ -80,3 +80,7 @@ def test_equivalent_forms_pass_and_near_misses_fail(expects: Expects) -> None:
 )
 def test_a_sets_own_tolerance_counts(reference: str, tolerance: str, answer: str, verdict: Verdict) -> None:
     assert CheckerPool().check([(Reference(reference, tolerance=tolerance), answer)]) == [verdict]
+
+
+def test_the_near_miss_of_an_equation_has_another_right_side() -> None:
+    assert make_near_misses(Reference("y = 2x + 3", Expects.expression)) == ["y = (2x + 3) + 1"]
