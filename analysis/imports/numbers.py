@@ -17,7 +17,7 @@ _MISSING_WORDS = frozenset(
 )
 _DECIMAL_COMMA = re.compile(r"[-+]?\d*,\d+(?:[eE][-+]?\d+)?")
 _THOUSANDS = re.compile(r"[-+]?[1-9]\d{0,2}(?:,\d{3})+(?:\.\d+)?")
-_GROUPED = re.compile(r"[-+]?[1-9]\d{0,2}(?:[.,]\d{3})+")
+_GROUPED = re.compile(r"[-+]?[1-9]\d{0,2}(?:[.,\s'\u2019]\d{3})+")
 
 
 def parse_numeric_column(column: pd.Series[Any]) -> Floats | None:
@@ -61,7 +61,7 @@ def is_number(text: str) -> bool:
 
 
 def may_have_thousands_separator(cell: object) -> bool:
-    """Whether a cell is a text like ``6,000`` or ``1.200.000``."""
+    """Whether a cell is a text like ``6,000``, ``6 000`` or ``1.200.000``."""
     return isinstance(cell, str) and _GROUPED.fullmatch(cell.strip()) is not None
 
 

@@ -379,7 +379,7 @@ def test_thousands_separators_cost_only_their_column(minrl, tmp_path, tokens, is
     assert (done.returncode, "thousands" in done.stderr) == ((0, False) if is_read else (2, True)), done.stderr
 
 
-@pytest.mark.parametrize("steps", [("500", "1.000"), ("1.000", "1.500"), ("500", '"1,000"')])
+@pytest.mark.parametrize("steps", [("500", "1.000"), ("1.000", "1.500"), ("500", "1 000"), ("500", '"1,000"')])
 def test_steps_with_thousands_separators_are_named(tmp_path, steps):
     with pytest.raises(ConfigError, match="thousands"):
         opened(write_log(tmp_path, "accuracy", [step + ",0.2{}" for step in steps]))
