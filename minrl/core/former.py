@@ -8,6 +8,7 @@ from __future__ import annotations
 
 import sys
 from collections.abc import Mapping
+from operator import attrgetter
 
 from minrl.core.keys import FORMER
 
@@ -31,3 +32,8 @@ def current_metric_name(name: str) -> str:
 def rename_former_metrics(values: Mapping[str, float]) -> dict[str, float]:
     """Replaces former metric names in the keys by the current ones."""
     return {current_metric_name(name): value for name, value in values.items()}
+
+
+def former_name_of(member: str) -> property:
+    """Keeps the former name of a method or property working, without a note. Assign it in the body of the class."""
+    return property(attrgetter(member), doc=f"The former name of `{member}`.")
