@@ -94,7 +94,7 @@ _FIGURE_3_PANELS = {"entropy": ENTROPY_PANEL, "kl_loss": KL_K3_PANEL}
 _FIGURE_4_PANELS = {"train_accuracy": REWARD_PANEL, "kl_loss": KL_K3_PANEL, "entropy": ENTROPY_PANEL}
 _FIGURE_4_LIMITS = (
     "its reward is smoothed over 20 steps; its entropies show the order of methods, not a level in nats; a curve that "
-    "ends early left the plotted range"
+    "ends early stopped, or left the plotted range"
 )
 SHORT_MODEL_NAMES = {QWEN: "Qwen2.5-Math-7B", LLAMA: "LLaMA-3.2-3B"}
 _SYMBOLS = {LLAMA: "square", QWEN: "diamond"}
