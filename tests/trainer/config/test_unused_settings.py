@@ -59,7 +59,10 @@ def acting(unread: UnusedSettings) -> set[str]:
 
 def test_settings_that_affect_an_evaluation() -> None:
     sampling = {f"rollout.{name}" for name in ("backend", "max_response_length", "max_tokens_in_flight", "sleep")}
-    assert acting(UNUSED_BY_EVALUATE) == OF_A_TASK | {"model.chat_template_kwargs"} | sampling | {
+    assert acting(UNUSED_BY_EVALUATE) == OF_A_TASK | {
+        "model.chat_template",
+        "model.chat_template_kwargs",
+    } | sampling | {
         *("rollout.temperature", "evaluation.temperature", "evaluation.top_p"),
         "evaluation.max_response_length",
         "evaluation.max_turns",
@@ -71,7 +74,10 @@ def test_settings_that_affect_an_evaluation() -> None:
 
 def test_settings_that_affect_a_base_model() -> None:
     lengths = {f"rollout.max_{name}" for name in ("response_length", "prompt_length", "tokens_in_flight")}
-    assert acting(UNUSED_BY_BASE) == OF_A_TASK | {"model.chat_template_kwargs"} | OF_A_BASE | lengths
+    assert (
+        acting(UNUSED_BY_BASE)
+        == OF_A_TASK | {"model.chat_template", "model.chat_template_kwargs"} | OF_A_BASE | lengths
+    )
 
 
 def test_settings_that_affect_a_trial() -> None:

@@ -15,7 +15,7 @@ from minrl.trainer.records.trial_ids import compute_trial_id
 from minrl.trainer.rollout import Problem
 
 TEMPLATE = "{% for m in messages %}Q: {{ m['content'] + '\\n' }}{% endfor %}A, \\boxed:"
-PROBLEM = Problem(id="0", prompt="1+1", answer="2")
+PROBLEM = Problem("0", "1+1", "2", "", "")
 
 
 @pytest.mark.parametrize("original", [None, "{{ messages }}", {"default": "{{ messages }}", "tool_use": "{{ tools }}"}])
