@@ -44,10 +44,11 @@ IGNORED_SETTINGS = (
     "resources.*",
     "model.base_seed",
     keys.PARAM_BASE_WEIGHTS,
-    # Runs of earlier releases lack the next three, and mostly have the same data (`warn_of_mixed_cleaning`).
+    # Runs of earlier releases lack the next four, and mostly have the same data (`warn_of_mixed_cleaning`).
     "task.data.*",
     "task.clean",
     "task.clean_version",
+    "task.group_lookalikes",
     "trainer.trunks",  # it follows from trainer.start_from and model.others
 )
 DEPENDENT_SETTINGS = {"model.lora_rank": "optim.lr"}  # the default of the second setting depends on the first

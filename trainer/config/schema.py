@@ -216,6 +216,9 @@ class TaskConfig:
     clean_version: int = LOOSE_CLEANING
     """How cleaning compares questions. 2 compares their exact text; `task=math` and `task.clean=true` set it. 1 ignores
     spacing and case, as trials of minrl 0.5 do."""
+    group_lookalikes: bool = False
+    """When minrl holds out a part of a dataset, keep questions that differ only in spacing or case on one side.
+    `task=math` and `task=data` set it."""
     data: dict[str, Any] = field(default_factory=dict, metadata=OPERATIONAL)
     """Where each prepared set comes from, by the name of its folder: `task.data.NAME.source`, `.split`, `.exclude`,
     `.set` and `.allow_loss`."""

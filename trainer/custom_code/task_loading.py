@@ -34,7 +34,7 @@ from minrl.trainer.config import TaskConfig
 from minrl.trainer.custom_code.concurrent_calls import is_async, run_in_event_loop
 from minrl.trainer.custom_code.loading import import_attribute, import_custom_object, wrap_custom_code_errors
 from minrl.trainer.custom_code.open_episodes import close_ungraded_episodes
-from minrl.trainer.custom_code.task_protocols import BatchVerifier, CleaningTask, Task
+from minrl.trainer.custom_code.task_protocols import BatchVerifier, CleaningTask, SplittingTask, Task
 
 ENTRY_POINT_GROUP = "minrl.tasks"
 DATA_TASK = EntryPoint("data", "minrl.trainer.tasks.data:DataTask", ENTRY_POINT_GROUP)  # works without installing again
@@ -76,6 +76,8 @@ def load_task(config: TaskConfig) -> Task:
     if isinstance(task, CleaningTask):
         task.cleans_files = should_clean_data_files(config)
         task.clean_version = config.clean_version if config.clean else None
+    if isinstance(task, SplittingTask):
+        task.groups_lookalikes = config.group_lookalikes
     assert isinstance(task, Task)
     return task
 

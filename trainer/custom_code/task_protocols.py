@@ -105,6 +105,13 @@ class CleaningTask(Protocol):
 
 
 @runtime_checkable
+class SplittingTask(Task, Protocol):
+    """A task whose training set minrl may split. `load_task` sets its attribute from `task.group_lookalikes`."""
+
+    groups_lookalikes: bool
+
+
+@runtime_checkable
 class TaskWithColumns(Protocol):
     """A task that builds its problems from the columns of datasets."""
 

@@ -137,6 +137,7 @@ def load_episode_rules(
             params=trial_task.params,
             clean=trial_task.clean,
             clean_version=trial_task.clean_version,
+            group_lookalikes=trial_task.group_lookalikes,
         )
         check_recorded_code_allowed(settings, overrides, allowed_code)
         task = load_task(settings)

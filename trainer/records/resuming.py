@@ -153,6 +153,7 @@ def find_trial_to_resume(
     if (folder / identity.folder).exists():
         with suppress(ConfigError, FileNotFoundError):  # equal ids show that both versions keep the same rows
             recorded = TrialRecord(folder / identity.folder).config().task
+            config = replace(config, task=replace(config.task, group_lookalikes=recorded.group_lookalikes))
             if recorded.clean and config.task.clean:
                 config = replace(config, task=replace(config.task, clean_version=recorded.clean_version))
         return identity, config
@@ -187,7 +188,7 @@ def _build_resume_config(record: TrialRecord, config: TrialConfig, overrides: Se
     explicit, now = {override_key(override) for override in overrides}, flatten_config(config)
     for key, (old_value, _) in diff_configs(recorded, config).items():
         changed_by_release = key not in explicit and (
-            old_value in presets.get(key, ()) or key in ("task.clean", "task.clean_version")
+            old_value in presets.get(key, ()) or key in ("task.clean", "task.clean_version", "task.group_lookalikes")
         )
         if not changed_by_release and not _matches_any_key(tuple(key.split(".")), operational_settings()):
             return None

@@ -46,7 +46,7 @@ from minrl.trainer.custom_code.task_loading import (
     select_base_model_params,
     task_module_name,
 )
-from minrl.trainer.custom_code.task_protocols import CleaningTask
+from minrl.trainer.custom_code.task_protocols import CleaningTask, SplittingTask
 from minrl.trainer.custom_code.trial_hashes import (
     has_custom_code,
     hash_algorithm_modules,
@@ -56,6 +56,7 @@ from minrl.trainer.custom_code.trial_hashes import (
     task_package_versions,
     task_source_hash,
 )
+from minrl.trainer.data.heldout_sample import list_regrouped_ids
 from minrl.trainer.records.legacy_chats import has_formerly_dropped_messages
 from minrl.trainer.records.result_versions import sft_training_version, toy_training_version
 
@@ -342,6 +343,7 @@ def _config_for_hashing(config: TrialConfig) -> dict[str, Any]:
     _drop_setting_if_in(content, "trainer.stop_below", [{}])
     _drop_setting_if_in(content, "task.data", None)
     task = content["task"]
+    task.pop("group_lookalikes", None)
     task.pop("clean", None)
     task.pop("clean_version", None)
     task["name"] = canonical_task_name(config.task.name)
@@ -350,12 +352,11 @@ def _config_for_hashing(config: TrialConfig) -> dict[str, Any]:
     for name in data_path_parameters(config.task.name):
         if name in task["params"]:
             task["params"][name] = _replace_paths_by_hashes(task["params"][name], f"task.params.{name}")
-    if cleaned := _cleaning_hash(config.task, task["params"]):
-        task["cleaned"] = cleaned
+    task |= _hash_row_changes(config.task, task["params"], config.evaluation.tuning)
     return content
 
 
-_cleaning_hashes: dict[str, str | None] = {}  # by the task's parameters, with the hashes of its data
+_cleaning_hashes: dict[str, dict[str, str]] = {}  # by the task's parameters, with the hashes of its data
 
 
 def reads_raw_data_file(config: TaskConfig) -> bool:
@@ -365,18 +366,27 @@ def reads_raw_data_file(config: TaskConfig) -> bool:
     )
 
 
-def _cleaning_hash(config: TaskConfig, hashed_params: Mapping[str, Any]) -> str | None:
-    """The hash of what cleaning leaves out of a task's files. None if nothing, so that sound files keep their ids."""
-    if not config.clean or not reads_raw_data_file(config):
-        return None
-    key = repr((config.name, config.clean_version, config.reward is None, hashed_params))
+def _hash_row_changes(config: TaskConfig, hashed_params: Mapping[str, Any], tuning: bool) -> dict[str, str]:
+    """Hashes of the rows that cleaning leaves out, and of those that `task.group_lookalikes` moves.
+
+    Empty if there are none, so that sound files keep their ids.
+    """
+    cleans = config.clean and reads_raw_data_file(config)
+    splits = config.group_lookalikes and bool(config.params.get("train")) and (tuning or not config.params.get("eval"))
+    if not cleans and not splits:
+        return {}
+    key = repr((config.name, cleans, config.clean_version, splits, tuning, config.reward is None, hashed_params))
     if key not in _cleaning_hashes:
+        hashes = {}
         try:
             task = load_task(config)
-            changed = task.cleaned_away() if isinstance(task, CleaningTask) else []
+            if cleans and isinstance(task, CleaningTask) and any(changed := task.cleaned_away()):
+                hashes["cleaned"] = hash_json(changed)
+            if splits and isinstance(task, SplittingTask) and (moved := list_regrouped_ids(task, tuning)):
+                hashes["regrouped"] = hash_json(moved)
         except ConfigError:  # no trial can start with these data, and `check_data` reports why
-            return None
-        _cleaning_hashes[key] = hash_json(changed) if any(changed) else None
+            return hashes
+        _cleaning_hashes[key] = hashes
     return _cleaning_hashes[key]
 
 

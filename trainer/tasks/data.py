@@ -47,6 +47,7 @@ class DataTask:
 
     DATA = ("train", "eval")
     TEMPLATE_FILES = ("question_file",)
+    groups_lookalikes = True
 
     def __init__(
         self,
@@ -108,7 +109,7 @@ class DataTask:
             return [problem for name in self._eval for problem in self._problems(name)]
         problems = self._problems(None)
         distinct = list({problem.asked: problem for problem in problems}.values())
-        heldout_prompts = {problem.asked for problem in select_default_heldout(distinct)}
+        heldout_prompts = {problem.asked for problem in select_default_heldout(distinct, self.groups_lookalikes)}
         return [
             replace(problem, split_set=DEFAULT_HELDOUT_NAME, difficulty=DEFAULT_HELDOUT_NAME)
             for problem in problems

@@ -64,6 +64,7 @@ class MathTask:
     DATA = ("train", "eval")
     TEMPLATE_FILES = ("question_file",)
     heldout_is_mixed = True
+    groups_lookalikes = True
     cleans_files = True  # `load_task` sets it from `task.clean`
     clean_version: int | None = EXACT_CLEANING  # None with ``task.clean=false``
 
@@ -134,9 +135,9 @@ class MathTask:
         if tolerance and not is_tolerance(tolerance):
             raise ConfigError(f"tolerance={tolerance!r} is none: write 0.1 for a distance, 2% for a share, '' for none")
         self._tolerance, self._processes = tolerance, processes
-        self._training: list[Problem] | None = None
+        self._training: dict[bool, list[Problem]] = {}  # by `groups_lookalikes`
         self._notes: list[str] = []
-        self._held: list[Problem] | None = None
+        self._held: dict[bool, list[Problem]] = {}  # by `groups_lookalikes`
         self._prepared: dict[Path, list[PreparedProblem]] = {}
         self._known: dict[tuple[Path, str | None], list[Problem]] = {}
         self._instruction = instruction
@@ -149,14 +150,15 @@ class MathTask:
 
     def train(self) -> Sequence[Problem]:
         """The training problems, in the dataset's order. Raises `ConfigError` if a held-out question is among them."""
-        if self._training is None:
-            self._training = self._without_held_out()
-        if not self._training and self._notes:
+        is_grouped = self.groups_lookalikes and not self._eval
+        if is_grouped not in self._training:
+            self._training[is_grouped] = self._without_held_out()
+        if not self._training[is_grouped] and self._notes:
             causes = "; ".join(note.removeprefix(f"{self._train}: ") for note in self._notes)
             if self._rows(self._train):
                 causes += ". To train on few problems, give a held-out set with other questions"
             raise ConfigError(f"no training problem remains in {self._train}: {causes}")
-        return self._training
+        return self._training[is_grouped]
 
     def data_notes(self) -> list[str]:
         """What was left out of the sets that have been read, and leaks in them."""
@@ -312,11 +314,11 @@ class MathTask:
 
     def _held_back(self) -> Sequence[Problem]:
         """A tenth of the training set, at most 500 problems, for evaluation if there is no held-out set."""
-        if self._held is None:
+        if self.groups_lookalikes not in self._held:
             problems = self._problems(self._train, None)
-            heldout_prompts = {problem.asked for problem in select_default_heldout(problems)}
-            self._held = [problem for problem in problems if problem.asked in heldout_prompts]
-        return self._held
+            heldout_prompts = {problem.asked for problem in select_default_heldout(problems, self.groups_lookalikes)}
+            self._held[self.groups_lookalikes] = [problem for problem in problems if problem.asked in heldout_prompts]
+        return self._held[self.groups_lookalikes]
 
     def _rows(self, path: Path) -> list[PreparedProblem]:
         """The rows of a dataset, with the system message that the model gets."""

@@ -7,6 +7,7 @@ import pytest
 from minrl.core.errors import ConfigError
 from minrl.trainer.config.compose import compose
 from minrl.trainer.custom_code.task_loading import load_task
+from minrl.trainer.data.heldout_sample import split_train_eval
 from minrl.trainer.data.overlap import find_leaked_problems
 from minrl.trainer.data.prepare.prepare import PrepareRequest, prepare_dataset
 from minrl.trainer.data.prepared import read_prepared_dataset
@@ -103,3 +104,36 @@ def test_repeats_in_a_benchmark_have_different_ids(tmp_path):
 def test_an_unknown_version_is_rejected():
     with pytest.raises(ConfigError, match="clean_version=3"):
         configure("train.jsonl", "task.clean_version=3")
+
+
+@pytest.mark.parametrize("name", ["math", "data"])
+@pytest.mark.parametrize("tuning", [False, True])
+@pytest.mark.parametrize(("form", "system"), [("what is ${} - 1$ ?", None), ("What is {}-1?", "Be brief.")])
+def test_the_split_keeps_lookalikes_on_one_side(tmp_path, name, tuning, form, system):
+    forms = [("What is {}-1?", None), (form, system)]
+    rows = [{"question": text.format(n + 1), "system": first, "answer": n} for n in range(50) for text, first in forms]
+    write_rows(tmp_path / "train.jsonl", rows)
+    ids = set()
+    for settings in ([], ["task.group_lookalikes=false"]):
+        config = configure("train.jsonl", REWARD, f"task={name}", f"evaluation.tuning={tuning}", *settings)
+        train, held = split_train_eval(load_task(config.task), tuning)
+        assert (len(train), len(held)) == (80 if tuning else 90, 10)
+        assert bool({row.answer for row in train} & {row.answer for row in held}) == bool(settings)
+        ids.add(compute_trial_id(config))
+    assert len(ids) == 2
+
+
+@pytest.mark.parametrize(
+    "make_row",
+    [
+        lambda n: {"question": f"What is {n}+1?", "answer": n + 1},
+        lambda n: {"question": f"Count the capitals: {'aA'[n % 2]}{n // 2}", "answer": n % 2},
+        lambda n: {"question": "Play.", "system": f"You are in room {n}."},
+        lambda n: {"question": f"Count the spaces: |{' ' * n}|"},
+    ],
+)
+def test_a_split_without_a_leak_keeps_its_id(tmp_path, make_row):
+    write_rows(tmp_path / "train.jsonl", list(map(make_row, range(40))))
+    configs = [configure("train.jsonl", REWARD, "task=data", f"task.group_lookalikes={on}") for on in (True, False)]
+    assert len(load_task(configs[0].task).heldout()) == 4
+    assert len(set(map(compute_trial_id, configs))) == 1

@@ -9,23 +9,17 @@ model gets exactly the same text. Rows that only look alike are reported.
 from __future__ import annotations
 
 import re
-import unicodedata
 from collections.abc import Iterable, Mapping, Sequence
 from functools import cached_property, lru_cache
 
 from minrl.core.values import pluralize
 from minrl.trainer.config.schema import EXACT_CLEANING, LOOSE_CLEANING
+from minrl.trainer.data.lookalikes import normalize_question as normalize_question
 from minrl.trainer.data.prepared import PreparedProblem, make_leak_keys
 from minrl.trainer.rewards.answers.canonical import canonicalize_answer
 
-_MARKUP = re.compile(r"\\(?:(?:left|right|displaystyle|quad|qquad)(?![a-zA-Z])|[,;:! ()\[\]])|[\s$]")
 _DIGITS = re.compile(r"\d+")
 _canonicalize = lru_cache(maxsize=8192)(canonicalize_answer)
-
-
-def normalize_question(text: str) -> str:
-    """The text in lower case, without spaces, dollar signs, and commands for spacing and size."""
-    return _MARKUP.sub("", unicodedata.normalize("NFKC", text)).casefold()
 
 
 def join_messages(problem: PreparedProblem) -> str:

@@ -3,6 +3,7 @@
 #   task.reward=rewards.py:reward task.params.train=mine.jsonl
 # docs/reference/rewards.md explains the parameters.
 name: data
+group_lookalikes: true
 params:
   train: null
   eval: {}
