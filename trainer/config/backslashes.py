@@ -23,13 +23,18 @@ _LITERAL_NEWLINE = re.compile(r"(?<!\\)\\n(?![a-z])")
 _DOUBLED_BACKSLASH = re.compile(r"\\(\\(?:boxed|frac|text))")
 
 
+def find_broken_command(text: str) -> str | None:
+    """The name of a LaTeX command whose backslash and first letter have become a control character."""
+    match = _BROKEN_LATEX_COMMAND.search(text)
+    return None if match is None else _ESCAPE_LETTERS[match[0][0]] + match[0][1:]
+
+
 def check_no_lost_backslash(override: str) -> None:
     """Raises `ConfigError` if a backslash and a letter of the override have become a control character."""
     key, _, value = override.partition("=")
-    match = _BROKEN_LATEX_COMMAND.search(value)
-    if match is None:
+    command = find_broken_command(value)
+    if command is None:
         return
-    command = _ESCAPE_LETTERS[match[0][0]] + match[0][1:]
     raise ConfigError(
         f"{key} has a control character where \\{command} was probably meant: between double quotes, write "
         f"\\\\{command}"

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import math
 import re
+from collections.abc import Mapping
 from datetime import date, time, timedelta
 from decimal import Decimal
 
@@ -18,13 +19,37 @@ _DOLLARS = re.compile(r"\$++((?:[^$\\]|\\.)*)\$++\.?|\$\$++\.?", re.DOTALL)
 _NOT_A_NUMBER = re.compile(r"[-+]?(nan|inf|infinity)", re.IGNORECASE)
 
 
+class EmptyCell:
+    """None for templates. Their filters and operators do not turn it into the word "None"."""
+
+    def __bool__(self) -> bool:
+        return False
+
+    def __str__(self) -> str:
+        return ""
+
+    def __repr__(self) -> str:
+        return "None"
+
+    def __eq__(self, other: object) -> bool:
+        return other is None or isinstance(other, EmptyCell)
+
+    def __hash__(self) -> int:
+        return hash(None)
+
+
+EMPTY_CELL = EmptyCell()
+
+
 def cell_to_text(value: object) -> str | None:
     """The value as stripped text; None if it is empty or not a number. Raises TypeError for other types."""
     if isinstance(value, str):
         # JSON can contain half a surrogate pair, but UTF-8 cannot. It becomes a question mark.
         return value.strip().encode(errors="replace").decode() or None
-    if value is None or isinstance(value, float | Decimal):
-        return None if value is None else format_number_cell(value)
+    if value is None or value is EMPTY_CELL:
+        return None
+    if isinstance(value, float | Decimal):
+        return format_number_cell(value)
     if isinstance(value, int | date | time | timedelta):  # from workbooks, where a spreadsheet took 1-5 for a date
         return str(value)
     raise TypeError(f"{type(value).__name__} instead of a text")
@@ -35,6 +60,17 @@ def is_empty_cell(value: object) -> bool:
     if isinstance(value, str):
         return not value.strip()
     return value is None or (isinstance(value, float) and math.isnan(value))
+
+
+def flatten_to_texts(cell: object) -> list[str]:
+    """The texts and numbers in a cell."""
+    if isinstance(cell, Mapping | list | tuple):
+        return [
+            text
+            for member in (cell.values() if isinstance(cell, Mapping) else cell)
+            for text in flatten_to_texts(member)
+        ]
+    return [] if is_empty_cell(cell) else [str(cell[:100] if isinstance(cell, bytes) else cell)]
 
 
 def format_number_cell(value: float | Decimal) -> str | None:

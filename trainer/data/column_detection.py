@@ -152,6 +152,16 @@ def strip_format_instruction(question: str | None) -> str | None:
     return first_match[1] if first_match else question
 
 
+def describe_removed_requests(questions: Sequence[str]) -> str:
+    """Reports what `strip_format_instruction` removes from these questions."""
+    before, _, after = questions[0].partition(strip_format_instruction(questions[0]) or "")
+    rows = pluralize(len(questions), "row")
+    return (
+        f"task.params.instruction replaces the request for an answer format in {rows}, "
+        f"such as {(before.strip() or after.strip())[:80]!r}"
+    )
+
+
 def find_system_column(columns: Sequence[str]) -> str | None:
     """The column of system messages, if there is one. Raises `ConfigError` if there are several."""
     candidates = find_candidate_columns(columns, SYSTEM_COLUMNS)

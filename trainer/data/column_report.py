@@ -11,7 +11,8 @@ from pathlib import Path
 from typing import NamedTuple
 
 from minrl.core.terminal import escape_unprintable
-from minrl.trainer.data.cell_text import is_empty_cell
+from minrl.trainer.data.cell_checks import check_cells
+from minrl.trainer.data.cell_text import flatten_to_texts, is_empty_cell
 from minrl.trainer.data.column_detection import (
     MIN_MATCHING_SHARE,
     extract_reference,
@@ -19,7 +20,13 @@ from minrl.trainer.data.column_detection import (
     parse_collection,
     parse_messages,
 )
-from minrl.trainer.data.columns import RowContent, RowReader, describe_missing_header
+from minrl.trainer.data.columns import (
+    DEFAULT_COLUMNS,
+    RowContent,
+    RowReader,
+    describe_missing_header,
+    find_answer_columns,
+)
 from minrl.trainer.data.multiple_choice import (
     ANSWER_FORMATS,
     LETTERS,
@@ -43,6 +50,12 @@ _OTHER_NAMES = re.compile(  # of solutions and metadata
     r"solution|rationale|explanation|reasoning|answer|response|completion|generation|ground_truth|"
     r"(?:^|[\W_])(?:cot|exp|output|target|label|equation|formula|id|url|source|license|title|topic|subject|category|"
     r"type|tag|skill|domain|score|reward)s?(?:$|[\W_])",
+    re.IGNORECASE,
+)
+_INPUT_NAMES = re.compile("nums|numbers", re.IGNORECASE)
+_SOLUTION_NAMES = re.compile(
+    r"solution|rationale|explanation|reasoning|answer|response|completion|ground_truth|alias|accepted|"
+    r"(?:^|[\W_])(?:code|function|program|proof|step|test|gold|reference|correct|expected|output|target)s?(?:$|[\W_])",
     re.IGNORECASE,
 )
 _KEYWORD_NAMES = re.compile(r"(?:^|[\W_])(?:keywords|tags|labels|topics|categories|concepts)$", re.IGNORECASE)
@@ -98,11 +111,13 @@ def build_column_report(
     for column in reader.question.columns:
         if empty := sum(is_empty_cell(get_cell(row, column)) for _, row in reader.sample):
             summary += f". {column} is empty in {empty:,} of the first {len(reader.sample):,} rows"
+    if escapes := dict.fromkeys(word for template in reader.templates for word in template.kept_escapes):
+        summary += f". The template keeps the backslash in {', '.join(escapes)}: for a line break there, use a real one"
     # A template for the answer can read the choices without showing them.
     visible_roles = roles | {"answer": ()} if len(reader.answer.columns) > 1 else roles
     tools = _find_tool_columns(reader, _find_unused_columns(reader.columns, visible_roles))
     warnings = _check_unused_columns(reader, _find_unused_columns(reader.columns, visible_roles | {"tools": tools}))
-    warnings += _check_truncated_lists(reader)
+    warnings += _check_truncated_lists(reader) + _check_answer_in_question(reader) + check_cells(reader)
     if tools:
         warnings.append(
             f"{reader.source}: the tool settings in {', '.join(map(repr, tools))} are unused, so the model gets no "
@@ -112,6 +127,21 @@ def build_column_report(
     if message := describe_missing_header(reader.settings, reader.source, reader.columns, rows):
         warnings.insert(0, message)
     return ColumnReport(reader.source, summary, warnings)
+
+
+def _check_answer_in_question(reader: RowReader) -> list[str]:
+    """Finds a question that reads the column of the answer."""
+    answers = reader.answer.columns or find_answer_columns(reader.columns, [], DEFAULT_COLUMNS)
+    if len(answers) > 1:  # a template for the answer can look it up in the choices
+        answers = [name for name in answers if not _CHOICE_NAMES.search(name) and name not in reader.choices.columns]
+    hidden = _find_unused_columns(answers, {"question": reader.question.columns})
+    shown = [name for name in answers if name not in hidden]
+    if not shown:
+        return []
+    return [
+        f"{reader.source}: {reader.settings.name('question')} reads {shown[0]!r}, the column of the answer, so the "
+        "model may see each answer. If you did not intend this, remove it from the question"
+    ]
 
 
 def _find_tool_columns(reader: RowReader, unused: Sequence[str]) -> list[str]:
@@ -171,23 +201,32 @@ def _check_unused_columns(reader: RowReader, unused: Sequence[str]) -> list[str]
         return []
     settings = reader.settings
     contents = [reader.read(*row) for row in reader.sample]
-    if all(
-        any(map(is_templated_prompt, _flatten_to_texts(parse_collection(content.question)))) for content in contents
-    ):
+    if all(any(map(is_templated_prompt, flatten_to_texts(parse_collection(content.question)))) for content in contents):
         return []  # its author has already chosen what the model sees
     cells = {name: [parse_collection(get_cell(row, name)) for _, row in reader.sample] for name in unused}
-    prompts = [_normalize_text("".join(_flatten_to_texts(parse_collection(content.question)))) for content in contents]
+    prompts = [_normalize_text("".join(flatten_to_texts(parse_collection(content.question)))) for content in contents]
     hidden = {name: values for name, values in cells.items() if not _are_cells_in_prompts(values, prompts)}
     candidates = {name: values for name, values in hidden.items() if _may_have_choices(name, values, reader)}
     choices = _find_choice_columns(candidates, contents)
     if not choices and settings.choices is None:
         choices = _find_unlabelled_choices(cells, contents, prompts)
+    doubtful = [name for name in choices if _may_list_solutions(name, cells[name], contents)]
     passages = [
         name
         for name in _find_unused_columns(list(hidden), {"choices": choices})
         if not any(other.startswith(f"{name}.") for other in unused) and _is_passage(name, hidden[name], contents)
     ]
-    remedies = []
+    unclear = [
+        name for name in passages if not _is_surely_input(name, hidden[name], contents) or settings.question_file
+    ]
+    passages = [name for name in passages if name not in unclear]
+    unclear, choices = unclear + doubtful, [] if doubtful else choices
+    remedies, warnings = [], []
+    if unclear:
+        warnings.append(
+            f"{reader.source}: the model does not see {', '.join(map(repr, unclear))}. That is right for solutions and "
+            f"hidden tests, but a part of the question belongs in the template {settings.name('question')}"
+        )
     if passages:
         remedies.append(settings.format("question", _suggest_template(reader, passages)))
     if len(choices) > 1:
@@ -198,12 +237,28 @@ def _check_unused_columns(reader: RowReader, unused: Sequence[str]) -> list[str]
     elif choices:
         remedies.append(settings.format("choices", choices[0]))
     if not remedies:
-        return []
+        return warnings
     names = ", ".join(map(repr, [*passages, *choices]))
     return [
         f"{reader.source}: the model does not see {names}, which may be part of the question. "
-        f"For the whole question, add {' '.join(remedies)}"
+        f"For the whole question, add {' '.join(remedies)}",
+        *warnings,
     ]
+
+
+def _is_surely_input(name: str, cells: Sequence[object], contents: Sequence[RowContent]) -> bool:
+    """Whether minrl may advise showing a column. Its content alone cannot tell a passage from a solution."""
+    is_named = _PASSAGE_NAMES.search(name.removesuffix(".bytes")) or _INPUT_NAMES.fullmatch(name)
+    solved = (_ends_with_reference(str(cell), row.answer) for cell, row in zip(cells, contents, strict=True))
+    return bool(is_named) and not _SOLUTION_NAMES.search(name) and not _is_true_for_share(MIN_MATCHING_SHARE, solved)
+
+
+def _may_list_solutions(name: str, cells: Sequence[object], contents: Sequence[RowContent]) -> bool:
+    """Whether a column that looks like choices may have the accepted answers instead."""
+    if not _SOLUTION_NAMES.search(name) or _CHOICE_NAMES.search(name):
+        return False
+    rows = zip(cells, contents, strict=True)
+    return _is_true_for_share(MIN_MATCHING_SHARE, (str(row.answer) in flatten_to_texts(cell) for cell, row in rows))
 
 
 def _suggest_template(reader: RowReader, passages: Sequence[str]) -> str:
@@ -214,17 +269,6 @@ def _suggest_template(reader: RowReader, passages: Sequence[str]) -> str:
     return "\n".join([*("{{" + format_template_variable(name) + "}}" for name in passages), question]).replace(
         "\n", r"\n"
     )
-
-
-def _flatten_to_texts(cell: object) -> list[str]:
-    """The texts and numbers in a cell."""
-    if isinstance(cell, Mapping | list | tuple):
-        return [
-            text
-            for member in (cell.values() if isinstance(cell, Mapping) else cell)
-            for text in _flatten_to_texts(member)
-        ]
-    return [] if is_empty_cell(cell) else [str(cell[:100] if isinstance(cell, bytes) else cell)]
 
 
 def _normalize_text(text: str) -> str:
@@ -238,7 +282,7 @@ def _is_true_for_share(share: float, results: Iterable[object]) -> bool:
 
 def _are_cells_in_prompts(cells: Sequence[object], prompts: Sequence[str]) -> bool:
     """Whether the prompts already have the content of a column, or the column is empty."""
-    rows = [(texts, prompt) for cell, prompt in zip(cells, prompts, strict=True) if (texts := _flatten_to_texts(cell))]
+    rows = [(texts, prompt) for cell, prompt in zip(cells, prompts, strict=True) if (texts := flatten_to_texts(cell))]
     return _is_true_for_share(
         MIN_MATCHING_SHARE, (all(_normalize_text(text) in prompt for text in texts) for texts, prompt in rows)
     )
@@ -253,7 +297,7 @@ def _may_have_choices(name: str, cells: Sequence[object], reader: RowReader) -> 
         return False
     if _CHOICE_NAMES.search(name) or not any(isinstance(cell, list) for cell in cells):
         return True
-    has_texts = any(len(_normalize_text(text)) > 1 for text in _flatten_to_texts(reader.settings.choices))
+    has_texts = any(len(_normalize_text(text)) > 1 for text in flatten_to_texts(reader.settings.choices))
     return not has_texts and not _KEYWORD_NAMES.search(name)
 
 
@@ -317,7 +361,7 @@ def _is_passage(name: str, cells: Sequence[object], contents: Sequence[RowConten
         return True
     if _OTHER_NAMES.search(name) or any(map(parse_messages, cells)):
         return False
-    texts = [" ".join(_flatten_to_texts(cell)) for cell in cells]
+    texts = [" ".join(flatten_to_texts(cell)) for cell in cells]
     rows = [(text, content) for text, content in zip(texts, contents, strict=True) if text]
     if len({text for text, _ in rows}) < max(2, len(rows) / 50):
         return False

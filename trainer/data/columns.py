@@ -24,7 +24,8 @@ from minrl.trainer.data.multiple_choice import (
     make_choice_permutation,
     parse_choices,
 )
-from minrl.trainer.data.templates import RowTemplate, is_template, uses_column_positions
+from minrl.trainer.data.template_cells import ListCell, are_truth_values, to_template_value
+from minrl.trainer.data.templates import RowTemplate, is_template, replace_line_breaks, uses_column_positions
 from minrl.trainer.models.templated_prompts import is_templated_prompt
 
 COLUMN_SETTING_KEYS = ("question", "answer", "choices", "answer_format")
@@ -50,6 +51,7 @@ class ColumnSettings:
     choices: str | Sequence[Any] | None = None
     answer_format: str | None = None
     prefix: str = field(default="task.params.", compare=False)
+    question_file: str | None = field(default=None, compare=False)  # the file that `question` is from
 
     def __post_init__(self) -> None:
         for key, kinds in (("question", str | int), ("answer", str | int), ("choices", str | list)):
@@ -96,7 +98,7 @@ class ColumnSettings:
             raise ConfigError(f"{setting} must be a readable text file in UTF-8") from None
         if not is_template(text):
             raise ConfigError(f"{setting} uses no column: write a column as {{{{name}}}}")
-        return replace(self, question=text.removesuffix("\n"))
+        return replace(self, question=text.removesuffix("\n"), question_file=str(path))
 
 
 DEFAULT_COLUMNS = ColumnSettings()
@@ -147,15 +149,6 @@ class FieldReader(NamedTuple):
     read: Callable[[Row, str], Any]
 
 
-class _ListCell(list[Any]):
-    """A list that the file has as text. Templates print that text."""
-
-    text = ""
-
-    def __str__(self) -> str:
-        return self.text
-
-
 class RowReader:
     """Reads the rows of one dataset. `read_rows` returns them with their labels, such as "row 3".
 
@@ -170,6 +163,8 @@ class RowReader:
         settings: ColumnSettings,
     ) -> None:
         self.source, self.columns, self.settings = source, columns, settings
+        self.read_rows = read_rows
+        self.templates: list[RowTemplate] = []
         self.sample = list(islice(read_rows(), SAMPLE_ROWS))
         self.question = self._compile_field("question", settings.question)
         self.answer = self._compile_field("answer", settings.answer)
@@ -297,19 +292,28 @@ class RowReader:
         raise ConfigError(f"{self.settings.format(key, text)}: {self.source} has no such column{hint}")
 
     def _compile_template(self, key: str, text: str) -> FieldReader:
-        template = RowTemplate(text, self.settings.name(key), self.columns)
+        template = RowTemplate(text, self.settings.name(key), self.columns, lambda part: self._unescape(key, part))
+        self.templates.append(template)
         used = template.used_columns
         needed = {name for column in used for name in (column, column.partition(".")[0])}
         roots = [column for column in self.columns if column in needed]
         collections = {column for column in roots if self.has_collections(column)}
+        flags = {name for name in roots if are_truth_values(row.get(name) for _, row in self.sample)}
 
         def render(row: Row, row_label: str) -> str | None:
             if used and all(is_empty_cell(column_detection.get_cell(row, column)) for column in used):
                 return None
             cells = {column: column_detection.get_cell(row, column) for column in roots}
-            return template.render(cells | {column: _parse_cell(cells[column]) for column in collections}, row_label)
+            cells |= {column: _parse_cell(cells[column]) for column in collections}
+            return template.render({name: self._convert_cell(cells[name], name in flags) for name in cells}, row_label)
 
         return FieldReader(used, render)
+
+    def _unescape(self, key: str, text: str) -> str:
+        return text if key == "question" and self.settings.question_file else replace_line_breaks(text)
+
+    def _convert_cell(self, cell: object, is_truth_value: bool) -> object:
+        return to_template_value(cell, is_truth_value)
 
     def has_collections(self, column: str) -> bool:
         """Whether all cells are lists or dictionaries. A single text that looks like one stays a text."""
@@ -320,7 +324,7 @@ class RowReader:
 def _parse_cell(cell: object) -> object:
     value = column_detection.parse_collection(cell)
     if isinstance(cell, str) and isinstance(value, list):
-        value = _ListCell(value)
+        value = ListCell(value)
         value.text = cell
     return value
 

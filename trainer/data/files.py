@@ -2,8 +2,8 @@
 
 from __future__ import annotations
 
-from collections.abc import Sequence
-from dataclasses import dataclass, replace
+from collections.abc import Mapping, Sequence
+from dataclasses import dataclass, field, replace
 from functools import cache
 from itertools import islice
 from pathlib import Path
@@ -43,6 +43,7 @@ from minrl.trainer.data.prepared import (
     TURNS_COLUMN,
     PreparedProblem,
 )
+from minrl.trainer.data.templates import is_template
 from minrl.trainer.models.templated_prompts import is_templated_prompt
 
 SCHEMA_SAMPLE_ROWS = 20  # first rows, whose nested fields become columns
@@ -69,6 +70,7 @@ class DataFile:
     """The rows of a file, with repeated ones, and what their questions ask for.
 
     `is_exact`: whether the references are the unchanged cells. `list_note` reports those that were read as lists.
+    Questions are compared without their request for an answer format. `with_requests` has their whole texts, by id.
     """
 
     path: Path
@@ -78,6 +80,7 @@ class DataFile:
     reader: RowReader | None = None
     is_exact: bool = False
     list_note: str = ""
+    with_requests: Mapping[str, str] = field(default_factory=dict)
 
     def report_columns(self) -> ColumnReport:
         assert self.reader is not None
@@ -135,49 +138,57 @@ def read_data_file(
     return replace(file, bad_rows=bad_rows, expects=NUMBER)
 
 
-def _read_rows(path: Path, settings: ColumnSettings, is_exact: bool) -> DataFile:
-    """The rows that have a question and an answer, and the others."""
+def open_row_reader(path: Path, settings: ColumnSettings) -> RowReader:
+    """A reader for a file. Columns that `settings` do not name are found by their usual names."""
     table = open_table(path, has_header=settings.has_header)
-    has_settings = bool(settings.explicit_values)
     first_rows = [row for _, row in islice(table.rows(), SCHEMA_SAMPLE_ROWS)]
     columns = expand_nested_columns(table.columns, first_rows)
     settings = fill_default_columns(settings, str(path), columns, first_rows)
-    reader = RowReader(str(path), columns, lambda: ((f"row {number}", row) for number, row in table.rows()), settings)
-    system = find_system_column(table.columns)
+    return RowReader(str(path), columns, lambda: ((f"row {number}", row) for number, row in table.rows()), settings)
+
+
+def _read_rows(path: Path, settings: ColumnSettings, is_exact: bool) -> DataFile:
+    """The rows that have a question and an answer, and the others."""
+    has_settings = bool(settings.explicit_values)
+    reader = open_row_reader(path, settings)
+    settings, columns = reader.settings, reader.columns
+    system = find_system_column(columns)
     solved = is_conversation_column(str(settings.question))
     # Stored trials have no settings for columns, and must keep their references.
     unpack_lists = not is_exact and (not has_settings or reader.has_list_answers())
-    problems, bad_rows, unpacked = [], [], {}
-    for number, row in table.rows():
-        content = reader.read(f"row {number}", row)
+    problems, bad_rows, unpacked, with_requests = [], [], {}, {}
+    for row_label, row in reader.read_rows():
+        content = reader.read(row_label, row)
         part = "question"
         try:
             chat = parse_chat_prompt(content.question, row.get(system) if system else None, solved=solved)
-            question = strip_format_instruction(chat.question)
+            question = chat.question if is_template(settings.question) else strip_format_instruction(chat.question)
             part = "answer"
             reference = (
                 _exact_cell_text(content.answer) if is_exact else extract_reference(content.answer, unpack_lists)
             )
         except TypeError as error:
             raise ConfigError(
-                f"{path}, row {number}: {error}: correct the file, or set {settings.name(part)} to a column or a "
+                f"{path}, {row_label}: {error}: correct the file, or set {settings.name(part)} to a column or a "
                 f"template. The columns are {', '.join(columns)}"
             ) from None
         if unpack_lists and is_parsed_as_list(content.answer):
-            unpacked[f"row {number}"] = content.answer
-        id = f"row-{number}"
+            unpacked[row_label] = content.answer
+        id = row_label.replace(" ", "-")
+        if chat.question and question != chat.question:
+            with_requests[id] = chat.question
         if question and reference:
             problems.append(PreparedProblem(id, question, reference, "data", "data", "", chat.system, chat.turns))
         else:
             missing = "answer" if question else "question"
-            fault = content.fault or f"{path}, row {number} has no {missing} in {getattr(settings, missing)!r}"
+            fault = content.fault or f"{path}, {row_label} has no {missing} in {getattr(settings, missing)!r}"
             cell = "" if is_empty_cell(content.answer) else str(content.answer)
             if question and cell:
                 fault += f" ({cell[:40]!r} counts as empty, except with task.params.checker=exact)"
             message = f"{fault}: set {settings.name(missing)} to another column, {_suggest_prepare_command(path)}"
             bad_rows.append(BadRow(f"no_{missing}", id, reference or cell, message))
     list_note = describe_list_answers(unpacked) if unpacked else ""
-    return DataFile(path, problems, bad_rows, EXPRESSION, reader, is_exact, list_note)
+    return DataFile(path, problems, bad_rows, EXPRESSION, reader, is_exact, list_note, with_requests)
 
 
 def _exact_cell_text(cell: object) -> str | None:

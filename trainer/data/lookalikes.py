@@ -1,4 +1,4 @@
-"""Keeps questions that look alike on one side of a split, so that no form of a held-out question is trained on. Pure."""
+"""Keeps questions that look alike on one side of a split, so that no form of a held-out question is trained on."""
 
 from __future__ import annotations
 

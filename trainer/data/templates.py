@@ -2,22 +2,39 @@
 
 from __future__ import annotations
 
+import math
 import re
-from collections.abc import Iterator, Mapping, Sequence
+from collections.abc import Callable, Iterator, Mapping, Sequence
 from typing import Any
 
 from jinja2 import StrictUndefined, TemplateSyntaxError, Undefined, UndefinedError, nodes
+from jinja2.filters import do_float, do_int
 from jinja2.sandbox import ImmutableSandboxedEnvironment
 
 from minrl.core.errors import ConfigError, did_you_mean
-from minrl.trainer.data.cell_text import is_empty_cell
+from minrl.trainer.data.cell_text import EMPTY_CELL, is_empty_cell
 from minrl.trainer.data.multiple_choice import format_choices, parse_choices
+from minrl.trainer.data.template_cells import to_json_value
 
 ROW_VARIABLE = "row"  # the variable with all cells, for columns whose names have spaces
-# A backslash and an n, unless they begin a LaTeX command.
-_LINE_BREAK = re.compile(
-    r"(?<!\\)\\n(?!(?:e|eq|eg|u|i|ot|otin|abla|mid|leq|geq|ewline|oindent|exists|parallel|subseteq)(?![a-zA-Z]))"
+_ESCAPE = re.compile(r"(?<!\\)\\n([a-zA-Z]*)")
+_LATEX_COMMAND = re.compile(
+    r"\\n(?:e|eq|eg|u|i|ot|otin|otag|abla|mid|leq|geq|gtr|cong|sim|exists|parallel|su[bp]seteq|atural|[ew]arrow|orm|"
+    r"ew(?:line|page|command|theorem|environment)|o(?:indent|number|limits|rmalsize)|(?:[lL]eft|[rR]ight)arrow)"
 )
+_FORMULA = re.compile(r"\$(?!\d)[^$]+\$|\\\(.*?\\\)|\\\[.*?\\\]|\([^()]*\)")
+_LIST_LABEL = re.compile(r"\\n(?:[a-z]|eg)[).:]")
+
+
+def replace_line_breaks(text: str) -> str:
+    r"""Turns ``\n`` into a line break, unless it begins a LaTeX command. Outside a formula, ``\ne)`` is no command."""
+    formulas = [range(*match.span()) for match in _FORMULA.finditer(text)]
+
+    def replace_escape(match: re.Match[str]) -> str:
+        is_label = _LIST_LABEL.match(text, match.start()) and not any(match.start() in span for span in formulas)
+        return match[0] if _LATEX_COMMAND.fullmatch(match[0]) and not is_label else f"\n{match[1]}"
+
+    return _ESCAPE.sub(replace_escape, text)
 
 
 def is_template(text: object) -> bool:
@@ -35,15 +52,26 @@ def format_template_variable(column: str) -> str:
 
 
 class RowTemplate:
-    """A compiled template. `setting` names it in errors, and `used_columns` are those of `columns` that it reads."""
+    """A compiled template. `setting` names it in errors, and `used_columns` are those of `columns` that it reads.
 
-    def __init__(self, text: str, setting: str, columns: Sequence[str]) -> None:
+    It passes `converted_columns` to `int` or `float`, and calculates with `operand_columns` as they are. `unescape`
+    changes the text outside of tags, and `kept_escapes` are the words there that still begin with a backslash and an n.
+    """
+
+    def __init__(
+        self, text: str, setting: str, columns: Sequence[str], unescape: Callable[[str], str] = replace_line_breaks
+    ) -> None:
         self._setting, self._columns = setting, columns
+        self.kept_escapes: list[str] = []
         sandbox = _Sandbox()
         try:
             tree = sandbox.parse(text)
             for literal in tree.find_all(nodes.TemplateData):
-                literal.data = _LINE_BREAK.sub("\n", literal.data)
+                literal.data = unescape(literal.data)
+                self.kept_escapes += [match[0] for match in _ESCAPE.finditer(literal.data)]
+            self.converted_columns = [name for call in _find_conversions(tree) for name in _find_columns(call, columns)]
+            self.operand_columns = [name for node in _find_operands(tree) for name in _find_columns(node, columns)]
+            _read_empty_as_zero_in_conditions(tree)
             self.used_columns = list(dict.fromkeys(_find_columns(tree, columns)))
             self._template = sandbox.from_string(tree)
         except TemplateSyntaxError as error:
@@ -63,8 +91,9 @@ class RowTemplate:
             columns = ", ".join(self._columns)
             raise ConfigError(f"{row_label}: in {self._setting}, {error}{hint}. The columns are {columns}") from None
         except Exception as error:  # the user's expressions can raise anything
+            cause = "it runs out of memory" if isinstance(error, MemoryError) else str(error) or type(error).__name__
             raise ConfigError(
-                f"{row_label}: {self._setting} fails ({error}): correct the template or the row"
+                f"{row_label}: {self._setting} fails ({cause}): correct the template or the row"
             ) from None
 
 
@@ -72,7 +101,10 @@ class _Sandbox(ImmutableSandboxedEnvironment):
     def __init__(self) -> None:
         super().__init__(undefined=StrictUndefined, keep_trailing_newline=True, finalize=_check_output)
         self.filters["regex_replace"] = _regex_replace
-        self.filters["lettered"] = lambda cell: format_choices(parse_choices(_check_output(cell)).texts)
+        self.filters["lettered"] = _format_lettered
+        self.filters["int"], self.filters["float"] = _convert_to_int, _convert_to_float
+        self.tests["none"] = lambda value: value is None or value is EMPTY_CELL
+        self.policies["json.dumps_kwargs"] = {"sort_keys": True, "default": to_json_value}
         del self.filters["random"], self.globals["lipsum"]  # every trial must get the same prompts
 
     def getattr(self, obj: Any, attribute: str) -> Any:
@@ -86,8 +118,53 @@ class _Sandbox(ImmutableSandboxedEnvironment):
         return super().getitem(obj, argument)
 
 
+def _convert_to_int(value: Any, default: Any = ..., base: int = 10) -> Any:
+    return _require_number(do_int(value, default, base), value)
+
+
+def _convert_to_float(value: Any, default: Any = ...) -> Any:
+    return _require_number(do_float(value, default), value)
+
+
+def _require_number(number: Any, cell: object) -> Any:
+    """Raises ValueError if a cell was no number. Jinja's own filters would return 0."""
+    if number is ... or (isinstance(number, float) and math.isnan(number)):
+        shown = repr(str(cell)[:40]) if str(cell) else "an empty cell"
+        raise ValueError(f"{shown} is not a plain number, and the filter has no default as in int(0)")
+    return number
+
+
+def _find_conversions(tree: nodes.Node) -> list[nodes.Filter]:
+    calls = (tree, *tree.find_all(nodes.Filter))
+    return [call for call in calls if isinstance(call, nodes.Filter) and call.name in ("int", "float")]
+
+
+def _read_empty_as_zero_in_conditions(tree: nodes.Node) -> None:
+    """Lets ``{% if count | int > 0 %}`` skip a row without a count."""
+    for branch in [*tree.find_all(nodes.If), *tree.find_all(nodes.CondExpr)]:
+        assert isinstance(branch, nodes.If | nodes.CondExpr)
+        for call in _find_conversions(branch.test):
+            if not call.args and not call.kwargs:
+                call.node = nodes.Or(call.node, nodes.Const(0), lineno=call.lineno, environment=call.environment)
+
+
+def _find_operands(tree: nodes.Node) -> Iterator[nodes.Node]:
+    """The variables in operations that also work on texts, with another result: "1" + "2" is "12"."""
+    pairs = [(node.left, node.right) for node in tree.find_all(nodes.BinExpr) if node.operator in ("+", "*")]
+    pairs += [(node.expr, node.ops[0].expr) for node in tree.find_all(nodes.Compare) if "in" not in node.ops[0].op]
+    for pair in pairs:
+        numbers = [node for node in pair if isinstance(node, nodes.Const) and isinstance(node.value, int | float)]
+        variables = [node for node in pair if _parse_attribute_path(node)]
+        if len(numbers) + len(variables) == len(pair):
+            yield from variables
+
+
 def _regex_replace(text: str, pattern: str, repl: str, count: int = 0) -> str:
     return re.sub(pattern, repl, text, count=count)
+
+
+def _format_lettered(cell: object) -> str:
+    return format_choices(parse_choices(_check_output(cell)).texts)
 
 
 def _check_output(value: object) -> object:

@@ -7,6 +7,7 @@ Then either correct the change, or add an entry here with a reason that users un
 
 from __future__ import annotations
 
+import json
 import os
 from collections.abc import Callable, Mapping, Sequence
 from dataclasses import dataclass, field
@@ -114,6 +115,21 @@ def _has_templated_prompts(settings: Settings) -> bool:
     return False
 
 
+def _had_changed_prompts(settings: Settings) -> bool:
+    """Whether earlier releases changed the user's text in prompts of the trial, as far as its data are here."""
+    task = settings.get("task", {})
+    if task.get("name") not in ("math", "data"):
+        return False
+    params = task.get("params") or {}
+    text = json.dumps(params, default=str)
+    has_template = params.get("question_file") or "{{" in text or "{%" in text
+    if not has_template and (task["name"], params.get("instruction")) != ("math", ""):
+        return False
+    from minrl.trainer.data.former_prompts import had_other_prompts  # only here, because it brings pyarrow
+
+    return had_other_prompts(task["name"], text, Path.cwd())
+
+
 def _may_have_mixed_sequences(settings: Settings) -> bool:
     if not settings.get("resources", {}).get("gpus") or settings.get("engine", {}).get("attention") == "sdpa":
         return False
@@ -182,6 +198,11 @@ RESULTS_VERSIONS = (
         "5b92e7a1c4d8f036",
         "with flash-attn, models with convolutions or recurrent layers mixed packed sequences",
         applies=_may_have_mixed_sequences,
+    ),
+    ResultsVersion(
+        "c84a2f61e09b57d3",
+        "prompts keep their request for an answer format and their backslashes, and templates read cells correctly",
+        applies=_had_changed_prompts,
     ),
 )
 

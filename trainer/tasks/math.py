@@ -29,6 +29,7 @@ from minrl.trainer.data.cleaned_files import clean_file, read_uncleaned
 from minrl.trainer.data.cleaning.counts import CleaningLog
 from minrl.trainer.data.cleaning.filters import drop_heldout_overlap
 from minrl.trainer.data.cleaning.matching import QuestionIndex, describe_lookalikes
+from minrl.trainer.data.column_detection import describe_removed_requests, strip_format_instruction
 from minrl.trainer.data.column_report import read_column_report
 from minrl.trainer.data.columns import TRAIN_SET_NAME, ColumnSettings, assign_column_settings
 from minrl.trainer.data.files import drop_exact_duplicates, is_raw_data_file, read_data_file
@@ -179,6 +180,12 @@ class MathTask:
                 names = ", ".join(map(settings.name, settings.explicit_values))
                 (lines if self._raw else warnings).append(f"{path} is already prepared, so it ignores {names}")
             rows = self._rows(path)
+            if self._instruction and path in self._raw and (whole := list(self._raw[path].with_requests.values())):
+                lines.append(f"{path}: {describe_removed_requests(whole)}. To keep it, set task.params.instruction=''")
+            template = str(settings.question)
+            if template != template.strip() and not any(map(_has_finished_prompt, rows[:1])):
+                lines.append(f"{path}: task=math removes the white space around each question. task=data keeps it")
+            warnings += self._check_format_request(rows[0], path, is_rewarded) if rows else []
             if not is_rewarded:
                 warnings += check_reference_answers(rows, str(path))
                 warnings += self._check_exact_references(path) if self._is_exact else []
@@ -301,6 +308,26 @@ class MathTask:
             else self._instruction
         )
 
+    def _build_prompt(self, row: PreparedProblem, path: Path) -> str:
+        """The question with the instruction. Without one, it keeps its own request for an answer format."""
+        instruction = self._find_instruction(row)
+        whole = self._raw[path].with_requests.get(row.id) if path in self._raw else None
+        if instruction or whole is None:
+            return row.prompt + instruction
+        return row.prompt.removesuffix(strip_format_instruction(whole) or "") + whole
+
+    def _check_format_request(self, row: PreparedProblem, path: Path, is_rewarded: bool) -> list[str]:
+        """A warning if a question's own request for an answer format does not fit the instruction or the grading."""
+        instruction = self._find_instruction(row)
+        question = self._build_prompt(row, path).removesuffix(instruction)
+        if strip_format_instruction(question) == question:
+            return []
+        if instruction:
+            return [f"{path}: the question and task.params.instruction both ask for an answer format: remove one"]
+        if is_rewarded or self._take is not ExtractionRule.last_box or "boxed" in question:
+            return []
+        return [f"{path}: the question asks for another answer format, but only a box is graded: set task.params.take"]
+
     def _form(self, answer: str) -> str:
         return f"\\boxed{{{answer}}}" if self._take is ExtractionRule.last_box else answer
 
@@ -386,7 +413,7 @@ class MathTask:
         problems = [
             Problem(
                 id=row.id if split_set is None else f"{split_set}/{row.id}",
-                prompt=row.prompt + self._find_instruction(row),
+                prompt=self._build_prompt(row, path),
                 answer=row.answer,
                 split_set=split_set or row.source,
                 difficulty=row.difficulty if split_set in (None, row.difficulty) else f"{split_set}_{row.difficulty}",

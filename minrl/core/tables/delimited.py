@@ -68,6 +68,20 @@ def detect_separator(text: str, expected: Sequence[str] = ()) -> str:
     return max(SEPARATORS, key=score_separator)
 
 
+def find_stray_quote(text: str) -> int | None:
+    """The first line in which a cell continues after its closing quote. Reading that cell removes its quotes."""
+    hint = _SEPARATOR_HINT.match(text)
+    detected = detect_separator(text)
+    lines = io.StringIO(re.sub('" +(?!")', '"', text), newline="")
+    reader = csv.reader(lines, delimiter=hint[1] if hint else detected, skipinitialspace=True, strict=True)
+    try:
+        for _ in reader:
+            pass
+    except csv.Error:
+        return reader.line_num
+    return None
+
+
 def _parse_csv_rows(text: str, separator: str) -> Iterator[list[str]]:
     csv.field_size_limit(max(csv.field_size_limit(), len(text)))  # Python's limit is too small for long solutions
     return csv.reader(io.StringIO(text, newline=""), delimiter=separator, skipinitialspace=True)

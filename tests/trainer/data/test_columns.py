@@ -111,10 +111,24 @@ def test_an_unused_passage_is_found_by_its_content(text: str, is_passage: bool) 
     assert "my text" in open_task().describe_columns(False)[0][0]
     warnings = find_warnings()
     assert len(warnings) == is_passage
-    for warning in warnings:
+    assert not any("{{" in warning for warning in warnings)
+
+
+@both_tasks
+@pytest.mark.parametrize("name", ["my passage", "code", "sql", "function_body", "test_input"])
+def test_only_a_passage_is_advised_for_the_prompt(name: str, task: str) -> None:
+    write_rows(lambda n: {name: f"def f(x): return x + {n}", "answer": n + 100})
+    [warning] = find_warnings(task=task)
+    assert ("{{" in warning) == (name == "my passage")
+    if "{{" in warning:
         setting = shlex.split(warning)[-1].removeprefix("task.params.")
-        assert read_problems(setting)[0].prompt == text.format(n=0) + "\nQ0?"
-        assert not find_warnings(setting)
+        assert read_problems(setting, task=task)[0].prompt == "def f(x): return x + 0\nQ0?"
+        assert not find_warnings(setting, task=task)
+
+
+def test_accepted_answers_are_not_advised_as_choices() -> None:
+    write_rows(lambda n: {"aliases": [f"town {n}", f"city {n}"], "answer": f"town {n}"})
+    assert "choices" not in " ".join(find_warnings())
 
 
 @pytest.mark.parametrize(
@@ -416,3 +430,109 @@ def test_a_list_that_is_printed_whole_is_not_cut(cells: list[Any]) -> None:
 def test_an_answer_key_needs_no_choices() -> None:
     write_rows(lambda n: {"answerKey": "AB"[n % 2]})
     assert [problem.answer for problem in read_problems()] == prepare_answers() == list("AB" * 15)
+
+
+def is_outdated_in_former_release(*params: str, task: str = "math") -> bool:
+    config = compose(list_overrides(*params, task=task))
+    return current_results_version(config_to_dict(config)) != current_results_version()
+
+
+def write_csv(cells: list[str], column: str = "x") -> None:
+    rows = [{"question": f"Q{n}?", "answer": str(n + 100), column: cells[n % len(cells)]} for n in range(ROWS)]
+    Path("rows.csv").write_text("\n".join([";".join(rows[0]), *(";".join(row.values()) for row in rows)]))
+
+
+def test_only_an_instruction_replaces_a_request_for_a_format(capsys: pytest.CaptureFixture[str]) -> None:
+    request = r" Please reason step by step, and put your final answer within \boxed{}."
+    write_rows(lambda n: {"whole": f"Q{n}?{request}", "answer": n + 100})
+    template = "{{question}}" + request
+    for question in (template, "whole"):
+        assert read_problems(f"question={question}")[0].prompt == f"Q0?{request}"
+        assert is_outdated_in_former_release(f"question={question}")
+        assert not find_warnings(f"question={question}")
+        prepare_answers(question=question)
+        is_kept = read_prepared_dataset(Path("out"))[0].prompt.endswith(request)
+        assert is_kept == (question == template) != (request[1:20] in capsys.readouterr().err)
+    assert find_warnings(f"question={template}", "instruction=Go")
+    replaced = ("question=whole", "instruction=Go")
+    assert read_problems(*replaced)[0].prompt == "Q0?Go"
+    assert request[1:20] in " ".join(open_task(*replaced).describe_columns(False)[0])
+    assert not is_outdated_in_former_release(*replaced)
+
+
+@both_tasks
+@pytest.mark.parametrize(("end", "warns"), [("{{info.gold}}", True), ("{{info}}", True), ("{{info.id}}", False)])
+def test_a_question_that_reads_the_answer(end: str, warns: bool, task: str) -> None:
+    write_rows(lambda n: {"info": {"gold": n + 100, "id": n}})
+    warnings = find_warnings(r"question={{question}} \boxed" + end, "answer=info.gold", task=task)
+    assert any("info.gold" in warning for warning in warnings) == warns
+
+
+@both_tasks
+@pytest.mark.parametrize(
+    ("text", "expected", "is_new"),
+    [
+        (r"\nd) $4\ne) $5\ni) 9\ne.g. 1", "\nd) $4\ne) $5\ni) 9\ne.g. 1", True),
+        (r" \newcommand", r" \newcommand", True),
+        (r"\n$a \ne b$, f(\nu), $\nu.$", "\n" + r"$a \ne b$, f(\nu), $\nu.$", False),
+        ("{% if nan %}Hint{% endif %}", "", True),
+        ("{{null | trim}}{{null ~ nan}}{{[null, nan] | join}}", "", True),
+        ("{{null is none}}{{null == none}}{{null | tojson}}{{[null]}}", "TrueTruenull[None]", False),
+        ("{% if null | int > 0 %}Some{% endif %}{{null | int(7)}}", "7", False),
+        ("{{[1, 2, null] | lettered}}", "A. 1\nB. 2", False),
+        ("{{nums}}", "[1.5, 2]", True),
+    ],
+)
+def test_a_template_changes_no_text(text: str, expected: str, is_new: bool, task: str) -> None:
+    write_rows(lambda n: {"nan": float("nan"), "null": None, "nums": [1.5, 2], "answer": n})
+    setting = "question={{question}}" + text
+    assert read_problems(setting, task=task)[0].prompt == f"Q0?{expected}"
+    assert is_outdated_in_former_release(setting, task=task) == is_new
+
+
+def test_a_template_file_keeps_its_backslashes() -> None:
+    write_rows(lambda n: {"answer": n})
+    Path("q.jinja").write_text(r'{{question}} print("a\n")')
+    assert read_problems("question_file=q.jinja")[0].prompt == r'Q0? print("a\n")'
+    assert is_outdated_in_former_release("question_file=q.jinja")
+
+
+@pytest.mark.parametrize(("cells", "end"), [(["FALSE", "TRUE", ""], ""), (["0", "1"], ""), (["False", "Maybe"], "!")])
+def test_truth_values_in_csv(cells: list[str], end: str) -> None:
+    write_csv(cells)
+    problems = read_problems("train=rows.csv", "question={{question}}{{x}}{% if x %}!{% endif %}")
+    assert [row.prompt for row in problems[:2]] == [f"Q0?{cells[0]}{end}", f"Q1?{cells[1]}!"]
+
+
+@pytest.mark.parametrize("name", ["int", "float"])
+@pytest.mark.parametrize("cell", ["1,200", "NaN", ""])
+def test_no_text_becomes_zero(name: str, cell: str) -> None:
+    write_csv(["12", cell])
+    with pytest.raises(ConfigError, match="row 3"):
+        read_problems("train=rows.csv", "question={{question}}{{x | " + name + "}}")
+
+
+@pytest.mark.parametrize(("expression", "warns"), [("x * 2", True), ("x == 1", True), ("x | int * 2", False)])
+def test_calculating_with_a_text(expression: str, warns: bool) -> None:
+    write_csv(["1", "2"])
+    assert bool(find_warnings("train=rows.csv", "question={{question}}{{" + expression + "}}")) == warns
+
+
+@pytest.mark.parametrize(
+    ("cells", "warns"),
+    [
+        *((["7", cell], True) for cell in ("1.250", "(4)", "4-", "5-Jan", "#NAME?", "1.23457E+14", '"a" b')),
+        ([r"['\frac12']"], True),
+        (["1.250", "0.5", "1,250", "-4", "1e14", '"7" '], False),
+        (["2024-01-05", "2024-01-06"], False),
+    ],
+)
+def test_cells_that_may_be_misread(cells: list[str], warns: bool) -> None:
+    write_csv(cells, "answer")
+    assert bool(find_warnings("train=rows.csv", task="data")) == warns
+
+
+def test_a_template_that_runs_out_of_memory() -> None:
+    write_rows(lambda n: {"answer": n})
+    with pytest.raises(ConfigError, match="memory"):
+        read_problems("question={{question * 10**18}}")

@@ -34,6 +34,7 @@ from minrl.trainer.data.cleaning.reference_checker import (
 )
 from minrl.trainer.data.column_detection import (
     describe_list_answers,
+    describe_removed_requests,
     is_parsed_as_list,
     uses_decimal_commas,
     warn_if_total_row,
@@ -238,11 +239,12 @@ def _iter_problems(
     unpack_lists = columns.reader is None or columns.reader.has_list_answers()
     reports_lists = unpack_lists and spec.is_own and spec.pattern is None
     unpacked = {}
+    with_requests: list[str] = []
     for number, (row_label, row) in enumerate(columns.read_rows()):
         cleaning_log.counts.read += 1
         on_row(cleaning_log.counts)
         try:
-            problem = row_to_problem(row, mapping, spec, request.name, number, unpack_lists)
+            problem = row_to_problem(row, mapping, spec, request.name, number, unpack_lists, with_requests)
         except TypeError as error:
             if not first_error:
                 first_error = f"{source.name}, {row_label}: {error} in one of {', '.join(mapping.columns)}"
@@ -254,6 +256,9 @@ def _iter_problems(
             cleaning_log.record_row(problem.why, problem.id, problem.answer, row_label)
         else:
             yield problem
+    if with_requests:
+        removed = describe_removed_requests(with_requests)
+        print_note_once(f"{source.name}: {removed}. To keep it, give --question a template")
     if unpacked:
         print_note_once(f"{source.name}: {describe_list_answers(unpacked)}")
     allowed = 0 if spec.keep_all or request.keep_all else request.allow_loss * cleaning_log.counts.read

@@ -59,6 +59,9 @@ class RequiredDataset:
         if self.allow_loss != MAX_LOST_SHARE:
             words += ["--allow-loss", f"{self.allow_loss:g}"]
         for key, value in self.settings.explicit_values.items():
+            if key == "question" and self.settings.question_file:
+                words += [NO_COLUMN_OPTIONS.name("question_file"), self.settings.question_file]
+                continue
             words += [NO_COLUMN_OPTIONS.name(key), json.dumps(value) if isinstance(value, list) else str(value)]
         return shlex.join(words)
 

@@ -27,6 +27,7 @@ from minrl.trainer.data.column_detection import (
 )
 from minrl.trainer.data.prepare.published_datasets import CUSTOM_DATASET, DatasetSpec
 from minrl.trainer.data.prepared import NUMBER, PreparedProblem
+from minrl.trainer.data.templates import is_template
 from minrl.trainer.rewards.answers.boxed import extract_last_boxed
 
 DropReason = Literal["no_question", "no_answer", "no_match", "unparsable_gold"]
@@ -124,10 +125,17 @@ def _require_default_column(
 
 
 def row_to_problem(
-    row: Mapping[str, Any], mapping: ColumnMapping, spec: DatasetSpec, name: str, number: int, unpack_lists: bool = True
+    row: Mapping[str, Any],
+    mapping: ColumnMapping,
+    spec: DatasetSpec,
+    name: str,
+    number: int,
+    unpack_lists: bool = True,
+    with_requests: list[str] | None = None,
 ) -> PreparedProblem | UnusableRow:
     """The problem in a row, or why there is none. `number` is the row's, and gives an id if the set has none.
 
+    A question that loses its request for an answer format is appended to `with_requests`.
     Raises TypeError for a value of a type that such a column never has.
     """
     id = _get_cell_text(row, mapping.id) or f"{name}-{number}"
@@ -137,7 +145,11 @@ def row_to_problem(
     ]
     if any(chat.turns or chat.system != chats[0].system for chat in chats[1:]):
         raise TypeError("a conversation instead of a further part of the question")
-    parts = [strip_format_instruction(chat.question) for chat in chats]
+    parts = [chat.question for chat in chats]
+    if not is_template(mapping.question[0]):
+        whole, parts = parts, list(map(strip_format_instruction, parts))
+        if with_requests is not None:
+            with_requests += [text for text in whole if text and text not in parts]
     raw_answer, reference = _read_reference(row, mapping, spec, unpack_lists)
     if not all(parts):
         return UnusableRow("no_question", id, raw_answer)
