@@ -40,10 +40,10 @@ _PATTERNS_BY_ROLE = {
     "task.params.question task.params.question_file task.params.answer task.params.answer_format task.params.choices",
     SettingRole.reward: "task.reward* task.correct_*",
     SettingRole.problems: "task.name task.params.eval* task.params.*heldout* task.params.seed task.params.levels.* "
-    "task.params.largest evaluation.tuning",
+    "task.params.largest task.params.group_by evaluation.tuning",
     SettingRole.model: "model.path model.fetched model.contents model.architecture "
     "model.*_size model.num_* model.base.* "
-    "model.sft.* model.initializer_range model.rope_theta model.tie_embeddings",
+    "model.sft.* task.params.solution model.initializer_range model.rope_theta model.tie_embeddings",
     SettingRole.none: "seed scale algorithm.* optim.* trainer.* tracking.* program.* resources.* "
     "task.data.* model.others.* "
     "model.lora_* model.base_seed rollout.n rollout.prompts_per_step rollout.refresh_every evaluation.every "

@@ -93,6 +93,15 @@ class SupervisedTask(Task, Protocol):
 
 
 @runtime_checkable
+class TaskWithSolutions(Protocol):
+    """A task that takes its examples for fine-tuning from a dataset."""
+
+    def check_solutions(self, is_rewarded: bool) -> list[str]:
+        """Warnings about the examples. Raises `ConfigError` if there are none."""
+        ...
+
+
+@runtime_checkable
 class CleaningTask(Protocol):
     """A task that can leave out rows of its data files, as `MathTask` does. It does so on first use."""
 

@@ -19,7 +19,7 @@ from minrl.trainer.config import ModelConfig, TrialConfig, is_pretrained
 from minrl.trainer.config.hub import download_without_weights, find_cached_model_folder
 from minrl.trainer.config.machine import find_local_model_folder
 from minrl.trainer.custom_code.task_loading import data_path_parameters
-from minrl.trainer.custom_code.task_protocols import CleaningTask, Task, TaskWithColumns
+from minrl.trainer.custom_code.task_protocols import CleaningTask, Task, TaskWithColumns, TaskWithSolutions
 from minrl.trainer.custom_code.tools import is_multi_turn_task, load_all_tools
 from minrl.trainer.data.heldout_sample import select_fixed_sample, select_validation_problems, split_train_eval
 from minrl.trainer.data.overlap import check_no_heldout_leak
@@ -99,6 +99,7 @@ def _check_problems(config: TrialConfig, task: Task, base: Path | None) -> Check
     check_no_heldout_leak(config.task.name, training, heldout)
     if isinstance(task, CleaningTask):
         notes += task.data_notes()
+    notes += _check_fine_tuning(config, task)
     notes += check_episode_settings(task, config.task)
     if config.task.tool_params and not load_all_tools(task, config.task):
         notes.append("task.tool_params has no effect, because neither the task nor task.tools lists a function")
@@ -112,6 +113,17 @@ def _check_problems(config: TrialConfig, task: Task, base: Path | None) -> Check
         notes += prompts.notes
     _require_enough_problems(config, task, len(training))
     return CheckedData(training, evaluated, prompts, notes)
+
+
+def _check_fine_tuning(config: TrialConfig, task: Task) -> list[str]:
+    if not isinstance(task, TaskWithSolutions):
+        return []
+    if not config.model.sft.steps:
+        return ["task.params.solution has no effect: set model.sft.steps"] if config.task.params.get("solution") else []
+    notes = task.check_solutions(config.task.reward is not None)
+    if config.evaluation.tuning:
+        notes.append("fine-tuning also uses the problems of evaluation.tuning, so their scores may be too high")
+    return notes
 
 
 def find_model_files(model: ModelConfig) -> Path | None:

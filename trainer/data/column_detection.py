@@ -132,6 +132,16 @@ def parse_chat_prompt(value: object, system: object = None, *, solved: bool = Fa
     return ChatPrompt(system_message, tuple(turns[:-1]), _parse_question(turns[-1].content))
 
 
+def parse_response(value: object) -> str | None:
+    """The text in a cell, or its last message; None if it is empty. Raises TypeError if it is no response."""
+    if messages := parse_messages(value):
+        role, value = _message_to_turn(messages[-1])
+        if role != "assistant":
+            raise TypeError("messages that do not end with the assistant's response")
+    text = cell_to_text(value)
+    return value.encode(errors="replace").decode() if text and isinstance(value, str) else text
+
+
 def _parse_question(value: object) -> str | None:
     """The text in a cell. A finished prompt keeps its white space, because the model continues it."""
     if isinstance(value, str) and is_templated_prompt(value):

@@ -208,6 +208,14 @@ class RowReader:
             return RowContent(question, answer=None, fault=f"{row_label} has {answer!r} instead of {expected}")
         return RowContent(question, LETTERS[order.index(position)])
 
+    def read_field(self, key: str, value: str) -> dict[str, Any]:
+        """The cells of a further column or template, by ids such as "row-3". `key` names its setting."""
+        read = self._compile_field(key, value).read
+        return {label.replace(" ", "-"): read(row, f"{self.source}, {label}") for label, row in self.read_rows()}
+
+    def list_field_columns(self, key: str, value: str | None) -> Sequence[str]:
+        return self._compile_field(key, value).columns
+
     def has_list_answers(self) -> bool:
         """Whether all answers are lists. Otherwise a text that looks like one may be meant literally."""
         answers = (self.answer.read(row, f"{self.source}, {row_label}") for row_label, row in self.sample)

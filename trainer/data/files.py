@@ -82,10 +82,10 @@ class DataFile:
     list_note: str = ""
     with_requests: Mapping[str, str] = field(default_factory=dict)
 
-    def report_columns(self) -> ColumnReport:
+    def report_columns(self, roles: Mapping[str, Sequence[str]] | None = None) -> ColumnReport:
         assert self.reader is not None
         system = find_system_column(self.reader.columns)
-        report = build_column_report(self.reader, {"system message": [system] if system else []})
+        report = build_column_report(self.reader, {"system message": [system] if system else [], **(roles or {})})
         if not self.list_note:
             return report
         if self.reader.has_list_answers():

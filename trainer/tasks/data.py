@@ -5,8 +5,9 @@ Unlike the task `math`, this one changes no question, needs no answer, and keeps
 
 from __future__ import annotations
 
-from collections.abc import Mapping, Sequence
+from collections.abc import Iterator, Mapping, Sequence
 from dataclasses import replace
+from functools import cached_property
 from pathlib import Path
 from typing import Any
 
@@ -28,6 +29,15 @@ from minrl.trainer.data.columns import (
     assign_column_settings,
     describe_missing_header,
     find_answer_columns,
+)
+from minrl.trainer.data.extra_columns import (
+    Example,
+    HeldoutGroups,
+    describe_missing_solutions,
+    iter_shuffled_epochs,
+    list_extra_roles,
+    pair_with_solutions,
+    suggest_grouping,
 )
 from minrl.trainer.data.files import SCHEMA_SAMPLE_ROWS
 from minrl.trainer.data.heldout_sample import select_default_heldout
@@ -62,12 +72,14 @@ class DataTask:
         answer_format: str | None = None,
         question_file: str | None = None,
         columns: Mapping[str, Mapping[str, Any]] | None = None,
+        solution: str | None = None,
+        group_by: str | None = None,
     ) -> None:
         """`train` is a file or a folder; an evaluation needs none.
 
         - `eval`: held-out sets, by name or in a list. Without it, a part of `train` is held out.
         - `question`, `answer`: columns or templates; None finds columns by their usual names
-        - `choices`, `answer_format`, `question_file`, `columns`: as in `MathTask`
+        - `choices`, `answer_format`, `question_file`, `columns`, `solution`, `group_by`: as in `MathTask`
         - `instruction`: appended to each question
         - `system`: the system message of rows that have none
         - `chat`: True turns texts into messages, False sends them without the chat template. With None, texts get the
@@ -86,6 +98,7 @@ class DataTask:
         self._instruction = instruction
         self._system = system
         self._chat = chat
+        self._solution, self._group_by = solution, group_by
         self._rows: dict[str, RewardRow] = {}
         self._known: dict[str | None, list[Problem]] = {}
 
@@ -105,6 +118,32 @@ class DataTask:
 
     def heldout(self) -> Sequence[Problem]:
         """The rows of `eval`, or else all rows with one of the questions that are held back."""
+        problems = self._list_heldout()
+        return problems if self._groups is None else self._groups.assign_sets(problems)
+
+    def supervision(self, seed: int) -> Iterator[Example]:
+        """Endless epochs of the training problems, shuffled, with their solutions."""
+        return iter_shuffled_epochs(self._list_examples(), seed)
+
+    def check_solutions(self, is_rewarded: bool) -> list[str]:
+        """See `TaskWithSolutions`."""
+        return describe_missing_solutions(self.train(), self._list_examples())
+
+    def _list_examples(self) -> list[Example]:
+        if self._solution is None:
+            raise ConfigError("model.sft needs responses to learn: set task.params.solution to a column or a template")
+        return pair_with_solutions(self.train(), self._readers[None], self._solution)
+
+    @cached_property
+    def _groups(self) -> HeldoutGroups | None:
+        return None if self._group_by is None else HeldoutGroups(self._group_by, self._find_heldout_readers())
+
+    def _find_heldout_readers(self) -> dict[str, RowReader]:
+        return {
+            name or DEFAULT_HELDOUT_NAME: reader for name, reader in self._readers.items() if name or not self._eval
+        }
+
+    def _list_heldout(self) -> list[Problem]:
         if self._eval:
             return [problem for name in self._eval for problem in self._problems(name)]
         problems = self._problems(None)
@@ -128,7 +167,8 @@ class DataTask:
         for name, problems in self._known.items():
             reader = self._readers[name]
             system = column_detection.find_system_column(reader.columns)
-            roles = {"system message": [system] if system else []}
+            roles = list_extra_roles(reader, None if name else self._solution, self._group_by)
+            roles["system message"] = [system] if system else []
             report = read_column_report(Path(reader.source)) or build_column_report(
                 reader, roles, "only for the reward function"
             )
@@ -137,7 +177,7 @@ class DataTask:
             if self._chat is not False and (finished := sum(problem.chat is False for problem in problems)):
                 unused = {"instruction": bool(self._instruction), "system": self._system is not None}
                 lines.append(describe_templated_prompts(reader.source, finished, unused))
-        return lines, warnings
+        return lines + ([] if self._group_by else suggest_grouping(self._find_heldout_readers())), warnings
 
     def _problems(self, name: str | None) -> list[Problem]:
         """The problems of the held-out set `name`, or of the training set."""

@@ -16,7 +16,7 @@ import random
 from collections.abc import Iterator, Mapping, Sequence
 from dataclasses import replace
 from enum import StrEnum
-from functools import cache
+from functools import cache, cached_property
 from pathlib import Path
 from typing import Any, TypeVar
 
@@ -30,8 +30,17 @@ from minrl.trainer.data.cleaning.counts import CleaningLog
 from minrl.trainer.data.cleaning.filters import drop_heldout_overlap
 from minrl.trainer.data.cleaning.matching import QuestionIndex, describe_lookalikes
 from minrl.trainer.data.column_detection import describe_removed_requests, strip_format_instruction
-from minrl.trainer.data.column_report import read_column_report
-from minrl.trainer.data.columns import TRAIN_SET_NAME, ColumnSettings, assign_column_settings
+from minrl.trainer.data.column_report import ColumnReport, read_column_report
+from minrl.trainer.data.columns import TRAIN_SET_NAME, ColumnSettings, RowReader, assign_column_settings
+from minrl.trainer.data.extra_columns import (
+    Example,
+    HeldoutGroups,
+    describe_missing_solutions,
+    iter_shuffled_epochs,
+    list_extra_roles,
+    pair_with_solutions,
+    suggest_grouping,
+)
 from minrl.trainer.data.files import drop_exact_duplicates, is_raw_data_file, read_data_file
 from minrl.trainer.data.heldout_sample import select_default_heldout
 from minrl.trainer.data.multiple_choice import reduce_to_letter
@@ -88,6 +97,8 @@ class MathTask:
         answer_format: str | None = None,
         question_file: str | None = None,
         columns: Mapping[str, Mapping[str, Any]] | None = None,
+        solution: str | None = None,
+        group_by: str | None = None,
     ) -> None:
         """`train` is one dataset: a folder of `minrl data prepare`, or a data file, which is cleaned like one.
 
@@ -104,6 +115,8 @@ class MathTask:
         - `question`, `answer`, `choices`, `answer_format`: the `ColumnSettings` of data files
         - `question_file`: a file with the template for `question`
         - `columns`: other such settings for single sets, by their names
+        - `solution`: the column or template of the training file with the responses for `model.sft`
+        - `group_by`: a column whose values divide the held-out sets
 
         Raises `ConfigError` for unusable data.
         """
@@ -144,6 +157,7 @@ class MathTask:
         self._instruction = instruction
         self._system = system
         self._chat = chat
+        self._solution, self._group_by = solution, group_by
         uses_math_verify = checker == CheckerKind.math_verify
         self._pool = CheckerPool(
             processes, time_limit_s, worker=MATH_VERIFY_SCRIPT if uses_math_verify else CHECKER_SCRIPT
@@ -169,7 +183,7 @@ class MathTask:
         """See `TaskWithColumns`."""
         lines, warnings = [], list[str]()
         for path, settings in self._settings.items():
-            if report := self._raw[path].report_columns() if path in self._raw else read_column_report(path):
+            if report := self._report_columns(path):
                 lines.append(report.describe())
                 warnings += report.warnings
             if (
@@ -200,7 +214,7 @@ class MathTask:
                         f"the prompts of {path} do not ask for \\boxed{{}}, but only that box is graded: for <answer> "
                         "tags, set task.params.take=last_tag"
                     )
-        return lines, warnings
+        return lines + ([] if self._group_by else suggest_grouping(self._find_heldout_readers())), warnings
 
     def cleaned_away(self) -> list[list[str]]:
         """For each data file, the ids of the problems that are used only with cleaning, or only without it."""
@@ -220,10 +234,14 @@ class MathTask:
         """
         problems = [problem for name, path in self._eval.items() for problem in self._problems(path, name)]
         if not self._eval:
-            return [
+            problems = [
                 replace(problem, split_set=DEFAULT_HELDOUT_NAME, difficulty=DEFAULT_HELDOUT_NAME)
                 for problem in self._held_back()
             ]
+        if self._groups is not None:
+            problems = self._groups.assign_sets(problems)
+        elif not self._eval:
+            return problems
         owners: dict[str, str] = {}
         for problem in problems:
             if (owner := owners.setdefault(problem.difficulty, problem.split_set)) != problem.split_set:
@@ -235,16 +253,25 @@ class MathTask:
         return problems
 
     def supervision(self, seed: int) -> Iterator[tuple[Problem, str]]:
-        r"""Endless epochs of the training problems, shuffled, with their reference answers in the requested form.
+        r"""Endless epochs of the training problems, shuffled, with their solutions.
 
-        The response is ``The final answer is \boxed{72}.``, without any steps. It teaches the form and when to stop,
+        Without `solution`, the response is ``The final answer is \boxed{72}.`` It teaches the form and when to stop,
         not how to reason. After too many of these, a model stops reasoning.
         """
-        problems, rng = list(self.train()), random.Random(seed)
-        while True:
-            rng.shuffle(problems)
-            for problem in problems:
-                yield problem, f"The final answer is {self._form(problem.answer)}."
+        return iter_shuffled_epochs(self._list_examples(), seed)
+
+    def check_solutions(self, is_rewarded: bool) -> list[str]:
+        """See `TaskWithSolutions`."""
+        if self._solution is None:
+            return ["fine-tuning teaches only the final answer: for solutions, set task.params.solution=COLUMN"]
+        examples = self._list_examples()
+        notes = describe_missing_solutions(self.train(), examples)
+        if not is_rewarded and (unreadable := [problem for problem, text in examples if not self._find(text)]):
+            notes.append(
+                f"take={self._take} finds no answer in {pluralize(len(unreadable), 'solution')}, such as that of "
+                f"{unreadable[0].id}: add the answer with a template in task.params.solution"
+            )
+        return notes
 
     def verify(self, problem: Problem, response: str) -> Verdict:
         return self.verify_all([(problem, response)])[0]
@@ -269,6 +296,30 @@ class MathTask:
 
     def close(self) -> None:
         self._pool.close()
+
+    @cached_property
+    def _groups(self) -> HeldoutGroups | None:
+        return None if self._group_by is None else HeldoutGroups(self._group_by, self._find_heldout_readers())
+
+    def _find_heldout_readers(self) -> dict[str, RowReader]:
+        sets = self._eval or {DEFAULT_HELDOUT_NAME: self._train}
+        return {name: reader for name, path in sets.items() if (reader := self._find_reader(path))}
+
+    def _find_reader(self, path: Path) -> RowReader | None:
+        return self._raw[path].reader if path in self._raw else None
+
+    def _report_columns(self, path: Path) -> ColumnReport | None:
+        if (reader := self._find_reader(path)) is None:
+            return read_column_report(path)
+        solution = None if path in self._eval.values() else self._solution
+        return self._raw[path].report_columns(list_extra_roles(reader, solution, self._group_by))
+
+    def _list_examples(self) -> list[Example]:
+        if self._solution is None:
+            return [(problem, f"The final answer is {self._form(problem.answer)}.") for problem in self.train()]
+        if (reader := self._find_reader(self._train)) is None:
+            raise ConfigError(f"{self._train} is a prepared set, which has no solutions: give the data file itself")
+        return pair_with_solutions(self.train(), reader, self._solution)
 
     def _assign_to_paths(self, settings: Mapping[str, ColumnSettings]) -> dict[Path, ColumnSettings]:
         """The settings of each dataset. An evaluation names a held-out set as the training set, too."""

@@ -6,6 +6,7 @@ import json
 import shlex
 from collections.abc import Callable
 from contextlib import closing
+from itertools import islice
 from pathlib import Path
 from typing import Any
 
@@ -536,3 +537,37 @@ def test_a_template_that_runs_out_of_memory() -> None:
     write_rows(lambda n: {"answer": n})
     with pytest.raises(ConfigError, match="memory"):
         read_problems("question={{question * 10**18}}")
+
+
+@both_tasks
+@pytest.mark.parametrize("solution", ["steps", "chat", r'{{answer | replace("#### ", "\\boxed{")}}}'])
+def test_fine_tuning_gets_the_solutions_of_the_training_rows(solution: str, task: str) -> None:
+    texts = [rf" So \boxed{{{n}}}" for n in range(ROWS)]
+    write_rows(lambda n: {"answer": f" So #### {n}", "steps": texts[n], "chat": [{"from": "gpt", "value": texts[n]}]})
+    opened = open_task(f"solution={solution}", task=task)
+    expected = {problem: texts[int(problem.prompt[1:-1])] for problem in opened.train()}
+    assert dict(islice(opened.supervision(0), 2 * ROWS)) == expected
+    assert not opened.check_solutions(False)
+
+
+def test_missing_solutions_are_reported() -> None:
+    write_rows(lambda n: {"answer": n, "steps": "No box." if n % 2 else None})
+    assert len(open_task("solution=steps").check_solutions(False)) == 2
+    assert "task.params.solution" in open_task().check_solutions(False)[0]
+    for params in ([], ["solution=typo"]):
+        with pytest.raises(ConfigError, match=r"task\.params\.solution"):
+            open_task(*params, task="data").check_solutions(True)
+
+
+@both_tasks
+@pytest.mark.parametrize(("params", "name"), [(["eval.test=rows.jsonl"], "test"), ([], "heldout")])
+def test_held_out_sets_by_source(params: list[str], name: str, task: str) -> None:
+    write_rows(lambda n: {"answer": n, "data_source": f"hub/{n % 2}"})
+    plain = open_task(*params, task=task)
+    expected = {problem.id: f"{name}_hub_{int(problem.answer) % 2}" for problem in plain.heldout()}
+    assert "group_by=data_source" in plain.describe_columns(False)[0][-1]
+    assert {
+        row.id: row.split_set for row in open_task(*params, "group_by=data_source", task=task).heldout()
+    } == expected
+    with pytest.raises(ConfigError, match="typo"):
+        open_task(*params, "group_by=typo", task=task).heldout()
