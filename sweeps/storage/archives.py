@@ -61,6 +61,7 @@ _UNINFORMATIVE_SETTINGS = (
     "scale",
     "resources.cpus",
     "task.clean*",
+    "task.group_lookalikes",
     "task.data.*",
     "tracking.*",
     "trainer.trunks",
@@ -189,6 +190,9 @@ def _explain_absence(stored: Sequence[ArchivedTrial], trial: PlannedTrial) -> st
     is_older = candidates[0].get("task.clean_version") != task.clean_version
     if task.clean and is_older and not reads_raw_data_file(task):
         reason += ". To prepare datasets as minrl 0.5 did, set task.clean_version=1 in the sweep file"
+    is_split = trial.config.evaluation.tuning or not task.params.get("eval")
+    if is_split and task.group_lookalikes and candidates[0].get("task.group_lookalikes") is not True:
+        reason += ". To split datasets as minrl 0.6 did, set task.group_lookalikes=false"
     return reason
 
 

@@ -11,6 +11,7 @@ from minrl.trainer.config.compose import compose, config_from_dict, config_to_di
 from minrl.trainer.models.build import build_character_tokenizer, load_tokenizer
 from minrl.trainer.models.prompts import check_chat_template, render_prompt_from_files, render_prompts
 from minrl.trainer.models.saving import save_chat_template
+from minrl.trainer.records.resuming import apply_user_changes
 from minrl.trainer.records.trial_ids import compute_trial_id
 from minrl.trainer.rollout import Problem
 
@@ -45,3 +46,12 @@ def test_the_id_counts_its_text_and_not_its_path(tmp_path: Path) -> None:
 def test_an_unusable_template_is_rejected(tmp_path: Path, value: str) -> None:
     with pytest.raises(ConfigError, match=r"model\.chat_template\b"):
         check_chat_template(tmp_path, [PROBLEM], compose([f"model.chat_template={value}"]).model.template_arguments)
+
+
+def test_an_edit_of_the_file_reaches_a_sweep_that_has_begun(tmp_path: Path) -> None:
+    file = tmp_path / "a.jinja"
+    file.write_text(TEMPLATE)
+    recorded = compose([f"model.chat_template={file}"])
+    file.write_text(f"{TEMPLATE}!")
+    today = compose([f"model.chat_template={file}"])
+    assert apply_user_changes(recorded, today, today).model.chat_template == f"{TEMPLATE}!"
