@@ -40,7 +40,14 @@ OVERRIDES_KEY = "given"  # in environment.json: the settings of `minrl train` as
 ID_DIGITS = 8  # digits of the trial's id at the end of its folder's name
 # A resumed trial always takes the new values of these. The sweep file or the command sets them for each trial, or they
 # do not affect training.
-ALWAYS_UPDATED_SETTINGS = ("seed", "model.base_seed", "trainer.stop_at", "trainer.stop_below", "resources")
+ALWAYS_UPDATED_SETTINGS = (
+    "seed",
+    "model.base_seed",
+    "trainer.stop_at",
+    "trainer.stop_below",
+    "resources",
+    "model.chat_template",  # its file can change although the written setting does not
+)
 CHANGES_KEY = "changes"  # in environment.json: what changed while the trial ran, and at which step
 
 
@@ -153,6 +160,7 @@ def find_trial_to_resume(
     if (folder / identity.folder).exists():
         with suppress(ConfigError, FileNotFoundError):  # equal ids show that both versions keep the same rows
             recorded = TrialRecord(folder / identity.folder).config().task
+            config = replace(config, task=replace(config.task, group_lookalikes=recorded.group_lookalikes))
             if recorded.clean and config.task.clean:
                 config = replace(config, task=replace(config.task, clean_version=recorded.clean_version))
         return identity, config
@@ -187,7 +195,7 @@ def _build_resume_config(record: TrialRecord, config: TrialConfig, overrides: Se
     explicit, now = {override_key(override) for override in overrides}, flatten_config(config)
     for key, (old_value, _) in diff_configs(recorded, config).items():
         changed_by_release = key not in explicit and (
-            old_value in presets.get(key, ()) or key in ("task.clean", "task.clean_version")
+            old_value in presets.get(key, ()) or key in ("task.clean", "task.clean_version", "task.group_lookalikes")
         )
         if not changed_by_release and not _matches_any_key(tuple(key.split(".")), operational_settings()):
             return None

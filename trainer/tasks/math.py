@@ -16,7 +16,7 @@ import random
 from collections.abc import Iterator, Mapping, Sequence
 from dataclasses import replace
 from enum import StrEnum
-from functools import cache
+from functools import cache, cached_property
 from pathlib import Path
 from typing import Any, TypeVar
 
@@ -29,8 +29,18 @@ from minrl.trainer.data.cleaned_files import clean_file, read_uncleaned
 from minrl.trainer.data.cleaning.counts import CleaningLog
 from minrl.trainer.data.cleaning.filters import drop_heldout_overlap
 from minrl.trainer.data.cleaning.matching import QuestionIndex, describe_lookalikes
-from minrl.trainer.data.column_report import read_column_report
-from minrl.trainer.data.columns import TRAIN_SET_NAME, ColumnSettings, assign_column_settings
+from minrl.trainer.data.column_detection import describe_removed_requests, strip_format_instruction
+from minrl.trainer.data.column_report import ColumnReport, read_column_report
+from minrl.trainer.data.columns import TRAIN_SET_NAME, ColumnSettings, RowReader, assign_column_settings
+from minrl.trainer.data.extra_columns import (
+    Example,
+    HeldoutGroups,
+    describe_missing_solutions,
+    iter_shuffled_epochs,
+    list_extra_roles,
+    pair_with_solutions,
+    suggest_grouping,
+)
 from minrl.trainer.data.files import drop_exact_duplicates, is_raw_data_file, read_data_file
 from minrl.trainer.data.heldout_sample import select_default_heldout
 from minrl.trainer.data.multiple_choice import reduce_to_letter
@@ -64,6 +74,7 @@ class MathTask:
     DATA = ("train", "eval")
     TEMPLATE_FILES = ("question_file",)
     heldout_is_mixed = True
+    groups_lookalikes = True
     cleans_files = True  # `load_task` sets it from `task.clean`
     clean_version: int | None = EXACT_CLEANING  # None with ``task.clean=false``
 
@@ -86,6 +97,8 @@ class MathTask:
         answer_format: str | None = None,
         question_file: str | None = None,
         columns: Mapping[str, Mapping[str, Any]] | None = None,
+        solution: str | None = None,
+        group_by: str | None = None,
     ) -> None:
         """`train` is one dataset: a folder of `minrl data prepare`, or a data file, which is cleaned like one.
 
@@ -102,6 +115,8 @@ class MathTask:
         - `question`, `answer`, `choices`, `answer_format`: the `ColumnSettings` of data files
         - `question_file`: a file with the template for `question`
         - `columns`: other such settings for single sets, by their names
+        - `solution`: the column or template of the training file with the responses for `model.sft`
+        - `group_by`: a column whose values divide the held-out sets
 
         Raises `ConfigError` for unusable data.
         """
@@ -134,14 +149,15 @@ class MathTask:
         if tolerance and not is_tolerance(tolerance):
             raise ConfigError(f"tolerance={tolerance!r} is none: write 0.1 for a distance, 2% for a share, '' for none")
         self._tolerance, self._processes = tolerance, processes
-        self._training: list[Problem] | None = None
+        self._training: dict[bool, list[Problem]] = {}  # by `groups_lookalikes`
         self._notes: list[str] = []
-        self._held: list[Problem] | None = None
+        self._held: dict[bool, list[Problem]] = {}  # by `groups_lookalikes`
         self._prepared: dict[Path, list[PreparedProblem]] = {}
         self._known: dict[tuple[Path, str | None], list[Problem]] = {}
         self._instruction = instruction
         self._system = system
         self._chat = chat
+        self._solution, self._group_by = solution, group_by
         uses_math_verify = checker == CheckerKind.math_verify
         self._pool = CheckerPool(
             processes, time_limit_s, worker=MATH_VERIFY_SCRIPT if uses_math_verify else CHECKER_SCRIPT
@@ -149,14 +165,15 @@ class MathTask:
 
     def train(self) -> Sequence[Problem]:
         """The training problems, in the dataset's order. Raises `ConfigError` if a held-out question is among them."""
-        if self._training is None:
-            self._training = self._without_held_out()
-        if not self._training and self._notes:
+        is_grouped = self.groups_lookalikes and not self._eval
+        if is_grouped not in self._training:
+            self._training[is_grouped] = self._without_held_out()
+        if not self._training[is_grouped] and self._notes:
             causes = "; ".join(note.removeprefix(f"{self._train}: ") for note in self._notes)
             if self._rows(self._train):
                 causes += ". To train on few problems, give a held-out set with other questions"
             raise ConfigError(f"no training problem remains in {self._train}: {causes}")
-        return self._training
+        return self._training[is_grouped]
 
     def data_notes(self) -> list[str]:
         """What was left out of the sets that have been read, and leaks in them."""
@@ -166,7 +183,7 @@ class MathTask:
         """See `TaskWithColumns`."""
         lines, warnings = [], list[str]()
         for path, settings in self._settings.items():
-            if report := self._raw[path].report_columns() if path in self._raw else read_column_report(path):
+            if report := self._report_columns(path):
                 lines.append(report.describe())
                 warnings += report.warnings
             if (
@@ -177,6 +194,12 @@ class MathTask:
                 names = ", ".join(map(settings.name, settings.explicit_values))
                 (lines if self._raw else warnings).append(f"{path} is already prepared, so it ignores {names}")
             rows = self._rows(path)
+            if self._instruction and path in self._raw and (whole := list(self._raw[path].with_requests.values())):
+                lines.append(f"{path}: {describe_removed_requests(whole)}. To keep it, set task.params.instruction=''")
+            template = str(settings.question)
+            if template != template.strip() and not any(map(_has_finished_prompt, rows[:1])):
+                lines.append(f"{path}: task=math removes the white space around each question. task=data keeps it")
+            warnings += self._check_format_request(rows[0], path, is_rewarded) if rows else []
             if not is_rewarded:
                 warnings += check_reference_answers(rows, str(path))
                 warnings += self._check_exact_references(path) if self._is_exact else []
@@ -191,7 +214,7 @@ class MathTask:
                         f"the prompts of {path} do not ask for \\boxed{{}}, but only that box is graded: for <answer> "
                         "tags, set task.params.take=last_tag"
                     )
-        return lines, warnings
+        return lines + ([] if self._group_by else suggest_grouping(self._find_heldout_readers())), warnings
 
     def cleaned_away(self) -> list[list[str]]:
         """For each data file, the ids of the problems that are used only with cleaning, or only without it."""
@@ -211,10 +234,14 @@ class MathTask:
         """
         problems = [problem for name, path in self._eval.items() for problem in self._problems(path, name)]
         if not self._eval:
-            return [
+            problems = [
                 replace(problem, split_set=DEFAULT_HELDOUT_NAME, difficulty=DEFAULT_HELDOUT_NAME)
                 for problem in self._held_back()
             ]
+        if self._groups is not None:
+            problems = self._groups.assign_sets(problems)
+        elif not self._eval:
+            return problems
         owners: dict[str, str] = {}
         for problem in problems:
             if (owner := owners.setdefault(problem.difficulty, problem.split_set)) != problem.split_set:
@@ -226,16 +253,25 @@ class MathTask:
         return problems
 
     def supervision(self, seed: int) -> Iterator[tuple[Problem, str]]:
-        r"""Endless epochs of the training problems, shuffled, with their reference answers in the requested form.
+        r"""Endless epochs of the training problems, shuffled, with their solutions.
 
-        The response is ``The final answer is \boxed{72}.``, without any steps. It teaches the form and when to stop,
+        Without `solution`, the response is ``The final answer is \boxed{72}.`` It teaches the form and when to stop,
         not how to reason. After too many of these, a model stops reasoning.
         """
-        problems, rng = list(self.train()), random.Random(seed)
-        while True:
-            rng.shuffle(problems)
-            for problem in problems:
-                yield problem, f"The final answer is {self._form(problem.answer)}."
+        return iter_shuffled_epochs(self._list_examples(), seed)
+
+    def check_solutions(self, is_rewarded: bool) -> list[str]:
+        """See `TaskWithSolutions`."""
+        if self._solution is None:
+            return ["fine-tuning teaches only the final answer: for solutions, set task.params.solution=COLUMN"]
+        examples = self._list_examples()
+        notes = describe_missing_solutions(self.train(), examples)
+        if not is_rewarded and (unreadable := [problem for problem, text in examples if not self._find(text)]):
+            notes.append(
+                f"take={self._take} finds no answer in {pluralize(len(unreadable), 'solution')}, such as that of "
+                f"{unreadable[0].id}: add the answer with a template in task.params.solution"
+            )
+        return notes
 
     def verify(self, problem: Problem, response: str) -> Verdict:
         return self.verify_all([(problem, response)])[0]
@@ -260,6 +296,30 @@ class MathTask:
 
     def close(self) -> None:
         self._pool.close()
+
+    @cached_property
+    def _groups(self) -> HeldoutGroups | None:
+        return None if self._group_by is None else HeldoutGroups(self._group_by, self._find_heldout_readers())
+
+    def _find_heldout_readers(self) -> dict[str, RowReader]:
+        sets = self._eval or {DEFAULT_HELDOUT_NAME: self._train}
+        return {name: reader for name, path in sets.items() if (reader := self._find_reader(path))}
+
+    def _find_reader(self, path: Path) -> RowReader | None:
+        return self._raw[path].reader if path in self._raw else None
+
+    def _report_columns(self, path: Path) -> ColumnReport | None:
+        if (reader := self._find_reader(path)) is None:
+            return read_column_report(path)
+        solution = None if path in self._eval.values() else self._solution
+        return self._raw[path].report_columns(list_extra_roles(reader, solution, self._group_by))
+
+    def _list_examples(self) -> list[Example]:
+        if self._solution is None:
+            return [(problem, f"The final answer is {self._form(problem.answer)}.") for problem in self.train()]
+        if (reader := self._find_reader(self._train)) is None:
+            raise ConfigError(f"{self._train} is a prepared set, which has no solutions: give the data file itself")
+        return pair_with_solutions(self.train(), reader, self._solution)
 
     def _assign_to_paths(self, settings: Mapping[str, ColumnSettings]) -> dict[Path, ColumnSettings]:
         """The settings of each dataset. An evaluation names a held-out set as the training set, too."""
@@ -299,6 +359,26 @@ class MathTask:
             else self._instruction
         )
 
+    def _build_prompt(self, row: PreparedProblem, path: Path) -> str:
+        """The question with the instruction. Without one, it keeps its own request for an answer format."""
+        instruction = self._find_instruction(row)
+        whole = self._raw[path].with_requests.get(row.id) if path in self._raw else None
+        if instruction or whole is None:
+            return row.prompt + instruction
+        return row.prompt.removesuffix(strip_format_instruction(whole) or "") + whole
+
+    def _check_format_request(self, row: PreparedProblem, path: Path, is_rewarded: bool) -> list[str]:
+        """A warning if a question's own request for an answer format does not fit the instruction or the grading."""
+        instruction = self._find_instruction(row)
+        question = self._build_prompt(row, path).removesuffix(instruction)
+        if strip_format_instruction(question) == question:
+            return []
+        if instruction:
+            return [f"{path}: the question and task.params.instruction both ask for an answer format: remove one"]
+        if is_rewarded or self._take is not ExtractionRule.last_box or "boxed" in question:
+            return []
+        return [f"{path}: the question asks for another answer format, but only a box is graded: set task.params.take"]
+
     def _form(self, answer: str) -> str:
         return f"\\boxed{{{answer}}}" if self._take is ExtractionRule.last_box else answer
 
@@ -312,11 +392,11 @@ class MathTask:
 
     def _held_back(self) -> Sequence[Problem]:
         """A tenth of the training set, at most 500 problems, for evaluation if there is no held-out set."""
-        if self._held is None:
+        if self.groups_lookalikes not in self._held:
             problems = self._problems(self._train, None)
-            heldout_prompts = {problem.asked for problem in select_default_heldout(problems)}
-            self._held = [problem for problem in problems if problem.asked in heldout_prompts]
-        return self._held
+            heldout_prompts = {problem.asked for problem in select_default_heldout(problems, self.groups_lookalikes)}
+            self._held[self.groups_lookalikes] = [problem for problem in problems if problem.asked in heldout_prompts]
+        return self._held[self.groups_lookalikes]
 
     def _rows(self, path: Path) -> list[PreparedProblem]:
         """The rows of a dataset, with the system message that the model gets."""
@@ -384,7 +464,7 @@ class MathTask:
         problems = [
             Problem(
                 id=row.id if split_set is None else f"{split_set}/{row.id}",
-                prompt=row.prompt + self._find_instruction(row),
+                prompt=self._build_prompt(row, path),
                 answer=row.answer,
                 split_set=split_set or row.source,
                 difficulty=row.difficulty if split_set in (None, row.difficulty) else f"{split_set}_{row.difficulty}",
