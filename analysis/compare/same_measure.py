@@ -151,6 +151,7 @@ def note_setting_assumptions(runs: ComparedRuns) -> Iterator[ComparisonNote]:
 # The settings that define a correct response in minrl's trainer, and the built-in values of `task.correct_by`.
 _REWARD, _REWARD_WEIGHTS, _REWARD_PARAMS = "task.reward", "task.reward_weights", "task.reward_params"
 _CORRECT_BY, _CORRECT_FROM = "task.correct_by", "task.correct_from"
+_WITH_PROMPT = "task.prompt_in_solution_str"
 _BY_SCORE, _BY_ACC = keys.SCORE, "acc"
 ACC_METRIC = keys.reward_key(keys.score_part_name(_BY_ACC))  # logged if a reward function returns `acc`
 
@@ -198,14 +199,14 @@ def _resolve_correct_by(settings: Mapping[str, str], logs_acc: bool) -> str:
 
 def _list_correctness_prefixes(correct_by: str) -> tuple[str, ...]:
     """The prefixes of the settings that change which responses are correct."""
-    return {keys.BY_TASK: (), _BY_SCORE: (_CORRECT_FROM, _REWARD)}.get(correct_by, (_CORRECT_FROM,))
+    return {keys.BY_TASK: (), _BY_SCORE: (_CORRECT_FROM, _REWARD, _WITH_PROMPT)}.get(correct_by, (_CORRECT_FROM,))
 
 
 def _list_ambiguous_prefixes(correct_by: str) -> tuple[str, ...]:
     """The prefixes of settings that may belong to the deciding reward function, or only to another one."""
     if correct_by in (keys.BY_TASK, _BY_SCORE):
         return ()
-    return (_REWARD_PARAMS,) if ":" in correct_by else (_REWARD_PARAMS, _REWARD)
+    return (_REWARD_PARAMS, _WITH_PROMPT) if ":" in correct_by else (_REWARD_PARAMS, _WITH_PROMPT, _REWARD)
 
 
 def _is_low_percentage(value: float, peers: Sequence[float]) -> bool:

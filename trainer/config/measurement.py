@@ -38,7 +38,7 @@ _PATTERNS_BY_ROLE = {
     "task.params.take task.params.expects "
     "task.params.tolerance task.params.checker task.tools task.tool_params.* task.stops model.chat_template_kwargs.* "
     "task.params.question task.params.question_file task.params.answer task.params.answer_format task.params.choices",
-    SettingRole.reward: "task.reward* task.correct_*",
+    SettingRole.reward: "task.reward* task.correct_* task.prompt_in_solution_str",
     SettingRole.problems: "task.name task.params.eval* task.params.*heldout* task.params.seed task.params.levels.* "
     "task.params.largest evaluation.tuning",
     SettingRole.model: "model.path model.fetched model.contents model.architecture "

@@ -192,6 +192,9 @@ class TaskConfig:
     """The weight of each reward function, in order; null for 1 each."""
     reward_params: dict[str, Any] = field(default_factory=dict)
     """More arguments of the reward functions: `task.reward_params.NAME=VALUE`."""
+    prompt_in_solution_str: bool | None = None
+    """With true, a reward's `solution_str` has the prompt and all special tokens, as in TinyZero and Search-R1. null is
+    like false, but warns if the prompt would raise the first scores."""
     correct_by: str | None = None
     """What decides which responses are correct: a reward function's name, a key of its result, another function as
     `file.py:function`, or `task` for the task's answer checker; null for `acc` if returned, else `score`."""
@@ -221,7 +224,8 @@ class TaskConfig:
     `.set` and `.allow_loss`."""
 
 
-REWARD_SETTINGS = ("reward", "reward_weights", "reward_params", "correct_by", "correct_from")  # of `TaskConfig`
+# Fields of `TaskConfig`.
+REWARD_SETTINGS = ("reward", "reward_weights", "reward_params", "prompt_in_solution_str", "correct_by", "correct_from")
 EPISODE_LIMITS = ("max_turns", "tool_errors", "tool_timeout_s")
 
 

@@ -57,6 +57,7 @@ def evaluate_heldout(
     seed: int,
     config: TrialConfig,
     step: int = 0,
+    tokenizer: PreTrainedTokenizerBase | None = None,
 ) -> HeldoutEvaluation:
     """Samples `evaluation.k` responses to each problem, and measures the val/* metrics.
 
@@ -66,7 +67,7 @@ def evaluate_heldout(
     """
     k = config.evaluation.k
     groups = grade_rollouts(
-        task, sampler.sample(problems, k, seed), config.task, TrainerState(step, config.trainer.steps)
+        task, sampler.sample(problems, k, seed), config.task, TrainerState(step, config.trainer.steps), tokenizer
     )
     scored = select_problems_to_score(groups, config)
     count = len(scored)

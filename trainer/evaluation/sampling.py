@@ -85,9 +85,8 @@ def sample_and_grade_problems(
             chunk_seed = derive_seed(seed, "evaluate", chunk_index if by_batch else 0)
             sampled = _sample_in_several_calls(sampler, [problems[row] for row in rows], k, per_call, chunk_seed)
             report_progress("checking")
-            graded.update(
-                zip(rows, grade_rollouts(task, sampled, config.task, TrainerState.at_end(config)), strict=True)
-            )
+            groups = grade_rollouts(task, sampled, config.task, TrainerState.at_end(config), rules.tokenizer)
+            graded.update(zip(rows, groups, strict=True))
         report_progress("done")
     finally:
         backend.close()

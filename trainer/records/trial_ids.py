@@ -342,6 +342,8 @@ def _config_for_hashing(config: TrialConfig) -> dict[str, Any]:
     _drop_setting_if_in(content, "trainer.stop_below", [{}])
     _drop_setting_if_in(content, "task.data", None)
     task = content["task"]
+    if not config.task.prompt_in_solution_str:  # false only turns a warning off
+        task.pop("prompt_in_solution_str", None)
     task.pop("clean", None)
     task.pop("clean_version", None)
     task["name"] = canonical_task_name(config.task.name)

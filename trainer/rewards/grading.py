@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Sequence
 from dataclasses import replace
+from typing import TYPE_CHECKING
 
 from minrl.core.errors import ConfigError
 from minrl.trainer.config import TaskConfig
@@ -23,6 +24,9 @@ from minrl.trainer.custom_code.thread_checks import report_alarms_in_threads
 from minrl.trainer.rewards.reward_functions import TrainerState, grade_with_reward_functions, task_decides_correctness
 from minrl.trainer.rollout import Graded, Group, Problem, Rollout, Verdict
 
+if TYPE_CHECKING:
+    from transformers import PreTrainedTokenizerBase
+
 __all__ = ["TrainerState", "grade_rollouts"]
 
 UNSCORED = Graded(Verdict.unparsable, 0.0)
@@ -33,11 +37,13 @@ def grade_rollouts(
     sampled: Sequence[Sequence[Rollout]],
     config: TaskConfig | None = None,
     state: TrainerState | None = None,
+    tokenizer: PreTrainedTokenizerBase | None = None,
 ) -> list[Group]:
     """Checks all responses, with the reward function in `config` or else by the task. Returns one `Group` per problem.
 
     `verify_all` gets all responses in one call. `grade_rollouts` gets one response per call. If it waits for a service,
     many calls run at the same time, with the limits in `config`. Afterwards, their episodes are closed.
+    `task.prompt_in_solution_str` needs the `tokenizer`.
 
     An error in the task ends the trial, because an error is not a wrong answer. Raises `ConfigError` if the task
     raises, exits, or returns anything but a `Verdict` (if it grades: a `Graded` that matches its threshold). Raises
@@ -49,7 +55,7 @@ def grade_rollouts(
         all_grades = (
             _grade_with_task(task, all_rollouts, config)
             if config.reward is None
-            else grade_with_reward_functions(task, all_rollouts, config, state or TrainerState())
+            else grade_with_reward_functions(task, all_rollouts, config, state or TrainerState(), tokenizer)
         )
         task_grades = (
             _grade_with_task(task, all_rollouts, config)

@@ -53,6 +53,7 @@ class RewardRow:
     - `answers`: the columns that may have the reference answer; if there is one, `ground_truth` is its cell
     - `source`: the name of the dataset
     - `extra_info`: verl's column of this name, also if a CSV file has it as text
+    - `sequence_text`: the prompt with one response. If it is set, it is `solution_str`.
     """
 
     columns: Mapping[str, Any]
@@ -61,6 +62,7 @@ class RewardRow:
     ground_truth: Any
     source: str
     extra_info: Any = None
+    sequence_text: str | None = None
 
 
 @runtime_checkable
@@ -151,6 +153,10 @@ class RewardFunction:
     def is_batched(self, row: RewardRow) -> bool:
         return self.detect_convention(row) in (CallingConvention.trl, CallingConvention.verl_batch)
 
+    def reads_solution_str(self, row: RewardRow) -> bool:
+        is_named = bool(self.keyword_parameters.keys() & {"solution_str", "solution_strs"})
+        return is_named or self.detect_convention(row) is CallingConvention.verl
+
     def build_call_kwargs(
         self,
         rollouts: Sequence[Rollout],
@@ -240,6 +246,8 @@ def _build_argument(name: str, convention: CallingConvention, rollout: Rollout, 
         return rollout.problem.thinking_tag + rollout.response
     if name in RESPONSE_ARGS and (convention is CallingConvention.plain or name not in row.columns):
         return rollout.response
+    if name == "solution_str" and row.sequence_text is not None:
+        return row.sequence_text
     if name == "solution_str" or (name == "completions" and isinstance(row.prompt, str)):
         return rollout.transcript if _is_multi_turn(rollout) else rollout.response
     if name == "completions":

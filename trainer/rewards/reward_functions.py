@@ -9,10 +9,10 @@ from __future__ import annotations
 
 import inspect
 from collections.abc import Iterable, Mapping, Sequence
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 from functools import partial
 from statistics import fmean
-from typing import Any, Self
+from typing import TYPE_CHECKING, Any, Self
 
 from minrl.core.errors import ConfigError, did_you_mean
 from minrl.core.former import print_note_once
@@ -30,6 +30,9 @@ from minrl.trainer.rewards.reward_arguments import (
     build_reward_rows,
 )
 from minrl.trainer.rollout import Graded, Problem, Rollout, Verdict
+
+if TYPE_CHECKING:
+    from transformers import PreTrainedTokenizerBase
 
 SCORE_KEY, ACCURACY_KEY = "score", "acc"  # keys of a result in verl
 ABSTENTION_NOTE = (
@@ -72,6 +75,12 @@ def check_reward_functions(task: Task, config: TaskConfig) -> None:
                 _build_shared_trl_kwargs(TrainerState(), [], {}),
                 config.reward_params,
             )
+    rows = build_reward_rows(task, problems) if config.prompt_in_solution_str else []
+    if rows and not any(function.reads_solution_str(row) for function in functions for row in rows):
+        raise ConfigError(
+            f"task.prompt_in_solution_str=true has no effect, because {config.reward} has no parameter solution_str. "
+            "Leave the setting out"
+        )
     if len(functions) > 1 and config.correct_by is None:
         print_note_once(
             f"a response counts as correct if its `acc`, or else the sum of its rewards, is at least "
@@ -119,7 +128,11 @@ def load_reward_functions(config: TaskConfig) -> list[RewardFunction]:
 
 
 def grade_with_reward_functions(
-    task: Task, rollouts: Sequence[Rollout], config: TaskConfig, state: TrainerState
+    task: Task,
+    rollouts: Sequence[Rollout],
+    config: TaskConfig,
+    state: TrainerState,
+    tokenizer: PreTrainedTokenizerBase | None = None,
 ) -> list[Graded | None]:
     """The grade of each response; None if all functions abstain. It is unparsable if the deciding one does.
 
@@ -130,6 +143,9 @@ def grade_with_reward_functions(
         return []
     functions = load_reward_functions(config)
     rows = build_reward_rows(task, [rollout.problem for rollout in rollouts])
+    if config.prompt_in_solution_str:
+        assert tokenizer is not None, "task.prompt_in_solution_str needs the tokenizer"
+        rows = _add_sequence_texts(rows, rollouts, tokenizer)
     all_results = [_call_reward_function(function, rollouts, rows, config, state) for function in functions]
     deciding_results = all_results.pop() if ":" in (config.correct_by or "") else None
     names = [function.name for function in functions[: len(all_results)]]
@@ -167,6 +183,16 @@ def grade_with_reward_functions(
         parts = logged | (scores if len(names) > 1 else {})
         graded.append(Graded(_verdict_from_score(value, config.correct_from), total, parts) if scores else None)
     return graded
+
+
+def _add_sequence_texts(
+    rows: Sequence[RewardRow], rollouts: Sequence[Rollout], tokenizer: PreTrainedTokenizerBase
+) -> list[RewardRow]:
+    """Decodes each prompt together with its response, and keeps special tokens, as TinyZero does."""
+    return [
+        replace(row, sequence_text=str(tokenizer.decode(list(rollout.sequence))))
+        for row, rollout in zip(rows, rollouts, strict=True)
+    ]
 
 
 def _verdict_from_score(value: float | None, threshold: float) -> Verdict:

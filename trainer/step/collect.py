@@ -18,7 +18,6 @@ from minrl.trainer.config.choices import GeneratorBackend, Rejected
 from minrl.trainer.config.required_passes import uses_partial_scoring
 from minrl.trainer.config.sampling import GREEDY, SamplingOptions, train_sampling_options
 from minrl.trainer.records.checkpoint import TrialProgress
-from minrl.trainer.rewards.grading import TrainerState, grade_rollouts
 from minrl.trainer.rollout import Group, Problem, Rollout, Scores
 from minrl.trainer.sampling.multi_turn.branches import ParentEpisodeIndex
 from minrl.trainer.step.components import TrialComponents
@@ -227,8 +226,7 @@ class RolloutCollector:
 
     def grade_rollouts(self, sampled: Sequence[Sequence[Rollout]]) -> list[Group]:
         with self.clock("verify"):
-            state = TrainerState(self.number - 1, self._config.trainer.steps)
-            groups = grade_rollouts(self._parts.task, sampled, self._config.task, state)
+            groups = self._parts.grade_rollouts(sampled, self.number - 1)
         return groups if self._parts.regrade is None else self._parts.regrade(groups)
 
     def sync_sampler_weights(self) -> None:

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Callable
+from collections.abc import Callable, Sequence
 from dataclasses import dataclass, field
 from typing import Any
 
@@ -14,7 +14,8 @@ from minrl.trainer.data.check import CheckedData
 from minrl.trainer.data.order import ProblemOrder
 from minrl.trainer.engines import Engine
 from minrl.trainer.engines.frozen_models import FrozenModels
-from minrl.trainer.rollout import Group
+from minrl.trainer.rewards.grading import TrainerState, grade_rollouts
+from minrl.trainer.rollout import Group, Rollout
 from minrl.trainer.sampling import TrainingSampler
 from minrl.trainer.sampling.multi_turn.rules import EpisodeRules
 from minrl.trainer.step.effect_tracking import EffectTracker
@@ -37,3 +38,9 @@ class TrialComponents:
     regrade: Callable[[list[Group]], list[Group]] | None = None  # a rehearsal chooses the verdicts of training with it
     effects: EffectTracker = field(default_factory=EffectTracker)  # of a step function
     rules: EpisodeRules | None = None
+
+    def grade_rollouts(self, sampled: Sequence[Sequence[Rollout]], finished_steps: int) -> list[Group]:
+        """Grades responses with the trial's task, reward functions and tokenizer."""
+        tokenizer = self.frozen.tokenizer if self.frozen is not None and self.config.task.reward else None
+        state = TrainerState(finished_steps, self.config.trainer.steps)
+        return grade_rollouts(self.task, sampled, self.config.task, state, tokenizer)

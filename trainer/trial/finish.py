@@ -31,7 +31,6 @@ from minrl.trainer.models.lora import add_lora_adapters, trainable_parameters
 from minrl.trainer.records.directory import AVERAGED_POLICY_DIR, TrialRecord
 from minrl.trainer.records.reevaluation import read_final_eval_settings, read_final_metrics
 from minrl.trainer.records.tracking.background import BackgroundMirror
-from minrl.trainer.rewards.grading import TrainerState, grade_rollouts
 from minrl.trainer.rollout import Group, Problem
 from minrl.trainer.sampling.for_evaluation import make_evaluation_sampler
 from minrl.trainer.step.components import TrialComponents
@@ -131,6 +130,6 @@ def _sample_and_grade(
     batch_size = problems_per_sampler_call(parts.config, size.k)
     for start in range(0, len(problems), batch_size):
         sampled = sampler.sample(problems[start : start + batch_size], size.k, seed)
-        graded = grade_rollouts(parts.task, sampled, parts.config.task, TrainerState.at_end(parts.config))
+        graded = parts.grade_rollouts(sampled, parts.config.trainer.steps)
         groups += (replace(group, rollouts=()) for group in graded)  # texts and tokens can take gigabytes
     return groups, time.perf_counter() - started_at

@@ -468,7 +468,9 @@ class _TrialRunner:
             are_episodes = isinstance(parts.generator, EpisodeSampler) and parts.generator.needs_episodes(heldout)
             if step == 0 and not are_episodes:  # an episode has state, which no cache can hold
                 sampler = CachedBaseSampler(sampler, self._config, self._record, self._bases_dir, self._base_id)
-            result = evaluate_heldout(sampler, parts.engine, parts.task, heldout, seed, parts.config, step)
+            result = evaluate_heldout(
+                sampler, parts.engine, parts.task, heldout, seed, parts.config, step, self._tokenizer
+            )
         rollouts = [rollout for group in result.scored for rollout in group.rollouts]
         # Also after the last update. The first call sets the floor.
         check_sampler_sync(rollouts, result.scores, self._progress, parts.dtype)

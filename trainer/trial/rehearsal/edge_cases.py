@@ -21,10 +21,9 @@ from minrl.trainer.data.order import ProblemOrder
 from minrl.trainer.loop import train_step
 from minrl.trainer.models.build import load_hf_config
 from minrl.trainer.models.prompt_lengths import compute_length_limits, get_context_length
-from minrl.trainer.models.prompts import encode_prompt
+from minrl.trainer.models.prompts import encode_prompt, encode_prompts, with_thinking_tags
 from minrl.trainer.records.checkpoint import TrialProgress
 from minrl.trainer.records.directory import TrialRecord
-from minrl.trainer.rewards.grading import TrainerState, grade_rollouts
 from minrl.trainer.rollout import Problem, Rollout
 from minrl.trainer.sampling import TrainingSampler
 from minrl.trainer.sampling.episodes import EpisodeSampler
@@ -151,7 +150,7 @@ class EdgeCaseRunner:
         groups = parts.generator.sample(problems, 1, 0, replace(train_sampling_options(parts.config), stops=False))
         rollouts = [rollout for group in groups for rollout in group]
         check_sampler_sync(rollouts, parts.engine.score(rollouts), TrialProgress(), parts.dtype)
-        grade_rollouts(parts.task, groups, parts.config.task, TrainerState.at_end(parts.config))
+        parts.grade_rollouts(groups, parts.config.trainer.steps)
         longest = max(rollout.num_tokens for rollout in rollouts)
         self._events.send_measurements(longest_sampled_tokens=longest)
 
@@ -273,13 +272,15 @@ class EdgeCaseRunner:
             for index, text in enumerate([*texts, f"\\boxed{{{problem.answer}}}"]):
                 group.append(replace(self._make_rollout(problem, text), sample_index=index))
             groups.append(group)
-        grade_rollouts(self._parts.task, groups, self._parts.config.task, TrainerState.at_end(self._parts.config))
+        self._parts.grade_rollouts(groups, self._parts.config.trainer.steps)
 
     def _make_rollout(self, problem: Problem, text: str) -> Rollout:
         """A response with this text. If the task has turns, it is a real episode with this text in each of them."""
-        if not self._rules.has_turns:
-            return replace(self._samples[0], problem=problem, response=text, episode=None)
         tokens = self._tokenizer(text, add_special_tokens=False)["input_ids"]
+        if not self._rules.has_turns:
+            prompts = encode_prompts(self._tokenizer, [problem])
+            [problem] = with_thinking_tags(self._tokenizer, [problem], prompts)
+            return Rollout(problem, 0, tuple(prompts[0]), (*tokens, self._rules.eos_ids[0]), text, "stop")
         [[rollout]] = EpisodeSampler(FixedTokenSampler(tokens, self._rules.eos_ids[0]), self._rules).sample(
             [problem], 1, seed=0
         )
