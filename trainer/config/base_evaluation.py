@@ -26,7 +26,7 @@ def base_evaluation_settings(config: TrialConfig) -> dict[str, Any]:
         "max_prompt_length": config.rollout.max_prompt_length,
         "max_response_length": evaluation.max_response_length or config.rollout.max_response_length,
         "max_turns": evaluation.max_turns or config.task.max_turns,
-        "template": config.model.chat_template_kwargs,
+        "template": config.model.template_arguments,
         "sampler": config.rollout.backend.name,
         "dtype": config.engine.dtype.name,
         "steps": config.trainer.steps if config.task.reward else None,  # a reward function can read them

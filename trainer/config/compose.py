@@ -17,6 +17,7 @@ from minrl.core.encodings import fix_surrogates
 from minrl.core.errors import ConfigError, did_you_mean
 from minrl.core.limits import check_override_nesting
 from minrl.trainer.config.backslashes import check_no_lost_backslash
+from minrl.trainer.config.chat_template import CHAT_TEMPLATE_KEY, read_template_setting
 from minrl.trainer.config.model import LORA_LR_FACTOR
 from minrl.trainer.config.preset_files import (
     PRESET_GROUPS,
@@ -226,6 +227,8 @@ def _migrate_fetched_model(model: DictConfig) -> None:
 
 def _to_validated_config(content: DictConfig) -> TrialConfig:
     config = _to_trial_config(content)
+    if "chat_template" in config.model.chat_template_kwargs:
+        raise ConfigError(f"model.chat_template_kwargs.chat_template is not supported: set {CHAT_TEMPLATE_KEY}")
     validate_config(config)
     return config
 
@@ -267,6 +270,8 @@ def _apply_override(content: Any, text: str) -> None:
         value = override.value()
         if override.key_or_group == BASE_SEED_KEY and value is None:
             value = "${seed}"  # resolved to the trial's seed later
+        if override.key_or_group == CHAT_TEMPLATE_KEY and value is not None:
+            value = read_template_setting(str(value))
         if override.key_or_group in (REWARD_KEY, "task.tools") and isinstance(value, list):
             value = ",".join(map(str, value))
         if (

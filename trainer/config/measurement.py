@@ -35,7 +35,7 @@ _PATTERNS_BY_ROLE = {
     SettingRole.sampling: "rollout.temperature rollout.max_response_length evaluation.temperature evaluation.top_p "
     "evaluation.max_response_length task.max_turns evaluation.max_turns",
     SettingRole.grading: "task.params.instruction task.params.system task.params.chat "
-    "task.params.take task.params.expects "
+    "task.params.take task.params.expects model.chat_template "
     "task.params.tolerance task.params.checker task.tools task.tool_params.* task.stops model.chat_template_kwargs.* "
     "task.params.question task.params.question_file task.params.answer task.params.answer_format task.params.choices",
     SettingRole.reward: "task.reward* task.correct_* task.prompt_in_solution_str",

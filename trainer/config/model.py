@@ -109,7 +109,14 @@ class ModelConfig:
     """LoRA: the adapters' output is multiplied by `lora_alpha / lora_rank`."""
     lora_merge: bool = field(default=True, metadata=OPERATIONAL)
     """LoRA: save the merged model in `policy/`, and not the adapter alone."""
+    chat_template: str | None = None
+    """A Jinja file, or its text, that replaces the model's chat template. The trained model is saved with it."""
     chat_template_kwargs: dict[str, Any] = field(default_factory=dict)
     """Arguments of the model's chat template: `model.chat_template_kwargs.enable_thinking=false`."""
     others: dict[str, Any] = field(default_factory=dict)
     """Frozen models for a step function: `model.others.teacher=PATH`, or `VARIANT@STEP` for a policy of this seed."""
+
+    @property
+    def template_arguments(self) -> dict[str, Any]:
+        """`chat_template_kwargs` and any `chat_template`, as `apply_chat_template` of transformers takes them."""
+        return self.chat_template_kwargs | ({} if self.chat_template is None else {"chat_template": self.chat_template})

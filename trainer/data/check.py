@@ -165,7 +165,7 @@ def _check_prompts(
     from minrl.trainer.models.eos_tokens import get_eos_token_ids, read_generation_config
 
     model_config = load_hf_config(files)
-    tokenizer = load_tokenizer(files, config.model.chat_template_kwargs)
+    tokenizer = load_tokenizer(files, config.model.template_arguments)
     prompt_limit = compute_length_limits(
         config.rollout,
         get_context_length(model_config),

@@ -81,7 +81,7 @@ class FrozenModels:
 
     @cached_property
     def tokenizer(self) -> PreTrainedTokenizerBase:
-        return load_tokenizer(self._base, self._config.model.chat_template_kwargs)
+        return load_tokenizer(self._base, self._config.model.template_arguments)
 
     def _add(self, name: str, path: Path) -> None:
         self._models[name] = load_frozen_model(path, self._config, self._device)

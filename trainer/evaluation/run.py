@@ -163,7 +163,7 @@ def plan_evaluation(request: EvaluationRequest) -> EvaluationPlan:
     config = build_evaluation_config(overrides, trials[0], request.data, request.allowed_code)
     config = with_evaluation_sampling(config, request.k, request.temperature, request.top_p)
     require_vllm_and_compilers(replace(config, engine=EngineConfig()))  # it samples without the engine
-    models = [replace(model, template_kwargs=config.model.chat_template_kwargs) for model in models]
+    models = [replace(model, template_kwargs=config.model.template_arguments) for model in models]
     task = load_task(config.task)
     check_reward_functions(task, config.task)
     heldout = task.heldout()

@@ -149,11 +149,14 @@ def read_attention_head_size(folder: Path) -> int | None:
     return None
 
 
-def read_chat_template(folder: Path) -> str | None:
+def read_chat_template(folder: Path, kwargs: Mapping[str, Any] | None = None) -> str | None:
     """The chat template that transformers uses, from chat_template.jinja or the tokenizer's configuration.
 
-    If there are several, this is the one named default. None if there is none.
+    If there are several, this is the one named default. None if there is none. A `chat_template` in `kwargs`
+    replaces it.
     """
+    if kwargs and "chat_template" in kwargs:
+        return str(kwargs["chat_template"])
     if (folder / "chat_template.jinja").is_file():
         return (folder / "chat_template.jinja").read_text()
     stored = read_model_json(folder, "tokenizer_config.json").get("chat_template")
@@ -170,7 +173,7 @@ def render_chat_from_files(
     Also None if this function cannot render the template, which transformers may still be able to. Raises
     `RefusedError` if the template itself rejects the messages.
     """
-    text = read_chat_template(folder)
+    text = read_chat_template(folder, kwargs)
     if text is None:
         return None
     from jinja2 import TemplateError

@@ -12,6 +12,7 @@ from pathlib import Path
 from typing import TYPE_CHECKING, Any, NamedTuple
 
 from minrl.core.errors import ConfigError, did_you_mean
+from minrl.trainer.config.chat_template import CHAT_TEMPLATE_KEY
 from minrl.trainer.models.config_files import (
     TEMPLATE_DATE,
     RefusedError,
@@ -39,9 +40,6 @@ FALLBACK_TOOL_PROMPT = (  # for chat templates without tools
     '<tool_call>{{"name": "NAME", "arguments": {{"ARGUMENT": VALUE}}}}</tool_call>\n\n'
 )
 _RESERVED_VARIABLES = frozenset(("messages", "add_generation_prompt"))  # the template's variables that minrl sets
-_PLAIN_TEXT_ERROR = (
-    f"{SETTING} is set, but the task's prompts are plain text: leave it out, or set task.params.chat=true"
-)
 
 
 class PromptText(NamedTuple):
@@ -54,8 +52,10 @@ class PromptText(NamedTuple):
 def set_template_kwargs(tokenizer: PreTrainedTokenizerBase, kwargs: Mapping[str, Any]) -> None:
     """Passes `kwargs` to the chat template in all prompts that this tokenizer encodes here.
 
-    Raises `ConfigError` for an argument that the template never reads.
+    A `chat_template` among them replaces the template. Raises `ConfigError` for an argument that it never reads.
     """
+    if "chat_template" in kwargs:
+        tokenizer.chat_template = kwargs["chat_template"]
     text = str(tokenizer.get_chat_template()) if has_chat_template(tokenizer) else None
     check_template_kwargs(text, kwargs, tokenizer.name_or_path or "the model")
     setattr(tokenizer, _KWARGS_ATTR, dict(kwargs))
@@ -95,7 +95,13 @@ def render_chat(tokenizer: PreTrainedTokenizerBase, messages: Sequence[Mapping[s
 
 def check_template_kwargs(text: str | None, kwargs: Mapping[str, Any], model: str) -> None:
     """Raises `ConfigError` for an argument without effect. `text` is the chat template of `model`, if it has one."""
-    for name in kwargs:
+    if "chat_template" in kwargs:
+        if text is None:
+            raise ConfigError(f"{CHAT_TEMPLATE_KEY} is set, but {model} reads only plain text: set model.path, too")
+        if (variables := find_template_variables(text)) is None or "messages" not in variables:
+            fault = "is not valid Jinja" if variables is None else "never reads `messages`"
+            raise ConfigError(f"{CHAT_TEMPLATE_KEY} {fault}: correct the template")
+    for name in sorted(kwargs.keys() - {"chat_template"}):
         if text is None:
             raise ConfigError(f"{SETTING}.{name} is set, but {model} has no chat template: leave it out")
         if name in _RESERVED_VARIABLES:
@@ -154,8 +160,8 @@ def render_prompts(tokenizer: PreTrainedTokenizerBase, problems: Sequence[Proble
     has_template = has_chat_template(tokenizer)
     model = tokenizer.name_or_path or "the model"
     framed = [uses_chat_template(problem, has_template, model) for problem in problems]
-    if problems and not any(framed) and getattr(tokenizer, _KWARGS_ATTR, None):
-        raise ConfigError(_PLAIN_TEXT_ERROR)
+    if problems and not any(framed) and (kwargs := getattr(tokenizer, _KWARGS_ATTR, None)):
+        raise _make_plain_text_error(kwargs)
     for problem in one_problem_per_chat_layout(
         problem for problem, is_chat in zip(problems, framed, strict=True) if is_chat
     ):
@@ -233,7 +239,7 @@ def uses_chat_template(problem: Problem, has_template: bool, model: str) -> bool
     if not has_template and (problem.chat or is_chat):
         raise ConfigError(
             f"the tokenizer of {model} has no chat template, and the task's prompts are chat messages: take a model "
-            "with one (chat_template.jinja in its folder), or set task.params.chat=false and task.params.system=null "
+            f"with one, set {CHAT_TEMPLATE_KEY}=FILE, or set task.params.chat=false and task.params.system=null "
             "for plain text"
         )
     return has_template
@@ -244,7 +250,7 @@ def check_chat_template(folder: Path, problems: Sequence[Problem], kwargs: Mappi
 
     Tries one problem of each kind.
     """
-    text, template_kwargs = read_chat_template(folder), kwargs or {}
+    text, template_kwargs = read_chat_template(folder, kwargs), kwargs or {}
     check_template_kwargs(text, template_kwargs, str(folder))
     framed = [
         problem
@@ -252,7 +258,7 @@ def check_chat_template(folder: Path, problems: Sequence[Problem], kwargs: Mappi
         if uses_chat_template(problem, text is not None, str(folder))
     ]
     if problems and template_kwargs and not framed:
-        raise ConfigError(_PLAIN_TEXT_ERROR)
+        raise _make_plain_text_error(template_kwargs)
     for problem in framed:
         _check_no_message_dropped(
             problem, str(folder), lambda changed: render_prompt_from_files(folder, changed, template_kwargs)
@@ -261,7 +267,7 @@ def check_chat_template(folder: Path, problems: Sequence[Problem], kwargs: Mappi
 
 def render_prompt_from_files(folder: Path, problem: Problem, kwargs: Mapping[str, Any]) -> str | None:
     """The whole prompt, from a model's files alone; None if they are not enough to render the template."""
-    if not uses_chat_template(problem, read_chat_template(folder) is not None, str(folder)):
+    if not uses_chat_template(problem, read_chat_template(folder, kwargs) is not None, str(folder)):
         return problem.prompt
     try:
         return render_chat_from_files(folder, problem.messages, kwargs)
@@ -312,8 +318,15 @@ def _check_no_message_dropped(problem: Problem, model: str, render: Callable[[Pr
             raise _make_template_error(problem, model, f"it leaves an earlier message with the role {role} out")
 
 
+def _make_plain_text_error(kwargs: Mapping[str, Any]) -> ConfigError:
+    setting = CHAT_TEMPLATE_KEY if "chat_template" in kwargs else SETTING
+    return ConfigError(
+        f"{setting} is set, but the task's prompts are plain text: leave it out, or set task.params.chat=true"
+    )
+
+
 def _make_template_error(problem: Problem, model: str, reason: str) -> ConfigError:
-    remedy = "take another model"
+    remedy = f"take another model, or another template with {CHAT_TEMPLATE_KEY}"
     if problem.system is not None:
         remedy = (
             "set task.params.system=null or remove the data's system message (put its text into the instruction), or "

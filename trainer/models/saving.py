@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import json
 import shutil
 import sys
 from collections.abc import Iterator, Mapping
@@ -15,6 +16,7 @@ from transformers.utils import cached_file
 from minrl.core.files import translate_disk_errors
 from minrl.trainer.models.adapter_weights import check_tensor_names
 from minrl.trainer.models.base_files import CONFIG_FILE, complete_from_base
+from minrl.trainer.models.config_files import read_model_json
 
 GENERATION_CONFIG_FILE = "generation_config.json"
 TEMPLATES_DIR = "additional_chat_templates"  # named templates, in addition to the default
@@ -82,6 +84,19 @@ def copy_base_model_files(base: Path | str, policy: Path) -> None:
     if not vocabulary:  # some kinds of tokenizer keep it in other files
         with translate_disk_errors(policy):
             tokenizer.save_pretrained(policy)
+
+
+def save_chat_template(policy: Path, template: str | None) -> None:
+    """Makes `template` the only chat template of the model in the folder `policy`. None changes nothing."""
+    if template is None:
+        return
+    shutil.rmtree(policy / TEMPLATES_DIR, ignore_errors=True)
+    (policy / "chat_template.json").unlink(missing_ok=True)
+    with translate_disk_errors(policy):
+        (policy / "chat_template.jinja").write_text(template, encoding="utf-8")
+        for name in ("tokenizer_config.json", "processor_config.json"):
+            if "chat_template" in (content := read_model_json(policy, name)):
+                (policy / name).write_text(json.dumps(content | {"chat_template": template}, indent=2))
 
 
 def resolve_model_folder(base: Path | str) -> Path:

@@ -269,8 +269,8 @@ def _hash_base_model(config: TrialConfig, content: Mapping[str, Any]) -> str:
     if not needs_base_training(config.model):
         return pretrained_hash
     recipe = {"sft": content["model"]["sft"], "seed": config.model.base_seed, "task": task}
-    if config.model.chat_template_kwargs:
-        recipe["template"] = config.model.chat_template_kwargs
+    if config.model.template_arguments:
+        recipe["template"] = config.model.template_arguments
     return hash_json(
         {
             "from": pretrained_hash,

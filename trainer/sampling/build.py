@@ -37,7 +37,7 @@ def build_sampler(
     weights. `prompt_tokens` is the approximate length of the longest prompts, from which vLLM calculates the size of
     its cache (`peak_tokens_in_flight`).
     """
-    tokenizer = load_tokenizer(base, config.model.chat_template_kwargs)
+    tokenizer = load_tokenizer(base, config.model.template_arguments)
     dtype = get_compute_dtype(config.engine, device)
     speed_up_cpu_bfloat16(dtype, device)
     adapter_rank = 0 if dtype is torch.float32 else config.model.lora_rank  # of adapters that are not merged

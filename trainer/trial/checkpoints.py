@@ -9,7 +9,7 @@ from dataclasses import replace
 from pathlib import Path
 
 from minrl.core.files import atomic_folder, reset_file_permissions
-from minrl.trainer.models.saving import copy_base_model_files
+from minrl.trainer.models.saving import copy_base_model_files, save_chat_template
 from minrl.trainer.records.checkpoint import TrialProgress, has_checkpoint, save_checkpoint
 from minrl.trainer.records.directory import POLICIES_DIR, TrialRecord
 from minrl.trainer.step.collect import get_refresh_interval
@@ -74,6 +74,7 @@ class CheckpointSaver:
         with atomic_folder(folder) as temporary:
             self._parts.engine.save_policy(temporary, self._config.model.lora_merge)
             copy_base_model_files(self._base, temporary)
+            save_chat_template(temporary, self._config.model.chat_template)
             reset_file_permissions(temporary)
             shutil.rmtree(folder, ignore_errors=True)
 

@@ -148,9 +148,9 @@ def check_task(config: TrialConfig, passed: set[str] | None = None) -> None:
         )
     folder = _find_model_files(config.model)
     if folder is not None:
-        check_chat_template(folder, task.heldout(), config.model.chat_template_kwargs)
+        check_chat_template(folder, task.heldout(), config.model.template_arguments)
     elif not is_pretrained(config.model):
-        check_template_kwargs(None, config.model.chat_template_kwargs, "the toy model")
+        check_template_kwargs(None, config.model.template_arguments, "the toy model")
     if passed is not None:
         passed.add(cache_key)
 
@@ -244,7 +244,7 @@ def first_problem_and_prompt(config: TrialConfig) -> tuple[Problem, str | None] 
         return None
     problem, folder = summary.first_problem, find_model_files(config.model)
     if folder is not None:
-        return problem, render_prompt_from_files(folder, problem, config.model.chat_template_kwargs)
+        return problem, render_prompt_from_files(folder, problem, config.model.template_arguments)
     if is_pretrained(config.model) and problem.chat is not False:
         return problem, None
     return problem, problem.prompt

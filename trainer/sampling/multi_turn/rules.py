@@ -58,7 +58,7 @@ class EpisodeRules:
     @cached_property
     def tokenizer(self) -> PreTrainedTokenizerBase:
         """The model's tokenizer, whose prompts describe the task's tools."""
-        return load_tokenizer(self._model, self._config.model.chat_template_kwargs)
+        return load_tokenizer(self._model, self._config.model.template_arguments)
 
     @cached_property
     def eos_ids(self) -> tuple[int, ...]:

@@ -28,7 +28,7 @@ from minrl.trainer.models.attention import resolve_dtype
 from minrl.trainer.models.build import build_character_tokenizer, load_policy, load_policy_for_training
 from minrl.trainer.models.packing import pack_by_token_budget
 from minrl.trainer.models.pretrained import find_pretrained_model
-from minrl.trainer.models.saving import copy_base_model_files, save_model
+from minrl.trainer.models.saving import copy_base_model_files, save_chat_template, save_model
 from minrl.trainer.records.cached_folders import ensure_cached_folder
 from minrl.trainer.records.trial_ids import base_model_hash
 from minrl.trainer.rewards.accuracy import compute_accuracy_metrics
@@ -126,6 +126,7 @@ def _fine_tune_and_save(
     fine_tune(model, rules, sft_examples, config.model.sft, on_step)
     save_model(model, folder)
     copy_base_model_files(pretrained, folder)
+    save_chat_template(folder, config.model.chat_template)
     return build_base_model_report(
         model, rules.tokenizer, folder, task, select_validation_problems(task, REPORT_PROBLEMS), config
     )

@@ -82,7 +82,7 @@ class CachedBaseSampler:
             "base": self._base,
             "weights": self._trial.environment().get(BASE_WEIGHTS_KEY),
             **{section: settings[section] for section in ("rollout", "engine")},
-            "template": self._config.model.chat_template_kwargs,
+            "template": self._config.model.template_arguments,
             "limit": self._config.evaluation.max_response_length,
             "scored": self._config.evaluation.score_problems if is_vllm else None,  # others have no log-probabilities
             "sampling": asdict(eval_sampling_options(self._config)),

@@ -133,7 +133,7 @@ def run_resume_stage(job: RehearsalJob, events: RehearsalEventWriter) -> None:
 def run_reload_stage(job: RehearsalJob, events: RehearsalEventWriter) -> None:
     with events.check("the saved weights equal the engine's"):
         for name, checksums in pickle.loads((job.folder / CHECKSUMS_FILE).read_bytes()).items():
-            load_tokenizer(job.trial_path / name, job.config.model.chat_template_kwargs)
+            load_tokenizer(job.trial_path / name, job.config.model.template_arguments)
             check_saved_weights(checksums, job.trial_path / name, _base_model_path(job))
     with events.check("load the saved model, and compare the engine with plain float32"):
         policy = job.trial_path / AVERAGED_POLICY_DIR  # the engine ends with these weights, if there are any
