@@ -374,7 +374,7 @@ class Group(PickledByPosition):
     response, for algorithms that use it as a baseline. `unscored` are the responses for which all reward functions
     returned None: they count as unparsable, have the score 0, and are not trained on. `rewards`, if set, replace those
     that `algorithm.reward` defines. `undecided` are those for which the function that decides what is correct has
-    abstained.
+    abstained. `guess_reason` is set if the rule for "correct" is a guess (`trainer.rewards.correctness`).
 
     Example: with n = 4 and verdicts (correct, wrong, wrong, unparsable), `num_correct` is 1 and `mixed` is True.
     """
@@ -388,6 +388,7 @@ class Group(PickledByPosition):
     unscored: frozenset[int] = frozenset()
     rewards: tuple[float, ...] | None = None
     undecided: frozenset[int] = field(default=frozenset(), compare=False)
+    guess_reason: str = field(default="", compare=False)
 
     @property
     def num_correct(self) -> int:

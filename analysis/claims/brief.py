@@ -27,6 +27,7 @@ from minrl.analysis.compare.request import format_log_ratio
 from minrl.analysis.compare.run_usage import drop_pending_runs, join_with_conjunction, summarize_issues_by_variant
 from minrl.analysis.measures.endpoints import LOG_RATIO, SHARE
 from minrl.analysis.runs.replicates import format_seed_ranges
+from minrl.core.guessed_verdicts import rename_accuracy
 from minrl.core.values import pluralize
 
 YES, NO, UNCLEAR = "yes", "no", "unclear"
@@ -62,15 +63,16 @@ def summarize_verdicts(verdicts: Sequence[ClaimVerdict]) -> str:
     if are_toy_models(kind for verdict in rows for kind in verdict.kinds):
         runs += " on the toy task"
     has_points = any(verdict.deciding.request.measured.unit == SHARE for verdict in rows)
+    measure = rename_accuracy("accuracy", rows[0].deciding.request.guessed_keys)
     if all(verdict.has_few_units for verdict in rows):
         verb = "is" if counts == [1] else "are"
-        legend = " (accuracy in points)" if has_points else ""
+        legend = f" ({measure} in points)" if has_points else ""
         return f"{runs} {verb} too few to test a claim{legend}."
     decided = sum(format_yes_no_unclear(verdict) != UNCLEAR for verdict in rows)
     # An interval may then suggest a verdict that the claim does not have.
     is_stricter = any(verdict.is_open and verdict.deciding.status is not ClaimStatus.undecided for verdict in rows)
     correction_text = ", after correction for related claims" if is_stricter else ""
-    legend = f"accuracy in points, {PLUS_MINUS} 95%" if has_points else f"{PLUS_MINUS} 95%"
+    legend = f"{measure} in points, {PLUS_MINUS} 95%" if has_points else f"{PLUS_MINUS} 95%"
     return f"{runs} decide {decided} of {pluralize(len(rows), 'claim')}{correction_text} ({legend})."
 
 

@@ -23,6 +23,7 @@ from minrl.analysis.measures.statuses import CompletionStatus
 from minrl.analysis.measures.x_axis import XAxis
 from minrl.analysis.runs import drafts
 from minrl.analysis.statistics.means import MIN_UNITS
+from minrl.core.guessed_verdicts import rename_accuracy
 from minrl.core.text_table import align_columns
 from minrl.core.values import join_truncated, pluralize
 
@@ -88,7 +89,7 @@ def build_brief(comparisons: Comparisons, columns: Sequence[EndpointColumn], are
         _summarize_other_metrics([column for column in columns if column not in shown]),
     ]
     if any(column.definition.key == AVERAGED_PREFIX for column in shown):
-        remarks.append(AVERAGED_WEIGHTS_NOTE)
+        remarks.append(rename_accuracy(AVERAGED_WEIGHTS_NOTE, comparisons.runs.all_keys))
     step = choose_most_urgent_step(comparisons, ranked)
     table = [line for column in shown for line in ("", *_format_table(column))][1:]
     ablation = measure_ablation(comparisons, main[0])

@@ -49,6 +49,7 @@ from minrl.analysis.measures.endpoints import (
     Endpoint,
     get_endpoint,
     late_mean,
+    rename_accuracy_endpoint,
     with_declared_unit,
 )
 from minrl.analysis.measures.headlines import choose_headline_endpoints, classify_metric, is_accuracy
@@ -301,7 +302,7 @@ class Comparisons:
             hint = f"{suggestion}; endpoints: {', '.join(ENDPOINTS)}"
             raise ConfigError(f"{endpoint!r} is neither an endpoint nor a metric of these runs{hint}")
         definition = with_declared_unit(self._build_benchmark_mean() if is_mean else get_endpoint(endpoint), runs)
-        definition = label_end_score(endpoint, definition, (*runs.logged, *runs.unread))
+        definition = rename_accuracy_endpoint(label_end_score(endpoint, definition, runs.all_keys), runs)
         if name := next((name for name, key in self.benchmarks.items() if key == endpoint), None):
             definition = definition.with_description(*label_end_metric(endpoint, name))
         # A final score has no early and late steps.

@@ -21,6 +21,7 @@ class NoteKind(StrEnum):
     problems = auto()  # a few problems that only some runs have
     no_interval = auto()  # why two single runs have no interval over problems
     assumed = auto()  # how minrl has read a setting whose name has several meanings
+    guessed_verdicts = auto()  # it is unknown which scores of a reward are right answers
     other_data = auto()  # a variant trains on more or other data
     fork = auto()  # a variant continues another one
     before_training = auto()  # the variants start from different models or scores

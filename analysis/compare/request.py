@@ -16,6 +16,7 @@ from minrl.analysis.measures.endpoints import LOG_RATIO, Endpoint, get_endpoint
 from minrl.analysis.measures.histories import AfterStop
 from minrl.analysis.measures.pair_endpoints import PAIR_ENDPOINTS, PairEndpoint
 from minrl.analysis.measures.x_axis import XAxis
+from minrl.core.guessed_verdicts import rename_accuracy
 
 SideWeights = tuple[float, ...] | None  # None for equal weights
 
@@ -78,14 +79,16 @@ class ComparisonRequest:
     custom_endpoint: Endpoint | None = None  # if `endpoint` is not built in, such as one from a claims file
     budget: XAxis = XAxis.step
     share: float | None = None
+    guessed_keys: tuple[str, ...] = field(default=(), compare=False)  # those of `GUESSED_KEYS` that the runs have
 
     @cached_property
     def measured(self) -> Endpoint | PairEndpoint:
         """The endpoint. Its description names the budget, unless it is the step."""
         if self.endpoint in PAIR_ENDPOINTS:
-            return PAIR_ENDPOINTS[self.endpoint]
+            pair = PAIR_ENDPOINTS[self.endpoint]
+            return replace(pair, words=rename_accuracy(pair.words, self.guessed_keys))
         endpoint = self.custom_endpoint or get_endpoint(self.endpoint)
-        return replace(endpoint, words=endpoint.words + self.budget.at_equal)
+        return replace(endpoint, words=rename_accuracy(endpoint.words, self.guessed_keys) + self.budget.at_equal)
 
     @property
     def compared_at(self) -> XAxis:

@@ -11,6 +11,7 @@ from minrl.analysis.compare.notes import ComparisonNote, NoteKind
 from minrl.analysis.measures.endpoints import FINAL_PREFIX, HELD_OUT_PREFIX
 from minrl.analysis.measures.x_axis import XAxis
 from minrl.core import keys
+from minrl.core.guessed_verdicts import GUESSED_NOTE, has_guessed_verdicts
 from minrl.core.values import join_truncated
 
 # The metrics that record such a change, each with the text for its mean over the steps.
@@ -36,6 +37,10 @@ def build_training_notes(runs: ComparedRuns, budget: XAxis) -> Iterator[Comparis
                 "each other"
             )
             yield ComparisonNote(NoteKind.fork, variants, text)
+    if runs.endpoint.is_share and has_guessed_verdicts(runs.histories.runs.all_keys):
+        yield ComparisonNote(
+            NoteKind.guessed_verdicts, runs.all_variants, GUESSED_NOTE, "trained without task.correct_from"
+        )
     if _have_identical_curves(runs):
         text = "{} has the same runs as {}, so the change between them had no effect".format(*runs.names)
         yield ComparisonNote(NoteKind.identical, runs.all_variants, text)

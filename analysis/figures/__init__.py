@@ -41,11 +41,13 @@ from minrl.analysis.measures.outcomes import has_single_runs
 from minrl.analysis.measures.x_axis import XAxis
 from minrl.analysis.runs import Runs, is_imported
 from minrl.core import keys
+from minrl.core.guessed_verdicts import GUESSED_KEYS
 from minrl.core.terminal import with_progress_bar
 
 # Metrics that the figures need, as patterns for `analysis.runs.load.load_sweep_runs`.
 METRIC_KEYS = (
     "reward/accuracy",
+    *GUESSED_KEYS,
     "rollout/*",
     "group/*",
     "perf/*",

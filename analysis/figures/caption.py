@@ -10,6 +10,7 @@ from minrl.analysis.runs import Runs, is_imported
 from minrl.analysis.runs.frames import format_setting_value
 from minrl.analysis.runs.replicates import BASE_SEED, format_seed_ranges, has_base_model_per_seed, list_base_seeds
 from minrl.analysis.runs.setups import describe_run_setup
+from minrl.core.guessed_verdicts import GUESSED_NOTE, has_guessed_verdicts
 
 
 def build_caption(runs: Runs, *notes: str, band: bool = True, paired: bool = False, unfinished: bool = True) -> str:
@@ -34,6 +35,8 @@ def build_caption(runs: Runs, *notes: str, band: bool = True, paired: bool = Fal
     if model_and_task := describe_run_setup(runs):
         sweep += f": {model_and_task}"
     sentences = [sweep, _describe_seeds(runs, band, paired), *notes]
+    if has_guessed_verdicts(runs.all_keys) and not any(GUESSED_NOTE in note for note in notes if note):
+        sentences.append(GUESSED_NOTE.capitalize())
     if unfinished:
         sentences += _describe_incomplete_runs(runs)
     sentences.append(_describe_commits(runs))

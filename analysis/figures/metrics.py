@@ -18,6 +18,7 @@ from minrl.analysis.figures.findings import (
     list_imported_run_notes,
     mean_by_grid_cell,
 )
+from minrl.analysis.figures.guessed_verdicts import relabel_guessed_accuracy
 from minrl.analysis.figures.needs import FigureRequirements
 from minrl.analysis.figures.panels import (
     ACCURACY_PANEL,
@@ -108,7 +109,8 @@ def draw_metric_curves(runs: Runs, x: XAxis, metric_keys: Sequence[str]) -> Draw
     panels = [make_metric_panel(runs, key) for key in metric_keys]
     heading = FigureHeading("Logged metrics", describe_late_means(runs, {panel.key: panel.title for panel in panels}))
     notes = list_scored_sample_notes(runs) if any(panel.key.startswith("rollout/") for panel in panels) else []
-    return draw_curve_panels("metrics", runs, x, panels, min(2, len(panels)), notes, heading, smooth_markers=True)
+    drawing = draw_curve_panels("metrics", runs, x, panels, min(2, len(panels)), notes, heading, smooth_markers=True)
+    return relabel_guessed_accuracy(drawing, runs)
 
 
 def _resolve_metric_key(runs: Runs, name: str) -> str:

@@ -7,6 +7,7 @@ from dataclasses import dataclass
 from fnmatch import fnmatchcase
 
 from minrl.analysis.figures.canvas import Drawing
+from minrl.analysis.figures.guessed_verdicts import relabel_guessed_accuracy
 from minrl.analysis.figures.style import normalize_variant_name
 from minrl.analysis.measures.benchmarks import with_benchmark_mean
 from minrl.analysis.measures.x_axis import XAxis
@@ -75,7 +76,7 @@ class CurveFigure(_FigureDefinition):
 
     def __call__(self, runs: Runs, x: XAxis) -> Drawing | None:
         selected = self._select_runs(runs)
-        return None if self.needs(selected) else self.draw(selected, x)
+        return None if self.needs(selected) else relabel_guessed_accuracy(self.draw(selected, x), runs)
 
 
 class SummaryFigure(_FigureDefinition):
@@ -83,7 +84,7 @@ class SummaryFigure(_FigureDefinition):
 
     def __call__(self, runs: Runs) -> Drawing | None:
         selected = self._select_runs(runs)
-        return None if self.needs(selected) else self.draw(selected)
+        return None if self.needs(selected) else relabel_guessed_accuracy(self.draw(selected), runs)
 
 
 def pool_runs_for_figures(runs: Runs) -> Runs:

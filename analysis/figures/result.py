@@ -52,6 +52,7 @@ from minrl.analysis.measures.headlines import choose_table_endpoints
 from minrl.analysis.measures.outcomes import describe_final_evaluation, find_end_accuracy_key
 from minrl.analysis.runs import Runs
 from minrl.core.escapes import escape_plotly
+from minrl.core.guessed_verdicts import rename_accuracy
 
 SCREEN_SIZE = OutputSize(SCREEN_WIDTH, font=14)
 COLOURS = {"above": BLUE, "below": VERMILLION, "": GREY}
@@ -109,8 +110,8 @@ def _name_held_out_panels(content: ResultFigureData, comparisons: Comparisons) -
             title, note = "held-out accuracy", f"Held-out accuracy: {describe_final_evaluation(score_key)}"
         elif endpoint.key == FINAL_PREFIX:
             title = "held-out accuracy of last weights"
-        panels.append(replace(panel, title=title))
-    return replace(content, panels=tuple(panels)), note
+        panels.append(replace(panel, title=rename_accuracy(title, comparisons.runs.all_keys)))
+    return replace(content, panels=tuple(panels)), rename_accuracy(note, comparisons.runs.all_keys)
 
 
 def lay_out_result_pages(content: ResultFigureData, medium: OutputSize) -> list[PlotlyDict]:

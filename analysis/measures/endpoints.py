@@ -27,6 +27,7 @@ from minrl.analysis.runs import Runs, get_import_metadata
 from minrl.analysis.statistics.descriptive import area_under_curve
 from minrl.analysis.statistics.means import Array
 from minrl.core import keys, run_score
+from minrl.core.guessed_verdicts import GUESSED_KEYS, has_guessed_verdicts, rename_accuracy
 
 WINDOW_SHARE = keys.LATE_SHARE  # share of the steps that count as early or late
 MIN_WINDOW_COVERAGE = 0.8  # a run with less than this share of a window's steps gets a note
@@ -42,6 +43,7 @@ SET_ACCURACY = re.compile(r"(?P<when>val|final|averaged)/(?P<set>[^/]+)/(?P<kind
 METRIC_PREFIX = "metric:"  # marks a logged metric that has the name of an endpoint, such as a column "score"
 WRONG_LENGTH = f"{keys.RESPONSE_LENGTH_WRONG}/mean"
 KEY_PATTERNS = (
+    *GUESSED_KEYS,
     keys.REWARD_ACCURACY,
     keys.ROLLOUT_ENTROPY,
     keys.ROLLOUT_KL_K1,
@@ -299,6 +301,16 @@ def get_endpoint(name: str) -> Endpoint:
     non_ratios = (endpoint for endpoint in ENDPOINTS.values() if endpoint.unit != LOG_RATIO)
     units = (endpoint.unit for endpoint in non_ratios if endpoint.uses(name))
     return _make_window_endpoint(LATE, name, next(units, SHARE if SET_ACCURACY.fullmatch(name) else ""), name)
+
+
+def rename_accuracy_endpoint(endpoint: Endpoint, runs: Runs) -> Endpoint:
+    """The endpoint without the word "accuracy", if the runs have guessed verdicts."""
+    if not has_guessed_verdicts(runs.all_keys):
+        return endpoint
+    words, what, shown_as = (
+        rename_accuracy(text, runs.all_keys) for text in (endpoint.words, endpoint.what, endpoint.shown_as)
+    )
+    return replace(endpoint, words=words, what=what, shown_as=shown_as)
 
 
 def with_declared_unit(endpoint: Endpoint, runs: Runs) -> Endpoint:

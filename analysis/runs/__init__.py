@@ -228,6 +228,11 @@ class Runs:
         return tuple(sorted(map(str, self._keys.unique().tolist())))
 
     @cached_property
+    def all_keys(self) -> frozenset[str]:
+        """The keys of all metrics, also of those that were not read."""
+        return frozenset((*self.logged, *self.unread))
+
+    @cached_property
     def missing(self) -> tuple[Mapping[str, Any], ...]:
         """The planned trials that are still to start, as the plan lists them: variant, seed, axes, trial_id."""
         if self.known_missing is not None:

@@ -16,6 +16,7 @@ from minrl.analysis.runs import Runs
 from minrl.analysis.runs.completeness import get_trial_states
 from minrl.core import keys
 from minrl.core.errors import ConfigError, DamagedError
+from minrl.core.guessed_verdicts import rename_accuracy
 from minrl.dashboards.documents.session import DashboardSession
 from minrl.sweeps.planning.ledger import TrialRow, TrialState, list_sweep_names, read_ledger
 from minrl.sweeps.planning.trials import read_plan
@@ -27,7 +28,7 @@ INTERRUPTED_REASON = "its process has ended: run the sweep again to resume from 
 
 
 def board(session: DashboardSession) -> dict[str, Any]:
-    """Returns the state of all trials. Each entry of `sweeps` has name, submitted (text), seeds and rows.
+    """Returns the state of all trials. Each entry of `sweeps` has name, measure, submitted (text), seeds and rows.
 
     Each row has a point, and a cell for each seed, which is None if this trial is not planned. A cell has standing,
     step, steps, accuracy (`TrialRow.accuracy`), is_score (whether that is the held-out accuracy of a finished trial),
@@ -60,6 +61,7 @@ def _build_board_from_ledger(session: DashboardSession, name: str, runs: Runs | 
     ]
     return {
         "name": name,
+        "measure": rename_accuracy("accuracy", {key for row in rows for key in row.metrics}),
         "submitted": format_utc_time(_read_submission_time(session, name)),
         **_arrange_cells_by_seed(cells),
     }
@@ -114,6 +116,7 @@ def _build_board_from_runs(runs: Runs) -> dict[str, Any]:
     started = runs.runs["started"].min()
     return {
         "name": runs.sweep,
+        "measure": rename_accuracy("accuracy", runs.all_keys),
         "submitted": format_utc_time(started.timestamp() if pd.notna(started) else 0),
         **_arrange_cells_by_seed(cells),
     }

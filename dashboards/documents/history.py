@@ -6,6 +6,7 @@ from collections import Counter
 from statistics import fmean
 from typing import Any
 
+from minrl.core.guessed_verdicts import GUESSED_NOTE, has_guessed_verdicts
 from minrl.dashboards.documents.session import DashboardSession
 from minrl.sweeps.progress.history import SubmittedSweep, list_submitted_sweeps
 from minrl.sweeps.progress.variant_scores import measure_variant_scores
@@ -30,13 +31,14 @@ def _summarize_sweep(sweep: SubmittedSweep, is_shown: bool) -> dict[str, Any]:
     for row in sweep.rows:
         if (accuracy := row.accuracy) is not None:
             accuracies.setdefault(row.label, []).append(accuracy)
+    is_guessed = any(has_guessed_verdicts(row.metrics) for row in sweep.rows)
     scores = measure_variant_scores(sweep.rows)
     means = [scores[label].mean if label in scores else fmean(values) for label, values in accuracies.items()]
     return {
         "name": sweep.name,
         "submitted": sweep.date,
         "about": sweep.about,
-        "notes": list(sweep.notes),
+        "notes": [*sweep.notes, GUESSED_NOTE.capitalize()] if is_guessed else list(sweep.notes),
         "states": dict(Counter(str(row.standing) for row in sweep.rows)),
         "accuracy": [min(means), max(means)] if means else None,
         "shown": is_shown,

@@ -20,6 +20,7 @@ from minrl.analysis.measures.endpoints import METRIC_PREFIX, PASS_PREFIX, get_en
 from minrl.analysis.runs import Runs, is_imported
 from minrl.analysis.runs.scoring import describe_scored_sample
 from minrl.core import keys
+from minrl.core.guessed_verdicts import rename_accuracy
 
 GROUP_PANELS = (
     MetricPanel(keys.GROUP_MIXED, "Groups with right and wrong", "share of groups"),
@@ -138,16 +139,18 @@ def _make_pass_at_k_panel(logged: Collection[str]) -> MetricPanel | None:
 def _serialize_sections(panels_by_title: Sections, logged: Collection[str]) -> list[dict[str, Any]]:
     """Sections for JSON, without panels of metrics that were not logged."""
     logged_panels = {
-        title: [_panel_to_dict(panel) for panel in panels if panel and panel.key in logged]
+        rename_accuracy(title, logged): [
+            _panel_to_dict(panel, logged) for panel in panels if panel and panel.key in logged
+        ]
         for title, panels in panels_by_title.items()
     }
     return [{"title": title, "panels": panels} for title, panels in logged_panels.items() if panels]
 
 
-def _panel_to_dict(panel: MetricPanel) -> dict[str, Any]:
+def _panel_to_dict(panel: MetricPanel, logged: Collection[str]) -> dict[str, Any]:
     return {
         "metric": panel.key,
-        "title": panel.title,
+        "title": rename_accuracy(panel.title, logged) if panel.unit == ACCURACY_PANEL.unit else panel.title,
         "unit": panel.unit,
         "percent": get_endpoint(METRIC_PREFIX + panel.key).is_share,  # the page multiplies its curves by 100
         "markers": panel.markers,

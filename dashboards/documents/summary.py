@@ -40,6 +40,7 @@ from minrl.analysis.runs.completeness import describe_unfinished_trials
 from minrl.analysis.runs.tuning import has_tuning_runs
 from minrl.core import keys
 from minrl.core.errors import ConfigError
+from minrl.core.guessed_verdicts import rename_accuracy
 from minrl.core.values import join_truncated
 from minrl.dashboards.documents.claims import build_verdict_rows
 from minrl.dashboards.documents.overview import get_default_baseline
@@ -304,7 +305,9 @@ def _build_held_out_table(
         grid_cells = list(table.drop_duplicates(["method", "point"])["point"].astype(str))
         text = _show_difference_in_points(text, grid_cells, set_differences)
     return {
-        "title": "Every variant on each benchmark" if is_imported(runs) else "Held-out accuracy, by set",
+        "title": "Every variant on each benchmark"
+        if is_imported(runs)
+        else rename_accuracy("Held-out accuracy, by set", runs.all_keys),
         "head": ["variant", *text.head[1:]],
         "rows": text.rows,
         "note": text.note,

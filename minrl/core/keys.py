@@ -57,6 +57,8 @@ REWARD_SCORE = "reward/score"
 """Mean score, for tasks that return scores."""
 REWARD_PART = "reward/score_<part>"
 """Mean of a named part of the score, before its weight."""
+REWARD_GUESSED_VERDICTS = "reward/guessed_verdicts"
+"""1 if a reward's values do not show which responses are correct, and `task.correct_from` is not set. Else left out."""
 GROUP_ALL_CORRECT = "group/all_correct_frac"
 """Share of groups with only correct responses."""
 GROUP_ALL_WRONG = "group/all_wrong_frac"
@@ -177,6 +179,7 @@ SCORE = "score"
 PART = f"{SCORE}_"  # followed by the name of a part of the score, in metrics and recorded samples
 BY_TASK = "task"  # as `task.correct_by`: the task's answer checker decides
 PROBLEMS = "problems"
+GUESSED_VERDICTS = "guessed_verdicts"
 UNCLOSED_THINKING = "unclosed_thinking_frac"
 HELDOUT = {  # val/<set>/<name>
     "average_at_<k>": "Accuracy: share of correct responses among `evaluation.k` for each problem.",
@@ -188,12 +191,14 @@ HELDOUT = {  # val/<set>/<name>
     "episode/<name>": "As `episode/<name>`, for the set `all`.",
     SCORE: "Mean score, for tasks that return scores.",
     "score_<part>": "Mean of a named part of the score, before its weight.",
+    GUESSED_VERDICTS: "As `reward/guessed_verdicts`.",
 }
 FINAL = {  # final/<set>/<name>
     "average_at_<k>": "Accuracy: share of correct responses among k for each problem.",
     "pass_at_<j>": "Share of problems with a correct response among j, for j = 2, 4, 8, ... and k.",
     SCORE: "Mean score, for tasks that return scores.",
     "score_<part>": "Mean of a named part of the score, before its weight.",
+    GUESSED_VERDICTS: "As `reward/guessed_verdicts`.",
     PROBLEMS: "Number of problems, for the set `all`.",
 }
 AVERAGE_POWER = "averaged/all/power"

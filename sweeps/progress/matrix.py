@@ -10,12 +10,14 @@ import math
 import statistics
 import textwrap
 from collections.abc import Iterable, Mapping, Sequence
+from itertools import chain
 
 from rich.console import Group
 from rich.table import Table
 from rich.text import Text
 
 from minrl.core import keys
+from minrl.core.guessed_verdicts import GUESSED_HEADING, GUESSED_KEYS, rename_accuracy
 from minrl.core.run_score import CURVE_NAME, SCORE_NAME, format_percent
 from minrl.sweeps.planning.ledger import FINISHED_STATES, TrialRow, TrialState
 from minrl.sweeps.progress.variant_scores import VariantScore, list_score_notes, measure_variant_scores
@@ -46,6 +48,13 @@ MIN_NAME_WIDTH = 16  # minimum length of shortened names; if this is not enough,
 OPTIONAL_COLUMNS = {"last entropy": keys.ROLLOUT_ENTROPY, "last KL": keys.ROLLOUT_KL_K1}  # at the newest step
 
 
+def name_score_column(rows: Iterable[TrialRow], heading: str = SCORE_HEADING) -> str:
+    """The heading of an accuracy, or its other name if any trial has guessed verdicts."""
+    return rename_accuracy(
+        heading, {key for row in rows for key in GUESSED_KEYS if key in row.metrics}, GUESSED_HEADING
+    )
+
+
 def render_status_matrix(rows: Sequence[TrialRow], width: int, max_lines: int | None = None) -> Group:
     """Renders the table and its legend. If not all variants fit, it prefers those with running trials."""
     by_label: dict[str, list[TrialRow]] = {}
@@ -57,7 +66,8 @@ def render_status_matrix(rows: Sequence[TrialRow], width: int, max_lines: int | 
     if max_lines is not None:
         max_lines = max(1, max_lines - len(notes))
     seeds = list(dict.fromkeys(row.seed for row in rows))
-    free_width = width - NUMBER_WIDTH - PERCENT_WIDTH - 2 * COLUMN_GAP  # these two columns are always shown
+    score_width = max(NUMBER_WIDTH, *map(len, name_score_column(rows).splitlines()))
+    free_width = width - score_width - PERCENT_WIDTH - 2 * COLUMN_GAP  # these two columns are always shown
     max_name_width = max(len("variant"), *map(len, by_label))
     spare_width = free_width - max_name_width - len(seeds) * (WORD_WIDTH + COLUMN_GAP)
     if spare_width >= 0:
@@ -145,7 +155,7 @@ def _build_wide_table(
     table = _make_borderless_table()
     for seed in seeds:
         table.add_column(f"seed {seed}", min_width=WORD_WIDTH)
-    for heading in (SCORE_HEADING, *extra_columns):
+    for heading in (name_score_column(chain(*by_label.values())), *extra_columns):
         table.add_column(heading, justify="right", min_width=NUMBER_WIDTH)
     table.add_column("steps", justify="right", min_width=PERCENT_WIDTH)
     for label, rows in by_label.items():
@@ -173,7 +183,7 @@ def _build_compact_table(
     """Builds a table with a short mark for each seed. Each entry of `seed_lines` gets its own line."""
     table = _make_borderless_table(name_width)
     table.add_column("\n".join("".join(f"{seed:>{cell_width}}" for seed in line) for line in seed_lines), no_wrap=True)
-    table.add_column(SCORE_HEADING, justify="right", min_width=NUMBER_WIDTH)
+    table.add_column(name_score_column(chain(*by_label.values())), justify="right", min_width=NUMBER_WIDTH)
     table.add_column("steps", justify="right", min_width=PERCENT_WIDTH)
     for (label, rows), name in zip(by_label.items(), shorten_names_uniquely(list(by_label), name_width), strict=True):
         by_seed = {row.seed: row for row in rows}

@@ -12,6 +12,7 @@ from typing import Any
 
 from minrl.core import keys
 from minrl.core.errors import ConfigError, MachineError
+from minrl.core.guessed_verdicts import rename_accuracy
 from minrl.core.run_score import format_percent
 from minrl.core.text_table import Cell, StyledText, TextTable
 from minrl.sweeps.planning.ledger import TrialRow, TrialState
@@ -56,9 +57,11 @@ def build_mlflow_summary(rows: Sequence[TrialRow], plan: Mapping[str, Any], verd
         "\n".join(_truncate_lines([_describe_failure(row) for row in rows if row.standing is TrialState.failed])),
     ]
     if means:
+        heading, *table = _format_means_table(late, describe_trials_not_done(rows))
+        heading = rename_accuracy(heading, {key for row in rows for key in row.metrics})
         parts += [
             "Means over the last quarter of the steps:",
-            "\n".join(_format_means_table(late, describe_trials_not_done(rows))),
+            "\n".join([heading, *table]),
         ]
     if "settings" in plan:  # the plans of early releases lack them
         differing = _format_differing_settings(_find_differing_settings(rows, plan))

@@ -19,11 +19,11 @@ from minrl.sweeps.planning.ledger import FINISHED_STATES, TrialRow, TrialState
 from minrl.sweeps.planning.plan_changes import format_trial_names
 from minrl.sweeps.progress.late_metrics import SUMMARY_METRICS, measure_summary_endpoints
 from minrl.sweeps.progress.matrix import (
-    SCORE_HEADING,
     STATE_COLOURS,
     compute_fraction_done,
     format_summary_metrics,
     mean_or_none,
+    name_score_column,
 )
 from minrl.sweeps.progress.variant_scores import list_score_notes, measure_variant_scores
 from minrl.trainer.config.base_evaluation import NO_BASE_EVALUATION
@@ -41,8 +41,8 @@ def build_trial_table(rows: Sequence[TrialRow]) -> TextTable:
         "\nseed",
         "\nstate",
         "\nstep",
-        SCORE_HEADING,
-        "training\naccuracy",
+        name_score_column(rows),
+        name_score_column(rows, "training\naccuracy"),
         "last\nentropy",
         "last\nKL",
     ]
@@ -93,7 +93,7 @@ def build_sweep_summary_table(rows: Sequence[TrialRow], outcome: SweepComparison
 
     A note follows if before and after are from different evaluations.
     """
-    number_headings = ["\nseeds", "before\ntraining", SCORE_HEADING, "\nentropy", "\nKL"]
+    number_headings = ["\nseeds", "before\ntraining", name_score_column(rows), "\nentropy", "\nKL"]
     marks = {**describe_trials_not_done(rows), **(outcome.marks if outcome else {})}
     by_label: dict[str, list[TrialRow]] = {row.label: [] for row in rows}
     for row in rows:

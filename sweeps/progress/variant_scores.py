@@ -10,6 +10,7 @@ from statistics import fmean
 from typing import NamedTuple
 
 from minrl.core import keys, run_score
+from minrl.core.guessed_verdicts import GUESSED_KEYS, rename_accuracy
 from minrl.core.run_score import AVERAGED_PREFIX, CURVE_PREFIX, FINAL_PREFIX, read_accuracy
 from minrl.core.values import join_truncated
 from minrl.sweeps.planning.ledger import FINISHED_STATES, TrialRow
@@ -42,12 +43,14 @@ def measure_variant_scores(rows: Sequence[TrialRow]) -> dict[str, VariantScore]:
     notes = {CURVE_PREFIX: LATE_NOTE}
     if any(read_accuracy(row.metrics, AVERAGED_PREFIX) is not None for row in finished):
         notes[FINAL_PREFIX] = LAST_WEIGHTS_NOTE
+    guessed = {key for row in finished for key in GUESSED_KEYS if key in row.metrics}
     scores = {}
     for label, trials in by_label.items():
         prefix = prefixes[trials[0].variant]
         values = (row.late_accuracy if prefix == CURVE_PREFIX else read_accuracy(row.metrics, prefix) for row in trials)
         if measured := [value for value in values if value is not None]:
-            scores[label] = VariantScore(fmean(measured), notes.get(prefix, ""), prefix != CURVE_PREFIX)
+            note = rename_accuracy(notes.get(prefix, ""), guessed)
+            scores[label] = VariantScore(fmean(measured), note, prefix != CURVE_PREFIX)
     return scores
 
 

@@ -18,6 +18,7 @@ from rich.text import Text
 from minrl.core.durations import format_duration
 from minrl.core.errors import DamagedError
 from minrl.core.files import read_checksummed_json, write_checksummed_json
+from minrl.core.guessed_verdicts import GUESSED_NAME, rename_accuracy
 from minrl.core.nonfatal import open_display, warn_on_error
 from minrl.core.run_score import CURVE_NAME, LATE_NAME, SCORE_NAME, format_percent
 from minrl.sweeps.planning.estimate.duration import estimate_seconds_left
@@ -35,6 +36,7 @@ from minrl.sweeps.progress.table import (
     format_trial_details,
     format_trial_warnings,
 )
+from minrl.trainer.records.directory import TrialRecord
 from minrl.trainer.trial.display.progress import PROGRESS_DISPLAY, held_out_accuracy
 
 SUMMARY_EVERY_S = 30.0
@@ -73,6 +75,8 @@ class SweepProgress:
         self._rows: list[TrialRow] = []
         self._read_at = -1.0
         self._warned: set[str] = set()
+        self._trials_with_read_report: set[Path] = set()
+        self._report_headings: set[str] = set()
         self._stalls = StallDetector()
 
     def save_timing(self, sweep_dir: Path) -> None:
@@ -90,6 +94,19 @@ class SweepProgress:
     def has_started(self) -> bool:
         """Whether any trial has reported progress since this submission started."""
         return bool(self._select_started(self.rows()))
+
+    def take_new_reward_reports(self) -> list[Text]:
+        """The first trial's report for each set of reward functions, unless an earlier call has returned it."""
+        reports = []
+        for row in self._select_started(self.rows()):
+            if row.metrics and row.path not in self._trials_with_read_report:
+                self._trials_with_read_report.add(row.path)
+                report = TrialRecord(row.path).read_reward_report()
+                heading = report.partition("\n")[0]
+                if report and heading not in self._report_headings:
+                    self._report_headings.add(heading)
+                    reports.append(Text(f"{row.name}: {report}"))
+        return reports
 
     def take_new_warnings(self) -> list[Text]:
         """The warnings that no earlier call has returned."""
@@ -291,7 +308,7 @@ def watch_sweep(console: Console, progress: SweepProgress, is_running: Callable[
 
 
 def _print_new_warnings(console: Console, progress: SweepProgress) -> None:
-    for line in progress.take_new_warnings():
+    for line in (*progress.take_new_reward_reports(), *progress.take_new_warnings()):
         console.print(line, soft_wrap=True)
 
 
@@ -314,6 +331,9 @@ def _describe_ended_trial(row: TrialRow) -> str:
         label, held_out = SCORE_NAME if row.has_final_evaluation else LATE_NAME, format_percent(row.score)
     accuracy = f"{label} {held_out}" if held_out else f"training accuracy {train_accuracy}"
     optional_metrics = {"last entropy": entropy, "last KL": kl}  # other trainers may not log them
-    numbers = [accuracy, *(f"{name} {value}" for name, value in optional_metrics.items() if value)]
+    numbers = [
+        rename_accuracy(accuracy, row.metrics, f"{GUESSED_NAME}:"),
+        *(f"{name} {value}" for name, value in optional_metrics.items() if value),
+    ]
     summary = ", ".join(numbers) if train_accuracy or held_out else "no steps"
     return f"{row.name}: {row.standing} at step {row.progress}, {row.reason or summary}"

@@ -281,6 +281,8 @@ def _apply_override(content: Any, text: str) -> None:
         ):
             raise ConfigError(f"override {text!r}: {override.key_or_group} is true or false")
         OmegaConf.update(content, override.key_or_group, value, merge=True, force_add=True)
+        if override.key_or_group == "task.correct_from":
+            content.task.threshold_confirmed = content.task.correct_from == default_settings()["task.correct_from"]
         return
     parent_key, _, name = override.key_or_group.rpartition(".")
     parent = OmegaConf.select(content, parent_key)

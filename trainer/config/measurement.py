@@ -45,7 +45,7 @@ _PATTERNS_BY_ROLE = {
     "model.*_size model.num_* model.base.* "
     "model.sft.* model.initializer_range model.rope_theta model.tie_embeddings",
     SettingRole.none: "seed scale algorithm.* optim.* trainer.* tracking.* program.* resources.* "
-    "task.data.* model.others.* "
+    "task.data.* task.threshold_confirmed model.others.* "
     "model.lora_* model.base_seed rollout.n rollout.prompts_per_step rollout.refresh_every evaluation.every "
     "rollout.score_problems rollout.resample_ahead "
     "evaluation.k evaluation.final_k evaluation.*problems evaluation.average_power",

@@ -199,7 +199,9 @@ class TaskConfig:
     """What decides which responses are correct: a reward function's name, a key of its result, another function as
     `file.py:function`, or `task` for the task's answer checker; null for `acc` if returned, else `score`."""
     correct_from: float = 1.0
-    """A response is correct if that value is at least this."""
+    """A response is correct if that value is at least this. Set it, even to 1, if the reward gives partial credit."""
+    threshold_confirmed: bool = field(default=False, metadata=OPERATIONAL)
+    """Whether the threshold of 1 is your choice, and not only the default. `task.correct_from=1` sets it."""
     tools: str | None = None
     """Functions that the model can call, as `file.py:function`, or several with commas. They add to the task's own."""
     tool_params: dict[str, Any] = field(default_factory=dict)

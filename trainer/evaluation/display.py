@@ -15,6 +15,7 @@ from rich.progress import BarColumn, Progress, TextColumn, TimeElapsedColumn
 from rich.text import Text
 
 from minrl.core.durations import format_clock
+from minrl.core.guessed_verdicts import GUESSED_NAME, GUESSED_WARNING
 from minrl.core.run_score import format_percent
 from minrl.core.text_table import TextTable
 from minrl.trainer.config.device import runs_on_gpu
@@ -80,6 +81,8 @@ def _format_rules(rules: Mapping[str, Any], differing: Sequence[str]) -> str:
 def list_evaluation_warnings(plan: EvaluationPlan, result: EvaluationResult) -> Iterator[str]:
     """Warnings about results that may mislead, with what to write instead."""
     yield from plan.trained_on
+    if reason := _find_guess_reason(result):
+        yield f"{reason}: {GUESSED_WARNING}"
     yield from _system_text_warnings(plan)
     yield from dict.fromkeys(line for rules in plan.rules for line in rules.warnings)
     if differing := plan.find_differing_rules():
@@ -98,6 +101,10 @@ def list_evaluation_warnings(plan: EvaluationPlan, result: EvaluationResult) -> 
         else:
             advice = f"write --max-response-length {min(4 * limit, free_positions or 4 * limit)}"
         yield f"{cut_off:.0%} of the responses of {model.name} were cut off at {limit:,} tokens: {advice}"
+
+
+def _find_guess_reason(result: EvaluationResult) -> str:
+    return next((group.guess_reason for groups in result.groups for group in groups if group.guess_reason), "")
 
 
 def _system_text_warnings(plan: EvaluationPlan) -> Iterator[str]:
@@ -166,7 +173,8 @@ def _make_progress_logger(name: str, console: Console) -> OnProgress:
 def print_evaluation_tables(console: Console, plan: EvaluationPlan, result: EvaluationResult) -> None:
     """Prints the tables of every model, and that of their difference if there are two."""
     for model, metrics in zip(plan.subjects, result.measures, strict=True):
-        for table in build_metric_tables(model.name, metrics):
+        title = f"{model.name}: {GUESSED_NAME}" if _find_guess_reason(result) else model.name
+        for table in build_metric_tables(title, metrics):
             console.print(table)
     if result.comparison is not None:
         console.print(build_comparison_table(plan, result))

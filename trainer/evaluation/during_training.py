@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Mapping, Sequence
+from collections.abc import Callable, Mapping, Sequence
 from dataclasses import dataclass
 from functools import partial
 from typing import TYPE_CHECKING, TypeVar
@@ -25,6 +25,7 @@ from minrl.trainer.rewards.accuracy import (
     unclosed_thinking_share,
 )
 from minrl.trainer.rewards.grading import TrainerState, grade_rollouts
+from minrl.trainer.rewards.report import RewardReport
 from minrl.trainer.rollout import Group, Problem, Scores
 from minrl.trainer.sampling import Sampler
 from minrl.trainer.sampling.multi_turn.metrics import compute_episode_metrics
@@ -58,6 +59,7 @@ def evaluate_heldout(
     config: TrialConfig,
     step: int = 0,
     tokenizer: PreTrainedTokenizerBase | None = None,
+    on_report: Callable[[RewardReport], None] | None = None,
 ) -> HeldoutEvaluation:
     """Samples `evaluation.k` responses to each problem, and measures the val/* metrics.
 
@@ -67,7 +69,12 @@ def evaluate_heldout(
     """
     k = config.evaluation.k
     groups = grade_rollouts(
-        task, sampler.sample(problems, k, seed), config.task, TrainerState(step, config.trainer.steps), tokenizer
+        task,
+        sampler.sample(problems, k, seed),
+        config.task,
+        TrainerState(step, config.trainer.steps),
+        tokenizer,
+        on_report,
     )
     scored = select_problems_to_score(groups, config)
     count = len(scored)

@@ -58,6 +58,7 @@ RESTORED_FROM_KEY = (
     "restored_from"  # in environment.json: the archive that the trial was restored from, without its weights
 )
 REHEARSALS_DIR = ".rehearsals"  # in place of a sweep's name, for the trials of a rehearsal; no sweep can have it
+REWARD_REPORT_FILE = "rewards.txt"
 CODE_WARNINGS = "code_warnings"  # in environment.json: custom code that has no effect, or may not resume exactly
 HELDOUT_COUNT_KEY = (
     "heldout_problems"  # in environment.json, after a trial's first evaluation: the number of held-out problems
@@ -313,6 +314,14 @@ class TrialRecord:
         lines = self.metric_lines()
         self.replace_metrics(lines)
         return lines
+
+    def write_reward_report(self, text: str) -> None:
+        write_atomically(self.path / REWARD_REPORT_FILE, f"{text}\n".encode(errors="replace"))
+
+    def read_reward_report(self) -> str:
+        """What the reward functions received and returned before training, only for display; "" without them."""
+        file = self.path / REWARD_REPORT_FILE
+        return file.read_bytes().decode(errors="replace").rstrip() if file.is_file() else ""
 
     def permanent_files(self) -> list[Path]:
         """The files of a finished trial that nobody changes afterwards."""

@@ -23,7 +23,7 @@ def compute_mean_score(groups: Sequence[Group]) -> float | None:
 
 
 def compute_score_metrics(groups: Sequence[Group]) -> dict[str, float]:
-    """The mean score, and the mean of each named part over the responses that have it."""
+    """The mean score, the mean of each named part over the responses that have it, and a mark for guessed verdicts."""
     score = compute_mean_score(groups)
     parts: dict[str, list[float]] = {}
     for group in groups:
@@ -31,6 +31,8 @@ def compute_score_metrics(groups: Sequence[Group]) -> dict[str, float]:
             for name, value in response_parts.items():
                 parts.setdefault(keys.score_part_name(name), []).append(value)
     means = {name: sum(values) / len(values) for name, values in parts.items()}
+    if any(group.guess_reason for group in groups):
+        means[keys.GUESSED_VERDICTS] = 1.0
     return means if score is None else {keys.SCORE: score, **means}
 
 

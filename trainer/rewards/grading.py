@@ -2,11 +2,12 @@
 
 from __future__ import annotations
 
-from collections.abc import Sequence
+from collections.abc import Callable, Sequence
 from dataclasses import replace
 from typing import TYPE_CHECKING
 
 from minrl.core.errors import ConfigError
+from minrl.core.nonfatal import warn_on_error
 from minrl.trainer.config import TaskConfig
 from minrl.trainer.custom_code.concurrent_calls import (
     SERVICE_HINT,
@@ -21,6 +22,8 @@ from minrl.trainer.custom_code.return_values import is_finite_number, to_float_o
 from minrl.trainer.custom_code.task_loading import is_verify_concurrent
 from minrl.trainer.custom_code.task_protocols import EPISODE_PARAMETER, BatchVerifier, GradingTask, Task, has_parameter
 from minrl.trainer.custom_code.thread_checks import report_alarms_in_threads
+from minrl.trainer.rewards.correctness import explain_guessed_verdicts
+from minrl.trainer.rewards.report import GradedResponses, RewardReport, build_reward_report
 from minrl.trainer.rewards.reward_functions import TrainerState, grade_with_reward_functions, task_decides_correctness
 from minrl.trainer.rollout import Graded, Group, Problem, Rollout, Verdict
 
@@ -38,37 +41,46 @@ def grade_rollouts(
     config: TaskConfig | None = None,
     state: TrainerState | None = None,
     tokenizer: PreTrainedTokenizerBase | None = None,
+    on_report: Callable[[RewardReport], None] | None = None,
 ) -> list[Group]:
     """Checks all responses, with the reward function in `config` or else by the task. Returns one `Group` per problem.
 
     `verify_all` gets all responses in one call. `grade_rollouts` gets one response per call. If it waits for a service,
     many calls run at the same time, with the limits in `config`. Afterwards, their episodes are closed.
-    `task.prompt_in_solution_str` needs the `tokenizer`.
+    `task.prompt_in_solution_str` needs the `tokenizer`. So does `on_report`, which gets a report on reward functions.
 
     An error in the task ends the trial, because an error is not a wrong answer. Raises `ConfigError` if the task
     raises, exits, or returns anything but a `Verdict` (if it grades: a `Graded` that matches its threshold). Raises
     `ServiceError` if a service does not answer.
     """
     config = config or TaskConfig()
+    state = state or TrainerState()
     all_rollouts = [rollout for rollouts in sampled for rollout in rollouts]
     with closing_episodes([rollout.episode for rollout in all_rollouts]), report_alarms_in_threads():
-        all_grades = (
-            _grade_with_task(task, all_rollouts, config)
-            if config.reward is None
-            else grade_with_reward_functions(task, all_rollouts, config, state or TrainerState(), tokenizer)
-        )
-        task_grades = (
-            _grade_with_task(task, all_rollouts, config)
-            if config.reward is not None and task_decides_correctness(config)
-            else None
-        )
-    grade_iterator = iter(all_grades)
-    has_scores = config.reward is not None or isinstance(task, GradingTask)
-    groups = [_build_group(rollouts, [next(grade_iterator) for _ in rollouts], has_scores) for rollouts in sampled]
-    if task_grades is not None:
-        verdicts = (task_grade.verdict for task_grade in task_grades)
-        return [replace(group, verdicts=tuple(next(verdicts) for _ in group.verdicts)) for group in groups]
-    return groups if config.reward is None else list(map(_mark_abstentions, groups))
+        if config.reward is None:
+            return _build_groups(sampled, _grade_with_task(task, all_rollouts, config), isinstance(task, GradingTask))
+        grades = grade_with_reward_functions(task, all_rollouts, config, state, tokenizer)
+        groups = _build_groups(sampled, [grade.graded for grade in grades], with_scores=True)
+        if task_decides_correctness(config):
+            verdicts = (task_grade.verdict for task_grade in _grade_with_task(task, all_rollouts, config))
+            groups = [replace(group, verdicts=tuple(next(verdicts) for _ in group.verdicts)) for group in groups]
+        else:
+            reason = explain_guessed_verdicts(grades, config)
+            groups = [replace(_mark_abstentions(group), guess_reason=reason) for group in groups]
+        if on_report is not None and tokenizer is not None:
+            responses = GradedResponses(
+                all_rollouts, grades, [verdict for group in groups for verdict in group.verdicts]
+            )
+            with warn_on_error("the report on the rewards"):
+                on_report(build_reward_report(task, responses, config, state, tokenizer))
+        return groups
+
+
+def _build_groups(
+    sampled: Sequence[Sequence[Rollout]], grades: Sequence[Graded | None], with_scores: bool
+) -> list[Group]:
+    remaining = iter(grades)
+    return [_build_group(rollouts, [next(remaining) for _ in rollouts], with_scores) for rollouts in sampled]
 
 
 def _mark_abstentions(group: Group) -> Group:

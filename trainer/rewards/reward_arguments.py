@@ -191,15 +191,18 @@ class RewardFunction:
             if name == "queries" and parameter.default is parameter.empty and name not in (*columns, *params):
                 raise ConfigError(f"{self.given} has {OPENRLHF_ADVICE}")
             is_column = name in columns and name not in (*params, *VERL_ARGS, "prompt")
+            if is_column and name == "answer" and len(rows[0].answers) == 1:
+                _note_other_reference(self.given, rows[0])
             if is_column and parameter.default is not parameter.empty:
                 print_note_once(
                     f"the column {name} of the data replaces the default {name}={parameter.default!r} of {self.given}: "
                     f"task.reward_params.{name}=VALUE sets one value instead"
                 )
             if parameter.default is parameter.empty and name not in available and name not in params:
+                setting = "task.params.answer=COLUMN" if name == "answer" else f"task.reward_params.{name}=VALUE"
                 raise ConfigError(
                     f"{self.given} needs {name!r}{did_you_mean(name, columns)}: add this column to those of the data "
-                    f"({', '.join(columns)}), or set task.reward_params.{name}=VALUE"
+                    f"({', '.join(columns)}), or set {setting}"
                 )
             if name in (EPISODE_PARAMETER, EPISODES, *UNSUPPORTED_ARGS) and name not in (*available, *params):
                 print_note_once(
@@ -232,6 +235,13 @@ class RewardFunction:
                     f"{name} of {self.given} has the whole episode, so tool output and replies can earn the reward. "
                     "For only the model's last turn, add a parameter response"
                 )
+
+
+def _note_other_reference(given: str, row: RewardRow) -> None:
+    if row.answers[0] != "answer" and str(row.columns.get("answer")) != str(row.ground_truth):
+        print_note_once(
+            f"the parameter answer of {given} gets the column answer. For {row.answers[0]}, name it ground_truth"
+        )
 
 
 def _is_multi_turn(rollout: Rollout) -> bool:

@@ -22,6 +22,7 @@ from minrl.trainer.custom_code.concurrent_calls import SERVICE_HINT, FailedCallE
 from minrl.trainer.custom_code.loading import import_custom_object, make_custom_code_error, split_function_names
 from minrl.trainer.custom_code.return_values import is_finite_number, to_float_or_nan, truncate_for_message
 from minrl.trainer.custom_code.task_protocols import Task
+from minrl.trainer.rewards.correctness import RewardGrade, decide_verdict
 from minrl.trainer.rewards.reward_arguments import (
     NO_REWARD_MESSAGE,
     RewardFunction,
@@ -29,7 +30,7 @@ from minrl.trainer.rewards.reward_arguments import (
     TaskWithRows,
     build_reward_rows,
 )
-from minrl.trainer.rollout import Graded, Problem, Rollout, Verdict
+from minrl.trainer.rollout import Graded, Problem, Rollout
 
 if TYPE_CHECKING:
     from transformers import PreTrainedTokenizerBase
@@ -72,7 +73,7 @@ def check_reward_functions(task: Task, config: TaskConfig) -> None:
             function.build_call_kwargs(
                 [rollout],
                 build_reward_rows(task, [problem]),
-                _build_shared_trl_kwargs(TrainerState(), [], {}),
+                build_shared_trl_kwargs(TrainerState(), [], {}),
                 config.reward_params,
             )
     rows = build_reward_rows(task, problems) if config.prompt_in_solution_str else []
@@ -80,11 +81,6 @@ def check_reward_functions(task: Task, config: TaskConfig) -> None:
         raise ConfigError(
             f"task.prompt_in_solution_str=true has no effect, because {config.reward} has no parameter solution_str. "
             "Leave the setting out"
-        )
-    if len(functions) > 1 and config.correct_by is None:
-        print_note_once(
-            f"a response counts as correct if its `acc`, or else the sum of its rewards, is at least "
-            f"{config.correct_from:g}: task.correct_by=NAME lets one function decide"
         )
 
 
@@ -133,8 +129,8 @@ def grade_with_reward_functions(
     config: TaskConfig,
     state: TrainerState,
     tokenizer: PreTrainedTokenizerBase | None = None,
-) -> list[Graded | None]:
-    """The grade of each response; None if all functions abstain. It is unparsable if the deciding one does.
+) -> list[RewardGrade]:
+    """The grade of each response. It is unparsable if the deciding function abstains.
 
     Raises `ConfigError` if a function raises, exits, or returns anything but finite numbers and None. Raises
     `ServiceError` if a service does not answer.
@@ -145,8 +141,9 @@ def grade_with_reward_functions(
     rows = build_reward_rows(task, [rollout.problem for rollout in rollouts])
     if config.prompt_in_solution_str:
         assert tokenizer is not None, "task.prompt_in_solution_str needs the tokenizer"
-        rows = _add_sequence_texts(rows, rollouts, tokenizer)
-    all_results = [_call_reward_function(function, rollouts, rows, config, state) for function in functions]
+        rows = add_sequence_texts(rows, rollouts, tokenizer)
+    all_results = [call_reward_function(function, rollouts, rows, config, state) for function in functions]
+    results_by_name = {function.name: results for function, results in zip(functions, all_results, strict=True)}
     deciding_results = all_results.pop() if ":" in (config.correct_by or "") else None
     names = [function.name for function in functions[: len(all_results)]]
     weights = config.reward_weights or [1.0] * len(all_results)
@@ -155,7 +152,7 @@ def grade_with_reward_functions(
         for name, function_results in zip(names, all_results, strict=True)
         if any(ACCURACY_KEY in numbers for _, numbers in function_results)
     ]
-    graded: list[Graded | None] = []
+    grades = []
     for index, response_results in enumerate(zip(*all_results, strict=True)):
         scores = {name: score for name, (score, _) in zip(names, response_results, strict=True) if score is not None}
         total = sum(
@@ -181,11 +178,13 @@ def grade_with_reward_functions(
         if value is None and scores and correct_by != BY_TASK:
             print_note_once(ABSTENTION_NOTE.format(f"{correct_by}, which decides what is correct,"))
         parts = logged | (scores if len(names) > 1 else {})
-        graded.append(Graded(_verdict_from_score(value, config.correct_from), total, parts) if scores else None)
-    return graded
+        graded = Graded(decide_verdict(value, config.correct_from), total, parts) if scores else None
+        values = {name: results[index][0] for name, results in results_by_name.items()}
+        grades.append(RewardGrade(graded, values, correct_by, value if scores else None))
+    return grades
 
 
-def _add_sequence_texts(
+def add_sequence_texts(
     rows: Sequence[RewardRow], rollouts: Sequence[Rollout], tokenizer: PreTrainedTokenizerBase
 ) -> list[RewardRow]:
     """Decodes each prompt together with its response, and keeps special tokens, as TinyZero does."""
@@ -195,14 +194,7 @@ def _add_sequence_texts(
     ]
 
 
-def _verdict_from_score(value: float | None, threshold: float) -> Verdict:
-    if value is None:
-        return Verdict.unparsable
-    # 0.7 + 0.2 + 0.1 is below 1, and float32 rounds 0.9 down.
-    return Verdict.correct if value >= threshold - 1e-7 * abs(threshold) else Verdict.wrong
-
-
-def _call_reward_function(
+def call_reward_function(
     function: RewardFunction,
     rollouts: Sequence[Rollout],
     rows: Sequence[RewardRow],
@@ -214,7 +206,7 @@ def _call_reward_function(
     extras: list[dict[str, Any]] = [{} for _ in rollouts]
     metrics: dict[str, list[float]] = {}
     arguments = function.build_call_kwargs(
-        rollouts, rows, _build_shared_trl_kwargs(state, extras, metrics), config.reward_params
+        rollouts, rows, build_shared_trl_kwargs(state, extras, metrics), config.reward_params
     )
     threaded = bool(getattr(function.function, "threaded", False))
     batch_size = len(rollouts) if batched else None
@@ -226,7 +218,7 @@ def _call_reward_function(
         rollout = None if batched or failed.place is None else rollouts[failed.place]
         context = "" if rollout is None else f"problem {rollout.problem.id!r}"
         raise make_custom_code_error(
-            function.given, failed.error, _suggest_fix(failed.error, rollout, rows[0]), context
+            function.given, failed.error, _suggest_fix(function, failed.error, rollout, rows[0]), context
         ) from failed.error
     values = _require_reward_list(function, returned[0], len(rollouts)) if batched else returned
     # A metric of the call goes to one scored response. On all of them, it would look like a part that never varies.
@@ -238,7 +230,7 @@ def _call_reward_function(
     ]
 
 
-def _build_shared_trl_kwargs(
+def build_shared_trl_kwargs(
     state: TrainerState, extras: Sequence[dict[str, Any]], metrics: dict[str, list[float]]
 ) -> dict[str, Any]:
     """The arguments that TRL passes once. Its functions for logging fill `extras`, one per response, and `metrics`."""
@@ -287,14 +279,22 @@ def _parse_reward_result(
     return None if score is None else to_float_or_nan(score), numbers
 
 
-def _suggest_fix(error: BaseException, rollout: Rollout | None, row: RewardRow) -> str:
+def _suggest_fix(function: RewardFunction, error: BaseException, rollout: Rollout | None, row: RewardRow) -> str:
     if find_http_status(error) is not None:
         return SERVICE_HINT
     if isinstance(row.prompt, str) and "string indices" in str(error):
         return "completions are texts, as the prompts are; for lists of messages, set task.params.chat=true"
-    return "return a number whatever the response is" + (
-        f"; it was {truncate_for_message(rollout.response)!r}" if rollout else ""
-    )
+    if not isinstance(row.prompt, str) and "completions" in function.keyword_parameters and "'list'" in str(error):
+        return (
+            "with messages in the data, task.params.system or task.params.chat=true, each completion is a list of "
+            "messages: read completion[-1]['content']"
+        )
+    hint = "return a number whatever the response is"
+    if rollout:
+        hint += f"; it was {truncate_for_message(rollout.response)!r}"
+    if isinstance(error, IndexError) and function.reads_solution_str(row) and row.sequence_text is None:
+        hint += ". If the function cuts off the prompt, set task.prompt_in_solution_str=true"
+    return hint
 
 
 def _get_function_name(function: Any) -> str:

@@ -195,6 +195,8 @@ class DataTask:
                 prompt = list(map(dict, messages))  # as they are, with all their keys
             is_derived = settings.answer is not None and (settings.choices or settings.answer not in columns)
             derived = {"answer": answer, "ground_truth": answer} if is_derived else {}
+            if self._settings[name or TRAIN_SET_NAME].answer is not None and "answer" not in cells:
+                derived["answer"] = answer
             self._rows[problem.id] = RewardRow(
                 {**cells, **derived},
                 prompt,

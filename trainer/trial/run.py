@@ -82,6 +82,7 @@ from minrl.trainer.trial.checkpoints import CheckpointSaver
 from minrl.trainer.trial.determinism_check import NOT_CHECKED, check_determinism
 from minrl.trainer.trial.early_stopping import EarlyStop, check_stop_rules_not_yet_met, find_early_stop
 from minrl.trainer.trial.finish import save_and_evaluate_policies
+from minrl.trainer.trial.reward_report import record_reward_report
 from minrl.trainer.trial.trunks import StatusStream, TrunkManager
 
 log = logging.getLogger(__name__)
@@ -468,8 +469,9 @@ class _TrialRunner:
             are_episodes = isinstance(parts.generator, EpisodeSampler) and parts.generator.needs_episodes(heldout)
             if step == 0 and not are_episodes:  # an episode has state, which no cache can hold
                 sampler = CachedBaseSampler(sampler, self._config, self._record, self._bases_dir, self._base_id)
+            on_report = None if step else partial(record_reward_report, self._record, parts.effects)
             result = evaluate_heldout(
-                sampler, parts.engine, parts.task, heldout, seed, parts.config, step, self._tokenizer
+                sampler, parts.engine, parts.task, heldout, seed, parts.config, step, self._tokenizer, on_report
             )
         rollouts = [rollout for group in result.scored for rollout in group.rollouts]
         # Also after the last update. The first call sets the floor.

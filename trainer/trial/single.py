@@ -172,6 +172,10 @@ def _train_with_progress(
         )
         try:
             for status in run:
+                if status.step == 0 and status.metrics:
+                    with warn_on_error("the report on the rewards"):
+                        if report := record.read_reward_report():
+                            print(report, flush=True)
                 with warn_on_error("the search for warnings"):
                     _print_new_warnings(read_custom_code_warnings(record), warned)
                 if status.metrics or status.state.final:  # otherwise a trunk is being trained

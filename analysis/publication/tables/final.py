@@ -19,6 +19,7 @@ from minrl.analysis.runs.setups import describe_run_setup, format_setup_columns,
 from minrl.analysis.runs.tuning import has_tuning_runs
 from minrl.analysis.statistics.means import MIN_BASES_FOR_RECIPE
 from minrl.core.escapes import escape_markdown
+from minrl.core.guessed_verdicts import rename_accuracy
 from minrl.core.text_table import TextTable
 
 
@@ -59,7 +60,7 @@ def render_final_scores_markdown(runs: Runs, paper: bool = True, against: str | 
 
 def format_markdown_header(runs: Runs, title: str) -> list[str]:
     """The lines of Markdown above a table: its title, and the model and task of the runs."""
-    lines = [f"# {runs.sweep}: {title}", ""]
+    lines = [f"# {runs.sweep}: {rename_accuracy(title, runs.all_keys)}", ""]
     if description := describe_run_setup(runs):
         lines += [f"Runs of {description}.", ""]
     return lines

@@ -23,6 +23,7 @@ from minrl.analysis.runs.setups import describe_table_setup
 from minrl.analysis.statistics.descriptive import interquartile_mean
 from minrl.core import keys
 from minrl.core.escapes import escape_markdown
+from minrl.core.guessed_verdicts import rename_accuracy
 from minrl.core.run_score import format_percent
 from minrl.core.text_table import TextTable
 
@@ -80,7 +81,7 @@ def _get_metric_headings(runs: Runs) -> dict[str, str]:
     }
     standard = held_out | {key: heading for key, heading in headings.items() if key in logged}
     if not is_imported(runs):
-        return standard
+        return {key: rename_accuracy(heading, runs.all_keys) for key, heading in standard.items()}
     imported = {
         panel.key: escape_markdown(panel.title)
         for panel in list_imported_metric_panels(runs)

@@ -9,6 +9,7 @@ import pickle
 import signal
 import subprocess
 import sys
+import textwrap
 import time
 from contextlib import suppress
 from dataclasses import replace
@@ -138,6 +139,8 @@ class _StageProcess:
                 self._deadline = time.monotonic() + self._limit_s
             case "attention":
                 result.attention = value
+            case "rewards":
+                self._console.out(textwrap.indent(value, "  "), highlight=False)
             case "warning":
                 result.warnings.append(value)
             case "not_checked":

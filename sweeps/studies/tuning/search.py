@@ -26,6 +26,7 @@ from minrl.core import keys
 from minrl.core.commands import format_cli_command
 from minrl.core.durations import format_duration
 from minrl.core.errors import ConfigError
+from minrl.core.guessed_verdicts import rename_accuracy
 from minrl.core.nonfatal import warn_on_error
 from minrl.core.text_table import TextTable
 from minrl.core.values import format_scalar, pluralize
@@ -134,7 +135,7 @@ def tune_sweep(submission: Submission, grid: TuningGrid, seeds: Sequence[int], f
     tuned = TuningRecord({key: values.tried for key, values in grid.items()}, tuple(seeds), spent)
     write_tuned_sweep_file(spec, file, overrides, tuned)
     with warn_on_error("the table of best settings"):
-        _print_best_settings(grid, chosen, means, console)
+        _print_best_settings(grid, chosen, means, rename_accuracy("accuracy", runs.all_keys), console)
     with warn_on_error("the summary of the tuning"):
         _print_cost(
             tuned, format_cli_command(f"sweep {shlex.quote(str(file))}", submission.runs_dir, submission.uri), console
@@ -155,11 +156,12 @@ def _print_best_settings(
     grid: TuningGrid,
     chosen: Mapping[str, TuningCell],
     means: Mapping[str, Mapping[TuningCell, float]],
+    score_name: str,
     console: Console,
 ) -> None:
     rows = [(variant, *map(format_scalar, cell), f"{means[variant][cell]:.3f}") for variant, cell in chosen.items()]
     console.print()
-    console.print(TextTable(["variant", *(f"best {key}" for key in grid), "accuracy"], rows, "lr"))
+    console.print(TextTable(["variant", *(f"best {key}" for key in grid), score_name], rows, "lr"))
     for index, (key, values) in enumerate(grid.items()):
         if at_edge := [variant for variant, cell in chosen.items() if values.is_at_edge(cell[index])]:
             message = f"{key} of {', '.join(at_edge)} is still at an end of the grid: a better value may be beyond it"

@@ -80,3 +80,48 @@ def test_the_form_of_openrlhf_gets_advice_that_works():
         graded(configured(code))
     write("adapted.py", code.replace("queries", "completions").replace("labels", "answer"))
     assert graded(configured(code, name="adapted.py:f")).scores == (1.0, 0.0)
+
+
+@pytest.mark.parametrize(
+    ("values", "settings", "is_guess"),
+    [
+        ("0 1", [], False),
+        ("-1 2 2.0000000001", [], False),
+        ("0 0", [], False),
+        ("0 0.6", [], True),
+        ("1 2", [], True),
+        ("-1 2 4", ["task.correct_by=f"], True),
+        ("-1 2 4", ["task.correct_by=mine.py:f"], True),
+        ("-1 2 4", ["task.correct_from=4"], False),
+        ("0 0.1 1", [], True),
+        ("0 0.1 1", ["task.correct_from=1"], False),
+        ("0 1", ["task.reward=mine.py:f,mine.py:never"], True),
+        ("0 1", ["task.reward=mine.py:f,mine.py:never", "task.reward_weights=[1,0]"], False),
+        ("0 0.5 1", ["task.reward=mine.py:with_acc"], False),
+    ],
+)
+def test_the_default_threshold_is_a_guess_unless_it_separates_two_values(values, settings, is_guess):
+    code = """
+    f = lambda response: float(response)
+    never = lambda response: 0
+    with_acc = lambda response: {"score": float(response), "acc": response == "1"}
+    """
+    assert bool(graded(configured(code, *settings), values.split()).guess_reason) is is_guess
+
+
+@pytest.mark.parametrize(
+    ("setting", "is_same"),
+    [("correct_from=1", True), ("prompt_in_solution_str=false", True), ("prompt_in_solution_str=true", False)],
+)
+def test_confirming_a_default_keeps_the_id(setting, is_same):
+    before, after = (
+        compute_trial_and_base_ids(configured(TWO, *more, name=BOTH)) for more in ([], [f"task.{setting}"])
+    )
+    assert (before.trial == after.trial, before.base) == (is_same, after.base)
+
+
+def test_the_named_column_of_answers_fills_the_parameter_answer():
+    code, row = "f = lambda response, answer: response == answer", {"question": "3+4?", "solution": "7"}
+    assert graded(configured(code, "task.params.answer=solution", row=row)).scores == (1.0, 0.0)
+    with pytest.raises(ConfigError, match=r"task\.params\.answer"):
+        graded(configured(code, row=row))

@@ -15,6 +15,7 @@ from typing import TYPE_CHECKING
 
 from minrl.core import keys
 from minrl.core.addresses import parse_sqlite_path
+from minrl.core.guessed_verdicts import rename_accuracy
 from minrl.trainer.config.run_names import append_final_problem_count
 from minrl.trainer.records.directory import LifecycleState, MetricLine, TrialRecord
 from minrl.trainer.records.input_hashes import INPUTS_KEY
@@ -153,7 +154,8 @@ def _describe_run(
     """MLflow shows only the first four lines until the reader asks for more."""
     facts = []
     if score is not None:
-        facts.append(f"**Held-out accuracy:** {100 * score.value:.1f}%, from `{score.key}`")
+        name = rename_accuracy("Held-out accuracy", run.data.metrics)
+        facts.append(f"**{name}:** {100 * score.value:.1f}%, from `{score.key}`")
     scored_weights = score.weights if score is not None else None
     if (weights := scored_weights or record.path / "policy").is_dir():
         host = record.environment().get("host", "its machine")

@@ -18,6 +18,7 @@ from typing import Any
 
 from minrl.core import keys
 from minrl.core.errors import DamagedError
+from minrl.core.guessed_verdicts import GUESSED_WARNING, has_guessed_verdicts
 from minrl.trainer.config.compose import flatten_config_dict
 from minrl.trainer.records.directory import CODE_WARNINGS, TrialRecord, TrialStatus
 
@@ -74,12 +75,16 @@ def may_lack_reward_signal(newest: Metrics) -> bool:
 
 
 def read_no_signal_warnings(record: TrialRecord, status: TrialStatus) -> tuple[str, ...]:
-    """`find_no_signal_warnings` for a trial's folder. Empty if the folder is corrupted, which is reported elsewhere."""
+    """`find_no_signal_warnings` for a trial's folder, and the warning about guessed verdicts.
+
+    A corrupted folder is reported elsewhere.
+    """
+    guessed = (GUESSED_WARNING,) if has_guessed_verdicts(status.metrics) else ()
     if may_lack_reward_signal(status.metrics):
         with suppress(DamagedError, FileNotFoundError, ValueError):
             is_over = status.state.final or 0 < status.steps <= status.step
-            return _read_warnings_cached(record.path, status.step, is_over, status.updated_at)
-    return ()
+            return guessed + _read_warnings_cached(record.path, status.step, is_over, status.updated_at)
+    return guessed
 
 
 def read_custom_code_warnings(record: TrialRecord) -> list[str]:

@@ -13,6 +13,7 @@ from rich.text import Text
 
 from minrl.core import keys, run_score
 from minrl.core.durations import format_clock
+from minrl.core.guessed_verdicts import GUESSED_HEADING, GUESSED_NAME, rename_accuracy
 from minrl.core.nonfatal import open_display, warn_on_error
 from minrl.core.run_score import format_percent, read_accuracy
 from minrl.trainer.records.directory import MetricLine, TrialStatus
@@ -167,7 +168,9 @@ def format_step_line(status: TrialStatus, seconds_left: float | None) -> str:
     insert_at = 2 if columns is STEP_COLUMNS else 0
     left = [] if seconds_left is None else [f"{format_clock(seconds_left)} left"]
     parts = [*values[:insert_at], *held_out, *values[insert_at:], *_describe_skipped_updates(status.metrics), *left]
-    return "  ".join([f"step {status.step}/{status.steps}", *parts])
+    return rename_accuracy(
+        "  ".join([f"step {status.step}/{status.steps}", *parts]), status.metrics, f"{GUESSED_HEADING}:"
+    )
 
 
 def held_out_accuracy(metrics: Mapping[str, float]) -> float | None:
@@ -206,7 +209,8 @@ def format_trial_summary(lines: Sequence[MetricLine], planned_steps: int | None 
         ]
         for heading, before, after in (("", "beginning", "end"), *rows):
             yield f"{heading:17}  {before:>9}  {after:>7}"
-    yield from _describe_score(lines, planned_steps)
+    logged = {key for line in lines for key in line.metrics}
+    yield from (rename_accuracy(text, logged, f"{GUESSED_NAME}:") for text in _describe_score(lines, planned_steps))
     phases = [keys.timing_key(phase) for phase in ("step", "evaluate", "final")]
     seconds = sum(line.metrics.get(phase, 0.0) for line in lines for phase in phases)
     yield f"in {format_clock(seconds)}, evaluations included"

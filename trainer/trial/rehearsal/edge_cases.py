@@ -24,6 +24,7 @@ from minrl.trainer.models.prompt_lengths import compute_length_limits, get_conte
 from minrl.trainer.models.prompts import encode_prompt, encode_prompts, with_thinking_tags
 from minrl.trainer.records.checkpoint import TrialProgress
 from minrl.trainer.records.directory import TrialRecord
+from minrl.trainer.rewards.correctness import reject_guessed_verdicts
 from minrl.trainer.rollout import Problem, Rollout
 from minrl.trainer.sampling import TrainingSampler
 from minrl.trainer.sampling.episodes import EpisodeSampler
@@ -272,7 +273,7 @@ class EdgeCaseRunner:
             for index, text in enumerate([*texts, f"\\boxed{{{problem.answer}}}"]):
                 group.append(replace(self._make_rollout(problem, text), sample_index=index))
             groups.append(group)
-        self._parts.grade_rollouts(groups, self._parts.config.trainer.steps)
+        reject_guessed_verdicts(self._parts.grade_rollouts(groups, self._parts.config.trainer.steps))
 
     def _make_rollout(self, problem: Problem, text: str) -> Rollout:
         """A response with this text. If the task has turns, it is a real episode with this text in each of them."""

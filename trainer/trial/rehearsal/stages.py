@@ -23,6 +23,7 @@ from typing import cast
 
 from minrl.core import keys
 from minrl.core.errors import ConfigError, DivergedError, MachineError
+from minrl.core.guessed_verdicts import GUESSED_WARNING, has_guessed_verdicts
 from minrl.core.values import join_truncated
 from minrl.trainer.config import is_pretrained
 from minrl.trainer.config.device import runs_on_gpu
@@ -35,6 +36,7 @@ from minrl.trainer.engines.distributed.launch import exit_when_parent_dies
 from minrl.trainer.models.build import load_tokenizer
 from minrl.trainer.records.directory import AVERAGED_POLICY_DIR, CODE_WARNINGS, LifecycleState, TrialRecord, TrialStatus
 from minrl.trainer.records.owner import lock_trial_dir
+from minrl.trainer.rewards.correctness import reject_guessed_verdicts
 from minrl.trainer.rollout import Group, Rollout
 from minrl.trainer.sampling.episodes import EpisodeSampler
 from minrl.trainer.step.components import TrialComponents
@@ -172,7 +174,11 @@ class _RehearsalTrial:
         for status in self.statuses:
             if status.state is LifecycleState.diverged:
                 raise DivergedError(status.reason)
+            if status.step == 0 and (report := TrialRecord(self._job.trial_path).read_reward_report()):
+                self._events.send("rewards", report)
             if status.step >= step:
+                if has_guessed_verdicts(status.metrics):  # of an evaluation
+                    raise ConfigError(GUESSED_WARNING)
                 return
 
     def _run(self) -> Generator[TrialStatus, None, None]:
@@ -208,6 +214,7 @@ class _RehearsalTrial:
         return replace(with_small_batch(parts) if self._is_small else parts, regrade=self._on_groups)
 
     def _on_groups(self, groups: list[Group]) -> list[Group]:
+        reject_guessed_verdicts(groups)
         self.called_tools |= list_called_tools(groups)
         return force_mixed_verdicts(groups) if self._is_small else groups
 
@@ -262,6 +269,8 @@ def _report_first_step(job: RehearsalJob, events: RehearsalEventWriter, compilat
     """
     _report_gpu_memory(job, events)
     if job.is_shrunk:
+        if job.config.task.reward:
+            events.send("not_checked", "the values that the rewards give to the real model's responses")
         return
     steps = job.config.trainer.steps - job.pause
     lines = [line.metrics for line in TrialRecord(job.trial_path).metric_lines()][-steps:]

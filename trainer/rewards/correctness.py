@@ -1,0 +1,74 @@
+"""Turns the values of reward functions into verdicts, and detects when the default rule for that is a guess."""
+
+from __future__ import annotations
+
+from collections.abc import Collection, Iterable, Mapping, Sequence
+from dataclasses import dataclass
+
+from minrl.core import keys
+from minrl.core.errors import ConfigError
+from minrl.core.guessed_verdicts import GUESSED_ADVICE
+from minrl.trainer.config import TaskConfig
+from minrl.trainer.rollout import Graded, Group, Verdict
+
+MAX_LISTED_VALUES = 10
+
+
+@dataclass(frozen=True, slots=True)
+class RewardGrade:
+    """What the reward functions have returned for one response.
+
+    - `graded`: None if all of them have abstained
+    - `values`: the unweighted score of each function, by name
+    - `deciding_name`, `deciding_value`: what is compared with `task.correct_from`
+    """
+
+    graded: Graded | None
+    values: Mapping[str, float | None]
+    deciding_name: str
+    deciding_value: float | None
+
+
+def decide_verdict(value: float | None, threshold: float) -> Verdict:
+    if value is None:
+        return Verdict.unparsable
+    # 0.7 + 0.2 + 0.1 is below 1, and float32 rounds 0.9 down.
+    return Verdict.correct if value >= threshold - 1e-7 * abs(threshold) else Verdict.wrong
+
+
+def explain_guessed_verdicts(grades: Sequence[RewardGrade], config: TaskConfig) -> str:
+    """Why the default threshold may not separate right from wrong answers; "" if these grades give no reason.
+
+    The default needs no confirmation for two values with the threshold between them.
+    """
+    if config.threshold_confirmed or config.correct_from != TaskConfig.correct_from:
+        return ""
+    values = list_distinct_values(grade.deciding_value for grade in grades)
+    if len(values) > len({decide_verdict(value, config.correct_from) for value in values}):
+        return f"{grades[0].deciding_name} has the values {format_values(values)}"
+    for grade in grades:  # a sum has only two values, too, as long as the model earns only the reward for its format
+        is_correct = decide_verdict(grade.deciding_value, config.correct_from) is Verdict.correct
+        if is_correct and grade.deciding_name == keys.SCORE and len(grade.values) > 1:
+            weights = config.reward_weights or [1.0] * len(grade.values)
+            for weight, (name, value) in zip(weights, grade.values.items(), strict=True):
+                if weight > 0 and value is not None and value <= 0:
+                    return f"a response counts as correct although {name} gave it {value:g}"
+    return ""
+
+
+def reject_guessed_verdicts(groups: Iterable[Group]) -> None:
+    """Raises `ConfigError` if the rule for "correct" is a guess."""
+    for group in groups:
+        if group.guess_reason:
+            raise ConfigError(f"{group.guess_reason}, so it is unknown which answers are right. {GUESSED_ADVICE}")
+
+
+def list_distinct_values(values: Iterable[float | None]) -> list[float]:
+    """The sorted numbers, without differences that come from rounding."""
+    return sorted({round(value, 6) for value in values if value is not None})
+
+
+def format_values(values: Collection[float]) -> str:
+    if len(values) > MAX_LISTED_VALUES:
+        return f"{min(values):g} to {max(values):g} ({len(values)} different ones)"
+    return ", ".join(f"{value:g}" for value in values)
