@@ -12,6 +12,7 @@ from minrl.analysis.figures.needs import CurveFigure, SummaryFigure
 from minrl.analysis.measures.x_axis import XAxis
 from minrl.analysis.runs import Runs
 from minrl.core.errors import ConfigError, did_you_mean
+from minrl.core.guessed_verdicts import rename_accuracy
 from minrl.dashboards.documents.session import DashboardSession
 
 # Only figures that show something else than curves, which have their own views.
@@ -42,7 +43,11 @@ def figure(session: DashboardSession, name: str | None = None) -> dict[str, Any]
     if name is None:
         return {
             "figures": [
-                {"name": figure_id, "title": FIGURE_TITLES[figure_id], "missing": figures[figure_id].skip_reason(runs)}
+                {
+                    "name": figure_id,
+                    "title": rename_accuracy(FIGURE_TITLES[figure_id], runs.all_keys),
+                    "missing": figures[figure_id].skip_reason(runs),
+                }
                 for figure_id in list_applicable_figures(runs)
             ]
         }

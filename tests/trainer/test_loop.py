@@ -394,7 +394,7 @@ def test_a_response_without_a_verdict_is_trained_on_only_by_its_score(
         verdicts = Verdict.correct, Verdict.unparsable
         return [Group(it[0].problem, tuple(it), verdicts, (1.0, 0.5), undecided=frozenset({1})) for it in sampled]
 
-    monkeypatch.setattr("minrl.trainer.step.collect.grade_rollouts", verify)
+    monkeypatch.setattr("minrl.trainer.step.components.grade_rollouts", verify)
     config = tiny_config(*SCORED, "algorithm=reinforce", f"algorithm.reward={reward}")
     train_step(1, stage.parts(config), TrialProgress(), silent)
     assert sum(len(mini.samples) for mini, *_ in stage.updates) == trained

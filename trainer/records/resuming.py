@@ -40,7 +40,14 @@ OVERRIDES_KEY = "given"  # in environment.json: the settings of `minrl train` as
 ID_DIGITS = 8  # digits of the trial's id at the end of its folder's name
 # A resumed trial always takes the new values of these. The sweep file or the command sets them for each trial, or they
 # do not affect training.
-ALWAYS_UPDATED_SETTINGS = ("seed", "model.base_seed", "trainer.stop_at", "trainer.stop_below", "resources")
+ALWAYS_UPDATED_SETTINGS = (
+    "seed",
+    "model.base_seed",
+    "trainer.stop_at",
+    "trainer.stop_below",
+    "resources",
+    "task.threshold_confirmed",
+)
 CHANGES_KEY = "changes"  # in environment.json: what changed while the trial ran, and at which step
 
 

@@ -46,6 +46,7 @@ OTHERS = {
     **{"model.others": {"teacher": "some/model"}, "optim.optimizer": "sgd"},
     **{"task.reward": "statistics:mean", "task.reward_weights": [2.0]},
     "task.stops": ["x"],
+    "task.prompt_in_solution_str": True,
     **{"task.tools": "statistics:mean", "task.max_turns": 3, "task.tool_errors": "reply", "task.tool_timeout_s": 2.5},
 }
 WITHOUT_EFFECT = {
@@ -56,7 +57,7 @@ WITHOUT_EFFECT = {
     *(f"model.sft.{name}" for name in vars(SftRecipe())),  # of a given model alone
     *("evaluation.final_k", "evaluation.final_problems", "evaluation.average_power"),  # after training
     *("task.clean", "task.clean_version", "task.data"),  # they count through the data that they give
-    *("task.concurrency", "task.timeout_s", "task.retries", "task.hang_timeout_s"),
+    *("task.concurrency", "task.timeout_s", "task.retries", "task.hang_timeout_s", "task.threshold_confirmed"),
     *("program.resume", "program.metrics", "program.folder", "program.evaluate"),
     *("program.grace", "program.time_limit", "program.silence", "program.hides_gpus"),
     *("tracking.wandb", "tracking.tensorboard"),
