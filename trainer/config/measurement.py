@@ -38,14 +38,14 @@ _PATTERNS_BY_ROLE = {
     "task.params.take task.params.expects model.chat_template "
     "task.params.tolerance task.params.checker task.tools task.tool_params.* task.stops model.chat_template_kwargs.* "
     "task.params.question task.params.question_file task.params.answer task.params.answer_format task.params.choices",
-    SettingRole.reward: "task.reward* task.correct_*",
+    SettingRole.reward: "task.reward* task.correct_* task.prompt_in_solution_str",
     SettingRole.problems: "task.name task.params.eval* task.params.*heldout* task.params.seed task.params.levels.* "
     "task.params.largest task.params.group_by evaluation.tuning",
     SettingRole.model: "model.path model.fetched model.contents model.architecture "
     "model.*_size model.num_* model.base.* "
     "model.sft.* task.params.solution model.initializer_range model.rope_theta model.tie_embeddings",
     SettingRole.none: "seed scale algorithm.* optim.* trainer.* tracking.* program.* resources.* "
-    "task.data.* model.others.* "
+    "task.data.* task.threshold_confirmed model.others.* "
     "model.lora_* model.base_seed rollout.n rollout.prompts_per_step rollout.refresh_every evaluation.every "
     "rollout.score_problems rollout.resample_ahead "
     "evaluation.k evaluation.final_k evaluation.*problems evaluation.average_power",

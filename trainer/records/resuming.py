@@ -47,6 +47,7 @@ ALWAYS_UPDATED_SETTINGS = (
     "trainer.stop_below",
     "resources",
     "model.chat_template",  # its file can change although the written setting does not
+    "task.threshold_confirmed",
 )
 CHANGES_KEY = "changes"  # in environment.json: what changed while the trial ran, and at which step
 

@@ -53,6 +53,7 @@ class RewardRow:
     - `answers`: the columns that may have the reference answer; if there is one, `ground_truth` is its cell
     - `source`: the name of the dataset
     - `extra_info`: verl's column of this name, also if a CSV file has it as text
+    - `sequence_text`: the prompt with one response. If it is set, it is `solution_str`.
     """
 
     columns: Mapping[str, Any]
@@ -61,6 +62,7 @@ class RewardRow:
     ground_truth: Any
     source: str
     extra_info: Any = None
+    sequence_text: str | None = None
 
 
 @runtime_checkable
@@ -151,6 +153,10 @@ class RewardFunction:
     def is_batched(self, row: RewardRow) -> bool:
         return self.detect_convention(row) in (CallingConvention.trl, CallingConvention.verl_batch)
 
+    def reads_solution_str(self, row: RewardRow) -> bool:
+        is_named = bool(self.keyword_parameters.keys() & {"solution_str", "solution_strs"})
+        return is_named or self.detect_convention(row) is CallingConvention.verl
+
     def build_call_kwargs(
         self,
         rollouts: Sequence[Rollout],
@@ -185,15 +191,18 @@ class RewardFunction:
             if name == "queries" and parameter.default is parameter.empty and name not in (*columns, *params):
                 raise ConfigError(f"{self.given} has {OPENRLHF_ADVICE}")
             is_column = name in columns and name not in (*params, *VERL_ARGS, "prompt")
+            if is_column and name == "answer" and len(rows[0].answers) == 1:
+                _note_other_reference(self.given, rows[0])
             if is_column and parameter.default is not parameter.empty:
                 print_note_once(
                     f"the column {name} of the data replaces the default {name}={parameter.default!r} of {self.given}: "
                     f"task.reward_params.{name}=VALUE sets one value instead"
                 )
             if parameter.default is parameter.empty and name not in available and name not in params:
+                setting = "task.params.answer=COLUMN" if name == "answer" else f"task.reward_params.{name}=VALUE"
                 raise ConfigError(
                     f"{self.given} needs {name!r}{did_you_mean(name, columns)}: add this column to those of the data "
-                    f"({', '.join(columns)}), or set task.reward_params.{name}=VALUE"
+                    f"({', '.join(columns)}), or set {setting}"
                 )
             if name in (EPISODE_PARAMETER, EPISODES, *UNSUPPORTED_ARGS) and name not in (*available, *params):
                 print_note_once(
@@ -228,6 +237,13 @@ class RewardFunction:
                 )
 
 
+def _note_other_reference(given: str, row: RewardRow) -> None:
+    if row.answers[0] != "answer" and str(row.columns.get("answer")) != str(row.ground_truth):
+        print_note_once(
+            f"the parameter answer of {given} gets the column answer. For {row.answers[0]}, name it ground_truth"
+        )
+
+
 def _is_multi_turn(rollout: Rollout) -> bool:
     return rollout.episode is not None and len(rollout.episode.turns) > 1
 
@@ -240,6 +256,8 @@ def _build_argument(name: str, convention: CallingConvention, rollout: Rollout, 
         return rollout.problem.thinking_tag + rollout.response
     if name in RESPONSE_ARGS and (convention is CallingConvention.plain or name not in row.columns):
         return rollout.response
+    if name == "solution_str" and row.sequence_text is not None:
+        return row.sequence_text
     if name == "solution_str" or (name == "completions" and isinstance(row.prompt, str)):
         return rollout.transcript if _is_multi_turn(rollout) else rollout.response
     if name == "completions":

@@ -16,6 +16,7 @@ from minrl.trainer.evaluation.during_training import (
 )
 from minrl.trainer.records.samples import write_samples
 from minrl.trainer.records.solve_counts import write_solve_counts
+from minrl.trainer.rewards.report import RewardReport
 from minrl.trainer.sampling.episodes import EpisodeSampler
 from minrl.trainer.sampling.for_evaluation import make_evaluation_sampler
 from minrl.trainer.step.sync_check import check_sampler_sync
@@ -38,7 +39,18 @@ def evaluate_policy(trial: RunningTrial, step: int) -> dict[str, float]:
         are_episodes = isinstance(components.generator, EpisodeSampler) and components.generator.needs_episodes(heldout)
         if step == 0 and not are_episodes:  # an episode has state, which no cache can hold
             sampler = CachedBaseSampler(sampler, trial.config, trial.record, trial.setup.bases_dir, trial.base_id)
-        result = evaluate_heldout(sampler, components.engine, components.task, heldout, seed, components.config, step)
+        on_report = None if step else partial(_record_reward_report, trial)
+        result = evaluate_heldout(
+            sampler,
+            components.engine,
+            components.task,
+            heldout,
+            seed,
+            components.config,
+            step,
+            trial.tokenizer,
+            on_report,
+        )
     rollouts = [rollout for group in result.scored for rollout in group.rollouts]
     # Also after the last update. The first call sets the floor.
     check_sampler_sync(rollouts, result.scores, trial.progress, components.dtype)
@@ -49,3 +61,10 @@ def evaluate_policy(trial: RunningTrial, step: int) -> dict[str, float]:
     if trial.recorder.mirror is not None:
         trial.recorder.mirror.log_artifacts(file for file in trial.record.artifacts() if file.stem == f"step_{step}")
     return {**result.metrics, keys.timing_key("evaluate"): timer.total}
+
+
+def _record_reward_report(trial: RunningTrial, report: RewardReport) -> None:
+    """The command that runs the trial prints it from the trial's folder."""
+    for line in report.warnings:
+        trial.components.effects.warn(line)
+    trial.record.write_reward_report(report.text)
