@@ -281,6 +281,15 @@ def load_as_user(family, folder):
     return model.float()  # dequantized weights are bfloat16
 
 
+def load_declared_class(folder):
+    """With the class that config.json names, in float32."""
+    import torch
+    import transformers
+
+    [name] = json.loads((folder / "config.json").read_text())["architectures"]
+    return getattr(transformers, name).from_pretrained(folder, dtype=torch.float32).float()
+
+
 def logprob_gap(first, second):
     """The largest difference of two models' log-probabilities, over the whole vocabulary."""
     import torch

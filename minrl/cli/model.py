@@ -58,13 +58,16 @@ def merge_command(
     If you name a trial, its averaged policy is merged too.
     """
     from minrl.core.errors import ConfigError
-    from minrl.trainer.config.machine import ADAPTER_DIR
+    from minrl.trainer.config.machine import ADAPTER_DIR, check_adapter_merged, is_adapter_of_policy
     from minrl.trainer.records.adapter_base import find_adapter_base_model
     from minrl.trainer.records.checksums import CHECKSUMS_FILE, write_checksums
     from minrl.trainer.records.directory import AVERAGED_POLICY_DIR, POLICIES_DIR, TrialRecord
 
+    if is_adapter_of_policy(folder):
+        folder = folder.parent
     policy = folder if (folder / ADAPTER_DIR).is_dir() else folder / "policy"
     if not (policy / ADAPTER_DIR / "adapter_config.json").is_file():
+        check_adapter_merged(folder)
         raise ConfigError(f"{folder} holds no LoRA adapter: give the folder of a trial with model.lora_rank")
     policies = [
         policy_dir for policy_dir in (policy, folder / AVERAGED_POLICY_DIR) if (policy_dir / ADAPTER_DIR).is_dir()

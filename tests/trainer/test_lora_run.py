@@ -71,3 +71,7 @@ def test_there_is_nothing_to_merge_in_another_folder(tmp_path: Path, minrl: Minr
     rejected = minrl("model", "merge", str(tmp_path))
     assert rejected.returncode == 2
     assert "holds no LoRA adapter: give the folder of a trial with model.lora_rank" in " ".join(rejected.stderr.split())
+    (tmp_path / "adapter_config.json").write_text("{}")
+    for command in (("model", "merge", str(tmp_path)), ("train", f"model.path={tmp_path}")):
+        rejected = minrl(*command)
+        assert (rejected.returncode, "merge_and_unload" in rejected.stderr) == (2, True)

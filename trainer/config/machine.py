@@ -238,8 +238,20 @@ def find_local_model_folder(path: str | None) -> Path | None:
     return None
 
 
+def is_adapter_of_policy(folder: Path) -> bool:
+    """Whether `folder` is the adapter inside a policy that minrl has saved."""
+    return folder.name == ADAPTER_DIR and (folder.parent / "tokenizer_config.json").is_file()
+
+
 def check_adapter_merged(folder: Path) -> None:
-    """Raises `ConfigError` for a LoRA trial or its policy if it contains an adapter without the model."""
+    """Raises `ConfigError` for a folder of peft, a LoRA trial or its policy if it has an adapter without the model."""
+    if (folder / "adapter_config.json").is_file() and not (folder / "config.json").is_file():
+        if is_adapter_of_policy(folder):
+            raise ConfigError(f"{folder} holds only the adapter of a policy: give {folder.parent}")
+        raise ConfigError(
+            f"{folder} is a peft adapter, and minrl merges only those of its own trials. Call peft's "
+            "merge_and_unload(), and save the result with its tokenizer (docs/reference/files.md)"
+        )
     for policy in (folder, folder / "policy"):
         if (policy / ADAPTER_DIR / "adapter_config.json").is_file() and not (policy / "config.json").is_file():
             raise ConfigError(

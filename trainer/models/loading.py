@@ -87,6 +87,12 @@ def get_language_model(model: PreTrainedModel) -> PreTrainedModel:
     return decoder
 
 
+def find_decoder_name(model: PreTrainedModel) -> str:
+    """The name of the module with the layers that read text, such as ``model.language_model``."""
+    decoder = get_language_model(model).base_model
+    return str(next(name for name, module in model.named_modules() if module is decoder))
+
+
 def read_quantization(hf_config: PreTrainedConfig) -> str | None:
     """The method with which the weights are quantized. Raises `ConfigError` if they cannot be dequantized."""
     quantization = getattr(hf_config, "quantization_config", None)
@@ -186,8 +192,7 @@ def _is_language_model_tensor(name: str, model: PreTrainedModel) -> bool:
     Others are harmless, such as a value head next to the model, or a stored attention mask.
     """
     modules = dict(model.named_modules())
-    decoder = get_language_model(model).base_model
-    prefix = next(path for path, module in modules.items() if module is decoder)
+    prefix = find_decoder_name(model)
     owner, _, kind = name.rpartition(".")
     return hasattr(modules.get(owner), "weight") or (kind == "weight" and name.startswith(f"{prefix}."))
 

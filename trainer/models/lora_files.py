@@ -18,6 +18,7 @@ from transformers import PreTrainedModel
 from minrl.core.files import read_json, reset_file_permissions, translate_disk_errors, write_json
 from minrl.trainer.config import ModelConfig
 from minrl.trainer.config.machine import ADAPTER_DIR
+from minrl.trainer.models.adapter_names import ADAPTER_WEIGHTS_FILE, PEFT_PREFIX, find_training_adapter
 from minrl.trainer.models.adapter_weights import NamedWeights, get_base_tensors, iter_weight_entries, merge_adapters
 from minrl.trainer.models.base_files import CONFIG_FILE, complete_from_base, set_saved_dtype
 from minrl.trainer.models.build import load_hf_config, load_policy
@@ -34,10 +35,8 @@ from minrl.trainer.models.lora import (
 )
 from minrl.trainer.models.saving import GENERATION_CONFIG_FILE, resolve_model_folder, save_model
 
-ADAPTER_WEIGHTS_FILE = "adapter_model.safetensors"
 MIN_MAPPED_NUMEL = 2**20  # numbers
-_PEFT_PREFIX = "base_model.model."  # of the weights' names in that file
-# Next to that file, if the base model was loaded in bfloat16. With the key "dtype", the policy was the rounded sum.
+# In the adapter, if the base model was loaded in bfloat16. With the key "dtype", the policy was the rounded sum.
 ROUNDING_FILE = "rounding.json"
 
 
@@ -138,8 +137,8 @@ def _load_adapter(model: PreTrainedModel, folder: Path) -> None:
     frozen = {name for name, parameter in model.named_parameters() if not parameter.requires_grad}
     add_lora_adapters(model, ModelConfig(lora_rank=settings["r"], lora_alpha=settings["lora_alpha"]), seed=0)
     state = {}
-    for name, tensor in load_file(folder / ADAPTER_DIR / ADAPTER_WEIGHTS_FILE).items():
-        layer, matrix, _ = name.removeprefix(_PEFT_PREFIX).rsplit(".", 2)
+    for name, tensor in load_file(find_training_adapter(folder / ADAPTER_DIR) / ADAPTER_WEIGHTS_FILE).items():
+        layer, matrix, _ = name.removeprefix(PEFT_PREFIX).rsplit(".", 2)
         if f"{layer}.weight" not in frozen:
             state[f"{layer}.{matrix}.{ADAPTER_NAME}.weight"] = tensor
     load_checkpoint_state_dict(model, state)
@@ -162,7 +161,7 @@ def _save_adapter(model: PreTrainedModel, adapter: Mapping[str, Tensor], folder:
     # Set afterwards, because peft makes a set of them, and equal trials must write equal files.
     settings.target_modules = list_target_modules(model, layers)
     tensors = {
-        _PEFT_PREFIX + name.replace(f".{ADAPTER_NAME}.", "."): value.cpu().contiguous()
+        PEFT_PREFIX + name.replace(f".{ADAPTER_NAME}.", "."): value.cpu().contiguous()
         for name, value in adapter.items()
     }
     with translate_disk_errors(folder):

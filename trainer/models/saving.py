@@ -14,6 +14,8 @@ from transformers import AutoTokenizer, GenerationConfig, PreTrainedModel, PreTr
 from transformers.utils import cached_file
 
 from minrl.core.files import translate_disk_errors
+from minrl.trainer.config.machine import ADAPTER_DIR
+from minrl.trainer.models.adapter_names import rename_adapter_for_base
 from minrl.trainer.models.adapter_weights import check_tensor_names
 from minrl.trainer.models.base_files import CONFIG_FILE, complete_from_base
 from minrl.trainer.models.config_files import read_model_json
@@ -67,12 +69,14 @@ def copy_base_model_files(base: Path | str, policy: Path) -> None:
     """Copies the configuration, tokenizer, chat templates and licence of `base` to the model in the folder `policy`.
 
     The files are copied unchanged. transformers would write something else for a loaded model: the settings with which
-    it last sampled, and a tokenizer with its current padding settings.
+    it last sampled, and a tokenizer with its current padding settings. An adapter gets the base model's names.
     """
     (policy / GENERATION_CONFIG_FILE).unlink(missing_ok=True)
     base_folder = resolve_model_folder(base)
     if (policy / CONFIG_FILE).is_file():  # an adapter alone has none
         complete_from_base(base_folder, policy)
+    if (policy / ADAPTER_DIR).is_dir():
+        rename_adapter_for_base(base_folder, policy / ADAPTER_DIR)
     others = [file.name for pattern in OTHER_FILES for file in base_folder.glob(pattern)]
     tokenizer: PreTrainedTokenizerBase = AutoTokenizer.from_pretrained(base, trust_remote_code=False)
     vocabulary = [name for name in tokenizer.vocab_files_names.values() if (base_folder / name).is_file()]

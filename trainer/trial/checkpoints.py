@@ -9,6 +9,7 @@ from dataclasses import replace
 from pathlib import Path
 
 from minrl.core.files import atomic_folder, reset_file_permissions
+from minrl.trainer.models.generation_defaults import save_generation_defaults, save_template_defaults
 from minrl.trainer.models.saving import copy_base_model_files, save_chat_template
 from minrl.trainer.records.checkpoint import TrialProgress, has_checkpoint, save_checkpoint
 from minrl.trainer.records.directory import POLICIES_DIR, TrialRecord
@@ -68,13 +69,16 @@ class CheckpointSaver:
             log.warning("%s: the last checkpoint could not be written: %s", self._path.name, error)
 
     def save_policy(self, folder: Path) -> None:
-        """Saves the policy in Hugging Face format, with the tokenizer and the generation settings of its base."""
+        """Saves the policy in Hugging Face format, with the tokenizer of its base and the settings of its training."""
         for leftover in folder.parent.glob(f".{folder.name}*.tmp"):  # left by a process that was killed
             shutil.rmtree(leftover)
         with atomic_folder(folder) as temporary:
             self._parts.engine.save_policy(temporary, self._config.model.lora_merge)
             copy_base_model_files(self._base, temporary)
             save_chat_template(temporary, self._config.model.chat_template)
+            save_template_defaults(temporary, self._config.model.chat_template_kwargs)
+            if self._parts.rules is not None:
+                save_generation_defaults(temporary, self._config.rollout, self._parts.rules.turn_end_tokens)
             reset_file_permissions(temporary)
             shutil.rmtree(folder, ignore_errors=True)
 

@@ -13,12 +13,14 @@ from packaging.version import Version
 from safetensors.torch import load_file, save_file
 
 from minrl.core.errors import ConfigError
-from minrl.trainer.config import EngineConfig
+from minrl.trainer.config import EngineConfig, RolloutConfig
 from minrl.trainer.config.choices import Attention
 from minrl.trainer.config.compose import compose
 from minrl.trainer.engines.torch_engine import TorchEngine
 from minrl.trainer.models import attention
+from minrl.trainer.models.adapter_names import find_training_adapter
 from minrl.trainer.models.build import load_policy
+from minrl.trainer.models.generation_defaults import save_generation_defaults
 from minrl.trainer.models.loading import inspect_model
 from minrl.trainer.models.lora import load_training_models, trainable_parameters
 from minrl.trainer.models.lora_files import merge_saved_adapter
@@ -30,7 +32,7 @@ from minrl.trainer.sampling.build import build_saved_model_sampler
 from minrl.trainer.trial.build import _build_torch_engine
 from minrl.trainer.trial.forecast.shapes import read_decoder_shape
 from minrl.trainer.trial.preflight import check_vllm_supports_model
-from tests.model_families import FAMILIES, load_as_user, logprob_gap, update_once, write_family
+from tests.model_families import FAMILIES, load_as_user, load_declared_class, logprob_gap, update_once, write_family
 
 pytestmark = pytest.mark.both_transformers
 CPU = torch.device("cpu")
@@ -89,6 +91,7 @@ def test_a_tiny_step_saves_the_base_model_and_a_large_one_the_trained_model(base
     policy = save(engine, base)
     reloaded = load_as_user(family, policy)
     assert logprob_gap(engine.policy, reloaded) < 1e-4 < 1e-2 < logprob_gap(original, reloaded)
+    assert logprob_gap(engine.policy, load_declared_class(policy)) < 1e-4
     stored, saved = (load_file(folder / "model.safetensors") for folder in (base, policy))
     assert all(torch.equal(stored[name], saved[name]) for name in family.unused)
     if "quantization_config" not in family.config:
@@ -98,9 +101,39 @@ def test_a_tiny_step_saves_the_base_model_and_a_large_one_the_trained_model(base
 
         with warnings.catch_warnings():
             warnings.filterwarnings("error", message=".*missing adapter keys")
-            assert logprob_gap(engine.policy, PeftModel.from_pretrained(original, policy / "adapter")) < 1e-5
+            adapter = policy / "adapter"
+            for model, folder in ((load_declared_class(base), adapter), (original, find_training_adapter(adapter))):
+                assert logprob_gap(engine.policy, PeftModel.from_pretrained(model, folder)) < 1e-5
         merge_saved_adapter(later := save(engine, base, "merged_later", merged=False))
         torch.testing.assert_close(load_file(later / "model.safetensors"), saved, rtol=0, atol=0)
+
+
+@pytest.mark.parametrize("name", ["qwen3_5"])
+def test_peft_rejects_the_adapter_of_the_other_class_and_earlier_adapters_still_merge(base, name):
+    from peft import PeftModel
+
+    update_once(engine := build_engine(base, "model.lora_rank=4"), lr=1e-2)
+    adapter = save(engine, base) / "adapter"
+    text_only = load_as_user(FAMILIES[name], base)
+    for model, folder in ((text_only, adapter), (load_declared_class(base), adapter / "text_only")):
+        with pytest.raises(ValueError, match="not found"):
+            PeftModel.from_pretrained(model, folder)
+    engine.save_policy(earlier := base.with_name("earlier"), merged=False)
+    assert "language_model" not in min(load_file(earlier / "adapter" / "adapter_model.safetensors"))
+    merge_saved_adapter(earlier)
+    assert logprob_gap(engine.policy, load_declared_class(earlier)) < 1e-4
+
+
+@pytest.mark.parametrize("name", FAMILIES)
+def test_generate_samples_and_stops_as_in_training_by_default(base):
+    published = {"do_sample": True, "top_p": 0.8, "repetition_penalty": 1.1, "eos_token_id": 1, "max_new_tokens": 1}
+    (base / "generation_config.json").write_text(json.dumps(published))
+    save_generation_defaults(base, RolloutConfig(temperature=0.7, max_response_length=3), end_tokens=range(128))
+    output = load_declared_class(base).generate(
+        torch.tensor([[5, 6]]), return_dict_in_generate=True, output_scores=True, output_logits=True
+    )
+    [scores] = output.scores
+    torch.testing.assert_close(scores, output.logits[0] / 0.7)
 
 
 @pytest.mark.parametrize("name", FAMILIES)

@@ -19,6 +19,7 @@ from transformers import AutoTokenizer
 from minrl.core.files import reset_file_permissions, translate_disk_errors
 from minrl.trainer.config import ModelConfig, RolloutConfig
 from minrl.trainer.models.build import build_character_tokenizer, build_model, load_policy, load_tokenizer
+from minrl.trainer.models.generation_defaults import save_template_defaults
 from minrl.trainer.models.saving import copy_base_model_files, save_model
 from minrl.trainer.rollout import Problem
 from minrl.trainer.sampling.transformers_sampler import TransformersSampler
@@ -132,3 +133,17 @@ def test_a_model_is_saved_with_given_weights_in_place_of_its_own(tmp_path: Path)
     save_model(model, tmp_path, {name: weight + 1 for name, weight in model.state_dict().items()})
     saved = load_policy(tmp_path, torch.float32).state_dict()
     assert all(torch.equal(saved[name], weight + 1) for name, weight in model.state_dict().items())
+
+
+@pytest.mark.parametrize("in_own_files", [False, True])
+def test_the_arguments_of_training_become_the_defaults_of_all_templates(tmp_path: Path, in_own_files: bool) -> None:
+    tokenizer = build_character_tokenizer()
+    tokenizer.chat_template = {"default": "\n{{ think }} {{ tone }}", "tool_use": "  {% if 1 %}{{ think }}{% endif %}"}
+    tokenizer.save_pretrained(tmp_path, save_jinja_files=in_own_files)
+    kwargs = {"think": False, "tone": "it's {{ é %}\n"}
+    save_template_defaults(tmp_path, kwargs)
+    chat = [{"role": "user", "content": "Q"}]
+    for given in ({}, {"think": True}, {"chat_template": "tool_use"}):
+        text = AutoTokenizer.from_pretrained(tmp_path).apply_chat_template(chat, tokenize=False, **given)
+        assert text == tokenizer.apply_chat_template(chat, tokenize=False, **kwargs | given)
+    load_tokenizer(tmp_path, kwargs)

@@ -5,11 +5,15 @@ from importlib.util import find_spec
 
 import pytest
 import torch
+from safetensors.torch import load_file
 
 from minrl.trainer.config.compose import compose
 from minrl.trainer.engines.torch_engine import TorchEngine
+from minrl.trainer.models.generation_defaults import save_generation_defaults
 from minrl.trainer.models.lora import load_training_models
+from minrl.trainer.models.saving import copy_base_model_files
 from minrl.trainer.sampling.build import build_sampler
+from minrl.trainer.sampling.vllm_isolation import VllmIsolation
 from tests.model_families import FAMILIES, update_once, write_family
 from tests.trainer.sampling.test_adapters import CPU, distance, sample
 
@@ -35,3 +39,42 @@ def test_vllm_has_the_log_probabilities_of_the_trained_policy(name, tmp_path):
             assert distance(engine, sample(generator)) > 1e-2
             generator.load_weights(engine.weights())
             assert distance(engine, sample(generator)) < 1e-5
+
+
+def save_trained_policy(name, folder):
+    base, policy = write_family(FAMILIES[name], folder / "base"), folder / "policy"
+    (base / "generation_config.json").write_text('{"do_sample": true, "top_k": 2, "repetition_penalty": 1.1}')
+    config = compose([f"model.path={base}", "model.lora_rank=8", "rollout.temperature=0.7"])
+    engine = TorchEngine(*load_training_models(base, torch.float32, config, CPU), config.engine, config.optim, 12, CPU)
+    update_once(engine, lr=1e-2)
+    engine.save_policy(policy)
+    copy_base_model_files(base, policy)
+    save_generation_defaults(policy, config.rollout, [1, 9])
+    return policy
+
+
+@pytest.mark.parametrize("name", ["qwen3", "qwen3_5", "qwen3_5_moe", "qwen3_vl", "gemma3", "gemma4", "ministral3"])
+def test_vllm_maps_a_saved_adapter_to_the_layers_of_the_checkpoint(name, tmp_path):
+    """vLLM skips tensors with other names. Its CPU build cannot run most of these families."""
+    policy = save_trained_policy(name, tmp_path)
+    with VllmIsolation(on_cpu=True)():
+        from vllm import ModelRegistry
+        from vllm.lora.utils import parse_fine_tuned_lora_name
+        from vllm.model_executor.models.utils import WeightsMapper
+
+        model_class = ModelRegistry.models[FAMILIES[name].architecture].load_model_cls()
+    mapper = getattr(model_class, "hf_to_vllm_mapper", None) or WeightsMapper()
+    weights = mapper.apply_list(list(load_file(policy / "model.safetensors")))
+    for tensor in load_file(policy / "adapter" / "adapter_model.safetensors"):
+        layer, _ = parse_fine_tuned_lora_name(tensor, mapper)
+        assert f"{layer}.weight" in weights
+
+
+def test_vllm_takes_the_settings_of_training_as_its_defaults(tmp_path):
+    policy = save_trained_policy("qwen3", tmp_path)
+    with VllmIsolation(on_cpu=True)():
+        from vllm.config import ModelConfig
+
+        config = ModelConfig(str(policy))
+        assert config.get_diff_sampling_param() == {"temperature": 0.7, "top_k": 0}
+        assert config.try_get_generation_config()["eos_token_id"] == [1, 9]

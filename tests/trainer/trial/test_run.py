@@ -187,7 +187,9 @@ def test_saved_policy_keeps_the_settings_of_its_base_model(
     saved = record.path / "policy"
     assert policy(record) != policy(undisturbed)
     assert sorted(file.name for file in saved.iterdir()) == sorted(file.name for file in base.iterdir())
-    for name in ("generation_config.json", "tokenizer.json", "tokenizer_config.json"):
+    defaults = json.loads((saved / "generation_config.json").read_text())
+    assert defaults == {"eos_token_id": [1, 9], "do_sample": True, "temperature": 1.0, "top_k": 0}
+    for name in ("tokenizer.json", "tokenizer_config.json"):
         assert (saved / name).read_bytes() == (base / name).read_bytes()
     before = read_samples(undisturbed.path / "samples" / "step_5.parquet")
     rows = [row for step in (0, 1) for row in read_samples(record.path / "samples" / f"step_{step}.parquet")]

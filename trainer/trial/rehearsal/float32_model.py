@@ -15,6 +15,7 @@ from torch import Tensor, nn
 from minrl.trainer.config import TrialConfig
 from minrl.trainer.config.choices import Denominator, LossAggMode, Ratio
 from minrl.trainer.config.device import runs_on_gpu
+from minrl.trainer.models.adapter_names import find_training_adapter
 from minrl.trainer.models.loading import load_checked_model
 from minrl.trainer.rollout import Rollout
 from minrl.trainer.trial.rehearsal.gradients import GradientSketch, sketch_gradient
@@ -27,6 +28,7 @@ def load_float32_model(folder: Path, adapter: Path | None = None) -> nn.Module:
     if adapter is not None:
         from peft import PeftModel  # only here, because only LoRA needs it
 
+        adapter = find_training_adapter(adapter)
         PeftModel.from_pretrained(model, adapter, is_trainable=True, torch_device="cpu")  # changes `model` itself
     plain: nn.Module = model.eval()
     return plain
