@@ -10,6 +10,7 @@ from collections.abc import Callable
 
 from minrl.core import keys
 from minrl.core.errors import ConfigError, SyncError
+from minrl.core.former import print_note_once
 from minrl.trainer.algorithm.custom_functions import load_step_function
 from minrl.trainer.config.choices import Rejected
 from minrl.trainer.custom_code.loading import add_location_to_errors
@@ -111,6 +112,8 @@ def _run_custom_step(components: TrialComponents, tracker: StepTracker) -> None:
         returned = function(Step(components, tracker))
     if returned is not None and not tracker.planned_updates:
         raise ConfigError(f"{function.given} returned a {type(returned).__name__}, and must call step.update itself")
+    if returned is not None:
+        print_note_once(f"the result of {function.given} is not used: record numbers with step.log")
     uses_dynamic_sampling = components.config.algorithm.rejected is Rejected.resample
     if tracker.ahead is not None or (uses_dynamic_sampling and not tracker.collector.has_batch):
         setting = "algorithm.rejected=resample" if tracker.ahead is None else "rollout.refresh_every"

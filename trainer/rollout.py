@@ -8,7 +8,7 @@ from __future__ import annotations
 
 import random
 from collections.abc import Callable, Mapping, Sequence
-from dataclasses import dataclass, field
+from dataclasses import dataclass, field, replace
 from enum import Flag, StrEnum, auto
 from functools import cached_property
 from typing import TYPE_CHECKING, Any, NamedTuple, Self
@@ -152,6 +152,11 @@ class Problem(PickledByPosition):
         return [{"role": role, "content": text} for role, text in (*system, *self.turns, ("user", self.prompt))]
 
 
+def append_observation(problem: Problem, observation: str) -> Problem:
+    """The problem as the model reads it. As in TRL, nothing separates the first observation from the prompt."""
+    return replace(problem, prompt=problem.prompt + observation) if observation else problem
+
+
 @dataclass(frozen=True, slots=True)
 class Continuation(Problem):
     """A request to a sampler for at most `limit` tokens after `tokens`, which replace the prompt.
@@ -191,12 +196,14 @@ class ToolCall(PickledByPosition):
         arguments: The arguments by name.
         result: The text that the model reads next, also after an error.
         error: None, "malformed", "rejected" (by `ToolError`), "crashed" or "timed_out".
+        items: What the tool returned, if that is a list. TRL's reward functions get it instead of `result`.
     """
 
     name: str
     arguments: Mapping[str, Any] = field(default_factory=dict, hash=False)
     result: str | None = None
     error: CallError | None = None
+    items: tuple[Any, ...] | None = field(default=None, compare=False, repr=False)
 
 
 @dataclass(frozen=True, slots=True)
@@ -230,6 +237,7 @@ class EpisodeHistory(PickledByPosition):
     turns: tuple[PlayedTurn, ...]
     turn_tokens: tuple[tuple[int, ...], ...]
     turn_seeds: tuple[int, ...]
+    observation: str = ""
 
 
 @dataclass(eq=False)
@@ -245,6 +253,8 @@ class Episode:
         seed: Derived from the trial's seed, the step, the problem and the response's index in its group.
         is_over: Whether the current turn is the last one. `end` sets it.
         transcript: The text of all turns, with the tool results and replies between them. It is set before grading.
+        observation: The text that ``start_episode`` or ``reset`` returned. The model reads it after the prompt's text.
+        environment: This episode's instance of the class in ``task.environment``.
 
     Example:
         >>> def submit(answer: str, episode: minrl.Episode) -> str:
@@ -262,6 +272,8 @@ class Episode:
     seed: int = 0
     is_over: bool = False
     transcript: str = ""
+    observation: str = ""
+    environment: Any = None
 
     @cached_property
     def rng(self) -> random.Random:
@@ -352,6 +364,11 @@ class Rollout(PickledByPosition):
     def transcript(self) -> str:
         """The text of `completion_ids`, without the tokens that begin and end messages."""
         return self.episode.transcript if self.episode and len(self.episode.turns) > 1 else self.response
+
+    @property
+    def observation(self) -> str:
+        """The episode's first observation. It is a part of `prompt_ids`, but not of `problem`."""
+        return self.episode.observation if self.episode else ""
 
     @property
     def token_turns(self) -> list[int]:

@@ -97,6 +97,7 @@ CUSTOM_CODE_KEYS = (
     "task.reward",
     "task.correct_by",
     "task.tools",
+    "task.environment",
     "algorithm.step",
     "algorithm.advantage",
     "algorithm.loss",

@@ -15,7 +15,8 @@ from minrl.core.values import format_scalar
 
 NOT_SET = format_scalar(None)
 TOOL_PARAMS_PREFIX = "task.tool_params."  # a run that does not record such a setting has not set it
-EPISODE_RULES = ("tools", "tool_params", "stops", "max_turns", "tool_errors", "tool_timeout_s")  # of `TaskConfig`
+# Fields of `TaskConfig`.
+EPISODE_RULES = ("tools", "environment", "tool_params", "stops", "max_turns", "tool_errors", "tool_timeout_s")
 
 
 class SettingRole(Enum):
@@ -34,7 +35,7 @@ class SettingRole(Enum):
 _PATTERNS_BY_ROLE = {
     SettingRole.sampling: "rollout.temperature rollout.max_response_length evaluation.temperature evaluation.top_p "
     "evaluation.max_response_length task.max_turns evaluation.max_turns",
-    SettingRole.grading: "task.params.instruction task.params.system task.params.chat "
+    SettingRole.grading: "task.params.instruction task.params.system task.params.chat task.environment "
     "task.params.take task.params.expects model.chat_template "
     "task.params.tolerance task.params.checker task.tools task.tool_params.* task.stops model.chat_template_kwargs.* "
     "task.params.question task.params.question_file task.params.answer task.params.answer_format task.params.choices",

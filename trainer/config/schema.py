@@ -202,6 +202,9 @@ class TaskConfig:
     """A response is correct if that value is at least this."""
     tools: str | None = None
     """Functions that the model can call, as `file.py:function`, or several with commas. They add to the task's own."""
+    environment: str | None = None
+    """A class with one instance for each episode, as `file.py:Class`. Its `reset` gets the row's columns and returns
+    the first observation. Its `reply` answers turns, and its other public methods are tools."""
     tool_params: dict[str, Any] = field(default_factory=dict)
     """Arguments of the tools that the model does not see: `task.tool_params.NAME=VALUE`. Files and folders that they
     name count in the trial's id."""

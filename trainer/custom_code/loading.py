@@ -56,7 +56,7 @@ def split_function_names(value: str) -> list[str]:
 
 
 def list_reward_and_tool_names(task: TaskConfig) -> list[tuple[str, str]]:
-    """Each setting with the ``module:name`` of a function that grades responses, or of a tool."""
+    """Each setting with the ``module:name`` of a function that grades responses, of a tool, or of an environment."""
     functions = []
     if task.reward:
         functions += [("task.reward", name) for name in split_function_names(task.reward)]
@@ -64,6 +64,8 @@ def list_reward_and_tool_names(task: TaskConfig) -> list[tuple[str, str]]:
             functions.append(("task.correct_by", task.correct_by))
     if task.tools:
         functions += [("task.tools", name) for name in split_function_names(task.tools)]
+    if task.environment:
+        functions.append(("task.environment", task.environment))
     return functions
 
 

@@ -32,6 +32,7 @@ from minrl.core.files import parse_user_path
 from minrl.core.moved import own_module, stored_name
 from minrl.trainer.config import TaskConfig
 from minrl.trainer.custom_code.concurrent_calls import is_async, run_in_event_loop
+from minrl.trainer.custom_code.environment_class import load_environment_class
 from minrl.trainer.custom_code.loading import import_attribute, import_custom_object, wrap_custom_code_errors
 from minrl.trainer.custom_code.open_episodes import close_ungraded_episodes
 from minrl.trainer.custom_code.task_protocols import BatchVerifier, CleaningTask, Task
@@ -76,6 +77,8 @@ def load_task(config: TaskConfig) -> Task:
     if isinstance(task, CleaningTask):
         task.cleans_files = should_clean_data_files(config)
         task.clean_version = config.clean_version if config.clean else None
+    if hasattr(task, "has_environment_reset") and (environment := load_environment_class(config)):
+        task.has_environment_reset = hasattr(environment.cls, "reset")
     assert isinstance(task, Task)
     return task
 

@@ -11,6 +11,7 @@ from typing import Any, Protocol, get_type_hints, runtime_checkable
 
 from minrl.core.errors import ConfigError, did_you_mean
 from minrl.trainer.config import TaskConfig
+from minrl.trainer.custom_code.environment_class import load_environment_class
 from minrl.trainer.custom_code.loading import import_custom_object, split_function_names
 from minrl.trainer.custom_code.return_values import truncate_for_message
 from minrl.trainer.custom_code.task_protocols import EPISODE_PARAMETER, has_parameter
@@ -81,13 +82,14 @@ class Tool:
 
 
 def load_all_tools(task: object, config: TaskConfig) -> list[Tool]:
-    """The task's own tools, then those of `task.tools`.
+    """The task's own tools, then those of `task.tools` and `task.environment`.
 
     Raises `ConfigError` for one that is not a function, and for a key of `task.tool_params` that none of them takes.
     """
     functions = [("the task's tools", function) for function in list_task_tools(task)] + load_named_tools(config)
     tools: dict[str, Tool] = {}
-    known_keywords: list[str] = []
+    environment = load_environment_class(config)
+    known_keywords = list(environment.params) if environment else []
     for label, function in functions:
         original = _unwrap_partial(function)
         if not (inspect.isfunction(original) or inspect.ismethod(original)):
@@ -99,22 +101,21 @@ def load_all_tools(task: object, config: TaskConfig) -> list[Tool]:
         tools[function.__name__] = Tool(function, params)
         known_keywords += names
     for key in config.tool_params:
-        if tools and key not in known_keywords:
-            raise ConfigError(
-                f"unknown key 'task.tool_params.{key}' for {', '.join(tools)}{did_you_mean(key, known_keywords)}"
-            )
+        if (tools or environment) and key not in known_keywords:
+            owners = ", ".join(tools) or config.environment
+            raise ConfigError(f"unknown key 'task.tool_params.{key}' for {owners}{did_you_mean(key, known_keywords)}")
     return list(tools.values())
 
 
 def load_named_tools(config: TaskConfig) -> list[tuple[str, Callable[..., Any]]]:
-    """Imports the functions of `task.tools`. Returns pairs of the setting and the function."""
-    if not config.tools:
-        return []
+    """Imports the functions of `task.tools` and `task.environment`. Returns pairs of the setting and the function."""
     functions = []
-    for name in split_function_names(config.tools):
+    for name in split_function_names(config.tools) if config.tools else ():
         loaded = import_custom_object("task.tools", name, "function: write file.py:function, e.g. tools.py:calculator")
         listed = loaded if isinstance(loaded, list | tuple) else [loaded]
         functions += [(f"task.tools={name}", _with_function_metadata(function)) for function in listed]
+    if environment := load_environment_class(config):
+        functions += [(environment.setting, method) for method in environment.list_tools()]
     return functions
 
 
@@ -161,17 +162,30 @@ def find_reply_method(task: object) -> Callable[..., Any] | None:
     return find_episode_method(task, "reply")
 
 
+def find_episode_hook(task: object, config: TaskConfig, name: str) -> Callable[..., Any] | None:
+    """The hook with this name, of the task or of `task.environment`. Raises `ConfigError` if both have it."""
+    method = find_episode_method(task, name)
+    environment = load_environment_class(config)
+    if environment is None or (hook := environment.find_hook(task, name)) is None:
+        return method
+    if method is not None:
+        raise ConfigError(f"{environment.setting} would replace {type(task).__qualname__}.{name}: remove one of them")
+    return hook
+
+
 def is_multi_turn_task(task: object, config: TaskConfig) -> bool:
     """Whether an episode can continue after the model's first message."""
     if isinstance(task, RemoteMultiTurnTask) and task.has_turns:
         return True
-    return bool(config.tools or list_task_tools(task) or find_reply_method(task))
+    has_tools = config.tools or list_task_tools(task) or load_named_tools(config)
+    return bool(has_tools or find_episode_hook(task, config, "reply"))
 
 
 def load_tool_schemas(task: object, config: TaskConfig) -> Sequence[ToolSchema]:
     """The descriptions of all tools. Raises `ConfigError` for a tool without one."""
     if isinstance(task, RemoteMultiTurnTask) and task.has_turns:
-        if config.tools:
-            raise ConfigError(f"task.tools cannot add to a multi-turn environment: leave out {config.tools}")
+        for name in ("tools", "environment"):
+            if value := getattr(config, name):
+                raise ConfigError(f"task.{name} cannot add to a multi-turn environment: leave out {value}")
         return task.tool_schemas
     return [tool.schema for tool in load_all_tools(task, config)]

@@ -24,13 +24,15 @@ def describe_undeclared_files(config: TrialConfig, task: object = None) -> list[
         return []
     if task is None:
         is_multi_turn = bool(
-            list_tool_docstrings(config.task) or find_reply_method(import_task_class(config.task.name))
+            config.task.environment
+            or list_tool_docstrings(config.task)
+            or find_reply_method(import_task_class(config.task.name))
         )
     else:
         is_multi_turn = is_multi_turn_task(task, config.task)
     if not is_multi_turn:
         return []
-    setting = "task.tool_params" if config.task.tools else "task.params"
+    setting = "task.tool_params" if config.task.tools or config.task.environment else "task.params"
     files = _find_undeclared_files(config, only_imports=task is None)
     lines = []
     for path, source in list(files.items())[:MAX_REPORTED_FILES]:

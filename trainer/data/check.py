@@ -34,6 +34,7 @@ from minrl.trainer.rollout import Problem
 from minrl.trainer.sampling.multi_turn.check import (
     build_chat_format,
     check_chat_format,
+    check_environment_class,
     check_episode_settings,
     check_response_prefixes,
 )
@@ -100,7 +101,8 @@ def _check_problems(config: TrialConfig, task: Task, base: Path | None) -> Check
     if isinstance(task, CleaningTask):
         notes += task.data_notes()
     notes += check_episode_settings(task, config.task)
-    if config.task.tool_params and not load_all_tools(task, config.task):
+    check_environment_class(task, config.task, [*training[:1], *heldout])
+    if config.task.tool_params and not config.task.environment and not load_all_tools(task, config.task):
         notes.append("task.tool_params has no effect, because neither the task nor task.tools lists a function")
     evaluated = _list_evaluated_problems(config, task, heldout)
     files, prompts = base or find_model_files(config.model), None

@@ -72,7 +72,7 @@ def _format_rules(rules: Mapping[str, Any], differing: Sequence[str]) -> str:
         parts.append("the task replies")
     if rules["stops"]:
         parts.append(f"stops at {', '.join(map(repr, rules['stops']))}")
-    minor = ("task", "tools_from", "tool_errors", "tool_timeout_s", "max_response_length")
+    minor = ("task", "environment", "tools_from", "tool_errors", "tool_timeout_s", "max_response_length")
     parts += [f"{key}={rules[key]}" for key in minor if key in differing and rules[key] is not None]
     return "; ".join(parts)
 

@@ -107,7 +107,7 @@ def _iter_response_rows(plan: EvaluationPlan, result: EvaluationResult) -> Itera
                     "sample_index": rollout.sample_index,
                     "system": problem.system,
                     EARLIER_MESSAGES_COLUMN: earlier_messages_json(problem),
-                    "prompt": problem.prompt,
+                    "prompt": problem.prompt + rollout.observation,
                     "response": rollout.response,
                     TURNS_COLUMN: turns_to_json(rollout),
                     "reference": problem.answer,

@@ -19,6 +19,7 @@ from minrl.trainer.custom_code.task_loading import canonical_task_name, close_ta
 from minrl.trainer.custom_code.task_protocols import EPISODE_PARAMETER, BatchVerifier, Task, has_parameter
 from minrl.trainer.custom_code.tools import (
     RemoteMultiTurnTask,
+    find_episode_hook,
     find_reply_method,
     is_multi_turn_task,
     list_task_tools,
@@ -69,10 +70,11 @@ class ModelRules:
             "task": canonical_task_name(settings.name) if has_reply or list_task_tools(task) else None,
             "tools": tools,
             "tools_from": settings.tools,
-            "tool_params": settings.tool_params if tools else {},
+            "environment": settings.environment,
+            "tool_params": settings.tool_params if tools or settings.environment else {},
             "tool_errors": settings.tool_errors.name if tools else None,
             "tool_timeout_s": settings.tool_timeout_s if tools else None,
-            "reply": has_reply,
+            "reply": has_reply or find_episode_hook(task, settings, "reply") is not None,
             "stops": list(get_stop_strings(task, settings)),
             "max_turns": settings.max_turns if self.has_turns else 1,
         }
@@ -97,15 +99,17 @@ class SharedTask:
     @property
     def single_turn_rules(self) -> ModelRules:
         """Rules without tools and replies. Episodes still start and close, because `verify` may read their state."""
-        names = ("start_episode", "close_episode", "threaded")
-        hooks = {name: getattr(self.task, name) for name in names if hasattr(self.task, name)}
-        return ModelRules(SimpleNamespace(**hooks), self.config.task)
+        settings = self.config.task
+        hooks = {name: find_episode_hook(self.task, settings, name) for name in ("start_episode", "close_episode")}
+        task = SimpleNamespace(**hooks, threaded=getattr(self.task, "threaded", True))
+        return ModelRules(task, replace(settings, environment=None))
 
 
 def has_episode_rules(trial: TrialRecord) -> bool:
     """Whether the trial's record shows tools, replies or stop strings. This runs none of its code."""
     task = trial.config().task
-    return bool(task.tools or task.stops) or any(keys.EPISODE_TURNS in line.metrics for line in trial.metric_lines())
+    has_settings = task.tools or task.environment or task.stops
+    return bool(has_settings) or any(keys.EPISODE_TURNS in line.metrics for line in trial.metric_lines())
 
 
 def copy_episode_settings(source: TaskConfig, target: TaskConfig) -> TaskConfig:

@@ -18,7 +18,7 @@ from minrl.trainer.config.machine import require_vllm_and_compilers
 from minrl.trainer.custom_code.open_episodes import close_ungraded_episodes
 from minrl.trainer.custom_code.task_loading import close_task, load_task
 from minrl.trainer.custom_code.task_protocols import Task
-from minrl.trainer.custom_code.tools import load_tool_schemas
+from minrl.trainer.custom_code.tools import find_episode_hook, load_tool_schemas
 from minrl.trainer.data.check import check_columns
 from minrl.trainer.data.heldout_sample import select_fixed_sample
 from minrl.trainer.data.overlap import find_leaked_problems
@@ -187,6 +187,8 @@ def plan_evaluation(request: EvaluationRequest) -> EvaluationPlan:
         if not is_trial_limit:  # a trial was trained with its own limit, so that fits
             check_fits_context_length(limit, [problem.id for problem in problems], lengths, model.positions, model.name)
     longest = max(max(lengths) for lengths in prompt_lengths)
+    if any(find_episode_hook(model_rules.task, model_rules.settings, "start_episode") for model_rules in rules):
+        longest += config.rollout.max_prompt_length  # room for a first observation
     rollout = replace(config.rollout, max_response_length=limit, max_prompt_length=longest)
     overlap_warnings = [
         line for model in models if (line := _describe_training_overlap(model, config, problems, request)) is not None

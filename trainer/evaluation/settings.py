@@ -20,7 +20,7 @@ from minrl.trainer.records.directory import TrialRecord
 
 DEFAULT_RESPONSE_LIMIT = 4096  # default limit in tokens; a model with 131,072 positions could write for hours
 MATH_TASK_MODULE = "trainer.tasks.math"  # the module of the task that reads prepared sets
-_CODE_SETTINGS = ("task.name", "task.reward", "task.correct_by", "task.tools")
+_CODE_SETTINGS = ("task.name", "task.reward", "task.correct_by", "task.tools", "task.environment")
 
 
 def build_evaluation_config(

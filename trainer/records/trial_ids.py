@@ -51,6 +51,7 @@ from minrl.trainer.custom_code.trial_hashes import (
     has_custom_code,
     hash_algorithm_modules,
     hash_reward_and_tool_modules,
+    list_formerly_dropped_values,
     list_tool_docstrings,
     module_source_hash,
     task_package_versions,
@@ -317,6 +318,7 @@ def _task_fingerprint(config: TrialConfig) -> dict[str, Any]:
         "task_packages": packages,
         "chats": has_formerly_dropped_messages(config),
         "tool_texts": list_tool_docstrings(config.task),
+        "returned_values": list_formerly_dropped_values(config.task),
     }
     return {name: value for name, value in fingerprint.items() if value}
 
@@ -347,8 +349,9 @@ def _config_for_hashing(config: TrialConfig) -> dict[str, Any]:
     task.pop("clean", None)
     task.pop("clean_version", None)
     task["name"] = canonical_task_name(config.task.name)
-    if config.task.tools:
-        task["tools"] = _replace_modules_by_hashes(config.task.tools, hash_reward_and_tool_modules(config.task))
+    for name in ("tools", "environment"):
+        if task.get(name):
+            task[name] = _replace_modules_by_hashes(task[name], hash_reward_and_tool_modules(config.task))
     for name in data_path_parameters(config.task.name):
         if name in task["params"]:
             task["params"][name] = _replace_paths_by_hashes(task["params"][name], f"task.params.{name}")

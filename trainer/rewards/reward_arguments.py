@@ -33,7 +33,8 @@ VERL_ARGS = ("data_source", "solution_str", "ground_truth", "extra_info")
 VERL_BATCH_ARGS = tuple(f"{name}s" for name in VERL_ARGS)
 MESSAGES_PER_TURN = 2  # verl's `num_turns` counts the model's messages and those before them
 EPISODES = "episodes"
-UNSUPPORTED_ARGS = ("environments", "reward_router_address", "reward_model_tokenizer")  # TRL or verl may pass these
+ENVIRONMENTS = "environments"
+UNSUPPORTED_ARGS = ("reward_router_address", "reward_model_tokenizer")  # verl may pass these
 _CALL_MARKUP = re.compile(  # in tags, as Llama 3 writes it, or in plain text
     r'<tool_call>.*?(?:</tool_call>|\Z)|\A\s*(?:<\|python_tag\|>)?\{\s*"(?:name|type)".*|\[\w+\(.*\)\]\s*\Z', re.DOTALL
 )
@@ -143,6 +144,8 @@ class RewardFunction:
         for convention, names in marker_args.items():
             if self.keyword_parameters.keys() & names:
                 return convention
+        if ENVIRONMENTS in self.keyword_parameters:
+            return CallingConvention.trl
         if self.takes_var_kwargs:  # it reads the response from there, as for the trainer that the data was made for
             return CallingConvention.verl if "reward_model" in row.columns else CallingConvention.trl
         raise ConfigError(
@@ -187,7 +190,12 @@ class RewardFunction:
                 self.keyword_parameters[name].default, int | float | str
             ):
                 available.append(name)
+        if convention is CallingConvention.trl and rollouts[0].as_episode().environment is not None:
+            available.append(ENVIRONMENTS)
+            default_names.append(ENVIRONMENTS)
         for name, parameter in self.keyword_parameters.items():
+            if name == ENVIRONMENTS and parameter.default is parameter.empty and name not in (*available, *params):
+                raise ConfigError(f"{self.given} needs {name!r}: name their class with task.environment=FILE.py:CLASS")
             if name == "queries" and parameter.default is parameter.empty and name not in (*columns, *params):
                 raise ConfigError(f"{self.given} has {OPENRLHF_ADVICE}")
             is_column = name in columns and name not in (*params, *VERL_ARGS, "prompt")
@@ -201,7 +209,10 @@ class RewardFunction:
                     f"{self.given} needs {name!r}{did_you_mean(name, columns)}: add this column to those of the data "
                     f"({', '.join(columns)}), or set task.reward_params.{name}=VALUE"
                 )
-            if name in (EPISODE_PARAMETER, EPISODES, *UNSUPPORTED_ARGS) and name not in (*available, *params):
+            if name in (EPISODE_PARAMETER, EPISODES, ENVIRONMENTS, *UNSUPPORTED_ARGS) and name not in (
+                *available,
+                *params,
+            ):
                 print_note_once(
                     f"{self.given} keeps its default {name}={parameter.default!r}, because minrl does not pass this "
                     "argument (docs/reference/rewards.md)"
@@ -256,13 +267,26 @@ def _build_argument(name: str, convention: CallingConvention, rollout: Rollout, 
         return rollout.as_episode()
     if name == "completion_ids":
         return list(rollout.completion_ids if _is_multi_turn(rollout) else rollout.response_ids)
+    if name == ENVIRONMENTS and name not in row.columns:
+        return rollout.as_episode().environment
     if name in ("prompt", "prompts"):
-        return deepcopy(row.prompt)
+        return _copy_prompt(row, rollout.observation)
     if name == "extra_info" and convention in (CallingConvention.verl, CallingConvention.verl_batch):
         return deepcopy(_complete_extra_info(row.extra_info or {}, convention, rollout))
     if name == "ground_truth" and (convention is not CallingConvention.trl or name not in row.columns):
         return deepcopy(_get_ground_truth(row))
     return deepcopy(row.columns.get(name, row.source if name == "data_source" else None))
+
+
+def _copy_prompt(row: RewardRow, observation: str) -> str | list[dict[str, Any]]:
+    """The row's prompt, followed by the episode's first observation."""
+    if isinstance(row.prompt, str):
+        return row.prompt + observation
+    messages = deepcopy(row.prompt)
+    if observation:
+        is_text = isinstance(messages[-1]["content"], str)
+        messages[-1]["content"] += observation if is_text else [{"type": "text", "text": observation}]
+    return messages
 
 
 def _complete_extra_info(info: Any, convention: CallingConvention, rollout: Rollout) -> Any:
@@ -296,7 +320,10 @@ def _episode_to_messages(episode: Episode) -> list[dict[str, Any]]:
     for turn in episode.turns:
         messages.append(_build_message(turn))
         if turn.calls:
-            messages += [{"role": "tool", "name": call.name, "content": call.result} for call in turn.calls]
+            messages += [
+                {"role": "tool", "name": call.name, "content": call.result if call.items is None else list(call.items)}
+                for call in turn.calls
+            ]
         elif turn.reply is not None:
             messages.append({"role": "user", "content": turn.reply})
     while messages[-1]["role"] != "assistant":  # TRL also leaves out results that the model has not read

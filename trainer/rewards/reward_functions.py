@@ -19,6 +19,7 @@ from minrl.core.former import print_note_once
 from minrl.core.keys import BY_TASK
 from minrl.trainer.config import TaskConfig, TrialConfig
 from minrl.trainer.custom_code.concurrent_calls import SERVICE_HINT, FailedCallError, call_for_each, find_http_status
+from minrl.trainer.custom_code.environment_class import get_environment_rewards
 from minrl.trainer.custom_code.loading import import_custom_object, make_custom_code_error, split_function_names
 from minrl.trainer.custom_code.return_values import is_finite_number, to_float_or_nan, truncate_for_message
 from minrl.trainer.custom_code.task_protocols import Task
@@ -69,6 +70,8 @@ def check_reward_functions(task: Task, config: TaskConfig) -> None:
     for problem in problems:
         for function in functions:
             rollout = Rollout(problem, 0, (), (), "", "stop")
+            if config.environment:
+                rollout = replace(rollout, episode=replace(rollout.as_episode(), environment=object()))
             function.build_call_kwargs(
                 [rollout],
                 build_reward_rows(task, [problem]),
@@ -100,6 +103,8 @@ def load_reward_functions(config: TaskConfig) -> list[RewardFunction]:
     functions: list[RewardFunction] = []
     for name in split_function_names(config.reward or ""):
         loaded = import_custom_object("task.reward", name, "function: write file.py:function, e.g. rewards.py:accuracy")
+        if name == config.environment and hasattr(loaded, "get_reward"):
+            loaded = get_environment_rewards
         is_list = isinstance(loaded, list | tuple)
         for function in loaded if is_list and loaded else [loaded]:
             label = _get_function_name(function) if is_list else name.partition(":")[2]
@@ -290,6 +295,11 @@ def _parse_reward_result(
 def _suggest_fix(error: BaseException, rollout: Rollout | None, row: RewardRow) -> str:
     if find_http_status(error) is not None:
         return SERVICE_HINT
+    if rollout is not None and isinstance(row.ground_truth, str) and "string indices" in str(error):
+        return (
+            "the response and the reference are texts here. For a file's own columns, use task=data, with "
+            "task.environment for replies"
+        )
     if isinstance(row.prompt, str) and "string indices" in str(error):
         return "completions are texts, as the prompts are; for lists of messages, set task.params.chat=true"
     return "return a number whatever the response is" + (

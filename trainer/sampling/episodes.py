@@ -52,7 +52,7 @@ class EpisodeSampler:
         groups = [self._make_group(problem, prompt, n, seed) for problem, prompt in zip(problems, prompts, strict=True)]
         contexts = [context for group in groups for context in group]
         with start_episodes(self.rules, contexts), keep_sampler_awake(self.generator):
-            if not any(context.episode.turns for context in contexts):
+            if not any(context.episode.turns or context.episode.observation for context in contexts):
                 self._sample_turn(list(enumerate(groups)), seed, sampling)
             turn_number = 1
             while unfinished := _find_unfinished(groups):
@@ -83,13 +83,14 @@ class EpisodeSampler:
 
     def _make_request(self, problem_index: int, context: EpisodeContext) -> Continuation:
         problem = context.episode.problem
+        has_own_draw = context.episode.turns or context.sample_index  # a request for a whole group has the index 0
         return Continuation(
             id=problem.id,
             prompt="",
             answer="",
             split_set="",
             difficulty="",
-            draw=f"{problem.draw}/{context.sample_index}" if context.episode.turns else problem.draw,
+            draw=f"{problem.draw}/{context.sample_index}" if has_own_draw else problem.draw,
             tokens=context.tokens,
             limit=context.max_tokens - len(context.tokens),
             turn_start=context.turn_start,

@@ -218,7 +218,7 @@ def build_sample_rows(
                     step=step,
                     problem_id=group.problem.id,
                     sample_index=rollout.sample_index,
-                    prompt=group.problem.prompt,
+                    prompt=group.problem.prompt + rollout.observation,
                     earlier_messages=earlier_messages_json(group.problem),
                     response=rollout.response,
                     turns=turns_to_json(rollout),

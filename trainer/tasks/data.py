@@ -47,6 +47,7 @@ class DataTask:
 
     DATA = ("train", "eval")
     TEMPLATE_FILES = ("question_file",)
+    has_environment_reset = False  # set by `load_task`
 
     def __init__(
         self,
@@ -144,8 +145,20 @@ class DataTask:
             path = self._train if name is None else self._eval[name]
             if path is None:
                 raise ConfigError("no training data is named: add task.params.train=FILE")
-            self._known[name] = self._read(path, name)
+            self._known[name] = self._distinguish_games(self._read(path, name))
         return self._known[name]
+
+    def _distinguish_games(self, problems: list[Problem]) -> list[Problem]:
+        """Makes rows different problems if all have the same prompt, and an environment's `reset` poses the question.
+
+        They then differ by their columns. If those are equal, too, each row stands for another random game.
+        """
+        if not self.has_environment_reset or len(problems) < 2 or len({problem.asked for problem in problems}) > 1:
+            return problems
+        keys = [repr(sorted(self._rows[problem.id].columns.items())) for problem in problems]
+        if len(set(keys)) == 1:
+            keys = [problem.id for problem in problems]
+        return [replace(problem, hidden=key) for problem, key in zip(problems, keys, strict=True)]
 
     def _read(self, path: Path, name: str | None) -> list[Problem]:
         if (path / PROBLEMS_FILE).is_file():

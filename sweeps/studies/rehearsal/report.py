@@ -45,6 +45,7 @@ NAME_SETTINGS = (
     "task.name",
     "task.reward",
     "task.tools",
+    "task.environment",
     "algorithm.advantage",
     "algorithm.loss",
     "algorithm.step",

@@ -41,6 +41,7 @@ CLOSING_TOKENS = TURN_END_TOKENS | {
 }  # any of these can stand for another
 EXAMPLE_PROBLEM = Problem("example", "A question", "", "", "")
 EXAMPLE_REPLY = "A reply"
+_INCOMPLETE_TAG = re.compile(r"<[^<>\s]*\Z")
 Message = Mapping[str, Any]
 
 
@@ -108,6 +109,7 @@ class ChatFormat:
         prompt = self._render(EXAMPLE_PROBLEM.messages)
         end = self._turn_end_pattern.search(text, text.find(TURN_MARK))
         shared = commonprefix([prompt.removesuffix("<think>\n"), text])  # noqa: RUF071
+        shared = _INCOMPLETE_TAG.sub("", shared)  # the prompt's <think> and the call's <tool_call> begin alike
         call_text = text[len(shared) : end.end() if end else None]
         for template in KNOWN_TEMPLATES:
             try:

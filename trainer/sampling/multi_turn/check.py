@@ -8,7 +8,10 @@ from typing import TYPE_CHECKING
 from minrl.core.errors import ConfigError
 from minrl.trainer.config import TaskConfig, TrialConfig
 from minrl.trainer.config.schema import EPISODE_LIMITS
+from minrl.trainer.custom_code.environment_class import load_environment_class
+from minrl.trainer.custom_code.loading import split_function_names
 from minrl.trainer.custom_code.tools import (
+    find_episode_hook,
     find_episode_method,
     find_reply_method,
     is_multi_turn_task,
@@ -16,7 +19,7 @@ from minrl.trainer.custom_code.tools import (
     load_tool_schemas,
 )
 from minrl.trainer.models.prompts import encode_response_prefix, one_problem_per_chat_layout, set_tool_schemas
-from minrl.trainer.rollout import Problem
+from minrl.trainer.rollout import Episode, Problem
 
 if TYPE_CHECKING:
     from transformers import PreTrainedTokenizerBase
@@ -46,6 +49,22 @@ def check_episode_settings(task: object, config: TaskConfig) -> Iterator[str]:
     for setting in EPISODE_LIMITS:
         if getattr(config, setting) != getattr(TaskConfig, setting):
             yield f"task.{setting} has no effect, because the task has neither tools nor a reply"
+
+
+def check_environment_class(task: object, config: TaskConfig, problems: Sequence[Problem]) -> None:
+    """Raises `ConfigError` if the class of `task.environment` does not fit the task, its columns or the rewards."""
+    environment = load_environment_class(config)
+    if environment is None:
+        return
+    for hook in ("start_episode", "reply", "close_episode"):
+        find_episode_hook(task, config, hook)
+    if hasattr(environment.cls, "get_reward") and config.environment not in split_function_names(config.reward or ""):
+        raise ConfigError(
+            f"{environment.setting} has get_reward, which is no reward yet: add {config.environment} to task.reward"
+        )
+    if hasattr(environment.cls, "reset"):
+        for problem in {problem.split_set: problem for problem in problems}.values():
+            environment.build_reset_kwargs(task, Episode(problem))
 
 
 def get_stop_strings(task: object, config: TaskConfig) -> tuple[str, ...]:

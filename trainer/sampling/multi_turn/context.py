@@ -15,8 +15,17 @@ from minrl.core.errors import ConfigError
 from minrl.core.seeds import derive_seed
 from minrl.trainer.custom_code.open_episodes import close_episodes
 from minrl.trainer.models.eos_tokens import decode_transcript, first_turn_tokens
-from minrl.trainer.models.prompts import encode_response_prefix, find_open_thinking_tag
-from minrl.trainer.rollout import Episode, EpisodeHistory, Inserted, PlayedTurn, Problem, Rollout, ToolCall
+from minrl.trainer.models.prompts import encode_prompt, encode_response_prefix, find_open_thinking_tag
+from minrl.trainer.rollout import (
+    Episode,
+    EpisodeHistory,
+    Inserted,
+    PlayedTurn,
+    Problem,
+    Rollout,
+    ToolCall,
+    append_observation,
+)
 from minrl.trainer.sampling.multi_turn.branches import environment_key, find_parent_episode
 from minrl.trainer.sampling.multi_turn.check import check_prefix_length
 from minrl.trainer.sampling.multi_turn.rules import EpisodeRules
@@ -64,6 +73,28 @@ class EpisodeContext:
         self._turn_tokens: list[tuple[int, ...]] = []
         self._turn_seeds: list[int] = []
         self._thinking_tag = ""
+
+    def read_observation(self) -> None:
+        """Adds the first observation to the prompt. Raises `ConfigError` if that makes the prompt too long."""
+        episode = self.episode
+        if self.parent is not None:
+            self._rules.replies.restore_parent_observation(episode, self.parent.observation)
+        if not episode.observation:
+            return
+        prompt = tuple(encode_prompt(self._rules.tokenizer, append_observation(episode.problem, episode.observation)))
+        limits = self._rules.length_limits
+        if len(prompt) > limits.tokens:
+            raise ConfigError(
+                f"with its first observation, the prompt of problem {episode.problem.id} has {len(prompt)} tokens, "
+                f"and {limits.bound}"
+            )
+        self.max_tokens = len(prompt) + min(self.max_tokens - len(self._prompt), limits.response_limit(len(prompt)))
+        self.tokens = self._prompt = prompt
+        self.turn_start = self._sampled_until = len(prompt)
+
+    @property
+    def tokens_after_prompt(self) -> tuple[int, ...]:
+        return self.tokens[len(self._prompt) :]
 
     def read_prefix_turn(self) -> bool:
         """Appends the next turn of the response prefix. Returns whether that turn is complete."""
@@ -138,6 +169,7 @@ class EpisodeContext:
             turns=self.episode.turns,
             turn_tokens=tuple(self._turn_tokens),
             turn_seeds=tuple(self._turn_seeds),
+            observation=self.episode.observation,
         )
 
     def _record_turn(self, num_sampled: int, can_call: bool) -> None:
@@ -178,6 +210,8 @@ def start_episodes(rules: EpisodeRules, contexts: Sequence[EpisodeContext]) -> I
     try:
         if rules.has_environment:
             rules.replies.start(episodes)
+            for context in contexts:
+                context.read_observation()
         _replay_response_prefixes(rules, contexts)
         yield
     except BaseException:

@@ -9,7 +9,7 @@ from minrl.core.errors import ConfigError
 from minrl.trainer.custom_code.open_episodes import close_episodes
 from minrl.trainer.models.prompt_lengths import encode_prompts_within_limit
 from minrl.trainer.models.prompts import with_thinking_tags
-from minrl.trainer.rollout import Inserted, Problem, Rollout
+from minrl.trainer.rollout import Inserted, Problem, Rollout, append_observation
 from minrl.trainer.sampling.multi_turn.context import EpisodeContext, start_episodes
 from minrl.trainer.sampling.multi_turn.rules import EpisodeRules
 
@@ -19,10 +19,14 @@ def attach_to_problems(
 ) -> list[Rollout]:
     """Puts each response after the prompt and the response prefix of its problem.
 
-    A sampled response keeps its episode and the replies between its turns. A text is the last turn of a new episode,
-    which stays open until it is graded.
+    A sampled response keeps its episode, its first observation and the replies between its turns. A text is the last
+    turn of a new episode, which stays open until it is graded.
     """
-    prompts = encode_prompts_within_limit(rules.tokenizer, rules.scoring_length_limits, problems)
+    observed = [
+        problem if isinstance(response, str) else append_observation(problem, response.observation)
+        for problem, response in zip(problems, responses, strict=True)
+    ]
+    prompts = encode_prompts_within_limit(rules.tokenizer, rules.scoring_length_limits, observed)
     problems = with_thinking_tags(rules.tokenizer, problems, prompts)
     contexts = {
         index: EpisodeContext(rules, problems[index], prompts[index], rules.max_response_length, seed)
@@ -39,7 +43,7 @@ def attach_to_problems(
             prompt = tuple(prompts[index])
             inserted = response.inserted
             if index in contexts:
-                prefix = Inserted(0, contexts[index].tokens[len(prompt) :], response.token_turns[0])
+                prefix = Inserted(0, contexts[index].tokens_after_prompt, response.token_turns[0])
                 inserted = (prefix, *(reply for reply in inserted if reply.at > 0))
                 finished.append(contexts[index].episode)
             problem = replace(problems[index], episode_history=response.problem.episode_history)

@@ -9,6 +9,7 @@ from __future__ import annotations
 
 import asyncio
 import inspect
+import re
 import time
 import traceback
 from collections.abc import Awaitable, Callable, Mapping, Sequence
@@ -37,8 +38,7 @@ from minrl.trainer.custom_code.thread_checks import report_alarms_in_threads, wa
 from minrl.trainer.custom_code.tools import (
     RemoteMultiTurnTask,
     Tool,
-    find_episode_method,
-    find_reply_method,
+    find_episode_hook,
     load_all_tools,
 )
 from minrl.trainer.rollout import CallError, Episode, PlayedTurn, ToolCall, ToolError
@@ -47,6 +47,7 @@ from minrl.trainer.sampling.multi_turn.time_limits import SharedClock
 TOOL_CRASH_ADVICE = (
     "correct the tool, or raise minrl.ToolError if the call was wrong. task.tool_errors=reply allows any error"
 )
+_OBJECT_ADDRESS = re.compile(r"<[^<>]+ at 0x[0-9a-fA-F]+>")  # how Python prints an image, a cursor or a generator
 NETWORK_PACKAGES = frozenset({"socket", "ssl", "http", "urllib", "asyncio", "aiohttp", "anyio", "websockets"})
 
 
@@ -71,9 +72,9 @@ class EnvironmentRunner:
         self._warn = warn
         self._warned: set[object] = set()
         self._tools = {tool.name: tool for tool in load_all_tools(task, config)}
-        self._reply = find_reply_method(task)
-        self._start = find_episode_method(task, "start_episode")
-        self._close = find_episode_method(task, "close_episode")
+        self._reply = find_episode_hook(task, config, "reply")
+        self._start = find_episode_hook(task, config, "start_episode")
+        self._close = find_episode_hook(task, config, "close_episode")
         self.has_hooks = self._start is not None or self._close is not None
         functions = [tool.function for tool in self._tools.values()]
         if self._reply is not None:
@@ -130,7 +131,22 @@ class EnvironmentRunner:
         OPEN_EPISODES.setdefault(episode, OpenEpisode(episode, self, WorkerThread(), self._config.timeout_s))
         if self._start is not None:
             is_threaded = self._are_hooks_threaded and self._is_threaded(self._start)
-            await self._run_method("start_episode", _bind_episode(self._start, episode), episode, is_threaded)
+            returned = await self._run_method(
+                "start_episode", _bind_episode(self._start, episode), episode, is_threaded
+            )
+            self._set_observation(episode, returned)
+
+    def _set_observation(self, episode: Episode, returned: object) -> None:
+        if isinstance(returned, str):
+            episode.observation = returned.encode(errors="replace").decode()
+        elif returned is not None:
+            line = (
+                f"{self._method_label('start_episode')} returned {truncate_for_message(repr(returned))}, which the "
+                "model cannot read: return the first observation as a text, or None"
+            )
+            if self._config.environment:
+                raise ConfigError(line)
+            self._warn_once("observation", line)  # tasks of earlier releases may return anything
 
     async def _close_episode(self, errors: list[Exception], episode: Episode) -> None:
         calls = [] if self._close is None else [_bind_episode(self._close, episode)]
@@ -139,7 +155,13 @@ class EnvironmentRunner:
         for call in calls:
             is_threaded = self._are_hooks_threaded and self._is_threaded(call.func)
             try:
-                await self._run_method("close_episode", call, episode, is_threaded)
+                returned = await self._run_method("close_episode", call, episode, is_threaded)
+                if returned is not None and call.func is self._close:
+                    self._warn_once(
+                        "closing result",
+                        f"{self._method_label('close_episode')} returned {truncate_for_message(repr(returned))}, which "
+                        "is not used, because grading is over: compute rewards in verify or a reward function",
+                    )
             except (ConfigError, MachineError) as error:
                 errors.append(error)
             except Exception as error:
@@ -199,7 +221,10 @@ class EnvironmentRunner:
         except (Exception, SystemExit) as error:
             return self._handle_tool_error(call, episode, error)
         self._warn_of_thread_error(f"the tool {tool.name}", str(result))
-        return replace(call, result=str(result))
+        if not isinstance(result, str) and (match := _OBJECT_ADDRESS.search(str(result))):
+            line = f"the tool {tool.name} returned an object, of which the model reads only {match[0]}: return a text"
+            self._warn_once((tool.name, "object"), line)
+        return replace(call, result=str(result), items=tuple(result) if isinstance(result, list) else None)
 
     def _handle_tool_error(self, call: ToolCall, episode: Episode, error: BaseException) -> ToolCall:
         """Makes the error the call's result if the model may read it, and otherwise raises."""
@@ -245,6 +270,15 @@ class EnvironmentRunner:
 
     # --- branches -----------------------------------------------------------------------------------------------------
 
+    def restore_parent_observation(self, episode: Episode, observation: str) -> None:
+        if episode.observation != observation:
+            self._warn_once(
+                "branch start",
+                f"a branch of problem {episode.problem.id!r} got another first observation than its parent. The model "
+                "reads the parent's, but the state may differ: draw random numbers from episode.rng",
+            )
+            episode.observation = observation
+
     def _reuse_stateless_results(self, episode: Episode, parent_turn: PlayedTurn) -> None:
         """Copies the parent's results of tools that do not get the episode, and so cannot change its state."""
         calls = list(episode.turns[-1].calls)
@@ -269,6 +303,8 @@ class EnvironmentRunner:
     # --- errors and warnings ------------------------------------------------------------------------------------------
 
     def _method_label(self, name: str) -> str:
+        if self._config.environment and not hasattr(self.task, name):
+            return f"{self._config.environment}.{'reset' if name == 'start_episode' else name}"
         return f"task {type(self.task).__qualname__}.{name}"
 
     def _make_hang_error(self, label: str, episode: Episode, remedy: str) -> ServiceError:

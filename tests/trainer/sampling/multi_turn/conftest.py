@@ -44,6 +44,7 @@ TEMPLATES = {
     "unknown": with_calls("CALL {{ c.function.name }} WITH {{ c.function.arguments | tojson }}"),
     "base": with_calls(_JSON),  # its files do not list the template's end of a turn
     "unusual base": with_calls(_JSON).replace("<|im_end|>", "<|over|>"),
+    "switch": with_calls(_JSON) + "{% if enable_thinking is false %}<think>\n\n</think>\n\n{% endif %}",
     "forgets": with_calls(_JSON).replace("m.content", "m.content.split('</think>')[-1]"),
 }
 COUNTER = [
