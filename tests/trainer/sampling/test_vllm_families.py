@@ -12,9 +12,10 @@ from minrl.trainer.engines.torch_engine import TorchEngine
 from minrl.trainer.models.generation_defaults import save_generation_defaults
 from minrl.trainer.models.lora import load_training_models
 from minrl.trainer.models.saving import copy_base_model_files
+from minrl.trainer.sampling import vllm_sampler
 from minrl.trainer.sampling.build import build_sampler
 from minrl.trainer.sampling.vllm_isolation import VllmIsolation
-from tests.model_families import FAMILIES, update_once, write_family
+from tests.model_families import FAMILIES, load_declared_class, update_once, write_family
 from tests.trainer.sampling.test_adapters import CPU, distance, sample
 
 pytestmark = [pytest.mark.vllm, pytest.mark.skipif(find_spec("vllm") is None, reason="vLLM is not installed")]
@@ -56,6 +57,8 @@ def save_trained_policy(name, folder):
 @pytest.mark.parametrize("name", ["qwen3", "qwen3_5", "qwen3_5_moe", "qwen3_vl", "gemma3", "gemma4", "ministral3"])
 def test_vllm_maps_a_saved_adapter_to_the_layers_of_the_checkpoint(name, tmp_path):
     """vLLM skips tensors with other names. Its CPU build cannot run most of these families."""
+    if "vision_config" in FAMILIES[name].config:
+        pytest.importorskip("torchvision")
     policy = save_trained_policy(name, tmp_path)
     with VllmIsolation(on_cpu=True)():
         from vllm import ModelRegistry
@@ -78,3 +81,24 @@ def test_vllm_takes_the_settings_of_training_as_its_defaults(tmp_path):
         config = ModelConfig(str(policy))
         assert config.get_diff_sampling_param() == {"temperature": 0.7, "top_k": 0}
         assert config.try_get_generation_config()["eos_token_id"] == [1, 9]
+
+
+@pytest.mark.thorough
+def test_vllm_serves_a_saved_adapter_with_its_own_lora(tmp_path, monkeypatch):
+    policy, base, tokens = save_trained_policy("qwen3", tmp_path), tmp_path / "base", [5, 6, 7]
+    start = vllm_sampler._start_vllm_engine
+    lora = {"enable_lora": True, "max_logprobs": 128}
+    monkeypatch.setattr(vllm_sampler, "_start_vllm_engine", lambda options, on_cpu: start(options | lora, on_cpu))
+    config = compose([f"model.path={base}", "rollout=vllm", "engine.dtype=bfloat16", "rollout.max_response_length=12"])
+    expected = load_declared_class(policy)(torch.tensor([tokens])).logits[0, -1].log_softmax(-1).tolist()
+    gaps = []
+    with closing(build_sampler(config, base, None, CPU, prompt_tokens=32)) as sampler, sampler._guest():
+        from vllm import SamplingParams
+        from vllm.lora.request import LoRARequest
+
+        params = SamplingParams(max_tokens=1, logprobs=128, detokenize=False)
+        for request in (LoRARequest("trained", 1, str(policy / "adapter")), None):
+            [result] = sampler._llm.generate({"prompt_token_ids": tokens}, params, lora_request=request)
+            [logprobs] = result.outputs[0].logprobs
+            gaps.append(max(abs(entry.logprob - expected[token]) for token, entry in logprobs.items()))
+    assert gaps[0] < 0.02 < 0.1 < gaps[1]
