@@ -139,6 +139,12 @@ def _parse_question(value: object) -> str | None:
     return cell_to_text(value)
 
 
+def read_last_user_message(value: object) -> str | None:
+    """The user's last message in a cell, with its white space; None if the cell has no such message."""
+    turns = map(_message_to_turn, reversed(parse_messages(value) or []))
+    return next((turn.content for turn in turns if turn.role == "user"), None)
+
+
 def is_conversation_column(column: str) -> bool:
     """Whether a column has whole conversations, as datasets for SFT do, and not only prompts."""
     return bool(find_candidate_columns([column], [CONVERSATION_COLUMNS]))

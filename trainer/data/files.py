@@ -28,6 +28,7 @@ from minrl.trainer.data.column_detection import (
     is_numeric_answer,
     is_parsed_as_list,
     parse_chat_prompt,
+    read_last_user_message,
     strip_format_instruction,
     uses_decimal_commas,
     warn_if_total_row,
@@ -252,6 +253,19 @@ def find_finished_prompt(path: Path, column: str) -> str | None:
     except (ConfigError, OSError, TypeError, ValueError):  # loading the task reports this
         return None
     return None
+
+
+@cache
+def has_padded_user_message(file: Path, column: str) -> bool:
+    """Whether a question in the first rows is a message with white space around it. column: empty for a usual name."""
+    try:
+        table = open_table(file)
+        names = [column] if column else find_candidate_columns(table.columns, [["prompt"], *QUESTION_COLUMNS])
+        cells = (get_cell(row, name) for _, row in islice(table.rows(), SAMPLE_ROWS) for name in names)
+        texts = filter(None, map(read_last_user_message, cells))
+        return any(text != text.strip() and not is_templated_prompt(text) for text in texts)
+    except (ConfigError, OSError, TypeError, ValueError):  # loading the task reports this
+        return False
 
 
 def _suggest_prepare_command(path: Path) -> str:

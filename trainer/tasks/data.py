@@ -235,6 +235,7 @@ class DataTask:
             raise TypeError(f"{mark[0]} is from a chat template: set task.params.chat=false to send the text as it is")
         # White space at the end matters for a text that the model continues.
         question = cell.encode(errors="replace").decode() if is_text and isinstance(cell, str) else chat.question
+        question = column_detection.read_last_user_message(cell) or question
         system = self._system if chat.system is None else chat.system
         return Problem(
             "",
