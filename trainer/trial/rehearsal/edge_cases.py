@@ -275,9 +275,9 @@ class EdgeCaseRunner:
         self._parts.grade_rollouts(groups, self._parts.config.trainer.steps)
 
     def _make_rollout(self, problem: Problem, text: str) -> Rollout:
-        """A response with this text. If the task has turns, it is a real episode with this text in each of them."""
+        """A response with this text. With turns or hooks, it is a real episode with this text in each turn."""
         tokens = self._tokenizer(text, add_special_tokens=False)["input_ids"]
-        if not self._rules.has_turns:
+        if not self._rules.has_environment:
             prompts = encode_prompts(self._tokenizer, [problem])
             [problem] = with_thinking_tags(self._tokenizer, [problem], prompts)
             return Rollout(problem, 0, tuple(prompts[0]), (*tokens, self._rules.eos_ids[0]), text, "stop")
