@@ -41,6 +41,7 @@ COMMANDS = {
 STEPS = 50  # steps of each run while the number of runs grows
 RUNS = 4  # runs while the number of steps grows
 
+
 @dataclass(frozen=True)
 class Cost:
     """The time and memory of a command. ended: whether it finished within the limit."""
@@ -50,7 +51,9 @@ class Cost:
     peak_mib: float
     ended: bool
 
+
 CostsBySize = Mapping[int, Mapping[str, Cost]]  # by the number of runs or steps, then by command
+
 
 def measure_command_cost(arguments: Sequence[str], folder: Path, limit_s: float) -> Cost:
     """Runs minrl in `folder`. Raises `RuntimeError` with the end of its output if it fails."""
@@ -73,6 +76,7 @@ def measure_command_cost(arguments: Sequence[str], folder: Path, limit_s: float)
         raise RuntimeError(f"{' '.join(arguments)} ended with {process.returncode}: {text[-1500:]}")
     return Cost(usage.ru_utime + usage.ru_stime, wall_s, usage.ru_maxrss / 1024, not stopped)
 
+
 def measure_commands(runs: int, steps: int, commands: Sequence[str], limit_s: float) -> dict[str, Cost]:
     """The cost of each command on one sweep."""
     costs = {}
@@ -87,6 +91,7 @@ def measure_commands(runs: int, steps: int, commands: Sequence[str], limit_s: fl
             print(f"{runs} runs, {steps} steps, {name}: {costs[name]}", file=sys.stderr, flush=True)
     return costs
 
+
 def _write_sweep_and_store(folder: Path, runs: int, steps: int) -> Path:
     """Writes a sweep with its MLflow store, and returns its sweep file."""
     from benchmarks.copied_store import fill_mlflow_store  # here, because they import pandas
@@ -95,6 +100,7 @@ def _write_sweep_and_store(folder: Path, runs: int, steps: int) -> Path:
     file = write_copied_sweep(folder, runs, steps)
     fill_mlflow_store(folder / "runs", file.stem)
     return file
+
 
 def format_costs_table(costs_by_size: CostsBySize, unit: str) -> str:
     """One row per command and one column per size, which is a number of `unit`.
@@ -112,12 +118,15 @@ def format_costs_table(costs_by_size: CostsBySize, unit: str) -> str:
         rows.append(row)
     return format_markdown_table(["Command", *(f"{size:,} {unit}" for size in sizes), *growth_header], rows)
 
+
 def _format_cost(command_cost: Cost) -> str:
     prefix = "" if command_cost.ended else "> "
     return f"{prefix}{command_cost.processor_s:.1f} s, {command_cost.peak_mib:,.0f} MiB"
 
+
 def _format_growth(before: Cost, last: Cost) -> str:
     return f"{last.processor_s / before.processor_s:.1f}" if before.ended and last.ended else "-"
+
 
 def main() -> None:
     parser = argparse.ArgumentParser(description=__doc__, formatter_class=argparse.RawDescriptionHelpFormatter)
@@ -134,6 +143,7 @@ def main() -> None:
     if by_steps:
         parts.append(f"{RUNS} runs:\n\n{format_costs_table(by_steps, 'steps')}")
     print("\n\n".join(parts))
+
 
 if __name__ == "__main__":
     main()
