@@ -107,7 +107,11 @@ SWEEP_KEYS = {
         {"title": "a mapping of metrics to limits", "type": ["object", "null"]},
     ),
     "budget": SweepKey("2 h", "Stops the sweep after this time. Run it again to resume.", _TIME),
-    "grace": SweepKey("90 s", "Time to finish the current steps after an interrupt; default: no limit.", _TIME),
+    "grace": SweepKey(
+        "90 s",
+        "Time to finish the current steps after an interrupt; default: no limit, or 10 min with `minrl submit`.",
+        _TIME,
+    ),
     "retries": SweepKey(
         "3",
         "Restarts of a trial whose process, machine or reward service failed; default: 3.",
