@@ -16,6 +16,7 @@ from pathlib import Path
 from typing import Any
 
 from minrl.core.errors import ConfigError
+from minrl.core.processes import child_process
 from minrl.sweeps.planning.trials import PlannedTrial
 from minrl.sweeps.ray_tune.clusters.nodes import CONNECTED, NODE_TIMEOUT_S
 from minrl.sweeps.storage.objects import ObjectStorage
@@ -89,13 +90,12 @@ def _inspect_nodes(address: str, marker: str) -> list[dict[str, Any]]:
     with tempfile.TemporaryDirectory(prefix="minrl-cluster-") as folder:
         stdout_file = Path(folder, "said")
         stderr_file = Path(folder, "complaints")
-        with stdout_file.open("wb") as out, stderr_file.open("wb") as err:
-            process = subprocess.Popen(command, stdin=subprocess.DEVNULL, stdout=out, stderr=err, env=variables)
-        try:
+        with (
+            stdout_file.open("wb") as out,
+            stderr_file.open("wb") as err,
+            child_process(command, stdin=subprocess.DEVNULL, stdout=out, stderr=err, env=variables) as process,
+        ):
             _wait_for_inspection(process, stdout_file, stderr_file, address)
-        finally:
-            process.kill()
-            process.wait()
         if process.returncode:
             reason = next(reversed(stderr_file.read_text(errors="replace").splitlines()), "it says nothing")
             raise ConfigError(f"no Ray cluster answers at --address {address} ({reason})")

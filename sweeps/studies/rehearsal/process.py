@@ -21,6 +21,7 @@ from rich.console import Console
 from minrl.core.durations import format_duration
 from minrl.core.host import read_host_memory
 from minrl.core.nonfatal import warn_on_error
+from minrl.core.processes import child_process
 from minrl.sweeps.studies.rehearsal.display import print_first_step
 from minrl.sweeps.studies.rehearsal.results import Failure, RehearsedTrial
 from minrl.trainer.trial.rehearsal.job import (
@@ -73,23 +74,18 @@ class _StageProcess:
         arguments = [self._name, str(events_file), str(os.getpid())]
         with open(log, "ab") as output, open(events_file) as events:
             log_offset = output.tell()
-            process = subprocess.Popen(
+            with child_process(
                 [sys.executable, "-P", "-m", "minrl.trainer.trial.rehearsal.stages", *arguments],
                 stdin=subprocess.PIPE,  # for the job: the address of MLflow may hold a password
                 stdout=output,
                 stderr=output,
                 env={**os.environ, "WANDB_MODE": "offline", "PYTHONUNBUFFERED": "1"},
                 start_new_session=True,
-            )
-            try:
+            ) as process:
                 assert process.stdin is not None
                 with suppress(BrokenPipeError), process.stdin:  # its exit code then tells what happened
                     process.stdin.write(pickle.dumps(job))
                 self._monitor_process(process, events)
-            finally:
-                with suppress(ProcessLookupError):
-                    os.killpg(process.pid, signal.SIGKILL)
-                process.wait()
         if not self._has_ended:
             self._result.failure = self._make_exit_failure(process.returncode)
         failure = self._result.failure

@@ -22,6 +22,7 @@ from typing import Any
 
 from minrl.core.errors import ConfigError
 from minrl.core.files import cache_folder, write_atomically
+from minrl.core.processes import child_process
 from minrl.trainer.tasks.environments import DETERMINISTIC_ENV
 
 MAKER_SCRIPT = Path(__file__).with_name("gym_maker.py")
@@ -80,7 +81,7 @@ def _run_maker_script(request: str) -> list[str]:
     """The output lines of the maker, without the last one, which contains how it ended."""
     parts = json.loads(request)["parts"]
     total = sum(part["problems"] for part in parts)
-    with subprocess.Popen(
+    with child_process(
         [sys.executable, "-P", str(MAKER_SCRIPT)],
         stdin=subprocess.PIPE,
         stdout=subprocess.PIPE,
@@ -90,13 +91,10 @@ def _run_maker_script(request: str) -> list[str]:
     ) as process:
         assert process.stdin is not None
         assert process.stdout is not None
-        try:
-            process.stdin.write(request)
-            process.stdin.close()
-            lines = _read_lines_with_progress(process.stdout, total)
-        except BaseException:
-            process.kill()
-            raise
+        process.stdin.write(request)
+        process.stdin.close()
+        lines = _read_lines_with_progress(process.stdout, total)
+        process.wait()
     status = json.loads(lines.pop()) if lines and lines[-1].startswith("{") else {"made": [], "ended": "lost"}
     if status["ended"] is not None:
         raise _make_generation_error(parts, **status)
